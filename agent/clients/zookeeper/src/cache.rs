@@ -73,6 +73,11 @@ impl Cache {
         self.entries.contains_key(path)
     }
 
+    /// The number of the last transaction that has changed the tree. Copies with the same number are equal.
+    pub fn transaction(&self) -> i64 {
+        self.entries.values().map(|entry| entry.changed).max().unwrap_or_default()
+    }
+
     /// The session of this copy.
     pub fn store(&self) -> Store {
         Store { client: self.client.clone() }
@@ -96,6 +101,10 @@ impl Cache {
             while let Some(next) = self.watch.next().now_or_never() {
                 self.note(next?);
             }
+            if self.watch.lost {
+                let next = self.watch.next().await?;
+                self.note(next);
+            }
             if !self.is_outdated() {
                 return Ok(());
             }
@@ -115,7 +124,11 @@ impl Cache {
         if self.all_outdated {
             self.entries = tree(&self.client, &self.root).await?;
         } else {
-            let paths: Vec<_> = self.outdated.iter().cloned().collect();
+            // Only its folder has the number of the transaction that has removed an entry.
+            let folders = self.outdated.iter().filter_map(|path| Some(path.rsplit_once('/')?.0));
+            let folders = folders.filter(|folder| folder.starts_with(&self.root));
+            let folders: BTreeSet<String> = folders.map(str::to_owned).collect();
+            let paths: Vec<_> = self.outdated.union(&folders).cloned().collect();
             let entries = entry::read(&self.client, &paths).await?;
             for (path, entry) in paths.into_iter().zip(entries) {
                 match entry {

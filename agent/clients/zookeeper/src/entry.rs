@@ -26,6 +26,8 @@ pub(crate) struct Entry {
     data: Vec<u8>,
     version: i32,
     created: i64,
+    /// The number of the last transaction that has changed it, or the list of entries below it.
+    pub(crate) changed: i64,
     /// The number of entries directly below it.
     pub(crate) children: i32,
     /// Whether the log has a message that it cannot be parsed.
@@ -34,9 +36,16 @@ pub(crate) struct Entry {
 
 impl Entry {
     pub(crate) fn new(data: Vec<u8>, stat: &Stat) -> Self {
-        let Stat { version, czxid, num_children, .. } = *stat;
+        let Stat { version, czxid, mzxid, pzxid, num_children, .. } = *stat;
         let logged = AtomicBool::new(false);
-        Self { data, version, created: czxid, children: num_children, logged }
+        Self {
+            data,
+            version,
+            created: czxid,
+            changed: mzxid.max(pzxid),
+            children: num_children,
+            logged,
+        }
     }
 
     /// The value of the entry.

@@ -12,8 +12,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 use zookeeper_client::{
-    Acls, AddWatchMode, Client, CreateMode, Error, MultiWriteError, MultiWriter, TlsCa, TlsCerts,
-    TlsIdentity, TlsOptions,
+    Acls, Client, CreateMode, Error, MultiWriteError, MultiWriter, TlsCa, TlsCerts, TlsIdentity,
+    TlsOptions,
 };
 
 mod access; // access lists
@@ -133,8 +133,7 @@ impl Store {
 
     /// Watches an entry and all entries below it. They do not need to exist.
     pub async fn watch(&self, path: &str) -> Result<Watch, StoreError> {
-        let watcher = self.client.watch(path, AddWatchMode::PersistentRecursive).await?;
-        Ok(Watch::new(watcher))
+        Ok(Watch::new(&self.client, path).await?)
     }
 
     /// Reads an entry and all entries below it, and follows their changes.

@@ -17,8 +17,8 @@ use trilith_core::cluster::rollout::{
 use trilith_core::node::render::rollout::settings::{ACCOUNT, Settings, TREE};
 use trilith_core::node::services::owned::rollout::SECRETS;
 use trilith_core::types::names::NodeId;
-use trilith_zookeeper::{Access, Options, data as bytes};
-use zookeeper_client::{Acl, Acls, AddWatchMode, Client, CreateMode, Error, PersistentWatcher};
+use trilith_zookeeper::{Access, Options, Watch, data as bytes};
+use zookeeper_client::{Acl, Acls, Client, CreateMode, Error};
 
 /// The session timeout. After it, the other nodes see this node as silent, and its lock is released.
 const SESSION: Duration = Duration::from_secs(10);
@@ -151,8 +151,8 @@ impl Store {
     }
 
     /// Watches all changes below the tree.
-    pub(crate) async fn watch(&self) -> Result<PersistentWatcher, StoreError> {
-        Ok(self.client.watch(TREE, AddWatchMode::PersistentRecursive).await?)
+    pub(crate) async fn watch(&self) -> Result<Watch, StoreError> {
+        Ok(Watch::new(&self.client, TREE).await?)
     }
 
     /// Reads the whole state. A report that cannot be parsed is ignored.

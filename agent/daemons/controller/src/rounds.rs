@@ -20,7 +20,7 @@ use trilith_core::cluster::rollout::{
 use trilith_core::cluster::vms::moves::{Requests, permitted};
 use trilith_core::node::render::rollout::settings::{NodeEntry, SOCKET, Settings};
 use trilith_core::types::names::{NodeId, NodeName};
-use zookeeper_client::PersistentWatcher;
+use trilith_zookeeper::Watch;
 
 use crate::ceph::{CephError, Hosts};
 use crate::commands::{self, CommandError, Order};
@@ -361,7 +361,7 @@ impl Rounds {
     }
 
     /// Waits for a change in ZooKeeper, an operator's command, another request to move VMs, or the end of the period.
-    async fn wait(&mut self, keeper: &Store, watcher: &mut PersistentWatcher) {
+    async fn wait(&mut self, keeper: &Store, watcher: &mut Watch) {
         tokio::select! {
             _ = watcher.changed() => {}
             order = self.orders.recv() => if let Some(order) = order {
