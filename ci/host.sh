@@ -57,6 +57,10 @@ need_cargo_tool() {
     )
 }
 
+# programs [CARGO ARGUMENT…]: builds all programs, or the selected ones. There are no examples, but asking for them makes
+# cargo choose the same features of all crates as for tests. Without it, cargo compiles most crates twice.
+programs() { cargo build --workspace --examples --locked --quiet "${@:---bins}"; }
+
 # run_tests ARGUMENT…: runs cargo nextest and repeats its summary in the format of `cargo test`, so that CI logs have
 # the same line for every kind of test.
 run_tests() {
@@ -112,4 +116,4 @@ old_image() {
 build_packages=(build-essential ca-certificates git librados-dev librbd-dev libvirt-dev pkg-config)
 # shellcheck disable=SC2034
 # Packages for VMs and network namespaces in tests: the tools tree, and programs that run outside of it.
-lab_packages=(mmdebstrap bubblewrap dnsmasq-base fdisk iproute2 iputils-ping ipxe libfaketime nftables openssh-client)
+lab_packages=(mmdebstrap bubblewrap curl dnsmasq-base fdisk iproute2 iputils-ping ipxe libfaketime nftables openssh-client)
