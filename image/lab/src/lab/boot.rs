@@ -170,6 +170,7 @@ impl Boot<'_> {
         fs::set_permissions(&id, fs::Permissions::from_mode(0o444))?;
         self.release(root)?;
         monitor(root)?;
+        taps(root)?;
         self.clock(root)
     }
 
@@ -300,6 +301,14 @@ fn monitor(root: &Path) -> Result<()> {
 fn ignoring_space(unit: &str) -> Option<String> {
     let start = unit.lines().find(|line| line.starts_with("ExecStart="))?;
     Some(format!("[Service]\nExecStart=\n{start} {PERCENTAGES}\n"))
+}
+
+/// Adds a unit that lets VMs share a link of the node.
+fn taps(root: &Path) -> Result<()> {
+    fs::write(root.join("etc/lab-taps.sh"), include_str!("taps.sh"))?;
+    drop_in(root, "libvirtd", "90-lab-taps.conf", "[Unit]\nWants=lab-taps.service\n")?;
+    let unit = "[Service]\nExecStart=/bin/sh /etc/lab-taps.sh\nRestart=always\nNice=-20\n";
+    Ok(fs::write(root.join("etc/systemd/system/lab-taps.service"), unit)?)
 }
 
 /// Writes a drop-in for a service unit of the node.
