@@ -9,7 +9,7 @@ use crate::exit::{self, Exit};
 use crate::media::{netboot, usb};
 use crate::release::{self, keys};
 use crate::remote::{apply, discover, image, node, operator, rehearse, status};
-use crate::remote::{token, upgrade, vm};
+use crate::remote::{task, template, token, upgrade, vm};
 use crate::{build, completions, old_names};
 
 /// Create, install, inspect and upgrade Trilith clusters.
@@ -38,6 +38,10 @@ enum Command {
     Image(image::Command),
     #[command(subcommand)]
     Vm(vm::Command),
+    #[command(subcommand)]
+    Template(template::Command),
+    #[command(subcommand)]
+    Task(task::Command),
     #[command(subcommand)]
     Token(token::Command),
     #[command(subcommand)]
@@ -91,6 +95,8 @@ pub(crate) fn run(args: Args) -> anyhow::Result<Exit> {
         Command::Rehearse(options) => rehearse::run(&options),
         Command::Release(options) => release::run(&options),
         Command::Status(options) => status::run(&options),
+        Command::Task(command) => task::run(&command),
+        Command::Template(command) => template::run(&command),
         Command::Token(command) => token::run(&command),
         Command::Upgrade(options) => upgrade::run(&options),
         Command::Usb(options) => usb::run(&options),

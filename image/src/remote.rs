@@ -1,5 +1,5 @@
-//! The commands for running nodes. `image`, `operator`, `token` and `vm` use the API of the cluster, the others connect to
-//! the nodes' agents; `rehearse` runs the same upgrade in containers.
+//! The commands for running nodes. `image`, `operator`, `task`, `template`, `token` and `vm` use the API of the cluster, the
+//! others connect to the nodes' agents; `rehearse` runs the same upgrade in containers.
 
 mod api; // the client of the API
 pub(crate) mod apply; // brings a changed cluster file to the nodes
@@ -8,7 +8,10 @@ pub(crate) mod image; // images for VMs
 pub(crate) mod node; // inspects a node
 pub(crate) mod operator; // revokes certificates of people
 pub(crate) mod rehearse; // rehearses an upgrade in containers on this machine
+mod show; // answers of the API as text or JSON
 pub(crate) mod status; // shows the whole cluster
+pub(crate) mod task; // changes of VMs with their results
+pub(crate) mod template; // saved options for new VMs
 pub(crate) mod token; // tokens for the API
 pub(crate) mod upgrade; // starts and follows a rollout
 pub(crate) mod vm; // creates and controls VMs

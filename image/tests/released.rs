@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use serde_yaml::Value;
+use trilith_core::cluster::vms::{NodeVms, Vm, format};
 use trilith_core::config::bundle::Bundle;
 use trilith_core::config::secrets::services::{Entry, LibvirtUse};
 
@@ -107,4 +108,19 @@ fn released_keys_can_be_used() {
     let shown = trilith(&["keys", "show", "--keys", keys]);
     let trust = "4d5dcabb4c4b1880ccf7d9d182fb6447d94f7f373510b8d3b0ab1ed4e79b8e09";
     assert!(String::from_utf8(shown.stdout).unwrap().contains(trust));
+}
+
+/// The record of a VM and the report of its node, from ZooKeeper.
+#[test]
+fn a_vm_keeps_the_first_format_and_its_node_counts_as_behind() {
+    let read = |name: &str| fs::read_to_string(released("../f0fb22f").join(name)).unwrap();
+    let vm: Vm = serde_json::from_str(&read("vm.json")).unwrap();
+    assert_eq!(
+        (format::least(&vm), serde_json::to_string(&vm).unwrap() + "\n"),
+        (1, read("vm.json"))
+    );
+    let node: NodeVms = serde_json::from_str(&read("node.json")).unwrap();
+    let (names, reports) =
+        ([(vm.place.node, node.name.clone())].into(), [(vm.place.node, node)].into());
+    assert_eq!([1, 2].map(|it| format::behind(it, &names, &reports)), [vec![], vec!["n4"]]);
 }

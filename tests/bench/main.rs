@@ -23,6 +23,7 @@ mod services; // time to notice and restart a killed service
 mod table; // the output table
 mod thousand; // an agent in a cluster of a thousand nodes
 mod upgrade; // bytes, time, memory and downtime of an upgrade
+mod vms; // creation and moves of VMs, and the API with a thousand of them
 
 use table::Table;
 
@@ -63,6 +64,8 @@ enum Group {
     /// Rollout over a cluster in containers, while clients write to it.
     #[value(alias = "wave")]
     Rollout,
+    /// Creation and moves of VMs, compared with libvirt alone; the API with a thousand VMs.
+    Vms,
     /// Sizes of the build results.
     Sizes,
 }
@@ -109,6 +112,9 @@ fn run(options: &Options) -> Result<()> {
     }
     if wanted(Group::Quorums) {
         quorums::figures(&mut table, options.rounds)?;
+    }
+    if wanted(Group::Vms) {
+        vms::figures(&mut table, options.rounds)?;
     }
     if wanted(Group::Thousand) {
         thousand::figures(&mut table)?;

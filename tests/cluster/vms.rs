@@ -2,7 +2,6 @@
 //! programs that manage VMs, and of a node. The VMs run the counting boot sector.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::process::Stdio;
 use std::thread;
@@ -10,19 +9,23 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use trilith_core::cluster::vms::api::{ViewState, VmView};
-use trilith_tests::command::run;
+use trilith_tests::api::{COUNTER as LIKE, add_image, cluster, trilith};
 use trilith_tests::counter;
-use trilith_tests::lab::{Container, Lab, Spec, Wait};
-use trilith_tests::quorums::{PATIENCE, all_formed, start};
+use trilith_tests::lab::{Container, Lab, Wait};
+use trilith_tests::quorums::{PATIENCE, all_formed};
 
 use crate::say;
 
+mod api; // tasks, events, repeated and concurrent requests
+mod chaos; // random commands while daemons are killed (ci/guests)
+mod copies; // clones, templates and the trash
+mod debian; // a VM with a real OS (ci/guests)
+mod live; // changes of running VMs
 mod moves; // VMs that move while they run, and a drained node
-mod rights;
-mod snapshots; // snapshots and changes of a VM // roles, tokens, revoked operators
+mod rights; // roles, tokens, revoked operators
+mod schema; // random requests from the OpenAPI document (ci/guests)
+mod snapshots; // snapshots and changes of a VM
 
-/// The options of all VMs of this test, after `trilith vm create NAME`.
-const LIKE: &str = "--image counter --cpus 1 --memory 16MiB --firmware bios --network none";
 /// The programs that manage VMs on a node. None of them is QEMU.
 const MANAGERS: [&str; 3] =
     ["trilithd.service", "trilith-controller.service", "trilith-api.service"];
@@ -31,29 +34,31 @@ const SOON: Duration = Duration::from_mins(1);
 
 #[test]
 fn vms_are_created_survive_failures_and_are_deleted() -> Result<()> {
-    let lab = Lab::tied(&Spec::sample()?)?;
-    start(&lab, &lab.names())?;
-    all_formed(&lab)?;
-    lab.cluster().make_operator(&["--admin"])?;
-    an_image_is_added(&lab)?;
+    let lab = cluster()?;
+    an_image_is_not_replaced(&lab)?;
     each_node_runs_one_of_a_group(&lab)?;
     power_is_switched(&lab)?;
+    api::all_nodes_follow_the_records_after_zookeeper_has_restarted(&lab)?;
     a_killed_vm_comes_back_once(&lab)?;
     vms_outlive_the_programs_that_manage_them(&lab)?;
     a_node_runs_its_vm_again_after_a_power_failure(&lab)?;
     of_two_requests_with_a_common_name_one_succeeds(&lab)?;
     without_room_nothing_is_created(&lab)?;
     moves::vms_run_on_while_they_leave_a_drained_node(&lab)?;
+    live::a_running_vm_is_changed_suspended_and_reset(&lab)?;
+    copies::clones_and_deleted_vms_keep_their_data(&lab)?;
+    api::programs_follow_tasks_and_events_on_any_node(&lab)?;
     twenty_start_at_once(&lab)?;
     snapshots::disks_return_to_a_snapshot_and_grow(&lab)?;
     rights::rights_are_given_and_taken(&lab)?;
     nothing_remains_of_deleted_vms(&lab)
 }
 
-/// Runs `trilith` like an operator on the upstream network, and returns its standard output.
-fn trilith(lab: &Lab, line: &str) -> Result<String> {
-    let words: Vec<&str> = line.split(' ').collect();
-    lab.inside(|| run(&mut lab.cluster().operate(&words)?))
+/// Runs a command that must fail with a message that contains this text.
+fn refused(lab: &Lab, line: &str, why: &str) -> Result<()> {
+    let Err(error) = trilith(lab, line) else { bail!("`trilith {line}` was not refused") };
+    ensure!(format!("{error:#}").contains(why), "{error:#}");
+    Ok(())
 }
 
 fn vms(lab: &Lab) -> Result<Vec<VmView>> {
@@ -102,16 +107,8 @@ fn count(lab: &Lab, name: &str) -> Result<u32> {
     found.with_context(|| format!("the console of {name} has ended"))
 }
 
-fn an_image_is_added(lab: &Lab) -> Result<()> {
-    let folder = lab.scratch()?;
-    let file = folder.path().join("counter.raw");
-    fs::write(&file, counter::disk())?;
-    // It reads the records once ZooKeeper has its quorum.
-    lab.node("n1")?.until("the API answers", PATIENCE, || trilith(lab, "image list"))?;
-    let since = Instant::now();
-    trilith(lab, &format!("image add counter {}", file.display()))?;
-    say("an image of 1 MiB is added", since);
-    let Err(again) = trilith(lab, &format!("image add counter {}", file.display())) else {
+fn an_image_is_not_replaced(lab: &Lab) -> Result<()> {
+    let Err(again) = add_image(lab, "counter", &counter::disk()) else {
         bail!("an image was replaced")
     };
     ensure!(format!("{again:#}").contains("there is an image counter already"), "{again:#}");
@@ -229,7 +226,7 @@ fn of_two_requests_with_a_common_name_one_succeeds(lab: &Lab) -> Result<()> {
     let made = vms(lab)?.iter().filter(|vm| vm.name.as_str().starts_with('d')).count();
     ensure!(made == 3, "there are {made} of 3");
     let names = if one.is_ok() { "d{1..3}" } else { "d{3..5}" };
-    trilith(lab, &format!("vm delete --yes {names}")).map(drop)
+    trilith(lab, &format!("vm delete --yes --purge {names}")).map(drop)
 }
 
 fn without_room_nothing_is_created(lab: &Lab) -> Result<()> {
@@ -255,7 +252,7 @@ fn twenty_start_at_once(lab: &Lab) -> Result<()> {
 
 fn nothing_remains_of_deleted_vms(lab: &Lab) -> Result<()> {
     let since = Instant::now();
-    trilith(lab, "vm delete --yes c{1..4} e{01..20}")?;
+    trilith(lab, "vm delete --yes --purge c{1..4} e{01..20}")?;
     say("24 VMs are deleted", since);
     ensure!(vms(lab)?.is_empty());
     let volumes = lab.node("n1")?.shell("timeout 60 rbd ls machines")?;

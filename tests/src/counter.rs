@@ -30,3 +30,19 @@ pub fn disk() -> Vec<u8> {
     disk.resize(1 << 20, 0);
     disk
 }
+
+/// An image of a CD that boots the same code, and has no file system (El Torito 1.0, without emulation).
+pub fn cd() -> Vec<u8> {
+    let mut cd = vec![0; 1 << 20];
+    let mut put = |sector: usize, at: usize, bytes: &[u8]| {
+        cd[sector * 2048 + at..][..bytes.len()].copy_from_slice(bytes);
+    };
+    // The boot record, with the sector of the catalog.
+    put(17, 0, b"\0CD001\x01EL TORITO SPECIFICATION");
+    put(17, 0x47, &[19]);
+    // The catalog: header, checksum and key; then an entry with the length and the sector of the code.
+    put(19, 0, &[1]);
+    put(19, 28, &[0xaa, 0x55, 0x55, 0xaa, 0x88, 0, 0, 0, 0, 0, 4, 0, 20]);
+    put(20, 0, &SECTOR);
+    cd
+}

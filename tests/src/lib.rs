@@ -4,6 +4,7 @@
 //! network. Each guard ends what it started when it is dropped, and QEMU ends with its test.
 
 pub mod accel; // detects whether KVM works
+pub mod api; // a cluster for VMs, and its API
 pub mod build; // a small build
 pub mod cluster; // a cluster file under test, and its virtual cables
 pub mod console; // the serial console of a VM

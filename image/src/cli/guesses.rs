@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use clap::error::{ContextKind, ContextValue};
 
 /// Command lines by the names that stand for them. A name with two words applies only below the command in the first.
-pub(super) const GUESSES: [(&str, &str); 47] = [
+pub(super) const GUESSES: [(&str, &str); 53] = [
     ("keys create, keys generate, keys new", "trilith keys init --keys DIR"),
     ("keys list, keys check", "trilith keys show --keys DIR"),
     ("secrets get, secrets print, secrets cat", "trilith cluster secrets show NAME"),
@@ -41,15 +41,21 @@ pub(super) const GUESSES: [(&str, &str); 47] = [
     ("vm add, vm new, vm run, vm launch, launch", "trilith vm create NAME --image IMAGE"),
     ("vm status, vm info, vm describe, vm get", "trilith vm show NAME"),
     ("vm shutdown, vm poweroff, vm kill", "trilith vm stop NAME"),
-    ("vm reboot, vm reset", "trilith vm restart NAME"),
+    ("vm reboot", "trilith vm restart NAME"),
     ("vm migrate, migrate", "trilith vm move NAME"),
     ("vm attach, vm serial, vm logs, vm log", "trilith vm console NAME"),
     ("vm remove, vm rm, vm undefine", "trilith vm delete NAME"),
     ("vm resize, vm edit, vm modify, vm change, vm update", "trilith vm set NAME"),
     ("vm restore, vm revert", "trilith vm rollback NAME SNAPSHOT"),
+    ("vm pause, vm freeze", "trilith vm suspend NAME"),
+    ("vm vnc, vm display", "trilith vm screen NAME"),
+    ("vm copy, vm duplicate", "trilith vm clone NAME NEW"),
+    ("templates, flavors, profiles", "trilith template list"),
+    ("template create, template add", "trilith template save NAME --image IMAGE"),
+    ("tasks, jobs", "trilith task list"),
     ("tokens, api-key, api-keys", "trilith token list"),
     ("token delete, token remove, token rm", "trilith token revoke NAME"),
-    ("images, templates", "trilith image list"),
+    ("images", "trilith image list"),
     ("image import, image upload, image create, image fetch", "trilith image add NAME FILE"),
     ("image remove, image rm", "trilith image delete NAME"),
     ("version", "trilith --version"),

@@ -12,7 +12,7 @@ use trilith_core::node::diagnosis::table;
 use trilith_core::types::names::{BadValue, ImageName, size};
 
 use super::api::{Api, Reach, time};
-use crate::cluster::config;
+use super::show::{Output, print};
 use crate::exit::{self, Exit};
 use crate::progress::Progress;
 use crate::terminal::confirmed;
@@ -26,7 +26,7 @@ const IMAGES: &str = "/v1/images";
 pub(crate) enum Command {
     Add(AddOptions),
     /// List all images.
-    List(ListOptions),
+    List(Output),
     /// Show everything about an image.
     Show(OneOptions),
     /// Delete an image. VMs that were created from it stay.
@@ -36,9 +36,9 @@ pub(crate) enum Command {
 /// Add an image from a file or a web server.
 ///
 /// The file is the disk of a VM in the format raw, qcow2, VMDK or VHDX, such as
-/// the cloud images that most Linux distributions publish. This computer
-/// downloads it and sends it to the cluster, so the nodes need no access to the
-/// Internet.
+/// the cloud images that most Linux distributions publish, or an ISO image. This
+/// computer downloads it and sends it to the cluster, so the nodes need no
+/// access to the Internet.
 #[derive(Debug, Args)]
 pub(crate) struct AddOptions {
     /// Name of the new image, such as `debian-13`.
@@ -50,15 +50,6 @@ pub(crate) struct AddOptions {
     #[command(flatten)]
     checksum: Checksum,
     /// Print the image in JSON.
-    #[arg(long)]
-    json: bool,
-    #[command(flatten)]
-    reach: Reach,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct ListOptions {
-    /// Print JSON.
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -127,15 +118,6 @@ fn delete(api: &mut Api, options: &DeleteOptions) -> Result<Exit> {
     }
     api.delete(&path(name))?;
     if *json { print(&image, true, full) } else { Ok(Exit::Ok) }
-}
-
-fn print<T: serde::Serialize + ?Sized>(
-    it: &T,
-    json: bool,
-    text: impl Fn(&T) -> String,
-) -> Result<Exit> {
-    config::print(&if json { serde_json::to_string_pretty(it)? + "\n" } else { text(it) })?;
-    Ok(Exit::Ok)
 }
 
 /// Formats images as a table.

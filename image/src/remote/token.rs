@@ -169,7 +169,7 @@ fn name(text: &str) -> Result<TokenName, BadValue> {
 }
 
 /// Parses a length of time on the command line, as in the cluster file.
-fn period(text: &str) -> Result<Period, String> {
+pub(super) fn period(text: &str) -> Result<Period, String> {
     serde_json::from_value(text.into()).map_err(|error| error.to_string())
 }
 

@@ -2,12 +2,16 @@
 
 mod console; // the serial console
 mod create; // new VMs
+pub(super) mod description; // options for new VMs
 mod follow; // waits for states
 pub(super) mod moves; // moves to other nodes
 mod names; // names on the command line
+mod screen; // screen and keyboard
 mod set; // changes of VMs that exist
+mod settings; // options for new and changed VMs
 mod snapshots; // snapshots
-mod text; // VMs as text
+pub(super) mod text; // VMs as text
+mod trash; // deleted VMs
 
 use std::collections::BTreeMap;
 
@@ -15,15 +19,15 @@ use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use hyper::Method;
 use serde_json::json;
-use trilith_core::cluster::vms::api::{ChangeVm, NodeList, ViewState, VmList, VmView};
+use trilith_core::cluster::vms::api::{ChangeVm, NodeList, VmList, VmView};
 use trilith_core::types::names::{LabelKey, LabelValue, VmName};
 use trilith_core::types::vms::Power;
 use url::form_urlencoded;
 
 use super::api::{Api, Reach};
+use super::show::Output;
 use crate::cluster::config;
 use crate::exit::{self, Exit};
-use crate::terminal::confirmed;
 use follow::{Goal, Outcome, follow};
 
 /// The path of all VMs in the API.
@@ -32,7 +36,8 @@ const VMS: &str = "/v1/vms";
 /// Create, show and control VMs.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    Create(create::Options),
+    Create(Box<create::Options>),
+    Clone(Box<create::CloneOptions>),
     /// List all VMs.
     List(ListOptions),
     /// Show everything about a VM.
@@ -49,16 +54,33 @@ pub(crate) enum Command {
     /// The OS of a VM is asked to shut down. If it has not done so after 90
     /// seconds, its power is cut.
     Restart(StopOptions),
+    /// Press the reset button of VMs. Data that the OS has not written yet are lost.
+    Reset(Several),
+    /// Stop the CPUs of VMs. Their memory stays on their nodes.
+    Suspend(Several),
+    /// Let suspended VMs continue.
+    Resume(Several),
     Move(moves::Options),
+    Balance(moves::BalanceOptions),
     Console(console::Options),
-    Set(set::Options),
+    Screen(screen::Options),
+    /// Type the text from standard input on the keyboard of a VM.
+    ///
+    /// This pastes text where there is no clipboard, as in an installer. The OS
+    /// of the VM must use the US keyboard layout.
+    Type(screen::Vm),
+    Set(Box<set::Options>),
     Rename(set::RenameOptions),
     Snapshot(snapshots::TakeOptions),
     /// List the snapshots of a VM.
     Snapshots(ShowOptions),
     Rollback(snapshots::RollbackOptions),
     DeleteSnapshot(snapshots::DeleteOptions),
-    Delete(DeleteOptions),
+    Delete(trash::DeleteOptions),
+    /// List the deleted VMs that can be restored.
+    Trash(Output),
+    Undelete(trash::UndeleteOptions),
+    Purge(trash::PurgeOptions),
 }
 
 #[derive(Debug, Args)]
@@ -110,22 +132,11 @@ pub(crate) struct StopOptions {
     now: bool,
 }
 
-/// Delete VMs with their disks.
-///
-/// Running VMs lose their power. Nothing of a deleted VM can be restored.
-#[derive(Debug, Args)]
-pub(crate) struct DeleteOptions {
-    #[command(flatten)]
-    several: Several,
-    /// Do not ask for a confirmation.
-    #[arg(long)]
-    yes: bool,
-}
-
 /// Runs a command.
 pub(crate) fn run(command: &Command) -> Result<Exit> {
     match command {
         Command::Create(options) => create::run(options),
+        Command::Clone(options) => create::clone(options),
         Command::List(options) => list(options),
         Command::Show(options) => show(options),
         Command::Start(several) => {
@@ -138,6 +149,12 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
         Command::Restart(StopOptions { several, now }) => {
             several.carry_out(|api, vms| several.restart(api, vms, *now))
         }
+        Command::Reset(several) => several.control("reset"),
+        Command::Suspend(several) => several.control("suspend"),
+        Command::Resume(several) => several.control("resume"),
+        Command::Balance(options) => moves::balance(options),
+        Command::Screen(options) => screen::show(options),
+        Command::Type(vm) => screen::paste(vm),
         Command::Move(options) => moves::run(options),
         Command::Console(options) => console::run(options),
         Command::Set(options) => set::run(options),
@@ -146,7 +163,10 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
         Command::Snapshots(options) => snapshots::list(options),
         Command::Rollback(options) => snapshots::roll_back(options),
         Command::DeleteSnapshot(options) => snapshots::delete(options),
-        Command::Delete(options) => options.several.carry_out(|api, vms| options.delete(api, vms)),
+        Command::Delete(options) => trash::delete(options),
+        Command::Trash(output) => trash::list(output),
+        Command::Undelete(options) => trash::undelete(options),
+        Command::Purge(options) => trash::purge(options),
     }
 }
 
@@ -230,11 +250,15 @@ impl Several {
             }
             return self.switch(api, vms, Power::On);
         }
-        let restart = |vm: VmView| {
-            api.change(&Method::POST, &format!("{}/restart", path(&vm.name)), &json!({}))
-        };
-        let vms: Vec<VmView> = vms.into_iter().map(restart).collect::<Result<_>>()?;
+        let vms = post(api, &vms, "restart")?;
         self.finish(api, vms, Goal::Running)
+    }
+
+    /// Resets, suspends or resumes VMs.
+    fn control(&self, verb: &str) -> Result<Exit> {
+        self.carry_out(|api, vms| {
+            post(api, &vms, verb).and_then(|vms| self.finish(api, vms, Goal::Changed))
+        })
     }
 
     /// Waits for the VMs unless the command returns at once, and prints them.
@@ -247,29 +271,11 @@ impl Several {
     }
 }
 
-impl DeleteOptions {
-    fn delete(&self, api: &mut Api, vms: Vec<VmView>) -> Result<Exit> {
-        if !self.yes {
-            for vm in &vms {
-                eprintln!("{}", text::loss(vm));
-            }
-            if !confirmed("These VMs and their disks will be deleted.")? {
-                exit::note("nothing is deleted");
-                return Ok(Exit::Failed);
-            }
-        }
-        for vm in vms.iter().filter(|vm| vm.state != ViewState::Deleting) {
-            api.delete(&path(&vm.name))?;
-        }
-        let Several { detach, json, .. } = self.several;
-        let Outcome { vms, failed } = if detach {
-            Outcome { vms, failed: Vec::new() }
-        } else {
-            follow(api, vms, Goal::Gone)?
-        };
-        // A table of VMs that no longer exist would help nobody.
-        if json || !failed.is_empty() { end(vms, &failed, json) } else { Ok(Exit::Ok) }
-    }
+/// Requests an action for each VM, and returns them with their new states.
+fn post(api: &mut Api, vms: &[VmView], verb: &str) -> Result<Vec<VmView>> {
+    let post =
+        |vm: &VmView| api.change(&Method::POST, &format!("{}/{verb}", path(&vm.name)), &json!({}));
+    vms.iter().map(post).collect()
 }
 
 /// Changes the power of VMs, and returns them with their new states.
@@ -299,7 +305,7 @@ fn path(name: &VmName) -> String {
 }
 
 /// Parses the name of a single VM.
-fn one(name: &str) -> Result<VmName, String> {
+pub(super) fn one(name: &str) -> Result<VmName, String> {
     VmName::try_from(name.to_owned()).map_err(|error| format!("{name:?}: {error}"))
 }
 
@@ -313,6 +319,8 @@ fn label(text: &str) -> Result<(LabelKey, LabelValue), String> {
 
 #[cfg(test)]
 mod tests {
+    use trilith_core::cluster::vms::api::ViewState;
+
     use super::*;
 
     /// A VM in a state.

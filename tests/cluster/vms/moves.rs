@@ -48,6 +48,9 @@ fn a_drained_node_gets_no_vms(lab: &Lab) -> Result<()> {
     ensure!(format!("{refused:#}").contains("is drained"), "{refused:#}");
     trilith(lab, &format!("node {NODE} undrain"))?;
     ensure!(!list()?.contains("is drained") && create()?.contains(&shown));
+    trilith(lab, "vm balance")?;
+    ensure!(there(lab)?.len() == 1, "the group is not spread again: {:?}", vms(lab)?);
+    ensure!(trilith(lab, "vm balance --plan")? == "no VMs to move\n");
     Ok(())
 }
 

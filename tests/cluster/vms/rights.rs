@@ -20,7 +20,12 @@ fn the_holder_of_a_token_has_its_role(lab: &Lab, file: &Path) -> Result<()> {
     let holder = |line: &str| trilith(lab, &format!("{line} --operator {file}"));
     holder("vm stop --now c1")?;
     holder("vm start c1")?;
-    for line in ["vm delete --yes c1", "image delete --yes counter", "token revoke ci"] {
+    for line in [
+        "vm delete --yes c1",
+        "vm delete --yes --purge c1",
+        "image delete --yes counter",
+        "token revoke ci",
+    ] {
         refused(holder(line), "token:ci has the role user")?;
     }
     refused(holder("node n1 status"), "needs an operator certificate")?;

@@ -2,13 +2,13 @@
 
 use std::time::Instant;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use trilith_core::cluster::vms::api::VmView;
 use trilith_core::cluster::vms::snapshots::Snapshot;
 use trilith_core::cluster::vms::storage::PROGRAM;
 use trilith_tests::lab::Lab;
 
-use super::{LIKE, count, trilith, vm};
+use super::{LIKE, count, refused, trilith, vm};
 use crate::say;
 
 /// A VM runs, gets a snapshot, more disks and another name, and is deleted together with a snapshot.
@@ -20,7 +20,7 @@ pub(super) fn disks_return_to_a_snapshot_and_grow(lab: &Lab) -> Result<()> {
     count(lab, "s1")?;
     refused(lab, "vm snapshot s1 first", "already")?;
     refused(lab, "vm rollback --yes s1 first", "trilith vm stop s1")?;
-    refused(lab, "vm set s1 --cpus 2", "trilith vm stop s1")?;
+    refused(lab, "vm set s1 --memory 8MiB", "trilith vm stop s1")?;
     trilith(lab, "vm set s1 --label kind=test")?;
 
     trilith(lab, "vm stop --now s1")?;
@@ -53,7 +53,7 @@ pub(super) fn disks_return_to_a_snapshot_and_grow(lab: &Lab) -> Result<()> {
     trilith(lab, "vm delete-snapshot --yes s2 first")?;
     let left: Vec<Snapshot> = serde_json::from_str(&trilith(lab, "vm snapshots --json s2")?)?;
     ensure!(left.len() == 1 && left[0].volumes.len() == 3, "{left:?}");
-    trilith(lab, "vm delete --yes s2")?;
+    trilith(lab, "vm delete --yes --purge s2")?;
     let found = lab.node("n1")?.shell(&format!(
         "timeout 60 rbd group ls machines; timeout 60 rbd ls machines | grep {} || true",
         off.id
@@ -62,15 +62,8 @@ pub(super) fn disks_return_to_a_snapshot_and_grow(lab: &Lab) -> Result<()> {
     Ok(())
 }
 
-/// Runs a command that must fail with a message that contains this text.
-fn refused(lab: &Lab, line: &str, why: &str) -> Result<()> {
-    let Err(error) = trilith(lab, line) else { bail!("`trilith {line}` was not refused") };
-    ensure!(format!("{error:#}").contains(why), "{error:#}");
-    Ok(())
-}
-
 /// The digests of the first MiB of both disks.
-fn content(lab: &Lab, vm: &VmView) -> Result<(String, String)> {
+pub(super) fn content(lab: &Lab, vm: &VmView) -> Result<(String, String)> {
     let digest = |disk: &str| -> Result<String> {
         let export = format!("{PROGRAM} libvirt export vm-{}-{disk} 2>/dev/null", vm.id);
         let text = lab.node("n1")?.shell(&format!("{export} | head -c 1048576 | sha256sum"))?;

@@ -1,5 +1,5 @@
 //! Extends the crate `virt` (0.4.3) for libvirt: events about VMs and secrets, the end of a connection, secret values
-//! that are wiped from memory, and the end of a job.
+//! that are wiped from memory, the end of a job, limits, and the guest agent.
 //!
 //! The `unsafe` code is a few calls of C functions with callbacks, each with the reason why it is sound.
 
@@ -14,6 +14,9 @@ use virt::event::{event_register_default_impl, event_run_default_impl};
 use virt::secret::Secret;
 use virt::sys;
 use zeroize::{Zeroize as _, Zeroizing};
+
+pub mod guest; // the guest agent in a VM
+pub mod limits; // limits of a running VM
 
 /// An event from libvirt.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -292,8 +295,12 @@ fn what(event: c_int, detail: c_int) -> &'static str {
 /// Aborts the present job of a VM, such as its migration to another node. The VM stays as it was before.
 pub fn abort_job(machine: &Domain) -> Result<(), Error> {
     // SAFETY: the VM's object is valid as long as it is borrowed.
-    let code = unsafe { sys::virDomainAbortJob(machine.as_ptr()) };
-    if code == 0 { Ok(()) } else { Err(Error::last_error()) }
+    done(unsafe { sys::virDomainAbortJob(machine.as_ptr()) })
+}
+
+/// The result of a call that returns a negative number after an error.
+fn done(code: c_int) -> Result<(), Error> {
+    if code < 0 { Err(Error::last_error()) } else { Ok(()) }
 }
 
 /// Reads the value of a secret. libvirt's own copy is wiped and freed; [`Secret::get_value`] keeps one in memory

@@ -13,16 +13,20 @@ use utoipa::ToSchema;
 use crate::cluster::drain::Progress;
 use crate::types::names::{ImageName, NodeId, NodeName, Sha256, VmId, VmName};
 use crate::types::status::hosting::Hosting;
-use crate::types::vms::{Power, Seen, Spec};
+use crate::types::vms::live::Control;
+use crate::types::vms::{Power, Seen, Spec, is_default};
 
 pub mod api; // requests and answers of the API
 pub mod decision; // what the controller does next
+pub mod format; // records that older releases cannot handle
 pub mod image_file; // the format of an uploaded disk image
 pub mod moves; // requests to move VMs, and drained nodes
 pub mod placement; // the node for each VM
 pub mod seed; // the files with which cloud-init sets up a VM
 pub mod snapshots; // snapshots of VMs
 pub mod storage; // commands to the program that changes volumes
+pub mod tasks; // changes with their progress and results
+pub mod templates; // saved options for new VMs
 
 /// Root of the records in ZooKeeper. The nodes below it:
 ///
@@ -31,6 +35,8 @@ pub mod storage; // commands to the program that changes volumes
 /// | `records/ID` | [`Vm`] | coordinators |
 /// | `names/NAME` | the ID of the VM with this name | coordinators |
 /// | `images/NAME` | [`Image`] | coordinators |
+/// | `templates/NAME` | [`Template`](templates::Template) | coordinators |
+/// | `tasks/ID` | [`Task`](tasks::Task) | coordinators |
 /// | `tokens/NAME` | [`Token`](super::access::tokens::Token) | coordinators |
 /// | `revoked/NAME` | [`RevokedOperator`](super::access::operators::RevokedOperator) | coordinators |
 /// | `nodes/ID` | [`NodeVms`] | this node |
@@ -43,7 +49,7 @@ pub const TREE: &str = "/trilith/vms";
 /// The set of the nodes that are drained.
 pub const DRAINED: &str = "/trilith/vms/drained";
 
-/// The format of new records.
+/// The format of new records. That of a VM can be higher: see [`mod@format`].
 pub const FORMAT: u16 = 1;
 
 /// The record of a VM.
@@ -81,9 +87,59 @@ pub struct Vm {
     /// Notes of the controller; a new VM has none.
     #[serde(default, skip_serializing_if = "decision::History::is_empty")]
     pub history: decision::History,
+    /// Requests to it while it runs.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub control: Control,
+    /// The VM that it is a clone of, until its volumes exist.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<Origin>,
+    /// The time until which a deleted VM stays in the trash, in seconds since 1970-01-01 UTC. [`PURGED`]: its removal may
+    /// have begun. A VM with this field has no entry in `names`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kept_until: Option<u64>,
+}
+
+/// The value of [`Vm::kept_until`] from which on a VM cannot be restored.
+pub const PURGED: u64 = 0;
+
+/// The VM from which a clone gets its volumes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Origin {
+    /// Its ID.
+    #[schema(value_type = String)]
+    pub vm: VmId,
+    /// The number of its disks.
+    pub disks: usize,
 }
 
 impl Vm {
+    /// A new VM that should run on this node, without creator and time.
+    pub fn new(id: VmId, name: VmName, spec: Spec, node: NodeId) -> Self {
+        Self {
+            format: FORMAT,
+            id,
+            name,
+            spec,
+            power: Power::On,
+            place: Place { node, start: None, starts: 0 },
+            volumes: Volumes::Wanted,
+            created: 0,
+            creator: String::new(),
+            moving: None,
+            snapshot: None,
+            problem: None,
+            history: decision::History::default(),
+            control: Control::default(),
+            origin: None,
+            kept_until: None,
+        }
+    }
+
+    /// Whether it is in the trash: it was deleted, its QEMU has ended, and its name is free.
+    pub fn is_in_trash(&self) -> bool {
+        self.kept_until.is_some() && self.place.start.is_none()
+    }
+
     /// Whether it is off, and no node may start it.
     pub fn is_off(&self) -> bool {
         self.place.start.is_none() && self.power != Power::On
@@ -148,6 +204,9 @@ pub struct Image {
 /// What a node reports about its VMs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeVms {
+    /// The newest format of a VM's record that it can handle; 0 from releases that know only the first one.
+    #[serde(default)]
+    pub format: u16,
     /// Its short name.
     #[schema(value_type = String)]
     pub name: NodeName,

@@ -11,6 +11,7 @@ use roxmltree::{Document, Node};
 use crate::types::status::hosting::Vm;
 
 pub mod definition; // the definition of a VM for libvirt
+pub mod live; // changes of running VMs
 pub mod orders; // starts and stops the VMs that the controller has ordered
 #[cfg(test)]
 mod tests;

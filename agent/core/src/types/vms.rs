@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::types::names::{ImageName, LabelKey, LabelValue, NodeName, VmId, VmName};
+use live::{Control, Live};
+
+pub mod live; // requests to a running VM, and its answers
 
 /// The file in which `trilith-controller` writes the [`Orders`] for the agent of its node, in JSON.
 pub const ORDERS: &str = "/run/trilith-controller/vms.json";
@@ -41,6 +44,78 @@ pub struct Spec {
     /// Where the VM may run.
     #[serde(default, skip_serializing_if = "Placement::is_empty")]
     pub placement: Placement,
+    /// Whether UEFI starts only systems that Microsoft or Debian have signed. It is chosen when the VM is created.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub secure_boot: bool,
+    /// The image in the CD drive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub iso: Option<ImageName>,
+    /// The devices from which the VM tries to boot, in this order; empty: the first disk, then the CD.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub boot: Vec<Boot>,
+    /// Limits of the disks.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub limits: Limits,
+    /// Text for people. Every role can read it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub notes: String,
+}
+
+impl Spec {
+    /// A VM with UEFI and without devices. `memory` is in bytes.
+    pub fn new(cpus: u16, memory: u64) -> Self {
+        Self {
+            cpus,
+            memory,
+            disks: Vec::new(),
+            nics: Vec::new(),
+            firmware: Firmware::default(),
+            labels: BTreeMap::new(),
+            placement: Placement::default(),
+            secure_boot: false,
+            iso: None,
+            boot: Vec::new(),
+            limits: Limits::default(),
+            notes: String::new(),
+        }
+    }
+
+    /// Whether both descriptions give the same definition for libvirt.
+    pub fn has_hardware_of(&self, other: &Self) -> bool {
+        let Self { labels, placement, notes, .. } = other.clone();
+        Self { labels, placement, notes, ..self.clone() } == *other
+    }
+
+    /// The images of the disks and of the CD.
+    pub fn images(&self) -> impl Iterator<Item = &ImageName> {
+        self.disks.iter().filter_map(|disk| disk.image.as_ref()).chain(&self.iso)
+    }
+}
+
+/// Whether a value is the default of its type, which records leave out.
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+/// A device from which a VM can boot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Boot {
+    /// The first disk.
+    Disk,
+    /// The CD drive.
+    Cd,
+}
+
+/// Limits of a VM. 0 is no limit.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct Limits {
+    /// Reads and writes per second, for each disk.
+    pub iops: u32,
+    /// Bytes read and written per second, for each disk.
+    pub bandwidth: u64,
 }
 
 fn one() -> u16 {
@@ -88,6 +163,9 @@ pub struct Placement {
     /// Name of a group of VMs that run on different nodes as far as possible.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub spread: Option<String>,
+    /// Name of a group of VMs that run on the same node as far as possible.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub together: Option<String>,
     /// Labels that the node must have.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[schema(value_type = BTreeMap<String, String>)]
@@ -141,6 +219,12 @@ pub struct Order {
     pub power: Power,
     /// Its description.
     pub spec: Spec,
+    /// Requests to the running VM.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub control: Control,
+    /// The snapshot that waits until the file systems of the VM are frozen.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub freeze: Option<String>,
 }
 
 /// A VM as its node sees it.
@@ -151,15 +235,25 @@ pub struct Seen {
     /// Its state.
     #[serde(flatten)]
     pub state: RunState,
+    /// Details while it runs.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub live: Live,
+}
+
+impl Seen {
+    /// The state of a start, without details.
+    pub fn new(start: u64, state: RunState) -> Self {
+        Self { start, state, live: Live::default() }
+    }
 }
 
 /// State of a VM on a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "state", rename_all = "lowercase")]
 pub enum RunState {
-    /// QEMU runs, and so does the VM.
+    /// QEMU runs, and so does the VM unless a person has suspended it.
     Running,
-    /// QEMU runs, and the VM is paused.
+    /// QEMU runs, and the VM is paused: it arrives from another node, or waits after an error.
     Paused,
     /// QEMU has ended.
     Ended {
@@ -209,6 +303,11 @@ pub const CONSOLES: &str = "/run/trilith-vms";
 /// no folder on a node to which the VM moves.
 pub fn console(vm: &VmId) -> String {
     format!("{CONSOLES}/{vm}.sock")
+}
+
+/// The socket with the screen of a VM (VNC), on its node.
+pub fn screen(vm: &VmId) -> String {
+    format!("{CONSOLES}/{vm}.vnc")
 }
 
 /// Names of the volumes of VMs and images in Ceph.

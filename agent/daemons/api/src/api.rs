@@ -1,19 +1,24 @@
 //! The data that all routes share: the settings of the node, and access to the records.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use axum::http::Uri;
 use axum::http::uri::PathAndQuery;
+use serde::Serialize;
+use tokio::sync::watch;
 use trilith_core::cluster::vms::Vm;
-use trilith_core::cluster::vms::api::VmView;
+use trilith_core::cluster::vms::api::check::Known;
+use trilith_core::cluster::vms::api::events::Log;
 use trilith_core::cluster::vms::api::view::{Nodes, Revision};
+use trilith_core::cluster::vms::api::{Fault, VmView};
+use trilith_core::cluster::vms::tasks::Task;
 use trilith_core::node::render::api::settings::{NodeEntry, Settings};
 use trilith_core::node::render::records::{Accounts, WRITER};
-use trilith_core::types::names::{ImageName, NodeId, NodeName, VmId};
-use trilith_zookeeper::{Access, Versioned};
+use trilith_core::types::names::{ImageName, NodeId, NodeName};
+use trilith_zookeeper::{Access, Change, Versioned, data};
 
 use crate::claims::Claims;
 use crate::failure::Failure;
@@ -30,8 +35,10 @@ pub(crate) struct Api {
     /// The release of the node.
     pub(crate) release: Option<String>,
     pub(crate) records: Handle,
-    /// The serial consoles that are open.
-    pub(crate) consoles: Claims<VmId>,
+    /// The changes of all objects.
+    pub(crate) events: watch::Sender<Log>,
+    /// The consoles that are open, by their sockets.
+    pub(crate) consoles: Claims<String>,
     /// The images that are being added.
     pub(crate) uploads: Claims<ImageName>,
     names: BTreeMap<NodeId, NodeName>,
@@ -44,7 +51,15 @@ impl Api {
     pub(crate) fn new(settings: Settings, release: Option<String>, records: Handle) -> Shared {
         let names = settings.nodes.iter().map(|(id, node)| (*id, node.name.clone())).collect();
         let (consoles, uploads) = (Claims::new(CONSOLES), Claims::new(UPLOADS));
-        Arc::new(Self { settings, release, records, consoles, uploads, names })
+        Arc::new(Self {
+            settings,
+            release,
+            records,
+            events: watch::Sender::default(),
+            consoles,
+            uploads,
+            names,
+        })
     }
 
     /// The present records.
@@ -54,13 +69,43 @@ impl Api {
 
     /// A VM with its present state.
     pub(crate) fn view(&self, records: &Records, vm: &Versioned<Vm>) -> VmView {
-        let Records { nodes: reports, alive, .. } = records;
-        VmView::new(&vm.value, revision(vm), Nodes { names: &self.names, reports, alive })
+        VmView::new(&vm.value, revision(vm), self.nodes(records))
     }
 
-    /// The names of all nodes.
-    pub(crate) fn node_names(&self) -> BTreeSet<NodeName> {
-        self.names.values().cloned().collect()
+    /// A task with its present progress.
+    pub(crate) fn task(&self, records: &Records, task: &Task) -> Task {
+        task.advanced(|id| Some(&records.vm(id)?.value), self.nodes(records))
+    }
+
+    /// The nodes with their reports.
+    pub(crate) fn nodes<'a>(&'a self, records: &'a Records) -> Nodes<'a> {
+        Nodes { names: &self.names, reports: &records.nodes, alive: &records.alive }
+    }
+
+    /// Refuses a request if `check` finds wrong values, given the images and nodes of the cluster.
+    pub(crate) fn check(
+        &self,
+        records: &Records,
+        check: impl FnOnce(Known<'_>) -> Vec<Fault>,
+    ) -> Result<(), Failure> {
+        let images = records.images.iter().map(|(name, image)| (name.clone(), image.value.clone()));
+        let (images, nodes) = (images.collect(), self.names.values().cloned().collect());
+        let faults = check(Known { images: &images, nodes: &nodes });
+        if faults.is_empty() { Ok(()) } else { Err(Failure::wrong(faults)) }
+    }
+
+    /// The change that replaces this version of an entry, or creates the entry if there is no version.
+    pub(crate) fn put(&self, path: String, value: &impl Serialize, version: Option<i32>) -> Change {
+        let data = data(value);
+        match version {
+            Some(version) => Change::Replace { path, data, version },
+            None => Change::Create { path, data, access: self.access(), ephemeral: false },
+        }
+    }
+
+    /// Whether this node is a coordinator.
+    pub(crate) fn is_coordinator(&self) -> bool {
+        self.settings.nodes.get(&self.settings.node).is_some_and(|node| node.coordinator)
     }
 
     /// The node with this name.
@@ -70,8 +115,7 @@ impl Api {
 
     /// Permits a change on a coordinator. Other nodes have no account to change records, so they refer to one.
     pub(crate) fn may_change(&self, uri: &Uri) -> Result<(), Failure> {
-        let own = self.settings.nodes.get(&self.settings.node);
-        if own.is_some_and(|node| node.coordinator) {
+        if self.is_coordinator() {
             return Ok(());
         }
         let records = self.records()?;
@@ -88,7 +132,7 @@ impl Api {
     }
 
     /// The access list of a new record: coordinators may change it, and every node may read it.
-    pub(crate) fn access(&self) -> Vec<Access> {
+    fn access(&self) -> Vec<Access> {
         let accounts = self.settings.accounts.iter();
         let accounts = accounts.flat_map(Accounts::all);
         let access = accounts.map(|(name, password)| Access::Account {

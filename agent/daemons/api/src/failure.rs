@@ -30,6 +30,11 @@ impl Failure {
         Self::Refused { status, detail: detail.into(), faults: Vec::new() }
     }
 
+    /// The request is wrong outside of its JSON.
+    pub(crate) fn bad(detail: impl Into<String>) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, detail)
+    }
+
     /// The request contains wrong values.
     pub(crate) fn wrong(faults: Vec<Fault>) -> Self {
         let detail = "the request has wrong values".to_owned();

@@ -13,6 +13,7 @@ use trilith_core::node::services::owned::api::SECRETS;
 
 mod access; // who may do what, and the log of changes
 mod api; // data that all routes share
+mod call; // a request that changes records
 mod claims; // things that only one request may use at a time
 mod door; // the TLS listener
 mod failure; // errors as answers

@@ -15,6 +15,8 @@ use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 use trilith_core::cluster::access::operators::RevokedOperator;
 use trilith_core::cluster::access::tokens::Token;
+use trilith_core::cluster::vms::tasks::Task;
+use trilith_core::cluster::vms::templates::Template;
 use trilith_core::cluster::vms::{DRAINED, Image, NodeVms, TREE, Vm};
 use trilith_core::node::render::api::settings::Settings;
 use trilith_core::node::services::owned::api::SECRETS;
@@ -35,7 +37,15 @@ const QUEUE: usize = 64;
 /// All records, as of one moment.
 #[derive(Debug, Default)]
 pub(crate) struct Records {
+    /// The number of the last transaction that has changed them.
+    pub(crate) transaction: i64,
+    /// The VMs, without those in the trash.
     pub(crate) vms: BTreeMap<VmId, Versioned<Vm>>,
+    pub(crate) trash: BTreeMap<VmId, Versioned<Vm>>,
+    /// The tasks, by their IDs.
+    pub(crate) tasks: BTreeMap<String, Versioned<Task>>,
+    /// The templates, by their names.
+    pub(crate) templates: BTreeMap<String, Versioned<Template>>,
     pub(crate) images: BTreeMap<ImageName, Versioned<Image>>,
     pub(crate) tokens: BTreeMap<TokenName, Versioned<Token>>,
     /// The people whose certificates are revoked, by their names.
@@ -124,6 +134,11 @@ impl Handle {
         self.state.borrow().clone()
     }
 
+    /// Waits until the records have changed since the last call. Returns false if they never change again.
+    pub(crate) async fn changed(&mut self) -> bool {
+        self.state.changed().await.is_ok()
+    }
+
     /// Waits until the records match a condition, or until this time has passed.
     pub(crate) async fn wait(&self, patience: Duration, matches: impl Fn(&State) -> bool + Send) {
         let mut state = self.state.clone();
@@ -208,6 +223,8 @@ impl Records {
     fn of(cache: &Cache) -> Self {
         let folder = |name: &str| format!("{TREE}/{name}");
         let vms = cache.all::<Vm>(&folder("records")).into_values();
+        let (trash, vms) =
+            vms.map(|vm| (vm.value.id.clone(), vm)).partition(|(_, vm)| vm.value.is_in_trash());
         let images = cache.all::<Image>(&folder("images")).into_values();
         let tokens = cache.all::<Token>(&folder("tokens")).into_values();
         let node = |(name, node): (String, Versioned<NodeVms>)| {
@@ -217,7 +234,11 @@ impl Records {
         let nodes: BTreeMap<NodeId, NodeVms> = nodes.collect();
         let lives = |id: &NodeId| cache.contains(&path("nodes", format_args!("{id}/alive")));
         Self {
-            vms: vms.map(|vm| (vm.value.id.clone(), vm)).collect(),
+            transaction: cache.transaction(),
+            vms,
+            trash,
+            tasks: cache.all(&folder("tasks")),
+            templates: cache.all(&folder("templates")),
             images: images.map(|image| (image.value.name.clone(), image)).collect(),
             tokens: tokens.map(|token| (token.value.name.clone(), token)).collect(),
             revoked: cache.all(&folder("revoked")),
@@ -226,6 +247,11 @@ impl Records {
             places: cache.get(&places_path()).ok().flatten(),
             drained: cache.get(DRAINED).ok().flatten(),
         }
+    }
+
+    /// A VM, also one in the trash.
+    pub(crate) fn vm(&self, id: &VmId) -> Option<&Versioned<Vm>> {
+        self.vms.get(id).or_else(|| self.trash.get(id))
     }
 
     /// Whether a node is drained.

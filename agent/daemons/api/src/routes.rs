@@ -7,6 +7,8 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::routing::get;
 use axum::{Router, middleware};
+use trilith_core::cluster::vms::api::Problem;
+use trilith_core::cluster::vms::api::events::Event;
 use utoipa::OpenApi as _;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -16,14 +18,17 @@ use crate::api::Shared;
 use crate::failure::Failure;
 
 mod about; // the cluster and this node
-mod document; // roles in the OpenAPI document
+mod document; // parts of the OpenAPI document that routes have in common
+pub(crate) mod events; // the stream of all changes
 mod images; // images
 mod nodes; // nodes with their capacity, and their drain
 mod operators; // people whose certificates are revoked
+mod tasks; // changes with their progress
+mod templates; // saved options for new VMs
 #[cfg(test)]
 mod tests;
 mod tokens; // tokens
-mod vms; // VMs
+pub(crate) mod vms; // VMs
 
 /// The description of the API in the OpenAPI document.
 const DESCRIPTION: &str = "\
@@ -35,7 +40,7 @@ status 307 and the URL of another node.";
 
 /// The general part of the OpenAPI document.
 #[derive(utoipa::OpenApi)]
-#[openapi(info(title = "Trilith", version = "1", description = DESCRIPTION))]
+#[openapi(info(title = "Trilith", version = "1", description = DESCRIPTION), components(schemas(Event, Problem)))]
 struct Document;
 
 /// The routes with their documentation.
@@ -45,6 +50,20 @@ fn documented() -> OpenApiRouter<Shared> {
         .routes(routes!(vms::list::list, vms::create::create))
         .routes(routes!(vms::list::get, vms::change::change, vms::change::delete))
         .routes(routes!(vms::change::restart))
+        .routes(routes!(vms::control::reset))
+        .routes(routes!(vms::control::suspend))
+        .routes(routes!(vms::control::resume))
+        .routes(routes!(vms::trash::put))
+        .routes(routes!(vms::trash::list))
+        .routes(routes!(vms::trash::restore))
+        .routes(routes!(vms::trash::purge))
+        .routes(routes!(vms::moves::balance))
+        .routes(routes!(vms::console::screen))
+        .routes(routes!(events::stream))
+        .routes(routes!(tasks::list))
+        .routes(routes!(tasks::get, tasks::cancel))
+        .routes(routes!(templates::list))
+        .routes(routes!(templates::get, templates::put, templates::delete))
         .routes(routes!(vms::moves::to_node))
         .routes(routes!(vms::console::console))
         .routes(routes!(vms::snapshots::list, vms::snapshots::take))
@@ -71,6 +90,9 @@ pub(crate) fn all(api: Shared) -> Router {
     routes
         .route("/v1/openapi.json", get(document))
         .fallback(|| async { Failure::new(StatusCode::NOT_FOUND, "there is no such path") })
+        .method_not_allowed_fallback(|| async {
+            Failure::new(StatusCode::METHOD_NOT_ALLOWED, "this path has other methods")
+        })
         .with_state(api)
         .layer(check)
 }

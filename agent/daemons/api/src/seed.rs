@@ -1,6 +1,7 @@
 //! The volume from which cloud-init reads the first settings of a VM: a FAT file system with a few text files.
 
 use std::io::{self, Cursor, Write as _};
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -9,15 +10,19 @@ use tracing::warn;
 use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::api::{Fault, SeedRequest};
 use trilith_core::cluster::vms::seed::{LABEL, Seed, files};
-use trilith_core::cluster::vms::storage::Command;
+use trilith_core::cluster::vms::storage::{Command, only_seeds};
 use trilith_core::types::names::VmId;
 use trilith_core::types::vms::volumes;
 
+use crate::api::Shared;
 use crate::failure::Failure;
 use crate::programs;
 
 /// The size of the volume in bytes.
 const SIZE: usize = 1 << 20;
+
+/// The longest time between the first of these volumes and the transaction that creates their VMs.
+pub(crate) const LIMIT: Duration = Duration::from_secs(90);
 
 /// The commands that write the volumes of new VMs.
 pub(crate) fn commands(vms: &[Vm], request: &SeedRequest) -> Result<Vec<Command>, Failure> {
@@ -51,6 +56,35 @@ pub(crate) async fn remove(vms: &[VmId]) {
     if let Err(error) = programs::volumes(&commands).await {
         warn!("the volumes of VMs that were not created remain: {error}");
     }
+}
+
+/// Removes the volumes of VMs whose creation was interrupted. Runs after the start of this program, and after a creation
+/// whose result is unknown.
+pub(crate) async fn remove_leftovers(api: Shared) {
+    api.records.wait(Duration::MAX, Result::is_ok).await;
+    // A new cluster has no pool yet.
+    if !api.is_coordinator()
+        || api.records().is_ok_and(|it| it.images.is_empty() && it.vms.is_empty())
+    {
+        return;
+    }
+    let before = leftovers(&api).await.unwrap_or_default();
+    if before.is_empty() {
+        return;
+    }
+    // Another coordinator may be creating these VMs. It gives up within this time.
+    tokio::time::sleep(LIMIT * 2).await;
+    let mut left = leftovers(&api).await.unwrap_or_default();
+    left.retain(|vm| before.contains(vm));
+    remove(&left).await;
+}
+
+/// The VMs that have this volume and nothing else; `None`: Ceph or ZooKeeper does not answer.
+async fn leftovers(api: &Shared) -> Option<Vec<VmId>> {
+    let mut answers = programs::volumes(&[Command::List { prefix: "vm-".into() }]).await.ok()?;
+    let names: Vec<String> = serde_json::from_value(answers.pop()?).ok()?;
+    let records = api.records().ok()?;
+    Some(only_seeds(&names).into_iter().filter(|vm| records.vm(vm).is_none()).collect())
 }
 
 /// A file system with these files, without the zeros at its end. The same files give the same bytes: they have no times.

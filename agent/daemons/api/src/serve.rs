@@ -11,7 +11,7 @@ use trilith_core::node::services::owned::api::SECRETS;
 use crate::api::Api;
 use crate::door::Door;
 use crate::tls::{self, TlsError};
-use crate::{records, routes};
+use crate::{records, routes, seed};
 
 /// Runs until the program ends.
 ///
@@ -22,7 +22,10 @@ pub(crate) async fn run(settings: Settings) -> Result<Infallible, TlsError> {
     let own = settings.nodes.get(&settings.node);
     let addresses = own.map(|node| node.addresses.clone()).unwrap_or_default();
     let (handle, follower) = records::new(&settings);
-    let door = Door::new(tls, routes::all(Api::new(settings, release(), handle)));
+    let api = Api::new(settings, release(), handle);
+    tokio::spawn(routes::events::follow(Arc::clone(&api)));
+    tokio::spawn(seed::remove_leftovers(Arc::clone(&api)));
+    let door = Door::new(tls, routes::all(api));
     // Dropped, with all connections, when this function ends.
     let mut listeners = JoinSet::new();
     for ip in addresses {

@@ -28,6 +28,7 @@ mod agent; // what the agent sees
 mod lead; // decisions for all VMs, on the coordinator with the lock
 mod node; // orders for the agent, and the report of this node
 mod steps; // carries out what was decided
+mod tasks; // stores the results of tasks
 mod tree; // folders of the records, and who may change them
 mod work; // changes of volumes, which take time
 

@@ -1,75 +1,68 @@
-//! `trilith vm create`: creates VMs from an image.
+//! `trilith vm create` and `trilith vm clone`: create VMs from an image or from another VM.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use clap::builder::{PossibleValuesParser, TypedValueParser};
-use clap::{Args, value_parser};
+use clap::Args;
 use hyper::Method;
-use trilith_core::cluster::vms::Image;
-use trilith_core::cluster::vms::api::{CreateVms, SeedRequest, VmList};
-use trilith_core::types::names::{BadValue, ByteSize, ImageName, LabelKey, LabelValue};
+use trilith_core::cluster::vms::api::{CreateVms, SeedRequest, VmList, VmView};
+use trilith_core::cluster::vms::templates::TemplateOptions;
 use trilith_core::types::names::{NodeName, SshKey, VmName};
-use trilith_core::types::vms::{Disk, Firmware, Nic, Placement, Power, Spec, UPSTREAM};
+use trilith_core::types::vms::Power;
 
+use super::description::Description;
 use super::follow::{Goal, Outcome, follow};
-use super::{VMS, end, label, names, print};
-use crate::cluster::nodes;
+use super::settings::Settings;
+use super::{VMS, end, names, one, path, print};
 use crate::exit::{self, Exit};
-use crate::remote::api::{Api, Reach, is_missing};
+use crate::remote::api::{Api, Reach};
 
 /// Create VMs from an image, and wait until they run.
 ///
 /// The VMs are placed together: if there is no room for one of them, none is
 /// created. cloud-init in the image sets the host name and the SSH keys.
 /// `trilith image add` adds an image.
-#[expect(clippy::struct_excessive_bools, reason = "flags of a command line")]
 #[derive(Debug, Args)]
 pub(crate) struct Options {
+    #[command(flatten)]
+    description: Description,
+    #[command(flatten)]
+    new: New,
+}
+
+/// Create VMs with the disks of a VM that is off.
+///
+/// A clone shares the unchanged blocks, so it needs neither time nor space for
+/// a copy. It stays if the other VM is deleted. cloud-init gives it its own host
+/// name and SSH host keys.
+#[derive(Debug, Args)]
+pub(crate) struct CloneOptions {
+    /// Name of the VM to clone.
+    #[arg(value_parser = one)]
+    from: VmName,
+    /// File with further public SSH keys that may log in; may be repeated.
+    #[arg(long, value_name = "FILE")]
+    ssh_key: Vec<PathBuf>,
+    #[command(flatten)]
+    settings: Settings,
+    #[command(flatten)]
+    new: New,
+}
+
+#[expect(clippy::struct_excessive_bools, reason = "flags of a command line")]
+#[derive(Debug, Args)]
+struct New {
     /// Names of the VMs, which are also their host names; `web{01..20}` and
     /// `web{a,b}` stand for several.
     #[arg(required = true, value_name = "NAME")]
     names: Vec<String>,
-    /// Image that the first disk begins with.
-    #[arg(long, value_name = "IMAGE", value_parser = image)]
-    image: ImageName,
-    /// Number of CPUs.
-    #[arg(long, value_name = "NUMBER", default_value_t = 2, value_parser = value_parser!(u16).range(1..))]
-    cpus: u16,
-    /// Memory.
-    #[arg(long, value_name = "SIZE", default_value = "2GiB", value_parser = size)]
-    memory: ByteSize,
-    /// Size of a disk; the second one and further ones are empty [default: one
-    /// disk, as large as the image]
-    #[arg(long, value_name = "SIZE", value_parser = size)]
-    disk: Vec<ByteSize>,
-    /// File with public SSH keys that may log in; may be repeated.
-    #[arg(long, value_name = "FILE")]
-    ssh_key: Vec<PathBuf>,
     /// File with user data for cloud-init: a script, or settings in YAML.
     #[arg(long, value_name = "FILE")]
     user_data: Option<PathBuf>,
     /// File with the network configuration for cloud-init [default: DHCP]
     #[arg(long, value_name = "FILE")]
     network_config: Option<PathBuf>,
-    /// Firmware.
-    #[arg(long, default_value = "uefi", value_parser = firmware())]
-    firmware: Firmware,
-    /// Network of the VMs. On `upstream`, they are neighbours of the nodes.
-    #[arg(long, default_value = UPSTREAM, value_parser = PossibleValuesParser::new([UPSTREAM, "none"]))]
-    network: String,
-    /// Run the VMs on different nodes as far as possible, also apart from
-    /// earlier ones whose names differ only in the number.
-    #[arg(long)]
-    spread: bool,
-    /// ID or name of a node on which the VMs may run; may be repeated [default:
-    /// all nodes]
-    #[arg(long, value_name = "NODE")]
-    on: Vec<String>,
-    /// Label of the VMs; may be repeated.
-    #[arg(long, value_name = "KEY=VALUE", value_parser = label)]
-    label: Vec<(LabelKey, LabelValue)>,
     /// Do not start the VMs.
     #[arg(long)]
     stopped: bool,
@@ -86,91 +79,68 @@ pub(crate) struct Options {
     reach: Reach,
 }
 
-/// Runs the command.
-pub(super) fn run(options: &Options) -> Result<Exit> {
-    let names = match names::expand(&options.names) {
-        Ok(names) => names,
-        Err(reason) => return Ok(exit::usage(&reason)),
-    };
-    let seed = options.seed()?;
-    if seed.ssh_keys.is_empty() && seed.user_data.is_none() {
-        exit::note("without --ssh-key, nobody can log in to the VMs over SSH");
-    }
-    let mut api = match options.reach.open()? {
-        Ok(api) => api,
-        Err(exit) => return Ok(exit),
-    };
-    let on = match node_names(&options.on, &options.reach, &api) {
-        Ok(nodes) => nodes,
-        Err(reason) => return Ok(exit::usage(&reason)),
-    };
-    let placement = Placement {
-        spread: options.spread.then(|| group(&names)),
-        nodes: on,
-        ..Placement::default()
-    };
-    let spec = options.spec(options.disks(&mut api)?, placement);
-    let power = if options.stopped { Power::Off } else { Power::On };
-    let request = CreateVms { names, spec, seed, power };
-    let path = format!("{VMS}{}", if options.plan { "?plan=true" } else { "" });
-    let VmList { vms } = api.change(&Method::POST, &path, &request)?;
-    if options.plan || options.detach {
-        return print(&vms, options.json);
-    }
-    let goal = if options.stopped { Goal::Off } else { Goal::Running };
-    let Outcome { vms, failed } = follow(&mut api, vms, goal)?;
-    end(vms, &failed, options.json)
+/// Runs `trilith vm create`.
+pub(super) fn run(Options { description, new }: &Options) -> Result<Exit> {
+    let keys = description.keys()?;
+    new.create(&description.settings, None, |api, names, on| {
+        let options = description.resolve(api, &group(names), on, keys)?;
+        if options.ssh_keys.is_empty() && new.user_data.is_none() && options.spec.iso.is_none() {
+            exit::note("without --ssh-key, nobody can log in to the VMs over SSH");
+        }
+        Ok(options)
+    })
 }
 
-impl Options {
-    /// Reads the files for cloud-init.
-    fn seed(&self) -> Result<SeedRequest> {
-        let ssh_keys = self.ssh_key.iter().map(|path| keys(path)).collect::<Result<Vec<_>>>()?;
-        Ok(SeedRequest {
-            ssh_keys: ssh_keys.concat(),
-            user_data: self.user_data.as_deref().map(read).transpose()?,
-            network_config: self.network_config.as_deref().map(read).transpose()?,
+/// Runs `trilith vm clone`.
+pub(super) fn clone(CloneOptions { from, ssh_key, settings, new }: &CloneOptions) -> Result<Exit> {
+    let ssh_keys = all_keys(ssh_key)?;
+    new.create(settings, Some(from.clone()), |api, _, on| {
+        let VmView { mut spec, .. } = api.get(&path(from))?;
+        settings.apply(&mut spec, on);
+        Ok(TemplateOptions { spec, ssh_keys })
+    })
+}
+
+impl New {
+    /// Creates the VMs that `describe` returns for their names and their nodes.
+    fn create(
+        &self,
+        settings: &Settings,
+        from: Option<VmName>,
+        describe: impl FnOnce(&mut Api, &[VmName], &[NodeName]) -> Result<TemplateOptions>,
+    ) -> Result<Exit> {
+        let names = match names::expand(&self.names) {
+            Ok(names) => names,
+            Err(reason) => return Ok(exit::usage(&reason)),
+        };
+        let user_data = self.user_data.as_deref().map(read).transpose()?;
+        let network_config = self.network_config.as_deref().map(read).transpose()?;
+        self.reach.with(|api| {
+            let TemplateOptions { spec, ssh_keys } = match settings.nodes(&self.reach, api) {
+                Ok(on) => describe(api, &names, &on)?,
+                Err(reason) => return Ok(exit::usage(&reason)),
+            };
+            let seed = SeedRequest { ssh_keys, user_data, network_config };
+            let power = if self.stopped { Power::Off } else { Power::On };
+            self.send(api, &CreateVms { names, spec, seed, power, from })
         })
     }
 
-    /// Returns the disks. The first one begins with the image.
-    fn disks(&self, api: &mut Api) -> Result<Vec<Disk>> {
-        let mut sizes: Vec<u64> = self.disk.iter().map(|size| size.bytes()).collect();
-        if sizes.is_empty() {
-            match api.get::<Image>(&format!("/v1/images/{}", self.image)) {
-                Err(error) if is_missing(&error) => {
-                    bail!("there is no image {0}: `trilith image add {0} FILE` adds it", self.image)
-                }
-                image => sizes.push(image?.size),
-            }
+    fn send(&self, api: &mut Api, request: &CreateVms) -> Result<Exit> {
+        let path = format!("{VMS}{}", if self.plan { "?plan=true" } else { "" });
+        let VmList { vms } = api.change(&Method::POST, &path, request)?;
+        if self.plan || self.detach {
+            return print(&vms, self.json);
         }
-        let image = |place| (place == 0).then(|| self.image.clone());
-        let disks = sizes.into_iter().enumerate();
-        Ok(disks.map(|(place, size)| Disk { size, image: image(place) }).collect())
-    }
-
-    fn spec(&self, disks: Vec<Disk>, placement: Placement) -> Spec {
-        let networks = Some(&self.network).filter(|name| *name == UPSTREAM);
-        Spec {
-            cpus: self.cpus,
-            memory: self.memory.bytes(),
-            disks,
-            nics: networks.map(|name| Nic { network: name.clone() }).into_iter().collect(),
-            firmware: self.firmware,
-            labels: self.label.iter().cloned().collect(),
-            placement,
-        }
+        let goal = if self.stopped { Goal::Off } else { Goal::Running };
+        let Outcome { vms, failed } = follow(api, vms, goal)?;
+        end(vms, &failed, self.json)
     }
 }
 
-/// Returns the names of the nodes with these IDs or names.
-pub(super) fn node_names(
-    given: &[String],
-    reach: &Reach,
-    api: &Api,
-) -> Result<Vec<NodeName>, String> {
-    let (config, file) = (api.config(), reach.file());
-    given.iter().map(|one| Ok(nodes::find(config, file, one)?.name.clone())).collect()
+/// Reads the public SSH keys in several files.
+pub(super) fn all_keys(paths: &[PathBuf]) -> Result<Vec<SshKey>> {
+    Ok(paths.iter().map(|path| keys(path)).collect::<Result<Vec<_>>>()?.concat())
 }
 
 /// Returns the name of the group of VMs that run on different nodes: the first name without its number.
@@ -197,22 +167,6 @@ fn read(path: &Path) -> Result<String> {
     fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
 }
 
-/// Parses the name of an image on the command line.
-fn image(name: &str) -> Result<ImageName, BadValue> {
-    ImageName::try_from(name.to_owned())
-}
-
-/// Parses a size on the command line, as in the cluster file.
-pub(super) fn size(text: &str) -> Result<ByteSize, String> {
-    serde_json::from_value(text.into()).map_err(|error| error.to_string())
-}
-
-/// Parses the firmware on the command line.
-fn firmware() -> impl TypedValueParser<Value = Firmware> {
-    let words = PossibleValuesParser::new(["uefi", "bios"]);
-    words.map(|word| if word == "bios" { Firmware::Bios } else { Firmware::Uefi })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -235,11 +189,5 @@ mod tests {
         let private = error("-----BEGIN OPENSSH PRIVATE KEY-----\n");
         assert!(private.ends_with(&format!("use {}.pub", path.display())), "{private}");
         assert!(error("# none\n").ends_with("has no SSH key"));
-    }
-
-    #[test]
-    fn sizes_are_written_as_in_the_cluster_file() {
-        assert_eq!(size("4GiB").unwrap().bytes(), 4 << 30);
-        assert!(size("4G").unwrap_err().ends_with("write 4GiB or 4GB"));
     }
 }

@@ -30,6 +30,8 @@ pub(super) enum Goal {
     Gone,
     /// No move is left, successful or not.
     Moved,
+    /// Its disks are ready, and its node has carried out all requests.
+    Changed,
 }
 
 /// The VMs at the end of the wait.
@@ -82,6 +84,7 @@ fn limit(vm: &VmView, goal: Goal) -> Option<Duration> {
             None
         }
         (Goal::Moved, _) if vm.moving.is_none() => None,
+        (Goal::Changed, state) if !vm.changing && state != ViewState::Preparing => None,
         _ if vm.problem.is_some() => Some(ATTEMPT),
         (Goal::Moved, _) => Some(MOVE),
         // Before a start, the state is still that of the end before.

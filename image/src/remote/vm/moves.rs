@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use clap::Args;
 use hyper::Method;
-use trilith_core::cluster::vms::api::{MoveVm, VmView};
+use trilith_core::cluster::vms::api::{MoveVm, VmList, VmView};
 use trilith_core::types::names::{NodeName, VmId};
 
 use super::follow::{Goal, Outcome, follow};
@@ -13,6 +13,7 @@ use super::{Several, end, path, text};
 use crate::cluster::{config, nodes};
 use crate::exit::{self, Exit};
 use crate::remote::api::{Api, Refusal};
+use crate::remote::show::Output;
 
 /// Move VMs to other nodes.
 ///
@@ -32,7 +33,31 @@ pub(crate) struct Options {
     plan: bool,
 }
 
-/// Runs the command.
+/// Move running VMs to even out the nodes.
+///
+/// A VM moves if another node suits its rules and groups better, or has clearly
+/// more free memory. Use it after a drain, or when you have added a node.
+#[derive(Debug, Args)]
+pub(crate) struct BalanceOptions {
+    /// Show the new node for each VM, and move nothing.
+    #[arg(long)]
+    plan: bool,
+    #[command(flatten)]
+    output: Output,
+}
+
+/// Runs `trilith vm balance`.
+pub(super) fn balance(BalanceOptions { plan, output }: &BalanceOptions) -> Result<Exit> {
+    output.reach.with(|api| {
+        let VmList { vms } = api.change(&Method::POST, &format!("/v1/balance?plan={plan}"), &())?;
+        if *plan || vms.is_empty() {
+            return show_plan(&vms, output.json).map(|()| Exit::Ok);
+        }
+        finish(api, vms, Vec::new(), output.json)
+    })
+}
+
+/// Runs `trilith vm move`.
 pub(super) fn run(options: &Options) -> Result<Exit> {
     options.several.carry_out(|api, vms| options.move_all(api, vms))
 }

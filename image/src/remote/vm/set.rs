@@ -1,36 +1,32 @@
 //! `trilith vm set` and `trilith vm rename`: change VMs that exist.
 
 use anyhow::{Result, anyhow, bail};
-use clap::{Args, value_parser};
+use clap::Args;
 use hyper::Method;
-use trilith_core::cluster::vms::api::check::fits_running;
+use trilith_core::cluster::vms::api::check::needs_stop;
 use trilith_core::cluster::vms::api::{ChangeVm, ViewState, VmView};
-use trilith_core::types::names::{BadValue, ByteSize, LabelKey, LabelValue, NodeName};
-use trilith_core::types::vms::{Disk, Power, Spec};
+use trilith_core::types::names::{BadValue, ByteSize, LabelKey, NodeName};
+use trilith_core::types::vms::{Disk, Spec};
 
-use super::create::{node_names, size};
 use super::follow::{Goal, Outcome, follow};
-use super::{Several, ShowOptions, end, label, one, path, print};
+use super::settings::{Settings, size};
+use super::{Several, ShowOptions, end, one, path, print};
 use crate::exit::{self, Exit};
 use crate::remote::api::{Api, is_outdated};
 
 /// Number of tries for a change while the cluster or others change the same VM.
 const TRIES: usize = 5;
 
-/// Change CPUs, memory, disks, labels and nodes of VMs.
+/// Change CPUs, memory, disks, limits, labels and nodes of VMs.
 ///
-/// Labels and nodes can change at any time, everything else only while the VMs
-/// are off. Disks can grow, but not shrink.
+/// Running VMs get most changes at once. They must be off for fewer CPUs, less
+/// memory or another boot order. Disks can grow, but not shrink.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
     several: Several,
-    /// Number of CPUs.
-    #[arg(long, value_name = "NUMBER", value_parser = value_parser!(u16).range(1..))]
-    cpus: Option<u16>,
-    /// Memory.
-    #[arg(long, value_name = "SIZE", value_parser = size)]
-    memory: Option<ByteSize>,
+    #[command(flatten)]
+    settings: Settings,
     /// Larger size of a disk: 50GiB for the first one, 2=50GiB for the second
     /// one; may be repeated.
     #[arg(long, value_name = "[DISK=]SIZE", value_parser = disk_size)]
@@ -38,18 +34,14 @@ pub(crate) struct Options {
     /// Size of a new, empty disk; may be repeated.
     #[arg(long, value_name = "SIZE", value_parser = size)]
     add_disk: Vec<ByteSize>,
-    /// Label to set; may be repeated.
-    #[arg(long, value_name = "KEY=VALUE", value_parser = label)]
-    label: Vec<(LabelKey, LabelValue)>,
+    /// Take the image out of the CD drive.
+    #[arg(long, conflicts_with = "iso")]
+    eject: bool,
     /// Key of a label to remove; may be repeated.
     #[arg(long, value_name = "KEY", value_parser = key)]
     remove_label: Vec<LabelKey>,
-    /// ID or name of a node on which the VMs may run, in place of the former
-    /// nodes; may be repeated.
-    #[arg(long, value_name = "NODE")]
-    on: Vec<String>,
     /// Let the VMs run on all nodes.
-    #[arg(long, conflicts_with = "on")]
+    #[arg(long, conflicts_with_all = ["on", "node_label"])]
     anywhere: bool,
 }
 
@@ -91,49 +83,33 @@ pub(super) fn rename(options: &RenameOptions) -> Result<Exit> {
 impl Options {
     /// Whether there is nothing to change.
     fn is_empty(&self) -> bool {
-        let Self {
-            several: _,
-            cpus,
-            memory,
-            disk_size,
-            add_disk,
-            label,
-            remove_label,
-            on,
-            anywhere,
-        } = self;
-        let lists = disk_size.is_empty() && add_disk.is_empty() && label.is_empty();
-        let lists = lists && remove_label.is_empty() && on.is_empty();
-        lists && cpus.is_none() && memory.is_none() && !anywhere
+        let Self { several: _, settings, disk_size, add_disk, eject, remove_label, anywhere } =
+            self;
+        let lists = disk_size.is_empty() && add_disk.is_empty() && remove_label.is_empty();
+        lists && *settings == Settings::default() && !eject && !anywhere
     }
 
-    /// Changes the VMs, and waits until their disks are ready. If one of them cannot change now, none does.
+    /// Changes the VMs, and waits until that is done. If one of them must be off for it, none changes.
     fn change(&self, api: &mut Api, vms: Vec<VmView>) -> Result<Exit> {
         let Several { detach, json, reach, names: _ } = &self.several;
-        let on = match node_names(&self.on, reach, api) {
+        let on = match self.settings.nodes(reach, api) {
             Ok(nodes) => nodes,
             Err(reason) => return Ok(exit::usage(&reason)),
         };
-        let mut running = Vec::new();
         for vm in &vms {
-            let spec = self.edit(vm, &on)?;
-            if vm.state != ViewState::Off && !fits_running(&vm.spec, &spec) {
-                running.push(vm.name.as_str());
+            let part = needs_stop(&vm.spec, &self.edit(vm, &on)?);
+            if let Some(part) = part.filter(|_| vm.state != ViewState::Off) {
+                bail!("{0} must be off to get {part}: stop it with `trilith vm stop {0}`", vm.name);
             }
-        }
-        if !running.is_empty() {
-            bail!(
-                "only labels and nodes can change while a VM is not off: stop it with `trilith vm stop {}`",
-                running.join(" ")
-            );
         }
         let changed = vms.into_iter().map(|vm| self.replace(api, vm, &on));
         let changed = changed.collect::<Result<Vec<VmView>>>()?;
-        let is_waiting = |vm: &VmView| vm.state == ViewState::Preparing && vm.power != Power::On;
-        let (waiting, ready): (Vec<_>, Vec<_>) =
-            changed.into_iter().partition(|vm| !detach && is_waiting(vm));
-        let Outcome { mut vms, failed } = follow(api, waiting, Goal::Off)?;
-        vms.extend(ready);
+        if *detach {
+            return print(&changed, *json);
+        }
+        let Outcome { vms, mut failed } = follow(api, changed, Goal::Changed)?;
+        let refused = vms.iter().filter(|vm| vm.needs_restart);
+        failed.extend(refused.map(|vm| format!("{} gets the change at its next start", vm.name)));
         end(vms, &failed, *json)
     }
 
@@ -152,8 +128,6 @@ impl Options {
     /// Returns the new description of a VM.
     fn edit(&self, vm: &VmView, on: &[NodeName]) -> Result<Spec> {
         let mut spec = vm.spec.clone();
-        spec.cpus = self.cpus.unwrap_or(spec.cpus);
-        spec.memory = self.memory.map_or(spec.memory, ByteSize::bytes);
         for (number, size) in &self.disk_size {
             let disk = spec.disks.get_mut(number.saturating_sub(1));
             let disk = disk.ok_or_else(|| anyhow!("{} has no disk {number}", vm.name))?;
@@ -162,10 +136,12 @@ impl Options {
         let new = self.add_disk.iter().map(|size| Disk { size: size.bytes(), image: None });
         spec.disks.extend(new);
         spec.labels.retain(|key, _| !self.remove_label.contains(key));
-        spec.labels.extend(self.label.iter().cloned());
-        if self.anywhere || !on.is_empty() {
-            spec.placement.nodes = on.to_vec();
+        spec.iso.take_if(|_| self.eject);
+        if self.anywhere {
+            spec.placement.nodes.clear();
+            spec.placement.labels.clear();
         }
+        self.settings.apply(&mut spec, on);
         Ok(spec)
     }
 }

@@ -21,8 +21,8 @@ use crate::terminal::confirmed;
 
 /// Take a snapshot of all disks of a VM, also while it runs.
 ///
-/// All disks are from the same moment. For the OS in the VM, they are like
-/// disks after a power failure: data that it has not written yet are missing.
+/// All disks are from the same moment. With QEMU's guest agent, the OS writes
+/// all its data first. Without it, the disks are as after a power failure.
 #[derive(Debug, Args)]
 pub(crate) struct TakeOptions {
     #[command(flatten)]

@@ -1,32 +1,32 @@
 //! VMs as text.
 
-use trilith_core::cluster::vms::api::{MoveView, NodeView, ViewState, VmView};
-use trilith_core::node::diagnosis::table;
-use trilith_core::types::names::{NodeName, size};
-use trilith_core::types::vms::{Disk, Firmware};
+use std::collections::BTreeMap;
+
+use trilith_core::cluster::vms::api::{MoveView, NodeView, VmView};
+use trilith_core::types::names::{LabelKey, LabelValue, NodeName, size};
+use trilith_core::types::vms::{Boot, Disk, Firmware, Limits, Spec};
 
 use crate::remote::api::time;
+use crate::remote::show;
 
 /// Formats VMs as a table, followed by their problems.
 pub(super) fn list(vms: &[VmView]) -> String {
-    if vms.is_empty() {
-        return "no VMs\n".to_owned();
-    }
-    let head = ["name", "state", "node", "CPUs", "memory", "disks"].map(str::to_owned);
+    let address = if vms.iter().all(|vm| vm.addresses.is_empty()) { "" } else { "address" };
+    let head = ["name", "state", "node", "CPUs", "memory", "disks", address];
     let row = |vm: &VmView| {
         [
             vm.name.to_string(),
-            word(vm.state).to_owned(),
+            vm.state.to_string(),
             node(vm),
             vm.spec.cpus.to_string(),
             size(vm.spec.memory),
-            vm.spec.disks.iter().map(|disk| size(disk.size)).collect::<Vec<_>>().join(", "),
+            joined(vm.spec.disks.iter().map(|disk| size(disk.size))),
+            joined(vm.addresses.first()),
         ]
     };
-    let rows: Vec<_> = std::iter::once(head).chain(vms.iter().map(row)).collect();
     let problems =
-        vms.iter().filter_map(|vm| Some(format!("{}: {}", vm.name, vm.problem.as_ref()?)));
-    table::lines(&rows).into_iter().chain(problems).map(|line| line + "\n").collect()
+        vms.iter().filter_map(|vm| Some(format!("{}: {}\n", vm.name, vm.problem.as_ref()?)));
+    show::list(head, vms.iter().map(row), "no VMs") + &problems.collect::<String>()
 }
 
 /// Names the drained nodes, each in a line.
@@ -38,16 +38,8 @@ pub(super) fn drained(nodes: &[NodeView]) -> String {
 
 /// Formats the new nodes of VMs as a table.
 pub(super) fn destinations(vms: &[VmView]) -> String {
-    if vms.is_empty() {
-        return "no VMs to move\n".to_owned();
-    }
-    let head = ["name", "state", "new node"].map(str::to_owned);
-    let row = |vm: &VmView| {
-        let node = destination(vm).map(ToString::to_string).unwrap_or_default();
-        [vm.name.to_string(), word(vm.state).to_owned(), node]
-    };
-    let rows: Vec<_> = std::iter::once(head).chain(vms.iter().map(row)).collect();
-    table::lines(&rows).into_iter().map(|line| line + "\n").collect()
+    let row = |vm: &VmView| [vm.name.to_string(), vm.state.to_string(), joined(destination(vm))];
+    show::list(["name", "state", "new node"], vms.iter().map(row), "no VMs to move")
 }
 
 /// The node of a VM after its move.
@@ -57,87 +49,90 @@ pub(super) fn destination(vm: &VmView) -> Option<&NodeName> {
 
 /// Formats everything about one VM.
 pub(super) fn full(vm: &VmView) -> String {
-    let VmView { id, name, state, spec, created, creator, problem, .. } = vm;
+    let first = [
+        ("name", vm.name.to_string()),
+        ("state", vm.state.to_string()),
+        ("problem", joined(&vm.problem)),
+        ("node", node(vm)),
+        ("addresses", joined(&vm.addresses)),
+    ];
+    let last =
+        [("created", format!("{} by {}", time(vm.created), vm.creator)), ("ID", vm.id.to_string())];
+    show::fields(first.into_iter().chain(spec(&vm.spec)).chain(last))
+}
+
+/// The parts of a description, each with its name.
+pub(crate) fn spec(spec: &Spec) -> Vec<(&'static str, String)> {
     let firmware = match spec.firmware {
+        Firmware::Uefi if spec.secure_boot => "UEFI with Secure Boot",
         Firmware::Uefi => "UEFI",
         Firmware::Bios => "BIOS",
     };
-    let networks: Vec<&str> = spec.nics.iter().map(|nic| nic.network.as_str()).collect();
-    let labels = spec.labels.iter().map(|(key, value)| format!("{key}={value}"));
-    let rows = [
-        ("name", name.to_string()),
-        ("state", word(*state).to_owned()),
-        ("problem", problem.clone().unwrap_or_default()),
-        ("node", node(vm)),
+    let boot = spec.boot.iter().map(|device| if *device == Boot::Cd { "CD" } else { "disk" });
+    vec![
         ("CPUs", spec.cpus.to_string()),
         ("memory", size(spec.memory)),
-        ("disks", spec.disks.iter().map(disk).collect::<Vec<_>>().join(", ")),
-        ("networks", networks.join(", ")),
+        ("disks", disks(spec)),
+        ("CD", joined(&spec.iso)),
+        ("networks", joined(spec.nics.iter().map(|nic| &nic.network))),
         ("firmware", firmware.to_owned()),
-        ("labels", labels.collect::<Vec<_>>().join(", ")),
-        ("created", format!("{} by {creator}", time(*created))),
-        ("ID", id.to_string()),
+        ("boot order", joined(boot)),
+        ("limits", limits(spec.limits)),
+        ("only on", joined(&spec.placement.nodes)),
+        ("node labels", labels(&spec.placement.labels)),
+        ("spread group", joined(&spec.placement.spread)),
+        ("together with", joined(&spec.placement.together)),
+        ("labels", labels(&spec.labels)),
+        ("notes", spec.notes.clone()),
+    ]
+}
+
+fn limits(Limits { iops, bandwidth }: Limits) -> String {
+    let limits = [
+        (iops > 0).then(|| format!("{iops} IOPS")),
+        (bandwidth > 0).then(|| format!("{}/s", size(bandwidth))),
     ];
-    let rows = rows.into_iter().filter(|(_, value)| !value.is_empty());
-    let rows: Vec<_> = rows.map(|(key, value)| [key.to_owned(), value]).collect();
-    table::lines(&rows).into_iter().map(|line| line + "\n").collect()
+    joined(limits.iter().flatten())
+}
+
+fn labels(labels: &BTreeMap<LabelKey, LabelValue>) -> String {
+    joined(labels.iter().map(|(key, value)| format!("{key}={value}")))
 }
 
 /// Describes the state of a VM in a line about its progress.
 pub(super) fn progress(vm: &VmView) -> String {
-    let node = vm.node.as_ref().filter(|_| has_node(vm.state));
-    let node = node.map(|node| format!(" on {node}")).unwrap_or_default();
-    let moves = match &vm.moving {
-        Some(MoveView { to, percent: Some(percent) }) => format!(", moves to {to}: {percent} %"),
-        Some(MoveView { to, percent: None }) => format!(", will move to {to}"),
-        None => String::new(),
-    };
-    let problem = vm.problem.as_ref().map(|problem| format!(": {problem}")).unwrap_or_default();
-    format!("{}: {}{node}{moves}{problem}", vm.name, word(vm.state))
+    format!("{}: {}", vm.name, vm.step())
 }
 
 /// Describes what is lost when a VM is deleted.
 pub(super) fn loss(vm: &VmView) -> String {
-    let disks: Vec<String> = vm.spec.disks.iter().map(disk).collect();
-    let disks = if disks.is_empty() { "no disks".to_owned() } else { disks.join(", ") };
-    format!("{} ({}): {disks}", vm.name, word(vm.state))
+    let disks = if vm.spec.disks.is_empty() { "no disks".to_owned() } else { disks(&vm.spec) };
+    format!("{} ({}): {disks}", vm.name, vm.state)
 }
 
-fn disk(disk: &Disk) -> String {
-    let image = disk.image.as_ref().map(|image| format!(" from image {image}"));
-    size(disk.size) + &image.unwrap_or_default()
+/// The sizes and images of all disks.
+pub(crate) fn disks(spec: &Spec) -> String {
+    joined(spec.disks.iter().map(|Disk { size: bytes, image }| {
+        size(*bytes) + &joined(image.iter().map(|image| format!(" from image {image}")))
+    }))
 }
 
 fn node(vm: &VmView) -> String {
-    let node = vm.node.as_ref().filter(|_| has_node(vm.state));
-    let node = node.map(ToString::to_string).unwrap_or_default();
+    let node = joined(vm.present_node());
     match &vm.moving {
         Some(MoveView { to, .. }) => format!("{node} → {to}"),
         None => node,
     }
 }
 
-/// Whether the node matters to people: a VM that is off may start on another one.
-fn has_node(state: ViewState) -> bool {
-    !matches!(state, ViewState::Off | ViewState::Deleting)
-}
-
-fn word(state: ViewState) -> &'static str {
-    match state {
-        ViewState::Preparing => "preparing",
-        ViewState::Starting => "starting",
-        ViewState::Running => "running",
-        ViewState::Paused => "paused",
-        ViewState::Stopping => "stopping",
-        ViewState::Off => "off",
-        ViewState::Crashed => "crashed",
-        ViewState::Deleting => "deleting",
-    }
+fn joined(items: impl IntoIterator<Item: ToString>) -> String {
+    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
 }
 
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use trilith_core::cluster::vms::api::ViewState;
 
     use super::super::tests::vm;
     use super::*;

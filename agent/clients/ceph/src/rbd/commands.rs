@@ -1,8 +1,10 @@
 //! Carries out commands from the input. Commands for different volumes run at the same time, because each waits for Ceph
 //! most of the time; those for the same volume run in their order.
 
+use std::cmp::Ordering;
 use std::io::{self, ErrorKind, Write as _};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::{Mutex, PoisonError};
 use std::thread;
 
 use base64::Engine as _;
@@ -79,6 +81,9 @@ fn carry_out(pool: &Pool, command: &Command) -> Result<Value, String> {
             clone(pool, from, volume, *size)
                 .map_err(|error| format!("cannot clone {from} to {volume}: {}", reason(&error)))?;
         }
+        Command::Copy { from, volume, size } => {
+            copy(pool, from, volume, *size).map_err(failed("copy", from))?;
+        }
         Command::Write { volume, size, data } => {
             write_all(pool, volume, *size, data).map_err(failed("write", volume))?;
         }
@@ -133,14 +138,38 @@ fn watchers(pool: &Pool, name: &str) -> io::Result<usize> {
 fn create(pool: &Pool, name: &str, size: u64) -> io::Result<()> {
     match self::size(pool, name)? {
         None => begin(pool, name, || pool.create(name, size)),
-        Some(now) if now <= size => extend(pool, name, (now, size)),
-        Some(now) => Err(io::Error::other(format!("it exists with {now} bytes, not {size}"))),
+        Some(now) => extend(pool, name, (now, size)),
     }
 }
 
-/// Extends a volume that exists, if it is too small.
+/// Extends a volume that exists, if it is too small. A larger one is an error: QEMU would cut it off at `size`.
 fn extend(pool: &Pool, name: &str, (now, size): (u64, u64)) -> io::Result<()> {
-    if now < size { open(pool, name)?.resize(size) } else { Ok(()) }
+    match now.cmp(&size) {
+        Ordering::Less => open(pool, name)?.resize(size),
+        Ordering::Equal => Ok(()),
+        Ordering::Greater => {
+            Err(io::Error::other(format!("it exists with {now} bytes, not {size}")))
+        }
+    }
+}
+
+/// Clones the present content of a volume. Ceph keeps the data of the removed snapshot as long as the clone needs it.
+fn copy(pool: &Pool, from: &str, name: &str, size: u64) -> io::Result<()> {
+    // Copies of the same volume use the same snapshot, which `remove` knows in case of an interruption.
+    static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
+    let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(now) = self::size(pool, name)? {
+        return extend(pool, name, (now, size));
+    }
+    let origin = open(pool, from)?;
+    unless(ErrorKind::NotFound, origin.remove_snapshot(SNAPSHOT))?;
+    origin.snapshot(SNAPSHOT)?;
+    clone(pool, from, name, size).and(origin.remove_snapshot(SNAPSHOT))
+}
+
+/// The result of a call for which this kind of error is a success.
+fn unless(kind: ErrorKind, done: io::Result<()>) -> io::Result<()> {
+    done.or_else(|error| if error.kind() == kind { Ok(()) } else { Err(error) })
 }
 
 /// Makes a new volume. If an interrupted attempt has left a part of it, that is removed first.
@@ -211,10 +240,7 @@ fn fill(pool: &Pool, name: &str, size: u64, data: &str) -> io::Result<()> {
 }
 
 fn snapshot(pool: &Pool, name: &str) -> io::Result<()> {
-    match open(pool, name)?.snapshot(SNAPSHOT) {
-        Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
-        done => done,
-    }
+    unless(ErrorKind::AlreadyExists, open(pool, name)?.snapshot(SNAPSHOT))
 }
 
 /// Removes a volume. An image has a snapshot, which goes first. If disks depend on it, Ceph keeps both in its trash until
@@ -226,10 +252,7 @@ fn remove(pool: &Pool, name: &str) -> io::Result<()> {
             if watchers(pool, name)? > 0 {
                 return Err(ErrorKind::ResourceBusy.into());
             }
-            match open(pool, name)?.remove_snapshot(SNAPSHOT) {
-                Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-                _ => {}
-            }
+            unless(ErrorKind::NotFound, open(pool, name)?.remove_snapshot(SNAPSHOT))?;
             pool.remove(name)
         }
         done => done,

@@ -1,9 +1,9 @@
-<domain type='qemu'>
+<domain type='qemu' xmlns:qemu='http://libvirt.org/schemas/domain/qemu/1.0'>
   <name>counter</name>
   <uuid>2f1f7a5e-0d1c-4c56-9a53-5a1d6ab0c0aa</uuid>
   <metadata><trilith:vm xmlns:trilith='https://trilith.dev/vm' start='1'/></metadata>
   <memory unit='KiB'>16384</memory>
-  <vcpu>1</vcpu>
+  <vcpu current='1'>4</vcpu>
   <os>
     <type arch='x86_64' machine='q35'>hvm</type>
   </os>
@@ -26,6 +26,13 @@
       <target dev='sdb' bus='scsi'/>
       <readonly/>
     </disk>
+    <disk type='file' device='cdrom'>
+      <driver name='qemu' type='raw'/>
+      <target dev='sdzz' bus='sata'/>
+      <address type='drive' controller='0' bus='0' target='0' unit='0'/>
+      <readonly/>
+      <boot order='2'/>
+    </disk>
     <controller type='usb' model='none'/>
     <controller type='scsi' model='virtio-scsi'/>
     <serial type='unix'>
@@ -40,4 +47,5 @@
     <memballoon model='virtio'/>
     <panic model='isa'/>
   </devices>
+  <qemu:commandline><qemu:arg value='-vnc'/><qemu:arg value='unix:/run/trilith-vms/2f1f7a5e-0d1c-4c56-9a53-5a1d6ab0c0aa.vnc,id=api'/></qemu:commandline>
 </domain>

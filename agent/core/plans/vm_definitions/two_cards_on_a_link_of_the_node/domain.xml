@@ -1,14 +1,15 @@
-<domain type='kvm'>
+<domain type='kvm' xmlns:qemu='http://libvirt.org/schemas/domain/qemu/1.0'>
   <name>router</name>
   <uuid>2f1f7a5e-0d1c-4c56-9a53-5a1d6ab0c0aa</uuid>
   <metadata><trilith:vm xmlns:trilith='https://trilith.dev/vm' start='2'/></metadata>
   <memory unit='KiB'>1048576</memory>
-  <vcpu>1</vcpu>
+  <vcpu current='1'>4</vcpu>
+  <maxMemory slots='16' unit='KiB'>4194304</maxMemory>
+  <cpu mode='host-model'><numa><cell id='0' cpus='0-3' memory='1048576' unit='KiB'/></numa></cpu>
   <os>
     <type arch='x86_64' machine='q35'>hvm</type>
   </os>
   <features><acpi/><apic/></features>
-  <cpu mode='host-model'/>
   <clock offset='utc'/>
   <on_poweroff>destroy</on_poweroff>
   <on_reboot>restart</on_reboot>
@@ -20,6 +21,13 @@
       <source protocol='rbd' name='machines/vm-2f1f7a5e-0d1c-4c56-9a53-5a1d6ab0c0aa-seed'><auth username='libvirt'><secret type='ceph' uuid='2f1f7a5e-0d1c-4c56-9a53-5a1d6ab0c001'/></auth></source>
       <target dev='sda' bus='scsi'/>
       <readonly/>
+    </disk>
+    <disk type='file' device='cdrom'>
+      <driver name='qemu' type='raw'/>
+      <target dev='sdzz' bus='sata'/>
+      <address type='drive' controller='0' bus='0' target='0' unit='0'/>
+      <readonly/>
+      <boot order='2'/>
     </disk>
     <interface type='direct'>
       <mac address='52:1c:8a:5f:e6:48'/>
@@ -45,4 +53,5 @@
     <memballoon model='virtio'/>
     <panic model='isa'/>
   </devices>
+  <qemu:commandline><qemu:arg value='-vnc'/><qemu:arg value='unix:/run/trilith-vms/2f1f7a5e-0d1c-4c56-9a53-5a1d6ab0c0aa.vnc,id=api'/></qemu:commandline>
 </domain>

@@ -1,16 +1,17 @@
-<domain type='kvm'>
+<domain type='kvm' xmlns:qemu='http://libvirt.org/schemas/domain/qemu/1.0'>
   <name>web1</name>
   <uuid>2f1f7a5e-0d1c-4c56-9a53-5a1d6ab0c0aa</uuid>
   <metadata><trilith:vm xmlns:trilith='https://trilith.dev/vm' start='7'/></metadata>
   <memory unit='KiB'>4194304</memory>
-  <vcpu>2</vcpu>
+  <vcpu current='2'>8</vcpu>
+  <maxMemory slots='16' unit='KiB'>16777216</maxMemory>
+  <cpu mode='host-model'><numa><cell id='0' cpus='0-7' memory='4194304' unit='KiB'/></numa></cpu>
   <os>
     <type arch='x86_64' machine='q35'>hvm</type>
     <loader readonly='yes' type='pflash'>/usr/share/OVMF/OVMF_CODE_4M.fd</loader>
     <nvram type='network'><source protocol='rbd' name='machines/vm-2f1f7a5e-0d1c-4c56-9a53-5a1d6ab0c0aa-uefi'><auth username='libvirt'><secret type='ceph' uuid='2f1f7a5e-0d1c-4c56-9a53-5a1d6ab0c001'/></auth></source></nvram>
   </os>
   <features><acpi/><apic/></features>
-  <cpu mode='host-model'/>
   <clock offset='utc'/>
   <on_poweroff>destroy</on_poweroff>
   <on_reboot>restart</on_reboot>
@@ -34,6 +35,13 @@
       <target dev='sdc' bus='scsi'/>
       <readonly/>
     </disk>
+    <disk type='file' device='cdrom'>
+      <driver name='qemu' type='raw'/>
+      <target dev='sdzz' bus='sata'/>
+      <address type='drive' controller='0' bus='0' target='0' unit='0'/>
+      <readonly/>
+      <boot order='2'/>
+    </disk>
     <interface type='bridge'>
       <mac address='52:1c:8a:5f:e6:48'/>
       <source bridge='br0'/>
@@ -53,4 +61,5 @@
     <memballoon model='virtio'/>
     <panic model='isa'/>
   </devices>
+  <qemu:commandline><qemu:arg value='-vnc'/><qemu:arg value='unix:/run/trilith-vms/2f1f7a5e-0d1c-4c56-9a53-5a1d6ab0c0aa.vnc,id=api'/></qemu:commandline>
 </domain>

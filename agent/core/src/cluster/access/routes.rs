@@ -7,6 +7,11 @@ use super::Role;
 pub const ROUTES: &[(&str, &str, Option<Role>)] = &[
     ("GET", "/v1", None),
     ("GET", "/v1/openapi.json", Some(Role::Viewer)),
+    ("GET", "/v1/events", Some(Role::Viewer)),
+    ("GET", "/v1/tasks", Some(Role::Viewer)),
+    ("GET", "/v1/tasks/{id}", Some(Role::Viewer)),
+    ("DELETE", "/v1/tasks/{id}", Some(Role::Admin)),
+    ("POST", "/v1/balance", Some(Role::Admin)),
     ("GET", "/v1/nodes", Some(Role::Viewer)),
     ("POST", "/v1/nodes/{name}/drain", Some(Role::Admin)),
     ("POST", "/v1/nodes/{name}/undrain", Some(Role::Admin)),
@@ -18,6 +23,10 @@ pub const ROUTES: &[(&str, &str, Option<Role>)] = &[
     ("PATCH", "/v1/vms/{name}#/name", Some(Role::Admin)),
     ("DELETE", "/v1/vms/{name}", Some(Role::Admin)),
     ("POST", "/v1/vms/{name}/restart", Some(Role::User)),
+    ("POST", "/v1/vms/{name}/reset", Some(Role::User)),
+    ("POST", "/v1/vms/{name}/suspend", Some(Role::User)),
+    ("POST", "/v1/vms/{name}/resume", Some(Role::User)),
+    ("POST", "/v1/vms/{name}/trash", Some(Role::Admin)),
     ("POST", "/v1/vms/{name}/move", Some(Role::Admin)),
     ("GET", "/v1/vms/{name}/snapshots", Some(Role::Viewer)),
     ("POST", "/v1/vms/{name}/snapshots", Some(Role::User)),
@@ -25,6 +34,14 @@ pub const ROUTES: &[(&str, &str, Option<Role>)] = &[
     ("POST", "/v1/vms/{name}/snapshots/{snapshot}/rollback", Some(Role::User)),
     // A console can lead to root rights in a VM.
     ("GET", "/v1/vms/{name}/console", Some(Role::User)),
+    ("GET", "/v1/vms/{name}/screen", Some(Role::User)),
+    ("GET", "/v1/trash", Some(Role::Viewer)),
+    ("POST", "/v1/trash/{id}/restore", Some(Role::Admin)),
+    ("DELETE", "/v1/trash/{id}", Some(Role::Admin)),
+    ("GET", "/v1/templates", Some(Role::Viewer)),
+    ("GET", "/v1/templates/{name}", Some(Role::Viewer)),
+    ("PUT", "/v1/templates/{name}", Some(Role::Admin)),
+    ("DELETE", "/v1/templates/{name}", Some(Role::Admin)),
     ("GET", "/v1/images", Some(Role::Viewer)),
     ("GET", "/v1/images/{name}", Some(Role::Viewer)),
     ("PUT", "/v1/images/{name}", Some(Role::Admin)),
@@ -69,7 +86,8 @@ mod tests {
     #[test]
     fn viewers_read_everything_and_change_nothing() {
         for (method, path, least) in ROUTES {
-            let reads = *method == "GET" && !path.ends_with("/console");
+            let reads =
+                *method == "GET" && !path.ends_with("/console") && !path.ends_with("/screen");
             assert_eq!(*least <= Some(Role::Viewer), reads, "{method} {path}");
         }
         let open = ROUTES.iter().filter(|(_, _, least)| least.is_none());

@@ -3,6 +3,8 @@
 //! several releases answer during a rollout.
 
 use std::collections::BTreeMap;
+use std::fmt;
+use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -11,15 +13,20 @@ use super::Image;
 pub use crate::config::operators::API_PORT as PORT;
 use crate::types::names::{ClusterName, INSTEAD, LabelKey, LabelValue, NodeId, NodeName};
 use crate::types::names::{SshKey, VmId, VmName};
-use crate::types::vms::{Power, Spec};
+use crate::types::vms::{Power, Spec, is_default};
 
 pub mod check; // whether a request can be carried out at all
+pub mod events; // changes of objects, with a cursor
 #[cfg(test)]
 mod tests;
 pub mod view; // the state of a VM, from its record and the reports of the nodes
 
 /// The protocol of the HTTP upgrade to a serial console: the raw bytes in both directions.
 pub const CONSOLE: &str = "trilith-console";
+/// The protocol of the HTTP upgrade to a screen: VNC (RFC 6143) without a password.
+pub const SCREEN: &str = "trilith-screen";
+/// The word in [`About::can`] for a cluster whose nodes all know the trash.
+pub const TRASH: &str = "trash";
 /// The media type of an error (RFC 9457).
 pub const PROBLEM: &str = "application/problem+json";
 
@@ -35,8 +42,8 @@ pub struct About {
     /// The release that the node runs; missing if it was not booted from an image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub release: Option<String>,
-    /// What the node can do: `vms`, `images`, `consoles`, and on coordinators `changes`. Other nodes redirect changes
-    /// to a coordinator.
+    /// What the node can do: `vms`, `images`, `consoles`, `screens`, `events`, `tasks`, `templates`; `trash` if all nodes
+    /// know it; and on coordinators `changes`. Other nodes redirect changes to a coordinator.
     pub can: Vec<String>,
 }
 
@@ -54,6 +61,27 @@ pub struct CreateVms {
     /// Whether the VMs start at once.
     #[serde(default)]
     pub power: Power,
+    /// A VM that is off, whose disks the new VMs begin with. `spec` must have its disks and its firmware.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub from: Option<VmName>,
+}
+
+/// A request to move a VM to the trash.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TrashVm {
+    /// The time for which it can be restored, in seconds.
+    pub keep: u32,
+}
+
+/// A request to take a VM out of the trash.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct RestoreVm {
+    /// Its new name; without one, it keeps its name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub name: Option<VmName>,
 }
 
 /// First settings of the OS in a VM, which cloud-init reads.
@@ -78,7 +106,8 @@ pub struct ChangeVm {
     /// What the VM should do.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub power: Option<Power>,
-    /// The new description. While the VM is not off, only its labels and its placement can change.
+    /// The new description. Firmware, boot order and network cards can change only while the VM is off, and only then
+    /// can it lose CPUs or memory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub spec: Option<Spec>,
     /// The new name. It can change only while the VM is off.
@@ -102,6 +131,19 @@ pub struct MoveVm {
 pub struct VmList {
     /// The VMs.
     pub vms: Vec<VmView>,
+}
+
+/// A part of the list of VMs, sorted by name.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct VmPage {
+    /// The VMs.
+    pub vms: Vec<VmView>,
+    /// The number of VMs that match the filters, on all pages.
+    pub total: usize,
+    /// The value of the parameter `after` for the next page; missing on the last page.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub next: Option<VmName>,
 }
 
 /// A VM with its present state.
@@ -133,6 +175,19 @@ pub struct VmView {
     /// Why it is not in the state that it should have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
+    /// Its addresses, if QEMU's guest agent runs in it. They come from its OS, and prove nothing.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(value_type = Vec<String>)]
+    pub addresses: Vec<IpAddr>,
+    /// Whether it runs, and its node has not carried out the last change, reset or suspension yet.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub changing: bool,
+    /// Whether it gets the hardware of its description only at its next start. `problem` has the reason.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub needs_restart: bool,
+    /// The time until which it stays in the trash, in seconds since 1970-01-01 UTC; 0: it is being removed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kept_until: Option<u64>,
     /// A text that changes with any other field. It is also the `ETag` of the VM.
     pub version: String,
 }
@@ -158,7 +213,7 @@ pub enum ViewState {
     Starting,
     /// It runs.
     Running,
-    /// It is paused.
+    /// It is suspended, or QEMU has paused it after an error.
     Paused,
     /// It is shutting down.
     Stopping,
@@ -168,6 +223,21 @@ pub enum ViewState {
     Crashed,
     /// It and its disks are being removed.
     Deleting,
+}
+
+impl fmt::Display for ViewState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Preparing => "preparing",
+            Self::Starting => "starting",
+            Self::Running => "running",
+            Self::Paused => "paused",
+            Self::Stopping => "stopping",
+            Self::Off => "off",
+            Self::Crashed => "crashed",
+            Self::Deleting => "deleting",
+        })
+    }
 }
 
 /// A list of images, sorted by name.

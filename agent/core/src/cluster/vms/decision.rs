@@ -11,9 +11,11 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{FORMAT, NodeVms, Place, Start, Vm, Volumes, moves, snapshots};
+use super::format::{self, NEWEST};
+use super::{NodeVms, PURGED, Place, Start, Vm, Volumes, moves, snapshots};
 use crate::types::backoff::Backoff;
 use crate::types::names::{NodeId, VmId};
+use crate::types::vms::live::Control;
 use crate::types::vms::{Ended, Order, Orders, Power, RunState};
 
 #[cfg(test)]
@@ -118,17 +120,21 @@ pub enum Step {
 /// The next steps, at most one for each VM. To be called again after each change, and every few seconds, because some
 /// steps depend on the time. Records of a newer release are left alone.
 pub fn next(view: &View) -> Vec<Step> {
-    let known = view.vms.values().filter(|vm| vm.format <= FORMAT);
+    let known = view.vms.values().filter(|vm| vm.format <= NEWEST);
     known.filter_map(|vm| decide(vm, view).or_else(|| snapshots::next(vm, view))).collect()
 }
 
 /// The orders for the agent of a node, for one boot of the node.
 pub fn orders(vms: &BTreeMap<VmId, Vm>, node: NodeId, boot: &str) -> Orders {
     let order = |vm: &Vm| {
-        let here = vm.place.node == node && vm.format <= FORMAT;
+        let here = vm.place.node == node && vm.format <= NEWEST;
         let start = vm.place.start.as_ref().filter(|start| here && start.boot == boot)?;
         let (name, spec) = (vm.name.clone(), vm.spec.clone());
-        Some((vm.id.clone(), Order { name, start: start.number, power: vm.power, spec }))
+        // New disks must exist before the VM gets them.
+        let changes = if vm.volumes == Volumes::Ready { vm.control.changes } else { 0 };
+        let (control, freeze) = (Control { changes, ..vm.control }, snapshots::freeze(vm));
+        let order = Order { name, start: start.number, power: vm.power, spec, control, freeze };
+        Some((vm.id.clone(), order))
     };
     Orders { boot: boot.to_owned(), vms: vms.values().filter_map(order).collect() }
 }
@@ -144,7 +150,8 @@ pub fn restarted(vm: &Vm) -> Vm {
 /// The record after the volumes were created.
 #[must_use]
 pub fn created(vm: &Vm) -> Vm {
-    Vm { volumes: Volumes::Ready, history: History::default(), problem: None, ..vm.clone() }
+    let history = History { stop: vm.history.stop.clone(), ..History::default() };
+    Vm { volumes: Volumes::Ready, history, problem: None, origin: None, ..vm.clone() }
 }
 
 /// The record after a failure. The next try follows after a pause, which grows.
@@ -186,7 +193,11 @@ enum Over<'a> {
 
 fn decide(vm: &Vm, view: &View) -> Option<Step> {
     match find(vm, view) {
-        Found::UnderWay => change(vm, moves::followed(under_way(vm, view.now), view)),
+        Found::UnderWay => {
+            let grows = vm.volumes == Volumes::Wanted && !pauses(vm, view.now);
+            let changed = change(vm, moves::followed(under_way(vm, view.now), view));
+            changed.or_else(|| grows.then(|| Step::Create(vm.id.clone())))
+        }
         Found::Elsewhere(place) => change(vm, Vm { place, moving: None, ..vm.clone() }),
         Found::Silent(node) => {
             let name = name(node, view);
@@ -270,6 +281,7 @@ fn change(vm: &Vm, mut next: Vm) -> Option<Step> {
         next.history = History { stop: next.history.stop, ..History::default() };
     }
     next.problem.clone_from(&next.history.reason);
+    next.format = format::least(&next);
     (next != *vm).then(|| Step::Write(Box::new(next)))
 }
 
@@ -329,14 +341,22 @@ fn ended(vm: &Vm, over: &Over<'_>, now: u64) -> Vm {
     if *over == Over::Ended(Ended::Shutdown) && vm.history.stop.is_none() && vm.power == Power::On {
         next.power = Power::Off;
     }
-    next.place.start = None;
+    (next.place.start, next.control) = (None, Control::default());
     next
 }
 
 /// The next step for a VM that is off.
 fn off(vm: &Vm, view: &View) -> Option<Step> {
-    let History { failures, failed, .. } = vm.history;
-    let pauses = failures > 0 && view.now < failed.saturating_add(pause(failures));
+    if let Some(until) = vm.kept_until.filter(|until| *until != PURGED) {
+        // The record changes first, so that the VM is not restored while its volumes are removed.
+        let purged = || Vm { kept_until: Some(PURGED), ..vm.clone() };
+        return (view.now >= until).then(|| Step::Write(Box::new(purged())));
+    }
+    let is_idle = vm.power != Power::On && vm.volumes == Volumes::Ready && !vm.rolls_back();
+    if !is_idle && is_being_cloned(vm, view) {
+        return None;
+    }
+    let pauses = pauses(vm, view.now);
     match vm.volumes {
         Volumes::Wanted => return (!pauses).then(|| Step::Create(vm.id.clone())),
         Volumes::Ready if !vm.rolls_back() => {}
@@ -376,6 +396,20 @@ fn settled(vm: &Vm, view: &View) -> Vm {
         (next.power, next.history) = (Power::Off, History::default());
     }
     next
+}
+
+/// Whether a clone is about to get the volumes of a VM, which must not change until then.
+fn is_being_cloned(vm: &Vm, view: &View) -> bool {
+    view.vms.values().any(|clone| {
+        let is_clone = clone.origin.as_ref().is_some_and(|origin| origin.vm == vm.id);
+        is_clone && clone.volumes == Volumes::Wanted && clone.history.failures == 0
+    })
+}
+
+/// Whether the pause after a failure still lasts.
+fn pauses(vm: &Vm, now: u64) -> bool {
+    let History { failures, failed, .. } = vm.history;
+    failures > 0 && now < failed.saturating_add(pause(failures))
 }
 
 /// Seconds between a failure and the next try.

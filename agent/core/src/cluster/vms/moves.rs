@@ -19,7 +19,8 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::decision::View;
-use super::{FORMAT, Vm, Volumes};
+use super::format::NEWEST;
+use super::{Vm, Volumes};
 use crate::cluster::drain::{Move, Progress, State};
 use crate::cluster::rollout::NodeUpgrade;
 use crate::types::names::{NodeId, NodeName, VmId};
@@ -81,7 +82,7 @@ pub fn of_node(
     let runs = |vm: &&Vm| {
         let start = vm.place.start.as_ref().filter(|start| start.boot == boot);
         let wanted = vm.power == Power::On && vm.volumes != Volumes::Deleted;
-        vm.place.node == node && start.is_some() && wanted && vm.format <= FORMAT
+        vm.place.node == node && start.is_some() && wanted && vm.format <= NEWEST
     };
     let request = |vm: &Vm| {
         let Moving { to, number, .. } = vm.open_move()?;

@@ -1,7 +1,7 @@
 //! Chooses the nodes for the VMs of a request, before any of them is created.
 //!
 //! Every VM on record keeps its memory on its node, also while it is off: so each one can start again. VMs of a group are
-//! spread over the nodes, and other VMs go where most memory is free.
+//! spread over the nodes or kept together, and other VMs go where most memory is free.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -11,8 +11,9 @@ use std::fmt;
 use super::{Vm, Volumes};
 use crate::types::names::{LabelKey, LabelValue, NodeId, NodeName, VmId, size};
 use crate::types::status::hosting::{self, Hosting};
-use crate::types::vms::Spec;
+use crate::types::vms::{Placement, Spec};
 
+pub mod balance; // moves that even out the nodes
 pub mod moves; // new nodes for VMs that leave theirs
 
 /// A node of the cluster.
@@ -57,10 +58,42 @@ struct Candidate<'a> {
     name: &'a NodeName,
     /// Free memory in bytes.
     room: u64,
-    /// Number of VMs of the same group.
-    together: usize,
+    /// Number of VMs there from which the VM should keep apart.
+    rivals: usize,
+    /// Number of VMs there with which it should run together.
+    partners: usize,
     /// Whether it has fewer CPUs for VMs than the VM.
     narrow: bool,
+}
+
+impl Candidate<'_> {
+    /// The node with the lowest rank gets the VM.
+    fn rank(&self) -> impl Ord + use<> {
+        (self.fit(), Reverse(self.room), self.node)
+    }
+
+    /// How well the node suits the groups and the CPUs of the VM; lower is better.
+    fn fit(&self) -> impl Ord + use<> {
+        (self.rivals, Reverse(self.partners), self.narrow)
+    }
+}
+
+/// The memory by which a VM can grow on its node, in bytes. `spec`: its new description.
+///
+/// # Errors
+/// Why its node cannot have it.
+pub fn room_to_grow(
+    vm: &Vm,
+    spec: &Spec,
+    nodes: &BTreeMap<NodeId, Node<'_>>,
+    vms: &BTreeMap<VmId, Vm>,
+) -> Result<u64, String> {
+    let id = vm.destination();
+    let node = nodes.get(&id).ok_or("its node is not in the cluster file")?;
+    // The VM is there already, whatever the rules for its place are.
+    let found =
+        candidate(&Spec::new(spec.cpus, spec.memory), id, Node { drained: false, ..*node }, vms);
+    found.map(|found| found.room).map_err(|why| format!("{} {why}", node.name))
 }
 
 /// Returns a node for each of `count` VMs with the same description. `vms`: all VMs on record.
@@ -84,7 +117,7 @@ pub fn place(
     let mut places = Vec::new();
     while places.len() < count {
         let fitting = candidates.iter_mut().filter(|it| it.room >= memory);
-        let best = fitting.min_by_key(|it| (it.together, it.narrow, Reverse(it.room), it.node));
+        let best = fitting.min_by_key(|it| it.rank());
         let Some(best) = best else {
             let left = candidates
                 .iter()
@@ -93,7 +126,8 @@ pub fn place(
             return Err(NoRoom { wanted: count, fitting: places.len(), memory, nodes });
         };
         best.room -= memory;
-        best.together += usize::from(spec.placement.spread.is_some());
+        best.rivals += usize::from(spec.placement.spread.is_some());
+        best.partners += usize::from(spec.placement.together.is_some());
         places.push(best.node);
     }
     Ok(places)
@@ -128,17 +162,21 @@ fn candidate<'a>(
     }
     let here =
         || vms.values().filter(|vm| vm.destination() == id && vm.volumes != Volumes::Deleted);
-    // The free memory is without that of running VMs. Those that will move here need it as well.
-    let off = here().filter(|vm| !hosting.vms.contains_key(vm.id.as_str()));
-    let reserved = off.fold(0, |sum: u64, vm| sum.saturating_add(takes(&vm.spec)));
-    let group = placement.spread.as_ref();
-    let together =
-        here().filter(|vm| group.is_some() && vm.spec.placement.spread.as_ref() == group);
+    // The free memory is without that of running VMs. Those that will start, move here or grow need it as well.
+    let reserved = here().fold(0, |sum: u64, vm| {
+        let has = hosting.vms.get(vm.id.as_str()).map_or(0, hosting::Vm::takes);
+        sum.saturating_add(takes(&vm.spec).saturating_sub(has))
+    });
+    let members = |group: fn(&Placement) -> &Option<String>| match group(placement) {
+        None => 0,
+        own => here().filter(|vm| group(&vm.spec.placement) == own).count(),
+    };
     Ok(Candidate {
         node: id,
         name: node.name,
         room: hosting.room.saturating_sub(reserved),
-        together: together.count(),
+        rivals: members(|placement| &placement.spread),
+        partners: members(|placement| &placement.together),
         narrow: cpus > hosting.cpus,
     })
 }

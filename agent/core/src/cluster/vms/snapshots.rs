@@ -13,6 +13,9 @@ use super::{Vm, Volumes};
 use crate::types::names::SnapshotName;
 use crate::types::vms::{Firmware, volumes};
 
+/// Seconds for which a snapshot waits until the guest agent has frozen the file systems.
+const FREEZES: u64 = 15;
+
 /// A snapshot of a VM. Its name in Ceph contains all fields, so nothing else has to store them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Snapshot {
@@ -188,7 +191,24 @@ pub(super) fn next(vm: &Vm, view: &View) -> Option<Step> {
     let operation = vm.snapshot.as_ref().filter(|operation| operation.error.is_none())?;
     let answers = view.nodes.get(&vm.place.node).is_some_and(|node| node.alive);
     let is_due = operation.action != Action::Rollback && vm.volumes == Volumes::Ready;
-    (is_due && (answers || vm.place.start.is_none())).then(|| Step::Snapshot(vm.id.clone()))
+    let waits = view.now.abs_diff(operation.snapshot.created) < FREEZES && will_freeze(vm, view);
+    let can = answers || vm.place.start.is_none();
+    (is_due && can && !waits).then(|| Step::Snapshot(vm.id.clone()))
+}
+
+/// The name of the snapshot for which the file systems of a VM should be frozen now.
+pub(super) fn freeze(vm: &Vm) -> Option<String> {
+    let Operation { action, snapshot, error } = vm.snapshot.as_ref()?;
+    (*action == Action::Take && error.is_none()).then(|| snapshot.label())
+}
+
+/// Whether a VM has a guest agent that has not frozen the file systems for the present snapshot yet.
+fn will_freeze(vm: &Vm, view: &View) -> bool {
+    let report = view.nodes.get(&vm.place.node).and_then(|node| node.report.as_ref());
+    let seen = report.and_then(|report| report.vms.get(&vm.id));
+    let (Some(seen), Some(wanted)) = (seen, freeze(vm)) else { return false };
+    let done = &seen.live.done;
+    seen.live.agent && !done.control.suspended && done.freeze != Some(wanted)
 }
 
 /// The volumes that snapshots of a VM can have, without the beginning of their names.

@@ -1,13 +1,16 @@
 //! Commands to `trilith-rbd`, the program that changes volumes in Ceph, and the volumes of a VM.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use serde::{Deserialize, Serialize};
 
 use super::Vm;
+use crate::types::names::VmId;
 use crate::types::vms::{Firmware, volumes};
 
-pub use crate::node::vms::definition::VARIABLES;
+pub use crate::node::vms::definition::variables;
 pub use groups::{GroupCommand, Members};
 
 mod groups; // commands for groups of volumes
@@ -32,6 +35,15 @@ pub enum Command {
     /// Create a volume with the content of another one at its snapshot [`volumes::SNAPSHOT`], and extend it to its size.
     /// If the volume exists, only extend it.
     Clone {
+        /// The name of the other volume.
+        from: String,
+        /// The name of the new volume.
+        volume: String,
+        /// Its size in bytes.
+        size: u64,
+    },
+    /// Like [`Command::Clone`], with the present content of the other volume. Both share their unchanged blocks.
+    Copy {
         /// The name of the other volume.
         from: String,
         /// The name of the new volume.
@@ -92,20 +104,24 @@ pub enum Command {
 }
 
 /// The commands that create the volumes of a VM, except the seed volume, which the API has written. `variables`: the
-/// content of the file [`VARIABLES`], which is half a MiB. Repeated commands only create what is missing, and extend disks
+/// content of the file [`variables`], which is half a MiB. Repeated commands only create what is missing, and extend disks
 /// that are too small.
 pub fn create(vm: &Vm, variables: &[u8]) -> Vec<Command> {
     let disks = vm.spec.disks.iter().enumerate().map(|(number, disk)| {
         let (volume, size) = (volumes::disk(&vm.id, number), disk.size);
-        match &disk.image {
-            Some(image) => Command::Clone { from: volumes::image(image), volume, size },
-            None => Command::Create { volume, size },
+        match (&vm.origin, &disk.image) {
+            (Some(origin), _) if number < origin.disks => {
+                Command::Copy { from: volumes::disk(&origin.vm, number), volume, size }
+            }
+            (_, Some(image)) => Command::Clone { from: volumes::image(image), volume, size },
+            (_, None) => Command::Create { volume, size },
         }
     });
-    let firmware = (vm.spec.firmware == Firmware::Uefi).then(|| Command::Fill {
-        volume: volumes::firmware(&vm.id),
-        size: u64::try_from(variables.len()).unwrap_or(u64::MAX),
-        data: BASE64_STANDARD.encode(variables),
+    let volume = volumes::firmware(&vm.id);
+    let size = u64::try_from(variables.len()).unwrap_or(u64::MAX);
+    let firmware = (vm.spec.firmware == Firmware::Uefi).then(|| match &vm.origin {
+        Some(origin) => Command::Copy { from: volumes::firmware(&origin.vm), volume, size },
+        None => Command::Fill { volume, size, data: BASE64_STANDARD.encode(variables) },
     });
     disks.chain(firmware).collect()
 }
@@ -118,6 +134,19 @@ pub fn watchers(vm: &Vm) -> Vec<Command> {
     disks.chain(firmware).map(|volume| Command::Watchers { volume }).collect()
 }
 
+/// The VMs that have no other volume than their seed volume, from the names of all volumes. If such a VM has no record,
+/// its creation was interrupted.
+pub fn only_seeds(names: &[String]) -> BTreeSet<VmId> {
+    let mut vms = BTreeMap::new();
+    for name in names {
+        let id = name.strip_prefix("vm-").and_then(|rest| rest.get(..36));
+        let Some(id) = id.and_then(|id| VmId::try_from(id.to_owned()).ok()) else { continue };
+        let is_seed = *name == volumes::seed(&id);
+        *vms.entry(id).or_insert(true) &= is_seed;
+    }
+    vms.into_iter().filter_map(|(id, only)| only.then_some(id)).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -125,6 +154,14 @@ mod tests {
     use super::*;
     use crate::cluster::vms::decision::tests::{ID, vm};
     use crate::types::vms::{Disk, Power};
+
+    #[test]
+    fn a_seed_volume_beside_a_disk_is_never_taken_for_a_leftover() {
+        let id = vm(Power::On).id;
+        let names = ["vm-x".into(), volumes::seed(&id), volumes::disk(&id, 0)];
+        assert_eq!(only_seeds(&names[..2]), [id].into());
+        assert_eq!(only_seeds(&names), [].into());
+    }
 
     #[test]
     fn each_volume_of_a_vm_is_created_and_watched() {

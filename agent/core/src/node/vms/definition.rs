@@ -9,17 +9,37 @@ use roxmltree::Document;
 use super::child;
 use super::orders::{Desired, SHARED_LINK, Upstream};
 use crate::types::names::{MacAddr, VmId, VmName};
-use crate::types::vms::{Firmware, Nic, Order, Spec, UPSTREAM, console, volumes};
+use crate::types::vms::{Boot, Firmware, Limits, Nic, Order, Spec, UPSTREAM};
+use crate::types::vms::{console, screen, volumes};
 
 /// The XML namespace of the element that contains the number of a VM's start.
 const NAMESPACE: &str = "https://trilith.dev/vm";
 
-/// The UEFI firmware, without Secure Boot.
+/// The UEFI firmware, without and with Secure Boot.
 const UEFI: &str = "/usr/share/OVMF/OVMF_CODE_4M.fd";
+const SECURE_UEFI: &str = "/usr/share/OVMF/OVMF_CODE_4M.secboot.fd";
 
-/// The initial variables of this firmware. libvirt does not write them into a volume, and the firmware does not start
-/// with an empty one.
-pub const VARIABLES: &str = "/usr/share/OVMF/OVMF_VARS_4M.fd";
+/// The file with the initial variables of a VM's firmware. libvirt does not write them into a volume, and the firmware
+/// does not start with an empty one.
+pub fn variables(spec: &Spec) -> &'static str {
+    if spec.secure_boot {
+        "/usr/share/OVMF/OVMF_VARS_4M.ms.fd"
+    } else {
+        "/usr/share/OVMF/OVMF_VARS_4M.fd"
+    }
+}
+
+/// The factor by which CPUs and memory can grow while a VM runs. An OS reserves tables for all that it may get.
+const GROWTH: u16 = 4;
+/// The number of CPUs up to which a running VM can grow.
+const MOST_CPUS: u16 = 64;
+/// The most memory that can be added to a running VM, in bytes. Small processors can address no more than 512 GiB.
+const MOST_ADDED: u64 = 64 << 30;
+/// The least memory of a VM that can grow while it runs, in bytes. Linux reserves 64 MiB for the chance.
+const LEAST_GROWING: u64 = 1 << 30;
+
+/// The name of the CD drive in libvirt, which no disk has.
+const DRIVE: &str = "sdzz";
 
 /// The folder of libvirt's logs, of which the agent removes the oldest ([`crate::node::var_space`]).
 const LOGS: &str = "/var/log/libvirt/qemu";
@@ -34,23 +54,21 @@ pub fn definition(
     desired: &Desired,
     kvm: bool,
 ) -> Result<String, String> {
-    let Order { name, start, power: _, spec } = order;
-    let (kind, cpu) = if kvm { ("kvm", "\n  <cpu mode='host-model'/>") } else { ("qemu", "") };
+    let Order { name, start, spec, power: _, control: _, freeze: _ } = order;
     let firmware = match spec.firmware {
-        Firmware::Uefi => uefi(vm, desired),
+        Firmware::Uefi => uefi(vm, spec, desired),
         Firmware::Bios => String::new(),
     };
+    // The screen for the API is an argument of QEMU, because libvirt would require a node's certificate on its socket.
     Ok(format!(
-        "<domain type='{kind}'>
+        "<domain type='{kind}' xmlns:qemu='http://libvirt.org/schemas/domain/qemu/1.0'>
   <name>{name}</name>
   <uuid>{vm}</uuid>
-  <metadata><trilith:vm xmlns:trilith='{NAMESPACE}' start='{start}'/></metadata>
-  <memory unit='KiB'>{memory}</memory>
-  <vcpu>{cpus}</vcpu>
+  <metadata><trilith:vm xmlns:trilith='{NAMESPACE}' start='{start}'/></metadata>{resources}
   <os>
     <type arch='x86_64' machine='q35'>hvm</type>{firmware}
   </os>
-  <features><acpi/><apic/></features>{cpu}
+  <features><acpi/><apic/>{smm}</features>
   <clock offset='utc'/>
   <on_poweroff>destroy</on_poweroff>
   <on_reboot>restart</on_reboot>
@@ -58,33 +76,95 @@ pub fn definition(
   <devices>
     <emulator>/usr/bin/qemu-system-x86_64</emulator>{own}{common}
   </devices>
+  <qemu:commandline><qemu:arg value='-vnc'/><qemu:arg value='unix:{screen},id=api'/></qemu:commandline>
 </domain>
 ",
+        kind = if kvm { "kvm" } else { "qemu" },
         name = escaped(name.as_str()),
-        memory = spec.memory.div_ceil(1024),
-        cpus = spec.cpus,
+        resources = resources(spec, kvm),
+        smm = if spec.secure_boot { "<smm state='on'/>" } else { "" },
         own = own_devices(vm, spec, desired)?,
         common = common_devices(vm, name),
+        screen = screen(vm),
     ))
 }
 
-/// The disks and network cards of a VM.
+/// The memory and the CPUs, with free sockets for more.
+fn resources(spec: &Spec, kvm: bool) -> String {
+    let (memory, cpus) = (spec.memory.div_ceil(1024), spec.cpus);
+    let sockets = cpus.saturating_mul(GROWTH).min(MOST_CPUS).max(cpus);
+    let mut lines = vec![
+        format!("<memory unit='KiB'>{memory}</memory>"),
+        format!("<vcpu current='{cpus}'>{sockets}</vcpu>"),
+    ];
+    let mut numa = String::new();
+    if spec.memory >= LEAST_GROWING {
+        let most = memory.saturating_mul(GROWTH.into()).min(memory + (MOST_ADDED >> 10));
+        lines.push(format!("<maxMemory slots='16' unit='KiB'>{most}</maxMemory>"));
+        let last = sockets.saturating_sub(1);
+        numa = format!("<numa><cell id='0' cpus='0-{last}' memory='{memory}' unit='KiB'/></numa>");
+    }
+    if kvm || !numa.is_empty() {
+        lines.push(format!("<cpu{}>{numa}</cpu>", if kvm { " mode='host-model'" } else { "" }));
+    }
+    lines.iter().flat_map(|line| ["\n  ", line]).collect()
+}
+
+/// The disks, the CD drive and the network cards of a VM.
 fn own_devices(vm: &VmId, spec: &Spec, desired: &Desired) -> Result<String, String> {
     let mut devices = String::new();
     for number in 0..spec.disks.len() {
-        devices += &disk(&volumes::disk(vm, number), number, false, desired);
+        let boot = if number == 0 { boot(spec, Boot::Disk) } else { String::new() };
+        let more = boot + &iotune(spec.limits);
+        devices += &disk(&volumes::disk(vm, number), number, &more, desired);
     }
-    devices += &disk(&volumes::seed(vm), spec.disks.len(), true, desired);
+    devices += &disk(&volumes::seed(vm), spec.disks.len(), "\n      <readonly/>", desired);
+    devices += &drive(spec, desired);
     for (number, nic) in spec.nics.iter().enumerate() {
         devices += &card(nic, mac(vm, number), desired.upstream.as_ref())?;
     }
     Ok(devices)
 }
 
+/// The place of a device in the boot order.
+fn boot(spec: &Spec, device: Boot) -> String {
+    let order: &[Boot] = if spec.boot.is_empty() { &[Boot::Disk, Boot::Cd] } else { &spec.boot };
+    let place = order.iter().position(|other| *other == device);
+    place.map(|place| format!("\n      <boot order='{}'/>", place + 1)).unwrap_or_default()
+}
+
+/// The limits of a disk.
+pub(super) fn iotune(Limits { iops, bandwidth }: Limits) -> String {
+    if (iops, bandwidth) == (0, 0) {
+        return String::new();
+    }
+    format!(
+        "\n      <iotune><total_iops_sec>{iops}</total_iops_sec>\
+         <total_bytes_sec>{bandwidth}</total_bytes_sec></iotune>"
+    )
+}
+
+/// The CD drive, with or without a medium. It is connected by SATA, for which every installer has a driver.
+pub(super) fn drive(spec: &Spec, desired: &Desired) -> String {
+    let source = spec.iso.as_ref().map(|image| source(&volumes::image(image), desired));
+    format!(
+        "
+    <disk type='{kind}' device='cdrom'>
+      <driver name='qemu' type='raw'/>{source}
+      <target dev='{DRIVE}' bus='sata'/>
+      <address type='drive' controller='0' bus='0' target='0' unit='0'/>
+      <readonly/>{boot}
+    </disk>",
+        kind = if source.is_some() { "network" } else { "file" },
+        source = source.unwrap_or_default(),
+        boot = boot(spec, Boot::Cd),
+    )
+}
+
 /// The devices that every VM has.
 ///
-/// The machine type q35 has a watchdog of its own, which resets the VM if its OS uses it. The socket of the screen is in
-/// a folder of libvirt that only root and QEMU can read. The socket of the console keeps its owner, so that it gets the
+/// The machine type q35 has a watchdog of its own, which resets the VM if its OS uses it. libvirt's socket of the screen is in
+/// a folder that only root and QEMU can read. The socket of the console keeps its owner, so that it gets the
 /// group of its folder.
 fn common_devices(vm: &VmId, name: &VmName) -> String {
     format!(
@@ -126,33 +206,28 @@ pub fn mac(vm: &VmId, card: usize) -> MacAddr {
 }
 
 /// UEFI, with its variables in a volume of the VM.
-fn uefi(vm: &VmId, desired: &Desired) -> String {
+fn uefi(vm: &VmId, spec: &Spec, desired: &Desired) -> String {
     let source = source(&volumes::firmware(vm), desired);
+    let (secure, code) = if spec.secure_boot { (" secure='yes'", SECURE_UEFI) } else { ("", UEFI) };
     format!(
         "
-    <loader readonly='yes' type='pflash'>{UEFI}</loader>
+    <loader readonly='yes'{secure} type='pflash'>{code}</loader>
     <nvram type='network'>{source}</nvram>"
     )
 }
 
-/// A disk. The VM boots from the first one.
-fn disk(volume: &str, number: usize, readonly: bool, desired: &Desired) -> String {
-    let mut disk = format!(
+/// A disk with the name for this number, and with further elements.
+pub(super) fn disk(volume: &str, number: usize, more: &str, desired: &Desired) -> String {
+    format!(
         "
     <disk type='network' device='disk'>
       <driver name='qemu' type='raw' cache='none' discard='unmap'/>
       {source}
-      <target dev='{name}' bus='scsi'/>",
+      <target dev='{name}' bus='scsi'/>{more}
+    </disk>",
         source = source(volume, desired),
         name = disk_name(number),
-    );
-    if readonly {
-        disk.push_str("\n      <readonly/>");
-    } else if number == 0 {
-        disk.push_str("\n      <boot order='1'/>");
-    }
-    disk.push_str("\n    </disk>");
-    disk
+    )
 }
 
 /// A volume in Ceph, with the key for it.
@@ -196,7 +271,7 @@ fn card(nic: &Nic, mac: MacAddr, upstream: Option<&Upstream>) -> Result<String, 
 }
 
 /// Escapes the characters with a meaning in XML.
-fn escaped(text: &str) -> String {
+pub(super) fn escaped(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {
         match c {

@@ -12,9 +12,11 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use super::definition::definition;
+use super::live::{self, Action, Hardware, Recent, Running};
 use crate::types::names::{IfName, VmId, VmName};
 use crate::types::status::{Details, Values};
 use crate::types::subject::{OnFailure, Plan, Subject};
+use crate::types::vms::live::Done;
 use crate::types::vms::{Ended, Order, Orders, Power, RunState, Seen};
 
 #[cfg(test)]
@@ -39,6 +41,13 @@ pub struct Desired {
     /// The link of the upstream network.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub upstream: Option<Upstream>,
+}
+
+impl Desired {
+    /// The address of this node on the link that it shares with VMs; `None`: there is no such link.
+    pub fn shared(&self) -> Option<IpAddr> {
+        self.upstream.as_ref().filter(|upstream| !upstream.bridge)?.address
+    }
 }
 
 /// The link that connects VMs with the upstream network.
@@ -78,11 +87,19 @@ pub struct Observed {
     pub asked: BTreeMap<VmId, u64>,
     /// Whether VMs run under KVM.
     pub kvm: bool,
+    /// The hardware of the VMs that run and can be changed now. A VM cannot be changed while it moves.
+    pub hardware: BTreeMap<VmId, Hardware>,
+    /// The recent requests to guest agents.
+    pub recent: BTreeMap<VmId, Recent>,
+    /// Whether the interface of the upstream network exists, and does not have the name [`SHARED_LINK`].
+    pub unnamed: bool,
 }
 
 /// One change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
+    /// Give the name [`SHARED_LINK`] to the interface with this address. VMs that move here need it as well.
+    NameLink(IpAddr),
     /// Note a start that must not be carried out here any more.
     Note(VmId, Seen),
     /// Remove a VM that has ended from libvirt.
@@ -102,6 +119,8 @@ pub enum Step {
     Shutdown(VmId),
     /// End QEMU.
     Cut(VmId),
+    /// Change a running VM.
+    Change(VmId, Action, Done),
 }
 
 impl Subject for Vms {
@@ -118,6 +137,8 @@ impl Subject for Vms {
         let arrived = domains.iter().filter(|(vm, seen)| !observed.has_noted(vm, seen.start));
         let mut steps: Vec<Step> =
             arrived.map(|(vm, seen)| Step::Note(vm.clone(), left(seen.start))).collect();
+        steps.extend(desired.shared().filter(|_| observed.unnamed).map(Step::NameLink));
+        steps.extend(domains.iter().filter_map(|(vm, seen)| change(vm, seen, desired, observed)));
         let Some(orders) = observed.orders() else { return Plan { steps, ..Plan::default() } };
         let over = domains.iter().filter(|(vm, seen)| {
             !has_qemu(&seen.state) && orders.get(*vm).is_none_or(|order| order.start > seen.start)
@@ -174,7 +195,7 @@ impl Observed {
 
 /// The state of a start whose VM is not in libvirt any more.
 pub fn left(start: u64) -> Seen {
-    Seen { start, state: RunState::Ended { why: Ended::Moved } }
+    Seen::new(start, RunState::Ended { why: Ended::Moved })
 }
 
 fn has_qemu(state: &RunState) -> bool {
@@ -193,14 +214,23 @@ fn start(vm: &VmId, order: &Order, desired: &Desired, kvm: bool) -> Step {
     let start = order.start;
     if order.power != Power::On {
         let state = RunState::Ended { why: Ended::Stopped };
-        return Step::Note(vm.clone(), Seen { start, state });
+        return Step::Note(vm.clone(), Seen::new(start, state));
     }
     match definition(vm, order, desired, kvm) {
         Ok(definition) => {
             Step::Start { vm: vm.clone(), name: order.name.clone(), start, definition }
         }
-        Err(error) => Step::Note(vm.clone(), Seen { start, state: RunState::Failed { error } }),
+        Err(error) => Step::Note(vm.clone(), Seen::new(start, RunState::Failed { error })),
     }
+}
+
+/// The step that changes a running VM.
+fn change(id: &VmId, seen: &Seen, desired: &Desired, observed: &Observed) -> Option<Step> {
+    let (hardware, recent) = (observed.hardware.get(id)?, observed.recent.get(id).copied());
+    let order = observed.orders().and_then(|orders| orders.get(id));
+    let order = order.filter(|order| order.start == seen.start && order.power != Power::Cut);
+    let vm = Running { id, live: &seen.live, hardware, recent };
+    live::next(vm, order, desired).map(|(action, done)| Step::Change(id.clone(), action, done))
 }
 
 /// The step that stops a running VM, if it should be off.
@@ -225,6 +255,12 @@ impl fmt::Display for Step {
                 write!(f, "start VM {name} ({vm}), start {start}")
             }
             Self::Shutdown(vm) => write!(f, "ask VM {vm} to shut down"),
+            Self::NameLink(address) => write!(f, "name the link with {address} {SHARED_LINK}"),
+            Self::Change(vm, action, done) => {
+                // The agent holds back a step with the same text as the last one.
+                let (changes, resets) = (done.control.changes, done.control.resets);
+                write!(f, "{action} VM {vm} (change {changes}, reset {resets})")
+            }
             Self::Cut(vm) => write!(f, "switch VM {vm} off"),
         }
     }

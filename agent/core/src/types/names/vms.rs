@@ -1,4 +1,4 @@
-//! Names of VMs, images and snapshots.
+//! Names of VMs, images, snapshots, templates and tasks.
 
 use super::hosts::is_label;
 use super::{nearest, require, text_value};
@@ -43,7 +43,25 @@ text_value! {
     |id| require(super::is_uuid(id), "the ID of a VM is a UUID")
 }
 
-/// Whether a text can be the name of an image or a snapshot.
+text_value! {
+    /// The name of a template for VMs, such as `small`.
+    TemplateName: "string" like r"^[a-z0-9][a-z0-9._-]{0,62}$",
+    str::to_owned,
+    |name| require(
+        is_word(name),
+        "the name of a template has 1 to 63 characters of a-z, 0-9, '-', '_' and '.', and begins with a letter or digit",
+    )
+    .map_err(|bad| bad.instead(nearest::word(name, "_.").filter(|name| is_word(name))))
+}
+
+text_value! {
+    /// The ID of a task: a UUID in lower case.
+    TaskId: "string" like "^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$",
+    str::to_ascii_lowercase,
+    |id| require(super::is_uuid(id), "the ID of a task is a UUID")
+}
+
+/// Whether a text can be the name of an image, a snapshot or a template.
 fn is_word(name: &str) -> bool {
     let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-_.".contains(c);
     let first = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();

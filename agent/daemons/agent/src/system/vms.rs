@@ -4,7 +4,6 @@
 //! whether the daemon answers.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +12,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 use tracing::warn;
 use trilith_core::node::libvirt::Kvm;
+use trilith_core::node::vms::live::{Action, FROZEN, Recent};
 use trilith_core::node::vms::orders::{AGAIN, Desired, Observed, Starts, Step, Vms, left};
 use trilith_core::types::names::VmId;
 use trilith_core::types::vms::{ORDERS, Orders, Power, RunState, Seen};
@@ -26,9 +26,13 @@ use super::libvirt::{CallError, Prober, SOCKET, Worker, address};
 use crate::boot;
 use crate::reconcile::{Host, HostError};
 use crate::wake;
+use domains::Domains;
+use guests::Guests;
 
 mod domains; // the states of VMs in libvirt
+mod guests; // the addresses of VMs
 mod link; // the name of the upstream link in definitions of VMs
+mod live; // changes of running VMs
 
 /// The agent's notes about starts, in JSON. They are in memory, because they are valid for one boot.
 const STARTS: &str = "/run/trilith/vms.json";
@@ -36,7 +40,7 @@ const STARTS: &str = "/run/trilith/vms.json";
 /// Timeout of a call. QEMU opens the disks of a VM before it has started.
 const LIMIT: Duration = Duration::from_secs(25);
 
-/// Time until the next observation if the daemon does not answer.
+/// Time until the next observation if the daemon does not answer, or for a change that causes no event.
 const SOON: Duration = Duration::from_secs(5);
 
 /// A VM that has ended can have a saved state, snapshots and checkpoints, which prevent its removal.
@@ -57,8 +61,9 @@ pub(crate) struct OrderedVms {
     again: Option<Instant>,
     /// The number of requests to the daemon.
     requests: u64,
-    /// The address of this node on the link that it shares with VMs; `None`: there is no such link.
-    shared: Option<IpAddr>,
+    /// The last request to each guest agent, with its time.
+    recent: BTreeMap<VmId, (Recent, Instant)>,
+    guests: Guests,
 }
 
 /// A failed observation or step.
@@ -86,15 +91,17 @@ impl OrderedVms {
             asked: BTreeMap::new(),
             again: None,
             requests: 0,
-            shared: None,
+            recent: BTreeMap::new(),
+            guests: Guests::start(),
         }
     }
 
-    async fn look(&mut self) -> Result<Observed, VmsError> {
+    async fn look(&mut self, desired: &Desired) -> Result<Observed, VmsError> {
         self.files.on([ORDERS.into(), SOCKET.into()])?;
         let orders: Option<Orders> = read(ORDERS)?;
         let starts: Starts = read(STARTS)?.unwrap_or_default();
-        let domains = self.domains().await?;
+        let found = self.domains().await?;
+        let (domains, hardware) = found.map(|found| (found.states, found.hardware)).unzip();
         let has_orders = orders.as_ref().is_some_and(|orders| !orders.vms.is_empty());
         let kvm = has_orders && self.prober.look().await == Kvm::Works;
         let stops = |vm: &VmId| {
@@ -105,24 +112,49 @@ impl OrderedVms {
         };
         self.asked.retain(|vm, _| stops(vm));
         if !self.asked.is_empty() {
-            self.again = Some(Instant::now() + Duration::from_secs(AGAIN));
+            self.again.get_or_insert(Instant::now() + Duration::from_secs(AGAIN));
         }
         let asked = self.asked.iter().map(|(vm, at)| (vm.clone(), at.elapsed().as_secs()));
-        Ok(Observed { boot: boot::id(), orders, domains, starts, asked: asked.collect(), kvm })
+        self.recent.retain(|_, (_, at)| at.elapsed().as_secs() < FROZEN);
+        Ok(Observed {
+            boot: boot::id(),
+            orders,
+            domains,
+            starts,
+            asked: asked.collect(),
+            kvm,
+            hardware: hardware.unwrap_or_default(),
+            recent: self.recent.iter().map(|(vm, (recent, _))| (vm.clone(), *recent)).collect(),
+            unnamed: desired.shared().map_or(Ok(false), link::is_unnamed)?,
+        })
+    }
+
+    /// Adds the addresses that guest agents have reported.
+    fn add_addresses(&mut self, states: &mut BTreeMap<VmId, Seen>) {
+        let running = states.iter().filter(|(_, seen)| seen.state == RunState::Running);
+        let running = running.map(|(vm, _)| vm.clone()).collect();
+        let mut addresses = self.guests.of(running);
+        for (vm, seen) in states.iter_mut().filter(|(_, seen)| seen.live.agent) {
+            seen.live.addresses = addresses.remove(vm).unwrap_or_default();
+        }
     }
 
     /// The VMs in libvirt; `None`: the daemon does not answer, which the subject `libvirt` reports.
-    async fn domains(&mut self) -> Result<Option<BTreeMap<VmId, Seen>>, CallError> {
+    async fn domains(&mut self) -> Result<Option<Domains>, CallError> {
         self.again = None;
         if !Path::new(SOCKET).exists() {
             return Ok(None);
         }
         self.requests = self.requests.saturating_add(1);
         match self.worker.call(domains::look).await {
-            Ok(found) => {
-                // The state and the definition of each VM.
-                let found_vms = u64::try_from(found.len()).unwrap_or_default();
-                self.requests = self.requests.saturating_add(found_vms * 2);
+            Ok(mut found) => {
+                // The state, the definition and the job of each VM.
+                let found_vms = u64::try_from(found.states.len()).unwrap_or_default();
+                self.requests = self.requests.saturating_add(found_vms * 3);
+                if found.moves || found.states.values().any(|seen| seen.live.done.frozen) {
+                    self.again = Some(Instant::now() + SOON);
+                }
+                self.add_addresses(&mut found.states);
                 Ok(Some(found))
             }
             Err(CallError::Late(_) | CallError::Refused(_)) => {
@@ -145,6 +177,17 @@ impl OrderedVms {
                 self.change(vm, |domain| domain.shutdown().map(drop)).await
             }
             Step::Cut(vm) => self.change(vm, Domain::destroy).await,
+            Step::NameLink(address) => Ok(link::name(*address).await?),
+            Step::Change(vm, action, done) => {
+                let recent = match action {
+                    Action::Freeze => Some(Recent::Freeze),
+                    Action::Thaw => Some(Recent::Thaw),
+                    Action::Edit(_) | Action::Reset | Action::Suspend | Action::Resume => None,
+                };
+                self.recent.extend(recent.map(|recent| (vm.clone(), (recent, Instant::now()))));
+                let (action, done) = (action.clone(), done.clone());
+                self.change(vm, move |domain| live::change(domain, &action, done)).await
+            }
         }
     }
 
@@ -153,9 +196,6 @@ impl OrderedVms {
     async fn start(&mut self, vm: &VmId, start: u64, xml: String) -> Result<(), VmsError> {
         // A start that is noted and then not even tried would be lost.
         self.worker.is_free()?;
-        if let Some(address) = self.shared {
-            link::name(address).await?;
-        }
         note(vm, left(start))?;
         self.requests = self.requests.saturating_add(2);
         let create = move |connect: &Connect| Domain::define_xml(connect, &xml)?.create().map(drop);
@@ -163,7 +203,7 @@ impl OrderedVms {
             Err(CallError::Refused(error)) => {
                 let error = error.message().to_owned();
                 warn!(vm = %vm, "VM {vm} could not start: {error}");
-                note(vm, Seen { start, state: RunState::Failed { error } })
+                note(vm, Seen::new(start, RunState::Failed { error }))
             }
             result => Ok(result?),
         }
@@ -173,7 +213,7 @@ impl OrderedVms {
     async fn change(
         &mut self,
         vm: &VmId,
-        change: fn(&Domain) -> Result<(), Error>,
+        change: impl FnOnce(&Domain) -> Result<(), Error> + Send + 'static,
     ) -> Result<(), VmsError> {
         let vm = vm.to_string();
         self.requests = self.requests.saturating_add(1);
@@ -208,9 +248,7 @@ fn note(vm: &VmId, seen: Seen) -> Result<(), VmsError> {
 
 impl Host<Vms> for OrderedVms {
     async fn observe(&mut self, desired: &Desired) -> Result<Observed, HostError> {
-        let shared = desired.upstream.as_ref().filter(|upstream| !upstream.bridge);
-        self.shared = shared.and_then(|upstream| upstream.address);
-        Ok(self.look().await?)
+        Ok(self.look(desired).await?)
     }
 
     async fn apply(&mut self, step: &Step) -> Result<(), HostError> {
@@ -223,11 +261,12 @@ impl Host<Vms> for OrderedVms {
 
     async fn changed(&mut self) {
         let news = Arc::clone(self.worker.news());
-        // Cancel-safe: a `Notify` that is dropped while it waits keeps its permit, `Watched::changed` is documented as
+        // Cancel-safe: a `Notify` that is dropped while it waits keeps its permit, both `changed` are documented as
         // cancel-safe, and the deadline is an absolute time.
         tokio::select! {
             () = news.notified() => {}
             () = self.files.changed() => {}
+            () = self.guests.changed() => {}
             () = wake::at(self.again) => {}
         }
     }

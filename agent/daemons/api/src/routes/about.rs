@@ -2,13 +2,15 @@
 
 use axum::Json;
 use axum::extract::State;
-use trilith_core::cluster::vms::api::About;
+use trilith_core::cluster::vms::api::{About, TRASH};
+use trilith_core::cluster::vms::format::{NEWEST, behind};
 
 use crate::api::Shared;
 use crate::failure::Failure;
 
 /// What every node can do.
-const EVERYWHERE: [&str; 3] = ["vms", "images", "consoles"];
+const EVERYWHERE: [&str; 7] =
+    ["vms", "images", "consoles", "screens", "events", "tasks", "templates"];
 /// What only coordinators can do.
 const CHANGES: &str = "changes";
 
@@ -20,7 +22,11 @@ const CHANGES: &str = "changes";
 pub(crate) async fn get(State(api): State<Shared>) -> Result<Json<About>, Failure> {
     let own = api.settings.nodes.get(&api.settings.node);
     let own = own.ok_or_else(|| Failure::internal("the settings do not contain this node"))?;
-    let can = EVERYWHERE.into_iter().chain(own.coordinator.then_some(CHANGES));
+    // Without records, a client must not conclude that VMs can only be deleted for good.
+    let is_mixed =
+        api.records().is_ok_and(|it| !behind(NEWEST, api.nodes(&it).names, &it.nodes).is_empty());
+    let can = EVERYWHERE.into_iter().chain((!is_mixed).then_some(TRASH));
+    let can = can.chain(own.coordinator.then_some(CHANGES));
     Ok(Json(About {
         cluster: api.settings.cluster.clone(),
         node: own.name.clone(),

@@ -1,9 +1,28 @@
-//! Adds to the OpenAPI document how clients identify themselves, and the role that each route needs.
+//! Adds to the OpenAPI document what routes have in common: how clients identify themselves, roles, errors, and the
+//! parameters of changes.
 
 use trilith_core::cluster::access::routes;
-use utoipa::openapi::OpenApi;
-use utoipa::openapi::path::{Operation, PathItem};
+use trilith_core::cluster::vms::api::PROBLEM;
+use utoipa::openapi::path::{Operation, ParameterBuilder, ParameterIn, PathItem};
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
+use utoipa::openapi::{
+    Content, ObjectBuilder, OpenApi, Ref, Required, Response, ResponseBuilder, SchemaFormat, Type,
+};
+
+use crate::call::KEY;
+
+/// The errors that routes can have, unless they describe them more closely.
+const ERRORS: [(&str, &str); 6] = [
+    ("400", "The request has wrong values."),
+    ("401", "There is no valid token or certificate."),
+    ("403", "The role does not allow this."),
+    ("404", "There is no such object."),
+    ("500", "The request has failed."),
+    ("503", "This node cannot answer now."),
+];
+/// The further errors of changes.
+const REFUSALS: [(&str, &str); 2] =
+    [("409", "The present state does not allow this."), ("413", "The request is too large.")];
 
 /// The names of the ways in which clients identify themselves.
 const CERTIFICATE: &str = "certificate";
@@ -14,6 +33,10 @@ pub(super) fn complete(mut document: OpenApi) -> OpenApi {
     for (path, item) in &mut document.paths.paths {
         for (method, operation) in operations(item) {
             describe(operation, method, path);
+            add_errors(operation, &ERRORS);
+            if method != "GET" {
+                describe_change(operation, path);
+            }
         }
     }
     let components = document.components.get_or_insert_default();
@@ -38,6 +61,50 @@ fn describe(operation: &mut Operation, method: &str, path: &str) {
     operation.description = Some(own + &role);
     if routes::least(method, path).is_none() {
         operation.security = Some(vec![SecurityRequirement::default()]);
+    }
+}
+
+/// Adds the parameters and the answers of [`crate::call::Call`].
+fn describe_change(operation: &mut Operation, path: &str) {
+    let of = |kind| ObjectBuilder::new().schema_type(kind);
+    add_errors(operation, &REFUSALS);
+    let mut parameters = vec![(
+        "plan",
+        ParameterIn::Query,
+        of(Type::Boolean),
+        "Only check the request, and change nothing.",
+    )];
+    let responses = &mut operation.responses.responses;
+    let elsewhere = Response::new("A coordinator carries this out: `Location` has its URL.");
+    responses.insert("307".into(), elsewhere.into());
+    if let Some(accepted) = responses.get("202").cloned() {
+        responses.entry("200".into()).or_insert(accepted);
+        let uuid = of(Type::String).format(Some(SchemaFormat::Custom("uuid".into())));
+        let text = "The ID of the task, whose path is in `Location`. A repeated request with it changes nothing.";
+        parameters.push((KEY, ParameterIn::Header, uuid, text));
+    }
+    if path.starts_with("/v1/vms/") {
+        parameters.push((
+            "If-Match",
+            ParameterIn::Header,
+            of(Type::String),
+            "The `ETag` that the VM had.",
+        ));
+        add_errors(operation, &[("412", "The VM has changed.")]);
+    }
+    for (name, place, schema, text) in parameters {
+        let parameter =
+            ParameterBuilder::new().name(name).parameter_in(place).required(Required::False);
+        let parameter = parameter.schema(Some(schema)).description(Some(text)).build();
+        operation.parameters.get_or_insert_default().push(parameter.into());
+    }
+}
+
+fn add_errors(operation: &mut Operation, errors: &[(&str, &str)]) {
+    for (code, text) in errors {
+        let problem = Content::new(Some(Ref::from_schema_name("Problem")));
+        let response = ResponseBuilder::new().description(*text).content(PROBLEM, problem);
+        operation.responses.responses.entry((*code).to_owned()).or_insert(response.into());
     }
 }
 

@@ -3,18 +3,20 @@
 pub(super) mod upload; // new images
 
 use axum::Json;
-use axum::extract::{Path, State};
-use axum::http::{StatusCode, Uri};
-use trilith_core::cluster::vms::Image;
+use axum::extract::State;
+use axum::http::StatusCode;
 use trilith_core::cluster::vms::api::{ImageList, Problem};
 use trilith_core::cluster::vms::storage::Command;
+use trilith_core::cluster::vms::{Image, Volumes};
 use trilith_core::types::vms::volumes;
 use trilith_zookeeper::{Change, Versioned};
 
 use crate::api::Shared;
+use crate::call::Call;
 use crate::failure::Failure;
-use crate::programs;
 use crate::records::{Records, path};
+use crate::request::Path;
+use crate::{places, programs};
 
 /// List the images.
 #[utoipa::path(
@@ -45,24 +47,34 @@ pub(crate) async fn get(
 
 /// Delete an image.
 ///
-/// VMs that were created from it stay.
+/// VMs that were created from it stay. It must not be in the CD drive of a VM.
 #[utoipa::path(
     delete, path = "/v1/images/{name}", tag = "images", operation_id = "delete_image",
     params(("name" = String, Path, description = "The name of the image.")),
     responses((status = 204, description = "The image is deleted."))
 )]
-pub(crate) async fn delete(
-    State(api): State<Shared>,
-    Path(name): Path<String>,
-    uri: Uri,
-) -> Result<StatusCode, Failure> {
-    api.may_change(&uri)?;
-    let records = api.records()?;
-    let image = find(&records, &name)?;
-    let change = Change::Delete { path: path("images", &name), version: image.version };
-    api.records.change(vec![change]).await?;
+pub(crate) async fn delete(call: Call, Path(name): Path<String>) -> Result<StatusCode, Failure> {
+    let image = find(&*call.records()?, &name)?.value.name.clone();
+    call.write(|records| {
+        let user = records.vms.values().map(|vm| &vm.value).find(|vm| match vm.volumes {
+            Volumes::Wanted => vm.spec.images().any(|used| *used == image),
+            Volumes::Ready => vm.spec.iso.as_ref() == Some(&image),
+            Volumes::Deleted => false,
+        });
+        if let Some(vm) = user {
+            return Err(Failure::conflict(format!(
+                "{0} needs the image: wait until its disks are ready, or eject it with `trilith vm set {0} --eject`", vm.name
+            )));
+        }
+        let version = find(records, &name)?.version;
+        // A VM that begins to use the image also changes the number of choices.
+        Ok(vec![places::chosen(&call.api, records), Change::Delete { path: path("images", &name), version }])
+    }).await?;
+    if call.plan {
+        return Ok(StatusCode::NO_CONTENT);
+    }
     // A volume that remains is removed when another image with this name is added.
-    let remove = Command::Remove { volume: volumes::image(&image.value.name) };
+    let remove = Command::Remove { volume: volumes::image(&image) };
     programs::volumes(&[remove]).await.map_err(|error| {
         Failure::internal(format!("the image is deleted, but its volume remains: {error}"))
     })?;

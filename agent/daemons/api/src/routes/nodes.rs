@@ -25,7 +25,7 @@ pub(crate) async fn list(State(api): State<Shared>) -> Result<Json<NodeList>, Fa
 }
 
 /// A node with its present state.
-fn view(api: &Api, records: &Records, id: NodeId) -> Result<NodeView, Failure> {
+pub(super) fn view(api: &Api, records: &Records, id: NodeId) -> Result<NodeView, Failure> {
     let node = api.settings.nodes.get(&id);
     let node = node.ok_or_else(|| Failure::missing("node", &id.to_string()))?;
     let hosting = records.nodes.get(&id).and_then(|node| node.hosting.as_ref());

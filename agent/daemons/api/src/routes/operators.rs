@@ -1,18 +1,19 @@
 //! `/v1/revoked-operators`: people whose certificates the cluster refuses, although they have not expired.
 
-use axum::extract::{Path, State};
-use axum::http::{StatusCode, Uri};
-use axum::{Extension, Json};
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
 use trilith_core::cluster::access::operators::{RevokedList, RevokedOperator};
 use trilith_core::cluster::vms::FORMAT;
 use trilith_core::cluster::vms::api::Problem;
 use trilith_core::types::names::PersonName;
-use trilith_zookeeper::{Change, data};
+use trilith_zookeeper::Change;
 
 use crate::api::{Shared, now};
-use crate::door::Client;
+use crate::call::Call;
 use crate::failure::Failure;
 use crate::records::path;
+use crate::request::Path;
 
 /// List the people whose certificates are revoked.
 #[utoipa::path(
@@ -36,24 +37,16 @@ pub(crate) async fn list(State(api): State<Shared>) -> Result<Json<RevokedList>,
         (status = 400, description = "This is no name of a person.", body = Problem, content_type = "application/problem+json"),
     )
 )]
-pub(crate) async fn revoke(
-    State(api): State<Shared>,
-    Extension(client): Extension<Client>,
-    Path(name): Path<String>,
-    uri: Uri,
-) -> Result<StatusCode, Failure> {
-    api.may_change(&uri)?;
-    let name = PersonName::try_from(name)
-        .map_err(|error| Failure::new(StatusCode::BAD_REQUEST, error.to_string()))?;
-    if api.records()?.revoked.contains_key(name.as_str()) {
-        return Ok(StatusCode::NO_CONTENT);
-    }
-    let creator = client.name().to_owned();
-    let path = path("revoked", &name);
+pub(crate) async fn revoke(call: Call, Path(name): Path<String>) -> Result<StatusCode, Failure> {
+    let name = PersonName::try_from(name).map_err(|error| Failure::bad(error.to_string()))?;
+    let creator = call.client.name().to_owned();
     let record = RevokedOperator { format: FORMAT, name, created: now(), creator };
-    let access = api.access();
-    let create = Change::Create { path, data: data(&record), access, ephemeral: false };
-    api.records.change(vec![create]).await?;
+    call.write(|records| {
+        let is_new = !records.revoked.contains_key(record.name.as_str());
+        let create = is_new.then(|| call.api.put(path("revoked", &record.name), &record, None));
+        Ok(create.into_iter().collect())
+    })
+    .await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -66,16 +59,12 @@ pub(crate) async fn revoke(
         (status = 404, description = "The person's certificates are not revoked.", body = Problem, content_type = "application/problem+json"),
     )
 )]
-pub(crate) async fn restore(
-    State(api): State<Shared>,
-    Path(name): Path<String>,
-    uri: Uri,
-) -> Result<StatusCode, Failure> {
-    api.may_change(&uri)?;
-    let records = api.records()?;
-    let revoked = records.revoked.get(&name);
-    let revoked = revoked.ok_or_else(|| Failure::missing("revoked operator", &name))?;
-    let change = Change::Delete { path: path("revoked", &name), version: revoked.version };
-    api.records.change(vec![change]).await?;
+pub(crate) async fn restore(call: Call, Path(name): Path<String>) -> Result<StatusCode, Failure> {
+    call.write(|records| {
+        let revoked = records.revoked.get(&name);
+        let revoked = revoked.ok_or_else(|| Failure::missing("revoked operator", &name))?;
+        Ok(vec![Change::Delete { path: path("revoked", &name), version: revoked.version }])
+    })
+    .await?;
     Ok(StatusCode::NO_CONTENT)
 }

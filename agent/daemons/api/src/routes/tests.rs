@@ -23,6 +23,7 @@ use crate::door::Client;
 use crate::records::{Handle, Records};
 
 mod access; // roles, tokens, revoked operators
+mod changes; // plans, versions, repeated requests, nodes of older releases
 
 /// `TRILITH_BLESS=1` writes the document again.
 #[test]
@@ -41,7 +42,9 @@ fn openapi_document_is_the_one_in_the_repository() {
 fn records() -> Records {
     let node = |name: &str| {
         let hosting = json!({"cpus": 4, "room": 8_u64 << 30, "qemu": 1});
-        serde_json::from_value(json!({"name": name, "boot": "b", "hosting": hosting, "vms": {}}))
+        serde_json::from_value(
+            json!({"format": 2, "name": name, "boot": "b", "hosting": hosting, "vms": {}}),
+        )
     };
     let value: Vm = serde_json::from_value(json!({
         "format": 1,
@@ -111,7 +114,17 @@ fn get(path: &str) -> (Method, &str, Value) {
 #[tokio::test]
 async fn strangers_see_only_the_cluster() {
     let (status, _, about) = ask(1, None, get("/v1")).await;
-    let can = json!(["vms", "images", "consoles", "changes"]);
+    let can = json!([
+        "vms",
+        "images",
+        "consoles",
+        "screens",
+        "events",
+        "tasks",
+        "templates",
+        "trash",
+        "changes"
+    ]);
     assert_eq!(
         (status, about),
         (StatusCode::OK, json!({"cluster": "attic", "node": "hv1", "can": can}))

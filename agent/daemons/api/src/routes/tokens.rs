@@ -1,19 +1,20 @@
 //! `/v1/tokens`: tokens, with which programs and people use the API without a certificate.
 
-use axum::extract::{Path, State};
-use axum::http::{StatusCode, Uri};
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
-use axum::{Extension, Json};
 use ring::rand::{SecureRandom as _, SystemRandom};
 use trilith_core::cluster::access::tokens::{CreateToken, Token, TokenList, TokenView};
 use trilith_core::cluster::vms::api::Problem;
-use trilith_zookeeper::{Change, data};
+use trilith_zookeeper::Change;
 
 use crate::access::Outcome;
 use crate::api::{Shared, now};
-use crate::door::Client;
+use crate::call::Call;
 use crate::failure::Failure;
 use crate::records::path;
+use crate::request::Path;
 use crate::request::Strict;
 
 /// List the tokens.
@@ -36,18 +37,16 @@ pub(crate) async fn list(State(api): State<Shared>) -> Result<Json<TokenList>, F
     post, path = "/v1/tokens", tag = "access", operation_id = "create_token",
     request_body = CreateToken,
     responses(
+        (status = 200, description = "The token that would be created.", body = TokenView),
         (status = 201, description = "The token.", body = TokenView),
         (status = 400, description = "The request has wrong values.", body = Problem, content_type = "application/problem+json"),
         (status = 409, description = "There is such a token already.", body = Problem, content_type = "application/problem+json"),
     )
 )]
 pub(crate) async fn create(
-    State(api): State<Shared>,
-    Extension(client): Extension<Client>,
-    uri: Uri,
+    call: Call,
     Strict(request): Strict<CreateToken>,
 ) -> Result<Response, Failure> {
-    api.may_change(&uri)?;
     let faults = request.faults();
     if !faults.is_empty() {
         return Err(Failure::wrong(faults));
@@ -55,18 +54,19 @@ pub(crate) async fn create(
     let mut random = [0; 32];
     let filled = SystemRandom::new().fill(&mut random);
     filled.map_err(|_| Failure::internal("the system gives no random numbers"))?;
-    let (token, text) = Token::new(&request, &random, client.name(), now());
-    let (path, data) = (path("tokens", &token.name), data(&token));
-    let change = match api.records()?.tokens.get(&token.name) {
-        Some(present) if present.value.expires > now() => {
+    let (token, text) = Token::new(&request, &random, call.client.name(), now());
+    call.write(|records| {
+        let present = records.tokens.get(&token.name);
+        if present.is_some_and(|present| present.value.expires > now()) {
             let reason = format!("there is a token {} already: revoke it first", token.name);
             return Err(Failure::conflict(reason));
         }
-        // It has expired.
-        Some(present) => Change::Replace { path, data, version: present.version },
-        None => Change::Create { path, data, access: api.access(), ephemeral: false },
-    };
-    api.records.change(vec![change]).await?;
+        Ok(vec![call.api.put(path("tokens", &token.name), &token, present.map(|it| it.version))])
+    })
+    .await?;
+    if call.plan {
+        return Ok(Json(token.view(None)).into_response());
+    }
     let outcome = Outcome(format!("created {} with the role {}", token.name, token.role));
     let mut response = (StatusCode::CREATED, Json(token.view(Some(text)))).into_response();
     response.extensions_mut().insert(outcome);
@@ -84,16 +84,12 @@ pub(crate) async fn create(
         (status = 404, description = "There is no such token.", body = Problem, content_type = "application/problem+json"),
     )
 )]
-pub(crate) async fn revoke(
-    State(api): State<Shared>,
-    Path(name): Path<String>,
-    uri: Uri,
-) -> Result<StatusCode, Failure> {
-    api.may_change(&uri)?;
-    let records = api.records()?;
-    let token = records.tokens.values().find(|token| token.value.name.as_str() == name);
-    let token = token.ok_or_else(|| Failure::missing("token", &name))?;
-    let change = Change::Delete { path: path("tokens", &name), version: token.version };
-    api.records.change(vec![change]).await?;
+pub(crate) async fn revoke(call: Call, Path(name): Path<String>) -> Result<StatusCode, Failure> {
+    call.write(|records| {
+        let token = records.tokens.values().find(|token| token.value.name.as_str() == name);
+        let token = token.ok_or_else(|| Failure::missing("token", &name))?;
+        Ok(vec![Change::Delete { path: path("tokens", &name), version: token.version }])
+    })
+    .await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -1,21 +1,25 @@
 //! `/v1/vms`: VMs.
 
 pub(super) mod change; // power, description, restart, removal
-pub(super) mod console; // serial consoles
+pub(super) mod console; // serial consoles and screens
+pub(super) mod control; // reset and suspension
 pub(super) mod create; // new VMs
 mod edit; // changes of descriptions and names
 pub(super) mod list; // VMs with their states
 pub(super) mod moves; // moves to other nodes
 pub(super) mod snapshots; // snapshots
+pub(super) mod trash; // deleted VMs that can be restored
 
 use axum::Json;
 use axum::http::StatusCode;
 use axum::http::header::ETAG;
 use axum::response::{IntoResponse as _, Response};
-use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::api::VmView;
+use trilith_core::cluster::vms::tasks::Goal;
+use trilith_core::cluster::vms::{Vm, Volumes};
 use trilith_zookeeper::Versioned;
 
+use crate::call::{Call, Draft};
 use crate::failure::Failure;
 use crate::records::Records;
 
@@ -25,7 +29,25 @@ fn find<'a>(records: &'a Records, name: &str) -> Result<&'a Versioned<Vm>, Failu
     found.ok_or_else(|| Failure::missing("VM", name))
 }
 
+/// Replaces the record of a VM by the one that `edit` makes of it. The task has the action `VERB NAME`.
+async fn update<D: Into<Draft>>(
+    call: &Call,
+    (verb, goal): (&str, Goal),
+    name: &str,
+    edit: impl Fn(&Records, &Vm) -> Result<D, Failure> + Send + Sync,
+) -> Result<Response, Failure> {
+    let draft = |records: &Records| {
+        let vm = find(records, name)?;
+        call.expect(vm)?;
+        if vm.value.volumes == Volumes::Deleted {
+            return Err(Failure::conflict(format!("{name} is being deleted")));
+        }
+        Ok(edit(records, &vm.value)?.into())
+    };
+    call.change((&format!("{verb} {name}"), goal), draft).await?.one()
+}
+
 /// The answer with one VM.
-fn answer(status: StatusCode, vm: VmView) -> Response {
+pub(crate) fn answer(status: StatusCode, vm: VmView) -> Response {
     (status, [(ETAG, format!("\"{}\"", vm.version))], Json(vm)).into_response()
 }

@@ -17,7 +17,7 @@ use trilith_zookeeper::{Access, Cache, Change, Store, StoreError, data};
 
 use super::steps::{self, Changes};
 use super::work::{Answers, Job, Outcome, Task, Work};
-use super::{Records, tree};
+use super::{Records, tasks, tree};
 
 /// The longest time between two decisions: some of them depend on the time.
 const PERIOD: Duration = Duration::from_secs(2);
@@ -87,11 +87,17 @@ impl Lead {
         let Records { vms, versions, drained: _ } = records;
         let view =
             View { vms, nodes: self.nodes(cache), open: mem::take(&mut self.open), now: now() };
+        let results = tasks::changes(cache, &view);
         let (changes, mut jobs) = steps::sort(next(&view), &view.vms, &versions);
         self.held.retain(|_, until| *until > Instant::now());
         jobs.retain(|job| job.task != Task::Count || !self.held.contains_key(&job.vm.id));
         self.work.start(jobs);
-        steps::write(store, &changes).await
+        steps::write(store, &changes).await?;
+        // One at a time, because a task can be large.
+        for result in results {
+            steps::write(store, &[vec![result]]).await?;
+        }
+        Ok(())
     }
 
     /// Takes the lock if it is free. Returns whether this node can decide now.

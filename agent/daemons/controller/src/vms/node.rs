@@ -7,7 +7,7 @@ use serde::de::IgnoredAny;
 use serde_json::Value;
 use trilith_core::cluster::access::operators;
 use trilith_core::cluster::vms::moves::{self, Requests};
-use trilith_core::cluster::vms::{NodeVms, TREE, decision};
+use trilith_core::cluster::vms::{NodeVms, TREE, decision, format};
 use trilith_core::node::render::records::Accounts;
 use trilith_core::node::render::rollout::settings::Settings;
 use trilith_core::types::names::{NodeId, NodeName};
@@ -70,7 +70,8 @@ impl Node {
         let reported = match (seen, self.names.get(&self.id).cloned()) {
             (Some(State { hosting, vms }), Some(name)) => {
                 let moving = moves::progress(&records.vms, &host::moves()?);
-                self.report(store, cache, &NodeVms { name, boot, hosting, vms, moving }).await?
+                let report = NodeVms { format: format::NEWEST, name, boot, hosting, vms, moving };
+                self.report(store, cache, &report).await?
             }
             _ => false,
         };

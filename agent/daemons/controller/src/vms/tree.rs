@@ -48,7 +48,8 @@ pub(super) async fn create(
     }
     let access = access(accounts);
     store.folder(TREE, &access).await?;
-    for folder in ["records", "names", "images", "nodes", "tokens", "revoked"] {
+    for folder in ["records", "names", "images", "nodes", "tokens", "revoked", "tasks", "templates"]
+    {
         store.folder(&format!("{TREE}/{folder}"), &access).await?;
     }
     entry(store, &format!("{TREE}/places"), data(&0), access.clone()).await?;
@@ -80,5 +81,5 @@ async fn entry(
 /// The report of a node that has not reported yet.
 fn unseen(node: &NodeEntry) -> NodeVms {
     let (boot, vms, moving) = (String::new(), BTreeMap::new(), BTreeMap::new());
-    NodeVms { name: node.name.clone(), boot, hosting: None, vms, moving }
+    NodeVms { format: 0, name: node.name.clone(), boot, hosting: None, vms, moving }
 }

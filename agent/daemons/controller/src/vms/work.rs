@@ -132,15 +132,17 @@ async fn carry_out(lane: Lane, jobs: Vec<Job>) -> Outcome {
 
 /// Carries out all tasks except removals.
 async fn change(jobs: &[Job], limit: Duration) -> Result<Vec<Answers>, CephError> {
-    let (path, creates) = (storage::VARIABLES, jobs.iter().any(|job| job.task == Task::Create));
-    let variables = if creates { std::fs::read(path) } else { Ok(Vec::new()) };
-    let variables = variables.map_err(|source| CephError::Read { path, source })?;
     let commands = jobs.iter().map(|job| match job.task {
-        Task::Create => storage::create(&job.vm, &variables),
-        Task::Snapshot => snapshots::commands(&job.vm),
-        Task::Count | Task::Remove => storage::watchers(&job.vm),
+        Task::Create => {
+            let path = storage::variables(&job.vm.spec);
+            let variables =
+                std::fs::read(path).map_err(|source| CephError::Read { path, source })?;
+            Ok(storage::create(&job.vm, &variables))
+        }
+        Task::Snapshot => Ok(snapshots::commands(&job.vm)),
+        Task::Count | Task::Remove => Ok(storage::watchers(&job.vm)),
     });
-    ask(commands.collect(), limit).await
+    ask(commands.collect::<Result<_, CephError>>()?, limit).await
 }
 
 /// Removes the snapshots and then all volumes of each VM, also those that its description no longer has.

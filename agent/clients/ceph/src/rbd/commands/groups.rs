@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind};
 use serde_json::{Value, json};
 use trilith_core::cluster::vms::storage::{GroupCommand, Members};
 
-use super::failed;
+use super::{failed, unless};
 use crate::pool::Pool;
 
 /// The name of a snapshot that is not complete yet, or that is being removed. The next command removes what is left of
@@ -65,9 +65,4 @@ fn join(pool: &Pool, group: &str, members: &Members) -> io::Result<()> {
     members.volumes.iter().try_for_each(|volume| pool.join(group, volume))?;
     let leave = |volume: &String| unless(ErrorKind::NotFound, pool.leave(group, volume));
     members.others.iter().try_for_each(leave)
-}
-
-/// The result of a call for which this kind of error is a success.
-fn unless(kind: ErrorKind, done: io::Result<()>) -> io::Result<()> {
-    done.or_else(|error| if error.kind() == kind { Ok(()) } else { Err(error) })
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{CreateVms, Fault};
 use crate::cluster::vms::Image;
 use crate::types::names::{ImageName, NodeName, VmName, size};
-use crate::types::vms::{Disk, LEAST_MEMORY, Spec, UPSTREAM};
+use crate::types::vms::{Disk, Firmware, LEAST_MEMORY, Spec, UPSTREAM};
 
 /// Maximum of VMs in one request: their records are written in one transaction, which ZooKeeper limits to 1 MB.
 pub const MOST: usize = 200;
@@ -16,6 +16,14 @@ const MOST_DEVICES: usize = 16;
 const SECTOR: u64 = 512;
 /// Maximum size of each text for cloud-init, in bytes.
 pub const LONGEST_SEED: usize = 256 << 10;
+/// Maximum size of a description in JSON, in bytes. Every node keeps all records in memory.
+const LONGEST_SPEC: usize = 16 << 10;
+/// Maximum size of a disk in bytes: RBD's map of objects ends a little above.
+const LARGEST_DISK: u64 = 512 << 40;
+/// Linux takes new memory in blocks of this size, in bytes.
+const MEMORY_BLOCK: u64 = 128 << 20;
+/// The highest limit of bandwidth in bytes per second. libvirt refuses much higher ones.
+const HIGHEST_BANDWIDTH: u64 = 1 << 40;
 
 /// The images and nodes of the cluster, to which a description can refer.
 #[derive(Debug, Clone, Copy)]
@@ -26,11 +34,14 @@ pub struct Known<'a> {
     pub nodes: &'a BTreeSet<NodeName>,
 }
 
-/// The wrong values in a request for new VMs.
-pub fn create(request: &CreateVms, known: Known<'_>) -> Vec<Fault> {
-    let CreateVms { names, spec: description, seed, power: _ } = request;
+/// The wrong values in a request for new VMs. `origin`: the description of the VM that they are clones of.
+pub fn create(request: &CreateVms, origin: Option<&Spec>, known: Known<'_>) -> Vec<Fault> {
+    let CreateVms { names, spec, seed, power: _, from: _ } = request;
     let mut faults = list(names);
-    faults.extend(spec(description, 0, known));
+    faults.extend(origin.map_or_else(|| new(spec, known), |origin| change(origin, spec, known)));
+    if origin.is_some_and(|origin| origin.firmware != spec.firmware) {
+        faults.push(Fault::new("/spec/firmware", "a clone has the firmware of its origin"));
+    }
     for (field, text) in [("user_data", &seed.user_data), ("network_config", &seed.network_config)]
     {
         if text.as_ref().is_some_and(|text| text.len() > LONGEST_SEED) {
@@ -39,6 +50,11 @@ pub fn create(request: &CreateVms, known: Known<'_>) -> Vec<Fault> {
         }
     }
     faults
+}
+
+/// The wrong values in the description of a new VM.
+pub fn new(description: &Spec, known: Known<'_>) -> Vec<Fault> {
+    spec(description, 0, known)
 }
 
 fn list(names: &[VmName]) -> Vec<Fault> {
@@ -62,27 +78,80 @@ pub fn change(old: &Spec, new: &Spec, known: Known<'_>) -> Vec<Fault> {
         return vec![Fault::new("/spec/disks", reason)];
     }
     let mut faults = spec(new, present, known);
+    if old.secure_boot != new.secure_boot {
+        faults.push(Fault::new("/spec/secure_boot", "this is chosen when a VM is created"));
+    }
     for (at, (old, new)) in pairs().enumerate().filter(|(_, (old, new))| old.size != new.size) {
         let pointer = || format!("/spec/disks/{at}/size");
         if new.size < old.size {
             let reason = format!("a disk cannot become smaller; write {}", old.size);
             faults.push(Fault::new(pointer(), reason));
-        } else if !new.size.is_multiple_of(SECTOR) {
+        } else if !is_disk_size(new.size) {
             faults.push(Fault::new(pointer(), odd_size()));
         }
     }
     faults
 }
 
-/// Whether a VM can get a new description while it runs: only its labels and its placement differ.
-pub fn fits_running(old: &Spec, new: &Spec) -> bool {
-    let (labels, placement) = (new.labels.clone(), new.placement.clone());
-    Spec { labels, placement, ..old.clone() } == *new
+/// The part of a change that is possible only while the VM is off; `None`: it can change while it runs.
+pub fn needs_stop(old: &Spec, new: &Spec) -> Option<&'static str> {
+    let added = new.memory.checked_sub(old.memory);
+    let parts = [
+        (new.cpus < old.cpus, "fewer CPUs"),
+        // With Secure Boot, the firmware takes part in adding a CPU, and an emulated VM hangs in it.
+        (new.cpus > old.cpus && old.secure_boot, "more CPUs with Secure Boot"),
+        (added.is_none(), "less memory"),
+        (
+            added.is_some_and(|added| !added.is_multiple_of(MEMORY_BLOCK)),
+            "more memory in other steps than 128 MiB",
+        ),
+        (new.nics != old.nics, "other network cards"),
+        (new.firmware != old.firmware, "another firmware"),
+        (new.boot != old.boot, "another boot order"),
+    ];
+    parts.into_iter().find_map(|(differs, part)| differs.then_some(part))
+}
+
+/// The wrong values among the optional settings of a VM.
+fn settings(spec: &Spec, known: Known<'_>) -> Vec<Fault> {
+    let length = serde_json::to_vec(spec).map_or(0, |text| text.len());
+    let is_hidden = |c: char| c.is_control() && c != '\n';
+    let rules = [
+        (length > LONGEST_SPEC, "", "with its labels and notes, a description has at most 16 KiB"),
+        (
+            spec.notes.contains(is_hidden),
+            "/notes",
+            "notes have no control characters but line feeds",
+        ),
+        (spec.secure_boot && spec.firmware != Firmware::Uefi, "/secure_boot", "this needs UEFI"),
+        (
+            spec.boot.iter().collect::<BTreeSet<_>>().len() < spec.boot.len(),
+            "/boot",
+            "a device is there twice",
+        ),
+        (
+            spec.limits.bandwidth > HIGHEST_BANDWIDTH,
+            "/limits/bandwidth",
+            "the highest limit is 1 TiB",
+        ),
+    ];
+    let broken = rules.into_iter().filter(|(is_broken, ..)| *is_broken);
+    let broken = broken.map(|(_, field, rule)| Fault::new(format!("/spec{field}"), rule));
+    let missing = spec.iso.iter().filter(|image| !known.images.contains_key(image));
+    broken.chain(missing.map(|image| Fault::new("/spec/iso", no_image(image)))).collect()
+}
+
+fn no_image(image: &ImageName) -> String {
+    format!("there is no image {image}: add it with `trilith image add`")
+}
+
+fn is_disk_size(bytes: u64) -> bool {
+    (1..=LARGEST_DISK).contains(&bytes) && bytes.is_multiple_of(SECTOR)
 }
 
 /// The wrong values in a description whose first disks exist already.
 fn spec(spec: &Spec, present: usize, known: Known<'_>) -> Vec<Fault> {
-    let mut faults = Vec::new();
+    let mut faults = settings(spec, known);
     let mut wrong = |pointer: String, reason: String| faults.push(Fault::new(pointer, reason));
     if spec.cpus == 0 {
         wrong("/spec/cpus".into(), "a VM has at least one CPU".into());
@@ -114,21 +183,18 @@ fn spec(spec: &Spec, present: usize, known: Known<'_>) -> Vec<Fault> {
 }
 
 fn odd_size() -> String {
-    format!("the size of a disk is a multiple of {SECTOR} bytes")
+    format!("the size of a disk is a multiple of {SECTOR} bytes, up to {}", size(LARGEST_DISK))
 }
 
 /// The wrong field of a disk, and the reason.
 fn bad_disk(disk: &Disk, known: Known<'_>) -> Option<(&'static str, String)> {
     let Disk { size: bytes, image } = disk;
-    if *bytes == 0 || !bytes.is_multiple_of(SECTOR) {
+    if !is_disk_size(*bytes) {
         return Some(("size", odd_size()));
     }
     let image = image.as_ref()?;
     match known.images.get(image) {
-        None => {
-            let reason = format!("there is no image {image}: add it with `trilith image add`");
-            Some(("image", reason))
-        }
+        None => Some(("image", no_image(image))),
         Some(found) if found.size > *bytes => {
             let reason = format!("the disk is smaller than its image; write {}", found.size);
             Some(("size", reason))

@@ -8,12 +8,12 @@ use super::*;
 use crate::cluster::vms::moves::requested;
 use crate::cluster::vms::{FORMAT, NodeVms, Vm, Volumes};
 use crate::types::names::ImageName;
-use crate::types::vms::{Disk, Ended, Firmware, Nic, Placement, RunState, Seen, UPSTREAM};
+use crate::types::vms::{Disk, Ended, Nic, RunState, Seen, UPSTREAM};
 
 const ID: &str = "0d0d7e3e-6b0e-4d7b-9b43-8c2e54f8a9c2";
 const REVISION: Revision = Revision { created: 0x1_0000_0007, version: 3 };
 
-fn text<T: TryFrom<String, Error: std::fmt::Debug>>(text: &str) -> T {
+fn text<T: TryFrom<String, Error: fmt::Debug>>(text: &str) -> T {
     T::try_from(text.to_owned()).unwrap()
 }
 
@@ -24,13 +24,9 @@ fn id(number: u16) -> NodeId {
 fn spec() -> Spec {
     let disk = Disk { size: 20 << 30, image: Some(text("debian-13")) };
     Spec {
-        cpus: 1,
-        memory: 4 << 30,
         disks: vec![disk],
         nics: vec![Nic { network: UPSTREAM.into() }],
-        firmware: Firmware::Uefi,
-        labels: BTreeMap::new(),
-        placement: Placement::default(),
+        ..Spec::new(1, 4 << 30)
     }
 }
 
@@ -53,10 +49,10 @@ fn vm() -> Vm {
 /// The view of a VM that two nodes report in these states; `None`: a node does not report it.
 fn view(vm: &Vm, seen: [Option<(u64, RunState)>; 2]) -> VmView {
     let node = |(at, seen): (u16, Option<(u64, RunState)>)| {
-        let vms = seen.map(|(start, state)| (vm.id.clone(), Seen { start, state }));
+        let vms = seen.map(|(start, state)| (vm.id.clone(), Seen::new(start, state)));
         let name = text(&format!("hv{at}"));
         let (boot, vms, moving) = ("boot".into(), vms.into_iter().collect(), BTreeMap::new());
-        (id(at), NodeVms { name, boot, hosting: None, vms, moving })
+        (id(at), NodeVms { format: 2, name, boot, hosting: None, vms, moving })
     };
     let reports: BTreeMap<_, _> = (1..).zip(seen).map(node).collect();
     let names = reports.iter().map(|(id, node)| (*id, node.name.clone())).collect();
@@ -85,10 +81,12 @@ fn state_of_a_vm_follows_from_its_record_and_the_last_start() {
         assert_eq!(view(&vm, [seen.clone(), None]).state, state, "{power:?} {seen:?}");
     }
     for (volumes, state) in
-        [(Volumes::Wanted, ViewState::Preparing), (Volumes::Deleted, ViewState::Deleting)]
+        [(Volumes::Wanted, ViewState::Running), (Volumes::Deleted, ViewState::Deleting)]
     {
         assert_eq!(view(&Vm { volumes, ..vm() }, [running(), None]).state, state);
     }
+    let new = Vm::new(text(ID), text("web01"), spec(), id(1));
+    assert_eq!(view(&new, [None, None]).state, ViewState::Preparing);
 }
 
 #[test]
@@ -140,6 +138,7 @@ fn faults(change: impl FnOnce(&mut CreateVms)) -> Vec<Fault> {
         spec: spec(),
         seed: SeedRequest::default(),
         power: Power::On,
+        from: None,
     };
     change(&mut request);
     let name: ImageName = text("debian-13");
@@ -152,7 +151,7 @@ fn faults(change: impl FnOnce(&mut CreateVms)) -> Vec<Fault> {
         creator: "admin".into(),
     };
     let (images, nodes) = ([(name, image)].into(), [text("hv1")].into());
-    check::create(&request, Known { images: &images, nodes: &nodes })
+    check::create(&request, None, Known { images: &images, nodes: &nodes })
 }
 
 #[test]
@@ -201,13 +200,16 @@ fn a_new_description_keeps_the_present_disks() {
 }
 
 #[test]
-fn only_labels_and_placement_change_while_a_vm_runs() {
+fn a_running_vm_can_grow_but_not_shrink() {
     let mut new = spec();
     new.labels.insert(text("batch"), text("web"));
     new.placement.nodes.push(text("hv1"));
-    assert!(check::fits_running(&spec(), &new));
-    new.cpus += 1;
-    assert!(!check::fits_running(&spec(), &new));
+    assert!(spec().has_hardware_of(&new));
+    (new.cpus, new.memory) = (2, 5 << 30);
+    assert!(!spec().has_hardware_of(&new));
+    assert_eq!(check::needs_stop(&spec(), &new), None);
+    assert_eq!(check::needs_stop(&new, &spec()), Some("fewer CPUs"));
+    assert!(check::needs_stop(&Spec { secure_boot: true, ..spec() }, &new).is_some());
 }
 
 #[test]

@@ -8,6 +8,7 @@ use super::{MoveView, ViewState, VmView};
 use crate::cluster::vms::moves::Moving;
 use crate::cluster::vms::{NodeVms, Vm, Volumes};
 use crate::types::names::{NodeId, NodeName, VmId, hex};
+use crate::types::vms::live::Live;
 use crate::types::vms::{Ended, Power, RunState, Seen};
 
 /// The nodes of the cluster, as far as the state of VMs depends on them.
@@ -22,7 +23,7 @@ pub struct Nodes<'a> {
 }
 
 /// The version of a record in ZooKeeper.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Revision {
     /// The transaction that created the record. It distinguishes a record from a removed one with the same name.
     pub created: i64,
@@ -46,17 +47,28 @@ impl VmView {
     /// The VM with its present state.
     pub fn new(record: &Vm, revision: Revision, nodes: Nodes<'_>) -> Self {
         let (node, seen) = place(record, nodes);
+        let live = live(record, nodes);
+        let done = live.map(|live| live.done.control).unwrap_or_default();
+        let state = match state(record, seen) {
+            ViewState::Running if done.suspended => ViewState::Paused,
+            state => state,
+        };
+        let runs = record.place.start.is_some() && record.power == Power::On;
         let mut view = Self {
             id: record.id.clone(),
             name: record.name.clone(),
-            state: state(record, seen),
+            state,
             node: nodes.names.get(&node).cloned(),
             spec: record.spec.clone(),
             power: record.power,
             moving: moving(record, nodes),
             created: record.created,
             creator: record.creator.clone(),
-            problem: problem(record, seen, (node, nodes)),
+            problem: problem(record, seen, (node, nodes)).or_else(|| refused_change(record, nodes)),
+            addresses: live.map(|live| live.addresses.clone()).unwrap_or_default(),
+            changing: runs && done != record.control,
+            needs_restart: refused_change(record, nodes).is_some(),
+            kept_until: record.kept_until,
             version: String::new(),
         };
         // Plain values can always be serialised.
@@ -65,6 +77,40 @@ impl VmView {
         view.version = format!("{}-{:.8}", revision.text(), hex(hash.as_ref()));
         view
     }
+
+    /// The node, unless the VM is off: then it may start on another one.
+    pub fn present_node(&self) -> Option<&NodeName> {
+        self.node.as_ref().filter(|_| !matches!(self.state, ViewState::Off | ViewState::Deleting))
+    }
+
+    /// Describes the state and the progress, such as `running on n1, moves to n2: 40 %`.
+    pub fn step(&self) -> String {
+        let node = self.present_node().map(|node| format!(" on {node}")).unwrap_or_default();
+        let moves = match &self.moving {
+            Some(MoveView { to, percent: Some(percent) }) => {
+                format!(", moves to {to}: {percent} %")
+            }
+            Some(MoveView { to, percent: None }) => format!(", will move to {to}"),
+            None if self.changing => ", is being changed".to_owned(),
+            None => String::new(),
+        };
+        let problem = self.problem.as_ref().map(|problem| format!(": {problem}"));
+        format!("{}{node}{moves}{}", self.state, problem.unwrap_or_default())
+    }
+}
+
+/// The details of a running VM.
+fn live<'a>(record: &Vm, nodes: Nodes<'a>) -> Option<&'a Live> {
+    let start = record.place.start.as_ref()?;
+    let seen = nodes.reports.get(&place(record, nodes).0)?.vms.get(&record.id)?;
+    (seen.start == start.number).then_some(&seen.live)
+}
+
+/// Why a running VM does not have the hardware of its description.
+pub fn refused_change(record: &Vm, nodes: Nodes<'_>) -> Option<String> {
+    let done = &live(record, nodes)?.done;
+    let error = done.error.as_ref().filter(|_| done.control.changes == record.control.changes)?;
+    Some(format!("the change needs `trilith vm restart {}`: {error}", record.name))
 }
 
 /// The node of the VM, and its state there. While a VM moves, its record still names the former node.
@@ -101,9 +147,9 @@ fn moving(record: &Vm, nodes: Nodes<'_>) -> Option<MoveView> {
 fn state(record: &Vm, seen: Option<&RunState>) -> ViewState {
     match record.volumes {
         Volumes::Deleted => return ViewState::Deleting,
-        Volumes::Wanted => return ViewState::Preparing,
+        Volumes::Wanted if record.place.start.is_none() => return ViewState::Preparing,
         Volumes::Ready if record.rolls_back() => return ViewState::Preparing,
-        Volumes::Ready => {}
+        Volumes::Wanted | Volumes::Ready => {}
     }
     let on = record.power == Power::On;
     match seen {

@@ -2,8 +2,9 @@
 
 use super::*;
 use crate::cluster::drain::Progress;
+use crate::cluster::vms::Origin;
 use crate::cluster::vms::snapshots::{Action, Snapshot};
-use crate::types::vms::{Disk, Firmware, Placement, Seen, Spec};
+use crate::types::vms::{Disk, Firmware, Seen, Spec};
 
 mod world; // the simulated cluster
 
@@ -16,30 +17,11 @@ pub(crate) fn id(number: u16) -> NodeId {
 
 /// A VM on node 1 with its volumes, which has never started.
 pub(crate) fn vm(power: Power) -> Vm {
-    let spec = Spec {
-        cpus: 1,
-        memory: 1 << 30,
-        disks: vec![Disk { size: 1 << 30, image: None }],
-        nics: Vec::new(),
-        firmware: Firmware::Bios,
-        labels: BTreeMap::new(),
-        placement: Placement::default(),
-    };
-    Vm {
-        format: FORMAT,
-        id: VmId::try_from(ID.to_owned()).unwrap(),
-        name: "web1".to_owned().try_into().unwrap(),
-        spec,
-        power,
-        place: Place { node: id(1), start: None, starts: 0 },
-        volumes: Volumes::Ready,
-        created: 0,
-        creator: "me".into(),
-        moving: None,
-        snapshot: None,
-        problem: None,
-        history: History::default(),
-    }
+    let disks = vec![Disk { size: 1 << 30, image: None }];
+    let spec = Spec { disks, firmware: Firmware::Bios, ..Spec::new(1, 1 << 30) };
+    let name = "web1".to_owned().try_into().unwrap();
+    let new = Vm::new(VmId::try_from(ID.to_owned()).unwrap(), name, spec, id(1));
+    Vm { power, volumes: Volumes::Ready, creator: "me".into(), ..new }
 }
 
 /// The same VM after its permission for start 3 on node 1.
@@ -54,10 +36,11 @@ fn started(power: Power) -> Vm {
 fn node(number: u16, boot: &str, state: Option<RunState>) -> (NodeId, NodeView) {
     let vm = VmId::try_from(ID.to_owned()).unwrap();
     let report = NodeVms {
+        format: 2,
         name: format!("n{number}").try_into().unwrap(),
         boot: boot.into(),
         hosting: None,
-        vms: state.into_iter().map(|state| (vm.clone(), Seen { start: 3, state })).collect(),
+        vms: state.into_iter().map(|state| (vm.clone(), Seen::new(3, state))).collect(),
         moving: BTreeMap::new(),
     };
     (id(number), NodeView { report: Some(report), alive: true })
@@ -282,6 +265,56 @@ fn a_vm_starts_only_after_its_disks_have_returned_to_a_snapshot() {
 
 #[test]
 fn records_of_a_newer_release_are_left_alone() {
-    let vm = Vm { format: FORMAT + 1, volumes: Volumes::Wanted, ..vm(Power::On) };
+    let vm = Vm { format: NEWEST + 1, volumes: Volumes::Wanted, ..vm(Power::On) };
     assert_eq!(next(&view(&vm, [node(1, "boot1", None)])), []);
+}
+
+#[test]
+fn a_vm_in_the_trash_is_marked_when_its_time_is_over_and_only_then_removed() {
+    let kept = |until| Vm { volumes: Volumes::Deleted, kept_until: Some(until), ..vm(Power::On) };
+    let nodes = || [node(1, "boot1", None)];
+    assert_eq!(next(&view(&kept(1001), nodes())), []);
+    let purged = written(&view(&kept(1000), nodes()));
+    assert_eq!(purged.kept_until, Some(PURGED));
+    assert_eq!(next(&view(&purged, nodes())), [Step::Remove(purged.id.clone())]);
+}
+
+#[test]
+fn a_vm_does_not_start_before_its_clone_has_its_disks() {
+    let origin = vm(Power::On);
+    let mut view = view(&origin, [node(1, "boot1", None)]);
+    let id = VmId::try_from(ID.replace('1', "2")).unwrap();
+    let origin = Some(Origin { vm: origin.id, disks: 1 });
+    let clone = Vm { id: id.clone(), origin, volumes: Volumes::Wanted, ..vm(Power::Off) };
+    view.vms.insert(id.clone(), clone.clone());
+    assert_eq!(next(&view), [Step::Create(id.clone())]);
+    view.vms.insert(id, created(&clone));
+    assert!(written(&view).place.start.is_some());
+}
+
+#[test]
+fn a_running_vm_gets_new_disks_after_they_exist_and_its_requests_end_with_it() {
+    let mut vm = Vm { format: NEWEST, volumes: Volumes::Wanted, ..started(Power::On) };
+    vm.control.changes = 1;
+    let running = view(&vm, [node(1, "boot1", Some(RunState::Running))]);
+    assert_eq!(next(&running), [Step::Create(vm.id.clone())]);
+    let changes = |vm: &Vm| orders(&view(vm, []).vms, id(1), "boot1").vms[&vm.id].control.changes;
+    assert_eq!((changes(&vm), changes(&created(&vm))), (0, 1));
+    let ended = written(&view(&vm, [node(1, "boot1", Some(over(Ended::Shutdown)))]));
+    assert_eq!((ended.control, ended.format), (Control::default(), 1));
+}
+
+#[test]
+fn a_snapshot_waits_for_the_guest_agent_but_not_for_ever() {
+    let vm = started(Power::On);
+    let snapshot = Snapshot::new(&vm, "monday".to_owned().try_into().unwrap(), 1000);
+    let vm = snapshots::begun(&vm, Action::Take, snapshot);
+    for (freeze, now, steps) in
+        [(None, 1000, 0), (snapshots::freeze(&vm), 1000, 1), (None, 1015, 1)]
+    {
+        let (id, mut node) = node(1, "boot1", Some(RunState::Running));
+        let live = &mut node.report.as_mut().unwrap().vms.get_mut(&vm.id).unwrap().live;
+        (live.agent, live.done.freeze) = (true, freeze);
+        assert_eq!(next(&View { now, ..view(&vm, [(id, node)]) }).len(), steps);
+    }
 }

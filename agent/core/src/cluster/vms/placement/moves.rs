@@ -23,21 +23,11 @@ pub struct Moves {
 
 /// The order in which nodes get VMs.
 #[derive(Debug, Clone, Copy)]
-enum Fill {
+pub(super) enum Fill {
     /// Nodes with much free memory first.
     Evenly,
     /// Nodes with little free memory first.
     Tightly,
-}
-
-impl Fill {
-    /// The node with the lowest rank gets the VM.
-    fn rank(self, it: &Candidate<'_>) -> (usize, bool, u64, NodeId) {
-        match self {
-            Self::Evenly => (it.together, it.narrow, u64::MAX - it.room, it.node),
-            Self::Tightly => (0, false, it.room, it.node),
-        }
-    }
 }
 
 /// Chooses new nodes for all VMs that are on a node or on their way there. `vms`: all VMs on record.
@@ -69,7 +59,7 @@ pub fn one(
     vms.insert(vm.id.clone(), Vm { moving: None, ..vm.clone() });
     let allowed = |id: NodeId| id == vm.place.node || to.is_none_or(|to| to == id);
     let nodes = nodes.iter().filter(|(id, _)| allowed(**id)).map(|(id, node)| (*id, *node));
-    target(vm, &nodes.collect(), &vms, Fill::Evenly)
+    target(vm, &nodes.collect(), &vms, Fill::Evenly).map(|found| found.node)
 }
 
 fn assign(
@@ -86,7 +76,11 @@ fn assign(
     let mut vms = vms.clone();
     for vm in leaving {
         let home = nodes.get(&vm.place.node).filter(|node| !node.drained);
-        let found = if home.is_some() { Ok(vm.place.node) } else { target(vm, nodes, &vms, fill) };
+        let found = if home.is_some() {
+            Ok(vm.place.node)
+        } else {
+            target(vm, nodes, &vms, fill).map(|found| found.node)
+        };
         match found {
             Ok(to) => {
                 vms.insert(vm.id.clone(), moves::requested(vm, to, 0));
@@ -117,12 +111,12 @@ fn strangers(
 ///
 /// # Errors
 /// Why it cannot move: with the free memory of each node, or another reason.
-fn target(
+pub(super) fn target<'a>(
     vm: &Vm,
-    nodes: &BTreeMap<NodeId, Node<'_>>,
+    nodes: &BTreeMap<NodeId, Node<'a>>,
     vms: &BTreeMap<VmId, Vm>,
     fill: Fill,
-) -> Result<NodeId, String> {
+) -> Result<Candidate<'a>, String> {
     let own = nodes.get(&vm.place.node).and_then(|node| node.hosting);
     if own.is_none() && vm.place.start.is_some() {
         return Err("its node does not answer".into());
@@ -147,7 +141,10 @@ fn target(
             Err(why) => refused.push(format!("{} {why}", node.name)),
         }
     }
-    let best = fitting.iter().min_by_key(|found| fill.rank(found)).map(|found| found.node);
+    let best = match fill {
+        Fill::Evenly => fitting.into_iter().min_by_key(Candidate::rank),
+        Fill::Tightly => fitting.into_iter().min_by_key(|found| (found.room, found.node)),
+    };
     best.ok_or_else(|| {
         let refused =
             if refused.is_empty() { "there is no other node".into() } else { refused.join("; ") };
@@ -164,14 +161,14 @@ fn obstacle((own, vm): (&Hosting, &hosting::Vm), other: &Hosting) -> Option<&'st
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::super::tests::{Cluster, GIB, spec};
     use super::*;
     use crate::cluster::vms::decision::tests::{id, vm};
     use crate::cluster::vms::{Place, Start};
 
     /// VMs that run on node 1, each with this memory in GiB.
-    fn running(cluster: &mut Cluster, memories: &[u64]) -> BTreeMap<VmId, Vm> {
+    pub(in super::super) fn running(cluster: &mut Cluster, memories: &[u64]) -> BTreeMap<VmId, Vm> {
         let node = id(1);
         let record = |(number, memory): (usize, &u64)| {
             let id = VmId::try_from(format!("00000000-0000-4000-8000-{number:012}")).unwrap();

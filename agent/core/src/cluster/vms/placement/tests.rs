@@ -117,3 +117,11 @@ fn a_request_without_enough_room_names_the_reason_for_each_node() {
          n3 does not have the label rack: a; n4 has too few CPUs for VMs: 0; n5 is not one of the requested nodes"
     );
 }
+
+#[test]
+fn vms_that_belong_together_share_a_node_as_long_as_it_has_room() {
+    let mut spec = spec(2, false);
+    spec.placement.together = Some("shop".into());
+    let places = place(&spec, 4, &Cluster::new(&[6, 7]).nodes(), &BTreeMap::new()).unwrap();
+    assert_eq!(places, [id(2), id(2), id(2), id(1)]);
+}

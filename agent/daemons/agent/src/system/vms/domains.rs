@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use trilith_core::node::vms::definition;
+use trilith_core::node::vms::live::{self, Hardware};
 use trilith_core::types::names::VmId;
 use trilith_core::types::vms::{Ended, RunState, Seen};
 use virt::connect::Connect;
@@ -10,25 +11,57 @@ use virt::domain::Domain;
 use virt::error::{Error, ErrorNumber};
 use virt::sys;
 
-/// All of them, running or not.
-pub(super) fn look(connect: &Connect) -> Result<BTreeMap<VmId, Seen>, Error> {
-    let mut found = BTreeMap::new();
+/// The VMs.
+#[derive(Debug, Default)]
+pub(super) struct Domains {
+    /// The states of all, running or not.
+    pub(super) states: BTreeMap<VmId, Seen>,
+    /// The hardware of those that run and do not move.
+    pub(super) hardware: BTreeMap<VmId, Hardware>,
+    /// Whether one of them moves. There is no event if that fails.
+    pub(super) moves: bool,
+}
+
+/// Reads all VMs.
+pub(super) fn look(connect: &Connect) -> Result<Domains, Error> {
+    let mut found = Domains::default();
     for domain in connect.list_all_domains(0)? {
-        match read(&domain) {
-            Ok(vm) => found.extend(vm),
+        match read(&domain, &mut found) {
             // The VM was removed after the list was read.
             Err(error) if error.code() == ErrorNumber::NoDomain => {}
-            Err(error) => return Err(error),
+            done => done?,
         }
     }
     Ok(found)
 }
 
-fn read(domain: &Domain) -> Result<Option<(VmId, Seen)>, Error> {
-    let Some(start) = definition::start(&domain.get_xml_desc(0)?) else { return Ok(None) };
-    let Ok(vm) = VmId::try_from(domain.get_uuid_string()?) else { return Ok(None) };
+fn read(domain: &Domain, found: &mut Domains) -> Result<(), Error> {
+    let xml = domain.get_xml_desc(0)?;
+    let Some(start) = definition::start(&xml) else { return Ok(()) };
+    let Ok(vm) = VmId::try_from(domain.get_uuid_string()?) else { return Ok(()) };
     let (state, reason) = domain.get_state()?;
-    Ok(Some((vm, Seen { start, state: state_of(state, reason.cast_unsigned()) })))
+    let mut seen = Seen::new(start, state_of(state, reason.cast_unsigned()));
+    let paused =
+        (state, reason.cast_unsigned()) == (sys::VIR_DOMAIN_PAUSED, sys::VIR_DOMAIN_PAUSED_USER);
+    if let Some((live, hardware)) = live::read(&xml) {
+        if paused && live.done.control.suspended {
+            seen.state = RunState::Running;
+        }
+        if matches!(seen.state, RunState::Running | RunState::Paused) {
+            seen.live = live;
+        }
+        if seen.state == RunState::Running && has_job(domain) {
+            found.moves = true;
+        } else if seen.state == RunState::Running {
+            found.hardware.insert(vm.clone(), Hardware { paused, ..hardware });
+        }
+    }
+    found.states.insert(vm, seen);
+    Ok(())
+}
+
+fn has_job(domain: &Domain) -> bool {
+    domain.get_job_info().is_ok_and(|job| job.r#type.cast_unsigned() != sys::VIR_DOMAIN_JOB_NONE)
 }
 
 /// The state of a VM, from `virDomainState` and its reason.
@@ -74,14 +107,14 @@ mod tests {
         );
         let domain = Domain::define_xml(&connect, &xml).unwrap();
         let id = VmId::try_from(id.to_owned()).unwrap();
-        let state = |state| BTreeMap::from([(id.clone(), Seen { start: 7, state })]);
+        let state = |state| BTreeMap::from([(id.clone(), Seen::new(7, state))]);
         domain.create().unwrap();
-        assert_eq!(look(&connect).unwrap(), state(RunState::Running));
+        assert_eq!(look(&connect).unwrap().states, state(RunState::Running));
         domain.suspend().unwrap();
-        assert_eq!(look(&connect).unwrap(), state(RunState::Paused));
+        assert_eq!(look(&connect).unwrap().states, state(RunState::Paused));
         domain.destroy().unwrap();
-        assert_eq!(look(&connect).unwrap(), state(RunState::Ended { why: Ended::Stopped }));
+        assert_eq!(look(&connect).unwrap().states, state(RunState::Ended { why: Ended::Stopped }));
         domain.undefine().unwrap();
-        assert_eq!(look(&connect).unwrap(), BTreeMap::new());
+        assert_eq!(look(&connect).unwrap().states, BTreeMap::new());
     }
 }

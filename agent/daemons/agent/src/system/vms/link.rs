@@ -35,6 +35,11 @@ pub(super) async fn name(address: IpAddr) -> Result<(), LinkError> {
     Ok(named?)
 }
 
+/// Whether an interface has this address, but not the name [`SHARED_LINK`].
+pub(super) fn is_unnamed(address: IpAddr) -> Result<bool, LinkError> {
+    Ok(find(address)?.is_some_and(|link| if_nametoindex(SHARED_LINK) != Ok(link)))
+}
+
 /// The index of the interface with this address.
 fn find(address: IpAddr) -> Result<Option<u32>, io::Error> {
     let has_it = |found: &nix::sys::socket::SockaddrStorage| match address {

@@ -5,11 +5,11 @@
 
 use std::time::Duration;
 
+use axum::Json;
 use axum::body::{Body, Bytes};
-use axum::extract::{Path, State};
 use axum::http::header::CONTENT_LENGTH;
-use axum::http::{HeaderMap, StatusCode, Uri};
-use axum::{Extension, Json};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse as _, Response};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use http_body_util::BodyExt as _;
@@ -23,44 +23,50 @@ use trilith_core::cluster::vms::storage::Command;
 use trilith_core::cluster::vms::{FORMAT, Image};
 use trilith_core::types::names::{ImageName, Sha256, hex};
 use trilith_core::types::vms::volumes::{self, POOL};
-use trilith_zookeeper::{Change, data};
 
-use crate::api::{Api, Shared, now};
+use crate::api::{Api, now};
+use crate::call::Call;
 use crate::claims::Busy;
-use crate::door::Client;
 use crate::failure::Failure;
 use crate::programs::{self, Import, ProgramError, USER};
 use crate::records::path;
+use crate::request::Path;
 
 /// The longest time without new data from the client.
 const IDLE: Duration = Duration::from_mins(2);
 
 /// Add an image.
 ///
-/// The body is the file of the image as it is: raw, qcow2, VMDK or VHDX. The answer comes when the image can be used.
+/// The body is the file of the image as it is: raw, qcow2, VMDK, VHDX or ISO. The answer comes when the image can be used.
 #[utoipa::path(
     put, path = "/v1/images/{name}", tag = "images", operation_id = "add_image",
     params(
         ("name" = String, Path, description = "The name of the new image."),
-        ("Content-Length" = u64, Header, description = "The size of the file."),
         ("Digest" = Option<String>, Header, description = "The SHA-256 that the file must have, as `sha-256=BASE64` (RFC 3230)."),
     ),
     request_body(content = Vec<u8>, content_type = "application/octet-stream", description = "The file."),
     responses(
         (status = 201, description = "The image.", body = Image),
+        (status = 204, description = "With `plan`: the name is free."),
+        (status = 411, description = "The header `Content-Length` is missing.", body = Problem, content_type = "application/problem+json"),
         (status = 400, description = "The file is no usable image.", body = Problem, content_type = "application/problem+json"),
         (status = 409, description = "There is such an image already.", body = Problem, content_type = "application/problem+json"),
     )
 )]
 pub(crate) async fn put(
-    State(api): State<Shared>,
+    call: Call,
     Path(name): Path<String>,
-    (Extension(client), uri): (Extension<Client>, Uri),
     headers: HeaderMap,
     body: Body,
-) -> Result<(StatusCode, Json<Image>), Failure> {
-    api.may_change(&uri)?;
-    let name = ImageName::try_from(name).map_err(|error| bad(error.to_string()))?;
+) -> Result<Response, Failure> {
+    let name = ImageName::try_from(name).map_err(|error| Failure::bad(error.to_string()))?;
+    if call.records()?.images.contains_key(&name) {
+        return Err(Failure::conflict(format!("there is an image {name} already")));
+    }
+    if call.plan {
+        return Ok(StatusCode::NO_CONTENT.into_response());
+    }
+    let Call { api, client, .. } = call;
     let size = headers.get(CONTENT_LENGTH).and_then(|size| size.to_str().ok()?.parse().ok());
     let size = size.ok_or_else(|| {
         Failure::new(StatusCode::LENGTH_REQUIRED, "the header `Content-Length` is missing")
@@ -75,7 +81,7 @@ pub(crate) async fn put(
     // A task of its own, so that it removes its volumes even if the client disconnects.
     let added = tokio::spawn(async move { upload.add(&api).await });
     let image = added.await.map_err(|_| Failure::internal("the image was not added"))??;
-    Ok((StatusCode::CREATED, Json(image)))
+    Ok((StatusCode::CREATED, Json(image)).into_response())
 }
 
 /// A new image, while its file arrives.
@@ -91,9 +97,6 @@ struct Upload {
 
 impl Upload {
     async fn add(mut self, api: &Api) -> Result<Image, Failure> {
-        if api.records()?.images.contains_key(&self.name) {
-            return Err(Failure::conflict(format!("there is an image {} already", self.name)));
-        }
         let _claim = api.uploads.claim(&self.name, &self.creator).map_err(|busy| match busy {
             Busy::By(user) => Failure::conflict(format!("{user} is adding this image")),
             Busy::Others => Failure::away("this node is adding other images: try again later"),
@@ -112,12 +115,7 @@ impl Upload {
                 return Err(failure);
             }
         };
-        let create = Change::Create {
-            path: path("images", &self.name),
-            data: data(&image),
-            access: api.access(),
-            ephemeral: false,
-        };
+        let create = api.put(path("images", &self.name), &image, None);
         api.records.change(vec![create]).await?;
         Ok(image)
     }
@@ -129,12 +127,12 @@ impl Upload {
             let Some(data) = self.file.next().await? else { break };
             head.extend_from_slice(&data);
         }
-        let format = Format::of(&head, self.size).map_err(bad)?;
+        let format = Format::of(&head, self.size).map_err(Failure::bad)?;
         let volume = if format == Format::Raw { image } else { uploaded };
         self.write(volume, head.into()).await?;
         let hash = self.file.hash.clone().finish();
         if self.expected.as_ref().is_some_and(|expected| expected.as_slice() != hash.as_ref()) {
-            return Err(bad(
+            return Err(Failure::bad(
                 "the file was changed on the way: it has another SHA-256 than the header `Digest`",
             ));
         }
@@ -199,9 +197,11 @@ impl File {
     async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
         loop {
             let frame = timeout(IDLE, self.body.frame()).await;
-            let frame = frame.map_err(|_| bad("the client has stopped to send the file"))?;
+            let frame =
+                frame.map_err(|_| Failure::bad("the client has stopped to send the file"))?;
             let Some(frame) = frame else { return Ok(None) };
-            let frame = frame.map_err(|error| bad(format!("the file is incomplete: {error}")))?;
+            let frame =
+                frame.map_err(|error| Failure::bad(format!("the file is incomplete: {error}")))?;
             // Other frames are trailers.
             if let Ok(data) = frame.into_data() {
                 self.hash.update(&data);
@@ -218,7 +218,7 @@ async fn convert(format: Format, from: &str, to: &str) -> Result<u64, Failure> {
     let source = json!({ "driver": format.driver(), "backing": null, "file": volume });
     let source = format!("json:{source}");
     let info = programs::qemu_img(&["info", "--output=json", &source]).await.map_err(unreadable)?;
-    let size = image_file::size(&info).map_err(bad)?;
+    let size = image_file::size(&info).map_err(Failure::bad)?;
     let create = Command::Create { volume: to.to_owned(), size };
     programs::volumes(&[create]).await.map_err(|error| storage(&error))?;
     let target = format!("rbd:{POOL}/{to}:id={USER}");
@@ -233,11 +233,9 @@ fn expected(header: &[u8]) -> Result<Vec<u8>, Failure> {
     let all = text.split(',').filter_map(|one| one.trim().split_once('='));
     let digest = all.into_iter().find(|(name, _)| name.eq_ignore_ascii_case("sha-256"));
     let digest = digest.and_then(|(_, digest)| BASE64_STANDARD.decode(digest).ok());
-    digest.ok_or_else(|| bad("the header `Digest` is not `sha-256=` and the digest in base64"))
-}
-
-fn bad(reason: impl Into<String>) -> Failure {
-    Failure::new(StatusCode::BAD_REQUEST, reason)
+    digest.ok_or_else(|| {
+        Failure::bad("the header `Digest` is not `sha-256=` and the digest in base64")
+    })
 }
 
 fn storage(error: &ProgramError) -> Failure {
@@ -246,7 +244,9 @@ fn storage(error: &ProgramError) -> Failure {
 
 fn unreadable(error: ProgramError) -> Failure {
     match error {
-        ProgramError::Failed { said, .. } => bad(format!("the file is no usable image: {said}")),
+        ProgramError::Failed { said, .. } => {
+            Failure::bad(format!("the file is no usable image: {said}"))
+        }
         error => storage(&error),
     }
 }

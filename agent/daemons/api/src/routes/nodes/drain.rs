@@ -1,27 +1,23 @@
 //! Drains a node: its VMs move to other nodes, and it gets no others until that is ended.
 
 use axum::Json;
-use axum::extract::{Path, State};
-use axum::http::{StatusCode, Uri};
-use axum::response::{IntoResponse as _, Response};
-use trilith_core::cluster::vms::api::{NodeView, Problem, VmList, VmView};
+use axum::response::Response;
+use trilith_core::cluster::vms::api::{NodeView, Problem, VmList};
 use trilith_core::cluster::vms::moves::requested;
 use trilith_core::cluster::vms::placement::moves::{self, Moves};
+use trilith_core::cluster::vms::tasks::Goal;
 use trilith_core::cluster::vms::{DRAINED, Vm};
 use trilith_core::types::names::{NodeId, VmId};
-use trilith_zookeeper::{Change, Versioned, data};
+use trilith_zookeeper::Change;
 
 use super::view;
-use crate::access::Outcome;
-use crate::api::{Api, Shared};
+use crate::api::Api;
+use crate::call::{Call, Draft};
 use crate::failure::Failure;
 use crate::places;
-use crate::records::{ChangeError, Records};
-use crate::request::Params;
-use crate::routes::vms::create::Plan;
+use crate::records::Records;
+use crate::request::Path;
 
-/// Number of tries while others change the same records.
-const TRIES: usize = 8;
 /// Maximum of VMs in one transaction, which ZooKeeper limits to 1 MB.
 const MOST: usize = 400;
 
@@ -33,7 +29,6 @@ const MOST: usize = 400;
     post, path = "/v1/nodes/{name}/drain", tag = "nodes", operation_id = "drain_node",
     params(
         ("name" = String, Path, description = "The name of the node."),
-        ("plan" = Option<bool>, Query, description = "Only choose a node for each VM."),
     ),
     responses(
         (status = 200, description = "The VMs as they would move.", body = VmList),
@@ -41,36 +36,13 @@ const MOST: usize = 400;
         (status = 409, description = "A VM cannot move.", body = Problem, content_type = "application/problem+json"),
     )
 )]
-pub(crate) async fn drain(
-    State(api): State<Shared>,
-    Path(name): Path<String>,
-    uri: Uri,
-    Params(Plan { plan }): Params<Plan>,
-) -> Result<Response, Failure> {
-    api.may_change(&uri)?;
-    let node = find(&api, &name)?;
-    for _ in 0..TRIES {
-        let records = api.records()?;
-        let vms = leaving(&api, &records, node)?;
-        if plan {
-            let vms = vms.into_iter().map(|value| Versioned { value, version: 0, created: 0 });
-            let vms = vms.map(|vm| api.view(&records, &vm)).collect();
-            return Ok(Json(list(vms)).into_response());
-        }
-        let mut changes = places::changes(&api, &records, &vms);
-        changes.push(mark(&api, &records, node, true));
-        match api.records.change(changes).await {
-            Ok(()) => {}
-            Err(ChangeError::Changed) => continue,
-            Err(error) => return Err(error.into()),
-        }
-        let records = api.records()?;
-        let moved = vms.iter().filter_map(|vm| Some(api.view(&records, records.vms.get(&vm.id)?)));
-        let mut response = (StatusCode::ACCEPTED, Json(list(moved.collect()))).into_response();
-        response.extensions_mut().insert(Outcome(format!("{} VMs move away", vms.len())));
-        return Ok(response);
-    }
-    Err(ChangeError::Changed.into())
+pub(crate) async fn drain(call: Call, Path(name): Path<String>) -> Result<Response, Failure> {
+    let (api, node) = (&call.api, find(&call.api, &name)?);
+    let draft = |records: &Records| {
+        let also = vec![places::chosen(api, records), mark(api, records, node, true)];
+        Ok(Draft { vms: leaving(api, records, node)?, also })
+    };
+    Ok(call.change((&format!("drain {name}"), Goal::Moved), draft).await?.all())
 }
 
 /// End the drain of a node.
@@ -83,29 +55,20 @@ pub(crate) async fn drain(
     responses((status = 200, description = "The node.", body = NodeView))
 )]
 pub(crate) async fn undrain(
-    State(api): State<Shared>,
+    call: Call,
     Path(name): Path<String>,
-    uri: Uri,
 ) -> Result<Json<NodeView>, Failure> {
-    api.may_change(&uri)?;
-    let node = find(&api, &name)?;
-    for _ in 0..TRIES {
-        let records = api.records()?;
+    let (api, node) = (&call.api, find(&call.api, &name)?);
+    call.write(|records| {
         let vms = records.vms.values().map(|vm| &vm.value);
         let waiting = vms.filter(|vm| vm.place.node == node && vm.moving.is_some()).take(MOST);
-        let vms: Vec<Vm> = waiting.map(|vm| requested(vm, node, 0)).collect();
-        let mut changes = places::changes(&api, &records, &vms);
-        changes.push(mark(&api, &records, node, false));
-        match api.records.change(changes).await {
-            Ok(()) => {
-                let records = api.records()?;
-                return view(&api, &records, node).map(Json);
-            }
-            Err(ChangeError::Changed) => {}
-            Err(error) => return Err(error.into()),
-        }
-    }
-    Err(ChangeError::Changed.into())
+        let mut vms: Vec<Vm> = waiting.map(|vm| requested(vm, node, 0)).collect();
+        let mut changes = call.replace(records, &mut vms)?;
+        changes.extend([places::chosen(api, records), mark(api, records, node, false)]);
+        Ok(changes)
+    })
+    .await?;
+    Ok(Json(NodeView { drained: false, ..view(api, &*api.records()?, node)? }))
 }
 
 fn find(api: &Api, name: &str) -> Result<NodeId, Failure> {
@@ -125,7 +88,8 @@ fn leaving(api: &Api, records: &Records, node: NodeId) -> Result<Vec<Vm>, Failur
     let moved = |(id, to): (&VmId, &NodeId)| Some(requested(vms.get(id)?, *to, number));
     let already = vms.values().filter(|vm| vm.place.node == node && vm.open_move().is_some());
     let already = already.filter(|vm| !targets.contains_key(&vm.id)).cloned();
-    let all: Vec<Vm> = targets.iter().filter_map(moved).chain(already).collect();
+    let mut all: Vec<Vm> = targets.iter().filter_map(moved).chain(already).collect();
+    all.sort_by(|one, other| one.name.cmp(&other.name));
     if all.len() > MOST {
         return Err(Failure::conflict(format!(
             "{} VMs would move, and a drain moves at most {MOST}: move some with `trilith vm move` first",
@@ -144,10 +108,5 @@ fn mark(api: &Api, records: &Records, node: NodeId, drained: bool) -> Change {
     } else {
         nodes.remove(&node);
     }
-    places::write(api, DRAINED.to_owned(), data(&nodes), before.map(|before| before.version))
-}
-
-fn list(mut vms: Vec<VmView>) -> VmList {
-    vms.sort_by(|one, other| one.name.cmp(&other.name));
-    VmList { vms }
+    api.put(DRAINED.to_owned(), &nodes, before.map(|before| before.version))
 }

@@ -1,9 +1,9 @@
-//! The serial console of a VM, over an HTTP upgrade.
+//! The serial console and the screen of a VM, over an HTTP upgrade.
 
 use std::io;
 
 use axum::Extension;
-use axum::extract::{Path, Request, State};
+use axum::extract::{Request, State};
 use axum::http::header::{CONNECTION, UPGRADE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse as _, Response};
@@ -11,7 +11,10 @@ use hyper_util::rt::TokioIo;
 use tokio::io::copy_bidirectional;
 use tokio::net::UnixStream;
 use tracing::info;
-use trilith_core::cluster::vms::api::{CONSOLE, Problem, ViewState};
+use trilith_core::cluster::vms::api::{CONSOLE, Problem, SCREEN, ViewState};
+use trilith_core::types::names::VmId;
+use trilith_core::types::vms;
+use uuid::Uuid;
 
 use super::find;
 use crate::access::refused;
@@ -19,6 +22,7 @@ use crate::api::Shared;
 use crate::claims::Busy;
 use crate::door::Client;
 use crate::failure::Failure;
+use crate::request::Path;
 
 /// Connect to the serial console of a VM.
 ///
@@ -32,6 +36,7 @@ use crate::failure::Failure;
     ),
     responses(
         (status = 101, description = "The connection is the console."),
+        (status = 307, description = "The node of the VM answers: `Location` has its URL."),
         (status = 409, description = "The VM is off, or its console is in use.", body = Problem, content_type = "application/problem+json"),
         (status = 426, description = "The header `Upgrade` is missing.", body = Problem, content_type = "application/problem+json"),
     )
@@ -40,6 +45,42 @@ pub(crate) async fn console(
     State(api): State<Shared>,
     Path(name): Path<String>,
     Extension(client): Extension<Client>,
+    request: Request,
+) -> Result<Response, Failure> {
+    connect(api, (name, client), (CONSOLE, vms::console), request).await
+}
+
+/// Connect to the screen of a VM.
+///
+/// The connection changes to the protocol `trilith-screen`: VNC without a password. Only the VM's node has the screen; the
+/// others refer to it.
+#[utoipa::path(
+    get, path = "/v1/vms/{name}/screen", tag = "vms", operation_id = "connect_screen",
+    params(
+        ("name" = String, Path, description = "The name of the VM."),
+        ("Upgrade" = String, Header, description = "`trilith-screen`"),
+    ),
+    responses(
+        (status = 101, description = "The connection is the screen."),
+        (status = 307, description = "The node of the VM answers: `Location` has its URL."),
+        (status = 409, description = "The VM is off.", body = Problem, content_type = "application/problem+json"),
+        (status = 426, description = "The header `Upgrade` is missing.", body = Problem, content_type = "application/problem+json"),
+    )
+)]
+pub(crate) async fn screen(
+    State(api): State<Shared>,
+    Path(name): Path<String>,
+    Extension(client): Extension<Client>,
+    request: Request,
+) -> Result<Response, Failure> {
+    connect(api, (name, client), (SCREEN, vms::screen), request).await
+}
+
+/// Changes the protocol of a connection, and joins it with a socket of the VM.
+async fn connect(
+    api: Shared,
+    (name, client): (String, Client),
+    (protocol, socket): (&'static str, fn(&VmId) -> String),
     request: Request,
 ) -> Result<Response, Failure> {
     let records = api.records()?;
@@ -52,17 +93,20 @@ pub(crate) async fn console(
     if let Some((node, _)) = own.filter(|(node, _)| **node != api.settings.node) {
         return Err(api.elsewhere(*node, request.uri()));
     }
-    if request.headers().get(UPGRADE) != Some(&HeaderValue::from_static(CONSOLE)) {
-        let reason = format!("a console needs the header `Upgrade: {CONSOLE}`");
+    if request.headers().get(UPGRADE) != Some(&HeaderValue::from_static(protocol)) {
+        let reason = format!("a console needs the header `Upgrade: {protocol}`");
         return Err(Failure::new(StatusCode::UPGRADE_REQUIRED, reason));
     }
-    let claim = api.consoles.claim(&view.id, client.name()).map_err(|busy| match busy {
+    let path = socket(&view.id);
+    // A screen can have several viewers.
+    let key = if protocol == SCREEN { Uuid::new_v4().to_string() } else { path.clone() };
+    let claim = api.consoles.claim(&key, client.name()).map_err(|busy| match busy {
         Busy::By(user) => Failure::conflict(format!(
             "{user} uses the console of {name}; if that connection was lost, try again after 15 seconds"
         )),
         Busy::Others => Failure::conflict("too many consoles are open on this node"),
     })?;
-    let socket = UnixStream::connect(trilith_core::types::vms::console(&view.id)).await;
+    let socket = UnixStream::connect(path).await;
     let mut socket = socket.map_err(|error| {
         Failure::internal(format!("cannot open the console of {name}: {error}"))
     })?;
@@ -80,6 +124,6 @@ pub(crate) async fn console(
         info!("{} has left the console of {name}", client.name());
         drop(claim);
     });
-    let headers = [(CONNECTION, "upgrade"), (UPGRADE, CONSOLE)];
+    let headers = [(CONNECTION, "upgrade"), (UPGRADE, protocol)];
     Ok((StatusCode::SWITCHING_PROTOCOLS, headers).into_response())
 }

@@ -1,52 +1,31 @@
 //! Creates VMs: chooses their nodes, writes the disks with their first settings, and creates their records in one
 //! transaction. The controller does the rest.
 
-#![expect(unused_qualifications, reason = "utoipa's macro qualifies the types of parameters")]
-
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
 
-use axum::extract::State;
-use axum::http::{StatusCode, Uri};
-use axum::response::{IntoResponse as _, Response};
-use axum::{Extension, Json};
-use serde::Deserialize;
-use trilith_core::cluster::vms::api::check::{self, Known};
-use trilith_core::cluster::vms::api::{CreateVms, Fault, Problem, VmList};
-use trilith_core::cluster::vms::decision::History;
-use trilith_core::cluster::vms::{FORMAT, Place, Vm, Volumes, placement};
-use trilith_core::types::names::{BadValue, ImageName, NodeId, VmId, VmName};
+use axum::http::StatusCode;
+use axum::response::Response;
+use trilith_core::cluster::vms::api::{CreateVms, Fault, Problem, VmList, check};
+use trilith_core::cluster::vms::tasks::Goal;
+use trilith_core::cluster::vms::{Origin, Vm, Volumes, placement};
+use trilith_core::types::names::{NodeId, VmId, VmName};
 use trilith_core::types::vms::Spec;
-use trilith_zookeeper::{Change, Versioned, data};
-use utoipa::IntoParams;
-use uuid::Uuid;
+use trilith_zookeeper::{Change, Versioned};
 
-use crate::access::Outcome;
-use crate::api::{Api, Shared, now};
-use crate::door::Client;
+use super::{edit, find};
+use crate::api::{Api, now};
+use crate::call::{Call, Draft, random_id};
 use crate::failure::Failure;
-use crate::records::{ChangeError, Records, path};
-use crate::request::{Params, Strict};
+use crate::records::{Records, path};
+use crate::request::Strict;
 use crate::{places, programs, seed};
-
-/// Number of tries while others choose places at the same time.
-const TRIES: usize = 8;
-
-/// Whether to carry out a request.
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct Plan {
-    /// Only check the request, and choose nodes for the VMs.
-    #[serde(default)]
-    pub(crate) plan: bool,
-}
 
 /// Create VMs.
 ///
 /// All VMs of a request are created, or none. They have the same description and differ in their names.
 #[utoipa::path(
     post, path = "/v1/vms", tag = "vms", operation_id = "create_vms",
-    params(Plan),
     request_body = CreateVms,
     responses(
         (status = 200, description = "The VMs that would be created.", body = VmList),
@@ -56,133 +35,105 @@ pub(crate) struct Plan {
     )
 )]
 pub(crate) async fn create(
-    State(api): State<Shared>,
-    Extension(client): Extension<Client>,
-    uri: Uri,
-    Params(Plan { plan }): Params<Plan>,
+    call: Call,
     Strict(request): Strict<CreateVms>,
 ) -> Result<Response, Failure> {
-    api.may_change(&uri)?;
-    let ids = request.names.iter().map(|_| VmId::try_from(Uuid::new_v4().to_string()));
-    let ids = ids.collect::<Result<Vec<VmId>, BadValue>>();
-    let ids = ids.map_err(|error| Failure::internal(error.to_string()))?;
-    let order = Order { request, ids, creator: client.name().to_owned() };
-    let draft = order.draft(&api)?;
-    let seeds = seed::commands(&draft.vms, &order.request.seed)?;
-    if plan {
-        return Ok(Json(planned(&api, draft.vms)?).into_response());
+    let action = action(&request.names);
+    if let Some(earlier) = call.earlier(&*call.records()?, &action)? {
+        return Ok(earlier.all());
     }
-    let created = match programs::volumes(&seeds).await {
-        Ok(_) => order.record(&api, draft).await,
+    if let Some(origin) = &request.from {
+        edit::settled(&call.api, origin.as_str()).await;
+    }
+    let ids = request.names.iter().take(check::MOST).map(|_| random_id());
+    let ids = ids.collect::<Result<Vec<VmId>, _>>()?;
+    let begin = Instant::now();
+    let make = |records: &Records| {
+        if begin.elapsed() > seed::LIMIT {
+            return Err(Failure::internal("Ceph answers too slowly: no VM was created"));
+        }
+        draft(&call, records, &request, &ids)
+    };
+    let seeds = seed::commands(&make(&*call.records()?)?.vms, &request.seed)?;
+    let written = if call.plan { Ok(Vec::new()) } else { programs::volumes(&seeds).await };
+    let created = match written {
+        Ok(_) => call.change((&action, Goal::of(request.power)), make).await,
         Err(error) => Err(Failure::internal(format!("cannot create the VMs: {error}"))),
     };
-    if let Err(failure) = created {
-        if !order.may_exist(&api) {
-            seed::remove(&order.ids).await;
-        }
-        return Err(failure);
+    let may_exist = match &created {
+        // A request with the same key may have been faster.
+        Ok(created) => created.vms.iter().any(|vm| ids.contains(&vm.id)),
+        // ZooKeeper may have carried out a transaction that it has not confirmed.
+        Err(Failure::Refused { status, .. }) => status.is_server_error(),
+        Err(Failure::Elsewhere(_)) => false,
+    };
+    if !call.plan && !may_exist {
+        seed::remove(&ids).await;
+    } else if !call.plan && created.is_err() {
+        tokio::spawn(seed::remove_leftovers(call.api));
     }
-    let records = api.records()?;
-    let vms = order.ids.iter().filter_map(|id| Some(api.view(&records, records.vms.get(id)?)));
-    let list = VmList { vms: vms.collect() };
-    let names: Vec<&str> = order.request.names.iter().map(VmName::as_str).collect();
-    let mut response = (StatusCode::ACCEPTED, Json(list)).into_response();
-    response.extensions_mut().insert(Outcome(format!("created {}", names.join(", "))));
-    Ok(response)
+    Ok(created?.all())
 }
 
-/// A request for new VMs, with their IDs.
-struct Order {
-    request: CreateVms,
-    ids: Vec<VmId>,
-    creator: String,
-}
-
-/// New VMs with their nodes, and the records that this choice depends on.
-struct Draft {
-    vms: Vec<Vm>,
-    /// Makes the transaction fail if others have chosen nodes at the same time.
-    chosen: Change,
-    /// The versions of the images.
-    images: BTreeMap<ImageName, i32>,
-}
-
-impl Order {
-    /// Checks the request and chooses nodes for all VMs.
-    fn draft(&self, api: &Api) -> Result<Draft, Failure> {
-        let records = api.records()?;
-        let request = &self.request;
-        verify(request, &records, api)?;
-        let all = places::vms(&records);
-        let places = choose((&request.spec, request.names.len()), &all, &records, api)?;
-        let vms = request.names.iter().zip(&self.ids).zip(places).map(|((name, id), node)| Vm {
-            format: FORMAT,
-            id: id.clone(),
-            name: name.clone(),
-            spec: request.spec.clone(),
-            power: request.power,
-            place: Place { node, start: None, starts: 0 },
-            volumes: Volumes::Wanted,
-            created: now(),
-            creator: self.creator.clone(),
-            moving: None,
-            snapshot: None,
-            problem: None,
-            history: History::default(),
-        });
-        let images = request.spec.disks.iter().filter_map(|disk| disk.image.as_ref());
-        let images =
-            images.filter_map(|name| Some((name.clone(), records.images.get(name)?.version)));
-        let chosen = places::chosen(api, &records);
-        Ok(Draft { vms: vms.collect(), chosen, images: images.collect() })
-    }
-
-    /// Whether any of the VMs exists, or the records cannot be read.
-    fn may_exist(&self, api: &Api) -> bool {
-        let Ok(records) = api.records() else { return true };
-        self.ids.iter().any(|id| records.vms.contains_key(id))
-    }
-
-    /// Creates the records. If others have chosen places at the same time, the nodes are chosen again.
-    async fn record(&self, api: &Api, mut draft: Draft) -> Result<(), Failure> {
-        for _ in 0..TRIES {
-            match api.records.change(draft.changes(api)).await {
-                Err(ChangeError::Changed) => draft = self.draft(api)?,
-                done => return Ok(done?),
-            }
-        }
-        Err(ChangeError::Changed.into())
+/// The action of the task.
+fn action(names: &[VmName]) -> String {
+    match names {
+        [] => "create".to_owned(),
+        [one] => format!("create {one}"),
+        [first, .., last] => format!("create {} VMs, {first} to {last}", names.len()),
     }
 }
 
-impl Draft {
-    /// The transaction that creates the VMs.
-    fn changes(&self, api: &Api) -> Vec<Change> {
-        let mut changes = vec![self.chosen.clone()];
-        for (name, version) in &self.images {
-            changes.push(Change::Check { path: path("images", name), version: *version });
-        }
-        for vm in &self.vms {
-            changes.push(entry(path("records", &vm.id), data(vm), api));
-            changes.push(entry(path("names", &vm.name), data(&vm.id), api));
-        }
-        changes
-    }
+/// Checks the request and chooses nodes for all VMs.
+fn draft(
+    call: &Call,
+    records: &Records,
+    request: &CreateVms,
+    ids: &[VmId],
+) -> Result<Draft, Failure> {
+    let api = &call.api;
+    let origin = request.from.as_ref().map(|name| origin(records, name)).transpose()?;
+    api.check(records, |known| check::create(request, origin.map(|vm| &vm.value.spec), known))?;
+    check_names(request, records)?;
+    let nodes = choose((&request.spec, ids.len()), &places::vms(records), records, api)?;
+    let vms = request.names.iter().zip(ids).zip(nodes).map(|((name, id), node)| Vm {
+        power: request.power,
+        created: now(),
+        creator: call.client.name().to_owned(),
+        origin: origin
+            .map(|vm| Origin { vm: vm.value.id.clone(), disks: vm.value.spec.disks.len() }),
+        ..Vm::new(id.clone(), name.clone(), request.spec.clone(), node)
+    });
+    let vms: Vec<Vm> = vms.collect();
+    let images = request
+        .spec
+        .images()
+        .filter_map(|name| Some((path("images", name), records.images.get(name)?.version)));
+    let sources = images.chain(origin.map(|vm| (path("records", &vm.value.id), vm.version)));
+    let mut also = vec![places::chosen(api, records)];
+    also.extend(sources.map(|(path, version)| Change::Check { path, version }));
+    also.extend(vms.iter().map(|vm| api.put(path("names", &vm.name), &vm.id, None)));
+    Ok(Draft { vms, also })
 }
 
-/// The change that creates an entry.
-pub(super) fn entry(path: String, data: Vec<u8>, api: &Api) -> Change {
-    Change::Create { path, data, access: api.access(), ephemeral: false }
+/// The VM to clone.
+fn origin<'a>(records: &'a Records, name: &VmName) -> Result<&'a Versioned<Vm>, Failure> {
+    let vm = find(records, name.as_str())?;
+    if !vm.value.is_off() {
+        return Err(Failure::conflict(format!(
+            "{name} is not off: stop it with `trilith vm stop {name}`"
+        )));
+    }
+    if vm.value.volumes != Volumes::Ready || vm.value.rolls_back() {
+        return Err(Failure::conflict(format!(
+            "the disks of {name} are changing: try again later"
+        )));
+    }
+    Ok(vm)
 }
 
-/// Refuses wrong values, and names that are in use.
-fn verify(request: &CreateVms, records: &Records, api: &Api) -> Result<(), Failure> {
-    let images = records.images.iter().map(|(name, image)| (name.clone(), image.value.clone()));
-    let (images, nodes) = (images.collect(), api.node_names());
-    let faults = check::create(request, Known { images: &images, nodes: &nodes });
-    if !faults.is_empty() {
-        return Err(Failure::wrong(faults));
-    }
+/// Refuses names that are in use.
+fn check_names(request: &CreateVms, records: &Records) -> Result<(), Failure> {
     let used: BTreeSet<_> = records.vms.values().map(|vm| &vm.value.name).collect();
     let taken = request.names.iter().enumerate().filter(|(_, name)| used.contains(name));
     let faults: Vec<Fault> = taken
@@ -206,11 +157,4 @@ pub(super) fn choose(
 ) -> Result<Vec<NodeId>, Failure> {
     let chosen = placement::place(spec, count, &places::nodes(api, records), all);
     chosen.map_err(|no_room| Failure::conflict(no_room.to_string()))
-}
-
-/// The list of VMs that have no records yet.
-fn planned(api: &Api, vms: Vec<Vm>) -> Result<VmList, Failure> {
-    let records = api.records()?;
-    let vms = vms.into_iter().map(|value| Versioned { value, version: 0, created: 0 });
-    Ok(VmList { vms: vms.map(|vm| api.view(&records, &vm)).collect() })
 }

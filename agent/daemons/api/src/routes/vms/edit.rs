@@ -4,15 +4,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use trilith_core::cluster::vms::api::ViewState;
-use trilith_core::cluster::vms::api::check::{self, Known};
-use trilith_core::cluster::vms::{Vm, Volumes};
-use trilith_core::types::names::{NodeId, VmId, VmName};
+use trilith_core::cluster::vms::api::check::{self};
+use trilith_core::cluster::vms::{Vm, Volumes, placement};
+use trilith_core::types::names::{NodeId, VmId, VmName, size};
 use trilith_core::types::vms::{Placement, Spec};
-use trilith_zookeeper::{Change, data};
+use trilith_zookeeper::Change;
 
-use super::create::{choose, entry};
+use super::create::choose;
 use super::find;
 use crate::api::Api;
+use crate::call::Draft;
 use crate::failure::Failure;
 use crate::places;
 use crate::records::{Records, State, path};
@@ -32,6 +33,12 @@ impl From<Vm> for Edited {
     }
 }
 
+impl From<Edited> for Draft {
+    fn from(Edited { vm, also }: Edited) -> Self {
+        Self { vms: vec![vm], also }
+    }
+}
+
 /// Waits a moment if the node of a VM has reported that it is off, and its record does not say so yet.
 pub(super) async fn settled(api: &Api, name: &str) {
     let is_settled = |state: &State| {
@@ -42,45 +49,58 @@ pub(super) async fn settled(api: &Api, name: &str) {
     api.records.wait(NOTED, is_settled).await;
 }
 
-/// Replaces the description of a VM. If it needs more room, or other nodes, it gets a new place.
+/// Replaces the description of a VM. If it is off and needs more room, or other nodes, it gets a new place.
 pub(super) fn describe(
     api: &Api,
     records: &Records,
     edited: &mut Edited,
     spec: &Spec,
 ) -> Result<(), Failure> {
-    let (vm, old) = (&edited.vm, &edited.vm.spec);
-    let images = records.images.iter().map(|(name, image)| (name.clone(), image.value.clone()));
-    let (images, nodes) = (images.collect(), api.node_names());
-    let faults = check::change(old, spec, Known { images: &images, nodes: &nodes });
-    if !faults.is_empty() {
-        return Err(Failure::wrong(faults));
-    }
+    let Edited { vm, also } = edited;
+    api.check(records, |known| check::change(&vm.spec, spec, known))?;
     let needs = |spec: &Spec| (spec.cpus, spec.memory, spec.placement.clone());
-    let place = if vm.is_off() {
-        (needs(old) != needs(spec)).then(|| place(api, records, vm, spec)).transpose()?
-    } else if check::fits_running(old, spec) {
-        None
-    } else {
-        let name = &vm.name;
-        return Err(Failure::conflict(format!(
-            "{name} is not off, so only its labels and its nodes can change: stop it with `trilith vm stop {name}`"
-        )));
-    };
-    if (&old.disks, old.firmware) != (&spec.disks, spec.firmware) {
+    if vm.place.start.is_some() && !vm.spec.has_hardware_of(spec) {
+        check_running(api, records, vm, spec)?;
+        vm.control.changes += 1;
+    } else if vm.place.start.is_none() && needs(&vm.spec) != needs(spec) {
+        vm.place.node = place(api, records, vm, spec)?;
+    }
+    if (&vm.spec.disks, vm.spec.firmware) != (&spec.disks, spec.firmware) {
         // The controller creates the volumes that are missing, and extends the others.
-        edited.vm.volumes = Volumes::Wanted;
+        (vm.volumes, vm.history.failures) = (Volumes::Wanted, 0);
     }
-    if let Some(node) = place {
-        edited.vm.place.node = node;
-        edited.also.push(places::chosen(api, records));
+    also.push(places::chosen(api, records));
+    vm.spec = spec.clone();
+    Ok(())
+}
+
+/// Refuses new hardware that a VM cannot get while it runs.
+fn check_running(api: &Api, records: &Records, vm: &Vm, spec: &Spec) -> Result<(), Failure> {
+    let name = &vm.name;
+    if let Some(part) = check::needs_stop(&vm.spec, spec) {
+        let reason =
+            format!("{name} must be off to get {part}: stop it with `trilith vm stop {name}`");
+        return Err(Failure::conflict(reason));
     }
-    edited.vm.spec = spec.clone();
+    if vm.open_move().is_some() {
+        return Err(Failure::conflict(format!(
+            "{name} moves to another node: try again afterwards"
+        )));
+    }
+    let room =
+        placement::room_to_grow(vm, spec, &places::nodes(api, records), &places::vms(records));
+    let room = room.map_err(|why| Failure::conflict(format!("{name} cannot change now: {why}")))?;
+    if spec.memory.saturating_sub(vm.spec.memory) > room {
+        return Err(Failure::conflict(format!(
+            "the node of {name} has only {} of memory free: move it with `trilith vm move {name}`, or stop it",
+            size(room)
+        )));
+    }
     Ok(())
 }
 
 /// Chooses the node of a VM that is off: the present one if it fits.
-fn place(api: &Api, records: &Records, vm: &Vm, spec: &Spec) -> Result<NodeId, Failure> {
+pub(super) fn place(api: &Api, records: &Records, vm: &Vm, spec: &Spec) -> Result<NodeId, Failure> {
     let others = records.vms.iter().filter(|(id, _)| **id != vm.id);
     let others: BTreeMap<VmId, Vm> =
         others.map(|(id, other)| (id.clone(), other.value.clone())).collect();
@@ -108,16 +128,28 @@ pub(super) fn rename(
     if vm.name == *name {
         return Ok(());
     }
-    if records.vms.values().any(|other| other.value.name == *name) {
-        return Err(Failure::conflict(format!("there is a VM {name} already")));
-    }
     if !vm.is_off() {
         let reason = format!("{0} is not off: stop it with `trilith vm stop {0}`", vm.name);
         return Err(Failure::conflict(reason));
     }
-    // The entry of a name is never replaced, so its version is 0.
-    also.push(Change::Delete { path: path("names", &vm.name), version: 0 });
-    also.push(entry(path("names", name), data(&vm.id), api));
+    also.push(free_name(vm));
     vm.name = name.clone();
+    also.push(take_name(api, records, vm)?);
     Ok(())
+}
+
+/// The change that frees the name of a VM. The entry of a name is never replaced, so its version is 0.
+pub(super) fn free_name(vm: &Vm) -> Change {
+    Change::Delete { path: path("names", &vm.name), version: 0 }
+}
+
+/// The change that reserves the name of a VM.
+pub(super) fn take_name(api: &Api, records: &Records, vm: &Vm) -> Result<Change, Failure> {
+    if find(records, vm.name.as_str()).is_ok() {
+        return Err(Failure::conflict(format!(
+            "there is a VM {} already: choose another name",
+            vm.name
+        )));
+    }
+    Ok(api.put(path("names", &vm.name), &vm.id, None))
 }

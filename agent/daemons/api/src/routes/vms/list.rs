@@ -3,15 +3,17 @@
 #![expect(unused_qualifications, reason = "utoipa's macro qualifies the types of parameters")]
 
 use std::collections::BTreeMap;
+use std::error::Error;
+use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::{Path, State};
+use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use serde::Deserialize;
-use trilith_core::cluster::vms::api::{Problem, VmList, VmView, has_labels};
-use trilith_core::types::names::{BadValue, LabelKey, LabelValue};
+use trilith_core::cluster::vms::api::{Problem, ViewState, VmPage, VmView, has_labels};
+use trilith_core::types::names::{LabelKey, LabelValue, NodeName};
 use utoipa::IntoParams;
 
 use super::{answer, find};
@@ -19,6 +21,7 @@ use crate::api::Shared;
 use crate::failure::Failure;
 use crate::records;
 use crate::request::Params;
+use crate::request::Path;
 
 /// The longest time that a request waits for a change.
 const LONGEST_WAIT: Duration = Duration::from_mins(5);
@@ -34,41 +37,75 @@ pub(crate) struct Wait {
     version: Option<String>,
 }
 
+/// The parameters of a list.
+#[derive(Debug, Default)]
+struct Filter {
+    labels: BTreeMap<LabelKey, LabelValue>,
+    state: Option<ViewState>,
+    node: Option<String>,
+    after: String,
+    limit: Option<NonZeroUsize>,
+}
+
 /// List the VMs.
-///
-/// With `label=KEY=VALUE`, the list has only the VMs with this label. It can be repeated.
 #[utoipa::path(
     get, path = "/v1/vms", tag = "vms", operation_id = "list_vms",
-    params(("label" = Option<Vec<String>>, Query, description = "A label that the VMs have, as KEY=VALUE.")),
-    responses((status = 200, description = "The VMs, sorted by name.", body = VmList))
+    params(
+        ("label" = Option<Vec<String>>, Query, description = "Only VMs with this label, as KEY=VALUE; may be repeated."),
+        ("state" = Option<ViewState>, Query, description = "Only VMs in this state."),
+        ("node" = Option<String>, Query, description = "Only VMs on the node with this name."),
+        ("after" = Option<String>, Query, description = "Begin after this name."),
+        ("limit" = Option<usize>, Query, minimum = 1, description = "At most this number of VMs."),
+    ),
+    responses((status = 200, description = "The VMs, sorted by name.", body = VmPage))
 )]
 pub(crate) async fn list(
     State(api): State<Shared>,
     Params(query): Params<Vec<(String, String)>>,
-) -> Result<Json<VmList>, Failure> {
-    let labels = query.iter().map(|(key, value)| label(key, value));
-    let labels: BTreeMap<LabelKey, LabelValue> = labels.collect::<Result<_, _>>()?;
+) -> Result<Json<VmPage>, Failure> {
+    let mut filter = Filter::default();
+    for (key, value) in query {
+        filter
+            .set(&key, value)
+            .map_err(|error| Failure::bad(format!("the parameter {key:?} is wrong: {error}")))?;
+    }
+    let Filter { labels, state, node, after, limit } = filter;
     let records = api.records()?;
     let vms = records.vms.values().filter(|vm| has_labels(&vm.value.spec, &labels));
     let mut vms: Vec<VmView> = vms.map(|vm| api.view(&records, vm)).collect();
+    vms.retain(|vm| state.is_none_or(|state| state == vm.state));
+    vms.retain(|vm| node.is_none() || node.as_deref() == vm.node.as_ref().map(NodeName::as_str));
+    let total = vms.len();
+    vms.retain(|vm| vm.name.as_str() > after.as_str());
     vms.sort_by(|one, other| one.name.cmp(&other.name));
-    Ok(Json(VmList { vms }))
+    let limit = limit.map_or(usize::MAX, NonZeroUsize::get);
+    let has_more = vms.len() > limit;
+    vms.truncate(limit);
+    let next = vms.last().filter(|_| has_more).map(|vm| vm.name.clone());
+    Ok(Json(VmPage { vms, total, next }))
 }
 
-/// Reads the parameter `label`.
-fn label(key: &str, value: &str) -> Result<(LabelKey, LabelValue), Failure> {
-    if key != "label" {
-        return Err(Failure::new(
-            StatusCode::BAD_REQUEST,
-            format!("there is no parameter {key:?}"),
-        ));
+impl Filter {
+    /// Reads one parameter.
+    fn set(&mut self, key: &str, value: String) -> Result<(), Box<dyn Error>> {
+        match key {
+            "label" => {
+                let (name, value) = value.split_once('=').unwrap_or((&value, ""));
+                self.labels.insert(name.to_owned().try_into()?, value.to_owned().try_into()?);
+            }
+            "state" => self.state = Some(serde_json::from_value(value.into())?),
+            "node" => self.node = Some(value),
+            "after" => self.after = value,
+            "limit" => self.limit = Some(value.parse()?),
+            _ => return Err("there are only label, state, node, after and limit".into()),
+        }
+        Ok(())
     }
-    let (name, value) = value.split_once('=').unwrap_or((value, ""));
-    let wrong = |error: BadValue| {
-        Failure::new(StatusCode::BAD_REQUEST, format!("the parameter `label` is wrong: {error}"))
-    };
-    let name = LabelKey::try_from(name.to_owned()).map_err(wrong)?;
-    Ok((name, LabelValue::try_from(value.to_owned()).map_err(wrong)?))
+}
+
+/// The time to wait for the parameter `wait`, which is in seconds.
+pub(crate) fn patience(wait: Option<u64>) -> Duration {
+    Duration::from_secs(wait.unwrap_or_default()).min(LONGEST_WAIT)
 }
 
 /// Show a VM.
@@ -87,13 +124,12 @@ pub(crate) async fn get(
     Path(name): Path<String>,
     Params(query): Params<Wait>,
 ) -> Result<Response, Failure> {
-    let patience = Duration::from_secs(query.wait.unwrap_or_default()).min(LONGEST_WAIT);
     let differs = |view: &VmView| query.version.as_ref() != Some(&view.version);
     let news = |state: &records::State| {
         let Ok(records) = state else { return true };
         find(records, &name).map_or(true, |vm| differs(&api.view(records, vm)))
     };
-    api.records.wait(patience, news).await;
+    api.records.wait(patience(query.wait), news).await;
     let records = api.records()?;
     Ok(answer(StatusCode::OK, api.view(&records, find(&records, &name)?)))
 }

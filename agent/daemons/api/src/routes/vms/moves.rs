@@ -1,27 +1,21 @@
 //! Moves a VM to another node. The controllers carry the move out, and the view of the VM has its progress.
 
-use axum::Json;
-use axum::extract::{Path, State};
-use axum::http::{StatusCode, Uri};
-use axum::response::{IntoResponse as _, Response};
-use trilith_core::cluster::vms::api::{Fault, MoveVm, Problem, VmView};
+use axum::response::Response;
+use trilith_core::cluster::vms::api::{Fault, MoveVm, Problem, VmList, VmView};
 use trilith_core::cluster::vms::moves::requested;
-use trilith_core::cluster::vms::{Vm, Volumes, placement};
+use trilith_core::cluster::vms::tasks::Goal;
+use trilith_core::cluster::vms::{Vm, placement};
 use trilith_core::types::names::{NodeId, NodeName};
 use trilith_core::types::vms::Power;
-use trilith_zookeeper::Versioned;
 
-use super::create::Plan;
-use super::{answer, find};
-use crate::access::Outcome;
-use crate::api::{Api, Shared};
+use super::update;
+use crate::api::Api;
+use crate::call::{Call, Draft};
 use crate::failure::Failure;
 use crate::places;
-use crate::records::{ChangeError, Records};
-use crate::request::{Params, Strict};
-
-/// Number of tries while others choose nodes at the same time.
-const TRIES: usize = 8;
+use crate::records::Records;
+use crate::request::Path;
+use crate::request::Strict;
 
 /// Move a VM to another node.
 ///
@@ -31,7 +25,6 @@ const TRIES: usize = 8;
     post, path = "/v1/vms/{name}/move", tag = "vms", operation_id = "move_vm",
     params(
         ("name" = String, Path, description = "The name of the VM."),
-        ("plan" = Option<bool>, Query, description = "Only check the request, and choose the node."),
     ),
     request_body = MoveVm,
     responses(
@@ -41,35 +34,38 @@ const TRIES: usize = 8;
     )
 )]
 pub(crate) async fn to_node(
-    State(api): State<Shared>,
+    call: Call,
     Path(name): Path<String>,
-    uri: Uri,
-    Params(Plan { plan }): Params<Plan>,
     Strict(request): Strict<MoveVm>,
 ) -> Result<Response, Failure> {
-    api.may_change(&uri)?;
-    let to = request.to.as_ref().map(|to| known(&api, to)).transpose()?;
-    for _ in 0..TRIES {
-        let records = api.records()?;
-        let vm = find(&records, &name)?;
-        let next = moved(&api, &records, &vm.value, to)?;
-        if plan {
-            let planned = Versioned { value: next, version: vm.version, created: vm.created };
-            return Ok(Json(api.view(&records, &planned)).into_response());
-        }
-        let outcome = format!("it moves to node {}", next.destination());
-        match api.records.change(places::changes(&api, &records, &[next])).await {
-            Ok(()) => {}
-            Err(ChangeError::Changed) => continue,
-            Err(error) => return Err(error.into()),
-        }
-        let records = api.records()?;
-        let view = api.view(&records, find(&records, &name)?);
-        let mut response = answer(StatusCode::ACCEPTED, view);
-        response.extensions_mut().insert(Outcome(outcome));
-        return Ok(response);
-    }
-    Err(ChangeError::Changed.into())
+    let api = &call.api;
+    let to = request.to.as_ref().map(|to| known(api, to)).transpose()?;
+    let edit = |records: &Records, vm: &Vm| {
+        Ok(Draft {
+            vms: vec![moved(api, records, vm, to)?],
+            also: vec![places::chosen(api, records)],
+        })
+    };
+    update(&call, ("move", Goal::Moved), &name, edit).await
+}
+
+/// Even out the nodes.
+///
+/// Running VMs move if another node suits their rules and groups better, or has clearly more free memory.
+#[utoipa::path(
+    post, path = "/v1/balance", tag = "vms", operation_id = "balance_vms",
+    responses((status = 202, description = "The VMs that move.", body = VmList))
+)]
+pub(crate) async fn balance(call: Call) -> Result<Response, Failure> {
+    let draft = |records: &Records| {
+        let (all, number) = (places::vms(records), places::next(records));
+        let targets = placement::balance::moves(&places::nodes(&call.api, records), &all);
+        let vms = targets.iter().filter_map(|(id, to)| Some(requested(all.get(id)?, *to, number)));
+        let mut vms: Vec<Vm> = vms.collect();
+        vms.sort_by(|one, other| one.name.cmp(&other.name));
+        Ok(Draft { vms, also: vec![places::chosen(&call.api, records)] })
+    };
+    Ok(call.change(("balance", Goal::Moved), draft).await?.all())
 }
 
 /// The ID of the requested node.
@@ -80,9 +76,6 @@ fn known(api: &Api, to: &NodeName) -> Result<NodeId, Failure> {
 
 /// The record of a VM with the request to move it.
 fn moved(api: &Api, records: &Records, vm: &Vm, to: Option<NodeId>) -> Result<Vm, Failure> {
-    if vm.volumes == Volumes::Deleted {
-        return Err(Failure::conflict(format!("{} is being deleted", vm.name)));
-    }
     let to = if to == Some(vm.place.node) {
         vm.place.node
     } else {

@@ -4,36 +4,37 @@
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::{Path, State};
+use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
 use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::api::{Problem, VmView};
-use trilith_core::cluster::vms::snapshots::{
-    self, Action, NewSnapshot, Operation, Snapshot, SnapshotList,
-};
-use trilith_core::types::names::{SnapshotName, VmId};
-use trilith_zookeeper::{Change, data};
+use trilith_core::cluster::vms::snapshots::{self, Action, NewSnapshot, Snapshot, SnapshotList};
+use trilith_core::cluster::vms::tasks::{Goal, TaskState};
+use trilith_core::types::names::SnapshotName;
 
 use super::edit::settled;
-use super::{answer, find};
-use crate::access::Outcome;
+use super::find;
 use crate::api::{Api, Shared, now};
+use crate::call::{Call, Changed, TRIES};
 use crate::failure::Failure;
 use crate::programs;
-use crate::records::{self, ChangeError, Records, path};
+use crate::records::ChangeError;
+use crate::request::Path;
 use crate::request::Strict;
+use crate::routes::tasks;
 
 /// The longest wait for the end of an operation. Clients wait a minute for an answer.
 const PATIENCE: Duration = Duration::from_secs(45);
-/// Number of tries to begin an operation while others change the same record, such as the controller.
-const TRIES: usize = 8;
 
 /// List the snapshots of a VM.
 #[utoipa::path(
     get, path = "/v1/vms/{name}/snapshots", tag = "vms", operation_id = "list_snapshots",
     params(("name" = String, Path, description = "The name of the VM.")),
-    responses((status = 200, description = "The snapshots, the oldest first.", body = SnapshotList))
+    responses(
+        (status = 200, description = "The snapshots, the oldest first.", body = SnapshotList),
+        (status = 307, description = "A coordinator answers: `Location` has its URL."),
+    )
 )]
 pub(crate) async fn list(
     State(api): State<Shared>,
@@ -48,29 +49,27 @@ pub(crate) async fn list(
 
 /// Take a snapshot of a VM.
 ///
-/// It has all disks at the same moment, also while the VM runs.
+/// It has all disks at the same moment, also while the VM runs. If QEMU's guest agent runs in the VM, its file systems
+/// are frozen for that moment.
 #[utoipa::path(
     post, path = "/v1/vms/{name}/snapshots", tag = "vms", operation_id = "take_snapshot",
     params(("name" = String, Path, description = "The name of the VM.")),
     request_body = NewSnapshot,
     responses(
+        (status = 200, description = "The snapshot that would be taken.", body = Snapshot),
         (status = 201, description = "The snapshot.", body = Snapshot),
         (status = 409, description = "The name is in use, or the VM is not ready.", body = Problem, content_type = "application/problem+json"),
     )
 )]
 pub(crate) async fn take(
-    State(api): State<Shared>,
+    call: Call,
     Path(name): Path<String>,
-    uri: Uri,
     Strict(request): Strict<NewSnapshot>,
 ) -> Result<Response, Failure> {
-    api.may_change(&uri)?;
-    let begun = begin(&api, &name, Action::Take, &request.name).await?;
-    finish(&api, &begun).await?;
-    let text = format!("took the snapshot {}", request.name);
-    let mut response = (StatusCode::CREATED, Json(begun.operation.snapshot)).into_response();
-    response.extensions_mut().insert(Outcome(text));
-    Ok(response)
+    let (begun, snapshot) = begin(&call, &name, Action::Take, &request.name).await?;
+    finish(&call.api, &begun).await?;
+    let status = if call.plan { StatusCode::OK } else { StatusCode::CREATED };
+    Ok(begun.with_task((status, Json(snapshot)).into_response()))
 }
 
 /// Delete a snapshot of a VM.
@@ -83,14 +82,12 @@ pub(crate) async fn take(
     responses((status = 204, description = "The snapshot is deleted."))
 )]
 pub(crate) async fn delete(
-    State(api): State<Shared>,
+    call: Call,
     Path((name, snapshot)): Path<(String, String)>,
-    uri: Uri,
-) -> Result<StatusCode, Failure> {
-    api.may_change(&uri)?;
-    let begun = begin(&api, &name, Action::Delete, &parse(snapshot)?).await?;
-    finish(&api, &begun).await?;
-    Ok(StatusCode::NO_CONTENT)
+) -> Result<Response, Failure> {
+    let (begun, _) = begin(&call, &name, Action::Delete, &parse(snapshot)?).await?;
+    finish(&call.api, &begun).await?;
+    Ok(begun.with_task(StatusCode::NO_CONTENT.into_response()))
 }
 
 /// Return the disks of a VM to a snapshot.
@@ -108,18 +105,18 @@ pub(crate) async fn delete(
     )
 )]
 pub(crate) async fn roll_back(
-    State(api): State<Shared>,
+    call: Call,
     Path((name, snapshot)): Path<(String, String)>,
-    uri: Uri,
 ) -> Result<Response, Failure> {
-    api.may_change(&uri)?;
-    settled(&api, &name).await;
-    let begun = begin(&api, &name, Action::Rollback, &parse(snapshot)?).await?;
-    // A long one continues after the answer.
-    begun.wait(&api).await;
-    let records = api.records()?;
-    let vm = records.vms.get(&begun.vm).ok_or_else(|| Failure::missing("VM", &name))?;
-    Ok(answer(StatusCode::ACCEPTED, api.view(&records, vm)))
+    settled(&call.api, &name).await;
+    let (mut begun, _) = begin(&call, &name, Action::Rollback, &parse(snapshot)?).await?;
+    if !call.plan {
+        // A long one continues after the answer, and the VM has the reason of a failure.
+        let _ = finish(&call.api, &begun).await;
+        let records = call.records()?;
+        begun.vms = vec![call.api.view(&records, find(&records, &name)?)];
+    }
+    begun.one()
 }
 
 /// Parses the name of a snapshot in a path.
@@ -137,86 +134,55 @@ async fn known(vm: &Vm) -> Result<Vec<Snapshot>, Failure> {
     Ok(answers.first().map(snapshots::answer).unwrap_or_default())
 }
 
-/// An operation that the controller carries out.
-struct Begun {
-    vm: VmId,
-    /// The version of the record that contains the operation.
-    version: i32,
-    operation: Operation,
-}
-
 /// Writes an operation into the record of a VM.
 async fn begin(
-    api: &Api,
+    call: &Call,
     name: &str,
     action: Action,
-    snapshot: &SnapshotName,
-) -> Result<Begun, Failure> {
+    wanted: &SnapshotName,
+) -> Result<(Changed, Snapshot), Failure> {
+    let text = match action {
+        Action::Take => format!("take snapshot {wanted} of {name}"),
+        Action::Delete => format!("delete snapshot {wanted} of {name}"),
+        Action::Rollback => format!("roll {name} back to {wanted}"),
+    };
     for _ in 0..TRIES {
-        let records = api.records()?;
+        let records = call.records()?;
         let vm = find(&records, name)?;
-        if let Some(reason) = snapshots::refusal(&vm.value, action) {
-            return Err(Failure::conflict(reason));
+        let found = known(&vm.value).await?.into_iter().find(|known| known.name == *wanted);
+        let exists = found.is_some();
+        let snapshot = found.unwrap_or_else(|| Snapshot::new(&vm.value, wanted.clone(), now()));
+        if let Some(earlier) = call.earlier(&records, &text)? {
+            return Ok((earlier, snapshot));
         }
-        let found = known(&vm.value).await?.into_iter().find(|known| known.name == *snapshot);
-        let snapshot = match (action, found) {
-            (Action::Take, None) => Snapshot::new(&vm.value, snapshot.clone(), now()),
-            (Action::Take, Some(_)) => {
-                let reason = format!("{name} has a snapshot {snapshot} already");
-                return Err(Failure::conflict(reason));
+        call.expect(vm)?;
+        match (snapshots::refusal(&vm.value, action), action == Action::Take, exists) {
+            (Some(reason), ..) => return Err(Failure::conflict(reason)),
+            (None, true, true) => {
+                return Err(Failure::conflict(format!("{name} has a snapshot {wanted} already")));
             }
-            (Action::Delete | Action::Rollback, Some(found)) => found,
-            (Action::Delete | Action::Rollback, None) => {
-                return Err(Failure::missing("snapshot", snapshot.as_str()));
-            }
-        };
+            (None, false, false) => return Err(Failure::missing("snapshot", wanted.as_str())),
+            (None, ..) => {}
+        }
+        // The version of the record also proves that no snapshot was taken or deleted since Ceph has answered.
         let next = snapshots::begun(&vm.value, action, snapshot.clone());
-        let (path, data) = (path("records", &next.id), data(&next));
-        // The version also proves that no snapshot was taken or deleted since Ceph has answered.
-        let change = Change::Replace { path, data, version: vm.version };
-        match api.records.change(vec![change]).await {
-            Ok(()) => {
-                let operation = Operation { action, snapshot, error: None };
-                return Ok(Begun { vm: next.id, version: vm.version.wrapping_add(1), operation });
-            }
-            Err(ChangeError::Changed) => {}
-            Err(error) => return Err(error.into()),
+        if let Some(begun) = call.attempt(&records, (&text, Goal::Snapshot), next.into()).await? {
+            return Ok((begun, snapshot));
         }
     }
     Err(ChangeError::Changed.into())
 }
 
-/// Waits until a snapshot was taken or deleted.
-async fn finish(api: &Api, begun: &Begun) -> Result<(), Failure> {
-    begun.wait(api).await;
-    let records = api.records()?;
-    if begun.is_under_way(&records) {
-        let seconds = PATIENCE.as_secs();
-        return Err(Failure::internal(format!(
-            "this takes longer than {seconds} s; the cluster continues, and `trilith vm snapshots` shows the result"
-        )));
-    }
-    let last = records.vms.get(&begun.vm).and_then(|vm| vm.value.snapshot.as_ref());
-    let own = last.filter(|last| last.snapshot == begun.operation.snapshot);
-    match own.and_then(|own| own.error.clone()) {
-        Some(error) => Err(Failure::internal(error)),
-        None => Ok(()),
-    }
-}
-
-impl Begun {
-    /// Waits for the end of the operation, but not for ever.
-    async fn wait(&self, api: &Api) {
-        let is_over = |state: &records::State| {
-            state.as_ref().is_ok_and(|records| !self.is_under_way(records))
-        };
-        api.records.wait(PATIENCE, is_over).await;
-    }
-
-    /// Whether the record still has the operation. The copy of the records may also be older than it.
-    fn is_under_way(&self, records: &Records) -> bool {
-        records.vms.get(&self.vm).is_some_and(|vm| {
-            vm.version < self.version || vm.value.snapshot.as_ref() == Some(&self.operation)
-        })
+/// Waits for the end of an operation.
+async fn finish(api: &Api, begun: &Changed) -> Result<(), Failure> {
+    let Some(id) = begun.task.as_ref().map(|task| task.id.as_str()) else { return Ok(()) };
+    let item = tasks::finished(api, id, PATIENCE).await.ok().and_then(|mut task| task.items.pop());
+    match item.map(|item| (item.state, item.detail)) {
+        Some((TaskState::Done, _)) => Ok(()),
+        Some((TaskState::Failed, reason)) => Err(Failure::internal(reason)),
+        Some((TaskState::Cancelled, reason)) => Err(Failure::conflict(reason)),
+        Some((TaskState::Running, _)) | None => Err(Failure::internal(format!(
+            "there is no result yet; the cluster continues, and `trilith task wait {id}` shows the result"
+        ))),
     }
 }

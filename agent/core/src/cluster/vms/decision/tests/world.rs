@@ -53,8 +53,8 @@ impl Node {
     /// QEMU ends. libvirt forgets a VM that was about to arrive.
     fn end(&mut self, vm: &VmId, why: Ended) {
         match self.domains.get(vm) {
-            Some(Seen { start, state: RunState::Running }) => {
-                let ended = Seen { start: *start, state: RunState::Ended { why } };
+            Some(Seen { start, state: RunState::Running, .. }) => {
+                let ended = Seen::new(*start, RunState::Ended { why });
                 self.domains.insert(vm.clone(), ended);
             }
             Some(Seen { state: RunState::Paused, .. }) => _ = self.domains.remove(vm),
@@ -232,14 +232,15 @@ impl World {
         let Some(node) = self.nodes.get_mut(&id) else { return };
         match step {
             AgentStep::Note(vm, seen) => _ = node.starts.insert(vm, seen),
+            AgentStep::NameLink(_) | AgentStep::Change(..) => panic!("no order requests this"),
             AgentStep::Forget(vm) => _ = node.domains.remove(&vm),
             AgentStep::Start { vm, start, .. } => {
                 node.starts.insert(vm.clone(), left(start));
                 if refuses {
                     let state = RunState::Failed { error: "no memory".into() };
-                    node.starts.insert(vm, Seen { start, state });
+                    node.starts.insert(vm, Seen::new(start, state));
                 } else if !stops {
-                    node.domains.insert(vm, Seen { start, state: RunState::Running });
+                    node.domains.insert(vm, Seen::new(start, RunState::Running));
                 }
             }
             AgentStep::Shutdown(vm) if !ignores => node.end(&vm, Ended::Shutdown),
@@ -255,7 +256,7 @@ impl World {
         let vms = details.values.and_then(|values| values.vms).unwrap();
         let (name, hosting) = (format!("n{id}").try_into().unwrap(), None);
         let moving = moves::progress(&self.vms, &node.drain);
-        node.report = Some(NodeVms { name, boot, hosting, vms, moving });
+        node.report = Some(NodeVms { format: 2, name, boot, hosting, vms, moving });
     }
 
     /// A rollout moves a VM.
@@ -275,7 +276,7 @@ impl World {
         let Some((from, start)) = from.map(|(id, node)| (*id, node.domains[&vm].start)) else {
             return;
         };
-        let arriving = Seen { start, state: RunState::Paused };
+        let arriving = Seen::new(start, RunState::Paused);
         self.nodes.get_mut(&to).unwrap().domains.insert(vm.clone(), arriving);
         self.moving = Some((vm, from, to));
     }

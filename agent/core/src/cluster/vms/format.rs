@@ -1,0 +1,60 @@
+//! The formats of a VM's record.
+//!
+//! A release leaves records alone whose format it does not know, and drops unknown fields from the others. So a record
+//! has the lowest format that can hold it, and gets a newer one only when all nodes know that format.
+//!
+//! | format | adds |
+//! |---|---|
+//! | 1 | |
+//! | 2 | Secure Boot, CD, boot order, limits, notes, VMs on one node, requests to running VMs, clones, the trash |
+
+use std::collections::BTreeMap;
+
+use super::{FORMAT, NodeVms, Vm};
+use crate::types::names::{NodeId, NodeName};
+use crate::types::vms::{Spec, is_default};
+
+/// The newest format that this release knows.
+pub const NEWEST: u16 = 2;
+
+/// The lowest format that can hold a record.
+pub fn least(vm: &Vm) -> u16 {
+    let Spec {
+        cpus: _,
+        memory: _,
+        disks: _,
+        nics: _,
+        firmware: _,
+        labels: _,
+        placement,
+        secure_boot,
+        iso,
+        boot,
+        limits,
+        notes,
+    } = &vm.spec;
+    let newer = [
+        placement.together.is_some(),
+        *secure_boot,
+        iso.is_some(),
+        !boot.is_empty(),
+        !is_default(limits),
+        !notes.is_empty(),
+        !is_default(&vm.control),
+        vm.origin.is_some(),
+        vm.kept_until.is_some(),
+    ];
+    if newer.contains(&true) { NEWEST } else { FORMAT }
+}
+
+/// The nodes of the cluster file whose last report is from a release that does not know this format.
+pub fn behind<'a>(
+    format: u16,
+    names: &'a BTreeMap<NodeId, NodeName>,
+    reports: &BTreeMap<NodeId, NodeVms>,
+) -> Vec<&'a str> {
+    // The entry of a node that has never reported has no boot.
+    let is_old = |report: &NodeVms| !report.boot.is_empty() && report.format.max(FORMAT) < format;
+    let old = names.iter().filter(|(id, _)| reports.get(id).is_some_and(is_old));
+    old.map(|(_, name)| name.as_str()).collect()
+}

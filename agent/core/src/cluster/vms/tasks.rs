@@ -1,0 +1,254 @@
+//! Tasks: requested changes of VMs, with the progress and the result for each VM.
+//!
+//! A task does no work. The API writes it in the same transaction as the records of its VMs, and the controller carries out
+//! what these records describe. The progress follows from the states of the VMs ([`Task::advanced`]); the controller stores
+//! each result, so that it stays when the VM changes again.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::api::view::{Nodes, Revision, refused_change};
+use super::api::{ViewState, VmView};
+use super::{FORMAT, Vm, Volumes, moves};
+use crate::types::names::{NodeId, TaskId, VmId, VmName};
+use crate::types::vms::Power;
+
+#[cfg(test)]
+mod tests;
+
+/// The number of VMs in all finished tasks that are kept.
+const KEPT: usize = 1000;
+
+/// A requested change of one or more VMs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Task {
+    /// The format of the record.
+    pub format: u16,
+    /// Its ID, a UUID.
+    #[schema(value_type = String)]
+    pub id: TaskId,
+    /// The change in a few words, such as `create` or `drain hv1`.
+    pub action: String,
+    /// The name of the operator or token that requested it.
+    pub creator: String,
+    /// When it was requested, in seconds since 1970-01-01 UTC.
+    pub created: u64,
+    /// Its state: `running` while any item runs, then the worst result of an item.
+    pub state: TaskState,
+    /// One item for each VM.
+    pub items: Vec<Item>,
+}
+
+/// A list of tasks, the newest first.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TaskList {
+    /// The tasks.
+    pub tasks: Vec<Task>,
+}
+
+/// The part of a task for one VM.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Item {
+    /// The ID of the VM.
+    #[schema(value_type = String)]
+    pub vm: VmId,
+    /// Its name.
+    #[schema(value_type = String)]
+    pub name: VmName,
+    /// The state that it should reach.
+    pub goal: Goal,
+    /// The ID of the node on which it should be.
+    #[schema(value_type = u16)]
+    pub node: NodeId,
+    /// The state of this item.
+    pub state: TaskState,
+    /// The present step, or the reason of the failure, for people.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub detail: String,
+}
+
+/// The state that a VM should reach.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Goal {
+    /// It runs.
+    Running,
+    /// It is off.
+    Off,
+    /// It has the hardware of its description.
+    Changed,
+    /// It was reset, suspended or resumed.
+    Controlled,
+    /// The operation with its snapshot is complete.
+    Snapshot,
+    /// It is on its new node.
+    Moved,
+    /// It is in the trash.
+    Trashed,
+    /// It and its disks are removed.
+    Removed,
+}
+
+impl Goal {
+    /// The goal of a VM whose power is switched.
+    pub fn of(power: Power) -> Self {
+        if power == Power::On { Self::Running } else { Self::Off }
+    }
+}
+
+/// The state of a task or of one of its items.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum TaskState {
+    /// The goal was reached.
+    Done,
+    /// A person has cancelled it, or has requested something else.
+    Cancelled,
+    /// It has failed. The cluster may still try again.
+    Failed,
+    /// It is under way.
+    Running,
+}
+
+impl fmt::Display for TaskState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Done => "done",
+            Self::Cancelled => "cancelled",
+            Self::Failed => "failed",
+            Self::Running => "running",
+        })
+    }
+}
+
+impl Task {
+    /// A task for VMs with these new records. `creator` has requested it at the time `created`.
+    pub fn new(
+        id: TaskId,
+        (action, goal): (&str, Goal),
+        vms: &[Vm],
+        (creator, created): (&str, u64),
+    ) -> Self {
+        let state = TaskState::Running;
+        let item = |vm: &Vm| {
+            let (name, node) = (vm.name.clone(), vm.destination());
+            Item { vm: vm.id.clone(), name, goal, node, state, detail: String::new() }
+        };
+        let (action, creator) = (action.to_owned(), creator.to_owned());
+        let items = vms.iter().map(item).collect();
+        Self { format: FORMAT, id, action, creator, created, state, items }.summed()
+    }
+
+    /// The task with the present progress of all items that have no result yet. `find` returns the record of a VM.
+    #[must_use]
+    pub fn advanced<'a>(&self, find: impl Fn(&VmId) -> Option<&'a Vm>, nodes: Nodes<'_>) -> Self {
+        let mut next = self.clone();
+        for item in next.open() {
+            (item.state, item.detail) = match find(&item.vm) {
+                Some(vm) => progress(item, vm, self.created, nodes),
+                None if matches!(item.goal, Goal::Trashed | Goal::Removed) => {
+                    (TaskState::Done, String::new())
+                }
+                None => (TaskState::Cancelled, "it was deleted".to_owned()),
+            };
+        }
+        next.summed()
+    }
+
+    /// Cancels the items that have not begun: VMs that wait for their start stay off, and those that wait for their move
+    /// stay on their nodes. Returns the task and the new records of these VMs.
+    pub fn cancelled<'a>(
+        &self,
+        find: impl Fn(&VmId) -> Option<&'a Vm>,
+        nodes: Nodes<'_>,
+    ) -> (Self, Vec<Vm>) {
+        let (mut next, mut vms) = (self.advanced(&find, nodes), Vec::new());
+        for item in next.open() {
+            let Some(vm) = find(&item.vm) else { continue };
+            let moving = VmView::new(vm, Revision::default(), nodes).moving;
+            if item.goal == Goal::Running && vm.place.start.is_none() && vm.power == Power::On {
+                vms.push(Vm { power: Power::Off, ..vm.clone() });
+            } else if item.goal == Goal::Moved && moving.is_some_and(|it| it.percent.is_none()) {
+                vms.push(moves::requested(vm, vm.place.node, 0));
+            } else {
+                continue;
+            }
+            (item.state, item.detail) = (TaskState::Cancelled, String::new());
+        }
+        (next.summed(), vms)
+    }
+
+    /// The number of items that have a result.
+    pub fn finished(&self) -> usize {
+        self.items.iter().filter(|item| item.state != TaskState::Running).count()
+    }
+
+    fn open(&mut self) -> impl Iterator<Item = &mut Item> {
+        self.items.iter_mut().filter(|item| item.state == TaskState::Running)
+    }
+
+    fn summed(self) -> Self {
+        let state = self.items.iter().map(|item| item.state).max();
+        Self { state: state.unwrap_or(TaskState::Done), ..self }
+    }
+}
+
+/// The state of an item, with its detail. `since`: the time of the request.
+fn progress(item: &Item, vm: &Vm, since: u64, nodes: Nodes<'_>) -> (TaskState, String) {
+    let view = VmView::new(vm, Revision::default(), nodes);
+    if let Some(reason) = replaced(item.goal, vm) {
+        return (TaskState::Cancelled, reason.to_owned());
+    }
+    let operation = vm.snapshot.as_ref();
+    let is_ready = vm.volumes == Volumes::Ready;
+    let (is_over, error) = match item.goal {
+        Goal::Running => (matches!(view.state, ViewState::Running | ViewState::Paused), None),
+        Goal::Off => (view.state == ViewState::Off, None),
+        Goal::Changed => (is_ready && !view.changing, refused_change(vm, nodes)),
+        Goal::Controlled => (!view.changing, None),
+        Goal::Snapshot => {
+            (is_ready && operation.is_none(), operation.and_then(|it| it.error.clone()))
+        }
+        Goal::Moved => match vm.moving.as_ref().filter(|moving| moving.to == item.node) {
+            Some(moving) => (false, moving.failed.clone()),
+            None if vm.place.node == item.node => (true, None),
+            None => return (TaskState::Cancelled, "it has got another node".to_owned()),
+        },
+        Goal::Trashed => (vm.is_in_trash(), None),
+        Goal::Removed => (false, None),
+    };
+    let failure = vm.history.reason.clone().filter(|_| !is_over && vm.history.failed > since);
+    match error.or(failure) {
+        Some(reason) => (TaskState::Failed, reason),
+        None if is_over => (TaskState::Done, String::new()),
+        None => (TaskState::Running, view.step()),
+    }
+}
+
+/// The later request that keeps a VM from reaching a goal.
+fn replaced(goal: Goal, vm: &Vm) -> Option<&'static str> {
+    let is_deleted = vm.volumes == Volumes::Deleted;
+    let restarts = vm.history.stop.as_ref().is_some_and(|stop| stop.restart);
+    let should_run = vm.power == Power::On || restarts;
+    match goal {
+        Goal::Trashed | Goal::Removed => (!is_deleted).then_some("it was restored"),
+        _ if is_deleted => Some("it was deleted"),
+        Goal::Running => (!should_run).then_some("it was stopped"),
+        Goal::Off => should_run.then_some("it was started"),
+        Goal::Changed | Goal::Controlled | Goal::Snapshot | Goal::Moved => None,
+    }
+}
+
+/// The finished tasks that are too old to be kept. `tasks`: all tasks, by the numbers of their transactions.
+pub fn expired<'a>(tasks: &BTreeMap<i64, &'a Task>) -> Vec<&'a TaskId> {
+    let finished = tasks.values().rev().filter(|task| task.state != TaskState::Running);
+    let mut items = 0;
+    let old = finished.skip_while(|task| {
+        items += task.items.len().max(1);
+        items <= KEPT
+    });
+    old.map(|task| &task.id).collect()
+}

@@ -1,0 +1,236 @@
+//! Changes of running VMs: new hardware, resets, suspension, and frozen file systems for snapshots.
+//!
+//! A change of the hardware is tried once. If QEMU refuses it, people see the reason, and the VM gets the hardware at its
+//! next start.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::net::IpAddr;
+
+use roxmltree::{Document, Node};
+use serde::{Deserialize, Serialize};
+
+use super::definition::{disk, drive, escaped, iotune, mac};
+use super::orders::Desired;
+use super::{child, memory};
+use crate::types::names::VmId;
+use crate::types::vms::live::{Control, Done, Live};
+use crate::types::vms::{Order, Power, Spec, volumes};
+
+#[cfg(test)]
+mod tests;
+
+/// The XML namespace of the element that stores [`Done`].
+pub const NAMESPACE: &str = "https://trilith.dev/done";
+
+/// Seconds after which file systems are thawed in any case, and between two tries to thaw them.
+pub const FROZEN: u64 = 30;
+
+/// Maximum of reported addresses of a VM. Its OS must not be able to fill the report of its node.
+const ADDRESSES: usize = 8;
+
+/// The present hardware of a running VM.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Hardware {
+    /// The number of CPUs.
+    pub cpus: u16,
+    /// The memory in bytes.
+    pub memory: u64,
+    /// libvirt's name of each disk, by its volume.
+    pub disks: BTreeMap<String, String>,
+    /// The volume in the CD drive.
+    pub cd: Option<String>,
+    /// Whether a command has paused the VM.
+    pub paused: bool,
+}
+
+/// A request to the guest agent of a VM within the last [`FROZEN`] seconds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Recent {
+    /// To freeze the file systems.
+    Freeze,
+    /// To thaw them.
+    Thaw,
+}
+
+/// One change of a running VM.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Action {
+    /// Change the hardware, then store [`Done`] with the errors.
+    Edit(Vec<Edit>),
+    /// Store [`Done`], then reset the VM. An interruption loses a reset, and never repeats one.
+    Reset,
+    /// Store [`Done`], then stop the CPUs.
+    Suspend,
+    /// Let the CPUs continue, then store [`Done`].
+    Resume,
+    /// Store [`Done`], then freeze the file systems.
+    Freeze,
+    /// Thaw the file systems, then store [`Done`].
+    Thaw,
+}
+
+/// One change of the hardware.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Edit {
+    /// Set the number of CPUs.
+    Cpus(u16),
+    /// Add the device with this definition.
+    Attach(String),
+    /// Give the CD drive this definition.
+    Medium(String),
+    /// Announce the size of a disk to the VM, and set its limits.
+    Disk {
+        /// libvirt's name of it.
+        name: String,
+        /// Its size in bytes.
+        size: u64,
+        /// Operations per second; 0: no limit.
+        iops: u64,
+        /// Bytes per second; 0: no limit.
+        bandwidth: u64,
+    },
+}
+
+/// A running VM as its node observes it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Running<'a> {
+    pub(super) id: &'a VmId,
+    pub(super) live: &'a Live,
+    pub(super) hardware: &'a Hardware,
+    pub(super) recent: Option<Recent>,
+}
+
+/// The next change of a VM, and what to store with it. A VM without an order is only thawed.
+pub(super) fn next(
+    vm: Running<'_>,
+    order: Option<&Order>,
+    desired: &Desired,
+) -> Option<(Action, Done)> {
+    let done = &vm.live.done;
+    let answers = vm.live.agent && !vm.hardware.paused;
+    let freeze = order.and_then(|order| order.freeze.clone());
+    let is_over = match vm.recent {
+        None => true,
+        Some(Recent::Freeze) => freeze != done.freeze,
+        Some(Recent::Thaw) => false,
+    };
+    if answers && done.frozen && is_over {
+        return Some((Action::Thaw, Done { frozen: false, ..done.clone() }));
+    }
+    if answers && !done.frozen && freeze.is_some() && freeze != done.freeze {
+        return Some((Action::Freeze, Done { frozen: true, freeze, ..done.clone() }));
+    }
+    let Order { control: Control { changes, resets, suspended }, power, spec, .. } = order?;
+    // A suspended VM cannot shut down.
+    let suspended = *suspended && *power == Power::On;
+    let mut next = done.clone();
+    let action = if *resets > done.control.resets {
+        next.control.resets = *resets;
+        Action::Reset
+    } else if suspended != done.control.suspended || (suspended && !vm.hardware.paused) {
+        next.control.suspended = suspended;
+        if suspended { Action::Suspend } else { Action::Resume }
+    } else if *changes > done.control.changes {
+        (next.control.changes, next.error) = (*changes, None);
+        Action::Edit(edits(vm, spec, desired))
+    } else {
+        return None;
+    };
+    Some((action, next))
+}
+
+/// The changes that give a VM the hardware of its description.
+fn edits(vm: Running<'_>, spec: &Spec, desired: &Desired) -> Vec<Edit> {
+    let now = vm.hardware;
+    let mut edits = Vec::new();
+    if spec.cpus > now.cpus {
+        edits.push(Edit::Cpus(spec.cpus));
+    }
+    if let added @ 1.. = spec.memory.saturating_sub(now.memory).div_ceil(1 << 20) {
+        let target = format!("<target><size unit='MiB'>{added}</size><node>0</node></target>");
+        edits.push(Edit::Attach(format!("<memory model='dimm'>{target}</memory>")));
+    }
+    for (number, wanted) in spec.disks.iter().enumerate() {
+        let volume = volumes::disk(vm.id, number);
+        edits.push(if let Some(name) = now.disks.get(&volume) {
+            let (iops, bandwidth) = (spec.limits.iops.into(), spec.limits.bandwidth);
+            Edit::Disk { name: name.clone(), size: wanted.size, iops, bandwidth }
+        } else {
+            // The seed volume has taken one name. Without an address, libvirt would need a controller for every 7 disks.
+            let address = format!("<address type='drive' controller='0' target='{}'/>", number + 1);
+            Edit::Attach(disk(&volume, number + 1, &(address + &iotune(spec.limits)), desired))
+        });
+    }
+    if spec.iso.as_ref().map(volumes::image) != now.cd {
+        edits.push(Edit::Medium(drive(spec, desired)));
+    }
+    edits
+}
+
+/// Parses libvirt's description of a running VM; `None`: it is invalid.
+pub fn read(xml: &str) -> Option<(Live, Hardware)> {
+    let document = Document::parse(xml).ok()?;
+    let root = document.root_element();
+    let vcpu = child(root, "vcpu")?;
+    let mut hardware = Hardware {
+        cpus: vcpu.attribute("current").or(vcpu.text())?.parse().ok()?,
+        memory: memory(root)?,
+        ..Hardware::default()
+    };
+    let done = root.descendants().find(|node| node.has_tag_name((NAMESPACE, "done")));
+    let done = done.and_then(|done| serde_json::from_str(done.text()?).ok());
+    let mut live = Live { done: done.unwrap_or_default(), ..Live::default() };
+    for device in child(root, "devices")?.children() {
+        let target = |name| child(device, "target").and_then(|target| target.attribute(name));
+        match (device.tag_name().name(), device.attribute("device")) {
+            ("disk", Some("cdrom")) => hardware.cd = volume(device),
+            ("disk", _) => hardware.disks.extend(volume(device).zip(target("dev").map(Into::into))),
+            ("channel", _) => live.agent |= target("state") == Some("connected"),
+            _ => {}
+        }
+    }
+    Some((live, hardware))
+}
+
+/// The volume of a disk, without its pool.
+fn volume(disk: Node<'_, '_>) -> Option<String> {
+    Some(child(disk, "source")?.attribute("name")?.split_once('/')?.1.to_owned())
+}
+
+/// The element that stores [`Done`] in libvirt's metadata of a VM, in the namespace [`NAMESPACE`].
+pub fn element(done: &Done) -> String {
+    // Plain values can always be serialised.
+    format!("<done>{}</done>", escaped(&serde_json::to_string(done).unwrap_or_default()))
+}
+
+/// The addresses by which others can reach a VM, IPv4 first. `reported`: Ethernet address and IP address, from its guest
+/// agent. Interfaces that its OS has created, such as those of containers, are left out.
+pub fn addresses(vm: &VmId, reported: &[(String, String)]) -> Vec<IpAddr> {
+    let cards: Vec<String> = (0..16).map(|card| mac(vm, card).to_string()).collect();
+    let own = reported.iter().filter(|(mac, _)| cards.contains(&mac.to_ascii_lowercase()));
+    let mut addresses: Vec<IpAddr> = own.filter_map(|(_, address)| address.parse().ok()).collect();
+    addresses.retain(|address| match address {
+        IpAddr::V4(address) => !address.is_link_local(),
+        IpAddr::V6(address) => !address.is_unicast_link_local(),
+    });
+    addresses.sort_unstable();
+    addresses.dedup();
+    addresses.truncate(ADDRESSES);
+    addresses
+}
+
+impl fmt::Display for Action {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Edit(_) => "change the hardware of",
+            Self::Reset => "reset",
+            Self::Suspend => "suspend",
+            Self::Resume => "resume",
+            Self::Freeze => "freeze the file systems of",
+            Self::Thaw => "thaw the file systems of",
+        })
+    }
+}

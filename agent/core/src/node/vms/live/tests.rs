@@ -1,0 +1,114 @@
+use serde_json::json;
+
+use super::super::definition::definition;
+use super::*;
+use crate::types::vms::Disk;
+
+fn id() -> VmId {
+    VmId::try_from("2f1f7a5e-0d1c-4c56-9a53-5a1d6ab0c0aa".to_owned()).unwrap()
+}
+
+/// A VM with a guest agent, as it has started.
+struct Case {
+    order: Order,
+    live: Live,
+    hardware: Hardware,
+    recent: Option<Recent>,
+}
+
+impl Case {
+    fn new() -> Self {
+        let spec = json!({"memory": 1 << 30, "disks": [{"size": 512}], "iso": "setup"});
+        let order = json!({"name": "web1", "start": 1, "power": "on", "spec": spec});
+        let order = serde_json::from_value(order).unwrap();
+        let xml = definition(&id(), &order, &Desired::default(), true).unwrap();
+        let (live, hardware) = read(&xml).unwrap();
+        Self { order, live: Live { agent: true, ..live }, hardware, recent: None }
+    }
+
+    /// Returns the next change, and stores it as done.
+    fn step(&mut self) -> Option<Action> {
+        let Self { order, live, hardware, recent } = &*self;
+        let vm = Running { id: &id(), live, hardware, recent: *recent };
+        let (action, done) = next(vm, Some(order), &Desired::default())?;
+        self.live.done = done;
+        Some(action)
+    }
+}
+
+#[test]
+fn only_the_differences_of_the_hardware_are_changed_and_only_once() {
+    let mut case = Case::new();
+    assert_eq!(case.step(), None);
+    case.order.control.changes = 1;
+    let disk = Edit::Disk { name: "sda".into(), size: 512, iops: 0, bandwidth: 0 };
+    assert_eq!(case.step(), Some(Action::Edit(vec![disk])));
+    let spec = &mut case.order.spec;
+    (spec.cpus, spec.memory, spec.iso) = (2, 3 << 29, None);
+    spec.disks.push(Disk { size: 512, image: None });
+    case.order.control.changes = 2;
+    let Some(Action::Edit(edits)) = case.step() else { panic!("no change") };
+    let [
+        Edit::Cpus(2),
+        Edit::Attach(memory),
+        Edit::Disk { .. },
+        Edit::Attach(disk),
+        Edit::Medium(cd),
+    ] = &edits[..]
+    else {
+        panic!("{edits:#?}")
+    };
+    assert!(memory.contains(">512<") && disk.contains("'sdc'") && !cd.contains("source"));
+    assert_eq!(case.step(), None);
+}
+
+#[test]
+fn a_reset_happens_once_and_a_suspended_vm_resumes_to_shut_down() {
+    let mut case = Case::new();
+    case.order.control.resets = 2;
+    assert_eq!([case.step(), case.step()], [Some(Action::Reset), None]);
+    case.order.control.suspended = true;
+    assert_eq!(case.step(), Some(Action::Suspend));
+    assert_eq!(case.step(), Some(Action::Suspend), "the first try was interrupted");
+    case.hardware.paused = true;
+    assert_eq!(case.step(), None);
+    case.order.power = Power::Off;
+    assert_eq!([case.step(), case.step()], [Some(Action::Resume), None]);
+}
+
+#[test]
+fn file_systems_are_thawed_after_the_snapshot_or_after_the_time_limit() {
+    for is_late in [false, true] {
+        let mut case = Case::new();
+        case.order.freeze = Some("monday".into());
+        assert_eq!(case.step(), Some(Action::Freeze));
+        case.recent = Some(Recent::Freeze);
+        assert_eq!(case.step(), None);
+        if is_late {
+            case.recent = None;
+        } else {
+            case.order.freeze = None;
+        }
+        assert_eq!([case.step(), case.step()], [Some(Action::Thaw), None]);
+    }
+}
+
+#[test]
+fn stored_requests_are_read_again() {
+    let done = Done { error: Some("<no> & \"never\"".into()), frozen: true, ..Done::default() };
+    let stored = element(&done).replacen("<done", &format!("<done xmlns='{NAMESPACE}'"), 1);
+    let xml = format!(
+        "<domain><metadata>{stored}</metadata><vcpu>1</vcpu><memory>1</memory><devices/></domain>"
+    );
+    assert_eq!(read(&xml).unwrap().0.done, done);
+}
+
+#[test]
+fn only_a_few_valid_addresses_of_own_cards_are_reported() {
+    let own = |address: &str| (mac(&id(), 0).to_string(), address.to_owned());
+    let mut reported = ["2001:db8::1", "fe80::1", "192.0.2.1", "\u{1b}[2J"].map(own).to_vec();
+    reported.push(("02:42:00:00:00:01".into(), "172.17.0.1".into()));
+    assert_eq!(json!(addresses(&id(), &reported)), json!(["192.0.2.1", "2001:db8::1"]));
+    let many: Vec<_> = (0..200).map(|host| own(&format!("192.0.2.{host}"))).collect();
+    assert_eq!(addresses(&id(), &many).len(), ADDRESSES);
+}

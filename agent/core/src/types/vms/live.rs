@@ -1,0 +1,53 @@
+//! Requests to a running VM, and how far its node has carried them out. Both begin again with each start.
+
+use std::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::is_default;
+
+/// Requests to a running VM. They are counted, so that a node carries out each one once.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct Control {
+    /// The number of changes of its hardware.
+    pub changes: u64,
+    /// The number of resets.
+    pub resets: u64,
+    /// Whether its CPUs stand still.
+    pub suspended: bool,
+}
+
+/// The requests that were carried out. libvirt stores this with the running VM, so it survives a restart of the agent
+/// and moves with the VM.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct Done {
+    /// The last requests.
+    pub control: Control,
+    /// Why the last change of the hardware has failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    /// The last snapshot for which the file systems were frozen.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub freeze: Option<String>,
+    /// Whether the file systems may still be frozen.
+    pub frozen: bool,
+}
+
+/// Details of a running VM.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct Live {
+    /// The requests that were carried out.
+    #[serde(skip_serializing_if = "is_default")]
+    pub done: Done,
+    /// Whether QEMU's guest agent runs in it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub agent: bool,
+    /// The addresses of its network cards, as the guest agent reports them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(value_type = Vec<String>)]
+    pub addresses: Vec<IpAddr>,
+}

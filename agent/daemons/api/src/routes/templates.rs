@@ -1,0 +1,82 @@
+//! `/v1/templates`: saved options for new VMs.
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use trilith_core::cluster::vms::FORMAT;
+use trilith_core::cluster::vms::api::check;
+use trilith_core::cluster::vms::templates::{Template, TemplateList, TemplateOptions};
+use trilith_core::types::names::TemplateName;
+use trilith_zookeeper::{Change, Versioned};
+
+use crate::api::{Shared, now};
+use crate::call::Call;
+use crate::failure::Failure;
+use crate::records::{Records, path};
+use crate::request::{Path, Strict};
+
+/// List the templates.
+#[utoipa::path(
+    get, path = "/v1/templates", tag = "templates", operation_id = "list_templates",
+    responses((status = 200, description = "All templates, sorted by name.", body = TemplateList))
+)]
+pub(crate) async fn list(State(api): State<Shared>) -> Result<Json<TemplateList>, Failure> {
+    let templates = api.records()?.templates.values().map(|it| it.value.clone()).collect();
+    Ok(Json(TemplateList { templates }))
+}
+
+/// Show a template.
+#[utoipa::path(
+    get, path = "/v1/templates/{name}", tag = "templates", operation_id = "get_template",
+    params(("name" = String, Path, description = "The name of the template.")),
+    responses((status = 200, description = "The template.", body = Template))
+)]
+pub(crate) async fn get(
+    State(api): State<Shared>,
+    Path(name): Path<String>,
+) -> Result<Json<Template>, Failure> {
+    Ok(Json(find(&*api.records()?, &name)?.value.clone()))
+}
+
+/// Create or replace a template.
+#[utoipa::path(
+    put, path = "/v1/templates/{name}", tag = "templates", operation_id = "save_template",
+    params(("name" = String, Path, description = "The name of the template.")),
+    request_body = TemplateOptions,
+    responses((status = 200, description = "The template.", body = Template))
+)]
+pub(crate) async fn put(
+    call: Call,
+    Path(name): Path<String>,
+    Strict(options): Strict<TemplateOptions>,
+) -> Result<Json<Template>, Failure> {
+    let name = TemplateName::try_from(name).map_err(|error| Failure::bad(error.to_string()))?;
+    let creator = call.client.name().to_owned();
+    let template = Template { format: FORMAT, name, options, created: now(), creator };
+    call.write(|records| {
+        call.api.check(records, |known| check::new(&template.options.spec, known))?;
+        let version = records.templates.get(template.name.as_str()).map(|it| it.version);
+        Ok(vec![call.api.put(path("templates", &template.name), &template, version)])
+    })
+    .await?;
+    Ok(Json(template))
+}
+
+/// Delete a template.
+#[utoipa::path(
+    delete, path = "/v1/templates/{name}", tag = "templates", operation_id = "delete_template",
+    params(("name" = String, Path, description = "The name of the template.")),
+    responses((status = 204, description = "The template is deleted."))
+)]
+pub(crate) async fn delete(call: Call, Path(name): Path<String>) -> Result<StatusCode, Failure> {
+    call.write(|records| {
+        let version = find(records, &name)?.version;
+        Ok(vec![Change::Delete { path: path("templates", &name), version }])
+    })
+    .await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+fn find<'a>(records: &'a Records, name: &str) -> Result<&'a Versioned<Template>, Failure> {
+    records.templates.get(name).ok_or_else(|| Failure::missing("template", name))
+}

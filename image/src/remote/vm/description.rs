@@ -1,0 +1,126 @@
+//! The options that describe a new VM, which a template can save.
+
+use std::path::PathBuf;
+
+use anyhow::{Result, bail};
+use clap::Args;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use trilith_core::cluster::vms::Image;
+use trilith_core::cluster::vms::templates::{Template, TemplateOptions};
+use trilith_core::types::names::{ByteSize, ImageName, NodeName, SshKey, TemplateName};
+use trilith_core::types::vms::{Disk, Firmware, Nic, Spec, UPSTREAM};
+
+use super::create::all_keys;
+use super::settings::{Settings, image, size};
+use crate::remote::api::{Api, is_missing};
+use crate::remote::template;
+
+/// The CPUs of a VM without options.
+const CPUS: u16 = 2;
+/// Its memory in bytes.
+const MEMORY: u64 = 2 << 30;
+/// The size of its disk if it has no image, in bytes. Only written blocks take space.
+const EMPTY_DISK: u64 = 32 << 30;
+
+#[derive(Debug, Args)]
+pub(crate) struct Description {
+    /// Image that the first disk begins with.
+    #[arg(long, value_name = "IMAGE", value_parser = image, required_unless_present_any = ["template", "iso"])]
+    image: Option<ImageName>,
+    /// Template with the options that are not given here.
+    #[arg(long, value_name = "TEMPLATE", value_parser = template::name)]
+    template: Option<TemplateName>,
+    /// Size of a disk; the second one and further ones are empty [default: one
+    /// disk, as large as the image; 32GiB without an image]
+    #[arg(long, value_name = "SIZE", value_parser = size)]
+    disk: Vec<ByteSize>,
+    /// File with public SSH keys that may log in; may be repeated.
+    #[arg(long, value_name = "FILE")]
+    ssh_key: Vec<PathBuf>,
+    /// Firmware [default: uefi]
+    #[arg(long, value_parser = firmware())]
+    firmware: Option<Firmware>,
+    /// Start only systems that Microsoft or Debian have signed.
+    #[arg(long)]
+    secure_boot: bool,
+    /// Network of the VMs. On `upstream`, they are neighbours of the nodes
+    /// [default: upstream]
+    #[arg(long, value_parser = PossibleValuesParser::new([UPSTREAM, "none"]))]
+    network: Option<String>,
+    /// Run the VMs on different nodes as far as possible, also apart from
+    /// earlier ones whose names differ only in the number.
+    #[arg(long)]
+    spread: bool,
+    #[command(flatten)]
+    pub(crate) settings: Settings,
+}
+
+impl Description {
+    /// Reads the SSH keys.
+    pub(crate) fn keys(&self) -> Result<Vec<SshKey>> {
+        all_keys(&self.ssh_key)
+    }
+
+    /// Combines the options with their template. `group`: the name for VMs that are spread; `keys`: [`Self::keys`].
+    pub(crate) fn resolve(
+        &self,
+        api: &mut Api,
+        group: &str,
+        nodes: &[NodeName],
+        keys: Vec<SshKey>,
+    ) -> Result<TemplateOptions> {
+        let upstream = || vec![Nic { network: UPSTREAM.to_owned() }];
+        let TemplateOptions { mut spec, ssh_keys } = match &self.template {
+            Some(name) => api.get::<Template>(&template::path(name))?.options,
+            None => TemplateOptions {
+                spec: Spec { nics: upstream(), ..Spec::new(CPUS, MEMORY) },
+                ssh_keys: Vec::new(),
+            },
+        };
+        spec.disks = self.disks(api, &spec.disks)?;
+        spec.firmware = self.firmware.unwrap_or(spec.firmware);
+        spec.secure_boot |= self.secure_boot;
+        if let Some(network) = &self.network {
+            spec.nics = if network == UPSTREAM { upstream() } else { Vec::new() };
+        }
+        if self.spread || spec.placement.spread.is_some() {
+            spec.placement.spread = Some(group.to_owned());
+        }
+        self.settings.apply(&mut spec, nodes);
+        Ok(TemplateOptions { spec, ssh_keys: if keys.is_empty() { ssh_keys } else { keys } })
+    }
+
+    /// Returns the disks. The first one begins with the image. `saved`: those of the template.
+    fn disks(&self, api: &mut Api, saved: &[Disk]) -> Result<Vec<Disk>> {
+        let image = self.image.clone().or_else(|| saved.first()?.image.clone());
+        let given = self.disk.iter().map(|size| Disk { size: size.bytes(), image: None });
+        let mut disks: Vec<Disk> =
+            if self.disk.is_empty() { saved.to_vec() } else { given.collect() };
+        let least = match &image {
+            Some(image) if self.disk.is_empty() => image_size(api, image)?,
+            None if disks.is_empty() => EMPTY_DISK,
+            _ => 0,
+        };
+        match disks.first_mut() {
+            Some(first) => *first = Disk { size: first.size.max(least), image },
+            None => disks.push(Disk { size: least, image }),
+        }
+        Ok(disks)
+    }
+}
+
+/// The size of an image in bytes.
+fn image_size(api: &mut Api, name: &ImageName) -> Result<u64> {
+    match api.get::<Image>(&format!("/v1/images/{name}")) {
+        Err(error) if is_missing(&error) => {
+            bail!("there is no image {name}: `trilith image add {name} FILE` adds it")
+        }
+        image => Ok(image?.size),
+    }
+}
+
+/// Parses the firmware on the command line.
+fn firmware() -> impl TypedValueParser<Value = Firmware> {
+    let words = PossibleValuesParser::new(["uefi", "bios"]);
+    words.map(|word| if word == "bios" { Firmware::Bios } else { Firmware::Uefi })
+}

@@ -1,0 +1,112 @@
+//! The options that describe new VMs as well as changes of VMs that exist.
+
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::{Args, value_parser};
+use trilith_core::types::names::{BadValue, ByteSize, ImageName, LabelKey, LabelValue, NodeName};
+use trilith_core::types::vms::{Boot, Spec};
+
+use super::label;
+use crate::cluster::nodes;
+use crate::remote::api::{Api, Reach};
+
+#[derive(Debug, Default, PartialEq, Args)]
+pub(crate) struct Settings {
+    /// Number of CPUs [default for new VMs: 2]
+    #[arg(long, value_name = "NUMBER", value_parser = value_parser!(u16).range(1..))]
+    cpus: Option<u16>,
+    /// Memory [default for new VMs: 2GiB]
+    #[arg(long, value_name = "SIZE", value_parser = size)]
+    memory: Option<ByteSize>,
+    /// Image for the CD drive, such as an installer.
+    #[arg(long, value_name = "IMAGE", value_parser = image)]
+    iso: Option<ImageName>,
+    /// Devices to boot from, in this order [default for new VMs: disk,cd]
+    #[arg(long, value_name = "DEVICES", value_delimiter = ',', value_parser = boot())]
+    boot: Vec<Boot>,
+    /// Limit of reads and writes per second for each disk; 0 is no limit.
+    #[arg(long, value_name = "NUMBER")]
+    iops_limit: Option<u32>,
+    /// Limit of data per second for each disk, such as 100MiB; 0 is no limit.
+    #[arg(long, value_name = "SIZE", value_parser = bandwidth)]
+    bandwidth_limit: Option<u64>,
+    /// ID or name of a node on which the VMs may run; may be repeated [default
+    /// for new VMs: all nodes]
+    #[arg(long, value_name = "NODE")]
+    on: Vec<String>,
+    /// Label that the node of a VM must have; may be repeated.
+    #[arg(long, value_name = "KEY=VALUE", value_parser = label)]
+    node_label: Vec<(LabelKey, LabelValue)>,
+    /// Run on the same node as the other VMs of this group, if there is room.
+    #[arg(long, value_name = "GROUP")]
+    together: Option<String>,
+    /// Label of the VMs; may be repeated.
+    #[arg(long, value_name = "KEY=VALUE", value_parser = label)]
+    label: Vec<(LabelKey, LabelValue)>,
+    /// Notes for people. Every role can read them.
+    #[arg(long, value_name = "TEXT")]
+    notes: Option<String>,
+}
+
+impl Settings {
+    /// Returns the names of the nodes in `--on`.
+    pub(crate) fn nodes(&self, reach: &Reach, api: &Api) -> Result<Vec<NodeName>, String> {
+        let (config, file) = (api.config(), reach.file());
+        self.on.iter().map(|one| Ok(nodes::find(config, file, one)?.name.clone())).collect()
+    }
+
+    /// Changes the parts of a description that the options name. `nodes`: the result of [`Self::nodes`].
+    pub(super) fn apply(&self, spec: &mut Spec, nodes: &[NodeName]) {
+        spec.cpus = self.cpus.unwrap_or(spec.cpus);
+        spec.memory = self.memory.map_or(spec.memory, ByteSize::bytes);
+        spec.iso = self.iso.clone().or(spec.iso.take());
+        spec.limits.iops = self.iops_limit.unwrap_or(spec.limits.iops);
+        spec.limits.bandwidth = self.bandwidth_limit.unwrap_or(spec.limits.bandwidth);
+        spec.labels.extend(self.label.iter().cloned());
+        spec.placement.labels.extend(self.node_label.iter().cloned());
+        if let Some(group) = &self.together {
+            spec.placement.together = Some(group.clone()).filter(|group| !group.is_empty());
+        }
+        if let Some(notes) = &self.notes {
+            spec.notes.clone_from(notes);
+        }
+        if !self.boot.is_empty() {
+            spec.boot.clone_from(&self.boot);
+        }
+        if !nodes.is_empty() {
+            spec.placement.nodes = nodes.to_vec();
+        }
+    }
+}
+
+/// Parses the name of an image on the command line.
+pub(super) fn image(name: &str) -> Result<ImageName, BadValue> {
+    ImageName::try_from(name.to_owned())
+}
+
+/// Parses a size on the command line, as in the cluster file.
+pub(super) fn size(text: &str) -> Result<ByteSize, String> {
+    serde_json::from_value(text.into()).map_err(|error| error.to_string())
+}
+
+/// Parses bytes per second on the command line.
+fn bandwidth(text: &str) -> Result<u64, String> {
+    if text == "0" { Ok(0) } else { size(text.trim_end_matches("/s")).map(ByteSize::bytes) }
+}
+
+/// Parses a boot device on the command line.
+fn boot() -> impl TypedValueParser<Value = Boot> {
+    let words = PossibleValuesParser::new(["disk", "cd"]);
+    words.map(|word| if word == "cd" { Boot::Cd } else { Boot::Disk })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_are_written_as_in_the_cluster_file() {
+        assert_eq!(size("4GiB").unwrap().bytes(), 4 << 30);
+        assert!(size("4G").unwrap_err().ends_with("write 4GiB or 4GB"));
+        assert_eq!(["0", "1MiB", "1MiB/s"].map(bandwidth), [Ok(0), Ok(1 << 20), Ok(1 << 20)]);
+    }
+}

@@ -1,0 +1,176 @@
+//! Deletes VMs, and shows, restores and removes those in the trash.
+
+use anyhow::{Context as _, Result, bail};
+use clap::Args;
+use hyper::Method;
+use trilith_core::cluster::vms::PURGED;
+use trilith_core::cluster::vms::api::{
+    About, RestoreVm, TRASH, TrashVm, ViewState, VmList, VmView,
+};
+use trilith_core::types::names::{Period, VmName};
+
+use super::follow::{Goal, Outcome, follow};
+use super::{Several, end, names, one, path, text};
+use crate::exit::{self, Exit};
+use crate::remote::api::time;
+use crate::remote::show::{self, Output};
+use crate::remote::token::period;
+use crate::terminal::confirmed;
+
+/// The path of the trash in the API.
+const PATH: &str = "/v1/trash";
+
+/// Delete VMs with their disks.
+///
+/// Running VMs lose their power. The VMs stay in the trash for a time, from
+/// which `trilith vm undelete` restores them. Their names are free at once.
+#[derive(Debug, Args)]
+pub(crate) struct DeleteOptions {
+    #[command(flatten)]
+    several: Several,
+    /// Time for which the VMs stay in the trash.
+    #[arg(long, value_name = "TIME", default_value = "24h", value_parser = period)]
+    keep: Period,
+    /// Remove the VMs and their disks at once and for good.
+    #[arg(long, conflicts_with = "keep")]
+    purge: bool,
+    /// Do not ask for a confirmation.
+    #[arg(long)]
+    yes: bool,
+}
+
+/// Restore a VM from the trash. It is off afterwards.
+#[derive(Debug, Args)]
+pub(crate) struct UndeleteOptions {
+    /// Name or ID of the VM.
+    name: String,
+    /// New name, if another VM has its name now.
+    #[arg(long = "as", value_name = "NAME", value_parser = one)]
+    new: Option<VmName>,
+    #[command(flatten)]
+    output: Output,
+}
+
+/// Remove VMs in the trash for good, to get their space back.
+#[derive(Debug, Args)]
+pub(crate) struct PurgeOptions {
+    /// Names or IDs of the VMs; `web{01..20}` and `web{a,b}` stand for several.
+    #[arg(required_unless_present = "all", value_name = "NAME")]
+    names: Vec<String>,
+    /// Empty the trash.
+    #[arg(long, conflicts_with = "names")]
+    all: bool,
+    /// Do not ask for a confirmation.
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    output: Output,
+}
+
+/// Runs `trilith vm delete`.
+pub(super) fn delete(DeleteOptions { several, keep, purge, yes }: &DeleteOptions) -> Result<Exit> {
+    let keep =
+        u32::try_from(keep.as_duration().as_secs()).context("the time of --keep is too long")?;
+    several.carry_out(|api, vms| {
+        let is_kept = !purge && api.get::<About>("/v1")?.can.iter().any(|word| word == TRASH);
+        if !purge && !is_kept {
+            exit::note("there is no trash until all nodes are upgraded");
+        }
+        if !yes && !agreed(&vms, is_kept)? {
+            return Ok(Exit::Failed);
+        }
+        for vm in vms.iter().filter(|vm| vm.state != ViewState::Deleting) {
+            if is_kept {
+                let path = format!("{}/trash", path(&vm.name));
+                api.change::<VmView>(&Method::POST, &path, &TrashVm { keep })?;
+            } else {
+                api.delete(&path(&vm.name))?;
+            }
+        }
+        let Outcome { vms, failed } = if several.detach {
+            Outcome { vms, failed: Vec::new() }
+        } else {
+            follow(api, vms, Goal::Gone)?
+        };
+        if is_kept {
+            exit::note("`trilith vm trash` shows how long deleted VMs can be restored");
+        }
+        // A table of VMs that no longer exist would help nobody.
+        if several.json || !failed.is_empty() {
+            end(vms, &failed, several.json)
+        } else {
+            Ok(Exit::Ok)
+        }
+    })
+}
+
+/// Shows what is deleted, and asks for a confirmation.
+fn agreed(vms: &[VmView], is_kept: bool) -> Result<bool> {
+    for vm in vms {
+        eprintln!("{}", text::loss(vm));
+    }
+    let fate = if is_kept { "move to the trash" } else { "be deleted for good" };
+    let agreed = confirmed(&format!("These VMs and their disks will {fate}."))?;
+    if !agreed {
+        exit::note("nothing is deleted");
+    }
+    Ok(agreed)
+}
+
+/// Runs `trilith vm trash`.
+pub(super) fn list(output: &Output) -> Result<Exit> {
+    output
+        .reach
+        .with(|api| show::print(api.get::<VmList>(PATH)?.vms.as_slice(), output.json, table))
+}
+
+fn table(vms: &[VmView]) -> String {
+    let row = |vm: &VmView| {
+        let removed = || vm.problem.clone().unwrap_or_else(|| "being removed".to_owned());
+        let until = vm.kept_until.filter(|until| *until != PURGED).map_or_else(removed, time);
+        [vm.name.to_string(), until, vm.id.to_string(), text::disks(&vm.spec)]
+    };
+    show::list(["name", "kept until", "ID", "disks"], vms.iter().map(row), "the trash is empty")
+}
+
+/// Runs `trilith vm undelete`.
+pub(super) fn undelete(UndeleteOptions { name, new, output }: &UndeleteOptions) -> Result<Exit> {
+    output.reach.with(|api| {
+        let path = format!("{PATH}/{}/restore", find(&api.get::<VmList>(PATH)?.vms, name)?.id);
+        let vm = api.change(&Method::POST, &path, &RestoreVm { name: new.clone() })?;
+        let Outcome { vms, failed } = follow(api, vec![vm], Goal::Off)?;
+        end(vms, &failed, output.json)
+    })
+}
+
+/// Runs `trilith vm purge`.
+pub(super) fn purge(PurgeOptions { names, all, yes, output }: &PurgeOptions) -> Result<Exit> {
+    // An ID is a valid name as well.
+    let names = match names::expand(names) {
+        Ok(names) => names,
+        Err(reason) => return Ok(exit::usage(&reason)),
+    };
+    output.reach.with(|api| {
+        let VmList { mut vms } = api.get(PATH)?;
+        if !all {
+            vms = names.iter().map(|name| find(&vms, name.as_str())).collect::<Result<_>>()?;
+        }
+        if !yes && !vms.is_empty() && !agreed(&vms, false)? {
+            return Ok(Exit::Failed);
+        }
+        for vm in vms.iter_mut().filter(|vm| vm.kept_until != Some(PURGED)) {
+            *vm = api.change(&Method::DELETE, &format!("{PATH}/{}", vm.id), &())?;
+        }
+        show::print(vms.as_slice(), output.json, table)
+    })
+}
+
+/// Finds a VM in the trash by its name or its ID.
+fn find(vms: &[VmView], name: &str) -> Result<VmView> {
+    let mut found = vms.iter().filter(|vm| vm.name.as_str() == name || vm.id.as_str() == name);
+    match (found.next(), found.next()) {
+        (Some(vm), None) => Ok(vm.clone()),
+        (None, _) => bail!("there is no VM {name} in the trash; `trilith vm trash` shows all"),
+        _ => bail!("the trash has several VMs {name}: use the ID that `trilith vm trash` shows"),
+    }
+}

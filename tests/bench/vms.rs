@@ -1,0 +1,121 @@
+//! Measures the creation and the moves of VMs against libvirt alone, and the API with a thousand VMs.
+
+use std::time::Instant;
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::json;
+use trilith_core::node::services::owned::libvirt::SECRETS;
+use trilith_tests::api::{COUNTER, ask, cluster, curl, trilith};
+use trilith_tests::command::run;
+use trilith_tests::lab::{Container, Lab};
+use trilith_tests::quorums::PATIENCE;
+
+use crate::table::{Table, median, milliseconds, seconds};
+
+pub(crate) fn figures(table: &mut Table, rounds: usize) -> Result<()> {
+    let lab = cluster()?;
+    creation(table, &lab, rounds)?;
+    moves(table, &lab, rounds)?;
+    let twenty = timed(|| trilith(&lab, &format!("vm create e{{01..20}} {COUNTER} --spread")))?;
+    table.add("20 VMs at once, until all run", &format!("{twenty:.1} s"), "60 s");
+    trilith(&lab, "vm delete --yes --purge e{01..20}")?;
+    thousand(table, &lab)
+}
+
+/// The seconds that a command takes.
+fn timed(command: impl FnOnce() -> Result<String>) -> Result<f64> {
+    let begin = Instant::now();
+    command().map(|_| begin.elapsed().as_secs_f64())
+}
+
+fn creation(table: &mut Table, lab: &Lab, rounds: usize) -> Result<()> {
+    let (node, mut ours, mut plain) = (lab.node("n4")?, Vec::new(), Vec::new());
+    for _ in 0..rounds {
+        ours.push(timed(|| trilith(lab, &format!("vm create one {COUNTER} --on n4")))?);
+        // The same VM under another name, and without the mark of the agent.
+        node.shell("virsh dumpxml --inactive one | sed '/<uuid>/d; /trilith:vm/d; s/>one</>plain</' >/run/plain.xml")?;
+        trilith(lab, "vm stop --now one")?;
+        plain.push(timed(|| node.shell("virsh create /run/plain.xml"))?);
+        node.shell("virsh destroy plain")?;
+        trilith(lab, "vm delete --yes --purge one")?;
+    }
+    table.add("`trilith vm create` until the VM runs", &seconds(&ours), "");
+    table.add("  `virsh create` of the same VM", &seconds(&plain), "");
+    table.add("  difference", &format!("{:.2} s", median(ours) - median(plain)), "2 s");
+    Ok(())
+}
+
+fn moves(table: &mut Table, lab: &Lab, rounds: usize) -> Result<()> {
+    trilith(lab, &format!("vm create one {COUNTER}"))?;
+    trilith(lab, "vm move one --to n3")?;
+    let (mut ours, mut plain) = (Vec::new(), Vec::new());
+    for _ in 0..rounds {
+        trilith(lab, "vm move one --to n4")?;
+        ours.push(pause(&lab.node("n4")?)?);
+        let migrate = "virsh migrate --live --p2p --tls --persistent --undefinesource one";
+        lab.node("n4")?.shell(&format!("{migrate} 'qemu+tls://n3/system?pkipath={SECRETS}'"))?;
+        plain.push(pause(&lab.node("n3")?)?);
+        // Returns when the record has followed.
+        trilith(lab, "vm move one --to n3")?;
+    }
+    table.add("pause of a VM in `trilith vm move`", &milliseconds(&ours), "");
+    table.add("  in `virsh migrate`", &milliseconds(&plain), "");
+    table.add("  ratio", &format!("{:.2}", median(ours) / median(plain)), "");
+    trilith(lab, "vm delete --yes --purge one").map(drop)
+}
+
+/// The seconds for which the VM stood still in its move to this node, as libvirt has measured them.
+fn pause(node: &Container<'_>) -> Result<f64> {
+    let text =
+        node.shell("virsh domjobinfo --completed one | awk '/^Total downtime/ { print $3 }'")?;
+    Ok(text.trim().parse::<f64>().context("libvirt has no figures of the move")? / 1000.0)
+}
+
+/// Creates a thousand VMs that are off. Each reserves memory for QEMU, so the agent of one node is shown a terabyte.
+fn fill(lab: &Lab) -> Result<()> {
+    let node = lab.node("n4")?;
+    node.shell(
+        "echo 'MemTotal: 1073741824 kB' >/run/meminfo && mkdir -p /run/systemd/system/trilithd.service.d && \
+         printf '[Service]\\nBindReadOnlyPaths=/run/meminfo:/proc/meminfo\\n' \
+         >/run/systemd/system/trilithd.service.d/memory.conf && systemctl daemon-reload && systemctl restart trilithd",
+    )?;
+    for batch in 0..10 {
+        let names: Vec<String> = (0..100).map(|number| format!("vm{batch}-{number}")).collect();
+        let spec =
+            json!({"memory": 512 << 20, "firmware": "bios", "nics": [{"network": "upstream"}]});
+        let body = json!({"names": names, "spec": spec, "power": "off"}).to_string();
+        node.until("there is room", PATIENCE, || {
+            let (code, answer) = ask(lab, "n1", "/v1/vms", &["--json", &body])?;
+            ensure!(code == 202, "{answer}");
+            Ok(())
+        })?;
+    }
+    node.until("all are ready", PATIENCE, || {
+        ensure!(ask(lab, "n1", "/v1/vms?state=off&limit=1", &[])?.1["total"] == 1000);
+        Ok(())
+    })
+}
+
+fn thousand(table: &mut Table, lab: &Lab) -> Result<()> {
+    fill(lab)?;
+    let mut lists = curl(lab, "n1", "/v1/vms?limit=[1000-1299]")?;
+    let times =
+        run(lists.args(["--fail", "--output", "/dev/null", "--write-out", "%{time_total}\n"]))?;
+    let mut times: Vec<f64> = times.lines().map(str::parse).collect::<Result<_, _>>()?;
+    times.sort_by(f64::total_cmp);
+    let p99 = times.get(times.len() * 99 / 100).context("curl has printed no times")?;
+    table.add(
+        "list of 1,000 VMs, 99th percentile of 300",
+        &format!("{:.0} ms", p99 * 1000.0),
+        "50 ms",
+    );
+    let node = lab.node("n1")?;
+    for unit in ["trilith-api", "trilith-controller", "trilithd"] {
+        let pid = node.main_pid(&format!("{unit}.service"))?;
+        let memory = node.shell(&format!(
+            "awk '/^VmRSS/ {{ printf \"%.1f MiB\", $2 / 1024 }}' /proc/{pid}/status"
+        ))?;
+        table.add(&format!("  resident memory of {unit}"), &memory, "");
+    }
+    Ok(())
+}

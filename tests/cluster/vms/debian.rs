@@ -1,0 +1,151 @@
+//! Tests a VM with a real OS, from the cloud image that `tests/guest/build` makes.
+
+use std::fs;
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use trilith_tests::artifact;
+use trilith_tests::command::run;
+use trilith_tests::lab::Lab;
+use trilith_tests::program::Program;
+
+use super::{SOON, cluster, process, trilith, vm};
+use crate::say;
+
+/// The longest time for a boot without KVM.
+const BOOT: Duration = Duration::from_mins(10);
+const MOVES: usize = 100;
+
+/// A login to a VM.
+struct Login<'a> {
+    lab: &'a Lab,
+    key: PathBuf,
+    address: IpAddr,
+}
+
+#[test]
+fn a_cloud_image_boots_grows_and_moves_without_a_lost_write() -> Result<()> {
+    let lab = cluster()?;
+    let folder = lab.scratch()?;
+    let mut dhcp = lab.outside("dnsmasq");
+    dhcp.args(["--no-daemon", "--conf-file=/dev/null", "--port=0", "--leasefile-ro"]);
+    let _dhcp = Program::start(dhcp.arg("--dhcp-range=10.30.0.100,10.30.0.199"))?;
+    let login = Login::create(&lab, folder.path().join("key"))?;
+    login.expect("hostname", "web1")?;
+    login.expect("df --output=size --block-size=1G / | tail -n 1", "4")?;
+    login.it_grows_while_it_runs()?;
+    login.text_is_typed()?;
+    login.it_moves_while_it_writes()?;
+    login.a_snapshot_has_data_that_was_not_written_yet()?;
+    let secure = Login::wait(&lab, "secure", login.key)?;
+    secure.expect("od -An -j4 -tu1 /sys/firmware/efi/efivars/SecureBoot-*", "1")
+}
+
+impl<'a> Login<'a> {
+    /// Creates the VMs as the manual describes it, and logs in to `web1`.
+    fn create(lab: &'a Lab, key: PathBuf) -> Result<Self> {
+        run(Command::new("ssh-keygen").args(["-q", "-t", "ed25519", "-N", "", "-f"]).arg(&key))?;
+        let (since, image) = (Instant::now(), artifact::target().join("guests/debian-13.qcow2"));
+        trilith(lab, &format!("image add debian-13 {}", image.display()))?;
+        say("the image is added", since);
+        let options = "--image debian-13 --cpus 1 --memory 1GiB --disk 4GiB";
+        for vm in ["web1", "secure --secure-boot --stopped"] {
+            trilith(lab, &format!("vm create {vm} {options} --ssh-key {}.pub", key.display()))?;
+        }
+        Self::wait(lab, "web1", key)
+    }
+
+    /// Waits until a new VM has booted.
+    fn wait(lab: &'a Lab, name: &str, key: PathBuf) -> Result<Self> {
+        let since = Instant::now();
+        let address = || vm(lab, name)?.addresses.first().copied().context("it has none");
+        let login =
+            Self { lab, key, address: lab.node("n1")?.until("it has an address", BOOT, address)? };
+        lab.node("n1")?
+            .until("cloud-init is done", BOOT, || login.run("cat /run/cloud-init/result.json"))?;
+        say("the login works", since);
+        Ok(login)
+    }
+
+    /// Runs a shell command in the VM.
+    fn run(&self, line: &str) -> Result<String> {
+        let mut ssh = self.lab.outside("ssh");
+        ssh.args([
+            "-F",
+            "none",
+            "-oBatchMode=yes",
+            "-oConnectTimeout=30",
+            "-oStrictHostKeyChecking=accept-new",
+        ]);
+        ssh.arg(format!("-oUserKnownHostsFile={}.hosts", self.key.display()))
+            .arg("-i")
+            .arg(&self.key);
+        Ok(run(ssh.arg(format!("debian@{}", self.address)).arg(line))?.trim().to_owned())
+    }
+
+    /// Waits until a command has this output.
+    fn expect(&self, line: &str, expected: &str) -> Result<()> {
+        self.lab.node("n1")?.until(line, SOON, || {
+            let found = self.run(line)?;
+            ensure!(found == expected, "{found:?} is not {expected:?}");
+            Ok(())
+        })
+    }
+
+    fn it_grows_while_it_runs(&self) -> Result<()> {
+        trilith(
+            self.lab,
+            "vm set web1 --cpus 2 --memory 1280MiB --disk-size 5GiB --add-disk 1GiB",
+        )?;
+        self.expect(
+            "lsblk --nodeps --noheadings --output SIZE --include 8 | sort | xargs",
+            "1G 1M 5G",
+        )?;
+        self.expect("sudo chcpu --enable 1 >/dev/null; nproc", "2")?;
+        self.expect("grep -l online /sys/devices/system/memory/*/state | wc -l", "10")
+    }
+
+    fn text_is_typed(&self) -> Result<()> {
+        let (text, file) = ("Pass_word: ~1 + $2 <ok>", self.key.with_file_name("text"));
+        fs::write(&file, format!("{text}\n"))?;
+        self.run("sudo sh -c 'exec 3</dev/tty1 >/run/typed 2>&1; head -n 1 <&3 &'")?;
+        let mut command = self.lab.cluster().operate(&["vm", "type", "web1"])?;
+        ensure!(self.lab.inside(|| Ok(command.stdin(fs::File::open(&file)?).status()?))?.success());
+        self.expect("cat /run/typed", text)
+    }
+
+    fn it_moves_while_it_writes(&self) -> Result<()> {
+        self.run("sudo writer /dev/sdc >/tmp/writes 2>&1 &")?;
+        let (since, nodes) = (Instant::now(), self.lab.names());
+        let here = vm(self.lab, "web1")?.node.context("it has no node")?;
+        for node in
+            nodes.iter().cycle().skip_while(|node| **node != here.as_str()).skip(1).take(MOVES)
+        {
+            trilith(self.lab, &format!("vm move web1 --to {node}"))?;
+            let moved = vm(self.lab, "web1")?;
+            // The QEMU that it has left ends a moment later.
+            self.lab.node(node)?.until("it has one process", SOON, || process(self.lab, &moved))?;
+        }
+        self.expect("sudo touch /run/stop; cut -d ' ' -f 2 /tmp/writes", "0")?;
+        let writes: usize = self.run("cut -d ' ' -f 1 /tmp/writes")?.parse()?;
+        say(&format!("{MOVES} moves, {writes} writes, none lost"), since);
+        ensure!(writes > MOVES);
+        Ok(())
+    }
+
+    fn a_snapshot_has_data_that_was_not_written_yet(&self) -> Result<()> {
+        self.run("echo 0 | sudo tee /proc/sys/vm/dirty_writeback_centisecs; echo before >note")?;
+        trilith(self.lab, "vm snapshot web1 first")?;
+        self.run("echo after >note; sync")?;
+        let since = Instant::now();
+        trilith(self.lab, "vm stop web1")?;
+        say("its OS has shut down", since);
+        trilith(self.lab, "vm rollback --yes web1 first")?;
+        trilith(self.lab, "vm start web1 secure")?;
+        self.lab.node("n1")?.until("it has booted", BOOT, || self.run("true"))?;
+        self.expect("cat note", "before")
+    }
+}

@@ -1,0 +1,59 @@
+//! Sends random requests from the OpenAPI document to the API of the lab, with schemathesis.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use trilith_tests::api::{ask, url};
+use trilith_tests::artifact;
+
+use super::{LIKE, cluster, trilith};
+
+/// Settings that let some requests reach objects that exist, and none wait for minutes.
+const SETTINGS: &str = r#"
+[parameters]
+wait = 0
+[[operations]]
+include-path-regex = "^/v1/vms/"
+parameters = { name = "fuzz", wait = 0 }
+"#;
+
+/// The rules: no error of the server, and no answer that the document does not describe.
+const CHECKS: &str = "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance";
+
+#[test]
+fn every_answer_is_as_the_document_describes_it() -> Result<()> {
+    let lab = cluster()?;
+    trilith(&lab, &format!("vm create fuzz {LIKE} --on n1"))?;
+    let (folder, operator) = (lab.scratch()?, lab.cluster().operator());
+    fs::write(
+        folder.path().join("api.json"),
+        ask(&lab, "n1", "/v1/openapi.json", &[])?.1.to_string(),
+    )?;
+    fs::write(folder.path().join("schemathesis.toml"), SETTINGS)?;
+    let program = artifact::target().join("guests/python/bin/schemathesis");
+    // The stream of events never ends. The VM is deleted last.
+    for [option, operations] in [
+        ["--exclude-operation-id-regex", "^(follow_events|delete_vm|trash_vm|change_vm)$"],
+        ["--include-operation-id-regex", "^(delete_vm|trash_vm|change_vm)$"],
+    ] {
+        let mut command = lab.outside(&program.to_string_lossy());
+        command.current_dir(&folder).env("no_proxy", "*");
+        command.args(["run", "api.json", "--url", &url(&lab, "n1", "")?, option, operations]);
+        command.args([
+            "--checks",
+            CHECKS,
+            "--seed",
+            "1",
+            "--max-examples",
+            "20",
+            "--request-timeout",
+            "60",
+        ]);
+        command.args(["--phases", "coverage,fuzzing", "--suppress-health-check", "all"]);
+        // A random token would have priority over the certificate.
+        command.args(["--generation-with-security-parameters", "false"]);
+        command.arg("--tls-verify").arg(&operator).arg("--request-cert").arg(&operator);
+        ensure!(command.status()?.success(), "schemathesis has found faults: see above");
+    }
+    Ok(())
+}
