@@ -96,15 +96,11 @@ impl<'a> Login<'a> {
     }
 
     fn it_grows_while_it_runs(&self) -> Result<()> {
-        trilith(
-            self.lab,
-            "vm set web1 --cpus 2 --memory 1280MiB --disk-size 5GiB --add-disk 1GiB",
-        )?;
+        trilith(self.lab, "vm set web1 --memory 1280MiB --disk-size 5GiB --add-disk 1GiB")?;
         self.expect(
             "lsblk --nodeps --noheadings --output SIZE --include 8 | sort | xargs",
             "1G 1M 5G",
         )?;
-        self.expect("sudo chcpu --enable 1 >/dev/null; nproc", "2")?;
         self.expect("grep -l online /sys/devices/system/memory/*/state | wc -l", "10")
     }
 

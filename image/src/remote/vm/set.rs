@@ -19,7 +19,7 @@ const TRIES: usize = 5;
 
 /// Change CPUs, memory, disks, limits, labels and nodes of VMs.
 ///
-/// Running VMs get most changes at once. They must be off for fewer CPUs, less
+/// Running VMs get most changes at once. They must be off for other CPUs, less
 /// memory or another boot order. Disks can grow, but not shrink.
 #[derive(Debug, Args)]
 pub(crate) struct Options {

@@ -3,7 +3,7 @@
   <uuid>2f1f7a5e-0d1c-4c56-9a53-5a1d6ab0c0aa</uuid>
   <metadata><trilith:vm xmlns:trilith='https://trilith.dev/vm' start='1'/></metadata>
   <memory unit='KiB'>16384</memory>
-  <vcpu current='1'>4</vcpu>
+  <vcpu>1</vcpu>
   <os>
     <type arch='x86_64' machine='q35'>hvm</type>
   </os>

@@ -106,8 +106,8 @@ pub struct ChangeVm {
     /// What the VM should do.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub power: Option<Power>,
-    /// The new description. Firmware, boot order and network cards can change only while the VM is off, and only then
-    /// can it lose CPUs or memory.
+    /// The new description. CPUs, firmware, boot order and network cards can change only while the VM is off, and only
+    /// then can it lose memory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub spec: Option<Spec>,
     /// The new name. It can change only while the VM is off.

@@ -29,10 +29,8 @@ pub fn variables(spec: &Spec) -> &'static str {
     }
 }
 
-/// The factor by which CPUs and memory can grow while a VM runs. An OS reserves tables for all that it may get.
-const GROWTH: u16 = 4;
-/// The number of CPUs up to which a running VM can grow.
-const MOST_CPUS: u16 = 64;
+/// The factor by which the memory can grow while a VM runs. An OS reserves tables for all that it may get.
+const GROWTH: u64 = 4;
 /// The most memory that can be added to a running VM, in bytes. Small processors can address no more than 512 GiB.
 const MOST_ADDED: u64 = 64 << 30;
 /// The least memory of a VM that can grow while it runs, in bytes. Linux reserves 64 MiB for the chance.
@@ -89,19 +87,16 @@ pub fn definition(
     ))
 }
 
-/// The memory and the CPUs, with free sockets for more.
+/// The CPUs, and the memory with free sockets for more.
 fn resources(spec: &Spec, kvm: bool) -> String {
     let (memory, cpus) = (spec.memory.div_ceil(1024), spec.cpus);
-    let sockets = cpus.saturating_mul(GROWTH).min(MOST_CPUS).max(cpus);
-    let mut lines = vec![
-        format!("<memory unit='KiB'>{memory}</memory>"),
-        format!("<vcpu current='{cpus}'>{sockets}</vcpu>"),
-    ];
+    let mut lines =
+        vec![format!("<memory unit='KiB'>{memory}</memory>"), format!("<vcpu>{cpus}</vcpu>")];
     let mut numa = String::new();
     if spec.memory >= LEAST_GROWING {
-        let most = memory.saturating_mul(GROWTH.into()).min(memory + (MOST_ADDED >> 10));
+        let most = memory.saturating_mul(GROWTH).min(memory + (MOST_ADDED >> 10));
         lines.push(format!("<maxMemory slots='16' unit='KiB'>{most}</maxMemory>"));
-        let last = sockets.saturating_sub(1);
+        let last = cpus.saturating_sub(1);
         numa = format!("<numa><cell id='0' cpus='0-{last}' memory='{memory}' unit='KiB'/></numa>");
     }
     if kvm || !numa.is_empty() {

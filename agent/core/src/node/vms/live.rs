@@ -33,8 +33,6 @@ const ADDRESSES: usize = 8;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Hardware {
-    /// The number of CPUs.
-    pub cpus: u16,
     /// The memory in bytes.
     pub memory: u64,
     /// libvirt's name of each disk, by its volume.
@@ -75,8 +73,6 @@ pub enum Action {
 /// One change of the hardware.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Edit {
-    /// Set the number of CPUs.
-    Cpus(u16),
     /// Add the device with this definition.
     Attach(String),
     /// Give the CD drive this definition.
@@ -146,9 +142,6 @@ pub(super) fn next(
 fn edits(vm: Running<'_>, spec: &Spec, desired: &Desired) -> Vec<Edit> {
     let now = vm.hardware;
     let mut edits = Vec::new();
-    if spec.cpus > now.cpus {
-        edits.push(Edit::Cpus(spec.cpus));
-    }
     if let added @ 1.. = spec.memory.saturating_sub(now.memory).div_ceil(1 << 20) {
         let target = format!("<target><size unit='MiB'>{added}</size><node>0</node></target>");
         edits.push(Edit::Attach(format!("<memory model='dimm'>{target}</memory>")));
@@ -174,12 +167,7 @@ fn edits(vm: Running<'_>, spec: &Spec, desired: &Desired) -> Vec<Edit> {
 pub fn read(xml: &str) -> Option<(Live, Hardware)> {
     let document = Document::parse(xml).ok()?;
     let root = document.root_element();
-    let vcpu = child(root, "vcpu")?;
-    let mut hardware = Hardware {
-        cpus: vcpu.attribute("current").or(vcpu.text())?.parse().ok()?,
-        memory: memory(root)?,
-        ..Hardware::default()
-    };
+    let mut hardware = Hardware { memory: memory(root)?, ..Hardware::default() };
     let done = root.descendants().find(|node| node.has_tag_name((NAMESPACE, "done")));
     let done = done.and_then(|done| serde_json::from_str(done.text()?).ok());
     let mut live = Live { done: done.unwrap_or_default(), ..Live::default() };

@@ -97,9 +97,8 @@ pub fn change(old: &Spec, new: &Spec, known: Known<'_>) -> Vec<Fault> {
 pub fn needs_stop(old: &Spec, new: &Spec) -> Option<&'static str> {
     let added = new.memory.checked_sub(old.memory);
     let parts = [
-        (new.cpus < old.cpus, "fewer CPUs"),
-        // With Secure Boot, the firmware takes part in adding a CPU, and an emulated VM hangs in it.
-        (new.cpus > old.cpus && old.secure_boot, "more CPUs with Secure Boot"),
+        // An emulated VM hangs when it starts a CPU that was added (QEMU 10.0).
+        (new.cpus != old.cpus, "another number of CPUs"),
         (added.is_none(), "less memory"),
         (
             added.is_some_and(|added| !added.is_multiple_of(MEMORY_BLOCK)),

@@ -205,11 +205,11 @@ fn a_running_vm_can_grow_but_not_shrink() {
     new.labels.insert(text("batch"), text("web"));
     new.placement.nodes.push(text("hv1"));
     assert!(spec().has_hardware_of(&new));
-    (new.cpus, new.memory) = (2, 5 << 30);
+    new.memory = 5 << 30;
     assert!(!spec().has_hardware_of(&new));
     assert_eq!(check::needs_stop(&spec(), &new), None);
-    assert_eq!(check::needs_stop(&new, &spec()), Some("fewer CPUs"));
-    assert!(check::needs_stop(&Spec { secure_boot: true, ..spec() }, &new).is_some());
+    assert_eq!(check::needs_stop(&new, &spec()), Some("less memory"));
+    assert!(check::needs_stop(&Spec { cpus: 2, ..spec() }, &new).is_some());
 }
 
 #[test]

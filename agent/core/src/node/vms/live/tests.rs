@@ -44,17 +44,12 @@ fn only_the_differences_of_the_hardware_are_changed_and_only_once() {
     let disk = Edit::Disk { name: "sda".into(), size: 512, iops: 0, bandwidth: 0 };
     assert_eq!(case.step(), Some(Action::Edit(vec![disk])));
     let spec = &mut case.order.spec;
-    (spec.cpus, spec.memory, spec.iso) = (2, 3 << 29, None);
+    (spec.memory, spec.iso) = (3 << 29, None);
     spec.disks.push(Disk { size: 512, image: None });
     case.order.control.changes = 2;
     let Some(Action::Edit(edits)) = case.step() else { panic!("no change") };
-    let [
-        Edit::Cpus(2),
-        Edit::Attach(memory),
-        Edit::Disk { .. },
-        Edit::Attach(disk),
-        Edit::Medium(cd),
-    ] = &edits[..]
+    let [Edit::Attach(memory), Edit::Disk { .. }, Edit::Attach(disk), Edit::Medium(cd)] =
+        &edits[..]
     else {
         panic!("{edits:#?}")
     };
@@ -97,9 +92,7 @@ fn file_systems_are_thawed_after_the_snapshot_or_after_the_time_limit() {
 fn stored_requests_are_read_again() {
     let done = Done { error: Some("<no> & \"never\"".into()), frozen: true, ..Done::default() };
     let stored = element(&done).replacen("<done", &format!("<done xmlns='{NAMESPACE}'"), 1);
-    let xml = format!(
-        "<domain><metadata>{stored}</metadata><vcpu>1</vcpu><memory>1</memory><devices/></domain>"
-    );
+    let xml = format!("<domain><metadata>{stored}</metadata><memory>1</memory><devices/></domain>");
     assert_eq!(read(&xml).unwrap().0.done, done);
 }
 

@@ -35,7 +35,6 @@ pub(super) fn change(vm: &Domain, action: &Action, done: Done) -> Result<(), Err
 
 fn edit(vm: &Domain, edit: &Edit) -> Result<(), Error> {
     match edit {
-        Edit::Cpus(cpus) => vm.set_vcpus_flags((*cpus).into(), LIVE).map(drop),
         Edit::Attach(xml) => vm.attach_device_flags(xml, LIVE).map(drop),
         // The OS may have locked the tray.
         Edit::Medium(xml) => {
