@@ -10,7 +10,9 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use tempfile::TempDir;
 
-use super::{Disk, FIRMWARE, Machine, Nic, SECURE_FIRMWARE, UUID, VARIABLES, in_tools, nic, tpm};
+use super::{
+    Disk, FIRMWARE, Machine, Nic, SECURE_FIRMWARE, UUID, VARIABLES, in_tools_with, nic, tpm,
+};
 use crate::accel::Accel;
 use crate::artifact;
 
@@ -190,7 +192,11 @@ impl Hardware {
             folders.extend(disk.outside()?.filter(|outside| !folders.contains(outside)));
         }
         let complaints = File::create(self.folder().join("stderr"))?;
-        let mut qemu = in_tools("qemu-system-x86_64", &folders)?;
+        // QEMU prefers /dev/tapINDEX to the tap that it is given. That file can belong to a VM in another namespace.
+        let devices =
+            "--dev /dev --dev-bind /dev/net/tun /dev/net/tun --dev-bind-try /dev/kvm /dev/kvm";
+        let devices: Vec<String> = devices.split(' ').map(String::from).collect();
+        let mut qemu = in_tools_with("qemu-system-x86_64", &folders, &devices)?;
         qemu.args(self.arguments()?);
         qemu.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(complaints);
         Ok(qemu)
