@@ -41,6 +41,10 @@ const SPACE: &str = "90-lab-space.conf";
 /// -1 %.
 const PERCENTAGES: &str = "--mon-data-avail-warn=-1 --mon-data-avail-crit=-1";
 
+/// The drop-in that switches off Java's optimising compiler. It would work for minutes after each start of ZooKeeper, on
+/// the processors that all nodes share.
+const QUICK_JAVA: &str = "[Service]\nEnvironment=JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1\n";
+
 /// The agent's helper programs. They are beside the agent in the build folder, and in the agent's folder on the node.
 const HELPERS: [&str; 6] = [
     "trilith-rados",
@@ -171,6 +175,7 @@ impl Boot<'_> {
         self.release(root)?;
         monitor(root)?;
         taps(root)?;
+        drop_in(root, "zookeeper", "90-lab-java.conf", QUICK_JAVA)?;
         self.clock(root)
     }
 
