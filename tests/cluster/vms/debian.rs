@@ -114,7 +114,7 @@ impl<'a> Login<'a> {
     }
 
     fn it_moves_while_it_writes(&self) -> Result<()> {
-        self.run("sudo writer /dev/sdc >/tmp/writes 2>&1 &")?;
+        self.run("sudo writer /dev/sdc >/tmp/writes 2>/tmp/errors &")?;
         let (since, nodes) = (Instant::now(), self.lab.names());
         let here = vm(self.lab, "web1")?.node.context("it has no node")?;
         for node in
