@@ -1,6 +1,8 @@
 //! Reads the last log lines of a unit with problems, through `journalctl`: the journal's library would make every agent
 //! larger. Only for such units, because each call starts a process.
 
+use std::mem;
+
 use serde::Deserialize;
 use trilith_core::node::services::UnitName;
 
@@ -29,14 +31,16 @@ fn lines(text: &str) -> Vec<String> {
     text.lines().filter(|line| !line.trim().is_empty()).map(line).collect()
 }
 
-/// The time of the first restart in systemd's restart counter, in seconds since 1970-01-01 UTC.
+/// The time of the first restart in systemd's restart counter, in seconds since 1970-01-01 UTC. systemd drops its messages
+/// while the journal does not read them, as during a restart of journald. Then the second or third restart counts.
 pub(super) async fn first_restart(unit: &UnitName, restarts: u32) -> Option<u64> {
     if restarts == 0 {
         return None;
     }
     let about = format!("UNIT={unit}");
-    let args = ["--quiet", "--output=json", "--lines=1", RESTART_SCHEDULED, "N_RESTARTS=1", &about];
-    parse_time(&exec::answer("journalctl", &args).await.ok()?)
+    let options = ["--quiet", "--output=json", "--lines=3", "--reverse", RESTART_SCHEDULED, &about];
+    let args = [&options[..], &["N_RESTARTS=1", "N_RESTARTS=2", "N_RESTARTS=3"]].concat();
+    earliest(&exec::answer("journalctl", &args).await.ok()?)
 }
 
 #[derive(Deserialize)]
@@ -44,11 +48,20 @@ struct Entry {
     /// Microseconds since 1970-01-01 UTC.
     #[serde(rename = "__REALTIME_TIMESTAMP")]
     time: String,
+    /// The value of the restart counter.
+    #[serde(rename = "N_RESTARTS")]
+    restarts: String,
 }
 
-fn parse_time(entry: &str) -> Option<u64> {
-    let entry: Entry = serde_json::from_str(entry.lines().next()?).ok()?;
-    Some(entry.time.parse::<u64>().ok()? / 1_000_000)
+/// The time of the earliest restart since the last reset of the counter. `entries`: one in each line, the newest first.
+fn earliest(entries: &str) -> Option<u64> {
+    let entries = entries.lines().map_while(|line| {
+        let entry: Entry = serde_json::from_str(line).ok()?;
+        Some((entry.restarts.parse::<u32>().ok()?, entry.time.parse::<u64>().ok()?))
+    });
+    let mut later = u32::MAX;
+    let series = entries.take_while(|(restarts, _)| *restarts < mem::replace(&mut later, *restarts));
+    series.last().map(|(_, time)| time / 1_000_000)
 }
 
 #[cfg(test)]
@@ -63,9 +76,17 @@ mod tests {
     }
 
     #[test]
-    fn parses_the_time_of_an_entry() {
-        let entry = r#"{"__REALTIME_TIMESTAMP":"1795240800123456","MESSAGE":"x","N_RESTARTS":"1"}"#;
-        assert_eq!(parse_time(entry), Some(1_795_240_800));
-        assert_eq!(parse_time(""), None);
+    fn the_first_restart_is_the_earliest_one_that_the_journal_has_since_a_reset() {
+        let first = |entries: &[(u32, u64)]| {
+            let line = |(restarts, second): &(u32, u64)| {
+                let time = format!("{second}123456");
+                serde_json::json!({"__REALTIME_TIMESTAMP": time, "N_RESTARTS": restarts.to_string()})
+            };
+            earliest(&entries.iter().map(|it| line(it).to_string()).collect::<Vec<_>>().join("\n"))
+        };
+        assert_eq!(first(&[(3, 30), (2, 20), (1, 10)]), Some(10));
+        assert_eq!(first(&[(3, 30), (2, 20)]), Some(20), "the first message is lost");
+        assert_eq!(first(&[(1, 30), (2, 20), (1, 10)]), Some(30), "the counter was reset");
+        assert_eq!(first(&[]), None);
     }
 }
