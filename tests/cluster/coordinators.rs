@@ -22,7 +22,7 @@ const RELEASE: &str = "2999.1.1-1";
 #[test]
 fn coordinators_are_replaced_and_no_write_is_lost() -> Result<()> {
     let lab = lab(&[1, 2, 3])?;
-    let writers = Writers::start(&lab)?;
+    let writers = writers(&lab)?;
     edit(&lab, &[1, 2, 4])?;
     let plan = lab.inside(|| run(&mut lab.cluster().apply(&["--plan"])?))?;
     println!("{plan}");
@@ -50,7 +50,7 @@ fn a_lost_coordinator_is_replaced_by_a_former_one(lab: &Lab) -> Result<()> {
 #[test]
 fn one_coordinator_becomes_three_and_one_again_and_no_write_is_lost() -> Result<()> {
     let lab = lab(&[1])?;
-    let writers = Writers::start(&lab)?;
+    let writers = writers(&lab)?;
     change(&lab, &[1, 2, 3])?;
     only_these_coordinate(&lab, &["n1", "n2", "n3"])?;
     change(&lab, &[1])?;
@@ -73,6 +73,11 @@ fn lab(coordinators: &[u16]) -> Result<Lab> {
     }
     all_formed(&lab)?;
     Ok(lab)
+}
+
+/// Starts the clients. They have the addresses of all nodes, because a new coordinator can become the leader.
+fn writers(lab: &Lab) -> Result<Writers> {
+    Writers::start_with(lab, &lab.nodes().collect::<Vec<_>>())
 }
 
 fn edit(lab: &Lab, list: &[u16]) -> Result<()> {

@@ -96,10 +96,10 @@ fn listen<T: DeserializeOwned>(stdout: ChildStdout, sender: &Sender<Result<T>>) 
     }
 }
 
-/// Writes addresses, certificate, passwords and keys into a client's folder.
-fn furnish(lab: &Lab, folder: &Path) -> Result<()> {
-    let all = nodes(lab)?;
-    let node = all.first().context("no coordinator")?;
+/// Writes addresses, certificate, passwords and keys into a client's folder. The client connects to the nodes in `all`.
+fn furnish(lab: &Lab, all: &[Container<'_>], folder: &Path) -> Result<()> {
+    let coordinators = nodes(lab)?;
+    let node = coordinators.first().context("no coordinator")?;
     for (name, path) in [
         ("ceph.conf", "/etc/ceph/ceph.conf"),
         ("ceph.keyring", "/run/trilith/agent/ceph.client.admin.keyring"),

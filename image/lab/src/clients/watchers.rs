@@ -9,6 +9,7 @@ use tempfile::TempDir;
 
 use super::{Client, furnish};
 use crate::lab::Lab;
+use crate::quorums::nodes;
 
 const NAME: &str = "watcher.py";
 const PROGRAM: &str = include_str!("watcher.py");
@@ -91,7 +92,7 @@ impl Watchers {
     /// Starts the watcher and waits for its first observation.
     pub fn start(lab: &Lab) -> Result<Self> {
         let folder = lab.scratch()?;
-        furnish(lab, folder.path())?;
+        furnish(lab, &nodes(lab)?, folder.path())?;
         fs::write(folder.path().join(NAME), PROGRAM)?;
         let client = Client::start(lab, folder.path(), &[&format!("/mnt/{NAME}")])?;
         client.next(PATIENCE)?;

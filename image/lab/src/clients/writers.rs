@@ -1,14 +1,15 @@
 //! Three clients that write all the time, to measure how a rollout affects users.
 
 use std::fs;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
 use super::{Client, furnish};
-use crate::lab::Lab;
+use crate::lab::{Container, Lab};
+use crate::quorums::nodes;
 
 const NAME: &str = "writer.py";
 const PROGRAM: &str = include_str!("writer.py");
@@ -73,10 +74,15 @@ pub struct Report {
 }
 
 impl Writers {
-    /// Starts the writers and waits until each has written once.
+    /// Starts the writers and waits until each has written once. They connect to the present coordinators.
     pub fn start(lab: &Lab) -> Result<Self> {
+        Self::start_with(lab, &nodes(lab)?)
+    }
+
+    /// Like [`Writers::start`], with all nodes that can be coordinators later. Any of them can lead Postgres.
+    pub fn start_with(lab: &Lab, servers: &[Container<'_>]) -> Result<Self> {
         let folder = lab.scratch()?;
-        furnish(lab, folder.path())?;
+        furnish(lab, servers, folder.path())?;
         fs::write(folder.path().join(NAME), PROGRAM)?;
         let program = format!("/mnt/{NAME}");
         let start = |kind: &&str| Client::start(lab, folder.path(), &[&program, kind]);
@@ -107,13 +113,16 @@ impl Writers {
     /// Makes the writers read back all their writes, and returns their reports.
     pub fn end(mut self) -> Result<Vec<Report>> {
         self.all.iter_mut().for_each(Client::close);
-        self.all.iter().map(report).collect()
+        let reports = self.all.iter().zip(KINDS);
+        reports.map(|(writer, kind)| report(writer).context(kind)).collect()
     }
 }
 
-/// Waits for a writer's final report.
+/// Waits for a writer's final report. A writer whose last write fails repeats it, and reports each second meanwhile.
 fn report(writer: &Client<Said>) -> Result<Report> {
+    let begin = Instant::now();
     loop {
+        ensure!(begin.elapsed() < PATIENCE, "the last write does not succeed");
         match writer.next(PATIENCE)? {
             Said::Report(report) => return Ok(report),
             Said::Second(_) => {}
