@@ -78,6 +78,7 @@ nodes:
     wipe: [S4EVNX0R123456]
     osds: []
     reserve: auto
+    runs_vms: false
     labels: {rack: r1}
     bmc: {address: 192.0.2.101}
   - id: 2
@@ -97,6 +98,8 @@ nodes:
       front: {bond: {mode: active-backup, ports: [nic0, nic1], primary: nic0}}
     var_disk: {wwn: "0x5002538e40b12345", model: Samsung SSD 870}
     labels: {rack: r1}
+
+vms: {survive: 1}
 
 ceph:
   public_network: storage

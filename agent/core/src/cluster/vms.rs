@@ -215,6 +215,9 @@ pub struct NodeVms {
     /// Its capacity, and all VMs that run there, also those without a record; `None`: libvirt does not answer.
     #[schema(value_type = Option<Object>)]
     pub hosting: Option<Hosting>,
+    /// The use of its CPUs in the last hour, in per cent.
+    #[serde(default)]
+    pub load: u8,
     /// The VMs that its agent has started in this boot, or that have moved here.
     #[schema(value_type = BTreeMap<String, Seen>)]
     pub vms: BTreeMap<VmId, Seen>,

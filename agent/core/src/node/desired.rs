@@ -168,7 +168,8 @@ pub fn libvirt(config: &Config, id: NodeId, secrets: &NodeSecrets) -> libvirt::D
     let uuid = &secrets.ceph.libvirt_uuid;
     let secret = |key: &Secret| libvirt::StorageSecret { uuid: uuid.clone(), key: key.clone() };
     let reserve = config.node(id).map(|node| node.reserve).unwrap_or_default();
-    libvirt::Desired { secret: key.map(secret), reserve }
+    let without_vms = config.node(id).is_some_and(|node| !node.runs_vms);
+    libvirt::Desired { secret: key.map(secret), reserve, without_vms }
 }
 
 /// Properties of the node that are part of the definitions of its VMs.

@@ -44,6 +44,9 @@ pub struct Desired {
     pub secret: Option<StorageSecret>,
     /// CPUs and memory that VMs may not use.
     pub reserve: Reserve,
+    /// Whether the cluster file keeps VMs off this node. It reports no free memory then, so that rollouts avoid it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub without_vms: bool,
 }
 
 /// Ceph's key for VMs.
@@ -190,7 +193,7 @@ impl Subject for Libvirt {
 
     fn details(desired: &Desired, observed: &Observed) -> Details {
         let hosting = match &observed.daemon {
-            Daemon::Answers(answer) => answer.hosting(desired.reserve, &observed.capacity),
+            Daemon::Answers(answer) => answer.hosting(desired, &observed.capacity),
             Daemon::Away(_) => None,
         };
         let libvirt = match &observed.daemon {
@@ -218,16 +221,17 @@ impl Answer {
 
     /// The VMs, and the memory left for others. Each VM counts with its maximum memory, since its current use may grow.
     /// `None` if the node's memory is unknown.
-    fn hosting(&self, reserve: Reserve, capacity: &Capacity) -> Option<Hosting> {
+    fn hosting(&self, desired: &Desired, capacity: &Capacity) -> Option<Hosting> {
         if capacity.memory == 0 {
             return None;
         }
+        let (reserve, is_open) = (desired.reserve, !desired.without_vms);
         let limits = capacity.without(reserve, &Limits::default());
         let machines = self.vms.clone();
         let taken = machines.values().fold(0, |sum: u64, it| sum.saturating_add(it.takes()));
         Some(Hosting {
             cpus: limits.allowed_cpus.as_ref().map_or(0, BTreeSet::len),
-            room: capacity.for_vms(reserve).unwrap_or(0).saturating_sub(taken),
+            room: capacity.for_vms(reserve).filter(|_| is_open).unwrap_or(0).saturating_sub(taken),
             qemu: self.qemu,
             processor: self.processor.clone(),
             vms: machines,

@@ -4,11 +4,13 @@
 use std::collections::BTreeMap;
 
 use trilith_core::cluster::vms::Vm;
-use trilith_core::cluster::vms::placement::Node;
+use trilith_core::cluster::vms::placement::{Node, spare};
+use trilith_core::node::render::api::settings::NodeEntry;
 use trilith_core::types::names::{NodeId, VmId};
 use trilith_zookeeper::Change;
 
 use crate::api::Api;
+use crate::failure::Failure;
 use crate::records::{Records, places_path};
 
 /// The nodes with their capacity.
@@ -16,8 +18,9 @@ pub(crate) fn nodes<'a>(api: &'a Api, records: &'a Records) -> BTreeMap<NodeId, 
     let nodes = api.settings.nodes.iter().map(|(id, node)| {
         let report = records.nodes.get(id).filter(|_| records.alive.contains(id));
         let hosting = report.and_then(|report| report.hosting.as_ref());
-        let drained = records.is_drained(*id);
-        (*id, Node { name: &node.name, labels: &node.labels, hosting, drained })
+        let (drained, load) = (records.is_drained(*id), report.map_or(0, |report| report.load));
+        let NodeEntry { name, labels, without_vms, .. } = node;
+        (*id, Node { name, labels, hosting, drained, without_vms: *without_vms, load })
     });
     nodes.collect()
 }
@@ -25,6 +28,14 @@ pub(crate) fn nodes<'a>(api: &'a Api, records: &'a Records) -> BTreeMap<NodeId, 
 /// The records of all VMs.
 pub(crate) fn vms(records: &Records) -> BTreeMap<VmId, Vm> {
     records.vms.iter().map(|(id, vm)| (id.clone(), vm.value.clone())).collect()
+}
+
+/// Refuses new or changed VMs that would take the memory which `vms.survive` in the cluster file reserves.
+pub(crate) fn keep_reserve(api: &Api, records: &Records, changed: &[Vm]) -> Result<(), Failure> {
+    if api.settings.survive == 0 {
+        return Ok(());
+    }
+    spare::check(&nodes(api, records), &vms(records), changed).map_err(Failure::conflict)
 }
 
 /// The number after the next choice.

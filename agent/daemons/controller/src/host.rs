@@ -11,6 +11,7 @@ use tokio::net::UnixStream;
 use trilith_core::cluster::drain::{self, REQUEST as MOVES};
 use trilith_core::cluster::rollout::local::Local;
 use trilith_core::cluster::rollout::node_report::Failed;
+use trilith_core::cluster::vms::placement::load::Ticks;
 use trilith_core::lifecycle::update::{self, STATE};
 use trilith_core::node::render::rollout::settings::Fetch;
 use trilith_core::types::names::RootHash;
@@ -86,6 +87,11 @@ pub(crate) async fn look(trouble: Option<String>) -> Result<Local, HostError> {
 /// Reads the kernel's ID of this boot.
 pub(crate) fn boot() -> Result<String, HostError> {
     Ok(read(BOOT)?.unwrap_or_default().trim().to_owned())
+}
+
+/// Reads the time that the CPUs have spent; `None`: it cannot be read.
+pub(crate) fn ticks() -> Option<Ticks> {
+    Ticks::parse(&read("/proc/stat").ok()??)
 }
 
 /// Reads the agent's status. The path may have a query.

@@ -276,6 +276,9 @@ pub struct NodeView {
     /// The memory that is free for further VMs, in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub room: Option<u64>,
+    /// The use of its CPUs in the last hour, in per cent and in steps of 10.
+    #[serde(default)]
+    pub load: u8,
     /// The names of the VMs that run there.
     pub vms: Vec<String>,
 }

@@ -1,7 +1,8 @@
 //! Chooses the nodes for the VMs of a request, before any of them is created.
 //!
 //! Every VM on record keeps its memory on its node, also while it is off: so each one can start again. VMs of a group are
-//! spread over the nodes or kept together, and other VMs go where most memory is free.
+//! spread over the nodes or kept together, and other VMs go where most memory is free. Nodes whose CPUs were busy in the
+//! last hour come last.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -14,7 +15,9 @@ use crate::types::status::hosting::{self, Hosting};
 use crate::types::vms::{Placement, Spec};
 
 pub mod balance; // moves that even out the nodes
+pub mod load; // the use of a node's CPUs in the last hour
 pub mod moves; // new nodes for VMs that leave theirs
+pub mod spare; // memory that stays free for the VMs of one node
 
 /// A node of the cluster.
 #[derive(Debug, Clone, Copy)]
@@ -27,6 +30,10 @@ pub struct Node<'a> {
     pub hosting: Option<&'a Hosting>,
     /// Whether it is drained.
     pub drained: bool,
+    /// Whether the cluster file keeps VMs off it.
+    pub without_vms: bool,
+    /// The use of its CPUs in the last hour, in per cent.
+    pub load: u8,
 }
 
 /// Some VMs of a request have no room, so none may be created.
@@ -64,12 +71,14 @@ struct Candidate<'a> {
     partners: usize,
     /// Whether it has fewer CPUs for VMs than the VM.
     narrow: bool,
+    /// Whether its CPUs were [busy](load::BUSY) in the last hour.
+    busy: bool,
 }
 
 impl Candidate<'_> {
     /// The node with the lowest rank gets the VM.
     fn rank(&self) -> impl Ord + use<> {
-        (self.fit(), Reverse(self.room), self.node)
+        (self.fit(), self.busy, Reverse(self.room), self.node)
     }
 
     /// How well the node suits the groups and the CPUs of the VM; lower is better.
@@ -144,6 +153,33 @@ fn candidate<'a>(
     vms: &BTreeMap<VmId, Vm>,
 ) -> Result<Candidate<'a>, String> {
     let placement = &spec.placement;
+    let hosting = admit(spec, node)?;
+    let here =
+        || vms.values().filter(|vm| vm.destination() == id && vm.volumes != Volumes::Deleted);
+    let members = |group: fn(&Placement) -> &Option<String>| match group(placement) {
+        None => 0,
+        own => here().filter(|vm| group(&vm.spec.placement) == own).count(),
+    };
+    Ok(Candidate {
+        node: id,
+        name: node.name,
+        room: room(hosting, here()),
+        rivals: members(|placement| &placement.spread),
+        partners: members(|placement| &placement.together),
+        narrow: usize::from(spec.cpus) > hosting.cpus,
+        busy: node.load >= load::BUSY,
+    })
+}
+
+/// The capacity of a node on which a VM may run.
+///
+/// # Errors
+/// Why it may not run there, whatever memory is free.
+fn admit<'a>(spec: &Spec, node: Node<'a>) -> Result<&'a Hosting, String> {
+    let placement = &spec.placement;
+    if node.without_vms {
+        return Err("runs no VMs".into());
+    }
     if node.drained {
         return Err("is drained".into());
     }
@@ -160,24 +196,15 @@ fn candidate<'a>(
     if !hosting.can_run(cpus) {
         return Err(format!("has too few CPUs for VMs: {}", hosting.cpus));
     }
-    let here =
-        || vms.values().filter(|vm| vm.destination() == id && vm.volumes != Volumes::Deleted);
-    // The free memory is without that of running VMs. Those that will start, move here or grow need it as well.
-    let reserved = here().fold(0, |sum: u64, vm| {
+    Ok(hosting)
+}
+
+/// The free memory of a node with these VMs on record, in bytes.
+fn room<'a>(hosting: &Hosting, vms: impl Iterator<Item = &'a Vm>) -> u64 {
+    // The reported memory is without that of running VMs. Those that will start, move here or grow need it as well.
+    vms.fold(hosting.room, |room, vm| {
         let has = hosting.vms.get(vm.id.as_str()).map_or(0, hosting::Vm::takes);
-        sum.saturating_add(takes(&vm.spec).saturating_sub(has))
-    });
-    let members = |group: fn(&Placement) -> &Option<String>| match group(placement) {
-        None => 0,
-        own => here().filter(|vm| group(&vm.spec.placement) == own).count(),
-    };
-    Ok(Candidate {
-        node: id,
-        name: node.name,
-        room: hosting.room.saturating_sub(reserved),
-        rivals: members(|placement| &placement.spread),
-        partners: members(|placement| &placement.together),
-        narrow: cpus > hosting.cpus,
+        room.saturating_sub(takes(&vm.spec).saturating_sub(has))
     })
 }
 

@@ -305,6 +305,7 @@ fn settings(
     let logging = services::logging(check, file);
     let metrics = services::metrics(check, file);
     Some(Settings {
+        survive: services::survive(check, file, nodes),
         ceph: ceph?,
         postgres,
         zookeeper: zookeeper?,

@@ -38,6 +38,8 @@ pub struct Node {
     pub osds: Vec<Osd>,
     /// CPUs and memory that VMs may not use.
     pub reserve: Reserve,
+    /// Whether the node gets VMs.
+    pub runs_vms: bool,
     /// Labels for failure domains and placement.
     pub labels: BTreeMap<LabelKey, LabelValue>,
     /// All links of the node, by name.

@@ -20,7 +20,7 @@ pub(super) use nodes::{
 };
 pub(super) use settings::{
     RawBfd, RawCeph, RawFrr, RawFrrPeer, RawLogRemote, RawLogging, RawMetrics, RawPatroni, RawPool,
-    RawPostgres, RawUpdate, RawWindow, RawZooKeeper,
+    RawPostgres, RawUpdate, RawVms, RawWindow, RawZooKeeper,
 };
 
 use schemars::JsonSchema;
@@ -57,6 +57,8 @@ pub(super) struct RawFile {
     pub(super) node_defaults: Given<RawNodeDefaults>,
     /// All nodes of the cluster.
     pub(super) nodes: List<RawNode>,
+    /// Placement of VMs.
+    pub(super) vms: Given<RawVms>,
     /// Ceph: networks, copies of data and memory.
     pub(super) ceph: Given<RawCeph>,
     /// Postgres, which runs on the coordinators, and Patroni, which manages it.

@@ -15,6 +15,8 @@ use crate::types::names::{
 /// Settings of services.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Settings {
+    /// The number of nodes whose VMs must have room on the others: 0 or 1.
+    pub survive: u8,
     /// Ceph.
     pub ceph: Ceph,
     /// Postgres and Patroni.

@@ -33,6 +33,9 @@ pub(super) fn hardware(node: &Node) -> Section {
         facts.push(fact("osds", "none", "no rule is given"));
     }
     facts.extend(reserved(&node.reserve));
+    if !node.runs_vms {
+        facts.push(fact("VMs", "none", "runs_vms is false"));
+    }
     let labels = node.labels.iter().map(|(key, value)| format!("{key}={value}"));
     facts.push(fact("labels", list(labels, "none"), "the node's own over node_defaults"));
     section("hardware", facts)

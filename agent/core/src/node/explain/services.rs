@@ -67,7 +67,8 @@ fn routing(frr: &Frr, node: &Node) -> Section {
 
 /// Explains the settings of all nodes, including defaults.
 pub(super) fn settings(config: &Config) -> Section {
-    let Settings { ceph, postgres, zookeeper, frr: _, update, logging, metrics } = &config.settings;
+    let Settings { survive, ceph, postgres, zookeeper, frr: _, update, logging, metrics } =
+        &config.settings;
     let mut facts = vec![
         match config.time_servers.as_slice() {
             [] => fact(
@@ -82,6 +83,7 @@ pub(super) fn settings(config: &Config) -> Section {
             servers => fact("dns servers", list(servers, ""), "given"),
         },
     ];
+    facts.push(setting("vms survive", survive, &0));
     facts.extend(ceph_facts(ceph));
     facts.extend(pool_facts(config));
     facts.extend(postgres_facts(postgres));

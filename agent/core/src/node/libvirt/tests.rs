@@ -11,7 +11,7 @@ fn golden_plans() {
 fn printed_steps_and_states_do_not_contain_the_key() {
     let secret = StorageSecret { uuid: "u".into(), key: "swordfish".to_owned().into() };
     let step = Step::Fill(secret.clone());
-    let desired = Desired { secret: Some(secret), reserve: Reserve::default() };
+    let desired = Desired { secret: Some(secret), ..Desired::default() };
     let printed = format!("{step} {step:?} {desired:?}");
     assert!(!printed.contains("swordfish"), "{printed}");
 }

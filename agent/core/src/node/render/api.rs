@@ -47,6 +47,7 @@ fn settings(facts: Facts<'_>) -> Settings {
     let entry = |node: &Node| NodeEntry {
         name: node.name.clone(),
         coordinator: node.role == Role::Coordinator,
+        without_vms: !node.runs_vms,
         addresses: operators::addresses(node),
         labels: node.labels.clone(),
     };
@@ -54,6 +55,7 @@ fn settings(facts: Facts<'_>) -> Settings {
         cluster: facts.config.name.clone(),
         node: facts.node.id,
         nodes: facts.config.nodes.values().map(|node| (node.id, entry(node))).collect(),
+        survive: facts.config.settings.survive,
         zookeeper: facts.zookeeper_servers(),
         accounts: Accounts::of(facts),
     }

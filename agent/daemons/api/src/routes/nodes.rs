@@ -38,6 +38,7 @@ pub(super) fn view(api: &Api, records: &Records, id: NodeId) -> Result<NodeView,
         drained: records.is_drained(id),
         cpus: hosting.map(|hosting| hosting.cpus),
         room: hosting.map(|hosting| hosting.room),
+        load: records.nodes.get(&id).map_or(0, |node| node.load),
         vms: vms.map(|vm| vm.name.clone()).collect(),
     })
 }

@@ -5,7 +5,8 @@ use std::future::pending;
 use std::time::Duration;
 
 use tokio::sync::watch::{self, Receiver, Sender};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
+use trilith_core::cluster::vms::placement::load::Load;
 use trilith_core::node::libvirt::Libvirt;
 use trilith_core::node::vms::orders::Vms;
 use trilith_core::types::names::VmId;
@@ -31,6 +32,9 @@ pub(super) struct Agent {
     vms: Receiver<Option<Details>>,
     /// The last report of the VMs. It stays true for VMs that run while libvirt does not answer.
     known: Option<BTreeMap<VmId, Seen>>,
+    load: Load,
+    /// The start of this program.
+    begin: Instant,
 }
 
 /// What the agent sees.
@@ -38,6 +42,8 @@ pub(super) struct State {
     /// `None`: libvirt does not answer.
     pub(super) hosting: Option<Hosting>,
     pub(super) vms: BTreeMap<VmId, Seen>,
+    /// The use of the node's CPUs in the last hour, in per cent.
+    pub(super) load: u8,
 }
 
 impl Agent {
@@ -48,7 +54,7 @@ impl Agent {
             tokio::spawn(follow(subject, sender));
             details
         });
-        Self { libvirt, vms, known: None }
+        Self { libvirt, vms, known: None, load: Load::default(), begin: Instant::now() }
     }
 
     /// The last state; `None`: the agent does not answer, or has not looked at the VMs yet.
@@ -58,7 +64,8 @@ impl Agent {
         let (hosting, vms) = (libvirt?.hosting, vms?.values.and_then(|values| values.vms));
         let hosting = hosting.filter(|_| vms.is_some());
         self.known = vms.or(self.known.take());
-        Some(State { hosting, vms: self.known.clone()? })
+        let load = host::ticks().map_or(0, |ticks| self.load.add(self.begin.elapsed(), ticks));
+        Some(State { hosting, vms: self.known.clone()?, load })
     }
 
     /// Waits until the state has changed since the last call of [`Self::state`]. Cancel-safe.

@@ -68,9 +68,10 @@ impl Node {
         host::write(ORDERS, &serde_json::to_string(&orders)?)?;
         host::write(operators::FILE, &serde_json::to_string(&revoked(cache))?)?;
         let reported = match (seen, self.names.get(&self.id).cloned()) {
-            (Some(State { hosting, vms }), Some(name)) => {
+            (Some(State { hosting, vms, load }), Some(name)) => {
                 let moving = moves::progress(&records.vms, &host::moves()?);
-                let report = NodeVms { format: format::NEWEST, name, boot, hosting, vms, moving };
+                let report =
+                    NodeVms { format: format::NEWEST, name, boot, hosting, load, vms, moving };
                 self.report(store, cache, &report).await?
             }
             _ => false,

@@ -81,5 +81,5 @@ async fn entry(
 /// The report of a node that has not reported yet.
 fn unseen(node: &NodeEntry) -> NodeVms {
     let (boot, vms, moving) = (String::new(), BTreeMap::new(), BTreeMap::new());
-    NodeVms { format: 0, name: node.name.clone(), boot, hosting: None, vms, moving }
+    NodeVms { format: 0, name: node.name.clone(), boot, hosting: None, load: 0, vms, moving }
 }

@@ -40,6 +40,7 @@ fn node(number: u16, boot: &str, state: Option<RunState>) -> (NodeId, NodeView) 
         name: format!("n{number}").try_into().unwrap(),
         boot: boot.into(),
         hosting: None,
+        load: 0,
         vms: state.into_iter().map(|state| (vm.clone(), Seen::new(3, state))).collect(),
         moving: BTreeMap::new(),
     };

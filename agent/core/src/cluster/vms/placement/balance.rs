@@ -58,7 +58,8 @@ fn better(
     };
     let is_better = match best.fit().cmp(&own.fit()) {
         Ordering::Less => true,
-        Ordering::Equal => best.room >= own.room + freed + 2 * takes(&vm.spec),
+        // The load follows a move only within an hour, so it is never the reason for one.
+        Ordering::Equal => !best.busy && best.room >= own.room + freed + 2 * takes(&vm.spec),
         Ordering::Greater => false,
     };
     is_better.then_some(best.node)

@@ -27,7 +27,7 @@ impl Cluster {
     pub(super) fn nodes(&self) -> BTreeMap<NodeId, Node<'_>> {
         let node = |(name, hosting)| {
             let (labels, hosting) = (&self.labels, Some(hosting));
-            Node { name, labels, hosting, drained: false }
+            Node { name, labels, hosting, drained: false, without_vms: false, load: 0 }
         };
         (1..).map(id).zip(self.names.iter().zip(&self.hostings).map(node)).collect()
     }
@@ -124,4 +124,15 @@ fn vms_that_belong_together_share_a_node_as_long_as_it_has_room() {
     spec.placement.together = Some("shop".into());
     let places = place(&spec, 4, &Cluster::new(&[6, 7]).nodes(), &BTreeMap::new()).unwrap();
     assert_eq!(places, [id(2), id(2), id(2), id(1)]);
+}
+
+#[test]
+fn busy_nodes_come_last_and_nodes_without_vms_get_none() {
+    let cluster = Cluster::new(&[9, 5, 9]);
+    let mut nodes = cluster.nodes();
+    nodes.get_mut(&id(1)).unwrap().load = load::BUSY;
+    nodes.get_mut(&id(3)).unwrap().without_vms = true;
+    let place = |count| place(&spec(2, false), count, &nodes, &BTreeMap::new());
+    assert_eq!(place(3), Ok(vec![id(2), id(2), id(1)]));
+    assert!(place(7).unwrap_err().to_string().ends_with("n3 runs no VMs"));
 }

@@ -6,7 +6,7 @@ use std::hash::Hash;
 
 use super::networks::Core;
 use super::reserve::reserve;
-use super::{Check, Told, addresses, disks, items, links, marks, some};
+use super::{Check, Told, addresses, disks, given_or, items, links, marks, some};
 use crate::config::cluster_file::given::{Given, Table};
 use crate::config::cluster_file::merge::{MergedNetwork, MergedNode};
 use crate::config::cluster_file::problem::error;
@@ -87,6 +87,7 @@ fn one(
         wipe,
         osds,
         reserve,
+        runs_vms: given_or(&node.runs_vms, true),
         labels: labels.collect(),
         links: links?,
         networks: networks?,

@@ -1,4 +1,4 @@
-//! Checks the settings of Ceph, Postgres, ZooKeeper, updates, logs and metrics, and adds their defaults.
+//! Checks the settings of VMs, Ceph, Postgres, ZooKeeper, updates, logs and metrics, and adds their defaults.
 
 use std::collections::BTreeSet;
 
@@ -27,6 +27,20 @@ const LEAST_BUFFERS: u64 = 128 << 10;
 /// The lowest port that a program without root rights can use (`net.ipv4.ip_unprivileged_port_start`). Postgres does
 /// not run as root.
 const FIRST_FREE_PORT: u16 = 1024;
+
+/// The number of nodes whose VMs must have room on the others.
+pub(super) fn survive(check: Check<'_>, file: &RawFile, nodes: &[MergedNode]) -> u8 {
+    let Some((count, spot)) = file.vms.get().and_then(|vms| vms.survive.at()) else { return 0 };
+    let hosts = nodes.iter().filter(|node| given_or(&node.runs_vms, true)).count();
+    if *count > 1 {
+        let reason = "this release reserves memory for at most one node";
+        check.tell(error(spot, reason).help("write `survive: 1`"));
+    } else if *count == 1 && hosts < 2 {
+        let reason = "this needs two nodes that run VMs";
+        check.tell(error(spot, reason).help("write `survive: 0`, or add a node"));
+    }
+    *count
+}
 
 /// The settings of Ceph.
 pub(super) fn ceph(check: Check<'_>, file: &RawFile, nodes: &[MergedNode]) -> Option<Ceph> {

@@ -42,6 +42,9 @@ pub(in crate::config::cluster_file) struct RawNode {
     /// CPUs and memory that VMs cannot use: `auto`, or numbers. Default: auto, which is what the OSDs and services of the
     /// node need.
     pub(in crate::config::cluster_file) reserve: Given<OrAuto<RawReserve>>,
+    /// Whether the node gets VMs. A node for storage or for the quorums alone has `false`. Default: true.
+    #[schemars(with = "YesOrNo")]
+    pub(in crate::config::cluster_file) runs_vms: Given<bool>,
     /// Labels of the node, such as its rack. `ceph.failure_domain` can name one. Default: none.
     pub(in crate::config::cluster_file) labels: Given<Table<LabelKey, LabelValue>>,
     /// Links of this node, or differences from the `links` of the cluster. Default: the links of the cluster.

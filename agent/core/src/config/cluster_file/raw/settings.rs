@@ -12,6 +12,17 @@ use crate::types::names::{
     TimeOfDay,
 };
 
+/// Placement of VMs.
+#[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[schemars(rename = "Vms")]
+pub(in crate::config::cluster_file) struct RawVms {
+    /// Number of nodes whose VMs must have room on the others: 0 or 1. With 1, a new or larger VM is refused if some node
+    /// could not be drained afterwards. Default: 0.
+    #[schemars(with = "Number", extend("maximum" = 1))]
+    pub(in crate::config::cluster_file) survive: Given<u8>,
+}
+
 /// Ceph: networks, copies of data and memory.
 #[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]

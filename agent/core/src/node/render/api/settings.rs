@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::node::render::records::Accounts;
 use crate::types::names::{ClusterName, LabelKey, LabelValue, NodeId, NodeName};
+use crate::types::vms::is_default;
 
 /// Name of the settings file, in JSON.
 pub const SETTINGS: &str = "settings.json";
@@ -21,6 +22,9 @@ pub struct Settings {
     pub node: NodeId,
     /// Every node of the cluster.
     pub nodes: BTreeMap<NodeId, NodeEntry>,
+    /// The number of nodes whose VMs must have room on the others.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub survive: u8,
     /// ZooKeeper's servers, `ADDRESS:PORT`.
     pub zookeeper: Vec<String>,
     /// The accounts for the records of VMs; `None`: the node's bundle is from an older release.
@@ -36,6 +40,9 @@ pub struct NodeEntry {
     pub name: NodeName,
     /// Whether it is a coordinator, which can change records.
     pub coordinator: bool,
+    /// Whether the cluster file keeps VMs off it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub without_vms: bool,
     /// The addresses of its API.
     pub addresses: Vec<IpAddr>,
     /// Its labels, for the placement of VMs.

@@ -60,7 +60,8 @@ fn earliest(entries: &str) -> Option<u64> {
         Some((entry.restarts.parse::<u32>().ok()?, entry.time.parse::<u64>().ok()?))
     });
     let mut later = u32::MAX;
-    let series = entries.take_while(|(restarts, _)| *restarts < mem::replace(&mut later, *restarts));
+    let series =
+        entries.take_while(|(restarts, _)| *restarts < mem::replace(&mut later, *restarts));
     series.last().map(|(_, time)| time / 1_000_000)
 }
 

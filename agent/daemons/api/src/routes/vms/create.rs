@@ -105,6 +105,7 @@ fn draft(
         ..Vm::new(id.clone(), name.clone(), request.spec.clone(), node)
     });
     let vms: Vec<Vm> = vms.collect();
+    places::keep_reserve(api, records, &vms)?;
     let images = request
         .spec
         .images()

@@ -1,6 +1,7 @@
 //! Changes of VMs that exist: another description, another name.
 
 use std::collections::BTreeMap;
+use std::slice;
 use std::time::Duration;
 
 use trilith_core::cluster::vms::api::ViewState;
@@ -71,7 +72,7 @@ pub(super) fn describe(
     }
     also.push(places::chosen(api, records));
     vm.spec = spec.clone();
-    Ok(())
+    places::keep_reserve(api, records, slice::from_ref(vm))
 }
 
 /// Refuses new hardware that a VM cannot get while it runs.

@@ -6,7 +6,6 @@ use trilith_core::cluster::vms::moves::requested;
 use trilith_core::cluster::vms::tasks::Goal;
 use trilith_core::cluster::vms::{Vm, placement};
 use trilith_core::types::names::{NodeId, NodeName};
-use trilith_core::types::vms::Power;
 
 use super::update;
 use crate::api::Api;
@@ -86,16 +85,20 @@ fn moved(api: &Api, records: &Records, vm: &Vm, to: Option<NodeId>) -> Result<Vm
     Ok(requested(vm, to, places::next(records)))
 }
 
-/// Refuses to start a VM that is off on a drained node.
+/// Refuses to start a VM that is off on a node that gets no VMs.
 pub(super) fn check_start(api: &Api, records: &Records, vm: &Vm) -> Result<(), Failure> {
-    let is_off = vm.place.start.is_none() && vm.power != Power::On;
-    let node = api.settings.nodes.get(&vm.place.node);
-    let Some(node) = node.filter(|_| is_off && records.is_drained(vm.place.node)) else {
+    let Some(node) = api.settings.nodes.get(&vm.place.node).filter(|_| vm.is_off()) else {
         return Ok(());
     };
-    let (vm, node) = (&vm.name, &node.name);
-    Err(Failure::conflict(format!(
-        "{vm} is on {node}, which is drained: `trilith vm move {vm}` gives it another node, and \
-         `trilith node {node} undrain` ends the drain"
-    )))
+    let (name, host) = (&vm.name, &node.name);
+    let advice = format!("`trilith vm move {name}` gives it another node");
+    if node.without_vms {
+        return Err(Failure::conflict(format!("{name} is on {host}, which runs no VMs: {advice}")));
+    }
+    if records.is_drained(vm.place.node) {
+        return Err(Failure::conflict(format!(
+            "{name} is on {host}, which is drained: {advice}, and `trilith node {host} undrain` ends the drain"
+        )));
+    }
+    Ok(())
 }

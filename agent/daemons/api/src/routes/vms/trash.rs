@@ -79,7 +79,9 @@ pub(crate) async fn restore(
         vm.spec.placement.nodes.retain(|node| api.node(node.as_str()).is_some());
         vm.place.node = edit::place(api, records, &vm, &vm.spec)?;
         let also = vec![edit::take_name(api, records, &vm)?, places::chosen(api, records)];
-        Ok(Draft { vms: vec![vm], also })
+        let vms = vec![vm];
+        places::keep_reserve(api, records, &vms)?;
+        Ok(Draft { vms, also })
     };
     call.change((&format!("restore {id}"), Goal::Off), draft).await?.one()
 }

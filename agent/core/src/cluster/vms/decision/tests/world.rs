@@ -256,7 +256,7 @@ impl World {
         let vms = details.values.and_then(|values| values.vms).unwrap();
         let (name, hosting) = (format!("n{id}").try_into().unwrap(), None);
         let moving = moves::progress(&self.vms, &node.drain);
-        node.report = Some(NodeVms { format: 2, name, boot, hosting, vms, moving });
+        node.report = Some(NodeVms { format: 2, name, boot, hosting, load: 0, vms, moving });
     }
 
     /// A rollout moves a VM.

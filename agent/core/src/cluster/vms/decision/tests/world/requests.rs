@@ -46,7 +46,17 @@ impl World {
         let labels = BTreeMap::new();
         let nodes = names.iter().map(|(id, name)| {
             let (hosting, drained) = (hostings.get(id), self.drained.contains(id));
-            (*id, placement::Node { name, labels: &labels, hosting, drained })
+            (
+                *id,
+                placement::Node {
+                    name,
+                    labels: &labels,
+                    hosting,
+                    drained,
+                    without_vms: false,
+                    load: 0,
+                },
+            )
         });
         let found = placement::moves::drain(node, &nodes.collect(), &self.vms);
         if found.stuck.is_empty() {
