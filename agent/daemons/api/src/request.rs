@@ -13,6 +13,9 @@ use crate::failure::Failure;
 /// The JSON in the body of a request.
 pub(crate) struct Strict<T>(pub(crate) T);
 
+/// Like [`Strict`], for a body that may be empty or `null`.
+pub(crate) struct Optional<T>(pub(crate) T);
+
 /// The parameters in the URL of a request.
 pub(crate) struct Params<T>(pub(crate) T);
 
@@ -32,10 +35,23 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Strict<T> {
     type Rejection = Failure;
 
     async fn from_request(request: Request, state: &S) -> Result<Self, Failure> {
-        let body = Bytes::from_request(request, state).await;
-        let body = body.map_err(|error| Failure::new(error.status(), error.body_text()))?;
-        parse(&body).map(Self).map_err(Failure::wrong)
+        parse(&body(request, state).await?).map(Self).map_err(Failure::wrong)
     }
+}
+
+impl<T: DeserializeOwned + Default, S: Send + Sync> FromRequest<S> for Optional<T> {
+    type Rejection = Failure;
+
+    async fn from_request(request: Request, state: &S) -> Result<Self, Failure> {
+        let body = body(request, state).await?;
+        let given = if body.trim_ascii().is_empty() { Ok(None) } else { parse(&body) };
+        Ok(Self(given.map_err(Failure::wrong)?.unwrap_or_default()))
+    }
+}
+
+async fn body(request: Request, state: &(impl Send + Sync)) -> Result<Bytes, Failure> {
+    let body = Bytes::from_request(request, state).await;
+    body.map_err(|error| Failure::new(error.status(), error.body_text()))
 }
 
 impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Params<T> {

@@ -4,12 +4,12 @@ use anyhow::Result;
 use clap::Args;
 use hyper::Method;
 use serde_json::json;
-use trilith_core::cluster::vms::api::{NodeView, VmList};
+use trilith_core::cluster::vms::api::{DrainNode, NodeView, VmList};
 use trilith_core::types::names::NodeName;
 
 use crate::exit::{self, Exit};
 use crate::remote::api::Api;
-use crate::remote::vm::moves::{finish, show_plan};
+use crate::remote::vm::moves::{OnFailure, finish, show_plan};
 
 /// Move all VMs to other nodes, and give the node no others.
 ///
@@ -19,6 +19,8 @@ use crate::remote::vm::moves::{finish, show_plan};
 /// drained until `undrain`, also after a restart.
 #[derive(Debug, Args)]
 pub(super) struct Options {
+    #[command(flatten)]
+    on_failure: OnFailure,
     /// Show the new node for each VM, and change nothing.
     #[arg(long)]
     plan: bool,
@@ -32,10 +34,11 @@ pub(super) struct Options {
 
 /// Drains a node.
 pub(super) fn drain(api: &mut Api, node: &NodeName, options: &Options) -> Result<Exit> {
-    let Options { plan, detach, json } = options;
+    let Options { on_failure, plan, detach, json } = options;
     let query = if *plan { "?plan=true" } else { "" };
     let path = format!("/v1/nodes/{node}/drain{query}");
-    let VmList { vms } = api.change(&Method::POST, &path, &json!({}))?;
+    let request = DrainNode { fallback: on_failure.fallback };
+    let VmList { vms } = api.change(&Method::POST, &path, &request)?;
     if *plan {
         show_plan(&vms, *json)?;
         return Ok(Exit::Ok);

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use clap::Args;
+use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use hyper::Method;
 use trilith_core::cluster::vms::api::{MoveVm, VmList, VmView};
+use trilith_core::cluster::vms::moves::Fallback;
 use trilith_core::types::names::{NodeName, VmId};
 
 use super::follow::{Goal, Outcome, follow};
@@ -20,7 +22,7 @@ use crate::remote::show::Output;
 /// Running VMs run on while they move, one after the other. A VM that is off
 /// starts on its new node the next time. While a node prepares its restart for
 /// an upgrade, only its VMs move, and this command waits. A VM that cannot be
-/// moved stays where it is; run the command again to try again.
+/// moved stays where it is, unless --fallback restarts it.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
@@ -28,9 +30,24 @@ pub(crate) struct Options {
     /// ID or name of the new node [default: the cluster chooses one for each VM]
     #[arg(long, value_name = "NODE")]
     to: Option<String>,
+    #[command(flatten)]
+    on_failure: OnFailure,
     /// Show the new node for each VM, as if it moved alone, and move nothing.
     #[arg(long)]
     plan: bool,
+}
+
+/// The option for VMs that cannot move while they run.
+#[derive(Debug, Args)]
+pub(in crate::remote) struct OnFailure {
+    /// What happens to a VM whose live migration fails: it runs on where it is,
+    /// or it shuts down and starts on the new node.
+    #[arg(long, default_value = "stay", value_parser = PossibleValuesParser::new(["stay", "restart"]).map(|word| fallback(&word)))]
+    pub(in crate::remote) fallback: Fallback,
+}
+
+fn fallback(word: &str) -> Fallback {
+    if word == "restart" { Fallback::Restart } else { Fallback::Stay }
 }
 
 /// Move running VMs to even out the nodes.
@@ -64,13 +81,14 @@ pub(super) fn run(options: &Options) -> Result<Exit> {
 
 impl Options {
     fn move_all(&self, api: &mut Api, vms: Vec<VmView>) -> Result<Exit> {
-        let Self { several: Several { detach, json, reach, .. }, to, plan } = self;
+        let Self { several: Several { detach, json, reach, .. }, to, on_failure, plan } = self;
         let to = to.as_ref().map(|given| nodes::find(api.config(), reach.file(), given));
         let to = match to.transpose() {
             Ok(node) => node.map(|node| node.name.clone()),
             Err(reason) => return Ok(exit::usage(&reason)),
         };
-        let (request, query) = (MoveVm { to }, if *plan { "?plan=true" } else { "" });
+        let request = MoveVm { to, fallback: on_failure.fallback };
+        let query = if *plan { "?plan=true" } else { "" };
         let (mut moving, mut refused) = (Vec::new(), Vec::new());
         for vm in vms {
             let path = format!("{}/move{query}", path(&vm.name));

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::Image;
+use super::moves::Fallback;
 pub use crate::config::operators::API_PORT as PORT;
 use crate::types::names::{ClusterName, INSTEAD, LabelKey, LabelValue, NodeId, NodeName};
 use crate::types::names::{SshKey, VmId, VmName};
@@ -124,6 +125,18 @@ pub struct MoveVm {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub to: Option<NodeName>,
+    /// What happens if the live migration fails.
+    #[serde(skip_serializing_if = "is_default")]
+    pub fallback: Fallback,
+}
+
+/// A request to drain a node.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct DrainNode {
+    /// What happens to a VM whose live migration fails.
+    #[serde(skip_serializing_if = "is_default")]
+    pub fallback: Fallback,
 }
 
 /// A list of VMs, sorted by name.

@@ -92,6 +92,13 @@ pub struct View {
     pub now: u64,
 }
 
+impl View {
+    /// Whether a node answers.
+    pub(super) fn is_alive(&self, node: NodeId) -> bool {
+        self.nodes.get(&node).is_some_and(|node| node.alive)
+    }
+}
+
 /// A node as the controller sees it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NodeView {

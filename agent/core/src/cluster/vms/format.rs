@@ -6,7 +6,7 @@
 //! | format | adds |
 //! |---|---|
 //! | 1 | |
-//! | 2 | Secure Boot, CD, boot order, limits, notes, VMs on one node, requests to running VMs, clones, the trash |
+//! | 2 | Secure Boot, CD, boot order, limits, notes, VMs on one node, requests to running VMs, clones, the trash, schedules of snapshots, fallbacks of moves |
 
 use std::collections::BTreeMap;
 
@@ -41,6 +41,7 @@ pub fn least(vm: &Vm) -> u16 {
         !is_default(limits),
         !notes.is_empty(),
         !is_default(&vm.control),
+        vm.moving.as_ref().is_some_and(|moving| !is_default(&moving.fallback)),
         vm.origin.is_some(),
         vm.kept_until.is_some(),
     ];

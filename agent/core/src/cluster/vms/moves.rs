@@ -5,7 +5,7 @@
 //! 2. The controller of the VM's node passes the request on to the drain program ([`of_node`]), which live-migrates one VM
 //!    after the other, and reports its progress ([`progress`]).
 //! 3. [`super::decision`] sees that the VM runs on another node, changes the record accordingly and removes the request. If
-//!    the move has failed, the VM stays, and its record has the reason.
+//!    the move has failed, the VM stays, and its record has the reason; or it restarts on the new node ([`Fallback`]).
 //!
 //! A rollout has priority: requested moves wait for it ([`permitted`]). If the rollout itself moves the VM, the request is
 //! over, wherever the VM is then.
@@ -18,13 +18,13 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::decision::View;
+use super::decision::{self, View};
 use super::format::NEWEST;
 use super::{Vm, Volumes};
 use crate::cluster::drain::{Move, Progress, State};
 use crate::cluster::rollout::NodeUpgrade;
 use crate::types::names::{NodeId, NodeName, VmId};
-use crate::types::vms::Power;
+use crate::types::vms::{Power, is_default};
 
 /// The request to move a VM.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -37,6 +37,20 @@ pub struct Moving {
     /// Why the VM could not be moved. The request is over then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed: Option<String>,
+    /// What happens if the live migration fails.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub fallback: Fallback,
+}
+
+/// What happens to a VM whose live migration fails.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Fallback {
+    /// It runs on where it is.
+    #[default]
+    Stay,
+    /// It shuts down, and starts on the new node.
+    Restart,
 }
 
 /// What people have requested of a node.
@@ -54,6 +68,15 @@ impl Vm {
         self.moving.as_ref().filter(|moving| moving.failed.is_none())
     }
 
+    /// The record with this fallback for its move, if it has one.
+    #[must_use]
+    pub fn with_fallback(mut self, fallback: Fallback) -> Self {
+        if let Some(moving) = &mut self.moving {
+            moving.fallback = fallback;
+        }
+        self
+    }
+
     /// The node on which the VM will be after its move.
     pub fn destination(&self) -> NodeId {
         self.open_move().map_or(self.place.node, |moving| moving.to)
@@ -67,7 +90,7 @@ pub fn requested(vm: &Vm, to: NodeId, number: u64) -> Vm {
     if next.place.start.is_none() {
         next.place.node = to;
     } else if next.place.node != to {
-        next.moving = Some(Moving { to, number, failed: None });
+        next.moving = Some(Moving { to, number, failed: None, fallback: Fallback::Stay });
     }
     next
 }
@@ -118,16 +141,23 @@ pub fn progress(vms: &BTreeMap<VmId, Vm>, state: &State) -> BTreeMap<VmId, Progr
     known.collect()
 }
 
-/// The record of a running VM with the reason why it could not be moved, if there is one.
+/// The record of a running VM after its move has failed, if it has.
 pub(super) fn followed(mut vm: Vm, view: &View) -> Vm {
     let report = view.nodes.get(&vm.place.node).and_then(|node| node.report.as_ref());
     let progress = report.and_then(|report| report.moving.get(&vm.id));
-    if let Some(moving) = vm.moving.as_mut().filter(|moving| moving.failed.is_none()) {
-        let progress = progress.filter(|progress| progress.number == moving.number);
-        moving.failed = progress.and_then(|progress| progress.failed.clone());
-        if !view.nodes.contains_key(&moving.to) {
-            moving.failed = Some("the cluster file does not have that node any more".into());
-        }
+    let Some(moving) = vm.moving.as_mut().filter(|moving| moving.failed.is_none()) else {
+        return vm;
+    };
+    let progress = progress.filter(|progress| progress.number == moving.number);
+    let failed = progress.and_then(|progress| progress.failed.clone());
+    if !view.nodes.contains_key(&moving.to) {
+        moving.failed = Some("the cluster file does not have that node any more".into());
+    } else if moving.fallback == Fallback::Stay || !view.is_alive(moving.to) {
+        // On a node that does not answer, the VM could not start either.
+        moving.failed = failed;
+    } else if failed.is_some() && vm.power == Power::On {
+        // The request stays, so that the VM gets its new node once it is off.
+        return decision::restarted(&vm);
     }
     vm
 }
@@ -136,7 +166,7 @@ pub(super) fn followed(mut vm: Vm, view: &View) -> Vm {
 pub(super) fn settle(vm: &mut Vm, view: &View) {
     let target = vm.open_move().map(|moving| moving.to);
     vm.moving = None;
-    if let Some(to) = target.filter(|to| view.nodes.get(to).is_some_and(|node| node.alive)) {
+    if let Some(to) = target.filter(|to| view.is_alive(*to)) {
         vm.place.node = to;
     }
 }

@@ -189,10 +189,9 @@ pub fn failed(vm: &Vm, reason: &str, now: u64) -> Vm {
 /// cut a VM off from its disks that does not let go of them for the moment.
 pub(super) fn next(vm: &Vm, view: &View) -> Option<Step> {
     let operation = vm.snapshot.as_ref().filter(|operation| operation.error.is_none())?;
-    let answers = view.nodes.get(&vm.place.node).is_some_and(|node| node.alive);
     let is_due = operation.action != Action::Rollback && vm.volumes == Volumes::Ready;
     let waits = view.now.abs_diff(operation.snapshot.created) < FREEZES && will_freeze(vm, view);
-    let can = answers || vm.place.start.is_none();
+    let can = view.is_alive(vm.place.node) || vm.place.start.is_none();
     (is_due && can && !waits).then(|| Step::Snapshot(vm.id.clone()))
 }
 

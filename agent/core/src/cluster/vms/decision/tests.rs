@@ -3,6 +3,7 @@
 use super::*;
 use crate::cluster::drain::Progress;
 use crate::cluster::vms::Origin;
+use crate::cluster::vms::moves::Fallback;
 use crate::cluster::vms::snapshots::{Action, Snapshot};
 use crate::types::vms::{Disk, Firmware, Seen, Spec};
 
@@ -216,6 +217,27 @@ fn a_requested_move_ends_on_the_new_node_or_with_the_reason_why_not() {
     let stays = written(&failed);
     assert_eq!((stays.place.node, stays.destination()), (id(1), id(1)));
     assert_eq!(stays.moving.unwrap().failed.as_deref(), Some("no route to host"));
+}
+
+#[test]
+fn after_a_failed_move_a_vm_with_this_fallback_restarts_on_the_new_node_if_that_answers() {
+    let vm = moves::requested(&started(Power::On), id(2), 7).with_fallback(Fallback::Restart);
+    let failed = |vm: &Vm, state, alive| {
+        let (first, mut own) = node(1, "boot1", Some(state));
+        let progress = Progress { number: 7, percent: 10, failed: Some("too slow".into()) };
+        own.report.as_mut().unwrap().moving.insert(vm.id.clone(), progress);
+        let (second, other) = node(2, "boot9", None);
+        written(&view(vm, [(first, own), (second, NodeView { alive, ..other })]))
+    };
+    let stays = failed(&vm, RunState::Running, false);
+    assert_eq!((stays.power, stays.destination()), (Power::On, id(1)));
+    let mut vm = failed(&vm, RunState::Running, true);
+    assert_eq!((vm.power, vm.destination(), vm.format), (Power::Off, id(2), 2));
+    for _ in 0..3 {
+        vm = failed(&vm, over(Ended::Shutdown), true);
+    }
+    assert_eq!((vm.place.node, vm.power, vm.moving), (id(2), Power::On, None));
+    assert_eq!(vm.place.start, Some(Start { boot: "boot9".into(), number: 4 }));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use axum::Json;
 use axum::response::Response;
-use trilith_core::cluster::vms::api::{NodeView, Problem, VmList};
+use trilith_core::cluster::vms::api::{DrainNode, NodeView, Problem, VmList};
 use trilith_core::cluster::vms::moves::requested;
 use trilith_core::cluster::vms::placement::moves::{self, Moves};
 use trilith_core::cluster::vms::tasks::Goal;
@@ -16,7 +16,7 @@ use crate::call::{Call, Draft};
 use crate::failure::Failure;
 use crate::places;
 use crate::records::Records;
-use crate::request::Path;
+use crate::request::{Optional, Path};
 
 /// Maximum of VMs in one transaction, which ZooKeeper limits to 1 MB.
 const MOST: usize = 400;
@@ -30,17 +30,23 @@ const MOST: usize = 400;
     params(
         ("name" = String, Path, description = "The name of the node."),
     ),
+    request_body = Option<DrainNode>,
     responses(
         (status = 200, description = "The VMs as they would move.", body = VmList),
         (status = 202, description = "The VMs that move.", body = VmList),
         (status = 409, description = "A VM cannot move.", body = Problem, content_type = "application/problem+json"),
     )
 )]
-pub(crate) async fn drain(call: Call, Path(name): Path<String>) -> Result<Response, Failure> {
+pub(crate) async fn drain(
+    call: Call,
+    Path(name): Path<String>,
+    Optional(DrainNode { fallback }): Optional<DrainNode>,
+) -> Result<Response, Failure> {
     let (api, node) = (&call.api, find(&call.api, &name)?);
     let draft = |records: &Records| {
         let also = vec![places::chosen(api, records), mark(api, records, node, true)];
-        Ok(Draft { vms: leaving(api, records, node)?, also })
+        let vms = leaving(api, records, node)?.into_iter().map(|vm| vm.with_fallback(fallback));
+        Ok(Draft { vms: vms.collect(), also })
     };
     Ok(call.change((&format!("drain {name}"), Goal::Moved), draft).await?.all())
 }

@@ -41,7 +41,7 @@ pub(crate) async fn to_node(
     let to = request.to.as_ref().map(|to| known(api, to)).transpose()?;
     let edit = |records: &Records, vm: &Vm| {
         Ok(Draft {
-            vms: vec![moved(api, records, vm, to)?],
+            vms: vec![moved(api, records, vm, to)?.with_fallback(request.fallback)],
             also: vec![places::chosen(api, records)],
         })
     };

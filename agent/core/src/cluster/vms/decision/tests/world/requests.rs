@@ -25,7 +25,9 @@ impl World {
     fn request(&mut self, vm: &VmId, to: NodeId) {
         self.requests += 1;
         let vm = self.vms.get_mut(vm).unwrap();
-        *vm = moves::requested(vm, to, self.requests);
+        let restarts = self.requests.is_multiple_of(3);
+        let fallback = if restarts { Fallback::Restart } else { Fallback::Stay };
+        *vm = moves::requested(vm, to, self.requests).with_fallback(fallback);
     }
 
     /// A person drains a node, which has no effect if a VM cannot move. One node always remains.
