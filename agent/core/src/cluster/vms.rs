@@ -81,6 +81,9 @@ pub struct Vm {
     /// The operation with a snapshot that is under way, or the last one if it has failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<snapshots::Operation>,
+    /// When the last scheduled snapshot was due, in seconds since 1970-01-01 UTC; 0: there was none.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub scheduled: u64,
     /// Why the last change could not be carried out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
@@ -127,6 +130,7 @@ impl Vm {
             creator: String::new(),
             moving: None,
             snapshot: None,
+            scheduled: 0,
             problem: None,
             history: decision::History::default(),
             control: Control::default(),

@@ -57,6 +57,9 @@ pub struct Spec {
     /// Limits of the disks.
     #[serde(default, skip_serializing_if = "is_default")]
     pub limits: Limits,
+    /// The schedule of its snapshots.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshots: Option<Schedule>,
     /// Text for people. Every role can read it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub notes: String,
@@ -77,14 +80,15 @@ impl Spec {
             iso: None,
             boot: Vec::new(),
             limits: Limits::default(),
+            snapshots: None,
             notes: String::new(),
         }
     }
 
     /// Whether both descriptions give the same definition for libvirt.
     pub fn has_hardware_of(&self, other: &Self) -> bool {
-        let Self { labels, placement, notes, .. } = other.clone();
-        Self { labels, placement, notes, ..self.clone() } == *other
+        let Self { labels, placement, snapshots, notes, .. } = other.clone();
+        Self { labels, placement, snapshots, notes, ..self.clone() } == *other
     }
 
     /// The images of the disks and of the CD.
@@ -116,6 +120,15 @@ pub struct Limits {
     pub iops: u32,
     /// Bytes read and written per second, for each disk.
     pub bandwidth: u64,
+}
+
+/// The schedule by which a running VM gets snapshots.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Schedule {
+    /// The time between two snapshots in seconds, at least 60.
+    pub every: u32,
+    /// The number of these snapshots that are kept, 1 to 100. Snapshots that people take are never deleted.
+    pub keep: u16,
 }
 
 fn one() -> u16 {

@@ -2,12 +2,18 @@
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, value_parser};
-use trilith_core::types::names::{BadValue, ByteSize, ImageName, LabelKey, LabelValue, NodeName};
-use trilith_core::types::vms::{Boot, Spec};
+use trilith_core::cluster::vms::snapshots::schedule;
+use trilith_core::types::names::{
+    BadValue, ByteSize, ImageName, LabelKey, LabelValue, NodeName, Period,
+};
+use trilith_core::types::vms::{Boot, Schedule, Spec};
 
 use super::label;
 use crate::cluster::nodes;
 use crate::remote::api::{Api, Reach};
+
+/// The number of snapshots that a schedule keeps without an option.
+const KEPT: u16 = 7;
 
 #[derive(Debug, Default, PartialEq, Args)]
 pub(crate) struct Settings {
@@ -29,6 +35,13 @@ pub(crate) struct Settings {
     /// Limit of data per second for each disk, such as 100MiB; 0 is no limit.
     #[arg(long, value_name = "SIZE", value_parser = bandwidth)]
     bandwidth_limit: Option<u64>,
+    /// Take a snapshot at this interval while the VM runs, such as 1h or 1d; 0
+    /// ends the schedule, and keeps its snapshots.
+    #[arg(long, value_name = "TIME", value_parser = interval)]
+    snapshot_every: Option<u32>,
+    /// Number of scheduled snapshots to keep [default for a new schedule: 7]
+    #[arg(long, value_name = "NUMBER", requires = "snapshot_every", value_parser = value_parser!(u16).range(1..=i64::from(schedule::MOST)))]
+    keep_snapshots: Option<u16>,
     /// ID or name of a node on which the VMs may run; may be repeated [default
     /// for new VMs: all nodes]
     #[arg(long, value_name = "NODE")]
@@ -66,6 +79,10 @@ impl Settings {
         if let Some(group) = &self.together {
             spec.placement.together = Some(group.clone()).filter(|group| !group.is_empty());
         }
+        if let Some(every) = self.snapshot_every {
+            let keep = self.keep_snapshots.or(spec.snapshots.map(|it| it.keep)).unwrap_or(KEPT);
+            spec.snapshots = (every > 0).then_some(Schedule { every, keep });
+        }
         if let Some(notes) = &self.notes {
             spec.notes.clone_from(notes);
         }
@@ -93,6 +110,17 @@ fn bandwidth(text: &str) -> Result<u64, String> {
     if text == "0" { Ok(0) } else { size(text.trim_end_matches("/s")).map(ByteSize::bytes) }
 }
 
+/// Parses the time between two snapshots on the command line, and returns its seconds.
+fn interval(text: &str) -> Result<u32, String> {
+    if text == "0" {
+        return Ok(0);
+    }
+    let period: Period = serde_json::from_value(text.into()).map_err(|error| error.to_string())?;
+    let seconds = u32::try_from(period.as_duration().as_secs()).ok();
+    let seconds = seconds.filter(|seconds| *seconds >= schedule::SHORTEST);
+    seconds.ok_or_else(|| "snapshots are at least a minute apart: write 1m".to_owned())
+}
+
 /// Parses a boot device on the command line.
 fn boot() -> impl TypedValueParser<Value = Boot> {
     let words = PossibleValuesParser::new(["disk", "cd"]);
@@ -108,5 +136,21 @@ mod tests {
         assert_eq!(size("4GiB").unwrap().bytes(), 4 << 30);
         assert!(size("4G").unwrap_err().ends_with("write 4GiB or 4GB"));
         assert_eq!(["0", "1MiB", "1MiB/s"].map(bandwidth), [Ok(0), Ok(1 << 20), Ok(1 << 20)]);
+    }
+
+    #[test]
+    fn a_changed_interval_keeps_the_number_of_snapshots() {
+        let mut spec = Spec::new(1, 1 << 30);
+        let mut set = |every: &str, keep_snapshots| {
+            let snapshot_every = Some(interval(every).unwrap());
+            Settings { snapshot_every, keep_snapshots, ..Settings::default() }
+                .apply(&mut spec, &[]);
+            spec.snapshots.map(|it| (it.every, it.keep))
+        };
+        assert_eq!(set("1h", None), Some((3600, 7)));
+        assert_eq!(set("1h", Some(24)), Some((3600, 24)));
+        assert_eq!(set("1d", None), Some((86400, 24)));
+        assert_eq!(set("0", None), None);
+        assert!(interval("59s").is_err() && interval("5").is_err());
     }
 }

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use trilith_core::cluster::vms::api::{MoveView, NodeView, VmView};
-use trilith_core::types::names::{LabelKey, LabelValue, NodeName, size};
-use trilith_core::types::vms::{Boot, Disk, Firmware, Limits, Spec};
+use trilith_core::types::names::{LabelKey, LabelValue, NodeName, Period, size};
+use trilith_core::types::vms::{Boot, Disk, Firmware, Limits, Schedule, Spec};
 
 use crate::remote::api::time;
 use crate::remote::show;
@@ -78,6 +78,7 @@ pub(crate) fn spec(spec: &Spec) -> Vec<(&'static str, String)> {
         ("firmware", firmware.to_owned()),
         ("boot order", joined(boot)),
         ("limits", limits(spec.limits)),
+        ("snapshots", joined(spec.snapshots.map(schedule))),
         ("only on", joined(&spec.placement.nodes)),
         ("node labels", labels(&spec.placement.labels)),
         ("spread group", joined(&spec.placement.spread)),
@@ -93,6 +94,10 @@ fn limits(Limits { iops, bandwidth }: Limits) -> String {
         (bandwidth > 0).then(|| format!("{}/s", size(bandwidth))),
     ];
     joined(limits.iter().flatten())
+}
+
+fn schedule(Schedule { every, keep }: Schedule) -> String {
+    format!("every {}, the last {keep} are kept", Period::seconds(every))
 }
 
 fn labels(labels: &BTreeMap<LabelKey, LabelValue>) -> String {

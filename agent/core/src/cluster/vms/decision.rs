@@ -5,7 +5,7 @@
 //! program has the VM's disks open. Then QEMU never runs twice for a VM. If a node does not answer, its VMs stay as they
 //! are: this release cannot fence a node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -117,8 +117,8 @@ pub enum Step {
     Ask(VmId),
     /// Replace the record.
     Write(Box<Vm>),
-    /// Carry out the operation with a snapshot ([`snapshots::commands`]), then replace the record by [`snapshots::done`],
-    /// or by [`snapshots::failed`].
+    /// Carry out the operation with a snapshot ([`snapshots::commands`]), then replace the record by [`snapshots::done`]
+    /// and [`snapshots::schedule::pruned`], or by [`snapshots::failed`].
     Snapshot(VmId),
     /// Remove all volumes of the VM, then its record and its name. If that fails, replace the record by [`failed`].
     Remove(VmId),
@@ -127,8 +127,16 @@ pub enum Step {
 /// The next steps, at most one for each VM. To be called again after each change, and every few seconds, because some
 /// steps depend on the time. Records of a newer release are left alone.
 pub fn next(view: &View) -> Vec<Step> {
-    let known = view.vms.values().filter(|vm| vm.format <= NEWEST);
-    known.filter_map(|vm| decide(vm, view).or_else(|| snapshots::next(vm, view))).collect()
+    let (mut steps, mut idle) = (Vec::new(), BTreeSet::new());
+    for vm in view.vms.values().filter(|vm| vm.format <= NEWEST) {
+        match decide(vm, view).or_else(|| snapshots::next(vm, view)) {
+            Some(step) => steps.push(step),
+            None => _ = idle.insert(&vm.id),
+        }
+    }
+    let scheduled = snapshots::schedule::begin(view, &idle).into_iter();
+    steps.extend(scheduled.map(|vm| Step::Write(Box::new(vm))));
+    steps
 }
 
 /// The orders for the agent of a node, for one boot of the node.

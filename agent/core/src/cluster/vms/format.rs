@@ -31,6 +31,7 @@ pub fn least(vm: &Vm) -> u16 {
         iso,
         boot,
         limits,
+        snapshots,
         notes,
     } = &vm.spec;
     let newer = [
@@ -39,6 +40,7 @@ pub fn least(vm: &Vm) -> u16 {
         iso.is_some(),
         !boot.is_empty(),
         !is_default(limits),
+        snapshots.is_some(),
         !notes.is_empty(),
         !is_default(&vm.control),
         vm.moving.as_ref().is_some_and(|moving| !is_default(&moving.fallback)),

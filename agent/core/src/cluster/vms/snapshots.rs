@@ -13,6 +13,8 @@ use super::{Vm, Volumes};
 use crate::types::names::SnapshotName;
 use crate::types::vms::{Firmware, volumes};
 
+pub mod schedule; // snapshots at regular times
+
 /// Seconds for which a snapshot waits until the guest agent has frozen the file systems.
 const FREEZES: u64 = 15;
 
@@ -143,7 +145,7 @@ pub fn begun(vm: &Vm, action: Action, snapshot: Snapshot) -> Vm {
     next
 }
 
-/// The commands for the operation in the record of a VM.
+/// The commands for the operation in the record of a VM. With a schedule, the last one is the [`question`].
 pub fn commands(vm: &Vm) -> Vec<Command> {
     let Some(Operation { action, snapshot, error: _ }) = &vm.snapshot else { return Vec::new() };
     let members = || {
@@ -160,7 +162,8 @@ pub fn commands(vm: &Vm) -> Vec<Command> {
         Action::Delete => GroupCommand::Drop { snapshot: label },
         Action::Rollback => GroupCommand::Rollback { snapshot: label, members: members() },
     };
-    vec![Command::Group { name: volumes::group(&vm.id), command }]
+    let list = (vm.spec.snapshots.is_some() && !vm.rolls_back()).then(|| question(vm));
+    [Command::Group { name: volumes::group(&vm.id), command }].into_iter().chain(list).collect()
 }
 
 /// The record after the operation was carried out. After a rollback, the volumes are prepared again, because a disk that

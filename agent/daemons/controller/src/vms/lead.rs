@@ -169,7 +169,7 @@ impl Lead {
                 warn!("{}: {reason}", job.vm.name);
                 None
             }
-            (_, Ok(_)) => return steps::completed(job, cache),
+            (_, Ok(answers)) => return steps::completed(job, &answers, cache),
             (_, Err(reason)) => return steps::failed(job, &reason, now()),
         };
         self.open.extend(open.map(|open| (job.vm.id.clone(), open)));

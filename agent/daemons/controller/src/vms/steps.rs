@@ -42,12 +42,15 @@ pub(super) fn sort(
 }
 
 /// The changes after a job for volumes has succeeded.
-pub(super) fn completed(job: &Job, cache: &Cache) -> Changes {
+pub(super) fn completed(job: &Job, answers: &[Value], cache: &Cache) -> Changes {
     let Job { task, vm, version } = job;
     match task {
         Task::Create => replace(&decision::created(vm), *version),
         Task::Count => Vec::new(),
-        Task::Snapshot => replace(&snapshots::done(vm), *version),
+        Task::Snapshot => {
+            let all = answers.last().map(snapshots::answer).unwrap_or_default();
+            replace(&snapshots::schedule::pruned(snapshots::done(vm), &all), *version)
+        }
         Task::Remove => {
             let mut changes = vec![Change::Delete { path: record(&vm.id), version: *version }];
             let path = format!("{TREE}/names/{}", vm.name);

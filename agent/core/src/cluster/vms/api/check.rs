@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{CreateVms, Fault};
 use crate::cluster::vms::Image;
+use crate::cluster::vms::snapshots::schedule;
 use crate::types::names::{ImageName, NodeName, VmName, size};
-use crate::types::vms::{Disk, Firmware, LEAST_MEMORY, Spec, UPSTREAM};
+use crate::types::vms::{Disk, Firmware, LEAST_MEMORY, Schedule, Spec, UPSTREAM};
 
 /// Maximum of VMs in one request: their records are written in one transaction, which ZooKeeper limits to 1 MB.
 pub const MOST: usize = 200;
@@ -140,6 +141,21 @@ fn settings(spec: &Spec, known: Known<'_>) -> Vec<Fault> {
     broken.chain(missing.map(|image| Fault::new("/spec/iso", no_image(image)))).collect()
 }
 
+/// The wrong value in the schedule of snapshots.
+fn snapshots(spec: &Spec) -> Option<Fault> {
+    let Schedule { every, keep } = spec.snapshots?;
+    let (field, reason) = if spec.disks.is_empty() {
+        ("", "a VM without disks has no snapshots".to_owned())
+    } else if every < schedule::SHORTEST {
+        ("/every", format!("snapshots are at least {} seconds apart", schedule::SHORTEST))
+    } else if !(1..=schedule::MOST).contains(&keep) {
+        ("/keep", format!("a schedule keeps 1 to {} snapshots", schedule::MOST))
+    } else {
+        return None;
+    };
+    Some(Fault::new(format!("/spec/snapshots{field}"), reason))
+}
+
 fn no_image(image: &ImageName) -> String {
     format!("there is no image {image}: add it with `trilith image add`")
 }
@@ -151,6 +167,7 @@ fn is_disk_size(bytes: u64) -> bool {
 /// The wrong values in a description whose first disks exist already.
 fn spec(spec: &Spec, present: usize, known: Known<'_>) -> Vec<Fault> {
     let mut faults = settings(spec, known);
+    faults.extend(snapshots(spec));
     let mut wrong = |pointer: String, reason: String| faults.push(Fault::new(pointer, reason));
     if spec.cpus == 0 {
         wrong("/spec/cpus".into(), "a VM has at least one CPU".into());

@@ -6,6 +6,7 @@ use ring::digest::{SHA256, digest};
 
 use super::{MoveView, ViewState, VmView};
 use crate::cluster::vms::moves::Moving;
+use crate::cluster::vms::snapshots::schedule;
 use crate::cluster::vms::{NodeVms, Vm, Volumes};
 use crate::types::names::{NodeId, NodeName, VmId, hex};
 use crate::types::vms::live::Live;
@@ -64,7 +65,9 @@ impl VmView {
             moving: moving(record, nodes),
             created: record.created,
             creator: record.creator.clone(),
-            problem: problem(record, seen, (node, nodes)).or_else(|| refused_change(record, nodes)),
+            problem: problem(record, seen, (node, nodes))
+                .or_else(|| refused_change(record, nodes))
+                .or_else(|| schedule::problem(record)),
             addresses: live.map(|live| live.addresses.clone()).unwrap_or_default(),
             changing: runs && done != record.control,
             needs_restart: refused_change(record, nodes).is_some(),

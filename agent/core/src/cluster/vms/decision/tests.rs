@@ -26,7 +26,7 @@ pub(crate) fn vm(power: Power) -> Vm {
 }
 
 /// The same VM after its permission for start 3 on node 1.
-fn started(power: Power) -> Vm {
+pub(crate) fn started(power: Power) -> Vm {
     let mut vm = vm(power);
     let start = Some(Start { boot: "boot1".into(), number: 3 });
     vm.place = Place { node: id(1), start, starts: 3 };
@@ -34,7 +34,7 @@ fn started(power: Power) -> Vm {
 }
 
 /// A node that answers, in this boot, and the state of the VM's third start there.
-fn node(number: u16, boot: &str, state: Option<RunState>) -> (NodeId, NodeView) {
+pub(crate) fn node(number: u16, boot: &str, state: Option<RunState>) -> (NodeId, NodeView) {
     let vm = VmId::try_from(ID.to_owned()).unwrap();
     let report = NodeVms {
         format: 2,
@@ -53,7 +53,7 @@ fn over(why: Ended) -> RunState {
 }
 
 /// The state of one VM at the time 1000. No program has its volumes open.
-fn view(vm: &Vm, nodes: impl IntoIterator<Item = (NodeId, NodeView)>) -> View {
+pub(crate) fn view(vm: &Vm, nodes: impl IntoIterator<Item = (NodeId, NodeView)>) -> View {
     View {
         vms: [(vm.id.clone(), vm.clone())].into(),
         nodes: nodes.into_iter().collect(),
