@@ -8,7 +8,7 @@ use crate::cluster::{self, config};
 use crate::exit::{self, Exit};
 use crate::media::{netboot, usb};
 use crate::release::{self, keys};
-use crate::remote::{apply, discover, image, node, operator, rehearse, status};
+use crate::remote::{apply, discover, image, node, operator, pool, rehearse, status};
 use crate::remote::{task, template, token, upgrade, vm};
 use crate::{build, completions, old_names};
 
@@ -40,6 +40,8 @@ enum Command {
     Vm(vm::Command),
     #[command(subcommand)]
     Template(template::Command),
+    #[command(subcommand)]
+    Pool(pool::Command),
     #[command(subcommand)]
     Task(task::Command),
     #[command(subcommand)]
@@ -92,6 +94,7 @@ pub(crate) fn run(args: Args) -> anyhow::Result<Exit> {
         Command::Node(options) => node::run(&options),
         Command::Netboot(options) => netboot::run(&options),
         Command::Operator(command) => operator::run(&command),
+        Command::Pool(command) => pool::run(&command),
         Command::Rehearse(options) => rehearse::run(&options),
         Command::Release(options) => release::run(&options),
         Command::Status(options) => status::run(&options),

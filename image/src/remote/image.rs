@@ -12,6 +12,7 @@ use trilith_core::node::diagnosis::table;
 use trilith_core::types::names::{BadValue, ImageName, size};
 
 use super::api::{Api, Reach, time};
+use super::pool;
 use super::show::{Output, print};
 use crate::exit::{self, Exit};
 use crate::progress::Progress;
@@ -101,6 +102,7 @@ fn add(api: &mut Api, options: &AddOptions) -> Result<Exit> {
         exit::note(&format!("there is an image {name} already: choose another name or delete it"));
         return Ok(Exit::Failed);
     }
+    pool::warn(api);
     let progress = Progress::start();
     let source = Source::open(from, checksum, progress).with_context(|| from.clone())?;
     let digest = format!("sha-256={}", BASE64_STANDARD.encode(source.sha256()));

@@ -22,6 +22,7 @@ pub mod format; // records that older releases cannot handle
 pub mod image_file; // the format of an uploaded disk image
 pub mod moves; // requests to move VMs, and drained nodes
 pub mod placement; // the node for each VM
+pub mod pools; // the space in Ceph
 pub mod seed; // the files with which cloud-init sets up a VM
 pub mod snapshots; // snapshots of VMs
 pub mod storage; // commands to the program that changes volumes

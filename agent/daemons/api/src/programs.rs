@@ -1,4 +1,5 @@
-//! Starts programs: `trilith-rbd`, which changes volumes in Ceph, and `qemu-img`, which reads the formats of images.
+//! Starts programs: `trilith-rbd`, which changes volumes in Ceph, `trilith-rados`, which asks its monitors, and
+//! `qemu-img`, which reads the formats of images.
 
 use std::io;
 use std::process::Stdio;
@@ -17,6 +18,10 @@ use trilith_core::node::ceph::pools::answer::Reply;
 pub(crate) const USER: &str = "libvirt";
 /// QEMU's program for images.
 const QEMU_IMG: &str = "/usr/bin/qemu-img";
+/// The program that asks the monitors.
+const RADOS: &str = "/usr/lib/trilith/trilith-rados";
+/// Time limit of a question to the monitors.
+const MONITORS: Duration = Duration::from_secs(10);
 /// Time limit of one command for a volume. Without a quorum of monitors, librados would wait for ever.
 const LIMIT: Duration = Duration::from_mins(2);
 /// Maximum length of an error message, in bytes.
@@ -31,9 +36,9 @@ pub(crate) enum ProgramError {
     Talk { program: &'static str, source: io::Error },
     #[error("{program} failed: {said}")]
     Failed { program: &'static str, said: String },
-    #[error("Ceph does not answer within {} s", LIMIT.as_secs())]
-    Late,
-    #[error("cannot parse the answer of {PROGRAM}: {0}")]
+    #[error("Ceph does not answer within {} s", .0.as_secs())]
+    Late(Duration),
+    #[error("cannot parse the answer of Ceph: {0}")]
     Form(#[from] serde_json::Error),
     #[error("Ceph refuses: {0}")]
     Refused(String),
@@ -104,11 +109,20 @@ pub(crate) async fn volumes(commands: &[Command]) -> Result<Vec<Value>, ProgramE
         let said = "it has ended before it had carried out all commands".to_owned();
         return Err(ProgramError::Failed { program: PROGRAM, said });
     }
-    let answer = |reply| match reply {
+    answers.into_iter().map(answer).collect()
+}
+
+fn answer(reply: Reply) -> Result<Value, ProgramError> {
+    match reply {
         Reply::Answer(answer) => Ok(answer),
         Reply::Refusal(reason) => Err(ProgramError::Refused(reason)),
-    };
-    answers.into_iter().map(answer).collect()
+    }
+}
+
+/// Sends a command in JSON to the monitors, and returns their answer.
+pub(crate) async fn monitors(command: &str) -> Result<Value, ProgramError> {
+    let text = timeout(MONITORS, output(RADOS, &[USER, command])).await;
+    answer(serde_json::from_str(&text.map_err(|_| ProgramError::Late(MONITORS))??)?)
 }
 
 /// Writes the commands, and closes the input of the program.
@@ -130,7 +144,7 @@ async fn receive(count: usize, output: ChildStdout) -> Result<Vec<Reply>, Progra
     while answers.len() < count {
         let mut line = String::new();
         let read = timeout(LIMIT, output.read_line(&mut line)).await;
-        let read = read.map_err(|_| ProgramError::Late)?;
+        let read = read.map_err(|_| ProgramError::Late(LIMIT))?;
         if read.map_err(|source| ProgramError::Talk { program: PROGRAM, source })? == 0 {
             break;
         }
@@ -172,12 +186,17 @@ impl Import {
 
 /// Runs `qemu-img` and returns its output.
 pub(crate) async fn qemu_img(arguments: &[&str]) -> Result<String, ProgramError> {
-    let mut running = Running::start(QEMU_IMG, arguments, Stdio::piped())?;
+    output(QEMU_IMG, arguments).await
+}
+
+/// Runs a program without input, and returns its output.
+async fn output(program: &'static str, arguments: &[&str]) -> Result<String, ProgramError> {
+    let mut running = Running::start(program, arguments, Stdio::piped())?;
     drop(running.child.stdin.take());
     let mut text = String::new();
     if let Some(mut output) = running.child.stdout.take() {
         let read = output.read_to_string(&mut text).await;
-        read.map_err(|source| ProgramError::Talk { program: QEMU_IMG, source })?;
+        read.map_err(|source| ProgramError::Talk { program, source })?;
     }
     running.end().await?;
     Ok(text)

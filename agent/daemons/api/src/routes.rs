@@ -23,6 +23,7 @@ pub(crate) mod events; // the stream of all changes
 mod images; // images
 mod nodes; // nodes with their capacity, and their drain
 mod operators; // people whose certificates are revoked
+mod pools; // the space in Ceph
 mod tasks; // changes with their progress
 mod templates; // saved options for new VMs
 #[cfg(test)]
@@ -71,6 +72,7 @@ fn documented() -> OpenApiRouter<Shared> {
         .routes(routes!(vms::snapshots::roll_back))
         .routes(routes!(images::list))
         .routes(routes!(images::get, images::upload::put, images::delete))
+        .routes(routes!(pools::list))
         .routes(routes!(nodes::list))
         .routes(routes!(nodes::drain::drain))
         .routes(routes!(nodes::drain::undrain))

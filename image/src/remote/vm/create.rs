@@ -17,6 +17,7 @@ use super::settings::Settings;
 use super::{VMS, end, names, one, path, print};
 use crate::exit::{self, Exit};
 use crate::remote::api::{Api, Reach};
+use crate::remote::pool;
 
 /// Create VMs from an image, and wait until they run.
 ///
@@ -127,6 +128,7 @@ impl New {
     }
 
     fn send(&self, api: &mut Api, request: &CreateVms) -> Result<Exit> {
+        pool::warn(api);
         let path = format!("{VMS}{}", if self.plan { "?plan=true" } else { "" });
         let VmList { vms } = api.change(&Method::POST, &path, request)?;
         if self.plan || self.detach {

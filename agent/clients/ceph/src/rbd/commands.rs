@@ -122,6 +122,7 @@ fn reason(error: &io::Error) -> String {
         ErrorKind::NotFound => "it does not exist".to_owned(),
         ErrorKind::ResourceBusy => "a VM or another program has it open".to_owned(),
         ErrorKind::DirectoryNotEmpty => "it has snapshots".to_owned(),
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => "the pool is full".to_owned(),
         _ => error.to_string(),
     }
 }

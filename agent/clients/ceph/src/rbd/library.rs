@@ -36,6 +36,11 @@ pub(super) struct GroupSnapshot {
     pub(super) state: c_int,
 }
 
+#[link(name = "rados")]
+unsafe extern "C" {
+    pub(super) fn rados_set_pool_full_try(pool: rados_ioctx_t);
+}
+
 #[link(name = "rbd")]
 unsafe extern "C" {
     pub(super) fn rbd_list2(

@@ -58,6 +58,10 @@ impl Pool {
         let context = cluster
             .get_rados_ioctx(POOL)
             .map_err(|error| format!("cannot open the pool {POOL}: {error}"))?;
+        // Without this, every change waits while the pool is full, also a removal. With it, only changes that need more
+        // space fail.
+        // SAFETY: the context is open.
+        unsafe { library::rados_set_pool_full_try(*context.inner()) };
         Ok(Self { context, _cluster: cluster })
     }
 

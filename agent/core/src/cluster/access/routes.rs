@@ -46,6 +46,7 @@ pub const ROUTES: &[(&str, &str, Option<Role>)] = &[
     ("GET", "/v1/images/{name}", Some(Role::Viewer)),
     ("PUT", "/v1/images/{name}", Some(Role::Admin)),
     ("DELETE", "/v1/images/{name}", Some(Role::Admin)),
+    ("GET", "/v1/pools", Some(Role::Viewer)),
     ("GET", "/v1/tokens", Some(Role::Viewer)),
     ("POST", "/v1/tokens", Some(Role::Owner)),
     ("DELETE", "/v1/tokens/{name}", Some(Role::Owner)),

@@ -1,0 +1,137 @@
+//! The space in Ceph's pools for VMs.
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use utoipa::ToSchema;
+
+use super::Vm;
+use crate::types::names::size;
+use crate::types::vms::volumes::POOL;
+
+/// The command with which the monitors report the space of all pools.
+pub const QUESTION: &str = r#"{"prefix": "df", "detail": "detail", "format": "json"}"#;
+
+/// The used part in per cent from which people are warned: before Ceph does so at 85 % of the fullest OSD.
+const NEARLY_FULL: u8 = 75;
+
+/// A pool with its space. All sizes are in bytes, and count each block once, however many copies it has.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Pool {
+    /// Its name.
+    pub name: String,
+    /// The size of its data, with snapshots and images.
+    pub used: u64,
+    /// The size of the data that can still be written, until the first OSD is full or the pool's quota is reached.
+    pub free: u64,
+    /// The size of all disks of VMs in it, also of those in the trash. Only written blocks take space.
+    pub promised: u64,
+}
+
+/// A list of pools, sorted by name.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PoolList {
+    /// The pools.
+    pub pools: Vec<Pool>,
+}
+
+#[derive(Deserialize)]
+struct Answer {
+    pools: Vec<Entry>,
+}
+
+#[derive(Deserialize)]
+struct Entry {
+    name: String,
+    stats: Stats,
+}
+
+#[derive(Deserialize)]
+struct Stats {
+    stored: u64,
+    max_avail: u64,
+    /// 0: there is no quota.
+    #[serde(default)]
+    quota_bytes: u64,
+}
+
+impl PoolList {
+    /// Reads the answer to [`QUESTION`]. Ceph's own pools, whose names begin with a dot, are left out.
+    ///
+    /// # Errors
+    /// The answer has another form.
+    pub fn read<'a>(answer: Value, vms: impl Iterator<Item = &'a Vm>) -> serde_json::Result<Self> {
+        let disks = vms.flat_map(|vm| &vm.spec.disks);
+        let promised = disks.fold(0, |sum: u64, disk| sum.saturating_add(disk.size));
+        let pool = |Entry { name, stats: Stats { stored, max_avail, quota_bytes } }| {
+            let limit =
+                if quota_bytes == 0 { u64::MAX } else { quota_bytes.saturating_sub(stored) };
+            let promised = if name == POOL { promised } else { 0 };
+            Pool { name, used: stored, free: max_avail.min(limit), promised }
+        };
+        let entries = serde_json::from_value::<Answer>(answer)?.pools.into_iter();
+        let mut pools: Vec<Pool> =
+            entries.filter(|it| !it.name.starts_with('.')).map(pool).collect();
+        pools.sort_by(|one, other| one.name.cmp(&other.name));
+        Ok(Self { pools })
+    }
+}
+
+impl Pool {
+    /// The used part in per cent; 100 for a pool without any space.
+    pub fn percent(&self) -> u8 {
+        let (used, free) = (u128::from(self.used), u128::from(self.free));
+        let percent = (used * 100).checked_div(used + free);
+        percent.and_then(|percent| percent.try_into().ok()).unwrap_or(100)
+    }
+
+    /// The warning for people if it is full or nearly full.
+    pub fn warning(&self) -> Option<String> {
+        let (name, percent) = (&self.name, self.percent());
+        let advice = "add disks, or delete VMs (also in `trilith vm trash`), snapshots and images";
+        match self.free {
+            0 => Some(format!("the pool {name} is full, and VMs cannot write: {advice}")),
+            free if percent >= NEARLY_FULL => Some(format!(
+                "the pool {name} is {percent} % full, and VMs cannot write after {} more: {advice}",
+                size(free)
+            )),
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::cluster::vms::decision::tests::vm;
+    use crate::types::vms::Power;
+
+    fn pool(stored: u64, max_avail: u64, quota_bytes: u64) -> Pool {
+        let stats = json!({"stored": stored, "max_avail": max_avail, "quota_bytes": quota_bytes});
+        let pools = json!([{"name": ".mgr", "stats": stats}, {"name": "machines", "stats": stats}]);
+        let vms = [vm(Power::On), vm(Power::Off)];
+        let mut list = PoolList::read(json!({"pools": pools}), vms.iter()).unwrap();
+        assert_eq!(list.pools.len(), 1);
+        list.pools.remove(0)
+    }
+
+    #[test]
+    fn free_space_ends_at_the_fullest_osd_or_at_the_quota() {
+        let plain = pool(10, 90, 0);
+        assert_eq!((plain.free, plain.percent(), plain.promised), (90, 10, 2 << 30));
+        assert_eq!([pool(10, 90, 30).free, pool(10, 90, 5).free, pool(10, 9, 30).free], [20, 0, 9]);
+    }
+
+    #[test]
+    fn people_are_warned_before_a_pool_is_full() {
+        assert_eq!(pool(74, 26, 0).warning(), None);
+        assert!(
+            pool(3 << 30, 1 << 30, 0)
+                .warning()
+                .unwrap()
+                .contains("75 % full, and VMs cannot write after 1.0 GiB")
+        );
+        assert!(pool(0, 0, 0).warning().unwrap().contains("is full"));
+    }
+}
