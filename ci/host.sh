@@ -116,4 +116,5 @@ old_image() {
 build_packages=(build-essential ca-certificates git librados-dev librbd-dev libvirt-dev pkg-config)
 # shellcheck disable=SC2034
 # Packages for VMs and network namespaces in tests: the tools tree, and programs that run outside of it.
-lab_packages=(mmdebstrap bubblewrap curl dnsmasq-base fdisk iproute2 iputils-ping ipxe libfaketime nftables openssh-client)
+lab_packages=(mmdebstrap bubblewrap curl dnsmasq-base fdisk iproute2 iputils-ping ipxe libfaketime nftables openssh-client
+    qemu-utils)

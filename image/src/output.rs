@@ -1,6 +1,7 @@
 //! Writes files for the operator: completely or not at all, and never over a file of another kind.
 
 mod kind; // recognises the kind of a file
+pub(crate) mod large; // files that are too large for the memory
 
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, ErrorKind, Read as _, Write as _};
@@ -141,6 +142,15 @@ fn beside(path: &Path, content: &[u8], readers: Readers) -> Result<NamedTempFile
     Ok(new)
 }
 
+/// Gives a temporary file a name that no other file has.
+fn place(new: NamedTempFile, path: &Path) -> io::Result<()> {
+    // Some file systems can neither rename without overwriting nor create hard links.
+    let placed = new
+        .persist_noclobber(path)
+        .or_else(|failed| if path.exists() { Err(failed) } else { failed.file.persist(path) });
+    placed.map(drop).map_err(|failed| failed.error)
+}
+
 /// Makes the name of a new file durable. Some file systems cannot do this, and the file is complete without it.
 fn sync_folder(path: &Path) {
     let _durable = File::open(folder(path)).and_then(|folder| folder.sync_all());
@@ -182,11 +192,7 @@ impl NewFiles {
 
     fn create(&mut self, path: &Path, content: &[u8], readers: Readers) -> Result<()> {
         let file = followed(path)?;
-        let placed = beside(&file, content, readers)?.persist_noclobber(&file);
-        // Some file systems can neither rename without overwriting nor create hard links.
-        let placed = placed
-            .or_else(|failed| if file.exists() { Err(failed) } else { failed.file.persist(&file) });
-        placed.map_err(|failed| failed.error)?;
+        place(beside(&file, content, readers)?, &file)?;
         sync_folder(&file);
         self.made.push(file);
         Ok(())

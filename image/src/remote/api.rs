@@ -240,6 +240,13 @@ impl Api {
         read(&self.whole(answer)?)
     }
 
+    /// Sends a GET request for a file, and returns the body of the answer. It works only within [`Api::block_on`].
+    pub(crate) fn download(&mut self, path: &str) -> Result<Incoming> {
+        let request =
+            |host: &str| Ok(Request::get(path).header(HOST, host).body(Full::<Bytes>::default())?);
+        Ok(self.request(ANSWER, request)?.into_body())
+    }
+
     /// Changes the protocol of a connection, and returns the connection. It works only within [`Api::block_on`].
     pub(crate) fn upgrade(
         &mut self,

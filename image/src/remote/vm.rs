@@ -3,6 +3,7 @@
 mod console; // the serial console
 mod create; // new VMs
 pub(super) mod description; // options for new VMs
+mod export; // disks as files
 mod follow; // waits for states
 pub(super) mod moves; // moves to other nodes
 mod names; // names on the command line
@@ -76,6 +77,7 @@ pub(crate) enum Command {
     Snapshots(ShowOptions),
     Rollback(snapshots::RollbackOptions),
     DeleteSnapshot(snapshots::DeleteOptions),
+    Export(export::Options),
     Delete(trash::DeleteOptions),
     /// List the deleted VMs that can be restored.
     Trash(Output),
@@ -163,6 +165,7 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
         Command::Snapshots(options) => snapshots::list(options),
         Command::Rollback(options) => snapshots::roll_back(options),
         Command::DeleteSnapshot(options) => snapshots::delete(options),
+        Command::Export(options) => export::run(options),
         Command::Delete(options) => trash::delete(options),
         Command::Trash(output) => trash::list(output),
         Command::Undelete(options) => trash::undelete(options),

@@ -19,6 +19,7 @@ use trilith_core::node::render::api::settings::{NodeEntry, Settings};
 use trilith_core::node::render::records::{Accounts, WRITER};
 use trilith_core::types::names::{ImageName, NodeId, NodeName};
 use trilith_zookeeper::{Access, Change, Versioned, data};
+use uuid::Uuid;
 
 use crate::claims::Claims;
 use crate::failure::Failure;
@@ -28,6 +29,8 @@ use crate::records::{Handle, Records};
 const CONSOLES: usize = 64;
 /// Maximum of images that a node adds at the same time. Each takes memory and the bandwidth of the storage.
 const UPLOADS: usize = 2;
+/// Maximum of disks that a node sends at the same time.
+const EXPORTS: usize = 2;
 
 /// The shared data.
 pub(crate) struct Api {
@@ -41,6 +44,8 @@ pub(crate) struct Api {
     pub(crate) consoles: Claims<String>,
     /// The images that are being added.
     pub(crate) uploads: Claims<ImageName>,
+    /// The disks that are being sent, each by a random ID.
+    pub(crate) exports: Claims<Uuid>,
     names: BTreeMap<NodeId, NodeName>,
 }
 
@@ -58,6 +63,7 @@ impl Api {
             events: watch::Sender::default(),
             consoles,
             uploads,
+            exports: Claims::new(EXPORTS),
             names,
         })
     }

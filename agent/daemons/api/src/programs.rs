@@ -184,6 +184,35 @@ impl Import {
     }
 }
 
+/// Reads the content of a volume.
+pub(crate) struct Export {
+    running: Running,
+}
+
+impl Export {
+    /// The most bytes in one piece.
+    const PIECE: usize = 64 << 10;
+
+    /// Begins to read a volume.
+    pub(crate) fn start(volume: &str) -> Result<Self, ProgramError> {
+        Ok(Self { running: Running::start(PROGRAM, &[USER, "export", volume], Stdio::piped())? })
+    }
+
+    /// Reads the next bytes; `None` at the end.
+    pub(crate) async fn next(mut self) -> Result<Option<(Bytes, Self)>, ProgramError> {
+        let mut piece = Vec::with_capacity(Self::PIECE);
+        if let Some(output) = &mut self.running.child.stdout {
+            let read = timeout(LIMIT, output.read_buf(&mut piece)).await;
+            let read = read.map_err(|_| ProgramError::Late(LIMIT))?;
+            read.map_err(|source| ProgramError::Talk { program: PROGRAM, source })?;
+        }
+        if piece.is_empty() {
+            return self.running.end().await.map(|()| None);
+        }
+        Ok(Some((piece.into(), self)))
+    }
+}
+
 /// Runs `qemu-img` and returns its output.
 pub(crate) async fn qemu_img(arguments: &[&str]) -> Result<String, ProgramError> {
     output(QEMU_IMG, arguments).await

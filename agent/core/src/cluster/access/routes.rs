@@ -35,6 +35,7 @@ pub const ROUTES: &[(&str, &str, Option<Role>)] = &[
     // A console can lead to root rights in a VM.
     ("GET", "/v1/vms/{name}/console", Some(Role::User)),
     ("GET", "/v1/vms/{name}/screen", Some(Role::User)),
+    ("GET", "/v1/vms/{name}/disks/{number}", Some(Role::Admin)),
     ("GET", "/v1/trash", Some(Role::Viewer)),
     ("POST", "/v1/trash/{id}/restore", Some(Role::Admin)),
     ("DELETE", "/v1/trash/{id}", Some(Role::Admin)),
@@ -85,10 +86,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn viewers_read_everything_and_change_nothing() {
+    fn viewers_read_everything_outside_of_vms_and_change_nothing() {
         for (method, path, least) in ROUTES {
-            let reads =
-                *method == "GET" && !path.ends_with("/console") && !path.ends_with("/screen");
+            let is_inside = ["/console", "/screen", "/disks/"].iter().any(|it| path.contains(it));
+            let reads = *method == "GET" && !is_inside;
             assert_eq!(*least <= Some(Role::Viewer), reads, "{method} {path}");
         }
         let open = ROUTES.iter().filter(|(_, _, least)| least.is_none());

@@ -4,6 +4,7 @@ pub(super) mod change; // power, description, restart, removal
 pub(super) mod console; // serial consoles and screens
 pub(super) mod control; // reset and suspension
 pub(super) mod create; // new VMs
+pub(super) mod disks; // the content of disks
 mod edit; // changes of descriptions and names
 pub(super) mod list; // VMs with their states
 pub(super) mod moves; // moves to other nodes
@@ -27,6 +28,22 @@ use crate::records::Records;
 fn find<'a>(records: &'a Records, name: &str) -> Result<&'a Versioned<Vm>, Failure> {
     let found = records.vms.values().find(|vm| vm.value.name.as_str() == name);
     found.ok_or_else(|| Failure::missing("VM", name))
+}
+
+/// Finds a VM whose disks can be copied: it is off, and they do not change.
+fn resting<'a>(records: &'a Records, name: &str) -> Result<&'a Versioned<Vm>, Failure> {
+    let vm = find(records, name)?;
+    if !vm.value.is_off() {
+        return Err(Failure::conflict(format!(
+            "{name} is not off: stop it with `trilith vm stop {name}`"
+        )));
+    }
+    if vm.value.volumes != Volumes::Ready || vm.value.rolls_back() {
+        return Err(Failure::conflict(format!(
+            "the disks of {name} are changing: try again later"
+        )));
+    }
+    Ok(vm)
 }
 
 /// Replaces the record of a VM by the one that `edit` makes of it. The task has the action `VERB NAME`.

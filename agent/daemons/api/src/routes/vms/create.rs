@@ -8,12 +8,12 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use trilith_core::cluster::vms::api::{CreateVms, Fault, Problem, VmList, check};
 use trilith_core::cluster::vms::tasks::Goal;
-use trilith_core::cluster::vms::{Origin, Vm, Volumes, placement};
+use trilith_core::cluster::vms::{Origin, Vm, placement};
 use trilith_core::types::names::{NodeId, VmId, VmName};
 use trilith_core::types::vms::Spec;
-use trilith_zookeeper::{Change, Versioned};
+use trilith_zookeeper::Change;
 
-use super::{edit, find};
+use super::{edit, resting};
 use crate::api::{Api, now};
 use crate::call::{Call, Draft, random_id};
 use crate::failure::Failure;
@@ -92,7 +92,7 @@ fn draft(
     ids: &[VmId],
 ) -> Result<Draft, Failure> {
     let api = &call.api;
-    let origin = request.from.as_ref().map(|name| origin(records, name)).transpose()?;
+    let origin = request.from.as_ref().map(|name| resting(records, name.as_str())).transpose()?;
     api.check(records, |known| check::create(request, origin.map(|vm| &vm.value.spec), known))?;
     check_names(request, records)?;
     let nodes = choose((&request.spec, ids.len()), &places::vms(records), records, api)?;
@@ -115,22 +115,6 @@ fn draft(
     also.extend(sources.map(|(path, version)| Change::Check { path, version }));
     also.extend(vms.iter().map(|vm| api.put(path("names", &vm.name), &vm.id, None)));
     Ok(Draft { vms, also })
-}
-
-/// The VM to clone.
-fn origin<'a>(records: &'a Records, name: &VmName) -> Result<&'a Versioned<Vm>, Failure> {
-    let vm = find(records, name.as_str())?;
-    if !vm.value.is_off() {
-        return Err(Failure::conflict(format!(
-            "{name} is not off: stop it with `trilith vm stop {name}`"
-        )));
-    }
-    if vm.value.volumes != Volumes::Ready || vm.value.rolls_back() {
-        return Err(Failure::conflict(format!(
-            "the disks of {name} are changing: try again later"
-        )));
-    }
-    Ok(vm)
 }
 
 /// Refuses names that are in use.

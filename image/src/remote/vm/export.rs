@@ -1,0 +1,128 @@
+//! `trilith vm export`: copies a disk of a VM to a file.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use clap::{Args, value_parser};
+use http_body_util::BodyExt as _;
+use hyper::body::{Body as _, Incoming};
+use tokio::time::timeout;
+use trilith_core::types::names::VmName;
+
+use super::{one, path};
+use crate::exec;
+use crate::exit::Exit;
+use crate::output::large::{Large, interruptible};
+use crate::progress::Progress;
+use crate::remote::api::Reach;
+
+/// The formats, by QEMU's names, which are also the usual extensions of files.
+const FORMATS: [&str; 4] = [RAW, "qcow2", "vmdk", "vhdx"];
+const RAW: &str = "raw";
+/// The longest time without data. The API gives up earlier.
+const SILENCE: Duration = Duration::from_mins(3);
+
+/// Copy a disk of a VM that is off to a file.
+///
+/// `trilith image add` reads the file, and so do other hypervisors. Formats other
+/// than raw need qemu-img on this computer, and for a moment twice the space. To
+/// copy a VM that must run on, stop it only for `trilith vm clone --stopped`, and
+/// export the clone.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Name of the VM.
+    #[arg(value_parser = one)]
+    name: VmName,
+    /// New file.
+    #[arg(long, value_name = "FILE")]
+    output: PathBuf,
+    /// Number of the disk.
+    #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = value_parser!(u8).range(1..))]
+    disk: u8,
+    /// Format of the file [default: its extension, or else raw]
+    #[arg(long, value_parser = FORMATS)]
+    format: Option<String>,
+    #[command(flatten)]
+    reach: Reach,
+}
+
+/// Runs the command.
+pub(super) fn run(options: &Options) -> Result<Exit> {
+    let Options { name, output, disk, format, reach } = options;
+    let format = format.as_deref().unwrap_or_else(|| format_of(output));
+    if format != RAW {
+        exec::output(Command::new("qemu-img").arg("--version")).with_context(|| {
+            format!("{format} needs qemu-img: install qemu-utils, or use --format raw")
+        })?;
+    }
+    reach.with(|api| {
+        let progress = Progress::start();
+        let body = api.download(&format!("{}/disks/{disk}", path(name)))?;
+        api.block_on(interruptible(async {
+            let raw = receive(body, output, progress).await?;
+            if format == RAW {
+                return raw.keep();
+            }
+            progress.step(&format!("converting to {format}"));
+            convert(&raw, output, format).await?.keep()
+        }))?;
+        progress.step(&format!("{} is complete", output.display()));
+        Ok(Exit::Ok)
+    })
+}
+
+/// The format that the name of a file suggests.
+fn format_of(path: &Path) -> &'static str {
+    let is_named =
+        |format: &&str| path.extension().is_some_and(|it| it.eq_ignore_ascii_case(format));
+    FORMATS.into_iter().find(is_named).unwrap_or(RAW)
+}
+
+/// Writes the raw disk.
+async fn receive(mut body: Incoming, output: &Path, progress: Progress) -> Result<Large> {
+    let mut file = Large::begin(output)?;
+    let size = body.size_hint().exact().context("the node has not named the size of the disk")?;
+    let mut received = progress.bytes("receiving", size);
+    while let Some(frame) =
+        timeout(SILENCE, body.frame()).await.context("the node sends no more data")?
+    {
+        // A body that is shorter than its `Content-Length` ends with an error.
+        let frame = frame.map_err(|_| {
+            anyhow!("the disk is incomplete: the VM was started or changed, or the connection broke; try again")
+        })?;
+        if let Some(data) = frame.data_ref() {
+            file.append(data)?;
+            received.add(data.len());
+        }
+    }
+    Ok(file)
+}
+
+/// Converts a raw disk. qemu-img shows its own progress.
+async fn convert(raw: &Large, output: &Path, format: &str) -> Result<Large> {
+    let converted = Large::begin(output)?;
+    let mut command = tokio::process::Command::new("qemu-img");
+    // The temporary names are absolute, so QEMU takes no part of them for a protocol.
+    command
+        .args(["convert", "-p", "-f", RAW, "-O", format])
+        .arg(raw.temporary())
+        .arg(converted.temporary());
+    let status =
+        command.stdin(Stdio::null()).stdout(std::io::stderr()).kill_on_drop(true).status().await?;
+    ensure!(status.success(), "qemu-img failed ({status})");
+    Ok(converted)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_extension_selects_the_format() {
+        let formats =
+            ["a.qcow2", "a.VHDX", "a.vmdk", "a.img", "qcow2"].map(Path::new).map(format_of);
+        assert_eq!(formats, ["qcow2", "vhdx", "vmdk", "raw", "raw"]);
+    }
+}
