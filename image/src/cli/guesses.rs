@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use clap::error::{ContextKind, ContextValue};
 
 /// Command lines by the names that stand for them. A name with two words applies only below the command in the first.
-pub(super) const GUESSES: [(&str, &str); 53] = [
+pub(super) const GUESSES: [(&str, &str); 55] = [
     ("keys create, keys generate, keys new", "trilith keys init --keys DIR"),
     ("keys list, keys check", "trilith keys show --keys DIR"),
     ("secrets get, secrets print, secrets cat", "trilith cluster secrets show NAME"),
@@ -56,7 +56,9 @@ pub(super) const GUESSES: [(&str, &str); 53] = [
     ("tokens, api-key, api-keys", "trilith token list"),
     ("token delete, token remove, token rm", "trilith token revoke NAME"),
     ("images", "trilith image list"),
-    ("image import, image upload, image create, image fetch", "trilith image add NAME FILE"),
+    ("image import, image upload, image create", "trilith image add NAME FILE"),
+    ("image download, image pull", "trilith image fetch URL --output FILE"),
+    ("pools, df, space", "trilith pool list"),
     ("image remove, image rm", "trilith image delete NAME"),
     ("version", "trilith --version"),
 ];

@@ -1,6 +1,9 @@
 //! `trilith image`: the images from which VMs are created.
 
+mod ova; // the disks in an OVA
 mod source; // the file of a new image
+
+use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
 use base64::Engine as _;
@@ -14,6 +17,8 @@ use trilith_core::types::names::{BadValue, ImageName, size};
 use super::api::{Api, Reach, time};
 use super::pool;
 use super::show::{Output, print};
+use crate::build::hex;
+use crate::cluster::config;
 use crate::exit::{self, Exit};
 use crate::progress::Progress;
 use crate::terminal::confirmed;
@@ -26,6 +31,7 @@ const IMAGES: &str = "/v1/images";
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     Add(AddOptions),
+    Fetch(FetchOptions),
     /// List all images.
     List(Output),
     /// Show everything about an image.
@@ -37,9 +43,9 @@ pub(crate) enum Command {
 /// Add an image from a file or a web server.
 ///
 /// The file is the disk of a VM in the format raw, qcow2, VMDK or VHDX, such as
-/// the cloud images that most Linux distributions publish, or an ISO image. This
-/// computer downloads it and sends it to the cluster, so the nodes need no
-/// access to the Internet.
+/// the cloud images that most Linux distributions publish, an ISO image, or an
+/// OVA. This computer downloads it and sends it to the cluster, so the nodes need
+/// no access to the Internet.
 #[derive(Debug, Args)]
 pub(crate) struct AddOptions {
     /// Name of the new image, such as `debian-13`.
@@ -48,6 +54,9 @@ pub(crate) struct AddOptions {
     /// File, or its address on a web server.
     #[arg(value_name = "FILE|URL")]
     from: String,
+    /// Name of the disk in an OVA that has several.
+    #[arg(long, value_name = "NAME")]
+    disk: Option<String>,
     #[command(flatten)]
     checksum: Checksum,
     /// Print the image in JSON.
@@ -55,6 +64,21 @@ pub(crate) struct AddOptions {
     json: bool,
     #[command(flatten)]
     reach: Reach,
+}
+
+/// Download an image for a site without access to the Internet.
+///
+/// The command needs no cluster. It prints the SHA-256 of the file, with which
+/// `trilith image add --sha256` checks the copy at the site.
+#[derive(Debug, Args)]
+pub(crate) struct FetchOptions {
+    /// Address of the file on a web server.
+    url: String,
+    /// New file.
+    #[arg(long, value_name = "FILE")]
+    output: PathBuf,
+    #[command(flatten)]
+    checksum: Checksum,
 }
 
 #[derive(Debug, Args)]
@@ -82,6 +106,11 @@ pub(crate) struct DeleteOptions {
 pub(crate) fn run(command: &Command) -> Result<Exit> {
     match command {
         Command::Add(options) => options.reach.with(|api| add(api, options)),
+        Command::Fetch(FetchOptions { url, output, checksum }) => {
+            let sha256 = source::fetch(url, checksum, output).with_context(|| url.clone())?;
+            config::print(&format!("{}  {}\n", hex(&sha256), output.display()))?;
+            Ok(Exit::Ok)
+        }
         Command::List(options) => options.reach.with(|api| {
             let ImageList { images } = api.get(IMAGES)?;
             print(images.as_slice(), options.json, list)
@@ -95,7 +124,7 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
 }
 
 fn add(api: &mut Api, options: &AddOptions) -> Result<Exit> {
-    let AddOptions { name, from, checksum, json, reach: _ } = options;
+    let AddOptions { name, from, disk, checksum, json, reach: _ } = options;
     let ImageList { images } = api.get(IMAGES)?;
     // Before a file is downloaded and sent for nothing.
     if images.iter().any(|image| image.name == *name) {
@@ -104,7 +133,8 @@ fn add(api: &mut Api, options: &AddOptions) -> Result<Exit> {
     }
     pool::warn(api);
     let progress = Progress::start();
-    let source = Source::open(from, checksum, progress).with_context(|| from.clone())?;
+    let source =
+        Source::open(from, disk.as_deref(), checksum, progress).with_context(|| from.clone())?;
     let digest = format!("sha-256={}", BASE64_STANDARD.encode(source.sha256()));
     let image: Image = api.upload(&path(name), &digest, || source.body(progress))?;
     progress.step(&format!("{name} is ready"));

@@ -75,7 +75,7 @@ const UNUSABLE: [((usize, &[u8]), &str); 10] = [
     ((0, b"\x28\xb5\x2f\xfd"), COMPRESSED),
     ((0, b"BZh"), COMPRESSED),
     ((0, b"PK\x03\x04"), COMPRESSED),
-    ((257, b"ustar"), "the file is a tar archive, such as an OVA: extract the disk image from it"),
+    ((257, b"ustar"), "the file is a tar archive, such as an OVA: send only the disk image in it"),
     ((0, b"# Disk Descriptor"), SEVERAL_FILES),
     (
         (0, b"COWD"),
