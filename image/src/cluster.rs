@@ -109,6 +109,13 @@ impl Cluster {
         }
     }
 
+    /// Reads a cluster file, but never standard input, and prints nothing. `None`: it is missing or has errors.
+    pub(crate) fn read_quietly(file: &Path) -> Option<Self> {
+        let text = file.is_file().then(|| config::read(file).ok()).flatten()?;
+        let config = trilith_core::config::cluster_file::load(&text).ok()?;
+        Some(Self { file: file.to_owned(), text, config })
+    }
+
     /// The same cluster file with another list of coordinators.
     pub(crate) fn with_coordinators(&self, list: &Coordinators) -> anyhow::Result<Self> {
         let changed = with_coordinators(&self.text, list);

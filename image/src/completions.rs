@@ -1,15 +1,18 @@
-//! `trilith completions`: writes shell completions and man pages, for packages.
+//! Shell completions and man pages. The shells call `trilith` for each completion, so that it can offer the names of the
+//! cluster. `trilith completions` writes their scripts and the man pages, for packages.
+
+mod names; // VMs, images, templates and nodes
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use clap_complete::Shell;
+use clap_complete::env::{Bash, CompleteEnv, EnvCompleter, Fish, Zsh};
 
 use crate::cli;
 use crate::exit::Exit;
-use crate::output::write_public;
+use crate::output;
 
 /// Write shell completions and man pages, for packages.
 #[derive(Debug, Args)]
@@ -19,34 +22,41 @@ pub(crate) struct Options {
     folder: PathBuf,
 }
 
-/// The folder of each shell's completions below /usr/share.
-const SHELLS: [(Shell, &str); 3] = [
-    (Shell::Bash, "bash-completion/completions"),
-    (Shell::Zsh, "zsh/vendor-completions"),
-    (Shell::Fish, "fish/vendor_completions.d"),
+/// The variable with the name of the shell that asks for completions.
+const VARIABLE: &str = "TRILITH_COMPLETE";
+
+/// Each shell with its file below /usr/share, and the end of that file. zsh runs it in place of the first completion.
+const SHELLS: [(&dyn EnvCompleter, &str, &str); 3] = [
+    (&Bash, "bash-completion/completions/trilith", ""),
+    (&Zsh, "zsh/vendor-completions/_trilith", "_clap_dynamic_completer_trilith \"$@\"\n"),
+    (&Fish, "fish/vendor_completions.d/trilith.fish", ""),
 ];
+
+/// Answers a shell that asks for completions or for its script, and ends the program then.
+pub(crate) fn answer() {
+    CompleteEnv::with_factory(|| names::offered(cli::tree())).var(VARIABLE).complete();
+}
 
 /// Carries out the command.
 pub(crate) fn run(options: &Options) -> Result<Exit> {
-    let made = tempfile::tempdir().context("cannot create a temporary folder")?;
-    for (shell, below) in SHELLS {
-        clap_complete::generate_to(shell, &mut cli::tree(), "trilith", made.path())?;
-        move_all(made.path(), &options.folder.join(below))?;
+    for (shell, below, end) in SHELLS {
+        let mut script = Vec::new();
+        shell.write_registration(VARIABLE, "trilith", "trilith", "trilith", &mut script)?;
+        write(&options.folder.join(below), &[&script, end.as_bytes()].concat())?;
     }
+    let made = tempfile::tempdir().context("cannot create a temporary folder")?;
     clap_mangen::generate_to(cli::tree(), made.path())?;
-    move_all(made.path(), &options.folder.join("man/man1"))?;
+    for page in fs::read_dir(made.path())? {
+        let page = page?;
+        write(&options.folder.join("man/man1").join(page.file_name()), &fs::read(page.path())?)?;
+    }
     Ok(Exit::Ok)
 }
 
-/// Moves all files of a folder to another one.
-fn move_all(from: &Path, to: &Path) -> Result<()> {
-    fs::create_dir_all(to).with_context(|| format!("cannot create {}", to.display()))?;
-    for entry in fs::read_dir(from)? {
-        let (path, name) = entry.map(|entry| (entry.path(), entry.file_name()))?;
-        let to = to.join(name);
-        write_public(&to, &fs::read(&path)?)
-            .with_context(|| format!("cannot write {}", to.display()))?;
-        fs::remove_file(path)?;
-    }
-    Ok(())
+/// Writes a file, and the folders above it.
+fn write(path: &Path, content: &[u8]) -> Result<()> {
+    let written = fs::create_dir_all(output::folder(path)).map_err(Into::into);
+    written
+        .and_then(|()| output::write_public(path, content))
+        .with_context(|| format!("cannot write {}", path.display()))
 }

@@ -21,5 +21,6 @@ mod terminal; // control-C and hidden input
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
+    completions::answer();
     exit::report(cli::run(cli::parse()))
 }

@@ -1,7 +1,7 @@
-//! The commands for running nodes. `image`, `operator`, `task`, `template`, `token` and `vm` use the API of the cluster, the
+//! The commands for running nodes. `image`, `operator`, `pool`, `task`, `template`, `token` and `vm` use the API of the cluster, the
 //! others connect to the nodes' agents; `rehearse` runs the same upgrade in containers.
 
-mod api; // the client of the API
+pub(crate) mod api; // the client of the API
 pub(crate) mod apply; // brings a changed cluster file to the nodes
 pub(crate) mod discover; // finds servers that are not part of the cluster yet
 pub(crate) mod image; // images for VMs
