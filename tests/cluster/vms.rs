@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use trilith_core::cluster::vms::api::{ViewState, VmView};
+use trilith_core::cluster::vms::pools::Pool;
 use trilith_tests::api::{COUNTER as LIKE, add_image, cluster, trilith};
 use trilith_tests::counter;
 use trilith_tests::lab::{Container, Lab, Wait};
@@ -20,8 +21,10 @@ mod api; // tasks, events, repeated and concurrent requests
 mod chaos; // random commands while daemons are killed (ci/guests)
 mod copies; // clones, templates and the trash
 mod debian; // a VM with a real OS (ci/guests)
+mod files; // exported disks, and an OVA
 mod live; // changes of running VMs
 mod moves; // VMs that move while they run, and a drained node
+mod placement; // reserved memory, and a node without VMs
 mod rights; // roles, tokens, revoked operators
 mod schema; // random requests from the OpenAPI document (ci/guests)
 mod snapshots; // snapshots and changes of a VM
@@ -48,9 +51,15 @@ fn vms_are_created_survive_failures_and_are_deleted() -> Result<()> {
     live::a_running_vm_is_changed_suspended_and_reset(&lab)?;
     copies::clones_and_deleted_vms_keep_their_data(&lab)?;
     api::programs_follow_tasks_and_events_on_any_node(&lab)?;
+    let first = snapshots::begin_a_schedule(&lab)?;
+    moves::a_vm_that_cannot_move_stays_or_restarts(&lab)?;
+    files::an_exported_disk_returns_in_an_ova(&lab)?;
     twenty_start_at_once(&lab)?;
     snapshots::disks_return_to_a_snapshot_and_grow(&lab)?;
     rights::rights_are_given_and_taken(&lab)?;
+    snapshots::the_schedule_deletes_only_its_own_snapshots(&lab, &first)?;
+    placement::memory_is_reserved_and_a_node_takes_no_vms(&lab)?;
+    a_full_pool_is_reported_and_takes_no_more_data(&lab)?;
     nothing_remains_of_deleted_vms(&lab)
 }
 
@@ -250,10 +259,24 @@ fn twenty_start_at_once(lab: &Lab) -> Result<()> {
     Ok(())
 }
 
+/// A quota makes the pool full. It stays so while the VMs are deleted.
+fn a_full_pool_is_reported_and_takes_no_more_data(lab: &Lab) -> Result<()> {
+    let pools: Vec<Pool> = serde_json::from_str(&trilith(lab, "pool list --json")?)?;
+    let [pool] = &pools[..] else { bail!("{pools:?}") };
+    ensure!(pool.used > 0 && pool.free > pool.used && pool.promised == 25 << 20, "{pool:?}");
+    let node = lab.node("n1")?;
+    node.shell("timeout 60 ceph osd pool set-quota machines max_bytes 1")?;
+    node.until("Ceph stops all writes", PATIENCE, || {
+        node.shell("timeout 60 ceph osd pool ls detail | grep full_quota")
+    })?;
+    ensure!(trilith(lab, "pool list")?.contains("the pool machines is full"));
+    refused(lab, &format!("vm create full {LIKE}"), "cannot create the VMs")
+}
+
 fn nothing_remains_of_deleted_vms(lab: &Lab) -> Result<()> {
     let since = Instant::now();
-    trilith(lab, "vm delete --yes --purge c{1..4} e{01..20}")?;
-    say("24 VMs are deleted", since);
+    trilith(lab, "vm delete --yes --purge c{1..4} e{01..20} t1")?;
+    say("25 VMs are deleted", since);
     ensure!(vms(lab)?.is_empty());
     let volumes = lab.node("n1")?.shell("timeout 60 rbd ls machines")?;
     ensure!(!volumes.contains("vm-") && volumes.contains("image-counter"), "{volumes}");

@@ -3,10 +3,11 @@
 use std::time::Instant;
 
 use anyhow::{Result, bail, ensure};
-use trilith_core::cluster::vms::api::VmView;
+use trilith_core::cluster::vms::api::{ViewState, VmView};
 use trilith_tests::lab::Lab;
+use trilith_tests::quorums::PATIENCE;
 
-use super::{LIKE, count, process, trilith, vm, vms};
+use super::{LIKE, SOON, count, process, refused, trilith, vm, vms};
 use crate::say;
 
 /// The node that all VMs move to, and then leave.
@@ -52,6 +53,36 @@ fn a_drained_node_gets_no_vms(lab: &Lab) -> Result<()> {
     ensure!(there(lab)?.len() == 1, "the group is not spread again: {:?}", vms(lab)?);
     ensure!(trilith(lab, "vm balance --plan")? == "no VMs to move\n");
     Ok(())
+}
+
+/// The libvirt of the new node refuses the connection, so the live migration fails.
+pub(super) fn a_vm_that_cannot_move_stays_or_restarts(lab: &Lab) -> Result<()> {
+    trilith(lab, &format!("vm create m1 {LIKE} --on n3 --on {NODE}"))?;
+    trilith(lab, "vm move m1 --to n3")?;
+    let (old, new) = (lab.node("n3")?, lab.node(NODE)?);
+    new.shell(
+        "nft 'add table inet test; add chain inet test in { type filter hook input priority -9; }; \
+         add rule inet test in tcp dport 16514 reject with tcp reset'",
+    )?;
+    let before = process(lab, &vm(lab, "m1")?)?;
+    refused(lab, "vm move m1", "could not be moved")?;
+    ensure!(process(lab, &vm(lab, "m1")?)? == before, "it has not run on");
+    trilith(lab, "vm move m1 --fallback restart --detach")?;
+    let has_state = |state: ViewState, node: &str| {
+        let now = vm(lab, "m1")?;
+        ensure!(
+            now.state == state && now.node.as_ref().is_some_and(|it| it.as_str() == node),
+            "{now:?}"
+        );
+        Ok(())
+    };
+    old.until("it is asked to shut down", SOON, || has_state(ViewState::Stopping, "n3"))?;
+    // The boot sector does not react, and the cluster would wait for 90 seconds.
+    old.shell("virsh destroy m1")?;
+    new.until("it runs on its new node", PATIENCE, || has_state(ViewState::Running, NODE))?;
+    process(lab, &vm(lab, "m1")?)?;
+    new.shell("nft delete table inet test")?;
+    trilith(lab, "vm delete --yes --purge m1").map(drop)
 }
 
 /// The VMs on the node.

@@ -2,11 +2,12 @@
 
 use std::time::Instant;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use trilith_core::cluster::vms::api::VmView;
 use trilith_core::cluster::vms::snapshots::Snapshot;
 use trilith_core::cluster::vms::storage::PROGRAM;
 use trilith_tests::lab::Lab;
+use trilith_tests::quorums::PATIENCE;
 
 use super::{LIKE, count, refused, trilith, vm};
 use crate::say;
@@ -55,11 +56,38 @@ pub(super) fn disks_return_to_a_snapshot_and_grow(lab: &Lab) -> Result<()> {
     ensure!(left.len() == 1 && left[0].volumes.len() == 3, "{left:?}");
     trilith(lab, "vm delete --yes --purge s2")?;
     let found = lab.node("n1")?.shell(&format!(
-        "timeout 60 rbd group ls machines; timeout 60 rbd ls machines | grep {} || true",
+        "timeout 60 rbd group ls machines | grep {0}; timeout 60 rbd ls machines | grep {0} || true",
         off.id
     ))?;
     ensure!(found.trim().is_empty(), "a deleted VM has left {found}");
     Ok(())
+}
+
+/// Creates a VM with a schedule, and takes a snapshot by hand. Returns the name of the first scheduled one.
+pub(super) fn begin_a_schedule(lab: &Lab) -> Result<String> {
+    trilith(lab, &format!("vm create t1 {LIKE} --snapshot-every 1m --keep-snapshots 1"))?;
+    lab.node("n1")?.until("the schedule has taken a snapshot", PATIENCE, || {
+        let first = names(lab)?.pop().context("there is none")?;
+        trilith(lab, "vm snapshot t1 mine")?;
+        Ok(first)
+    })
+}
+
+/// Waits until a newer scheduled snapshot has replaced the first one.
+pub(super) fn the_schedule_deletes_only_its_own_snapshots(lab: &Lab, first: &str) -> Result<()> {
+    lab.node("n1")?.until("the first snapshot is replaced", PATIENCE, || {
+        let names = names(lab)?;
+        let [own, new] = &names[..] else { bail!("{names:?}") };
+        ensure!(own == "mine" && new.starts_with("auto-") && new != first, "{names:?}");
+        Ok(())
+    })?;
+    count(lab, "t1")?;
+    trilith(lab, "vm set t1 --snapshot-every 0").map(drop)
+}
+
+fn names(lab: &Lab) -> Result<Vec<String>> {
+    let all: Vec<Snapshot> = serde_json::from_str(&trilith(lab, "vm snapshots --json t1")?)?;
+    Ok(all.iter().map(|snapshot| snapshot.name.to_string()).collect())
 }
 
 /// The digests of the first MiB of both disks.
