@@ -13,8 +13,8 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use serde_yaml::Value;
 use trilith_core::config::cluster_file::{NetworkName, Role};
 use trilith_tests::command::{output, run};
-use trilith_tests::lab::{Container, Cut, Lab, Spec};
-use trilith_tests::quorums::{PATIENCE, address, all_formed, leader, start, subject};
+use trilith_tests::lab::{Container, Cut, Lab};
+use trilith_tests::quorums::{PATIENCE, address, all_formed, leader, subject};
 
 /// Ports open to all hosts on the upstream network: SSH, the API, and the agent's port for operators. The other core
 /// networks have none.
@@ -27,17 +27,16 @@ const BGP: u16 = 179;
 /// The range in which Ceph's daemons take the first free port.
 const CEPH: std::ops::RangeInclusive<u16> = 6800..=7568;
 
-#[test]
-fn a_formed_cluster_is_closed_to_strangers() -> Result<()> {
-    let lab = Lab::tied(&Spec::sample()?)?;
-    start(&lab, &lab.names())?;
-    all_formed(&lab)?;
+/// Tests a cluster that has formed, and leaves it so.
+pub(crate) fn a_formed_cluster_is_closed_to_strangers(lab: &Lab) -> Result<()> {
     for node in lab.nodes() {
-        only_known_ports_are_open(&lab, &node)?;
-        no_secret_can_be_read(&lab, &node)?;
+        only_known_ports_are_open(lab, &node)?;
+        no_secret_can_be_read(lab, &node)?;
     }
-    an_operator_cannot_change_the_database(&lab)?;
-    a_cut_of_one_network_is_no_way_in(&lab)
+    an_operator_cannot_change_the_database(lab)?;
+    a_cut_of_one_network_is_no_way_in(lab)?;
+    lab.heal(&[])?;
+    all_formed(lab)
 }
 
 fn only_known_ports_are_open(lab: &Lab, node: &Container<'_>) -> Result<()> {

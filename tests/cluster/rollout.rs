@@ -16,15 +16,19 @@ use trilith_tests::firmware::upgrade;
 use trilith_tests::lab::{Container, Lab, Spec};
 use trilith_tests::quorums::{PATIENCE, all_formed, ceph, leader, start};
 
+use crate::closed;
+
 /// A release that no node has.
 const NEXT: &str = "2999.1.1-1";
 
+/// Both parts use the same cluster, because forming takes most of the time.
 #[test]
-fn only_admins_start_a_rollout_and_only_agents_read_it() -> Result<()> {
+fn strangers_stay_out_and_only_admins_start_a_rollout() -> Result<()> {
     let lab = Lab::tied(&Spec { nodes: Some(4), ..Spec::sample()? })?;
     has_releases(&lab, "10m")?;
     start(&lab, &lab.names())?;
     all_formed(&lab)?;
+    closed::a_formed_cluster_is_closed_to_strangers(&lab)?;
     lab.cluster().make_operator(&[])?;
     let node = lab.node("n1")?;
     clients_may_again_what_an_older_release_did_not_give(&node)?;
