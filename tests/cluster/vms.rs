@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use trilith_core::cluster::vms::api::{ViewState, VmView};
-use trilith_core::cluster::vms::pools::Pool;
 use trilith_tests::api::{COUNTER as LIKE, add_image, cluster, trilith};
 use trilith_tests::counter;
 use trilith_tests::lab::{Container, Lab, Wait};
@@ -25,6 +24,7 @@ mod files; // exported disks, and an OVA
 mod live; // changes of running VMs
 mod moves; // VMs that move while they run, and a drained node
 mod placement; // reserved memory, and a node without VMs
+mod pools; // erasure coding, and a full pool
 mod rights; // roles, tokens, revoked operators
 mod schema; // random requests from the OpenAPI document (ci/guests)
 mod snapshots; // snapshots and changes of a VM
@@ -59,7 +59,8 @@ fn vms_are_created_survive_failures_and_are_deleted() -> Result<()> {
     rights::rights_are_given_and_taken(&lab)?;
     snapshots::the_schedule_deletes_only_its_own_snapshots(&lab, &first)?;
     placement::memory_is_reserved_and_a_node_takes_no_vms(&lab)?;
-    a_full_pool_is_reported_and_takes_no_more_data(&lab)?;
+    pools::a_disk_is_erasure_coded(&lab)?;
+    pools::a_full_pool_is_reported_and_takes_no_more_data(&lab)?;
     nothing_remains_of_deleted_vms(&lab)
 }
 
@@ -257,20 +258,6 @@ fn twenty_start_at_once(lab: &Lab) -> Result<()> {
     let listed = trilith(lab, "vm list --label batch=1")?;
     ensure!(listed.lines().count() == 21, "{listed}");
     Ok(())
-}
-
-/// A quota makes the pool full. It stays so while the VMs are deleted.
-fn a_full_pool_is_reported_and_takes_no_more_data(lab: &Lab) -> Result<()> {
-    let pools: Vec<Pool> = serde_json::from_str(&trilith(lab, "pool list --json")?)?;
-    let [pool] = &pools[..] else { bail!("{pools:?}") };
-    ensure!(pool.used > 0 && pool.free > pool.used && pool.promised == 25 << 20, "{pool:?}");
-    let node = lab.node("n1")?;
-    node.shell("timeout 60 ceph osd pool set-quota machines max_bytes 1")?;
-    node.until("Ceph stops all writes", PATIENCE, || {
-        node.shell("timeout 60 ceph osd pool ls detail | grep full_quota")
-    })?;
-    ensure!(trilith(lab, "pool list")?.contains("the pool machines is full"));
-    refused(lab, &format!("vm create full {LIKE}"), "cannot create the VMs")
 }
 
 fn nothing_remains_of_deleted_vms(lab: &Lab) -> Result<()> {

@@ -28,7 +28,12 @@ pub(crate) fn a_disk_outlives_its_image(node: &Container<'_>) -> Result<()> {
     ensure!(read.lines().next_back() == Some(&*LENGTH.to_string()), "it has read {read}");
 
     let [image, volume] = [IMAGE, VOLUME].map(str::to_owned);
-    let clone = || Command::Clone { from: image.clone(), volume: volume.clone(), size: SIZES.1 };
+    let clone = || Command::Clone {
+        from: image.clone(),
+        volume: volume.clone(),
+        size: SIZES.1,
+        pool: None,
+    };
     let answers = ask(
         node,
         &[
@@ -37,7 +42,7 @@ pub(crate) fn a_disk_outlives_its_image(node: &Container<'_>) -> Result<()> {
             clone(),
             Command::Size { volume: volume.clone() },
             Command::Watchers { volume: volume.clone() },
-            Command::Create { volume: volume.clone(), size: 1 },
+            Command::Create { volume: volume.clone(), size: 1, pool: None },
             Command::Remove { volume: image.clone() },
             Command::List { prefix: "image-".into() },
             Command::List { prefix: "vm-test-".into() },

@@ -76,7 +76,7 @@ nodes:
       storage: {link: store1}
     system_disk: {serial: S4EVNX0R123456}
     wipe: [S4EVNX0R123456]
-    osds: []
+    osds: [{disk: {kind: hdd}}]
     reserve: auto
     runs_vms: false
     labels: {rack: r1}
@@ -97,7 +97,7 @@ nodes:
     links:
       front: {bond: {mode: active-backup, ports: [nic0, nic1], primary: nic0}}
     var_disk: {wwn: "0x5002538e40b12345", model: Samsung SSD 870}
-    labels: {rack: r1}
+    labels: {rack: r4}
 
 vms: {survive: 1}
 
@@ -106,6 +106,7 @@ ceph:
   cluster_network: storage
   failure_domain: rack
   pool: {size: 3, min_size: 2, class: hdd}
+  erasure: {data: 2, parity: 2}
   osd_memory: 6GiB
 
 postgres:

@@ -4,7 +4,6 @@ use anyhow::Result;
 use clap::Subcommand;
 use trilith_core::cluster::vms::pools::{Pool, PoolList};
 use trilith_core::types::names::size;
-use trilith_core::types::vms::volumes::POOL;
 
 use super::api::Api;
 use super::show::{self, Output};
@@ -31,11 +30,11 @@ pub(crate) fn run(Command::List(output): &Command) -> Result<Exit> {
     })
 }
 
-/// Warns if the pool for VMs is nearly full. Errors are left to the request that follows; nodes of earlier releases do not
+/// Warns of pools that are nearly full. Errors are left to the request that follows; nodes of earlier releases do not
 /// report their pools.
 pub(super) fn warn(api: &mut Api) {
     let PoolList { pools } = api.get(POOLS).unwrap_or_default();
-    if let Some(warning) = pools.iter().find(|pool| pool.name == POOL).and_then(Pool::warning) {
+    for warning in pools.iter().filter_map(Pool::warning) {
         exit::note(&warning);
     }
 }
@@ -60,7 +59,8 @@ mod tests {
 
     #[test]
     fn pools_are_listed_with_their_space() {
-        let pool = Pool { name: POOL.into(), used: 1 << 30, free: 3 << 30, promised: 20 << 30 };
+        let pool =
+            Pool { name: "machines".into(), used: 1 << 30, free: 3 << 30, promised: 20 << 30 };
         let expected = "\
 name      used            free     size of all disks
 machines  1.0 GiB (25 %)  3.0 GiB  20.0 GiB

@@ -30,8 +30,8 @@ pub use nodes::{Bmc, DiskKind, DiskSelector, Match, Node, Osd, OsdDb, Role, Tran
 pub use problem::{Position, Problem, Severity};
 pub use reserve::{LEAST_OSD_MEMORY, OsdCounts, Reserve};
 pub use settings::{
-    Bfd, Ceph, FailureDomain, Frr, FrrPeer, LogProtocol, LogRemote, Logging, Metrics, Patroni,
-    Pool, PoolClass, Postgres, Settings, Update, Weekday, Window, ZooKeeper,
+    Bfd, Ceph, Erasure, FailureDomain, Frr, FrrPeer, LogProtocol, LogRemote, Logging, Metrics,
+    Patroni, Pool, PoolClass, Postgres, Settings, Update, Weekday, Window, ZooKeeper,
 };
 pub use unsupported::Unsupported;
 

@@ -132,6 +132,7 @@ pub fn pools(config: &Config) -> pools::Desired {
         domain,
         classes: device_classes::division(config).own,
         chosen: ceph.pool.class.is_some(),
+        erasure: ceph.erasure,
     };
     let may = |client: &str| {
         let all = render::ceph::capabilities(client).iter();

@@ -144,6 +144,21 @@ pub struct Disk {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub image: Option<ImageName>,
+    /// The pool of its data, which cannot change later; without one, it is `machines`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pool: Option<String>,
+}
+
+impl Disk {
+    /// An empty disk in the pool `machines`. `size` is in bytes.
+    pub fn new(size: u64) -> Self {
+        Self { size, image: None, pool: None }
+    }
+
+    /// The name of the pool of its data.
+    pub fn pool(&self) -> &str {
+        self.pool.as_deref().unwrap_or(volumes::POOL)
+    }
 }
 
 /// A network card of a VM.
@@ -327,7 +342,7 @@ pub fn screen(vm: &VmId) -> String {
 pub mod volumes {
     use crate::types::names::{ImageName, VmId};
 
-    /// The pool of all volumes.
+    /// The pool of all volumes. The data of a disk can be in another one.
     pub const POOL: &str = "machines";
     /// The snapshot of an image that disks are cloned from.
     pub const SNAPSHOT: &str = "image";

@@ -7,11 +7,11 @@ use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use trilith_core::cluster::vms::Image;
 use trilith_core::cluster::vms::templates::{Template, TemplateOptions};
-use trilith_core::types::names::{ByteSize, ImageName, NodeName, SshKey, TemplateName};
+use trilith_core::types::names::{ImageName, NodeName, SshKey, TemplateName};
 use trilith_core::types::vms::{Disk, Firmware, Nic, Spec, UPSTREAM};
 
 use super::create::all_keys;
-use super::settings::{Settings, image, size};
+use super::settings::{Settings, disk, image};
 use crate::remote::api::{Api, is_missing};
 use crate::remote::template;
 
@@ -30,10 +30,11 @@ pub(crate) struct Description {
     /// Template with the options that are not given here.
     #[arg(long, value_name = "TEMPLATE", value_parser = template::name)]
     template: Option<TemplateName>,
-    /// Size of a disk; the second one and further ones are empty [default: one
-    /// disk, as large as the image; 32GiB without an image]
-    #[arg(long, value_name = "SIZE", value_parser = size)]
-    disk: Vec<ByteSize>,
+    /// Size of a disk, and its pool, such as 2TiB@machines-hdd; the second one and
+    /// further ones are empty [default: one disk, as large as the image; 32GiB
+    /// without an image]
+    #[arg(long, value_name = "SIZE[@POOL]", value_parser = disk)]
+    disk: Vec<Disk>,
     /// File with public SSH keys that may log in; may be repeated.
     #[arg(long, value_name = "FILE")]
     ssh_key: Vec<PathBuf>,
@@ -93,17 +94,15 @@ impl Description {
     /// Returns the disks. The first one begins with the image. `saved`: those of the template.
     fn disks(&self, api: &mut Api, saved: &[Disk]) -> Result<Vec<Disk>> {
         let image = self.image.clone().or_else(|| saved.first()?.image.clone());
-        let given = self.disk.iter().map(|size| Disk { size: size.bytes(), image: None });
-        let mut disks: Vec<Disk> =
-            if self.disk.is_empty() { saved.to_vec() } else { given.collect() };
+        let mut disks = if self.disk.is_empty() { saved.to_vec() } else { self.disk.clone() };
         let least = match &image {
             Some(image) if self.disk.is_empty() => image_size(api, image)?,
             None if disks.is_empty() => EMPTY_DISK,
             _ => 0,
         };
         match disks.first_mut() {
-            Some(first) => *first = Disk { size: first.size.max(least), image },
-            None => disks.push(Disk { size: least, image }),
+            Some(first) => (first.size, first.image) = (first.size.max(least), image),
+            None => disks.push(Disk { image, ..Disk::new(least) }),
         }
         Ok(disks)
     }

@@ -9,7 +9,7 @@ use trilith_core::types::names::{BadValue, ByteSize, LabelKey, NodeName};
 use trilith_core::types::vms::{Disk, Spec};
 
 use super::follow::{Goal, Outcome, follow};
-use super::settings::{Settings, size};
+use super::settings::{Settings, disk, size};
 use super::{Several, ShowOptions, end, one, path, print};
 use crate::exit::{self, Exit};
 use crate::remote::api::{Api, is_outdated};
@@ -31,9 +31,10 @@ pub(crate) struct Options {
     /// one; may be repeated.
     #[arg(long, value_name = "[DISK=]SIZE", value_parser = disk_size)]
     disk_size: Vec<(usize, ByteSize)>,
-    /// Size of a new, empty disk; may be repeated.
-    #[arg(long, value_name = "SIZE", value_parser = size)]
-    add_disk: Vec<ByteSize>,
+    /// Size of a new, empty disk, and its pool, such as 2TiB@machines-hdd; may be
+    /// repeated.
+    #[arg(long, value_name = "SIZE[@POOL]", value_parser = disk)]
+    add_disk: Vec<Disk>,
     /// Take the image out of the CD drive.
     #[arg(long, conflicts_with = "iso")]
     eject: bool,
@@ -133,8 +134,7 @@ impl Options {
             let disk = disk.ok_or_else(|| anyhow!("{} has no disk {number}", vm.name))?;
             disk.size = size.bytes();
         }
-        let new = self.add_disk.iter().map(|size| Disk { size: size.bytes(), image: None });
-        spec.disks.extend(new);
+        spec.disks.extend_from_slice(&self.add_disk);
         spec.labels.retain(|key, _| !self.remove_label.contains(key));
         spec.iso.take_if(|_| self.eject);
         if self.anywhere {

@@ -6,7 +6,8 @@ use trilith_core::cluster::vms::snapshots::schedule;
 use trilith_core::types::names::{
     BadValue, ByteSize, ImageName, LabelKey, LabelValue, NodeName, Period,
 };
-use trilith_core::types::vms::{Boot, Schedule, Spec};
+use trilith_core::types::vms::volumes::POOL;
+use trilith_core::types::vms::{Boot, Disk, Schedule, Spec};
 
 use super::label;
 use crate::cluster::nodes;
@@ -105,6 +106,13 @@ pub(super) fn size(text: &str) -> Result<ByteSize, String> {
     serde_json::from_value(text.into()).map_err(|error| error.to_string())
 }
 
+/// Parses a new disk on the command line: its size, and after `@` its pool.
+pub(super) fn disk(text: &str) -> Result<Disk, String> {
+    let (bytes, pool) = text.split_once('@').unwrap_or((text, POOL));
+    let pool = (pool != POOL).then(|| pool.to_owned());
+    Ok(Disk { pool, ..Disk::new(size(bytes)?.bytes()) })
+}
+
 /// Parses bytes per second on the command line.
 fn bandwidth(text: &str) -> Result<u64, String> {
     if text == "0" { Ok(0) } else { size(text.trim_end_matches("/s")).map(ByteSize::bytes) }
@@ -134,6 +142,8 @@ mod tests {
     #[test]
     fn sizes_are_written_as_in_the_cluster_file() {
         assert_eq!(size("4GiB").unwrap().bytes(), 4 << 30);
+        assert_eq!(disk("1GiB@machines"), Ok(Disk::new(1 << 30)));
+        assert_eq!(disk("1GiB@machines-hdd").unwrap().pool(), "machines-hdd");
         assert!(size("4G").unwrap_err().ends_with("write 4GiB or 4GB"));
         assert_eq!(["0", "1MiB", "1MiB/s"].map(bandwidth), [Ok(0), Ok(1 << 20), Ok(1 << 20)]);
     }

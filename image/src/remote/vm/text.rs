@@ -117,8 +117,9 @@ pub(super) fn loss(vm: &VmView) -> String {
 
 /// The sizes and images of all disks.
 pub(crate) fn disks(spec: &Spec) -> String {
-    joined(spec.disks.iter().map(|Disk { size: bytes, image }| {
-        size(*bytes) + &joined(image.iter().map(|image| format!(" from image {image}")))
+    joined(spec.disks.iter().map(|Disk { size: bytes, image, pool }| {
+        let pool = joined(pool.iter().map(|pool| format!(" in {pool}")));
+        size(*bytes) + &pool + &joined(image.iter().map(|image| format!(" from image {image}")))
     }))
 }
 

@@ -74,15 +74,15 @@ fn write(answers: &Receiver<Receiver<Reply>>) -> io::Result<()> {
 /// Carries out one command and returns its answer.
 fn carry_out(pool: &Pool, command: &Command) -> Result<Value, String> {
     match command {
-        Command::Create { volume, size } => {
-            create(pool, volume, *size).map_err(failed("create", volume))?;
+        Command::Create { volume, size, pool: data } => {
+            create(pool, volume, *size, data.as_deref()).map_err(failed("create", volume))?;
         }
-        Command::Clone { from, volume, size } => {
-            clone(pool, from, volume, *size)
+        Command::Clone { from, volume, size, pool: data } => {
+            clone(pool, from, volume, *size, data.as_deref())
                 .map_err(|error| format!("cannot clone {from} to {volume}: {}", reason(&error)))?;
         }
-        Command::Copy { from, volume, size } => {
-            copy(pool, from, volume, *size).map_err(failed("copy", from))?;
+        Command::Copy { from, volume, size, pool: data } => {
+            copy(pool, from, volume, *size, data.as_deref()).map_err(failed("copy", from))?;
         }
         Command::Write { volume, size, data } => {
             write_all(pool, volume, *size, data).map_err(failed("write", volume))?;
@@ -136,9 +136,9 @@ fn watchers(pool: &Pool, name: &str) -> io::Result<usize> {
     volume.map_or(Ok(0), |volume| volume.watchers())
 }
 
-fn create(pool: &Pool, name: &str, size: u64) -> io::Result<()> {
+fn create(pool: &Pool, name: &str, size: u64, data: Option<&str>) -> io::Result<()> {
     match self::size(pool, name)? {
-        None => begin(pool, name, || pool.create(name, size)),
+        None => begin(pool, name, || pool.create(name, size, data)),
         Some(now) => extend(pool, name, (now, size)),
     }
 }
@@ -155,7 +155,7 @@ fn extend(pool: &Pool, name: &str, (now, size): (u64, u64)) -> io::Result<()> {
 }
 
 /// Clones the present content of a volume. Ceph keeps the data of the removed snapshot as long as the clone needs it.
-fn copy(pool: &Pool, from: &str, name: &str, size: u64) -> io::Result<()> {
+fn copy(pool: &Pool, from: &str, name: &str, size: u64, data: Option<&str>) -> io::Result<()> {
     // Copies of the same volume use the same snapshot, which `remove` knows in case of an interruption.
     static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
     let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
@@ -165,7 +165,7 @@ fn copy(pool: &Pool, from: &str, name: &str, size: u64) -> io::Result<()> {
     let origin = open(pool, from)?;
     unless(ErrorKind::NotFound, origin.remove_snapshot(SNAPSHOT))?;
     origin.snapshot(SNAPSHOT)?;
-    clone(pool, from, name, size).and(origin.remove_snapshot(SNAPSHOT))
+    clone(pool, from, name, size, data).and(origin.remove_snapshot(SNAPSHOT))
 }
 
 /// The result of a call for which this kind of error is a success.
@@ -185,12 +185,12 @@ fn begin(pool: &Pool, name: &str, make: impl Fn() -> io::Result<()>) -> io::Resu
 }
 
 /// Clones an image. The volume gets its name last, so it never appears without its content or with the wrong size.
-fn clone(pool: &Pool, from: &str, name: &str, size: u64) -> io::Result<()> {
+fn clone(pool: &Pool, from: &str, name: &str, size: u64, data: Option<&str>) -> io::Result<()> {
     if let Some(now) = self::size(pool, name)? {
         return extend(pool, name, (now, size));
     }
     let new = format!("{name}.new");
-    begin(pool, &new, || pool.clone((from, SNAPSHOT), &new))?;
+    begin(pool, &new, || pool.clone((from, SNAPSHOT), &new, data))?;
     let volume = open(pool, &new)?;
     let least = volume.size()?;
     if size > least {
@@ -216,7 +216,7 @@ pub(super) fn empty<'a>(pool: &'a Pool, name: &str, size: u64) -> io::Result<Vol
         volume.resize(size)?;
         return Ok(volume);
     }
-    begin(pool, name, || pool.create(name, size))?;
+    begin(pool, name, || pool.create(name, size, None))?;
     open(pool, name)
 }
 

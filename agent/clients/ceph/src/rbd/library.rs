@@ -14,6 +14,10 @@ pub(super) type Options = *mut c_void;
 /// The clients that have a volume open (`rbd_image_watcher_t`). Only their number is used here.
 pub(super) type Watchers = *mut c_void;
 
+/// The option `RBD_IMAGE_OPTION_ORDER`.
+pub(super) const ORDER: c_int = 2;
+/// The option `RBD_IMAGE_OPTION_DATA_POOL`.
+pub(super) const DATA_POOL: c_int = 10;
 /// The option `RBD_IMAGE_OPTION_CLONE_FORMAT`.
 pub(super) const CLONE_FORMAT: c_int = 12;
 
@@ -49,11 +53,11 @@ unsafe extern "C" {
         max_images: *mut size_t,
     ) -> c_int;
     pub(super) fn rbd_image_spec_list_cleanup(images: *mut ListEntry, count: size_t);
-    pub(super) fn rbd_create(
+    pub(super) fn rbd_create4(
         pool: rados_ioctx_t,
         name: *const c_char,
         size: u64,
-        order: *mut c_int,
+        options: Options,
     ) -> c_int;
     pub(super) fn rbd_clone3(
         from_pool: rados_ioctx_t,
@@ -68,6 +72,11 @@ unsafe extern "C" {
     pub(super) fn rbd_image_options_create(options: *mut Options);
     pub(super) fn rbd_image_options_destroy(options: Options);
     pub(super) fn rbd_image_options_set_uint64(options: Options, name: c_int, value: u64) -> c_int;
+    pub(super) fn rbd_image_options_set_string(
+        options: Options,
+        name: c_int,
+        value: *const c_char,
+    ) -> c_int;
     pub(super) fn rbd_open(
         pool: rados_ioctx_t,
         name: *const c_char,

@@ -69,20 +69,25 @@ impl Pool {
         *self.context.inner()
     }
 
-    /// Creates an empty volume.
-    pub(crate) fn create(&self, name: &str, size: u64) -> io::Result<()> {
-        let name = CString::new(name)?;
-        let mut order = c_int::from(ORDER);
-        // SAFETY: the pool's context is open, the name ends with a zero, and `order` is a variable of this function.
-        done(unsafe { library::rbd_create(self.context(), name.as_ptr(), size, &raw mut order) })
+    /// Creates an empty volume. `data`: another pool for its data.
+    pub(crate) fn create(&self, name: &str, size: u64, data: Option<&str>) -> io::Result<()> {
+        let (name, options) = (CString::new(name)?, NewOptions::new(data)?);
+        // SAFETY: the pool's context and the options are valid, and the name ends with a zero and outlives the call.
+        done(unsafe { library::rbd_create4(self.context(), name.as_ptr(), size, options.0) })
     }
 
     /// Creates a volume with the content of another one's snapshot, which needs no copy. The snapshot is not protected:
     /// Ceph counts its clones (clone format 2).
-    pub(crate) fn clone(&self, from: (&str, &str), name: &str) -> io::Result<()> {
+    pub(crate) fn clone(
+        &self,
+        from: (&str, &str),
+        name: &str,
+        data: Option<&str>,
+    ) -> io::Result<()> {
         let (from, snapshot, name) =
             (CString::new(from.0)?, CString::new(from.1)?, CString::new(name)?);
-        let options = CloneOptions::new()?;
+        let options = NewOptions::new(data)?;
+        options.set(library::CLONE_FORMAT, 2)?;
         let pool = self.context();
         // SAFETY: the pool's context and the options are valid, and all names end with a zero and outlive the call.
         done(unsafe {
@@ -162,23 +167,33 @@ fn text(start: *const c_char) -> String {
     unsafe { CStr::from_ptr(start) }.to_string_lossy().into_owned()
 }
 
-/// The options of a clone.
-struct CloneOptions(Options);
+/// The options of a new volume.
+struct NewOptions(Options);
 
-impl CloneOptions {
-    fn new() -> io::Result<Self> {
+impl NewOptions {
+    /// `data`: another pool for the data.
+    fn new(data: Option<&str>) -> io::Result<Self> {
         let mut options: Options = ptr::null_mut();
         // SAFETY: librbd stores the address of the new options in a variable of this function.
         unsafe { library::rbd_image_options_create(&raw mut options) };
         let options = Self(options);
-        // SAFETY: the options were created above and exist until they are dropped.
-        let code =
-            unsafe { library::rbd_image_options_set_uint64(options.0, library::CLONE_FORMAT, 2) };
-        done(code).map(|()| options)
+        options.set(library::ORDER, ORDER.into())?;
+        if let Some(pool) = data.map(CString::new).transpose()? {
+            // SAFETY: the options exist until they are dropped. The name ends with a zero, and librbd copies it.
+            done(unsafe {
+                library::rbd_image_options_set_string(options.0, library::DATA_POOL, pool.as_ptr())
+            })?;
+        }
+        Ok(options)
+    }
+
+    fn set(&self, option: c_int, value: u64) -> io::Result<()> {
+        // SAFETY: the options exist until they are dropped.
+        done(unsafe { library::rbd_image_options_set_uint64(self.0, option, value) })
     }
 }
 
-impl Drop for CloneOptions {
+impl Drop for NewOptions {
     fn drop(&mut self) {
         // SAFETY: the options are destroyed once, and nothing uses them any more.
         unsafe { library::rbd_image_options_destroy(self.0) };

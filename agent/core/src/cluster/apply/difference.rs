@@ -7,6 +7,7 @@ use ipnet::IpNet;
 use serde::Serialize;
 
 use crate::config::cluster_file::{Config, Node};
+use crate::node::ceph::pools::MACHINES;
 use crate::node::desired;
 use crate::node::network::{self, Kind, Link, Route};
 use crate::node::services::{self, DesiredUnit, OnChange};
@@ -31,7 +32,7 @@ pub struct Difference {
     pub services: BTreeMap<String, Effect>,
     /// The paths of changed files that services read when they need them.
     pub files: BTreeSet<String>,
-    /// Changed rules for disks, as text with their effect.
+    /// Changed rules for disks and new pools, as text with their effect.
     pub disks: Vec<String>,
     /// Whether keys, passwords or certificates change.
     pub secrets: bool,
@@ -74,6 +75,11 @@ impl Difference {
             disks: disk_lines(before.node(id)?, after.node(id)?),
             ..Self::default()
         };
+        let code =
+            after.settings.ceph.erasure.filter(|code| before.settings.ceph.erasure != Some(*code));
+        difference
+            .disks
+            .extend(code.map(|code| format!("the pool {} is created", code.name(MACHINES))));
         let old = desired::services_outline(before, id)?;
         difference.compare_services(&old, &desired::services_outline(after, id)?);
         Some(difference)

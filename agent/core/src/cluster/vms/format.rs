@@ -6,7 +6,7 @@
 //! | format | adds |
 //! |---|---|
 //! | 1 | |
-//! | 2 | Secure Boot, CD, boot order, limits, notes, VMs on one node, requests to running VMs, clones, the trash, schedules of snapshots, fallbacks of moves |
+//! | 2 | Secure Boot, CD, boot order, limits, notes, VMs on one node, requests to running VMs, clones, the trash, schedules of snapshots, fallbacks of moves, pools of disks |
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ pub fn least(vm: &Vm) -> u16 {
     let Spec {
         cpus: _,
         memory: _,
-        disks: _,
+        disks,
         nics: _,
         firmware: _,
         labels: _,
@@ -36,6 +36,7 @@ pub fn least(vm: &Vm) -> u16 {
     } = &vm.spec;
     let newer = [
         placement.together.is_some(),
+        disks.iter().any(|disk| disk.pool.is_some()),
         *secure_boot,
         iso.is_some(),
         !boot.is_empty(),

@@ -1,11 +1,15 @@
 //! The space in Ceph's pools for VMs.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::Vm;
+use super::api::Fault;
 use crate::types::names::size;
+use crate::types::vms::Spec;
 use crate::types::vms::volumes::POOL;
 
 /// The command with which the monitors report the space of all pools.
@@ -55,24 +59,38 @@ struct Stats {
 }
 
 impl PoolList {
-    /// Reads the answer to [`QUESTION`]. Ceph's own pools, whose names begin with a dot, are left out.
+    /// Reads the answer to [`QUESTION`]. Only the pools for VMs are listed, whose names begin with `machines`.
     ///
     /// # Errors
     /// The answer has another form.
     pub fn read<'a>(answer: Value, vms: impl Iterator<Item = &'a Vm>) -> serde_json::Result<Self> {
-        let disks = vms.flat_map(|vm| &vm.spec.disks);
-        let promised = disks.fold(0, |sum: u64, disk| sum.saturating_add(disk.size));
+        let mut sizes: BTreeMap<&str, u64> = BTreeMap::new();
+        for disk in vms.flat_map(|vm| &vm.spec.disks) {
+            let sum = sizes.entry(disk.pool()).or_default();
+            *sum = sum.saturating_add(disk.size);
+        }
         let pool = |Entry { name, stats: Stats { stored, max_avail, quota_bytes } }| {
             let limit =
                 if quota_bytes == 0 { u64::MAX } else { quota_bytes.saturating_sub(stored) };
-            let promised = if name == POOL { promised } else { 0 };
+            let promised = sizes.get(name.as_str()).copied().unwrap_or(0);
             Pool { name, used: stored, free: max_avail.min(limit), promised }
         };
         let entries = serde_json::from_value::<Answer>(answer)?.pools.into_iter();
         let mut pools: Vec<Pool> =
-            entries.filter(|it| !it.name.starts_with('.')).map(pool).collect();
+            entries.filter(|it| it.name.starts_with(POOL)).map(pool).collect();
         pools.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(Self { pools })
+    }
+
+    /// The disks of a description whose pools do not exist.
+    pub fn faults(&self, spec: &Spec) -> Vec<Fault> {
+        let names: Vec<&str> = self.pools.iter().map(|pool| pool.name.as_str()).collect();
+        let wrong = spec.disks.iter().enumerate().filter(|(_, disk)| !names.contains(&disk.pool()));
+        let faults = wrong.map(|(at, disk)| {
+            let reason = format!("there is no pool {:?}, only {}", disk.pool(), names.join(", "));
+            Fault::new(format!("/spec/disks/{at}/pool"), reason)
+        });
+        faults.collect()
     }
 }
 

@@ -249,7 +249,7 @@ mod tests {
     fn a_rollback_restores_only_the_volumes_of_its_snapshot() {
         let mut vm = vm(Power::Off);
         let snapshot = Snapshot::new(&vm, name("monday"), 7);
-        vm.spec.disks.push(Disk { size: 1 << 30, image: None });
+        vm.spec.disks.push(Disk::new(1 << 30));
         let rolled = begun(&vm, Action::Rollback, snapshot);
         let full = |part: &str| format!("vm-{ID}-{part}");
         let members = json!({"volumes": [full("disk0")], "others": [full("disk1"), full("uefi")]});

@@ -31,6 +31,9 @@ pub enum Command {
         volume: String,
         /// Its size in bytes.
         size: u64,
+        /// The pool of its data; `None`: that of the volume itself.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pool: Option<String>,
     },
     /// Create a volume with the content of another one at its snapshot [`volumes::SNAPSHOT`], and extend it to its size.
     /// If the volume exists, only extend it.
@@ -41,6 +44,9 @@ pub enum Command {
         volume: String,
         /// Its size in bytes.
         size: u64,
+        /// The pool of its data; `None`: that of the volume itself.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pool: Option<String>,
     },
     /// Like [`Command::Clone`], with the present content of the other volume. Both share their unchanged blocks.
     Copy {
@@ -50,6 +56,9 @@ pub enum Command {
         volume: String,
         /// Its size in bytes.
         size: u64,
+        /// The pool of its data; `None`: that of the volume itself.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pool: Option<String>,
     },
     /// Replace the content of a volume, which is created if necessary.
     Write {
@@ -108,19 +117,21 @@ pub enum Command {
 /// that are too small.
 pub fn create(vm: &Vm, variables: &[u8]) -> Vec<Command> {
     let disks = vm.spec.disks.iter().enumerate().map(|(number, disk)| {
-        let (volume, size) = (volumes::disk(&vm.id, number), disk.size);
+        let (volume, size, pool) = (volumes::disk(&vm.id, number), disk.size, disk.pool.clone());
         match (&vm.origin, &disk.image) {
             (Some(origin), _) if number < origin.disks => {
-                Command::Copy { from: volumes::disk(&origin.vm, number), volume, size }
+                Command::Copy { from: volumes::disk(&origin.vm, number), volume, size, pool }
             }
-            (_, Some(image)) => Command::Clone { from: volumes::image(image), volume, size },
-            (_, None) => Command::Create { volume, size },
+            (_, Some(image)) => Command::Clone { from: volumes::image(image), volume, size, pool },
+            (_, None) => Command::Create { volume, size, pool },
         }
     });
     let volume = volumes::firmware(&vm.id);
     let size = u64::try_from(variables.len()).unwrap_or(u64::MAX);
     let firmware = (vm.spec.firmware == Firmware::Uefi).then(|| match &vm.origin {
-        Some(origin) => Command::Copy { from: volumes::firmware(&origin.vm), volume, size },
+        Some(origin) => {
+            Command::Copy { from: volumes::firmware(&origin.vm), volume, size, pool: None }
+        }
         None => Command::Fill { volume, size, data: BASE64_STANDARD.encode(variables) },
     });
     disks.chain(firmware).collect()
@@ -167,11 +178,12 @@ mod tests {
     fn each_volume_of_a_vm_is_created_and_watched() {
         let mut vm = vm(Power::On);
         let image = Some("debian-13".to_owned().try_into().unwrap());
-        vm.spec.disks = vec![Disk { size: 9, image }, Disk { size: 7, image: None }];
+        vm.spec.disks =
+            vec![Disk { size: 9, image, pool: Some("machines-hdd".into()) }, Disk::new(7)];
         vm.spec.firmware = Firmware::Uefi;
         let name = |rest: &str| format!("vm-{ID}-{rest}");
         let created = json!([
-            {"clone": {"from": "image-debian-13", "volume": name("disk0"), "size": 9}},
+            {"clone": {"from": "image-debian-13", "volume": name("disk0"), "size": 9, "pool": "machines-hdd"}},
             {"create": {"volume": name("disk1"), "size": 7}},
             {"fill": {"volume": name("uefi"), "size": 2, "data": "//8="}},
         ]);

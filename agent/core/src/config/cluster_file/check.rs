@@ -150,7 +150,7 @@ pub(super) fn check(check: Check<'_>, file: &RawFile) -> Option<Config> {
         ssh_keys: values(ssh_keys),
     };
     pools::warn_of_division(check, &merged, &config);
-    Some(config)
+    pools::erasure_fits(check, file, &config).then_some(config)
 }
 
 fn carries_osds(node: &MergedNode) -> bool {

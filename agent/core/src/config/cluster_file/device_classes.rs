@@ -65,6 +65,14 @@ pub fn division(config: &Config) -> Division {
     Division { own: [vec![first], others].concat(), unused, mixed: false }
 }
 
+/// The number of failure domains with OSDs of a device class; `None`: of any class.
+pub(super) fn domains(config: &Config, class: Option<&str>) -> usize {
+    let fits =
+        |osd: &Place| class.is_none() || osd.class.map(|it| it.to_string()).as_deref() == class;
+    let osds = config.nodes.values().flat_map(|node| places(config, node));
+    osds.filter(fits).map(|osd| osd.domain).collect::<BTreeSet<_>>().len()
+}
+
 /// The OSDs that a node should have.
 fn places(config: &Config, node: &Node) -> Vec<Place> {
     let mut places = Vec::new();

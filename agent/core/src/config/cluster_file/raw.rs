@@ -19,8 +19,8 @@ pub(super) use nodes::{
     RawReserve,
 };
 pub(super) use settings::{
-    RawBfd, RawCeph, RawFrr, RawFrrPeer, RawLogRemote, RawLogging, RawMetrics, RawPatroni, RawPool,
-    RawPostgres, RawUpdate, RawVms, RawWindow, RawZooKeeper,
+    RawBfd, RawCeph, RawErasure, RawFrr, RawFrrPeer, RawLogRemote, RawLogging, RawMetrics,
+    RawPatroni, RawPool, RawPostgres, RawUpdate, RawVms, RawWindow, RawZooKeeper,
 };
 
 use schemars::JsonSchema;

@@ -44,6 +44,8 @@ pub struct Ceph {
     pub failure_domain: FailureDomain,
     /// The settings of new pools.
     pub pool: Pool,
+    /// The further pool with erasure coding.
+    pub erasure: Option<Erasure>,
     /// The memory target of an OSD (`osd_memory_target`); `None`: it depends on the size of each node
     /// ([`Reserve`](super::Reserve)).
     pub osd_memory: Option<ByteSize>,
@@ -56,6 +58,7 @@ impl Ceph {
         cluster_network: NetworkName::Storage,
         failure_domain: FailureDomain::Host,
         pool: Pool::DEFAULT,
+        erasure: None,
         osd_memory: None,
     };
 }
@@ -91,6 +94,23 @@ pub struct Pool {
     pub min_size: u8,
     /// The OSDs that the pool uses; `None`: the cluster file does not say.
     pub class: Option<PoolClass>,
+}
+
+/// The erasure code of a pool. Each part of an object is in another failure domain.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Erasure {
+    /// The number of parts with data (`k`).
+    pub data: u16,
+    /// The number of parts that can be lost (`m`).
+    pub parity: u16,
+}
+
+impl Erasure {
+    /// The name of the pool beside this replicated one. It has both numbers, because Ceph cannot change them.
+    pub fn name(self, beside: &str) -> String {
+        format!("{beside}-ec-{}-{}", self.data, self.parity)
+    }
 }
 
 /// The OSDs for the pool of VM disks.

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::config::cluster_file::Erasure;
 use crate::config::cluster_file::device_classes::Class;
 use crate::types::status::{Details, Values, values};
 use crate::types::subject::{Plan, Subject};
@@ -69,6 +70,9 @@ pub struct DesiredPool {
     /// Whether the cluster file sets the class. Only then is an existing pool moved, which copies all of its data.
     #[serde(default)]
     pub chosen: bool,
+    /// The code of a further pool with erasure coding.
+    #[serde(default)]
+    pub erasure: Option<Erasure>,
 }
 
 /// Observed state of the node.
@@ -150,6 +154,9 @@ pub struct Pool {
     /// Whether the pool will hold most of the data, so that it gets all of its placement groups at once (`bulk`).
     #[serde(default)]
     pub bulk: bool,
+    /// Whether it has erasure coding and accepts writes of parts of objects, which disks need.
+    #[serde(default)]
+    pub overwrites: bool,
 }
 
 impl Subject for Pools {

@@ -99,7 +99,8 @@ pub(super) fn settings(config: &Config) -> Section {
 }
 
 fn ceph_facts(ceph: &Ceph) -> Vec<Fact> {
-    let Ceph { public_network, cluster_network, failure_domain, pool, osd_memory } = ceph;
+    let Ceph { public_network, cluster_network, failure_domain, pool, erasure: _, osd_memory } =
+        ceph;
     let default = Ceph::DEFAULT;
     vec![
         setting("ceph public network", public_network, &default.public_network),
@@ -134,6 +135,12 @@ fn pool_facts(config: &Config) -> Vec<Fact> {
     for class in own.iter().skip(1) {
         let because = format!("a pool for each class; none if {MACHINES} uses every OSD already");
         facts.push(fact(format!("ceph pool {MACHINES}-{}", class.name), osds(class), because));
+    }
+    if let Some(erasure) = config.settings.ceph.erasure {
+        let osds = own.last().map_or_else(|| "every OSD".to_owned(), osds);
+        let because =
+            format!("given: {} parts of data, {} of parity", erasure.data, erasure.parity);
+        facts.push(fact(format!("ceph pool {}", erasure.name(MACHINES)), osds, because));
     }
     for class in &unused {
         let because = "the device class is on fewer nodes than a pool has copies";

@@ -4,10 +4,12 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::Uri;
 use trilith_core::cluster::vms::pools::{PoolList, QUESTION};
+use trilith_core::types::vms::Spec;
 
 use crate::api::Shared;
 use crate::failure::Failure;
 use crate::programs;
+use crate::records::Records;
 
 /// List the pools with their space.
 #[utoipa::path(
@@ -20,9 +22,20 @@ use crate::programs;
 pub(crate) async fn list(State(api): State<Shared>, uri: Uri) -> Result<Json<PoolList>, Failure> {
     // Only coordinators have a key for Ceph.
     api.may_change(&uri)?;
-    let records = api.records()?;
+    read(&*api.records()?).await.map(Json)
+}
+
+/// Refuses a description with a pool that does not exist. Its disk could never be created.
+pub(super) async fn check(records: &Records, spec: &Spec) -> Result<(), Failure> {
+    if spec.disks.iter().all(|disk| disk.pool.is_none()) {
+        return Ok(());
+    }
+    let faults = read(records).await?.faults(spec);
+    if faults.is_empty() { Ok(()) } else { Err(Failure::wrong(faults)) }
+}
+
+async fn read(records: &Records) -> Result<PoolList, Failure> {
     let vms = records.vms.values().chain(records.trash.values()).map(|vm| &vm.value);
     let list = programs::monitors(QUESTION).await.and_then(|it| Ok(PoolList::read(it, vms)?));
-    list.map(Json)
-        .map_err(|error| Failure::away(format!("cannot read the space of the pools: {error}")))
+    list.map_err(|error| Failure::away(format!("cannot read the pools: {error}")))
 }

@@ -78,7 +78,7 @@ mod tests {
     #[test]
     fn commands_wait_for_earlier_ones_about_their_volumes() {
         let (volume, from) = ("vm-1-disk0".to_owned(), "image-debian".to_owned());
-        let clone = Command::Clone { from, volume: volume.clone(), size: 1 };
+        let clone = Command::Clone { from, volume: volume.clone(), size: 1, pool: None };
         assert!(needs(&clone, "image-debian"));
         assert!(needs(&clone, &volume));
         assert!(!needs(&clone, "vm-2-disk0"));

@@ -72,7 +72,8 @@ fn list(names: &[VmName]) -> Vec<Fault> {
 /// The wrong values in a new description of a VM. Its present disks can grow, and more can follow.
 pub fn change(old: &Spec, new: &Spec, known: Known<'_>) -> Vec<Fault> {
     let pairs = || old.disks.iter().zip(&new.disks);
-    let present = pairs().filter(|(old, new)| old.image == new.image).count();
+    let present =
+        pairs().filter(|(old, new)| old.image == new.image && old.pool() == new.pool()).count();
     if present < old.disks.len() {
         let reason =
             "the present disks must stay: they can only grow, and others be added after them";
@@ -204,7 +205,7 @@ fn odd_size() -> String {
 
 /// The wrong field of a disk, and the reason.
 fn bad_disk(disk: &Disk, known: Known<'_>) -> Option<(&'static str, String)> {
-    let Disk { size: bytes, image } = disk;
+    let Disk { size: bytes, image, pool: _ } = disk;
     if !is_disk_size(*bytes) {
         return Some(("size", odd_size()));
     }

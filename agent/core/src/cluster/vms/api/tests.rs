@@ -22,7 +22,7 @@ fn id(number: u16) -> NodeId {
 }
 
 fn spec() -> Spec {
-    let disk = Disk { size: 20 << 30, image: Some(text("debian-13")) };
+    let disk = Disk { size: 20 << 30, image: Some(text("debian-13")), pool: None };
     Spec {
         disks: vec![disk],
         nics: vec![Nic { network: UPSTREAM.into() }],
@@ -184,7 +184,7 @@ fn a_new_description_keeps_the_present_disks() {
         faults.into_iter().map(|fault| fault.pointer).collect::<Vec<_>>()
     };
     let mut new = spec();
-    new.disks.push(Disk { size: 1 << 30, image: None });
+    new.disks.push(Disk::new(1 << 30));
     assert_eq!(places(&new), [""; 0], "the image of a present disk may be gone");
     new.disks[1].image = Some(text("debian-13"));
     assert_eq!(places(&new), ["/spec/disks/1/image"]);

@@ -18,7 +18,7 @@ pub(crate) fn id(number: u16) -> NodeId {
 
 /// A VM on node 1 with its volumes, which has never started.
 pub(crate) fn vm(power: Power) -> Vm {
-    let disks = vec![Disk { size: 1 << 30, image: None }];
+    let disks = vec![Disk::new(1 << 30)];
     let spec = Spec { disks, firmware: Firmware::Bios, ..Spec::new(1, 1 << 30) };
     let name = "web1".to_owned().try_into().unwrap();
     let new = Vm::new(VmId::try_from(ID.to_owned()).unwrap(), name, spec, id(1));

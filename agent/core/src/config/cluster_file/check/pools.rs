@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use super::{Check, carries_osds, given_or};
 use crate::config::cluster_file::device_classes::{self, Class, Division};
+use crate::config::cluster_file::given::Given;
 use crate::config::cluster_file::merge::MergedNode;
 use crate::config::cluster_file::problem::{error, warning};
-use crate::config::cluster_file::raw::RawPool;
+use crate::config::cluster_file::raw::{RawErasure, RawFile, RawPool};
 use crate::config::cluster_file::spots::Spot;
-use crate::config::cluster_file::{Config, FailureDomain, Pool};
+use crate::config::cluster_file::{Config, Erasure, FailureDomain, Pool};
 
 /// The largest number of copies that Ceph supports (`osd pool set size`).
 const MOST_COPIES: u8 = 10;
@@ -43,6 +44,47 @@ pub(super) fn pool(check: Check<'_>, raw: &RawPool) -> Pool {
         price(check, (size, min_size), spot);
     }
     Pool { size, min_size, class: class.get().copied() }
+}
+
+/// The erasure code. With one part of parity, each restart of a node would stop the pool, and no upgrade would begin.
+pub(super) fn erasure(check: Check<'_>, given: &Given<RawErasure>) -> Option<Erasure> {
+    let (RawErasure { data, parity }, spot) = given.at()?;
+    let [data, parity] = [("data", data), ("parity", parity)].map(|(key, given)| {
+        let help = format!("write `{key}: 2`");
+        let count = check.need(given, spot, key, &help)?.get();
+        if !(2..=16).contains(&count) {
+            let reason = format!("erasure coding has 2 to 16 parts of {key}");
+            check.tell(error(given.at()?.1, reason).help(help));
+        }
+        Some(count)
+    });
+    Some(Erasure { data: data?, parity: parity? })
+}
+
+/// Refuses an erasure code with more parts than there are failure domains: Ceph would never complete its pool. Returns
+/// whether it fits.
+pub(super) fn erasure_fits(check: Check<'_>, file: &RawFile, config: &Config) -> bool {
+    let spot = file.ceph.get().and_then(|ceph| ceph.erasure.at());
+    let (Some(Erasure { data, parity }), Some((_, spot))) = (config.settings.ceph.erasure, spot)
+    else {
+        return true;
+    };
+    let slowest = device_classes::division(config).own.pop().map(|class| class.name);
+    let (parts, count) = (data + parity, device_classes::domains(config, slowest.as_deref()));
+    if count >= usize::from(parts) {
+        return true;
+    }
+    let class = slowest.map(|class| format!(" of the class {class}")).unwrap_or_default();
+    let reason = format!(
+        "this code keeps {parts} parts apart by {}, and there are OSDs{class} in only {count}",
+        config.settings.ceph.failure_domain
+    );
+    let help = match count.checked_sub(2).filter(|data| *data >= 2) {
+        Some(data) => format!("write `erasure: {{data: {data}, parity: 2}}`"),
+        None => "remove `erasure`: it needs OSDs in at least 4 failure domains".to_owned(),
+    };
+    check.tell(error(spot, reason).on_key().help(help));
+    false
 }
 
 /// Warns of the risks of few copies, and of a `min_size` that equals `size`.

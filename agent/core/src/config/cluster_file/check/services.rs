@@ -58,6 +58,7 @@ pub(super) fn ceph(check: Check<'_>, file: &RawFile, nodes: &[MergedNode]) -> Op
         cluster_network: given_or(&raw.cluster_network, Ceph::DEFAULT.cluster_network),
         failure_domain,
         pool,
+        erasure: pools::erasure(check, &raw.erasure),
         osd_memory: osd_memory(check, &raw.osd_memory),
     })
 }

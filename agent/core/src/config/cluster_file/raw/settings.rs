@@ -36,6 +36,9 @@ pub(in crate::config::cluster_file) struct RawCeph {
     pub(in crate::config::cluster_file) failure_domain: Given<LabelKey>,
     /// Copies and disks of the Ceph pools.
     pub(in crate::config::cluster_file) pool: Given<RawPool>,
+    /// A further pool with erasure coding, on the slowest device class that has a pool. It needs less space than copies,
+    /// and is slower. Other numbers create another pool; no pool is ever removed. Default: none.
+    pub(in crate::config::cluster_file) erasure: Given<RawErasure>,
     /// Memory target of one OSD, at least 896MiB. Default: 4GiB, or 2GiB on a node whose services would otherwise use more
     /// than half of the memory.
     pub(in crate::config::cluster_file) osd_memory: Given<ByteSize>,
@@ -55,6 +58,18 @@ pub(in crate::config::cluster_file) struct RawPool {
     /// Device class of the OSDs for the disks of VMs, or `any` for all OSDs. Every other class gets its own pool. An existing
     /// pool only moves to other disks when this key is set. Default: the fastest class that enough nodes have.
     pub(in crate::config::cluster_file) class: Given<PoolClass>,
+}
+
+/// A pool with erasure coding. Its name is `machines-ec-DATA-PARITY`.
+#[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[schemars(rename = "Erasure", extend("required" = ["data", "parity"]))]
+pub(in crate::config::cluster_file) struct RawErasure {
+    /// Number of parts into which the data is divided, 2 to 16.
+    pub(in crate::config::cluster_file) data: Given<Count>,
+    /// Number of further parts, 2 to 16. So many failure domains can be lost without a loss of data, and one less without a
+    /// pause of writes.
+    pub(in crate::config::cluster_file) parity: Given<Count>,
 }
 
 /// Postgres and Patroni.

@@ -210,6 +210,7 @@ impl Settings {
             rule: rules.get(&crush_rule).cloned().unwrap_or_default(),
             applications: application_metadata.into_keys().collect(),
             bulk: flags_names.split(',').any(|flag| flag == "bulk"),
+            overwrites: flags_names.split(',').any(|flag| flag == "ec_overwrites"),
         }
     }
 }
@@ -319,7 +320,7 @@ mod tests {
         assert_eq!(found.checks["OSD_DOWN"], "1 osds down");
         let rule = "by-host".to_owned();
         let applications = ["rbd".to_owned()].into();
-        let pool = Pool { size: 3, min_size: 2, rule, applications, bulk: true };
+        let pool = Pool { size: 3, min_size: 2, rule, applications, bulk: true, overwrites: false };
         assert_eq!(found.pools, [("machines".into(), pool)].into());
         assert_eq!(
             (found.rules, found.classes),

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use super::target::Rule;
 use super::{APPLICATION, Capabilities};
+use crate::config::cluster_file::Erasure;
 
 /// One change: one command to the monitors.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,6 +23,17 @@ pub enum Step {
         size: u8,
         /// The initial number of placement groups.
         groups: u32,
+    },
+    /// Store the settings of an erasure code and of its placement. It is no error if they exist.
+    MakeProfile(Erasure, Rule),
+    /// Create a pool with erasure coding. Ceph creates its CRUSH rule from the profile.
+    MakeCoded {
+        /// Its name.
+        pool: String,
+        /// Its code.
+        code: Erasure,
+        /// The placement of its parts.
+        rule: Rule,
     },
     /// Change a setting of a pool (`osd pool set`).
     Set {
@@ -73,6 +85,12 @@ impl Step {
                 "pool": pool, "pool_type": "replicated", "rule": rule.name(),
                 "pg_num": groups, "size": size, "bulk": true, "yes_i_really_mean_it": true,
             }),
+            Self::MakeProfile(code, rule) => make_profile(*code, rule),
+            // Without `bulk`, the autoscaler adds placement groups as data arrives, and leaves the other pools alone.
+            Self::MakeCoded { pool, code, rule } => json!({
+                "prefix": "osd pool create",
+                "pool": pool, "pool_type": "erasure", "erasure_code_profile": profile(*code, rule), "pg_num": 32,
+            }),
             // `yes_i_really_mean_it` is always set: the cluster file is the confirmation, and `config check` warns of a
             // single copy.
             Self::Set { pool, key, value } => json!({
@@ -96,6 +114,22 @@ impl Step {
     }
 }
 
+/// The name of the profile of an erasure code, which describes all of its settings.
+fn profile(code: Erasure, rule: &Rule) -> String {
+    code.name(&rule.name())
+}
+
+/// The command that stores the profile of an erasure code.
+fn make_profile(code: Erasure, rule: &Rule) -> Value {
+    let mut settings = vec![
+        format!("k={}", code.data),
+        format!("m={}", code.parity),
+        format!("crush-failure-domain={}", rule.domain),
+    ];
+    settings.extend(rule.class.iter().map(|class| format!("crush-device-class={class}")));
+    json!({"prefix": "osd erasure-code-profile set", "name": profile(code, rule), "profile": settings})
+}
+
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -104,6 +138,15 @@ impl fmt::Display for Step {
                 write!(
                     f,
                     "create the pool {pool} with {size} copies, {rule}, in {groups} placement groups"
+                )
+            }
+            Self::MakeProfile(code, rule) => {
+                write!(f, "create the erasure code profile {}", profile(*code, rule))
+            }
+            Self::MakeCoded { pool, code: Erasure { data, parity }, rule } => {
+                write!(
+                    f,
+                    "create the pool {pool} with {data} parts of data and {parity} of parity, {rule}"
                 )
             }
             Self::Set { pool, key, value } => write!(f, "set {key} of the pool {pool} to {value}"),

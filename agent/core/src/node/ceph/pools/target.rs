@@ -44,6 +44,9 @@ pub(super) fn plan(name: &str, desired: &DesiredPool, cluster: &Cluster, plan: &
         Some(pool) if !desired.chosen => class_of(&pool.rule),
         _ => desired.classes.first().map(|class| class.name.as_str()),
     };
+    // The autoscaler needs pools on the same OSDs or on different ones, so all or none of them have a class.
+    let slowest = class.map(|own| desired.classes.last().map_or(own, |class| class.name.as_str()));
+    erasure_coded(name, desired, slowest, cluster, plan);
     let find = |class| desired.classes.iter().find(|it| it.name == class);
     let Some(class) = class else {
         one(name, desired, None, cluster, plan);
@@ -94,6 +97,39 @@ fn one(
             size: desired.size,
             groups: groups(class.map_or(0, |class| class.osds), desired.size),
         }),
+    }
+}
+
+/// Plans the pool with erasure coding beside a replicated one. An existing one keeps its OSDs.
+fn erasure_coded(
+    beside: &str,
+    desired: &DesiredPool,
+    class: Option<&str>,
+    cluster: &Cluster,
+    plan: &mut Plan<Step>,
+) {
+    let Some(code) = desired.erasure else { return };
+    let name = code.name(beside);
+    match cluster.pools.get(&name) {
+        Some(pool) => {
+            let allow = || Step::Set {
+                pool: name.clone(),
+                key: "allow_ec_overwrites",
+                value: "true".into(),
+            };
+            plan.steps.extend((!pool.overwrites).then(allow));
+            plan.steps
+                .extend((!pool.applications.contains(APPLICATION)).then_some(Step::Use(name)));
+        }
+        // The replicated pool of this class waits as well, and reports it.
+        None if class.is_some_and(|class| !cluster.classes.contains(class)) => {}
+        None => {
+            let rule = Rule { domain: desired.domain.clone(), class: class.map(str::to_owned) };
+            plan.steps.extend([
+                Step::MakeProfile(code, rule.clone()),
+                Step::MakeCoded { pool: name, code, rule },
+            ]);
+        }
     }
 }
 

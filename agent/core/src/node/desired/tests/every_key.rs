@@ -244,7 +244,11 @@ fn every_supported_key_has_an_effect() {
     collect_keys(&schema, resolve(&schema, &schema), &mut missing);
     assert!(missing.remove(VERSION) && missing.len() > 100, "{missing:?}");
     missing.retain(|key| !READ_BY_OPERATORS.contains(&key.as_str()));
-    let samples = texts().into_iter().map(|(_, text)| text);
+    // An erasure code can only be changed if there are more failure domains than it needs.
+    let coded = DEFAULTS
+        .replace("hdd}}", "hdd}, count: 8}")
+        .replace("domain: rack", "domain: osd, erasure: {data: 4, parity: 2}");
+    let samples = texts().into_iter().map(|(_, text)| text).chain([coded]);
     for text in [EVERY_KEY, DEFAULTS].map(str::to_owned).into_iter().chain(samples) {
         find_effects(&schema, &serde_yaml::from_str(&text).unwrap(), &mut missing);
     }

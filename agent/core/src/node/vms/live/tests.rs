@@ -45,7 +45,7 @@ fn only_the_differences_of_the_hardware_are_changed_and_only_once() {
     assert_eq!(case.step(), Some(Action::Edit(vec![disk])));
     let spec = &mut case.order.spec;
     (spec.memory, spec.iso) = (3 << 29, None);
-    spec.disks.push(Disk { size: 512, image: None });
+    spec.disks.push(Disk::new(512));
     case.order.control.changes = 2;
     let Some(Action::Edit(edits)) = case.step() else { panic!("no change") };
     let [Edit::Attach(memory), Edit::Disk { .. }, Edit::Attach(disk), Edit::Medium(cd)] =

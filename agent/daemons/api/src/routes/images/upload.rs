@@ -219,7 +219,7 @@ async fn convert(format: Format, from: &str, to: &str) -> Result<u64, Failure> {
     let source = format!("json:{source}");
     let info = programs::qemu_img(&["info", "--output=json", &source]).await.map_err(unreadable)?;
     let size = image_file::size(&info).map_err(Failure::bad)?;
-    let create = Command::Create { volume: to.to_owned(), size };
+    let create = Command::Create { volume: to.to_owned(), size, pool: None };
     programs::volumes(&[create]).await.map_err(|error| storage(&error))?;
     let target = format!("rbd:{POOL}/{to}:id={USER}");
     let arguments = ["convert", "-n", "--target-is-zero", "-W", "-O", "raw", &source, &target];

@@ -15,6 +15,7 @@ use crate::failure::Failure;
 use crate::records::Records;
 use crate::request::Path;
 use crate::request::Strict;
+use crate::routes::pools;
 
 /// Change a VM.
 ///
@@ -39,8 +40,9 @@ pub(crate) async fn change(
     Strict(change): Strict<ChangeVm>,
 ) -> Result<Response, Failure> {
     let Call { api, client, .. } = &call;
-    if change.spec.is_some() {
+    if let Some(spec) = &change.spec {
         client.may(least("PATCH", "/v1/vms/{name}#/spec"))?;
+        pools::check(&*call.records()?, spec).await?;
     }
     if change.name.is_some() {
         client.may(least("PATCH", "/v1/vms/{name}#/name"))?;

@@ -19,6 +19,7 @@ use crate::call::{Call, Draft, random_id};
 use crate::failure::Failure;
 use crate::records::{Records, path};
 use crate::request::Strict;
+use crate::routes::pools;
 use crate::{places, programs, seed};
 
 /// Create VMs.
@@ -42,6 +43,7 @@ pub(crate) async fn create(
     if let Some(earlier) = call.earlier(&*call.records()?, &action)? {
         return Ok(earlier.all());
     }
+    pools::check(&*call.records()?, &request.spec).await?;
     if let Some(origin) = &request.from {
         edit::settled(&call.api, origin.as_str()).await;
     }
