@@ -45,7 +45,7 @@ pub(crate) enum SystemdError {
     Reload { unit: UnitName, result: String },
     #[error("the system bus is not available")]
     Away,
-    #[error("the new {path} is invalid, the old one stays")]
+    #[error("the new {path} {}, the old one stays", source.verdict())]
     Refused { path: String, source: CheckError },
     #[error(transparent)]
     File(#[from] FileError),

@@ -18,6 +18,17 @@ pub(crate) enum CheckError {
     File(#[from] FileError),
 }
 
+impl CheckError {
+    /// The result of the check for people. A program that does not finish says nothing about the file.
+    pub(super) fn verdict(&self) -> &'static str {
+        if matches!(self, Self::No(ExecError::Failed { .. })) {
+            "is invalid"
+        } else {
+            "cannot be checked"
+        }
+    }
+}
+
 /// Checks this configuration, which is in this file.
 pub(super) async fn check(checker: Checker, path: &Path, text: &str) -> Result<(), CheckError> {
     let other = match checker {
@@ -73,6 +84,12 @@ mod tests {
     use std::process::ExitStatus;
 
     use super::*;
+
+    #[test]
+    fn a_check_that_takes_too_long_does_not_call_the_file_invalid() {
+        let late = ExecError::Late { program: "patroni".into(), said: Vec::new() };
+        assert_eq!(CheckError::No(late).verdict(), "cannot be checked");
+    }
 
     /// Lines that `patroni --validate-config` printed.
     #[test]
