@@ -60,7 +60,6 @@ fn vms_are_created_survive_failures_and_are_deleted() -> Result<()> {
     snapshots::the_schedule_deletes_only_its_own_snapshots(&lab, &first)?;
     placement::memory_is_reserved_and_a_node_takes_no_vms(&lab)?;
     pools::a_disk_is_erasure_coded(&lab)?;
-    pools::a_full_pool_is_reported_and_takes_no_more_data(&lab)?;
     nothing_remains_of_deleted_vms(&lab)
 }
 
@@ -262,8 +261,13 @@ fn twenty_start_at_once(lab: &Lab) -> Result<()> {
 
 fn nothing_remains_of_deleted_vms(lab: &Lab) -> Result<()> {
     let since = Instant::now();
-    trilith(lab, "vm delete --yes --purge c{1..4} e{01..20} t1")?;
-    say("25 VMs are deleted", since);
+    trilith(lab, "vm delete --yes --purge c{1..4} e{01..20}")?;
+    say("24 VMs are deleted", since);
+    // The last VM, which runs and has snapshots, and the image are deleted from a full pool.
+    pools::a_full_pool_is_reported_and_takes_no_more_data(lab)?;
+    let since = Instant::now();
+    trilith(lab, "vm delete --yes --purge t1")?;
+    say("a VM is deleted from a full pool", since);
     ensure!(vms(lab)?.is_empty());
     let volumes = lab.node("n1")?.shell("timeout 60 rbd ls machines")?;
     ensure!(!volumes.contains("vm-") && volumes.contains("image-counter"), "{volumes}");

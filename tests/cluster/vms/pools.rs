@@ -50,7 +50,7 @@ pub(super) fn a_disk_is_erasure_coded(lab: &Lab) -> Result<()> {
 /// A quota makes the pool full. It stays so while the VMs are deleted.
 pub(super) fn a_full_pool_is_reported_and_takes_no_more_data(lab: &Lab) -> Result<()> {
     let pool = pool(lab, "machines")?;
-    ensure!(pool.used > 0 && pool.free > pool.used && pool.promised == 25 << 20, "{pool:?}");
+    ensure!(pool.used > 0 && pool.free > pool.used && pool.promised == 1 << 20, "{pool:?}");
     let node = lab.node("n1")?;
     node.shell("timeout 60 ceph osd pool set-quota machines max_bytes 1")?;
     node.until("Ceph stops all writes", PATIENCE, || {
