@@ -41,10 +41,12 @@ impl Loop {
         format!("/dev/{}p{number}", self.0)
     }
 
-    /// Makes the kernel read the partition table if the last partition is missing: not every kernel reads a GPT by
-    /// itself.
+    /// Makes the kernel read the partition table if one of the partitions 1 to `last` is missing: not every kernel
+    /// reads a GPT by itself.
     pub fn look(&self, last: u32) {
-        if Path::new(&format!("/sys/class/block/{}p{last}", self.0)).exists() {
+        if (1..=last)
+            .all(|number| Path::new(&format!("/sys/class/block/{}p{number}", self.0)).exists())
+        {
             return;
         }
         // `partx` fails while the table is being written, so its result is ignored.
