@@ -27,7 +27,7 @@ const VARIABLE: &str = "TRILITH_COMPLETE";
 
 /// Each shell with its file below /usr/share, and the end of that file. zsh runs it in place of the first completion.
 const SHELLS: [(&dyn EnvCompleter, &str, &str); 3] = [
-    (&Bash, "bash-completion/completions/trilith", ""),
+    (&Bash, "bash-completion/completions/trilith.bash", ""),
     (&Zsh, "zsh/vendor-completions/_trilith", "_clap_dynamic_completer_trilith \"$@\"\n"),
     (&Fish, "fish/vendor_completions.d/trilith.fish", ""),
 ];
@@ -59,4 +59,23 @@ fn write(path: &Path, content: &[u8]) -> Result<()> {
     written
         .and_then(|()| output::write_public(path, content))
         .with_context(|| format!("cannot write {}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_files_have_the_names_of_earlier_releases() {
+        let folder = tempfile::tempdir().unwrap();
+        run(&Options { folder: folder.path().to_owned() }).unwrap();
+        for file in [
+            "bash-completion/completions/trilith.bash",
+            "zsh/vendor-completions/_trilith",
+            "fish/vendor_completions.d/trilith.fish",
+            "man/man1/trilith.1",
+        ] {
+            assert!(folder.path().join(file).is_file(), "{file}");
+        }
+    }
 }
