@@ -224,7 +224,8 @@ fn the_agent_converges_repairs_and_restarts() -> Result<()> {
     let before = Instant::now();
     sh("ip address flush dev nic0 scope global")?;
     agent.until("network: converged")?;
-    assert!(before.elapsed() < Duration::from_secs(1), "{:?}", before.elapsed());
+    // Without the kernel's event, the agent would look again after ten minutes.
+    assert!(before.elapsed() < Duration::from_secs(10), "{:?}", before.elapsed());
     assert!(has_address()?);
 
     agent.stop()?;

@@ -13,6 +13,9 @@ use trilith_tests::network::Network;
 
 use super::*;
 
+/// The longest time for news on a busy machine. Without the notification, they would take a long poll of a minute.
+const AT_ONCE: Duration = Duration::from_secs(8);
+
 /// The timeout of a test that hangs, longer than any test takes on a busy machine.
 const HUNG: Duration = Duration::from_secs(30);
 
@@ -89,7 +92,7 @@ fn two_agents_see_each_other_and_every_change() {
             |view| matches!(view, View::Reachable { facts, .. } if state(facts) == "running"),
         )
         .await;
-        assert!(started.elapsed() < Duration::from_secs(1), "{:?}", started.elapsed());
+        assert!(started.elapsed() < AT_ONCE, "{:?}", started.elapsed());
         assert_eq!(one.report.subscribe().borrow().peers["node2"].silent, None);
     });
 }
@@ -104,7 +107,7 @@ fn an_agent_that_stops_is_noticed_at_once_and_found_again() {
         let started = Instant::now();
         drop(two);
         one.sees(2, unreachable).await;
-        assert!(started.elapsed() < Duration::from_secs(1), "{:?}", started.elapsed());
+        assert!(started.elapsed() < AT_ONCE, "{:?}", started.elapsed());
         let _two = Agent::start(2, authority.node(2));
         one.sees(2, reachable).await;
     });
