@@ -13,6 +13,10 @@ use anyhow::{Context, Result};
 use crate::artifact;
 use crate::machine::{FIRMWARE, in_tools};
 
+/// The emulated processor. It lacks two features that are slow in emulation: fast string instructions, and page tables
+/// with five levels.
+const EMULATED: &str = "max,-erms,-fsrm,-fzrm,-fsrs,-fsrc,-la57";
+
 /// The accelerator that executes a VM's instructions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Accel {
@@ -40,7 +44,7 @@ impl Accel {
     pub(crate) fn arguments(self) -> [&'static str; 4] {
         match self {
             Self::Kvm => ["-accel", "kvm", "-cpu", "max"],
-            Self::Tcg => ["-accel", "tcg,thread=multi", "-cpu", "max"],
+            Self::Tcg => ["-accel", "tcg,thread=multi", "-cpu", EMULATED],
         }
     }
 }
