@@ -1,5 +1,8 @@
 //! Tests the way from three blank servers to a cluster, as docs/install.md describes it. They boot
 //! from one medium that has no data of them, and nobody enters a MAC address.
+//!
+//! The cluster has one coordinator. Three emulated coordinators on two cores are too slow for the time limits of their
+//! services.
 
 use std::fs;
 use std::process::Command;
@@ -21,6 +24,9 @@ use crate::trio::{FORMED, MEMORY, PEER, all_formed, lan};
 const NAMES: [&str; 3] = ["anna", "bert", "carl"];
 /// The size of each server's disk for Ceph, in GiB. The OS gets the smaller disk.
 const DATA: u32 = 100;
+/// Switches Java's optimising compiler off, which would take most of an emulated processor for many minutes.
+const LESS_COMPILING: (&str, &str) =
+    ("zookeeper.service", "[Service]\nEnvironment=JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1\n");
 
 #[test]
 fn three_blank_servers_and_one_medium_become_a_cluster() -> Result<()> {
@@ -69,6 +75,7 @@ fn switch_on(switch: &Switch, medium: &Disk, number: u8) -> Result<Machine> {
         disks: [medium.clone()].into_iter().chain(own).collect(),
         nics: vec![Nic { mac: format!("52:54:00:00:{number:02x}:00"), tap, place: Place::Slot }],
         memory: MEMORY,
+        drop_ins: vec![LESS_COMPILING],
         ..Spec::new(&format!("server{number}"))
     })
 }
@@ -86,7 +93,8 @@ fn discover(cluster: &Cluster, servers: &[Machine]) -> Result<()> {
     fs::rename(file.with_extension("proposed.yaml"), &file).context("no proposed cluster file")
 }
 
-/// Changes what the comments in the cluster file ask for: names and networks. Then checks the file.
+/// Changes what the comments in the cluster file ask for: names and networks. Leaves one coordinator, and checks the
+/// file.
 fn fill_in(cluster: &Cluster) -> Result<()> {
     cluster.edit(|file| {
         let upstream = &mut file["networks"]["upstream"]["ipv4"];
@@ -94,6 +102,7 @@ fn fill_in(cluster: &Cluster) -> Result<()> {
         upstream["gateway"] = PEER.into();
         file["time"]["servers"] = vec![PEER].into();
         file["dns"]["servers"] = vec![PEER].into();
+        file["coordinators"] = vec![1].into();
         let nodes = file["nodes"].as_sequence_mut().into_iter().flatten();
         nodes.zip(NAMES).for_each(|(node, name)| node["name"] = name.into());
     })?;

@@ -49,6 +49,8 @@ pub struct Spec {
     pub slots: usize,
     /// Settings for the firmware (QEMU's `fw_cfg`): name and value.
     pub firmware: Vec<(&'static str, &'static str)>,
+    /// Drop-ins for systemd's units, passed as credentials through SMBIOS: unit and text.
+    pub drop_ins: Vec<(&'static str, &'static str)>,
 }
 
 impl Spec {
@@ -67,6 +69,7 @@ impl Spec {
             log: None,
             slots: 0,
             firmware: vec![],
+            drop_ins: vec![],
         }
     }
 }
@@ -185,7 +188,7 @@ impl Hardware {
     pub(super) fn qemu(&self) -> Result<Command> {
         self.make_disks()?;
         if let Some(bundle) = &self.spec.bundle {
-            fs::write(self.folder().join("smbios"), credential(bundle))?;
+            fs::write(self.folder().join("smbios"), credential("trilith.bundle", bundle))?;
         }
         let mut folders = vec![self.folder()];
         for disk in &self.spec.disks {
@@ -235,6 +238,10 @@ impl Hardware {
         if spec.bundle.is_some() {
             add(&format!("-smbios type=11,path={}", at("smbios")));
         }
+        for (unit, text) in &spec.drop_ins {
+            let name = format!("systemd.unit-dropin.{unit}");
+            add(&format!("-smbios type=11,value={}", credential(&name, text)));
+        }
         add(&nic::arguments(&spec.nics));
         for number in 0..spec.slots {
             // These slots come after those of the NICs.
@@ -268,6 +275,6 @@ fn folder(name: &str) -> Result<TempDir> {
 }
 
 /// An SMBIOS type 11 string, from which systemd reads a credential.
-fn credential(bundle: &str) -> String {
-    format!("io.systemd.credential.binary:trilith.bundle={}", BASE64_STANDARD.encode(bundle))
+fn credential(name: &str, text: &str) -> String {
+    format!("io.systemd.credential.binary:{name}={}", BASE64_STANDARD.encode(text))
 }
