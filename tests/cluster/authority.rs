@@ -1,25 +1,35 @@
-//! Replaces the cluster's certificate authority in a running cluster, in three steps.
+//! Replaces the secrets of a running cluster, and its certificate authority in three steps.
 
 use std::net::IpAddr;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_tests::lab::{Container, Lab};
-use trilith_tests::quorums::{PATIENCE, address, all_formed, nodes};
+use trilith_tests::lab::{Container, Lab, Spec};
+use trilith_tests::quorums::{PATIENCE, address, all_formed, nodes, start};
 
 use crate::restart_lock::{
     AUTHORITY, OWN, ZOOKEEPER, apart, has_the_new_files, logs_in_by, now, outages,
-    password_of_replicas, shows_its_own,
+    password_of_replicas, secrets_are_replaced, shows_its_own,
 };
 use crate::say;
 
 /// The folder for copies of the old certificate and key.
 const OLD: &str = "/run/old";
 
+#[test]
+fn a_running_cluster_gets_new_secrets_and_a_new_authority() -> Result<()> {
+    let lab = Lab::tied(&Spec::sample()?)?;
+    start(&lab, &lab.names())?;
+    all_formed(&lab)?;
+    secrets_are_replaced(&lab)?;
+    the_authority_is_replaced(&lab)?;
+    lab.down()
+}
+
 /// The second and the third step of the replacement. The first step, a new authority that is trusted but has not signed
 /// anything, came with the other secrets. During the second step, nodes with the new bundle and nodes with the old one
 /// accept each other. After the third step, certificates of the old authority are refused.
-pub(crate) fn the_authority_is_replaced(lab: &Lab) -> Result<()> {
+fn the_authority_is_replaced(lab: &Lab) -> Result<()> {
     let (all, begin) = (nodes(lab)?, Instant::now());
     all[0].shell(&format!("for part in pem key; do cp -p {OWN}.$part {OLD}.$part; done"))?;
     lab.cluster().rotate("authority")?;

@@ -6,7 +6,7 @@
 use std::time::Instant;
 
 mod apply; // changed cluster files on running nodes
-mod authority; // replaces the certificate authority
+mod authority; // replaces secrets and the certificate authority
 mod clock; // a node with a wrong clock
 mod closed; // ports and secrets reachable from outside
 mod coordinators; // changes of the list of coordinators

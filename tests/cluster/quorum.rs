@@ -13,10 +13,10 @@ use trilith_tests::quorums::{
     zookeeper_serves,
 };
 
-use crate::{authority, restart_lock, say};
+use crate::{restart_lock, say};
 
 #[test]
-fn quorums_survive_kills_cuts_wipes_and_new_secrets() -> Result<()> {
+fn quorums_survive_kills_cuts_and_wipes() -> Result<()> {
     let lab = Lab::tied(&Spec::sample()?)?;
     let begin = Instant::now();
     start(&lab, &lab.names())?;
@@ -27,8 +27,6 @@ fn quorums_survive_kills_cuts_wipes_and_new_secrets() -> Result<()> {
     a_person_can_read_zookeeper(&lab)?;
     killed_services_come_back(&lab)?;
     restart_lock::a_change_of_all_is_made_one_after_the_other(&lab)?;
-    restart_lock::secrets_are_replaced(&lab)?;
-    authority::the_authority_is_replaced(&lab)?;
     one_is_stopped_and_catches_up(&lab)?;
     one_is_cut_off_says_so_and_is_healed(&lab)?;
     one_is_wiped_and_joins(&lab)?;

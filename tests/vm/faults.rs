@@ -24,9 +24,10 @@ pub(crate) use row::has_the_releases_loader;
 /// Environment variable with the names of the rows to run, separated by commas.
 const ONLY: &str = "TRILITH_FAULTS";
 
-/// The rows that CI runs: a successful upgrade, and a fallback by the health check. (The tests in `harness` show that the
-/// firmware refuses a UKI with a wrong signature, and those in `updates` kill the updater at every step, without a VM.)
-const FAST: [&str; 2] = ["no fault", "agent missing"];
+/// The row that CI runs: a successful upgrade. A fallback takes eight minutes in emulation, so CI tests its parts: the
+/// firmware refuses a UKI with a wrong signature (`harness`), the updater is killed at every step (`updates`), and a
+/// boot fails its health check (`ci/net`).
+const UPGRADE: &str = "no fault";
 
 #[test]
 fn every_fault_with_secure_boot() -> Result<()> {
@@ -39,8 +40,8 @@ fn every_fault_without_secure_boot() -> Result<()> {
 }
 
 #[test]
-fn the_fast_ones_with_secure_boot() -> Result<()> {
-    matrix(true, |case| FAST.contains(&case.name))
+fn a_node_is_upgraded_with_secure_boot() -> Result<()> {
+    matrix(true, |case| case.name == UPGRADE)
 }
 
 /// Runs the selected rows, continues after failures, and prints the table.
@@ -72,12 +73,12 @@ fn matrix(secure_boot: bool, wanted: impl Fn(&Case) -> bool) -> Result<()> {
     Ok(())
 }
 
-/// Checks that row names are unique and that the rows for CI exist.
+/// Checks that row names are unique and that the row for CI exists.
 #[test]
 fn rows_have_names() {
     let names: Vec<&str> = cases().iter().map(|case| case.name).collect();
     let different: std::collections::BTreeSet<_> = names.iter().collect();
     assert_eq!(different.len(), names.len());
-    assert!(FAST.iter().all(|name| names.contains(name)));
+    assert!(names.contains(&UPGRADE));
     assert!(names.iter().all(|name| !name.contains(',')));
 }

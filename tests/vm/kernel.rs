@@ -8,11 +8,11 @@ use anyhow::{Context, Result, ensure};
 use trilith_tests::command::{run, tail};
 use trilith_tests::node::Node;
 
-/// Runs all namespace tests of the agent, including those that the host cannot run.
+/// Runs the agent's tests of bonds and VLANs, which `ci/net` leaves out.
 pub(crate) fn the_adapters_tests_pass_here(node: &Node<'_>) -> Result<()> {
     // `max_bonds=0` stops the module from creating a bond in each namespace.
     node.ssh("modprobe bonding max_bonds=0 && modprobe -a 8021q bridge veth dummy")?;
-    pass(node, "TRILITH_AGENT_TESTS", "", "netns:: --include-ignored --test-threads=1")
+    pass(node, "TRILITH_AGENT_TESTS", "", "netns:: --ignored --test-threads=1")
 }
 
 /// Runs the tests of the code that writes boot loader and UKI to an ESP and marks the UKI as proven, on a real FAT file
