@@ -207,7 +207,7 @@ fn too_much(cleaned: Cleaned, observed: &Observed) -> Vec<Remove> {
 
 /// Reports the free space, the consequences of a full /var, the largest folders, and what to do.
 fn trouble(desired: Desired, observed: &Observed) -> String {
-    let Observed { free, size: all, files, free_files, taken, .. } = observed;
+    let Observed { free, size: all, files, free_files, .. } = observed;
     let left = if *free < LOW.of(*all) {
         format!("only {} % of {} are free", percent(*free, *all), size(*all))
     } else {
@@ -218,6 +218,12 @@ fn trouble(desired: Desired, observed: &Observed) -> String {
     } else {
         "When it is full, messages are lost and updates fail"
     };
+    format!("{left}. {stops}. {}", advice(observed))
+}
+
+/// How to free space, beginning with the largest folders.
+fn advice(observed: &Observed) -> String {
+    let Observed { size: all, taken, .. } = observed;
     let mut largest: Vec<(&str, &str, u64)> = WATCHED
         .iter()
         .filter_map(|(folder, help)| Some((*folder, *help, *taken.get(*folder)?)))
@@ -229,12 +235,11 @@ fn trouble(desired: Desired, observed: &Observed) -> String {
         .take(2)
         .map(|(folder, help, bytes)| format!("{folder} takes {} %: {help}", percent(*bytes, *all)));
     let parts: Vec<String> = parts.collect();
-    let help = if parts.is_empty() {
+    if parts.is_empty() {
         format!("Delete what you do not need below {FOLDER}, or use a larger disk")
     } else {
         parts.join(". ")
-    };
-    format!("{left}. {stops}. {help}")
+    }
 }
 
 /// Percentage, rounded down.

@@ -42,10 +42,7 @@ impl Request {
         })?;
         let bundle =
             Bundle::parse(&text).context("the installation request is not a node bundle")?;
-        let arguments =
-            fs::read_to_string("/proc/cmdline").context("cannot read the kernel command line")?;
-        let hash = RootHash::of_command_line(&arguments)
-            .context("the kernel command line has no root hash")?;
+        let hash = running_root()?;
         let Medium { boot, disk, table } = Medium::read(devices)?;
         let label = table.parts.iter().find(|part| part.uuid == hash.data());
         let label =
@@ -65,6 +62,13 @@ impl Request {
             booted: boot.disk,
         })
     }
+}
+
+/// The hash of the root that this boot uses.
+fn running_root() -> Result<RootHash> {
+    let arguments =
+        fs::read_to_string("/proc/cmdline").context("cannot read the kernel command line")?;
+    RootHash::of_command_line(&arguments).context("the kernel command line has no root hash")
 }
 
 /// The medium that was booted.

@@ -46,20 +46,24 @@ fn main() -> ExitCode {
             return UNAVAILABLE.into();
         }
     };
-    let done = match task {
-        Task::Commands => commands::serve(&pool)
-            .map_err(|error| format!("cannot read commands or write answers: {error}")),
-        Task::Import(volume, size) => copy::import(&pool, volume, size)
-            .map_err(|error| format!("cannot fill {volume}: {error}")),
-        Task::Export(volume) => {
-            copy::export(&pool, volume).map_err(|error| format!("cannot copy {volume}: {error}"))
-        }
-    };
-    match done {
+    match run(&pool, &task) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             complain(&error);
             ExitCode::FAILURE
+        }
+    }
+}
+
+/// Carries out the task. The error is a message for people.
+fn run(pool: &Pool, task: &Task<'_>) -> Result<(), String> {
+    match *task {
+        Task::Commands => commands::serve(pool)
+            .map_err(|error| format!("cannot read commands or write answers: {error}")),
+        Task::Import(volume, size) => copy::import(pool, volume, size)
+            .map_err(|error| format!("cannot fill {volume}: {error}")),
+        Task::Export(volume) => {
+            copy::export(pool, volume).map_err(|error| format!("cannot copy {volume}: {error}"))
         }
     }
 }

@@ -69,14 +69,10 @@ fn assign(
     fill: Fill,
 ) -> Moves {
     let mut moves = Moves { stuck: strangers(from, nodes, vms), ..Moves::default() };
-    let mut leaving: Vec<&Vm> = vms.values().filter(|vm| vm.destination() == from).collect();
-    leaving.retain(|vm| vm.volumes != Volumes::Deleted);
-    leaving.sort_by_key(|vm| (Reverse(vm.spec.memory), &vm.name));
     // With the choices so far, which take room as well.
-    let mut vms = vms.clone();
+    let (leaving, mut vms) = (leaving(from, vms), vms.clone());
     for vm in leaving {
-        let home = nodes.get(&vm.place.node).filter(|node| !node.drained);
-        let found = if home.is_some() {
+        let found = if nodes.get(&vm.place.node).is_some_and(|node| !node.drained) {
             Ok(vm.place.node)
         } else {
             target(vm, nodes, &vms, fill).map(|found| found.node)
@@ -91,6 +87,14 @@ fn assign(
         }
     }
     moves
+}
+
+/// The VMs that are on a node or on their way there, the largest first.
+fn leaving(from: NodeId, vms: &BTreeMap<VmId, Vm>) -> Vec<&Vm> {
+    let mut leaving: Vec<&Vm> = vms.values().filter(|vm| vm.destination() == from).collect();
+    leaving.retain(|vm| vm.volumes != Volumes::Deleted);
+    leaving.sort_by_key(|vm| (Reverse(vm.spec.memory), &vm.name));
+    leaving
 }
 
 /// The VMs on a node that have no record. Only their owner can move them.

@@ -20,18 +20,7 @@ pub(super) fn pool(check: Check<'_>, raw: &RawPool) -> Pool {
     let size = given_or(raw_size, Pool::DEFAULT.size);
     let min_size = given_or(raw_min, Pool::min_size(size));
     if let Some((size, spot)) = raw_size.at() {
-        match size {
-            0 => check.tell(error(spot, "a pool needs at least one copy").help("write 3")),
-            1 => {
-                let reason = "with a single copy, one lost disk loses data";
-                check.tell(warning(spot, reason).help("write 3, unless this is a lab"));
-            }
-            2..=MOST_COPIES => {}
-            _ => {
-                let reason = format!("Ceph supports at most {MOST_COPIES} copies");
-                check.tell_new(error(spot, reason).help("write 3"));
-            }
-        }
+        check_copies(check, *size, spot);
     }
     if let Some((min, spot)) = raw_min.at()
         && (*min == 0 || *min > size)
@@ -44,6 +33,22 @@ pub(super) fn pool(check: Check<'_>, raw: &RawPool) -> Pool {
         price(check, (size, min_size), spot);
     }
     Pool { size, min_size, class: class.get().copied() }
+}
+
+/// Checks the number of copies.
+fn check_copies(check: Check<'_>, size: u8, spot: Spot) {
+    match size {
+        0 => check.tell(error(spot, "a pool needs at least one copy").help("write 3")),
+        1 => {
+            let reason = "with a single copy, one lost disk loses data";
+            check.tell(warning(spot, reason).help("write 3, unless this is a lab"));
+        }
+        2..=MOST_COPIES => {}
+        _ => {
+            let reason = format!("Ceph supports at most {MOST_COPIES} copies");
+            check.tell_new(error(spot, reason).help("write 3"));
+        }
+    }
 }
 
 /// The erasure code. With one part of parity, each restart of a node would stop the pool, and no upgrade would begin.
@@ -121,15 +126,7 @@ pub(super) fn warn_of_few_domains(
     pool: Pool,
     nodes: &[MergedNode],
 ) {
-    let carriers: Vec<&MergedNode> = nodes.iter().filter(|node| carries_osds(node)).collect();
-    let count = match domain {
-        FailureDomain::Osd => return,
-        FailureDomain::Host => carriers.len(),
-        FailureDomain::Label(key) => {
-            let values = carriers.iter().filter_map(|node| node.labels.get(key)?.get());
-            values.collect::<BTreeSet<_>>().len()
-        }
-    };
+    let Some(count) = domains_with_osds(domain, nodes) else { return };
     if count > 0 && count < usize::from(pool.size) {
         let reason = format!(
             "a pool keeps {} copies apart by {domain}, and there are OSDs in only {count}: pools stay degraded",
@@ -143,6 +140,19 @@ pub(super) fn warn_of_few_domains(
         let help =
             format!("give more nodes OSDs, or write `ceph: {{pool: {{size: {count}}}}}`{price}");
         check.tell(warning(first_osds(nodes), reason).help(help));
+    }
+}
+
+/// The number of failure domains that have OSDs; `None`: each OSD is one, and only the nodes know their number.
+fn domains_with_osds(domain: &FailureDomain, nodes: &[MergedNode]) -> Option<usize> {
+    let carriers = nodes.iter().filter(|node| carries_osds(node));
+    match domain {
+        FailureDomain::Osd => None,
+        FailureDomain::Host => Some(carriers.count()),
+        FailureDomain::Label(key) => {
+            let values = carriers.filter_map(|node| node.labels.get(key)?.get());
+            Some(values.collect::<BTreeSet<_>>().len())
+        }
     }
 }
 
