@@ -1,15 +1,19 @@
-//! Tests who may do what: a person with a token, and an operator whose certificate is revoked.
+//! Tests who may do what: a person with a token or a ticket, and an operator whose certificate is revoked.
 
+use std::fs;
 use std::path::Path;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
+use trilith_tests::api::ask;
+use trilith_tests::command::output;
 use trilith_tests::lab::Lab;
 
-use super::{SOON, trilith};
+use super::{SOON, node, trilith, vm};
 
 pub(super) fn rights_are_given_and_taken(lab: &Lab) -> Result<()> {
     let folder = lab.scratch()?;
     the_holder_of_a_token_has_its_role(lab, &folder.path().join("ci.pem"))?;
+    a_ticket_opens_the_console_once(lab, &folder.path().join("header"))?;
     a_revoked_operator_is_refused(lab, &folder.path().join("bob.pem"))
 }
 
@@ -40,6 +44,30 @@ fn the_holder_of_a_token_has_its_role(lab: &Lab, file: &Path) -> Result<()> {
     trilith(lab, "token revoke ci")?;
     let first = lab.node("n1")?;
     first.until("the token is refused", SOON, || refused(holder("vm list"), "no valid token"))
+}
+
+fn a_ticket_opens_the_console_once(lab: &Lab, header: &Path) -> Result<()> {
+    let own = node(lab, &vm(lab, "c1")?)?;
+    let (_, answer) = ask(lab, own.name(), "/v1/vms/c1/ticket", &["--request", "POST"])?;
+    let field = |name: &str| answer[name].as_str().with_context(|| format!("no {name}: {answer}"));
+    let lines = format!("Authorization: Bearer {}\nUpgrade: trilith-console\n", field("ticket")?);
+    fs::write(header, lines)?;
+    let mut curl = lab.outside("curl");
+    // The console never ends, so curl reads it for longer than a connection without a token may last.
+    curl.args(["--silent", "--include", "--no-buffer", "--noproxy", "*", "--max-time", "8"]);
+    curl.arg("--cacert").arg(lab.cluster().operator()).arg(format!("{}/console", field("url")?));
+    curl.arg("--header").arg(format!("@{}", header.display()));
+    let first = output(&mut curl)?;
+    let shown = String::from_utf8_lossy(&first.stdout);
+    // 28 is curl's exit status after its time limit.
+    ensure!(
+        shown.contains("alive ") && first.status.code() == Some(28),
+        "{}: {shown}",
+        first.status
+    );
+    let second = output(&mut curl)?;
+    ensure!(second.stdout.starts_with(b"HTTP/1.1 401"), "the ticket is valid twice");
+    Ok(())
 }
 
 fn a_revoked_operator_is_refused(lab: &Lab, file: &Path) -> Result<()> {

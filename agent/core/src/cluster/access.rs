@@ -9,6 +9,7 @@ use crate::config::operators::Right;
 
 pub mod operators; // people whose certificates are revoked
 pub mod routes; // the least role for each route
+pub mod tickets; // tickets for the console of one VM
 pub mod tokens; // tokens instead of certificates
 
 /// A set of rights in the API. Each role includes those before it.

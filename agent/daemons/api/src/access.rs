@@ -6,13 +6,14 @@ use std::time::Duration;
 use axum::Extension;
 use axum::extract::{MatchedPath, Request, State};
 use axum::http::header::{AUTHORIZATION, CONNECTION, WWW_AUTHENTICATE};
-use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use tracing::info;
 use trilith_core::cluster::access::tokens::{self, Token};
-use trilith_core::cluster::access::{Role, routes};
+use trilith_core::cluster::access::{Role, routes, tickets};
 use trilith_core::config::operators::{Operator, person};
+use trilith_core::types::names::VmId;
 use trilith_zookeeper::Versioned;
 
 use crate::api::{Api, Shared, now};
@@ -32,26 +33,31 @@ pub(crate) struct Identity {
     role: Role,
     /// The record of its token; `None`: it has an operator's certificate.
     token: Option<Versioned<Token>>,
+    /// The only VM whose console it may open, if it has a ticket. The other fields are those of the ticket's issuer.
+    pub(crate) ticket: Option<VmId>,
 }
 
 impl From<Operator> for Identity {
     fn from(operator: Operator) -> Self {
-        Self { role: operator.right.into(), name: operator.name, token: None }
+        Self { role: operator.right.into(), name: operator.name, token: None, ticket: None }
     }
 }
 
 impl Identity {
-    /// The holder of the token in a header `Authorization: Bearer TOKEN`; `None`: there is no such token.
-    fn of_header(header: &HeaderValue, records: &Records) -> Option<Self> {
-        let (scheme, text) = header.to_str().ok()?.split_once(' ')?;
-        let text = text.trim();
+    /// The holder of a token; `None`: there is no such token.
+    fn of_token(text: &str, records: &Records) -> Option<Self> {
         let token = records.tokens.get(&tokens::name(text)?)?;
-        let is_right = scheme.eq_ignore_ascii_case("bearer") && token.value.is(text);
-        is_right.then(|| Self {
+        token.value.is(text).then(|| Self {
             name: format!("token:{}", token.value.name),
             role: token.value.role,
             token: Some(token.clone()),
+            ticket: None,
         })
+    }
+
+    /// The identity that the holder of its ticket for a VM gets.
+    pub(crate) fn for_ticket(&self, vm: VmId) -> Self {
+        Self { ticket: Some(vm), ..self.clone() }
     }
 
     /// The reason why the cluster no longer accepts this identity.
@@ -73,6 +79,11 @@ impl Identity {
 }
 
 impl Client {
+    /// The VM of its ticket; `None`: it has not used one.
+    pub(crate) fn ticket(&self) -> Option<&VmId> {
+        self.identity.as_ref()?.ticket.as_ref()
+    }
+
     /// Refuses a client whose role has not the rights of `least`.
     pub(crate) fn may(&self, least: Option<Role>) -> Result<(), Failure> {
         let role = self.identity.as_ref().map(|identity| identity.role);
@@ -99,7 +110,7 @@ pub(crate) async fn check(
     let least = path
         .map_or(Some(Role::Viewer), |path| routes::least(request.method().as_str(), path.as_str()));
     if least.is_some() {
-        match identify(&api, &client, request.headers()) {
+        match identify(&api, &client, &request) {
             Ok(identity) => client.identity = Some(identity),
             Err(refusal) => return last(refusal.into_response()),
         }
@@ -116,28 +127,50 @@ pub(crate) async fn check(
     if is_stranger { last(response) } else { response }
 }
 
-/// Identifies the client of a request. A token has priority over the certificate of the connection.
-fn identify(api: &Api, client: &Client, headers: &HeaderMap) -> Result<Identity, Failure> {
-    let refuse = |reason: String| Failure::new(StatusCode::UNAUTHORIZED, reason);
-    let identity = match (headers.get(AUTHORIZATION), &client.identity) {
-        (Some(header), _) => {
-            let records = api.records()?;
-            let found = Identity::of_header(header, &records);
-            found.ok_or_else(|| refuse("the header `Authorization` has no valid token".into()))?
-        }
+/// Identifies the client of a request. A token or a ticket has priority over the certificate of the connection.
+fn identify(api: &Api, client: &Client, request: &Request) -> Result<Identity, Failure> {
+    let identity = match (request.headers().get(AUTHORIZATION), &client.identity) {
+        (Some(header), _) => bearer(api, header, request.extensions().get())?,
         (None, Some(identity)) => identity.clone(),
         (None, None) => {
             let reason = "an operator's certificate or a token is needed: `trilith cluster operator` and \
                           `trilith token create` create them";
-            return Err(refuse(reason.into()));
+            return Err(refuse(reason));
         }
     };
     let records = api.records()?;
     if let Some(reason) = identity.refusal(&records) {
         return Err(refuse(reason));
     }
-    client.identified.notify_one();
+    // The holder of a ticket gets one answer, and no lasting connection.
+    if identity.ticket.is_none() {
+        client.identified.notify_one();
+    }
     Ok(identity)
+}
+
+/// The holder of the token or the ticket in a header `Authorization: Bearer TEXT`.
+fn bearer(
+    api: &Api,
+    header: &HeaderValue,
+    route: Option<&MatchedPath>,
+) -> Result<Identity, Failure> {
+    let parts = header.to_str().ok().and_then(|header| header.split_once(' '));
+    let parts = parts.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
+    let text = parts.map_or("", |(_, text)| text.trim());
+    if !text.starts_with(tickets::PREFIX) {
+        let found = Identity::of_token(text, &*api.records()?);
+        return found.ok_or_else(|| refuse("the header `Authorization` has no valid token"));
+    }
+    if !route.is_some_and(|route| tickets::PATHS.contains(&route.as_str())) {
+        return Err(refuse("a ticket opens only the console or the screen of a VM"));
+    }
+    let reason = "the ticket is used, has expired or is from another node: request a new one";
+    api.tickets.redeem(text).ok_or_else(|| refuse(reason))
+}
+
+fn refuse(reason: impl Into<String>) -> Failure {
+    Failure::new(StatusCode::UNAUTHORIZED, reason.into())
 }
 
 /// Marks the last answer of a connection. A client without a valid token needs a new connection for each try.
@@ -163,7 +196,8 @@ async fn change(client: Client, least: Option<Role>, request: Request, next: Nex
     if status != StatusCode::TEMPORARY_REDIRECT {
         let outcome = response.extensions().get::<Outcome>();
         let outcome = outcome.map(|Outcome(text)| format!(": {text}")).unwrap_or_default();
-        info!(operator = who, %from, "{who} from {from}: {what}: {status}{outcome}");
+        let ticket = if client.ticket().is_some() { "a ticket of " } else { "" };
+        info!(operator = who, %from, "{ticket}{who} from {from}: {what}: {status}{outcome}");
     }
     response
 }

@@ -7,6 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use axum::http::Uri;
 use axum::http::uri::PathAndQuery;
+use ring::rand::{SecureRandom as _, SystemRandom};
 use serde::Serialize;
 use tokio::sync::watch;
 use trilith_core::cluster::vms::Vm;
@@ -24,6 +25,7 @@ use uuid::Uuid;
 use crate::claims::Claims;
 use crate::failure::Failure;
 use crate::records::{Handle, Records};
+use crate::tickets::Tickets;
 
 /// Maximum of open consoles on a node.
 const CONSOLES: usize = 64;
@@ -42,6 +44,7 @@ pub(crate) struct Api {
     pub(crate) events: watch::Sender<Log>,
     /// The consoles that are open, by their sockets.
     pub(crate) consoles: Claims<String>,
+    pub(crate) tickets: Tickets,
     /// The images that are being added.
     pub(crate) uploads: Claims<ImageName>,
     /// The disks that are being sent, each by a random ID.
@@ -62,6 +65,7 @@ impl Api {
             records,
             events: watch::Sender::default(),
             consoles,
+            tickets: Tickets::new(),
             uploads,
             exports: Claims::new(EXPORTS),
             names,
@@ -127,14 +131,19 @@ impl Api {
         let records = self.records()?;
         let coordinators = self.settings.nodes.iter().filter(|(_, node)| node.coordinator);
         let best = coordinators.max_by_key(|(id, _)| records.alive.contains(id));
-        let url = best.and_then(|(_, node)| url(node, uri));
+        let url = best.and_then(|(_, node)| url(node, path(uri)));
         Err(url.map_or_else(|| Failure::away("no coordinator has an address"), Failure::Elsewhere))
     }
 
     /// Refers to the same path on another node.
     pub(crate) fn elsewhere(&self, node: NodeId, uri: &Uri) -> Failure {
-        let url = self.settings.nodes.get(&node).and_then(|node| url(node, uri));
-        url.map_or_else(|| Failure::away(format!("node {node} has no address")), Failure::Elsewhere)
+        self.url(node, path(uri)).map_or_else(|failure| failure, Failure::Elsewhere)
+    }
+
+    /// The URL of a path on a node.
+    pub(crate) fn url(&self, node: NodeId, path: &str) -> Result<String, Failure> {
+        let url = self.settings.nodes.get(&node).and_then(|node| url(node, path));
+        url.ok_or_else(|| Failure::away(format!("node {node} has no address")))
     }
 
     /// The access list of a new record: coordinators may change it, and every node may read it.
@@ -160,9 +169,20 @@ pub(crate) fn now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
 }
 
-/// The URL of a path on another node.
-fn url(node: &NodeEntry, uri: &Uri) -> Option<String> {
-    let path = uri.path_and_query().map_or("/", PathAndQuery::as_str);
+/// The secret of a new token or ticket.
+pub(crate) fn random() -> Result<[u8; 32], Failure> {
+    let mut random = [0; 32];
+    let filled = SystemRandom::new().fill(&mut random);
+    filled.map(|()| random).map_err(|_| Failure::internal("the system gives no random numbers"))
+}
+
+/// The path of a request, with its parameters.
+fn path(uri: &Uri) -> &str {
+    uri.path_and_query().map_or("/", PathAndQuery::as_str)
+}
+
+/// The URL of a path on a node.
+fn url(node: &NodeEntry, path: &str) -> Option<String> {
     Some(match node.addresses.first()? {
         IpAddr::V4(ip) => format!("https://{ip}{path}"),
         IpAddr::V6(ip) => format!("https://[{ip}]{path}"),

@@ -41,7 +41,7 @@ pub(crate) struct Call {
     pub(crate) client: Client,
     /// Whether to check the request only.
     pub(crate) plan: bool,
-    uri: Uri,
+    pub(crate) uri: Uri,
     /// The header `If-Match`.
     expected: Option<String>,
     task: TaskId,

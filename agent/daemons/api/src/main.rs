@@ -25,6 +25,7 @@ mod request; // strict reading of requests
 mod routes; // the routes and their OpenAPI document
 mod seed; // the disk with the first settings of a VM
 mod serve; // starts everything
+mod tickets; // the unused tickets for consoles
 mod tls; // certificates
 
 /// The exit status without settings (sysexits.h: a configuration error).

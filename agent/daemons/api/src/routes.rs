@@ -67,6 +67,7 @@ fn documented() -> OpenApiRouter<Shared> {
         .routes(routes!(templates::get, templates::put, templates::delete))
         .routes(routes!(vms::moves::to_node))
         .routes(routes!(vms::console::console))
+        .routes(routes!(vms::console::ticket))
         .routes(routes!(vms::disks::export))
         .routes(routes!(vms::snapshots::list, vms::snapshots::take))
         .routes(routes!(vms::snapshots::delete))

@@ -35,6 +35,7 @@ pub const ROUTES: &[(&str, &str, Option<Role>)] = &[
     // A console can lead to root rights in a VM.
     ("GET", "/v1/vms/{name}/console", Some(Role::User)),
     ("GET", "/v1/vms/{name}/screen", Some(Role::User)),
+    ("POST", "/v1/vms/{name}/ticket", Some(Role::User)),
     ("GET", "/v1/vms/{name}/disks/{number}", Some(Role::Admin)),
     ("GET", "/v1/trash", Some(Role::Viewer)),
     ("POST", "/v1/trash/{id}/restore", Some(Role::Admin)),

@@ -76,7 +76,7 @@ fn describe_change(operation: &mut Operation, path: &str) {
     )];
     let responses = &mut operation.responses.responses;
     let elsewhere = Response::new("A coordinator carries this out: `Location` has its URL.");
-    responses.insert("307".into(), elsewhere.into());
+    responses.entry("307".into()).or_insert(elsewhere.into());
     if let Some(accepted) = responses.get("202").cloned() {
         responses.entry("200".into()).or_insert(accepted);
         let uuid = of(Type::String).format(Some(SchemaFormat::Custom("uuid".into())));

@@ -18,12 +18,13 @@ use trilith_zookeeper::Versioned;
 
 use super::{all, document, documented};
 use crate::access::Identity;
-use crate::api::Api;
+use crate::api::{Api, Shared};
 use crate::door::Client;
 use crate::records::{Handle, Records};
 
 mod access; // roles, tokens, revoked operators
 mod changes; // plans, versions, repeated requests, nodes of older releases
+mod tickets; // tickets for consoles
 
 /// `TRILITH_BLESS=1` writes the document again.
 #[test]
@@ -84,6 +85,11 @@ async fn send(
     right: Option<Right>,
     request: Request<Body>,
 ) -> (StatusCode, HeaderMap, Value) {
+    send_to(api(node, records), right, request).await
+}
+
+/// The API of a node with these records.
+fn api(node: u16, records: Records) -> Shared {
     let settings: Settings = serde_json::from_value(json!({
         "cluster": "attic",
         "node": node,
@@ -94,13 +100,21 @@ async fn send(
         "zookeeper": [],
     }))
     .unwrap();
+    Api::new(settings, None, Handle::fixed(records))
+}
+
+/// The answer of an API.
+async fn send_to(
+    api: Shared,
+    right: Option<Right>,
+    request: Request<Body>,
+) -> (StatusCode, HeaderMap, Value) {
     let operator = right.map(|right| Operator { name: "admin:alice".into(), right });
     let client = Client {
         from: Ipv4Addr::LOCALHOST.into(),
         identity: operator.map(Identity::from),
         identified: Arc::default(),
     };
-    let api = Api::new(settings, None, Handle::fixed(records));
     let routes = TowerToHyperService::new(all(api).layer(Extension(client)));
     let (parts, body) = routes.call(request).await.unwrap().into_parts();
     let body = to_bytes(body, usize::MAX).await.unwrap();

@@ -4,13 +4,12 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
-use ring::rand::{SecureRandom as _, SystemRandom};
 use trilith_core::cluster::access::tokens::{CreateToken, Token, TokenList, TokenView};
 use trilith_core::cluster::vms::api::Problem;
 use trilith_zookeeper::Change;
 
 use crate::access::Outcome;
-use crate::api::{Shared, now};
+use crate::api::{Shared, now, random};
 use crate::call::Call;
 use crate::failure::Failure;
 use crate::records::path;
@@ -51,10 +50,7 @@ pub(crate) async fn create(
     if !faults.is_empty() {
         return Err(Failure::wrong(faults));
     }
-    let mut random = [0; 32];
-    let filled = SystemRandom::new().fill(&mut random);
-    filled.map_err(|_| Failure::internal("the system gives no random numbers"))?;
-    let (token, text) = Token::new(&request, &random, call.client.name(), now());
+    let (token, text) = Token::new(&request, &random()?, call.client.name(), now());
     call.write(|records| {
         let present = records.tokens.get(&token.name);
         if present.is_some_and(|present| present.value.expires > now()) {

@@ -23,12 +23,12 @@ fn with_tokens() -> (Records, [String; 4]) {
     (records, texts)
 }
 
-fn bearer(token: &str) -> Builder {
+pub(super) fn bearer(token: &str) -> Builder {
     Request::builder().header(AUTHORIZATION, format!("Bearer {token}"))
 }
 
 /// Every method and path in the OpenAPI document.
-fn operations() -> BTreeSet<(String, String)> {
+pub(super) fn operations() -> BTreeSet<(String, String)> {
     let document = serde_json::to_value(documented().into_openapi()).unwrap();
     let mut all = BTreeSet::new();
     for (path, item) in document["paths"].as_object().unwrap() {

@@ -1,16 +1,17 @@
-//! The serial console and the screen of a VM, over an HTTP upgrade.
+//! The serial console and the screen of a VM, over an HTTP upgrade, and tickets for them.
 
 use std::io;
 
-use axum::Extension;
 use axum::extract::{Request, State};
 use axum::http::header::{CONNECTION, UPGRADE};
-use axum::http::{HeaderValue, StatusCode};
+use axum::http::{HeaderValue, StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
+use axum::{Extension, Json};
 use hyper_util::rt::TokioIo;
 use tokio::io::copy_bidirectional;
 use tokio::net::UnixStream;
 use tracing::info;
+use trilith_core::cluster::access::tickets::{LIFETIME, TicketView};
 use trilith_core::cluster::vms::api::{CONSOLE, Problem, SCREEN, ViewState};
 use trilith_core::types::names::VmId;
 use trilith_core::types::vms;
@@ -18,7 +19,8 @@ use uuid::Uuid;
 
 use super::find;
 use crate::access::refused;
-use crate::api::Shared;
+use crate::api::{Api, Shared, random};
+use crate::call::Call;
 use crate::claims::Busy;
 use crate::door::Client;
 use crate::failure::Failure;
@@ -76,6 +78,54 @@ pub(crate) async fn screen(
     connect(api, (name, client), (SCREEN, vms::screen), request).await
 }
 
+/// Create a ticket for the console or the screen of a VM.
+///
+/// A client without a token can use it once within a minute, on the node that has issued it. Its console closes when the
+/// token or the certificate of this request is revoked.
+#[utoipa::path(
+    post, path = "/v1/vms/{name}/ticket", tag = "vms", operation_id = "create_ticket",
+    params(("name" = String, Path, description = "The name of the VM.")),
+    responses(
+        (status = 200, description = "The ticket.", body = TicketView),
+        (status = 307, description = "The node of the VM answers: `Location` has its URL."),
+        (status = 409, description = "The VM is off, or too many tickets are unused.", body = Problem, content_type = "application/problem+json"),
+    )
+)]
+pub(crate) async fn ticket(
+    call: Call,
+    Path(name): Path<String>,
+) -> Result<Json<TicketView>, Failure> {
+    let Call { api, client, plan, uri, .. } = &call;
+    let vm = running_here(api, client, &name, uri)?;
+    call.expect(find(&*api.records()?, &name)?)?;
+    let url = api.url(api.settings.node, &format!("/v1/vms/{name}"))?;
+    let mut view = TicketView { ticket: None, lifetime: LIFETIME, url };
+    if let Some(issuer) = client.identity.as_ref().filter(|_| !plan) {
+        let full = || Failure::conflict("too many tickets are unused: try again in a minute");
+        view.ticket = Some(api.tickets.issue(issuer.for_ticket(vm), &random()?).ok_or_else(full)?);
+    }
+    Ok(Json(view))
+}
+
+/// The ID of a VM that runs on this node, and whose console the client may open. For a VM on another node, the error refers
+/// to that node.
+fn running_here(api: &Api, client: &Client, name: &str, uri: &Uri) -> Result<VmId, Failure> {
+    let records = api.records()?;
+    let vm = find(&records, name);
+    // The holder of a ticket must not learn which other VMs exist.
+    if client.ticket().is_some_and(|own| !vm.as_ref().is_ok_and(|vm| vm.value.id == *own)) {
+        return Err(Failure::new(StatusCode::FORBIDDEN, "the ticket is for another VM"));
+    }
+    let view = api.view(&records, vm?);
+    if !matches!(view.state, ViewState::Running | ViewState::Paused | ViewState::Stopping) {
+        return Err(Failure::conflict(format!("{name} does not run")));
+    }
+    match view.node.and_then(|node| api.node(node.as_str())) {
+        Some(node) if node != api.settings.node => Err(api.elsewhere(node, uri)),
+        _ => Ok(view.id),
+    }
+}
+
 /// Changes the protocol of a connection, and joins it with a socket of the VM.
 async fn connect(
     api: Shared,
@@ -83,21 +133,12 @@ async fn connect(
     (protocol, socket): (&'static str, fn(&VmId) -> String),
     request: Request,
 ) -> Result<Response, Failure> {
-    let records = api.records()?;
-    let vm = find(&records, &name)?;
-    let view = api.view(&records, vm);
-    if !matches!(view.state, ViewState::Running | ViewState::Paused | ViewState::Stopping) {
-        return Err(Failure::conflict(format!("{name} does not run")));
-    }
-    let own = api.settings.nodes.iter().find(|(_, node)| Some(&node.name) == view.node.as_ref());
-    if let Some((node, _)) = own.filter(|(node, _)| **node != api.settings.node) {
-        return Err(api.elsewhere(*node, request.uri()));
-    }
+    let vm = running_here(&api, &client, &name, request.uri())?;
     if request.headers().get(UPGRADE) != Some(&HeaderValue::from_static(protocol)) {
         let reason = format!("a console needs the header `Upgrade: {protocol}`");
         return Err(Failure::new(StatusCode::UPGRADE_REQUIRED, reason));
     }
-    let path = socket(&view.id);
+    let path = socket(&vm);
     // A screen can have several viewers.
     let key = if protocol == SCREEN { Uuid::new_v4().to_string() } else { path.clone() };
     let claim = api.consoles.claim(&key, client.name()).map_err(|busy| match busy {
