@@ -19,6 +19,7 @@ use crate::say;
 mod api; // tasks, events, repeated and concurrent requests
 mod chaos; // random commands while daemons are killed (ci/guests)
 mod copies; // clones, templates and the trash
+mod cpus; // nodes with different CPUs
 mod debian; // a VM with a real OS (ci/guests)
 mod files; // exported disks, and an OVA
 mod live; // changes of running VMs
@@ -53,6 +54,7 @@ fn vms_are_created_survive_failures_and_are_deleted() -> Result<()> {
     api::programs_follow_tasks_and_events_on_any_node(&lab)?;
     let first = snapshots::begin_a_schedule(&lab)?;
     moves::a_vm_that_cannot_move_stays_or_restarts(&lab)?;
+    cpus::vms_get_the_features_that_all_nodes_have(&lab)?;
     files::an_exported_disk_returns_in_an_ova(&lab)?;
     twenty_start_at_once(&lab)?;
     snapshots::disks_return_to_a_snapshot_and_grow(&lab)?;

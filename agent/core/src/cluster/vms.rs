@@ -13,6 +13,7 @@ use utoipa::ToSchema;
 use crate::cluster::drain::Progress;
 use crate::types::names::{ImageName, NodeId, NodeName, Sha256, VmId, VmName};
 use crate::types::status::hosting::Hosting;
+use crate::types::vms::features::Features;
 use crate::types::vms::live::Control;
 use crate::types::vms::{Power, Seen, Spec, is_default};
 
@@ -220,6 +221,10 @@ pub struct NodeVms {
     /// Its capacity, and all VMs that run there, also those without a record; `None`: libvirt does not answer.
     #[schema(value_type = Option<Object>)]
     pub hosting: Option<Hosting>,
+    /// The CPU features that VMs can have there. They stay on record while libvirt does not answer.
+    #[serde(default, skip_serializing_if = "Features::is_empty")]
+    #[schema(value_type = String)]
+    pub features: Features,
     /// The use of its CPUs in the last hour, in per cent.
     #[serde(default)]
     pub load: u8,

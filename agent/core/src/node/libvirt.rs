@@ -18,6 +18,7 @@ use crate::types::problem::problem;
 use crate::types::status::hosting::{Hosting, Vm};
 use crate::types::status::{Details, Values, values};
 use crate::types::subject::{Plan, Subject};
+use crate::types::vms::features::Features;
 
 #[cfg(test)]
 mod tests;
@@ -101,6 +102,8 @@ pub struct Answer {
     pub vms: BTreeMap<String, Vm>,
     /// The node's processor.
     pub processor: Option<String>,
+    /// The CPU features that VMs can have.
+    pub features: Features,
     /// The secrets in libvirt, by UUID.
     pub secrets: BTreeMap<String, Found>,
 }
@@ -234,6 +237,7 @@ impl Answer {
             room: capacity.for_vms(reserve).filter(|_| is_open).unwrap_or(0).saturating_sub(taken),
             qemu: self.qemu,
             processor: self.processor.clone(),
+            features: if is_open { self.features.clone() } else { Features::default() },
             vms: machines,
         })
     }

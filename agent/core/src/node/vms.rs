@@ -10,6 +10,7 @@ use roxmltree::{Document, Node};
 
 use crate::types::status::hosting::Vm;
 
+pub mod cpu; // CPU models in libvirt's descriptions
 pub mod definition; // the definition of a VM for libvirt
 pub mod live; // changes of running VMs
 pub mod orders; // starts and stops the VMs that the controller has ordered
@@ -53,6 +54,7 @@ impl Vm {
             // Under KVM, `maximum` also means the node's own processor (libvirt, formatdomain, "CPU model and
             // topology").
             passthrough: matches!(mode(root), Some("host-passthrough" | "maximum")),
+            without: None,
             stuck: (!reasons.is_empty()).then(|| reasons.join(", and ")),
         })
     }

@@ -10,8 +10,10 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::types::names::{ImageName, LabelKey, LabelValue, NodeName, VmId, VmName};
+use features::Features;
 use live::{Control, Live};
 
+pub mod features; // features of CPUs
 pub mod live; // requests to a running VM, and its answers
 
 /// The file in which `trilith-controller` writes the [`Orders`] for the agent of its node, in JSON.
@@ -233,6 +235,9 @@ pub struct Orders {
     pub boot: String,
     /// The VMs whose place is this node.
     pub vms: BTreeMap<VmId, Order>,
+    /// The CPU features of this node that VMs start without, because other nodes lack them.
+    #[serde(default, skip_serializing_if = "Features::is_empty")]
+    pub hidden: Features,
 }
 
 /// A VM that a node should run.

@@ -4,6 +4,7 @@
   <metadata><trilith:vm xmlns:trilith='https://trilith.dev/vm' start='1'/></metadata>
   <memory unit='KiB'>16384</memory>
   <vcpu>1</vcpu>
+  <cpu mode='host-model'></cpu>
   <os>
     <type arch='x86_64' machine='q35'>hvm</type>
   </os>

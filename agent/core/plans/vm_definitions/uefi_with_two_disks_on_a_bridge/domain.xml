@@ -5,7 +5,7 @@
   <memory unit='KiB'>4194304</memory>
   <vcpu>2</vcpu>
   <maxMemory slots='16' unit='KiB'>16777216</maxMemory>
-  <cpu mode='host-model'><numa><cell id='0' cpus='0-1' memory='4194304' unit='KiB'/></numa></cpu>
+  <cpu mode='host-model'><feature policy='disable' name='avx512f'/><feature policy='disable' name='pku'/><numa><cell id='0' cpus='0-1' memory='4194304' unit='KiB'/></numa></cpu>
   <os>
     <type arch='x86_64' machine='q35'>hvm</type>
     <loader readonly='yes' type='pflash'>/usr/share/OVMF/OVMF_CODE_4M.fd</loader>

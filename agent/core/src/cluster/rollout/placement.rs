@@ -107,6 +107,20 @@ fn choose(
     if left.is_empty() {
         return Err("no other node answers with a proven release and its free memory".into());
     }
+    keep_compatible(&mut left, machine, own)?;
+    let takes = machine.takes();
+    let most = left.iter().max_by_key(|(id, it)| (it.room, *id)).copied();
+    left.retain(|(_, it)| it.room >= takes);
+    let best = left.iter().min_by_key(|(id, it)| (prefer && !it.done, it.room, *id));
+    best.map(|(id, _)| (*id, takes)).ok_or_else(|| no_room(takes, most.map(|(_, it)| it)))
+}
+
+/// Removes the nodes whose QEMU or CPUs cannot take over a VM. The error is the reason why none is left.
+fn keep_compatible(
+    left: &mut Vec<(NodeId, Place<'_>)>,
+    machine: &Vm,
+    own: &Hosting,
+) -> Result<(), String> {
     left.retain(|(_, it)| it.hosting.qemu >= own.qemu);
     if left.is_empty() {
         return Err("every other node has an older QEMU".into());
@@ -115,18 +129,18 @@ fn choose(
     if left.is_empty() {
         return Err("its CPU is `host-passthrough`, and no other node has this processor".into());
     }
+    let missing = |place: &Place<'_>| own.missing_features(machine, place.hosting);
+    let least = left.iter().map(|(_, it)| missing(it)).min_by_key(|it| it.names().count());
+    if let Some(least) = least.filter(|least| !least.is_empty()) {
+        return Err(format!("it needs {least}, and no other node has one with all its features"));
+    }
+    left.retain(|(_, it)| missing(it).is_empty());
     left.retain(|(_, it)| it.hosting.can_run(machine.cpus));
     if left.is_empty() {
-        return Err(format!(
-            "it has {} CPUs, which is too many for every other node",
-            machine.cpus
-        ));
+        let cpus = machine.cpus;
+        return Err(format!("it has {cpus} CPUs, which is too many for every other node"));
     }
-    let takes = machine.takes();
-    let most = left.iter().max_by_key(|(id, it)| (it.room, *id)).copied();
-    left.retain(|(_, it)| it.room >= takes);
-    let best = left.iter().min_by_key(|(id, it)| (prefer && !it.done, it.room, *id));
-    best.map(|(id, _)| (*id, takes)).ok_or_else(|| no_room(takes, most.map(|(_, it)| it)))
+    Ok(())
 }
 
 fn no_room(takes: u64, most: Option<Place<'_>>) -> String {

@@ -15,6 +15,7 @@ use super::format::{self, NEWEST};
 use super::{NodeVms, PURGED, Place, Start, Vm, Volumes, moves, snapshots};
 use crate::types::backoff::Backoff;
 use crate::types::names::{NodeId, VmId};
+use crate::types::vms::features::Features;
 use crate::types::vms::live::Control;
 use crate::types::vms::{Ended, Order, Orders, Power, RunState};
 
@@ -139,8 +140,8 @@ pub fn next(view: &View) -> Vec<Step> {
     steps
 }
 
-/// The orders for the agent of a node, for one boot of the node.
-pub fn orders(vms: &BTreeMap<VmId, Vm>, node: NodeId, boot: &str) -> Orders {
+/// The orders for the agent of a node, for one boot of the node. `hidden`: the CPU features that its VMs do not get.
+pub fn orders(vms: &BTreeMap<VmId, Vm>, node: NodeId, boot: &str, hidden: Features) -> Orders {
     let order = |vm: &Vm| {
         let here = vm.place.node == node && vm.format <= NEWEST;
         let start = vm.place.start.as_ref().filter(|start| here && start.boot == boot)?;
@@ -151,7 +152,7 @@ pub fn orders(vms: &BTreeMap<VmId, Vm>, node: NodeId, boot: &str) -> Orders {
         let order = Order { name, start: start.number, power: vm.power, spec, control, freeze };
         Some((vm.id.clone(), order))
     };
-    Orders { boot: boot.to_owned(), vms: vms.values().filter_map(order).collect() }
+    Orders { boot: boot.to_owned(), vms: vms.values().filter_map(order).collect(), hidden }
 }
 
 /// The record with the request to shut the VM down and to start it again.

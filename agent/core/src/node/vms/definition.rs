@@ -9,6 +9,7 @@ use roxmltree::Document;
 use super::child;
 use super::orders::{Desired, SHARED_LINK, Upstream};
 use crate::types::names::{MacAddr, VmId, VmName};
+use crate::types::vms::features::Features;
 use crate::types::vms::{Boot, Firmware, Limits, Nic, Order, Spec, UPSTREAM};
 use crate::types::vms::{console, screen, volumes};
 
@@ -42,6 +43,15 @@ const DRIVE: &str = "sdzz";
 /// The folder of libvirt's logs, of which the agent removes the oldest ([`crate::node::var_space`]).
 const LOGS: &str = "/var/log/libvirt/qemu";
 
+/// The way in which a node provides CPUs.
+#[derive(Debug, Clone, Copy)]
+pub struct Processor<'a> {
+    /// Whether VMs run under KVM.
+    pub kvm: bool,
+    /// The features that VMs do not get, because other nodes lack them.
+    pub hidden: &'a Features,
+}
+
 /// Defines a VM for its start on this node.
 ///
 /// # Errors
@@ -50,7 +60,7 @@ pub fn definition(
     vm: &VmId,
     order: &Order,
     desired: &Desired,
-    kvm: bool,
+    Processor { kvm, hidden }: Processor<'_>,
 ) -> Result<String, String> {
     let Order { name, start, spec, power: _, control: _, freeze: _ } = order;
     let firmware = match spec.firmware {
@@ -79,7 +89,7 @@ pub fn definition(
 ",
         kind = if kvm { "kvm" } else { "qemu" },
         name = escaped(name.as_str()),
-        resources = resources(spec, kvm),
+        resources = resources(spec, hidden),
         smm = if spec.secure_boot { "<smm state='on'/>" } else { "" },
         own = own_devices(vm, spec, desired)?,
         common = common_devices(vm, name),
@@ -88,20 +98,20 @@ pub fn definition(
 }
 
 /// The CPUs, and the memory with free sockets for more.
-fn resources(spec: &Spec, kvm: bool) -> String {
+fn resources(spec: &Spec, hidden: &Features) -> String {
     let (memory, cpus) = (spec.memory.div_ceil(1024), spec.cpus);
     let mut lines =
         vec![format!("<memory unit='KiB'>{memory}</memory>"), format!("<vcpu>{cpus}</vcpu>")];
-    let mut numa = String::new();
+    let disable = |name| format!("<feature policy='disable' name='{}'/>", escaped(name));
+    let mut cpu: String = hidden.names().map(disable).collect();
     if spec.memory >= LEAST_GROWING {
         let most = memory.saturating_mul(GROWTH).min(memory + (MOST_ADDED >> 10));
         lines.push(format!("<maxMemory slots='16' unit='KiB'>{most}</maxMemory>"));
         let last = cpus.saturating_sub(1);
-        numa = format!("<numa><cell id='0' cpus='0-{last}' memory='{memory}' unit='KiB'/></numa>");
+        let cell = format!("<cell id='0' cpus='0-{last}' memory='{memory}' unit='KiB'/>");
+        cpu.extend(["<numa>", &cell, "</numa>"]);
     }
-    if kvm || !numa.is_empty() {
-        lines.push(format!("<cpu{}>{numa}</cpu>", if kvm { " mode='host-model'" } else { "" }));
-    }
+    lines.push(format!("<cpu mode='host-model'>{cpu}</cpu>"));
     lines.iter().flat_map(|line| ["\n  ", line]).collect()
 }
 
@@ -301,15 +311,18 @@ mod tests {
         #[serde(deny_unknown_fields)]
         struct Case {
             kvm: bool,
+            #[serde(default)]
+            hidden: Features,
             desired: Desired,
             order: Order,
         }
         golden::check_cases("vm_definitions", 5, "domain.xml", |read| {
-            let Case { kvm, desired, order } = match serde_yaml::from_str(&read("case.yaml")) {
-                Ok(case) => case,
-                Err(error) => return format!("{error}\n"),
-            };
-            match definition(&id(), &order, &desired, kvm) {
+            let Case { kvm, hidden, desired, order } =
+                match serde_yaml::from_str(&read("case.yaml")) {
+                    Ok(case) => case,
+                    Err(error) => return format!("{error}\n"),
+                };
+            match definition(&id(), &order, &desired, Processor { kvm, hidden: &hidden }) {
                 Ok(xml) => {
                     let vm = Vm::read(&xml, |_| false).unwrap();
                     assert_eq!((vm.stuck, start(&xml)), (None, Some(order.start)), "{xml}");

@@ -11,7 +11,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use super::definition::definition;
+use super::definition::{Processor, definition};
 use super::live::{self, Action, Hardware, Recent, Running};
 use crate::types::names::{IfName, VmId, VmName};
 use crate::types::status::{Details, Values};
@@ -139,7 +139,9 @@ impl Subject for Vms {
             arrived.map(|(vm, seen)| Step::Note(vm.clone(), left(seen.start))).collect();
         steps.extend(desired.shared().filter(|_| observed.unnamed).map(Step::NameLink));
         steps.extend(domains.iter().filter_map(|(vm, seen)| change(vm, seen, desired, observed)));
-        let Some(orders) = observed.orders() else { return Plan { steps, ..Plan::default() } };
+        let Some(Orders { vms: orders, hidden, boot: _ }) = observed.orders() else {
+            return Plan { steps, ..Plan::default() };
+        };
         let over = domains.iter().filter(|(vm, seen)| {
             !has_qemu(&seen.state) && orders.get(*vm).is_none_or(|order| order.start > seen.start)
         });
@@ -148,7 +150,7 @@ impl Subject for Vms {
             Some(seen) if has_qemu(&seen.state) => stop(vm, order, seen, observed),
             Some(seen) if seen.start >= order.start => None,
             _ if observed.has_noted(vm, order.start) => None,
-            _ => Some(start(vm, order, desired, observed.kvm)),
+            _ => Some(start(vm, order, desired, Processor { kvm: observed.kvm, hidden })),
         }));
         let mut starts = 0;
         steps.retain(|step| {
@@ -165,9 +167,8 @@ impl Subject for Vms {
 
 impl Observed {
     /// The orders, if they are for this boot.
-    fn orders(&self) -> Option<&BTreeMap<VmId, Order>> {
-        let orders = self.orders.as_ref().filter(|orders| orders.boot == self.boot);
-        orders.map(|orders| &orders.vms)
+    fn orders(&self) -> Option<&Orders> {
+        self.orders.as_ref().filter(|orders| orders.boot == self.boot)
     }
 
     /// Whether this start, or a later one, is noted.
@@ -183,7 +184,7 @@ impl Observed {
             .filter(|(vm, seen)| self.has_noted(vm, seen.start))
             .map(|(vm, seen)| (vm.clone(), seen.clone()))
             .collect();
-        for vm in self.orders().into_iter().flat_map(BTreeMap::keys) {
+        for vm in self.orders().into_iter().flat_map(|orders| orders.vms.keys()) {
             let Some(noted) = self.starts.get(vm) else { continue };
             if states.get(vm).is_none_or(|seen| !says_more(seen, noted)) {
                 states.insert(vm.clone(), noted.clone());
@@ -210,13 +211,13 @@ fn says_more(seen: &Seen, noted: &Seen) -> bool {
 }
 
 /// The step that starts a VM, or notes why it does not start.
-fn start(vm: &VmId, order: &Order, desired: &Desired, kvm: bool) -> Step {
+fn start(vm: &VmId, order: &Order, desired: &Desired, processor: Processor<'_>) -> Step {
     let start = order.start;
     if order.power != Power::On {
         let state = RunState::Ended { why: Ended::Stopped };
         return Step::Note(vm.clone(), Seen::new(start, state));
     }
-    match definition(vm, order, desired, kvm) {
+    match definition(vm, order, desired, processor) {
         Ok(definition) => {
             Step::Start { vm: vm.clone(), name: order.name.clone(), start, definition }
         }
@@ -227,7 +228,7 @@ fn start(vm: &VmId, order: &Order, desired: &Desired, kvm: bool) -> Step {
 /// The step that changes a running VM.
 fn change(id: &VmId, seen: &Seen, desired: &Desired, observed: &Observed) -> Option<Step> {
     let (hardware, recent) = (observed.hardware.get(id)?, observed.recent.get(id).copied());
-    let order = observed.orders().and_then(|orders| orders.get(id));
+    let order = observed.orders().and_then(|orders| orders.vms.get(id));
     let order = order.filter(|order| order.start == seen.start && order.power != Power::Cut);
     let vm = Running { id, live: &seen.live, hardware, recent };
     live::next(vm, order, desired).map(|(action, done)| Step::Change(id.clone(), action, done))

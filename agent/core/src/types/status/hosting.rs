@@ -6,6 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::types::names::size;
+use crate::types::vms::features::Features;
 
 /// The memory that QEMU needs in addition to the VM's own, in bytes: tables, caches, video and threads, rounded up.
 const OVERHEAD: u64 = 256 << 20;
@@ -22,6 +23,9 @@ pub struct Hosting {
     /// The node's processor with all its features. Processors with the same text are equal for a VM.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub processor: Option<String>,
+    /// The CPU features that VMs can have here; empty: they are unknown, or the node runs no VMs.
+    #[serde(default, skip_serializing_if = "Features::is_empty")]
+    pub features: Features,
     /// The running VMs, by UUID.
     #[serde(rename = "machines", default, skip_serializing_if = "BTreeMap::is_empty")]
     pub vms: BTreeMap<String, Vm>,
@@ -39,6 +43,9 @@ pub struct Vm {
     /// Whether its CPU has the model and all features of the node's processor (`host-passthrough`).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub passthrough: bool,
+    /// The CPU features of its node that it does not have; `None`: its CPU has no model.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub without: Option<Features>,
     /// Why it cannot be live-migrated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stuck: Option<String>,
@@ -57,6 +64,16 @@ impl Hosting {
     /// Whether a VM with `host-passthrough` can move between the two nodes.
     pub fn has_same_processor(&self, other: &Self) -> bool {
         self.processor.is_some() && self.processor == other.processor
+    }
+
+    /// The CPU features of a VM on this node that the other node lacks. Empty if it has all, or if that is unknown.
+    pub fn missing_features(&self, vm: &Vm, other: &Self) -> Features {
+        match &vm.without {
+            Some(unused) if !other.features.is_empty() && other.features != self.features => {
+                self.features.without(unused).without(&other.features)
+            }
+            _ => Features::default(),
+        }
     }
 }
 

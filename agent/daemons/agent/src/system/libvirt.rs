@@ -4,6 +4,7 @@
 //! costs 11 MiB of the agent's resident memory, of which 9.3 MiB are clean pages of the 62 libraries that it needs
 //! (measured with libvirt 11.3).
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -26,11 +27,13 @@ use crate::reconcile::{Host, HostError};
 
 mod kvm; // tests whether VMs run under KVM
 mod machines; // the running VMs, and why they cannot move
+mod processor; // the features of CPUs
 #[cfg(test)]
 mod tests;
 mod worker; // the threads that call libvirt
 
 pub(super) use kvm::Prober;
+use processor::Processor;
 pub(super) use worker::{CallError, Worker};
 
 /// The daemon's socket. systemd creates it when the socket unit starts.
@@ -40,8 +43,7 @@ pub(super) const SOCKET: &str = "/run/libvirt/libvirt-sock";
 pub(crate) struct Hypervisor {
     worker: Worker,
     prober: Prober,
-    /// The description of the node's processor, cached because it never changes and is the longest answer.
-    processor: Option<String>,
+    processor: Processor,
     /// Watches the socket and KVM's device.
     files: Watched,
     /// The number of requests to the daemon.
@@ -71,7 +73,7 @@ impl Hypervisor {
         Self {
             worker: Worker::new(uri),
             prober: Prober::default(),
-            processor: None,
+            processor: Processor::default(),
             files: Watched::default(),
             requests: 0,
         }
@@ -84,8 +86,8 @@ impl Hypervisor {
         self.requests = self.requests.saturating_add(QUESTIONS);
         let known = self.processor.clone();
         match self.worker.call(move |connect| look(connect, wanted.as_ref(), known)).await {
-            Ok(answer) => {
-                self.processor.clone_from(&answer.processor);
+            Ok((answer, processor)) => {
+                self.processor = processor;
                 let machines = u64::try_from(answer.vms.len()).unwrap_or_default();
                 self.requests = self.requests.saturating_add(machines);
                 Ok(Daemon::Answers(answer))
@@ -116,18 +118,29 @@ pub(super) fn address() -> String {
 fn look(
     connect: &Connect,
     wanted: Option<&StorageSecret>,
-    processor: Option<String>,
-) -> Result<Answer, Error> {
-    let machines = machines::look(connect)?;
-    let mut answer = Answer {
+    mut processor: Processor,
+) -> Result<(Answer, Processor), Error> {
+    processor.complete(connect);
+    let machines = machines::look(connect, &mut processor)?;
+    let answer = Answer {
         libvirt: connect.get_lib_version()?,
         qemu: connect.get_hyp_version()?,
         running: machines.len(),
         defined: connect.list_all_domains(sys::VIR_CONNECT_LIST_DOMAINS_PERSISTENT)?.len(),
         vms: machines,
-        processor: processor.or_else(|| machines::processor(connect)),
-        ..Answer::default()
+        processor: processor.description.clone(),
+        features: processor.features.clone(),
+        secrets: secrets(connect, wanted)?,
     };
+    Ok((answer, processor))
+}
+
+/// Reads the secrets, by their UUIDs.
+fn secrets(
+    connect: &Connect,
+    wanted: Option<&StorageSecret>,
+) -> Result<BTreeMap<String, Found>, Error> {
+    let mut secrets = BTreeMap::new();
     let open = sys::VIR_CONNECT_LIST_SECRETS_EPHEMERAL | sys::VIR_CONNECT_LIST_SECRETS_NO_PRIVATE;
     let open = connect.list_all_secrets(open)?;
     let open = open.iter().map(Secret::get_uuid_string).collect::<Result<Vec<_>, _>>()?;
@@ -139,9 +152,9 @@ fn look(
             Some(wanted) if open && ours => compare(&secret, wanted)?,
             _ => Value::Unknown,
         };
-        answer.secrets.insert(uuid, Found { ours, open, value });
+        secrets.insert(uuid, Found { ours, open, value });
     }
-    Ok(answer)
+    Ok(secrets)
 }
 
 /// The UUID of the agent's own secret, looked up by its usage. Reading the usage of a secret is impossible with `virt`

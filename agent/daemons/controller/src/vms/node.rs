@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 use trilith_core::cluster::access::operators;
@@ -12,6 +13,7 @@ use trilith_core::node::render::records::Accounts;
 use trilith_core::node::render::rollout::settings::Settings;
 use trilith_core::types::names::{NodeId, NodeName};
 use trilith_core::types::vms::ORDERS;
+use trilith_core::types::vms::features::Features;
 use trilith_zookeeper::{Access, Cache, Change, Store, StoreError, data};
 
 use super::agent::State;
@@ -64,14 +66,26 @@ impl Node {
             drained: records.drained.contains(&self.id),
             moves: moves::of_node(&records.vms, (self.id, &boot), &self.names),
         };
-        let orders = decision::orders(&records.vms, self.id, &boot);
+        let all = self.features(cache);
+        let present = seen.as_ref().and_then(|seen| Some(&seen.hosting.as_ref()?.features));
+        let features = present.or(all.get(&self.id)).cloned().unwrap_or_default();
+        let orders =
+            decision::orders(&records.vms, self.id, &boot, features.uncommon(all.values()));
         host::write(ORDERS, &serde_json::to_string(&orders)?)?;
         host::write(operators::FILE, &serde_json::to_string(&revoked(cache))?)?;
         let reported = match (seen, self.names.get(&self.id).cloned()) {
             (Some(State { hosting, vms, load }), Some(name)) => {
                 let moving = moves::progress(&records.vms, &host::moves()?);
-                let report =
-                    NodeVms { format: format::NEWEST, name, boot, hosting, load, vms, moving };
+                let report = NodeVms {
+                    format: format::NEWEST,
+                    name,
+                    boot,
+                    hosting,
+                    features,
+                    load,
+                    vms,
+                    moving,
+                };
                 self.report(store, cache, &report).await?
             }
             _ => false,
@@ -81,6 +95,19 @@ impl Node {
             self.mark(store, cache, reported).await?;
         }
         Ok(())
+    }
+
+    /// The last known CPU features of all nodes in the cluster file, also of those that are off.
+    fn features(&self, cache: &Cache) -> BTreeMap<NodeId, Features> {
+        /// The part of [`NodeVms`] that is needed.
+        #[derive(Deserialize)]
+        struct Report {
+            features: Features,
+        }
+        let of = |id: &NodeId| {
+            Some((*id, cache.get::<Report>(&tree::report(*id)).ok()??.value.features))
+        };
+        self.names.keys().filter_map(of).collect()
     }
 
     /// Writes the report, if it has changed. Returns whether the others know it.

@@ -7,6 +7,7 @@ use trilith_core::cluster::vms::{NodeVms, TREE};
 use trilith_core::node::render::records::{Accounts, READER, WRITER};
 use trilith_core::node::render::rollout::settings::{ACCOUNT, NodeEntry, Settings};
 use trilith_core::types::names::NodeId;
+use trilith_core::types::vms::features::Features;
 use trilith_zookeeper::{Access, Change, Store, StoreError, data};
 
 /// The path of a node's report.
@@ -81,5 +82,15 @@ async fn entry(
 /// The report of a node that has not reported yet.
 fn unseen(node: &NodeEntry) -> NodeVms {
     let (boot, vms, moving) = (String::new(), BTreeMap::new(), BTreeMap::new());
-    NodeVms { format: 0, name: node.name.clone(), boot, hosting: None, load: 0, vms, moving }
+    let features = Features::default();
+    NodeVms {
+        format: 0,
+        name: node.name.clone(),
+        boot,
+        hosting: None,
+        features,
+        load: 0,
+        vms,
+        moving,
+    }
 }

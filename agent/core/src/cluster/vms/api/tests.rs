@@ -52,7 +52,8 @@ fn view(vm: &Vm, seen: [Option<(u64, RunState)>; 2]) -> VmView {
         let vms = seen.map(|(start, state)| (vm.id.clone(), Seen::new(start, state)));
         let name = text(&format!("hv{at}"));
         let (boot, vms, moving) = ("boot".into(), vms.into_iter().collect(), BTreeMap::new());
-        (id(at), NodeVms { format: 2, name, boot, hosting: None, load: 0, vms, moving })
+        let features = crate::types::vms::features::Features::default();
+        (id(at), NodeVms { format: 2, name, boot, hosting: None, features, load: 0, vms, moving })
     };
     let reports: BTreeMap<_, _> = (1..).zip(seen).map(node).collect();
     let names = reports.iter().map(|(id, node)| (*id, node.name.clone())).collect();

@@ -41,6 +41,7 @@ pub(crate) fn node(number: u16, boot: &str, state: Option<RunState>) -> (NodeId,
         name: format!("n{number}").try_into().unwrap(),
         boot: boot.into(),
         hosting: None,
+        features: Features::default(),
         load: 0,
         vms: state.into_iter().map(|state| (vm.clone(), Seen::new(3, state))).collect(),
         moving: BTreeMap::new(),
@@ -84,7 +85,9 @@ fn a_new_vm_gets_its_volumes_and_then_a_start() {
     let vm = written(&view(&vm, nodes()));
     assert_eq!(vm.place.start, Some(Start { boot: "boot1".into(), number: 1 }));
     assert_eq!(next(&view(&vm, nodes())), [], "its node starts it");
-    let orders = |node, boot| orders(&[(vm.id.clone(), vm.clone())].into(), id(node), boot).vms;
+    let orders = |node, boot| {
+        orders(&[(vm.id.clone(), vm.clone())].into(), id(node), boot, Features::default()).vms
+    };
     assert_eq!(orders(1, "boot1")[&vm.id].start, 1);
     assert!(orders(1, "boot2").is_empty() && orders(2, "boot1").is_empty());
 }
@@ -321,7 +324,9 @@ fn a_running_vm_gets_new_disks_after_they_exist_and_its_requests_end_with_it() {
     vm.control.changes = 1;
     let running = view(&vm, [node(1, "boot1", Some(RunState::Running))]);
     assert_eq!(next(&running), [Step::Create(vm.id.clone())]);
-    let changes = |vm: &Vm| orders(&view(vm, []).vms, id(1), "boot1").vms[&vm.id].control.changes;
+    let changes = |vm: &Vm| {
+        orders(&view(vm, []).vms, id(1), "boot1", Features::default()).vms[&vm.id].control.changes
+    };
     assert_eq!((changes(&vm), changes(&created(&vm))), (0, 1));
     let ended = written(&view(&vm, [node(1, "boot1", Some(over(Ended::Shutdown)))]));
     assert_eq!((ended.control, ended.format), (Control::default(), 1));

@@ -135,7 +135,7 @@ pub(super) fn target<'a>(
         let found = candidate(&vm.spec, *id, *node, vms).and_then(|found| {
             let obstacle = running.zip(node.hosting).and_then(|(vm, other)| obstacle(vm, other));
             match obstacle {
-                Some(why) => Err(why.to_owned()),
+                Some(why) => Err(why),
                 None if found.room < memory => Err(format!("has {} free", size(found.room))),
                 None => Ok(found),
             }
@@ -157,11 +157,15 @@ pub(super) fn target<'a>(
 }
 
 /// Why a running VM cannot move from its node to another one.
-fn obstacle((own, vm): (&Hosting, &hosting::Vm), other: &Hosting) -> Option<&'static str> {
+fn obstacle((own, vm): (&Hosting, &hosting::Vm), other: &Hosting) -> Option<String> {
     if other.qemu < own.qemu {
-        return Some("has an older QEMU");
+        return Some("has an older QEMU".into());
     }
-    (vm.passthrough && !own.has_same_processor(other)).then_some("has another processor")
+    let missing = own.missing_features(vm, other);
+    if !missing.is_empty() {
+        return Some(format!("lacks {missing}, so the VM must be off to move there"));
+    }
+    (vm.passthrough && !own.has_same_processor(other)).then(|| "has another processor".into())
 }
 
 #[cfg(test)]
@@ -219,6 +223,25 @@ pub(super) mod tests {
         vms.clear();
         let stuck = drain(id(1), &nodes, &vms).stuck;
         assert!(stuck["vm0"].contains("virsh"), "{stuck:?}");
+    }
+
+    #[test]
+    fn a_running_vm_moves_only_to_nodes_with_the_features_of_its_cpu() {
+        let mut cluster = Cluster::new(&[9, 9, 8, 7]);
+        let vms = running(&mut cluster, &[2]);
+        let cpus =
+            ["vendor:AMD avx2 fma", "vendor:Intel avx2 fma", "vendor:AMD fma", "vendor:AMD avx2"];
+        for (hosting, cpu) in cluster.hostings.iter_mut().zip(cpus) {
+            hosting.features = cpu.split(' ').collect();
+        }
+        for vm in cluster.hostings[0].vms.values_mut() {
+            vm.without = Some(["fma"].into_iter().collect());
+        }
+        let vm = vms.values().next().unwrap();
+        let one = |to: Option<u16>| one(vm, to.map(id), &cluster.nodes(), &vms);
+        assert_eq!(one(None), Ok(id(4)));
+        assert!(one(Some(2)).unwrap_err().contains("n2 lacks a CPU from AMD"));
+        assert!(one(Some(3)).unwrap_err().contains("n3 lacks a CPU with avx2"));
     }
 
     #[test]

@@ -2,7 +2,9 @@ use serde_json::json;
 
 use super::super::definition::definition;
 use super::*;
+use crate::node::vms::definition::Processor;
 use crate::types::vms::Disk;
+use crate::types::vms::features::Features;
 
 fn id() -> VmId {
     VmId::try_from("2f1f7a5e-0d1c-4c56-9a53-5a1d6ab0c0aa".to_owned()).unwrap()
@@ -21,7 +23,8 @@ impl Case {
         let spec = json!({"memory": 1 << 30, "disks": [{"size": 512}], "iso": "setup"});
         let order = json!({"name": "web1", "start": 1, "power": "on", "spec": spec});
         let order = serde_json::from_value(order).unwrap();
-        let xml = definition(&id(), &order, &Desired::default(), true).unwrap();
+        let processor = Processor { kvm: true, hidden: &Features::default() };
+        let xml = definition(&id(), &order, &Desired::default(), processor).unwrap();
         let (live, hardware) = read(&xml).unwrap();
         Self { order, live: Live { agent: true, ..live }, hardware, recent: None }
     }

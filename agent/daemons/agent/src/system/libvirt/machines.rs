@@ -5,18 +5,22 @@ use std::collections::BTreeMap;
 use nix::sys::statfs::{
     AFS_SUPER_MAGIC, FsType, NFS_SUPER_MAGIC, OCFS2_SUPER_MAGIC, SMB_SUPER_MAGIC, statfs,
 };
-use trilith_core::node::vms;
 use trilith_core::types::status::hosting::Vm;
 use virt::connect::Connect;
 use virt::domain::Domain;
 use virt::error::{Error, ErrorNumber};
 use virt::sys;
 
+use super::processor::Processor;
+
 /// All running VMs, by UUID. A VM that is migrating to this node is listed before it has arrived.
-pub(super) fn look(connect: &Connect) -> Result<BTreeMap<String, Vm>, Error> {
+pub(super) fn look(
+    connect: &Connect,
+    processor: &mut Processor,
+) -> Result<BTreeMap<String, Vm>, Error> {
     let mut machines = BTreeMap::new();
     for domain in connect.list_all_domains(sys::VIR_CONNECT_LIST_DOMAINS_ACTIVE)? {
-        match machine(&domain) {
+        match machine(connect, &domain, processor) {
             Ok((uuid, machine)) => _ = machines.insert(uuid, machine),
             // The VM has ended since the list was read.
             Err(error) if error.code() == ErrorNumber::NoDomain => {}
@@ -26,16 +30,16 @@ pub(super) fn look(connect: &Connect) -> Result<BTreeMap<String, Vm>, Error> {
     Ok(machines)
 }
 
-fn machine(domain: &Domain) -> Result<(String, Vm), Error> {
+fn machine(
+    connect: &Connect,
+    domain: &Domain,
+    processor: &mut Processor,
+) -> Result<(String, Vm), Error> {
     let (uuid, name, xml) =
         (domain.get_uuid_string()?, domain.get_name()?, domain.get_xml_desc(0)?);
-    let machine = Vm::read(&xml, is_shared);
+    let machine =
+        Vm::read(&xml, is_shared).map(|vm| Vm { without: processor.unused(connect, &xml), ..vm });
     Ok((uuid, machine.unwrap_or_else(|error| Vm::unknown(name, &error))))
-}
-
-/// The node's processor. `None` with a driver that has no processor, such as the test driver.
-pub(super) fn processor(connect: &Connect) -> Option<String> {
-    vms::processor(&connect.get_capabilities().ok()?)
 }
 
 /// Ceph's file system (linux/magic.h).

@@ -217,7 +217,7 @@ impl World {
         if behind {
             swap(&mut node.orders, &mut node.older);
         } else if !late {
-            node.older = node.orders.replace(orders(&self.vms, id, &boot));
+            node.older = node.orders.replace(orders(&self.vms, id, &boot, Features::default()));
         }
         for step in Vms::plan(&Desired::default(), &node.observed(boot)).steps {
             if self.fails(10) {
@@ -256,7 +256,9 @@ impl World {
         let vms = details.values.and_then(|values| values.vms).unwrap();
         let (name, hosting) = (format!("n{id}").try_into().unwrap(), None);
         let moving = moves::progress(&self.vms, &node.drain);
-        node.report = Some(NodeVms { format: 2, name, boot, hosting, load: 0, vms, moving });
+        let features = Features::default();
+        node.report =
+            Some(NodeVms { format: 2, name, boot, hosting, features, load: 0, vms, moving });
     }
 
     /// A rollout moves a VM.
