@@ -9,6 +9,7 @@ mod init; // `cluster init`
 mod make; // generates secrets
 pub(crate) mod nodes; // finds the node that a command line names
 pub(crate) mod operator; // `cluster operator`
+mod operator_authority; // the authority that signs for operators
 mod rotate; // `cluster rotate`
 mod secrets; // `cluster secrets`
 mod services; // certificates of single services
@@ -136,7 +137,7 @@ impl Cluster {
     pub(crate) fn discover_key(&self, access: &Access) -> anyhow::Result<Secret> {
         let (_vault, secrets) = self.open(access)?;
         let pair = make::new_server(&secrets.authority.current, now())?;
-        Ok(pair.with_authority(&secrets.authority))
+        Ok(pair.trusting(&secrets.operator_authorities()))
     }
 
     /// Opens the cluster's secrets file.

@@ -84,6 +84,7 @@ fn a_released_cluster_keeps_working_with_new_bundles() {
     let new = Bundle::parse(&String::from_utf8(made.stdout).unwrap()).unwrap();
     assert!(new.edition > old.edition);
     assert_eq!(new.secrets.libvirt_use(), LibvirtUse::General);
+    assert_eq!(new.secrets.operator_authorities(), old.secrets.identity.authority);
     let patroni = new.secrets.identity_of(Entry::Patroni).unwrap();
     assert_eq!(patroni.common_name(), Some(format!("hv1.{domain}")));
 }

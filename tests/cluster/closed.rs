@@ -33,7 +33,7 @@ pub(crate) fn a_formed_cluster_is_closed_to_strangers(lab: &Lab) -> Result<()> {
         only_known_ports_are_open(lab, &node)?;
         no_secret_can_be_read(lab, &node)?;
     }
-    an_operator_cannot_change_the_database(lab)?;
+    only_coordinators_can_change_the_database(lab)?;
     a_cut_of_one_network_is_no_way_in(lab)?;
     lab.heal(&[])?;
     all_formed(lab)
@@ -97,13 +97,16 @@ connection = http.client.HTTPSConnection(host, 8008, timeout=5, context=context,
 connection.request('PATCH', '/config', '{\"ttl\": 21}')
 print(connection.getresponse().status)";
 
-/// An operator's read-only certificate must not allow changes of the database. The test connects first from a neighbour
-/// on the cluster network, which the firewall blocks, and then from the coordinator itself, which the firewall does not
-/// filter, with a source address that does not belong to a coordinator on this network.
-fn an_operator_cannot_change_the_database(lab: &Lab) -> Result<()> {
-    lab.cluster().make_operator(&[])?;
-    let node = lab.node("n1")?;
-    let (host, file) = (address(&node)?.to_string(), lab.cluster().operator());
+/// The certificate of a node must not allow changes of the database from other addresses than those of coordinators. The
+/// test connects first from a neighbour on the cluster network, which the firewall blocks, and then from the coordinator
+/// itself, which the firewall does not filter, with a source address that does not belong to a coordinator on this network.
+fn only_coordinators_can_change_the_database(lab: &Lab) -> Result<()> {
+    let (node, folder) = (lab.node("n1")?, lab.scratch()?);
+    let (host, file) = (address(&node)?.to_string(), folder.path().join("node.pem"));
+    fs::write(
+        &file,
+        node.shell("cat /run/trilith/controller/node.key /run/trilith/controller/node.pem")?,
+    )?;
     let refused = output(lab.outside("python3").args(["-c", CHANGE, &host]).arg(&file).arg(""))?;
     let said = String::from_utf8_lossy(&refused.stderr);
     ensure!(!refused.status.success() && said.contains("timed out"), "a neighbour: {said}");
@@ -112,7 +115,7 @@ fn an_operator_cannot_change_the_database(lab: &Lab) -> Result<()> {
     let source = upstream.addresses.first().context("no address")?.address.addr().to_string();
     let mut local = lab.enter_network(&node)?;
     let code = run(local.args(["python3", "-c", CHANGE, &host]).arg(&file).arg(source))?;
-    ensure!(code.trim() == "403", "Patroni answers an operator with {code}");
+    ensure!(code.trim() == "403", "Patroni answers another address with {code}");
     Ok(())
 }
 
@@ -231,6 +234,16 @@ pub(crate) fn secrets_of(lab: &Lab, node: &Container<'_>) -> Result<Vec<String>>
     Ok(secrets)
 }
 
+/// The entries of a bundle that are no secrets.
+const PUBLIC: [&str; 6] = [
+    "authority",
+    "certificate",
+    "fsid",
+    "libvirt_uuid",
+    "trilith-libvirt-use",
+    "trilith-operators",
+];
+
 /// Collects all secret values as they would appear in a file. Of a private key it takes one line that is unique to that
 /// key.
 fn collect(value: &Value, name: &str, found: &mut Vec<String>) {
@@ -244,10 +257,7 @@ fn collect(value: &Value, name: &str, found: &mut Vec<String>) {
             let line = if text.contains("OPENSSH") { 4 } else { 1 };
             found.extend(text.lines().nth(line).map(str::to_owned));
         }
-        Value::String(text)
-            if !["authority", "certificate", "fsid", "libvirt_uuid", "trilith-libvirt-use"]
-                .contains(&name) =>
-        {
+        Value::String(text) if !PUBLIC.contains(&name) => {
             found.push(text.trim().to_owned());
         }
         _ => {}

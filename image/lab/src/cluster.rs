@@ -34,12 +34,13 @@ impl Cluster {
     /// Copies a cluster file of the repository, puts a new SSH key into it and creates the secrets.
     pub fn sample(path: &Path) -> Result<Self> {
         let folder = TempDir::new().context("cannot make a folder")?;
-        let cluster = Self::create(path, folder.path())?;
+        let cluster = Self::create(path, folder.path(), &[])?;
         Ok(Self { _temporary: Some(folder), ..cluster })
     }
 
-    /// Like [`Cluster::sample`], in a folder that stays for [`Cluster::open`].
-    pub fn create(path: &Path, folder: &Path) -> Result<Self> {
+    /// Like [`Cluster::sample`], in a folder that stays for [`Cluster::open`]. `options` are those of
+    /// `trilith cluster secrets init`.
+    pub fn create(path: &Path, folder: &Path, options: &[&str]) -> Result<Self> {
         let text =
             fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
         fs::create_dir_all(folder).with_context(|| format!("cannot make {}", folder.display()))?;
@@ -50,7 +51,7 @@ impl Cluster {
         let public = fs::read_to_string(key.with_extension("pub"))?;
         fs::write(folder.join(FILE), with_ssh_key(&text, public.trim())?)?;
         let cluster = Self::open(folder)?;
-        cluster.make_secrets()?;
+        cluster.make_secrets(options)?;
         Ok(cluster)
     }
 
@@ -86,9 +87,9 @@ impl Cluster {
     }
 
     /// Creates the secrets file like an operator.
-    fn make_secrets(&self) -> Result<()> {
+    fn make_secrets(&self, options: &[&str]) -> Result<()> {
         let recipient = make_identity(&self.folder)?;
-        run(self.trilith(&["secrets", "init"])?.arg("--recipient").arg(recipient))?;
+        run(self.trilith(&["secrets", "init"])?.args(options).arg("--recipient").arg(recipient))?;
         for name in all_named(&self.config) {
             let mut set = self.trilith(&["secrets", "set"])?;
             set.arg(name.as_str()).arg("--identity").arg(self.at(IDENTITY));

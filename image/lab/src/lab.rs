@@ -316,7 +316,8 @@ fn is_up(folder: &Path) -> Result<bool> {
 
 /// Creates the lab's cluster and plan, and starts the keeper.
 fn begin(folder: &Path, spec: &Spec, tied: bool) -> Result<Child> {
-    let cluster = Cluster::create(&spec.cluster, &folder.join(CLUSTER))?;
+    let options: &[&str] = if spec.releases.is_empty() { &[] } else { &["--any-release"] };
+    let cluster = Cluster::create(&spec.cluster, &folder.join(CLUSTER), options)?;
     let plan = plan(spec, &cluster, folder)?;
     space::check(folder, &plan.nodes)?;
     plan.write(folder)?;

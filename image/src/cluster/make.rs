@@ -18,8 +18,8 @@ use trilith_core::config::secrets::{Ceph, Postgres, Secret, ZooKeeper};
 use uuid::Uuid;
 
 use super::authority::{self, Purpose};
-use super::services;
 use super::store::{Authority, ClusterSecrets, KeyPair, NodeOwn, VERSION};
+use super::{operator_authority, services};
 
 /// Length of a generated password. 32 letters and digits are 190 bits. Other characters would need quotes in some
 /// configuration files and URLs.
@@ -30,6 +30,17 @@ const OPERATOR: &str = "operator";
 
 /// Generates all secrets of a new cluster.
 pub(crate) fn cluster(
+    config: &Config,
+    recipients: Vec<String>,
+    now: OffsetDateTime,
+) -> anyhow::Result<ClusterSecrets> {
+    let mut secrets = for_any_release(config, recipients, now)?;
+    operator_authority::create(&mut secrets, config, now)?;
+    Ok(secrets)
+}
+
+/// Generates the secrets of a new cluster whose nodes may run an older release: it has no authority for operators.
+pub(crate) fn for_any_release(
     config: &Config,
     recipients: Vec<String>,
     now: OffsetDateTime,
@@ -70,9 +81,9 @@ pub(crate) fn complete(
     // This comes first, because it reads names in the present certificates of the nodes, to which data in the running
     // cluster belong.
     services::complete(secrets, config, now)?;
-    let signer = secrets.authority.current.clone();
-    if !authority::serves(&secrets.operator, &signer, &CertificateNames::person(OPERATOR), now) {
-        secrets.operator = operator(&signer, now)?;
+    let (signer, people) = (secrets.authority.current.clone(), secrets.operator_signer());
+    if !authority::serves(&secrets.operator, &people, &CertificateNames::person(OPERATOR), now) {
+        secrets.operator = operator(&people, now)?;
     }
     for entity in ceph_cluster(config) {
         if let Entry::Vacant(key) = secrets.ceph.keys.entry(entity) {

@@ -67,7 +67,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<Exit> {
     }
     let (_vault, secrets) = cluster.open(access)?;
     let life = Duration::days((*days).into());
-    let pair = make::person(&secrets.authority.current, &subject, life, super::now())?;
+    let pair = make::person(&secrets.operator_signer(), &subject, life, super::now())?;
     let text = pair.with_authority(&secrets.authority);
     output::write_private(&path, text.reveal().as_bytes())
         .with_context(|| format!("cannot write {}", path.display()))?;

@@ -7,7 +7,7 @@ use trilith_core::config::secrets::Secret;
 
 use super::Access;
 use super::store::{Authority, ClusterSecrets};
-use super::{Cluster, ClusterOption, authority, config, make, services};
+use super::{Cluster, ClusterOption, authority, config, make, operator_authority, services};
 use crate::exit::{self, Exit};
 
 /// Replace a secret with a new one, or list the secrets that can be replaced.
@@ -35,6 +35,7 @@ enum Kind {
     Authority,
     Certificates,
     Operator,
+    OperatorAuthority,
     /// The certificates of libvirtd. In a cluster of an older release they replace the nodes' general certificates in
     /// steps.
     Libvirt,
@@ -68,6 +69,7 @@ impl Kind {
             ("authority", Self::Authority),
             ("certificates", Self::Certificates),
             ("operator", Self::Operator),
+            ("operator-authority", Self::OperatorAuthority),
             ("libvirt", Self::Libvirt),
             ("ssh-host-keys", Self::SshHostKeys),
             ("bgp", Self::Bgp),
@@ -86,10 +88,14 @@ impl Kind {
     fn about(&self) -> &'static str {
         match self {
             Self::Authority => {
-                "certificate authority; replaced in three steps, each followed by new bundles for all nodes"
+                "certificate authorities for nodes and operators; replaced in three steps, each followed by new bundles for all nodes"
             }
             Self::Certificates => "keys and certificates of all nodes and of the operator",
             Self::Operator => "read-only operator certificate in the secrets file, with its key",
+            Self::OperatorAuthority => {
+                "authority for the certificates of operators, which all become invalid; replaced in two steps, each \
+                 followed by new bundles for all nodes"
+            }
             Self::Libvirt => {
                 "keys and certificates for live migration of VMs; in a cluster created by an older release in two steps, \
                  after which the general certificates of the nodes no longer allow it"
@@ -173,7 +179,7 @@ fn rotate(
     match kind {
         Kind::Authority => return step(secrets, config, now),
         Kind::Certificates => {
-            secrets.operator = make::operator(&signer, now)?;
+            secrets.operator = make::operator(&secrets.operator_signer(), now)?;
             for node in config.nodes.values() {
                 if let Some(own) = secrets.nodes.get_mut(&node.id) {
                     own.identity = make::identity(config, node, &signer, now)?;
@@ -181,8 +187,9 @@ fn rotate(
             }
             services::renew(secrets, config, now)?;
         }
+        Kind::OperatorAuthority => return operator_authority::rotate(secrets, config, now),
         Kind::Libvirt => return services::rotate_libvirt(secrets, config, now),
-        Kind::Operator => secrets.operator = make::operator(&signer, now)?,
+        Kind::Operator => secrets.operator = make::operator(&secrets.operator_signer(), now)?,
         Kind::SshHostKeys => {
             for node in config.nodes.values() {
                 if let Some(own) = secrets.nodes.get_mut(&node.id) {
@@ -223,13 +230,15 @@ fn step(
     }
     if let Some(next) = next.take() {
         *last = Some(std::mem::replace(current, next).certificate);
+        operator_authority::switch(secrets, now)?;
         make::complete(secrets, config, now)?;
         return Ok(
-            "step 2 of 3: the new authority has signed all certificates, the old one is still trusted. Give every node \
-             a new bundle, and only then run this command again",
+            "step 2 of 3: the new authority has signed all certificates, the old one is still trusted among nodes. \
+             Create new certificates with `trilith cluster operator`; give every node a new bundle, and only then run this command again",
         );
     }
     *next = Some(authority::new(config.name.as_str(), now)?);
+    operator_authority::follow(secrets, config, now)?;
     Ok(
         "step 1 of 3: a new authority is created and trusted, the old one still signs. Give every node a new bundle, \
          and only then run this command again",

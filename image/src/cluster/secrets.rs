@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::builder::{PossibleValue, StringValueParser, TypedValueParser};
 use clap::{Subcommand, ValueEnum};
+use time::OffsetDateTime;
+use trilith_core::config::cluster_file::Config;
 use trilith_core::config::secrets::Secret;
 use trilith_core::config::secrets::needs::{all_named, unfit};
 use trilith_core::types::names::SecretName;
@@ -32,6 +34,9 @@ pub(crate) enum Command {
         secrets: Option<PathBuf>,
         #[command(flatten)]
         protection: Protection,
+        /// Create only secrets with which nodes of every release work. Rehearsals use this.
+        #[arg(long, hide = true)]
+        any_release: bool,
     },
     /// List the secrets that the cluster file names, and whether each is set.
     List {
@@ -108,8 +113,9 @@ impl TypedValueParser for ShownParser {
 /// Runs a command.
 pub(crate) fn run(command: Command) -> anyhow::Result<Exit> {
     match command {
-        Command::Init { cluster, secrets, protection } => {
-            init(cluster.path(), secrets, &protection)
+        Command::Init { cluster, secrets, protection, any_release } => {
+            let make = if any_release { make::for_any_release } else { make::cluster };
+            init(cluster.path(), secrets, &protection, make)
         }
         Command::List { cluster, access } => list(cluster.path(), &access),
         Command::Set { name, one_more, cluster, access } => {
@@ -149,7 +155,12 @@ fn unknown(name: &str) -> String {
     format!("{name:?} is none of the secrets that can be shown: {}", all.join(", "))
 }
 
-fn init(file: &Path, path: Option<PathBuf>, protection: &Protection) -> anyhow::Result<Exit> {
+fn init(
+    file: &Path,
+    path: Option<PathBuf>,
+    protection: &Protection,
+    make: fn(&Config, Vec<String>, OffsetDateTime) -> anyhow::Result<ClusterSecrets>,
+) -> anyhow::Result<Exit> {
     let cluster = match Cluster::read(file)? {
         Ok(cluster) => cluster,
         Err(exit) => return Ok(exit),
@@ -157,7 +168,7 @@ fn init(file: &Path, path: Option<PathBuf>, protection: &Protection) -> anyhow::
     let path = path.unwrap_or_else(|| file.with_file_name(NAME));
     ensure!(!path.exists(), "{} exists already; it is not overwritten", path.display());
     let lock = protection.lock("secrets file", PASSPHRASE)?;
-    let secrets = make::cluster(&cluster.config, lock.recipients(), super::now())?;
+    let secrets = make(&cluster.config, lock.recipients(), super::now())?;
     let mut new = NewFiles::begin();
     new.private(&path, &lock.seal(&secrets)?)?;
     new.keep();

@@ -94,7 +94,8 @@ fn keep(
     Ok(())
 }
 
-fn pair(text: &Secret) -> Option<KeyPair> {
+/// Reads a key with its certificate.
+pub(super) fn pair(text: &Secret) -> Option<KeyPair> {
     let (key, certificate) = split(text)?;
     Some(KeyPair { certificate: certificate.to_owned(), key })
 }
@@ -177,6 +178,10 @@ pub(super) fn share(secrets: &ClusterSecrets, node: &Node) -> Vec<(SecretName, S
         same(Entry::FormerAgent),
         same(Entry::RecordsReader),
     ];
+    // Without the entry, a node accepts the operators of the cluster's authority.
+    let operators = Some(secrets.operator_authorities());
+    let operators = operators.filter(|operators| *operators != secrets.authority.trusted());
+    all.push((Entry::Operators.name(), operators.map(Secret::from)));
     if node.role == Role::Coordinator {
         all.extend([same(Entry::Patroni), same(Entry::RecordsWriter)]);
     }

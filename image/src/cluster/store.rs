@@ -52,8 +52,13 @@ impl KeyPair {
     /// Returns the key, the certificate and the trusted authorities in one text: the content of an operator certificate
     /// file.
     pub(crate) fn with_authority(&self, authority: &Authority) -> Secret {
+        self.trusting(&authority.trusted())
+    }
+
+    /// Returns the key, the certificate and the certificates of these authorities in one text.
+    pub(crate) fn trusting(&self, authorities: &str) -> Secret {
         let Self { certificate, key } = self;
-        Secret::from(format!("{}{certificate}{}", key.reveal(), authority.trusted()))
+        Secret::from(format!("{}{certificate}{authorities}", key.reveal()))
     }
 }
 

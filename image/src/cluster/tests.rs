@@ -75,7 +75,13 @@ fn a_hypervisor_gets_no_secret_of_the_coordinators() {
     assert_eq!(entities, ["client.bootstrap-osd", "client.libvirt", "client.trilith"]);
     assert_eq!((share.postgres.as_ref(), share.zookeeper.patroni.as_ref()), (None, None));
     let named: Vec<&str> = share.named.keys().map(SecretName::as_str).collect();
-    let own = ["trilith-api", "trilith-libvirt", "trilith-libvirt-use", "trilith-zookeeper-reader"];
+    let own = [
+        "trilith-api",
+        "trilith-libvirt",
+        "trilith-libvirt-use",
+        "trilith-operators",
+        "trilith-zookeeper-reader",
+    ];
     assert_eq!(named, own, "nor the passwords of routers and management controllers");
 
     // Search the text of the bundle as well: no secret of another node may appear anywhere in it.
@@ -84,9 +90,11 @@ fn a_hypervisor_gets_no_secret_of_the_coordinators() {
         Bundle::write(node.id, EIGHT, &share, Edition::default(), &secrets.authority.current.key)
             .unwrap();
     let others = secrets.nodes.iter().filter(|(other, _)| **other != node.id);
+    let people = secrets.operator_signer();
     let mut forbidden: Vec<&Secret> = vec![
         &secrets.authority.current.key,
         &secrets.operator.key,
+        &people.key,
         &secrets.postgres.superuser,
         &secrets.postgres.replication,
         &secrets.postgres.rewind,
@@ -126,6 +134,7 @@ fn a_coordinator_gets_the_keys_of_all_its_services() {
         "trilith-api",
         "trilith-libvirt",
         "trilith-libvirt-use",
+        "trilith-operators",
         "trilith-patroni",
         "trilith-zookeeper-reader",
         "trilith-zookeeper-records",

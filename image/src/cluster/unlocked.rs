@@ -51,7 +51,7 @@ impl Unlocked<'_> {
         let subject = operators::subject(Right::Upgrade, user.as_deref());
         let subject = subject.or_else(|| operators::subject(Right::Upgrade, None));
         let subject = subject.context("an operator needs a name")?;
-        let pair = make::person(&self.secrets.authority.current, &subject, LIFE, super::now())?;
+        let pair = make::person(&self.secrets.operator_signer(), &subject, LIFE, super::now())?;
         Ok(pair.with_authority(&self.secrets.authority))
     }
 

@@ -141,8 +141,8 @@ pub fn certificate_names() -> CertificateNames {
     }
 }
 
-/// Reads [`FILE`]: a key, its certificate, and the certificates of the cluster's authority, in PEM
-/// format. `None`: one of them is missing.
+/// Reads [`FILE`]: a key, its certificate, and the certificates of the authorities for operators, in
+/// PEM format. `None`: one of them is missing.
 pub fn identity(pem: &str) -> Option<Identity> {
     const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
     const END: &str = "-----END CERTIFICATE-----\n";

@@ -1,9 +1,9 @@
 //! Operators' access to a node's agent: over the upstream network by mutual TLS. Every operator can read the status; a
 //! certificate with the right to upgrade can also control rollouts.
 //!
-//! The port is open to everybody, as that of SSH, and the certificate decides. It must be signed by the cluster's
-//! certificate authority and have the subject of an operator. The certificates of nodes are not accepted here, and
-//! those of operators are not accepted on the ports between nodes.
+//! The port is open to everybody, as that of SSH, and the certificate decides. It must be signed by the authority
+//! for operators and have the subject of an operator. The certificates of nodes are not accepted here, and those of
+//! operators are not accepted on the ports between nodes.
 
 use std::net::IpAddr;
 
@@ -59,7 +59,7 @@ pub fn person(common: &str) -> &str {
 }
 
 /// The operator that a certificate identifies: its subject is `operator`, `operator:NAME`, `admin` or `admin:NAME`.
-/// `None`: it is no operator's certificate. The caller must check that the cluster's authority has signed it.
+/// `None`: it is no operator's certificate. The caller must check that the authority for operators has signed it.
 pub fn who(certificate: &Certificate) -> Option<Operator> {
     let Certificate { names, authority, server, client, .. } = certificate;
     let alone = names.dns.is_empty() && names.addresses.is_empty();

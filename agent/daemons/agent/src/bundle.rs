@@ -146,7 +146,7 @@ fn assign(bundle: &Bundle) -> Option<Assignment> {
         installs: about.system_disk.is_some(),
         keeps_var: about.var_disk.is_some(),
         redactor: Arc::new(Redactor::new(secrets)),
-        peers: Membership { circle, identity: secrets.identity.clone() },
+        peers: Membership::new(circle, secrets),
         reach: reach::targets(config, *id),
         network: desired::network(config, *id)?,
         services: desired::services(config, *id, secrets, size)?,

@@ -10,10 +10,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use axum::Router;
+use rustls::ServerConfig;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tracing::warn;
-use trilith_core::config::secrets::Identity;
+use trilith_core::config::secrets::{Identity, NodeSecrets};
 use trilith_core::node::peers::{Facts, Members};
 use trilith_core::node::quorum::{Others, PeerReport};
 use trilith_core::types::names::NodeId;
@@ -41,6 +42,21 @@ pub(crate) use door::Client;
 pub(crate) struct Membership {
     pub(crate) circle: Members,
     pub(crate) identity: Identity,
+    /// The certificates of the authorities that sign for operators, in PEM.
+    operators: String,
+}
+
+impl Membership {
+    pub(crate) fn new(circle: Members, secrets: &NodeSecrets) -> Self {
+        let operators = secrets.operator_authorities().to_owned();
+        Self { circle, identity: secrets.identity.clone(), operators }
+    }
+
+    /// The TLS configurations of the servers for other nodes and for operators, and the client for other nodes.
+    fn ends(&self) -> Result<([Arc<ServerConfig>; 2], Dialer), tls::IdentityError> {
+        let for_operators = Identity { authority: self.operators.clone(), ..self.identity.clone() };
+        Ok(([tls::server(&self.identity)?, tls::server(&for_operators)?], Dialer::new(self)?))
+    }
 }
 
 /// The last known state of another node.
@@ -175,13 +191,12 @@ impl Talk {
         report: &Report,
         routes: &Routes,
     ) {
-        let Membership { circle, identity } = membership;
+        let circle = &membership.circle;
         report.set_addresses(addresses(circle));
         let board = PeerViews { views: Arc::clone(&self.views) };
         let show = show(circle.clone(), report.clone(), self.views());
         round.spawn_local(show);
-        let ends = tls::server(identity).and_then(|tls| Ok((tls, Dialer::new(membership)?)));
-        let (server_tls, dialer) = match ends {
+        let ([server_tls, operator_tls], dialer) = match membership.ends() {
             Ok(ends) => ends,
             Err(error) => {
                 let reason = format!("cannot use this node's certificate: {}", chain(&error));
@@ -201,13 +216,13 @@ impl Talk {
             let follower = client::Follower::new(peer.clone(), dialer.clone(), own);
             round.spawn_local(follower.follow(board.clone(), nudge));
         }
-        let people = operators::door(Arc::clone(&server_tls));
+        let people = operators::door(Arc::clone(&operator_tls));
         for ip in &circle.operators {
             let routes = operators::logged(routes.operators.clone());
             round.spawn_local(Rc::clone(&people).listen(*ip, routes));
         }
         for address in &circle.metrics {
-            let door = operators::metrics_door(Arc::clone(&server_tls), address.port());
+            let door = operators::metrics_door(Arc::clone(&operator_tls), address.port());
             round.spawn_local(door.listen(address.ip(), routes.metrics.clone()));
         }
         let addresses = circle.me.addresses.clone();

@@ -1,4 +1,4 @@
-//! The TLS configuration of the API. A client may present a certificate of the cluster, but does not have to.
+//! The TLS configuration of the API. A client may present an operator's certificate, but does not have to.
 
 use std::io;
 use std::path::Path;
@@ -10,6 +10,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{NoServerSessionStorage, VerifierBuilderError, WebPkiClientVerifier};
 use rustls::version::TLS13;
 use rustls::{RootCertStore, ServerConfig};
+use trilith_core::node::render::api::settings::OPERATORS;
 
 /// Unusable certificates or key.
 #[derive(Debug, thiserror::Error)]
@@ -24,12 +25,12 @@ pub(crate) enum TlsError {
     Authority(#[from] VerifierBuilderError),
 }
 
-/// Reads certificates and key from a folder: `authority.pem`, `node.pem` and `node.key`.
+/// Reads certificates and key from a folder: [`OPERATORS`], `node.pem` and `node.key`.
 pub(crate) fn server(folder: &Path) -> Result<Arc<ServerConfig>, TlsError> {
     let read = |name: &str| std::fs::read(folder.join(name));
     let provider = Arc::new(ring::default_provider());
     let mut authority = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(&read("authority.pem")?) {
+    for certificate in CertificateDer::pem_slice_iter(&read(OPERATORS)?) {
         authority.add(certificate?)?;
     }
     let verifier =

@@ -62,7 +62,7 @@ fn replacing_a_secret_changes_no_other_secret() {
     let (config, before, now) = start();
     let mut seen = BTreeSet::new();
     for (name, kind) in Kind::all(&before) {
-        if kind == Kind::Authority {
+        if matches!(kind, Kind::Authority | Kind::OperatorAuthority) {
             continue;
         }
         let mut after = before.clone();
@@ -147,4 +147,38 @@ fn the_old_agent_password_is_valid_until_all_nodes_have_the_new_one() {
     let (said, third, former) = step();
     assert!(said.starts_with("step 2 of 2"), "{said}");
     assert_eq!((third, former), (second, None));
+}
+
+/// Whether the ports for operators and the services between nodes trust the read-only operator in `of`.
+fn admits(node: &Bundle, of: &ClusterSecrets) -> [bool; 2] {
+    let operator = Certificate::read(&of.operator.certificate).unwrap();
+    [node.secrets.operator_authorities(), &node.secrets.identity.authority].map(|trusted| {
+        Certificate::read_all(trusted).unwrap().iter().any(|it| operator.is_signed_by(it))
+    })
+}
+
+/// The nodes get the bundles of each step from an operator whose certificate was made after that step.
+#[test]
+fn operators_reach_the_nodes_at_each_step_and_earlier_ones_are_refused_in_the_end() {
+    let (config, new, now) = start();
+    let old = make::for_any_release(&config, Vec::new(), now).unwrap();
+    assert_eq!(admits(&bundle(&config, &new), &new), [true, false]);
+    assert_eq!(admits(&bundle(&config, &old), &old), [true, true]);
+    for (first, kind, steps, is_shared) in [
+        (&new, Kind::OperatorAuthority, 2, false),
+        (&new, Kind::Authority, 3, false),
+        (&old, Kind::OperatorAuthority, 2, false),
+        (&old, Kind::Authority, 3, true),
+    ] {
+        let mut secrets = first.clone();
+        for step in 1..=steps {
+            let before = bundle(&config, &secrets);
+            let said = rotate(&mut secrets, &config, &kind, now).unwrap();
+            assert!(said.starts_with(&format!("step {step} of {steps}")), "{said}");
+            assert!(admits(&before, &secrets)[0], "{kind:?}, step {step}");
+        }
+        let last = bundle(&config, &secrets);
+        assert_eq!(admits(&last, &secrets), [true, is_shared], "{kind:?}");
+        assert!(!admits(&last, first)[0], "{kind:?}");
+    }
 }

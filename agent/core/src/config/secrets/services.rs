@@ -27,6 +27,12 @@ pub enum Entry {
     RecordsWriter,
     /// The password of the account that reads the records of VMs in ZooKeeper.
     RecordsReader,
+    /// The certificates of the authorities that sign for operators, if these are not the cluster's own.
+    Operators,
+    /// The key and certificate of the authority that signs for operators. They are stored only in the secrets file.
+    OperatorAuthority,
+    /// The same for the authority that will sign next. Nodes already trust it.
+    NextOperatorAuthority,
     /// The edition of the last bundles ([`crate::config::bundle::Edition`]). It is stored only in the secrets file.
     Edition,
     /// The addresses at which operators have reached a node, the last ones first. They are stored only in the secrets
@@ -49,7 +55,8 @@ pub enum LibvirtUse {
 
 impl Entry {
     /// The entries that are no secrets. Their values may appear in any text.
-    pub const SETTINGS: [Self; 3] = [Self::LibvirtUse, Self::Edition, Self::Addresses];
+    pub const SETTINGS: [Self; 4] =
+        [Self::LibvirtUse, Self::Operators, Self::Edition, Self::Addresses];
 
     /// The name of the entry in a bundle.
     pub fn name(self) -> SecretName {
@@ -72,6 +79,9 @@ impl fmt::Display for Entry {
             Self::Api => "api",
             Self::RecordsWriter => "zookeeper-records",
             Self::RecordsReader => "zookeeper-reader",
+            Self::Operators => "operators",
+            Self::OperatorAuthority => "operator-authority",
+            Self::NextOperatorAuthority => "operator-authority-next",
             Self::Edition => "edition",
             Self::Addresses => "addresses",
         })
@@ -121,6 +131,12 @@ impl NodeSecrets {
         let (key, certificate) = split(self.further(entry)?)?;
         let authority = self.identity.authority.clone();
         Some(Identity { authority, certificate: certificate.to_owned(), key })
+    }
+
+    /// The certificates of the authorities that sign for operators, in PEM. Only the ports for operators trust them. In a
+    /// cluster of an older release, the cluster's authority signs for operators as well.
+    pub fn operator_authorities(&self) -> &str {
+        self.further(Entry::Operators).map_or(&self.identity.authority, Secret::reveal)
     }
 
     /// The certificates that libvirtd accepts.

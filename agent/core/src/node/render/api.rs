@@ -11,7 +11,7 @@ use crate::config::secrets::services::Entry;
 use crate::node::libvirt::ENTITY;
 use crate::node::services::owned::api::{SECRETS, UNIT};
 use crate::node::services::{Desired, DesiredUnit, File, Owner};
-use settings::{NodeEntry, SETTINGS, Settings};
+use settings::{NodeEntry, OPERATORS, SETTINGS, Settings};
 
 pub mod settings; // settings of the API
 
@@ -30,6 +30,8 @@ pub fn desired(facts: Facts<'_>) -> Desired {
     let own = facts.secrets.identity_of(Entry::Api);
     let identity = own.as_ref().unwrap_or(&facts.secrets.identity);
     let mut desired = tls::apart(identity, SECRETS, &owner, &names);
+    let operators = File::secret(facts.secrets.operator_authorities().to_owned(), owner.clone());
+    desired.files.insert(format!("{SECRETS}/{OPERATORS}"), operators);
     if let Some(key) = facts.secrets.ceph.keys.get(ENTITY).filter(|_| facts.coordinates()) {
         let file = File::secret(keyring(ENTITY, key), owner.clone());
         desired.files.insert(format!("{SECRETS}/ceph.{ENTITY}.keyring"), file);

@@ -58,7 +58,7 @@ fn listener(name: &'static str, port: u16, tls: Arc<ServerConfig>, logs: bool) -
     Rc::new(TlsListener { name, port, most: MOST, tls, judge, refused })
 }
 
-/// The operator that a verified certificate of the cluster identifies.
+/// The operator that a verified certificate identifies.
 fn operator(certificate: &CertificateDer<'_>) -> Result<Operator, Refusal> {
     let certificate = Certificate::from_der(certificate).ok();
     certificate.as_ref().and_then(who).ok_or("the certificate is not an operator's")

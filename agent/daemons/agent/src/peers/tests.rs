@@ -78,7 +78,7 @@ fn peer(number: u16) -> Peer {
 }
 
 fn membership(me: u16, identity: Identity) -> Membership {
-    Membership { circle: circle(me), identity }
+    Membership { circle: circle(me), operators: identity.authority.clone(), identity }
 }
 
 /// Three coordinators.

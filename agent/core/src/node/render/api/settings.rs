@@ -11,6 +11,8 @@ use crate::types::vms::is_default;
 
 /// Name of the settings file, in JSON.
 pub const SETTINGS: &str = "settings.json";
+/// Name of the file with the certificates of the authorities that sign for operators.
+pub const OPERATORS: &str = "operators.pem";
 
 /// All settings of the API.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
