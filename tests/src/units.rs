@@ -99,3 +99,18 @@ fn restricted_root_services_cannot_reach_systemd() {
     assert_eq!(wrong, [], "add InaccessiblePaths=-/run/dbus -/run/systemd/private");
     assert_eq!(allowed.len(), ALLOWED.len(), "no longer needed in ALLOWED: {allowed:?}");
 }
+
+/// systemd ignores `DeviceAllow=` for a path that does not exist when the unit starts.
+#[test]
+fn a_device_of_a_module_is_named_by_its_number_unless_the_unit_waits_for_it() {
+    let mut all = BTreeMap::new();
+    services(&artifact::repository().join("overlays"), &mut all);
+    for (name, unit) in &all {
+        for device in values(unit, "DeviceAllow").iter().filter_map(|it| it.strip_prefix("/dev/")) {
+            let is_built_in = ["console", "kmsg", "%I"].contains(&device);
+            let waits =
+                values(unit, "ConditionPathExists").contains(&format!("/dev/{device}").as_str());
+            assert!(is_built_in || waits || device.starts_with("char/"), "{name}: /dev/{device}");
+        }
+    }
+}
