@@ -110,6 +110,14 @@ old_image() {
     export TRILITH_OLD_IMAGE=$PWD/target/old-image/trilith_$version.raw
 }
 
+# guest_image: builds the Debian cloud image for VMs in tests, unless it is up to date.
+guest_image() {
+    local guest=target/guests/debian-13.qcow2
+    need_packages e2fsprogs mtools
+    mkdir -p target/guests
+    [[ -f $guest && -z $(find tests/guest -newer "$guest") ]] || step "Debian cloud image" tests/guest/build "$guest"
+}
+
 # shellcheck disable=SC2034  # used by the commands that source this file
 # Packages for every build of the workspace: the linker for rustc, certificates for cargo, libvirt for the agent, and
 # Ceph's libraries for trilith-rados and trilith-rbd.

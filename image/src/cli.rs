@@ -9,7 +9,7 @@ use crate::exit::{self, Exit};
 use crate::media::{netboot, usb};
 use crate::release::{self, keys};
 use crate::remote::{apply, discover, image, node, operator, pool, rehearse, status};
-use crate::remote::{task, template, token, upgrade, vm};
+use crate::remote::{task, template, token, upgrade, vm, volume};
 use crate::{build, completions, old_names};
 
 /// Create, install, inspect and upgrade Trilith clusters.
@@ -38,6 +38,8 @@ enum Command {
     Image(image::Command),
     #[command(subcommand)]
     Vm(vm::Command),
+    #[command(subcommand)]
+    Volume(volume::Command),
     #[command(subcommand)]
     Template(template::Command),
     #[command(subcommand)]
@@ -104,6 +106,7 @@ pub(crate) fn run(args: Args) -> anyhow::Result<Exit> {
         Command::Upgrade(options) => upgrade::run(&options),
         Command::Usb(options) => usb::run(&options),
         Command::Vm(command) => vm::run(&command),
+        Command::Volume(command) => volume::run(&command),
     }
 }
 

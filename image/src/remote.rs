@@ -1,5 +1,5 @@
-//! The commands for running nodes. `image`, `operator`, `pool`, `task`, `template`, `token` and `vm` use the API of the cluster, the
-//! others connect to the nodes' agents; `rehearse` runs the same upgrade in containers.
+//! The commands for running nodes. `image`, `operator`, `pool`, `task`, `template`, `token`, `vm` and `volume` use the API
+//! of the cluster, the others connect to the nodes' agents; `rehearse` runs the same upgrade in containers.
 
 pub(crate) mod api; // the client of the API
 pub(crate) mod apply; // brings a changed cluster file to the nodes
@@ -16,3 +16,4 @@ pub(crate) mod template; // saved options for new VMs
 pub(crate) mod token; // tokens for the API
 pub(crate) mod upgrade; // starts and follows a rollout
 pub(crate) mod vm; // creates and controls VMs
+pub(crate) mod volume; // volumes that are no part of a VM

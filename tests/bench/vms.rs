@@ -1,11 +1,13 @@
-//! Measures the creation and the moves of VMs against libvirt alone, and the API with a thousand VMs.
+//! Measures the creation and the moves of VMs against libvirt alone, their disks against Ceph alone, and the API with a thousand VMs.
 
-use std::time::Instant;
+use std::fs;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use serde_json::json;
+use serde_json::{Value, json};
 use trilith_core::node::services::owned::libvirt::SECRETS;
 use trilith_tests::api::{COUNTER, ask, cluster, curl, trilith};
+use trilith_tests::artifact;
 use trilith_tests::command::run;
 use trilith_tests::lab::{Container, Lab};
 use trilith_tests::quorums::PATIENCE;
@@ -19,6 +21,7 @@ pub(crate) fn figures(table: &mut Table, rounds: usize) -> Result<()> {
     let twenty = timed(|| trilith(&lab, &format!("vm create e{{01..20}} {COUNTER} --spread")))?;
     table.add("20 VMs at once, until all run", &format!("{twenty:.1} s"), "60 s");
     trilith(&lab, "vm delete --yes --purge e{01..20}")?;
+    disk(table, &lab, rounds)?;
     thousand(table, &lab)
 }
 
@@ -69,6 +72,49 @@ fn pause(node: &Container<'_>) -> Result<f64> {
     let text =
         node.shell("virsh domjobinfo --completed one | awk '/^Total downtime/ { print $3 }'")?;
     Ok(text.trim().parse::<f64>().context("libvirt has no figures of the move")? / 1000.0)
+}
+
+/// Measures writes of 4 KiB, one after the other, in a Debian VM and with `rbd bench` on the same disk.
+fn disk(table: &mut Table, lab: &Lab, rounds: usize) -> Result<()> {
+    const WRITES: u32 = 1000;
+    let (node, folder) = (lab.node("n4")?, lab.scratch()?);
+    let (script, image) =
+        (folder.path().join("script"), artifact::target().join("guests/debian-13.qcow2"));
+    // The first round allocates the blocks.
+    let write = format!(
+        "dd if=/dev/urandom of=/dev/disk/by-id/$(ls /dev/disk/by-id | grep _bench) bs=4k count={WRITES} oflag=direct"
+    );
+    fs::write(
+        &script,
+        format!("#!/bin/sh\nfor _ in $(seq 0 {rounds}); do {write}; done 2>/dev/ttyS0\npoweroff\n"),
+    )?;
+    trilith(lab, &format!("image add debian {}", image.display()))?;
+    let options = "--image debian --cpus 1 --memory 1GiB --network none --on n4 --stopped";
+    trilith(lab, &format!("vm create io {options} --user-data {}", script.display()))?;
+    let volume: Value =
+        serde_json::from_str(&trilith(lab, "volume create bench --size 4MiB --json")?)?;
+    trilith(lab, "volume attach bench io")?;
+    trilith(lab, "vm start io")?;
+    node.until("it has written and is off", Duration::from_mins(15), || {
+        ensure!(ask(lab, "n1", "/v1/vms/io", &[])?.1["state"] == "off");
+        Ok(())
+    })?;
+    let times = node
+        .shell(r"sed -n 's/.*copied, \([0-9.]*\) s.*/\1/p' /var/log/libvirt/qemu/io.console.log")?;
+    let ours = times.lines().skip(1).map(|time| Ok(f64::from(WRITES) / time.parse::<f64>()?));
+    let id = volume[0]["id"].as_str().context("the volume has no ID")?;
+    let bench = format!(
+        "rbd bench --id libvirt --rbd-cache=false --io-type write --io-size 4K --io-threads 1 --io-total {}K \
+         machines/volume-{id} | awk '/^elapsed/ {{ print $6 }}'",
+        WRITES * 4
+    );
+    let plain = (0..rounds).map(|_| Ok(node.shell(&bench)?.trim().parse::<f64>()?));
+    let (ours, plain) =
+        (median(ours.collect::<Result<_>>()?), median(plain.collect::<Result<_>>()?));
+    table.add("writes of 4 KiB in a VM, one at a time", &format!("{ours:.0} IOPS"), "");
+    table.add("  with `rbd bench` on the same volume", &format!("{plain:.0} IOPS"), "");
+    table.add("  ratio", &format!("{:.2}", ours / plain), "");
+    trilith(lab, "vm delete --yes --purge io").map(drop)
 }
 
 /// Creates a thousand VMs that are off. Each reserves memory for QEMU, so the agent of one node is shown a terabyte.

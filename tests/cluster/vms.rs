@@ -23,12 +23,15 @@ mod cpus; // nodes with different CPUs
 mod debian; // a VM with a real OS (ci/guests)
 mod files; // exported disks, and an OVA
 mod live; // changes of running VMs
+mod matrix; // each certificate, token and account against each service
 mod moves; // VMs that move while they run, and a drained node
 mod placement; // reserved memory, and a node without VMs
 mod pools; // erasure coding, and a full pool
 mod rights; // roles, tokens, revoked operators
 mod schema; // random requests from the OpenAPI document (ci/guests)
 mod snapshots; // snapshots and changes of a VM
+mod tpm; // the state of a TPM in Ceph
+mod volumes; // volumes that are no part of a VM
 
 /// The programs that manage VMs on a node. None of them is QEMU.
 const MANAGERS: [&str; 3] =
@@ -56,9 +59,12 @@ fn vms_are_created_survive_failures_and_are_deleted() -> Result<()> {
     moves::a_vm_that_cannot_move_stays_or_restarts(&lab)?;
     cpus::vms_get_the_features_that_all_nodes_have(&lab)?;
     files::an_exported_disk_returns_in_an_ova(&lab)?;
+    volumes::a_volume_goes_from_vm_to_vm_with_its_data(&lab)?;
+    tpm::a_tpm_keeps_its_state_on_every_node(&lab)?;
     twenty_start_at_once(&lab)?;
     snapshots::disks_return_to_a_snapshot_and_grow(&lab)?;
     rights::rights_are_given_and_taken(&lab)?;
+    matrix::each_credential_opens_only_its_services(&lab)?;
     snapshots::the_schedule_deletes_only_its_own_snapshots(&lab, &first)?;
     placement::memory_is_reserved_and_a_node_takes_no_vms(&lab)?;
     pools::a_disk_is_erasure_coded(&lab)?;

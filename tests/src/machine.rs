@@ -22,7 +22,7 @@ mod nic; // the NICs of a VM
 mod tpm; // the TPM of a VM
 
 pub use disk::{Bus, Content, Disk};
-pub use hardware::{Hardware, Spec};
+pub use hardware::{Hardware, SPARE_DEVICE, Spec};
 pub use nic::{Nic, Place};
 use tpm::Tpm;
 

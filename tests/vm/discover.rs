@@ -25,7 +25,7 @@ const NAMES: [&str; 3] = ["anna", "bert", "carl"];
 /// The size of each server's disk for Ceph, in GiB. The OS gets the smaller disk.
 const DATA: u32 = 100;
 /// Switches Java's optimising compiler off, which would take most of an emulated processor for many minutes.
-const LESS_COMPILING: (&str, &str) =
+pub(crate) const LESS_COMPILING: (&str, &str) =
     ("zookeeper.service", "[Service]\nEnvironment=JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1\n");
 
 #[test]

@@ -17,6 +17,7 @@ mod kept; // /var on a disk of its own, on loop devices
 mod kernel; // unit tests on the image's kernel
 mod loops; // an installation on loop devices, step by step
 mod medium; // `trilith usb` on a real disk
+mod nested; // VMs on a node with its own kernel: AppArmor, limits of CPU time, PCI devices
 mod netboot; // nodes that boot from the network
 mod reinstall; // installation of another release on an installed node
 mod releases; // signing keys and releases, with the real tools

@@ -48,8 +48,13 @@ fn kind(command: (&str, &str), argument: &Arg) -> Option<Kind> {
         (("template", "show" | "delete"), "name", _) | (_, "template", _) => {
             Some(Kind::Listed("templates"))
         }
-        (("vm", "create" | "clone" | "undelete" | "purge"), "name" | "names", _) => None,
-        (("vm", _), "name" | "names" | "from", _) => Some(Kind::Listed("vms")),
+        (("volume", "create" | "import"), "name" | "names", _)
+        | (("volume", "clone"), "names", _)
+        | (("vm", "create" | "clone" | "undelete" | "purge"), "name" | "names", _) => None,
+        (("volume", _), "name" | "names" | "from", _) => Some(Kind::Listed("volumes")),
+        (("vm", _), "name" | "names" | "from", _) | (("volume", _), "vm", _) => {
+            Some(Kind::Listed("vms"))
+        }
         _ => None,
     }
 }
@@ -107,6 +112,11 @@ mod tests {
         );
         assert_eq!(kind_of("vm", "create", "image"), Some(Kind::Listed("images")));
         assert_eq!(kind_of("vm", "create", "template"), Some(Kind::Listed("templates")));
+        assert_eq!(kind_of("volume", "attach", "name"), Some(Kind::Listed("volumes")));
+        assert_eq!(
+            [kind_of("volume", "attach", "vm"), kind_of("volume", "clone", "names")],
+            [vms, None]
+        );
         assert_eq!(kind_of("vm", "move", "to"), Some(Kind::Nodes));
     }
 

@@ -220,11 +220,11 @@ impl Api {
         self.ask(&Method::DELETE, path, &Bytes::new()).map(drop)
     }
 
-    /// Sends a file and reads the answer. `digest` is the value of the header `Digest`, and `file` opens the file.
+    /// Sends a file and reads the answer. `headers` are further headers, and `file` opens the file.
     pub(crate) fn upload<T, B>(
         &mut self,
         path: &str,
-        digest: &str,
+        headers: &[(&str, String)],
         file: impl Fn() -> Result<B>,
     ) -> Result<T>
     where
@@ -234,7 +234,8 @@ impl Api {
         B::Error: Into<Box<dyn Error + Send + Sync>>,
     {
         let answer = self.request(CONVERTED, |host| {
-            let request = Request::put(path).header(HOST, host).header("digest", digest);
+            let request = Request::put(path).header(HOST, host);
+            let request = headers.iter().fold(request, |it, (name, value)| it.header(*name, value));
             Ok(request.header(CONTENT_TYPE, "application/octet-stream").body(file()?)?)
         })?;
         read(&self.whole(answer)?)

@@ -9,6 +9,7 @@ use anyhow::{Context as _, Result};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use clap::{Args, Subcommand};
+use serde::de::DeserializeOwned;
 use trilith_core::cluster::vms::Image;
 use trilith_core::cluster::vms::api::ImageList;
 use trilith_core::node::diagnosis::table;
@@ -51,6 +52,18 @@ pub(crate) struct AddOptions {
     /// Name of the new image, such as `debian-13`.
     #[arg(value_parser = name)]
     name: ImageName,
+    #[command(flatten)]
+    file: DiskFile,
+    /// Print the image in JSON.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    reach: Reach,
+}
+
+/// The options of commands that send the file of a disk to the cluster.
+#[derive(Debug, Args)]
+pub(crate) struct DiskFile {
     /// File, or its address on a web server.
     #[arg(value_name = "FILE|URL")]
     from: String,
@@ -59,11 +72,23 @@ pub(crate) struct AddOptions {
     disk: Option<String>,
     #[command(flatten)]
     checksum: Checksum,
-    /// Print the image in JSON.
-    #[arg(long)]
-    json: bool,
-    #[command(flatten)]
-    reach: Reach,
+}
+
+impl DiskFile {
+    /// Checks the file, sends it to a path of the API with these further headers, and reads the answer.
+    pub(super) fn send<T: DeserializeOwned>(
+        &self,
+        api: &mut Api,
+        (path, mut headers): (&str, Vec<(&str, String)>),
+        progress: Progress,
+    ) -> Result<T> {
+        let Self { from, disk, checksum } = self;
+        pool::warn(api);
+        let source = Source::open(from, disk.as_deref(), checksum, progress)
+            .with_context(|| from.clone())?;
+        headers.push(("digest", format!("sha-256={}", BASE64_STANDARD.encode(source.sha256()))));
+        api.upload(path, &headers, || source.body(progress))
+    }
 }
 
 /// Download an image for a site without access to the Internet.
@@ -124,19 +149,15 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
 }
 
 fn add(api: &mut Api, options: &AddOptions) -> Result<Exit> {
-    let AddOptions { name, from, disk, checksum, json, reach: _ } = options;
+    let AddOptions { name, file, json, reach: _ } = options;
     let ImageList { images } = api.get(IMAGES)?;
     // Before a file is downloaded and sent for nothing.
     if images.iter().any(|image| image.name == *name) {
         exit::note(&format!("there is an image {name} already: choose another name or delete it"));
         return Ok(Exit::Failed);
     }
-    pool::warn(api);
     let progress = Progress::start();
-    let source =
-        Source::open(from, disk.as_deref(), checksum, progress).with_context(|| from.clone())?;
-    let digest = format!("sha-256={}", BASE64_STANDARD.encode(source.sha256()));
-    let image: Image = api.upload(&path(name), &digest, || source.body(progress))?;
+    let image: Image = file.send(api, (&path(name), Vec::new()), progress)?;
     progress.step(&format!("{name} is ready"));
     print(&image, *json, full)
 }

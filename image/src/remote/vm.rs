@@ -3,13 +3,13 @@
 mod console; // the serial console
 mod create; // new VMs
 pub(super) mod description; // options for new VMs
-mod export; // disks as files
+pub(super) mod export; // disks as files
 mod follow; // waits for states
 pub(super) mod moves; // moves to other nodes
-mod names; // names on the command line
+pub(super) mod names; // names on the command line
 mod screen; // screen and keyboard
 mod set; // changes of VMs that exist
-mod settings; // options for new and changed VMs
+pub(super) mod settings; // options for new and changed VMs
 mod snapshots; // snapshots
 pub(super) mod text; // VMs as text
 mod trash; // deleted VMs
@@ -212,7 +212,7 @@ fn show(options: &ShowOptions) -> Result<Exit> {
 impl Several {
     /// Finds the VMs and does something with them. If one does not exist, nothing happens.
     fn carry_out(&self, work: impl Fn(&mut Api, Vec<VmView>) -> Result<Exit>) -> Result<Exit> {
-        let names = match names::expand(&self.names) {
+        let names = match names::expand::<VmName>(&self.names) {
             Ok(names) => names,
             Err(reason) => return Ok(exit::usage(&reason)),
         };
@@ -274,6 +274,13 @@ impl Several {
     }
 }
 
+/// Waits until a VM has its new hardware, and returns the reason if it has not got it.
+pub(super) fn changed(api: &mut Api, vm: VmView) -> Result<Option<String>> {
+    let Outcome { vms, failed } = follow(api, vec![vm], Goal::Changed)?;
+    let refused = vms.into_iter().filter(|vm| vm.needs_restart).filter_map(|vm| vm.problem);
+    Ok(failed.into_iter().chain(refused).next())
+}
+
 /// Requests an action for each VM, and returns them with their new states.
 fn post(api: &mut Api, vms: &[VmView], verb: &str) -> Result<Vec<VmView>> {
     let post =
@@ -303,7 +310,7 @@ fn print(vms: &[VmView], json: bool) -> Result<Exit> {
 }
 
 /// The path of a VM in the API.
-fn path(name: &VmName) -> String {
+pub(super) fn path(name: &VmName) -> String {
     format!("{VMS}/{name}")
 }
 

@@ -7,6 +7,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use trilith_core::cluster::vms::api::{ViewState, VmView};
+use trilith_core::cluster::vms::volume::{VolumeState, VolumeView};
+use trilith_core::types::names::VolumeName;
 use trilith_core::types::vms::{Power, volumes};
 use trilith_tests::lab::Lab;
 
@@ -38,6 +40,16 @@ const COMMANDS: [&str; 16] = [
     "delete --yes --purge ONE",
 ];
 
+/// The commands after `trilith volume`, for the volumes ONE and OTHER and the VM VM.
+const OF_VOLUMES: [&str; 6] = [
+    "create ONE --size 1MiB",
+    "clone ONE OTHER",
+    "attach ONE VM",
+    "attach ONE VM",
+    "detach ONE",
+    "delete --keep 1s ONE",
+];
+
 /// Picks an item. The same round and purpose give the same one in each run.
 fn pick<'a>(items: &[&'a str], round: usize, purpose: &str) -> &'a str {
     let [random, ..] =
@@ -62,21 +74,39 @@ fn records_libvirt_and_ceph_agree_after_random_commands_and_kills() -> Result<()
             lab.node(node)?.shell(&format!("({kill}) >/dev/null 2>&1 &"))?;
         }
         accepted += usize::from(trilith(&lab, &format!("vm {line} --detach")).is_ok());
+        if round % 5 == 0 {
+            let [one, other] =
+                ["one", "other"].map(|purpose| pick(&["x", "y", "z"], round, purpose));
+            let line = pick(&OF_VOLUMES, round, "volume").replace("VM", pick(&NAMES, round, "vm"));
+            let line = format!("volume {}", line.replace("ONE", one).replace("OTHER", other));
+            accepted += usize::from(trilith(&lab, &line).is_ok());
+        }
     }
-    say(&format!("{accepted} of {ROUNDS} commands were accepted"), since);
+    say(&format!("{accepted} commands in {ROUNDS} rounds were accepted"), since);
     ensure!(accepted > ROUNDS / 5, "too few commands had an effect");
     let first = lab.node("n1")?;
+    // Nothing completes a volume whose creation was interrupted.
+    for volume in separate(&lab)?.iter().filter(|it| it.state == VolumeState::Incomplete) {
+        trilith(&lab, &format!("volume delete --yes --purge {}", volume.name))?;
+    }
     first.until("everything agrees", REST, || agree(&lab))?;
     say("everything agrees", since);
     for vm in vms(&lab)? {
         trilith(&lab, &format!("vm delete --yes --purge --detach {}", vm.name))?;
     }
     first.until("nothing is left", REST, || {
+        for volume in separate(&lab)? {
+            trilith(&lab, &format!("volume delete --yes --purge {}", volume.name))?;
+        }
         agree(&lab)?;
         let left = first.shell("rbd trash ls --all machines; rbd group ls machines")?;
         ensure!(left.is_empty(), "Ceph still has {left}");
         Ok(())
     })
+}
+
+fn separate(lab: &Lab) -> Result<Vec<VolumeView>> {
+    Ok(serde_json::from_str(&trilith(lab, "volume list --json")?)?)
 }
 
 fn agree(lab: &Lab) -> Result<()> {
@@ -94,7 +124,9 @@ fn agree(lab: &Lab) -> Result<()> {
         let disks = (0..vm.spec.disks.len()).map(|number| volumes::disk(&vm.id, number));
         disks.chain([volumes::seed(&vm.id)])
     });
-    let expected: BTreeSet<String> = expected.chain(["image-counter".into()]).collect();
+    let others = separate(lab)?.into_iter().map(|volume| volumes::separate(&volume.id));
+    let expected: BTreeSet<String> =
+        expected.chain(others).chain(["image-counter".into()]).collect();
     let found =
         lab.node("n1")?.shell("timeout 60 rbd ls machines")?.lines().map(Into::into).collect();
     ensure!(
@@ -121,6 +153,15 @@ fn nodes_run_their_vms(lab: &Lab, all: &[VmView]) -> Result<()> {
             "{} has {found:?} in {processes} processes, not {expected:?}",
             node.name()
         );
+        for vm in all.iter().filter(|vm| expected.contains_key(vm.name.as_str())) {
+            let serials = format!("virsh dumpxml {} --xpath '//disk/serial/text()'", vm.name);
+            let serials = node.shell(&serials)?;
+            let wanted = vm.volumes.iter().map(VolumeName::as_str).collect();
+            ensure!(
+                serials.split_whitespace().collect::<BTreeSet<_>>() == wanted,
+                "{serials}: {vm:?}"
+            );
+        }
     }
     Ok(())
 }

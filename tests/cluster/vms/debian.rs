@@ -37,6 +37,7 @@ fn a_cloud_image_boots_grows_and_moves_without_a_lost_write() -> Result<()> {
     login.expect("hostname", "web1")?;
     login.expect("df --output=size --block-size=1G / | tail -n 1", "4")?;
     login.it_grows_while_it_runs()?;
+    login.it_gets_and_loses_a_card_and_a_volume()?;
     login.text_is_typed()?;
     login.it_moves_while_it_writes()?;
     login.a_snapshot_has_data_that_was_not_written_yet()?;
@@ -96,12 +97,33 @@ impl<'a> Login<'a> {
     }
 
     fn it_grows_while_it_runs(&self) -> Result<()> {
-        trilith(self.lab, "vm set web1 --memory 1280MiB --disk-size 5GiB --add-disk 1GiB")?;
+        trilith(
+            self.lab,
+            "vm set web1 --memory 1280MiB --disk-size 5GiB --add-disk 1GiB --cpus 2",
+        )?;
+        // The new CPU stays offline: an emulated VM hangs when it starts one that was added (QEMU 10.0).
+        self.expect("cat /sys/devices/system/cpu/present", "0-1")?;
         self.expect(
             "lsblk --nodeps --noheadings --output SIZE --include 8 | sort | xargs",
             "1G 1M 5G",
         )?;
         self.expect("grep -l online /sys/devices/system/memory/*/state | wc -l", "10")
+    }
+
+    fn it_gets_and_loses_a_card_and_a_volume(&self) -> Result<()> {
+        let cards = "ls -d /sys/class/net/e* | wc -l";
+        let size = "lsblk --noheadings --output SIZE /dev/disk/by-id/*_data || echo none";
+        trilith(self.lab, "vm set web1 --add-card upstream --add-card upstream")?;
+        self.expect(cards, "3")?;
+        trilith(self.lab, "volume create data --size 3MiB")?;
+        trilith(self.lab, "volume attach data web1")?;
+        self.expect(size, "3M")?;
+        trilith(self.lab, "volume resize data 7MiB")?;
+        self.expect(size, "7M")?;
+        trilith(self.lab, "volume detach data")?;
+        self.expect(size, "none")?;
+        trilith(self.lab, "vm set web1 --remove-card")?;
+        self.expect(cards, "2")
     }
 
     fn text_is_typed(&self) -> Result<()> {

@@ -20,9 +20,9 @@ pub(super) fn a_running_vm_is_changed_suspended_and_reset(lab: &Lab) -> Result<(
     count(lab, "l1")?;
     refused(lab, "image delete --yes cd", "--eject")?;
     let before = process(lab, &vm(lab, "l1")?)?;
-    trilith(lab, "vm set l1 --disk-size 2MiB --add-disk 3MiB --iops-limit 70 --eject")?;
+    trilith(lab, "vm set l1 --disk-size 2MiB --add-disk 3MiB --iops-limit 70 --eject --cpus 2")?;
     let shown = virsh(lab, "dumpxml l1; domblkinfo l1 sda; domblkinfo l1 sdc")?;
-    for part in ["<total_iops_sec>70<", "2097152", "3145728"] {
+    for part in ["<total_iops_sec>70<", "2097152", "3145728", "current='2'"] {
         ensure!(shown.contains(part) && !shown.contains("image-cd"), "{part}: {shown}");
     }
     trilith(lab, "vm set l1 --iso cd")?;

@@ -14,7 +14,10 @@ const SETTINGS: &str = r#"
 wait = 0
 [[operations]]
 include-path-regex = "^/v1/vms/"
-parameters = { name = "fuzz", wait = 0 }
+parameters = { name = "fuzz", volume = "fuzz", wait = 0 }
+[[operations]]
+include-path-regex = "^/v1/volumes/"
+parameters = { name = "other" }
 "#;
 
 /// The rules: no error of the server, and no answer that the document does not describe.
@@ -24,6 +27,7 @@ const CHECKS: &str = "not_a_server_error,status_code_conformance,content_type_co
 fn every_answer_is_as_the_document_describes_it() -> Result<()> {
     let lab = cluster()?;
     trilith(&lab, &format!("vm create fuzz {LIKE} --on n1"))?;
+    trilith(&lab, "volume create fuzz other --size 1MiB")?;
     let (folder, operator) = (lab.scratch()?, lab.cluster().operator());
     fs::write(
         folder.path().join("api.json"),

@@ -19,6 +19,9 @@ use crate::artifact;
 /// The number of the first free PCI slot.
 pub(super) const FREE: usize = 100;
 
+/// The PCI address of the device that a VM with an IOMMU has for VMs of its own.
+pub const SPARE_DEVICE: &str = "0000:00:1e.0";
+
 /// Describes the hardware of a VM.
 #[derive(Debug, Clone)]
 pub struct Spec {
@@ -38,6 +41,8 @@ pub struct Spec {
     pub cores: u32,
     /// Whether the VM has a TPM.
     pub tpm: bool,
+    /// Whether the VM has an IOMMU, and QEMU's example device at [`SPARE_DEVICE`].
+    pub iommu: bool,
     /// Whether the firmware supports Secure Boot. It is in setup mode until keys are enrolled, and enforces Secure Boot
     /// afterwards.
     pub secure_boot: bool,
@@ -64,6 +69,7 @@ impl Spec {
             memory: 2048,
             cores: 1,
             tpm: false,
+            iommu: false,
             secure_boot: false,
             clock: None,
             log: None,
@@ -213,6 +219,12 @@ impl Hardware {
         let mut add = |text: &str| arguments.extend(text.split_whitespace().map(String::from));
         add(&format!("-name {} -nodefaults -no-user-config -display none", spec.name));
         add(&format!("-smp {} -m {}", spec.cores, spec.memory));
+        if spec.iommu {
+            // The IOMMU must be the first device.
+            add(
+                "-machine kernel-irqchip=split -device intel-iommu,intremap=on -device edu,addr=1e.0",
+            );
+        }
         add("-device virtio-rng-pci -device VGA -serial stdio -device qemu-xhci,id=usb");
         add(&firmware(spec.secure_boot, &at("vars.fd")));
         if let Some(clock) = spec.clock {

@@ -15,7 +15,7 @@ use crate::types::names::{ImageName, NodeId, NodeName, Sha256, VmId, VmName};
 use crate::types::status::hosting::Hosting;
 use crate::types::vms::features::Features;
 use crate::types::vms::live::Control;
-use crate::types::vms::{Power, Seen, Spec, is_default};
+use crate::types::vms::{Attached, Power, Seen, Spec, is_default};
 
 pub mod api; // requests and answers of the API
 pub mod decision; // what the controller does next
@@ -29,6 +29,7 @@ pub mod snapshots; // snapshots of VMs
 pub mod storage; // commands to the program that changes volumes
 pub mod tasks; // changes with their progress and results
 pub mod templates; // saved options for new VMs
+pub mod volume; // volumes that are no part of a VM
 
 /// Root of the records in ZooKeeper. The nodes below it:
 ///
@@ -37,6 +38,7 @@ pub mod templates; // saved options for new VMs
 /// | `records/ID` | [`Vm`] | coordinators |
 /// | `names/NAME` | the ID of the VM with this name | coordinators |
 /// | `images/NAME` | [`Image`] | coordinators |
+/// | `volumes/NAME` | [`Volume`](volume::Volume) | coordinators |
 /// | `templates/NAME` | [`Template`](templates::Template) | coordinators |
 /// | `tasks/ID` | [`Task`](tasks::Task) | coordinators |
 /// | `tokens/NAME` | [`Token`](super::access::tokens::Token) | coordinators |
@@ -73,6 +75,9 @@ pub struct Vm {
     pub place: Place,
     /// Progress of its volumes.
     pub volumes: Volumes,
+    /// The volumes that are attached to it. No other record of a VM has them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub attached: Vec<Attached>,
     /// When it was created, in seconds since 1970-01-01 UTC.
     pub created: u64,
     /// The name of the operator or token that created it.
@@ -128,6 +133,7 @@ impl Vm {
             power: Power::On,
             place: Place { node, start: None, starts: 0 },
             volumes: Volumes::Wanted,
+            attached: Vec::new(),
             created: 0,
             creator: String::new(),
             moving: None,

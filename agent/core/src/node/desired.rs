@@ -181,7 +181,8 @@ pub fn vms(config: &Config, id: NodeId, secrets: &NodeSecrets) -> orders::Desire
         let address = render::address(node, NetworkName::Upstream);
         Some(orders::Upstream { link: link.clone(), bridge, address })
     });
-    orders::Desired { secret: secrets.ceph.libvirt_uuid.clone(), upstream }
+    let devices = config.node(id).map(|node| node.vm_devices.clone()).unwrap_or_default();
+    orders::Desired { secret: secrets.ceph.libvirt_uuid.clone(), upstream, devices }
 }
 
 /// Whether a full /var on the node affects a coordinator's services.

@@ -45,12 +45,10 @@ impl Vm {
         for device in devices.children().filter(Node::is_element) {
             reasons.extend(against(device, &shared));
         }
-        let current = child(root, "vcpu").and_then(|vcpu| vcpu.attribute("current"));
-        let cpus = current.map_or_else(|| text("vcpu"), Ok)?;
         Ok(Self {
             name: text("name")?.to_owned(),
             memory: memory(root).ok_or(VmError::Part("memory"))?,
-            cpus: cpus.trim().parse().map_err(|_| VmError::Part("vcpu"))?,
+            cpus: cpus(root).ok_or(VmError::Part("vcpu"))?,
             // Under KVM, `maximum` also means the node's own processor (libvirt, formatdomain, "CPU model and
             // topology").
             passthrough: matches!(mode(root), Some("host-passthrough" | "maximum")),
@@ -64,6 +62,21 @@ impl Vm {
         let why = format!("cannot parse libvirt's description of it: {error}");
         Self { name, stuck: Some(why), ..Self::default() }
     }
+}
+
+/// libvirt's description of a running VM without the AppArmor profile that libvirt has made for it; `None`: it is invalid.
+/// The next node makes its own profile, and one without AppArmor would refuse the VM.
+pub fn without_profile(xml: &str) -> Option<String> {
+    let document = Document::parse(xml).ok()?;
+    let is_made = |node: &Node<'_, '_>| {
+        let kind = ["type", "model"].map(|name| node.attribute(name));
+        node.has_tag_name("seclabel") && kind == [Some("dynamic"), Some("apparmor")]
+    };
+    let mut rest = xml.to_owned();
+    if let Some(label) = document.root_element().children().find(is_made) {
+        rest.replace_range(label.range(), "");
+    }
+    Some(rest)
 }
 
 /// The node's processor from libvirt's capabilities: vendor, model, and a hash of all features, without the microcode
@@ -90,6 +103,12 @@ fn child<'a, 'x>(node: Node<'a, 'x>, name: &str) -> Option<Node<'a, 'x>> {
 /// The CPU mode of a VM.
 fn mode<'a>(root: Node<'a, '_>) -> Option<&'a str> {
     child(root, "cpu")?.attribute("mode")
+}
+
+/// The number of CPUs, without those that can be added.
+fn cpus(root: Node<'_, '_>) -> Option<usize> {
+    let vcpu = child(root, "vcpu")?;
+    vcpu.attribute("current").or_else(|| vcpu.text())?.trim().parse().ok()
 }
 
 /// The memory in bytes. libvirt always writes it in KiB.

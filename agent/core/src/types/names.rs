@@ -14,7 +14,7 @@ mod nearest; // the valid name that is most like an invalid one
 mod routing; // Asn
 mod secrets; // SecretName, SshKey
 mod units; // Count, Period, ByteSize, DiskSize, TimeOfDay
-mod vms; // VmName, VmId, ImageName, SnapshotName, TemplateName, TaskId
+mod vms; // VmName, VmId, ImageName, SnapshotName, TemplateName, TaskId, VolumeName, VolumeId
 mod words; // Label keys and values, Channel
 
 pub use access::{PersonName, TokenName};
@@ -28,7 +28,7 @@ pub use routing::Asn;
 pub use secrets::{SecretName, SshKey};
 pub use units::{ByteSize, Count, Period, TimeOfDay, size};
 pub(crate) use units::{DiskSize, QUANTITY};
-pub use vms::{ImageName, SnapshotName, TaskId, TemplateName, VmId, VmName};
+pub use vms::{ImageName, SnapshotName, TaskId, TemplateName, VmId, VmName, VolumeId, VolumeName};
 pub use words::{Channel, LabelKey, LabelValue};
 
 use std::fmt;

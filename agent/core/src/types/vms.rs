@@ -3,13 +3,14 @@
 //! [`Spec`] is the same type in requests, in the records of the cluster and in answers. Records are read by nodes of
 //! other releases, which skip unknown fields; the API refuses them in requests.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::types::names::{ImageName, LabelKey, LabelValue, NodeName, VmId, VmName};
+use crate::types::names::{VolumeId, VolumeName};
 use features::Features;
 use live::{Control, Live};
 
@@ -49,6 +50,13 @@ pub struct Spec {
     /// Whether UEFI starts only systems that Microsoft or Debian have signed. It is chosen when the VM is created.
     #[serde(default, skip_serializing_if = "is_default")]
     pub secure_boot: bool,
+    /// Whether it has a TPM 2.0, whose state is stored in Ceph. A TPM can be added, but not removed.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub tpm: bool,
+    /// The PCI devices that it gets from its node, by their names in `vm_devices` of the cluster file.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    #[schema(value_type = Vec<String>)]
+    pub devices: BTreeSet<LabelKey>,
     /// The image in the CD drive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
@@ -56,7 +64,7 @@ pub struct Spec {
     /// The devices from which the VM tries to boot, in this order; empty: the first disk, then the CD.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub boot: Vec<Boot>,
-    /// Limits of the disks.
+    /// Limits of the disks and the CPUs.
     #[serde(default, skip_serializing_if = "is_default")]
     pub limits: Limits,
     /// The schedule of its snapshots.
@@ -79,6 +87,8 @@ impl Spec {
             labels: BTreeMap::new(),
             placement: Placement::default(),
             secure_boot: false,
+            tpm: false,
+            devices: BTreeSet::new(),
             iso: None,
             boot: Vec::new(),
             limits: Limits::default(),
@@ -122,6 +132,9 @@ pub struct Limits {
     pub iops: u32,
     /// Bytes read and written per second, for each disk.
     pub bandwidth: u64,
+    /// CPU time of the whole VM, in per cent of one CPU.
+    #[serde(skip_serializing_if = "is_default")]
+    pub cpu: u16,
 }
 
 /// The schedule by which a running VM gets snapshots.
@@ -161,6 +174,24 @@ impl Disk {
     pub fn pool(&self) -> &str {
         self.pool.as_deref().unwrap_or(volumes::POOL)
     }
+}
+
+/// A volume that is attached to a VM. Unlike a disk, it is no part of the VM, and stays when the VM is deleted.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Attached {
+    /// Its ID.
+    #[schema(value_type = String)]
+    pub id: VolumeId,
+    /// Its name.
+    #[schema(value_type = String)]
+    pub name: VolumeName,
+    /// Its size in bytes.
+    pub size: u64,
+    /// Its place among the volumes of the VM, from 0. It stays when others are detached.
+    pub slot: u8,
+    /// Whether it was detached, and QEMU may still have it open.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub leaving: bool,
 }
 
 /// A network card of a VM.
@@ -252,6 +283,9 @@ pub struct Order {
     pub power: Power,
     /// Its description.
     pub spec: Spec,
+    /// The volumes that it should have.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub attached: Vec<Attached>,
     /// Requests to the running VM.
     #[serde(default, skip_serializing_if = "is_default")]
     pub control: Control,
@@ -345,7 +379,7 @@ pub fn screen(vm: &VmId) -> String {
 
 /// Names of the volumes of VMs and images in Ceph.
 pub mod volumes {
-    use crate::types::names::{ImageName, VmId};
+    use crate::types::names::{ImageName, VmId, VolumeId};
 
     /// The pool of all volumes. The data of a disk can be in another one.
     pub const POOL: &str = "machines";
@@ -367,6 +401,11 @@ pub mod volumes {
         format!("vm-{vm}-uefi")
     }
 
+    /// The state of the TPM of a VM. `trilith-vm-tpm@.service` uses the same name.
+    pub fn tpm(vm: &VmId) -> String {
+        format!("vm-{vm}-tpm")
+    }
+
     /// The beginning of the names of all volumes of a VM.
     pub fn all(vm: &VmId) -> String {
         format!("vm-{vm}-")
@@ -375,6 +414,19 @@ pub mod volumes {
     /// The group of a VM's volumes in Ceph. Its snapshots have all of them at the same moment.
     pub fn group(vm: &VmId) -> String {
         format!("vm-{vm}")
+    }
+
+    /// The beginning of the names of volumes that are no part of a VM.
+    pub const SEPARATE: &str = "volume-";
+
+    /// A volume that is no part of a VM.
+    pub fn separate(id: &VolumeId) -> String {
+        format!("{SEPARATE}{id}")
+    }
+
+    /// The file from which such a volume is being imported.
+    pub fn import(id: &VolumeId) -> String {
+        format!("import-{id}")
     }
 
     /// An image.

@@ -14,11 +14,12 @@ use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::api::check::Known;
 use trilith_core::cluster::vms::api::events::Log;
 use trilith_core::cluster::vms::api::view::{Nodes, Revision};
-use trilith_core::cluster::vms::api::{Fault, VmView};
+use trilith_core::cluster::vms::api::{Fault, ViewState, VmView};
+use trilith_core::cluster::vms::format::behind;
 use trilith_core::cluster::vms::tasks::Task;
 use trilith_core::node::render::api::settings::{NodeEntry, Settings};
 use trilith_core::node::render::records::{Accounts, WRITER};
-use trilith_core::types::names::{ImageName, NodeId, NodeName};
+use trilith_core::types::names::{NodeId, NodeName, VmId, VmName};
 use trilith_zookeeper::{Access, Change, Versioned, data};
 use uuid::Uuid;
 
@@ -29,7 +30,7 @@ use crate::tickets::Tickets;
 
 /// Maximum of open consoles on a node.
 const CONSOLES: usize = 64;
-/// Maximum of images that a node adds at the same time. Each takes memory and the bandwidth of the storage.
+/// Maximum of images and volumes that a node adds at the same time. Each takes memory and the bandwidth of the storage.
 const UPLOADS: usize = 2;
 /// Maximum of disks that a node sends at the same time.
 const EXPORTS: usize = 2;
@@ -45,11 +46,21 @@ pub(crate) struct Api {
     /// The consoles that are open, by their sockets.
     pub(crate) consoles: Claims<String>,
     pub(crate) tickets: Tickets,
-    /// The images that are being added.
-    pub(crate) uploads: Claims<ImageName>,
+    /// The images and volumes that are being uploaded, by their names in Ceph.
+    pub(crate) uploads: Claims<String>,
     /// The disks that are being sent, each by a random ID.
     pub(crate) exports: Claims<Uuid>,
     names: BTreeMap<NodeId, NodeName>,
+}
+
+/// A VM in JSON, with the values by which lists select it.
+#[derive(Debug)]
+pub(crate) struct Listed {
+    pub(crate) id: VmId,
+    pub(crate) name: VmName,
+    pub(crate) state: ViewState,
+    pub(crate) node: Option<NodeName>,
+    pub(crate) json: String,
 }
 
 /// The state of the routes.
@@ -80,6 +91,31 @@ impl Api {
     /// A VM with its present state.
     pub(crate) fn view(&self, records: &Records, vm: &Versioned<Vm>) -> VmView {
         VmView::new(&vm.value, revision(vm), self.nodes(records))
+    }
+
+    /// All VMs outside of the trash, sorted by name. They are serialised once for each state of the records.
+    pub(crate) fn listed<'a>(&self, records: &'a Records) -> &'a [Listed] {
+        let listed = |vm| {
+            let view = self.view(records, vm);
+            // Plain values can always be serialised.
+            let json = serde_json::to_string(&view).unwrap_or_default();
+            Listed { id: view.id, name: view.name, state: view.state, node: view.node, json }
+        };
+        records.listed.get_or_init(|| {
+            let mut all: Vec<Listed> = records.vms.values().map(listed).collect();
+            all.sort_by(|one, other| one.name.cmp(&other.name));
+            all
+        })
+    }
+
+    /// Refuses a request unless all nodes know this format of records.
+    pub(crate) fn require(&self, records: &Records, format: u16) -> Result<(), Failure> {
+        let nodes = behind(format, &self.names, &records.nodes).join(", ");
+        if nodes.is_empty() {
+            return Ok(());
+        }
+        let reason = format!("this needs a newer release on {nodes}: complete the upgrade first");
+        Err(Failure::conflict(reason))
     }
 
     /// A task with its present progress.

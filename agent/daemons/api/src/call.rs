@@ -94,6 +94,13 @@ impl FromRequestParts<Shared> for Call {
 }
 
 impl Call {
+    /// Runs work in a task of its own, so that it also ends in order if the client disconnects.
+    pub(crate) async fn finish<T: Send + 'static>(
+        work: impl Future<Output = Result<T, Failure>> + Send + 'static,
+    ) -> Result<T, Failure> {
+        tokio::spawn(work).await.map_err(|_| Failure::internal("the change was interrupted"))?
+    }
+
     /// The present records, on a coordinator. Other nodes refer to one.
     pub(crate) fn records(&self) -> Result<Arc<Records>, Failure> {
         self.api.may_change(&self.uri)?;
@@ -179,18 +186,14 @@ impl Call {
     ) -> Result<Vec<Change>, Failure> {
         let replace = |vm: &mut Vm| {
             let least = format::least(vm);
-            let behind = format::behind(least, self.api.nodes(records).names, &records.nodes);
             if vm.format > format::NEWEST {
                 return Err(Failure::away(format!(
                     "{} needs a newer release than this node has",
                     vm.name
                 )));
             }
-            if least > vm.format && !behind.is_empty() {
-                let nodes = behind.join(", ");
-                return Err(Failure::conflict(format!(
-                    "this needs a newer release on {nodes}: complete the upgrade first"
-                )));
+            if least > vm.format {
+                self.api.require(records, least)?;
             }
             vm.format = least;
             let version = records.vm(&vm.id).map(|vm| vm.version);

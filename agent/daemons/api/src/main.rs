@@ -1,7 +1,7 @@
 //! `trilith-api`: the HTTP API for VMs, images and nodes, on every node. It runs without root rights.
 //!
 //! Reads are answered from a copy of the records in ZooKeeper. A change is one transaction on a coordinator; the
-//! controller and the agents carry it out. The API itself writes only images, and the disks from which cloud-init reads
+//! controller and the agents carry it out. The API itself writes only images, separate volumes, and the disks from which cloud-init reads
 //! the first settings of VMs.
 
 use std::fs;
@@ -27,6 +27,7 @@ mod seed; // the disk with the first settings of a VM
 mod serve; // starts everything
 mod tickets; // the unused tickets for consoles
 mod tls; // certificates
+mod transfer; // files of disks between clients and Ceph
 
 /// The exit status without settings (sysexits.h: a configuration error).
 const NO_SETTINGS: u8 = 78;

@@ -35,7 +35,7 @@ pub(crate) enum ProgramError {
     #[error("cannot exchange data with {program}: {source}")]
     Talk { program: &'static str, source: io::Error },
     #[error("{program} failed: {said}")]
-    Failed { program: &'static str, said: String },
+    Failed { program: &'static str, said: String, code: Option<i32> },
     #[error("Ceph does not answer within {} s", .0.as_secs())]
     Late(Duration),
     #[error("cannot parse the answer of Ceph: {0}")]
@@ -87,7 +87,7 @@ impl Running {
         }
         let said = self.errors.await.unwrap_or_default();
         let said = if said.is_empty() { status.to_string() } else { said };
-        Err(ProgramError::Failed { program, said })
+        Err(ProgramError::Failed { program, said, code: status.code() })
     }
 }
 
@@ -107,7 +107,7 @@ pub(crate) async fn volumes(commands: &[Command]) -> Result<Vec<Value>, ProgramE
     running.end().await?;
     if answers.len() < commands.len() {
         let said = "it has ended before it had carried out all commands".to_owned();
-        return Err(ProgramError::Failed { program: PROGRAM, said });
+        return Err(ProgramError::Failed { program: PROGRAM, said, code: None });
     }
     answers.into_iter().map(answer).collect()
 }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::fmt::Display;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot, watch};
@@ -17,11 +17,14 @@ use trilith_core::cluster::access::operators::RevokedOperator;
 use trilith_core::cluster::access::tokens::Token;
 use trilith_core::cluster::vms::tasks::Task;
 use trilith_core::cluster::vms::templates::Template;
+use trilith_core::cluster::vms::volume::Volume;
 use trilith_core::cluster::vms::{DRAINED, Image, NodeVms, TREE, Vm};
 use trilith_core::node::render::api::settings::Settings;
 use trilith_core::node::services::owned::api::SECRETS;
 use trilith_core::types::names::{ImageName, NodeId, TokenName, VmId};
 use trilith_zookeeper::{Cache, Change, Options, Store, StoreError, Versioned};
+
+use crate::api::Listed;
 
 /// The session timeout. This program has no ephemeral entries, so it only limits the time to connect again.
 const SESSION: Duration = Duration::from_secs(20);
@@ -47,6 +50,8 @@ pub(crate) struct Records {
     /// The templates, by their names.
     pub(crate) templates: BTreeMap<String, Versioned<Template>>,
     pub(crate) images: BTreeMap<ImageName, Versioned<Image>>,
+    /// The volumes, by their names.
+    pub(crate) volumes: BTreeMap<String, Versioned<Volume>>,
     pub(crate) tokens: BTreeMap<TokenName, Versioned<Token>>,
     /// The people whose certificates are revoked, by their names.
     pub(crate) revoked: BTreeMap<String, Versioned<RevokedOperator>>,
@@ -57,6 +62,8 @@ pub(crate) struct Records {
     pub(crate) places: Option<Versioned<u64>>,
     /// The nodes that are drained; `None`: no node has ever been.
     pub(crate) drained: Option<Versioned<BTreeSet<NodeId>>>,
+    /// The VMs as lists and events have them, from their first use on.
+    pub(crate) listed: OnceLock<Vec<Listed>>,
 }
 
 /// The records, or the reason why they cannot be read.
@@ -238,6 +245,8 @@ impl Records {
             vms,
             trash,
             tasks: cache.all(&folder("tasks")),
+            volumes: cache.all(&folder("volumes")),
+            listed: OnceLock::new(),
             templates: cache.all(&folder("templates")),
             images: images.map(|image| (image.value.name.clone(), image)).collect(),
             tokens: tokens.map(|token| (token.value.name.clone(), token)).collect(),

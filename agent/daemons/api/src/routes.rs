@@ -30,6 +30,7 @@ mod templates; // saved options for new VMs
 mod tests;
 mod tokens; // tokens
 pub(crate) mod vms; // VMs
+mod volumes; // volumes that are no part of a VM
 
 /// The description of the API in the OpenAPI document.
 const DESCRIPTION: &str = "\
@@ -74,6 +75,12 @@ fn documented() -> OpenApiRouter<Shared> {
         .routes(routes!(vms::snapshots::roll_back))
         .routes(routes!(images::list))
         .routes(routes!(images::get, images::upload::put, images::delete))
+        .routes(routes!(vms::attach::attach, vms::attach::detach))
+        .routes(routes!(volumes::list, volumes::create::create))
+        .routes(routes!(volumes::get, volumes::resize, volumes::trash::purge))
+        .routes(routes!(volumes::export, volumes::create::import))
+        .routes(routes!(volumes::trash::put))
+        .routes(routes!(volumes::trash::restore))
         .routes(routes!(pools::list))
         .routes(routes!(nodes::list))
         .routes(routes!(nodes::drain::drain))

@@ -30,6 +30,7 @@ mod node; // orders for the agent, and the report of this node
 mod steps; // carries out what was decided
 mod tasks; // stores the results of tasks
 mod tree; // folders of the records, and who may change them
+mod volumes; // removes deleted volumes
 mod work; // changes of volumes, which take time
 
 /// The session timeout. After it, the other nodes see this node as silent, and its lock is released.

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use trilith_core::cluster::drain::{Move, Seen, limit};
 use trilith_core::node::services::owned::libvirt::SECRETS;
+use trilith_core::node::vms::without_profile;
 use trilith_libvirt::{News, Session, abort_job, turn_events};
 use virt::connect::Connect;
 use virt::domain::{Domain, MigrateParameters};
@@ -116,11 +117,13 @@ impl Hypervisor {
         let memory = domain.get_info().map_err(refused)?.max_mem.saturating_mul(1024);
         let uri = format!("qemu+tls://{}/system?pkipath={SECRETS}", to.to);
         let end = Instant::now() + Duration::from_secs(limit(memory));
+        let xml = domain.get_xml_desc(sys::VIR_DOMAIN_XML_MIGRATABLE | sys::VIR_DOMAIN_XML_SECURE);
+        let dest_xml = without_profile(&xml.map_err(refused)?);
         let (tell, told) = mpsc::channel();
         let (domain, uri) = (&domain, uri.as_str());
         let moved = thread::scope(|scope| {
-            let none = MigrateParameters::default();
-            scope.spawn(move || tell.send(domain.migrate_to_uri3(Some(uri), none, flags)));
+            let there = MigrateParameters { dest_xml, ..MigrateParameters::default() };
+            scope.spawn(move || tell.send(domain.migrate_to_uri3(Some(uri), there, flags)));
             follow(domain, &told, end, &mut progress)
         });
         match moved {

@@ -35,12 +35,19 @@ pub(crate) struct Options {
     /// Name of the VM.
     #[arg(value_parser = one)]
     name: VmName,
-    /// New file.
-    #[arg(long, value_name = "FILE")]
-    output: PathBuf,
     /// Number of the disk.
     #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = value_parser!(u8).range(1..))]
     disk: u8,
+    #[command(flatten)]
+    target: Target,
+}
+
+/// The options of commands that copy a disk or a volume to a file.
+#[derive(Debug, Args)]
+pub(crate) struct Target {
+    /// New file.
+    #[arg(long, value_name = "FILE")]
+    output: PathBuf,
     /// Format of the file [default: its extension, or else raw]
     #[arg(long, value_parser = FORMATS)]
     format: Option<String>,
@@ -49,8 +56,12 @@ pub(crate) struct Options {
 }
 
 /// Runs the command.
-pub(super) fn run(options: &Options) -> Result<Exit> {
-    let Options { name, output, disk, format, reach } = options;
+pub(super) fn run(Options { name, disk, target }: &Options) -> Result<Exit> {
+    copy(&format!("{}/disks/{disk}", path(name)), target)
+}
+
+/// Copies the raw content at a path of the API to a file.
+pub(crate) fn copy(path: &str, Target { output, format, reach }: &Target) -> Result<Exit> {
     let format = format.as_deref().unwrap_or_else(|| format_of(output));
     if format != RAW {
         exec::output(Command::new("qemu-img").arg("--version")).with_context(|| {
@@ -59,7 +70,7 @@ pub(super) fn run(options: &Options) -> Result<Exit> {
     }
     reach.with(|api| {
         let progress = Progress::start();
-        let body = api.download(&format!("{}/disks/{disk}", path(name)))?;
+        let body = api.download(path)?;
         api.block_on(interruptible(async {
             let raw = receive(body, output, progress).await?;
             if format == RAW {
@@ -90,7 +101,7 @@ async fn receive(mut body: Incoming, output: &Path, progress: Progress) -> Resul
     {
         // A body that is shorter than its `Content-Length` ends with an error.
         let frame = frame.map_err(|_| {
-            anyhow!("the disk is incomplete: the VM was started or changed, or the connection broke; try again")
+            anyhow!("the disk is incomplete: it was used or changed meanwhile, or the connection broke; try again")
         })?;
         if let Some(data) = frame.data_ref() {
             file.append(data)?;

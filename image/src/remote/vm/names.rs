@@ -1,19 +1,22 @@
-//! Names of VMs on the command line. `web{01..20}` and `web{a,b}` stand for several names, also where no shell expands
+//! Names of VMs and volumes on the command line. `web{01..20}` and `web{a,b}` stand for several names, also where no shell expands
 //! them, as in quotes.
 
 use std::collections::BTreeSet;
 
-use trilith_core::types::names::VmName;
+use trilith_core::types::names::BadValue;
 
 /// Maximum number of names that one argument stands for.
 const MOST: usize = 1000;
 
 /// Returns all names that the arguments stand for, each once.
-pub(super) fn expand(given: &[String]) -> Result<Vec<VmName>, String> {
+pub(crate) fn expand<T>(given: &[String]) -> Result<Vec<T>, String>
+where
+    T: TryFrom<String, Error = BadValue> + Ord + Clone,
+{
     let mut names = Vec::new();
     for word in given {
         for name in words(word)? {
-            let parsed = VmName::try_from(name.clone());
+            let parsed = T::try_from(name.clone());
             names.push(parsed.map_err(|error| format!("{name:?}: {error}"))?);
         }
     }
@@ -59,6 +62,8 @@ fn numbers(first: &str, last: &str) -> Option<Vec<String>> {
 
 #[cfg(test)]
 mod tests {
+    use trilith_core::types::names::VmName;
+
     use super::*;
 
     fn expanded(given: &[&str]) -> Result<String, String> {

@@ -5,11 +5,11 @@ use clap::Args;
 use hyper::Method;
 use trilith_core::cluster::vms::api::check::needs_stop;
 use trilith_core::cluster::vms::api::{ChangeVm, ViewState, VmView};
-use trilith_core::types::names::{BadValue, ByteSize, LabelKey, NodeName};
-use trilith_core::types::vms::{Disk, Spec};
+use trilith_core::types::names::{ByteSize, LabelKey, NodeName};
+use trilith_core::types::vms::{Disk, Nic, Spec, UPSTREAM};
 
 use super::follow::{Goal, Outcome, follow};
-use super::settings::{Settings, disk, size};
+use super::settings::{Settings, disk, key, size};
 use super::{Several, ShowOptions, end, one, path, print};
 use crate::exit::{self, Exit};
 use crate::remote::api::{Api, is_outdated};
@@ -17,10 +17,11 @@ use crate::remote::api::{Api, is_outdated};
 /// Number of tries for a change while the cluster or others change the same VM.
 const TRIES: usize = 5;
 
-/// Change CPUs, memory, disks, limits, labels and nodes of VMs.
+/// Change CPUs, memory, disks, network cards, limits, labels and nodes of VMs.
 ///
-/// Running VMs get most changes at once. They must be off for other CPUs, less
-/// memory or another boot order. Disks can grow, but not shrink.
+/// Running VMs get most changes at once. They must be off for fewer CPUs, less
+/// memory, another boot order, a TPM and devices of the node.
+/// Disks can grow, but not shrink.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
@@ -35,6 +36,15 @@ pub(crate) struct Options {
     /// repeated.
     #[arg(long, value_name = "SIZE[@POOL]", value_parser = disk)]
     add_disk: Vec<Disk>,
+    /// Network of a new network card; may be repeated.
+    #[arg(long, value_name = "NETWORK", value_parser = [UPSTREAM])]
+    add_card: Vec<String>,
+    /// Remove the last network card.
+    #[arg(long, conflicts_with = "add_card")]
+    remove_card: bool,
+    /// Name of a device to give back to the node; may be repeated.
+    #[arg(long, value_name = "NAME", value_parser = key)]
+    remove_device: Vec<LabelKey>,
     /// Take the image out of the CD drive.
     #[arg(long, conflicts_with = "iso")]
     eject: bool,
@@ -84,10 +94,26 @@ pub(super) fn rename(options: &RenameOptions) -> Result<Exit> {
 impl Options {
     /// Whether there is nothing to change.
     fn is_empty(&self) -> bool {
-        let Self { several: _, settings, disk_size, add_disk, eject, remove_label, anywhere } =
-            self;
+        let Self {
+            several: _,
+            settings,
+            disk_size,
+            add_disk,
+            add_card,
+            remove_card,
+            remove_device,
+            eject,
+            remove_label,
+            anywhere,
+        } = self;
         let lists = disk_size.is_empty() && add_disk.is_empty() && remove_label.is_empty();
-        lists && *settings == Settings::default() && !eject && !anywhere
+        lists
+            && add_card.is_empty()
+            && remove_device.is_empty()
+            && *settings == Settings::default()
+            && !remove_card
+            && !eject
+            && !anywhere
     }
 
     /// Changes the VMs, and waits until that is done. If one of them must be off for it, none changes.
@@ -135,6 +161,11 @@ impl Options {
             disk.size = size.bytes();
         }
         spec.disks.extend_from_slice(&self.add_disk);
+        spec.nics.extend(self.add_card.iter().map(|network| Nic { network: network.clone() }));
+        if self.remove_card && spec.nics.pop().is_none() {
+            bail!("{} has no network card", vm.name);
+        }
+        spec.devices.retain(|name| !self.remove_device.contains(name));
         spec.labels.retain(|key, _| !self.remove_label.contains(key));
         spec.iso.take_if(|_| self.eject);
         if self.anywhere {
@@ -152,11 +183,6 @@ fn disk_size(text: &str) -> Result<(usize, ByteSize), String> {
     let number = number.parse::<usize>().ok().filter(|number| *number > 0);
     let number = number.ok_or("write the number of the disk before the =, such as 2=50GiB")?;
     Ok((number, size(bytes)?))
-}
-
-/// Parses the key of a label on the command line.
-fn key(text: &str) -> Result<LabelKey, BadValue> {
-    LabelKey::try_from(text.to_owned())
 }
 
 #[cfg(test)]

@@ -36,6 +36,16 @@ pub(crate) struct Settings {
     /// Limit of data per second for each disk, such as 100MiB; 0 is no limit.
     #[arg(long, value_name = "SIZE", value_parser = bandwidth)]
     bandwidth_limit: Option<u64>,
+    /// Limit of CPU time in per cent of one CPU, such as 50 or 150; 0 is no limit.
+    #[arg(long, value_name = "PERCENT")]
+    cpu_limit: Option<u16>,
+    /// Add a TPM 2.0, which Windows 11 needs. It cannot be removed.
+    #[arg(long)]
+    tpm: bool,
+    /// PCI device of the node, by its name in `vm_devices` of the cluster file; may
+    /// be repeated. A VM with such a device must be off to move.
+    #[arg(long, value_name = "NAME", value_parser = key)]
+    device: Vec<LabelKey>,
     /// Take a snapshot at this interval while the VM runs, such as 1h or 1d; 0
     /// ends the schedule, and keeps its snapshots.
     #[arg(long, value_name = "TIME", value_parser = interval)]
@@ -75,6 +85,9 @@ impl Settings {
         spec.iso = self.iso.clone().or(spec.iso.take());
         spec.limits.iops = self.iops_limit.unwrap_or(spec.limits.iops);
         spec.limits.bandwidth = self.bandwidth_limit.unwrap_or(spec.limits.bandwidth);
+        spec.limits.cpu = self.cpu_limit.unwrap_or(spec.limits.cpu);
+        spec.tpm |= self.tpm;
+        spec.devices.extend(self.device.iter().cloned());
         spec.labels.extend(self.label.iter().cloned());
         spec.placement.labels.extend(self.node_label.iter().cloned());
         if let Some(group) = &self.together {
@@ -97,12 +110,17 @@ impl Settings {
 }
 
 /// Parses the name of an image on the command line.
-pub(super) fn image(name: &str) -> Result<ImageName, BadValue> {
+pub(crate) fn image(name: &str) -> Result<ImageName, BadValue> {
     ImageName::try_from(name.to_owned())
 }
 
+/// Parses the key of a label, or the name of a device, on the command line.
+pub(super) fn key(text: &str) -> Result<LabelKey, BadValue> {
+    LabelKey::try_from(text.to_owned())
+}
+
 /// Parses a size on the command line, as in the cluster file.
-pub(super) fn size(text: &str) -> Result<ByteSize, String> {
+pub(crate) fn size(text: &str) -> Result<ByteSize, String> {
     serde_json::from_value(text.into()).map_err(|error| error.to_string())
 }
 

@@ -58,7 +58,8 @@ pub(super) fn full(vm: &VmView) -> String {
     ];
     let last =
         [("created", format!("{} by {}", time(vm.created), vm.creator)), ("ID", vm.id.to_string())];
-    show::fields(first.into_iter().chain(spec(&vm.spec)).chain(last))
+    let volumes = [("volumes", joined(&vm.volumes))];
+    show::fields(first.into_iter().chain(spec(&vm.spec)).chain(volumes).chain(last))
 }
 
 /// The parts of a description, each with its name.
@@ -76,6 +77,8 @@ pub(crate) fn spec(spec: &Spec) -> Vec<(&'static str, String)> {
         ("CD", joined(&spec.iso)),
         ("networks", joined(spec.nics.iter().map(|nic| &nic.network))),
         ("firmware", firmware.to_owned()),
+        ("TPM", joined(spec.tpm.then_some("2.0"))),
+        ("devices", joined(&spec.devices)),
         ("boot order", joined(boot)),
         ("limits", limits(spec.limits)),
         ("snapshots", joined(spec.snapshots.map(schedule))),
@@ -88,10 +91,11 @@ pub(crate) fn spec(spec: &Spec) -> Vec<(&'static str, String)> {
     ]
 }
 
-fn limits(Limits { iops, bandwidth }: Limits) -> String {
+fn limits(Limits { iops, bandwidth, cpu }: Limits) -> String {
     let limits = [
         (iops > 0).then(|| format!("{iops} IOPS")),
         (bandwidth > 0).then(|| format!("{}/s", size(bandwidth))),
+        (cpu > 0).then(|| format!("{cpu} % of a CPU")),
     ];
     joined(limits.iter().flatten())
 }
@@ -131,7 +135,8 @@ fn node(vm: &VmView) -> String {
     }
 }
 
-fn joined(items: impl IntoIterator<Item: ToString>) -> String {
+/// Joins items with commas.
+pub(crate) fn joined(items: impl IntoIterator<Item: ToString>) -> String {
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
 }
 

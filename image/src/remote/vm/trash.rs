@@ -146,7 +146,7 @@ pub(super) fn undelete(UndeleteOptions { name, new, output }: &UndeleteOptions) 
 /// Runs `trilith vm purge`.
 pub(super) fn purge(PurgeOptions { names, all, yes, output }: &PurgeOptions) -> Result<Exit> {
     // An ID is a valid name as well.
-    let names = match names::expand(names) {
+    let names = match names::expand::<VmName>(names) {
         Ok(names) => names,
         Err(reason) => return Ok(exit::usage(&reason)),
     };

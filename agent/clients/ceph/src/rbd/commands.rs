@@ -84,6 +84,9 @@ fn carry_out(pool: &Pool, command: &Command) -> Result<Value, String> {
         Command::Copy { from, volume, size, pool: data } => {
             copy(pool, from, volume, *size, data.as_deref()).map_err(failed("copy", from))?;
         }
+        Command::Extend { volume, size } => {
+            grow(pool, volume, *size).map_err(failed("extend", volume))?;
+        }
         Command::Write { volume, size, data } => {
             write_all(pool, volume, *size, data).map_err(failed("write", volume))?;
         }
@@ -141,6 +144,10 @@ fn create(pool: &Pool, name: &str, size: u64, data: Option<&str>) -> io::Result<
         None => begin(pool, name, || pool.create(name, size, data)),
         Some(now) => extend(pool, name, (now, size)),
     }
+}
+
+fn grow(pool: &Pool, name: &str, size: u64) -> io::Result<()> {
+    extend(pool, name, (self::size(pool, name)?.ok_or(ErrorKind::NotFound)?, size))
 }
 
 /// Extends a volume that exists, if it is too small. A larger one is an error: QEMU would cut it off at `size`.

@@ -6,6 +6,7 @@
 //! - `trilith-rbd USER import VOLUME SIZE` fills a volume from its input. Each second, it prints how many bytes it has
 //!   read.
 //! - `trilith-rbd USER export VOLUME` writes the content of a volume to its output.
+//! - `trilith-rbd USER mirror VOLUME FILE` keeps a small file in a volume, until it gets SIGTERM.
 //!
 //! USER is the name of a Ceph client without `client.`; `ceph.conf` names its keyring. This is a program of its own for
 //! the same reason as `trilith-rados`: Ceph's libraries need more memory than the daemons that use them now and then.
@@ -13,10 +14,12 @@
 mod commands; // carries out commands
 mod copy; // copies whole volumes from the input or to the output
 mod library; // the functions of librbd
+mod mirror; // keeps a small file in a volume
 mod pool; // the pool and its volumes
 
 use std::env;
 use std::io::{self, Write as _};
+use std::path::Path;
 use std::process::ExitCode;
 
 use pool::Pool;
@@ -31,14 +34,21 @@ enum Task<'a> {
     Commands,
     Import(&'a str, u64),
     Export(&'a str),
+    Mirror(&'a str, &'a Path),
 }
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = env::args().skip(1).collect();
     let Some((user, task)) = parse(&arguments) else {
-        complain("usage: trilith-rbd USER [import VOLUME SIZE | export VOLUME]");
+        complain(
+            "usage: trilith-rbd USER [import VOLUME SIZE | export VOLUME | mirror VOLUME FILE]",
+        );
         return USAGE.into();
     };
+    // Before librados starts its threads, which inherit this.
+    if matches!(task, Task::Mirror(..)) {
+        mirror::defer_stop();
+    }
     let pool = match Pool::open(user) {
         Ok(pool) => pool,
         Err(error) => {
@@ -62,6 +72,8 @@ fn run(pool: &Pool, task: &Task<'_>) -> Result<(), String> {
             .map_err(|error| format!("cannot read commands or write answers: {error}")),
         Task::Import(volume, size) => copy::import(pool, volume, size)
             .map_err(|error| format!("cannot fill {volume}: {error}")),
+        Task::Mirror(volume, file) => mirror::run(pool, volume, file)
+            .map_err(|error| format!("cannot keep {} in {volume}: {error}", file.display())),
         Task::Export(volume) => {
             copy::export(pool, volume).map_err(|error| format!("cannot copy {volume}: {error}"))
         }
@@ -74,6 +86,7 @@ fn parse(arguments: &[String]) -> Option<(&str, Task<'_>)> {
         [] => Task::Commands,
         [word, volume, size] if word == "import" => Task::Import(volume, size.parse().ok()?),
         [word, volume] if word == "export" => Task::Export(volume),
+        [word, volume, file] if word == "mirror" => Task::Mirror(volume, Path::new(file)),
         _ => return None,
     };
     Some((user, task))

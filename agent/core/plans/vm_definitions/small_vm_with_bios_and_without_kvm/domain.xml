@@ -3,8 +3,8 @@
   <uuid>2f1f7a5e-0d1c-4c56-9a53-5a1d6ab0c0aa</uuid>
   <metadata><trilith:vm xmlns:trilith='https://trilith.dev/vm' start='1'/></metadata>
   <memory unit='KiB'>16384</memory>
-  <vcpu>1</vcpu>
-  <cpu mode='host-model'></cpu>
+  <vcpu current='1'>4</vcpu>
+  <cpu mode='host-model'><topology sockets='1' cores='4' threads='1'/></cpu>
   <os>
     <type arch='x86_64' machine='q35'>hvm</type>
   </os>
@@ -15,6 +15,15 @@
   <on_crash>destroy</on_crash>
   <devices>
     <emulator>/usr/bin/qemu-system-x86_64</emulator>
+    <controller type='pci' model='pcie-root'/>
+    <controller type='pci' model='pcie-root-port'/>
+    <controller type='pci' model='pcie-root-port'/>
+    <controller type='pci' model='pcie-root-port'/>
+    <controller type='pci' model='pcie-root-port'/>
+    <controller type='pci' model='pcie-root-port'/>
+    <controller type='pci' model='pcie-root-port'/>
+    <controller type='pci' model='pcie-root-port'/>
+    <controller type='pci' model='pcie-root-port'/>
     <disk type='network' device='disk'>
       <driver name='qemu' type='raw' cache='none' discard='unmap'/>
       <source protocol='rbd' name='machines/vm-2f1f7a5e-0d1c-4c56-9a53-5a1d6ab0c0aa-disk0'><auth username='libvirt'><secret type='ceph' uuid='2f1f7a5e-0d1c-4c56-9a53-5a1d6ab0c001'/></auth></source>

@@ -3,9 +3,9 @@
   <uuid>2f1f7a5e-0d1c-4c56-9a53-5a1d6ab0c0aa</uuid>
   <metadata><trilith:vm xmlns:trilith='https://trilith.dev/vm' start='7'/></metadata>
   <memory unit='KiB'>4194304</memory>
-  <vcpu>2</vcpu>
+  <vcpu current='2'>8</vcpu>
   <maxMemory slots='16' unit='KiB'>16777216</maxMemory>
-  <cpu mode='host-model'><feature policy='disable' name='avx512f'/><feature policy='disable' name='pku'/><numa><cell id='0' cpus='0-1' memory='4194304' unit='KiB'/></numa></cpu>
+  <cpu mode='host-model'><topology sockets='1' cores='8' threads='1'/><feature policy='disable' name='avx512f'/><feature policy='disable' name='pku'/><numa><cell id='0' cpus='0-7' memory='4194304' unit='KiB'/></numa></cpu>
   <os>
     <type arch='x86_64' machine='q35'>hvm</type>
     <loader readonly='yes' type='pflash'>/usr/share/OVMF/OVMF_CODE_4M.fd</loader>
@@ -18,6 +18,16 @@
   <on_crash>destroy</on_crash>
   <devices>
     <emulator>/usr/bin/qemu-system-x86_64</emulator>
+    <controller type='pci' model='pcie-root'/>
+    <controller type='pci' model='pcie-root-port'/>
+    <controller type='pci' model='pcie-root-port'/>
+    <controller type='pci' model='pcie-root-port'/>
+    <controller type='pci' model='pcie-root-port'/>
+    <controller type='pci' model='pcie-root-port'/>
+    <controller type='pci' model='pcie-root-port'/>
+    <controller type='pci' model='pcie-root-port'/>
+    <controller type='pci' model='pcie-root-port'/>
+    <controller type='pci' model='pcie-root-port'/>
     <disk type='network' device='disk'>
       <driver name='qemu' type='raw' cache='none' discard='unmap'/>
       <source protocol='rbd' name='machines/vm-2f1f7a5e-0d1c-4c56-9a53-5a1d6ab0c0aa-disk0'><auth username='libvirt'><secret type='ceph' uuid='2f1f7a5e-0d1c-4c56-9a53-5a1d6ab0c001'/></auth></source>

@@ -37,6 +37,17 @@ pub const ROUTES: &[(&str, &str, Option<Role>)] = &[
     ("GET", "/v1/vms/{name}/screen", Some(Role::User)),
     ("POST", "/v1/vms/{name}/ticket", Some(Role::User)),
     ("GET", "/v1/vms/{name}/disks/{number}", Some(Role::Admin)),
+    ("PUT", "/v1/vms/{name}/volumes/{volume}", Some(Role::Admin)),
+    ("DELETE", "/v1/vms/{name}/volumes/{volume}", Some(Role::Admin)),
+    ("GET", "/v1/volumes", Some(Role::Viewer)),
+    ("POST", "/v1/volumes", Some(Role::Admin)),
+    ("GET", "/v1/volumes/{name}", Some(Role::Viewer)),
+    ("PATCH", "/v1/volumes/{name}", Some(Role::Admin)),
+    ("DELETE", "/v1/volumes/{name}", Some(Role::Admin)),
+    ("POST", "/v1/volumes/{name}/trash", Some(Role::Admin)),
+    ("POST", "/v1/volumes/{name}/restore", Some(Role::Admin)),
+    ("GET", "/v1/volumes/{name}/content", Some(Role::Admin)),
+    ("PUT", "/v1/volumes/{name}/content", Some(Role::Admin)),
     ("GET", "/v1/trash", Some(Role::Viewer)),
     ("POST", "/v1/trash/{id}/restore", Some(Role::Admin)),
     ("DELETE", "/v1/trash/{id}", Some(Role::Admin)),
@@ -89,7 +100,8 @@ mod tests {
     #[test]
     fn viewers_read_everything_outside_of_vms_and_change_nothing() {
         for (method, path, least) in ROUTES {
-            let is_inside = ["/console", "/screen", "/disks/"].iter().any(|it| path.contains(it));
+            let is_inside =
+                ["/console", "/screen", "/disks/", "/content"].iter().any(|it| path.contains(it));
             let reads = *method == "GET" && !is_inside;
             assert_eq!(*least <= Some(Role::Viewer), reads, "{method} {path}");
         }

@@ -13,7 +13,7 @@ use super::Image;
 use super::moves::Fallback;
 pub use crate::config::operators::API_PORT as PORT;
 use crate::types::names::{ClusterName, INSTEAD, LabelKey, LabelValue, NodeId, NodeName};
-use crate::types::names::{SshKey, VmId, VmName};
+use crate::types::names::{SshKey, VmId, VmName, VolumeName};
 use crate::types::vms::{Power, Spec, is_default};
 
 pub mod check; // whether a request can be carried out at all
@@ -43,8 +43,8 @@ pub struct About {
     /// The release that the node runs; missing if it was not booted from an image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub release: Option<String>,
-    /// What the node can do: `vms`, `images`, `consoles`, `screens`, `events`, `tasks`, `templates`; `trash` if all nodes
-    /// know it; and on coordinators `changes`. Other nodes redirect changes to a coordinator.
+    /// What the node can do: `vms`, `images`, `consoles`, `screens`, `events`, `tasks`, `templates`; `trash` and `volumes` if
+    /// all nodes know them; and on coordinators `changes`. Other nodes redirect changes to a coordinator.
     pub can: Vec<String>,
 }
 
@@ -68,7 +68,7 @@ pub struct CreateVms {
     pub from: Option<VmName>,
 }
 
-/// A request to move a VM to the trash.
+/// A request to move a VM or a volume to the trash.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TrashVm {
     /// The time for which it can be restored, in seconds.
@@ -107,8 +107,8 @@ pub struct ChangeVm {
     /// What the VM should do.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub power: Option<Power>,
-    /// The new description. CPUs, firmware, boot order and network cards can change only while the VM is off, and only
-    /// then can it lose memory.
+    /// The new description. Firmware and boot order can change only while the VM is off, and only then can it lose
+    /// CPUs or memory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub spec: Option<Spec>,
     /// The new name. It can change only while the VM is off.
@@ -176,6 +176,10 @@ pub struct VmView {
     pub node: Option<NodeName>,
     /// Its description.
     pub spec: Spec,
+    /// The names of the volumes that are attached to it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(value_type = Vec<String>)]
+    pub volumes: Vec<VolumeName>,
     /// What it should do.
     pub power: Power,
     /// Its requested move to another node, until that is over.

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::format::{self, NEWEST};
-use super::{NodeVms, PURGED, Place, Start, Vm, Volumes, moves, snapshots};
+use super::{NodeVms, PURGED, Place, Start, Vm, Volumes, moves, snapshots, volume};
 use crate::types::backoff::Backoff;
 use crate::types::names::{NodeId, VmId};
 use crate::types::vms::features::Features;
@@ -149,7 +149,9 @@ pub fn orders(vms: &BTreeMap<VmId, Vm>, node: NodeId, boot: &str, hidden: Featur
         // New disks must exist before the VM gets them.
         let changes = if vm.volumes == Volumes::Ready { vm.control.changes } else { 0 };
         let (control, freeze) = (Control { changes, ..vm.control }, snapshots::freeze(vm));
-        let order = Order { name, start: start.number, power: vm.power, spec, control, freeze };
+        let attached = vm.attached.iter().filter(|it| !it.leaving).cloned().collect();
+        let (start, power) = (start.number, vm.power);
+        let order = Order { name, start, power, spec, attached, control, freeze };
         Some((vm.id.clone(), order))
     };
     Orders { boot: boot.to_owned(), vms: vms.values().filter_map(order).collect(), hidden }
@@ -211,7 +213,8 @@ fn decide(vm: &Vm, view: &View) -> Option<Step> {
     match find(vm, view) {
         Found::UnderWay => {
             let grows = vm.volumes == Volumes::Wanted && !pauses(vm, view.now);
-            let changed = change(vm, moves::followed(under_way(vm, view.now), view));
+            let next = moves::followed(under_way(vm, view.now), view);
+            let changed = change(vm, volume::released(next, view));
             changed.or_else(|| grows.then(|| Step::Create(vm.id.clone())))
         }
         Found::Elsewhere(place) => change(vm, Vm { place, moving: None, ..vm.clone() }),
@@ -358,11 +361,15 @@ fn ended(vm: &Vm, over: &Over<'_>, now: u64) -> Vm {
         next.power = Power::Off;
     }
     (next.place.start, next.control) = (None, Control::default());
+    next.attached.retain(|it| !it.leaving);
     next
 }
 
 /// The next step for a VM that is off.
 fn off(vm: &Vm, view: &View) -> Option<Step> {
+    if vm.volumes == Volumes::Deleted && !vm.attached.is_empty() {
+        return change(vm, Vm { attached: Vec::new(), ..vm.clone() });
+    }
     if let Some(until) = vm.kept_until.filter(|until| *until != PURGED) {
         // The record changes first, so that the VM is not restored while its volumes are removed.
         let purged = || Vm { kept_until: Some(PURGED), ..vm.clone() };

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | 1 | |
 //! | 2 | Secure Boot, CD, boot order, limits, notes, VMs on one node, requests to running VMs, clones, the trash, schedules of snapshots, fallbacks of moves, pools of disks |
+//! | 3 | attached volumes, TPM, devices of the node, limit of CPU time. Nodes that know it also add CPUs and network cards to running VMs |
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,11 @@ use crate::types::names::{NodeId, NodeName};
 use crate::types::vms::{Spec, is_default};
 
 /// The newest format that this release knows.
-pub const NEWEST: u16 = 2;
+pub const NEWEST: u16 = THIRD;
+/// The format that adds the trash, among others.
+pub const SECOND: u16 = 2;
+/// The format that adds volumes.
+pub const THIRD: u16 = 3;
 
 /// The lowest format that can hold a record.
 pub fn least(vm: &Vm) -> u16 {
@@ -28,6 +33,8 @@ pub fn least(vm: &Vm) -> u16 {
         labels: _,
         placement,
         secure_boot,
+        tpm,
+        devices,
         iso,
         boot,
         limits,
@@ -48,7 +55,12 @@ pub fn least(vm: &Vm) -> u16 {
         vm.origin.is_some(),
         vm.kept_until.is_some(),
     ];
-    if newer.contains(&true) { NEWEST } else { FORMAT }
+    let newest = [!vm.attached.is_empty(), *tpm, !devices.is_empty(), limits.cpu > 0];
+    let formats = [(THIRD, newest.contains(&true)), (SECOND, newer.contains(&true))];
+    formats
+        .into_iter()
+        .find_map(|(format, is_needed)| is_needed.then_some(format))
+        .unwrap_or(FORMAT)
 }
 
 /// The nodes of the cluster file whose last report is from a release that does not know this format.

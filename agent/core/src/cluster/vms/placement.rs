@@ -1,11 +1,11 @@
 //! Chooses the nodes for the VMs of a request, before any of them is created.
 //!
-//! Every VM on record keeps its memory on its node, also while it is off: so each one can start again. VMs of a group are
+//! Every VM on record keeps its memory and its devices on its node, also while it is off: so each one can start again. VMs of a group are
 //! spread over the nodes or kept together, and other VMs go where most memory is free. Nodes whose CPUs were busy in the
 //! last hour come last.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::fmt;
 
@@ -26,6 +26,8 @@ pub struct Node<'a> {
     pub name: &'a NodeName,
     /// Its labels in the cluster file.
     pub labels: &'a BTreeMap<LabelKey, LabelValue>,
+    /// The names of its devices for VMs.
+    pub devices: &'a BTreeSet<LabelKey>,
     /// Its capacity; `None`: the node, or its libvirt, does not answer.
     pub hosting: Option<&'a Hosting>,
     /// Whether it is drained.
@@ -138,6 +140,10 @@ pub fn place(
         best.rivals += usize::from(spec.placement.spread.is_some());
         best.partners += usize::from(spec.placement.together.is_some());
         places.push(best.node);
+        if let Some(device) = spec.devices.first() {
+            refused.insert(best.name.clone(), format!("has its {device} for one of them"));
+            candidates.retain(|it| !places.contains(&it.node));
+        }
     }
     Ok(places)
 }
@@ -156,6 +162,11 @@ fn candidate<'a>(
     let hosting = admit(spec, node)?;
     let here =
         || vms.values().filter(|vm| vm.destination() == id && vm.volumes != Volumes::Deleted);
+    if let Some((vm, device)) =
+        here().find_map(|vm| Some((vm, vm.spec.devices.intersection(&spec.devices).next()?)))
+    {
+        return Err(format!("has given its {device} to {}", vm.name));
+    }
     let members = |group: fn(&Placement) -> &Option<String>| match group(placement) {
         None => 0,
         own => here().filter(|vm| group(&vm.spec.placement) == own).count(),
@@ -190,6 +201,9 @@ fn admit<'a>(spec: &Spec, node: Node<'a>) -> Result<&'a Hosting, String> {
         placement.labels.iter().find(|(key, value)| node.labels.get(*key) != Some(*value));
     if let Some((key, value)) = missing {
         return Err(format!("does not have the label {key}: {value}"));
+    }
+    if let Some(device) = spec.devices.difference(node.devices).next() {
+        return Err(format!("has no device {device} in `vm_devices`"));
     }
     let hosting = node.hosting.ok_or("does not answer")?;
     let cpus = usize::from(spec.cpus);

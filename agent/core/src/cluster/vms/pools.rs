@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::Vm;
 use super::api::Fault;
 use crate::types::names::size;
 use crate::types::vms::Spec;
@@ -27,7 +26,7 @@ pub struct Pool {
     pub used: u64,
     /// The size of the data that can still be written, until the first OSD is full or the pool's quota is reached.
     pub free: u64,
-    /// The size of all disks of VMs in it, also of those in the trash. Only written blocks take space.
+    /// The size of all disks and volumes in it, also of those in the trash. Only written blocks take space.
     pub promised: u64,
 }
 
@@ -60,14 +59,18 @@ struct Stats {
 
 impl PoolList {
     /// Reads the answer to [`QUESTION`]. Only the pools for VMs are listed, whose names begin with `machines`.
+    /// `disks`: the pool and the size in bytes of each disk and volume.
     ///
     /// # Errors
     /// The answer has another form.
-    pub fn read<'a>(answer: Value, vms: impl Iterator<Item = &'a Vm>) -> serde_json::Result<Self> {
+    pub fn read<'a>(
+        answer: Value,
+        disks: impl Iterator<Item = (&'a str, u64)>,
+    ) -> serde_json::Result<Self> {
         let mut sizes: BTreeMap<&str, u64> = BTreeMap::new();
-        for disk in vms.flat_map(|vm| &vm.spec.disks) {
-            let sum = sizes.entry(disk.pool()).or_default();
-            *sum = sum.saturating_add(disk.size);
+        for (pool, size) in disks {
+            let sum = sizes.entry(pool).or_default();
+            *sum = sum.saturating_add(size);
         }
         let pool = |Entry { name, stats: Stats { stored, max_avail, quota_bytes } }| {
             let limit =
@@ -84,13 +87,17 @@ impl PoolList {
 
     /// The disks of a description whose pools do not exist.
     pub fn faults(&self, spec: &Spec) -> Vec<Fault> {
-        let names: Vec<&str> = self.pools.iter().map(|pool| pool.name.as_str()).collect();
-        let wrong = spec.disks.iter().enumerate().filter(|(_, disk)| !names.contains(&disk.pool()));
-        let faults = wrong.map(|(at, disk)| {
-            let reason = format!("there is no pool {:?}, only {}", disk.pool(), names.join(", "));
-            Fault::new(format!("/spec/disks/{at}/pool"), reason)
+        let faults = spec.disks.iter().enumerate().filter_map(|(at, disk)| {
+            Some(Fault::new(format!("/spec/disks/{at}/pool"), self.lacks(disk.pool())?))
         });
         faults.collect()
+    }
+
+    /// The reason why the name of a pool is refused; `None`: the pool exists.
+    pub fn lacks(&self, pool: &str) -> Option<String> {
+        let names: Vec<&str> = self.pools.iter().map(|pool| pool.name.as_str()).collect();
+        (!names.contains(&pool))
+            .then(|| format!("there is no pool {pool:?}, only {}", names.join(", ")))
     }
 }
 
@@ -122,14 +129,12 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::cluster::vms::decision::tests::vm;
-    use crate::types::vms::Power;
 
     fn pool(stored: u64, max_avail: u64, quota_bytes: u64) -> Pool {
         let stats = json!({"stored": stored, "max_avail": max_avail, "quota_bytes": quota_bytes});
         let pools = json!([{"name": ".mgr", "stats": stats}, {"name": "machines", "stats": stats}]);
-        let vms = [vm(Power::On), vm(Power::Off)];
-        let mut list = PoolList::read(json!({"pools": pools}), vms.iter()).unwrap();
+        let disks = [("machines", 1 << 30), ("machines", 1 << 30), ("machines-hdd", 1)];
+        let mut list = PoolList::read(json!({"pools": pools}), disks.into_iter()).unwrap();
         assert_eq!(list.pools.len(), 1);
         list.pools.remove(0)
     }

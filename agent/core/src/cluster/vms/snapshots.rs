@@ -1,4 +1,4 @@
-//! Snapshots of a VM: its disks and the variables of its firmware, all at the same moment.
+//! Snapshots of a VM: its disks, the variables of its firmware and the state of its TPM, all at the same moment.
 //!
 //! Ceph has the snapshots. The record of a VM only has the operation that is under way. The controller carries it out, and
 //! repeats it after an interruption until it is complete.
@@ -26,7 +26,7 @@ pub struct Snapshot {
     pub name: SnapshotName,
     /// When it was taken, in seconds since 1970-01-01 UTC.
     pub created: u64,
-    /// The volumes in it: `disk0` is the first disk, and `uefi` has the variables of the firmware.
+    /// The volumes in it: `disk0` is the first disk, `uefi` has the variables of the firmware, and `tpm` is the TPM.
     pub volumes: Vec<String>,
 }
 
@@ -73,7 +73,7 @@ impl Snapshot {
     /// A snapshot of all present volumes of a VM.
     pub fn new(vm: &Vm, name: SnapshotName, created: u64) -> Self {
         let mut volumes = parts(vm);
-        volumes.retain(|part| vm.spec.firmware == Firmware::Uefi || part.starts_with("disk"));
+        volumes.retain(|part| vm.spec.firmware == Firmware::Uefi || part != "uefi");
         Self { name, created, volumes }
     }
 
@@ -217,7 +217,8 @@ fn will_freeze(vm: &Vm, view: &View) -> bool {
 fn parts(vm: &Vm) -> Vec<String> {
     let disks = (0..vm.spec.disks.len()).map(|number| volumes::disk(&vm.id, number));
     let start = volumes::all(&vm.id);
-    let names = disks.chain([volumes::firmware(&vm.id)]);
+    let names =
+        disks.chain([volumes::firmware(&vm.id)]).chain(vm.spec.tpm.then(|| volumes::tpm(&vm.id)));
     names.filter_map(|name| name.strip_prefix(&start).map(str::to_owned)).collect()
 }
 

@@ -20,6 +20,9 @@ mod groups; // commands for groups of volumes
 /// [`volumes::POOL`].
 pub const PROGRAM: &str = "/usr/lib/trilith/trilith-rbd";
 
+/// The size of the volume for the state of a TPM, in bytes. The state has less than 200 KiB.
+const TPM_SIZE: u64 = 1 << 20;
+
 /// A command: a line of JSON for each one on standard input. The program answers each with a line of JSON, a
 /// [`Reply`](crate::node::ceph::pools::answer::Reply).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,6 +62,13 @@ pub enum Command {
         /// The pool of its data; `None`: that of the volume itself.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pool: Option<String>,
+    },
+    /// Extend a volume that exists. It is no error if it has this size.
+    Extend {
+        /// Its name.
+        volume: String,
+        /// Its size in bytes.
+        size: u64,
     },
     /// Replace the content of a volume, which is created if necessary.
     Write {
@@ -134,15 +144,31 @@ pub fn create(vm: &Vm, variables: &[u8]) -> Vec<Command> {
         }
         None => Command::Fill { volume, size, data: BASE64_STANDARD.encode(variables) },
     });
-    disks.chain(firmware).collect()
+    disks.chain(firmware).chain(vm.spec.tpm.then(|| tpm(vm))).collect()
+}
+
+/// The command that creates the volume for the state of a TPM. In an empty one, the TPM makes new keys.
+fn tpm(vm: &Vm) -> Command {
+    let (volume, size, pool) = (volumes::tpm(&vm.id), TPM_SIZE, None);
+    match &vm.origin {
+        Some(origin) => Command::Copy { from: volumes::tpm(&origin.vm), volume, size, pool },
+        None => Command::Create { volume, size, pool },
+    }
 }
 
 /// The commands that show whether some QEMU runs the VM: the sum of the answers is 0 if none does. The seed volume is left
-/// out, because a client that only reads a volume is not counted. A VM with BIOS and without disks has no other volume.
+/// out, because a client that only reads a volume is not counted. A VM with BIOS may have no other volume.
 pub fn watchers(vm: &Vm) -> Vec<Command> {
     let disks = (0..vm.spec.disks.len()).map(|number| volumes::disk(&vm.id, number));
     let firmware = (vm.spec.firmware == Firmware::Uefi).then(|| volumes::firmware(&vm.id));
-    disks.chain(firmware).map(|volume| Command::Watchers { volume }).collect()
+    let tpm = vm.spec.tpm.then(|| volumes::tpm(&vm.id));
+    let attached = vm.attached.iter().map(|it| volumes::separate(&it.id));
+    disks
+        .chain(firmware)
+        .chain(tpm)
+        .chain(attached)
+        .map(|volume| Command::Watchers { volume })
+        .collect()
 }
 
 /// The VMs that have no other volume than their seed volume, from the names of all volumes. If such a VM has no record,

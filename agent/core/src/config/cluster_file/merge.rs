@@ -10,7 +10,7 @@ use super::raw::{
     RawNode, RawNodeDefaults, RawNodeNetwork, RawOsd, RawReserve, RawVlan,
 };
 use super::spots::Spot;
-use crate::types::names::{IfName, LabelKey, LabelValue, Mtu, NodeId, NodeName};
+use crate::types::names::{IfName, LabelKey, LabelValue, Mtu, NodeId, NodeName, PciPath};
 
 /// One node with the cluster's defaults merged in.
 #[derive(Debug)]
@@ -29,6 +29,7 @@ pub(super) struct MergedNode {
     pub(super) osds: List<RawOsd>,
     pub(super) reserve: RawReserve,
     pub(super) runs_vms: Given<bool>,
+    pub(super) vm_devices: Given<Table<LabelKey, PciPath>>,
     pub(super) labels: BTreeMap<LabelKey, Given<LabelValue>>,
     pub(super) links: BTreeMap<IfName, MergedLink>,
     pub(super) networks: BTreeMap<NetworkName, MergedNetwork>,
@@ -74,6 +75,7 @@ pub(super) fn merge(file: &RawFile) -> Vec<MergedNode> {
             osds: node.osds.or(&defaults.osds).clone(),
             reserve: merge_reserve(node, &defaults),
             runs_vms: node.runs_vms.clone(),
+            vm_devices: node.vm_devices.clone(),
             labels: merge_labels(node, &defaults),
             links: merge_links(&file.links, &node.links),
             networks: NetworkName::ALL.map(|name| (name, merge_network(file, node, name))).into(),

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::{Link, NetworkName, NodeNetwork, Reserve};
 use crate::types::names::{
     ByteSize, Count, DiskId, EndorsementKey, HardwareSerial, HardwareUuid, Host, IfName, LabelKey,
-    LabelValue, MacAddr, NodeId, NodeName, SecretName, Wwn,
+    LabelValue, MacAddr, NodeId, NodeName, PciPath, SecretName, Wwn,
 };
 
 /// The complete configuration of one node.
@@ -40,6 +40,8 @@ pub struct Node {
     pub reserve: Reserve,
     /// Whether the node gets VMs.
     pub runs_vms: bool,
+    /// The PCI devices that VMs can get, by their names.
+    pub vm_devices: BTreeMap<LabelKey, PciPath>,
     /// Labels for failure domains and placement.
     pub labels: BTreeMap<LabelKey, LabelValue>,
     /// All links of the node, by name.

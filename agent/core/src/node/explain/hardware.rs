@@ -36,6 +36,8 @@ pub(super) fn hardware(node: &Node) -> Section {
     if !node.runs_vms {
         facts.push(fact("VMs", "none", "runs_vms is false"));
     }
+    let devices = node.vm_devices.iter();
+    facts.extend(devices.map(|(name, path)| fact(format!("device {name} for VMs"), path, "given")));
     let labels = node.labels.iter().map(|(key, value)| format!("{key}={value}"));
     facts.push(fact("labels", list(labels, "none"), "the node's own over node_defaults"));
     section("hardware", facts)

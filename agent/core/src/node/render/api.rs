@@ -51,6 +51,7 @@ fn settings(facts: Facts<'_>) -> Settings {
         coordinator: node.role == Role::Coordinator,
         without_vms: !node.runs_vms,
         addresses: operators::addresses(node),
+        devices: node.vm_devices.keys().cloned().collect(),
         labels: node.labels.clone(),
     };
     Settings {

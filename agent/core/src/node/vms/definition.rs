@@ -8,9 +8,9 @@ use roxmltree::Document;
 
 use super::child;
 use super::orders::{Desired, SHARED_LINK, Upstream};
-use crate::types::names::{MacAddr, VmId, VmName};
+use crate::types::names::{MacAddr, PciPath, VmId, VmName};
 use crate::types::vms::features::Features;
-use crate::types::vms::{Boot, Firmware, Limits, Nic, Order, Spec, UPSTREAM};
+use crate::types::vms::{Attached, Boot, Firmware, Limits, Nic, Order, Spec, UPSTREAM};
 use crate::types::vms::{console, screen, volumes};
 
 /// The XML namespace of the element that contains the number of a VM's start.
@@ -37,6 +37,18 @@ const MOST_ADDED: u64 = 64 << 30;
 /// The least memory of a VM that can grow while it runs, in bytes. Linux reserves 64 MiB for the chance.
 const LEAST_GROWING: u64 = 1 << 30;
 
+/// The most CPUs that a running VM can get. An OS reserves memory for each one that it may get.
+const MOST_GROWING_CPUS: u16 = 64;
+/// The CPU time for one per cent of a CPU, in microseconds of each period of the kernel's scheduler (100 ms).
+pub const QUOTA: u64 = 1000;
+/// The number of PCIe ports for the devices that every VM has, and for four network cards that are added while it runs.
+const PORTS: usize = 8;
+/// The number of the disk in the first slot for volumes, above those of the VM's own disks.
+const FIRST_SLOT: usize = 52;
+
+/// The TPM. libvirt runs swtpm, and its hook copies the state from and to Ceph (`/etc/libvirt/hooks/qemu.d/tpm`).
+const TPM: &str = "\n    <tpm model='tpm-crb'><backend type='emulator' version='2.0'/></tpm>";
+
 /// The name of the CD drive in libvirt, which no disk has.
 const DRIVE: &str = "sdzz";
 
@@ -62,7 +74,7 @@ pub fn definition(
     desired: &Desired,
     Processor { kvm, hidden }: Processor<'_>,
 ) -> Result<String, String> {
-    let Order { name, start, spec, power: _, control: _, freeze: _ } = order;
+    let Order { name, start, spec, attached: _, power: _, control: _, freeze: _ } = order;
     let firmware = match spec.firmware {
         Firmware::Uefi => uefi(vm, spec, desired),
         Firmware::Bios => String::new(),
@@ -91,44 +103,73 @@ pub fn definition(
         name = escaped(name.as_str()),
         resources = resources(spec, hidden),
         smm = if spec.secure_boot { "<smm state='on'/>" } else { "" },
-        own = own_devices(vm, spec, desired)?,
+        own = own_devices(vm, order, desired)?,
         common = common_devices(vm, name),
         screen = screen(vm),
     ))
 }
 
-/// The CPUs, and the memory with free sockets for more.
+/// The CPUs and the memory, with room for more. All CPUs are cores of one processor, because Windows uses at most two
+/// processors.
 fn resources(spec: &Spec, hidden: &Features) -> String {
     let (memory, cpus) = (spec.memory.div_ceil(1024), spec.cpus);
-    let mut lines =
-        vec![format!("<memory unit='KiB'>{memory}</memory>"), format!("<vcpu>{cpus}</vcpu>")];
+    let cores = cpus.saturating_mul(4).min(MOST_GROWING_CPUS).max(cpus);
+    let mut lines = vec![
+        format!("<memory unit='KiB'>{memory}</memory>"),
+        format!("<vcpu current='{cpus}'>{cores}</vcpu>"),
+    ];
     let disable = |name| format!("<feature policy='disable' name='{}'/>", escaped(name));
-    let mut cpu: String = hidden.names().map(disable).collect();
+    let mut cpu = format!("<topology sockets='1' cores='{cores}' threads='1'/>");
+    cpu.extend(hidden.names().map(disable));
     if spec.memory >= LEAST_GROWING {
         let most = memory.saturating_mul(GROWTH).min(memory + (MOST_ADDED >> 10));
         lines.push(format!("<maxMemory slots='16' unit='KiB'>{most}</maxMemory>"));
-        let last = cpus.saturating_sub(1);
+        let last = cores.saturating_sub(1);
         let cell = format!("<cell id='0' cpus='0-{last}' memory='{memory}' unit='KiB'/>");
         cpu.extend(["<numa>", &cell, "</numa>"]);
+    }
+    if spec.limits.cpu > 0 {
+        let quota = u64::from(spec.limits.cpu) * QUOTA;
+        lines.push(format!("<cputune><global_quota>{quota}</global_quota></cputune>"));
     }
     lines.push(format!("<cpu mode='host-model'>{cpu}</cpu>"));
     lines.iter().flat_map(|line| ["\n  ", line]).collect()
 }
 
-/// The disks, the CD drive and the network cards of a VM.
-fn own_devices(vm: &VmId, spec: &Spec, desired: &Desired) -> Result<String, String> {
-    let mut devices = String::new();
+/// The devices that depend on the description of a VM, and its PCIe ports.
+fn own_devices(vm: &VmId, order: &Order, desired: &Desired) -> Result<String, String> {
+    let Order { spec, attached, .. } = order;
+    let mut devices = "\n    <controller type='pci' model='pcie-root'/>".to_owned();
+    devices += &"\n    <controller type='pci' model='pcie-root-port'/>"
+        .repeat(PORTS + spec.nics.len() + spec.devices.len());
     for number in 0..spec.disks.len() {
         let boot = if number == 0 { boot(spec, Boot::Disk) } else { String::new() };
         let more = boot + &iotune(spec.limits);
         devices += &disk(&volumes::disk(vm, number), number, &more, desired);
     }
     devices += &disk(&volumes::seed(vm), spec.disks.len(), "\n      <readonly/>", desired);
+    devices.extend(attached.iter().map(|it| volume(it, spec.limits, desired)));
     devices += &drive(spec, desired);
     for (number, nic) in spec.nics.iter().enumerate() {
         devices += &card(nic, mac(vm, number), desired.upstream.as_ref())?;
     }
-    Ok(devices)
+    for name in &spec.devices {
+        let address = desired.devices.get(name).and_then(host_device);
+        devices += &address.ok_or_else(|| format!("its node has no device {name} for VMs"))?;
+    }
+    Ok(devices + if spec.tpm { TPM } else { "" })
+}
+
+/// A PCI device of the node. libvirt takes it from its driver while the VM runs.
+fn host_device(path: &PciPath) -> Option<String> {
+    let parts: Vec<&str> = path.as_str().split([':', '.']).collect();
+    let [domain, bus, slot, function] = parts[..] else { return None };
+    Some(format!(
+        "
+    <hostdev mode='subsystem' type='pci' managed='yes'>
+      <source><address domain='0x{domain}' bus='0x{bus}' slot='0x{slot}' function='0x{function}'/></source>
+    </hostdev>"
+    ))
 }
 
 /// The place of a device in the boot order.
@@ -139,7 +180,7 @@ fn boot(spec: &Spec, device: Boot) -> String {
 }
 
 /// The limits of a disk.
-pub(super) fn iotune(Limits { iops, bandwidth }: Limits) -> String {
+pub(super) fn iotune(Limits { iops, bandwidth, cpu: _ }: Limits) -> String {
     if (iops, bandwidth) == (0, 0) {
         return String::new();
     }
@@ -235,6 +276,18 @@ pub(super) fn disk(volume: &str, number: usize, more: &str, desired: &Desired) -
     )
 }
 
+/// An attached volume. Its name is its serial number, by which the OS finds it.
+pub(super) fn volume(it: &Attached, limits: Limits, desired: &Desired) -> String {
+    let (number, name) = (FIRST_SLOT + usize::from(it.slot), escaped(it.name.as_str()));
+    let more = format!("\n      <serial>{name}</serial>{}{}", address(number), iotune(limits));
+    disk(&volumes::separate(&it.id), number, &more, desired)
+}
+
+/// The SCSI address of the disk with this number. Without one, libvirt would need a controller for every 7 disks.
+pub(super) fn address(number: usize) -> String {
+    format!("\n      <address type='drive' controller='0' target='{number}'/>")
+}
+
 /// A volume in Ceph, with the key for it.
 fn source(volume: &str, desired: &Desired) -> String {
     format!(
@@ -255,7 +308,7 @@ fn disk_name(number: usize) -> String {
 
 /// A network card. Without a bridge, it shares the link of the node (macvtap): then the VM reaches all machines on the
 /// network except its own node.
-fn card(nic: &Nic, mac: MacAddr, upstream: Option<&Upstream>) -> Result<String, String> {
+pub(super) fn card(nic: &Nic, mac: MacAddr, upstream: Option<&Upstream>) -> Result<String, String> {
     if nic.network != UPSTREAM {
         return Err(format!("this release has no network {} for VMs", nic.network));
     }

@@ -3,19 +3,19 @@
 //! A change of the hardware is tried once. If QEMU refuses it, people see the reason, and the VM gets the hardware at its
 //! next start.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
 
 use roxmltree::{Document, Node};
 use serde::{Deserialize, Serialize};
 
-use super::definition::{disk, drive, escaped, iotune, mac};
+use super::definition::{self, address, card, disk, drive, escaped, iotune, mac};
 use super::orders::Desired;
-use super::{child, memory};
+use super::{child, cpus, memory};
 use crate::types::names::VmId;
 use crate::types::vms::live::{Control, Done, Live};
-use crate::types::vms::{Order, Power, Spec, volumes};
+use crate::types::vms::{Limits, Nic, Order, Power, Spec, UPSTREAM, volumes};
 
 #[cfg(test)]
 mod tests;
@@ -29,10 +29,19 @@ pub const FROZEN: u64 = 30;
 /// Maximum of reported addresses of a VM. Its OS must not be able to fill the report of its node.
 const ADDRESSES: usize = 8;
 
+/// Maximum of network cards of a VM.
+const CARDS: usize = 16;
+
 /// The present hardware of a running VM.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Hardware {
+    /// The number of CPUs.
+    pub cpus: usize,
+    /// The limit of CPU time, in microseconds of each period of the scheduler; `None`: there is none.
+    pub quota: Option<u64>,
+    /// The Ethernet addresses of the network cards.
+    pub cards: BTreeSet<String>,
     /// The memory in bytes.
     pub memory: u64,
     /// libvirt's name of each disk, by its volume.
@@ -75,6 +84,17 @@ pub enum Action {
 pub enum Edit {
     /// Add the device with this definition.
     Attach(String),
+    /// Remove a device. It is an error if the VM still has it afterwards.
+    Detach {
+        /// Its definition.
+        definition: String,
+        /// A text that libvirt's description of the VM has as long as it has the device.
+        mark: String,
+    },
+    /// Add CPUs up to this number.
+    Cpus(u16),
+    /// Set the limit of CPU time, as in [`Hardware::quota`].
+    Quota(Option<u64>),
     /// Give the CD drive this definition.
     Medium(String),
     /// Announce the size of a disk to the VM, and set its limits.
@@ -119,7 +139,7 @@ pub(super) fn next(
     if answers && !done.frozen && freeze.is_some() && freeze != done.freeze {
         return Some((Action::Freeze, Done { frozen: true, freeze, ..done.clone() }));
     }
-    let Order { control: Control { changes, resets, suspended }, power, spec, .. } = order?;
+    let order @ Order { control: Control { changes, resets, suspended }, power, .. } = order?;
     // A suspended VM cannot shut down.
     let suspended = *suspended && *power == Power::On;
     let mut next = done.clone();
@@ -131,7 +151,7 @@ pub(super) fn next(
         if suspended { Action::Suspend } else { Action::Resume }
     } else if *changes > done.control.changes {
         (next.control.changes, next.error) = (*changes, None);
-        Action::Edit(edits(vm, spec, desired))
+        Action::Edit(edits(vm, order, desired))
     } else {
         return None;
     };
@@ -139,35 +159,90 @@ pub(super) fn next(
 }
 
 /// The changes that give a VM the hardware of its description.
-fn edits(vm: Running<'_>, spec: &Spec, desired: &Desired) -> Vec<Edit> {
-    let now = vm.hardware;
+fn edits(vm: Running<'_>, order: &Order, desired: &Desired) -> Vec<Edit> {
+    let (now, spec) = (vm.hardware, &order.spec);
     let mut edits = Vec::new();
     if let added @ 1.. = spec.memory.saturating_sub(now.memory).div_ceil(1 << 20) {
         let target = format!("<target><size unit='MiB'>{added}</size><node>0</node></target>");
         edits.push(Edit::Attach(format!("<memory model='dimm'>{target}</memory>")));
     }
-    for (number, wanted) in spec.disks.iter().enumerate() {
-        let volume = volumes::disk(vm.id, number);
-        edits.push(if let Some(name) = now.disks.get(&volume) {
-            let (iops, bandwidth) = (spec.limits.iops.into(), spec.limits.bandwidth);
-            Edit::Disk { name: name.clone(), size: wanted.size, iops, bandwidth }
-        } else {
-            // The seed volume has taken one name. Without an address, libvirt would need a controller for every 7 disks.
-            let address = format!("<address type='drive' controller='0' target='{}'/>", number + 1);
-            Edit::Attach(disk(&volume, number + 1, &(address + &iotune(spec.limits)), desired))
-        });
-    }
+    edits.extend((usize::from(spec.cpus) > now.cpus).then_some(Edit::Cpus(spec.cpus)));
+    let quota = (spec.limits.cpu > 0).then(|| u64::from(spec.limits.cpu) * definition::QUOTA);
+    edits.extend((quota != now.quota).then_some(Edit::Quota(quota)));
+    edits.extend(disks(vm, spec, desired));
+    edits.extend(attached(now, order, desired));
+    edits.extend((0..CARDS).filter_map(|number| network_card(vm, (spec, number), desired)));
     if spec.iso.as_ref().map(volumes::image) != now.cd {
         edits.push(Edit::Medium(drive(spec, desired)));
     }
     edits
 }
 
+/// The change of a disk that the VM has; `None`: it does not have this volume.
+fn present(now: &Hardware, volume: &str, size: u64, limits: Limits) -> Option<Edit> {
+    let name = now.disks.get(volume)?.clone();
+    Some(Edit::Disk { name, size, iops: limits.iops.into(), bandwidth: limits.bandwidth })
+}
+
+/// The changes of the VM's own disks.
+fn disks(vm: Running<'_>, spec: &Spec, desired: &Desired) -> Vec<Edit> {
+    let edits = spec.disks.iter().enumerate().map(|(number, wanted)| {
+        let volume = volumes::disk(vm.id, number);
+        present(vm.hardware, &volume, wanted.size, spec.limits).unwrap_or_else(|| {
+            // The seed volume has taken one name.
+            let more = address(number + 1) + &iotune(spec.limits);
+            Edit::Attach(disk(&volume, number + 1, &more, desired))
+        })
+    });
+    edits.collect()
+}
+
+/// The changes of the attached volumes, removals first.
+fn attached(now: &Hardware, order: &Order, desired: &Desired) -> Vec<Edit> {
+    let is_wanted =
+        |volume: &str| order.attached.iter().any(|it| volumes::separate(&it.id) == volume);
+    let old = now
+        .disks
+        .iter()
+        .filter(|(volume, _)| volume.starts_with(volumes::SEPARATE) && !is_wanted(volume));
+    let removals = old.map(|(volume, name)| Edit::Detach {
+        definition: format!("<disk type='file'><target dev='{}'/></disk>", escaped(name)),
+        mark: volume.clone(),
+    });
+    let limits = order.spec.limits;
+    let others = order.attached.iter().map(|it| {
+        let present = present(now, &volumes::separate(&it.id), it.size, limits);
+        present.unwrap_or_else(|| Edit::Attach(definition::volume(it, limits, desired)))
+    });
+    removals.chain(others).collect()
+}
+
+/// The change that adds or removes the network card with this number.
+fn network_card(
+    vm: Running<'_>,
+    (spec, number): (&Spec, usize),
+    desired: &Desired,
+) -> Option<Edit> {
+    let (mac, upstream) = (mac(vm.id, number), desired.upstream.as_ref());
+    let mark = mac.to_string();
+    match (spec.nics.get(number), vm.hardware.cards.contains(&mark)) {
+        (Some(nic), false) => card(nic, mac, upstream).ok().map(Edit::Attach),
+        (None, true) => {
+            let definition = card(&Nic { network: UPSTREAM.to_owned() }, mac, upstream).ok()?;
+            Some(Edit::Detach { definition, mark })
+        }
+        (Some(_), true) | (None, false) => None,
+    }
+}
+
 /// Parses libvirt's description of a running VM; `None`: it is invalid.
 pub fn read(xml: &str) -> Option<(Live, Hardware)> {
     let document = Document::parse(xml).ok()?;
     let root = document.root_element();
-    let mut hardware = Hardware { memory: memory(root)?, ..Hardware::default() };
+    let mut hardware = Hardware { memory: memory(root)?, cpus: cpus(root)?, ..Hardware::default() };
+    // Without a limit, the quota is missing or negative.
+    let quota = child(root, "cputune").and_then(|tune| child(tune, "global_quota"));
+    hardware.quota = quota.and_then(|quota| quota.text()?.parse().ok());
     let done = root.descendants().find(|node| node.has_tag_name((NAMESPACE, "done")));
     let done = done.and_then(|done| serde_json::from_str(done.text()?).ok());
     let mut live = Live { done: done.unwrap_or_default(), ..Live::default() };
@@ -176,10 +251,16 @@ pub fn read(xml: &str) -> Option<(Live, Hardware)> {
         match (device.tag_name().name(), device.attribute("device")) {
             ("disk", Some("cdrom")) => hardware.cd = volume(device),
             ("disk", _) => hardware.disks.extend(volume(device).zip(target("dev").map(Into::into))),
+            ("interface", _) => {
+                let mac = child(device, "mac").and_then(|mac| mac.attribute("address"));
+                hardware.cards.extend(mac.map(str::to_owned));
+            }
             ("channel", _) => live.agent |= target("state") == Some("connected"),
             _ => {}
         }
     }
+    let ids = hardware.disks.keys().filter_map(|volume| volume.strip_prefix(volumes::SEPARATE));
+    live.volumes = ids.filter_map(|id| id.to_owned().try_into().ok()).collect();
     Some((live, hardware))
 }
 
@@ -197,7 +278,7 @@ pub fn element(done: &Done) -> String {
 /// The addresses by which others can reach a VM, IPv4 first. `reported`: Ethernet address and IP address, from its guest
 /// agent. Interfaces that its OS has created, such as those of containers, are left out.
 pub fn addresses(vm: &VmId, reported: &[(String, String)]) -> Vec<IpAddr> {
-    let cards: Vec<String> = (0..16).map(|card| mac(vm, card).to_string()).collect();
+    let cards: Vec<String> = (0..CARDS).map(|card| mac(vm, card).to_string()).collect();
     let own = reported.iter().filter(|(mac, _)| cards.contains(&mac.to_ascii_lowercase()));
     let mut addresses: Vec<IpAddr> = own.filter_map(|(_, address)| address.parse().ok()).collect();
     addresses.retain(|address| match address {

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::definition::{Processor, definition};
 use super::live::{self, Action, Hardware, Recent, Running};
-use crate::types::names::{IfName, VmId, VmName};
+use crate::types::names::{IfName, LabelKey, PciPath, VmId, VmName};
 use crate::types::status::{Details, Values};
 use crate::types::subject::{OnFailure, Plan, Subject};
 use crate::types::vms::live::Done;
@@ -41,6 +41,9 @@ pub struct Desired {
     /// The link of the upstream network.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub upstream: Option<Upstream>,
+    /// The PCI devices that VMs can get, by their names.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub devices: BTreeMap<LabelKey, PciPath>,
 }
 
 impl Desired {

@@ -58,3 +58,13 @@ fn sizes_are_printed_in_mib_or_gib() {
         assert_eq!(size(bytes), expected);
     }
 }
+
+#[test]
+fn only_the_profile_that_libvirt_has_made_is_left_out_for_the_next_node() {
+    let with = |label: &str| format!("<domain><name>a</name>{label}<devices/></domain>");
+    let made = "<seclabel type='dynamic' model='apparmor'><label>libvirt-1</label></seclabel>";
+    assert_eq!(without_profile(&with(made)), Some(with("")));
+    for kept in [made.replace("dynamic", "static"), made.replace("apparmor", "dac")] {
+        assert_eq!(without_profile(&with(&kept)), Some(with(&kept)));
+    }
+}

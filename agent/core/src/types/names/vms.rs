@@ -1,4 +1,4 @@
-//! Names of VMs, images, snapshots, templates and tasks.
+//! Names of VMs, images, snapshots, templates, tasks and volumes.
 
 use super::hosts::is_label;
 use super::{nearest, require, text_value};
@@ -59,6 +59,24 @@ text_value! {
     TaskId: "string" like "^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$",
     str::to_ascii_lowercase,
     |id| require(super::is_uuid(id), "the ID of a task is a UUID")
+}
+
+text_value! {
+    /// The name of a volume, such as `db-data`. It is also the serial number of its disk, which SCSI limits to 36 bytes.
+    VolumeName: "string" like "^[a-z0-9]([a-z0-9-]{0,34}[a-z0-9])?$",
+    str::to_owned,
+    |name| require(
+        is_label(name) && name.len() <= 36,
+        "the name of a volume has 1 to 36 characters of a-z, 0-9 and '-', and neither begins nor ends with '-'",
+    )
+    .map_err(|bad| bad.instead(nearest::label(name).filter(|name| name.len() <= 36)))
+}
+
+text_value! {
+    /// The ID of a volume: a UUID in lower case.
+    VolumeId: "string" like "^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$",
+    str::to_ascii_lowercase,
+    |id| require(super::is_uuid(id), "the ID of a volume is a UUID")
 }
 
 /// Whether a text can be the name of an image, a snapshot or a template.

@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::extract::State;
 use trilith_core::cluster::vms::api::{About, TRASH};
-use trilith_core::cluster::vms::format::{NEWEST, behind};
+use trilith_core::cluster::vms::format::{SECOND, THIRD};
 
 use crate::api::Shared;
 use crate::failure::Failure;
@@ -11,6 +11,8 @@ use crate::failure::Failure;
 /// What every node can do.
 const EVERYWHERE: [&str; 7] =
     ["vms", "images", "consoles", "screens", "events", "tasks", "templates"];
+/// The features that need a format of records on all nodes.
+const NEWER: [(&str, u16); 2] = [(TRASH, SECOND), ("volumes", THIRD)];
 /// What only coordinators can do.
 const CHANGES: &str = "changes";
 
@@ -23,9 +25,9 @@ pub(crate) async fn get(State(api): State<Shared>) -> Result<Json<About>, Failur
     let own = api.settings.nodes.get(&api.settings.node);
     let own = own.ok_or_else(|| Failure::internal("the settings do not contain this node"))?;
     // Without records, a client must not conclude that VMs can only be deleted for good.
-    let is_mixed =
-        api.records().is_ok_and(|it| !behind(NEWEST, api.nodes(&it).names, &it.nodes).is_empty());
-    let can = EVERYWHERE.into_iter().chain((!is_mixed).then_some(TRASH));
+    let is_known = |format| api.records().map_or(true, |it| api.require(&it, format).is_ok());
+    let newer = NEWER.into_iter().filter_map(|(word, format)| is_known(format).then_some(word));
+    let can = EVERYWHERE.into_iter().chain(newer);
     let can = can.chain(own.coordinator.then_some(CHANGES));
     Ok(Json(About {
         cluster: api.settings.cluster.clone(),

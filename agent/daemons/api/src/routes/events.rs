@@ -16,7 +16,7 @@ use tokio::sync::watch::Receiver;
 use tokio::time::timeout;
 use trilith_core::cluster::vms::api::events::Log;
 
-use super::nodes;
+use super::{nodes, volumes};
 use crate::access::refused;
 use crate::api::{Api, Shared};
 use crate::door::Client;
@@ -28,7 +28,7 @@ const CATCHES_UP: Duration = Duration::from_secs(5);
 
 /// Follow all changes.
 ///
-/// The data of each event is an `Event` in JSON. The first one has all VMs, images, templates, tasks and nodes, and the
+/// The data of each event is an `Event` in JSON. The first one has all VMs, images, volumes, templates, tasks and nodes, and the
 /// following ones have the changes. The stream ends if this node loses ZooKeeper: continue on any node, with the `id` of
 /// the last event.
 #[utoipa::path(
@@ -91,11 +91,12 @@ fn objects(api: &Api, records: &Records) -> BTreeMap<String, String> {
         // Plain values can always be serialised.
         (format!("/v1/{kind}/{name}"), serde_json::to_string(value).unwrap_or_default())
     }
-    let Records { vms, trash, images, templates, tasks, .. } = records;
+    let Records { trash, images, templates, tasks, .. } = records;
     let mut all = BTreeMap::new();
     all.extend(
-        vms.values().map(|vm| object("vms", vm.value.name.as_str(), &api.view(records, vm))),
+        api.listed(records).iter().map(|vm| (format!("/v1/vms/{}", vm.name), vm.json.clone())),
     );
+    all.extend(volumes::views(records).iter().map(|it| object("volumes", it.name.as_str(), it)));
     all.extend(trash.iter().map(|(id, vm)| object("trash", id.as_str(), &api.view(records, vm))));
     all.extend(images.iter().map(|(name, image)| object("images", name.as_str(), &image.value)));
     all.extend(templates.iter().map(|(name, it)| object("templates", name, &it.value)));

@@ -34,8 +34,13 @@ pub(super) async fn check(records: &Records, spec: &Spec) -> Result<(), Failure>
     if faults.is_empty() { Ok(()) } else { Err(Failure::wrong(faults)) }
 }
 
-async fn read(records: &Records) -> Result<PoolList, Failure> {
-    let vms = records.vms.values().chain(records.trash.values()).map(|vm| &vm.value);
-    let list = programs::monitors(QUESTION).await.and_then(|it| Ok(PoolList::read(it, vms)?));
+/// Asks Ceph for the pools.
+pub(super) async fn read(records: &Records) -> Result<PoolList, Failure> {
+    let vms = records.vms.values().chain(records.trash.values());
+    let disks = vms.flat_map(|vm| &vm.value.spec.disks).map(|disk| (disk.pool(), disk.size));
+    let volumes = records.volumes.values().map(|it| (it.value.pool.as_str(), it.value.size));
+    let sizes: Vec<(&str, u64)> = disks.chain(volumes).collect();
+    let list = programs::monitors(QUESTION).await;
+    let list = list.and_then(|it| Ok(PoolList::read(it, sizes.into_iter())?));
     list.map_err(|error| Failure::away(format!("cannot read the pools: {error}")))
 }

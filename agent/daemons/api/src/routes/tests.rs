@@ -25,6 +25,7 @@ use crate::records::{Handle, Records};
 mod access; // roles, tokens, revoked operators
 mod changes; // plans, versions, repeated requests, nodes of older releases
 mod tickets; // tickets for consoles
+mod volumes; // volumes and their VMs
 
 /// `TRILITH_BLESS=1` writes the document again.
 #[test]
@@ -44,7 +45,7 @@ fn records() -> Records {
     let node = |name: &str| {
         let hosting = json!({"cpus": 4, "room": 8_u64 << 30, "qemu": 1});
         serde_json::from_value(
-            json!({"format": 2, "name": name, "boot": "b", "hosting": hosting, "vms": {}}),
+            json!({"format": 3, "name": name, "boot": "b", "hosting": hosting, "vms": {}}),
         )
     };
     let value: Vm = serde_json::from_value(json!({
@@ -137,6 +138,7 @@ async fn strangers_see_only_the_cluster() {
         "tasks",
         "templates",
         "trash",
+        "volumes",
         "changes"
     ]);
     assert_eq!(

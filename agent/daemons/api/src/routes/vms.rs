@@ -1,5 +1,6 @@
 //! `/v1/vms`: VMs.
 
+pub(super) mod attach; // volumes of VMs
 pub(super) mod change; // power, description, restart, removal
 pub(super) mod console; // serial consoles and screens
 pub(super) mod control; // reset and suspension
@@ -44,6 +45,14 @@ fn resting<'a>(records: &'a Records, name: &str) -> Result<&'a Versioned<Vm>, Fa
         )));
     }
     Ok(vm)
+}
+
+/// Refuses new hardware for a VM that moves.
+pub(super) fn stays(vm: &Vm) -> Result<(), Failure> {
+    if vm.open_move().is_none() {
+        return Ok(());
+    }
+    Err(Failure::conflict(format!("{} moves to another node: try again afterwards", vm.name)))
 }
 
 /// Replaces the record of a VM by the one that `edit` makes of it. The task has the action `VERB NAME`.

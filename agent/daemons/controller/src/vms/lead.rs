@@ -16,6 +16,7 @@ use trilith_core::types::names::{NodeId, VmId};
 use trilith_zookeeper::{Access, Cache, Change, Store, StoreError, data};
 
 use super::steps::{self, Changes};
+use super::volumes::Removals;
 use super::work::{Answers, Job, Outcome, Task, Work};
 use super::{Records, tasks, tree};
 
@@ -34,6 +35,7 @@ pub(super) struct Lead {
     /// When this node may take the lock again.
     rests: Option<Instant>,
     work: Work,
+    removals: Removals,
     finished: Vec<Outcome>,
     /// The numbers of clients that have volumes open, for the next decision.
     open: BTreeMap<VmId, u64>,
@@ -59,6 +61,7 @@ impl Lead {
             holds: false,
             rests: None,
             work: Work::default(),
+            removals: Removals::default(),
             finished: Vec::new(),
             open: BTreeMap::new(),
             held: BTreeMap::new(),
@@ -93,6 +96,7 @@ impl Lead {
         jobs.retain(|job| job.task != Task::Count || !self.held.contains_key(&job.vm.id));
         self.work.start(jobs);
         steps::write(store, &changes).await?;
+        steps::write(store, &self.removals.round(cache, view.now)).await?;
         // One at a time, because a task can be large.
         for result in results {
             steps::write(store, &[vec![result]]).await?;
@@ -134,7 +138,7 @@ impl Lead {
 
     /// Leaves the lock to the other coordinators. All work ends; it is decided again.
     async fn resign(&mut self, store: &Store) -> Result<(), StoreError> {
-        (self.work, self.holds) = (Work::default(), false);
+        (self.work, self.removals, self.holds) = (Work::default(), Removals::default(), false);
         self.finished.clear();
         self.open.clear();
         // Only this session has written the lock, once.

@@ -10,6 +10,10 @@ use trilith_core::types::names::NodeId;
 use trilith_core::types::vms::features::Features;
 use trilith_zookeeper::{Access, Change, Store, StoreError, data};
 
+/// The folders below [`TREE`].
+const FOLDERS: [&str; 9] =
+    ["records", "names", "images", "volumes", "nodes", "tokens", "revoked", "tasks", "templates"];
+
 /// The path of a node's report.
 pub(super) fn report(node: NodeId) -> String {
     format!("{TREE}/nodes/{node}")
@@ -49,8 +53,7 @@ pub(super) async fn create(
     }
     let access = access(accounts);
     store.folder(TREE, &access).await?;
-    for folder in ["records", "names", "images", "nodes", "tokens", "revoked", "tasks", "templates"]
-    {
+    for folder in FOLDERS {
         store.folder(&format!("{TREE}/{folder}"), &access).await?;
     }
     entry(store, &format!("{TREE}/places"), data(&0), access.clone()).await?;

@@ -15,7 +15,7 @@ use trilith_core::types::vms::volumes;
 use crate::ceph::{self, CephError};
 
 /// Maximum of VMs in one process. To create a VM, this program sends the variables of its firmware: 1 MB.
-const MOST: usize = 16;
+pub(super) const MOST: usize = 16;
 
 /// What to do with the volumes of a VM.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -163,8 +163,11 @@ fn removals(list: &Answers) -> Vec<Command> {
     names.map(|volume| Command::Remove { volume }).collect()
 }
 
-/// Carries out the commands for several VMs in one process.
-async fn ask(commands: Vec<Vec<Command>>, limit: Duration) -> Result<Vec<Answers>, CephError> {
+/// Carries out the commands for several VMs or volumes in one process.
+pub(super) async fn ask(
+    commands: Vec<Vec<Command>>,
+    limit: Duration,
+) -> Result<Vec<Answers>, CephError> {
     let lengths: Vec<usize> = commands.iter().map(Vec::len).collect();
     let commands: Vec<Command> = commands.into_iter().flatten().collect();
     let replies =

@@ -45,6 +45,7 @@ fn volume(command: &Command) -> Option<&str> {
         Command::Create { volume, .. }
         | Command::Clone { volume, .. }
         | Command::Copy { volume, .. }
+        | Command::Extend { volume, .. }
         | Command::Write { volume, .. }
         | Command::Fill { volume, .. }
         | Command::Remove { volume }

@@ -11,10 +11,10 @@ use crate::types::vms::{Disk, Firmware, LEAST_MEMORY, Schedule, Spec, UPSTREAM};
 
 /// Maximum of VMs in one request: their records are written in one transaction, which ZooKeeper limits to 1 MB.
 pub const MOST: usize = 200;
-/// Maximum of disks, and of network cards, of a VM.
-const MOST_DEVICES: usize = 16;
+/// Maximum of disks, of volumes, of network cards, and of devices of its node of a VM.
+pub const MOST_DEVICES: usize = 16;
 /// Disks consist of sectors of this size, in bytes.
-const SECTOR: u64 = 512;
+pub const SECTOR: u64 = 512;
 /// Maximum size of each text for cloud-init, in bytes.
 pub const LONGEST_SEED: usize = 256 << 10;
 /// Maximum size of a description in JSON, in bytes. Every node keeps all records in memory.
@@ -42,6 +42,12 @@ pub fn create(request: &CreateVms, origin: Option<&Spec>, known: Known<'_>) -> V
     faults.extend(origin.map_or_else(|| new(spec, known), |origin| change(origin, spec, known)));
     if origin.is_some_and(|origin| origin.firmware != spec.firmware) {
         faults.push(Fault::new("/spec/firmware", "a clone has the firmware of its origin"));
+    }
+    if origin.is_some_and(|origin| !origin.tpm) && spec.tpm {
+        faults.push(Fault::new(
+            "/spec/tpm",
+            "its origin has no TPM: add one to the clone afterwards",
+        ));
     }
     for (field, text) in [("user_data", &seed.user_data), ("network_config", &seed.network_config)]
     {
@@ -83,6 +89,9 @@ pub fn change(old: &Spec, new: &Spec, known: Known<'_>) -> Vec<Fault> {
     if old.secure_boot != new.secure_boot {
         faults.push(Fault::new("/spec/secure_boot", "this is chosen when a VM is created"));
     }
+    if old.tpm && !new.tpm {
+        faults.push(Fault::new("/spec/tpm", "a TPM cannot be removed: its keys may be needed"));
+    }
     for (at, (old, new)) in pairs().enumerate().filter(|(_, (old, new))| old.size != new.size) {
         let pointer = || format!("/spec/disks/{at}/size");
         if new.size < old.size {
@@ -99,15 +108,16 @@ pub fn change(old: &Spec, new: &Spec, known: Known<'_>) -> Vec<Fault> {
 pub fn needs_stop(old: &Spec, new: &Spec) -> Option<&'static str> {
     let added = new.memory.checked_sub(old.memory);
     let parts = [
-        // An emulated VM hangs when it starts a CPU that was added (QEMU 10.0).
-        (new.cpus != old.cpus, "another number of CPUs"),
+        (new.cpus < old.cpus, "fewer CPUs"),
         (added.is_none(), "less memory"),
         (
             added.is_some_and(|added| !added.is_multiple_of(MEMORY_BLOCK)),
             "more memory in other steps than 128 MiB",
         ),
-        (new.nics != old.nics, "other network cards"),
+        (old.nics.iter().zip(&new.nics).any(|(old, new)| old != new), "another network"),
         (new.firmware != old.firmware, "another firmware"),
+        (new.tpm != old.tpm, "a TPM"),
+        (new.devices != old.devices, "other devices of its node"),
         (new.boot != old.boot, "another boot order"),
     ];
     parts.into_iter().find_map(|(differs, part)| differs.then_some(part))
@@ -157,11 +167,13 @@ fn snapshots(spec: &Spec) -> Option<Fault> {
     Some(Fault::new(format!("/spec/snapshots{field}"), reason))
 }
 
-fn no_image(image: &ImageName) -> String {
+/// The reason why the name of an image is refused.
+pub fn no_image(image: &ImageName) -> String {
     format!("there is no image {image}: add it with `trilith image add`")
 }
 
-fn is_disk_size(bytes: u64) -> bool {
+/// Whether a disk or a volume can have this size in bytes.
+pub fn is_disk_size(bytes: u64) -> bool {
     (1..=LARGEST_DISK).contains(&bytes) && bytes.is_multiple_of(SECTOR)
 }
 
@@ -176,7 +188,9 @@ fn spec(spec: &Spec, present: usize, known: Known<'_>) -> Vec<Fault> {
     if spec.memory < LEAST_MEMORY {
         wrong("/spec/memory".into(), format!("a VM has at least {} of memory", size(LEAST_MEMORY)));
     }
-    for (field, count) in [("disks", spec.disks.len()), ("nics", spec.nics.len())] {
+    for (field, count) in
+        [("disks", spec.disks.len()), ("nics", spec.nics.len()), ("devices", spec.devices.len())]
+    {
         if count > MOST_DEVICES {
             wrong(format!("/spec/{field}"), format!("a VM has at most {MOST_DEVICES}"));
         }
@@ -199,7 +213,8 @@ fn spec(spec: &Spec, present: usize, known: Known<'_>) -> Vec<Fault> {
     faults
 }
 
-fn odd_size() -> String {
+/// The rule for the size of a disk or a volume.
+pub fn odd_size() -> String {
     format!("the size of a disk is a multiple of {SECTOR} bytes, up to {}", size(LARGEST_DISK))
 }
 

@@ -55,22 +55,25 @@ impl VmView {
             state => state,
         };
         let runs = record.place.start.is_some() && record.power == Power::On;
+        let refused = refused_change(record, nodes);
+        let releases = refused.is_none() && record.attached.iter().any(|it| it.leaving);
         let mut view = Self {
             id: record.id.clone(),
             name: record.name.clone(),
             state,
             node: nodes.names.get(&node).cloned(),
             spec: record.spec.clone(),
+            volumes: record.attached.iter().map(|it| it.name.clone()).collect(),
             power: record.power,
             moving: moving(record, nodes),
             created: record.created,
             creator: record.creator.clone(),
             problem: problem(record, seen, (node, nodes))
-                .or_else(|| refused_change(record, nodes))
+                .or_else(|| refused.clone())
                 .or_else(|| schedule::problem(record)),
             addresses: live.map(|live| live.addresses.clone()).unwrap_or_default(),
-            changing: runs && done != record.control,
-            needs_restart: refused_change(record, nodes).is_some(),
+            changing: runs && (done != record.control || releases),
+            needs_restart: refused.is_some(),
             kept_until: record.kept_until,
             version: String::new(),
         };

@@ -320,7 +320,7 @@ fn a_vm_does_not_start_before_its_clone_has_its_disks() {
 
 #[test]
 fn a_running_vm_gets_new_disks_after_they_exist_and_its_requests_end_with_it() {
-    let mut vm = Vm { format: NEWEST, volumes: Volumes::Wanted, ..started(Power::On) };
+    let mut vm = Vm { format: format::SECOND, volumes: Volumes::Wanted, ..started(Power::On) };
     vm.control.changes = 1;
     let running = view(&vm, [node(1, "boot1", Some(RunState::Running))]);
     assert_eq!(next(&running), [Step::Create(vm.id.clone())]);

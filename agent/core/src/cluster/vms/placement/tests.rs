@@ -11,6 +11,7 @@ pub(super) struct Cluster {
     names: Vec<NodeName>,
     pub(super) hostings: Vec<Hosting>,
     labels: BTreeMap<LabelKey, LabelValue>,
+    devices: BTreeSet<LabelKey>,
 }
 
 impl Cluster {
@@ -21,13 +22,22 @@ impl Cluster {
             names: (1..=rooms.len()).map(name).collect(),
             hostings: rooms.iter().map(hosting).collect(),
             labels: BTreeMap::new(),
+            devices: BTreeSet::new(),
         }
     }
 
     pub(super) fn nodes(&self) -> BTreeMap<NodeId, Node<'_>> {
         let node = |(name, hosting)| {
             let (labels, hosting) = (&self.labels, Some(hosting));
-            Node { name, labels, hosting, drained: false, without_vms: false, load: 0 }
+            Node {
+                name,
+                labels,
+                devices: &self.devices,
+                hosting,
+                drained: false,
+                without_vms: false,
+                load: 0,
+            }
         };
         (1..).map(id).zip(self.names.iter().zip(&self.hostings).map(node)).collect()
     }
@@ -135,4 +145,23 @@ fn busy_nodes_come_last_and_nodes_without_vms_get_none() {
     let place = |count| place(&spec(2, false), count, &nodes, &BTreeMap::new());
     assert_eq!(place(3), Ok(vec![id(2), id(2), id(1)]));
     assert!(place(7).unwrap_err().to_string().ends_with("n3 runs no VMs"));
+}
+
+#[test]
+fn a_device_of_a_node_goes_to_one_vm() {
+    let (cluster, gpu) = (Cluster::new(&[8, 8, 64]), LabelKey::try_from("gpu".to_owned()).unwrap());
+    let wanted = Spec { devices: [gpu].into(), ..spec(1, false) };
+    let mut nodes = cluster.nodes();
+    nodes.values_mut().take(2).for_each(|node| node.devices = &wanted.devices);
+    assert_eq!(place(&wanted, 2, &nodes, &BTreeMap::new()), Ok(vec![id(1), id(2)]));
+    let mut vms = existing(&[1]);
+    vms.first_entry().unwrap().get_mut().spec = wanted.clone();
+    let reasons: Vec<String> =
+        place(&wanted, 2, &nodes, &vms).unwrap_err().nodes.into_values().collect();
+    let expected = [
+        "has given its gpu to web1",
+        "has its gpu for one of them",
+        "has no device gpu in `vm_devices`",
+    ];
+    assert_eq!(reasons, expected);
 }

@@ -13,9 +13,9 @@ use crate::config::cluster_file::problem::error;
 use crate::config::cluster_file::raw::{RawBmc, RawFile};
 use crate::config::cluster_file::spots::Spot;
 use crate::config::cluster_file::{
-    Bmc, Link, LinkKind, Match, MtuFrom, NetworkName, Node, NodeNetwork, Reserve, Role,
+    Bmc, Link, LinkKind, Match, MtuFrom, NetworkName, NicChoice, Node, NodeNetwork, Reserve, Role,
 };
-use crate::types::names::{ByteSize, IfName, NodeId};
+use crate::types::names::{ByteSize, IfName, LabelKey, NodeId, PciPath};
 
 /// Checks all nodes. Returns `None` after reporting an error.
 pub(super) fn nodes(
@@ -72,6 +72,7 @@ fn one(
     let osds = disks::osds(check, node, others);
     let labels = node.labels.iter();
     let labels = labels.filter_map(|(key, value)| Some((key.clone(), value.get()?.clone())));
+    let vm_devices = vm_devices(check, node, links.as_ref());
     let (id, osds) = (id?, osds?);
     let coordinator = coordinators.contains_key(&id);
     let role = if coordinator { Role::Coordinator } else { Role::Hypervisor };
@@ -88,10 +89,33 @@ fn one(
         osds,
         reserve,
         runs_vms: given_or(&node.runs_vms, true),
+        vm_devices,
         labels: labels.collect(),
         links: links?,
         networks: networks?,
     })
+}
+
+/// The devices for VMs. Each has one name, so that one VM at a time gets it.
+fn vm_devices(
+    check: Check<'_>,
+    node: &MergedNode,
+    links: Option<&BTreeMap<IfName, Link>>,
+) -> BTreeMap<LabelKey, PciPath> {
+    let mut devices: BTreeMap<LabelKey, PciPath> = BTreeMap::new();
+    for (name, path) in node.vm_devices.get().into_iter().flat_map(Table::entries) {
+        let Some((path, spot)) = path.at() else { continue };
+        let nic = LinkKind::Nic(NicChoice::Path(path.clone()));
+        let link = links.into_iter().flatten().find(|(_, link)| link.kind == nic);
+        let link = link.map(|(name, _)| format!("the link {name}"));
+        let other = devices.iter().find(|(_, other)| *other == path);
+        if let Some(user) = link.or(other.map(|(name, _)| format!("the device {name}"))) {
+            let help = "remove it here, or write the address of another device";
+            check.tell_on(node, error(spot, format!("{path} is also {user}")).help(help));
+        }
+        devices.insert(name.clone(), path.clone());
+    }
+    devices
 }
 
 fn matches(node: &MergedNode) -> Match {

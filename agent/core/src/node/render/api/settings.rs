@@ -1,6 +1,6 @@
 //! Settings of the API for VMs, which the agent derives from the cluster file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
@@ -47,6 +47,9 @@ pub struct NodeEntry {
     pub without_vms: bool,
     /// The addresses of its API.
     pub addresses: Vec<IpAddr>,
+    /// The names of its devices for VMs.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub devices: BTreeSet<LabelKey>,
     /// Its labels, for the placement of VMs.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<LabelKey, LabelValue>,

@@ -61,6 +61,51 @@ fn only_the_differences_of_the_hardware_are_changed_and_only_once() {
 }
 
 #[test]
+fn cpus_cards_and_volumes_are_added_and_only_cards_and_volumes_are_removed() {
+    let upstream = json!({"upstream": {"link": "br0", "bridge": true}});
+    let desired: Desired = serde_json::from_value(upstream).unwrap();
+    let small = Case::new().order;
+    let mut large = small.clone();
+    (large.spec.cpus, large.spec.nics) = (3, vec![Nic { network: UPSTREAM.into() }]);
+    let volume = json!([{"id": id(), "name": "data", "size": 512, "slot": 1}]);
+    large.attached = serde_json::from_value(volume).unwrap();
+    let changes = |from: &Order, to: &Order| {
+        let processor = Processor { kvm: true, hidden: &Features::default() };
+        let (live, hardware) =
+            read(&definition(&id(), from, &desired, processor).unwrap()).unwrap();
+        assert_eq!(live.volumes.len(), from.attached.len());
+        let vm = Running { id: &id(), live: &live, hardware: &hardware, recent: None };
+        let mut edits = edits(vm, to, &desired);
+        edits.retain(|edit| !matches!(edit, Edit::Disk { .. }));
+        edits
+    };
+    let grown = changes(&small, &large);
+    let [Edit::Cpus(3), Edit::Attach(volume), Edit::Attach(card)] = &grown[..] else {
+        panic!("{grown:#?}")
+    };
+    assert!(volume.contains("'sdbb'") && volume.contains(">data<") && card.contains("'br0'"));
+    let shrunk = changes(&large, &small);
+    let [Edit::Detach { definition: volume, .. }, Edit::Detach { mark, .. }] = &shrunk[..] else {
+        panic!("{shrunk:#?}")
+    };
+    assert!(volume.contains("'sdbb'") && *mark == mac(&id(), 0).to_string());
+    assert_eq!(changes(&large, &large), []);
+}
+
+#[test]
+fn the_limit_of_cpu_time_is_set_and_removed() {
+    let mut case = Case::new();
+    for (changes, now, percent, quota) in
+        [(1, None, 150, Some(150_000)), (2, Some(150_000), 0, None)]
+    {
+        (case.order.control.changes, case.hardware.quota) = (changes, now);
+        case.order.spec.limits.cpu = percent;
+        let Some(Action::Edit(edits)) = case.step() else { panic!("no change") };
+        assert_eq!(edits[0], Edit::Quota(quota));
+    }
+}
+
+#[test]
 fn a_reset_happens_once_and_a_suspended_vm_resumes_to_shut_down() {
     let mut case = Case::new();
     case.order.control.resets = 2;
@@ -95,7 +140,9 @@ fn file_systems_are_thawed_after_the_snapshot_or_after_the_time_limit() {
 fn stored_requests_are_read_again() {
     let done = Done { error: Some("<no> & \"never\"".into()), frozen: true, ..Done::default() };
     let stored = element(&done).replacen("<done", &format!("<done xmlns='{NAMESPACE}'"), 1);
-    let xml = format!("<domain><metadata>{stored}</metadata><memory>1</memory><devices/></domain>");
+    let xml = format!(
+        "<domain><metadata>{stored}</metadata><memory>1</memory><vcpu>1</vcpu><devices/></domain>"
+    );
     assert_eq!(read(&xml).unwrap().0.done, done);
 }
 

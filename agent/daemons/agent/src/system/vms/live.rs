@@ -4,7 +4,7 @@ use tracing::warn;
 use trilith_core::node::vms::live::{self, Action, Edit, NAMESPACE};
 use trilith_core::types::vms::live::Done;
 use trilith_libvirt::{guest, limits};
-use virt::domain::Domain;
+use virt::domain::{Domain, SchedBandwidth, SchedulerInfo};
 use virt::error::Error;
 use virt::sys::{self, VIR_DOMAIN_AFFECT_LIVE as LIVE};
 
@@ -12,8 +12,7 @@ use virt::sys::{self, VIR_DOMAIN_AFFECT_LIVE as LIVE};
 pub(super) fn change(vm: &Domain, action: &Action, done: Done) -> Result<(), Error> {
     let answered = match action {
         Action::Edit(edits) => {
-            let errors = edits.iter().filter_map(|one| edit(vm, one).err());
-            let errors: Vec<String> = errors.map(|error| error.message().to_owned()).collect();
+            let errors: Vec<String> = edits.iter().filter_map(|one| refusal(vm, one)).collect();
             return store(vm, &Done { error: errors.into_iter().next(), ..done });
         }
         Action::Reset => return store(vm, &done).and_then(|()| vm.reset()).map(drop),
@@ -33,9 +32,30 @@ pub(super) fn change(vm: &Domain, action: &Action, done: Done) -> Result<(), Err
     Ok(())
 }
 
+/// Changes the hardware, and returns the reason if that has failed.
+fn refusal(vm: &Domain, one: &Edit) -> Option<String> {
+    if let Err(error) = edit(vm, one) {
+        return Some(error.message().to_owned());
+    }
+    // libvirt waits a few seconds for the OS, and then reports a success in any case.
+    let Edit::Detach { mark, .. } = one else { return None };
+    let stays = vm.get_xml_desc(0).is_ok_and(|xml| xml.contains(mark));
+    stays.then(|| format!("its OS has not released the device {mark}"))
+}
+
 fn edit(vm: &Domain, edit: &Edit) -> Result<(), Error> {
     match edit {
         Edit::Attach(xml) => vm.attach_device_flags(xml, LIVE).map(drop),
+        Edit::Detach { definition, mark: _ } => vm.detach_device_flags(definition, LIVE).map(drop),
+        Edit::Cpus(number) => {
+            vm.set_vcpus_flags((*number).into(), sys::VIR_DOMAIN_VCPU_LIVE).map(drop)
+        }
+        Edit::Quota(quota) => {
+            let quota = Some(quota.map_or(-1, u64::cast_signed));
+            let global_bw = SchedBandwidth { period: None, quota };
+            let limit = SchedulerInfo { global_bw, ..SchedulerInfo::default() };
+            vm.set_scheduler_parameters_flags(&limit, LIVE).map(drop)
+        }
         // The OS may have locked the tray.
         Edit::Medium(xml) => {
             vm.update_device_flags(xml, LIVE | sys::VIR_DOMAIN_DEVICE_MODIFY_FORCE).map(drop)

@@ -7,7 +7,7 @@ use super::*;
 const ID: &str = "0d0d7e3e-6b0e-4d7b-9b43-8c2e54f8a9c2";
 
 /// The answer to a request such as `GET /v1`, with one header.
-async fn call(
+pub(super) async fn call(
     records: Records,
     line: &str,
     (key, value): (&str, &str),
@@ -20,7 +20,7 @@ async fn call(
     (status.as_u16(), headers, body)
 }
 
-const ANY: (&str, &str) = ("if-match", "*");
+pub(super) const ANY: (&str, &str) = ("if-match", "*");
 
 #[tokio::test]
 async fn a_plan_writes_nothing_and_an_old_version_is_refused() {

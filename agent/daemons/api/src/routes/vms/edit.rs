@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use trilith_core::cluster::vms::api::ViewState;
 use trilith_core::cluster::vms::api::check::{self};
+use trilith_core::cluster::vms::format::THIRD;
 use trilith_core::cluster::vms::{Vm, Volumes, placement};
 use trilith_core::types::names::{NodeId, VmId, VmName, size};
 use trilith_core::types::vms::{Placement, Spec};
 use trilith_zookeeper::Change;
 
 use super::create::choose;
-use super::find;
+use super::{find, stays};
 use crate::api::Api;
 use crate::call::Draft;
 use crate::failure::Failure;
@@ -59,14 +60,15 @@ pub(super) fn describe(
 ) -> Result<(), Failure> {
     let Edited { vm, also } = edited;
     api.check(records, |known| check::change(&vm.spec, spec, known))?;
-    let needs = |spec: &Spec| (spec.cpus, spec.memory, spec.placement.clone());
+    let needs =
+        |spec: &Spec| (spec.cpus, spec.memory, spec.placement.clone(), spec.devices.clone());
     if vm.place.start.is_some() && !vm.spec.has_hardware_of(spec) {
         check_running(api, records, vm, spec)?;
         vm.control.changes += 1;
     } else if vm.place.start.is_none() && needs(&vm.spec) != needs(spec) {
         vm.place.node = place(api, records, vm, spec)?;
     }
-    if (&vm.spec.disks, vm.spec.firmware) != (&spec.disks, spec.firmware) {
+    if (&vm.spec.disks, vm.spec.firmware, vm.spec.tpm) != (&spec.disks, spec.firmware, spec.tpm) {
         // The controller creates the volumes that are missing, and extends the others.
         (vm.volumes, vm.history.failures) = (Volumes::Wanted, 0);
     }
@@ -83,11 +85,10 @@ fn check_running(api: &Api, records: &Records, vm: &Vm, spec: &Spec) -> Result<(
             format!("{name} must be off to get {part}: stop it with `trilith vm stop {name}`");
         return Err(Failure::conflict(reason));
     }
-    if vm.open_move().is_some() {
-        return Err(Failure::conflict(format!(
-            "{name} moves to another node: try again afterwards"
-        )));
+    if (vm.spec.cpus, &vm.spec.nics) != (spec.cpus, &spec.nics) {
+        api.require(records, THIRD)?;
     }
+    stays(vm)?;
     let room =
         placement::room_to_grow(vm, spec, &places::nodes(api, records), &places::vms(records));
     let room = room.map_err(|why| Failure::conflict(format!("{name} cannot change now: {why}")))?;

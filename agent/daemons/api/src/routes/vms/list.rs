@@ -7,17 +7,17 @@ use std::error::Error;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use axum::response::Response;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::{IntoResponse as _, Response};
 use serde::Deserialize;
 use trilith_core::cluster::vms::api::{Problem, ViewState, VmPage, VmView, has_labels};
 use trilith_core::types::names::{LabelKey, LabelValue, NodeName};
 use utoipa::IntoParams;
 
 use super::{answer, find};
-use crate::api::Shared;
+use crate::api::{Listed, Shared};
 use crate::failure::Failure;
 use crate::records;
 use crate::request::Params;
@@ -62,7 +62,7 @@ struct Filter {
 pub(crate) async fn list(
     State(api): State<Shared>,
     Params(query): Params<Vec<(String, String)>>,
-) -> Result<Json<VmPage>, Failure> {
+) -> Result<Response, Failure> {
     let mut filter = Filter::default();
     for (key, value) in query {
         filter
@@ -71,18 +71,26 @@ pub(crate) async fn list(
     }
     let Filter { labels, state, node, after, limit } = filter;
     let records = api.records()?;
-    let vms = records.vms.values().filter(|vm| has_labels(&vm.value.spec, &labels));
-    let mut vms: Vec<VmView> = vms.map(|vm| api.view(&records, vm)).collect();
-    vms.retain(|vm| state.is_none_or(|state| state == vm.state));
-    vms.retain(|vm| node.is_none() || node.as_deref() == vm.node.as_ref().map(NodeName::as_str));
-    let total = vms.len();
-    vms.retain(|vm| vm.name.as_str() > after.as_str());
-    vms.sort_by(|one, other| one.name.cmp(&other.name));
-    let limit = limit.map_or(usize::MAX, NonZeroUsize::get);
-    let has_more = vms.len() > limit;
-    vms.truncate(limit);
-    let next = vms.last().filter(|_| has_more).map(|vm| vm.name.clone());
-    Ok(Json(VmPage { vms, total, next }))
+    let matches = |vm: &&Listed| {
+        let is_labelled =
+            || records.vm(&vm.id).is_some_and(|it| has_labels(&it.value.spec, &labels));
+        state.is_none_or(|state| state == vm.state)
+            && (node.is_none() || node.as_deref() == vm.node.as_ref().map(NodeName::as_str))
+            && (labels.is_empty() || is_labelled())
+    };
+    let vms: Vec<&Listed> = api.listed(&records).iter().filter(matches).collect();
+    Ok(([(CONTENT_TYPE, "application/json")], page(&vms, &after, limit)).into_response())
+}
+
+/// A [`VmPage`] in JSON, from all VMs that match the filters.
+fn page(all: &[&Listed], after: &str, limit: Option<NonZeroUsize>) -> String {
+    let mut rest = all.iter().skip_while(|vm| vm.name.as_str() <= after);
+    let vms: Vec<_> = rest.by_ref().take(limit.map_or(usize::MAX, NonZeroUsize::get)).collect();
+    let last = vms.last().filter(|_| rest.next().is_some());
+    // A name has no character that JSON escapes.
+    let next = last.map(|vm| format!(r#","next":"{}""#, vm.name)).unwrap_or_default();
+    let vms: Vec<&str> = vms.iter().map(|vm| vm.json.as_str()).collect();
+    format!(r#"{{"vms":[{}],"total":{}{next}}}"#, vms.join(","), all.len())
 }
 
 impl Filter {

@@ -45,7 +45,7 @@ impl World {
             up.map(|(id, node)| (*id, hosting(node))).collect();
         let names: BTreeMap<NodeId, NodeName> =
             self.nodes.keys().map(|id| (*id, name(*id))).collect();
-        let labels = BTreeMap::new();
+        let (labels, devices) = (BTreeMap::new(), BTreeSet::new());
         let nodes = names.iter().map(|(id, name)| {
             let (hosting, drained) = (hostings.get(id), self.drained.contains(id));
             (
@@ -53,6 +53,7 @@ impl World {
                 placement::Node {
                     name,
                     labels: &labels,
+                    devices: &devices,
                     hosting,
                     drained,
                     without_vms: false,

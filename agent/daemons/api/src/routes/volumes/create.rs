@@ -1,0 +1,212 @@
+//! Creates volumes: empty ones, clones, and those with the content of an uploaded file.
+
+use std::time::Duration;
+
+use axum::Json;
+use axum::body::Body;
+use axum::http::{HeaderMap, StatusCode};
+use trilith_core::cluster::vms::api::check::{SECTOR, no_image};
+use trilith_core::cluster::vms::api::{Fault, Problem};
+use trilith_core::cluster::vms::format::THIRD;
+use trilith_core::cluster::vms::storage::Command;
+use trilith_core::cluster::vms::volume::{CreateVolume, Volume, VolumeView, wrong_size};
+use trilith_core::cluster::vms::{FORMAT, PURGED};
+use trilith_core::types::names::VolumeName;
+use trilith_core::types::vms::volumes::{self, POOL};
+
+use super::{ready, replace};
+use crate::api::now;
+use crate::call::{Call, random_id};
+use crate::failure::Failure;
+use crate::programs;
+use crate::records::{Records, State, path};
+use crate::request::{Path, Strict};
+use crate::routes::pools;
+use crate::transfer::upload::{Upload, storage};
+
+/// The header with the pool of an imported volume.
+const POOL_HEADER: &str = "Trilith-Pool";
+/// The longest wait until the controller has freed the name of a volume that could not be created.
+const FREED: Duration = Duration::from_secs(10);
+
+/// The answer with a new volume.
+type Created = Result<(StatusCode, Json<VolumeView>), Failure>;
+
+/// Create a volume.
+///
+/// A clone shares the unchanged blocks of its origin. If a running VM has the origin, the clone is like its disk after a
+/// power failure.
+#[utoipa::path(
+    post, path = "/v1/volumes", tag = "volumes", operation_id = "create_volume",
+    request_body = CreateVolume,
+    responses(
+        (status = 200, description = "With `plan`: the volume that would be created.", body = VolumeView),
+        (status = 201, description = "The volume.", body = VolumeView),
+        (status = 409, description = "The name is in use.", body = Problem, content_type = "application/problem+json"),
+    )
+)]
+pub(crate) async fn create(call: Call, Strict(request): Strict<CreateVolume>) -> Created {
+    let records = call.records()?;
+    let origin = request.from.as_ref().map(|from| ready(&records, from.as_str())).transpose()?;
+    let origin = origin.map(|origin| &origin.value);
+    let size = size(&request, origin, &records).map_err(|fault| Failure::wrong(vec![fault]))?;
+    let pool = request.pool.or_else(|| Some(origin?.pool.clone()));
+    let new = Volume { size, ..begin(&call, request.name, pool).await? };
+    let (volume, pool) = (volumes::separate(&new.id), new.data_pool());
+    let command = match (origin, &request.image) {
+        (Some(origin), _) => {
+            Command::Copy { from: volumes::separate(&origin.id), volume, size, pool }
+        }
+        (None, Some(image)) => Command::Clone { from: volumes::image(image), volume, size, pool },
+        (None, None) => Command::Create { volume, size, pool },
+    };
+    Call::finish(carry_out(call, new, async move { run(command).await.map(|()| size) })).await
+}
+
+/// Create a volume from a file.
+///
+/// The body is the file as it is: raw, qcow2, VMDK or VHDX. The answer comes when the volume can be used.
+#[utoipa::path(
+    put, path = "/v1/volumes/{name}/content", tag = "volumes", operation_id = "import_volume",
+    params(
+        ("name" = String, Path, description = "The name of the new volume."),
+        ("Digest" = Option<String>, Header, description = "The SHA-256 that the file must have, as `sha-256=BASE64` (RFC 3230)."),
+        ("Trilith-Pool" = Option<String>, Header, description = "The pool of its data; without one, it is `machines`."),
+    ),
+    request_body(content = Vec<u8>, content_type = "application/octet-stream", description = "The file."),
+    responses(
+        (status = 200, description = "With `plan`: the name is free.", body = VolumeView),
+        (status = 201, description = "The volume.", body = VolumeView),
+        (status = 411, description = "The header `Content-Length` is missing.", body = Problem, content_type = "application/problem+json"),
+        (status = 409, description = "The name is in use.", body = Problem, content_type = "application/problem+json"),
+    )
+)]
+pub(crate) async fn import(
+    call: Call,
+    Path(name): Path<String>,
+    headers: HeaderMap,
+    body: Body,
+) -> Created {
+    let name = VolumeName::try_from(name).map_err(|error| Failure::bad(error.to_string()))?;
+    let pool = headers.get(POOL_HEADER).map(|pool| String::from_utf8_lossy(pool.as_bytes()).into());
+    let new = begin(&call, name, pool).await?;
+    let (names, pool) = ([volumes::import(&new.id), volumes::separate(&new.id)], new.data_pool());
+    let claim = call.api.uploads.claim(&names[1], call.client.name());
+    let claim =
+        claim.map_err(|_| Failure::away("this node is receiving other files: try again later"))?;
+    let upload = Upload::new(&headers, body);
+    let fill = async move {
+        let (_claim, (size, _)) = (claim, upload?.store(&names, pool).await?);
+        let ([_, volume], size) = (names, size.next_multiple_of(SECTOR));
+        run(Command::Extend { volume, size }).await.map(|()| size)
+    };
+    Call::finish(carry_out(call, new, fill)).await
+}
+
+/// The size of a new volume in bytes.
+fn size(request: &CreateVolume, origin: Option<&Volume>, records: &Records) -> Result<u64, Fault> {
+    let least = match (origin, &request.image) {
+        (Some(_), Some(_)) => return Err(Fault::new("/image", "a clone of a volume has no image")),
+        (Some(origin), None) => origin.size,
+        (None, Some(name)) => {
+            let image = records.images.get(name);
+            image.ok_or_else(|| Fault::new("/image", no_image(name)))?.value.size
+        }
+        (None, None) => 0,
+    };
+    let size = request.size.unwrap_or(least.next_multiple_of(SECTOR));
+    wrong_size(size, least).map_or(Ok(size), Err)
+}
+
+/// Checks the name and the pool of a new volume, and returns its first record.
+async fn begin(call: &Call, name: VolumeName, pool: Option<String>) -> Result<Volume, Failure> {
+    let (records, pool) = (call.records()?, pool.unwrap_or_else(|| POOL.to_owned()));
+    call.api.require(&records, THIRD)?;
+    is_free(&records, &name)?;
+    if pool != POOL
+        && let Some(reason) = pools::read(&records).await?.lacks(&pool)
+    {
+        return Err(Failure::wrong(vec![Fault::new("/pool", reason)]));
+    }
+    let (id, creator) = (random_id()?, call.client.name().to_owned());
+    let (format, created, kept_until, problem) = (FORMAT, now(), None, None);
+    Ok(Volume {
+        format,
+        id,
+        name,
+        size: 0,
+        pool,
+        complete: false,
+        created,
+        creator,
+        kept_until,
+        problem,
+    })
+}
+
+/// Refuses a name that is in use.
+fn is_free(records: &Records, name: &VolumeName) -> Result<(), Failure> {
+    let Some(other) = records.volumes.get(name.as_str()) else { return Ok(()) };
+    Err(Failure::conflict(format!(
+        "there is a volume {name} already ({}): choose another name, or remove it with `trilith volume delete --purge {name}`",
+        other.value.state()
+    )))
+}
+
+async fn run(command: Command) -> Result<(), Failure> {
+    programs::volumes(&[command]).await.map(drop).map_err(|error| storage(&error))
+}
+
+/// Writes the record, lets `fill` create the volume in Ceph and return its size, and completes the record.
+async fn carry_out(
+    call: Call,
+    new: Volume,
+    fill: impl Future<Output = Result<u64, Failure>>,
+) -> Created {
+    if call.plan {
+        return Ok((StatusCode::OK, Json(new.view(None))));
+    }
+    let first = || vec![call.api.put(path("volumes", &new.name), &new, None)];
+    call.write(|records| is_free(records, &new.name).map(|()| first())).await?;
+    let size = match fill.await {
+        Ok(size) => size,
+        Err(failure) => return Err(discard(&call, &new, failure).await),
+    };
+    let complete = |volume: &Volume| Volume { size, complete: true, ..volume.clone() };
+    match edit(&call, &new, complete).await {
+        Ok(()) => Ok((StatusCode::CREATED, Json(complete(&new).view(None)))),
+        Err(failure @ Failure::Refused { status: StatusCode::NOT_FOUND, .. }) => {
+            Err(discard(&call, &new, failure).await)
+        }
+        // ZooKeeper may have carried out a transaction that it has not confirmed, so the data must stay.
+        Err(failure) => Err(failure),
+    }
+}
+
+/// Changes the record of this volume, unless it was deleted for good.
+async fn edit(
+    call: &Call,
+    own: &Volume,
+    edit: impl Fn(&Volume) -> Volume + Send + Sync,
+) -> Result<(), Failure> {
+    call.write(|records| {
+        let found = records.volumes.get(own.name.as_str());
+        let found = found.filter(|it| it.value.id == own.id && it.value.kept_until != Some(PURGED));
+        let found = found.ok_or_else(|| Failure::missing("volume", own.name.as_str()))?;
+        Ok(vec![replace(&call.api, &edit(&found.value), found.version)])
+    })
+    .await
+}
+
+/// Removes a volume that could not be created, and returns the reason again.
+async fn discard(call: &Call, own: &Volume, reason: Failure) -> Failure {
+    // The controller does this again, unless a person has deleted the record meanwhile.
+    let _ = programs::volumes(&own.removal()).await;
+    // After an error, people see the incomplete volume and can delete it.
+    if edit(call, own, |volume| Volume { kept_until: Some(PURGED), ..volume.clone() }).await.is_ok()
+    {
+        let is_gone = |state: &State| state.as_ref().is_ok_and(|it| is_free(it, &own.name).is_ok());
+        call.api.records.wait(FREED, is_gone).await;
+    }
+    reason
+}

@@ -1,0 +1,80 @@
+//! Deletes and restores volumes. The controller removes them.
+
+use axum::Json;
+use trilith_core::cluster::vms::PURGED;
+use trilith_core::cluster::vms::api::TrashVm;
+use trilith_core::cluster::vms::volume::{Volume, VolumeView};
+
+use super::{find, replace, unused};
+use crate::api::now;
+use crate::call::Call;
+use crate::failure::Failure;
+use crate::records::Records;
+use crate::request::{Path, Strict};
+
+/// Move a volume to the trash.
+///
+/// It keeps its name there.
+#[utoipa::path(
+    post, path = "/v1/volumes/{name}/trash", tag = "volumes", operation_id = "trash_volume",
+    params(("name" = String, Path, description = "The name of the volume.")),
+    request_body = TrashVm,
+    responses((status = 200, description = "The volume is in the trash.", body = VolumeView))
+)]
+pub(crate) async fn put(
+    call: Call,
+    Path(name): Path<String>,
+    Strict(TrashVm { keep }): Strict<TrashVm>,
+) -> Result<Json<VolumeView>, Failure> {
+    keep_until(&call, &name, Some(now() + u64::from(keep))).await
+}
+
+/// Take a volume out of the trash.
+#[utoipa::path(
+    post, path = "/v1/volumes/{name}/restore", tag = "volumes", operation_id = "restore_volume",
+    params(("name" = String, Path, description = "The name of the volume.")),
+    responses((status = 200, description = "The volume.", body = VolumeView))
+)]
+pub(crate) async fn restore(
+    call: Call,
+    Path(name): Path<String>,
+) -> Result<Json<VolumeView>, Failure> {
+    keep_until(&call, &name, None).await
+}
+
+/// Delete a volume for good.
+///
+/// It is listed as `deleting` until its data is removed.
+#[utoipa::path(
+    delete, path = "/v1/volumes/{name}", tag = "volumes", operation_id = "delete_volume",
+    params(("name" = String, Path, description = "The name of the volume.")),
+    responses((status = 200, description = "The volume will be removed.", body = VolumeView))
+)]
+pub(crate) async fn purge(
+    call: Call,
+    Path(name): Path<String>,
+) -> Result<Json<VolumeView>, Failure> {
+    keep_until(&call, &name, Some(PURGED)).await
+}
+
+/// Changes the time until which a volume stays in the trash.
+async fn keep_until(
+    call: &Call,
+    name: &str,
+    kept_until: Option<u64>,
+) -> Result<Json<VolumeView>, Failure> {
+    let edit = |records: &Records| {
+        let found = find(records, name)?;
+        unused(records, &found.value)?;
+        if found.value.kept_until == Some(PURGED) && kept_until != Some(PURGED) {
+            return Err(Failure::conflict(format!("the volume {name} is being removed")));
+        }
+        Ok((Volume { kept_until, ..found.value.clone() }, found.version))
+    };
+    let (volume, _) = edit(&*call.records()?)?;
+    call.write(|records| {
+        edit(records).map(|(next, version)| vec![replace(&call.api, &next, version)])
+    })
+    .await?;
+    Ok(Json(volume.view(None)))
+}

@@ -1,0 +1,4 @@
+//! Files of disks between clients and Ceph. The data goes directly to Ceph and back, because a node has no room for it.
+
+pub(crate) mod download; // a volume as the body of an answer
+pub(crate) mod upload; // the body of a request as a volume

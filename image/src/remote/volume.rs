@@ -1,0 +1,189 @@
+//! `trilith volume`: volumes that are no part of a VM.
+
+mod create; // new volumes
+mod delete; // deleted volumes
+
+use anyhow::{Context as _, Result, bail};
+use clap::{Args, Subcommand};
+use hyper::Method;
+use trilith_core::cluster::vms::api::VmView;
+use trilith_core::cluster::vms::volume::{ResizeVolume, VolumeList, VolumeView};
+use trilith_core::types::names::{BadValue, ByteSize, VmName, VolumeName, size};
+
+use super::api::{Api, time};
+use super::show::{self, Output, print};
+use super::vm::export::{self, Target};
+use super::vm::text::joined;
+use super::vm::{self, settings};
+use crate::exit::Exit;
+
+/// The path of all volumes in the API.
+const VOLUMES: &str = "/v1/volumes";
+
+/// Create disks that outlive VMs, and attach them to VMs.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    Create(create::Options),
+    Clone(create::CloneOptions),
+    Import(create::ImportOptions),
+    /// List all volumes, also those in the trash.
+    List(Output),
+    /// Show everything about a volume.
+    Show(One),
+    /// Attach a volume to a VM, also while it runs.
+    ///
+    /// One VM at a time can have a volume. Its serial number there is its name.
+    Attach(AttachOptions),
+    /// Take a volume away from its VM, also while that runs.
+    ///
+    /// Unmount it in the VM before: data that the OS has not written yet are lost.
+    Detach(One),
+    /// Extend a volume, also while a VM uses it. Volumes cannot shrink.
+    Resize(ResizeOptions),
+    /// Copy a volume that no VM has to a file.
+    ///
+    /// Formats other than raw need qemu-img on this computer. To copy a volume
+    /// that a VM has, export a clone of it.
+    Export(ExportOptions),
+    Delete(delete::Options),
+    /// Restore a volume from the trash.
+    Undelete(One),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct One {
+    /// Name of the volume.
+    #[arg(value_parser = name)]
+    name: VolumeName,
+    #[command(flatten)]
+    output: Output,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct AttachOptions {
+    #[command(flatten)]
+    one: One,
+    /// Name of the VM.
+    #[arg(value_parser = vm::one)]
+    vm: VmName,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ResizeOptions {
+    #[command(flatten)]
+    one: One,
+    /// New size, such as 200GiB.
+    #[arg(value_parser = settings::size)]
+    size: ByteSize,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ExportOptions {
+    /// Name of the volume.
+    #[arg(value_parser = name)]
+    name: VolumeName,
+    #[command(flatten)]
+    target: Target,
+}
+
+/// Runs a command.
+pub(crate) fn run(command: &Command) -> Result<Exit> {
+    match command {
+        Command::Create(options) => create::run(options),
+        Command::Clone(options) => create::clone(options),
+        Command::Import(options) => create::import(options),
+        Command::List(output) => output.reach.with(|api| {
+            print(api.get::<VolumeList>(VOLUMES)?.volumes.as_slice(), output.json, list)
+        }),
+        Command::Show(one) => one.show_after(|_| Ok(())),
+        Command::Attach(AttachOptions { one, vm }) => {
+            one.show_after(|api| one.plug(api, &Method::PUT, vm))
+        }
+        Command::Detach(one) => one.show_after(|api| one.detach(api)),
+        Command::Resize(ResizeOptions { one, size }) => {
+            one.show_after(|api| one.resize(api, *size))
+        }
+        Command::Export(ExportOptions { name, target }) => {
+            export::copy(&format!("{}/content", path(name)), target)
+        }
+        Command::Delete(options) => delete::run(options),
+        Command::Undelete(one) => one.show_after(|api| delete::restore(api, &one.name)),
+    }
+}
+
+impl One {
+    /// Does something with the API, and prints the volume.
+    fn show_after(&self, work: impl FnOnce(&mut Api) -> Result<()>) -> Result<Exit> {
+        self.output.reach.with(|api| {
+            work(api)?;
+            print(&api.get(&path(&self.name))?, self.output.json, full)
+        })
+    }
+
+    /// Attaches or detaches the volume, and waits until that is done.
+    fn plug(&self, api: &mut Api, method: &Method, vm: &VmName) -> Result<()> {
+        let vm = api.change(method, &format!("{}/volumes/{}", vm::path(vm), self.name), &())?;
+        wait(api, vm)
+    }
+
+    fn detach(&self, api: &mut Api) -> Result<()> {
+        let VolumeView { name, vm, .. } = api.get(&path(&self.name))?;
+        self.plug(
+            api,
+            &Method::DELETE,
+            &vm.with_context(|| format!("no VM has the volume {name}"))?,
+        )
+    }
+
+    fn resize(&self, api: &mut Api, size: ByteSize) -> Result<()> {
+        let request = ResizeVolume { size: size.bytes() };
+        let VolumeView { vm, .. } = api.change(&Method::PATCH, &path(&self.name), &request)?;
+        let Some(vm) = vm else { return Ok(()) };
+        let vm = api.get(&vm::path(&vm))?;
+        wait(api, vm)
+    }
+}
+
+/// Waits until a VM has its new hardware.
+fn wait(api: &mut Api, vm: VmView) -> Result<()> {
+    let Some(reason) = vm::changed(api, vm)? else { return Ok(()) };
+    bail!(reason)
+}
+
+/// Formats volumes as a table.
+fn list(volumes: &[VolumeView]) -> String {
+    let row = |it: &VolumeView| {
+        [it.name.to_string(), state(it), size(it.size), it.pool.clone(), joined(&it.vm)]
+    };
+    let none = "no volumes: `trilith volume create` creates one";
+    show::list(["name", "state", "size", "pool", "VM"], volumes.iter().map(row), none)
+}
+
+/// Formats everything about a volume.
+fn full(volume: &VolumeView) -> String {
+    show::fields([
+        ("name", volume.name.to_string()),
+        ("state", state(volume)),
+        ("problem", joined(&volume.problem)),
+        ("size", size(volume.size)),
+        ("pool", volume.pool.clone()),
+        ("VM", joined(&volume.vm)),
+        ("created", format!("{} by {}", time(volume.created), volume.creator)),
+        ("ID", volume.id.to_string()),
+    ])
+}
+
+fn state(volume: &VolumeView) -> String {
+    let until = volume.kept_until.map(|until| format!(" until {}", time(until)));
+    format!("{}{}", volume.state, until.unwrap_or_default())
+}
+
+/// The path of a volume in the API.
+fn path(name: &VolumeName) -> String {
+    format!("{VOLUMES}/{name}")
+}
+
+/// Parses the name of a volume on the command line.
+fn name(text: &str) -> Result<VolumeName, BadValue> {
+    VolumeName::try_from(text.to_owned())
+}

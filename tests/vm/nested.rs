@@ -1,0 +1,90 @@
+//! Tests what VMs need from the kernel of their node, and containers do not have: AppArmor, limits of CPU time, and PCI
+//! devices behind an IOMMU. The cluster has one node.
+
+use std::fs;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use tempfile::TempDir;
+use trilith_tests::api::COUNTER;
+use trilith_tests::cluster::Cluster;
+use trilith_tests::command::run;
+use trilith_tests::machine::{Bus, Disk, Hardware, SPARE_DEVICE};
+use trilith_tests::network::Network;
+use trilith_tests::node::Node;
+use trilith_tests::{artifact, counter};
+
+use crate::discover::LESS_COMPILING;
+
+/// The longest wait for a step of an emulated node, and of a VM in it.
+const SLOW: Duration = Duration::from_mins(15);
+
+/// Commands for a VM with the usual devices, all of which its AppArmor profile must allow.
+const USUAL: [&str; 5] = [
+    "vm create two --image counter --cpus 1 --memory 1GiB --secure-boot --iso counter",
+    "volume create data --size 1MiB",
+    "volume attach data two",
+    "vm set two --cpus 2 --memory 1152MiB --add-card upstream",
+    "vm delete --yes --purge --detach two",
+];
+
+#[test]
+fn a_vm_is_confined_and_limited_and_has_a_device_of_its_node() -> Result<()> {
+    let network = Network::isolate()?;
+    let cluster = Cluster::sample(&artifact::cluster("../warnings/one-server.yaml"))?;
+    let mut spec = Node::spec(&network, &cluster, 1)?;
+    spec.disks = vec![Disk::of(artifact::image()?), Disk::empty("DATA", Bus::Nvme, 20)];
+    (spec.bundle, spec.drop_ins) = (Some(cluster.bundle(1)?), vec![LESS_COMPILING]);
+    (spec.memory, spec.cores, spec.iommu) = (8192, 2, true);
+    let node = Node::switch_on(Hardware::assemble(spec)?, &cluster, 1)?;
+    node.wait_booted()?;
+    cluster.make_operator(&["--admin"])?;
+    let trilith = |line: &str| run(&mut cluster.operate(&line.split(' ').collect::<Vec<_>>())?);
+    let folder = TempDir::new()?;
+    let image = folder.path().join("counter");
+    fs::write(&image, counter::disk())?;
+    node.console().until("Ceph has an OSD and a pool", SLOW, || {
+        ensure!(trilith("pool list --json")?.contains("machines"));
+        trilith(&format!("image add counter {}", image.display()))
+    })?;
+    let create = format!("vm create one {COUNTER} --tpm --device spare --cpu-limit 90 --detach");
+    node.console().until("the node has room", SLOW, || trilith(&create))?;
+    let shows = |command: &str, expected: &str| {
+        node.console().until(command, SLOW, || {
+            let found = node.ssh(command)?;
+            ensure!(found.contains(expected), "{found}{}", trilith("vm list")?);
+            Ok(())
+        })
+    };
+    shows("cat /var/log/libvirt/qemu/one.console.log", "alive 00001")?;
+    shows("cat /proc/$(cat /run/libvirt/qemu/one.pid)/attr/current", "(enforce)")?;
+    shows("virsh qemu-monitor-command one --hmp info pci", "1234:11e8")?;
+    let kvm = node.ssh("trilithd status --subject libvirt | grep kvm:")?;
+    ensure!(!kvm.contains("not permitted"), "{kvm}");
+    eprintln!("{kvm}");
+    let limit = "cat /sys/fs/cgroup/machine.slice/*one.scope/libvirt/cpu.max";
+    shows(limit, "90000 100000")?;
+    trilith("vm set one --cpu-limit 0 --add-disk 1MiB")?;
+    shows(limit, "max 100000")?;
+    for line in USUAL {
+        trilith(line)?;
+    }
+    it_reads_no_file_of_another_vm(&node)?;
+    trilith("vm stop --now one")?;
+    shows(&format!("test -e /sys/bus/pci/devices/{SPARE_DEVICE}/driver || echo free"), "free")
+}
+
+/// QEMU may not open a file that its user owns. Nothing else of the VM was denied.
+fn it_reads_no_file_of_another_vm(node: &Node<'_>) -> Result<()> {
+    let denied = "journalctl --dmesg --quiet --grep='apparmor=.DENIED' || true";
+    let before = node.ssh(denied)?;
+    ensure!(before.is_empty(), "{before}");
+    let file = "/var/lib/libvirt/qemu/other";
+    node.ssh(&format!("echo secret >{file} && chown libvirt-qemu {file}"))?;
+    let read = format!(
+        r#"{{"execute":"object-add","arguments":{{"qom-type":"secret","id":"a","file":"{file}"}}}}"#
+    );
+    let answer = node.ssh(&format!("virsh qemu-monitor-command one '{read}'"))?;
+    ensure!(answer.contains("Permission denied") && node.ssh(denied)?.contains(file), "{answer}");
+    Ok(())
+}
