@@ -29,33 +29,28 @@ pub(crate) fn defer_stop() {
 /// Creates the file from the volume if it is missing, reports to systemd, and stores each change until SIGTERM arrives.
 pub(crate) fn run(pool: &Pool, name: &str, file: &Path) -> io::Result<()> {
     let volume = pool.volume(name, Mode::Write)?.ok_or(ErrorKind::NotFound)?;
-    let events = Events::new(file)?;
     let mut stored = load(&volume)?;
     if !stored.is_empty() && fs::symlink_metadata(file).is_err() {
         let new = file.with_extension("new");
         fs::write(&new, &stored).and_then(|()| fs::rename(&new, file))?;
     }
+    let mut events = Events::new(file)?;
     // While a VM moves here, its former node has the volume open as well.
     let mut is_shared = volume.watchers()? > 1;
     sd_notify::notify(&[sd_notify::NotifyState::Ready])?;
-    let mut stops = false;
     loop {
-        if is_shared && volume.watchers()? == 1 {
-            // swtpm on the former node may have written while it ended.
+        // swtpm on the former node may have written while it ended. Its state counts if the VM has never arrived here.
+        if is_shared && events.was_written && volume.watchers()? == 1 {
             (is_shared, stored) = (false, load(&volume)?);
         }
         if let Some(now) = content(file, volume.size()?)?.filter(|now| *now != stored) {
             store(&volume, &now)?;
             stored = now;
         }
-        if stops {
+        if events.stops {
             return Ok(());
         }
-        stops = events.wait(is_shared.then_some(AGAIN))?;
-        // After a move has failed, the file of this node is older than the volume.
-        if stops && is_shared && volume.watchers()? > 1 {
-            return Ok(());
-        }
+        events.wait((is_shared && events.was_written).then_some(AGAIN))?;
     }
 }
 
@@ -94,6 +89,10 @@ fn content(file: &Path, room: u64) -> io::Result<Option<Vec<u8>>> {
 struct Events {
     folder: Inotify,
     stop: SignalFd,
+    /// Whether the file was replaced at least once.
+    was_written: bool,
+    /// Whether SIGTERM has arrived.
+    stops: bool,
 }
 
 impl Events {
@@ -102,16 +101,17 @@ impl Events {
         // swtpm writes another file, and renames it.
         folder.add_watch(file.parent().unwrap_or(file), AddWatchFlags::IN_MOVED_TO)?;
         let stop = SignalFd::with_flags(&Signal::SIGTERM.into(), SfdFlags::SFD_NONBLOCK)?;
-        Ok(Self { folder, stop })
+        Ok(Self { folder, stop, was_written: false, stops: false })
     }
 
-    /// Waits for an event, for at most this number of milliseconds. Returns whether SIGTERM has arrived.
-    fn wait(&self, limit: Option<u16>) -> io::Result<bool> {
+    /// Waits for an event, for at most this number of milliseconds.
+    fn wait(&mut self, limit: Option<u16>) -> io::Result<()> {
         let mut both =
             [self.folder.as_fd(), self.stop.as_fd()].map(|it| PollFd::new(it, PollFlags::POLLIN));
         poll(&mut both, PollTimeout::from(limit))?;
-        // The error is that there is no event. The file is read again in any case.
-        let _ = self.folder.read_events();
-        Ok(self.stop.read_signal()?.is_some())
+        // The error is that there is no event.
+        self.was_written |= self.folder.read_events().is_ok();
+        self.stops |= self.stop.read_signal()?.is_some();
+        Ok(())
     }
 }
