@@ -8,7 +8,6 @@
 
 use std::collections::HashMap;
 use std::fs::File;
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io::{Read as _, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
@@ -191,8 +190,7 @@ impl Old {
     }
 }
 
+/// The hash of a block. The standard library's hasher would take minutes for a root in a build without optimisation.
 fn known_by(block: &[u8]) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    block.hash(&mut hasher);
-    hasher.finish()
+    Sha256::digest(block).first_chunk().map_or(0, |first| u64::from_le_bytes(*first))
 }
