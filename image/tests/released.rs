@@ -111,17 +111,22 @@ fn released_keys_can_be_used() {
     assert!(String::from_utf8(shown.stdout).unwrap().contains(trust));
 }
 
-/// The record of a VM and the report of its node, from ZooKeeper.
+/// The record of a VM and the report of its node, as ZooKeeper has them.
 #[test]
-fn a_vm_keeps_the_first_format_and_its_node_counts_as_behind() {
-    let read = |name: &str| fs::read_to_string(released("../f0fb22f").join(name)).unwrap();
-    let vm: Vm = serde_json::from_str(&read("vm.json")).unwrap();
-    assert_eq!(
-        (format::least(&vm), serde_json::to_string(&vm).unwrap() + "\n"),
-        (1, read("vm.json"))
-    );
-    let node: NodeVms = serde_json::from_str(&read("node.json")).unwrap();
-    let (names, reports) =
-        ([(vm.place.node, node.name.clone())].into(), [(vm.place.node, node)].into());
-    assert_eq!([1, 2].map(|it| format::behind(it, &names, &reports)), [vec![], vec!["n4"]]);
+fn a_vm_keeps_its_format_and_its_node_counts_as_behind() {
+    for (commit, own) in [("../f0fb22f", 1), ("../b9c1961", 2)] {
+        let read = |name: &str| fs::read_to_string(released(commit).join(name)).unwrap();
+        let vm: Vm = serde_json::from_str(&read("vm.json")).unwrap();
+        assert_eq!(
+            (format::least(&vm), serde_json::to_string(&vm).unwrap() + "\n"),
+            (own, read("vm.json"))
+        );
+        let node: NodeVms = serde_json::from_str(&read("node.json")).unwrap();
+        let (names, reports) =
+            ([(vm.place.node, node.name.clone())].into(), [(vm.place.node, node)].into());
+        assert_eq!(
+            [own, own + 1].map(|it| format::behind(it, &names, &reports)),
+            [vec![], vec!["n4"]]
+        );
+    }
 }

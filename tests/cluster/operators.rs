@@ -117,6 +117,9 @@ fn a_node_is_no_operator(lab: &Lab, node: &Container<'_>) -> Result<()> {
     let mut command = lab.cluster().look("n1", &["status"])?;
     let refused = lab.inside(|| output(command.args(["--operator", &path])))?;
     let said = String::from_utf8_lossy(&refused.stderr);
-    ensure!(!refused.status.success() && said.contains("not an operator's"), "{said}");
+    ensure!(
+        !refused.status.success() && said.contains("does not accept the operator certificate"),
+        "{said}"
+    );
     Ok(())
 }

@@ -123,7 +123,10 @@ fn an_incomplete_bundle_starts_no_service() -> Result<()> {
     for (bundle, reason) in [
         (good.replace("mtu: 1500", "mtu: 1400"), "the bundle was changed after"),
         (good.split_inclusive('\n').skip(1).collect(), "the bundle is not signed"),
-        (good[..good.len() / 2].to_owned(), "the bundle cannot be read"),
+        (
+            good.split_inclusive('\n').take_while(|line| !line.contains("ssh_host_key")).collect(),
+            "the bundle cannot be read",
+        ),
         (without("bgp: "), "missing field `bgp`"),
         (sign(&without("mon.: "))?, "secret ceph.keys.mon.: is missing, and this node uses it"),
         (

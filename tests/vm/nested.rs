@@ -20,12 +20,11 @@ use crate::discover::LESS_COMPILING;
 const SLOW: Duration = Duration::from_mins(15);
 
 /// Commands for a VM with the usual devices, all of which its AppArmor profile must allow.
-const USUAL: [&str; 5] = [
+const USUAL: [&str; 4] = [
     "vm create two --image counter --cpus 1 --memory 1GiB --secure-boot --iso counter",
     "volume create data --size 1MiB",
     "volume attach data two",
     "vm set two --cpus 2 --memory 1152MiB --add-card upstream",
-    "vm delete --yes --purge --detach two",
 ];
 
 #[test]
@@ -66,15 +65,17 @@ fn a_vm_is_confined_and_limited_and_has_a_device_of_its_node() -> Result<()> {
     shows(limit, "90000 100000")?;
     trilith("vm set one --cpu-limit 0 --add-disk 1MiB")?;
     shows(limit, "max 100000")?;
+    trilith("vm stop --now one")?;
+    shows(&format!("test -e /sys/bus/pci/devices/{SPARE_DEVICE}/driver || echo free"), "free")?;
+    // The QEMU that emulates the node crashes when a VM with UEFI runs under the KVM of the node (QEMU 10.0).
+    node.ssh("modprobe --remove --wait 60000 kvm_amd kvm_intel")?;
     for line in USUAL {
         trilith(line)?;
     }
-    it_reads_no_file_of_another_vm(&node)?;
-    trilith("vm stop --now one")?;
-    shows(&format!("test -e /sys/bus/pci/devices/{SPARE_DEVICE}/driver || echo free"), "free")
+    it_reads_no_file_of_another_vm(&node)
 }
 
-/// QEMU may not open a file that its user owns. Nothing else of the VM was denied.
+/// QEMU may not open a file that its user owns. Nothing else was denied to a VM.
 fn it_reads_no_file_of_another_vm(node: &Node<'_>) -> Result<()> {
     let denied = "journalctl --dmesg --quiet --grep='apparmor=.DENIED' || true";
     let before = node.ssh(denied)?;
@@ -84,7 +85,7 @@ fn it_reads_no_file_of_another_vm(node: &Node<'_>) -> Result<()> {
     let read = format!(
         r#"{{"execute":"object-add","arguments":{{"qom-type":"secret","id":"a","file":"{file}"}}}}"#
     );
-    let answer = node.ssh(&format!("virsh qemu-monitor-command one '{read}'"))?;
+    let answer = node.ssh(&format!("virsh qemu-monitor-command two '{read}'"))?;
     ensure!(answer.contains("Permission denied") && node.ssh(denied)?.contains(file), "{answer}");
     Ok(())
 }

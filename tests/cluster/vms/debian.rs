@@ -101,8 +101,8 @@ impl<'a> Login<'a> {
             self.lab,
             "vm set web1 --memory 1280MiB --disk-size 5GiB --add-disk 1GiB --cpus 2",
         )?;
-        // The new CPU stays offline: an emulated VM hangs when it starts one that was added (QEMU 10.0).
-        self.expect("cat /sys/devices/system/cpu/present", "0-1")?;
+        // Without KVM, Linux sees the new CPU in ACPI (15: present and enabled), but does not use it.
+        self.expect("cat /sys/bus/acpi/devices/LNXCPU:01/status", "15")?;
         self.expect(
             "lsblk --nodeps --noheadings --output SIZE --include 8 | sort | xargs",
             "1G 1M 5G",

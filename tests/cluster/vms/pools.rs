@@ -1,5 +1,7 @@
 //! Tests disks in a pool with erasure coding, and a pool that is full.
 
+use std::fs;
+
 use anyhow::{Context as _, Result, ensure};
 use trilith_core::cluster::vms::pools::Pool;
 use trilith_tests::command::run;
@@ -44,7 +46,23 @@ pub(super) fn a_disk_is_erasure_coded(lab: &Lab) -> Result<()> {
     ensure!(objects.matches("rbd_data.").count() == 2, "{objects}");
     trilith(lab, "vm rollback --yes p1 empty")?;
     ensure!(content(lab, &p1)? == before, "a disk has other content than at the snapshot");
-    trilith(lab, "vm delete --yes --purge p1").map(drop)
+    trilith(lab, "vm delete --yes --purge p1")?;
+    volumes_have_their_data_in_the_pool(lab)
+}
+
+/// The size of the file is no multiple of a sector.
+fn volumes_have_their_data_in_the_pool(lab: &Lab) -> Result<()> {
+    let folder = lab.scratch()?;
+    let file = folder.path().join("odd");
+    fs::write(&file, [7; 1000])?;
+    trilith(lab, &format!("volume import odd {} --pool {CODED}", file.display()))?;
+    trilith(lab, &format!("volume create boot --image counter --pool {CODED}"))?;
+    ensure!(pool(lab, CODED)?.promised == (1 << 20) + 1024);
+    let shown =
+        "for it in $(rbd ls machines | grep ^volume-); do timeout 60 rbd info machines/$it; done";
+    let shown = lab.node("n1")?.shell(shown)?;
+    ensure!(shown.matches(CODED).count() == 2 && shown.contains("size 1 KiB"), "{shown}");
+    trilith(lab, "volume delete --yes --purge odd boot").map(drop)
 }
 
 /// A quota makes the pool full. It stays so while the VMs are deleted.

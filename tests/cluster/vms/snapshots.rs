@@ -21,7 +21,7 @@ pub(super) fn disks_return_to_a_snapshot_and_grow(lab: &Lab) -> Result<()> {
     count(lab, "s1")?;
     refused(lab, "vm snapshot s1 first", "already")?;
     refused(lab, "vm rollback --yes s1 first", "trilith vm stop s1")?;
-    refused(lab, "vm set s1 --cpus 2", "trilith vm stop s1")?;
+    refused(lab, "vm set s1 --boot cd", "trilith vm stop s1")?;
     trilith(lab, "vm set s1 --label kind=test")?;
 
     trilith(lab, "vm stop --now s1")?;

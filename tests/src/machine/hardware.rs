@@ -22,6 +22,11 @@ pub(super) const FREE: usize = 100;
 /// The PCI address of the device that a VM with an IOMMU has for VMs of its own.
 pub const SPARE_DEVICE: &str = "0000:00:1e.0";
 
+/// QEMU's arguments for the IOMMU, which must be the first device. With it, the kernel panics if its test of the timer fails,
+/// as it does on a busy host.
+const IOMMU: &str = "-machine kernel-irqchip=split -device intel-iommu,intremap=on -device edu,addr=1e.0 \
+    -smbios type=11,value=io.systemd.stub.kernel-cmdline-extra=no_timer_check";
+
 /// Describes the hardware of a VM.
 #[derive(Debug, Clone)]
 pub struct Spec {
@@ -219,12 +224,7 @@ impl Hardware {
         let mut add = |text: &str| arguments.extend(text.split_whitespace().map(String::from));
         add(&format!("-name {} -nodefaults -no-user-config -display none", spec.name));
         add(&format!("-smp {} -m {}", spec.cores, spec.memory));
-        if spec.iommu {
-            // The IOMMU must be the first device.
-            add(
-                "-machine kernel-irqchip=split -device intel-iommu,intremap=on -device edu,addr=1e.0",
-            );
-        }
+        add(if spec.iommu { IOMMU } else { "" });
         add("-device virtio-rng-pci -device VGA -serial stdio -device qemu-xhci,id=usb");
         add(&firmware(spec.secure_boot, &at("vars.fd")));
         if let Some(clock) = spec.clock {
