@@ -50,16 +50,17 @@ fn creation(table: &mut Table, lab: &Lab, rounds: usize) -> Result<()> {
 
 fn moves(table: &mut Table, lab: &Lab, rounds: usize) -> Result<()> {
     trilith(lab, &format!("vm create one {COUNTER}"))?;
-    trilith(lab, "vm move one --to n3")?;
+    trilith(lab, "vm move one --to n4")?;
     let (mut ours, mut plain) = (Vec::new(), Vec::new());
     for _ in 0..rounds {
-        trilith(lab, "vm move one --to n4")?;
-        ours.push(pause(&lab.node("n4")?)?);
-        let migrate = "virsh migrate --live --p2p --tls --persistent --undefinesource one";
-        lab.node("n4")?.shell(&format!("{migrate} 'qemu+tls://n3/system?pkipath={SECRETS}'"))?;
-        plain.push(pause(&lab.node("n3")?)?);
-        // Returns when the record has followed.
+        // n4 is no coordinator, so that a coordinator is the client of this migration.
         trilith(lab, "vm move one --to n3")?;
+        ours.push(pause(&lab.node("n3")?)?);
+        let migrate = "virsh migrate --live --p2p --tls --persistent --undefinesource one";
+        lab.node("n3")?.shell(&format!("{migrate} 'qemu+tls://n4/system?pkipath={SECRETS}'"))?;
+        plain.push(pause(&lab.node("n4")?)?);
+        // Returns when the record has followed.
+        trilith(lab, "vm move one --to n4")?;
     }
     table.add("pause of a VM in `trilith vm move`", &milliseconds(&ours), "");
     table.add("  in `virsh migrate`", &milliseconds(&plain), "");

@@ -27,6 +27,7 @@ mod matrix; // each certificate, token and account against each service
 mod moves; // VMs that move while they run, and a drained node
 mod placement; // reserved memory, and a node without VMs
 mod pools; // erasure coding, and a full pool
+mod relay; // moves by a coordinator
 mod rights; // roles, tokens, revoked operators
 mod schema; // random requests from the OpenAPI document (ci/guests)
 mod snapshots; // snapshots and changes of a VM
@@ -57,6 +58,7 @@ fn vms_are_created_survive_failures_and_are_deleted() -> Result<()> {
     api::programs_follow_tasks_and_events_on_any_node(&lab)?;
     let first = snapshots::begin_a_schedule(&lab)?;
     moves::a_vm_that_cannot_move_stays_or_restarts(&lab)?;
+    relay::a_move_is_safe_from_its_client_and_its_source(&lab)?;
     cpus::vms_get_the_features_that_all_nodes_have(&lab)?;
     files::an_exported_disk_returns_in_an_ova(&lab)?;
     volumes::a_volume_goes_from_vm_to_vm_with_its_data(&lab)?;

@@ -14,7 +14,7 @@ use trilith_core::config::operators;
 use trilith_core::config::secrets::Secret;
 use trilith_core::config::secrets::certificate::Certificate;
 use trilith_core::config::secrets::needs::CertificateNames;
-use trilith_core::config::secrets::services::{Entry, LibvirtUse, join, split};
+use trilith_core::config::secrets::services::{COORDINATORS, Entry, LibvirtUse, join, split};
 use trilith_core::types::names::{NodeId, SecretName};
 
 use super::authority::{self, Purpose};
@@ -31,6 +31,7 @@ pub(super) fn complete(
         // In a new cluster, no node has ever used the general certificate for libvirt.
         let own = Secret::from(LibvirtUse::Own.word().to_owned());
         secrets.named.insert(Entry::LibvirtUse.name(), own);
+        secrets.named.insert(Entry::LibvirtClients.name(), COORDINATORS.to_owned().into());
     }
     let patroni = CertificateNames::person(&owner(secrets, config));
     keep(secrets, Entry::Patroni.name(), (&patroni, &Purpose::Operator(authority::LIFE)), now)?;
@@ -175,6 +176,7 @@ pub(super) fn share(secrets: &ClusterSecrets, node: &Node) -> Vec<(SecretName, S
         own(Entry::Libvirt),
         own(Entry::Api),
         same(Entry::LibvirtUse),
+        same(Entry::LibvirtClients),
         same(Entry::FormerAgent),
         same(Entry::RecordsReader),
     ];
@@ -189,8 +191,8 @@ pub(super) fn share(secrets: &ClusterSecrets, node: &Node) -> Vec<(SecretName, S
 }
 
 /// Replaces the certificates of libvirtd. In a cluster of an older release, takes the next step from the nodes' general
-/// certificates to separate ones. At each step, live migration works between nodes with the bundles from before and
-/// after it.
+/// certificates to separate ones, and then to those of the coordinators alone. Live migration works between nodes with the
+/// bundles from before and after a step, except that a hypervisor needs its new bundle after the last one.
 pub(super) fn rotate_libvirt(
     secrets: &mut ClusterSecrets,
     config: &Config,
@@ -200,16 +202,24 @@ pub(super) fn rotate_libvirt(
     let (next, said) = match stored.map(|it| LibvirtUse::parse(it.reveal())).unwrap_or_default() {
         LibvirtUse::General => (
             LibvirtUse::Both,
-            "step 1 of 2: nodes use separate certificates for live migration, and still accept the general ones. All \
+            "step 1 of 3: nodes use separate certificates for live migration, and still accept the general ones. All \
              nodes must run this release; give every node a new bundle, and only then run this command again",
         ),
         LibvirtUse::Both => (
             LibvirtUse::Own,
-            "step 2 of 2: the general certificates no longer allow live migration. Give every node a new bundle",
+            "step 2 of 3: the general certificates no longer allow live migration. Give every node a new bundle, and only \
+             then run this command again",
         ),
         LibvirtUse::Own => {
             renew_nodes(secrets, config, &[Entry::Libvirt], now)?;
-            return Ok("replaced; now give every node a new bundle");
+            let clients = (Entry::LibvirtClients.name(), COORDINATORS.to_owned().into());
+            return Ok(match secrets.named.insert(clients.0, clients.1) {
+                Some(_) => "replaced; now give every node a new bundle",
+                None => {
+                    "step 3 of 3: replaced, and libvirt accepts only coordinators. All nodes must run this release; \
+                     then give every node a new bundle"
+                }
+            });
         }
     };
     secrets.named.insert(Entry::LibvirtUse.name(), Secret::from(next.word().to_owned()));

@@ -78,6 +78,7 @@ fn a_hypervisor_gets_no_secret_of_the_coordinators() {
     let own = [
         "trilith-api",
         "trilith-libvirt",
+        "trilith-libvirt-clients",
         "trilith-libvirt-use",
         "trilith-operators",
         "trilith-zookeeper-reader",
@@ -133,6 +134,7 @@ fn a_coordinator_gets_the_keys_of_all_its_services() {
     let own = [
         "trilith-api",
         "trilith-libvirt",
+        "trilith-libvirt-clients",
         "trilith-libvirt-use",
         "trilith-operators",
         "trilith-patroni",

@@ -48,9 +48,12 @@ fn kind(command: (&str, &str), argument: &Arg) -> Option<Kind> {
         (("template", "show" | "delete"), "name", _) | (_, "template", _) => {
             Some(Kind::Listed("templates"))
         }
-        (("volume", "create" | "import"), "name" | "names", _)
-        | (("volume", "clone"), "names", _)
-        | (("vm", "create" | "clone" | "undelete" | "purge"), "name" | "names", _) => None,
+        (
+            ("volume", "create" | "import") | ("vm", "create" | "clone" | "undelete" | "purge"),
+            "name" | "names",
+            _,
+        )
+        | (("volume", "clone"), "names", _) => None,
         (("volume", _), "name" | "names" | "from", _) => Some(Kind::Listed("volumes")),
         (("vm", _), "name" | "names" | "from", _) | (("volume", _), "vm", _) => {
             Some(Kind::Listed("vms"))

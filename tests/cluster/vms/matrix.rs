@@ -20,7 +20,7 @@ viewer: api operators
 owner: api operators
 hypervisor: agents zookeeper patroni postgres
 hypervisor's API: agents zookeeper patroni postgres
-hypervisor's libvirt: agents zookeeper patroni postgres libvirt
+hypervisor's libvirt: agents zookeeper patroni postgres
 coordinator's libvirt: agents zookeeper patroni postgres libvirt
 ";
 

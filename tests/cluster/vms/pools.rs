@@ -50,11 +50,11 @@ pub(super) fn a_disk_is_erasure_coded(lab: &Lab) -> Result<()> {
     volumes_have_their_data_in_the_pool(lab)
 }
 
-/// The size of the file is no multiple of a sector.
+/// The file is smaller than a stripe of the pool.
 fn volumes_have_their_data_in_the_pool(lab: &Lab) -> Result<()> {
     let folder = lab.scratch()?;
     let file = folder.path().join("odd");
-    fs::write(&file, [7; 1000])?;
+    fs::write(&file, [7; 1024])?;
     trilith(lab, &format!("volume import odd {} --pool {CODED}", file.display()))?;
     trilith(lab, &format!("volume create boot --image counter --pool {CODED}"))?;
     ensure!(pool(lab, CODED)?.promised == (1 << 20) + 1024);

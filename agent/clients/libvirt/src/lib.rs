@@ -298,6 +298,23 @@ pub fn abort_job(machine: &Domain) -> Result<(), Error> {
     done(unsafe { sys::virDomainAbortJob(machine.as_ptr()) })
 }
 
+/// Whether a migration has paused the VM for its last step, and has ended without a result. libvirt leaves a VM like this if
+/// the daemon or the client of the migration fails at that moment, because the VM may run on the other node.
+pub fn is_stranded(machine: &Domain) -> bool {
+    // For a VM that is arriving, the call fails.
+    let is_idle = || {
+        machine
+            .get_job_info()
+            .is_ok_and(|job| job.r#type.cast_unsigned() == sys::VIR_DOMAIN_JOB_NONE)
+    };
+    let is_paused = || {
+        let paused = (sys::VIR_DOMAIN_PAUSED, sys::VIR_DOMAIN_PAUSED_MIGRATION.cast_signed());
+        machine.get_state().is_ok_and(|state| state == paused)
+    };
+    // A migration that fails resumes the VM before its job ends.
+    is_paused() && is_idle() && is_paused()
+}
+
 /// The result of a call that returns a negative number after an error.
 fn done(code: c_int) -> Result<(), Error> {
     if code < 0 { Err(Error::last_error()) } else { Ok(()) }

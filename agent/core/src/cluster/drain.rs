@@ -16,6 +16,8 @@ use utoipa::ToSchema;
 
 use crate::types::names::NodeName;
 
+pub mod relay; // live migration by a coordinator
+
 /// The request, in YAML. It lies in the runtime directory of the rollout's unit: systemd removes it when `trilith-controller`
 /// ends, and `trilith-controller` writes it again after its start.
 pub const REQUEST: &str = "/run/trilith-controller/drain.yaml";

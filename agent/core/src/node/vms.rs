@@ -10,6 +10,7 @@ use roxmltree::{Document, Node};
 
 use crate::types::status::hosting::Vm;
 
+pub mod arrival; // checks the definition of a VM that arrives from another node
 pub mod cpu; // CPU models in libvirt's descriptions
 pub mod definition; // the definition of a VM for libvirt
 pub mod live; // changes of running VMs

@@ -75,7 +75,7 @@ pub(crate) async fn only_admins(
 ) -> Response {
     match client {
         Client::Operator(operator) if operator.right == Right::Upgrade => next.run(request).await,
-        Client::Operator(_) | Client::Node => {
+        Client::Operator(_) | Client::Node(_) => {
             let reason = "this certificate is read-only: create an admin certificate with \
                           `trilith cluster operator --admin`";
             (StatusCode::FORBIDDEN, reason).into_response()

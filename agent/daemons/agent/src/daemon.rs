@@ -42,9 +42,8 @@ use crate::system::systemd::Systemd;
 use crate::system::var::Space;
 use crate::system::vms::OrderedVms;
 use crate::system::zookeeper::Ensemble;
-use crate::upgrade;
 use crate::watchdog::Pulses;
-use crate::{api, configuration, diagnosis, discover, share};
+use crate::{api, configuration, controller, diagnosis, discover, share};
 
 mod follow; // follows changes of the node bundle
 mod installation; // requests the installation on the system disk
@@ -157,8 +156,8 @@ async fn run_here(options: Options) -> anyhow::Result<Exit> {
 pub(crate) fn routes(report: &Report) -> Routes {
     let diagnosis = diagnosis::routes(report.subscribe(), report.redactor());
     Routes {
-        operators: diagnosis.merge(upgrade::routes()),
-        nodes: share::routes(report.subscribe()),
+        operators: diagnosis.merge(controller::for_operators()),
+        nodes: share::routes(report.subscribe()).merge(controller::for_nodes()),
         metrics: api::metrics_route(report.subscribe()),
     }
 }

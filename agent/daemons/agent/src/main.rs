@@ -9,6 +9,7 @@ mod boot; // the boot ID and the booted release
 mod bundle; // reads the node bundle and derives each subject's desired state
 mod cli; // the command line
 mod configuration; // the API with which an operator changes the configuration
+mod controller; // passes requests on to the controller
 mod daemon; // starts all tasks of `trilithd run`
 mod diagnosis; // the API for troubleshooting: status, journal, disks, support bundle
 mod discover; // lets `trilith discover` find a server without a bundle
@@ -19,7 +20,6 @@ mod reconcile; // the reconcile loop, the same for every subject
 mod report; // the node's status, on the console, in the journal and for systemd
 mod share; // copies releases between nodes
 mod system; // adapters: the only code that reads or changes the host
-mod upgrade; // passes operators' rollout commands on
 mod wake; // cancel-safe wait helpers for `select!` arms
 mod watchdog; // checks that every loop still runs
 

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::process::Stdio;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -14,6 +13,8 @@ use trilith_core::cluster::rollout::monitors::{self, AnswerError};
 use trilith_core::cluster::vms::storage;
 use trilith_core::node::ceph::pools::answer::Reply;
 use trilith_core::types::names::{NodeId, NodeName};
+
+use crate::program::program;
 
 /// The program that runs monitor commands. Its source explains why librados has a process of its own.
 const PROGRAM: &str = "/usr/lib/trilith/trilith-rados";
@@ -102,14 +103,6 @@ pub(crate) async fn volumes(
     command.arg(VOLUMES_USER);
     let replies = run(storage::PROGRAM, &mut command, &input, limit).await?;
     if replies.len() == count { Ok(replies) } else { Err(AnswerError::Missing.into()) }
-}
-
-#[expect(clippy::disallowed_methods, reason = "this function starts the crate's only programs")]
-fn program(path: &'static str) -> Command {
-    let mut command = Command::new(path);
-    command.env_clear().env("LC_ALL", "C").kill_on_drop(true);
-    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    command
 }
 
 /// Runs a program with this input, and reads a reply from each line of its output.

@@ -47,10 +47,10 @@ pub(crate) fn listen(path: &Path) -> io::Result<UnixListener> {
     Ok(listener)
 }
 
-/// Answers requests until the program stops.
-pub(crate) async fn serve(listener: UnixListener, orders: Orders) -> io::Result<()> {
+/// Answers requests until the program stops. `more`: the routes that are not about the rollout.
+pub(crate) async fn serve(listener: UnixListener, orders: Orders, more: Router) -> io::Result<()> {
     let routes = Router::new().route(PATH, get(give).post(take)).with_state(orders);
-    axum::serve(listener, routes).await
+    axum::serve(listener, routes.merge(more)).await
 }
 
 fn away() -> (StatusCode, String) {

@@ -21,7 +21,10 @@ mod host; // the state of this node, and requests to its updater
 mod keeper; // the state of the rollout in ZooKeeper
 mod log; // destination of log lines
 mod patroni; // the switchover of Patroni
+mod program; // starts other programs
+mod relay; // live migration by a coordinator
 mod rounds; // main loop of the rollout: read the state, decide, take one step
+mod tls; // connections with the certificate of this node
 mod vms; // this node's part in running VMs, and the decisions for all of them
 
 /// The exit status without settings (sysexits.h: a configuration error).

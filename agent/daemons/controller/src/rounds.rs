@@ -27,7 +27,7 @@ use crate::commands::{self, CommandError, Order};
 use crate::host::HostError;
 use crate::keeper::{Seen, Store, StoreError};
 use crate::patroni::PatroniError;
-use crate::{ceph, host, patroni};
+use crate::{ceph, host, patroni, relay};
 
 /// The longest time between two rounds. The updater and the agent send no notifications of their changes.
 const PERIOD: Duration = Duration::from_secs(3);
@@ -77,7 +77,7 @@ pub(crate) async fn run(
 ) -> io::Result<()> {
     let (give, orders) = mpsc::channel(4);
     let listener = commands::listen(Path::new(SOCKET))?;
-    tokio::spawn(commands::serve(listener, give));
+    tokio::spawn(commands::serve(listener, give, relay::routes(settings.clone())));
     let names = settings.nodes.iter().map(|(id, seat)| (seat.name.clone(), *id)).collect();
     let mut rounds = Rounds {
         settings,

@@ -1,7 +1,10 @@
 //! Live migration of VMs by libvirt.
 //!
-//! The two libvirt daemons migrate a VM between them (peer to peer, over TLS), so a migration continues if this program
-//! ends. Two libvirt features are not used: auto-converge, because it slows the VM down, and post-copy, because a
+//! On a coordinator, the two libvirt daemons migrate a VM between them (peer to peer, over TLS). For any other node, a
+//! coordinator is the client of both ([`trilith_core::cluster::drain::relay`]). A migration continues if this program
+//! ends.
+//!
+//! Two libvirt features are not used: auto-converge, because it slows the VM down, and post-copy, because a
 //! network fault during it would lose the VM. A VM whose memory changes faster than the network can copy it stays on
 //! this node after a time limit, and the failure is reported.
 
@@ -9,14 +12,17 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use trilith_core::cluster::drain::relay::Outcome;
 use trilith_core::cluster::drain::{Move, Seen, limit};
 use trilith_core::node::services::owned::libvirt::SECRETS;
-use trilith_core::node::vms::without_profile;
-use trilith_libvirt::{News, Session, abort_job, turn_events};
+use trilith_core::node::vms::{definition, without_profile};
+use trilith_libvirt::{News, Session, abort_job, is_stranded, turn_events};
 use virt::connect::Connect;
 use virt::domain::{Domain, MigrateParameters};
 use virt::error::{Error, ErrorNumber};
 use virt::sys;
+
+use crate::controller;
 
 /// The socket of libvirtd on this node. Without it, libvirt would first look for the sockets of the modular daemons.
 const HERE: &str = "qemu+unix:///system?socket=/run/libvirt/libvirt-sock";
@@ -25,7 +31,11 @@ const KEEP_ALIVE: (i32, u32) = (5, 3);
 /// How often the progress of a migration is read. libvirt sends no events for it.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// libvirtd cannot be reached.
+/// Why a stranded VM does not move.
+const STRANDED: &str = "an earlier move was interrupted at its end. If the VM runs on the other node, end it here with \
+    `virsh destroy`; if it has never run there, continue it with `virsh resume`";
+
+/// libvirtd or the coordinator of a migration cannot be reached.
 #[derive(Debug)]
 pub(crate) struct Away(String);
 
@@ -36,7 +46,7 @@ pub(crate) enum MoveError {
     Refused(String),
     /// The VM has stopped in the meantime.
     Ended,
-    /// The result is unknown, because the connection to libvirtd ended.
+    /// The result is unknown, because the connection to libvirtd or to the coordinator ended.
     Lost(Away),
 }
 
@@ -58,7 +68,7 @@ pub(crate) struct Hypervisor {
 
 impl Hypervisor {
     pub(crate) fn connect() -> Result<Self, Away> {
-        turn_events().map_err(Away)?;
+        turn_events().map_err(|why| Away::of_libvirt(&why))?;
         // One event that is still in the channel stands for all later ones.
         let (tell, news): (SyncSender<()>, _) = mpsc::sync_channel(1);
         let listener = Box::new(move |_: News| _ = tell.try_send(()));
@@ -110,55 +120,98 @@ impl Hypervisor {
     /// Migrates a VM, and calls `progress` with the percentage. In any case the VM then runs on exactly one of the two
     /// nodes.
     pub(crate) fn go(&self, to: &Move, mut progress: impl FnMut(u64)) -> Result<(), MoveError> {
-        let refused =
-            |error: Error| if gone(&error) { MoveError::Ended } else { self.judge(&error) };
+        let refused = |error: Error| {
+            if gone(&error) { MoveError::Ended } else { self.judge(error.message().to_owned()) }
+        };
         let domain = self.domain(&to.vm).map_err(refused)?.ok_or(MoveError::Ended)?;
-        let flags = flags(domain.is_persistent().map_err(refused)?);
+        if is_stranded(&domain) {
+            return Err(MoveError::Refused(STRANDED.into()));
+        }
         let memory = domain.get_info().map_err(refused)?.max_mem.saturating_mul(1024);
-        let uri = format!("qemu+tls://{}/system?pkipath={SECRETS}", to.to);
         let end = Instant::now() + Duration::from_secs(limit(memory));
-        let xml = domain.get_xml_desc(sys::VIR_DOMAIN_XML_MIGRATABLE | sys::VIR_DOMAIN_XML_SECURE);
-        let dest_xml = without_profile(&xml.map_err(refused)?);
         let (tell, told) = mpsc::channel();
-        let (domain, uri) = (&domain, uri.as_str());
+        let domain = &domain;
         let moved = thread::scope(|scope| {
-            let there = MigrateParameters { dest_xml, ..MigrateParameters::default() };
-            scope.spawn(move || tell.send(domain.migrate_to_uri3(Some(uri), there, flags)));
+            scope.spawn(move || tell.send(migrate(domain, to)));
             follow(domain, &told, end, &mut progress)
         });
         match moved {
-            Some(Ok(())) => Ok(()),
-            Some(Err(_)) if self.look(&to.vm).ok() == Some(Seen::Away) => Err(MoveError::Ended),
-            Some(Err(_)) if Instant::now() >= end => {
+            Some(Ok(Outcome::Moved)) => Ok(()),
+            _ if self.look(&to.vm).ok() == Some(Seen::Away) => Err(MoveError::Ended),
+            _ if Instant::now() >= end => {
                 let why = format!(
                     "not done after {} s: its memory changes faster than it is copied",
                     limit(memory)
                 );
                 Err(MoveError::Refused(why))
             }
-            Some(Err(error)) => Err(self.judge(&error)),
-            None => Err(MoveError::Lost(Away("the thread that calls libvirt has ended".into()))),
+            Some(Ok(Outcome::Failed(why))) => Err(self.judge(why)),
+            Some(Err(error)) => Err(self.judge(error.message().to_owned())),
+            Some(Ok(Outcome::Interrupted(why))) => {
+                // If the migration has ended already, there is nothing to abort.
+                let _ = abort_job(domain);
+                Err(MoveError::Lost(Away(format!("the move was interrupted: {why}"))))
+            }
+            Some(Ok(Outcome::Direct)) | None => {
+                Err(MoveError::Lost(Away("the thread that calls libvirt has ended".into())))
+            }
         }
     }
 
     /// Distinguishes a migration that libvirt refused from a lost connection to libvirtd.
-    fn judge(&self, error: &Error) -> MoveError {
-        let why = error.message().to_owned();
+    fn judge(&self, why: String) -> MoveError {
         if self.connection().is_alive() == Ok(true) {
             MoveError::Refused(why)
         } else {
-            MoveError::Lost(Away(why))
+            MoveError::Lost(Away::of_libvirt(&why))
         }
     }
+}
+
+/// Migrates a VM of this node, by a coordinator if that is necessary.
+fn migrate(domain: &Domain, it: &Move) -> Result<Outcome, Error> {
+    match controller::migrate(it) {
+        Outcome::Direct => {
+            let flags = flags(domain)? | sys::VIR_MIGRATE_PEER2PEER;
+            domain.migrate_to_uri3(Some(&uri(it.to.as_str())), parameters(domain)?, flags)?;
+            Ok(Outcome::Moved)
+        }
+        outcome => Ok(outcome),
+    }
+}
+
+/// Migrates a VM between two nodes, as a client of both. If this program ends before, the VM stays where it is; only in the
+/// last moment it is left stranded ([`is_stranded`]).
+pub(crate) fn between(vm: &str, from: &str, to: &str) -> anyhow::Result<()> {
+    turn_events().map_err(anyhow::Error::msg)?;
+    let open = |node| {
+        let connect = Connect::open(Some(&uri(node)))?;
+        connect.set_keep_alive(KEEP_ALIVE.0, KEEP_ALIVE.1).map(|_| connect)
+    };
+    let migrate = || {
+        let (old, new) = (open(from)?, open(to)?);
+        let domain = Domain::lookup_by_uuid_string(&old, vm)?;
+        domain.migrate3(&new, parameters(&domain)?, flags(&domain)?).map(drop)
+    };
+    migrate().map_err(|error: Error| anyhow::Error::msg(error.message().to_owned()))
+}
+
+fn uri(node: &str) -> String {
+    format!("qemu+tls://{node}/system?pkipath={SECRETS}")
+}
+
+fn parameters(domain: &Domain) -> Result<MigrateParameters, Error> {
+    let xml = domain.get_xml_desc(sys::VIR_DOMAIN_XML_MIGRATABLE | sys::VIR_DOMAIN_XML_SECURE)?;
+    Ok(MigrateParameters { dest_xml: without_profile(&xml), ..MigrateParameters::default() })
 }
 
 /// Waits for the end of a migration. At the time limit it aborts the migration, which leaves the VM on this node.
 fn follow(
     domain: &Domain,
-    told: &Receiver<Result<(), Error>>,
+    told: &Receiver<Result<Outcome, Error>>,
     end: Instant,
     progress: &mut impl FnMut(u64),
-) -> Option<Result<(), Error>> {
+) -> Option<Result<Outcome, Error>> {
     loop {
         match told.recv_timeout(LOOK) {
             Ok(result) => return Some(result),
@@ -175,13 +228,10 @@ fn follow(
 }
 
 /// The migration flags. A persistent VM becomes persistent on the other node, and its definition is removed here.
-fn flags(persistent: bool) -> u32 {
-    let always = sys::VIR_MIGRATE_LIVE
-        | sys::VIR_MIGRATE_PEER2PEER
-        | sys::VIR_MIGRATE_TLS
-        | sys::VIR_MIGRATE_ABORT_ON_ERROR;
+fn flags(domain: &Domain) -> Result<u32, Error> {
+    let always = sys::VIR_MIGRATE_LIVE | sys::VIR_MIGRATE_TLS | sys::VIR_MIGRATE_ABORT_ON_ERROR;
     let lasting = sys::VIR_MIGRATE_PERSIST_DEST | sys::VIR_MIGRATE_UNDEFINE_SOURCE;
-    if persistent { always | lasting } else { always }
+    Ok(if domain.is_persistent()? { always | lasting } else { always })
 }
 
 fn seen(domain: &Domain) -> Result<Seen, Error> {
@@ -189,7 +239,9 @@ fn seen(domain: &Domain) -> Result<Seen, Error> {
         return Ok(Seen::Away);
     }
     let job = domain.get_job_info()?.r#type.cast_unsigned();
-    Ok(if job == sys::VIR_DOMAIN_JOB_NONE { Seen::Here } else { Seen::Busy })
+    // The agent ends a stranded VM that it has started.
+    let ends = is_stranded(domain) && definition::start(&domain.get_xml_desc(0)?).is_some();
+    Ok(if job == sys::VIR_DOMAIN_JOB_NONE && !ends { Seen::Here } else { Seen::Busy })
 }
 
 /// The progress of the job that libvirt runs on a VM.
@@ -206,12 +258,18 @@ fn gone(error: &Error) -> bool {
 
 impl From<Error> for Away {
     fn from(error: Error) -> Self {
-        Self(error.message().to_owned())
+        Self::of_libvirt(error.message())
+    }
+}
+
+impl Away {
+    fn of_libvirt(why: &str) -> Self {
+        Self(format!("libvirt does not answer: {why}"))
     }
 }
 
 impl std::fmt::Display for Away {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "libvirt does not answer: {}", self.0)
+        f.write_str(&self.0)
     }
 }

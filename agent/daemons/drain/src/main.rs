@@ -4,22 +4,42 @@
 //!
 //! It is a separate program without network access, because access to libvirt means full control of a node.
 //! `trilith-controller`, which communicates over the network, can only name VMs of this node and nodes of this cluster, and
-//! has no access to this node's libvirt socket. (With the node's certificate it could connect to libvirt on the other
-//! nodes.)
+//! has no access to this node's libvirt socket.
+//!
+//! Two other parts of a migration are commands of this program:
+//!
+//! - `between UUID FROM TO` migrates a VM of another node. The controller of a coordinator runs it.
+//! - `admit` checks the definition of an arriving VM, which is on standard input. libvirt's hook runs it.
 
+mod controller; // asks the controller for a migration by a coordinator
 mod hypervisor; // live migration of VMs by libvirt
 mod run; // main loop: look up the VMs, migrate the next one
 mod tell; // reports the progress
 
+use std::io::{read_to_string, stdin};
 use std::process::ExitCode;
 
+use anyhow::{Result, anyhow, bail};
+use trilith_core::node::vms::arrival::objection;
+
 fn main() -> ExitCode {
-    match run::run() {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let done = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        [] => run::run(),
+        ["between", vm, from, to] => hypervisor::between(vm, from, to),
+        ["admit"] => admit(),
+        _ => Err(anyhow!("usage: trilith-drain [between UUID FROM TO | admit]")),
+    };
+    match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            // The unit's standard error is the journal.
-            eprintln!("trilith-drain: {error:#}");
+            eprintln!("{error:#}");
             ExitCode::FAILURE
         }
     }
+}
+
+fn admit() -> Result<()> {
+    let Some(part) = objection(&read_to_string(stdin())?)? else { return Ok(()) };
+    bail!("the new node refuses a VM with access to its files or devices; remove this part: {part}")
 }

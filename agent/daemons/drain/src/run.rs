@@ -116,7 +116,7 @@ fn go(
             Ok(told.and_then(|()| teller.failed(request, it, &why)).map(|()| Pace::Calm))
         }
         Err(MoveError::Ended) => {
-            eprintln!("{} stopped before it was moved to {}", it.name, it.to);
+            eprintln!("{} no longer runs here; it was moving to {}", it.name, it.to);
             Ok(told.map(|()| Pace::AtOnce))
         }
         Err(MoveError::Lost(away)) => Err(away),

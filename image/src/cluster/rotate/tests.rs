@@ -117,19 +117,29 @@ fn changed(before: &ClusterSecrets, after: &ClusterSecrets) -> Vec<String> {
 }
 
 /// In a cluster of an older release, live migration works between all nodes at each step. In the end libvirt no longer
-/// accepts the general certificates.
+/// accepts the general certificates, nor any of a hypervisor.
 #[test]
-fn libvirt_gets_separate_certificates_in_two_steps() {
+fn libvirt_gets_separate_certificates_in_three_steps() {
     let (config, mut secrets, now) = start();
+    let accepted = |secrets: &ClusterSecrets| {
+        let own = bundle(&config, secrets).secrets;
+        (own.libvirt_use(), own.libvirt_is_for_coordinators())
+    };
+    let last = (LibvirtUse::Own, true);
+    assert_eq!(accepted(&secrets), last, "a new cluster");
     secrets.named.clear();
     make::complete(&mut secrets, &config, now).unwrap();
-    let mut uses = vec![bundle(&config, &secrets).secrets.libvirt_use()];
-    for step in ["step 1 of 2", "step 2 of 2", "replaced"] {
+    let mut uses = vec![accepted(&secrets)];
+    for step in ["step 1 of 3", "step 2 of 3", "step 3 of 3", "replaced"] {
         let said = rotate(&mut secrets, &config, &Kind::Libvirt, now).unwrap();
         assert!(said.starts_with(step), "{said}");
-        uses.push(bundle(&config, &secrets).secrets.libvirt_use());
+        uses.push(accepted(&secrets));
     }
-    assert_eq!(uses, [LibvirtUse::General, LibvirtUse::Both, LibvirtUse::Own, LibvirtUse::Own]);
+    assert_eq!(
+        uses[..3],
+        [LibvirtUse::General, LibvirtUse::Both, LibvirtUse::Own].map(|it| (it, false))
+    );
+    assert_eq!(uses[3..], [last, last]);
 }
 
 #[test]

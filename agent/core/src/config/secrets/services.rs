@@ -19,6 +19,9 @@ pub enum Entry {
     Libvirt,
     /// The certificates that libvirtd accepts ([`LibvirtUse`]).
     LibvirtUse,
+    /// Exists if libvirtd accepts only coordinators. It is no value of [`LibvirtUse`], because older releases would take an
+    /// unknown one for the first.
+    LibvirtClients,
     /// The previous password of the agents' account in ZooKeeper. Records that were created with it may still exist.
     FormerAgent,
     /// The certificate and key of the node's API for VMs.
@@ -55,8 +58,8 @@ pub enum LibvirtUse {
 
 impl Entry {
     /// The entries that are no secrets. Their values may appear in any text.
-    pub const SETTINGS: [Self; 4] =
-        [Self::LibvirtUse, Self::Operators, Self::Edition, Self::Addresses];
+    pub const SETTINGS: [Self; 5] =
+        [Self::LibvirtUse, Self::LibvirtClients, Self::Operators, Self::Edition, Self::Addresses];
 
     /// The name of the entry in a bundle.
     pub fn name(self) -> SecretName {
@@ -75,6 +78,7 @@ impl fmt::Display for Entry {
             Self::Patroni => "patroni",
             Self::Libvirt => "libvirt",
             Self::LibvirtUse => "libvirt-use",
+            Self::LibvirtClients => "libvirt-clients",
             Self::FormerAgent => "zookeeper-agent-former",
             Self::Api => "api",
             Self::RecordsWriter => "zookeeper-records",
@@ -104,6 +108,9 @@ impl LibvirtUse {
         known.unwrap_or_default()
     }
 }
+
+/// The value of [`Entry::LibvirtClients`].
+pub const COORDINATORS: &str = "coordinators";
 
 /// The beginning of a certificate in PEM.
 const CERTIFICATE: &str = "-----BEGIN CERTIFICATE-----";
@@ -145,6 +152,11 @@ impl NodeSecrets {
         // Without a certificate for libvirtd, the node has only its general one.
         let own = self.further(Entry::Libvirt).and(word);
         own.map(LibvirtUse::parse).unwrap_or_default()
+    }
+
+    /// Whether libvirtd accepts only coordinators, which then migrate the VMs of the other nodes.
+    pub fn libvirt_is_for_coordinators(&self) -> bool {
+        self.libvirt_use() == LibvirtUse::Own && self.further(Entry::LibvirtClients).is_some()
     }
 }
 

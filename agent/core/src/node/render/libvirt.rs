@@ -1,18 +1,19 @@
 //! Renders the configuration of libvirt's monolithic daemon, as packaged in Debian 13, and of QEMU.
 //!
-//! Other nodes connect only over TLS, with the certificate of their libvirtd, whose subject must be on a list. VMs move
+//! Coordinators connect only over TLS, with the certificate of their libvirtd, whose subject must be on a list. VMs move
 //! between nodes over QEMU's own TLS connections, where each side checks the other.
 
 use std::fmt::Write as _;
 
 use super::tls::{self, Names};
 use super::{Facts, HEADER, ports};
-use crate::config::cluster_file::NetworkName;
+use crate::config::cluster_file::{NetworkName, Role};
 use crate::config::secrets::services::{Entry, LibvirtUse, libvirt_subject};
 use crate::node::services::owned::libvirt::{
     CONFIG, QEMU_CONFIG, QEMU_SECRETS, SECRETS, SLICE, UNIT,
 };
 use crate::node::services::{Desired, DesiredUnit, File, Owner};
+use crate::node::vms::arrival;
 
 /// libvirt on every node. A restart does not affect VMs; QEMU reads its certificates for each connection.
 pub fn desired(facts: Facts<'_>) -> Desired {
@@ -38,6 +39,9 @@ pub fn desired(facts: Facts<'_>) -> Desired {
     desired.add(tls::apart(general, QEMU_SECRETS, &qemu_user, &of_qemu));
     desired.files.insert(CONFIG.into(), File::new(config(facts)));
     desired.files.insert(QEMU_CONFIG.into(), File::new(qemu(facts)));
+    if facts.secrets.libvirt_is_for_coordinators() {
+        desired.files.insert(arrival::SWITCH.into(), File::new(HEADER.to_owned()));
+    }
     let unit = DesiredUnit::default()
         .restarts_on(CONFIG)
         .restarts_on(QEMU_CONFIG)
@@ -91,10 +95,13 @@ keepalive_count = 5
 ///
 /// Only root can read the key of libvirtd's own certificate. The key of the general certificate is also readable by the
 /// users of QEMU, Postgres, ZooKeeper and rsyslog, so that certificate is listed only while some nodes may have no
-/// other one ([`LibvirtUse`]).
+/// other one ([`LibvirtUse`]). Nodes that are no coordinators are listed only while some may run a release that migrates its
+/// VMs without a coordinator.
 fn admitted(facts: Facts<'_>) -> Vec<String> {
     let general = facts.secrets.libvirt_use() != LibvirtUse::Own;
-    let subjects = facts.config.nodes.values().flat_map(|node| {
+    let all = !facts.secrets.libvirt_is_for_coordinators();
+    let nodes = facts.config.nodes.values().filter(|node| all || node.role == Role::Coordinator);
+    let subjects = nodes.flat_map(|node| {
         let own = tls::subject(&libvirt_subject(&facts.full_name(node)));
         [Some(own), general.then(|| facts.certificate_subject(node))]
     });

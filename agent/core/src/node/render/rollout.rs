@@ -46,6 +46,7 @@ fn settings(facts: Facts<'_>) -> Settings {
         password: facts.secrets.zookeeper.agent.reveal().to_owned(),
         former: facts.secrets.further(Entry::FormerAgent).map(|it| it.reveal().to_owned()),
         records: Accounts::of(facts),
+        relays: facts.secrets.libvirt_is_for_coordinators() && !facts.coordinates(),
         patroni: own.map(|address| (address, PORT).into()),
         commits: Commits { synchronous: patroni.synchronous, max_lag: patroni.max_lag.bytes() },
         window: update.and_then(|update| update.window.clone()),

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use super::{Facts, services};
 use crate::config::cluster_file::{self, Config, Node, Role};
 use crate::config::secrets::certificate::Certificate;
-use crate::config::secrets::services::{Entry, LibvirtUse, join};
+use crate::config::secrets::services::{COORDINATORS, Entry, LibvirtUse, join};
 use crate::config::secrets::{Ceph, Identity, NodeSecrets, Postgres, Secret, ZooKeeper, sample};
 use crate::node::services::owned::{self, libvirt};
 use crate::node::services::{Desired, Owner};
@@ -45,6 +45,7 @@ fn secrets(config: &Config, node: &Node) -> NodeSecrets {
     let mut services = vec![
         (Entry::Libvirt.name(), certificate("libvirt")),
         (Entry::LibvirtUse.name(), Secret::from(LibvirtUse::Own.word().to_owned())),
+        (Entry::LibvirtClients.name(), Secret::from(COORDINATORS.to_owned())),
         (Entry::Api.name(), certificate("api")),
         (Entry::RecordsReader.name(), secret(Entry::RecordsReader)),
     ];
@@ -172,6 +173,10 @@ fn no_other_service_can_read_a_key_that_gives_access_to_libvirt() {
             let admitted = desired.files[libvirt::CONFIG].content.clone();
             let own = Certificate::read(&desired.files[CLIENT].content).unwrap().names.common;
             assert!(own.starts_with("libvirt.") && admitted.contains(&format!("\"CN={own}\"")));
+            secrets.named.insert(Entry::LibvirtClients.name(), COORDINATORS.to_owned().into());
+            let fewer = &render(&secrets).files[libvirt::CONFIG].content;
+            let coordinates = config.coordinator_nodes().any(|node| node.id == id);
+            assert_eq!(fewer.contains(&format!("\"CN={own}\"")), coordinates, "{name} {id}");
             let readable = readable(&desired);
             assert!(!readable.is_empty());
             for (subject, path) in readable {

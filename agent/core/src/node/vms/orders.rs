@@ -5,7 +5,7 @@
 //! begins ([`Starts`]). A VM without an order is left alone as long as it runs, because a rollout moves VMs without
 //! orders.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
 
@@ -92,6 +92,8 @@ pub struct Observed {
     pub kvm: bool,
     /// The hardware of the VMs that run and can be changed now. A VM cannot be changed while it moves.
     pub hardware: BTreeMap<VmId, Hardware>,
+    /// The VMs whose memory was copied to another node by a migration that was then interrupted. They are paused.
+    pub stranded: BTreeSet<VmId>,
     /// The recent requests to guest agents.
     pub recent: BTreeMap<VmId, Recent>,
     /// Whether the interface of the upstream network exists, and does not have the name [`SHARED_LINK`].
@@ -107,6 +109,9 @@ pub enum Step {
     Note(VmId, Seen),
     /// Remove a VM that has ended from libvirt.
     Forget(VmId),
+    /// End a stranded VM as if it had moved. It must not continue here, because it may have run on the other node. If it
+    /// does not run there, the controller starts it again.
+    Abandon(VmId),
     /// Note the start, then define and start the VM.
     Start {
         /// Its ID.
@@ -141,6 +146,7 @@ impl Subject for Vms {
         let mut steps: Vec<Step> =
             arrived.map(|(vm, seen)| Step::Note(vm.clone(), left(seen.start))).collect();
         steps.extend(desired.shared().filter(|_| observed.unnamed).map(Step::NameLink));
+        steps.extend(observed.stranded.iter().cloned().map(Step::Abandon));
         steps.extend(domains.iter().filter_map(|(vm, seen)| change(vm, seen, desired, observed)));
         let Some(Orders { vms: orders, hidden, boot: _ }) = observed.orders() else {
             return Plan { steps, ..Plan::default() };
@@ -258,6 +264,7 @@ impl fmt::Display for Step {
             Self::Start { vm, name, start, definition: _ } => {
                 write!(f, "start VM {name} ({vm}), start {start}")
             }
+            Self::Abandon(vm) => write!(f, "end VM {vm}, whose move was interrupted at its end"),
             Self::Shutdown(vm) => write!(f, "ask VM {vm} to shut down"),
             Self::NameLink(address) => write!(f, "name the link with {address} {SHARED_LINK}"),
             Self::Change(vm, action, done) => {

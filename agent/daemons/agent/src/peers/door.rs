@@ -20,6 +20,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tracing::{info, warn};
 use trilith_core::config::operators::Operator;
+use trilith_core::types::names::NodeId;
 use trilith_http::listen::{AGAIN, HANDSHAKE, HANDSHAKES, Handshakes, IDLE, bind};
 
 use super::tls;
@@ -36,7 +37,7 @@ pub(super) type Refusal = &'static str;
 #[derive(Debug, Clone)]
 pub(crate) enum Client {
     /// Another node.
-    Node,
+    Node(NodeId),
     /// An operator.
     Operator(Operator),
 }

@@ -67,7 +67,7 @@ pub(super) fn door(
         if let Some(nudge) = nudges.get(&node) {
             nudge.notify_one();
         }
-        Ok(Client::Node)
+        Ok(Client::Node(node))
     });
     Rc::new(TlsListener {
         name: "peers",

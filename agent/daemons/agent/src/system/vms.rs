@@ -101,6 +101,7 @@ impl OrderedVms {
         let orders: Option<Orders> = read(ORDERS)?;
         let starts: Starts = read(STARTS)?.unwrap_or_default();
         let found = self.domains().await?;
+        let stranded = found.as_ref().map(|found| found.stranded.clone()).unwrap_or_default();
         let (domains, hardware) = found.map(|found| (found.states, found.hardware)).unzip();
         let has_orders = orders.as_ref().is_some_and(|orders| !orders.vms.is_empty());
         let kvm = has_orders && self.prober.look().await == Kvm::Works;
@@ -124,6 +125,7 @@ impl OrderedVms {
             asked: asked.collect(),
             kvm,
             hardware: hardware.unwrap_or_default(),
+            stranded,
             recent: self.recent.iter().map(|(vm, (recent, _))| (vm.clone(), *recent)).collect(),
             unnamed: desired.shared().map_or(Ok(false), link::is_unnamed)?,
         })
@@ -172,6 +174,7 @@ impl OrderedVms {
                 self.start(vm, *start, definition.clone()).await
             }
             Step::Forget(vm) => self.change(vm, |domain| domain.undefine_flags(EVERYTHING)).await,
+            Step::Abandon(vm) => self.change(vm, abandon).await,
             Step::Shutdown(vm) => {
                 self.asked.insert(vm.clone(), Instant::now());
                 self.change(vm, |domain| domain.shutdown().map(drop)).await
@@ -225,6 +228,17 @@ impl OrderedVms {
         };
         Ok(self.worker.call(call).await?)
     }
+}
+
+/// Ends a stranded VM. Its definition goes first, so that it disappears like a VM that has moved.
+fn abandon(domain: &Domain) -> Result<(), Error> {
+    if !trilith_libvirt::is_stranded(domain) {
+        return Ok(());
+    }
+    if domain.is_persistent()? {
+        domain.undefine_flags(EVERYTHING)?;
+    }
+    domain.destroy()
 }
 
 fn has_ended(error: &Error) -> bool {

@@ -42,6 +42,9 @@ pub struct Settings {
     /// The accounts for the records of VMs; `None`: the node's bundle is from an older release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub records: Option<Accounts>,
+    /// Whether this node needs a coordinator to migrate its VMs.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub relays: bool,
     /// Patroni's REST API on this node; `None` on a node without Patroni.
     pub patroni: Option<SocketAddr>,
     /// Patroni's replication settings.
@@ -101,6 +104,7 @@ impl fmt::Debug for Settings {
             password: _, /* a secret */
             former: _,   /* as well */
             records,
+            relays,
             patroni,
             commits,
             window,
@@ -108,7 +112,7 @@ impl fmt::Debug for Settings {
         } = self;
         let mut all = f.debug_struct("Settings");
         all.field("node", node).field("nodes", nodes).field("keepers", keepers);
-        all.field("records", records);
+        all.field("records", records).field("relays", relays);
         all.field("patroni", patroni).field("commits", commits);
         all.field("window", window).field("fetch", fetch).finish_non_exhaustive()
     }

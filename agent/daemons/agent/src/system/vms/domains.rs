@@ -1,11 +1,12 @@
 //! The VMs in libvirt that were started by an order, on this node or on the one from which they have moved.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use trilith_core::node::vms::definition;
 use trilith_core::node::vms::live::{self, Hardware};
 use trilith_core::types::names::VmId;
 use trilith_core::types::vms::{Ended, RunState, Seen};
+use trilith_libvirt::is_stranded;
 use virt::connect::Connect;
 use virt::domain::Domain;
 use virt::error::{Error, ErrorNumber};
@@ -18,6 +19,8 @@ pub(super) struct Domains {
     pub(super) states: BTreeMap<VmId, Seen>,
     /// The hardware of those that run and do not move.
     pub(super) hardware: BTreeMap<VmId, Hardware>,
+    /// Those whose migration was interrupted at its end.
+    pub(super) stranded: BTreeSet<VmId>,
     /// Whether one of them moves. There is no event if that fails.
     pub(super) moves: bool,
 }
@@ -55,6 +58,11 @@ fn read(domain: &Domain, found: &mut Domains) -> Result<(), Error> {
         } else if seen.state == RunState::Running {
             found.hardware.insert(vm.clone(), Hardware { paused, ..hardware });
         }
+    }
+    if (state, reason.cast_unsigned()) == (sys::VIR_DOMAIN_PAUSED, sys::VIR_DOMAIN_PAUSED_MIGRATION)
+    {
+        found.moves = true;
+        found.stranded.extend(is_stranded(domain).then(|| vm.clone()));
     }
     found.states.insert(vm, seen);
     Ok(())

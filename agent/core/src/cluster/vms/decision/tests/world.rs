@@ -233,7 +233,7 @@ impl World {
         match step {
             AgentStep::Note(vm, seen) => _ = node.starts.insert(vm, seen),
             AgentStep::NameLink(_) | AgentStep::Change(..) => panic!("no order requests this"),
-            AgentStep::Forget(vm) => _ = node.domains.remove(&vm),
+            AgentStep::Forget(vm) | AgentStep::Abandon(vm) => _ = node.domains.remove(&vm),
             AgentStep::Start { vm, start, .. } => {
                 node.starts.insert(vm.clone(), left(start));
                 if refuses {

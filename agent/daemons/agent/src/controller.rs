@@ -1,5 +1,5 @@
-//! Forwards operators' rollout requests to the controller on this node (`agent/daemons/controller`). Changes need a
-//! certificate with the right to upgrade.
+//! Forwards requests to the controller on this node (`agent/daemons/controller`): those of operators about the rollout, and
+//! those of other nodes to migrate their VMs. Changes of the rollout need a certificate with the right to upgrade.
 
 use std::path::Path;
 use std::time::Duration;
@@ -8,10 +8,11 @@ use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{Request, StatusCode};
 use axum::response::{IntoResponse as _, Response};
-use axum::routing::get;
+use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
 use tokio::net::UnixStream;
 use tokio::time::timeout;
+use trilith_core::cluster::drain::relay;
 use trilith_core::cluster::rollout::command::{Command, OperatorCommand};
 use trilith_core::config::operators::Right;
 use trilith_core::node::render::rollout::settings::{PATH, SOCKET};
@@ -22,15 +23,27 @@ use crate::peers::Client;
 /// Timeout of the controller's answer: it queries Ceph, which may take 20 s.
 const LIMIT: Duration = Duration::from_secs(50);
 
-/// The routes, served to operators only.
-pub(crate) fn routes() -> Router {
-    Router::new().route(PATH, get(|| pass_on(Request::get(PATH), String::new())).post(say))
+/// The routes for operators.
+pub(crate) fn for_operators() -> Router {
+    Router::new().route(PATH, get(|| pass_on(Request::get(PATH), String::new(), LIMIT)).post(say))
+}
+
+/// The routes for the other nodes.
+pub(crate) fn for_nodes() -> Router {
+    Router::new().route(relay::PATH, post(migrate))
+}
+
+/// A node can have only its own VMs migrated. The time limit is that of the node.
+async fn migrate(Extension(client): Extension<Client>, body: String) -> Response {
+    let Client::Node(from) = client else { return StatusCode::FORBIDDEN.into_response() };
+    let request = Request::post(format!("{}/{from}", relay::FROM));
+    pass_on(request.header(CONTENT_TYPE, "application/json"), body, Duration::MAX).await
 }
 
 async fn say(Extension(guest): Extension<Client>, Json(command): Json<Command>) -> Response {
     let operator = match guest {
         Client::Operator(operator) if operator.right == Right::Upgrade => operator,
-        Client::Operator(_) | Client::Node => {
+        Client::Operator(_) | Client::Node(_) => {
             let reason = "this certificate is read-only: create an admin certificate with \
                           `trilith cluster operator --admin`";
             return (StatusCode::FORBIDDEN, reason).into_response();
@@ -39,21 +52,20 @@ async fn say(Extension(guest): Extension<Client>, Json(command): Json<Command>) 
     // Serializing plain values cannot fail.
     let body =
         serde_json::to_string(&OperatorCommand { command, who: operator.name }).unwrap_or_default();
-    pass_on(Request::post(PATH).header(CONTENT_TYPE, "application/json"), body).await
+    pass_on(Request::post(PATH).header(CONTENT_TYPE, "application/json"), body, LIMIT).await
 }
 
 /// Forwards a request and returns the controller's answer unchanged.
-async fn pass_on(request: axum::http::request::Builder, body: String) -> Response {
-    let away = |why: String| {
-        (StatusCode::SERVICE_UNAVAILABLE, format!("the rollout controller failed: {why}"))
-    };
+async fn pass_on(request: axum::http::request::Builder, body: String, limit: Duration) -> Response {
+    let away =
+        |why: String| (StatusCode::SERVICE_UNAVAILABLE, format!("the controller failed: {why}"));
     let Ok(request) = request.header("host", "trilith").body(Body::from(body)) else {
         return away("the request is malformed".into()).into_response();
     };
-    match timeout(LIMIT, talk(request)).await {
+    match timeout(limit, talk(request)).await {
         Ok(Ok((code, text))) => (code, [(CONTENT_TYPE, "application/json")], text).into_response(),
         Ok(Err(why)) => away(why).into_response(),
-        Err(_) => away(format!("no answer within {} s", LIMIT.as_secs())).into_response(),
+        Err(_) => away(format!("no answer within {} s", limit.as_secs())).into_response(),
     }
 }
 

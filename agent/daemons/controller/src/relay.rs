@@ -1,0 +1,112 @@
+//! Live migration by a coordinator ([`trilith_core::cluster::drain::relay`]): the requests of this node to coordinators, and
+//! on a coordinator the migrations for other nodes.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::http::Request;
+use axum::routing::post;
+use axum::{Json, Router};
+use socket2::{SockRef, TcpKeepalive};
+use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+use tracing::info;
+use trilith_core::cluster::drain::relay::{FROM, Migration, Outcome, PATH, coordinators};
+use trilith_core::node::peers::PORT;
+use trilith_core::node::render::rollout::settings::Settings;
+use trilith_core::types::names::{NodeId, NodeName};
+use trilith_http::HttpError;
+
+use crate::program::program;
+use crate::tls;
+
+/// The program that is a client of libvirt on both nodes.
+const PROGRAM: &str = "/usr/lib/trilith/trilith-drain";
+/// The time after which a coordinator counts as failed, if its kernel does not answer. It is short, because the migration
+/// must be aborted before all memory is copied.
+const SILENCE: Duration = Duration::from_secs(3);
+
+/// The migrations that may run at the same time on a coordinator. Each has a process.
+static RUNNING: Semaphore = Semaphore::const_new(4);
+
+/// The routes on the controller's socket.
+pub(crate) fn routes(settings: Settings) -> Router {
+    let routes = Router::new().route(PATH, post(request));
+    routes.route(&format!("{FROM}/{{node}}"), post(migrate)).with_state(Arc::new(settings))
+}
+
+/// Has a VM of this node migrated by the first coordinator that answers.
+async fn request(
+    State(settings): State<Arc<Settings>>,
+    Json(it): Json<Migration>,
+) -> Json<Outcome> {
+    let mut outcome = Outcome::Direct;
+    for name in coordinators(&settings, &it.to) {
+        outcome = match ask(format!("{name}.{}", settings.domain), &it).await {
+            Ok(outcome) => return Json(outcome),
+            Err(error @ (HttpError::Connect(_) | HttpError::Refused { .. })) => {
+                Outcome::Failed(format!("no coordinator has moved it; {name}: {error}"))
+            }
+            Err(error) => return Json(Outcome::Interrupted(format!("{name}: {error}"))),
+        };
+    }
+    Json(outcome)
+}
+
+/// Sends the request to the agent of a coordinator, and waits for the end of the migration.
+async fn ask(host: String, migration: &Migration) -> Result<Outcome, HttpError> {
+    let connect = async {
+        let stream = TcpStream::connect((host.as_str(), PORT)).await?;
+        let second = Duration::from_secs(1);
+        let socket = SockRef::from(&stream);
+        socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(second).with_interval(second))?;
+        socket.set_tcp_user_timeout(Some(SILENCE))?;
+        tls::connect(host.clone().try_into().map_err(io::Error::other)?, stream).await
+    };
+    let stream = timeout(SILENCE, connect).await.map_err(io::Error::from)??;
+    let body = serde_json::to_string(migration).map_err(io::Error::from)?;
+    let request = Request::post(PATH).header("host", "trilith").body(Body::from(body));
+    let answer = trilith_http::ask(stream, request.unwrap_or_default(), Duration::MAX).await?;
+    let unknown =
+        |error| Outcome::Interrupted(format!("cannot parse the answer of {host}: {error}"));
+    Ok(serde_json::from_slice(&answer).unwrap_or_else(unknown))
+}
+
+/// Migrates a VM of another node. Once the migration has begun, it continues without the request.
+async fn migrate(
+    State(settings): State<Arc<Settings>>,
+    Path(from): Path<NodeId>,
+    Json(migration): Json<Migration>,
+) -> Json<Outcome> {
+    let is_known = settings.nodes.values().any(|node| node.name == migration.to);
+    let Some(from) = settings.nodes.get(&from).filter(|_| is_known).map(|it| it.name.clone())
+    else {
+        return Json(Outcome::Failed(
+            "the coordinator's cluster file lacks one of the nodes".into(),
+        ));
+    };
+    let permit = RUNNING.acquire().await;
+    let task = tokio::spawn(async move {
+        let outcome = run(&from, &migration).await;
+        drop(permit);
+        outcome
+    });
+    Json(task.await.unwrap_or_else(|error| Outcome::Interrupted(error.to_string())))
+}
+
+async fn run(from: &NodeName, Migration { vm, to }: &Migration) -> Outcome {
+    info!("moving VM {vm} from {from} to {to}");
+    let arguments = ["between", vm.as_str(), from.as_str(), to.as_str()];
+    match program(PROGRAM).args(arguments).output().await {
+        Ok(output) if output.status.success() => Outcome::Moved,
+        Ok(output) if output.status.code().is_some() => {
+            Outcome::Failed(String::from_utf8_lossy(&output.stderr).trim().to_owned())
+        }
+        Ok(output) => Outcome::Interrupted(format!("{PROGRAM} has ended: {}", output.status)),
+        Err(error) => Outcome::Failed(format!("cannot start {PROGRAM}: {error}")),
+    }
+}

@@ -1,0 +1,52 @@
+//! Tests moves from a node that is no coordinator: a coordinator is the client of libvirt on both nodes.
+
+use anyhow::{Result, ensure};
+use trilith_core::cluster::vms::api::ViewState;
+use trilith_tests::lab::Lab;
+use trilith_tests::quorums::PATIENCE;
+
+use super::{LIKE, SOON, process, refused, trilith, vm};
+
+/// Finds the client on the coordinator. Without the brackets, the pattern would also match the shell.
+const CLIENT: &str = "--full '[t]rilith-drain between'";
+
+pub(super) fn a_move_is_safe_from_its_client_and_its_source(lab: &Lab) -> Result<()> {
+    trilith(lab, &format!("vm create r1 {LIKE} --on n3 --on n4"))?;
+    trilith(lab, "vm move r1 --to n4")?;
+    a_vm_with_access_to_the_node_is_refused(lab)?;
+    a_vm_that_is_stranded_starts_again(lab)?;
+    trilith(lab, "vm delete --yes --purge r1").map(drop)
+}
+
+fn a_vm_with_access_to_the_node_is_refused(lab: &Lab) -> Result<()> {
+    let (old, before) = (lab.node("n4")?, process(lab, &vm(lab, "r1")?)?);
+    old.shell(
+        "truncate --size 1M /var/tmp/own; virsh attach-disk r1 /var/tmp/own vdz --mode readonly",
+    )?;
+    refused(lab, "vm move r1 --to n3", "remove this part: <source file='/var/tmp/own'/>")?;
+    ensure!(process(lab, &vm(lab, "r1")?)? == before, "it has not run on");
+    trilith(lab, "vm restart --now r1").map(drop)
+}
+
+/// The client fails after all memory is copied. libvirt then ends the VM on the new node, and keeps it paused on the old one.
+fn a_vm_that_is_stranded_starts_again(lab: &Lab) -> Result<()> {
+    let (old, new) = (lab.node("n4")?, lab.node("n3")?);
+    let before = process(lab, &vm(lab, "r1")?)?;
+    old.shell("virsh migrate-setspeed r1 1")?;
+    trilith(lab, "vm move r1 --to n3 --detach")?;
+    let copying = "until virsh domjobinfo r1 | grep --quiet 'Data processed'; do sleep 0.02; done";
+    // While QEMU is stopped, the copy cannot end.
+    old.shell(&format!("timeout 60 sh -c \"{copying}\" && kill -STOP {before}"))?;
+    new.shell(&format!("pkill -STOP {CLIENT}"))?;
+    old.shell(&format!("kill -CONT {before}"))?;
+    old.until("its memory is copied", SOON, || {
+        old.shell("virsh domjobinfo --completed --keep-completed r1 | grep Completed")
+    })?;
+    new.shell(&format!("pkill -KILL {CLIENT}"))?;
+    new.until("it runs again", PATIENCE, || {
+        let now = vm(lab, "r1")?;
+        ensure!(now.state == ViewState::Running && process(lab, &now)? != before, "{now:?}");
+        Ok(())
+    })?;
+    old.shell("journalctl --unit trilithd --grep 'whose move was interrupted'").map(drop)
+}
