@@ -1,7 +1,7 @@
 //! Checks the definition of a VM that arrives from another node.
 //!
-//! The old node supplies the definition, and libvirt does as root whatever it says. Without this check, an attacker on one
-//! node could take over each node that gets a VM from it. The check knows what is harmless, and refuses everything else.
+//! The old node supplies the definition, and libvirt applies it as root. Without this check, an attacker on one node could
+//! take over each node that gets a VM from it. The check knows what is harmless, and refuses everything else.
 
 use roxmltree::{Document, Node};
 
