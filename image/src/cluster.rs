@@ -33,6 +33,7 @@ use trilith_core::types::names::{NodeId, SecretName};
 
 use crate::exit::{self, Exit};
 use crate::output::write_private;
+use crate::remote::availability;
 use store::ClusterSecrets;
 use vault::Vault;
 
@@ -42,7 +43,7 @@ pub(crate) use make::random;
 pub(crate) use store::KeyPair;
 pub(crate) use unlocked::Unlocked;
 
-/// Create a cluster, its secrets, node bundles and certificates.
+/// Create a cluster and its secrets, and control its high availability.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     Init(init::Options),
@@ -51,6 +52,8 @@ pub(crate) enum Command {
     Bundle(BundleOptions),
     Operator(operator::Options),
     Rotate(rotate::Options),
+    #[command(flatten)]
+    Availability(availability::Command),
 }
 
 /// Write the node bundle of one node.
@@ -87,6 +90,7 @@ pub(crate) fn run(command: Command) -> anyhow::Result<Exit> {
         Command::Bundle(options) => bundle(&options),
         Command::Operator(options) => operator::run(&options),
         Command::Rotate(options) => rotate::run(&options),
+        Command::Availability(command) => availability::run(&command),
     }
 }
 

@@ -3,6 +3,7 @@
 
 pub(crate) mod api; // the client of the API
 pub(crate) mod apply; // brings a changed cluster file to the nodes
+pub(crate) mod availability; // the primary, fenced nodes, and the hold
 pub(crate) mod discover; // finds servers that are not part of the cluster yet
 pub(crate) mod image; // images for VMs
 pub(crate) mod node; // inspects a node

@@ -213,7 +213,7 @@ fn a_missing_secret_is_reported_with_its_name() {
     assert_eq!(String::from_utf8(list.stdout).unwrap(), "bgp-core set\n");
 }
 
-/// The secrets file has the passwords of management controllers, and no node needs them yet.
+/// A cluster works without them; only its nodes cannot be switched off.
 #[test]
 fn a_bundle_needs_no_password_of_a_management_controller() {
     let secrets = Secrets::new("unsupported", "warnings/unsupported.yaml");

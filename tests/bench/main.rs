@@ -12,6 +12,7 @@ use clap::Parser;
 mod boot; // power-on to converged, compared with a bare Debian
 mod build; // full build, rebuild, sizes
 mod check; // the check of a cluster file with a thousand nodes
+mod failover; // times from a failure until addresses and VMs are back
 mod idle; // the resources of an idle agent
 mod install; // installation from a stick, compared with the disk's speed and a normal boot
 mod netboot; // network boot to converged, compared with a disk
@@ -66,6 +67,8 @@ enum Group {
     Rollout,
     /// Creation and moves of VMs, compared with libvirt alone; the API with a thousand VMs.
     Vms,
+    /// Handover and failure of the primary, and recovery of VMs, in a cluster in containers.
+    Failover,
     /// Sizes of the build results.
     Sizes,
 }
@@ -115,6 +118,9 @@ fn run(options: &Options) -> Result<()> {
     }
     if wanted(Group::Vms) {
         vms::figures(&mut table, options.rounds)?;
+    }
+    if wanted(Group::Failover) {
+        failover::figures(&mut table, options.rounds)?;
     }
     if wanted(Group::Thousand) {
         thousand::figures(&mut table)?;

@@ -83,11 +83,13 @@ fn disk(table: &mut Table, lab: &Lab, rounds: usize) -> Result<()> {
         (folder.path().join("script"), artifact::target().join("guests/debian-13.qcow2"));
     // The first round allocates the blocks.
     let write = format!(
-        "dd if=/dev/urandom of=/dev/disk/by-id/$(ls /dev/disk/by-id | grep _bench) bs=4k count={WRITES} oflag=direct"
+        "dd if=/dev/urandom of=/dev/disk/by-id/$(ls /dev/disk/by-id | grep --max-count=1 _bench) bs=4k count={WRITES} oflag=direct"
     );
     fs::write(
         &script,
-        format!("#!/bin/sh\nfor _ in $(seq 0 {rounds}); do {write}; done 2>/dev/ttyS0\npoweroff\n"),
+        format!(
+            "#!/bin/sh\nfor _ in $(seq 0 {rounds}); do {write}; done 2>/run/times\ncat /run/times >/dev/ttyS0\npoweroff\n"
+        ),
     )?;
     trilith(lab, &format!("image add debian {}", image.display()))?;
     let options = "--image debian --cpus 1 --memory 1GiB --network none --on n4 --stopped";
@@ -102,6 +104,11 @@ fn disk(table: &mut Table, lab: &Lab, rounds: usize) -> Result<()> {
     })?;
     let times = node
         .shell(r"sed -n 's/.*copied, \([0-9.]*\) s.*/\1/p' /var/log/libvirt/qemu/io.console.log")?;
+    ensure!(
+        times.lines().count() > rounds,
+        "{}",
+        node.shell("tail --lines=60 /var/log/libvirt/qemu/io.console.log")?
+    );
     let ours = times.lines().skip(1).map(|time| Ok(f64::from(WRITES) / time.parse::<f64>()?));
     let id = volume[0]["id"].as_str().context("the volume has no ID")?;
     let bench = format!(

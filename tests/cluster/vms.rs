@@ -12,7 +12,7 @@ use trilith_core::cluster::vms::api::{ViewState, VmView};
 use trilith_tests::api::{COUNTER as LIKE, add_image, cluster, trilith};
 use trilith_tests::counter;
 use trilith_tests::lab::{Container, Lab, Wait};
-use trilith_tests::quorums::{PATIENCE, all_formed};
+use trilith_tests::quorums::PATIENCE;
 
 use crate::say;
 
@@ -22,11 +22,13 @@ mod copies; // clones, templates and the trash
 mod cpus; // nodes with different CPUs
 mod debian; // a VM with a real OS (ci/guests)
 mod files; // exported disks, and an OVA
+mod ha; // floating addresses, fencing and recovery
 mod live; // changes of running VMs
 mod matrix; // each certificate, token and account against each service
 mod moves; // VMs that move while they run, and a drained node
 mod placement; // reserved memory, and a node without VMs
 mod pools; // erasure coding, and a full pool
+mod power; // the order of starts, and BMCs (ci/guests)
 mod relay; // moves by a coordinator
 mod rights; // roles, tokens, revoked operators
 mod schema; // random requests from the OpenAPI document (ci/guests)
@@ -49,7 +51,7 @@ fn vms_are_created_survive_failures_and_are_deleted() -> Result<()> {
     api::all_nodes_follow_the_records_after_zookeeper_has_restarted(&lab)?;
     a_killed_vm_comes_back_once(&lab)?;
     vms_outlive_the_programs_that_manage_them(&lab)?;
-    a_node_runs_its_vm_again_after_a_power_failure(&lab)?;
+    ha::addresses_and_vms_outlive_their_nodes(&lab)?;
     of_two_requests_with_a_common_name_one_succeeds(&lab)?;
     without_room_nothing_is_created(&lab)?;
     moves::vms_run_on_while_they_leave_a_drained_node(&lab)?;
@@ -213,24 +215,6 @@ fn vms_outlive_the_programs_that_manage_them(lab: &Lab) -> Result<()> {
     })?;
     ensure!(processes()? == before, "a VM has another process");
     Ok(())
-}
-
-fn a_node_runs_its_vm_again_after_a_power_failure(lab: &Lab) -> Result<()> {
-    let all = vms(lab)?;
-    let on = |vm: &&VmView| vm.node.as_ref().is_some_and(|node| node.as_str() == "n4");
-    let vm = all.iter().find(on).context("n4 has no VM")?;
-    let others: Vec<&VmView> = all.iter().filter(|other| other.id != vm.id).collect();
-    let processes = || others.iter().map(|vm| process(lab, vm)).collect::<Result<Vec<_>>>();
-    let before = processes()?;
-    lab.kill("n4")?;
-    let since = Instant::now();
-    lab.start("n4")?;
-    let node = lab.node("n4")?;
-    node.until("its VM runs again", PATIENCE, || process(lab, vm))?;
-    say("from power-on of a node until its VM runs", since);
-    node.until("its VM counts", SOON, || count(lab, vm.name.as_str()))?;
-    ensure!(processes()? == before, "a VM on another node was started again");
-    all_formed(lab)
 }
 
 fn of_two_requests_with_a_common_name_one_succeeds(lab: &Lab) -> Result<()> {

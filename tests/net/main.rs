@@ -6,5 +6,6 @@ mod firewall; // the firewall's answers to nodes and other hosts
 mod harness; // the network harness itself
 mod health_check; // the health check of a new release
 mod lease; // the DHCP lease of a server in its initrd
+mod leases; // the kernel ends the lease of VMs
 mod netboot; // network boot: addresses, image, bundle
 mod var; // a nearly full /var

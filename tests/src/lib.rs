@@ -5,10 +5,13 @@
 
 pub mod accel; // detects whether KVM works
 pub mod api; // a cluster for VMs, and its API
+pub mod bmc; // a simulated management controller
 pub mod build; // a small build
 pub mod cluster; // a cluster file under test, and its virtual cables
 pub mod console; // the serial console of a VM
 pub mod counter; // a disk whose boot sector counts on the serial console
+pub mod failover; // failures of nodes, and the recovery of their VMs
+pub mod floating; // watches a floating address
 pub mod installed; // inspects an installed disk from outside
 pub mod laid; // creates an installed disk without booting a VM
 pub mod loops; // loop devices

@@ -91,11 +91,16 @@ impl Cluster {
         let recipient = make_identity(&self.folder)?;
         run(self.trilith(&["secrets", "init"])?.args(options).arg("--recipient").arg(recipient))?;
         for name in all_named(&self.config) {
-            let mut set = self.trilith(&["secrets", "set"])?;
-            set.arg(name.as_str()).arg("--identity").arg(self.at(IDENTITY));
-            run(set.stdin(given(&format!("secret-of-{name}"))?))?;
+            run(self.set_secret(name.as_str())?.stdin(given(&format!("secret-of-{name}"))?))?;
         }
         Ok(())
+    }
+
+    /// `trilith cluster secrets set`, which reads the secret from its standard input.
+    pub fn set_secret(&self, name: &str) -> Result<Command> {
+        let mut set = self.trilith(&["secrets", "set"])?;
+        set.arg(name).arg("--identity").arg(self.at(IDENTITY));
+        Ok(set)
     }
 
     /// Runs `trilith cluster WORDS… CLUSTER_FILE`.

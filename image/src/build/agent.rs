@@ -15,7 +15,7 @@ use crate::progress::Progress;
 
 /// The agent's programs and their folders in the image. Only `trilithd` is in the `PATH`; the others are called by
 /// services.
-const PROGRAMS: [(&str, &str); 14] = [
+const PROGRAMS: [(&str, &str); 15] = [
     ("trilithd", "usr/bin"),
     ("trilith-rados", "usr/lib/trilith"),
     ("trilith-rbd", "usr/lib/trilith"),
@@ -29,11 +29,12 @@ const PROGRAMS: [(&str, &str); 14] = [
     ("trilith-drain", "usr/lib/trilith"),
     ("trilith-share", "usr/lib/trilith"),
     ("trilith-controller", "usr/lib/trilith"),
+    ("trilith-keeper", "usr/lib/trilith"),
     ("trilith-api", "usr/lib/trilith"),
 ];
 
 /// The crates that contain these programs.
-const CRATES: [&str; 13] = [
+const CRATES: [&str; 14] = [
     "trilith-agent",
     "trilith-api",
     "trilith-ceph",
@@ -43,6 +44,7 @@ const CRATES: [&str; 13] = [
     "trilith-health-check",
     "trilith-initrd",
     "trilith-installer",
+    "trilith-keeper",
     "trilith-netboot",
     "trilith-osd",
     "trilith-tpm",

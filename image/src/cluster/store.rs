@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use trilith_core::config::cluster_file::{Config, Node};
-use trilith_core::config::secrets::needs::Needs;
+use trilith_core::config::secrets::needs::{Needs, all_named};
 use trilith_core::config::secrets::{Ceph, Identity, NodeSecrets, Postgres, Secret, ZooKeeper};
 use trilith_core::types::names::{ClusterName, NodeId, SecretName};
 
@@ -102,7 +102,8 @@ impl ClusterSecrets {
         let NodeOwn { identity, ssh_host_key } = self.nodes.get(&node.id)?.clone();
         let Ceph { fsid, keys, libvirt_uuid } = &self.ceph;
         let keys = keys.iter().filter(|(entity, _)| needs.ceph.contains(*entity));
-        let named = self.named.iter().filter(|(name, _)| needs.named.contains(*name));
+        let all = all_named(config);
+        let named = self.named.iter().filter(|(name, _)| needs.coordinator && all.contains(*name));
         let named = named.map(|(name, secret)| (name.clone(), secret.clone()));
         Some(NodeSecrets {
             identity: Identity {

@@ -24,11 +24,11 @@ links:
 networks:
   upstream:
     link: wan
-    ipv4: {subnet: 10.30.0.0/24, gateway: 10.30.0.254}
+    ipv4: {subnet: 10.30.0.0/24, gateway: 10.30.0.254, floating: 10.30.0.250}
   cluster:
     link: core
     ipv4: {subnet: 10.30.1.0/24}
-    ipv6: {subnet: "fd30:1::/64"}
+    ipv6: {subnet: "fd30:1::/64", floating: "fd30:1::250"}
   storage: {same_as: cluster}
 
 node_defaults:

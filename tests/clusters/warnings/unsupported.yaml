@@ -7,7 +7,7 @@ links:
 networks:
   upstream:
     link: lan
-    ipv4: {subnet: 10.0.0.0/24, gateway: 10.0.0.254, floating: 10.0.0.250}
+    ipv4: {subnet: 10.0.0.0/24, gateway: 10.0.0.254}
   cluster: {same_as: upstream}
   storage: {same_as: upstream}
 node_defaults:

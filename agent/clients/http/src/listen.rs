@@ -75,7 +75,8 @@ pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
         }
     }
     socket.set_reuse_address(true)?;
-    // Accepted connections inherit the keep-alive settings.
+    // Accepted connections inherit these settings. With Nagle's algorithm, the end of an answer can wait for 40 ms.
+    socket.set_tcp_nodelay(true)?;
     probe(&SockRef::from(&socket))?;
     socket.set_nonblocking(true)?;
     socket.bind(&address.into())?;

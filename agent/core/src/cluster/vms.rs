@@ -47,6 +47,10 @@ pub mod volume; // volumes that are no part of a VM
 /// | `nodes/ID/alive` | empty and ephemeral: this node has a session | this node |
 /// | `places` | a number that changes whenever places are chosen | coordinators |
 /// | `drained` | the IDs of the nodes that are drained | coordinators |
+/// | `fences/ID` | [`Fence`](super::fencing::Fence) | coordinators |
+/// | `bmcs` | [`Problems`](super::fencing::bmc::Problems) | coordinators |
+/// | `hold` | [`Hold`](super::fencing::Hold) | coordinators |
+/// | `handover` | [`Handover`](super::keeper::Handover) | coordinators |
 /// | `lock` | ephemeral: the ID of the node whose controller decides | coordinators |
 pub const TREE: &str = "/trilith/vms";
 
@@ -152,6 +156,12 @@ impl Vm {
         self.kept_until.is_some() && self.place.start.is_none()
     }
 
+    /// Whether it stands still when its node has no lease, so that it can start elsewhere. The frames of a device of the
+    /// node pass no filter.
+    pub fn is_protected(&self) -> bool {
+        self.spec.ha && self.spec.devices.is_empty()
+    }
+
     /// Whether it is off, and no node may start it.
     pub fn is_off(&self) -> bool {
         self.place.start.is_none() && self.power != Power::On
@@ -241,4 +251,12 @@ pub struct NodeVms {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schema(value_type = BTreeMap<String, Progress>)]
     pub moving: BTreeMap<VmId, Progress>,
+    /// The state of its keeper; `None`: its release has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    pub keeper: Option<super::keeper::Status>,
+    /// Its server, by which its BMC is recognised.
+    #[serde(default, skip_serializing_if = "is_default")]
+    #[schema(value_type = Object)]
+    pub server: super::fencing::bmc::Server,
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::cluster_file::{self, Config};
 use crate::config::secrets::certificate::{Certificate, CertificateError};
-use crate::config::secrets::needs::{Needs, unfit, withhold};
+use crate::config::secrets::needs::{Needs, fill_in, unfit};
 use crate::config::secrets::{self, NodeSecrets, Secret};
 use crate::types::names::{NodeId, SecretName};
 use crate::types::problem::Problem;
@@ -117,8 +117,7 @@ impl Bundle {
     }
 
     /// Writes and signs the bundle of a node. `cluster` is the text of a valid cluster file, `secrets` are all secrets
-    /// that the node needs, and `authority` is the key of the cluster's authority. Passwords that no program on the node
-    /// uses are left out.
+    /// that the node needs, and `authority` is the key of the cluster's authority.
     pub fn write(
         node: NodeId,
         cluster: &str,
@@ -139,7 +138,7 @@ impl Bundle {
             return Err(BundleError::BadSecrets(unfit));
         }
         if let Some(node) = config.node(node) {
-            withhold(&config, node, &mut secrets.named);
+            fill_in(&config, node, &mut secrets.named);
         }
         let body = serde_yaml::to_string(&raw(secrets)).map_err(|error| unreadable(&error))?;
         let text = sign(&edition.mark(&body), authority)?;

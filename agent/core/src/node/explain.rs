@@ -10,7 +10,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-use crate::config::cluster_file::{Config, Node, Role, Unsupported};
+use crate::config::cluster_file::{Config, Node, Role};
 use crate::types::names::NodeId;
 
 /// Everything derived for one node.
@@ -63,11 +63,6 @@ fn fact(name: impl Into<String>, value: impl fmt::Display, because: impl Into<St
 /// A fact about a setting with a default.
 fn setting<T: fmt::Display + PartialEq>(name: &str, value: &T, default: &T) -> Fact {
     fact(name, value, if value == default { "Trilith's default" } else { "given" })
-}
-
-/// Explains that the value of a key has no effect in this release.
-fn no_effect(key: Unsupported) -> String {
-    format!("no effect: {}", Unsupported::reason(&[key]))
 }
 
 fn section(title: impl Into<String>, facts: Vec<Fact>) -> Section {

@@ -11,6 +11,7 @@ pub mod firewall; // rules of nftables
 pub mod frr; // frr.conf and the list of daemons
 pub mod host; // host name, hosts, resolv.conf
 pub mod journal; // size of the journal, and forwarding to a log server
+pub mod keeper; // settings of the keeper
 pub mod libvirt; // libvirtd.conf, qemu.conf and their certificates
 pub mod patroni; // patroni.yml with Postgres in it
 pub mod ports; // ports of all services
@@ -77,6 +78,12 @@ impl<'a> Facts<'a> {
         nodes.filter_map(move |node| Some((node, address(node, network)?)))
     }
 
+    /// The floating addresses of a network, if this node can hold them.
+    fn floating(self, network: NetworkName) -> impl Iterator<Item = IpAddr> + use<'a> {
+        let network = self.config.networks.get(network).filter(|_| self.coordinates());
+        network.into_iter().flat_map(|it| &it.subnets).filter_map(|subnet| subnet.floating)
+    }
+
     /// ZooKeeper's servers, `ADDRESS:PORT`.
     fn zookeeper_servers(&self) -> Vec<String> {
         let servers = self.coordinators(NetworkName::Cluster);
@@ -121,6 +128,7 @@ pub fn services(facts: Facts<'_>) -> Desired {
         ceph::desired(facts),
         zookeeper::desired(facts),
         patroni::desired(facts),
+        keeper::desired(facts),
         rollout::desired(facts),
         api::desired(facts),
     ] {

@@ -13,9 +13,11 @@ use crate::types::names::{ImageName, LabelKey, LabelValue, NodeName, VmId, VmNam
 use crate::types::names::{VolumeId, VolumeName};
 use features::Features;
 use live::{Control, Live};
+use startup::Startup;
 
 pub mod features; // features of CPUs
 pub mod live; // requests to a running VM, and its answers
+pub mod startup; // the order in which VMs start
 
 /// The file in which `trilith-controller` writes the [`Orders`] for the agent of its node, in JSON.
 pub const ORDERS: &str = "/run/trilith-controller/vms.json";
@@ -70,6 +72,12 @@ pub struct Spec {
     /// The schedule of its snapshots.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshots: Option<Schedule>,
+    /// Its place among the VMs that should start at the same time.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub startup: Startup,
+    /// Whether it starts on another node when its node fails. If not, it runs on while its node is cut off.
+    #[serde(default = "yes", skip_serializing_if = "Clone::clone")]
+    pub ha: bool,
     /// Text for people. Every role can read it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub notes: String,
@@ -93,14 +101,16 @@ impl Spec {
             boot: Vec::new(),
             limits: Limits::default(),
             snapshots: None,
+            startup: Startup::default(),
+            ha: true,
             notes: String::new(),
         }
     }
 
     /// Whether both descriptions give the same definition for libvirt.
     pub fn has_hardware_of(&self, other: &Self) -> bool {
-        let Self { labels, placement, snapshots, notes, .. } = other.clone();
-        Self { labels, placement, snapshots, notes, ..self.clone() } == *other
+        let Self { labels, placement, snapshots, startup, ha, notes, .. } = other.clone();
+        Self { labels, placement, snapshots, startup, ha, notes, ..self.clone() } == *other
     }
 
     /// The images of the disks and of the CD.
@@ -148,6 +158,10 @@ pub struct Schedule {
 
 fn one() -> u16 {
     1
+}
+
+fn yes() -> bool {
+    true
 }
 
 /// A disk of a VM, which is a volume in Ceph.

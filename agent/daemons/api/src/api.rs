@@ -128,7 +128,7 @@ impl Api {
         Nodes { names: &self.names, reports: &records.nodes, alive: &records.alive }
     }
 
-    /// Refuses a request if `check` finds wrong values, given the images and nodes of the cluster.
+    /// Refuses a request if `check` finds wrong values, given the images, nodes and VMs of the cluster.
     pub(crate) fn check(
         &self,
         records: &Records,
@@ -136,7 +136,8 @@ impl Api {
     ) -> Result<(), Failure> {
         let images = records.images.iter().map(|(name, image)| (name.clone(), image.value.clone()));
         let (images, nodes) = (images.collect(), self.names.values().cloned().collect());
-        let faults = check(Known { images: &images, nodes: &nodes });
+        let vms = records.vms.values().map(|vm| &vm.value.name).collect();
+        let faults = check(Known { images: &images, nodes: &nodes, vms: &vms });
         if faults.is_empty() { Ok(()) } else { Err(Failure::wrong(faults)) }
     }
 

@@ -15,6 +15,9 @@ use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 use trilith_core::cluster::access::operators::RevokedOperator;
 use trilith_core::cluster::access::tokens::Token;
+use trilith_core::cluster::fencing::bmc::{PROBLEMS, Problems};
+use trilith_core::cluster::fencing::{FENCES, Fence, HANDOVER, HOLD, Hold};
+use trilith_core::cluster::keeper::Handover;
 use trilith_core::cluster::vms::tasks::Task;
 use trilith_core::cluster::vms::templates::Template;
 use trilith_core::cluster::vms::volume::Volume;
@@ -56,12 +59,20 @@ pub(crate) struct Records {
     /// The people whose certificates are revoked, by their names.
     pub(crate) revoked: BTreeMap<String, Versioned<RevokedOperator>>,
     pub(crate) nodes: BTreeMap<NodeId, NodeVms>,
-    /// The nodes that answer.
+    /// The nodes that answer and are not fenced.
     pub(crate) alive: BTreeSet<NodeId>,
     /// The number that changes whenever places are chosen; `None`: it has no entry yet.
     pub(crate) places: Option<Versioned<u64>>,
     /// The nodes that are drained; `None`: no node has ever been.
     pub(crate) drained: Option<Versioned<BTreeSet<NodeId>>>,
+    /// The fenced nodes, by their IDs.
+    pub(crate) fences: BTreeMap<String, Versioned<Fence>>,
+    /// The nodes whose BMC cannot be used.
+    pub(crate) bmcs: Problems,
+    /// The last hold, which may be over.
+    pub(crate) hold: Option<Versioned<Hold>>,
+    /// The last request for another primary.
+    pub(crate) handover: Option<Versioned<Handover>>,
     /// The VMs as lists and events have them, from their first use on.
     pub(crate) listed: OnceLock<Vec<Listed>>,
 }
@@ -239,7 +250,10 @@ impl Records {
         };
         let nodes = cache.all::<NodeVms>(&folder("nodes")).into_iter().filter_map(node);
         let nodes: BTreeMap<NodeId, NodeVms> = nodes.collect();
-        let lives = |id: &NodeId| cache.contains(&path("nodes", format_args!("{id}/alive")));
+        let lives = |id: &NodeId| {
+            cache.contains(&path("nodes", format_args!("{id}/alive")))
+                && !cache.contains(&path("fences", id))
+        };
         Self {
             transaction: cache.transaction(),
             vms,
@@ -255,6 +269,10 @@ impl Records {
             nodes,
             places: cache.get(&places_path()).ok().flatten(),
             drained: cache.get(DRAINED).ok().flatten(),
+            fences: cache.all(FENCES),
+            bmcs: cache.get(PROBLEMS).ok().flatten().map(|it| it.value).unwrap_or_default(),
+            hold: cache.get(HOLD).ok().flatten(),
+            handover: cache.get(HANDOVER).ok().flatten(),
         }
     }
 

@@ -18,6 +18,7 @@ use crate::api::Shared;
 use crate::failure::Failure;
 
 mod about; // the cluster and this node
+mod availability; // the primary, fenced nodes, and the hold
 mod document; // parts of the OpenAPI document that routes have in common
 pub(crate) mod events; // the stream of all changes
 mod images; // images
@@ -85,6 +86,10 @@ fn documented() -> OpenApiRouter<Shared> {
         .routes(routes!(nodes::list))
         .routes(routes!(nodes::drain::drain))
         .routes(routes!(nodes::drain::undrain))
+        .routes(routes!(availability::get))
+        .routes(routes!(availability::hand_over))
+        .routes(routes!(availability::confirm_off))
+        .routes(routes!(availability::hold, availability::end_hold))
         .routes(routes!(tokens::list, tokens::create))
         .routes(routes!(tokens::revoke))
         .routes(routes!(operators::list))

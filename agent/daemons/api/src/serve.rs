@@ -20,7 +20,8 @@ use crate::{records, routes, seed};
 pub(crate) async fn run(settings: Settings) -> Result<Infallible, TlsError> {
     let tls = tls::server(Path::new(SECRETS))?;
     let own = settings.nodes.get(&settings.node);
-    let addresses = own.map(|node| node.addresses.clone()).unwrap_or_default();
+    let mut addresses = own.map(|node| node.addresses.clone()).unwrap_or_default();
+    addresses.extend(&settings.floating);
     let (handle, follower) = records::new(&settings);
     let api = Api::new(settings, release(), handle);
     tokio::spawn(routes::events::follow(Arc::clone(&api)));

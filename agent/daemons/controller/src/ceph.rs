@@ -83,9 +83,18 @@ pub(crate) async fn noout(host: &NodeName, set: bool) -> Result<(), CephError> {
 
 /// Sends commands to the monitors.
 async fn ask(commands: &[Value]) -> Result<Vec<Reply>, CephError> {
+    ask_as(USER, commands).await
+}
+
+/// Sends commands with the key of the administrator, which only coordinators have.
+pub(crate) async fn administer(commands: Vec<Value>) -> Result<Vec<Reply>, CephError> {
+    ask_as("admin", &commands).await
+}
+
+async fn ask_as(user: &str, commands: &[Value]) -> Result<Vec<Reply>, CephError> {
     let arguments = commands.iter().map(Value::to_string);
     let mut command = program(PROGRAM);
-    command.arg(USER).args(arguments);
+    command.arg(user).args(arguments);
     run(PROGRAM, &mut command, &[], LIMIT).await
 }
 

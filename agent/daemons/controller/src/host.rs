@@ -9,6 +9,7 @@ use axum::http::Request;
 use serde::Deserialize;
 use tokio::net::UnixStream;
 use trilith_core::cluster::drain::{self, REQUEST as MOVES};
+use trilith_core::cluster::fencing::bmc::Server;
 use trilith_core::cluster::rollout::local::Local;
 use trilith_core::cluster::rollout::node_report::Failed;
 use trilith_core::cluster::vms::placement::load::Ticks;
@@ -87,6 +88,15 @@ pub(crate) async fn look(trouble: Option<String>) -> Result<Local, HostError> {
 /// Reads the kernel's ID of this boot.
 pub(crate) fn boot() -> Result<String, HostError> {
     Ok(read(BOOT)?.unwrap_or_default().trim().to_owned())
+}
+
+/// The server, as its firmware describes it. Values that it does not have are empty.
+pub(crate) fn server() -> Server {
+    let read = |name| {
+        Some(std::fs::read_to_string(format!("/sys/class/dmi/id/{name}")).ok()?.trim().to_owned())
+    };
+    let serials = ["product_serial", "board_serial", "chassis_serial"].into_iter().filter_map(read);
+    Server { uuid: read("product_uuid").unwrap_or_default(), serials: serials.collect() }
 }
 
 /// Reads the time that the CPUs have spent; `None`: it cannot be read.

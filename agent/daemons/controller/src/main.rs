@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use trilith_core::node::render::rollout::settings::{SETTINGS, Settings};
 use trilith_core::node::services::owned::rollout::SECRETS;
 
+mod bmc; // switches servers off and on
 mod ceph; // queries to the Ceph monitors
 mod commands; // commands of operators, forwarded by the agent
 mod host; // the state of this node, and requests to its updater

@@ -254,7 +254,7 @@ impl Rounds {
     fn view(&mut self, seen: &Seen, ceph: Option<Ceph>) -> View {
         let me = self.settings.node;
         let mut nodes = BTreeMap::new();
-        for (id, NodeEntry { name, coordinator }) in self.settings.nodes.clone() {
+        for (id, NodeEntry { name, coordinator, .. }) in self.settings.nodes.clone() {
             let silent = if id == me { None } else { self.silence(id, seen) };
             let report = seen.reports.get(&id).cloned();
             nodes.insert(id, Member { name, coordinator, report, silent });

@@ -22,10 +22,15 @@ use trilith_zookeeper::{Cache, Options, Store, StoreError};
 
 use agent::Agent;
 use lead::Lead;
+use leases::Leases;
 use node::Node;
 
 mod agent; // what the agent sees
+mod bmcs; // checks the management controllers
+mod failures; // the nodes that have failed, and new nodes for their VMs
+mod fences; // shuts failed nodes out of Ceph, switches them off, and admits them again
 mod lead; // decisions for all VMs, on the coordinator with the lock
+mod leases; // the connection to the keeper
 mod node; // orders for the agent, and the report of this node
 mod steps; // carries out what was decided
 mod tasks; // stores the results of tasks
@@ -61,10 +66,11 @@ pub(crate) async fn run(settings: Settings, requests: watch::Sender<Option<Reque
         );
         return;
     };
-    let mut agent = Agent::follow();
+    let (mut agent, mut leases) = (Agent::follow(), Leases::follow(&settings));
     let mut log = Log::default();
     loop {
-        let Err(error) = session(&settings, &accounts, &mut agent, (&requests, &mut log)).await;
+        let Err(error) =
+            session(&settings, &accounts, (&mut agent, &mut leases), (&requests, &mut log)).await;
         log.tell(&format!("no ZooKeeper session, connecting again: {error}"));
         sleep(AGAIN).await;
     }
@@ -74,20 +80,23 @@ pub(crate) async fn run(settings: Settings, requests: watch::Sender<Option<Reque
 async fn session(
     settings: &Settings,
     accounts: &Accounts,
-    agent: &mut Agent,
+    (agent, leases): (&mut Agent, &mut Leases),
     (requests, log): (&watch::Sender<Option<Requests>>, &mut Log),
 ) -> Result<Infallible, StoreError> {
     let store = Store::connect(&options(settings, accounts)).await?;
     if accounts.writer.is_some() {
         tree::create(&store, settings, accounts).await?;
     }
+    // A server that lags behind may lack a fence, and the keeper must not forget one.
+    store.sync(TREE).await?;
     let mut cache = store.cache(TREE).await?;
     let mut node = Node::new(settings, accounts);
     let mut lead = accounts.writer.as_ref().map(|_| Lead::new(settings, accounts));
     loop {
         let records = Records::of(&cache);
+        let keeper = leases.update(&cache, &records.vms);
         // An error that ends the session appears again below.
-        if let Err(error) = node.update(&store, &cache, &records, agent.state()).await {
+        if let Err(error) = node.update(&store, &cache, &records, (agent.state(), keeper)).await {
             log.tell(&error.to_string());
         }
         let period = if node.requests.moves.is_empty() { PERIOD } else { MOVES };
@@ -106,6 +115,7 @@ async fn session(
         tokio::select! {
             changed = cache.changed() => changed?,
             () = agent.changed() => {}
+            () = leases.changed() => {}
             () = lead::wait(lead.as_mut()) => {}
             () = sleep(period) => {}
         }

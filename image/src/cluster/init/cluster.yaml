@@ -71,6 +71,6 @@ ssh:
   keys:
     - SSH_PUBLIC_KEY
 
-# The management controller (BMC) of a node goes below the node's `id`; this release does not use it yet. Its password
+# The management controller (BMC) of a node goes below the node's `id`, to restart a server that hangs. Its password
 # is a secret, which `trilith cluster secrets set bmc` asks for:
 #   bmc: {address: 192.0.2.101, user: trilith, secret: bmc}

@@ -1,11 +1,14 @@
 //! The options that describe new VMs as well as changes of VMs that exist.
 
+use std::collections::BTreeSet;
+
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, value_parser};
 use trilith_core::cluster::vms::snapshots::schedule;
 use trilith_core::types::names::{
-    BadValue, ByteSize, ImageName, LabelKey, LabelValue, NodeName, Period,
+    BadValue, ByteSize, ImageName, LabelKey, LabelValue, NodeName, Period, VmName,
 };
+use trilith_core::types::vms::startup::{LAST_CLASS, Ready};
 use trilith_core::types::vms::volumes::POOL;
 use trilith_core::types::vms::{Boot, Disk, Schedule, Spec};
 
@@ -63,6 +66,22 @@ pub(crate) struct Settings {
     /// Run on the same node as the other VMs of this group, if there is room.
     #[arg(long, value_name = "GROUP")]
     together: Option<String>,
+    /// Whether the VMs start on another node when theirs fails. Without this,
+    /// they run on while their node is cut off [default for new VMs: on]
+    #[arg(long, value_name = "SWITCH", value_parser = PossibleValuesParser::new(["on", "off"]).map(|word| word == "on"))]
+    ha: Option<bool>,
+    /// Class from 0 to 9. Lower ones start first, and get room first after a
+    /// failure [default for new VMs: 5]
+    #[arg(long, value_name = "CLASS", value_parser = value_parser!(u8).range(0..=i64::from(LAST_CLASS)))]
+    start_class: Option<u8>,
+    /// VMs that must be ready before these start, with commas between them; ''
+    /// is none.
+    #[arg(long, value_name = "VMS", value_parser = names)]
+    start_after: Option<BTreeSet<VmName>>,
+    /// When the VMs count as ready: QEMU runs, or the guest agent in them does
+    /// [default for new VMs: running]
+    #[arg(long, value_name = "SIGN", value_parser = ready())]
+    ready: Option<Ready>,
     /// Label of the VMs; may be repeated.
     #[arg(long, value_name = "KEY=VALUE", value_parser = label)]
     label: Vec<(LabelKey, LabelValue)>,
@@ -87,6 +106,12 @@ impl Settings {
         spec.limits.bandwidth = self.bandwidth_limit.unwrap_or(spec.limits.bandwidth);
         spec.limits.cpu = self.cpu_limit.unwrap_or(spec.limits.cpu);
         spec.tpm |= self.tpm;
+        spec.ha = self.ha.unwrap_or(spec.ha);
+        spec.startup.class = self.start_class.unwrap_or(spec.startup.class);
+        spec.startup.ready = self.ready.unwrap_or(spec.startup.ready);
+        if let Some(after) = &self.start_after {
+            spec.startup.after.clone_from(after);
+        }
         spec.devices.extend(self.device.iter().cloned());
         spec.labels.extend(self.label.iter().cloned());
         spec.placement.labels.extend(self.node_label.iter().cloned());
@@ -151,6 +176,17 @@ fn interval(text: &str) -> Result<u32, String> {
 fn boot() -> impl TypedValueParser<Value = Boot> {
     let words = PossibleValuesParser::new(["disk", "cd"]);
     words.map(|word| if word == "cd" { Boot::Cd } else { Boot::Disk })
+}
+
+/// Parses the names of VMs on the command line.
+fn names(text: &str) -> Result<BTreeSet<VmName>, BadValue> {
+    text.split_terminator(',').map(|name| VmName::try_from(name.trim().to_owned())).collect()
+}
+
+/// Parses the sign that a VM is ready on the command line.
+fn ready() -> impl TypedValueParser<Value = Ready> {
+    let words = PossibleValuesParser::new(["running", "agent"]);
+    words.map(|word| if word == "agent" { Ready::Agent } else { Ready::Running })
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use trilith_core::cluster::vms::api::{MoveView, NodeView, VmView};
 use trilith_core::types::names::{LabelKey, LabelValue, NodeName, Period, size};
+use trilith_core::types::vms::startup::{Ready, Startup, USUAL_CLASS};
 use trilith_core::types::vms::{Boot, Disk, Firmware, Limits, Schedule, Spec};
 
 use crate::remote::api::time;
@@ -82,6 +83,8 @@ pub(crate) fn spec(spec: &Spec) -> Vec<(&'static str, String)> {
         ("boot order", joined(boot)),
         ("limits", limits(spec.limits)),
         ("snapshots", joined(spec.snapshots.map(schedule))),
+        ("start", startup(&spec.startup)),
+        ("recovery", joined((!spec.ha).then_some("off: it waits for its node"))),
         ("only on", joined(&spec.placement.nodes)),
         ("node labels", labels(&spec.placement.labels)),
         ("spread group", joined(&spec.placement.spread)),
@@ -98,6 +101,15 @@ fn limits(Limits { iops, bandwidth, cpu }: Limits) -> String {
         (cpu > 0).then(|| format!("{cpu} % of a CPU")),
     ];
     joined(limits.iter().flatten())
+}
+
+fn startup(Startup { class, after, ready }: &Startup) -> String {
+    let parts = [
+        (*class != USUAL_CLASS).then(|| format!("class {class}")),
+        (*ready == Ready::Agent).then(|| "ready with its guest agent".to_owned()),
+        (!after.is_empty()).then(|| format!("after {}", joined(after))),
+    ];
+    joined(parts.iter().flatten())
 }
 
 fn schedule(Schedule { every, keep }: Schedule) -> String {

@@ -100,6 +100,13 @@ trilith-hostname.service:
   needs: []
   permits: []
   limits: {}
+trilith-keeper.service:
+  reads:
+    /run/trilith/keeper/: restart
+  needs:
+  - /run/trilith/keeper/settings.json
+  permits: []
+  limits: {}
 zookeeper.service:
   reads:
     /etc/zookeeper/java.env: restart

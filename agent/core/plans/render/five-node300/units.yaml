@@ -72,6 +72,13 @@ trilith-hostname.service:
   needs: []
   permits: []
   limits: {}
+trilith-keeper.service:
+  reads:
+    /run/trilith/keeper/: restart
+  needs:
+  - /run/trilith/keeper/settings.json
+  permits: []
+  limits: {}
 ceph-osd@.service:
   folder: /var/lib/ceph/osd
   prefix: ceph-

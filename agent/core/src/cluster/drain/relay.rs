@@ -62,8 +62,8 @@ mod tests {
     #[test]
     fn new_node_is_asked_first_and_other_requests_are_spread() {
         let name = |number: u16| NodeName::try_from(format!("n{number}")).unwrap();
-        let nodes: Vec<_> =
-            (1..=5).map(|it| NodeEntry { name: name(it), coordinator: it <= 3 }).collect();
+        let node = |it| serde_json::json!({ "name": name(it), "coordinator": it <= 3 });
+        let nodes: Vec<NodeEntry> = serde_json::from_value((1..=5).map(node).collect()).unwrap();
         let asked = |me: u16, to| {
             let all = ordered(me.try_into().unwrap(), nodes.iter(), &name(to));
             all.iter().map(|it| it.as_str()).collect::<Vec<_>>().join(" ")

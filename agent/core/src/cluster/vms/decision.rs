@@ -3,7 +3,7 @@
 //! A record permits one start at a time, on one node and in one boot of it. The next start is permitted only after three
 //! things are certain: the last one is over, no node that may have got the VM by a live migration is silent, and no
 //! program has the VM's disks open. Then QEMU never runs twice for a VM. If a node does not answer, its VMs stay as they
-//! are: this release cannot fence a node.
+//! are until it is fenced ([`crate::cluster::fencing`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,7 +18,9 @@ use crate::types::names::{NodeId, VmId};
 use crate::types::vms::features::Features;
 use crate::types::vms::live::Control;
 use crate::types::vms::{Ended, Order, Orders, Power, RunState};
+use queue::{Queue, Wait};
 
+mod queue; // the order of starts
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -89,11 +91,22 @@ pub struct View {
     /// The answers to [`Step::Ask`] of the last call of [`next`], and no older ones: the number of clients that have
     /// volumes of the VM open.
     pub open: BTreeMap<VmId, u64>,
+    /// Why VMs of failed nodes have no other node ([`super::placement::recovery`]).
+    pub stuck: BTreeMap<VmId, String>,
+    /// The VMs that keep higher classes waiting or have done so, and since when: [`Self::next_leading`] of the last view.
+    pub leading: BTreeMap<VmId, u64>,
     /// The time, in seconds since 1970-01-01 UTC.
     pub now: u64,
 }
 
 impl View {
+    /// The nodes that do not answer and may run a VM that could start elsewhere.
+    pub fn awaited(&self) -> BTreeSet<NodeId> {
+        let vms = self.vms.values().filter(|vm| vm.spec.ha && vm.format <= NEWEST);
+        let silent = |vm| if let Found::Silent(node) = find(vm, self) { Some(node) } else { None };
+        vms.filter_map(silent).collect()
+    }
+
     /// Whether a node answers.
     pub(super) fn is_alive(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|node| node.alive)
@@ -105,8 +118,19 @@ impl View {
 pub struct NodeView {
     /// The last report of the node.
     pub report: Option<NodeVms>,
-    /// Whether the node has a session in ZooKeeper.
+    /// Whether the node has a session in ZooKeeper, and is neither missed by the coordinators nor fenced.
     pub alive: bool,
+    /// The boot whose fence is complete.
+    pub fenced: Option<String>,
+    /// Whether the server is known to have been off since that boot.
+    pub was_off: bool,
+}
+
+impl NodeView {
+    /// Whether the VM can do no harm any more in this boot of the node.
+    fn has_fenced(&self, vm: &Vm, boot: &str) -> bool {
+        (vm.is_protected() || (vm.spec.ha && self.was_off)) && self.fenced.as_deref() == Some(boot)
+    }
 }
 
 /// One step. A step for a VM whose record has changed since it was read must not be carried out.
@@ -129,8 +153,9 @@ pub enum Step {
 /// steps depend on the time. Records of a newer release are left alone.
 pub fn next(view: &View) -> Vec<Step> {
     let (mut steps, mut idle) = (Vec::new(), BTreeSet::new());
+    let queue = Queue::of(view);
     for vm in view.vms.values().filter(|vm| vm.format <= NEWEST) {
-        match decide(vm, view).or_else(|| snapshots::next(vm, view)) {
+        match decide(vm, view, queue.wait(vm)).or_else(|| snapshots::next(vm, view)) {
             Some(step) => steps.push(step),
             None => _ = idle.insert(&vm.id),
         }
@@ -192,7 +217,7 @@ enum Found<'a> {
     Elsewhere(Place),
     /// This node may run the VM, and does not answer.
     Silent(NodeId),
-    /// Only its open volumes show whether the VM runs. It was on a node that has restarted, or it has left its node.
+    /// Only its open volumes show whether the VM runs. It was on a node that has restarted or is fenced, or it has left its node.
     Unclear { restarted: bool },
     /// The start is over, and no node can repeat it.
     Over(Over<'a>),
@@ -209,7 +234,7 @@ enum Over<'a> {
     Failed(&'a str),
 }
 
-fn decide(vm: &Vm, view: &View) -> Option<Step> {
+fn decide(vm: &Vm, view: &View, wait: Option<Wait<'_>>) -> Option<Step> {
     match find(vm, view) {
         Found::UnderWay => {
             let grows = vm.volumes == Volumes::Wanted && !pauses(vm, view.now);
@@ -221,12 +246,12 @@ fn decide(vm: &Vm, view: &View) -> Option<Step> {
         Found::Silent(node) => {
             let name = name(node, view);
             let problem = format!(
-                "{name} does not answer and may run it: it stays as it is until {name} is back"
+                "{name} does not answer and may run it: it stays as it is until {name} is back or fenced"
             );
             tell(vm, &problem)
         }
         Found::Unclear { restarted } => Some(ask(vm, view, restarted)),
-        Found::Over(Over::Off) => off(vm, view),
+        Found::Over(Over::Off) => off(vm, view, wait),
         Found::Over(over) => change(vm, ended(vm, &over, view.now)),
     }
 }
@@ -235,7 +260,9 @@ fn decide(vm: &Vm, view: &View) -> Option<Step> {
 fn find<'a>(vm: &'a Vm, view: &'a View) -> Found<'a> {
     let (place, own) = (&vm.place, view.nodes.get(&vm.place.node));
     let alive = own.is_some_and(|node| node.alive);
-    let report = own.and_then(|node| node.report.as_ref());
+    let fenced =
+        own.zip(place.start.as_ref()).is_some_and(|(it, start)| it.has_fenced(vm, &start.boot));
+    let report = own.and_then(|node| node.report.as_ref()).filter(|_| !fenced);
     let seen = place.start.as_ref().zip(report).and_then(|(start, report)| {
         let seen = report.vms.get(&vm.id).filter(|seen| seen.start == start.number)?;
         (report.boot == start.boot).then_some(&seen.state)
@@ -255,7 +282,7 @@ fn find<'a>(vm: &'a Vm, view: &'a View) -> Found<'a> {
         return Found::Elsewhere(Place { node: there.node, start: Some(there.start), starts });
     }
     let Some(start) = &place.start else { return Found::Over(Over::Off) };
-    let restarted = report.is_some_and(|report| report.boot != start.boot);
+    let restarted = fenced || report.is_some_and(|report| report.boot != start.boot);
     let left = matches!(seen, Some(RunState::Ended { .. }));
     if !restarted && !left {
         return if alive { Found::UnderWay } else { Found::Silent(place.node) };
@@ -263,7 +290,9 @@ fn find<'a>(vm: &'a Vm, view: &'a View) -> Found<'a> {
     if let Some(there) = elsewhere(vm, view).find(|there| *there.state == RunState::Paused) {
         return if there.alive { Found::UnderWay } else { Found::Silent(there.node) };
     }
-    if left && let Some((node, _)) = view.nodes.iter().find(|(_, node)| !node.alive) {
+    if left
+        && let Some((node, _)) = view.nodes.iter().find(|(_, it)| !it.alive && it.fenced.is_none())
+    {
         return Found::Silent(*node);
     }
     match view.open.get(&vm.id) {
@@ -285,7 +314,7 @@ struct There<'a> {
 fn elsewhere<'a>(vm: &'a Vm, view: &'a View) -> impl Iterator<Item = There<'a>> {
     let first = vm.place.starts.saturating_add(u64::from(vm.place.start.is_none()));
     view.nodes.iter().filter_map(move |(id, node)| {
-        let report = node.report.as_ref()?;
+        let report = node.report.as_ref().filter(|report| !node.has_fenced(vm, &report.boot))?;
         let seen = report.vms.get(&vm.id).filter(|seen| seen.start >= first)?;
         let start = Start { boot: report.boot.clone(), number: seen.start };
         let own = *id == vm.place.node && vm.place.start.as_ref() == Some(&start);
@@ -366,7 +395,7 @@ fn ended(vm: &Vm, over: &Over<'_>, now: u64) -> Vm {
 }
 
 /// The next step for a VM that is off.
-fn off(vm: &Vm, view: &View) -> Option<Step> {
+fn off(vm: &Vm, view: &View, wait: Option<Wait<'_>>) -> Option<Step> {
     if vm.volumes == Volumes::Deleted && !vm.attached.is_empty() {
         return change(vm, Vm { attached: Vec::new(), ..vm.clone() });
     }
@@ -395,17 +424,28 @@ fn off(vm: &Vm, view: &View) -> Option<Step> {
     if pauses || next.power != Power::On || next != *vm {
         return change(vm, next);
     }
+    permit(vm, view, wait)
+}
+
+/// The next step for a VM that should start now.
+fn permit(vm: &Vm, view: &View, wait: Option<Wait<'_>>) -> Option<Step> {
     let node = view.nodes.get(&vm.place.node).filter(|node| node.alive);
     let Some(report) = node.and_then(|node| node.report.as_ref()) else {
         let name = name(vm.place.node, view);
-        return tell(vm, &format!("{name} does not answer: it starts when {name} is back"));
+        let other =
+            view.stuck.get(&vm.id).map(|why| format!(", or another node can have it ({why})"));
+        let other = other.unwrap_or_default();
+        return tell(vm, &format!("{name} does not answer: it starts when {name} is back{other}"));
     };
-    if view.open.get(&vm.id) != Some(&0) {
-        return Some(ask(vm, view, true));
+    match wait {
+        Some(Wait::For(other)) => return tell(vm, &format!("it starts when {other} is ready")),
+        Some(Wait::Turn) => return change(vm, vm.clone()),
+        None if view.open.get(&vm.id) != Some(&0) => return Some(ask(vm, view, true)),
+        None => {}
     }
     let number = vm.place.starts.saturating_add(1);
     let start = Some(Start { boot: report.boot.clone(), number });
-    change(vm, Vm { place: Place { node: vm.place.node, start, starts: number }, ..next })
+    change(vm, Vm { place: Place { node: vm.place.node, start, starts: number }, ..vm.clone() })
 }
 
 /// The record of a VM that is off, with its last requests completed.

@@ -8,6 +8,7 @@
 //! | 1 | |
 //! | 2 | Secure Boot, CD, boot order, limits, notes, VMs on one node, requests to running VMs, clones, the trash, schedules of snapshots, fallbacks of moves, pools of disks |
 //! | 3 | attached volumes, TPM, devices of the node, limit of CPU time. Nodes that know it also add CPUs and network cards to running VMs |
+//! | 4 | the order of starts, VMs without high availability |
 
 use std::collections::BTreeMap;
 
@@ -16,11 +17,13 @@ use crate::types::names::{NodeId, NodeName};
 use crate::types::vms::{Spec, is_default};
 
 /// The newest format that this release knows.
-pub const NEWEST: u16 = THIRD;
+pub const NEWEST: u16 = FOURTH;
 /// The format that adds the trash, among others.
 pub const SECOND: u16 = 2;
 /// The format that adds volumes.
 pub const THIRD: u16 = 3;
+/// The format that adds the order of starts.
+const FOURTH: u16 = 4;
 
 /// The lowest format that can hold a record.
 pub fn least(vm: &Vm) -> u16 {
@@ -39,9 +42,11 @@ pub fn least(vm: &Vm) -> u16 {
         boot,
         limits,
         snapshots,
+        startup,
+        ha,
         notes,
     } = &vm.spec;
-    let newer = [
+    let second = [
         placement.together.is_some(),
         disks.iter().any(|disk| disk.pool.is_some()),
         *secure_boot,
@@ -55,12 +60,12 @@ pub fn least(vm: &Vm) -> u16 {
         vm.origin.is_some(),
         vm.kept_until.is_some(),
     ];
-    let newest = [!vm.attached.is_empty(), *tpm, !devices.is_empty(), limits.cpu > 0];
-    let formats = [(THIRD, newest.contains(&true)), (SECOND, newer.contains(&true))];
+    let third = [!vm.attached.is_empty(), *tpm, !devices.is_empty(), limits.cpu > 0];
+    let formats = [(FOURTH, &[!is_default(startup), !ha][..]), (THIRD, &third), (SECOND, &second)];
     formats
         .into_iter()
-        .find_map(|(format, is_needed)| is_needed.then_some(format))
-        .unwrap_or(FORMAT)
+        .find(|(_, needs)| needs.contains(&true))
+        .map_or(FORMAT, |(format, _)| format)
 }
 
 /// The nodes of the cluster file whose last report is from a release that does not know this format.

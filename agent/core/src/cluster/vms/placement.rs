@@ -17,6 +17,7 @@ use crate::types::vms::{Placement, Spec};
 pub mod balance; // moves that even out the nodes
 pub mod load; // the use of a node's CPUs in the last hour
 pub mod moves; // new nodes for VMs that leave theirs
+pub mod recovery; // new nodes for the VMs of failed ones
 pub mod spare; // memory that stays free for the VMs of one node
 
 /// A node of the cluster.

@@ -261,19 +261,16 @@ fn limits_of_services_apply_only_to_new_bundles() {
     assert!(error.contains("at most 80 bytes, and this one has 81"), "{error}");
 }
 
-/// No program on a node uses the password of a management controller. But agents of older releases refuse a bundle
-/// without this entry, and bundles of older releases have the password.
+/// Agents of older releases refuse a bundle without the entry.
 #[test]
-fn password_of_a_management_controller_goes_to_no_node() {
+fn bundle_has_an_entry_for_a_management_controller_also_without_its_password() {
     let bmc = SecretName::try_from("bmc".to_owned()).unwrap();
+    let named = |secrets: &NodeSecrets| {
+        Bundle::parse(&signed::bundle(id(1), UNSUPPORTED, secrets).unwrap()).unwrap().secrets.named
+    };
     let mut secrets = secrets(UNSUPPORTED, 1);
-    assert!(!secrets.named.contains_key(&bmc));
+    assert!(named(&secrets).contains_key(&bmc));
+    assert_eq!(secrets::needs::bmc_password(&named(&secrets), &bmc), None);
     secrets.named.insert(bmc.clone(), Secret::from("swordfish".to_owned()));
-    let text = signed::bundle(id(1), UNSUPPORTED, &secrets).unwrap();
-    assert!(!text.contains("swordfish"));
-    let entry = Bundle::parse(&text).unwrap().secrets.named[&bmc].clone();
-    assert!(!entry.reveal().is_empty());
-
-    let old = signed::sign(&text.replace(entry.reveal(), "swordfish"));
-    assert_eq!(Bundle::parse(&old).unwrap().secrets.named[&bmc].reveal(), "swordfish");
+    assert_eq!(named(&secrets)[&bmc].reveal(), "swordfish");
 }

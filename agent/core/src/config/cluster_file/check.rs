@@ -132,7 +132,7 @@ pub(super) fn check(check: Check<'_>, file: &RawFile) -> Option<Config> {
         check.distinct(&file.time.get().cloned().unwrap_or_default().servers, "time server");
     let dns_servers = dns_servers(check, file);
     warn_of_names(check, &time_servers, &dns_servers);
-    unsupported::warn(check, file, &merged);
+    unsupported::warn(check, &merged);
     let ssh_keys = check.distinct(&file.ssh.get().cloned().unwrap_or_default().keys, "the key");
     if check.problems.borrow().has_errors() {
         return None;

@@ -6,17 +6,13 @@ use super::check::Check;
 use super::given::Given;
 use super::merge::MergedNode;
 use super::problem::warning;
-use super::raw::{RawFamily, RawFile, RawOsd};
+use super::raw::RawOsd;
 use super::spots::Spot;
 use crate::types::names::Count;
 
 /// A key that this release does not support yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unsupported {
-    /// `bmc`: no program switches a node off.
-    Bmc,
-    /// `floating`: no node takes the address.
-    Floating,
     /// `encrypted` in an OSD rule.
     Encrypted,
     /// `db` in an OSD rule.
@@ -27,14 +23,11 @@ pub enum Unsupported {
 
 impl Unsupported {
     /// All these keys.
-    pub const ALL: [Self; 5] =
-        [Self::Bmc, Self::Floating, Self::Encrypted, Self::Db, Self::PerDisk];
+    pub const ALL: [Self; 3] = [Self::Encrypted, Self::Db, Self::PerDisk];
 
     /// The key in the cluster file.
     pub fn key(self) -> &'static str {
         match self {
-            Self::Bmc => "bmc",
-            Self::Floating => "floating",
             Self::Encrypted => "encrypted",
             Self::Db => "db",
             Self::PerDisk => "per_disk",
@@ -43,19 +36,12 @@ impl Unsupported {
 
     /// Explains what this release cannot do, such as `this release cannot make encrypted OSDs`.
     pub fn reason(keys: &[Self]) -> String {
-        let verb = match keys {
-            [Self::Bmc] => "switch off",
-            [Self::Floating] => "assign",
-            _ => "make",
-        };
         let objects = keys.iter().map(|key| match key {
-            Self::Bmc => "nodes",
-            Self::Floating => "floating addresses",
             Self::Encrypted => "encrypted OSDs",
             Self::Db => "OSDs with metadata on another disk",
             Self::PerDisk => "several OSDs on one disk",
         });
-        format!("this release cannot {verb} {}", objects.collect::<Vec<_>>().join(" or "))
+        format!("this release cannot make {}", objects.collect::<Vec<_>>().join(" or "))
     }
 
     /// The unsupported keys of an OSD rule with these values. `has_db`: the rule has the key `db`.
@@ -73,43 +59,13 @@ impl Osd {
     }
 }
 
-/// Warns of all unsupported keys: of each OSD rule, and of any other key once, at its first place.
-pub(super) fn warn(check: Check<'_>, file: &RawFile, nodes: &[MergedNode]) {
-    let help = "you can keep it for a later release; until then, switch off a node that hangs \
-                yourself, before you start its VMs elsewhere";
-    warn_once(check, Unsupported::Bmc, bmcs(file, nodes), help);
-    let help = "you can keep it for a later release";
-    warn_once(check, Unsupported::Floating, floating(file), help);
+/// Warns of each OSD rule with unsupported keys.
+pub(super) fn warn(check: Check<'_>, nodes: &[MergedNode]) {
     for node in nodes {
         for (rule, spot) in node.osds.get().into_iter().flatten().filter_map(Given::at) {
             warn_of_rule(check, node, rule, spot);
         }
     }
-}
-
-/// Warns at the first of these places, if there is one.
-fn warn_once(check: Check<'_>, key: Unsupported, places: Vec<Spot>, help: &str) {
-    let Some(first) = places.into_iter().min() else { return };
-    let reason = format!("{}: `{}` has no effect", Unsupported::reason(&[key]), key.key());
-    check.tell(warning(first, reason).on_key().help(help));
-}
-
-fn bmcs(file: &RawFile, nodes: &[MergedNode]) -> Vec<Spot> {
-    let default = file.node_defaults.get().and_then(|defaults| defaults.bmc.at());
-    let own = nodes.iter().filter_map(|node| node.bmc.at());
-    default.into_iter().chain(own).map(|(_, spot)| spot).collect()
-}
-
-fn floating(file: &RawFile) -> Vec<Spot> {
-    let Some(networks) = file.networks.get() else { return Vec::new() };
-    let networks = [&networks.upstream, &networks.cluster, &networks.storage];
-    let places = networks.into_iter().filter_map(Given::get);
-    places.flat_map(|network| [place(&network.ipv4), place(&network.ipv6)]).flatten().collect()
-}
-
-/// The position of the floating address in a subnet.
-fn place<S, A>(family: &Given<RawFamily<S, A>>) -> Option<Spot> {
-    family.get()?.floating.at().map(|(_, spot)| spot)
 }
 
 fn warn_of_rule(check: Check<'_>, node: &MergedNode, rule: &RawOsd, spot: Spot) {

@@ -91,7 +91,7 @@ fn ceph_entities(config: &Config, node: &Node) -> BTreeSet<String> {
 }
 
 /// All secrets that the cluster file refers to: the passwords of the upstream routers and of the management controllers.
-/// The secrets file has all of them.
+/// Coordinators get those that are set.
 pub fn all_named(config: &Config) -> BTreeSet<SecretName> {
     let controllers = config.nodes.values().filter_map(|node| node.bmc.as_ref());
     controllers.map(|bmc| bmc.secret.clone()).chain(routers(config)).collect()
@@ -103,17 +103,23 @@ fn routers(config: &Config) -> BTreeSet<SecretName> {
     routers.filter_map(|peer| peer.secret.clone()).collect()
 }
 
-/// The text in a node bundle in place of a secret that no program on the node uses.
+/// The text in a node bundle in place of the password of a management controller. Earlier releases wrote it always.
 const WITHHELD: &str = "withheld: no program on this node uses this secret";
 
-/// Removes the secrets that no program on the node uses: the passwords of the management controllers
-/// ([`Unsupported::Bmc`](crate::config::cluster_file::Unsupported::Bmc)). Agents of older releases refuse the bundle of a
-/// coordinator without these entries, so each keeps its name and gets a fixed text.
-pub(crate) fn withhold(config: &Config, node: &Node, named: &mut BTreeMap<SecretName, Secret>) {
-    if node.role == Role::Coordinator {
-        let unused = &all_named(config) - &routers(config);
-        named.extend(unused.into_iter().map(|name| (name, Secret::from(WITHHELD.to_owned()))));
+/// Gives a fixed text to the passwords of management controllers that are not set. Agents of older releases refuse the
+/// bundle of a coordinator without these entries.
+pub(crate) fn fill_in(config: &Config, node: &Node, named: &mut BTreeMap<SecretName, Secret>) {
+    for name in all_named(config).into_iter().filter(|_| node.role == Role::Coordinator) {
+        named.entry(name).or_insert_with(|| Secret::from(WITHHELD.to_owned()));
     }
+}
+
+/// The password of a management controller in a node bundle; `None`: the bundle does not have it.
+pub(crate) fn bmc_password<'a>(
+    named: &'a BTreeMap<SecretName, Secret>,
+    name: &SecretName,
+) -> Option<&'a Secret> {
+    named.get(name).filter(|secret| secret.reveal() != WITHHELD)
 }
 
 /// The longest password of a BGP session, in bytes: the limit of the kernel (`TCP_MD5SIG_MAXKEYLEN`) and of FRR. With a

@@ -1,6 +1,6 @@
 //! Explains BMC, disks, and the CPUs and memory that are reserved.
 
-use super::{Fact, Section, fact, list, no_effect, section};
+use super::{Fact, Section, fact, list, section};
 use crate::config::cluster_file::{DiskSelector, Node, Osd, Reserve, Unsupported};
 
 /// Explains the use of the node's hardware.
@@ -9,7 +9,7 @@ pub(super) fn hardware(node: &Node) -> Section {
         Some(bmc) => fact(
             "bmc",
             format!("{}@{}, password in secret {}", bmc.user, bmc.address, bmc.secret),
-            no_effect(Unsupported::Bmc),
+            "the coordinators switch the node off there when it hangs",
         ),
         None => fact("bmc", "none", "no bmc is given"),
     }];

@@ -4,10 +4,10 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::{Fact, Section, fact, list, no_effect, section, setting, word};
+use super::{Fact, Section, fact, list, section, setting, word};
 use crate::config::cluster_file::{
     AddressFrom, BalanceHash, Bond, BondMode, Config, LacpRate, Link, LinkKind, MtuFrom,
-    NetworkName, Node, NodeAddress, NodeNetwork, Unsupported,
+    NetworkName, Node, NodeAddress, NodeNetwork,
 };
 use crate::types::names::IfName;
 
@@ -93,7 +93,7 @@ fn own_network(config: &Config, network: &NodeNetwork) -> Vec<Fact> {
     }
     let subnets = config.networks.get(network.name).into_iter().flat_map(|net| &net.subnets);
     for floating in subnets.filter_map(|subnet| subnet.floating) {
-        facts.push(fact("floating", floating, no_effect(Unsupported::Floating)));
+        facts.push(fact("floating", floating, "given: the primary coordinator holds it"));
     }
     facts
 }

@@ -5,7 +5,7 @@ use super::Facts;
 use super::ceph::keyring;
 use super::records::Accounts;
 use super::tls::{self, Names};
-use crate::config::cluster_file::{Node, Role};
+use crate::config::cluster_file::{NetworkName, Node, Role};
 use crate::config::operators;
 use crate::config::secrets::services::Entry;
 use crate::node::libvirt::ENTITY;
@@ -58,6 +58,7 @@ fn settings(facts: Facts<'_>) -> Settings {
         cluster: facts.config.name.clone(),
         node: facts.node.id,
         nodes: facts.config.nodes.values().map(|node| (node.id, entry(node))).collect(),
+        floating: facts.floating(NetworkName::Upstream).collect(),
         survive: facts.config.settings.survive,
         zookeeper: facts.zookeeper_servers(),
         accounts: Accounts::of(facts),

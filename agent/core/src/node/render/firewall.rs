@@ -16,7 +16,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::{Facts, HEADER, frr, ports};
+use super::{Facts, HEADER, frr, keeper, ports};
 use crate::config::cluster_file::{Metrics, Network, NetworkName, Node};
 use crate::config::operators;
 use crate::node::services::owned::firewall::{CONFIG, UNIT};
@@ -222,6 +222,9 @@ fn open_on(facts: Facts<'_>, network: &Network) -> Open {
         }
         add(Transport::Udp, nodes, (ports::NTP, ports::NTP));
     }
+    if keeper::NETWORKS.iter().any(|name| network.carries(*name)) && facts.coordinates() {
+        add(Transport::Tcp, nodes, (ports::KEEPER, ports::KEEPER));
+    }
     let ceph = &facts.config.settings.ceph;
     if network.carries(ceph.public_network) && facts.coordinates() {
         add(Transport::Tcp, nodes, (ports::CEPH_MONITOR, ports::CEPH_MONITOR));
@@ -293,21 +296,19 @@ fn routing(from: &str, bfd: bool) -> String {
 }
 
 /// Accepts operators and metrics collectors from any address, also from beyond the gateway: a certificate or an SSH key
-/// authenticates them. The agent and the API are reachable on the node's own upstream addresses, SSH also on the
+/// authenticates them. The agent is reachable on the node's own upstream addresses, the API and SSH also on the
 /// floating ones.
 fn operators(facts: Facts<'_>) -> String {
     let own: BTreeSet<IpAddr> = operators::addresses(facts.node).into_iter().collect();
     let mut text = to(&own, ports::OPERATORS);
-    text.push_str(&to(&own, ports::API));
+    let all = own.iter().copied().chain(facts.floating(NetworkName::Upstream)).collect();
+    text.push_str(&to(&all, ports::API));
     let Metrics { network, port } = facts.config.settings.metrics;
     if network == Some(NetworkName::Upstream) {
         text.push_str(&to(&own, port));
     }
     if !facts.config.ssh_keys.is_empty() {
-        let network = facts.config.networks.get(NetworkName::Upstream);
-        let subnets = network.into_iter().flat_map(|net| &net.subnets);
-        let floating = subnets.filter_map(|subnet| subnet.floating);
-        text.push_str(&to(&own.iter().copied().chain(floating).collect(), ports::SSH));
+        text.push_str(&to(&all, ports::SSH));
     }
     text
 }

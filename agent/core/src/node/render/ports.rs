@@ -4,6 +4,8 @@
 pub const PEERS: u16 = crate::node::peers::PORT;
 /// The agents' API for operators, HTTPS, on the upstream network.
 pub const OPERATORS: u16 = crate::config::operators::PORT;
+/// The keepers of coordinators, TLS, on the cluster network and the storage network.
+pub const KEEPER: u16 = 29814;
 /// The API for VMs, HTTPS, on the upstream network.
 pub const API: u16 = crate::config::operators::API_PORT;
 /// ZooKeeper's port for clients, TLS, on the cluster network: the one that its documentation uses for TLS.

@@ -4,12 +4,13 @@
 use super::records::Accounts;
 use super::tls::{self, Names};
 use super::{Facts, address};
-use crate::config::cluster_file::{NetworkName, Node, Role, Update};
+use crate::config::cluster_file::{Bmc, NetworkName, Node, Role, Update};
+use crate::config::secrets::needs::bmc_password;
 use crate::config::secrets::services::Entry;
 use crate::node::patroni::PORT;
 use crate::node::services::owned::rollout::{SECRETS, UNIT};
 use crate::node::services::{Desired, DesiredUnit, File, Owner};
-use settings::{Commits, Fetch, NodeEntry, SETTINGS, Settings};
+use settings::{Commits, Fetch, Login, NodeEntry, SETTINGS, Settings};
 
 pub mod settings; // settings of the rollout controller
 
@@ -37,6 +38,16 @@ fn settings(facts: Facts<'_>) -> Settings {
     let seat = |node: &Node| NodeEntry {
         name: node.name.clone(),
         coordinator: node.role == Role::Coordinator,
+        addresses: node
+            .networks
+            .iter()
+            .flat_map(|it| &it.addresses)
+            .map(|it| it.address.addr())
+            .collect(),
+        without_vms: !node.runs_vms,
+        devices: node.vm_devices.keys().cloned().collect(),
+        labels: node.labels.clone(),
+        bmc: node.bmc.clone().filter(|_| facts.coordinates()).map(|bmc| login(facts, bmc)),
     };
     let own = address(facts.node, NetworkName::Cluster).filter(|_| facts.coordinates());
     Settings {
@@ -53,6 +64,11 @@ fn settings(facts: Facts<'_>) -> Settings {
         fetch: update.map(fetch),
         domain: facts.config.domain.clone(),
     }
+}
+
+fn login(facts: Facts<'_>, Bmc { address, user, secret }: Bmc) -> Login {
+    let password = bmc_password(&facts.secrets.named, &secret).cloned();
+    Login { address, user, secret, password }
 }
 
 fn fetch(update: &Update) -> Fetch {

@@ -16,6 +16,7 @@ pub const UNITS: &[UnitName] = &[
     host::UNIT,
     journal::JOURNALD_UNIT,
     journal::RSYSLOG_UNIT,
+    keeper::UNIT,
     libvirt::SLICE,
     libvirt::UNIT,
     patroni::UNIT,
@@ -52,6 +53,7 @@ pub const FOLDERS: &[&str] = &[
     ceph::AGENT_SECRETS,
     ceph::SECRETS,
     journal::SECRETS,
+    keeper::SECRETS,
     libvirt::QEMU_SECRETS,
     libvirt::SECRETS,
     patroni::SECRETS,
@@ -235,6 +237,17 @@ pub mod ssh {
 
     /// The folder of the host key.
     pub const SECRETS: &str = "/run/trilith/ssh";
+}
+
+/// The keeper.
+pub mod keeper {
+    use super::UnitName;
+
+    /// The unit, on every node.
+    pub const UNIT: UnitName = UnitName::fixed("trilith-keeper.service");
+
+    /// The folder of its settings and its copy of the node's certificate.
+    pub const SECRETS: &str = "/run/trilith/keeper";
 }
 
 /// The rollout controller.

@@ -1,20 +1,25 @@
 //! Decides for all VMs, on the coordinator that holds the lock. The lock only saves work: each step names the version of
 //! the record that it follows from, so a second coordinator would do no harm.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
 use std::mem;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
-use trilith_core::cluster::vms::decision::{NodeView, View, next};
-use trilith_core::cluster::vms::{NodeVms, TREE};
+use trilith_core::cluster::vms::TREE;
+use trilith_core::cluster::vms::decision::{View, next};
+use trilith_core::cluster::vms::placement::recovery::Recovery;
 use trilith_core::node::render::records::Accounts;
-use trilith_core::node::render::rollout::settings::Settings;
+use trilith_core::node::render::rollout::settings::{NodeEntry, Settings};
 use trilith_core::types::names::{NodeId, VmId};
 use trilith_zookeeper::{Access, Cache, Change, Store, StoreError, data};
 
+use super::bmcs::Bmcs;
+use super::failures::Failures;
+use super::fences::Fences;
 use super::steps::{self, Changes};
 use super::volumes::Removals;
 use super::work::{Answers, Job, Outcome, Task, Work};
@@ -28,7 +33,7 @@ const REST: Duration = Duration::from_secs(5);
 /// The decisions of this node, as long as the session lasts.
 pub(super) struct Lead {
     me: NodeId,
-    nodes: Vec<NodeId>,
+    nodes: Arc<BTreeMap<NodeId, NodeEntry>>,
     access: Vec<Access>,
     /// Whether this session holds the lock.
     holds: bool,
@@ -36,11 +41,15 @@ pub(super) struct Lead {
     rests: Option<Instant>,
     work: Work,
     removals: Removals,
+    fences: Fences,
+    bmcs: Bmcs,
     finished: Vec<Outcome>,
     /// The numbers of clients that have volumes open, for the next decision.
     open: BTreeMap<VmId, u64>,
     /// The VMs whose volumes are open, and when they are looked at again.
     held: BTreeMap<VmId, Instant>,
+    /// [`View::leading`] for the next decision.
+    leading: BTreeMap<VmId, u64>,
 }
 
 /// Waits until another decision is due. On a node that never decides, this waits for ever. Cancel-safe.
@@ -48,6 +57,7 @@ pub(super) async fn wait(lead: Option<&mut Lead>) {
     let Some(lead) = lead else { return pending().await };
     tokio::select! {
         outcome = lead.work.next() => lead.finished.push(outcome),
+        () = lead.fences.finished() => {}
         () = sleep(PERIOD) => {}
     }
 }
@@ -56,15 +66,18 @@ impl Lead {
     pub(super) fn new(settings: &Settings, accounts: &Accounts) -> Self {
         Self {
             me: settings.node,
-            nodes: settings.nodes.keys().copied().collect(),
+            nodes: Arc::new(settings.nodes.clone()),
             access: tree::access(accounts),
             holds: false,
             rests: None,
             work: Work::default(),
             removals: Removals::default(),
+            fences: Fences::default(),
+            bmcs: Bmcs::default(),
             finished: Vec::new(),
             open: BTreeMap::new(),
             held: BTreeMap::new(),
+            leading: BTreeMap::new(),
         }
     }
 
@@ -75,10 +88,12 @@ impl Lead {
         cache: &Cache,
         records: Records,
     ) -> Result<(), StoreError> {
-        if !self.lock(store, cache).await? {
+        let nodes = Arc::clone(&self.nodes);
+        let failures = Failures::read(&nodes, cache, now());
+        if !self.lock(store, cache, &failures.failed).await? {
             return Ok(());
         }
-        let changes = self.finish(cache);
+        let changes = [self.finish(cache), self.fences.results()].concat();
         if self.is_resting() {
             steps::write(store, &changes).await?;
             return self.resign(store).await;
@@ -87,10 +102,20 @@ impl Lead {
         if !changes.is_empty() {
             return steps::write(store, &changes).await;
         }
-        let Records { vms, versions, drained: _ } = records;
-        let view =
-            View { vms, nodes: self.nodes(cache), open: mem::take(&mut self.open), now: now() };
-        let results = tasks::changes(cache, &view);
+        let Records { vms, versions, drained } = records;
+        let (nodes, open) = (failures.views(), mem::take(&mut self.open));
+        let leading = mem::take(&mut self.leading);
+        let mut view = View { vms, nodes, open, stuck: BTreeMap::new(), leading, now: now() };
+        let Recovery { placed, stuck } = failures.recovery(&view, &drained);
+        view.stuck = stuck;
+        self.leading = view.next_leading();
+        let mut changes = self.fence(&failures, &view);
+        changes.extend(steps::placed(&placed, &versions, cache));
+        if !changes.is_empty() {
+            return steps::write(store, &changes).await;
+        }
+        let mut results: Vec<Change> = tasks::changes(cache, &view);
+        results.extend(self.bmcs.round(&self.nodes, &failures, (cache, &self.access)));
         let (changes, mut jobs) = steps::sort(next(&view), &view.vms, &versions);
         self.held.retain(|_, until| *until > Instant::now());
         jobs.retain(|job| job.task != Task::Count || !self.held.contains_key(&job.vm.id));
@@ -104,14 +129,31 @@ impl Lead {
         Ok(())
     }
 
-    /// Takes the lock if it is free. Returns whether this node can decide now.
-    async fn lock(&mut self, store: &Store, cache: &Cache) -> Result<bool, StoreError> {
+    /// Begins the next steps of fences, and returns the changes of their records.
+    fn fence(&mut self, failures: &Failures<'_>, view: &View) -> Vec<Changes> {
+        let begin =
+            |(id, step)| self.fences.begin((id, self.nodes.get(&id)), step, failures, &self.access);
+        failures.steps(view).into_iter().filter_map(begin).collect()
+    }
+
+    /// Takes the lock if it is free, or its holder has failed: that session would last for seconds more. Returns whether
+    /// this node can decide now.
+    async fn lock(
+        &mut self,
+        store: &Store,
+        cache: &Cache,
+        failed: &BTreeSet<NodeId>,
+    ) -> Result<bool, StoreError> {
+        let path = lock();
+        let holder = cache.get::<NodeId>(&path)?;
+        let other = holder.as_ref().map(|it| it.value).filter(|it| *it != self.me);
+        if self.holds && other.is_some_and(|other| !failed.contains(&other)) {
+            self.stop();
+        }
         if self.holds || self.is_resting() {
             return Ok(self.holds);
         }
-        let path = lock();
-        let holder = cache.get::<NodeId>(&path)?;
-        if holder.as_ref().is_some_and(|holder| holder.value != self.me) {
+        if failed.contains(&self.me) || other.is_some_and(|other| !failed.contains(&other)) {
             return Ok(false);
         }
         // A lock of this node belongs to an earlier session, which is over.
@@ -136,11 +178,18 @@ impl Lead {
         self.rests.is_some_and(|until| until > Instant::now())
     }
 
-    /// Leaves the lock to the other coordinators. All work ends; it is decided again.
-    async fn resign(&mut self, store: &Store) -> Result<(), StoreError> {
+    /// Ends all work. It is decided again.
+    fn stop(&mut self) {
         (self.work, self.removals, self.holds) = (Work::default(), Removals::default(), false);
+        (self.fences, self.bmcs) = Default::default();
         self.finished.clear();
         self.open.clear();
+        self.leading.clear();
+    }
+
+    /// Leaves the lock to the other coordinators.
+    async fn resign(&mut self, store: &Store) -> Result<(), StoreError> {
+        self.stop();
         // Only this session has written the lock, once.
         store.change(vec![Change::Delete { path: lock(), version: 0 }]).await
     }
@@ -182,17 +231,6 @@ impl Lead {
         }
         Vec::new()
     }
-
-    /// The nodes of the cluster file, with their reports.
-    fn nodes(&self, cache: &Cache) -> BTreeMap<NodeId, NodeView> {
-        let node = |id: &NodeId| {
-            let report = cache.get::<NodeVms>(&tree::report(*id)).ok().flatten();
-            // The entry of a node that has never reported has no boot.
-            let report = report.map(|it| it.value).filter(|report| !report.boot.is_empty());
-            (*id, NodeView { report, alive: cache.contains(&tree::alive(*id)) })
-        };
-        self.nodes.iter().map(node).collect()
-    }
 }
 
 /// The path of the lock.
@@ -201,6 +239,6 @@ fn lock() -> String {
 }
 
 /// The time in seconds since 1970-01-01 UTC.
-fn now() -> u64 {
+pub(super) fn now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
 }

@@ -7,6 +7,8 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 use trilith_core::cluster::access::operators;
+use trilith_core::cluster::fencing::bmc::Server;
+use trilith_core::cluster::keeper::Status;
 use trilith_core::cluster::vms::moves::{self, Requests};
 use trilith_core::cluster::vms::{NodeVms, TREE, decision, format};
 use trilith_core::node::render::records::Accounts;
@@ -36,6 +38,7 @@ pub(super) struct Node {
     id: NodeId,
     /// The names of all nodes.
     names: BTreeMap<NodeId, NodeName>,
+    server: Server,
     /// What people have requested of this node.
     pub(super) requests: Requests,
     /// The access list of the entry that marks this node as online.
@@ -49,7 +52,7 @@ impl Node {
         let id = settings.node;
         let names = settings.nodes.iter().map(|(id, node)| (*id, node.name.clone())).collect();
         let (requests, access) = (Requests::default(), tree::readable(accounts));
-        Self { id, names, requests, access, alive: false }
+        Self { id, names, server: host::server(), requests, access, alive: false }
     }
 
     /// Writes the orders, and reports what the agent sees. `None`: the agent does not answer, so this node counts as
@@ -59,7 +62,7 @@ impl Node {
         store: &Store,
         cache: &Cache,
         records: &Records,
-        seen: Option<State>,
+        (seen, keeper): (Option<State>, Status),
     ) -> Result<(), NodeError> {
         let boot = host::boot()?;
         self.requests = Requests {
@@ -85,6 +88,8 @@ impl Node {
                     load,
                     vms,
                     moving,
+                    keeper: Some(keeper),
+                    server: self.server.clone(),
                 };
                 self.report(store, cache, &report).await?
             }

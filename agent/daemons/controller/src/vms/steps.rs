@@ -41,6 +41,15 @@ pub(super) fn sort(
     (changes, jobs)
 }
 
+/// One transaction that gives VMs new nodes, as many as it can hold. It fails if others have chosen nodes meanwhile.
+pub(super) fn placed(vms: &[Vm], versions: &BTreeMap<VmId, i32>, cache: &Cache) -> Option<Changes> {
+    let path = format!("{TREE}/places");
+    let places = cache.get::<u64>(&path).ok()?.filter(|_| !vms.is_empty())?;
+    let (data, version) = (data(&places.value.wrapping_add(1)), places.version);
+    let records = vms.iter().take(MOST).filter_map(|vm| Some(replace(vm, *versions.get(&vm.id)?)));
+    Some(records.flatten().chain([Change::Replace { path, data, version }]).collect())
+}
+
 /// The changes after a job for volumes has succeeded.
 pub(super) fn completed(job: &Job, answers: &[Value], cache: &Cache) -> Changes {
     let Job { task, vm, version } = job;

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use trilith_core::cluster::fencing::bmc::Server;
 use trilith_core::cluster::vms::{NodeVms, TREE};
 use trilith_core::node::render::records::{Accounts, READER, WRITER};
 use trilith_core::node::render::rollout::settings::{ACCOUNT, NodeEntry, Settings};
@@ -11,8 +12,18 @@ use trilith_core::types::vms::features::Features;
 use trilith_zookeeper::{Access, Change, Store, StoreError, data};
 
 /// The folders below [`TREE`].
-const FOLDERS: [&str; 9] =
-    ["records", "names", "images", "volumes", "nodes", "tokens", "revoked", "tasks", "templates"];
+const FOLDERS: [&str; 10] = [
+    "fences",
+    "records",
+    "names",
+    "images",
+    "volumes",
+    "nodes",
+    "tokens",
+    "revoked",
+    "tasks",
+    "templates",
+];
 
 /// The path of a node's report.
 pub(super) fn report(node: NodeId) -> String {
@@ -95,5 +106,7 @@ fn unseen(node: &NodeEntry) -> NodeVms {
         load: 0,
         vms,
         moving,
+        keeper: None,
+        server: Server::default(),
     }
 }

@@ -7,6 +7,7 @@ use super::{CreateVms, Fault};
 use crate::cluster::vms::Image;
 use crate::cluster::vms::snapshots::schedule;
 use crate::types::names::{ImageName, NodeName, VmName, size};
+use crate::types::vms::startup::LAST_CLASS;
 use crate::types::vms::{Disk, Firmware, LEAST_MEMORY, Schedule, Spec, UPSTREAM};
 
 /// Maximum of VMs in one request: their records are written in one transaction, which ZooKeeper limits to 1 MB.
@@ -26,13 +27,15 @@ const MEMORY_BLOCK: u64 = 128 << 20;
 /// The highest limit of bandwidth in bytes per second. libvirt refuses much higher ones.
 const HIGHEST_BANDWIDTH: u64 = 1 << 40;
 
-/// The images and nodes of the cluster, to which a description can refer.
+/// The images, nodes and VMs of the cluster, to which a description can refer.
 #[derive(Debug, Clone, Copy)]
 pub struct Known<'a> {
     /// The images.
     pub images: &'a BTreeMap<ImageName, Image>,
     /// The names of all nodes.
     pub nodes: &'a BTreeSet<NodeName>,
+    /// The names of all VMs.
+    pub vms: &'a BTreeSet<&'a VmName>,
 }
 
 /// The wrong values in a request for new VMs. `origin`: the description of the VM that they are clones of.
@@ -40,6 +43,9 @@ pub fn create(request: &CreateVms, origin: Option<&Spec>, known: Known<'_>) -> V
     let CreateVms { names, spec, seed, power: _, from: _ } = request;
     let mut faults = list(names);
     faults.extend(origin.map_or_else(|| new(spec, known), |origin| change(origin, spec, known)));
+    if origin.is_none() {
+        faults.extend(unknown(spec.startup.after.iter().filter(|it| !names.contains(it)), known));
+    }
     if origin.is_some_and(|origin| origin.firmware != spec.firmware) {
         faults.push(Fault::new("/spec/firmware", "a clone has the firmware of its origin"));
     }
@@ -86,6 +92,7 @@ pub fn change(old: &Spec, new: &Spec, known: Known<'_>) -> Vec<Fault> {
         return vec![Fault::new("/spec/disks", reason)];
     }
     let mut faults = spec(new, present, known);
+    faults.extend(unknown(new.startup.after.difference(&old.startup.after), known));
     if old.secure_boot != new.secure_boot {
         faults.push(Fault::new("/spec/secure_boot", "this is chosen when a VM is created"));
     }
@@ -104,6 +111,12 @@ pub fn change(old: &Spec, new: &Spec, known: Known<'_>) -> Vec<Fault> {
     faults
 }
 
+/// The first name in `after` that no VM has.
+fn unknown<'a>(mut after: impl Iterator<Item = &'a VmName>, known: Known<'_>) -> Option<Fault> {
+    let name = after.find(|name| !known.vms.contains(name))?;
+    Some(Fault::new("/spec/startup/after", format!("there is no VM {name}: create it first")))
+}
+
 /// The part of a change that is possible only while the VM is off; `None`: it can change while it runs.
 pub fn needs_stop(old: &Spec, new: &Spec) -> Option<&'static str> {
     let added = new.memory.checked_sub(old.memory);
@@ -119,6 +132,8 @@ pub fn needs_stop(old: &Spec, new: &Spec) -> Option<&'static str> {
         (new.tpm != old.tpm, "a TPM"),
         (new.devices != old.devices, "other devices of its node"),
         (new.boot != old.boot, "another boot order"),
+        // A node that is cut off would not learn of it, and the VM would run on after a fence.
+        (new.ha && !old.ha, "high availability"),
     ];
     parts.into_iter().find_map(|(differs, part)| differs.then_some(part))
 }
@@ -133,6 +148,12 @@ fn settings(spec: &Spec, known: Known<'_>) -> Vec<Fault> {
             spec.notes.contains(is_hidden),
             "/notes",
             "notes have no control characters but line feeds",
+        ),
+        (spec.startup.class > LAST_CLASS, "/startup/class", "the classes are 0 to 9"),
+        (
+            spec.startup.after.len() > MOST_DEVICES,
+            "/startup/after",
+            "a VM waits for at most 16 others",
         ),
         (spec.secure_boot && spec.firmware != Firmware::Uefi, "/secure_boot", "this needs UEFI"),
         (

@@ -53,7 +53,21 @@ fn view(vm: &Vm, seen: [Option<(u64, RunState)>; 2]) -> VmView {
         let name = text(&format!("hv{at}"));
         let (boot, vms, moving) = ("boot".into(), vms.into_iter().collect(), BTreeMap::new());
         let features = crate::types::vms::features::Features::default();
-        (id(at), NodeVms { format: 2, name, boot, hosting: None, features, load: 0, vms, moving })
+        (
+            id(at),
+            NodeVms {
+                format: 2,
+                name,
+                boot,
+                hosting: None,
+                features,
+                load: 0,
+                vms,
+                moving,
+                keeper: None,
+                server: crate::cluster::fencing::bmc::Server::default(),
+            },
+        )
     };
     let reports: BTreeMap<_, _> = (1..).zip(seen).map(node).collect();
     let names = reports.iter().map(|(id, node)| (*id, node.name.clone())).collect();
@@ -152,13 +166,15 @@ fn faults(change: impl FnOnce(&mut CreateVms)) -> Vec<Fault> {
         creator: "admin".into(),
     };
     let (images, nodes) = ([(name, image)].into(), [text("hv1")].into());
-    check::create(&request, None, Known { images: &images, nodes: &nodes })
+    check::create(&request, None, Known { images: &images, nodes: &nodes, vms: &BTreeSet::new() })
 }
 
 #[test]
 fn wrong_values_of_a_request_are_reported_with_their_place() {
-    assert_eq!(faults(|_| {}), []);
-    let cases: [(&str, Option<&str>, Change); 10] = [
+    assert_eq!(faults(|it| it.spec.startup.after = it.names.iter().cloned().collect()), []);
+    let cases: [(&str, Option<&str>, Change); 12] = [
+        ("/spec/startup/class", None, |it| it.spec.startup.class = 10),
+        ("/spec/startup/after", None, |it| _ = it.spec.startup.after.insert(text("other"))),
         ("/names", None, |it| it.names.clear()),
         ("/names/1", None, |it| it.names[1] = it.names[0].clone()),
         ("/spec/cpus", None, |it| it.spec.cpus = 0),
@@ -181,7 +197,11 @@ fn wrong_values_of_a_request_are_reported_with_their_place() {
 fn a_new_description_keeps_the_present_disks() {
     let (images, nodes) = (BTreeMap::new(), BTreeSet::new());
     let places = |new: &Spec| {
-        let faults = check::change(&spec(), new, Known { images: &images, nodes: &nodes });
+        let faults = check::change(
+            &spec(),
+            new,
+            Known { images: &images, nodes: &nodes, vms: &BTreeSet::new() },
+        );
         faults.into_iter().map(|fault| fault.pointer).collect::<Vec<_>>()
     };
     let mut new = spec();

@@ -45,8 +45,10 @@ pub(crate) fn node(number: u16, boot: &str, state: Option<RunState>) -> (NodeId,
         load: 0,
         vms: state.into_iter().map(|state| (vm.clone(), Seen::new(3, state))).collect(),
         moving: BTreeMap::new(),
+        keeper: None,
+        server: crate::cluster::fencing::bmc::Server::default(),
     };
-    (id(number), NodeView { report: Some(report), alive: true })
+    (id(number), NodeView { report: Some(report), alive: true, ..NodeView::default() })
 }
 
 fn over(why: Ended) -> RunState {
@@ -60,6 +62,7 @@ pub(crate) fn view(vm: &Vm, nodes: impl IntoIterator<Item = (NodeId, NodeView)>)
         nodes: nodes.into_iter().collect(),
         open: [(vm.id.clone(), 0)].into(),
         now: 1000,
+        ..View::default()
     }
 }
 
@@ -345,4 +348,35 @@ fn a_snapshot_waits_for_the_guest_agent_but_not_for_ever() {
         (live.agent, live.done.freeze) = (true, freeze);
         assert_eq!(next(&View { now, ..view(&vm, [(id, node)]) }).len(), steps);
     }
+}
+
+#[test]
+fn vm_of_a_silent_node_ends_only_with_the_fence_of_its_boot() {
+    let with = |vm: &Vm, fenced: Option<&str>| {
+        let (first, own) = node(1, "boot1", Some(RunState::Running));
+        let own = NodeView { alive: false, fenced: fenced.map(Into::into), ..own };
+        view(vm, [(first, own), node(2, "boot9", None)])
+    };
+    let has_ended =
+        |view: &View| matches!(&next(view)[..], [Step::Write(vm)] if vm.place.start.is_none());
+    let vm = started(Power::On);
+    assert_eq!(with(&vm, None).awaited(), [id(1)].into());
+    assert!(!has_ended(&with(&vm, None)) && !has_ended(&with(&vm, Some("boot0"))));
+    let fenced = with(&vm, Some("boot1"));
+    assert!(has_ended(&fenced) && fenced.awaited().is_empty());
+    assert!(
+        !has_ended(&View { open: [(vm.id.clone(), 1)].into(), ..fenced }),
+        "its disks are open"
+    );
+
+    let mut other = vm;
+    other.spec.devices.insert("gpu".to_owned().try_into().unwrap());
+    let mut fenced = with(&other, Some("boot1"));
+    assert!(!has_ended(&fenced) && !fenced.awaited().is_empty(), "its device passes no filter");
+    fenced.nodes.get_mut(&id(1)).unwrap().was_off = true;
+    assert!(has_ended(&fenced));
+
+    other.spec.ha = false;
+    assert!(with(&other, None).awaited().is_empty());
+    assert!(!has_ended(&View { nodes: fenced.nodes, ..with(&other, None) }));
 }

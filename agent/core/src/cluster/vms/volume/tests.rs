@@ -25,7 +25,11 @@ fn running() -> Vm {
 fn after(vm: &Vm, seen: &serde_json::Value) -> Vm {
     let report =
         json!({"name": "n1", "boot": "boot1", "hosting": null, "vms": {vm.id.as_str(): seen}});
-    let node = NodeView { report: Some(serde_json::from_value(report).unwrap()), alive: true };
+    let node = NodeView {
+        report: Some(serde_json::from_value(report).unwrap()),
+        alive: true,
+        ..NodeView::default()
+    };
     let (vms, nodes) = ([(vm.id.clone(), vm.clone())].into(), [(id(1), node)].into());
     match decision::next(&View { vms, nodes, ..View::default() }).pop() {
         Some(decision::Step::Write(next)) => *next,

@@ -58,7 +58,7 @@ pub(in crate::config::cluster_file) struct RawFamily<S, A> {
     pub(in crate::config::cluster_file) subnet: Given<S>,
     /// Address of the router for the default route. Only for `upstream`. Default: none.
     pub(in crate::config::cluster_file) gateway: Given<A>,
-    /// Address for the primary coordinator, which no node has as its own. Not in effect yet. Default: none.
+    /// Address that the primary coordinator holds, and that no node has as its own. Default: none.
     pub(in crate::config::cluster_file) floating: Given<A>,
 }
 

@@ -25,7 +25,7 @@ pub(in crate::config::cluster_file) struct RawNode {
     /// Values that recognise the server of this node when it boots from a medium or the network. One match is enough.
     #[serde(rename = "match")]
     pub(in crate::config::cluster_file) matches: Given<RawMatch>,
-    /// Management controller of the server, to switch it off when the node hangs. Not in effect yet. Default: none.
+    /// Management controller of the server, to switch it off when the node hangs. Default: none.
     pub(in crate::config::cluster_file) bmc: Given<RawBmc>,
     /// Disk that the OS is installed on. The rule must match exactly one disk. Default: none, the OS runs from memory.
     pub(in crate::config::cluster_file) system_disk: Given<RawDisk>,
@@ -61,7 +61,7 @@ pub(in crate::config::cluster_file) struct RawNode {
 #[serde(default, deny_unknown_fields)]
 #[schemars(rename = "NodeDefaults")]
 pub(in crate::config::cluster_file) struct RawNodeDefaults {
-    /// Management controller. The keys of a node override these one by one. Not in effect yet. Default: none.
+    /// Management controller. The keys of a node override these one by one. Default: none.
     pub(in crate::config::cluster_file) bmc: Given<RawBmc>,
     /// Disk that the OS is installed on. `system_disk` or `var_disk` of a node replaces the whole rule. Default: none.
     pub(in crate::config::cluster_file) system_disk: Given<RawDisk>,

@@ -24,6 +24,9 @@ pub struct Settings {
     pub node: NodeId,
     /// Every node of the cluster.
     pub nodes: BTreeMap<NodeId, NodeEntry>,
+    /// The floating addresses at which this node answers while it is the primary.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub floating: Vec<IpAddr>,
     /// The number of nodes whose VMs must have room on the others.
     #[serde(default, skip_serializing_if = "is_default")]
     pub survive: u8,

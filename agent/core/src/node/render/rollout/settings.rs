@@ -1,14 +1,18 @@
 //! Settings of the rollout controller, which the agent derives from the cluster file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
 use crate::config::cluster_file::Window;
+use crate::config::secrets::Secret;
 use crate::node::render::records::Accounts;
-use crate::types::names::{DomainName, NodeId, NodeName, Sha256, Source};
+use crate::types::names::{
+    DomainName, Host, LabelKey, LabelValue, NodeId, NodeName, SecretName, Sha256, Source,
+};
+use crate::types::vms::is_default;
 
 /// Name of the settings file, in JSON.
 pub const SETTINGS: &str = "settings.json";
@@ -43,7 +47,7 @@ pub struct Settings {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub records: Option<Accounts>,
     /// Whether this node needs a coordinator to migrate its VMs.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub relays: bool,
     /// Patroni's REST API on this node; `None` on a node without Patroni.
     pub patroni: Option<SocketAddr>,
@@ -63,6 +67,35 @@ pub struct NodeEntry {
     pub name: NodeName,
     /// Whether it is a coordinator.
     pub coordinator: bool,
+    /// Its addresses on all core networks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub addresses: Vec<IpAddr>,
+    /// Whether the cluster file keeps VMs off it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub without_vms: bool,
+    /// The names of its devices for VMs.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub devices: BTreeSet<LabelKey>,
+    /// Its labels, for the placement of VMs.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<LabelKey, LabelValue>,
+    /// Its management controller. Only coordinators know it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bmc: Option<Login>,
+}
+
+/// The account on a management controller.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Login {
+    /// The address of the controller.
+    pub address: Host,
+    /// The user name.
+    pub user: String,
+    /// The name of the password in the secrets file.
+    pub secret: SecretName,
+    /// The password; `None`: the node bundle does not have it.
+    pub password: Option<Secret>,
 }
 
 /// Settings that the updater needs besides the version.

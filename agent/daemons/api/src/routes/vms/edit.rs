@@ -62,7 +62,8 @@ pub(super) fn describe(
     api.check(records, |known| check::change(&vm.spec, spec, known))?;
     let needs =
         |spec: &Spec| (spec.cpus, spec.memory, spec.placement.clone(), spec.devices.clone());
-    if vm.place.start.is_some() && !vm.spec.has_hardware_of(spec) {
+    let differs = !vm.spec.has_hardware_of(spec) || check::needs_stop(&vm.spec, spec).is_some();
+    if vm.place.start.is_some() && differs {
         check_running(api, records, vm, spec)?;
         vm.control.changes += 1;
     } else if vm.place.start.is_none() && needs(&vm.spec) != needs(spec) {

@@ -161,10 +161,11 @@ impl World {
     /// The controller decides from what it sees now.
     fn decide(&mut self) {
         let node = |(id, node): (&NodeId, &Node)| {
-            (*id, NodeView { report: node.report.clone(), alive: node.up })
+            (*id, NodeView { report: node.report.clone(), alive: node.up, ..NodeView::default() })
         };
         let nodes = self.nodes.iter().map(node).collect();
-        let view = View { vms: self.vms.clone(), nodes, open: take(&mut self.open), now: self.now };
+        let (vms, open) = (self.vms.clone(), take(&mut self.open));
+        let view = View { vms, nodes, open, now: self.now, ..View::default() };
         let with_record = |step: Step| {
             let vm = match &step {
                 Step::Create(vm) | Step::Ask(vm) | Step::Remove(vm) | Step::Snapshot(vm) => vm,
@@ -257,8 +258,18 @@ impl World {
         let (name, hosting) = (format!("n{id}").try_into().unwrap(), None);
         let moving = moves::progress(&self.vms, &node.drain);
         let features = Features::default();
-        node.report =
-            Some(NodeVms { format: 2, name, boot, hosting, features, load: 0, vms, moving });
+        node.report = Some(NodeVms {
+            format: 2,
+            name,
+            boot,
+            hosting,
+            features,
+            load: 0,
+            vms,
+            moving,
+            keeper: None,
+            server: crate::cluster::fencing::bmc::Server::default(),
+        });
     }
 
     /// A rollout moves a VM.

@@ -1,0 +1,68 @@
+//! Runs commands of nftables through libnftables(3). A command takes less than a millisecond; the program `nft` would take
+//! ten times as long, and would read from the disk.
+//!
+//! The library is loaded when the program runs, so that it can be built without the library.
+
+use std::ffi::{CStr, CString, c_char, c_int, c_void};
+use std::io;
+
+use libloading::Library;
+
+type Context = *mut c_void;
+
+/// A context of libnftables. It lasts as long as the program.
+#[derive(Debug)]
+pub struct Nftables {
+    context: Context,
+    run: unsafe extern "C" fn(Context, *const c_char) -> c_int,
+    errors: unsafe extern "C" fn(Context) -> *const c_char,
+}
+
+impl Nftables {
+    /// Loads the library. Fails if it is missing.
+    pub fn open() -> io::Result<Self> {
+        // SAFETY: loading this library runs no code that needs conditions to hold.
+        let library = unsafe { Library::new("libnftables.so.1") }.map_err(io::Error::other)?;
+        let library = Box::leak(Box::new(library));
+        // SAFETY: for all four functions, the types are those in libnftables.h.
+        let new: unsafe extern "C" fn(u32) -> Context =
+            unsafe { function(library, "nft_ctx_new") }?;
+        // SAFETY: as above.
+        let buffer: unsafe extern "C" fn(Context) -> c_int =
+            unsafe { function(library, "nft_ctx_buffer_error") }?;
+        // SAFETY: as above.
+        let run = unsafe { function(library, "nft_run_cmd_from_buffer") }?;
+        // SAFETY: as above.
+        let errors = unsafe { function(library, "nft_ctx_get_error_buffer") }?;
+        // SAFETY: 0 is the only valid argument.
+        let context = unsafe { new(0) };
+        // SAFETY: the context is valid unless it is null.
+        if context.is_null() || unsafe { buffer(context) } != 0 {
+            return Err(io::ErrorKind::OutOfMemory.into());
+        }
+        Ok(Self { context, run, errors })
+    }
+
+    /// Runs commands in one transaction. The error has the message of nftables.
+    pub fn run(&mut self, commands: &str) -> io::Result<()> {
+        let commands = CString::new(commands)?;
+        // SAFETY: the context is valid and borrowed exclusively, and the text ends with a null byte.
+        if unsafe { (self.run)(self.context, commands.as_ptr()) } == 0 {
+            return Ok(());
+        }
+        // SAFETY: as above.
+        let errors = unsafe { (self.errors)(self.context) };
+        if errors.is_null() {
+            return Err(io::Error::other("nftables gives no reason"));
+        }
+        // SAFETY: the text ends with a null byte, and is valid until the next call.
+        Err(io::Error::other(unsafe { CStr::from_ptr(errors) }.to_string_lossy().trim().to_owned()))
+    }
+}
+
+/// # Safety
+/// `T` is the type of the function with this name.
+unsafe fn function<T: Copy>(library: &'static Library, name: &str) -> io::Result<T> {
+    // SAFETY: see the caller's obligations. The library is never unloaded.
+    unsafe { library.get::<T>(name) }.map(|symbol| *symbol).map_err(io::Error::other)
+}

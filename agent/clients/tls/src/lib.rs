@@ -1,0 +1,67 @@
+//! Mutual TLS between nodes, for a service whose folder has the files `authority.pem`, `node.pem` and `node.key`.
+
+use std::error::Error;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use rustls::client::Resumption;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::server::WebPkiClientVerifier;
+use rustls::version::TLS13;
+use rustls::{ClientConfig, CommonState, RootCertStore, ServerConfig};
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+/// Both ends of connections with the certificate of this node.
+#[derive(Clone)]
+pub struct Ends {
+    /// The client.
+    pub client: TlsConnector,
+    /// The server. It requires a certificate of the cluster's authority.
+    pub server: TlsAcceptor,
+}
+
+impl Ends {
+    /// Reads the files in a folder.
+    ///
+    /// # Errors
+    /// A file is missing or invalid.
+    pub fn read(folder: &Path) -> io::Result<Self> {
+        read(folder).map_err(|error| {
+            io::Error::other(format!("cannot use the certificate in {}: {error}", folder.display()))
+        })
+    }
+}
+
+fn read(folder: &Path) -> Result<Ends, Box<dyn Error>> {
+    let mut roots = RootCertStore::empty();
+    for certificate in CertificateDer::pem_file_iter(folder.join("authority.pem"))? {
+        roots.add(certificate?)?;
+    }
+    let own: Vec<_> =
+        CertificateDer::pem_file_iter(folder.join("node.pem"))?.collect::<Result<_, _>>()?;
+    let key = PrivateKeyDer::from_pem_file(folder.join("node.key"))?;
+    let (roots, provider) = (Arc::new(roots), Arc::new(rustls::crypto::ring::default_provider()));
+    let mut client = ClientConfig::builder_with_provider(Arc::clone(&provider))
+        .with_protocol_versions(&[&TLS13])?
+        .with_root_certificates(Arc::clone(&roots))
+        .with_client_auth_cert(own.clone(), key.clone_key())?;
+    client.resumption = Resumption::disabled();
+    let clients =
+        WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider)).build()?;
+    let mut server = ServerConfig::builder_with_provider(provider)
+        .with_protocol_versions(&[&TLS13])?
+        .with_client_cert_verifier(clients)
+        .with_single_cert(own, key)?;
+    server.send_tls13_tickets = 0;
+    Ok(Ends { client: Arc::new(client).into(), server: Arc::new(server).into() })
+}
+
+/// Whether the certificate of the other end of a connection is issued for this host name.
+pub fn is_of(connection: &CommonState, name: &str) -> bool {
+    let certificate = connection.peer_certificates().and_then(<[_]>::first);
+    let certificate = certificate.and_then(|it| webpki::EndEntityCert::try_from(it).ok());
+    let both = certificate.zip(ServerName::try_from(name).ok());
+    both.is_some_and(|(it, name)| it.verify_is_valid_for_subject_name(&name).is_ok())
+}

@@ -1,0 +1,366 @@
+//! Leases that a majority of the coordinators grant: the one of the primary, which holds the floating addresses, and one
+//! for each node, without which its VMs stand still.
+//!
+//! The kernel ends a lease, not a process. Frames leave the node only while an element of an nftables set has not timed
+//! out ([`filter`]), and the keeper adds that element before it asks the coordinators. Each coordinator then stays bound
+//! for longer than the element lasts, counted from the arrival of the request. So the old holder is silent before a new
+//! one can have a majority, however long programs or packets are delayed. No clocks are compared.
+//!
+//! [`Keeper`] decides. `trilith-keeper` carries out its [`Action`]s in their order.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::types::names::{MacAddr, NodeId, VmId};
+use book::Book;
+use claim::Claim;
+use election::{Election, Situation};
+use vote::Voter;
+
+mod book; // the leases of nodes that a coordinator has granted
+mod claim; // the answers to the requests for a lease
+mod election; // when a coordinator asks for the lease of the primary, and when it gives it up
+pub mod filter; // the rules of nftables that end a lease
+#[cfg(test)]
+mod tests;
+pub mod vote; // the vote of a coordinator for the primary
+
+/// The socket on which the controller sends [`Orders`] and reads the [`Status`], each as a line of JSON.
+pub const SOCKET: &str = "/run/trilith-keeper/keeper.sock";
+
+/// A time in milliseconds since the boot of this machine, or a duration in milliseconds.
+pub type Millis = u64;
+/// The number of a request for a lease: the time at which it was made.
+pub type Round = Millis;
+
+/// The kind of a lease.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Lease {
+    /// The floating addresses may answer.
+    Primary,
+    /// The VMs of this node may run.
+    Node,
+}
+
+impl Lease {
+    /// The time between two requests.
+    const fn period(self) -> Millis {
+        match self {
+            Self::Primary => 200,
+            Self::Node => 500,
+        }
+    }
+
+    /// The time for which the lease lasts, from before its request.
+    pub const fn lasts(self) -> Millis {
+        match self {
+            Self::Primary => 1000,
+            Self::Node => 4000,
+        }
+    }
+
+    /// The time for which a coordinator is bound, from the arrival of a request. The difference covers the rates of the
+    /// clocks, and frames that wait in queues. A later release must raise this everywhere before it raises the other.
+    const fn binds(self) -> Millis {
+        match self {
+            Self::Primary => 1300,
+            Self::Node => 5000,
+        }
+    }
+}
+
+/// A keeper, as it introduces itself.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Peer {
+    /// Its node.
+    pub node: NodeId,
+    /// The kernel's ID of its boot.
+    pub boot: String,
+    /// The coordinators in its cluster file.
+    pub voters: Vec<NodeId>,
+}
+
+impl Peer {
+    fn majority(&self) -> usize {
+        self.voters.len() / 2 + 1
+    }
+}
+
+/// A request to every coordinator.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "type", rename_all = "kebab-case")]
+pub enum Request {
+    /// Asks for the lease of the node.
+    Renew {
+        /// The number of the request.
+        round: Round,
+    },
+    /// Asks for the vote for the primary.
+    Ask {
+        /// The number of the request.
+        round: Round,
+    },
+    /// Gives votes back. The floating addresses are silent already.
+    GiveBack {
+        /// The last request whose votes are free.
+        round: Round,
+        /// The coordinator that should be the next primary.
+        to: Option<NodeId>,
+    },
+    /// A request of a later release.
+    #[serde(other)]
+    Unknown,
+}
+
+/// The answer of a coordinator.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "type", rename_all = "kebab-case")]
+pub enum Answer {
+    /// The answer to [`Request::Renew`].
+    Lease {
+        /// The number of the request.
+        round: Round,
+        /// Whether the lease is granted.
+        granted: bool,
+        /// Whether this boot of the asking node is fenced.
+        fenced: bool,
+        /// Whether the coordinator could be the primary.
+        fit: bool,
+    },
+    /// The coordinator has voted as [`Request::Ask`] has asked.
+    Vote {
+        /// The number of the request.
+        round: Round,
+    },
+    /// An answer of a later release.
+    #[serde(other)]
+    Unknown,
+}
+
+/// One action.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Action {
+    /// Start the kernel's timer for a request.
+    Arm(Lease, Round),
+    /// Let frames pass until the timer of this request ends.
+    Confirm(Lease, Round),
+    /// Let no more frames of the floating addresses pass.
+    Close,
+    /// Send a request to all coordinators, also to this one.
+    Send(Request),
+}
+
+/// The part of the records in ZooKeeper that the keeper needs.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Orders {
+    /// The fenced boot of each node that has one.
+    pub fenced: BTreeMap<NodeId, String>,
+    /// The VMs that stand still without a lease, with the addresses of their network cards; `None`: this node cannot be
+    /// fenced, and its VMs need no lease.
+    pub protected: Option<BTreeMap<VmId, Vec<MacAddr>>>,
+    /// The last request for another primary.
+    pub handover: Option<Handover>,
+}
+
+/// The request to make a coordinator the primary. It is tried once.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Handover {
+    /// The coordinator.
+    pub to: NodeId,
+    /// The number of the request.
+    pub number: u64,
+}
+
+/// The state of a keeper, as its node reports it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Status {
+    /// Whether the node is the primary.
+    pub primary: bool,
+    /// Whether the VMs of the node stand still without a lease.
+    pub protects: bool,
+    /// The nodes that have not asked this coordinator for a lease for longer than it lasts.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub silent: BTreeSet<NodeId>,
+    /// The fenced boots that have no lease of this coordinator any more, and will get none.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub refused: BTreeMap<NodeId, String>,
+}
+
+/// The keeper of one node.
+#[derive(Debug)]
+pub struct Keeper {
+    me: Peer,
+    /// Whether the links of the floating addresses work.
+    pub fit: bool,
+    /// `None`: the controller has not read the records in this boot yet.
+    orders: Option<Orders>,
+    election: Election,
+    book: Book,
+    /// The lease of this node.
+    claim: Claim,
+    /// The time of the next request for it.
+    renewal: Millis,
+    /// The time until which the VMs run without that lease, because they have not needed it before.
+    grace: Millis,
+    /// The time of the last answer of each coordinator, and whether it was fit.
+    answers: BTreeMap<NodeId, (Millis, bool)>,
+    /// The time until which there is no primary, because another coordinator has another list of coordinators.
+    disputed: Millis,
+    is_fenced: bool,
+}
+
+/// The time for which a coordinator counts as reachable after its last answer.
+const REACHABLE: Millis = 1500;
+
+impl Keeper {
+    /// A keeper that starts. `nodes`: all nodes. `voter`: the last vote in this boot, if it is known.
+    pub fn new(me: Peer, nodes: &[NodeId], voter: Option<Voter<Peer>>, now: Millis) -> Self {
+        let voter = voter.unwrap_or_else(|| Voter::bound(now + Lease::Primary.binds()));
+        Self {
+            election: Election::new(me.clone(), voter),
+            book: Book::new(nodes, now),
+            me,
+            fit: false,
+            orders: None,
+            claim: Claim::default(),
+            renewal: now,
+            grace: now,
+            answers: BTreeMap::new(),
+            disputed: 0,
+            is_fenced: false,
+        }
+    }
+
+    /// The actions that are due. To be called after each other call, and every 50 ms.
+    pub fn next(&mut self, now: Millis) -> Vec<Action> {
+        let situation = self.situation(now);
+        self.book.note_contact(situation.has_majority, now);
+        let mut actions = self.election.next(&situation, now);
+        if now >= self.renewal {
+            self.renewal = now + Lease::Node.period();
+            let round = self.claim.ask(now, Lease::Node.lasts());
+            actions.extend(self.protected().map(|_| Action::Arm(Lease::Node, round)));
+            actions.push(Action::Send(Request::Renew { round }));
+        }
+        actions
+    }
+
+    /// Answers a request. [`Self::voter`] must be stored before a vote is sent.
+    pub fn answer(&mut self, from: &Peer, request: Request, now: Millis) -> Option<Answer> {
+        let agrees = from.voters == self.me.voters;
+        if !agrees && self.me.voters.contains(&from.node) && from.voters.contains(&from.node) {
+            self.disputed = now + Lease::Node.binds();
+        }
+        match request {
+            Request::Renew { round } => {
+                let boot = self.orders.as_ref().map(|orders| orders.fenced.get(&from.node));
+                let fenced = boot.flatten() == Some(&from.boot);
+                let granted = boot.is_some() && !fenced;
+                self.book.note_request(from, (granted, agrees), now);
+                Some(Answer::Lease { round, granted, fenced, fit: self.fit })
+            }
+            Request::Ask { round } => {
+                let is_voted = agrees && self.election.vote(from, round, now);
+                is_voted.then_some(Answer::Vote { round })
+            }
+            Request::GiveBack { round, to } => {
+                self.election.take_back(from, (round, to), now);
+                None
+            }
+            Request::Unknown => None,
+        }
+    }
+
+    /// Counts the answer of a coordinator.
+    pub fn count(&mut self, from: NodeId, answer: Answer, now: Millis) -> Option<Action> {
+        match answer {
+            Answer::Lease { round, granted, fenced, fit } => {
+                self.answers.insert(from, (now, fit));
+                self.is_fenced |= fenced;
+                let is_new = granted && self.claim.grant(from, round, self.me.majority());
+                (is_new && self.protected().is_some())
+                    .then_some(Action::Confirm(Lease::Node, round))
+            }
+            Answer::Vote { round } => self.election.count(from, round),
+            Answer::Unknown => None,
+        }
+    }
+
+    /// Takes over new orders.
+    pub fn obey(&mut self, orders: Orders, now: Millis) -> Vec<Action> {
+        let before = self.orders.as_ref();
+        let is_new = before.is_some_and(|before| before.handover != orders.handover);
+        let to = orders.handover.map(|it| it.to).filter(|_| is_new);
+        let to = to.filter(|to| self.situation(now).successors.contains(to));
+        if self.protected().is_none() {
+            (self.grace, self.renewal) = (now + Lease::Node.lasts(), now);
+        }
+        self.orders = Some(orders);
+        to.map(|to| self.election.hand_over(Some(to), now)).unwrap_or_default()
+    }
+
+    /// Hands the floating addresses over, because this keeper ends.
+    pub fn leave(&mut self, now: Millis) -> Vec<Action> {
+        let to = self.situation(now).successors.first().copied();
+        self.election.leave(to, now)
+    }
+
+    /// Asks for the lease of the node at once, as after a new connection.
+    pub fn hurry(&mut self) {
+        self.renewal = 0;
+    }
+
+    /// The vote of this coordinator.
+    pub fn voter(&self) -> &Voter<Peer> {
+        self.election.voter()
+    }
+
+    /// The VMs that need the lease of this node.
+    pub fn protected(&self) -> Option<&BTreeMap<VmId, Vec<MacAddr>>> {
+        self.orders.as_ref()?.protected.as_ref()
+    }
+
+    /// Whether the lease of this node has ended, so that its VMs must stand still.
+    pub fn is_cut_off(&self, now: Millis) -> bool {
+        let end = self.claim.confirmed().map_or(0, |round| round + Lease::Node.lasts());
+        self.protected().is_some() && now >= end.max(self.grace)
+    }
+
+    /// Keeps the VMs standing still until there is a lease, as an earlier process has left them.
+    pub fn stay_cut_off(&mut self) {
+        self.grace = 0;
+    }
+
+    /// Whether this boot is fenced: its VMs must never continue, and the node must restart.
+    pub fn is_fenced(&self) -> bool {
+        self.is_fenced
+    }
+
+    /// The state for the other nodes.
+    pub fn status(&self, now: Millis) -> Status {
+        let fenced = self.orders.iter().flat_map(|orders| &orders.fenced);
+        let refused = fenced.filter(|(node, boot)| self.book.has_ended(**node, boot, now));
+        let refused = refused.map(|(node, boot)| (*node, boot.clone()));
+        let votes = self.me.voters.contains(&self.me.node);
+        Status {
+            primary: self.election.holds(),
+            protects: self.protected().is_some(),
+            silent: self.book.silent(now).filter(|_| votes).collect(),
+            refused: refused.filter(|_| votes).collect(),
+        }
+    }
+
+    fn situation(&self, now: Millis) -> Situation {
+        let reachable = self.answers.iter().filter(|(_, (at, _))| now < at + REACHABLE);
+        let others = reachable.clone().filter(|(node, (_, fit))| *fit && **node != self.me.node);
+        Situation {
+            has_majority: reachable.count() >= self.me.majority(),
+            is_barred: now < self.disputed || self.is_fenced,
+            fit: self.fit,
+            successors: others.map(|(node, _)| *node).collect(),
+        }
+    }
+}

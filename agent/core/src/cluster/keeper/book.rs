@@ -1,0 +1,78 @@
+//! The leases of nodes that one coordinator has granted, and the nodes that it misses.
+
+use std::collections::BTreeMap;
+
+use super::{Lease, Millis, Peer};
+use crate::types::names::NodeId;
+
+/// The further time that a node gets if most nodes are silent. Then a switch has probably failed, and no node.
+const MANY: Millis = 30_000;
+/// The time that a node gets for its first request. After a power failure, servers take different times to boot.
+const FIRST: Millis = 120_000;
+
+/// The requests of all nodes.
+#[derive(Debug)]
+pub(super) struct Book {
+    nodes: BTreeMap<NodeId, Entry>,
+    /// The start of the keeper. An earlier process may have granted any lease until then.
+    start: Millis,
+    /// The time since which this coordinator has reached most others; `None`: it does not. Only then a silence says
+    /// something about the silent node.
+    contact: Option<Millis>,
+}
+
+#[derive(Debug, Default)]
+struct Entry {
+    /// The time of the last request.
+    heard: Option<Millis>,
+    /// The boot that has got the last lease, and when.
+    granted: Option<(String, Millis)>,
+    /// Whether the node has another list of coordinators, of which others may be a majority.
+    disagrees: bool,
+}
+
+impl Book {
+    pub(super) fn new(nodes: &[NodeId], now: Millis) -> Self {
+        let nodes = nodes.iter().map(|node| (*node, Entry::default())).collect();
+        Self { nodes, start: now, contact: None }
+    }
+
+    pub(super) fn note_contact(&mut self, has_majority: bool, now: Millis) {
+        self.contact = has_majority.then(|| self.contact.unwrap_or(now));
+    }
+
+    pub(super) fn note_request(
+        &mut self,
+        from: &Peer,
+        (granted, agrees): (bool, bool),
+        now: Millis,
+    ) {
+        let entry = self.nodes.entry(from.node).or_default();
+        (entry.heard, entry.disagrees) = (Some(now), !agrees);
+        if granted {
+            entry.granted = Some((from.boot.clone(), now));
+        }
+    }
+
+    /// Whether the last lease for this boot of a node is over.
+    pub(super) fn has_ended(&self, node: NodeId, boot: &str, now: Millis) -> bool {
+        let Some(entry) = self.nodes.get(&node) else { return false };
+        let last = entry.granted.as_ref().filter(|(granted, _)| granted == boot);
+        !entry.disagrees && now >= last.map_or(self.start, |(_, at)| *at) + Lease::Node.binds()
+    }
+
+    /// The nodes that have not asked for longer than their lease lasts.
+    pub(super) fn silent(&self, now: Millis) -> impl Iterator<Item = NodeId> {
+        let limit = Lease::Node.binds();
+        let silence = move |entry: &Entry| {
+            let since = self.contact.unwrap_or(now).max(entry.heard.unwrap_or_default());
+            now.saturating_sub(since)
+        };
+        let missed = self.nodes.values().filter(|entry| silence(entry) >= limit / 2).count();
+        let limit = if missed * 2 > self.nodes.len() { limit + MANY } else { limit };
+        let is_silent = move |entry: &Entry| {
+            silence(entry) >= if entry.heard.is_some() { limit } else { FIRST }
+        };
+        self.nodes.iter().filter(move |(_, entry)| is_silent(entry)).map(|(node, _)| *node)
+    }
+}

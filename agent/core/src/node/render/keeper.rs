@@ -1,0 +1,75 @@
+//! Renders the settings of the keeper, and its copy of the node's certificate.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
+
+use super::tls::{self, Names};
+use super::{Facts, address};
+use crate::config::cluster_file::{LinkKind, NetworkName, Node};
+use crate::node::services::owned::keeper::{SECRETS, UNIT};
+use crate::node::services::{Desired, DesiredUnit, File, Owner};
+use crate::types::names::NodeId;
+
+/// Name of the settings file, in JSON.
+pub const SETTINGS: &str = "settings.json";
+
+/// The networks over which the keepers communicate. Each request takes all of them.
+pub(super) const NETWORKS: [NetworkName; 2] = [NetworkName::Cluster, NetworkName::Storage];
+
+/// All settings of the keeper.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Settings {
+    /// This node.
+    pub node: NodeId,
+    /// The name in the certificate of each node.
+    pub names: BTreeMap<NodeId, String>,
+    /// The addresses of each coordinator's keeper.
+    pub voters: BTreeMap<NodeId, Vec<IpAddr>>,
+    /// Each floating address, with an address that this node has on the same interface. Only coordinators have any.
+    pub floating: BTreeMap<IpAddr, IpAddr>,
+    /// An address that this node has on the interface of its VMs.
+    pub upstream: Option<IpAddr>,
+    /// Whether that interface is a bridge.
+    pub bridge: bool,
+}
+
+/// The keeper, on every node. It reads its settings only when it starts.
+pub fn desired(facts: Facts<'_>) -> Desired {
+    let names = Names {
+        authority: Some("authority.pem"),
+        certificates: &["node.pem"],
+        keys: &["node.key"],
+    };
+    let mut desired = tls::apart(&facts.secrets.identity, SECRETS, &Owner::default(), &names);
+    // Serializing plain values cannot fail.
+    let text = serde_json::to_string_pretty(&settings(facts)).unwrap_or_default();
+    let path = format!("{SECRETS}/{SETTINGS}");
+    desired.files.insert(path.clone(), File::new(format!("{text}\n")));
+    let unit = DesiredUnit::default().restarts_on(format!("{SECRETS}/")).needs(path);
+    desired.units.insert(UNIT, unit);
+    desired
+}
+
+fn settings(facts: Facts<'_>) -> Settings {
+    let Facts { config, node, .. } = facts;
+    let addresses = |node: &Node| {
+        let mut all: Vec<_> = NETWORKS.iter().filter_map(|name| address(node, *name)).collect();
+        all.dedup();
+        (node.id, all)
+    };
+    let floating = NetworkName::ALL.into_iter().flat_map(|name| {
+        facts.floating(name).filter_map(move |floating| Some((floating, address(node, name)?)))
+    });
+    let link = node.network(NetworkName::Upstream).and_then(|it| node.links.get(&it.link));
+    Settings {
+        node: node.id,
+        names: config.nodes.values().map(|node| (node.id, facts.full_name(node))).collect(),
+        voters: config.coordinator_nodes().map(addresses).collect(),
+        floating: floating.collect(),
+        upstream: address(node, NetworkName::Upstream),
+        bridge: link.is_some_and(|link| matches!(link.kind, LinkKind::Bridge { .. })),
+    }
+}

@@ -1,0 +1,74 @@
+//! Checks the BMCs while all is well, so that people know before a failure which node cannot be switched off.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use trilith_core::cluster::fencing::bmc::{PROBLEMS, Problems, Servers};
+use trilith_core::node::render::rollout::settings::NodeEntry;
+use trilith_core::types::names::NodeId;
+use trilith_zookeeper::{Access, Cache, Change, data};
+
+use super::failures::Failures;
+use crate::bmc::Bmc;
+
+/// The pause after a check without problems, and after one with some.
+const PAUSES: (Duration, Duration) = (Duration::from_mins(5), Duration::from_secs(30));
+
+/// The running check. It ends with this value.
+#[derive(Default)]
+pub(super) struct Bmcs {
+    task: JoinSet<Problems>,
+    /// The time of the next check; `None`: now.
+    due: Option<Instant>,
+    /// The result of the last one.
+    problems: Option<Problems>,
+}
+
+impl Bmcs {
+    /// Begins a check if one is due. Returns the change of the record, if it differs from the last result.
+    pub(super) fn round(
+        &mut self,
+        nodes: &Arc<BTreeMap<NodeId, NodeEntry>>,
+        failures: &Failures<'_>,
+        (cache, access): (&Cache, &[Access]),
+    ) -> Option<Change> {
+        if let Some(Ok(problems)) = self.task.try_join_next() {
+            self.due = Some(Instant::now() + if problems.is_empty() { PAUSES.0 } else { PAUSES.1 });
+            self.problems = Some(problems);
+        }
+        if self.task.is_empty() && self.due.is_none_or(|due| due <= Instant::now()) {
+            self.task.spawn(check(Arc::clone(nodes), failures.servers()));
+        }
+        let (problems, path) = (self.problems.as_ref()?, PROBLEMS.to_owned());
+        match cache.get::<Problems>(PROBLEMS).ok()? {
+            None if problems.is_empty() => None,
+            None => Some(Change::Create {
+                path,
+                data: data(problems),
+                access: access.to_vec(),
+                ephemeral: false,
+            }),
+            Some(old) => (old.value != *problems).then(|| Change::Replace {
+                path,
+                data: data(problems),
+                version: old.version,
+            }),
+        }
+    }
+}
+
+async fn check(nodes: Arc<BTreeMap<NodeId, NodeEntry>>, servers: Servers) -> Problems {
+    let mut problems = Problems::new();
+    for (id, node) in nodes.iter() {
+        let Some(login) = &node.bmc else { continue };
+        if !servers.contains_key(id) {
+            problems.insert(*id, "it has not reported its UUID or serial number yet".to_owned());
+        } else if let Err(error) = Bmc::open(*id, login, &servers).await {
+            problems.insert(*id, error.to_string());
+        }
+    }
+    problems
+}

@@ -1,0 +1,114 @@
+//! The connection to the keeper of this node: its orders follow from the records, and its status is part of the report.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::future::pending;
+use std::io;
+use std::time::Duration;
+
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::UnixStream;
+use tokio::sync::watch::{self, Receiver, Sender};
+use tokio::time::sleep;
+use trilith_core::cluster::fencing::HANDOVER;
+use trilith_core::cluster::keeper::{Orders, SOCKET, Status};
+use trilith_core::cluster::vms::Vm;
+use trilith_core::node::render::rollout::settings::Settings;
+use trilith_core::node::vms::definition::mac;
+use trilith_core::types::names::{NodeId, VmId};
+use trilith_zookeeper::Cache;
+
+use super::{fences, tree};
+
+/// The pause before the next connection.
+const AGAIN: Duration = Duration::from_millis(250);
+
+/// The keeper.
+pub(super) struct Leases {
+    coordinators: Vec<NodeId>,
+    orders: Sender<Option<Orders>>,
+    status: Receiver<Status>,
+}
+
+impl Leases {
+    /// Begins to follow the keeper.
+    pub(super) fn follow(settings: &Settings) -> Self {
+        let ((orders, to_send), (received, status)) =
+            (watch::channel(None), watch::channel(Status::default()));
+        tokio::spawn(follow(to_send, received));
+        let coordinators = settings.nodes.iter().filter(|(_, node)| node.coordinator);
+        Self { coordinators: coordinators.map(|(id, _)| *id).collect(), orders, status }
+    }
+
+    /// Sends the orders, if they have changed, and returns the last status.
+    pub(super) fn update(&mut self, cache: &Cache, vms: &BTreeMap<VmId, Vm>) -> Status {
+        let cards = |vm: &Vm| (0..vm.spec.nics.len()).map(|card| mac(&vm.id, card)).collect();
+        let protected =
+            vms.values().filter(|vm| vm.is_protected()).map(|vm| (vm.id.clone(), cards(vm)));
+        let orders = Orders {
+            fenced: fences::all(cache).into_iter().map(|(id, it)| (id, it.value.boot)).collect(),
+            protected: self.can_fence(cache).then(|| protected.collect()),
+            handover: cache.get(HANDOVER).ok().flatten().map(|it| it.value),
+        };
+        if self.orders.borrow().as_ref() != Some(&orders) {
+            self.orders.send_replace(Some(orders));
+        }
+        self.status.borrow_and_update().clone()
+    }
+
+    /// Whether leases are of use: there are several coordinators, and none runs a release without a keeper.
+    fn can_fence(&self, cache: &Cache) -> bool {
+        /// The part of a node's report that is needed.
+        #[derive(Deserialize)]
+        struct Report {
+            keeper: Option<IgnoredAny>,
+        }
+        let report = |id: &NodeId| cache.get::<Report>(&tree::report(*id)).ok().flatten();
+        let has_keeper = |id| report(id).is_some_and(|report| report.value.keeper.is_some());
+        self.coordinators.len() > 1 && self.coordinators.iter().all(has_keeper)
+    }
+
+    /// Waits until the status has changed since the last call of [`Self::update`]. Cancel-safe.
+    pub(super) async fn changed(&mut self) {
+        if self.status.changed().await.is_err() {
+            pending::<()>().await;
+        }
+    }
+}
+
+async fn follow(mut orders: Receiver<Option<Orders>>, status: Sender<Status>) {
+    loop {
+        // systemd reports a keeper that does not run.
+        let Err(_) = talk(&mut orders, &status).await;
+        // Without the keeper, the kernel still ends the lease of the VMs.
+        let rest = Status { protects: status.borrow().protects, ..Status::default() };
+        if *status.borrow() != rest {
+            status.send_replace(rest);
+        }
+        sleep(AGAIN).await;
+    }
+}
+
+async fn talk(
+    orders: &mut Receiver<Option<Orders>>,
+    status: &Sender<Status>,
+) -> io::Result<Infallible> {
+    let (from, mut to) = UnixStream::connect(SOCKET).await?.into_split();
+    let mut lines = BufReader::new(from).lines();
+    orders.mark_changed();
+    loop {
+        // Cancel-safe: both are documented as such.
+        tokio::select! {
+            line = lines.next_line() => {
+                status.send_replace(serde_json::from_str(&line?.ok_or(io::ErrorKind::UnexpectedEof)?)?);
+            }
+            changed = orders.changed() => {
+                changed.map_err(io::Error::other)?;
+                let line = orders.borrow_and_update().as_ref().map(serde_json::to_string).transpose()?;
+                to.write_all(line.map(|line| line + "\n").unwrap_or_default().as_bytes()).await?;
+            }
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! Adds the floating addresses while this node is the primary, and removes them afterwards. Safety does not depend on
+//! this: without a lease, the kernel drops their frames.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use anyhow::Result;
+use nix::errno::Errno;
+use rtnetlink::packet_route::address::{AddressAttribute, AddressHeaderFlags, CacheInfo};
+use rtnetlink::{Error, Handle};
+use tokio::sync::watch;
+use tokio::task::{JoinSet, spawn_local};
+use tokio::time::sleep;
+
+use crate::announce::announce;
+use crate::links::Link;
+use crate::log::log;
+
+/// The pauses before the announcements of an address, in milliseconds. Switches and neighbours may miss one.
+const PAUSES: [u64; 5] = [0, 50, 150, 800, 4000];
+
+/// The floating addresses with their interfaces.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Wanted {
+    /// Whether this node should have them.
+    pub(crate) held: bool,
+    pub(crate) links: BTreeMap<IpAddr, Link>,
+}
+
+/// Follows the changes until the program ends.
+pub(crate) async fn keep(mut wanted: watch::Receiver<Wanted>) {
+    let mut announcements;
+    while wanted.changed().await.is_ok() {
+        let Wanted { held, links } = wanted.borrow_and_update().clone();
+        announcements = JoinSet::new();
+        for (address, link) in links {
+            match set(address, &link, held).await {
+                Ok(()) if held => _ = announcements.spawn_local(repeat(address, link)),
+                Ok(()) => {}
+                Err(error) => log(format!("cannot change {address} on {}: {error}", link.name)),
+            }
+        }
+    }
+}
+
+async fn repeat(address: IpAddr, link: Link) {
+    for pause in PAUSES {
+        sleep(Duration::from_millis(pause)).await;
+        if let Err(error) = announce(address, &link.hardware) {
+            log(format!("cannot announce {address} on {}: {error}", link.name));
+        }
+    }
+}
+
+async fn set(address: IpAddr, link: &Link, held: bool) -> Result<()> {
+    let (connection, handle, _) = rtnetlink::new_connection()?;
+    let connection = spawn_local(connection);
+    let done = change(&handle, address, link.hardware.ifindex().try_into()?, held).await;
+    connection.abort();
+    match done {
+        Err(Error::NetlinkError(it)) if Errno::from_raw(-it.raw_code()) == Errno::EADDRNOTAVAIL => {
+            Ok(())
+        }
+        done => Ok(done?),
+    }
+}
+
+/// The address has no subnet, and one of IPv6 is deprecated: so the node never chooses it for connections of its own.
+async fn change(handle: &Handle, address: IpAddr, index: u32, held: bool) -> Result<(), Error> {
+    let length = if address.is_ipv6() { 128 } else { 32 };
+    let mut add = handle.address().add(index, address, length).replace();
+    let message = add.message_mut();
+    message.attributes.retain(|it| !matches!(it, AddressAttribute::Broadcast(_)));
+    if !held {
+        return handle.address().del(message.clone()).execute().await;
+    }
+    if address.is_ipv6() {
+        let mut times = CacheInfo::default();
+        times.ifa_valid = u32::MAX;
+        message.header.flags = AddressHeaderFlags::Nodad;
+        message.attributes.push(AddressAttribute::CacheInfo(times));
+    }
+    add.execute().await
+}

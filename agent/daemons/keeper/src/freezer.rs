@@ -1,0 +1,164 @@
+//! Stops and continues VMs by their control groups. libvirt cannot pause a VM whose disks do not answer.
+//!
+//! This has a thread of its own, because reading the command line of a process can wait for that process.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::time::Duration;
+use std::{fs, io};
+
+use trilith_core::types::names::VmId;
+
+use crate::log::{log, thread};
+
+/// The folder of all control groups.
+const GROUPS: &str = "/sys/fs/cgroup";
+/// The list of the groups that may be frozen, so that the next process lets them continue.
+const FROZEN: &str = "/run/trilith-keeper/frozen";
+/// The request to restart the node, for `trilith-fenced.path`.
+const FENCED: &str = "/run/trilith-keeper/fenced";
+/// The time between two looks for further VMs.
+const AGAIN: Duration = Duration::from_secs(1);
+
+/// What should happen to the VMs.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Order {
+    Run,
+    /// These VMs stand still.
+    Freeze(BTreeSet<VmId>),
+    /// These VMs end, and the node restarts.
+    End(BTreeSet<VmId>),
+}
+
+/// The access to the thread.
+pub(crate) struct Freezer {
+    orders: Sender<Order>,
+    last: Option<Order>,
+}
+
+impl Freezer {
+    pub(crate) fn start() -> io::Result<Self> {
+        let (orders, received) = channel();
+        thread("freezer", move || work(&received))?;
+        Ok(Self { orders, last: None })
+    }
+
+    pub(crate) fn set(&mut self, order: Order) {
+        if self.last.as_ref() != Some(&order) {
+            // The thread does not end before the program.
+            let _ = self.orders.send(order.clone());
+            self.last = Some(order);
+        }
+    }
+
+    /// Whether an earlier process has left VMs frozen.
+    pub(crate) fn is_frozen() -> bool {
+        Path::new(FROZEN).exists()
+    }
+}
+
+fn work(orders: &Receiver<Order>) {
+    let Ok(mut order) = orders.recv() else { return };
+    loop {
+        if let Err(error) = carry_out(&order) {
+            log(format!("cannot stop or continue VMs: {error}"));
+        }
+        match orders.recv_timeout(AGAIN) {
+            Ok(next) => order = next,
+            Err(RecvTimeoutError::Timeout) => {}
+            Err(RecvTimeoutError::Disconnected) => return,
+        }
+    }
+}
+
+fn carry_out(order: &Order) -> io::Result<()> {
+    let frozen = fs::read_to_string(FROZEN).ok();
+    let mut groups: BTreeSet<String> =
+        frozen.iter().flat_map(|it| it.lines()).map(Into::into).collect();
+    match order {
+        Order::Run if frozen.is_none() => Ok(()),
+        Order::Run => {
+            write(&groups, "cgroup.freeze", "0")?;
+            log("the lease of this node is back: its VMs continue");
+            fs::remove_file(FROZEN)
+        }
+        Order::Freeze(vms) => {
+            if frozen.is_none() {
+                log("most coordinators grant this node no lease: its VMs stand still");
+            }
+            groups.extend(find(vms)?);
+            let (list, beside) =
+                (Vec::from_iter(groups.clone()).join("\n"), format!("{FROZEN}.new"));
+            fs::write(&beside, list).and_then(|()| fs::rename(beside, FROZEN))?;
+            write(&groups, "cgroup.freeze", "1")
+        }
+        Order::End(vms) => {
+            if !Path::new(FENCED).exists() {
+                log("this node is fenced: its VMs end, and it restarts");
+            }
+            let ended = find(vms).and_then(|groups| write(&groups, "cgroup.kill", "1"));
+            fs::write(FENCED, "").and(ended)
+        }
+    }
+}
+
+/// Writes to a file of some control groups. An error does not keep the other groups from getting the value.
+fn write(groups: &BTreeSet<String>, file: &str, value: &str) -> io::Result<()> {
+    let mut result = Ok(());
+    for group in groups.iter().map(Path::new) {
+        // The VM may have ended in the meantime.
+        let written = fs::write(group.join(file), value);
+        result = result.and(if group.exists() { written } else { Ok(()) });
+    }
+    result
+}
+
+/// The folders of the control groups of these VMs.
+fn find(vms: &BTreeSet<VmId>) -> io::Result<BTreeSet<String>> {
+    let processes =
+        fs::read_dir("/proc")?.flatten().filter_map(|it| it.file_name().to_str()?.parse().ok());
+    let group = |process: u32| {
+        let read = |file| fs::read_to_string(format!("/proc/{process}/{file}")).ok();
+        read("comm").filter(|name| name.starts_with("qemu-system"))?;
+        let id =
+            read("cmdline")?.split('\0').skip_while(|word| *word != "-uuid").nth(1)?.to_owned();
+        let id = VmId::try_from(id).ok().filter(|id| vms.contains(id))?;
+        let groups = read("cgroup")?;
+        let present = groups.lines().find_map(|line| line.strip_prefix("0::"))?;
+        let own = own_group(present, &id);
+        let folder = format!("{GROUPS}{own}");
+        if !present.starts_with(&own) {
+            let enter = || fs::write(format!("{folder}/cgroup.procs"), process.to_string());
+            let entered = fs::create_dir_all(&folder).and_then(|()| enter());
+            entered.inspect_err(|error| log(format!("cannot use {folder}: {error}"))).ok()?;
+        }
+        Some(folder)
+    };
+    Ok(processes.filter_map(group).collect())
+}
+
+/// The control group that has only this VM, from the one that its QEMU is in. That is the scope which libvirt has made. In a
+/// container without controllers libvirt makes none, and the VM gets a new group.
+fn own_group(present: &str, vm: &VmId) -> String {
+    match present.strip_prefix("/machine.slice/").and_then(|rest| rest.split('/').next()) {
+        Some(scope) => format!("/machine.slice/{scope}"),
+        None if present.ends_with(vm.as_str()) => present.to_owned(),
+        None => format!("{present}/{vm}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_vm_has_a_control_group_of_its_own() {
+        let vm = VmId::try_from("00000000-0000-4000-8000-000000000001".to_owned()).unwrap();
+        let scope = r"/machine.slice/machine-qemu\x2d1\x2done.scope";
+        assert_eq!(own_group(&format!("{scope}/libvirt/emulator"), &vm), scope);
+        let new = format!("/system.slice/libvirtd.service/{vm}");
+        assert_eq!(own_group("/system.slice/libvirtd.service", &vm), new);
+        assert_eq!(own_group(&new, &vm), new);
+    }
+}

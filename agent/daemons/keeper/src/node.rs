@@ -1,0 +1,235 @@
+//! Carries out the decisions of [`Keeper`], in their order.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::io;
+use std::net::IpAddr;
+use std::rc::Rc;
+
+use anyhow::{Context as _, Result};
+use nix::time::{ClockId, clock_gettime};
+use tokio::sync::{broadcast, watch};
+use trilith_core::cluster::keeper::filter::Table;
+use trilith_core::cluster::keeper::{
+    Action, Answer, Keeper, Lease, Millis, Orders, Peer, Request, Status,
+};
+use trilith_core::node::render::keeper::Settings;
+use trilith_core::types::names::NodeId;
+use trilith_nftables::Nftables;
+
+use crate::floating::Wanted;
+use crate::freezer::{Freezer, Order};
+use crate::links::Links;
+use crate::log::log;
+use crate::wire;
+
+/// The last vote and the last orders. They last as long as the boot.
+const VOTE: &str = "/run/trilith-keeper/vote.json";
+const ORDERS: &str = "/run/trilith-keeper/orders.json";
+
+/// The node, for all tasks of the main thread.
+pub(crate) type Shared = Rc<RefCell<Node>>;
+
+/// The keeper with its access to the kernel.
+pub(crate) struct Node {
+    pub(crate) me: Peer,
+    keeper: Keeper,
+    /// The requests for the other coordinators.
+    pub(crate) requests: broadcast::Sender<Request>,
+    pub(crate) status: watch::Sender<Status>,
+    pub(crate) floating: watch::Sender<Wanted>,
+    addresses: Vec<IpAddr>,
+    nftables: Nftables,
+    /// The table for the VMs.
+    vms: Table,
+    /// The interfaces that the tables are attached to.
+    links: Links,
+    /// The first error. After it nothing is carried out, because an action may depend on the failed one.
+    failure: Option<io::Error>,
+}
+
+/// The time since the boot, also while the machine was suspended.
+fn now() -> Millis {
+    let time = clock_gettime(ClockId::CLOCK_BOOTTIME).map(std::time::Duration::from);
+    // This clock exists on every Linux.
+    time.ok().and_then(|time| time.as_millis().try_into().ok()).unwrap_or_default()
+}
+
+impl Node {
+    /// Ends all leases of an earlier process.
+    pub(crate) fn new(settings: &Settings) -> Result<Self> {
+        let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id")?.trim().to_owned();
+        let voters = settings.voters.keys().copied().collect();
+        let me = Peer { node: settings.node, boot, voters };
+        let nodes: Vec<NodeId> = settings.names.keys().copied().collect();
+        let mut keeper = Keeper::new(me.clone(), &nodes, wire::load(VOTE).ok(), now());
+        if let Ok(orders) = wire::load(ORDERS) {
+            keeper.obey(orders, now());
+        }
+        if Freezer::is_frozen() {
+            keeper.stay_cut_off();
+        }
+        let mut node = Self {
+            me,
+            keeper,
+            requests: broadcast::Sender::new(16),
+            status: watch::Sender::default(),
+            floating: watch::Sender::default(),
+            addresses: settings.floating.keys().copied().collect(),
+            nftables: Nftables::open().context("cannot load libnftables")?,
+            vms: Table::of_vms(settings.bridge),
+            links: Links::default(),
+            failure: None,
+        };
+        let links = Links::read(settings)?;
+        node.attach(&links).context("cannot load the rules of nftables")?;
+        // The table from before a change of the link. Not every kernel has both kinds.
+        let _ = node.nftables.run(&Table::of_vms(!settings.bridge).remove());
+        node.links = links.clone();
+        node.set_links(links)?;
+        Ok(node)
+    }
+
+    /// Takes over the present interfaces. An interface that was created again has lost its rules.
+    pub(crate) fn set_links(&mut self, links: Links) -> Result<()> {
+        if links.identities() != self.links.identities() {
+            self.attach(&links).context("cannot load the rules of nftables")?;
+        }
+        let working = links.floating.values().filter(|link| link.works).count();
+        (self.keeper.fit, self.links) = (working == self.addresses.len(), links);
+        Ok(())
+    }
+
+    fn attach(&mut self, links: &Links) -> io::Result<()> {
+        let names: BTreeSet<&str> = links.floating.values().map(|it| it.name.as_str()).collect();
+        let primary = Table::PRIMARY.for_addresses(&Vec::from_iter(names), &self.addresses);
+        let vms = self.vms.for_vms(links.upstream.as_ref().map(|link| link.name.as_str()));
+        self.keeper.hurry();
+        self.nftables.run(&(primary + &vms + &self.cards()))
+    }
+
+    fn cards(&self) -> String {
+        self.vms
+            .set_cards(self.keeper.protected().into_iter().flat_map(|vms| vms.values().flatten()))
+    }
+
+    /// Does what is due, and returns what should happen to the VMs.
+    pub(crate) fn round(&mut self) -> Result<Order> {
+        self.carry_out(Vec::new());
+        if let Some(error) = self.failure.take() {
+            return Err(error).context("cannot keep the leases");
+        }
+        let vms =
+            || self.keeper.protected().into_iter().flatten().map(|(id, _)| id.clone()).collect();
+        Ok(match (self.keeper.is_fenced(), self.keeper.is_cut_off(now())) {
+            (true, _) => Order::End(vms()),
+            (false, true) => Order::Freeze(vms()),
+            (false, false) => Order::Run,
+        })
+    }
+
+    /// Answers the request of another keeper.
+    pub(crate) fn answer(&mut self, from: &Peer, request: Request) -> Option<Answer> {
+        let answer = self.vote(from, request);
+        let answer = answer.unwrap_or_else(|error| self.failure.replace(error).and(None));
+        self.carry_out(Vec::new());
+        answer
+    }
+
+    fn vote(&mut self, from: &Peer, request: Request) -> io::Result<Option<Answer>> {
+        let answer = self.keeper.answer(from, request, now());
+        if matches!(answer, Some(Answer::Vote { .. }))
+            || matches!(request, Request::GiveBack { .. })
+        {
+            wire::store(VOTE, self.keeper.voter())?;
+        }
+        Ok(answer)
+    }
+
+    /// Counts the answer of another keeper.
+    pub(crate) fn count(&mut self, from: NodeId, answer: Answer) {
+        let action = self.keeper.count(from, answer, now());
+        self.carry_out(action.into_iter().collect());
+    }
+
+    /// Takes over the orders of the controller.
+    pub(crate) fn obey(&mut self, orders: Orders) {
+        let has_cards = self.keeper.protected() == orders.protected.as_ref();
+        let stored = wire::store(ORDERS, &orders);
+        let actions = self.keeper.obey(orders, now());
+        let cards = if has_cards { Ok(()) } else { self.nftables.run(&self.cards()) };
+        self.failure = self.failure.take().or(stored.and(cards).err());
+        self.carry_out(actions);
+    }
+
+    /// Asks for the lease of this node at once.
+    pub(crate) fn hurry(&mut self) {
+        self.keeper.hurry();
+        self.carry_out(Vec::new());
+    }
+
+    /// Hands the floating addresses over.
+    pub(crate) fn leave(&mut self) {
+        let actions = self.keeper.leave(now());
+        self.carry_out(actions);
+    }
+
+    /// Carries out these actions and those that are due, and publishes the new state.
+    fn carry_out(&mut self, actions: Vec<Action>) {
+        if self.failure.is_some() {
+            return;
+        }
+        let done = self.apply_all(actions).and_then(|()| {
+            let due = self.keeper.next(now());
+            self.apply_all(due)
+        });
+        self.failure = done.err();
+        let status = self.keeper.status(now());
+        match (self.status.borrow().primary, status.primary) {
+            (false, true) => log("this node is the primary"),
+            (true, false) => log("this node is no longer the primary"),
+            _ => {}
+        }
+        publish(
+            &self.floating,
+            Wanted { held: status.primary, links: self.links.floating.clone() },
+        );
+        publish(&self.status, status);
+    }
+
+    fn apply_all(&mut self, actions: Vec<Action>) -> io::Result<()> {
+        actions.into_iter().try_for_each(|action| self.apply(action))
+    }
+
+    fn apply(&mut self, action: Action) -> io::Result<()> {
+        let (lease, commands): (_, &dyn Fn(Table) -> String) = match action {
+            Action::Arm(lease, round) => (lease, &move |table| table.arm(round)),
+            Action::Confirm(lease, round) => (lease, &move |table| table.confirm(round)),
+            Action::Close => (Lease::Primary, &Table::close),
+            Action::Send(request) => return self.send(request),
+        };
+        match lease {
+            Lease::Primary if self.addresses.is_empty() => Ok(()),
+            Lease::Primary => self.nftables.run(&commands(Table::PRIMARY)),
+            Lease::Node => self.nftables.run(&commands(self.vms)),
+        }
+    }
+
+    fn send(&mut self, request: Request) -> io::Result<()> {
+        // There may be no connection.
+        let _ = self.requests.send(request);
+        let me = self.me.clone();
+        if !me.voters.contains(&me.node) {
+            return Ok(());
+        }
+        let action = self.vote(&me, request)?.and_then(|it| self.keeper.count(me.node, it, now()));
+        action.map_or(Ok(()), |action| self.apply(action))
+    }
+}
+
+/// Sends a value, if it has changed.
+pub(crate) fn publish<T: PartialEq>(to: &watch::Sender<T>, value: T) {
+    if *to.borrow() != value {
+        to.send_replace(value);
+    }
+}

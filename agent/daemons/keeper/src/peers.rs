@@ -1,0 +1,147 @@
+//! The connections between the keepers: from each node to each coordinator, over each network, with mutual TLS. A client
+//! sends its [`Peer`] and then requests.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::io;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::rc::Rc;
+use std::time::Duration;
+
+use socket2::SockRef;
+use tokio::io::{AsyncBufRead, AsyncWrite, BufReader, split};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::spawn_local;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use trilith_core::cluster::keeper::Peer;
+use trilith_core::node::render::keeper::Settings;
+use trilith_core::node::render::ports::KEEPER;
+use trilith_core::node::services::owned::keeper::SECRETS;
+use trilith_core::types::names::NodeId;
+use trilith_http::listen::{HANDSHAKE, HANDSHAKES, Handshakes, bind};
+use trilith_tls::{Ends, is_of};
+
+use crate::log::log;
+use crate::node::Shared;
+use crate::wire;
+
+/// The time between two attempts to connect. TCP's own pauses would grow beyond the time of a lease.
+const AGAIN: Duration = Duration::from_millis(250);
+/// The time after which a connection ends whose packets are not acknowledged.
+const UNACKNOWLEDGED: Duration = Duration::from_secs(1);
+/// The time after which a connection without messages ends.
+const IDLE: Duration = Duration::from_secs(3);
+/// The longest message in bytes.
+const LONGEST: u64 = 4096;
+
+/// What all connections share.
+struct Peers {
+    node: Shared,
+    ends: Ends,
+    /// The name in the certificate of each node.
+    names: BTreeMap<NodeId, String>,
+}
+
+/// Starts the clients, and on a coordinator the servers.
+pub(crate) fn start(settings: &Settings, node: &Shared) -> io::Result<()> {
+    let (node, ends) = (Rc::clone(node), Ends::read(Path::new(SECRETS))?);
+    let peers = Rc::new(Peers { node, ends, names: settings.names.clone() });
+    for (voter, addresses) in &settings.voters {
+        for address in addresses.iter().map(|ip| SocketAddr::new(*ip, KEEPER)) {
+            if *voter == settings.node {
+                spawn_local(Rc::clone(&peers).listen(bind(address)?));
+            } else {
+                spawn_local(Rc::clone(&peers).follow(*voter, address));
+            }
+        }
+    }
+    Ok(())
+}
+
+impl Peers {
+    /// Keeps a connection to a coordinator.
+    async fn follow(self: Rc<Self>, voter: NodeId, address: SocketAddr) {
+        let mut logged = false;
+        loop {
+            let (begin, mut has_answered) = (Instant::now(), false);
+            let Err(error) = self.ask(voter, address, &mut has_answered).await;
+            if has_answered || !logged {
+                log(format!("no connection to the coordinator at {}: {error}", address.ip()));
+                logged = true;
+            }
+            sleep_until(begin + AGAIN).await;
+        }
+    }
+
+    async fn ask(
+        &self,
+        voter: NodeId,
+        address: SocketAddr,
+        has_answered: &mut bool,
+    ) -> io::Result<Infallible> {
+        let stream = timeout(AGAIN, TcpStream::connect(address)).await??;
+        stream.set_nodelay(true)?;
+        SockRef::from(&stream).set_tcp_user_timeout(Some(UNACKNOWLEDGED))?;
+        let name = self.names.get(&voter).cloned().unwrap_or_default();
+        let handshake =
+            self.ends.client.connect(name.try_into().map_err(io::Error::other)?, stream);
+        let (from, mut to) = split(timeout(IDLE, handshake).await??);
+        let (mut from, me) = (BufReader::with_capacity(256, from), self.node.borrow().me.clone());
+        wire::write(&mut to, &me).await?;
+        let mut requests = self.node.borrow().requests.subscribe();
+        self.node.borrow_mut().hurry();
+        let send = async {
+            loop {
+                wire::write(&mut to, &requests.recv().await.map_err(io::Error::other)?).await?;
+            }
+        };
+        let count = async {
+            loop {
+                let answer = timeout(IDLE, wire::read(&mut from, LONGEST)).await??;
+                self.node.borrow_mut().count(voter, answer);
+                *has_answered = true;
+            }
+        };
+        tokio::select! { ended = send => ended, ended = count => ended }
+    }
+
+    async fn listen(self: Rc<Self>, listener: TcpListener) {
+        let mut handshakes = Handshakes::default();
+        loop {
+            let Ok((stream, from)) = listener.accept().await else {
+                sleep(AGAIN).await;
+                continue;
+            };
+            handshakes.make_room(from, HANDSHAKES.max(self.names.len()));
+            handshakes.add(from, spawn_local(Rc::clone(&self).admit(stream)).abort_handle());
+        }
+    }
+
+    /// Checks that a client is the node that it names, and then answers it in a task of its own.
+    async fn admit(self: Rc<Self>, stream: TcpStream) -> io::Result<()> {
+        let stream = timeout(HANDSHAKE, self.ends.server.accept(stream)).await??;
+        let mut stream = BufReader::with_capacity(256, stream);
+        let peer: Peer = timeout(IDLE, wire::read(&mut stream, LONGEST)).await??;
+        let name = self.names.get(&peer.node).ok_or(io::ErrorKind::PermissionDenied)?;
+        is_of(stream.get_ref().get_ref().1, name)
+            .then_some(())
+            .ok_or(io::ErrorKind::PermissionDenied)?;
+        spawn_local(self.answer(peer, stream));
+        Ok(())
+    }
+
+    async fn answer(
+        self: Rc<Self>,
+        peer: Peer,
+        mut stream: impl AsyncBufRead + AsyncWrite + Unpin,
+    ) -> io::Result<Infallible> {
+        loop {
+            let request = timeout(IDLE, wire::read(&mut stream, LONGEST)).await??;
+            let answer = self.node.borrow_mut().answer(&peer, request);
+            if let Some(answer) = answer {
+                timeout(IDLE, wire::write(&mut stream, &answer)).await??;
+            }
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! `trilith cluster availability`, `primary`, `hold` and `confirm-off`.
+
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use hyper::Method;
+use serde_json::json;
+use trilith_core::cluster::fencing::{Availability, Fence, Hold, NewHold};
+use trilith_core::types::names::{NodeName, Period};
+
+use super::api::{Api, time};
+use super::show::{self, Output};
+use super::token::period;
+use crate::cluster::nodes;
+use crate::exit::{self, Exit};
+
+const STATE: &str = "/v1/availability";
+const HOLD: &str = "/v1/hold";
+
+/// The commands.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Show the primary, failed nodes, and nodes that could not be fenced.
+    Availability(Output),
+    Primary(Primary),
+    Hold(HoldOptions),
+    ConfirmOff(ConfirmOff),
+}
+
+/// Show the coordinator that holds the floating addresses, or choose another.
+///
+/// The addresses are silent for some milliseconds, and connections to them end.
+#[derive(Debug, Args)]
+pub(crate) struct Primary {
+    /// ID or name of the new primary.
+    #[arg(value_name = "NODE")]
+    node: Option<String>,
+    #[command(flatten)]
+    output: Output,
+}
+
+/// Fence no node and start no VM elsewhere for some time.
+///
+/// Use this for work on switches or cables. The VMs of a node that is cut off
+/// still stand still, and continue when it is back. The hold ends by itself.
+#[derive(Debug, Args)]
+pub(crate) struct HoldOptions {
+    /// Length of the hold, such as 2h, and at most 7d.
+    #[arg(long = "for", value_name = "TIME", value_parser = period, required_unless_present = "end")]
+    length: Option<Period>,
+    /// End the hold now.
+    #[arg(long, conflicts_with = "length")]
+    end: bool,
+    #[command(flatten)]
+    output: Output,
+}
+
+/// Confirm that a fenced node is off, if its BMC cannot tell.
+///
+/// Its VMs with PCI devices then start on other nodes. Pull its plug first: if
+/// the node still runs, these VMs are on the network twice.
+#[derive(Debug, Args)]
+pub(crate) struct ConfirmOff {
+    /// Name of the node.
+    #[arg(value_name = "NAME", value_parser = |name: &str| NodeName::try_from(name.to_owned()))]
+    node: NodeName,
+    #[command(flatten)]
+    output: Output,
+}
+
+/// Runs a command.
+pub(crate) fn run(command: &Command) -> Result<Exit> {
+    match command {
+        Command::Availability(output) => output.reach.with(|api| state(api, output)),
+        Command::Primary(options) => options.output.reach.with(|api| primary(api, options)),
+        Command::ConfirmOff(ConfirmOff { node, output }) => output.reach.with(|api| {
+            let path = format!("/v1/nodes/{node}/confirm-off");
+            show::print(
+                &api.change::<Availability>(&Method::POST, &path, &json!({}))?,
+                output.json,
+                text,
+            )
+        }),
+        Command::Hold(HoldOptions { length, output, end: _ }) => output.reach.with(|api| {
+            match length.map(|length| NewHold { seconds: length.as_duration().as_secs() }) {
+                Some(hold) => api.change::<Hold>(&Method::PUT, HOLD, &hold).map(drop)?,
+                None => api.delete(HOLD)?,
+            }
+            state(api, output)
+        }),
+    }
+}
+
+fn state(api: &mut Api, output: &Output) -> Result<Exit> {
+    show::print(&api.get::<Availability>(STATE)?, output.json, text)
+}
+
+fn primary(api: &mut Api, Primary { node, output }: &Primary) -> Result<Exit> {
+    let name = node.as_ref().map(|node| nodes::find(api.config(), output.reach.file(), node));
+    let state: Availability = match name.transpose().map(|it| it.map(|node| node.name.clone())) {
+        Ok(Some(name)) => {
+            api.change(&Method::POST, &format!("/v1/nodes/{name}/primary"), &json!({}))?
+        }
+        Ok(None) => api.get(STATE)?,
+        Err(reason) => return Ok(exit::usage(&reason)),
+    };
+    show::print(&state, output.json, |state| format!("{}\n", holder(state)))
+}
+
+fn holder(state: &Availability) -> &str {
+    state.primary.as_ref().map_or("none", NodeName::as_str)
+}
+
+fn text(state: &Availability) -> String {
+    let Availability { hold, silent, fences, unprotected, bmcs, primary: _ } = state;
+    let names =
+        |names: &[NodeName]| names.iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ");
+    let hold = hold.as_ref().map(|it| format!("until {}, by {}", time(it.until), it.creator));
+    let fences: Vec<_> =
+        fences.iter().map(|(name, it)| format!("{name} {}", progress(it))).collect();
+    let recovery = match unprotected.as_slice() {
+        [] => "every node can be fenced".to_owned(),
+        others => format!(
+            "{} cannot be fenced\nthis needs three coordinators, and a release with fencing on them and on the node",
+            names(others)
+        ),
+    };
+    show::fields([
+        ("primary", holder(state).to_owned()),
+        ("recovery", recovery),
+        (
+            "BMCs",
+            bmcs.iter().map(|(name, why)| format!("{name}: {why}")).collect::<Vec<_>>().join("\n"),
+        ),
+        ("hold", hold.unwrap_or_default()),
+        ("silent", names(silent)),
+        ("fenced", fences.join("\n")),
+    ])
+}
+
+fn progress(fence: &Fence) -> String {
+    let step = match (fence.network, fence.storage) {
+        (None, _) => "waits for the end of its lease",
+        (Some(_), None) => "waits for Ceph's monitors",
+        (Some(_), Some(_)) if fence.power.is_some() => {
+            "was off, and is released after its next boot"
+        }
+        (Some(_), Some(_)) => "is released after its next boot",
+    };
+    format!("since {}, {step}", time(fence.since))
+}
