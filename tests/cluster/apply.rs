@@ -115,6 +115,7 @@ fn a_wrong_subnet_is_taken_back(lab: &Lab) -> Result<()> {
     let before = upstream(lab, |ipv4| {
         ipv4["subnet"] = "10.77.0.0/24".into();
         ipv4["gateway"] = "10.77.0.254".into();
+        ipv4["floating"] = "10.77.0.250".into();
     })?;
     let since = Instant::now();
     let (applied, text) = apply(lab, &[])?;

@@ -3,7 +3,7 @@
 use std::io::Read as _;
 use std::net::Ipv4Addr;
 use std::os::fd::AsRawFd as _;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -21,6 +21,8 @@ pub const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 30, 0, 250);
 const HOST: Ipv4Addr = Ipv4Addr::new(10, 30, 0, 254);
 /// The time between two requests.
 const PERIOD: Duration = Duration::from_millis(5);
+/// The longest wait for a holder.
+const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The Ethernet addresses that have answered each request, with the time of the request.
 #[derive(Debug, Default)]
@@ -46,11 +48,18 @@ impl Answers {
 
 /// Watches the address while `act` runs. Fails unless it has answered from exactly two nodes, one after the other.
 pub fn during_takeover(lab: &Lab, act: impl FnOnce() -> Result<()>) -> Result<Answers> {
-    let done = AtomicBool::new(false);
+    let (done, holders) = (AtomicBool::new(false), AtomicUsize::new(0));
+    let answered = |count: usize| {
+        let end = Instant::now() + PATIENCE;
+        while holders.load(Ordering::Relaxed) < count && Instant::now() < end {
+            thread::sleep(PERIOD);
+        }
+    };
     let (acted, answers) = thread::scope(|scope| {
-        let watcher = scope.spawn(|| lab.inside(|| watch(&done)));
-        thread::sleep(PERIOD * 40);
-        let acted = act();
+        let watcher = scope.spawn(|| lab.inside(|| watch(&done, &holders)));
+        answered(1);
+        let acted = act().map(|()| answered(2));
+        // The old holder must stay silent.
         thread::sleep(PERIOD * 40);
         done.store(true, Ordering::Relaxed);
         (acted, watcher.join())
@@ -60,7 +69,8 @@ pub fn during_takeover(lab: &Lab, act: impl FnOnce() -> Result<()>) -> Result<An
     Ok(answers)
 }
 
-fn watch(done: &AtomicBool) -> Result<Answers> {
+/// `holders` gets the length of [`Answers::holders`].
+fn watch(done: &AtomicBool, holders: &AtomicUsize) -> Result<Answers> {
     let link = interface()?;
     let own = link.addr().context("the interface has no Ethernet address")?;
     let socket = socket(
@@ -85,6 +95,7 @@ fn watch(done: &AtomicBool) -> Result<Answers> {
             }
         }
         answers.0.push((time, from));
+        holders.store(answers.holders().len(), Ordering::Relaxed);
     }
     Ok(answers)
 }

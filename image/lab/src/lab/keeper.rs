@@ -185,8 +185,10 @@ fn start_init(tied: bool) -> Result<Child> {
 
 /// Creates the switches and the lab's own addresses on them.
 fn wire(network: &Network, plan: &Plan) -> Result<()> {
-    for switch in &plan.switches {
+    for (number, switch) in plan.switches.iter().enumerate() {
         network.switch(&switch.name)?.peer(&switch.addresses)?;
+        // Otherwise a bridge has the lowest address of its ports, which changes when a node goes off or on.
+        sh(&format!("ip link set {} address 02:00:00:00:fe:{number:02x}", switch.name))?;
     }
     // The nodes' packets use only the switches, not this host's routes or filters.
     sh("sysctl -qw net.ipv4.ip_forward=0").map(drop)
