@@ -20,7 +20,7 @@ use trilith_tests::quorums::{PATIENCE, address, all_formed, leader, subject};
 /// networks have none.
 const UPSTREAM: [u16; 3] = [22, 443, 29811];
 /// Ports open to the cluster's nodes on the cluster network. The firewall recognises nodes by their addresses.
-const CLUSTER: [u16; 7] = [BGP, 2281, 3300, 5432, 6800, 16514, 29810];
+const CLUSTER: [u16; 8] = [BGP, 2281, 3300, 5432, 6800, 16514, 29810, 29814];
 /// Ports open only to coordinators on the cluster network: ZooKeeper's members, and Patroni.
 const COORDINATORS: [u16; 3] = [2888, 3888, 8008];
 const BGP: u16 = 179;
@@ -235,11 +235,12 @@ pub(crate) fn secrets_of(lab: &Lab, node: &Container<'_>) -> Result<Vec<String>>
 }
 
 /// The entries of a bundle that are no secrets.
-const PUBLIC: [&str; 6] = [
+const PUBLIC: [&str; 7] = [
     "authority",
     "certificate",
     "fsid",
     "libvirt_uuid",
+    "trilith-libvirt-clients",
     "trilith-libvirt-use",
     "trilith-operators",
 ];

@@ -1,4 +1,4 @@
-//! A management controller on the lab's upstream network: OpenIPMI's `ipmi_sim`. The test carries out its commands for the power.
+//! A management controller on the lab's upstream network: `ipmi_sim` of the package `openipmi`. The test carries out its commands for the power.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

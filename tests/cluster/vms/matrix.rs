@@ -18,9 +18,9 @@ stranger:
 token: api
 viewer: api operators
 owner: api operators
-hypervisor: agents zookeeper patroni postgres
-hypervisor's API: agents zookeeper patroni postgres
-hypervisor's libvirt: agents zookeeper patroni postgres
+hypervisor: agents leases zookeeper patroni postgres
+hypervisor's API: agents leases zookeeper patroni postgres
+hypervisor's libvirt: agents leases zookeeper patroni postgres
 coordinator's libvirt: agents zookeeper patroni postgres libvirt
 ";
 

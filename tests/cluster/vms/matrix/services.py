@@ -7,12 +7,15 @@ import sys
 from pathlib import Path
 
 STARTUP = b"\0\3\0\0user\0replicator\0database\0postgres\0\0"
+# A request in the name of the hypervisor.
+LEASE = b'{"node":4,"boot":"matrix","voters":[1,2,3]}\n{"type":"renew","round":1}\n'
 OK = (b"HTTP/1.0 200", b"HTTP/1.1 200")
 # For each service: whether it is on the upstream network, its port, a request, and how its answer begins.
 SERVICES: dict[str, tuple[bool, int, bytes, tuple[bytes, ...]]] = {
     "api": (True, 443, b"GET /v1/vms HTTP/1.0\r\n%s\r\n", OK),
     "operators": (True, 29811, b"GET /v1/status HTTP/1.0\r\n%s\r\n", OK),
     "agents": (False, 29810, b"GET /v1/facts HTTP/1.0\r\n%s\r\n", OK),
+    "leases": (False, 29814, LEASE, (b"{",)),
     "zookeeper": (False, 2281, b"srvr", (b"Zookeeper",)),
     "patroni": (False, 8008, b"GET /liveness HTTP/1.0\r\n%s\r\n", OK),
     # Postgres asks for the password, and libvirt confirms the certificate with one byte.
