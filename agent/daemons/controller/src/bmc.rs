@@ -69,14 +69,15 @@ impl<'a> Bmc<'a> {
         let was_on = self.is_on().await?;
         // Some BMCs refuse this for a server that is off.
         let _ = self.run(&["chassis", "power", "off"]).await;
-        let proof = async {
-            let mut times = 0;
-            while times < 2 {
-                sleep(AGAIN).await;
-                times = if matches!(self.is_on().await, Ok(false)) { times + 1 } else { 0 };
-            }
-        };
-        timeout(LIMIT, proof).await.map(|()| was_on).map_err(|_| BmcError::StaysOn)
+        timeout(LIMIT, self.until_off()).await.map(|()| was_on).map_err(|_| BmcError::StaysOn)
+    }
+
+    async fn until_off(&self) {
+        let mut times = 0;
+        while times < 2 {
+            sleep(AGAIN).await;
+            times = if matches!(self.is_on().await, Ok(false)) { times + 1 } else { 0 };
+        }
     }
 
     pub(crate) async fn switch_on(&self) -> Result<(), BmcError> {

@@ -69,7 +69,7 @@ impl World {
             let node = self.node(from);
             match action {
                 Action::Confirm(Lease::Primary, round) => {
-                    node.open = round + Lease::Primary.lasts()
+                    node.open = round + Lease::Primary.lasts();
                 }
                 Action::Close => node.open = 0,
                 Action::Send(request) => {
@@ -106,7 +106,9 @@ impl World {
         let mut gap = 0;
         for _ in 0..time {
             self.now += 1;
-            std::mem::take(&mut self.sent).into_iter().for_each(|it| self.deliver(it));
+            for sent in std::mem::take(&mut self.sent) {
+                self.deliver(sent);
+            }
             let (now, numbers) = (self.now, self.nodes.keys().copied().collect::<Vec<_>>());
             for number in numbers.into_iter().filter(|it| (now + u64::from(*it) * 7) % 50 == 0) {
                 let node = self.node(number);

@@ -86,7 +86,7 @@ impl Model for Limits {
             }
             Event::GiveUp(who) => next.timers.push(((who, false, next.claims[who].give_up()), 0)),
             Event::Arrives((who, false, round), at) => {
-                next.voters[at].0.take_back(&who, round, now)
+                next.voters[at].0.take_back(&who, round, now);
             }
             Event::Arrives(request @ (who, true, round), at) => {
                 let (voter, granted) = &mut next.voters[at];
@@ -118,9 +118,7 @@ impl Model for Limits {
 }
 
 fn check(limits: Limits) {
-    let checker = limits.checker().spawn_dfs().join();
-    println!("{} states", checker.unique_state_count());
-    checker.assert_properties();
+    limits.checker().spawn_dfs().join().assert_properties();
 }
 
 #[test]
