@@ -1,7 +1,7 @@
 //! Measures the creation and the moves of VMs against libvirt alone, their disks against Ceph alone, and the API with a thousand VMs.
 
-use std::fs;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
@@ -150,19 +150,39 @@ fn fill(lab: &Lab) -> Result<()> {
     })
 }
 
-fn thousand(table: &mut Table, lab: &Lab) -> Result<()> {
-    fill(lab)?;
-    let mut lists = curl(lab, "n1", "/v1/vms?limit=[1000-1299]")?;
-    let times =
-        run(lists.args(["--fail", "--output", "/dev/null", "--write-out", "%{time_total}\n"]))?;
+/// The sorted seconds of 3,000 lists on one connection. The records change each second meanwhile, which empties the cache
+/// of the API.
+fn lists(lab: &Lab) -> Result<Vec<f64>> {
+    let mut lists = curl(lab, "n1", "/v1/vms?limit=[1000-3999]")?;
+    lists.args(["--fail", "--output", "/dev/null", "--write-out", "%{time_total}\n"]);
+    let times = thread::scope(|scope| {
+        let lists = scope.spawn(|| run(&mut lists));
+        while !lists.is_finished() {
+            trilith(lab, "cluster hold --for 1m")?;
+            thread::sleep(Duration::from_secs(1));
+        }
+        lists.join().ok().context("the thread has panicked")?
+    })?;
     let mut times: Vec<f64> = times.lines().map(str::parse).collect::<Result<_, _>>()?;
     times.sort_by(f64::total_cmp);
-    let p99 = times.get(times.len() * 99 / 100).context("curl has printed no times")?;
-    table.add(
-        "list of 1,000 VMs, 99th percentile of 300",
-        &format!("{:.0} ms", p99 * 1000.0),
-        "50 ms",
-    );
+    Ok(times)
+}
+
+fn thousand(table: &mut Table, lab: &Lab) -> Result<()> {
+    fill(lab)?;
+    let times = lists(lab)?;
+    for (figure, percentile, limit) in [
+        ("list of 1,000 VMs while records change, median", 50, ""),
+        ("  99th percentile", 99, "50 ms"),
+        ("  slowest of 3,000", 100, ""),
+    ] {
+        let time = times.get(times.len() * percentile / 100).or(times.last());
+        table.add(
+            figure,
+            &format!("{:.0} ms", time.context("curl has printed no times")? * 1000.0),
+            limit,
+        );
+    }
     let node = lab.node("n1")?;
     for unit in ["trilith-api", "trilith-controller", "trilithd"] {
         let pid = node.main_pid(&format!("{unit}.service"))?;
