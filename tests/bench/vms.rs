@@ -159,6 +159,7 @@ fn lists(lab: &Lab) -> Result<Vec<f64>> {
         let lists = scope.spawn(|| run(&mut lists));
         while !lists.is_finished() {
             trilith(lab, "cluster hold --for 1m")?;
+            // The rate of the changes is part of the measurement.
             thread::sleep(Duration::from_secs(1));
         }
         lists.join().ok().context("the thread has panicked")?

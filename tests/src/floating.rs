@@ -59,7 +59,7 @@ pub fn during_takeover(lab: &Lab, act: impl FnOnce() -> Result<()>) -> Result<An
         let watcher = scope.spawn(|| lab.inside(|| watch(&done, &holders)));
         answered(1);
         let acted = act().map(|()| answered(2));
-        // The old holder must stay silent.
+        // The old holder must stay silent, which only some time of watching can show.
         thread::sleep(PERIOD * 40);
         done.store(true, Ordering::Relaxed);
         (acted, watcher.join())
@@ -88,6 +88,7 @@ fn watch(done: &AtomicBool, holders: &AtomicUsize) -> Result<Answers> {
     while !done.load(Ordering::Relaxed) {
         let (time, mut from, mut frame) = (Instant::now(), Vec::new(), [0; 42]);
         sendto(socket.as_raw_fd(), &request, &link, MsgFlags::empty())?;
+        // There may be no answer or two, so each request gets the same time.
         thread::sleep(PERIOD);
         while socket.read(&mut frame).is_ok() {
             if frame[12..14] == arp[..2] && frame[21] == 2 && frame[28..32] == ADDRESS.octets() {

@@ -69,7 +69,10 @@ fn address(entry: &InterfaceAddress) -> Option<IpAddr> {
 }
 
 /// Follows the interfaces in a thread of its own: the kernel lets it wait while other programs change interfaces.
-#[expect(clippy::disallowed_methods, reason = "this is the period of the looks")]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "a look each second needs no recovery from lost netlink events"
+)]
 pub(crate) fn follow(settings: &Settings) -> io::Result<watch::Receiver<Links>> {
     let (settings, (sender, links)) = (settings.clone(), watch::channel(Links::default()));
     thread("links", move || {
