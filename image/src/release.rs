@@ -9,7 +9,6 @@
 //! interrupted release is therefore never visible.
 
 pub(crate) mod channel; // release channels
-mod chunks; // the root as content-defined chunks
 mod delta; // deltas from older releases
 mod files; // writes files atomically
 pub(crate) mod keys; // the keys that sign releases
@@ -136,7 +135,7 @@ fn open(folder: PathBuf, signing: &Signing) -> Result<(Repository, Online)> {
     Ok((Repository::open(folder, roots)?, online))
 }
 
-/// Waits for a future of tough or bitar, which have no blocking interface.
+/// Waits for a future of tough, which has no blocking interface.
 pub(crate) fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.context("cannot start the runtime")?.block_on(work)

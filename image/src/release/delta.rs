@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use sha2::{Digest as _, Sha256};
+use ring::digest::{SHA256, digest};
 use trilith_core::lifecycle::release::{Inside, PIECE, Piece, REFERENCE, WINDOW};
 use trilith_core::types::names;
 use zstd::stream::raw::CParameter;
@@ -111,7 +111,7 @@ fn piece(old: &Old, new: &Part, stretch: &Stretch, level: i32) -> Result<(Piece,
         again == content,
         "a part of a delta does not restore its input: this is a bug, publish without deltas (--previous 0)"
     );
-    let sha256 = names::Sha256::try_from(hex(&Sha256::digest(&frame)))?;
+    let sha256 = names::Sha256::try_from(hex(digest(&SHA256, &frame).as_ref()))?;
     let size = frame.len() as u64;
     Ok((Piece { makes, from, reads, size, sha256, inside }, frame))
 }
@@ -192,5 +192,5 @@ impl Old {
 
 /// The hash of a block. The standard library's hasher would take minutes for a root in a build without optimisation.
 fn known_by(block: &[u8]) -> u64 {
-    Sha256::digest(block).first_chunk().map_or(0, |first| u64::from_le_bytes(*first))
+    digest(&SHA256, block).as_ref().first_chunk().map_or(0, |first| u64::from_le_bytes(*first))
 }

@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use sha2::{Digest as _, Sha256};
+use ring::digest::{Context, SHA256};
 
 use crate::output::folder;
 
@@ -24,16 +24,16 @@ pub(crate) fn make_folder(path: &Path) -> Result<()> {
     fs::create_dir_all(path).with_context(|| format!("cannot create {}", path.display()))
 }
 
-/// Returns the SHA-256 digest of a file, and its size.
+/// Returns the SHA-256 digest of a file, and its size. On a CPU without instructions for SHA, ring is faster than sha2.
 pub(crate) fn digest(path: &Path) -> Result<(Vec<u8>, u64)> {
     let reading = || format!("cannot read {}", path.display());
     let mut file = File::open(path).with_context(reading)?;
-    let (mut digest, mut size) = (Sha256::new(), 0);
+    let (mut digest, mut size) = (Context::new(&SHA256), 0);
     let mut piece = vec![0; PIECE];
     loop {
         let count = file.read(&mut piece).with_context(reading)?;
         if count == 0 {
-            return Ok((digest.finalize().to_vec(), size));
+            return Ok((digest.finish().as_ref().to_vec(), size));
         }
         digest.update(&piece[..count]);
         size += count as u64;

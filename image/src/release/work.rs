@@ -18,7 +18,7 @@ use super::repository::{Lifetimes, Repository};
 use super::sign::Bench;
 use super::source::Source;
 use super::store::Store;
-use super::{Options, block_on, chunks, delta, files};
+use super::{Options, block_on, delta, files};
 use crate::build::hex;
 use crate::progress::Progress;
 
@@ -191,7 +191,7 @@ impl Making<'_> {
     fn chunks(&mut self, root: &Path) -> Result<Download> {
         self.progress.step("root: chunks");
         let path = self.folder.join("root.cba");
-        block_on(chunks::make(root, &path))?;
+        trilith_chunks::make(root, &path)?;
         self.take(&path, "root.cba")
     }
 
@@ -233,7 +233,7 @@ impl Making<'_> {
         let (Some(new), Some(old_chunks)) = (chunks, &old.root.chunks) else { return Ok(()) };
         let archive = self.store.path(&new.archive.target)?;
         let before = repository.file(&old_chunks.archive.target)?;
-        let fetch = block_on(chunks::lacking(&archive, &before))?;
+        let fetch = trilith_chunks::lacking(&archive, &before)?;
         new.seeds.push(Seed { base: old.base(), fetch });
         Ok(())
     }

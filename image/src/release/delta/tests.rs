@@ -1,3 +1,5 @@
+use sha2::{Digest as _, Sha256};
+
 use super::*;
 
 /// Returns random-looking bytes, which are different for each `number`.

@@ -1,4 +1,7 @@
 //! Splits the root into content-defined chunks (bita), so that releases have most chunks in common.
+//!
+//! This is a crate of its own, so that it is optimised in every build. The compiler creates the code of bitar's loop over
+//! all bytes in the crate that calls it, and without optimisation that loop takes minutes for one root.
 
 use std::collections::HashSet;
 use std::path::Path;
@@ -24,7 +27,11 @@ const LEVEL: u32 = 3;
 
 /// Writes an archive with all chunks of a part of a release. It needs the same space again for temporary files in the
 /// folder.
-pub(super) async fn make(part: &Path, output: &Path) -> Result<()> {
+pub fn make(part: &Path, output: &Path) -> Result<()> {
+    block_on(write(part, output))
+}
+
+async fn write(part: &Path, output: &Path) -> Result<()> {
     let open = || format!("cannot open {}", part.display());
     let input = File::open(part).await.with_context(open)?;
     let writing = || format!("cannot write {}", output.display());
@@ -46,8 +53,8 @@ pub(super) async fn make(part: &Path, output: &Path) -> Result<()> {
 
 /// Returns the number of bytes that a node downloads from an archive if it has the part from which the archive `old`
 /// was created.
-pub(super) async fn lacking(archive: &Path, old: &Path) -> Result<u64> {
-    let (archive, old) = (read(archive).await?, read(old).await?);
+pub fn lacking(archive: &Path, old: &Path) -> Result<u64> {
+    let (archive, old) = (block_on(read(archive))?, block_on(read(old))?);
     let there: HashSet<&HashSum> = old.chunk_descriptors().iter().map(|it| &it.checksum).collect();
     let missing = archive.chunk_descriptors().iter().filter(|it| !there.contains(&it.checksum));
     let missing: u64 = missing.map(|it| it.archive_size as u64).sum();
@@ -60,13 +67,17 @@ async fn read(path: &Path) -> Result<Archive<IoReader<File>>> {
     Archive::try_init(IoReader::new(file)).await.with_context(reading)
 }
 
+fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
+    let runtime = tokio::runtime::Builder::new_current_thread().build();
+    runtime.context("cannot start the runtime")?.block_on(work)
+}
+
 #[cfg(test)]
 mod tests {
     use bitar::CloneOutput;
     use futures_util::{StreamExt as _, TryStreamExt as _};
 
     use super::*;
-    use crate::release::block_on;
 
     /// Assembles a part like a node: it takes chunks from the old part if possible, and the others from the archive.
     async fn clone(archive: &Path, seed: &Path, output: &Path) -> Result<u64> {
@@ -98,9 +109,9 @@ mod tests {
         let new = [&old[..1_000_000], b"something else", &old[1_000_010..]].concat();
         std::fs::write(at("old"), &old).unwrap();
         std::fs::write(at("new"), &new).unwrap();
-        block_on(make(&at("old"), &at("old.cba"))).unwrap();
-        block_on(make(&at("new"), &at("new.cba"))).unwrap();
-        let lacking = block_on(lacking(&at("new.cba"), &at("old.cba"))).unwrap();
+        make(&at("old"), &at("old.cba")).unwrap();
+        make(&at("new"), &at("new.cba")).unwrap();
+        let lacking = lacking(&at("new.cba"), &at("old.cba")).unwrap();
         let fetched = block_on(clone(&at("new.cba"), &at("old"), &at("made"))).unwrap();
         assert_eq!(std::fs::read(at("made")).unwrap(), new);
         assert_eq!(fetched, lacking);
