@@ -58,6 +58,11 @@ fn runs_again(node: &Container<'_>, old: u32) -> Result<()> {
 fn a_killed_unit_and_one_stopped_by_hand_are_restarted() -> Result<()> {
     let lab = up()?;
     let node = lab.node("n1")?;
+    // After the usual pause of 100 ms, the unit may run again before an agent on a busy host has looked at it.
+    node.shell(&format!(
+        "mkdir -p /run/systemd/system/{UNIT}.d && printf '[Service]\\nRestartSec=2s\\n' \
+         >/run/systemd/system/{UNIT}.d/wait.conf && systemctl daemon-reload"
+    ))?;
     let mut noticed = Vec::new();
     for _ in 0..2 {
         let pid = node.main_pid(UNIT)?;

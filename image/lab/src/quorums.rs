@@ -97,6 +97,8 @@ pub fn formed(lab: &Lab, members: &[&str]) -> Result<()> {
 
 fn databases_serve(lab: &Lab, members: &[&str]) -> Result<()> {
     zookeeper_serves(lab, members)?;
+    // The agents are queried first, because each call of `patronictl` costs a second of CPU time.
+    has_roles(lab, members, "patroni", "Postgres serves")?;
     let asked = lab.node(members.first().context("no member")?)?;
     asked.until("Patroni has a leader and replicas", PATIENCE, || {
         let in_step = usize::from(waits_for_a_replica(lab) && members.len() > 1);
@@ -128,10 +130,14 @@ fn waits_for_a_replica(lab: &Lab) -> bool {
 
 /// Waits until the ZooKeeper servers of these nodes are in a quorum.
 pub fn zookeeper_serves(lab: &Lab, members: &[&str]) -> Result<()> {
+    has_roles(lab, members, "zookeeper", "ZooKeeper serves")
+}
+
+/// Waits until the agents of these nodes report a role in a service.
+fn has_roles(lab: &Lab, members: &[&str], service: &str, what: &str) -> Result<()> {
     for name in members {
-        let node = lab.node(name)?;
-        node.wait_status("ZooKeeper serves", PATIENCE, |status| {
-            subject(status, "zookeeper").is_ok_and(|zookeeper| zookeeper.details.role.is_some())
+        lab.node(name)?.wait_status(what, PATIENCE, |status| {
+            subject(status, service).is_ok_and(|service| service.details.role.is_some())
         })?;
     }
     Ok(())

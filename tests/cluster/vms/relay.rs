@@ -5,7 +5,7 @@ use trilith_core::cluster::vms::api::ViewState;
 use trilith_tests::lab::Lab;
 use trilith_tests::quorums::PATIENCE;
 
-use super::{LIKE, SOON, process, refused, trilith, vm};
+use super::{LIKE, process, refused, trilith, vm};
 
 /// Finds the client on the coordinator. Without the brackets, the pattern would also match the shell.
 const CLIENT: &str = "--full '[t]rilith-drain between'";
@@ -39,8 +39,8 @@ fn a_vm_that_is_stranded_starts_again(lab: &Lab) -> Result<()> {
     old.shell(&format!("timeout 60 sh -c \"{copying}\" && kill -STOP {before}"))?;
     new.shell(&format!("pkill -STOP {CLIENT}"))?;
     old.shell(&format!("kill -CONT {before}"))?;
-    old.until("its memory is copied", SOON, || {
-        old.shell("virsh domjobinfo --completed --keep-completed r1 | grep Completed")
+    old.until("libvirt misses the client after the copy", PATIENCE, || {
+        old.shell("journalctl --unit libvirtd --grep 'Migration of domain r1 finished but'")
     })?;
     new.shell(&format!("pkill -KILL {CLIENT}"))?;
     new.until("it runs again", PATIENCE, || {
