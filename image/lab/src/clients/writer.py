@@ -56,6 +56,8 @@ class Postgres:
         self.connection = psycopg2.connect(host=self.hosts, port=self.told["port"], user="postgres", password=self.told["password"],
             dbname="postgres", target_session_attrs="read-write", sslmode="verify-ca", sslrootcert="/mnt/authority.pem",
             sslcert="/mnt/node.pem", sslkey="/mnt/node.key", connect_timeout=2, tcp_user_timeout=3000,
+            # Without these, the client waits for ever for the answer of a server that has lost its power.
+            keepalives_idle=2, keepalives_interval=1,
             options="-c statement_timeout=5000")
         self.connection.autocommit = True
 
