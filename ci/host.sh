@@ -95,16 +95,34 @@ repeat_summary() {
 # count WORD: prints the number before this word in $counts.
 count() { [[ ", $counts" =~ ,\ ([0-9]+)\ $1 ]] && echo "${BASH_REMATCH[1]}" || echo 0; }
 
+# The folder and the options of the image for tests. With TRILITH_QUICK=yes it has the programs in target/debug, so that
+# nothing is compiled twice. A folder of its own keeps those out of media and releases, which read target/image.
+images=$PWD/target/image image_options=()
+[[ ${TRILITH_QUICK:-} != yes ]] || images=$PWD/target/quick-image image_options=(--programs target/debug)
+
+# newest_image: prints the path of the newest image for tests.
+newest_image() { find "$images" -maxdepth 1 -name '*.raw' -printf '%T@ %p\n' | sort -n | tail -n 1 | cut -d' ' -f2-; }
+
+# build_with TRILITH ARGUMENT…: builds an image for tests. Programs without optimisation exceed the size limits (status 4).
+build_with() { "$1" build "${@:2}" "${image_options[@]}" || [[ $? == 4 && ${TRILITH_QUICK:-} == yes ]]; }
+
+# build_image: builds the image for tests, unless it is up to date.
+build_image() {
+    step "image" build_with target/debug/trilith --output "$images"
+    TRILITH_IMAGE=${TRILITH_IMAGE:-$(newest_image)}
+    export TRILITH_IMAGE
+}
+
 # next_image TRILITH: builds the image again with a newer version, for tests of upgrades.
 next_image() {
     local image version folder=$PWD/target/next-image
-    image=$(find target/image -maxdepth 1 -name '*.raw' -printf '%T@ %f\n' | sort -n | tail -n 1 | cut -d' ' -f2)
-    version=${image#trilith_}
+    image=$(newest_image)
+    version=${image##*/trilith_}
     version=${version%.raw}.1
     # An image takes 3 GB, and an earlier one is not used again.
     mkdir -p "$folder"
     find "$folder" -type f ! -name "*trilith_$version.*" -delete
-    step "image of a newer version" "$1" build --version "$version" --output "$folder"
+    step "image of a newer version" build_with "$1" --version "$version" --output "$folder"
     export TRILITH_NEXT_IMAGE=$folder/trilith_$version.raw
 }
 
