@@ -15,16 +15,17 @@ pub fn state(lab: &Lab) -> Result<Availability> {
     Ok(serde_json::from_str(&trilith(lab, "cluster availability --json")?)?)
 }
 
-/// Waits until there is a primary and every node can be fenced, and returns the primary.
+/// The primary. Fails unless there is one, no node is ill, and every node can be fenced.
+pub fn is_ready(lab: &Lab) -> Result<Container<'_>> {
+    let state = state(lab)?;
+    let is_missing = !state.fences.is_empty() || !state.silent.is_empty();
+    ensure!(!is_missing && state.unprotected.is_empty() && state.ill.is_empty(), "{state:?}");
+    lab.node(state.primary.context("there is no primary")?.as_str())
+}
+
+/// Waits until [`is_ready`] succeeds.
 pub fn ready(lab: &Lab) -> Result<Container<'_>> {
-    lab.node("n4")?.until("all nodes are protected", PATIENCE, || {
-        let state = state(lab)?;
-        ensure!(
-            state.unprotected.is_empty() && state.fences.is_empty() && state.silent.is_empty(),
-            "{state:?}"
-        );
-        lab.node(state.primary.context("there is no primary")?.as_str())
-    })
+    lab.node("n4")?.until("all nodes are protected", PATIENCE, || is_ready(lab))
 }
 
 /// Waits until the QEMU of a VM runs on another node than `failed`, and returns the time since the failure.

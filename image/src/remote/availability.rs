@@ -1,5 +1,7 @@
 //! `trilith cluster availability`, `primary`, `hold` and `confirm-off`.
 
+use std::collections::BTreeMap;
+
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use hyper::Method;
@@ -111,7 +113,7 @@ fn holder(state: &Availability) -> &str {
 }
 
 fn text(state: &Availability) -> String {
-    let Availability { hold, silent, fences, unprotected, bmcs, primary: _ } = state;
+    let Availability { hold, silent, fences, unprotected, bmcs, ill, primary: _ } = state;
     let names =
         |names: &[NodeName]| names.iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ");
     let hold = hold.as_ref().map(|it| format!("until {}, by {}", time(it.until), it.creator));
@@ -127,14 +129,16 @@ fn text(state: &Availability) -> String {
     show::fields([
         ("primary", holder(state).to_owned()),
         ("recovery", recovery),
-        (
-            "BMCs",
-            bmcs.iter().map(|(name, why)| format!("{name}: {why}")).collect::<Vec<_>>().join("\n"),
-        ),
+        ("ill", reasons(ill)),
+        ("BMCs", reasons(bmcs)),
         ("hold", hold.unwrap_or_default()),
         ("silent", names(silent)),
         ("fenced", fences.join("\n")),
     ])
+}
+
+fn reasons(nodes: &BTreeMap<NodeName, String>) -> String {
+    nodes.iter().map(|(name, why)| format!("{name}: {why}")).collect::<Vec<_>>().join("\n")
 }
 
 fn progress(fence: &Fence) -> String {

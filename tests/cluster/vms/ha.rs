@@ -12,12 +12,14 @@ use trilith_tests::lab::{Container, Cut, Lab};
 use trilith_tests::quorums::PATIENCE;
 
 use super::{LIKE, SOON, count, process, refused, trilith, vm, vms};
+use crate::say;
 
 const KEEPER: &str = "trilith-keeper.service";
 
 /// Each node has one VM before and after this.
 pub(super) fn addresses_and_vms_outlive_their_nodes(lab: &Lab) -> Result<()> {
     the_primary_is_chosen(lab)?;
+    a_primary_whose_api_hangs_hands_over(lab)?;
     a_primary_that_hangs_falls_silent(lab)?;
     during_a_hold_vms_stand_still_and_continue(lab)?;
     a_node_that_is_cut_off_is_fenced_and_restarts(lab)?;
@@ -47,6 +49,17 @@ fn the_primary_is_chosen(lab: &Lab) -> Result<()> {
     answers(lab, new)?;
     old.until("it has no floating address", SOON, || old.shell("! ip address | grep '250/'"))
         .map(drop)
+}
+
+fn a_primary_whose_api_hangs_hands_over(lab: &Lab) -> Result<()> {
+    let old = ready(lab)?;
+    let api = old.main_pid("trilith-api.service")?;
+    let since = Instant::now();
+    during_takeover(lab, || old.shell(&format!("kill -STOP {api}")).map(drop))?;
+    say("the API of the primary hangs: another node has the address", since);
+    refused(lab, &format!("cluster primary {}", old.name()), "its API does not answer")?;
+    old.shell(&format!("kill -CONT {api}"))?;
+    answers(lab, ready(lab)?.name())
 }
 
 /// The node keeps the addresses, but its kernel drops their frames.

@@ -5,12 +5,13 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use rustls::client::Resumption;
+use rustls::client::{Resumption, WantsClientCert};
+use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::WebPkiClientVerifier;
 use rustls::version::TLS13;
-use rustls::{ClientConfig, CommonState, RootCertStore, ServerConfig};
+use rustls::{ClientConfig, CommonState, ConfigBuilder, RootCertStore, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 /// Both ends of connections with the certificate of this node.
@@ -28,25 +29,42 @@ impl Ends {
     /// # Errors
     /// A file is missing or invalid.
     pub fn read(folder: &Path) -> io::Result<Self> {
-        read(folder).map_err(|error| {
-            io::Error::other(format!("cannot use the certificate in {}: {error}", folder.display()))
-        })
+        read(folder).map_err(|error| unusable(folder, &*error))
     }
 }
 
-fn read(folder: &Path) -> Result<Ends, Box<dyn Error>> {
+/// A client that checks the server with the authority in a folder, and presents no certificate.
+///
+/// # Errors
+/// The file of the authority is missing or invalid.
+pub fn anonymous(folder: &Path) -> io::Result<TlsConnector> {
+    let client = client(folder).map_err(|error| unusable(folder, &*error))?;
+    Ok(Arc::new(client.with_no_client_auth()).into())
+}
+
+fn unusable(folder: &Path, error: &dyn Error) -> io::Error {
+    io::Error::other(format!("cannot use the certificate in {}: {error}", folder.display()))
+}
+
+fn roots(folder: &Path) -> Result<RootCertStore, Box<dyn Error>> {
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_file_iter(folder.join("authority.pem"))? {
         roots.add(certificate?)?;
     }
+    Ok(roots)
+}
+
+fn client(folder: &Path) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Box<dyn Error>> {
+    let client = ClientConfig::builder_with_provider(Arc::new(default_provider()));
+    Ok(client.with_protocol_versions(&[&TLS13])?.with_root_certificates(roots(folder)?))
+}
+
+fn read(folder: &Path) -> Result<Ends, Box<dyn Error>> {
     let own: Vec<_> =
         CertificateDer::pem_file_iter(folder.join("node.pem"))?.collect::<Result<_, _>>()?;
     let key = PrivateKeyDer::from_pem_file(folder.join("node.key"))?;
-    let (roots, provider) = (Arc::new(roots), Arc::new(rustls::crypto::ring::default_provider()));
-    let mut client = ClientConfig::builder_with_provider(Arc::clone(&provider))
-        .with_protocol_versions(&[&TLS13])?
-        .with_root_certificates(Arc::clone(&roots))
-        .with_client_auth_cert(own.clone(), key.clone_key())?;
+    let (roots, provider) = (Arc::new(roots(folder)?), Arc::new(default_provider()));
+    let mut client = client(folder)?.with_client_auth_cert(own.clone(), key.clone_key())?;
     client.resumption = Resumption::disabled();
     let clients =
         WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider)).build()?;

@@ -110,6 +110,10 @@ pub struct Availability {
     /// The nodes whose BMC could not switch them off, each with the reason.
     #[schema(value_type = BTreeMap<String, String>)]
     pub bmcs: BTreeMap<NodeName, String>,
+    /// The coordinators that leave the floating addresses to others, each with the reason.
+    #[serde(default)]
+    #[schema(value_type = BTreeMap<String, String>)]
+    pub ill: BTreeMap<NodeName, String>,
 }
 
 /// A node of the cluster file.
@@ -130,6 +134,11 @@ impl Node<'_> {
     /// The last state of its keeper.
     pub fn keeper(&self) -> Option<&Status> {
         self.report?.keeper.as_ref()
+    }
+
+    /// Why it should not be the primary, if it answers.
+    pub fn illness(&self) -> Option<&str> {
+        self.keeper().filter(|_| self.alive)?.ill.as_deref()
     }
 
     /// Whether its VMs stand still without a lease.

@@ -22,6 +22,7 @@ mod book; // the leases of nodes that a coordinator has granted
 mod claim; // the answers to the requests for a lease
 mod election; // when a coordinator asks for the lease of the primary, and when it gives it up
 pub mod filter; // the rules of nftables that end a lease
+pub mod health; // whether a coordinator is too ill to be the primary
 #[cfg(test)]
 mod tests;
 pub mod vote; // the vote of a coordinator for the primary
@@ -151,7 +152,7 @@ pub enum Action {
     Send(Request),
 }
 
-/// The part of the records in ZooKeeper that the keeper needs.
+/// The part of the records in ZooKeeper that the keeper needs, and the health of its node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Orders {
@@ -162,6 +163,9 @@ pub struct Orders {
     pub protected: Option<BTreeMap<VmId, Vec<MacAddr>>>,
     /// The last request for another primary.
     pub handover: Option<Handover>,
+    /// Why this coordinator should not be the primary, as text for people.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ill: Option<String>,
 }
 
 /// The request to make a coordinator the primary. It is tried once.
@@ -187,6 +191,9 @@ pub struct Status {
     /// The fenced boots that have no lease of this coordinator any more, and will get none.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub refused: BTreeMap<NodeId, String>,
+    /// [`Orders::ill`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ill: Option<String>,
 }
 
 /// The keeper of one node.
@@ -209,11 +216,16 @@ pub struct Keeper {
     answers: BTreeMap<NodeId, (Millis, bool)>,
     /// The time until which there is no primary, because another coordinator has another list of coordinators.
     disputed: Millis,
+    /// Since when this node is ill while another coordinator could be the primary.
+    replaceable: Option<Millis>,
     is_fenced: bool,
 }
 
 /// The time for which a coordinator counts as reachable after its last answer.
 const REACHABLE: Millis = 1500;
+/// The time for which an ill primary stays although another coordinator is well. After a fault of the whole cluster, the
+/// nodes do not notice its end at the same moment.
+const STAYS_ILL: Millis = 2 * health::PERIOD;
 
 impl Keeper {
     /// A keeper that starts. `nodes`: all nodes. `voter`: the last vote in this boot, if it is known.
@@ -230,6 +242,7 @@ impl Keeper {
             grace: now,
             answers: BTreeMap::new(),
             disputed: 0,
+            replaceable: None,
             is_fenced: false,
         }
     }
@@ -237,6 +250,8 @@ impl Keeper {
     /// The actions that are due. To be called after each other call, and every 50 ms.
     pub fn next(&mut self, now: Millis) -> Vec<Action> {
         let situation = self.situation(now);
+        let is_replaceable = self.illness().is_some() && !situation.successors.is_empty();
+        self.replaceable = is_replaceable.then(|| self.replaceable.unwrap_or(now));
         self.book.note_contact(situation.has_majority, now);
         let mut actions = self.election.next(&situation, now);
         if now >= self.renewal {
@@ -260,7 +275,7 @@ impl Keeper {
                 let fenced = boot.flatten() == Some(&from.boot);
                 let granted = boot.is_some() && !fenced;
                 self.book.note_request(from, (granted, agrees), now);
-                Some(Answer::Lease { round, granted, fenced, fit: self.fit })
+                Some(Answer::Lease { round, granted, fenced, fit: self.is_fit() })
             }
             Request::Ask { round } => {
                 let is_voted = agrees && self.election.vote(from, round, now);
@@ -350,7 +365,16 @@ impl Keeper {
             protects: self.protected().is_some(),
             silent: self.book.silent(now).filter(|_| votes).collect(),
             refused: refused.filter(|_| votes).collect(),
+            ill: self.illness().cloned(),
         }
+    }
+
+    fn illness(&self) -> Option<&String> {
+        self.orders.as_ref()?.ill.as_ref()
+    }
+
+    fn is_fit(&self) -> bool {
+        self.fit && self.illness().is_none()
     }
 
     fn situation(&self, now: Millis) -> Situation {
@@ -359,7 +383,8 @@ impl Keeper {
         Situation {
             has_majority: reachable.count() >= self.me.majority(),
             is_barred: now < self.disputed || self.is_fenced,
-            fit: self.fit,
+            fit: self.is_fit(),
+            must_yield: !self.fit || self.replaceable.is_some_and(|since| now >= since + STAYS_ILL),
             successors: others.map(|(node, _)| *node).collect(),
         }
     }

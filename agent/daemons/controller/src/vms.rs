@@ -29,6 +29,7 @@ mod agent; // what the agent sees
 mod bmcs; // checks the management controllers
 mod failures; // the nodes that have failed, and new nodes for their VMs
 mod fences; // shuts failed nodes out of Ceph, switches them off, and admits them again
+mod health; // whether this coordinator can serve requests
 mod lead; // decisions for all VMs, on the coordinator with the lock
 mod leases; // the connection to the keeper
 mod node; // orders for the agent, and the report of this node
@@ -71,6 +72,7 @@ pub(crate) async fn run(settings: Settings, requests: watch::Sender<Option<Reque
     loop {
         let Err(error) =
             session(&settings, &accounts, (&mut agent, &mut leases), (&requests, &mut log)).await;
+        leases.lose_session();
         log.tell(&format!("no ZooKeeper session, connecting again: {error}"));
         sleep(AGAIN).await;
     }

@@ -12,19 +12,22 @@ const AGAIN: Millis = 50;
 const ATTEMPT: Millis = 250;
 /// The time by which each coordinator waits longer than the one before it, so that they do not split the votes.
 const STAGGER: Millis = 150;
-/// The time by which a coordinator without working links waits longer.
+/// The time by which a coordinator that is ill, or has no working links, waits longer.
 const UNFIT: Millis = 2000;
 /// The time after its last majority at which the primary gives up, just before the kernel ends its lease.
 const GIVES_UP: Millis = 900;
 
 /// What the keeper knows beyond the votes.
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(super) struct Situation {
     /// Whether most coordinators answer.
     pub(super) has_majority: bool,
     /// Whether this node must not be the primary.
     pub(super) is_barred: bool,
-    /// Whether its links work.
+    /// Whether its links work, and it is not ill.
     pub(super) fit: bool,
+    /// Whether it should leave the lease to a successor.
+    pub(super) must_yield: bool,
     /// The other coordinators that could be the primary.
     pub(super) successors: Vec<NodeId>,
 }
@@ -88,7 +91,7 @@ impl Election {
             Phase::Asks { until } if now >= until => self.give_back(None, now),
             Phase::Asks { .. } if now >= self.next => self.ask(now, AGAIN),
             Phase::Holds if has_lost || situation.is_barred => self.give_back(None, now),
-            Phase::Holds if !situation.fit && !situation.successors.is_empty() => {
+            Phase::Holds if situation.must_yield && !situation.successors.is_empty() => {
                 self.give_back(situation.successors.first().copied(), now)
             }
             Phase::Holds if now >= self.next => self.ask(now, Lease::Primary.period()),

@@ -195,6 +195,28 @@ fn primary_hands_over_when_its_link_fails_or_it_ends() {
 }
 
 #[test]
+fn ill_primary_hands_over_only_to_a_coordinator_that_stays_well() {
+    let set = |world: &mut World, number, ill: bool| {
+        let (orders, now) = (Orders { ill: ill.then(|| "why".into()), ..protecting() }, world.now);
+        world.node(number).keeper.obey(orders, now);
+    };
+    let mut world = World::new(3, 3);
+    world.order(&Orders { ill: Some("why".into()), ..protecting() });
+    assert_eq!((world.run(20_000), world.primary()), (0, Some(1)), "all are ill");
+    set(&mut world, 3, false);
+    world.run(health::PERIOD + 1000);
+    set(&mut world, 1, false);
+    assert_eq!((world.run(20_000), world.primary()), (0, Some(1)), "it has recovered as well");
+    set(&mut world, 1, true);
+    assert!(world.run(6000) < 10 && world.primary() == Some(3));
+    assert_eq!(world.status(1).ill.as_deref(), Some("why"));
+    set(&mut world, 2, false);
+    world.node(3).stopped = true;
+    world.run(2500);
+    assert_eq!(world.primary(), Some(2), "after a crash, the ill one comes last");
+}
+
+#[test]
 fn coordinators_with_different_lists_have_no_primary() {
     let mut world = World::new(3, 5);
     let mut keeper = Keeper::new(peer(3, 5), &[], None, world.now);

@@ -138,11 +138,12 @@ pub(crate) async fn end_hold(call: Call) -> Result<StatusCode, Failure> {
     Ok(StatusCode::NO_CONTENT)
 }
 
-fn objection(node: Option<&Node<'_>>) -> Option<&'static str> {
+fn objection<'a>(node: Option<&'a Node<'_>>) -> Option<&'a str> {
     match node.filter(|node| node.coordinator) {
         None => Some("it is no coordinator"),
         Some(node) if !node.alive => Some("it does not answer"),
-        Some(node) => node.keeper().is_none().then_some("it needs a newer release"),
+        Some(node) if node.keeper().is_none() => Some("it needs a newer release"),
+        Some(node) => node.illness(),
     }
 }
 
@@ -167,5 +168,9 @@ fn view(api: &Api, records: &Records) -> Availability {
         fences: nodes.keys().filter_map(fence).collect(),
         unprotected: unprotected.filter_map(|(id, _)| name(*id)).collect(),
         bmcs: records.bmcs.iter().filter_map(|(id, why)| Some((name(*id)?, why.clone()))).collect(),
+        ill: nodes
+            .iter()
+            .filter_map(|(id, it)| Some((name(*id)?, it.illness()?.to_owned())))
+            .collect(),
     }
 }

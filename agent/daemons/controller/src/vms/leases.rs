@@ -20,16 +20,21 @@ use trilith_core::node::vms::definition::mac;
 use trilith_core::types::names::{NodeId, VmId};
 use trilith_zookeeper::Cache;
 
-use super::{fences, tree};
+use super::{fences, health, tree};
 
 /// The pause before the next connection.
 const AGAIN: Duration = Duration::from_millis(250);
+
+/// Why this node should not be the primary. It changes also without a session.
+type Illness = Receiver<Option<&'static str>>;
 
 /// The keeper.
 pub(super) struct Leases {
     coordinators: Vec<NodeId>,
     orders: Sender<Option<Orders>>,
     status: Receiver<Status>,
+    /// Whether there is a session in ZooKeeper.
+    session: Sender<bool>,
 }
 
 impl Leases {
@@ -37,9 +42,18 @@ impl Leases {
     pub(super) fn follow(settings: &Settings) -> Self {
         let ((orders, to_send), (received, status)) =
             (watch::channel(None), watch::channel(Status::default()));
-        tokio::spawn(follow(to_send, received));
+        let (session, (judged, ill)) = (Sender::new(false), watch::channel(None));
+        if let Some(own) = settings.nodes.get(&settings.node).filter(|own| own.coordinator) {
+            tokio::spawn(health::watch(own.addresses.clone(), session.subscribe(), judged));
+        }
+        tokio::spawn(follow(to_send, ill, received));
         let coordinators = settings.nodes.iter().filter(|(_, node)| node.coordinator);
-        Self { coordinators: coordinators.map(|(id, _)| *id).collect(), orders, status }
+        Self { coordinators: coordinators.map(|(id, _)| *id).collect(), orders, status, session }
+    }
+
+    /// Notes that there is no session in ZooKeeper, until the next call of [`Self::update`].
+    pub(super) fn lose_session(&self) {
+        self.session.send_replace(false);
     }
 
     /// Sends the orders, if they have changed, and returns the last status.
@@ -51,7 +65,9 @@ impl Leases {
             fenced: fences::all(cache).into_iter().map(|(id, it)| (id, it.value.boot)).collect(),
             protected: self.can_fence(cache).then(|| protected.collect()),
             handover: cache.get(HANDOVER).ok().flatten().map(|it| it.value),
+            ill: None,
         };
+        self.session.send_replace(true);
         if self.orders.borrow().as_ref() != Some(&orders) {
             self.orders.send_replace(Some(orders));
         }
@@ -78,10 +94,10 @@ impl Leases {
     }
 }
 
-async fn follow(mut orders: Receiver<Option<Orders>>, status: Sender<Status>) {
+async fn follow(mut orders: Receiver<Option<Orders>>, mut ill: Illness, status: Sender<Status>) {
     loop {
         // systemd reports a keeper that does not run.
-        let Err(_) = talk(&mut orders, &status).await;
+        let Err(_) = talk(&mut orders, &mut ill, &status).await;
         // Without the keeper, the kernel still ends the lease of the VMs.
         let rest = Status { protects: status.borrow().protects, ..Status::default() };
         if *status.borrow() != rest {
@@ -93,22 +109,24 @@ async fn follow(mut orders: Receiver<Option<Orders>>, status: Sender<Status>) {
 
 async fn talk(
     orders: &mut Receiver<Option<Orders>>,
+    ill: &mut Illness,
     status: &Sender<Status>,
 ) -> io::Result<Infallible> {
     let (from, mut to) = UnixStream::connect(SOCKET).await?.into_split();
     let mut lines = BufReader::new(from).lines();
     orders.mark_changed();
     loop {
-        // Cancel-safe: both are documented as such.
+        // Cancel-safe: all three are documented as such.
         tokio::select! {
             line = lines.next_line() => {
                 status.send_replace(serde_json::from_str(&line?.ok_or(io::ErrorKind::UnexpectedEof)?)?);
+                continue;
             }
-            changed = orders.changed() => {
-                changed.map_err(io::Error::other)?;
-                let line = orders.borrow_and_update().as_ref().map(serde_json::to_string).transpose()?;
-                to.write_all(line.map(|line| line + "\n").unwrap_or_default().as_bytes()).await?;
-            }
+            changed = orders.changed() => changed.map_err(io::Error::other)?,
+            Ok(()) = ill.changed() => {}
         }
+        let Some(orders) = orders.borrow_and_update().clone() else { continue };
+        let orders = Orders { ill: ill.borrow_and_update().map(str::to_owned), ..orders };
+        to.write_all((serde_json::to_string(&orders)? + "\n").as_bytes()).await?;
     }
 }

@@ -1,0 +1,92 @@
+//! Decides whether a coordinator is too ill to be the primary. Safety does not depend on this: it only keeps the floating
+//! addresses on a node that can serve requests.
+
+use super::Millis;
+use crate::types::status::{State, SubjectStatus};
+
+/// The time between two checks.
+pub const PERIOD: Millis = 2500;
+/// The time for which checks must fail without a break. A restart of a service, or an election, takes less.
+const PATIENCE: Millis = 10_000;
+
+/// The results of one check.
+#[derive(Debug, Clone, Copy)]
+pub struct Check<'a> {
+    /// Whether the API of this node answers.
+    pub api: bool,
+    /// Whether the controller has a session in ZooKeeper.
+    pub session: bool,
+    /// The agent's subjects `var` and `ceph`; `None`: the agent does not answer.
+    pub subjects: Option<(&'a SubjectStatus, &'a SubjectStatus)>,
+}
+
+impl Check<'_> {
+    /// The first thing that is wrong, as text for people. Causes come before their effects.
+    pub fn finding(self) -> Option<&'static str> {
+        let Some((var, ceph)) = self.subjects else { return Some("its agent does not answer") };
+        let findings = [
+            (matches!(var.state, State::Degraded { .. }), "its /var is almost full"),
+            (!self.session, "it has no connection to ZooKeeper"),
+            (ceph.details.role.is_none(), "its Ceph monitor is not in the quorum"),
+            (!self.api, "its API does not answer"),
+        ];
+        findings.into_iter().find_map(|(applies, text)| applies.then_some(text))
+    }
+}
+
+/// The course of the checks.
+#[derive(Debug, Default)]
+pub struct Health {
+    /// The time since which every check has had a finding.
+    since: Option<Millis>,
+}
+
+impl Health {
+    /// Takes the finding of a check. Returns it if the node now counts as ill.
+    pub fn note<T>(&mut self, finding: Option<T>, now: Millis) -> Option<T> {
+        self.since = finding.as_ref().map(|_| self.since.unwrap_or(now));
+        finding.filter(|_| self.since.is_some_and(|since| now >= since + PATIENCE))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::types::status::ServiceRole;
+
+    #[test]
+    fn only_findings_without_a_break_make_a_node_ill() {
+        let mut health = Health::default();
+        let checks =
+            [(Some(1), 0), (None, 9), (Some(2), 10), (Some(3), 19), (Some(4), 20), (None, 21)];
+        let results = checks.map(|(finding, second)| health.note(finding, second * 1000));
+        assert_eq!(results, [None, None, None, None, Some(4), None]);
+    }
+
+    #[test]
+    fn each_fault_is_named() {
+        let plain = json!({
+            "state": "converged", "since": 0, "has_converged": true, "has_settled": true,
+            "steps_applied": 0, "passes": 1, "last_pass_us": 0,
+        });
+        let plain: SubjectStatus = serde_json::from_value(plain).unwrap();
+        let full =
+            SubjectStatus { state: State::Degraded { problems: Vec::new() }, ..plain.clone() };
+        // A monitor in the quorum reports a problem while another one is missing.
+        let mut monitor = full.clone();
+        monitor.details.role = Some(ServiceRole::Leader);
+        let well = Check { api: true, session: true, subjects: Some((&plain, &monitor)) };
+        assert_eq!(well.finding(), None);
+        for (check, word) in [
+            (Check { api: false, ..well }, "API"),
+            (Check { session: false, ..well }, "ZooKeeper"),
+            (Check { subjects: None, ..well }, "agent"),
+            (Check { subjects: Some((&plain, &plain)), ..well }, "Ceph"),
+            (Check { subjects: Some((&full, &plain)), ..well }, "/var"),
+        ] {
+            assert!(check.finding().unwrap().contains(word), "{word}");
+        }
+    }
+}
