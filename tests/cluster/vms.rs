@@ -82,7 +82,7 @@ fn refused(lab: &Lab, line: &str, why: &str) -> Result<()> {
     Ok(())
 }
 
-fn vms(lab: &Lab) -> Result<Vec<VmView>> {
+pub(crate) fn vms(lab: &Lab) -> Result<Vec<VmView>> {
     Ok(serde_json::from_str(&trilith(lab, "vm list --json")?)?)
 }
 
@@ -91,19 +91,19 @@ fn vm(lab: &Lab, name: &str) -> Result<VmView> {
 }
 
 /// The node on which a VM runs.
-fn node<'a>(lab: &'a Lab, vm: &VmView) -> Result<Container<'a>> {
+pub(crate) fn node<'a>(lab: &'a Lab, vm: &VmView) -> Result<Container<'a>> {
     lab.node(vm.node.as_ref().context("it has no node")?.as_str())
 }
 
 /// The process IDs of QEMU for this VM on a node.
-fn processes(node: &Container<'_>, vm: &VmView) -> Result<Vec<String>> {
+pub(crate) fn processes(node: &Container<'_>, vm: &VmView) -> Result<Vec<String>> {
     // Without the brackets, the pattern would also match the shell that looks for it.
     let found = node.shell(&format!("pgrep --full '[-]uuid {}' || true", vm.id))?;
     Ok(found.split_whitespace().map(str::to_owned).collect())
 }
 
 /// The only process of a VM in the whole cluster.
-fn process(lab: &Lab, vm: &VmView) -> Result<String> {
+pub(crate) fn process(lab: &Lab, vm: &VmView) -> Result<String> {
     let mut all = Vec::new();
     for node in lab.nodes().filter(Container::is_on) {
         all.extend(processes(&node, vm)?);

@@ -19,18 +19,23 @@ pub const COUNTER: &str = "--image counter --cpus 1 --memory 16MiB --firmware bi
 pub fn cluster() -> Result<Lab> {
     let lab = Lab::tied(&Spec::sample()?)?;
     start(&lab, &lab.names())?;
-    all_formed(&lab)?;
+    prepare(&lab)?;
+    Ok(lab)
+}
+
+/// Like [`cluster`], for a lab whose nodes are on already.
+pub fn prepare(lab: &Lab) -> Result<()> {
+    all_formed(lab)?;
     lab.cluster().make_operator(&["--admin"])?;
     for node in lab.nodes() {
         node.until("its API has the room of all nodes", PATIENCE, || {
-            let (_, list) = ask(&lab, node.name(), "/v1/nodes", &[])?;
+            let (_, list) = ask(lab, node.name(), "/v1/nodes", &[])?;
             let nodes = list["nodes"].as_array().with_context(|| list.to_string())?;
             ensure!(nodes.iter().all(|it| it["online"] == true && it["room"].is_u64()), "{list}");
             Ok(())
         })?;
     }
-    add_image(&lab, "counter", &counter::disk())?;
-    Ok(lab)
+    add_image(lab, "counter", &counter::disk()).map(drop)
 }
 
 /// Runs `trilith` like an operator on the upstream network, and returns its standard output.

@@ -13,6 +13,7 @@ pub mod counter; // a disk whose boot sector counts on the serial console
 pub mod failover; // failures of nodes, and the recovery of their VMs
 pub mod floating; // watches a floating address
 pub mod installed; // inspects an installed disk from outside
+pub mod journal; // a disk whose boot sector writes to it, and the check of these writes
 pub mod laid; // creates an installed disk without booting a VM
 pub mod loops; // loop devices
 pub mod machine; // a VM in QEMU
