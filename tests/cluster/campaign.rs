@@ -137,6 +137,7 @@ fn run(lab: &Lab, guests: &Guests, round: &Round, places: &mut Places) -> Result
                 );
             }
         }
+        // This time is part of the fault: the seed chooses how long it lasts, whatever the cluster does meanwhile.
         thread::sleep(fault.pause);
     }
     if let Some(lost) = round.lost_node() {

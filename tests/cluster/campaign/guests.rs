@@ -65,6 +65,7 @@ impl Guests {
             }
             console.kill()?;
             console.wait()?;
+            // While the VM is down, the command fails at once. Without a pause, repeating it would take a whole CPU.
             thread::sleep(AGAIN);
         }
         Ok(())
