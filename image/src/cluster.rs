@@ -33,6 +33,7 @@ use trilith_core::types::names::{NodeId, SecretName};
 
 use crate::exit::{self, Exit};
 use crate::output::write_private;
+use crate::remote::apply::survive;
 use crate::remote::availability;
 use store::ClusterSecrets;
 use vault::Vault;
@@ -54,6 +55,7 @@ pub(crate) enum Command {
     Rotate(rotate::Options),
     #[command(flatten)]
     Availability(availability::Command),
+    Survive(survive::Options),
 }
 
 /// Write the node bundle of one node.
@@ -91,6 +93,7 @@ pub(crate) fn run(command: Command) -> anyhow::Result<Exit> {
         Command::Operator(options) => operator::run(&options),
         Command::Rotate(options) => rotate::run(&options),
         Command::Availability(command) => availability::run(&command),
+        Command::Survive(options) => survive::run(&options),
     }
 }
 

@@ -1,50 +1,117 @@
 //! Times from a failure until the floating address answers and a VM runs again, in a cluster in containers.
 
+use std::io::{BufRead as _, BufReader};
+use std::process::Stdio;
+use std::thread;
 use std::time::Instant;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, anyhow};
 use trilith_tests::api::{COUNTER, cluster, trilith};
 use trilith_tests::failover::{bring_back, ready, runs_elsewhere};
 use trilith_tests::floating::during_takeover;
 use trilith_tests::lab::{Container, Lab};
+use trilith_tests::quorums::{PATIENCE, leader};
 
 use crate::table::{Table, milliseconds, seconds};
+
+/// The number of planned handovers. Each takes about a second.
+const HANDOVERS: usize = 100;
+/// Writes to objects on all OSDs until its input ends, and then prints the longest wait in seconds.
+const WRITER: &str = "import rados, select, sys, time
+cluster = rados.Rados(conffile='')
+cluster.connect()
+pool, longest = cluster.open_ioctx('machines'), 0
+print(flush=True)
+while not select.select([sys.stdin], [], [], 0.1)[0]:
+    begin = time.monotonic()
+    for write in [pool.aio_write_full(f'stall{it}', b'x') for it in range(16)]:
+        write.wait_for_complete()
+    longest = max(longest, time.monotonic() - begin)
+print(longest)";
+
+/// The effects of a power cut, in seconds.
+struct Outage {
+    /// Until the VM's QEMU runs elsewhere.
+    vm: f64,
+    /// Until the API has made a change.
+    api: f64,
+    /// The longest wait of a write to Ceph on another node.
+    disks: f64,
+}
 
 pub(crate) fn figures(table: &mut Table, rounds: usize) -> Result<()> {
     let lab = &cluster()?;
     trilith(lab, &format!("vm create one {COUNTER}"))?;
     keeper(table, &ready(lab)?)?;
-    let [mut planned, mut crashed, mut hypervisor, mut coordinator] = <[Vec<f64>; 4]>::default();
-    for _ in 0..rounds {
-        let new = if ready(lab)?.name() == "n2" { "n3" } else { "n2" };
-        let seen =
-            during_takeover(lab, || trilith(lab, &format!("cluster primary {new}")).map(drop))?;
-        planned.push(seen.longest_gap().as_secs_f64());
-        let seen = during_takeover(lab, || kill(lab, new).map(|time| coordinator.push(time)))?;
-        crashed.push(seen.longest_gap().as_secs_f64());
-        bring_back(lab, new)?;
-        hypervisor.push(kill(lab, "n4")?);
-        bring_back(lab, "n4")?;
-    }
+    let planned: Vec<f64> = (0..HANDOVERS).map(|_| hand_over(lab)).collect::<Result<_>>()?;
     table.add(
         "planned handover: the address is silent, in steps of 5 ms",
         &milliseconds(&planned),
         "300 ms",
     );
+    let (mut crashed, mut primaries, mut hypervisors) = (Vec::new(), Vec::new(), Vec::new());
+    for round in 0..rounds {
+        // The worst cases: n1 leads Ceph's monitors.
+        let primary = if round % 2 == 0 { "n1".to_owned() } else { leader(lab)? };
+        trilith(lab, &format!("cluster primary {primary}"))?;
+        let seen =
+            during_takeover(lab, || kill(lab, &primary, round).map(|it| primaries.push(it)))?;
+        crashed.push(seen.longest_gap().as_secs_f64());
+        bring_back(lab, &primary)?;
+        hypervisors.push(kill(lab, "n4", round)?);
+        bring_back(lab, "n4")?;
+    }
+    let column = |all: &[Outage], part: fn(&Outage) -> f64| {
+        seconds(&all.iter().map(part).collect::<Vec<_>>())
+    };
     table.add("power cut of the primary: the address is silent", &seconds(&crashed), "3 s");
-    table.add("  until QEMU runs on another node", &seconds(&coordinator), "20 s");
-    table.add("power cut of a hypervisor: the same", &seconds(&hypervisor), "15 s");
+    table.add("  until the API has made a change", &column(&primaries, |it| it.api), "5 s");
+    table.add("  until QEMU runs on another node", &column(&primaries, |it| it.vm), "20 s");
+    table.add("  writes to Ceph wait", &column(&primaries, |it| it.disks), "10 s");
+    table.add(
+        "power cut of a hypervisor: until QEMU runs on another node",
+        &column(&hypervisors, |it| it.vm),
+        "15 s",
+    );
+    table.add("  writes to Ceph wait", &column(&hypervisors, |it| it.disks), "10 s");
     Ok(())
 }
 
-/// Cuts the power of a node with the VM. Returns the seconds until its QEMU runs elsewhere.
-fn kill(lab: &Lab, node: &str) -> Result<f64> {
+/// Returns the seconds for which the address was silent.
+fn hand_over(lab: &Lab) -> Result<f64> {
+    let new = if ready(lab)?.name() == "n2" { "n3" } else { "n2" };
+    let seen = during_takeover(lab, || trilith(lab, &format!("cluster primary {new}")).map(drop))?;
+    Ok(seen.longest_gap().as_secs_f64())
+}
+
+/// Cuts the power of a node with the VM.
+fn kill(lab: &Lab, node: &str, round: usize) -> Result<Outage> {
     trilith(lab, "vm start one")?;
     trilith(lab, &format!("vm move one --to {node}"))?;
     let vm = serde_json::from_str(&trilith(lab, "vm show one --json")?)?;
+    let other = lab.nodes().find(|it| it.name() != node).context("there is no other node")?;
+    let mut writer = other.command("python3")?;
+    let mut writer =
+        writer.args(["-c", WRITER]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+    let mut lines = BufReader::new(writer.stdout.take().context("it has no output")?).lines();
+    lines.next().context("the writer does not start")??;
     let since = Instant::now();
     lab.kill(node)?;
-    Ok(runs_elsewhere(lab, &vm, node, since)?.as_secs_f64())
+    let change = || {
+        let create = format!("token create {node}-{round} --role viewer");
+        other
+            .until("the API makes a change", PATIENCE, || trilith(lab, &create))
+            .map(|_| since.elapsed())
+    };
+    let (api, vm) = thread::scope(|scope| {
+        let (api, vm) = (scope.spawn(change), runs_elsewhere(lab, &vm, node, since));
+        (api.join(), vm)
+    });
+    // This closes its input.
+    writer.wait()?;
+    let disks = lines.next().context("the writer has failed")??.parse()?;
+    let api = api.map_err(|_| anyhow!("a panic"))??.as_secs_f64();
+    Ok(Outage { vm: vm?.as_secs_f64(), api, disks })
 }
 
 fn keeper(table: &mut Table, primary: &Container<'_>) -> Result<()> {

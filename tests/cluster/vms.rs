@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use trilith_core::cluster::vms::api::{ViewState, VmView};
 use trilith_tests::api::{COUNTER as LIKE, add_image, cluster, trilith};
 use trilith_tests::counter;
-use trilith_tests::lab::{Container, Lab, Wait};
+use trilith_tests::lab::{self, Container, Lab, Wait};
 use trilith_tests::quorums::PATIENCE;
 
 use crate::say;
@@ -21,6 +21,7 @@ mod chaos; // random commands while daemons are killed (ci/guests)
 mod copies; // clones, templates and the trash
 mod cpus; // nodes with different CPUs
 mod debian; // a VM with a real OS (ci/guests)
+mod failures; // nodes without storage, without VMs, or with the leader of Postgres (ci/guests)
 mod files; // exported disks, and an OVA
 mod ha; // floating addresses, fencing and recovery
 mod live; // changes of running VMs
@@ -33,6 +34,8 @@ mod relay; // moves by a coordinator
 mod rights; // roles, tokens, revoked operators
 mod schema; // random requests from the OpenAPI document (ci/guests)
 mod snapshots; // snapshots and changes of a VM
+mod survive; // a minority of the coordinators continues alone (ci/guests)
+mod switches; // Redfish and PDUs (ci/guests)
 mod tpm; // the state of a TPM in Ceph
 mod volumes; // volumes that are no part of a VM
 
@@ -197,7 +200,7 @@ fn a_killed_vm_comes_back_once(lab: &Lab) -> Result<()> {
 fn vms_outlive_the_programs_that_manage_them(lab: &Lab) -> Result<()> {
     let all = vms(lab)?;
     let processes = || all.iter().map(|vm| process(lab, vm)).collect::<Result<Vec<_>>>();
-    let before = processes()?;
+    let (before, since) = (processes()?, lab::now()?);
     for node in lab.nodes() {
         node.shell(&format!("systemctl kill --signal=KILL {}", MANAGERS.join(" ")))?;
     }
@@ -206,6 +209,10 @@ fn vms_outlive_the_programs_that_manage_them(lab: &Lab) -> Result<()> {
             node.until(&format!("{unit} runs again"), PATIENCE, || node.main_pid(unit))?;
         }
         node.wait(Wait::Converged, PATIENCE)?;
+    }
+    // Until the sessions of the killed controllers end, the nodes count as online without the new ones.
+    for node in lab.nodes() {
+        node.said(since, "this node is online", PATIENCE)?;
     }
     let first = lab.node("n1")?;
     first.until("all VMs are reported as running", PATIENCE, || {

@@ -1,4 +1,5 @@
-//! A management controller on the lab's upstream network: `ipmi_sim` of the package `openipmi`. The test carries out its commands for the power.
+//! Management controllers and PDUs on the lab's upstream network. The test carries out their commands for the power. IPMI is
+//! `ipmi_sim` of the package `openipmi`.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -10,27 +11,59 @@ use tempfile::TempDir;
 use crate::command::run;
 use crate::lab::Lab;
 
-/// Its address.
+pub mod pdu; // a PDU with SNMP
+pub mod redfish; // a BMC with Redfish
+
+/// The address of the BMC with IPMI.
 pub const ADDRESS: &str = "10.30.0.253";
-/// Its user.
+/// The user of all devices.
 pub const USER: &str = "trilith";
 /// The user's password.
 pub const PASSWORD: &str = "swordfish";
 
-/// The running simulator. It ends with this value.
-pub struct Bmc {
+/// A program with its folder and its address in the lab. It ends with this value.
+struct Simulator {
     folder: TempDir,
     process: Child,
 }
 
-impl Bmc {
-    /// Starts the BMC of a server that is on. `uuid`: 32 hexadecimal digits.
-    pub fn start(lab: &Lab, uuid: &str) -> Result<Self> {
+impl Simulator {
+    /// Writes files, which may be programs, and starts a command in their folder.
+    fn start(lab: &Lab, address: &str, files: &[(&str, &str)], command: &str) -> Result<Self> {
         let link = "$(ip -brief address show to 10.30.0.254 | cut -d' ' -f1)";
         run(lab
             .outside("sh")
-            .args(["-c", &format!("ip address replace {ADDRESS}/24 dev {link}")]))?;
+            .args(["-c", &format!("ip address replace {address}/24 dev {link}")]))?;
         let folder = lab.scratch()?;
+        for (name, text) in files {
+            fs::write(folder.path().join(name), text)?;
+            fs::set_permissions(folder.path().join(name), fs::Permissions::from_mode(0o700))?;
+        }
+        let mut shell = std::process::Command::new("sh");
+        shell.args(["-ec", command]).current_dir(folder.path()).stdin(Stdio::null());
+        let process = lab.inside(|| Ok(shell.spawn()?))?;
+        Ok(Self { folder, process })
+    }
+
+    fn read(&self, name: &str) -> Result<String> {
+        fs::read_to_string(self.folder.path().join(name))
+            .with_context(|| format!("cannot read {name}"))
+    }
+}
+
+impl Drop for Simulator {
+    fn drop(&mut self) {
+        // It may have ended already.
+        let _ = self.process.kill().and_then(|()| self.process.wait());
+    }
+}
+
+/// The running `ipmi_sim`.
+pub struct Bmc(Simulator);
+
+impl Bmc {
+    /// Starts the BMC of a server that is on. `uuid`: 32 hexadecimal digits.
+    pub fn start(lab: &Lab, uuid: &str) -> Result<Self> {
         let settings = format!(
             "name \"bmc\"\nset_working_mc 0x20\nstartlan 1\naddr {ADDRESS} 623\npriv_limit admin\nallowed_auths_operator md5\n\
              guid {uuid}\nendlan\nchassis_control \"./chassis\"\nuser 2 true \"{USER}\" \"{PASSWORD}\" operator 10 md5\n"
@@ -48,34 +81,17 @@ impl Bmc {
             ("power", "power:1\n"),
             ("commands", ""),
         ];
-        for (name, text) in files {
-            fs::write(folder.path().join(name), text)?;
-        }
-        fs::set_permissions(folder.path().join("chassis"), fs::Permissions::from_mode(0o700))?;
-        let mut command = std::process::Command::new("ipmi_sim");
-        command
-            .args(["-c", "settings", "-f", "devices", "-s", ".", "-n"])
-            .current_dir(folder.path());
-        let process = lab.inside(|| {
-            command.stdin(Stdio::null()).spawn().context("cannot start ipmi_sim: install openipmi")
-        })?;
-        Ok(Self { folder, process })
+        Simulator::start(lab, ADDRESS, &files, "exec ipmi_sim -c settings -f devices -s . -n")
+            .map(Self)
     }
 
     /// All commands for the power so far: `0` for off, `1` for on.
     pub fn commands(&self) -> Result<String> {
-        Ok(fs::read_to_string(self.folder.path().join("commands"))?)
+        self.0.read("commands")
     }
 
     /// Reports the server as off from now on.
     pub fn report_off(&self) -> Result<()> {
-        Ok(fs::write(self.folder.path().join("power"), "power:0\n")?)
-    }
-}
-
-impl Drop for Bmc {
-    fn drop(&mut self) {
-        // It may have ended already.
-        let _ = self.process.kill().and_then(|()| self.process.wait());
+        Ok(fs::write(self.0.folder.path().join("power"), "power:0\n")?)
     }
 }

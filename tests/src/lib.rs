@@ -5,7 +5,7 @@
 
 pub mod accel; // detects whether KVM works
 pub mod api; // a cluster for VMs, and its API
-pub mod bmc; // a simulated management controller
+pub mod bmc; // simulated management controllers and PDUs
 pub mod build; // a small build
 pub mod cluster; // a cluster file under test, and its virtual cables
 pub mod console; // the serial console of a VM

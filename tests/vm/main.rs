@@ -31,3 +31,4 @@ mod updates; // staging a release in the free slot, on loop devices
 mod upgrade; // upgrades between releases, and refused ones
 mod usb; // nodes that boot from a medium without installation
 mod vlans; // a network that moves to another VLAN
+mod watchdog; // VMs with PCI devices end without a lease, whatever hangs

@@ -80,7 +80,11 @@ nodes:
     reserve: auto
     runs_vms: false
     labels: {rack: r1}
-    bmc: {address: 192.0.2.101}
+    bmc:
+      address: 192.0.2.101
+      protocol: redfish
+      fingerprint: 5b0e6c1f3a9d47e28c64f1b07d3a95e2c8f4106b9e7d25a3c1f08b64d7e92a35
+    outlets: [{agent: apc-snmp, address: 192.0.2.20, number: 7, user: trilith, secret: pdu}]
   - id: 2
     name: hv2
     match: {serial: 7XKQ2N3}

@@ -4,6 +4,7 @@ mod coordinators; // changes the list of coordinators step by step
 mod install; // installs servers that wait to be found
 mod nodes; // connections to the nodes
 mod pending; // bundles of nodes that do not answer
+pub(crate) mod survive; // a minority of the coordinators continues alone
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;

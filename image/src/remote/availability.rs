@@ -15,7 +15,7 @@ use super::token::period;
 use crate::cluster::nodes;
 use crate::exit::{self, Exit};
 
-const STATE: &str = "/v1/availability";
+pub(super) const STATE: &str = "/v1/availability";
 const HOLD: &str = "/v1/hold";
 
 /// The commands.
@@ -56,10 +56,11 @@ pub(crate) struct HoldOptions {
     output: Output,
 }
 
-/// Confirm that a fenced node is off, if its BMC cannot tell.
+/// Confirm that a node is off, if the cluster cannot tell.
 ///
-/// Its VMs with PCI devices then start on other nodes. Pull its plug first: if
-/// the node still runs, these VMs are on the network twice.
+/// The node is fenced, and its VMs start on other nodes, also those with PCI
+/// devices. Pull its plug first: if the node still runs, its VMs may be on the
+/// network twice.
 #[derive(Debug, Args)]
 pub(crate) struct ConfirmOff {
     /// Name of the node.
@@ -130,7 +131,7 @@ fn text(state: &Availability) -> String {
         ("primary", holder(state).to_owned()),
         ("recovery", recovery),
         ("ill", reasons(ill)),
-        ("BMCs", reasons(bmcs)),
+        ("power", reasons(bmcs)),
         ("hold", hold.unwrap_or_default()),
         ("silent", names(silent)),
         ("fenced", fences.join("\n")),
@@ -147,6 +148,9 @@ fn progress(fence: &Fence) -> String {
         (Some(_), None) => "waits for Ceph's monitors",
         (Some(_), Some(_)) if fence.power.is_some() => {
             "was off, and is released after its next boot"
+        }
+        (Some(_), Some(_)) if fence.ended.is_some() => {
+            "has ended its VMs by its watchdog, and is released after its next boot"
         }
         (Some(_), Some(_)) => "is released after its next boot",
     };

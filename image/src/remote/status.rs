@@ -1,24 +1,31 @@
 //! `trilith status`: the whole cluster on one screen. All nodes are asked at once.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result};
 use clap::Args;
+use http_body_util::Empty;
+use hyper::Request;
+use hyper::body::Bytes;
 use serde_json::Value;
 use tokio::sync::{Mutex, Semaphore};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 use tokio_rustls::TlsConnector;
+use trilith_core::cluster::fencing::Availability;
 use trilith_core::cluster::overview::{Answer, Answers, Asked, Overview, overview, text};
 use trilith_core::cluster::rollout::View;
+use trilith_core::cluster::vms::api::PORT;
 use trilith_core::config::bundle::Edition;
 use trilith_core::config::cluster_file::{Config, Node};
 use trilith_core::config::operators;
 use trilith_core::node::render::rollout::settings::PATH;
 
+use super::availability::STATE;
 use super::node::agent::{self, Sender};
 use super::node::credential;
 use crate::cluster::{Access, Cluster, ClusterFile, config, file};
@@ -67,7 +74,7 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
         Err(exit) => return Ok(exit),
     };
     let operator = credential(path, options.operator.as_deref(), (&cluster, &options.access))?;
-    let tls = agent::connector(&operator)?;
+    let tls = [agent::connector(&operator)?, agent::api_connector(&operator)?];
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     loop {
         let overview = overview(&runtime.block_on(ask(path, &cluster.config, &tls))?);
@@ -89,8 +96,11 @@ fn shown(overview: &Overview, options: &Options) -> Result<String> {
     })
 }
 
-/// Asks all nodes of the cluster file.
-async fn ask(path: &Path, config: &Config, tls: &TlsConnector) -> Result<Answers> {
+/// Asks all nodes of the cluster file, with the clients for their agents and for their API.
+async fn ask(path: &Path, config: &Config, [tls, api]: &[TlsConnector; 2]) -> Result<Answers> {
+    let questions = config.coordinator_nodes().map(|node| Question::new(node, config, api));
+    let availability =
+        tokio::spawn(timeout_at(Instant::now() + LIMIT, availability(questions.collect())));
     let (view, permits) = (Arc::new(Mutex::new(None)), Arc::new(Semaphore::new(AT_ONCE)));
     let mut asking = Vec::new();
     for node in config.nodes.values() {
@@ -113,8 +123,19 @@ async fn ask(path: &Path, config: &Config, tls: &TlsConnector) -> Result<Answers
         now: SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs(),
         nodes,
         view: view.lock().await.take(),
+        availability: availability.await.context("a request was interrupted")?.ok().flatten(),
         options: file::typed(path),
     })
+}
+
+/// Asks the API of these nodes for the state of high availability, and returns the first answer.
+async fn availability(nodes: Vec<Question>) -> Option<Availability> {
+    let mut questions: JoinSet<_> = nodes.into_iter().map(Question::availability).collect();
+    loop {
+        if let Ok(Ok(state)) = questions.join_next().await? {
+            return Some(state);
+        }
+    }
 }
 
 /// The node that is asked.
@@ -145,6 +166,14 @@ impl Question {
             Ok(Err(error)) => Answer::Silent(format!("{error:#}")),
             Err(_) => Answer::Silent(format!("no answer within {} s", LIMIT.as_secs())),
         }
+    }
+
+    async fn availability(self) -> Result<Availability> {
+        let addresses: Vec<_> =
+            self.addresses.iter().map(|ip| SocketAddr::new(*ip, PORT)).collect();
+        let stream = agent::dial(&self.host, &addresses, &self.tls, CONNECT).await?;
+        let request = Request::get(STATE).header("host", &self.host).body(Empty::<Bytes>::new())?;
+        Ok(serde_json::from_slice(&trilith_http::ask(stream, request, LIMIT).await?)?)
     }
 
     async fn status(&self) -> Result<(Sender, Answer)> {

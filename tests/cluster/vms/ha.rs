@@ -79,7 +79,7 @@ fn a_primary_that_hangs_falls_silent(lab: &Lab) -> Result<()> {
     Ok(())
 }
 
-fn vm_on(lab: &Lab, node: &str) -> Result<VmView> {
+pub(super) fn vm_on(lab: &Lab, node: &str) -> Result<VmView> {
     let is_there = |vm: &VmView| vm.node.as_ref().is_some_and(|it| it.as_str() == node);
     vms(lab)?.into_iter().find(is_there).with_context(|| format!("{node} has no VM"))
 }

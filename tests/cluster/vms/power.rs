@@ -1,6 +1,7 @@
 //! Tests the order of starts, VMs without high availability, and a node that hangs until its BMC restarts it.
 
 use std::fs::{self, File};
+use std::net::TcpListener;
 
 use anyhow::{Context as _, Result, ensure};
 use trilith_core::cluster::vms::api::ViewState;
@@ -13,6 +14,9 @@ use trilith_tests::quorums::PATIENCE;
 
 use super::ha::{cut_off, has_recovered};
 use super::{LIKE, SOON, process, refused, trilith, vm};
+
+/// The port at which a VM is ready.
+const PORT: &str = "10.30.0.254:5432";
 
 #[test]
 fn vms_start_in_order_and_a_bmc_restarts_its_server() -> Result<()> {
@@ -37,25 +41,35 @@ fn a_vm_waits_until_another_is_ready(lab: &Lab) -> Result<()> {
         );
         Ok(())
     })?;
-    trilith(lab, "vm set db --ready running")?;
-    node.until("web runs", SOON, || process(lab, &vm(lab, "web")?)).map(drop)
+    refused(lab, "vm set db --ready 127.0.0.1:22", "an address of the VM")?;
+    // The lab stands in for the VM, which has no network.
+    trilith(lab, &format!("vm set db --ready {PORT}"))?;
+    // The controller decides for web as well, while it starts this one.
+    trilith(lab, &format!("vm create other {LIKE} --start-class 0"))?;
+    trilith(lab, "vm delete --yes --purge other")?;
+    let shown = trilith(lab, "vm show web")?;
+    ensure!(shown.contains("starts when db is ready"), "{shown}");
+    let _port = lab.inside(|| Ok(TcpListener::bind(PORT)?))?;
+    node.until("web runs", SOON, || process(lab, &vm(lab, "web")?))?;
+    trilith(lab, "vm set db --ready running").map(drop)
 }
 
-fn uuid(node: &str) -> String {
-    format!("4c4c4544004235108052b4c04f4d4e3{}", node.trim_start_matches('n'))
+pub(super) fn uuid(node: &str) -> String {
+    format!("4c4c4544-0042-3510-8052-b4c04f4d4e3{}", node.trim_start_matches('n'))
 }
 
-fn problem_is(lab: &Lab, expected: Option<&str>) -> Result<()> {
-    lab.node("n1")?.until(&format!("the problem of the BMC is {expected:?}"), PATIENCE, || {
-        let found = state(lab)?.bmcs.into_values().next();
+/// Waits until the problem of a node's BMC or outlets contains this text, or until it has none.
+pub(super) fn problem_is(lab: &Lab, node: &str, expected: Option<&str>) -> Result<()> {
+    lab.node("n1")?.until(&format!("the problem of {node} is {expected:?}"), PATIENCE, || {
+        let found = state(lab)?.bmcs.remove(&node.to_owned().try_into()?);
         let is_named = found.as_ref().zip(expected).is_some_and(|(it, part)| it.contains(part));
         ensure!(is_named || (found.is_none() && expected.is_none()), "{found:?}");
         Ok(())
     })
 }
 
-fn problems_of_a_bmc_are_known_before_a_failure(lab: &Lab) -> Result<Bmc> {
-    // Containers have no firmware.
+/// Gives each node its UUID. Containers have no firmware.
+pub(super) fn give_uuids(lab: &Lab) -> Result<()> {
     for node in lab.nodes() {
         node.shell(&format!(
             "mkdir -p /run/dmi /run/systemd/system/trilith-controller.service.d && echo {} >/run/dmi/product_uuid && \
@@ -65,24 +79,38 @@ fn problems_of_a_bmc_are_known_before_a_failure(lab: &Lab) -> Result<Bmc> {
             uuid(node.name())
         ))?;
     }
-    let apply = || lab.inside(|| run(&mut lab.cluster().apply(&[])?));
+    Ok(())
+}
+
+pub(super) fn apply(lab: &Lab) -> Result<String> {
+    lab.inside(|| run(&mut lab.cluster().apply(&[])?))
+}
+
+/// Stores the password of the devices as the secret `bmc`.
+pub(super) fn set_password(lab: &Lab) -> Result<()> {
+    let folder = lab.scratch()?;
+    fs::write(folder.path().join("password"), PASSWORD)?;
+    run(lab.cluster().set_secret("bmc")?.stdin(File::open(folder.path().join("password"))?))
+        .map(drop)
+}
+
+fn problems_of_a_bmc_are_known_before_a_failure(lab: &Lab) -> Result<Bmc> {
+    give_uuids(lab)?;
     lab.cluster().edit(|file| {
         for (key, value) in [("address", ADDRESS), ("user", USER), ("secret", "bmc")] {
             file["nodes"][3]["bmc"][key] = value.into();
         }
     })?;
-    apply()?;
-    problem_is(lab, Some("trilith cluster secrets set bmc"))?;
-    let folder = lab.scratch()?;
-    fs::write(folder.path().join("password"), PASSWORD)?;
-    run(lab.cluster().set_secret("bmc")?.stdin(File::open(folder.path().join("password"))?))?;
-    apply()?;
-    problem_is(lab, Some("does not answer"))?;
-    let other = Bmc::start(lab, &uuid("n2"))?;
-    problem_is(lab, Some("is that of n2"))?;
+    apply(lab)?;
+    problem_is(lab, "n4", Some("trilith cluster secrets set bmc"))?;
+    set_password(lab)?;
+    apply(lab)?;
+    problem_is(lab, "n4", Some("does not answer"))?;
+    let other = Bmc::start(lab, &uuid("n2").replace('-', ""))?;
+    problem_is(lab, "n4", Some("is that of n2"))?;
     drop(other);
-    let bmc = Bmc::start(lab, &uuid("n4"))?;
-    problem_is(lab, None)?;
+    let bmc = Bmc::start(lab, &uuid("n4").replace('-', ""))?;
+    problem_is(lab, "n4", None)?;
     lab.node("n4")?.shell(&format!("! grep --recursive {PASSWORD} /run/trilith/"))?;
     Ok(bmc)
 }

@@ -48,6 +48,8 @@ pub struct Spec {
     pub tpm: bool,
     /// Whether the VM has an IOMMU, and QEMU's example device at [`SPARE_DEVICE`].
     pub iommu: bool,
+    /// The watchdog: QEMU's name of a device, or `None` for that of the chipset.
+    pub watchdog: Option<&'static str>,
     /// Whether the firmware supports Secure Boot. It is in setup mode until keys are enrolled, and enforces Secure Boot
     /// afterwards.
     pub secure_boot: bool,
@@ -75,6 +77,7 @@ impl Spec {
             cores: 1,
             tpm: false,
             iommu: false,
+            watchdog: None,
             secure_boot: false,
             clock: None,
             log: None,
@@ -227,6 +230,10 @@ impl Hardware {
         add(if spec.iommu { IOMMU } else { "" });
         add("-device virtio-rng-pci -device VGA -serial stdio -device qemu-xhci,id=usb");
         add(&firmware(spec.secure_boot, &at("vars.fd")));
+        add(&spec
+            .watchdog
+            .map(|it| format!("-global ICH9-LPC.enable_tco=off -device {it}"))
+            .unwrap_or_default());
         if let Some(clock) = spec.clock {
             add(&format!("-rtc base={clock}"));
         }

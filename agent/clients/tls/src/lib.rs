@@ -14,6 +14,8 @@ use rustls::version::TLS13;
 use rustls::{ClientConfig, CommonState, ConfigBuilder, RootCertStore, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
+pub mod unchecked; // a client that accepts any certificate
+
 /// Both ends of connections with the certificate of this node.
 #[derive(Clone)]
 pub struct Ends {

@@ -243,7 +243,15 @@ pub fn data(value: &impl Serialize) -> Vec<u8> {
 /// # Errors
 /// The certificates cannot be read, or no server accepts the session.
 pub async fn session(options: &Options) -> Result<Client, StoreError> {
-    let tls = tls(&options.certificates)?;
+    session_as(options, "node").await
+}
+
+/// Like [`session`], with the certificate and the key in the files of this name, before `.pem` and `.key`.
+///
+/// # Errors
+/// The certificates cannot be read, or no server accepts the session.
+pub async fn session_as(options: &Options, name: &str) -> Result<Client, StoreError> {
+    let tls = tls(&options.certificates, name)?;
     let connector = Client::connector().with_session_timeout(options.session).with_tls(tls);
     let connector = options.accounts.iter().fold(connector, |connector, (name, password)| {
         connector.with_auth("digest", format!("{name}:{password}").as_bytes())
@@ -254,12 +262,13 @@ pub async fn session(options: &Options) -> Result<Client, StoreError> {
         .map_err(|_| StoreError::Late)??)
 }
 
-fn tls(folder: &Path) -> Result<TlsOptions, StoreError> {
+fn tls(folder: &Path, own: &str) -> Result<TlsOptions, StoreError> {
     let read = |name: &str| {
         let text = std::fs::read_to_string(folder.join(name));
         text.map_err(|source| StoreError::Certificate { folder: folder.to_owned(), source })
     };
-    let identity = TlsIdentity::from_pem(&read("node.pem")?, &read("node.key")?)?;
+    let identity =
+        TlsIdentity::from_pem(&read(&format!("{own}.pem"))?, &read(&format!("{own}.key"))?)?;
     let authority = TlsCa::from_pem(&read("authority.pem")?)?;
     let certificates = TlsCerts::builder().with_ca(authority).with_identity(identity).build()?;
     Ok(TlsOptions::new().with_certs(certificates))

@@ -21,6 +21,7 @@ pub mod pending; // bundles of nodes that did not answer
 mod refusals; // changes that would lose a quorum or data
 mod settled; // whether a node works as well as before
 mod stages; // the order of the nodes
+pub mod survival; // a minority of the coordinators continues alone
 #[cfg(test)]
 mod tests;
 

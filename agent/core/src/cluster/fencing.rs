@@ -1,13 +1,15 @@
 //! Decides when a node is fenced, so that its VMs can start on other nodes, and when it is released.
 //!
-//! 1. Most coordinators miss the node, and a VM waits for it. The controller writes a [`Fence`] for the node's boot, which
-//!    is never taken back.
+//! 1. Most coordinators miss the node, and a VM waits for it or for its OSDs. The controller writes a [`Fence`] for the
+//!    node's boot, which is never taken back. A person who confirms that the node is off writes one too.
 //! 2. The coordinators grant this boot no more leases. When most of them report that their last one is over, the VMs are
 //!    off the network ([`super::keeper`]).
 //! 3. Ceph blocks all addresses of the node, and takes its OSDs for dead. Now the VMs cannot write to their disks, and
 //!    [`super::vms::decision`] counts them as ended.
-//! 4. If a VM with a device of the node waits, or the node stays silent, its BMC switches it off, and then on again.
-//! 5. The node reports another boot. Ceph admits it again, and the record is removed.
+//! 4. If it led Postgres, the election begins ([`database`]).
+//! 5. If a VM with a device of the node waits, or the node stays silent, its BMC or its PDUs switch it off, and then on
+//!    again. If that fails, such a VM waits for the node's watchdog ([`super::keeper::guard`]).
+//! 6. The node reports another boot. Ceph admits it again, and the record is removed.
 //!
 //! Each step is recorded, and can be repeated by another controller.
 
@@ -24,7 +26,8 @@ use super::vms::NodeVms;
 use crate::types::names::{NodeId, NodeName};
 use crate::types::vms::is_default;
 
-pub mod bmc; // whether a management controller belongs to a node
+pub mod bmc; // whether a management controller or an outlet belongs to a node
+pub mod database; // the entries of Patroni that a fence makes obsolete
 #[cfg(test)]
 mod tests;
 
@@ -34,6 +37,9 @@ pub const FENCES: &str = "/trilith/vms/fences";
 pub const HOLD: &str = "/trilith/vms/hold";
 /// The last [`Handover`](super::keeper::Handover).
 pub const HANDOVER: &str = "/trilith/vms/handover";
+
+/// The reason why a node that has never run a VM cannot be confirmed as off.
+pub const NEVER_REPORTED: &str = "it has never reported";
 
 /// The longest hold in seconds.
 pub const LONGEST_HOLD: u64 = 7 * 86_400;
@@ -45,6 +51,10 @@ const RESTARTS: Range<u64> = 60..600;
 
 /// The record of a node that is fenced. Times are seconds since 1970-01-01 UTC. No proof depends on them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "they are independent, and older releases skip them"
+)]
 pub struct Fence {
     /// The kernel's ID of the boot that is fenced.
     pub boot: String,
@@ -62,12 +72,37 @@ pub struct Fence {
     /// When it was certain that the server is off.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub power: Option<u64>,
-    /// The operator or token that has confirmed this; missing if it was the BMC.
+    /// The operator or token that has confirmed this; missing if it was the BMC or the PDUs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub witness: Option<String>,
-    /// Whether the BMC has switched it off, and has yet to switch it on again.
+    /// Whether the server was on before the first command to switch it off.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub was_on: bool,
+    /// Whether the BMC or the PDUs have switched it off, and have yet to switch it on again.
     #[serde(default, skip_serializing_if = "is_default")]
     pub restart: bool,
+    /// Whether it was the PDUs.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub outlets: bool,
+    /// Whether only a person has confirmed that it is off, and its BMC or PDUs have yet to make sure.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unchecked: bool,
+    /// Whether a hardware watchdog guards this boot, so that its VMs with PCI devices end without a lease.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub watchdog: bool,
+    /// When it was certain that they have ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ended: Option<u64>,
+    /// When Postgres was free to elect another leader.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub database: Option<u64>,
+}
+
+impl Fence {
+    /// Whether even the VMs with PCI devices are certain to be silent.
+    pub fn has_ended_all(&self) -> bool {
+        self.power.or(self.ended).is_some()
+    }
 }
 
 /// A time during which no fence begins, and no VM starts on another node by itself. Leases end as always.
@@ -107,7 +142,7 @@ pub struct Availability {
     /// The nodes that could not be fenced. If one of them fails, its VMs wait for it.
     #[schema(value_type = Vec<String>)]
     pub unprotected: Vec<NodeName>,
-    /// The nodes whose BMC could not switch them off, each with the reason.
+    /// The nodes whose BMC or PDUs could not switch them off, each with the reason.
     #[schema(value_type = BTreeMap<String, String>)]
     pub bmcs: BTreeMap<NodeName, String>,
     /// The coordinators that leave the floating addresses to others, each with the reason.
@@ -179,8 +214,14 @@ pub struct View<'a> {
     pub fences: &'a BTreeMap<NodeId, Fence>,
     /// The nodes that a VM waits for; none during a hold.
     pub awaited: BTreeSet<NodeId>,
-    /// The nodes with a BMC; none during a hold.
+    /// The silent nodes whose OSDs Ceph still waits for, so that the disks of VMs elsewhere hang; none during a hold.
+    pub stalling: BTreeSet<NodeId>,
+    /// The nodes with a BMC or outlets; none during a hold.
     pub switchable: BTreeSet<NodeId>,
+    /// The nodes whose lease has been over for [`super::keeper::guard::CERTAIN`], by the controller's own clock.
+    pub overdue: BTreeSet<NodeId>,
+    /// Whether commits of Postgres wait for a replica.
+    pub synchronous: bool,
     /// The time, in seconds since 1970-01-01 UTC.
     pub now: u64,
 }
@@ -192,8 +233,13 @@ pub enum Step {
     Write(Fence),
     /// Send the commands [`block`] and [`dead`] to Ceph, and then set [`Fence::storage`].
     Block,
-    /// Switch the server off. Then set [`Fence::power`], and [`Fence::restart`] if it was on.
+    /// Try to remove the entries that [`database::obsolete`] names, and then set [`Fence::database`].
+    Elect,
+    /// If the server is on, set [`Fence::was_on`], so that another controller would know it. If that is set or the server is
+    /// off, switch it off. Then set [`Fence::power`], and [`Fence::restart`] if it was on.
     SwitchOff,
+    /// Try to switch the server off, and then clear [`Fence::unchecked`].
+    KeepOff,
     /// Try to switch the server on, and then clear [`Fence::restart`].
     SwitchOn,
     /// Send the commands [`admit`] to Ceph, and then remove the record.
@@ -202,11 +248,12 @@ pub enum Step {
 
 /// The next steps.
 pub fn next(view: &View<'_>) -> BTreeMap<NodeId, Step> {
-    let new = &silent(view.nodes) & &view.awaited;
+    let new = &silent(view.nodes) & &(&view.awaited | &view.stalling);
     let new = new.into_iter().filter(|id| !view.fences.contains_key(id)).filter_map(|id| {
-        let boot = view.nodes.get(&id)?.report?.boot.clone();
+        let node = view.nodes.get(&id)?;
+        let (boot, watchdog) = (node.report?.boot.clone(), node.keeper()?.watchdog);
         let (addresses, since) = (view.addresses.get(&id)?.to_vec(), view.now);
-        Some((id, Step::Write(Fence { boot, addresses, since, ..Fence::default() })))
+        Some((id, Step::Write(Fence { boot, addresses, since, watchdog, ..Fence::default() })))
     });
     let open = view.fences.iter().filter_map(|(id, fence)| Some((*id, advance(*id, fence, view)?)));
     new.chain(open).collect()
@@ -225,16 +272,35 @@ fn advance(id: NodeId, fence: &Fence, view: &View<'_>) -> Option<Step> {
         return Some(Step::Release);
     }
     if fence.storage.is_some() {
-        let hangs = RESTARTS.contains(&view.now.saturating_sub(fence.since))
-            && majority(view.nodes, |keeper| keeper.silent.contains(&id));
-        let is_possible = fence.power.is_none() && view.switchable.contains(&id);
-        return (is_possible && (hangs || view.awaited.contains(&id))).then_some(Step::SwitchOff);
+        return after_storage(id, fence, view);
+    }
+    if fence.unchecked && view.switchable.contains(&id) {
+        return Some(Step::KeepOff);
+    }
+    // The API, which writes the fence of a person, does not know the addresses.
+    if let Some(own) =
+        view.addresses.get(&id).filter(|own| fence.addresses.is_empty() && !own.is_empty())
+    {
+        return Some(Step::Write(Fence { addresses: own.to_vec(), ..fence.clone() }));
     }
     if fence.network.is_some() {
         return Some(Step::Block);
     }
     let is_closed = majority(view.nodes, |keeper| keeper.refused.get(&id) == Some(&fence.boot));
     is_closed.then(|| Step::Write(Fence { network: Some(view.now), ..fence.clone() }))
+}
+
+fn after_storage(id: NodeId, fence: &Fence, view: &View<'_>) -> Option<Step> {
+    if fence.database.is_none() && (view.synchronous || fence.power.is_some()) {
+        return Some(Step::Elect);
+    }
+    if fence.watchdog && !fence.has_ended_all() && view.overdue.contains(&id) {
+        return Some(Step::Write(Fence { ended: Some(view.now), ..fence.clone() }));
+    }
+    let hangs = RESTARTS.contains(&view.now.saturating_sub(fence.since))
+        && majority(view.nodes, |keeper| keeper.silent.contains(&id));
+    let is_possible = fence.power.is_none() && view.switchable.contains(&id);
+    (is_possible && (hangs || view.awaited.contains(&id))).then_some(Step::SwitchOff)
 }
 
 /// The commands that shut all Ceph clients of a node out.
@@ -257,6 +323,16 @@ fn written(address: &IpAddr) -> String {
 /// The question for the OSDs of a node. Ceph refuses it if the node has none.
 pub fn osds(node: &NodeName) -> Value {
     json!({ "prefix": "osd ls-tree", "name": node, "format": "json" })
+}
+
+/// The question for the states of the OSDs of a node. Ceph refuses it if the node has none.
+pub fn osd_states(node: &NodeName) -> Value {
+    json!({ "prefix": "osd tree-from", "bucket": node, "format": "json" })
+}
+
+/// Whether an OSD is up, from the answer to [`osd_states`]. After an orderly shutdown, none is.
+pub fn has_osds_up(states: &Value) -> bool {
+    states["nodes"].as_array().into_iter().flatten().any(|osd| osd["status"] == "up")
 }
 
 /// The commands with which Ceph stops waiting for the daemons of a node, from the answer to [`osds`]. Without them, the

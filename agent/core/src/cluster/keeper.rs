@@ -22,6 +22,7 @@ mod book; // the leases of nodes that a coordinator has granted
 mod claim; // the answers to the requests for a lease
 mod election; // when a coordinator asks for the lease of the primary, and when it gives it up
 pub mod filter; // the rules of nftables that end a lease
+pub mod guard; // when VMs with PCI devices end without a lease
 pub mod health; // whether a coordinator is too ill to be the primary
 #[cfg(test)]
 mod tests;
@@ -161,6 +162,9 @@ pub struct Orders {
     /// The VMs that stand still without a lease, with the addresses of their network cards; `None`: this node cannot be
     /// fenced, and its VMs need no lease.
     pub protected: Option<BTreeMap<VmId, Vec<MacAddr>>>,
+    /// The VMs with PCI devices that a node with a watchdog ends without a lease ([`guard`]).
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub guarded: BTreeSet<VmId>,
     /// The last request for another primary.
     pub handover: Option<Handover>,
     /// Why this coordinator should not be the primary, as text for people.
@@ -185,7 +189,10 @@ pub struct Status {
     pub primary: bool,
     /// Whether the VMs of the node stand still without a lease.
     pub protects: bool,
-    /// The nodes that have not asked this coordinator for a lease for longer than it lasts.
+    /// Whether a hardware watchdog guards the node ([`guard`]). The controller adds this.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub watchdog: bool,
+    /// The nodes that have not asked this coordinator for a lease for longer than it lasts, or have lost Ceph's network.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub silent: BTreeSet<NodeId>,
     /// The fenced boots that have no lease of this coordinator any more, and will get none.
@@ -253,6 +260,7 @@ impl Keeper {
         let is_replaceable = self.illness().is_some() && !situation.successors.is_empty();
         self.replaceable = is_replaceable.then(|| self.replaceable.unwrap_or(now));
         self.book.note_contact(situation.has_majority, now);
+        self.book.note_storage_contact(&self.me, now);
         let mut actions = self.election.next(&situation, now);
         if now >= self.renewal {
             self.renewal = now + Lease::Node.period();
@@ -287,6 +295,11 @@ impl Keeper {
             }
             Request::Unknown => None,
         }
+    }
+
+    /// Notes that a request of another node has arrived over Ceph's network, if that is not the only one of the keepers.
+    pub fn note_storage(&mut self, from: NodeId, now: Millis) {
+        self.book.note_storage(from, now);
     }
 
     /// Counts the answer of a coordinator.
@@ -363,6 +376,7 @@ impl Keeper {
         Status {
             primary: self.election.holds(),
             protects: self.protected().is_some(),
+            watchdog: false,
             silent: self.book.silent(now).filter(|_| votes).collect(),
             refused: refused.filter(|_| votes).collect(),
             ill: self.illness().cloned(),

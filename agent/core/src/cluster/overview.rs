@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::fencing::Availability;
 use crate::cluster::rollout::View;
 use crate::config::bundle::Edition;
 use crate::node::frr;
@@ -18,6 +19,7 @@ use crate::types::status::{NodeStatus, State};
 use crate::types::subject::Subject as _;
 
 mod attention; // problems that need a person
+mod availability; // problems of high availability
 mod progress; // the rollout
 mod services; // quorums of the coordinators, and the data in Ceph
 #[cfg(test)]
@@ -40,6 +42,8 @@ pub struct Answers {
     pub nodes: BTreeMap<NodeId, Asked>,
     /// The rollout as one of the coordinators sees it; `None`: no coordinator has reported it.
     pub view: Option<View>,
+    /// The state of high availability; `None`: no API has reported it.
+    pub availability: Option<Availability>,
     /// Options for the commands that the overview suggests, such as `--cluster FILE`, with a space
     /// before them; or empty.
     pub options: String,

@@ -251,6 +251,10 @@ pub struct NodeVms {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schema(value_type = BTreeMap<String, Progress>)]
     pub moving: BTreeMap<VmId, Progress>,
+    /// The starts of VMs on any node whose ports this coordinator has found open.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schema(value_type = BTreeMap<String, u64>)]
+    pub ready: BTreeMap<VmId, u64>,
     /// The state of its keeper; `None`: its release has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]

@@ -11,6 +11,7 @@ mod links; // Link, Nic, Bond, …: valid
 mod merge; // raw -> merged: each node with the cluster's defaults
 mod networks; // Network, NodeNetwork, Subnet: valid
 mod nodes; // Node, DiskRule, OsdRule, …: valid
+mod power; // management controllers and switched outlets
 mod problem; // a problem: its position, reason and advice
 mod raw; // the file as an operator writes it
 mod read; // tree -> raw types; reports every wrong value
@@ -26,7 +27,8 @@ pub use networks::Subnet;
 pub use networks::{
     AddressFrom, MtuFrom, Network, NetworkName, Networks, NodeAddress, NodeNetwork,
 };
-pub use nodes::{Bmc, DiskKind, DiskSelector, Match, Node, Osd, OsdDb, Role, Transport};
+pub use nodes::{DiskKind, DiskSelector, Match, Node, Osd, OsdDb, Role, Transport};
+pub use power::{Bmc, BmcProtocol, Outlet, PduAgent};
 pub use problem::{Position, Problem, Severity};
 pub use reserve::{LEAST_OSD_MEMORY, OsdCounts, Reserve};
 pub use settings::{

@@ -41,6 +41,9 @@ pub const MONITOR_PERMIT: &str = "/run/trilith/permits/ceph-mon";
 /// Permit to start the manager.
 pub const MANAGER_PERMIT: &str = "/run/trilith/permits/ceph-mgr";
 
+/// The file in a store with the names of the monitors that continue alone, for `ceph-mon-prepare`.
+pub const SURVIVORS: &str = "survivors";
+
 /// Port of the monitors for version 2 of Ceph's protocol.
 const PORT: u16 = 3300;
 

@@ -18,7 +18,7 @@ mod vms; // VmName, VmId, ImageName, SnapshotName, TemplateName, TaskId, VolumeN
 mod words; // Label keys and values, Channel
 
 pub use access::{PersonName, TokenName};
-pub use digests::{RootHash, Sha256, hex};
+pub use digests::{Fingerprint, RootHash, Sha256, hex};
 pub use hardware::{
     DiskId, DriverName, EndorsementKey, HardwareSerial, HardwareUuid, PciPath, Wwn,
 };

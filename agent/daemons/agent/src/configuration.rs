@@ -13,11 +13,14 @@ use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
 use tokio::sync::{mpsc, oneshot, watch};
 use trilith_core::cluster::apply::pending::PATH as PENDING;
-use trilith_core::cluster::apply::{Configuration, KEEP, Keep, Offer, OfferQuery, PATH};
+use trilith_core::cluster::apply::{Configuration, KEEP, Keep, Offer, OfferQuery, PATH, survival};
 use trilith_core::config::operators::Right;
 use trilith_core::config::pending_bundle::PendingBundle;
+use trilith_core::types::names::NodeName;
 
+use crate::error::chain;
 use crate::peers::{Client, Dialer};
+use crate::system::ceph::note_survivors;
 
 /// Why a request was refused, as a status code and text for people.
 pub(crate) type Refusal = (StatusCode, String);
@@ -64,6 +67,7 @@ pub(crate) fn routes(access: Access) -> Router {
         .route(PATH, get(give).post(offer))
         .route(KEEP, post(keep))
         .route(PENDING, post(store))
+        .route(survival::PATH, post(survive))
         .with_state(access)
         .layer(middleware::from_fn(only_admins))
 }
@@ -116,6 +120,11 @@ async fn store(
         tokio::spawn(pending::pass_on(dialer, bundle));
     }
     Ok(())
+}
+
+async fn survive(Json(names): Json<Vec<NodeName>>) -> Result<(), Refusal> {
+    note_survivors(&names)
+        .map_err(|error| (StatusCode::INTERNAL_SERVER_ERROR, chain(&error).to_string()))
 }
 
 impl Access {

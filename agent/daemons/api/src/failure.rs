@@ -66,6 +66,7 @@ impl From<ChangeError> for Failure {
     fn from(error: ChangeError) -> Self {
         match error {
             ChangeError::Changed => Self::conflict(error.to_string()),
+            ChangeError::Unsent => Self::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
             // Another node must not repeat the change, which may have been made.
             ChangeError::Failed(reason) => Self::internal(reason),
         }

@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 use trilith_core::cluster::access::operators::RevokedOperator;
 use trilith_core::cluster::access::tokens::Token;
@@ -25,9 +25,12 @@ use trilith_core::cluster::vms::{DRAINED, Image, NodeVms, TREE, Vm};
 use trilith_core::node::render::api::settings::Settings;
 use trilith_core::node::services::owned::api::SECRETS;
 use trilith_core::types::names::{ImageName, NodeId, TokenName, VmId};
-use trilith_zookeeper::{Cache, Change, Options, Store, StoreError, Versioned};
+use trilith_zookeeper::{Cache, Change, Options, StoreError, Versioned};
 
 use crate::api::Listed;
+use session::Session;
+
+mod session; // finds a server that answers
 
 /// The session timeout. This program has no ephemeral entries, so it only limits the time to connect again.
 const SESSION: Duration = Duration::from_secs(20);
@@ -35,6 +38,8 @@ const SESSION: Duration = Duration::from_secs(20);
 const AGAIN: Duration = Duration::from_secs(2);
 /// Time limit for the copy to follow a transaction.
 const FOLLOWS: Duration = Duration::from_millis(500);
+/// The time for which a transaction waits for ZooKeeper. Then the client should ask another node.
+const PATIENCE: Duration = Duration::from_secs(10);
 /// Time limit of a transaction.
 const LIMIT: Duration = Duration::from_secs(30);
 /// Maximum of waiting transactions.
@@ -86,6 +91,9 @@ pub(crate) enum ChangeError {
     /// Somebody else has changed one of the entries at the same time.
     #[error("the records were changed at the same time: try again")]
     Changed,
+    /// The transaction was not sent.
+    #[error("this node has no connection to ZooKeeper, and nothing was changed: try again")]
+    Unsent,
     #[error("{0}")]
     Failed(String),
 }
@@ -93,6 +101,7 @@ pub(crate) enum ChangeError {
 /// A transaction, with the channel for its result.
 struct Order {
     changes: Vec<Change>,
+    since: Instant,
     done: oneshot::Sender<Result<(), ChangeError>>,
 }
 
@@ -168,7 +177,10 @@ impl Handle {
     pub(crate) async fn change(&self, changes: Vec<Change>) -> Result<(), ChangeError> {
         let (done, result) = oneshot::channel();
         let stops = || ChangeError::Failed("this node's API is stopping: try again".to_owned());
-        self.orders.send(Order { changes, done }).await.map_err(|_| stops())?;
+        self.orders
+            .send(Order { changes, since: Instant::now(), done })
+            .await
+            .map_err(|_| stops())?;
         if let Ok(result) = timeout(LIMIT, result).await {
             return result.map_err(|_| stops())?;
         }
@@ -191,16 +203,20 @@ impl Follower {
 
     /// Follows the records as long as the session lasts.
     async fn session(&mut self, options: &Options) -> Result<Infallible, StoreError> {
-        let store = Store::connect(options).await?;
-        let mut cache = store.cache(TREE).await?;
+        let mut session = Session::open(options.clone()).await?;
         info!("connected to ZooKeeper");
         loop {
-            drop(self.state.send_replace(Ok(Arc::new(Records::of(&cache)))));
+            drop(self.state.send_replace(Ok(Arc::new(Records::of(&session.cache)))));
             // Cancel-safe: `Cache::changed` and `mpsc::Receiver::recv` are documented as cancel-safe.
             tokio::select! {
-                changed = cache.changed() => changed?,
+                changed = session.cache.changed() => changed?,
                 Some(order) = self.orders.recv() => {
-                    carry_out(order, &store, &mut cache, &self.state).await?;
+                    if session.answers(options, order.since + PATIENCE).await {
+                        carry_out(order, &mut session.cache, &self.state).await?;
+                    } else {
+                        // The client may have disconnected.
+                        let _ = order.done.send(Err(ChangeError::Unsent));
+                    }
                 }
             }
         }
@@ -210,11 +226,10 @@ impl Follower {
 /// Carries out a transaction, and answers once the copy has followed.
 async fn carry_out(
     order: Order,
-    store: &Store,
     cache: &mut Cache,
     state: &watch::Sender<State>,
 ) -> Result<(), StoreError> {
-    let Order { changes, done } = order;
+    let (Order { changes, done, since: _ }, store) = (order, cache.store());
     // The client does not wait any more, for example because ZooKeeper was away.
     if done.is_closed() {
         return Ok(());

@@ -82,7 +82,7 @@ pub(crate) async fn noout(host: &NodeName, set: bool) -> Result<(), CephError> {
 }
 
 /// Sends commands to the monitors.
-async fn ask(commands: &[Value]) -> Result<Vec<Reply>, CephError> {
+pub(crate) async fn ask(commands: &[Value]) -> Result<Vec<Reply>, CephError> {
     ask_as(USER, commands).await
 }
 

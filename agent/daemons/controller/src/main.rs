@@ -15,13 +15,13 @@ use tokio::sync::watch;
 use trilith_core::node::render::rollout::settings::{SETTINGS, Settings};
 use trilith_core::node::services::owned::rollout::SECRETS;
 
-mod bmc; // switches servers off and on
 mod ceph; // queries to the Ceph monitors
 mod commands; // commands of operators, forwarded by the agent
 mod host; // the state of this node, and requests to its updater
 mod keeper; // the state of the rollout in ZooKeeper
 mod log; // destination of log lines
-mod patroni; // the switchover of Patroni
+mod patroni; // switchovers and elections of Patroni
+mod power; // switches servers off and on
 mod program; // starts other programs
 mod relay; // live migration by a coordinator
 mod rounds; // main loop of the rollout: read the state, decide, take one step

@@ -1,5 +1,6 @@
-//! Requests a switchover from the Patroni member on this node, which is the leader.
+//! Changes the leader of Postgres: by a switchover from the member on this node, or by an election after a fence.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -7,13 +8,22 @@ use axum::body::Body;
 use axum::http::Request;
 use serde_json::json;
 use tokio::net::TcpStream;
+use tracing::info;
+use trilith_core::cluster::fencing::database::{LEADER, SYNC, obsolete};
+use trilith_core::node::render::rollout::settings::{PATRONI, Settings};
+use trilith_core::node::services::owned::rollout::SECRETS;
 use trilith_core::types::names::NodeName;
 use trilith_http::HttpError;
+use trilith_zookeeper::{Options, StoreError};
+use zookeeper_client::Error;
 
 use crate::tls;
 
 /// The time limit for the switchover. Patroni answers once the new leader is running.
 const LIMIT: Duration = Duration::from_mins(1);
+
+/// The timeout of the session for an election. An attempt to connect to the fenced node takes two fifths of it.
+const SESSION: Duration = Duration::from_secs(4);
 
 /// Why the switchover failed.
 #[derive(Debug, thiserror::Error)]
@@ -40,4 +50,44 @@ pub(crate) async fn switch(
     let request = request.header("content-type", "application/json").body(Body::from(body))?;
     trilith_http::ask(stream, request, LIMIT).await?;
     Ok(())
+}
+
+/// The access to Patroni's entries in ZooKeeper.
+pub(crate) struct Election {
+    /// Whether commits wait for a replica.
+    pub(crate) synchronous: bool,
+    options: Options,
+    folder: Option<String>,
+    coordinators: BTreeSet<String>,
+}
+
+impl Election {
+    pub(crate) fn new(settings: &Settings) -> Self {
+        let (servers, accounts) = (settings.zookeeper.clone(), Vec::new());
+        let coordinators = settings.nodes.values().filter(|node| node.coordinator);
+        Self {
+            synchronous: settings.commits.synchronous,
+            options: Options { servers, certificates: SECRETS.into(), accounts, session: SESSION },
+            folder: settings.database.clone(),
+            coordinators: coordinators.map(|node| node.name.to_string()).collect(),
+        }
+    }
+
+    /// Removes the entries that keep the members from electing a leader without this fenced node.
+    pub(crate) async fn begin_without(&self, fenced: &NodeName) -> Result<(), StoreError> {
+        let Some(folder) = &self.folder else { return Ok(()) };
+        let client = trilith_zookeeper::session_as(&self.options, PATRONI).await?;
+        for entry in [SYNC, LEADER] {
+            let path = format!("{folder}/{entry}");
+            let (content, state) = match client.get_data(&path).await {
+                Err(Error::NoNode) => continue,
+                found => found?,
+            };
+            if obsolete(entry, &content, fenced.as_str(), &self.coordinators) {
+                client.delete(&path, Some(state.version)).await?;
+                info!("{path} is removed, so that Postgres elects a leader without {fenced}");
+            }
+        }
+        Ok(())
+    }
 }

@@ -26,13 +26,15 @@ use leases::Leases;
 use node::Node;
 
 mod agent; // what the agent sees
-mod bmcs; // checks the management controllers
+mod bmcs; // checks management controllers and PDUs
 mod failures; // the nodes that have failed, and new nodes for their VMs
 mod fences; // shuts failed nodes out of Ceph, switches them off, and admits them again
 mod health; // whether this coordinator can serve requests
 mod lead; // decisions for all VMs, on the coordinator with the lock
 mod leases; // the connection to the keeper
 mod node; // orders for the agent, and the report of this node
+mod ports; // whether the ports of VMs are open
+mod stalls; // whether Ceph waits for silent nodes
 mod steps; // carries out what was decided
 mod tasks; // stores the results of tasks
 mod tree; // folders of the records, and who may change them
@@ -118,6 +120,7 @@ async fn session(
             changed = cache.changed() => changed?,
             () = agent.changed() => {}
             () = leases.changed() => {}
+            () = node.ports.opened() => {}
             () = lead::wait(lead.as_mut()) => {}
             () = sleep(period) => {}
         }

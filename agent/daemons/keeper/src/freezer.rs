@@ -97,10 +97,16 @@ fn carry_out(order: &Order) -> io::Result<()> {
             if !Path::new(FENCED).exists() {
                 log("this node is fenced: its VMs end, and it restarts");
             }
-            let ended = find(vms).and_then(|groups| write(&groups, "cgroup.kill", "1"));
+            let ended = kill(vms).map(drop);
             fs::write(FENCED, "").and(ended)
         }
     }
+}
+
+/// Kills VMs. Returns whether any of them still had a process.
+pub(crate) fn kill(vms: &BTreeSet<VmId>) -> io::Result<bool> {
+    let groups = find(vms)?;
+    write(&groups, "cgroup.kill", "1").map(|()| !groups.is_empty())
 }
 
 /// Writes to a file of some control groups. An error does not keep the other groups from getting the value.

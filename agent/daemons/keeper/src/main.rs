@@ -3,10 +3,13 @@
 //!
 //! A lease ends a second after the last request, so nothing may delay this program: it is locked in memory, has real-time
 //! priority, and its main thread waits for no disk. If it fails, the kernel ends its leases.
+//!
+//! `trilith-keeper guard` is the second process on a node with PCI devices for VMs.
 
 mod announce; // the frames that tell neighbours where an address is
 mod floating; // adds and removes the floating addresses
 mod freezer; // stops and continues VMs
+mod guard; // ends VMs with PCI devices, in a process of its own
 mod links; // the interfaces of this node
 mod local; // the socket for the controller
 mod log; // messages that never wait for the journal
@@ -35,9 +38,13 @@ use node::Node;
 const PERIOD: Duration = Duration::from_millis(50);
 
 fn main() -> ExitCode {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let ended = runtime.map(|runtime| LocalSet::new().block_on(&runtime, run()));
-    match ended.map_err(anyhow::Error::from).flatten() {
+    let keep = || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        LocalSet::new().block_on(&runtime, run())
+    };
+    let is_guard = std::env::args().nth(1).is_some_and(|mode| mode == "guard");
+    let ended = if is_guard { guard::run() } else { keep() };
+    match ended {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("{error:#}");

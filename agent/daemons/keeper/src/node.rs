@@ -19,6 +19,7 @@ use trilith_nftables::Nftables;
 
 use crate::floating::Wanted;
 use crate::freezer::{Freezer, Order};
+use crate::guard::{GUARDED, RENEWED};
 use crate::links::Links;
 use crate::log::log;
 use crate::wire;
@@ -44,12 +45,14 @@ pub(crate) struct Node {
     vms: Table,
     /// The interfaces that the tables are attached to.
     links: Links,
+    /// Whether the guard reads the time of each lease.
+    has_guard: bool,
     /// The first error. After it nothing is carried out, because an action may depend on the failed one.
     failure: Option<io::Error>,
 }
 
 /// The time since the boot, also while the machine was suspended.
-fn now() -> Millis {
+pub(crate) fn now() -> Millis {
     let time = clock_gettime(ClockId::CLOCK_BOOTTIME).map(std::time::Duration::from);
     // This clock exists on every Linux.
     time.ok().and_then(|time| time.as_millis().try_into().ok()).unwrap_or_default()
@@ -79,6 +82,7 @@ impl Node {
             nftables: Nftables::open().context("cannot load libnftables")?,
             vms: Table::of_vms(settings.bridge),
             links: Links::default(),
+            has_guard: settings.guard,
             failure: None,
         };
         let links = Links::read(settings)?;
@@ -129,7 +133,15 @@ impl Node {
     }
 
     /// Answers the request of another keeper.
-    pub(crate) fn answer(&mut self, from: &Peer, request: Request) -> Option<Answer> {
+    pub(crate) fn answer(
+        &mut self,
+        from: &Peer,
+        request: Request,
+        over_storage: bool,
+    ) -> Option<Answer> {
+        if over_storage {
+            self.keeper.note_storage(from.node, now());
+        }
         let answer = self.vote(from, request);
         let answer = answer.unwrap_or_else(|error| self.failure.replace(error).and(None));
         self.carry_out(Vec::new());
@@ -155,7 +167,8 @@ impl Node {
     /// Takes over the orders of the controller.
     pub(crate) fn obey(&mut self, orders: Orders) {
         let has_cards = self.keeper.protected() == orders.protected.as_ref();
-        let stored = wire::store(ORDERS, &orders);
+        let stored =
+            wire::store(ORDERS, &orders).and_then(|()| wire::store(GUARDED, &orders.guarded));
         let actions = self.keeper.obey(orders, now());
         let cards = if has_cards { Ok(()) } else { self.nftables.run(&self.cards()) };
         self.failure = self.failure.take().or(stored.and(cards).err());
@@ -202,6 +215,9 @@ impl Node {
     }
 
     fn apply(&mut self, action: Action) -> io::Result<()> {
+        if let (Action::Confirm(Lease::Node, round), true) = (action, self.has_guard) {
+            wire::store(RENEWED, &round)?;
+        }
         let (lease, commands): (_, &dyn Fn(Table) -> String) = match action {
             Action::Arm(lease, round) => (lease, &move |table| table.arm(round)),
             Action::Confirm(lease, round) => (lease, &move |table| table.confirm(round)),

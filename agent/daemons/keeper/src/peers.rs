@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
@@ -41,12 +41,15 @@ struct Peers {
     ends: Ends,
     /// The name in the certificate of each node.
     names: BTreeMap<NodeId, String>,
+    /// [`Settings::storage`].
+    storage: Option<IpAddr>,
 }
 
 /// Starts the clients, and on a coordinator the servers.
 pub(crate) fn start(settings: &Settings, node: &Shared) -> io::Result<()> {
     let (node, ends) = (Rc::clone(node), Ends::read(Path::new(SECRETS))?);
-    let peers = Rc::new(Peers { node, ends, names: settings.names.clone() });
+    let peers =
+        Rc::new(Peers { node, ends, names: settings.names.clone(), storage: settings.storage });
     for (voter, addresses) in &settings.voters {
         for address in addresses.iter().map(|ip| SocketAddr::new(*ip, KEEPER)) {
             if *voter == settings.node {
@@ -120,6 +123,7 @@ impl Peers {
 
     /// Checks that a client is the node that it names, and then answers it in a task of its own.
     async fn admit(self: Rc<Self>, stream: TcpStream) -> io::Result<()> {
+        let over_storage = Some(stream.local_addr()?.ip().to_canonical()) == self.storage;
         let stream = timeout(HANDSHAKE, self.ends.server.accept(stream)).await??;
         let mut stream = BufReader::with_capacity(256, stream);
         let peer: Peer = timeout(IDLE, wire::read(&mut stream, LONGEST)).await??;
@@ -127,18 +131,19 @@ impl Peers {
         is_of(stream.get_ref().get_ref().1, name)
             .then_some(())
             .ok_or(io::ErrorKind::PermissionDenied)?;
-        spawn_local(self.answer(peer, stream));
+        spawn_local(self.answer(peer, over_storage, stream));
         Ok(())
     }
 
     async fn answer(
         self: Rc<Self>,
         peer: Peer,
+        over_storage: bool,
         mut stream: impl AsyncBufRead + AsyncWrite + Unpin,
     ) -> io::Result<Infallible> {
         loop {
             let request = timeout(IDLE, wire::read(&mut stream, LONGEST)).await??;
-            let answer = self.node.borrow_mut().answer(&peer, request);
+            let answer = self.node.borrow_mut().answer(&peer, request, over_storage);
             if let Some(answer) = answer {
                 timeout(IDLE, wire::write(&mut stream, &answer)).await??;
             }

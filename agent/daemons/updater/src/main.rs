@@ -12,7 +12,6 @@ mod run; // main loop
 mod signature; // checks signatures of programs (Authenticode)
 mod source; // reads from a source of releases
 mod tell; // reports the progress
-mod tls; // TLS without authentication of the server
 mod work; // carries out the steps of an update
 
 use std::path::PathBuf;

@@ -16,8 +16,6 @@ use trilith_core::types::backoff::Backoff;
 use trilith_core::types::names;
 use url::Url;
 
-use crate::tls;
-
 /// The read timeout of a connection.
 const SILENCE: Duration = Duration::from_secs(30);
 /// The time for connecting. All addresses of a name share it, and those of the other IP version are tried at the same
@@ -154,7 +152,9 @@ fn client() -> Result<ClientBuilder> {
         Ok(()) => attempt.follow(),
         Err(reason) => attempt.error(reason),
     });
-    let client = Client::builder().tls_backend_preconfigured(tls::config()?).no_proxy();
+    // The signatures of a release verify every download, so any server may provide it.
+    let client =
+        Client::builder().tls_backend_preconfigured(trilith_tls::unchecked::config()?).no_proxy();
     Ok(client.redirect(policy).referer(false).connect_timeout(CONNECT).read_timeout(SILENCE))
 }
 

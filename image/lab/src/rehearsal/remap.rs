@@ -179,6 +179,7 @@ impl<'a> Remap<'a> {
         for (key, why) in [
             ("match", "every node gets its bundle directly"),
             ("bmc", "containers have no management controller"),
+            ("outlets", "containers have no power supplies"),
             ("system_disk", "nodes are not installed; a folder replaces the slots"),
             ("var_disk", "/var is a folder on this machine"),
             ("wipe", "no disk of this machine is erased"),

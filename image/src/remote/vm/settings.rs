@@ -1,6 +1,7 @@
 //! The options that describe new VMs as well as changes of VMs that exist.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, value_parser};
@@ -78,10 +79,11 @@ pub(crate) struct Settings {
     /// is none.
     #[arg(long, value_name = "VMS", value_parser = names)]
     start_after: Option<BTreeSet<VmName>>,
-    /// When the VMs count as ready: QEMU runs, or the guest agent in them does
+    /// When the VMs count as ready: `running`, when QEMU runs; `agent`, when the
+    /// guest agent in them does; or when ADDRESS:PORT accepts a connection
     /// [default for new VMs: running]
-    #[arg(long, value_name = "SIGN", value_parser = ready())]
-    ready: Option<Ready>,
+    #[arg(long, value_name = "SIGN", value_parser = ready)]
+    ready: Option<(Ready, Option<SocketAddr>)>,
     /// Label of the VMs; may be repeated.
     #[arg(long, value_name = "KEY=VALUE", value_parser = label)]
     label: Vec<(LabelKey, LabelValue)>,
@@ -108,7 +110,8 @@ impl Settings {
         spec.tpm |= self.tpm;
         spec.ha = self.ha.unwrap_or(spec.ha);
         spec.startup.class = self.start_class.unwrap_or(spec.startup.class);
-        spec.startup.ready = self.ready.unwrap_or(spec.startup.ready);
+        (spec.startup.ready, spec.startup.port) =
+            self.ready.unwrap_or((spec.startup.ready, spec.startup.port));
         if let Some(after) = &self.start_after {
             spec.startup.after.clone_from(after);
         }
@@ -184,9 +187,15 @@ fn names(text: &str) -> Result<BTreeSet<VmName>, BadValue> {
 }
 
 /// Parses the sign that a VM is ready on the command line.
-fn ready() -> impl TypedValueParser<Value = Ready> {
-    let words = PossibleValuesParser::new(["running", "agent"]);
-    words.map(|word| if word == "agent" { Ready::Agent } else { Ready::Running })
+fn ready(text: &str) -> Result<(Ready, Option<SocketAddr>), &'static str> {
+    match (text, text.parse()) {
+        ("running", _) => Ok((Ready::Running, None)),
+        ("agent", _) => Ok((Ready::Agent, None)),
+        (_, Ok(port)) => Ok((Ready::Running, Some(port))),
+        (_, Err(_)) => {
+            Err("write running, agent, or an address and a port such as 192.0.2.10:5432")
+        }
+    }
 }
 
 #[cfg(test)]

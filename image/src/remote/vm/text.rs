@@ -103,10 +103,11 @@ fn limits(Limits { iops, bandwidth, cpu }: Limits) -> String {
     joined(limits.iter().flatten())
 }
 
-fn startup(Startup { class, after, ready }: &Startup) -> String {
+fn startup(Startup { class, after, ready, port }: &Startup) -> String {
     let parts = [
         (*class != USUAL_CLASS).then(|| format!("class {class}")),
         (*ready == Ready::Agent).then(|| "ready with its guest agent".to_owned()),
+        port.map(|port| format!("ready at {port}")),
         (!after.is_empty()).then(|| format!("after {}", joined(after))),
     ];
     joined(parts.iter().flatten())

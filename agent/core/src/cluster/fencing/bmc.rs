@@ -1,14 +1,15 @@
-//! Finds out whether a management controller (BMC) belongs to a node. With a wrong address in the cluster file, another
-//! server would lose its power, and the node would count as off while it runs.
+//! Finds out whether a management controller (BMC) or an outlet belongs to a node. With a wrong address in the cluster file,
+//! another server would lose its power, and the node would count as off while it runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::types::machine_marks::is_placeholder;
 use crate::types::names::{NodeId, NodeName};
 
-/// The record of the nodes whose BMC cannot be used, each with the reason.
+/// The record of the nodes whose BMC or outlets cannot be used, each with the reason.
 pub const PROBLEMS: &str = "/trilith/vms/bmcs";
 
 /// The value of [`PROBLEMS`].
@@ -33,6 +34,13 @@ impl Server {
             uuid: uuid.to_owned(),
             serials: serials.map(|(_, value)| value.trim().to_owned()).collect(),
         }
+    }
+
+    /// Reads a `ComputerSystem` of Redfish. Dell has the service tag in `SKU`.
+    pub fn of_redfish(system: &Value) -> Self {
+        let text = |key: &str| Some(system.get(key)?.as_str()?.trim().to_owned());
+        let serials = ["SerialNumber", "SKU"].into_iter().filter_map(text).collect();
+        Self { uuid: text("UUID").unwrap_or_default(), serials }
     }
 
     /// The values that can tell it from other servers. Makers write the bytes of a UUID in different orders, so they are
@@ -82,6 +90,32 @@ pub fn is_on(output: &str) -> Option<bool> {
     }
 }
 
+/// Reads the power of a `ComputerSystem` of Redfish. A server that is being switched off still counts as on.
+pub fn system_is_on(system: &Value) -> Option<bool> {
+    Some(!system.get("PowerState")?.as_str()?.eq_ignore_ascii_case("off"))
+}
+
+/// Checks that the label of an outlet has the name of a node as a word. `list` is the output of the action `list` of a fence
+/// agent. The action `status` would report an outlet that does not exist as off.
+///
+/// # Errors
+///
+/// The reason, as text for people.
+pub fn identify_outlet(node: &NodeName, number: u32, list: &str) -> Result<(), String> {
+    let start = format!("{number},");
+    let Some(label) = list.lines().find_map(|line| line.strip_prefix(&start)) else {
+        return Err("the PDU does not have it: correct `number` in the cluster file".to_owned());
+    };
+    let mut words = label.split(|it: char| !it.is_ascii_alphanumeric() && it != '-');
+    if words.any(|word| word.eq_ignore_ascii_case(node.as_str())) {
+        return Ok(());
+    }
+    let label: String = label.trim().chars().take(40).collect();
+    Err(format!(
+        "its label is {label:?}: check the cable, and write {node} into the label on the PDU"
+    ))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -108,6 +142,23 @@ mod tests {
         {
             assert!(identified(&"00 ".repeat(16), inventory).unwrap_err().contains("neither"));
         }
+    }
+
+    #[test]
+    fn a_system_of_redfish_is_off_only_when_that_is_complete() {
+        let state = |state: &str| system_is_on(&serde_json::json!({ "PowerState": state }));
+        assert_eq!(["On", "PoweringOff", "Off"].map(state), [Some(true), Some(true), Some(false)]);
+        assert_eq!(system_is_on(&serde_json::json!({ "PowerState": null })), None);
+    }
+
+    #[test]
+    fn an_outlet_needs_the_name_of_its_node_in_its_label() {
+        let (node, list) =
+            ("hv1".to_owned().try_into().unwrap(), "1,HV1 left\n2,hv10\n3,hv1-old\n14,hv1\n");
+        let accepted: Vec<u32> =
+            (1..20).filter(|it| identify_outlet(&node, *it, list).is_ok()).collect();
+        assert_eq!(accepted, [1, 14]);
+        assert!(identify_outlet(&node, 4, list).unwrap_err().contains("does not have it"));
     }
 
     #[test]

@@ -7,7 +7,10 @@ struct Cluster {
     reports: BTreeMap<NodeId, NodeVms>,
     fences: BTreeMap<NodeId, Fence>,
     awaited: BTreeSet<NodeId>,
+    stalling: BTreeSet<NodeId>,
     switchable: BTreeSet<NodeId>,
+    overdue: BTreeSet<NodeId>,
+    synchronous: bool,
     now: u64,
     /// The address of node 3 is that of node 4, which is removed.
     replaced: bool,
@@ -20,8 +23,19 @@ impl Cluster {
             (id(number), NodeVms { keeper, ..node(number, "b", None).1.report.unwrap() })
         };
         let reports = (1..=4).map(report).collect();
-        let (fences, switchable) = Default::default();
-        Self { reports, fences, awaited: [id(4)].into(), switchable, now: 9, replaced: false }
+        let (fences, stalling, switchable, overdue) = Default::default();
+        let (awaited, synchronous) = ([id(4)].into(), false);
+        Self {
+            reports,
+            fences,
+            awaited,
+            stalling,
+            switchable,
+            overdue,
+            synchronous,
+            now: 9,
+            replaced: false,
+        }
     }
 
     fn keeper(&mut self, number: u16) -> &mut Status {
@@ -40,9 +54,32 @@ impl Cluster {
         let owner = id(if self.replaced { 3 } else { 4 });
         let addresses =
             nodes.contains_key(&owner).then_some((owner, &address[..])).into_iter().collect();
-        let (awaited, switchable) = (self.awaited.clone(), self.switchable.clone());
-        next(&View { nodes, addresses, fences: &self.fences, awaited, switchable, now: self.now })
-            .remove(&id(4))
+        let [awaited, stalling, switchable, overdue] =
+            [&self.awaited, &self.stalling, &self.switchable, &self.overdue].map(Clone::clone);
+        let (fences, synchronous, now) = (&self.fences, self.synchronous, self.now);
+        next(&View {
+            nodes,
+            addresses,
+            fences,
+            awaited,
+            stalling,
+            switchable,
+            overdue,
+            synchronous,
+            now,
+        })
+        .remove(&id(4))
+    }
+
+    fn fence(&mut self) -> &mut Fence {
+        self.fences.get_mut(&id(4)).unwrap()
+    }
+
+    /// A cluster whose Ceph blocks the node.
+    fn blocked() -> Self {
+        let mut cluster = Self::fenced();
+        (cluster.fence().network, cluster.fence().storage) = (Some(9), Some(9));
+        cluster
     }
 
     /// A cluster that has just written the record.
@@ -118,10 +155,58 @@ fn server_is_switched_off_once_and_only_for_a_vm_or_because_it_hangs() {
         cluster.now = fence.since + age;
         assert_eq!(cluster.next(), step);
     }
-    fence.power = Some(cluster.now);
+    (fence.power, fence.database) = (Some(cluster.now), Some(cluster.now));
     cluster.fences.insert(id(4), fence.clone());
     assert_eq!(cluster.next(), None, "it was off already");
     cluster.fences.insert(id(4), Fence { restart: true, ..fence });
     cluster.reports.get_mut(&id(4)).unwrap().boot = "next".into();
     assert_eq!(cluster.next(), Some(Step::SwitchOn), "it had returned just before");
+}
+
+#[test]
+fn node_without_vms_is_fenced_while_ceph_waits_for_its_osds() {
+    let (fences, awaited) = Default::default();
+    let cluster = Cluster { fences, awaited, stalling: [id(4)].into(), ..Cluster::fenced() };
+    assert!(matches!(cluster.next(), Some(Step::Write(_))));
+    let states = |status: &str| json!({ "nodes": [{ "type": "host" }, { "type": "osd", "status": status }] });
+    assert_eq!(
+        [states("up"), states("down"), Value::Null].each_ref().map(has_osds_up),
+        [true, false, false]
+    );
+}
+
+#[test]
+fn postgres_elects_early_only_with_synchronous_commits_or_without_power() {
+    let mut cluster = Cluster::blocked();
+    assert_eq!(cluster.next(), None);
+    cluster.fence().power = Some(9);
+    assert_eq!(cluster.next(), Some(Step::Elect));
+    assert_eq!(Cluster { synchronous: true, ..Cluster::fenced() }.next(), None);
+    let mut cluster = Cluster { synchronous: true, ..Cluster::blocked() };
+    assert_eq!(cluster.next(), Some(Step::Elect));
+    cluster.fence().database = Some(9);
+    assert_eq!(cluster.next(), None);
+}
+
+#[test]
+fn time_ends_vms_with_devices_only_on_a_node_with_a_watchdog() {
+    let mut cluster = Cluster { overdue: [id(4)].into(), ..Cluster::blocked() };
+    assert_eq!(cluster.next(), None);
+    cluster.fence().watchdog = true;
+    assert!(matches!(cluster.next(), Some(Step::Write(fence)) if fence.has_ended_all()));
+    cluster.overdue.clear();
+    assert_eq!(cluster.next(), None);
+    cluster.fences.clear();
+    cluster.keeper(4).watchdog = true;
+    assert!(matches!(cluster.next(), Some(Step::Write(Fence { watchdog: true, .. }))));
+}
+
+#[test]
+fn fence_of_a_person_switches_the_server_off_for_good_and_blocks_its_addresses() {
+    let mut cluster = Cluster { switchable: [id(4)].into(), ..Cluster::new() };
+    let fence = Fence { boot: "b".into(), power: Some(9), unchecked: true, ..Fence::default() };
+    cluster.fences.insert(id(4), fence);
+    assert_eq!(cluster.next(), Some(Step::KeepOff));
+    cluster.fence().unchecked = false;
+    assert!(matches!(cluster.next(), Some(Step::Write(fence)) if fence.addresses.len() == 1));
 }

@@ -25,6 +25,8 @@ struct World {
     sent: Vec<(u16, u16, Message)>,
     /// The directions in which messages are lost.
     cuts: BTreeSet<(u16, u16)>,
+    /// The nodes that have Ceph's network besides the other one.
+    storage: BTreeSet<u16>,
     now: Millis,
 }
 
@@ -47,7 +49,13 @@ impl World {
             (number, Node { keeper, open: 0, stopped: false })
         };
         let nodes = (1..=nodes).map(node).collect();
-        let mut world = Self { nodes, sent: Vec::new(), cuts: BTreeSet::new(), now: 0 };
+        let mut world = Self {
+            nodes,
+            sent: Vec::new(),
+            cuts: BTreeSet::new(),
+            storage: BTreeSet::new(),
+            now: 0,
+        };
         world.run(6000);
         assert_eq!(world.primary(), Some(1));
         world
@@ -92,6 +100,9 @@ impl World {
         let mut actions = Vec::new();
         match message {
             Message::Request(peer, request) => {
+                if from != to && self.storage.is_superset(&[from, to].into()) {
+                    keeper.note_storage(peer.node, now);
+                }
                 let answer = keeper.answer(&peer, request, now);
                 self.sent.extend(answer.map(|answer| (to, from, Message::Answer(answer))));
             }
@@ -274,4 +285,23 @@ fn messages_of_later_releases_are_skipped() {
     assert_eq!(serde_json::from_str::<Request>(r#"{"type":"a","b":1}"#).unwrap(), Request::Unknown);
     let vote = serde_json::from_str::<Answer>(r#"{"type":"vote","round":3,"b":1}"#).unwrap();
     assert_eq!(vote, Answer::Vote { round: 3 });
+}
+
+#[test]
+fn node_without_storage_is_missed_only_while_most_coordinators_have_theirs() {
+    for (storage, lost) in
+        [(&[1, 2, 3][..], &[4][..]), (&[1, 2, 4], &[3]), (&[1, 4], &[]), (&[], &[])]
+    {
+        let mut world = World::new(3, 4);
+        world.storage = (1..=4).collect();
+        world.run(1000);
+        world.storage = storage.iter().copied().collect();
+        world.run(29_000);
+        assert_eq!(world.status(1).silent, [].into());
+        world.run(2000);
+        assert_eq!(world.status(1).silent, lost.iter().copied().map(id).collect());
+        world.storage = (1..=4).collect();
+        world.run(1000);
+        assert_eq!(world.status(1).silent, [].into());
+    }
 }

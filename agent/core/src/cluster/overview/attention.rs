@@ -66,6 +66,8 @@ pub enum Cause {
     Bundle,
     /// Subjects of nodes report problems.
     Subject,
+    /// The VMs of a node that fails would not start elsewhere.
+    Availability,
     /// Certificates expire soon.
     Certificate,
 }
@@ -77,6 +79,7 @@ pub(super) fn all(answers: &Answers, overview: &Overview) -> Vec<Attention> {
     all.extend(overview.storage.as_ref().and_then(|it| data(answers, it)));
     all.extend(rollout(answers, overview));
     all.extend(on_nodes(answers));
+    all.extend(super::availability::problems(answers));
     all.extend(certificates(answers));
     all.sort_by_key(|it| (it.urgency, it.cause));
     all

@@ -1,4 +1,5 @@
 use super::*;
+use crate::cluster::fencing::Hold;
 use crate::cluster::rollout::{Health, Hours, Member, Silence};
 use crate::golden;
 use crate::types::problem::Problem;
@@ -168,6 +169,7 @@ impl Case {
             now: NOW,
             nodes: (1..=self.nodes).map(asked).collect(),
             view,
+            availability: None,
             options: String::new(),
         }
     }
@@ -248,4 +250,28 @@ fn node_that_restarts_for_its_upgrade_is_no_problem() {
     let overview = overview(&case.answers(Some(read_view(view))));
     assert_eq!(overview.nodes[3].state, NodeState::Restarting);
     assert!(overview.attention.is_empty(), "{:?}", overview.attention);
+}
+
+#[test]
+fn problems_of_high_availability_are_listed_before_a_failure() {
+    let state = Availability {
+        hold: Some(Hold { until: NOW + 90, creator: "alice".into() }),
+        unprotected: vec![name(2)],
+        bmcs: [(name(3), "its BMC does not answer".to_owned())].into(),
+        ..Availability::default()
+    };
+    let case: Case = serde_yaml::from_str("nodes: 3").unwrap();
+    let mut answers = Answers { availability: Some(state), ..case.answers(None) };
+    let texts = |answers: &Answers| {
+        let all = overview(answers).attention.into_iter();
+        all.filter(|it| it.cause == Cause::Availability).map(|it| it.text).collect::<Vec<_>>()
+    };
+    let expected = [
+        "no node is fenced for 2 min more, because of a hold by alice",
+        "n2 could not be fenced: VMs there would not start elsewhere",
+        "n3 has a problem with its power switch: its BMC does not answer",
+    ];
+    assert_eq!(texts(&answers), expected);
+    answers.nodes.get_mut(&node_id(2)).unwrap().answer = Answer::Silent("no answer".into());
+    assert_eq!(texts(&answers), [expected[0], expected[2]], "its silence is listed already");
 }

@@ -107,6 +107,14 @@ impl View {
         vms.filter_map(silent).collect()
     }
 
+    /// Whether a fence of this node would help VMs on other nodes, whose disks may have a copy there, and would end no VM
+    /// without high availability.
+    pub fn gains_from_fence(&self, node: NodeId) -> bool {
+        let mut started = self.vms.values().filter(|vm| vm.place.start.is_some());
+        started.clone().any(|vm| vm.place.node != node)
+            && !started.any(|vm| vm.place.node == node && !vm.spec.ha)
+    }
+
     /// Whether a node answers.
     pub(super) fn is_alive(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|node| node.alive)
@@ -122,7 +130,7 @@ pub struct NodeView {
     pub alive: bool,
     /// The boot whose fence is complete.
     pub fenced: Option<String>,
-    /// Whether the server is known to have been off since that boot.
+    /// Whether even its VMs with PCI devices are known to have ended.
     pub was_off: bool,
 }
 

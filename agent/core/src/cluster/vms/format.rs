@@ -9,6 +9,7 @@
 //! | 2 | Secure Boot, CD, boot order, limits, notes, VMs on one node, requests to running VMs, clones, the trash, schedules of snapshots, fallbacks of moves, pools of disks |
 //! | 3 | attached volumes, TPM, devices of the node, limit of CPU time. Nodes that know it also add CPUs and network cards to running VMs |
 //! | 4 | the order of starts, VMs without high availability |
+//! | 5 | the port at which a VM is ready |
 
 use std::collections::BTreeMap;
 
@@ -17,13 +18,15 @@ use crate::types::names::{NodeId, NodeName};
 use crate::types::vms::{Spec, is_default};
 
 /// The newest format that this release knows.
-pub const NEWEST: u16 = FOURTH;
+pub const NEWEST: u16 = FIFTH;
 /// The format that adds the trash, among others.
 pub const SECOND: u16 = 2;
 /// The format that adds volumes.
 pub const THIRD: u16 = 3;
 /// The format that adds the order of starts.
 const FOURTH: u16 = 4;
+/// The format that adds the port at which a VM is ready.
+const FIFTH: u16 = 5;
 
 /// The lowest format that can hold a record.
 pub fn least(vm: &Vm) -> u16 {
@@ -61,7 +64,12 @@ pub fn least(vm: &Vm) -> u16 {
         vm.kept_until.is_some(),
     ];
     let third = [!vm.attached.is_empty(), *tpm, !devices.is_empty(), limits.cpu > 0];
-    let formats = [(FOURTH, &[!is_default(startup), !ha][..]), (THIRD, &third), (SECOND, &second)];
+    let formats = [
+        (FIFTH, &[startup.port.is_some()][..]),
+        (FOURTH, &[!is_default(startup), !ha]),
+        (THIRD, &third),
+        (SECOND, &second),
+    ];
     formats
         .into_iter()
         .find(|(_, needs)| needs.contains(&true))

@@ -10,6 +10,7 @@ mod mtus; // no MTU is larger than that of the link below
 mod networks; // the core networks
 mod nodes; // the nodes, alone and compared with each other
 mod pools; // Ceph's pools
+mod power; // management controllers and switched outlets
 mod reserve; // CPUs and memory that are reserved for services
 mod routing; // FRR
 mod services; // Ceph, Postgres, ZooKeeper, updates, logs

@@ -7,7 +7,7 @@ use super::NetworkName;
 use super::given::{Given, OrAuto, Table};
 use super::raw::{
     AddressV4, AddressV6, List, RawBmc, RawBond, RawBridge, RawDisk, RawFile, RawLink, RawMatch,
-    RawNode, RawNodeDefaults, RawNodeNetwork, RawOsd, RawReserve, RawVlan,
+    RawNode, RawNodeDefaults, RawNodeNetwork, RawOsd, RawOutlet, RawReserve, RawVlan,
 };
 use super::spots::Spot;
 use crate::types::names::{IfName, LabelKey, LabelValue, Mtu, NodeId, NodeName, PciPath};
@@ -23,6 +23,7 @@ pub(super) struct MergedNode {
     pub(super) name: Given<NodeName>,
     pub(super) matches: Given<RawMatch>,
     pub(super) bmc: Given<RawBmc>,
+    pub(super) outlets: List<RawOutlet>,
     pub(super) system_disk: Given<RawDisk>,
     pub(super) var_disk: Given<RawDisk>,
     pub(super) wipe: List<String>,
@@ -69,6 +70,7 @@ pub(super) fn merge(file: &RawFile) -> Vec<MergedNode> {
             name: node.name.clone(),
             matches: node.matches.clone(),
             bmc: merge_bmc(&node.bmc, &defaults.bmc),
+            outlets: node.outlets.clone(),
             system_disk: own_disk(node, &node.system_disk, &defaults.system_disk),
             var_disk: own_disk(node, &node.var_disk, &defaults.var_disk),
             wipe: node.wipe.clone(),
@@ -106,6 +108,8 @@ fn merge_bmc(own: &Given<RawBmc>, default: &Given<RawBmc>) -> Given<RawBmc> {
         address: own.address.or(&default.address).clone(),
         user: own.user.or(&default.user).clone(),
         secret: own.secret.or(&default.secret).clone(),
+        protocol: own.protocol.or(&default.protocol).clone(),
+        fingerprint: own.fingerprint.or(&default.fingerprint).clone(),
     };
     Given::Is(merged, *spot)
 }

@@ -8,10 +8,10 @@ use ipnet::IpNet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Link, NetworkName, NodeNetwork, Reserve};
+use super::{Bmc, Link, NetworkName, NodeNetwork, Outlet, Reserve};
 use crate::types::names::{
-    ByteSize, Count, DiskId, EndorsementKey, HardwareSerial, HardwareUuid, Host, IfName, LabelKey,
-    LabelValue, MacAddr, NodeId, NodeName, PciPath, SecretName, Wwn,
+    ByteSize, Count, DiskId, EndorsementKey, HardwareSerial, HardwareUuid, IfName, LabelKey,
+    LabelValue, MacAddr, NodeId, NodeName, PciPath, Wwn,
 };
 
 /// The complete configuration of one node.
@@ -27,6 +27,9 @@ pub struct Node {
     pub matches: Match,
     /// The management controller, through which the node can be fenced.
     pub bmc: Option<Bmc>,
+    /// The switched outlets of all its power supplies.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub outlets: Vec<Outlet>,
     /// The disk for the installation of the OS. `None`: the node runs diskless.
     pub system_disk: Option<DiskSelector>,
     /// The disk for `/var` of a diskless node. `None`: `/var` is in memory, or on the system disk.
@@ -116,17 +119,6 @@ pub struct Match {
     pub uuid: Option<HardwareUuid>,
     /// The endorsement key of the TPM. On a boot medium, the node's bundle is encrypted for it.
     pub tpm: Option<EndorsementKey>,
-}
-
-/// A management controller (IPMI).
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Bmc {
-    /// The address of the controller.
-    pub address: Host,
-    /// The user name for the login.
-    pub user: String,
-    /// The name of the password in the secrets file.
-    pub secret: SecretName,
 }
 
 /// A rule that selects disks. A disk must match every given criterion, and at least one is given.

@@ -16,7 +16,7 @@ pub(super) use links::{RawBond, RawBondMode, RawBridge, RawLink, RawNic, RawVlan
 pub(super) use networks::{RawFamily, RawNetwork, RawNetworks};
 pub(super) use nodes::{
     RawBmc, RawDisk, RawMatch, RawNode, RawNodeDefaults, RawNodeNetwork, RawOsd, RawOsdDb,
-    RawReserve,
+    RawOutlet, RawReserve,
 };
 pub(super) use settings::{
     RawBfd, RawCeph, RawErasure, RawFrr, RawFrrPeer, RawLogRemote, RawLogging, RawMetrics,

@@ -90,11 +90,12 @@ fn ceph_entities(config: &Config, node: &Node) -> BTreeSet<String> {
     CEPH_EVERYWHERE.into_iter().chain(disks).map(str::to_owned).collect()
 }
 
-/// All secrets that the cluster file refers to: the passwords of the upstream routers and of the management controllers.
+/// All secrets that the cluster file refers to: the passwords of upstream routers, management controllers and PDUs.
 /// Coordinators get those that are set.
 pub fn all_named(config: &Config) -> BTreeSet<SecretName> {
     let controllers = config.nodes.values().filter_map(|node| node.bmc.as_ref());
-    controllers.map(|bmc| bmc.secret.clone()).chain(routers(config)).collect()
+    let outlets = config.nodes.values().flat_map(|node| &node.outlets).map(|it| it.secret.clone());
+    controllers.map(|bmc| bmc.secret.clone()).chain(outlets).chain(routers(config)).collect()
 }
 
 /// The passwords of the upstream routers, to which the coordinators connect.

@@ -1,18 +1,35 @@
 //! Explains BMC, disks, and the CPUs and memory that are reserved.
 
 use super::{Fact, Section, fact, list, section};
-use crate::config::cluster_file::{DiskSelector, Node, Osd, Reserve, Unsupported};
+use crate::config::cluster_file::{
+    Bmc, BmcProtocol, DiskSelector, Node, Osd, Reserve, Unsupported,
+};
+
+fn way(bmc: &Bmc) -> &'static str {
+    match (bmc.protocol, &bmc.fingerprint) {
+        (BmcProtocol::Ipmi, _) => "",
+        (BmcProtocol::Redfish, Some(_)) => " by Redfish",
+        (BmcProtocol::Redfish, None) => " by Redfish, unused without a fingerprint",
+    }
+}
 
 /// Explains the use of the node's hardware.
 pub(super) fn hardware(node: &Node) -> Section {
     let mut facts = vec![match &node.bmc {
         Some(bmc) => fact(
             "bmc",
-            format!("{}@{}, password in secret {}", bmc.user, bmc.address, bmc.secret),
+            format!("{}@{}{}, password in secret {}", bmc.user, bmc.address, way(bmc), bmc.secret),
             "the coordinators switch the node off there when it hangs",
         ),
         None => fact("bmc", "none", "no bmc is given"),
     }];
+    facts.extend(node.outlets.iter().map(|it| {
+        let value = format!(
+            "{} of {}@{}, passphrase in secret {}",
+            it.number, it.user, it.address, it.secret
+        );
+        fact("outlet", value, "the coordinators switch all outlets off if no BMC does it")
+    }));
     facts.push(match &node.system_disk {
         Some(disk) => fact("system disk", rule(disk), "the one disk that matches the rule"),
         None => fact("system disk", "none", "no rule is given: the node runs diskless"),

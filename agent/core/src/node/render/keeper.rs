@@ -15,6 +15,9 @@ use crate::types::names::NodeId;
 /// Name of the settings file, in JSON.
 pub const SETTINGS: &str = "settings.json";
 
+/// Name of the file that lets `trilith-guard.service` start, on a node with PCI devices for VMs.
+pub const GUARD: &str = "guard";
+
 /// The networks over which the keepers communicate. Each request takes all of them.
 pub(super) const NETWORKS: [NetworkName; 2] = [NetworkName::Cluster, NetworkName::Storage];
 
@@ -34,6 +37,12 @@ pub struct Settings {
     pub upstream: Option<IpAddr>,
     /// Whether that interface is a bridge.
     pub bridge: bool,
+    /// The address of this coordinator's keeper on Ceph's network, if it has another address too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub storage: Option<IpAddr>,
+    /// Whether the guard needs the time of each lease.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub guard: bool,
 }
 
 /// The keeper, on every node. It reads its settings only when it starts.
@@ -48,6 +57,9 @@ pub fn desired(facts: Facts<'_>) -> Desired {
     let text = serde_json::to_string_pretty(&settings(facts)).unwrap_or_default();
     let path = format!("{SECRETS}/{SETTINGS}");
     desired.files.insert(path.clone(), File::new(format!("{text}\n")));
+    if !facts.node.vm_devices.is_empty() {
+        desired.files.insert(format!("{SECRETS}/{GUARD}"), File::new(String::new()));
+    }
     let unit = DesiredUnit::default().restarts_on(format!("{SECRETS}/")).needs(path);
     desired.units.insert(UNIT, unit);
     desired
@@ -64,7 +76,11 @@ fn settings(facts: Facts<'_>) -> Settings {
         facts.floating(name).filter_map(move |floating| Some((floating, address(node, name)?)))
     });
     let link = node.network(NetworkName::Upstream).and_then(|it| node.links.get(&it.link));
+    let (_, own) = addresses(node);
+    let storage = address(node, config.settings.ceph.public_network);
     Settings {
+        storage: storage.filter(|it| facts.coordinates() && own.len() > 1 && own.contains(it)),
+        guard: !node.vm_devices.is_empty(),
         node: node.id,
         names: config.nodes.values().map(|node| (node.id, facts.full_name(node))).collect(),
         voters: config.coordinator_nodes().map(addresses).collect(),

@@ -1,16 +1,20 @@
 //! Renders the settings of the rollout controller, with the password of the agents' account in ZooKeeper, and its copy
 //! of the node's certificate.
 
+use super::patroni::NAMESPACE;
 use super::records::Accounts;
 use super::tls::{self, Names};
 use super::{Facts, address};
-use crate::config::cluster_file::{Bmc, NetworkName, Node, Role, Update};
+use crate::config::cluster_file::{Bmc, NetworkName, Node, Outlet, Role, Update};
 use crate::config::secrets::needs::bmc_password;
 use crate::config::secrets::services::Entry;
 use crate::node::patroni::PORT;
 use crate::node::services::owned::rollout::{SECRETS, UNIT};
 use crate::node::services::{Desired, DesiredUnit, File, Owner};
-use settings::{Commits, Fetch, Login, NodeEntry, SETTINGS, Settings};
+use crate::types::names::{Host, SecretName};
+use settings::{
+    BmcEntry, Commits, Fetch, Login, NodeEntry, OutletEntry, PATRONI, SETTINGS, Settings,
+};
 
 pub mod settings; // settings of the rollout controller
 
@@ -23,6 +27,13 @@ pub fn desired(facts: Facts<'_>) -> Desired {
         keys: &["node.key"],
     };
     let mut desired = tls::apart(&facts.secrets.identity, SECRETS, &owner, &names);
+    if facts.coordinates() {
+        let common = facts.secrets.identity_of(Entry::Patroni);
+        let (certificate, key) = (format!("{PATRONI}.pem"), format!("{PATRONI}.key"));
+        let names = Names { authority: None, certificates: &[&certificate], keys: &[&key] };
+        let identity = common.as_ref().unwrap_or(&facts.secrets.identity);
+        desired.add(tls::apart(identity, SECRETS, &owner, &names));
+    }
     // Serializing plain values cannot fail.
     let text = serde_json::to_string_pretty(&settings(facts)).unwrap_or_default();
     let path = format!("{SECRETS}/{SETTINGS}");
@@ -47,7 +58,13 @@ fn settings(facts: Facts<'_>) -> Settings {
         without_vms: !node.runs_vms,
         devices: node.vm_devices.keys().cloned().collect(),
         labels: node.labels.clone(),
-        bmc: node.bmc.clone().filter(|_| facts.coordinates()).map(|bmc| login(facts, bmc)),
+        bmc: node.bmc.clone().filter(|_| facts.coordinates()).map(|it| bmc(facts, it)),
+        outlets: node
+            .outlets
+            .iter()
+            .filter(|_| facts.coordinates())
+            .map(|it| outlet(facts, it.clone()))
+            .collect(),
     };
     let own = address(facts.node, NetworkName::Cluster).filter(|_| facts.coordinates());
     Settings {
@@ -59,6 +76,7 @@ fn settings(facts: Facts<'_>) -> Settings {
         records: Accounts::of(facts),
         relays: facts.secrets.libvirt_is_for_coordinators() && !facts.coordinates(),
         patroni: own.map(|address| (address, PORT).into()),
+        database: own.map(|_| format!("{NAMESPACE}{}", facts.config.name)),
         commits: Commits { synchronous: patroni.synchronous, max_lag: patroni.max_lag.bytes() },
         window: update.and_then(|update| update.window.clone()),
         fetch: update.map(fetch),
@@ -66,7 +84,18 @@ fn settings(facts: Facts<'_>) -> Settings {
     }
 }
 
-fn login(facts: Facts<'_>, Bmc { address, user, secret }: Bmc) -> Login {
+fn bmc(facts: Facts<'_>, Bmc { address, user, secret, protocol, fingerprint }: Bmc) -> BmcEntry {
+    BmcEntry { login: login(facts, address, user, secret), protocol, fingerprint }
+}
+
+fn outlet(
+    facts: Facts<'_>,
+    Outlet { agent, address, number, user, secret }: Outlet,
+) -> OutletEntry {
+    OutletEntry { login: login(facts, address, user, secret), agent, number }
+}
+
+fn login(facts: Facts<'_>, address: Host, user: String, secret: SecretName) -> Login {
     let password = bmc_password(&facts.secrets.named, &secret).cloned();
     Login { address, user, secret, password }
 }

@@ -13,6 +13,13 @@ text_value! {
     |hex| require(is_sha256(hex), "a SHA-256 digest has 64 digits of 0-9 and a-f")
 }
 
+text_value! {
+    /// The SHA-256 fingerprint of a certificate in hexadecimal digits, with or without colons.
+    Fingerprint: "string" like r"^([0-9A-Fa-f]{2}:?){32}$",
+    |text: &str| text.replace(':', "").to_ascii_lowercase(),
+    |hex| require(is_sha256(hex), "a SHA-256 fingerprint has 64 digits of 0-9 and a-f")
+}
+
 /// Formats bytes as hex digits.
 pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |mut text, byte| {

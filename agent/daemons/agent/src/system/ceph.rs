@@ -11,10 +11,15 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use trilith_core::node::ceph::osds::ACTIVE;
 use trilith_core::node::ceph::{
-    Ceph, Desired, MANAGER_PERMIT, MONITOR_PERMIT, MONITORS, Monitor, Observed, Step, Store, answer,
+    Ceph, Desired, MANAGER_PERMIT, MONITOR_PERMIT, MONITORS, Monitor, Observed, SURVIVORS, Step,
+    Store, answer,
 };
 use trilith_core::node::quorum::Others;
 use trilith_core::node::quorum::restart_lock::Seen;
+use trilith_core::node::services::OnChange;
+use trilith_core::node::services::owned::PENDING;
+use trilith_core::node::services::owned::ceph::MONITOR;
+use trilith_core::types::names::NodeName;
 use trilith_core::types::subject::Subject as _;
 
 use super::files::{self, FileError, Watched};
@@ -37,6 +42,20 @@ const FORMER: &str = "former";
 /// Interval between queries without an event: a monitor that loses its quorum sends no event to this node. A query
 /// costs a few KiB over a socket.
 const AGAIN: Duration = Duration::from_secs(5);
+
+/// Lets the monitor of this node restart and continue with only these monitors, if it is one of them.
+pub(crate) fn note_survivors(names: &[NodeName]) -> Result<(), FileError> {
+    let text = names.iter().map(NodeName::as_str).collect::<Vec<_>>().join("\n") + "\n";
+    for name in names {
+        let store = Path::new(MONITORS).join(format!("ceph-{name}"));
+        if store.exists() {
+            files::publish(&store.join(SURVIVORS), &text)?;
+            let mark = Path::new(PENDING).join(MONITOR.of_node(name).as_str());
+            files::publish(&mark, &format!("{}\n", OnChange::Restart))?;
+        }
+    }
+    Ok(())
+}
 
 /// The paths that the adapter uses; tests use others.
 struct Places {

@@ -6,7 +6,8 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use trilith_core::cluster::fencing::{
-    self, Availability, FENCES, Fence, HANDOVER, HOLD, Hold, LONGEST_HOLD, NewHold, Node, Nodes,
+    self, Availability, FENCES, Fence, HANDOVER, HOLD, Hold, LONGEST_HOLD, NEVER_REPORTED, NewHold,
+    Node, Nodes,
 };
 use trilith_core::cluster::keeper::Handover;
 use trilith_core::cluster::vms::api::Problem;
@@ -48,6 +49,9 @@ pub(crate) async fn hand_over(
 ) -> Result<Json<Availability>, Failure> {
     let api = &call.api;
     let to = api.node(&name).ok_or_else(|| Failure::missing("node", &name))?;
+    // A node is offline for some seconds while its controller restarts.
+    let answers = |records: &Records| records.alive.contains(&to);
+    api.records.wait(PATIENCE, |state| state.as_deref().map_or(true, answers)).await;
     call.write(|records| {
         if let Some(why) = objection(nodes(api, records).get(&to)) {
             return Err(Failure::conflict(format!("{name} cannot be the primary: {why}")));
@@ -70,15 +74,16 @@ pub(crate) async fn hand_over(
     Ok(Json(view(api, &records)))
 }
 
-/// Confirm that a fenced node is off.
+/// Confirm that a node is off.
 ///
-/// Its VMs with PCI devices then start on other nodes. If the node still runs, they are on the network twice.
+/// The node is fenced, and its VMs start on other nodes, also those with PCI devices. If the node still runs, they may be on the
+/// network twice.
 #[utoipa::path(
     post, path = "/v1/nodes/{name}/confirm-off", tag = "nodes", operation_id = "confirm_off",
     params(("name" = String, Path, description = "The name of the node.")),
     responses(
         (status = 200, description = "The node counts as off.", body = Availability),
-        (status = 409, description = "The node is not fenced.", body = Problem, content_type = "application/problem+json"),
+        (status = 409, description = "The node answers, or has never reported.", body = Problem, content_type = "application/problem+json"),
     )
 )]
 pub(crate) async fn confirm_off(
@@ -88,13 +93,15 @@ pub(crate) async fn confirm_off(
     let api = &call.api;
     let id = api.node(&name).ok_or_else(|| Failure::missing("node", &name))?;
     call.write(|records| {
+        let (witness, power) = (Some(call.client.name().to_owned()), Some(now()));
         let Some(old) = records.fences.get(&id.to_string()) else {
-            return Err(Failure::conflict(format!(
-                "{name} is not fenced: it answers, no VM waits for it, or there is a hold"
-            )));
+            let boot = silent_boot(api, records, id)
+                .map_err(|why| Failure::conflict(format!("{name} is not fenced: {why}")))?;
+            let fence =
+                Fence { boot, since: now(), power, witness, unchecked: true, ..Fence::default() };
+            return Ok(vec![api.put(format!("{FENCES}/{id}"), &fence, None)]);
         };
-        let witness = Some(call.client.name().to_owned());
-        let fence = Fence { power: Some(now()), witness, ..old.value.clone() };
+        let fence = Fence { power, witness, ..old.value.clone() };
         let change = api.put(format!("{FENCES}/{id}"), &fence, Some(old.version));
         Ok(old.value.power.is_none().then_some(change).into_iter().collect())
     })
@@ -136,6 +143,15 @@ pub(crate) async fn end_hold(call: Call) -> Result<StatusCode, Failure> {
     let delete = |version| Change::Delete { path: HOLD.to_owned(), version };
     call.write(|records| Ok(records.hold.iter().map(|it| delete(it.version)).collect())).await?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+/// The last boot of a node that does not answer.
+fn silent_boot(api: &Api, records: &Records, id: NodeId) -> Result<String, &'static str> {
+    if records.alive.contains(&id) && !fencing::silent(&nodes(api, records)).contains(&id) {
+        return Err("it answers");
+    }
+    let boot = records.nodes.get(&id).map(|report| report.boot.clone());
+    boot.filter(|boot| !boot.is_empty()).ok_or(NEVER_REPORTED)
 }
 
 fn objection<'a>(node: Option<&'a Node<'_>>) -> Option<&'a str> {

@@ -1,4 +1,4 @@
-//! Checks the BMCs while all is well, so that people know before a failure which node cannot be switched off.
+//! Checks BMCs and PDUs while all is well, so that people know before a failure which node cannot be switched off.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use trilith_core::types::names::NodeId;
 use trilith_zookeeper::{Access, Cache, Change, data};
 
 use super::failures::Failures;
-use crate::bmc::Bmc;
+use crate::power::{Device, Switch};
 
 /// The pause after a check without problems, and after one with some.
 const PAUSES: (Duration, Duration) = (Duration::from_mins(5), Duration::from_secs(30));
@@ -63,12 +63,12 @@ impl Bmcs {
 async fn check(nodes: Arc<BTreeMap<NodeId, NodeEntry>>, servers: Servers) -> Problems {
     let mut problems = Problems::new();
     for (id, node) in nodes.iter() {
-        let Some(login) = &node.bmc else { continue };
-        if !servers.contains_key(id) {
-            problems.insert(*id, "it has not reported its UUID or serial number yet".to_owned());
-        } else if let Err(error) = Bmc::open(*id, login, &servers).await {
-            problems.insert(*id, error.to_string());
+        let mut reasons = Vec::new();
+        for device in Device::all_of(node) {
+            let opened = Switch::open(device, (*id, node), &servers).await;
+            reasons.extend(opened.err().map(|error| error.to_string()));
         }
+        problems.extend((!reasons.is_empty()).then(|| (*id, reasons.join("; "))));
     }
     problems
 }

@@ -8,7 +8,7 @@ use trilith_core::cluster::vms::decision::{NodeView, View};
 use trilith_core::cluster::vms::placement::recovery::{self, Recovery};
 use trilith_core::cluster::vms::{NodeVms, placement};
 use trilith_core::node::render::rollout::settings::NodeEntry;
-use trilith_core::types::names::NodeId;
+use trilith_core::types::names::{NodeId, NodeName};
 use trilith_zookeeper::{Cache, Versioned};
 
 use super::{fences, tree};
@@ -65,7 +65,7 @@ impl<'a> Failures<'a> {
         let view = |id: &NodeId| {
             let fence = self.fences.get(id).map(|it| &it.value).filter(|it| it.storage.is_some());
             let (report, alive) = (self.reports.get(id).cloned(), self.is_alive(*id));
-            let was_off = fence.is_some_and(|it| it.power.is_some());
+            let was_off = fence.is_some_and(Fence::has_ended_all);
             (*id, NodeView { report, alive, fenced: fence.map(|it| it.boot.clone()), was_off })
         };
         self.entries.keys().map(view).collect()
@@ -77,18 +77,33 @@ impl<'a> Failures<'a> {
         known.map(|(id, it)| (*id, (it.name.clone(), it.server.clone()))).collect()
     }
 
-    /// The next steps of fences.
-    pub(super) fn steps(&self, vms: &View) -> BTreeMap<NodeId, Step> {
+    /// The silent nodes that are fenced if Ceph waits for their OSDs.
+    pub(super) fn suspects(&self, vms: &View) -> BTreeMap<NodeId, NodeName> {
+        let open = self.failed.iter().filter(|id| !self.is_held && !self.fences.contains_key(id));
+        let open = open.filter(|id| vms.gains_from_fence(**id) && !vms.awaited().contains(id));
+        open.filter_map(|id| Some((*id, self.entries.get(id)?.name.clone()))).collect()
+    }
+
+    /// The next steps of fences. The other arguments are those of [`fencing::View`].
+    pub(super) fn steps(
+        &self,
+        vms: &View,
+        [stalling, overdue]: [BTreeSet<NodeId>; 2],
+        synchronous: bool,
+    ) -> BTreeMap<NodeId, Step> {
         if self.failed.is_empty() {
             return BTreeMap::new();
         }
-        let switchable = self.entries.iter().filter(|(_, it)| it.bmc.is_some() && !self.is_held);
+        let switchable = self.entries.iter().filter(|(_, it)| it.is_switchable() && !self.is_held);
         fencing::next(&fencing::View {
             nodes: &self.nodes(),
             addresses: self.entries.iter().map(|(id, it)| (*id, it.addresses.as_slice())).collect(),
             fences: &self.fences.iter().map(|(id, it)| (*id, it.value.clone())).collect(),
             awaited: if self.is_held { BTreeSet::new() } else { vms.awaited() },
             switchable: switchable.map(|(id, _)| *id).collect(),
+            stalling,
+            overdue,
+            synchronous,
             now: vms.now,
         })
     }

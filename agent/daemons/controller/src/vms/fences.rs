@@ -1,9 +1,11 @@
-//! Carries out the steps of [`trilith_core::cluster::fencing`]. Commands for Ceph and for BMCs run in tasks, because
+//! Carries out the steps of [`trilith_core::cluster::fencing`]. Commands for Ceph, BMCs and PDUs run in tasks, because
 //! they can take many seconds.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::fmt::Display;
 use std::future::pending;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -12,16 +14,18 @@ use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 use trilith_core::cluster::fencing::bmc::Servers;
 use trilith_core::cluster::fencing::{self, FENCES, Fence, Step};
+use trilith_core::cluster::keeper::guard::CERTAIN;
 use trilith_core::node::ceph::pools::answer::Reply;
-use trilith_core::node::render::rollout::settings::{Login, NodeEntry};
+use trilith_core::node::render::rollout::settings::NodeEntry;
 use trilith_core::types::names::{NodeId, NodeName};
 use trilith_zookeeper::{Access, Cache, Change, Versioned, data};
 
 use super::failures::Failures;
 use super::lead::now;
 use super::steps::Changes;
-use crate::bmc::{Bmc, BmcError};
 use crate::ceph::{CephError, administer};
+use crate::patroni::Election;
+use crate::power::{Device, PowerError, Switch};
 
 /// The pause after a failure.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -29,6 +33,9 @@ const PAUSE: Duration = Duration::from_secs(1);
 const AGAIN: Duration = Duration::from_secs(30);
 /// The number of attempts to switch it on. A BMC may be busy just after it has cut the power.
 const ATTEMPTS: u8 = 3;
+
+/// The error after all devices of a server have failed.
+const NONE: &str = "nothing has switched it off";
 
 /// The records, by node.
 pub(super) fn all(cache: &Cache) -> BTreeMap<NodeId, Versioned<Fence>> {
@@ -44,8 +51,10 @@ pub(super) struct Fences {
     busy: BTreeSet<NodeId>,
     /// The results of finished tasks.
     done: Vec<(NodeId, Changes)>,
-    /// When the last attempt to switch a server off has begun.
-    attempts: BTreeMap<NodeId, Instant>,
+    /// When the last attempt to switch a server off has begun, and [`Fence::was_on`] at that time.
+    attempts: BTreeMap<NodeId, (Instant, bool)>,
+    /// When this controller has first seen that the lease of a fenced boot is over.
+    closed: BTreeMap<(NodeId, String), Instant>,
 }
 
 impl Fences {
@@ -64,43 +73,64 @@ impl Fences {
         done.map(|(_, changes)| changes).filter(|changes| !changes.is_empty()).collect()
     }
 
+    /// The nodes whose lease has been over for so long that a watchdog has acted. Clocks of other nodes do not count.
+    pub(super) fn overdue(&mut self, failures: &Failures<'_>) -> BTreeSet<NodeId> {
+        let closed = failures.fences.iter().filter(|(_, it)| it.value.network.is_some());
+        let closed = closed.map(|(node, it)| (*node, it.value.boot.clone()));
+        let since = |boot| (self.closed.get(&boot).copied().unwrap_or_else(Instant::now), boot);
+        self.closed = closed.map(since).map(|(since, boot)| (boot, since)).collect();
+        let overdue = self.closed.iter().filter(|(_, since)| since.elapsed() >= CERTAIN);
+        overdue.map(|((node, _), _)| *node).collect()
+    }
+
     /// Begins a step. Returns the change of the record, if that is all of it.
     pub(super) fn begin(
         &mut self,
         (node, entry): (NodeId, Option<&NodeEntry>),
         step: Step,
         failures: &Failures<'_>,
-        access: &[Access],
+        (election, access): (&Arc<Election>, &[Access]),
     ) -> Option<Changes> {
         let path = format!("{FENCES}/{node}");
-        match (step, failures.fences.get(&node).cloned()) {
-            (Step::Write(fence), None) => {
+        let was_on = failures.fences.get(&node).is_some_and(|it| it.value.was_on);
+        let is_early = self
+            .attempts
+            .get(&node)
+            .is_some_and(|(at, before)| at.elapsed() < AGAIN && *before == was_on);
+        match (step, failures.fences.get(&node).cloned(), entry.cloned()) {
+            (Step::Write(fence), None, _) => {
                 warn!("most coordinators miss node {node}: it is fenced");
                 let (data, access) = (data(&fence), access.to_vec());
-                Some(vec![Change::Create { path, data, access, ephemeral: false }])
+                return Some(vec![Change::Create { path, data, access, ephemeral: false }]);
             }
-            (Step::Write(fence), Some(Versioned { version, .. })) => {
-                info!("the VMs of node {node} are off the network");
-                Some(vec![Change::Replace { path, data: data(&fence), version }])
+            (Step::Write(fence), Some(Versioned { version, .. }), _) => {
+                info!("the fence of node {node} is now {fence:?}");
+                return Some(vec![Change::Replace { path, data: data(&fence), version }]);
             }
-            (Step::SwitchOff, _)
-                if self.attempts.get(&node).is_some_and(|it| it.elapsed() < AGAIN) =>
+            (Step::SwitchOff, ..) if is_early => {}
+            (step @ (Step::Block | Step::Release), Some(record), entry)
+                if self.busy.insert(node) =>
             {
-                None
+                let name = entry.map(|it| it.name);
+                self.tasks.spawn(result(node, in_ceph(step, name, path, record)));
             }
-            (step, Some(record)) if self.busy.insert(node) => {
-                if matches!(step, Step::SwitchOff | Step::SwitchOn) {
-                    self.attempts.insert(node, Instant::now());
-                    let server = (node, entry.and_then(|it| it.bmc.clone()), failures.servers());
-                    self.tasks.spawn(result(node, switch(server, path, record)));
-                } else {
-                    let name = entry.map(|it| it.name.clone());
-                    self.tasks.spawn(result(node, in_ceph(step, name, path, record)));
-                }
-                None
+            (Step::Elect, Some(record), Some(entry)) if self.busy.insert(node) => {
+                self.tasks
+                    .spawn(result(node, elect(Arc::clone(election), entry.name, path, record)));
             }
-            (Step::Block | Step::SwitchOff | Step::SwitchOn | Step::Release, _) => None,
+            (
+                step @ (Step::SwitchOff | Step::KeepOff | Step::SwitchOn),
+                Some(record),
+                Some(entry),
+            ) if self.busy.insert(node) => {
+                self.attempts.insert(node, (Instant::now(), was_on));
+                let server = Server { id: node, entry, all: failures.servers() };
+                self.tasks.spawn(result(node, server.switch(step, path, record)));
+            }
+            // The node has a task already.
+            _ => {}
         }
+        None
     }
 }
 
@@ -117,29 +147,80 @@ async fn result(
     (node, change.into_iter().collect())
 }
 
-/// Switches the server of a fenced node off, or on again if the record has that request.
-async fn switch(
-    (node, login, servers): (NodeId, Option<Login>, Servers),
+/// If this fails, Patroni elects by itself when the session of the leader has ended.
+async fn elect(
+    election: Arc<Election>,
+    name: NodeName,
     path: String,
-    Versioned { value: mut fence, version, .. }: Versioned<Fence>,
-) -> Result<Change, BmcError> {
-    match (login, std::mem::take(&mut fence.restart)) {
-        (None, _) => {}
-        (Some(login), false) => {
-            fence.restart = Bmc::open(node, &login, &servers).await?.switch_off().await?;
-            fence.power = Some(now());
-            warn!("the BMC of node {node} has switched it off");
+    Versioned { value: fence, version, .. }: Versioned<Fence>,
+) -> Result<Change, Infallible> {
+    if let Err(error) = election.begin_without(&name).await {
+        warn!("cannot begin the election of Postgres without {name}: {error}");
+    }
+    Ok(Change::Replace { path, data: data(&Fence { database: Some(now()), ..fence }), version })
+}
+
+/// The server of a fenced node.
+struct Server {
+    id: NodeId,
+    entry: NodeEntry,
+    all: Servers,
+}
+
+impl Server {
+    async fn switch(
+        self,
+        step: Step,
+        path: String,
+        Versioned { value: mut fence, version, .. }: Versioned<Fence>,
+    ) -> Result<Change, &'static str> {
+        if step == Step::SwitchOn {
+            self.switch_on(if fence.outlets { Device::Outlets } else { Device::Bmc }).await;
+            fence.restart = false;
+        } else if step == Step::KeepOff {
+            // A server without power has no BMC either, so the person's confirmation suffices.
+            self.first(true).await;
+            fence.unchecked = false;
+        } else if !fence.was_on && self.first(false).await.ok_or(NONE)?.1 {
+            fence.was_on = true;
+        } else {
+            let (device, _) = self.first(true).await.ok_or(NONE)?;
+            warn!("node {} is switched off ({device:?})", self.id);
+            (fence.power, fence.restart) = (Some(now()), fence.was_on);
+            fence.outlets = device == Device::Outlets;
         }
-        (Some(login), true) => {
-            for _ in 0..ATTEMPTS {
-                let done = async { Bmc::open(node, &login, &servers).await?.switch_on().await };
-                let Err(error) = done.await else { break };
-                warn!("cannot switch node {node} on again: {error}");
-                sleep(PAUSE).await;
+        Ok(Change::Replace { path, data: data(&fence), version })
+    }
+
+    async fn open(&self, device: Device) -> Result<Switch<'_>, PowerError> {
+        Switch::open(device, (self.id, &self.entry), &self.all).await
+    }
+
+    /// Asks one device after the other for the power, or cuts it. Returns the device that has succeeded, and whether the server
+    /// is on afterwards.
+    async fn first(&self, cut: bool) -> Option<(Device, bool)> {
+        for device in Device::all_of(&self.entry) {
+            match self.ask(device, cut).await {
+                Ok(is_on) => return Some((device, is_on)),
+                Err(error) => warn!("cannot switch node {} off: {error}", self.id),
             }
         }
+        None
     }
-    Ok(Change::Replace { path, data: data(&fence), version })
+
+    async fn ask(&self, device: Device, cut: bool) -> Result<bool, PowerError> {
+        let switch = self.open(device).await?;
+        if cut { switch.switch_off().await.map(|()| false) } else { switch.is_on().await }
+    }
+
+    async fn switch_on(&self, device: Device) {
+        for _ in 0..ATTEMPTS {
+            let done = async { self.open(device).await?.switch_on().await };
+            let Err(error) = done.await else { return };
+            warn!("cannot switch node {} on again: {error}", self.id);
+            sleep(PAUSE).await;
+        }
+    }
 }
 
 async fn in_ceph(

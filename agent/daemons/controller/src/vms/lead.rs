@@ -20,10 +20,12 @@ use trilith_zookeeper::{Access, Cache, Change, Store, StoreError, data};
 use super::bmcs::Bmcs;
 use super::failures::Failures;
 use super::fences::Fences;
+use super::stalls::Stalls;
 use super::steps::{self, Changes};
 use super::volumes::Removals;
 use super::work::{Answers, Job, Outcome, Task, Work};
 use super::{Records, tasks, tree};
+use crate::patroni::Election;
 
 /// The longest time between two decisions: some of them depend on the time.
 const PERIOD: Duration = Duration::from_secs(2);
@@ -42,7 +44,9 @@ pub(super) struct Lead {
     work: Work,
     removals: Removals,
     fences: Fences,
+    stalls: Stalls,
     bmcs: Bmcs,
+    election: Arc<Election>,
     finished: Vec<Outcome>,
     /// The numbers of clients that have volumes open, for the next decision.
     open: BTreeMap<VmId, u64>,
@@ -58,6 +62,7 @@ pub(super) async fn wait(lead: Option<&mut Lead>) {
     tokio::select! {
         outcome = lead.work.next() => lead.finished.push(outcome),
         () = lead.fences.finished() => {}
+        () = lead.stalls.answered() => {}
         () = sleep(PERIOD) => {}
     }
 }
@@ -73,7 +78,9 @@ impl Lead {
             work: Work::default(),
             removals: Removals::default(),
             fences: Fences::default(),
+            stalls: Stalls::default(),
             bmcs: Bmcs::default(),
+            election: Arc::new(Election::new(settings)),
             finished: Vec::new(),
             open: BTreeMap::new(),
             held: BTreeMap::new(),
@@ -131,9 +138,12 @@ impl Lead {
 
     /// Begins the next steps of fences, and returns the changes of their records.
     fn fence(&mut self, failures: &Failures<'_>, view: &View) -> Vec<Changes> {
+        let known = [self.stalls.of(failures.suspects(view)), self.fences.overdue(failures)];
+        let steps = failures.steps(view, known, self.election.synchronous);
+        let means = (&self.election, self.access.as_slice());
         let begin =
-            |(id, step)| self.fences.begin((id, self.nodes.get(&id)), step, failures, &self.access);
-        failures.steps(view).into_iter().filter_map(begin).collect()
+            |(id, step)| self.fences.begin((id, self.nodes.get(&id)), step, failures, means);
+        steps.into_iter().filter_map(begin).collect()
     }
 
     /// Takes the lock if it is free, or its holder has failed: that session would last for seconds more. Returns whether
@@ -181,7 +191,7 @@ impl Lead {
     /// Ends all work. It is decided again.
     fn stop(&mut self) {
         (self.work, self.removals, self.holds) = (Work::default(), Removals::default(), false);
-        (self.fences, self.bmcs) = Default::default();
+        (self.fences, self.stalls, self.bmcs) = Default::default();
         self.finished.clear();
         self.open.clear();
         self.leading.clear();

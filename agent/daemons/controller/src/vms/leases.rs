@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::pending;
 use std::io;
+use std::path::Path;
 use std::time::Duration;
 
 use serde::Deserialize;
@@ -13,7 +14,7 @@ use tokio::net::UnixStream;
 use tokio::sync::watch::{self, Receiver, Sender};
 use tokio::time::sleep;
 use trilith_core::cluster::fencing::HANDOVER;
-use trilith_core::cluster::keeper::{Orders, SOCKET, Status};
+use trilith_core::cluster::keeper::{Orders, SOCKET, Status, guard};
 use trilith_core::cluster::vms::Vm;
 use trilith_core::node::render::rollout::settings::Settings;
 use trilith_core::node::vms::definition::mac;
@@ -61,9 +62,12 @@ impl Leases {
         let cards = |vm: &Vm| (0..vm.spec.nics.len()).map(|card| mac(&vm.id, card)).collect();
         let protected =
             vms.values().filter(|vm| vm.is_protected()).map(|vm| (vm.id.clone(), cards(vm)));
+        let can_fence = self.can_fence(cache);
+        let guarded = vms.values().filter(|vm| can_fence && vm.spec.ha && !vm.is_protected());
         let orders = Orders {
+            guarded: guarded.map(|vm| vm.id.clone()).collect(),
             fenced: fences::all(cache).into_iter().map(|(id, it)| (id, it.value.boot)).collect(),
-            protected: self.can_fence(cache).then(|| protected.collect()),
+            protected: can_fence.then(|| protected.collect()),
             handover: cache.get(HANDOVER).ok().flatten().map(|it| it.value),
             ill: None,
         };
@@ -71,7 +75,10 @@ impl Leases {
         if self.orders.borrow().as_ref() != Some(&orders) {
             self.orders.send_replace(Some(orders));
         }
-        self.status.borrow_and_update().clone()
+        Status {
+            watchdog: Path::new(guard::MARK).exists(),
+            ..self.status.borrow_and_update().clone()
+        }
     }
 
     /// Whether leases are of use: there are several coordinators, and none runs a release without a keeper.

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
+use tracing::info;
 use trilith_core::cluster::access::operators;
 use trilith_core::cluster::fencing::bmc::Server;
 use trilith_core::cluster::keeper::Status;
@@ -19,6 +20,7 @@ use trilith_core::types::vms::features::Features;
 use trilith_zookeeper::{Access, Cache, Change, Store, StoreError, data};
 
 use super::agent::State;
+use super::ports::Ports;
 use super::{Records, tree};
 use crate::host::{self, HostError};
 
@@ -41,6 +43,8 @@ pub(super) struct Node {
     server: Server,
     /// What people have requested of this node.
     pub(super) requests: Requests,
+    pub(super) ports: Ports,
+    is_coordinator: bool,
     /// The access list of the entry that marks this node as online.
     access: Vec<Access>,
     /// Whether the entry exists and belongs to this session.
@@ -52,7 +56,17 @@ impl Node {
         let id = settings.node;
         let names = settings.nodes.iter().map(|(id, node)| (*id, node.name.clone())).collect();
         let (requests, access) = (Requests::default(), tree::readable(accounts));
-        Self { id, names, server: host::server(), requests, access, alive: false }
+        let (ports, is_coordinator) = (Ports::default(), accounts.writer.is_some());
+        Self {
+            id,
+            names,
+            server: host::server(),
+            requests,
+            ports,
+            is_coordinator,
+            access,
+            alive: false,
+        }
     }
 
     /// Writes the orders, and reports what the agent sees. `None`: the agent does not answer, so this node counts as
@@ -76,6 +90,8 @@ impl Node {
             decision::orders(&records.vms, self.id, &boot, features.uncommon(all.values()));
         host::write(ORDERS, &serde_json::to_string(&orders)?)?;
         host::write(operators::FILE, &serde_json::to_string(&revoked(cache))?)?;
+        let ready =
+            if self.is_coordinator { self.ports.update(&records.vms) } else { BTreeMap::new() };
         let reported = match (seen, self.names.get(&self.id).cloned()) {
             (Some(State { hosting, vms, load }), Some(name)) => {
                 let moving = moves::progress(&records.vms, &host::moves()?);
@@ -88,6 +104,7 @@ impl Node {
                     load,
                     vms,
                     moving,
+                    ready,
                     keeper: Some(keeper),
                     server: self.server.clone(),
                 };
@@ -146,6 +163,7 @@ impl Node {
             changes.push(Change::Create { path, data: Vec::new(), access, ephemeral: true });
         }
         store.change(changes).await?;
+        info!("this node is {} for VMs", if online { "online" } else { "offline" });
         self.alive = online;
         Ok(())
     }

@@ -106,6 +106,7 @@ fn unseen(node: &NodeEntry) -> NodeVms {
         load: 0,
         vms,
         moving,
+        ready: BTreeMap::new(),
         keeper: None,
         server: Server::default(),
     }

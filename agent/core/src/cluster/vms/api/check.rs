@@ -7,7 +7,7 @@ use super::{CreateVms, Fault};
 use crate::cluster::vms::Image;
 use crate::cluster::vms::snapshots::schedule;
 use crate::types::names::{ImageName, NodeName, VmName, size};
-use crate::types::vms::startup::LAST_CLASS;
+use crate::types::vms::startup::{LAST_CLASS, is_of_a_vm};
 use crate::types::vms::{Disk, Firmware, LEAST_MEMORY, Schedule, Spec, UPSTREAM};
 
 /// Maximum of VMs in one request: their records are written in one transaction, which ZooKeeper limits to 1 MB.
@@ -154,6 +154,11 @@ fn settings(spec: &Spec, known: Known<'_>) -> Vec<Fault> {
             spec.startup.after.len() > MOST_DEVICES,
             "/startup/after",
             "a VM waits for at most 16 others",
+        ),
+        (
+            spec.startup.port.is_some_and(|port| !is_of_a_vm(port)),
+            "/startup/port",
+            "give an address of the VM that other machines can reach, and a port above 0",
         ),
         (spec.secure_boot && spec.firmware != Firmware::Uefi, "/secure_boot", "this needs UEFI"),
         (

@@ -86,12 +86,22 @@ fn coming(view: &View) -> Coming<'_> {
     let is_ready = |vm: &Vm| {
         let seen = seen(vm, view).filter(|it| it.state == RunState::Running);
         seen.is_some_and(|it| vm.spec.startup.ready == Ready::Running || it.live.agent)
+            && (vm.spec.startup.port.is_none() || has_open_port(vm, view))
     };
     let should_run = |vm: &Vm| {
-        vm.power == Power::On && vm.volumes != Volumes::Deleted && vm.kept_until.is_none()
+        let restarts = vm.history.stop.as_ref().is_some_and(|stop| stop.restart);
+        (vm.power == Power::On || restarts)
+            && vm.volumes != Volumes::Deleted
+            && vm.kept_until.is_none()
     };
     let vms = view.vms.values().filter(|vm| vm.format <= NEWEST && should_run(vm) && !is_ready(vm));
     vms.map(|vm| (&vm.name, vm)).collect()
+}
+
+/// Whether a coordinator has reached the port of a VM in its present start.
+fn has_open_port(vm: &Vm, view: &View) -> bool {
+    let mut reports = view.nodes.values().filter_map(|node| node.report.as_ref());
+    reports.any(|report| report.ready.get(&vm.id) == Some(&vm.place.starts))
 }
 
 /// The report of the node of a VM, if it answers and the VM may start in this boot of it.

@@ -45,6 +45,7 @@ pub(crate) fn node(number: u16, boot: &str, state: Option<RunState>) -> (NodeId,
         load: 0,
         vms: state.into_iter().map(|state| (vm.clone(), Seen::new(3, state))).collect(),
         moving: BTreeMap::new(),
+        ready: BTreeMap::new(),
         keeper: None,
         server: crate::cluster::fencing::bmc::Server::default(),
     };

@@ -6,14 +6,14 @@ use std::hash::Hash;
 
 use super::networks::Core;
 use super::reserve::reserve;
-use super::{Check, Told, addresses, disks, given_or, items, links, marks, some};
-use crate::config::cluster_file::given::{Given, Table};
+use super::{Check, addresses, disks, given_or, items, links, marks, power, some};
+use crate::config::cluster_file::given::Table;
 use crate::config::cluster_file::merge::{MergedNetwork, MergedNode};
 use crate::config::cluster_file::problem::error;
-use crate::config::cluster_file::raw::{RawBmc, RawFile};
+use crate::config::cluster_file::raw::RawFile;
 use crate::config::cluster_file::spots::Spot;
 use crate::config::cluster_file::{
-    Bmc, Link, LinkKind, Match, MtuFrom, NetworkName, NicChoice, Node, NodeNetwork, Reserve, Role,
+    Link, LinkKind, Match, MtuFrom, NetworkName, NicChoice, Node, NodeNetwork, Reserve, Role,
 };
 use crate::types::names::{ByteSize, IfName, LabelKey, NodeId, PciPath};
 
@@ -35,6 +35,7 @@ pub(super) fn nodes(
     no_absent_defaults(check, file);
     unique(check, merged);
     marks::marks(check, merged);
+    power::distinct_outlets(check, merged);
     let osd_memory = file.ceph.get().and_then(|ceph| ceph.osd_memory.get().copied());
     let nodes = merged.iter().map(|node| one(check, node, cores, coordinators, osd_memory));
     let nodes: Vec<_> = nodes.collect();
@@ -64,7 +65,7 @@ fn one(
     let name = check.need(&node.name, node.spot, "name", "write `name: hv1`: the short host name");
     let links = links::links(check, node);
     let networks = networks(check, node, cores, links.as_ref());
-    let bmc = bmc(check, node);
+    let (bmc, outlets) = (power::bmc(check, node), power::outlets(check, node));
     let system_disk = disks::system_disk(check, node);
     let var_disk = disks::var_disk(check, node);
     let wipe = disks::wipe(check, node);
@@ -83,6 +84,7 @@ fn one(
         role,
         matches: matches(node),
         bmc: bmc.ok()?,
+        outlets: outlets?,
         system_disk: system_disk.ok()?,
         var_disk: var_disk.ok()?,
         wipe,
@@ -126,24 +128,6 @@ fn matches(node: &MergedNode) -> Match {
         uuid: raw.uuid.get().cloned(),
         tpm: raw.tpm.get().cloned(),
     }
-}
-
-fn bmc(check: Check<'_>, node: &MergedNode) -> Result<Option<Bmc>, Told> {
-    let (raw, spot) = match &node.bmc {
-        Given::Absent => return Ok(None),
-        Given::Wrong => return Err(Told),
-        Given::Is(raw, spot) => (raw, *spot),
-    };
-    let RawBmc { address, user, secret } = raw;
-    let address = check.need(address, spot, "address", "write `address: 10.9.0.1`");
-    let user =
-        check.need(user, spot, "user", "write `user: admin` here or below node_defaults.bmc");
-    let help = "write `secret: bmc` here or below node_defaults.bmc: the password's name in the secrets file";
-    let secret = check.need(secret, spot, "secret", help);
-    let (Some(address), Some(user), Some(secret)) = (address, user, secret) else {
-        return Err(Told);
-    };
-    Ok(Some(Bmc { address, user, secret }))
 }
 
 fn networks(

@@ -6,10 +6,10 @@ use serde::Deserialize;
 use super::schemas::{Number, Text, YesOrNo};
 use super::{AddressV4, AddressV6, List, RawLink, disks};
 use crate::config::cluster_file::given::{Given, OrAuto, Table};
-use crate::config::cluster_file::{DiskKind, NetworkName, Transport};
+use crate::config::cluster_file::{BmcProtocol, DiskKind, NetworkName, PduAgent, Transport};
 use crate::types::names::{
-    ByteSize, Count, DiskId, DiskSize, EndorsementKey, HardwareSerial, HardwareUuid, Host, IfName,
-    LabelKey, LabelValue, MacAddr, Mtu, NodeId, NodeName, PciPath, SecretName, Wwn,
+    ByteSize, Count, DiskId, DiskSize, EndorsementKey, Fingerprint, HardwareSerial, HardwareUuid,
+    Host, IfName, LabelKey, LabelValue, MacAddr, Mtu, NodeId, NodeName, PciPath, SecretName, Wwn,
 };
 
 /// A node.
@@ -27,6 +27,9 @@ pub(in crate::config::cluster_file) struct RawNode {
     pub(in crate::config::cluster_file) matches: Given<RawMatch>,
     /// Management controller of the server, to switch it off when the node hangs. Default: none.
     pub(in crate::config::cluster_file) bmc: Given<RawBmc>,
+    /// Switched outlets of all power supplies of the server, for when it has no management controller or that fails.
+    /// Default: none.
+    pub(in crate::config::cluster_file) outlets: List<RawOutlet>,
     /// Disk that the OS is installed on. The rule must match exactly one disk. Default: none, the OS runs from memory.
     pub(in crate::config::cluster_file) system_disk: Given<RawDisk>,
     /// Disk for /var of a node without `system_disk`. Default: none, /var is in memory and lost when the node stops.
@@ -93,7 +96,7 @@ pub(in crate::config::cluster_file) struct RawMatch {
     pub(in crate::config::cluster_file) tpm: Given<EndorsementKey>,
 }
 
-/// A management controller (BMC) with IPMI.
+/// A management controller (BMC).
 #[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[schemars(rename = "Bmc")]
@@ -105,6 +108,29 @@ pub(in crate::config::cluster_file) struct RawBmc {
     pub(in crate::config::cluster_file) user: Given<String>,
     /// Name of the secret with the password, which `trilith cluster secrets set` stores. Required here or in
     /// `node_defaults`.
+    pub(in crate::config::cluster_file) secret: Given<SecretName>,
+    /// Protocol of the controller. Default: ipmi.
+    pub(in crate::config::cluster_file) protocol: Given<BmcProtocol>,
+    /// Fingerprint of the controller's certificate, for Redfish. Default: none, the controller is not used, and `trilith
+    /// cluster availability` shows its fingerprint.
+    pub(in crate::config::cluster_file) fingerprint: Given<Fingerprint>,
+}
+
+/// An outlet of a switched power distribution unit (PDU). Its label on the PDU must contain the name of the node.
+#[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[schemars(rename = "Outlet", extend("required" = ["agent", "address", "number", "user", "secret"]))]
+pub(in crate::config::cluster_file) struct RawOutlet {
+    /// Program of fence-agents for this kind of PDU.
+    pub(in crate::config::cluster_file) agent: Given<PduAgent>,
+    /// Address or DNS name of the PDU.
+    pub(in crate::config::cluster_file) address: Given<Host>,
+    /// Number of the outlet.
+    pub(in crate::config::cluster_file) number: Given<Count>,
+    /// User of SNMP version 3 on the PDU, with SHA and AES.
+    #[schemars(with = "Text")]
+    pub(in crate::config::cluster_file) user: Given<String>,
+    /// Name of the secret with the passphrase for both, which `trilith cluster secrets set` stores.
     pub(in crate::config::cluster_file) secret: Given<SecretName>,
 }
 

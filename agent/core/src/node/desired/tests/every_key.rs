@@ -33,12 +33,14 @@ networks:
   cluster: {same_as: upstream}
   storage: {same_as: upstream}
 node_defaults: {var_disk: {kind: ssd}, osds: [{disk: {kind: hdd}}], labels: {rack: r1}}
-nodes: [{id: 1, name: a}]
+nodes: [{id: 1, name: a, bmc: {address: 10.9.0.1, user: a, secret: a, protocol: ipmi}}]
 ceph: {failure_domain: rack}
 ";
 
 /// The version of the format has no other value, and no effect on a node.
 const VERSION: &str = ".version";
+/// There is one fence agent, so this key has no other value.
+const AGENT: &str = "Outlet.agent";
 
 /// Everything that the programs of one node derive from the cluster file.
 #[derive(PartialEq)]
@@ -242,7 +244,7 @@ fn every_supported_key_has_an_effect() {
     let schema = serde_json::to_value(cluster_file::schema()).unwrap();
     let mut missing = BTreeSet::new();
     collect_keys(&schema, resolve(&schema, &schema), &mut missing);
-    assert!(missing.remove(VERSION) && missing.len() > 100, "{missing:?}");
+    assert!(missing.remove(VERSION) && missing.remove(AGENT) && missing.len() > 100, "{missing:?}");
     missing.retain(|key| !READ_BY_OPERATORS.contains(&key.as_str()));
     // An erasure code can only be changed if there are more failure domains than it needs.
     let coded = DEFAULTS

@@ -6,11 +6,12 @@ use std::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
-use crate::config::cluster_file::Window;
+use crate::config::cluster_file::{BmcProtocol, PduAgent, Window};
 use crate::config::secrets::Secret;
 use crate::node::render::records::Accounts;
 use crate::types::names::{
-    DomainName, Host, LabelKey, LabelValue, NodeId, NodeName, SecretName, Sha256, Source,
+    DomainName, Fingerprint, Host, LabelKey, LabelValue, NodeId, NodeName, SecretName, Sha256,
+    Source,
 };
 use crate::types::vms::is_default;
 
@@ -22,6 +23,8 @@ pub const SOCKET: &str = "/run/trilith-controller/controller.sock";
 pub const PATH: &str = "/v1/upgrade";
 /// The agents' account in ZooKeeper.
 pub const ACCOUNT: &str = "trilith";
+/// The name of the files with Patroni's certificate for ZooKeeper and its key, before `.pem` and `.key`.
+pub const PATRONI: &str = "patroni";
 /// Root of the controller's tree in ZooKeeper.
 pub const TREE: &str = "/trilith/upgrade";
 
@@ -51,6 +54,9 @@ pub struct Settings {
     pub relays: bool,
     /// Patroni's REST API on this node; `None` on a node without Patroni.
     pub patroni: Option<SocketAddr>,
+    /// Patroni's folder in ZooKeeper; `None` on a node without Patroni.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub database: Option<String>,
     /// Patroni's replication settings.
     pub commits: Commits,
     /// Time window in which nodes may restart; `None`: at any time.
@@ -81,14 +87,48 @@ pub struct NodeEntry {
     pub labels: BTreeMap<LabelKey, LabelValue>,
     /// Its management controller. Only coordinators know it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub bmc: Option<Login>,
+    pub bmc: Option<BmcEntry>,
+    /// The outlets of its power supplies. Only coordinators know them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub outlets: Vec<OutletEntry>,
 }
 
-/// The account on a management controller.
+impl NodeEntry {
+    /// Whether a management controller or PDUs can switch it off.
+    pub fn is_switchable(&self) -> bool {
+        self.bmc.is_some() || !self.outlets.is_empty()
+    }
+}
+
+/// A management controller.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct BmcEntry {
+    /// The account.
+    pub login: Login,
+    /// Its protocol.
+    pub protocol: BmcProtocol,
+    /// The fingerprint of its certificate, for Redfish.
+    pub fingerprint: Option<Fingerprint>,
+}
+
+/// An outlet of a PDU.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct OutletEntry {
+    /// The account.
+    pub login: Login,
+    /// The program that switches it.
+    pub agent: PduAgent,
+    /// Its number.
+    pub number: u32,
+}
+
+/// The account on a management controller or a PDU.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Login {
-    /// The address of the controller.
+    /// The address of the device.
     pub address: Host,
     /// The user name.
     pub user: String,
@@ -139,6 +179,7 @@ impl fmt::Debug for Settings {
             records,
             relays,
             patroni,
+            database,
             commits,
             window,
             fetch,
@@ -146,7 +187,7 @@ impl fmt::Debug for Settings {
         let mut all = f.debug_struct("Settings");
         all.field("node", node).field("nodes", nodes).field("keepers", keepers);
         all.field("records", records).field("relays", relays);
-        all.field("patroni", patroni).field("commits", commits);
+        all.field("patroni", patroni).field("database", database).field("commits", commits);
         all.field("window", window).field("fetch", fetch).finish_non_exhaustive()
     }
 }

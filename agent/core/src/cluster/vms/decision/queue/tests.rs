@@ -77,6 +77,27 @@ fn a_vm_without_its_agent_delays_a_class_for_a_minute_and_its_dependents_until_i
 }
 
 #[test]
+fn a_vm_with_a_port_is_ready_when_that_was_open_in_its_present_start() {
+    let mut view = site(&[(5, &[]), (5, &[0])]);
+    view.vms.values_mut().next().unwrap().spec.startup.port = "192.0.2.1:22".parse().ok();
+    assert_eq!(all_starts(&mut view), [[0]]);
+    let first = view.vms.values().next().unwrap().clone();
+    for (start, started) in [(first.place.starts - 1, 0), (first.place.starts, 1)] {
+        let report = view.nodes.get_mut(&id(1)).unwrap().report.as_mut().unwrap();
+        report.ready.insert(first.id.clone(), start);
+        assert_eq!(all_starts(&mut view).len(), started);
+    }
+}
+
+#[test]
+fn a_vm_waits_for_one_that_is_off_only_for_its_restart() {
+    let mut view = site(&[(5, &[]), (5, &[0])]);
+    let first = view.vms.values_mut().next().unwrap();
+    *first = crate::cluster::vms::decision::restarted(first);
+    assert_eq!(all_starts(&mut view), [[0], [1]]);
+}
+
+#[test]
 fn nothing_waits_for_a_vm_that_is_off_or_gone() {
     let mut view = site(&[(0, &[]), (5, &[0, 7])]);
     view.vms.values_mut().next().unwrap().power = Power::Off;

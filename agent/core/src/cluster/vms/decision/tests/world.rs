@@ -267,6 +267,7 @@ impl World {
             load: 0,
             vms,
             moving,
+            ready: BTreeMap::new(),
             keeper: None,
             server: crate::cluster::fencing::bmc::Server::default(),
         });

@@ -1,20 +1,21 @@
-//! TLS without authentication of the server. Every download is verified by the release's signatures, so any server may
-//! provide it. Encryption only hides the requests from eavesdroppers.
+//! TLS with a server whose certificate no authority has signed.
 
 use std::sync::Arc;
 
-use anyhow::{Context as _, Result};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 
-/// The TLS configuration for all servers.
-pub(crate) fn config() -> Result<ClientConfig> {
+/// A client that accepts any certificate. The caller must check its fingerprint before it sends a secret, or verify the data
+/// that it receives.
+///
+/// # Errors
+/// The library supports no version of TLS.
+pub fn config() -> Result<ClientConfig, Error> {
     let provider = Arc::new(ring::default_provider());
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
-    let builder =
-        builder.with_safe_default_protocol_versions().context("cannot choose the TLS versions")?;
+    let builder = builder.with_safe_default_protocol_versions()?;
     let anybody = Arc::new(Anybody(provider));
     Ok(builder.dangerous().with_custom_certificate_verifier(anybody).with_no_client_auth())
 }

@@ -1,0 +1,122 @@
+//! Decides whether a minority of the coordinators may continue alone, after a person has confirmed that the others are off.
+//!
+//! The remaining coordinators get a list with only themselves. ZooKeeper, Ceph and Patroni then each elect the member with
+//! the most data.
+
+use std::collections::BTreeSet;
+
+use super::Alive;
+use super::coordinators::{Coordinators, name};
+use crate::config::cluster_file::Config;
+use crate::node::ceph::Ceph;
+use crate::node::zookeeper::ZooKeeper;
+use crate::types::names::NodeId;
+use crate::types::status::values::Data;
+use crate::types::status::{Details, NodeStatus};
+use crate::types::subject::Subject as _;
+
+/// The path of the agent's API that takes the names of the remaining coordinators. The node's monitor restarts, and removes
+/// all others from its map, if it has exactly these in its configuration. An empty list changes nothing.
+pub const PATH: &str = "/v1/configuration/survive";
+
+/// The coordinators that remain of those in `before`, without the nodes `lost`. If none of these is a coordinator, the list stays
+/// the same, so that an interrupted command can be repeated.
+///
+/// # Errors
+///
+/// The reason why they must not continue alone, as text for people.
+pub fn remaining(
+    before: &Config,
+    lost: &BTreeSet<NodeId>,
+    alive: &Alive<'_>,
+) -> Result<Coordinators, String> {
+    let name = |id: &NodeId| name(before, before, *id);
+    if let Some(id) = lost.iter().find(|id| alive.contains_key(id)) {
+        return Err(format!("{} answers: name only nodes that are off", name(id)));
+    }
+    let rest = &before.coordinators - lost;
+    if rest.is_empty() {
+        return Err("no coordinator would remain".to_owned());
+    }
+    let changes = rest != before.coordinators;
+    if changes && rest.len() * 2 > before.coordinators.len() {
+        return Err("most coordinators remain: replace the others with `trilith apply`".to_owned());
+    }
+    for id in &rest {
+        let Some(status) = alive.get(id) else {
+            return Err(format!("{} does not answer: start it, or name it as well", name(id)));
+        };
+        let has_data = |it: &Details| matches!(it.data, Some(Data::Present { .. }));
+        if services(status).filter(|it| has_data(it)).count() < SERVICES.len() {
+            return Err(format!(
+                "{} lacks the data of ZooKeeper or Ceph: switch it off, and name it as well",
+                name(id)
+            ));
+        }
+        let with_lost = |it: &Details| {
+            let mut members = it.values.iter().flat_map(|values| values.members.keys());
+            it.role.is_some() && members.any(|member| lost.iter().any(|id| name(id) == *member))
+        };
+        if services(status).any(with_lost) {
+            return Err(format!("{} is still in a quorum, so another coordinator runs", name(id)));
+        }
+    }
+    Ok(rest)
+}
+
+/// The subjects whose data a coordinator needs.
+const SERVICES: [&str; 2] = [ZooKeeper::NAME, Ceph::NAME];
+
+fn services(status: &NodeStatus) -> impl Iterator<Item = &Details> {
+    SERVICES.iter().filter_map(|name| Some(&status.subjects.get(*name)?.details))
+}
+
+/// Whether ZooKeeper and Ceph's monitor of a coordinator have a quorum.
+pub fn has_quorums(status: &NodeStatus) -> bool {
+    services(status).filter(|it| it.role.is_some()).count() == SERVICES.len()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::vms::decision::tests::id;
+    use crate::config::cluster_file::load_bundled;
+    use crate::types::status::{MemberState, ServiceRole, SubjectStatus, Values};
+
+    fn status(data: Data, role: Option<ServiceRole>) -> NodeStatus {
+        let members =
+            ["n1", "n2", "n3"].map(|name| (name.to_owned(), MemberState::NoAnswer)).into();
+        let details = Details {
+            data: Some(data),
+            role,
+            ..Details::of(Values { members, ..Values::default() })
+        };
+        let subject = SubjectStatus { details, ..SubjectStatus::waiting("", 0) };
+        let subjects = SERVICES.map(|name| (name.to_owned(), subject.clone())).into();
+        NodeStatus { subjects, ..NodeStatus::new("1".into()) }
+    }
+
+    #[test]
+    fn only_a_minority_with_data_and_without_a_quorum_continues() {
+        let lab =
+            load_bundled(include_str!("../../../../../tests/clusters/valid/lab.yaml")).unwrap();
+        let data = Data::Present { cluster: "lab".into() };
+        let (alone, empty) = (status(data.clone(), None), status(Data::Empty, None));
+        let serving = status(data, Some(ServiceRole::Leader));
+        let decide = |lost: &[u16], node: u16, status: &NodeStatus| {
+            remaining(&lab, &lost.iter().copied().map(id).collect(), &[(id(node), status)].into())
+        };
+        assert_eq!(decide(&[1, 2], 3, &alone), Ok([id(3)].into()));
+        assert_eq!(decide(&[1, 2, 4], 3, &alone), Ok([id(3)].into()));
+        for (refusal, reason) in [
+            (decide(&[2, 3], 3, &alone), "n3 answers"),
+            (decide(&[1, 2, 3], 4, &alone), "no coordinator"),
+            (decide(&[1], 3, &alone), "most coordinators remain"),
+            (decide(&[1, 2], 4, &alone), "n3 does not answer"),
+            (decide(&[1, 2], 3, &empty), "lacks the data"),
+            (decide(&[1, 2], 3, &serving), "still in a quorum"),
+        ] {
+            assert!(refusal.clone().unwrap_err().contains(reason), "{refusal:?}");
+        }
+    }
+}

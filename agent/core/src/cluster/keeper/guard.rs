@@ -1,0 +1,71 @@
+//! Ends VMs with PCI devices on a node that has lost its lease. Their frames pass no filter of the kernel.
+//!
+//! Each link of this chain is watched by the next, so that the VMs end in a known time whatever hangs:
+//!
+//! | what acts | when | seconds after the last lease, at most |
+//! |---|---|---|
+//! | the guard, a process beside the keeper, kills the VMs | there is no lease | 11 |
+//! | systemd resets the node | the guard stops reporting, or the VMs stay | 25 |
+//! | the hardware watchdog resets it | systemd or the kernel hangs | 55 |
+
+use std::time::Duration;
+
+use super::Millis;
+
+/// The file that exists while the guard runs with a hardware watchdog.
+pub const MARK: &str = "/run/trilith-guard/watchdog";
+/// The time without a lease after which the VMs end.
+const PATIENCE: Millis = 10_000;
+/// The longest timeout of a hardware watchdog that counts, in seconds.
+const LONGEST: u32 = 30;
+/// The time after which the VMs are certain to have ended, from the end of the coordinators' last lease. That is 5 s after
+/// the node's request.
+pub const CERTAIN: Duration = Duration::from_secs(55);
+
+/// Whether a watchdog resets a kernel that hangs, from its files in `/sys/class/watchdog`. The kernel's own timer does not.
+pub fn is_real(identity: &str, state: &str, timeout: &str) -> bool {
+    let is_soon = timeout.trim().parse().is_ok_and(|seconds| (1..=LONGEST).contains(&seconds));
+    is_soon && state.trim() == "active" && !identity.contains("Software")
+}
+
+/// The state of the guard.
+#[derive(Debug, Default)]
+pub struct Guard {
+    /// The time since which there are VMs to guard. Before, the node may not have needed a lease.
+    since: Option<Millis>,
+}
+
+impl Guard {
+    /// Whether the VMs must end now. `renewed`: the time of the last request for a lease that was granted.
+    pub fn must_end(&mut self, has_vms: bool, renewed: Millis, now: Millis) -> bool {
+        self.since = has_vms.then(|| self.since.unwrap_or(now));
+        self.since.is_some_and(|since| now >= since.max(renewed) + PATIENCE)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn vms_end_ten_seconds_after_the_last_lease_or_after_they_are_named() {
+        let mut guard = Guard::default();
+        let looks = [(false, 0, 50), (true, 0, 51), (true, 0, 61), (true, 60, 69), (true, 60, 70)];
+        let ends = looks
+            .map(|(has_vms, renewed, now)| guard.must_end(has_vms, renewed * 1000, now * 1000));
+        assert_eq!(ends, [false, false, true, false, true]);
+    }
+
+    #[test]
+    fn only_a_running_hardware_watchdog_with_a_short_timeout_counts() {
+        assert!(is_real("iTCO_wdt\n", "active\n", "30\n"));
+        for (identity, state, timeout) in [
+            ("Software Watchdog", "active", "30"),
+            ("IPMI", "inactive", "30"),
+            ("IPMI", "active", "60"),
+            ("", "", ""),
+        ] {
+            assert!(!is_real(identity, state, timeout), "{identity}");
+        }
+    }
+}

@@ -1,0 +1,43 @@
+//! The problems of high availability that people should know before a node fails.
+
+use std::collections::BTreeSet;
+
+use super::{Answers, Asked, Attention, Cause, Urgency};
+use crate::types::names::NodeName;
+
+pub(super) fn problems(answers: &Answers) -> Vec<Attention> {
+    let Some(state) = &answers.availability else { return Vec::new() };
+    let problem = |urgency, nodes: &[NodeName], text: String, command: &str| {
+        let help = format!("trilith cluster {command}{}", answers.options);
+        Attention { urgency, cause: Cause::Availability, nodes: nodes.to_vec(), text, help }
+    };
+    let mut all = Vec::new();
+    all.extend(state.hold.iter().map(|hold| {
+        let minutes = hold.until.saturating_sub(answers.now).div_ceil(60);
+        let text = format!(
+            "no node is fenced for {minutes} min more, because of a hold by {}",
+            hold.creator
+        );
+        problem(Urgency::Risk, &[], text, "hold --end")
+    }));
+    if !state.unprotected.is_empty() && can_protect_all(answers) {
+        let names: Vec<&str> = state.unprotected.iter().map(NodeName::as_str).collect();
+        let text = format!(
+            "{} could not be fenced: VMs there would not start elsewhere",
+            names.join(", ")
+        );
+        all.push(problem(Urgency::Risk, &state.unprotected, text, "availability"));
+    }
+    all.extend(state.bmcs.iter().map(|(node, why)| {
+        let text = format!("{node} has a problem with its power switch: {why}");
+        problem(Urgency::Later, std::slice::from_ref(node), text, "availability")
+    }));
+    all
+}
+
+/// Whether there are several coordinators, and all nodes answer and run one release. Otherwise the reason is known.
+fn can_protect_all(answers: &Answers) -> bool {
+    let nodes = || answers.nodes.values();
+    let releases: BTreeSet<_> = nodes().map(Asked::status).map(|it| Some(&it?.version)).collect();
+    nodes().filter(|node| node.coordinator).count() > 1 && releases.len() == 1
+}

@@ -1,0 +1,145 @@
+//! Switches servers off and on, through their management controllers (BMCs) or the outlets of PDUs.
+
+use std::io;
+use std::process::Output;
+use std::time::Duration;
+
+use tokio::io::AsyncWriteExt as _;
+use tokio::process::Command;
+use tokio::time::{sleep, timeout};
+use trilith_core::cluster::fencing::bmc::Servers;
+use trilith_core::config::cluster_file::BmcProtocol;
+use trilith_core::config::secrets::Secret;
+use trilith_core::node::render::rollout::settings::{BmcEntry, Login, NodeEntry};
+use trilith_core::types::names::{NodeId, SecretName};
+
+use ipmi::Ipmi;
+use outlets::Outlets;
+use redfish::Redfish;
+
+mod ipmi; // BMCs, with ipmitool
+mod outlets; // PDUs, with fence-agents
+mod redfish; // BMCs, over HTTPS
+
+/// The time limit of one command, and for a server to be off.
+const LIMIT: Duration = Duration::from_secs(20);
+/// The pause between two questions for the power.
+const AGAIN: Duration = Duration::from_millis(500);
+
+/// Why a server cannot be switched.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PowerError {
+    #[error("the secret {0} is missing: run `trilith cluster secrets set {0}` and `trilith apply`")]
+    NoPassword(SecretName),
+    #[error("cannot start ipmitool or a fence agent: {0}")]
+    Start(#[from] io::Error),
+    /// The text says what to do.
+    #[error("{0}")]
+    Failed(String),
+    #[error("it is not reported as off within {} s after the command", LIMIT.as_secs())]
+    StaysOn,
+}
+
+/// The kinds of devices that switch a server.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Device {
+    Bmc,
+    Outlets,
+}
+
+impl Device {
+    /// The devices of a node, in the order in which they are tried.
+    pub(crate) fn all_of(node: &NodeEntry) -> impl Iterator<Item = Self> + use<> {
+        let outlets = (!node.outlets.is_empty()).then_some(Self::Outlets);
+        node.bmc.as_ref().map(|_| Self::Bmc).into_iter().chain(outlets)
+    }
+}
+
+/// A device that answers, and belongs to its node.
+pub(crate) enum Switch<'a> {
+    Ipmi(Ipmi<'a>),
+    Redfish(Redfish<'a>),
+    Outlets(Outlets<'a>),
+}
+
+impl<'a> Switch<'a> {
+    /// Logs in, and checks which server the device switches.
+    pub(crate) async fn open(
+        device: Device,
+        (id, node): (NodeId, &'a NodeEntry),
+        servers: &Servers,
+    ) -> Result<Self, PowerError> {
+        let failed = |why: &str| Err(PowerError::Failed(why.to_owned()));
+        match (device, &node.bmc) {
+            (Device::Outlets, _) if node.outlets.is_empty() => failed("it has no outlets"),
+            (Device::Outlets, _) => Outlets::open(node).await.map(Self::Outlets),
+            (Device::Bmc, None) => failed("it has no BMC"),
+            (Device::Bmc, Some(_)) if !servers.contains_key(&id) => {
+                failed("it has not reported its UUID or serial number yet")
+            }
+            (Device::Bmc, Some(BmcEntry { login, protocol: BmcProtocol::Ipmi, .. })) => {
+                Ipmi::open(id, login, servers).await.map(Self::Ipmi)
+            }
+            (Device::Bmc, Some(bmc)) => Redfish::open(id, bmc, servers).await.map(Self::Redfish),
+        }
+    }
+
+    /// Cuts the power, and waits until the device has reported it as off twice in a row.
+    pub(crate) async fn switch_off(&self) -> Result<(), PowerError> {
+        // Some BMCs refuse this for a server that is off.
+        let _ = self.set(false).await;
+        timeout(LIMIT, self.until_off()).await.map_err(|_| PowerError::StaysOn)
+    }
+
+    async fn until_off(&self) {
+        let mut times = 0;
+        while times < 2 {
+            sleep(AGAIN).await;
+            times = if matches!(self.is_on().await, Ok(false)) { times + 1 } else { 0 };
+        }
+    }
+
+    pub(crate) async fn switch_on(&self) -> Result<(), PowerError> {
+        self.set(true).await
+    }
+
+    async fn set(&self, on: bool) -> Result<(), PowerError> {
+        match self {
+            Self::Ipmi(it) => it.set(on).await,
+            Self::Redfish(it) => it.set(on).await,
+            Self::Outlets(it) => it.set(on).await,
+        }
+    }
+
+    pub(crate) async fn is_on(&self) -> Result<bool, PowerError> {
+        match self {
+            Self::Ipmi(it) => it.is_on().await,
+            Self::Redfish(it) => it.is_on().await,
+            Self::Outlets(it) => it.is_on().await,
+        }
+    }
+}
+
+fn password(login: &Login) -> Result<&str, PowerError> {
+    let password = login.password.as_ref().map(Secret::reveal);
+    password.ok_or_else(|| PowerError::NoPassword(login.secret.clone()))
+}
+
+/// Runs a program with this input.
+async fn run(command: &mut Command, input: &str) -> Result<Output, PowerError> {
+    let mut program = command.spawn()?;
+    if let Some(mut stdin) = program.stdin.take() {
+        stdin.write_all(input.as_bytes()).await?;
+    }
+    let late = |_| {
+        PowerError::Failed(format!("its BMC or PDU does not answer within {} s", LIMIT.as_secs()))
+    };
+    Ok(timeout(LIMIT, program.wait_with_output()).await.map_err(late)??)
+}
+
+/// The end of an output, as a short text without control characters.
+fn last_line(output: &[u8]) -> String {
+    let text = String::from_utf8_lossy(output);
+    let line = text.trim().lines().last().unwrap_or_default();
+    line.chars().filter(|it| !it.is_control()).take(100).collect()
+}

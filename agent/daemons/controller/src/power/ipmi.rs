@@ -1,0 +1,68 @@
+//! A management controller with IPMI, through `ipmitool`.
+
+use trilith_core::cluster::fencing::bmc::{self, Server, Servers};
+use trilith_core::node::render::rollout::settings::Login;
+use trilith_core::types::names::NodeId;
+
+use super::{PowerError, last_line, password, run};
+use crate::program::program;
+
+const PROGRAM: &str = "/usr/bin/ipmitool";
+/// The cipher suites, the better one first. Older BMCs have only the second, and some newer ones only the first.
+const CIPHERS: [&str; 2] = ["17", "3"];
+/// The options for every command. The level *operator* suffices, so the account needs no higher one.
+const OPTIONS: &str = "-I lanplus -N 1 -R 2 -f /dev/stdin -L OPERATOR";
+
+/// The BMC.
+pub(crate) struct Ipmi<'a> {
+    login: &'a Login,
+    cipher: &'static str,
+}
+
+impl<'a> Ipmi<'a> {
+    pub(super) async fn open(
+        node: NodeId,
+        login: &'a Login,
+        servers: &Servers,
+    ) -> Result<Self, PowerError> {
+        let [mut bmc, other] = CIPHERS.map(|cipher| Self { login, cipher });
+        if bmc.is_on().await.is_err() {
+            other.is_on().await?;
+            bmc = other;
+        }
+        // Not every BMC knows both.
+        let uuid = bmc.run(&["raw", "6", "0x37"]).await.unwrap_or_default();
+        let inventory = bmc.run(&["fru", "print", "0"]).await.unwrap_or_default();
+        bmc::identify(node, &Server::of_ipmi(&uuid, &inventory), servers)
+            .map_err(PowerError::Failed)?;
+        Ok(bmc)
+    }
+
+    pub(super) async fn set(&self, on: bool) -> Result<(), PowerError> {
+        self.run(&["chassis", "power", if on { "on" } else { "off" }]).await.map(drop)
+    }
+
+    pub(super) async fn is_on(&self) -> Result<bool, PowerError> {
+        let output = self.run(&["chassis", "power", "status"]).await?;
+        bmc::is_on(&output).ok_or_else(|| failed(output.as_bytes()))
+    }
+
+    async fn run(&self, words: &[&str]) -> Result<String, PowerError> {
+        let Login { address, user, .. } = self.login;
+        let mut command = program(PROGRAM);
+        command.args(OPTIONS.split(' '));
+        command.args(["-C", self.cipher, "-H", &address.to_string(), "-U", user]).args(words);
+        let output = run(&mut command, password(self.login)?).await?;
+        if !output.status.success() {
+            return Err(failed(&output.stderr));
+        }
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    }
+}
+
+fn failed(output: &[u8]) -> PowerError {
+    PowerError::Failed(format!(
+        "its BMC does not answer or refuses ({}): check address, user, password, and that IPMI over LAN is on",
+        last_line(output)
+    ))
+}

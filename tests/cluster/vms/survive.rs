@@ -1,0 +1,91 @@
+//! Tests `trilith cluster survive` with the steps in docs/recovery.md.
+
+use std::fs::{self, File};
+use std::time::Instant;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use trilith_tests::api::cluster;
+use trilith_tests::command::run;
+use trilith_tests::failover::{ready, state};
+use trilith_tests::lab::{Container, Lab};
+use trilith_tests::quorums::{PATIENCE, ceph, formed, sql};
+
+use super::ha::{has_recovered, vm_on};
+use super::power::apply;
+use super::{LIKE, count, process, trilith};
+use crate::say;
+
+#[test]
+fn one_coordinator_continues_alone_and_the_others_return() -> Result<()> {
+    let lab = &cluster()?;
+    ready(lab)?;
+    trilith(lab, &format!("vm create c{{1..4}} {LIKE} --spread"))?;
+    sql(lab, "n1", "create table kept as select 7 as it")?;
+    // Patroni would not elect this one by itself.
+    let is_behind = |node: &Container<'_>| {
+        let role =
+            node.status().ok().and_then(|mut it| it.subjects.remove("patroni")?.details.role);
+        role.is_some_and(|role| role.to_string() == "replica")
+    };
+    let survivor = lab.nodes().find(is_behind).context("there is no asynchronous replica")?;
+    let lost: Vec<&str> =
+        ["n1", "n2", "n3"].into_iter().filter(|it| *it != survivor.name()).collect();
+    let (names, gone, kept) = (lost.join(","), vm_on(lab, lost[0])?, vm_on(lab, "n4")?);
+    let before = process(lab, &kept)?;
+    is_refused(lab, &names, &names, "answers")?;
+    lost.iter().try_for_each(|name| lab.kill(name))?;
+    survivor.wait_status("it has no quorum", PATIENCE, |status| {
+        ["zookeeper", "ceph"].iter().all(|name| status.subjects[*name].details.role.is_none())
+    })?;
+    is_refused(lab, &names, "yes", "nothing was changed")?;
+    let since = Instant::now();
+    println!("{}", survive(lab, &names, &names)?);
+    say("one coordinator continues alone", since);
+    for name in &lost {
+        survivor.shell(&format!("ceph osd out $(ceph osd ls-tree {name})"))?;
+    }
+    has_recovered(lab, &gone)?;
+    count(lab, kept.name.as_str())?;
+    ensure!(process(lab, &kept)? == before, "the VM of a node that has stayed was restarted");
+    survivor.until("Postgres takes writes", PATIENCE, || {
+        sql(lab, survivor.name(), "insert into kept values (8)")
+    })?;
+    say("VMs and Postgres run", since);
+    survive(lab, &names, &names).context("the command cannot be repeated")?;
+    they_return(lab, &survivor, &lost)
+}
+
+fn they_return(lab: &Lab, survivor: &Container<'_>, lost: &[&str]) -> Result<()> {
+    for name in lost {
+        lab.start(name)?;
+        survivor.until(&format!("{name} is released"), PATIENCE, || {
+            ensure!(state(lab)?.fences.keys().all(|node| node.as_str() != *name));
+            Ok(())
+        })?;
+        survivor.shell(&format!("ceph osd in $(ceph osd ls-tree {name})"))?;
+    }
+    survivor.until("all OSDs are up", PATIENCE, || {
+        ensure!(ceph::ask(survivor, "status")?["osdmap"]["num_up_osds"] == 4);
+        Ok(())
+    })?;
+    // The cluster file still has all three.
+    apply(lab)?;
+    formed(lab, &["n1", "n2", "n3"])?;
+    ensure!(sql(lab, survivor.name(), "select sum(it) from kept")?.trim() == "15");
+    ready(lab).map(drop)
+}
+
+fn survive(lab: &Lab, names: &str, typed: &str) -> Result<String> {
+    let folder = lab.scratch()?;
+    let input = folder.path().join("input");
+    fs::write(&input, typed)?;
+    let mut command = lab.cluster().operate(&["cluster", "survive", "--without", names])?;
+    command.arg("--identity").arg(lab.cluster().identity()).stdin(File::open(input)?);
+    lab.inside(|| run(&mut command))
+}
+
+fn is_refused(lab: &Lab, names: &str, typed: &str, why: &str) -> Result<()> {
+    let Err(error) = survive(lab, names, typed) else { bail!("the command was not refused") };
+    ensure!(format!("{error:#}").contains(why), "{error:#}");
+    Ok(())
+}
