@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use trilith_core::cluster::vms::api::{ViewState, VmView};
 use trilith_tests::api::{COUNTER as LIKE, add_image, cluster, trilith};
 use trilith_tests::counter;
-use trilith_tests::lab::{self, Container, Lab, Wait};
+use trilith_tests::lab::{Container, Lab, Wait};
 use trilith_tests::quorums::PATIENCE;
 
 use crate::say;
@@ -200,7 +200,7 @@ fn a_killed_vm_comes_back_once(lab: &Lab) -> Result<()> {
 fn vms_outlive_the_programs_that_manage_them(lab: &Lab) -> Result<()> {
     let all = vms(lab)?;
     let processes = || all.iter().map(|vm| process(lab, vm)).collect::<Result<Vec<_>>>();
-    let (before, since) = (processes()?, lab::now()?);
+    let before = processes()?;
     for node in lab.nodes() {
         node.shell(&format!("systemctl kill --signal=KILL {}", MANAGERS.join(" ")))?;
     }
@@ -212,7 +212,10 @@ fn vms_outlive_the_programs_that_manage_them(lab: &Lab) -> Result<()> {
     }
     // Until the sessions of the killed controllers end, the nodes count as online without the new ones.
     for node in lab.nodes() {
-        node.said(since, "this node is online", PATIENCE)?;
+        node.until("its new controller is online", PATIENCE, || {
+            let controller = node.main_pid("trilith-controller.service")?;
+            node.shell(&format!("journalctl --boot _PID={controller} --grep 'node is online'"))
+        })?;
     }
     let first = lab.node("n1")?;
     first.until("all VMs are reported as running", PATIENCE, || {
