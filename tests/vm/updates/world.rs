@@ -127,7 +127,11 @@ impl World {
     pub(super) fn request(&self, source: &str, more: &str) -> Result<()> {
         let trust = self.trust()?;
         let text = format!("version: 1.0-2\nsource: {source}\ntrust: {trust}\n{more}");
-        self.put("run/trilith/update/request.yaml", text.as_bytes())
+        // A running updater must not read half of it.
+        self.put("run/request.new", text.as_bytes())?;
+        let folder = self.at("run/trilith/update");
+        fs::create_dir_all(&folder)?;
+        Ok(fs::rename(self.at("run/request.new"), folder.join("request.yaml"))?)
     }
 
     /// Starts `trilith-update` with the tools tree as its root.
