@@ -1,18 +1,21 @@
 //! Tests `trilithd` as a whole: it waits for a bundle, converges, keeps a good bundle when a bad one arrives, repairs
 //! the configuration, stops without taking the network down, and starts again without changes.
 
-use std::fs;
+use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
+use std::{fs, iter};
 
 use anyhow::{Context as _, Result, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 use tempfile::TempDir;
+use trilith_core::node::render::ports::MIGRATION;
 use trilith_tests::artifact::{program, repository};
 use trilith_tests::cluster::Cluster;
 use trilith_tests::command::{output, run, sh};
@@ -186,6 +189,17 @@ fn has_address() -> Result<bool> {
     Ok(sh("ip -brief address show dev nic0")?.contains("10.10.0.1/24"))
 }
 
+/// The kernel may choose only among these ports and two others.
+fn ports_of_incoming_vms_stay_free() -> Result<()> {
+    const RANGE: &str = "/proc/sys/net/ipv4/ip_local_port_range";
+    let (before, (low, high)) = (fs::read_to_string(RANGE)?, MIGRATION);
+    fs::write(RANGE, format!("{} {}", low - 1, high + 1))?;
+    let sockets: Vec<_> = iter::from_fn(|| TcpListener::bind("[::]:0").ok()).collect();
+    let ports = sockets.iter().map(|socket| Ok(socket.local_addr()?.port()));
+    assert_eq!(ports.collect::<Result<BTreeSet<_>>>()?, [low - 1, high + 1].into());
+    Ok(fs::write(RANGE, before)?)
+}
+
 #[test]
 fn the_agent_converges_repairs_and_restarts() -> Result<()> {
     let _network = Network::isolate()?;
@@ -206,6 +220,7 @@ fn the_agent_converges_repairs_and_restarts() -> Result<()> {
     // Services cannot converge, because this /run has no D-Bus, and the host lacks a node's users and check programs.
     assert_ne!(status["subjects"]["services"]["state"], "converged");
     assert!(has_address()?);
+    ports_of_incoming_vms_stay_free()?;
 
     node.give(&node.bundle.replace("10.10.0.254", "10.10.0.253"))?;
     agent.until("the bundle was changed after")?;

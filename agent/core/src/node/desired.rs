@@ -23,7 +23,7 @@ mod tests;
 /// For `rp_filter` and `send_redirects` the kernel uses the larger value of `all` and the link, so `all` must be 0 for
 /// the link's value to apply. With `promote_secondaries`, a secondary address survives the removal of the primary
 /// address of its subnet.
-const HOST_SYSCTLS: [(&str, &str); 10] = [
+const HOST_SYSCTLS: [(&str, &str); 11] = [
     ("net/ipv4/ip_forward", "1"),
     ("net/ipv6/conf/all/forwarding", "1"),
     ("net/ipv4/conf/all/rp_filter", "0"),
@@ -34,6 +34,9 @@ const HOST_SYSCTLS: [(&str, &str); 10] = [
     // A connection without any answer ends after 102 s, the minimum that RFC 1122 (4.2.3.5) recommends, instead of 15
     // minutes: the other end may have lost its power, and the pauses between retries grow to two minutes.
     ("net/ipv4/tcp_retries2", "8"),
+    // The ports for incoming VMs are among those that the kernel gives to outgoing connections, of IPv6 too. One of these
+    // could take the port that libvirt has chosen, before QEMU listens on it.
+    ("net/ipv4/ip_local_reserved_ports", "49152-49215"),
     // New links start with these values, before the agent can set the link's own.
     ("net/ipv6/conf/default/accept_ra", "0"),
     ("net/ipv6/conf/default/router_solicitation_delay", "0"),

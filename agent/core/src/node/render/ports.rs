@@ -18,7 +18,8 @@ pub const ZOOKEEPER_ELECTION: u16 = 3888;
 pub const PATRONI: u16 = crate::node::patroni::PORT;
 /// libvirt's TLS port, on the cluster network.
 pub const LIBVIRT: u16 = 16514;
-/// Live migration: QEMU listens on one of these ports for each incoming VM, on the cluster network.
+/// Live migration: QEMU listens on one of these ports for each incoming VM, on the cluster network. The agent reserves
+/// them, as it must for any port from 32768 on.
 pub const MIGRATION: (u16, u16) = (49152, 49215);
 /// BGP (RFC 4271), on the cluster network and towards upstream routers.
 pub const BGP: u16 = 179;
