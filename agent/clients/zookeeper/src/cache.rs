@@ -73,6 +73,11 @@ impl Cache {
         self.entries.contains_key(path)
     }
 
+    /// Whether an entry exists, and ends with this session.
+    pub fn is_own(&self, path: &str) -> bool {
+        self.entries.get(path).is_some_and(|entry| entry.session == self.client.session_id().0)
+    }
+
     /// The number of the last transaction that has changed the tree. Copies with the same number are equal.
     pub fn transaction(&self) -> i64 {
         self.entries.values().map(|entry| entry.changed).max().unwrap_or_default()

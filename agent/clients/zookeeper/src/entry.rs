@@ -30,13 +30,15 @@ pub(crate) struct Entry {
     pub(crate) changed: i64,
     /// The number of entries directly below it.
     pub(crate) children: i32,
+    /// The session with which it ends; 0: none.
+    pub(crate) session: i64,
     /// Whether the log has a message that it cannot be parsed.
     logged: AtomicBool,
 }
 
 impl Entry {
     pub(crate) fn new(data: Vec<u8>, stat: &Stat) -> Self {
-        let Stat { version, czxid, mzxid, pzxid, num_children, .. } = *stat;
+        let Stat { version, czxid, mzxid, pzxid, num_children, ephemeral_owner, .. } = *stat;
         let logged = AtomicBool::new(false);
         Self {
             data,
@@ -44,6 +46,7 @@ impl Entry {
             created: czxid,
             changed: mzxid.max(pzxid),
             children: num_children,
+            session: ephemeral_owner,
             logged,
         }
     }

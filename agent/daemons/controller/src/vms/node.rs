@@ -47,8 +47,6 @@ pub(super) struct Node {
     is_coordinator: bool,
     /// The access list of the entry that marks this node as online.
     access: Vec<Access>,
-    /// Whether the entry exists and belongs to this session.
-    alive: bool,
 }
 
 impl Node {
@@ -57,16 +55,7 @@ impl Node {
         let names = settings.nodes.iter().map(|(id, node)| (*id, node.name.clone())).collect();
         let (requests, access) = (Requests::default(), tree::readable(accounts));
         let (ports, is_coordinator) = (Ports::default(), accounts.writer.is_some());
-        Self {
-            id,
-            names,
-            server: host::server(),
-            requests,
-            ports,
-            is_coordinator,
-            access,
-            alive: false,
-        }
+        Self { id, names, server: host::server(), requests, ports, is_coordinator, access }
     }
 
     /// Writes the orders, and reports what the agent sees. `None`: the agent does not answer, so this node counts as
@@ -113,7 +102,8 @@ impl Node {
             _ => false,
         };
         // The node is marked as online only after its report, so that the report is never older than the mark.
-        if reported != self.alive {
+        // Only the records tell whether the mark exists: the result of a change is unknown if the connection ends during it.
+        if reported != cache.is_own(&tree::alive(self.id)) {
             self.mark(store, cache, reported).await?;
         }
         Ok(())
@@ -150,12 +140,12 @@ impl Node {
     }
 
     /// Marks this node as online for as long as the session lasts, or removes the mark.
-    async fn mark(&mut self, store: &Store, cache: &Cache, online: bool) -> Result<(), StoreError> {
+    async fn mark(&self, store: &Store, cache: &Cache, online: bool) -> Result<(), StoreError> {
         let path = tree::alive(self.id);
         let mut changes = Vec::new();
         // The mark of an earlier session would disappear with that session. Marks are never replaced, so their version
         // is 0.
-        if self.alive || cache.contains(&path) {
+        if cache.contains(&path) {
             changes.push(Change::Delete { path: path.clone(), version: 0 });
         }
         if online {
@@ -164,7 +154,6 @@ impl Node {
         }
         store.change(changes).await?;
         info!("this node is {} for VMs", if online { "online" } else { "offline" });
-        self.alive = online;
         Ok(())
     }
 }
