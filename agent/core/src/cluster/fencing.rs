@@ -191,7 +191,8 @@ fn majority(nodes: &Nodes<'_>, agrees: impl Fn(&Status) -> bool) -> bool {
 
 /// The protected nodes that most coordinators miss. This is known seconds before their sessions end.
 pub fn silent(nodes: &Nodes<'_>) -> BTreeSet<NodeId> {
-    let protected = nodes.iter().filter(|(_, node)| node.is_protected()).map(|(id, _)| *id);
+    let missed = nodes.values().filter_map(Node::keeper).flat_map(|keeper| &keeper.silent);
+    let protected = missed.filter(|id| nodes.get(id).is_some_and(Node::is_protected)).copied();
     protected.filter(|id| majority(nodes, |keeper| keeper.silent.contains(id))).collect()
 }
 

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use trilith_core::cluster::fencing;
 use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::placement::{Node, spare};
 use trilith_core::node::render::api::settings::NodeEntry;
@@ -13,10 +14,21 @@ use crate::api::Api;
 use crate::failure::Failure;
 use crate::records::{Records, places_path};
 
-/// The nodes with their capacity.
-pub(crate) fn nodes<'a>(api: &'a Api, records: &'a Records) -> BTreeMap<NodeId, Node<'a>> {
+/// The nodes with the state of their keepers.
+pub(crate) fn keepers<'a>(api: &Api, records: &'a Records) -> fencing::Nodes<'a> {
     let nodes = api.settings.nodes.iter().map(|(id, node)| {
-        let report = records.nodes.get(id).filter(|_| records.alive.contains(id));
+        let (alive, report) = (records.alive.contains(id), records.nodes.get(id));
+        (*id, fencing::Node { coordinator: node.coordinator, alive, report })
+    });
+    nodes.collect()
+}
+
+/// The nodes with their capacity. A silent node has none, although its session may last.
+pub(crate) fn nodes<'a>(api: &'a Api, records: &'a Records) -> BTreeMap<NodeId, Node<'a>> {
+    let silent = fencing::silent(&keepers(api, records));
+    let nodes = api.settings.nodes.iter().map(|(id, node)| {
+        let report =
+            records.nodes.get(id).filter(|_| records.alive.contains(id) && !silent.contains(id));
         let hosting = report.and_then(|report| report.hosting.as_ref());
         let (drained, load) = (records.is_drained(*id), report.map_or(0, |report| report.load));
         let NodeEntry { name, labels, devices, without_vms, .. } = node;

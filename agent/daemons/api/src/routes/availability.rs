@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use trilith_core::cluster::fencing::{
     self, Availability, FENCES, Fence, HANDOVER, HOLD, Hold, LONGEST_HOLD, NEVER_REPORTED, NewHold,
-    Node, Nodes,
+    Node,
 };
 use trilith_core::cluster::keeper::Handover;
 use trilith_core::cluster::vms::api::Problem;
@@ -17,6 +17,7 @@ use trilith_zookeeper::Change;
 use crate::api::{Api, Shared, now};
 use crate::call::Call;
 use crate::failure::Failure;
+use crate::places::keepers;
 use crate::records::Records;
 use crate::request::{Path, Strict};
 
@@ -53,7 +54,7 @@ pub(crate) async fn hand_over(
     let answers = |records: &Records| records.alive.contains(&to);
     api.records.wait(PATIENCE, |state| state.as_deref().map_or(true, answers)).await;
     call.write(|records| {
-        if let Some(why) = objection(nodes(api, records).get(&to)) {
+        if let Some(why) = objection(keepers(api, records).get(&to)) {
             return Err(Failure::conflict(format!("{name} cannot be the primary: {why}")));
         }
         let before = records.handover.as_ref();
@@ -63,7 +64,7 @@ pub(crate) async fn hand_over(
     })
     .await?;
     let is_done =
-        |records: &Records| call.plan || fencing::primary(&nodes(api, records)) == Some(to);
+        |records: &Records| call.plan || fencing::primary(&keepers(api, records)) == Some(to);
     api.records.wait(PATIENCE, |state| state.as_deref().is_ok_and(is_done)).await;
     let records = api.records()?;
     if !is_done(&records) {
@@ -147,7 +148,7 @@ pub(crate) async fn end_hold(call: Call) -> Result<StatusCode, Failure> {
 
 /// The last boot of a node that does not answer.
 fn silent_boot(api: &Api, records: &Records, id: NodeId) -> Result<String, &'static str> {
-    if records.alive.contains(&id) && !fencing::silent(&nodes(api, records)).contains(&id) {
+    if records.alive.contains(&id) && !fencing::silent(&keepers(api, records)).contains(&id) {
         return Err("it answers");
     }
     let boot = records.nodes.get(&id).map(|report| report.boot.clone());
@@ -163,16 +164,8 @@ fn objection<'a>(node: Option<&'a Node<'_>>) -> Option<&'a str> {
     }
 }
 
-fn nodes<'a>(api: &Api, records: &'a Records) -> Nodes<'a> {
-    let nodes = api.settings.nodes.iter().map(|(id, node)| {
-        let (alive, report) = (records.alive.contains(id), records.nodes.get(id));
-        (*id, Node { coordinator: node.coordinator, alive, report })
-    });
-    nodes.collect()
-}
-
 fn view(api: &Api, records: &Records) -> Availability {
-    let nodes = nodes(api, records);
+    let nodes = keepers(api, records);
     let name = |id: NodeId| Some(api.settings.nodes.get(&id)?.name.clone());
     let fence =
         |id: &NodeId| Some((name(*id)?, records.fences.get(&id.to_string())?.value.clone()));

@@ -1,5 +1,6 @@
 //! The records of these tests cannot change, so a request that tries it fails with status 500.
 
+use trilith_core::cluster::keeper::Status;
 use trilith_core::cluster::vms::tasks::{Goal, Task};
 
 use super::*;
@@ -100,5 +101,20 @@ async fn lists_have_pages_and_filters() {
         let (_, _, page) = call(records, &format!("GET /v1/vms?{query}"), ANY, &Value::Null).await;
         let names: Vec<_> = page["vms"].as_array().unwrap().iter().map(|vm| &vm["name"]).collect();
         assert_eq!(json!([names, page["total"], page["next"]]), expected, "{query}");
+    }
+}
+
+#[tokio::test]
+async fn a_silent_node_gets_no_vm_although_its_session_lasts() {
+    let [one, two] = [1, 2].map(|id: u16| NodeId::try_from(id).unwrap());
+    let mut silent = records();
+    silent.nodes.get_mut(&one).unwrap().keeper =
+        Some(Status { silent: [two].into(), ..Status::default() });
+    silent.nodes.get_mut(&two).unwrap().keeper =
+        Some(Status { protects: true, ..Status::default() });
+    let body = json!({"names": ["a", "b"], "spec": {"memory": 5_u64 << 30}});
+    for (records, expected) in [(records(), 200), (silent, 409)] {
+        let (code, _, answer) = call(records, "POST /v1/vms?plan=true", ANY, &body).await;
+        assert_eq!(code, expected, "{answer}");
     }
 }
