@@ -8,6 +8,10 @@ use std::io;
 
 use libloading::Library;
 
+mod sets; // changes sets and maps through netlink
+
+pub use sets::Sets;
+
 type Context = *mut c_void;
 
 /// A context of libnftables. It lasts as long as the program.

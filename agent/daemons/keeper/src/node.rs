@@ -15,7 +15,7 @@ use trilith_core::cluster::keeper::{
 };
 use trilith_core::node::render::keeper::Settings;
 use trilith_core::types::names::NodeId;
-use trilith_nftables::Nftables;
+use trilith_nftables::{Nftables, Sets};
 
 use crate::floating::Wanted;
 use crate::freezer::{Freezer, Order};
@@ -41,6 +41,7 @@ pub(crate) struct Node {
     pub(crate) floating: watch::Sender<Wanted>,
     addresses: Vec<IpAddr>,
     nftables: Nftables,
+    sets: Sets,
     /// The table for the VMs.
     vms: Table,
     /// The interfaces that the tables are attached to.
@@ -80,6 +81,7 @@ impl Node {
             floating: watch::Sender::default(),
             addresses: settings.floating.keys().copied().collect(),
             nftables: Nftables::open().context("cannot load libnftables")?,
+            sets: Sets::open().context("cannot connect to nftables")?,
             vms: Table::of_vms(settings.bridge),
             links: Links::default(),
             has_guard: settings.guard,
@@ -218,17 +220,17 @@ impl Node {
         if let (Action::Confirm(Lease::Node, round), true) = (action, self.has_guard) {
             wire::store(RENEWED, &round)?;
         }
-        let (lease, commands): (_, &dyn Fn(Table) -> String) = match action {
-            Action::Arm(lease, round) => (lease, &move |table| table.arm(round)),
-            Action::Confirm(lease, round) => (lease, &move |table| table.confirm(round)),
-            Action::Close => (Lease::Primary, &Table::close),
+        let table = |lease| if lease == Lease::Primary { Table::PRIMARY } else { self.vms };
+        let (table, edits) = match action {
+            Action::Arm(lease, round) => (table(lease), table(lease).arm(round)),
+            Action::Confirm(lease, round) => (table(lease), Table::confirm(round)),
+            Action::Close => (Table::PRIMARY, Table::close()),
             Action::Send(request) => return self.send(request),
         };
-        match lease {
-            Lease::Primary if self.addresses.is_empty() => Ok(()),
-            Lease::Primary => self.nftables.run(&commands(Table::PRIMARY)),
-            Lease::Node => self.nftables.run(&commands(self.vms)),
+        if table == Table::PRIMARY && self.addresses.is_empty() {
+            return Ok(());
         }
+        self.sets.change(table, &edits)
     }
 
     fn send(&mut self, request: Request) -> io::Result<()> {

@@ -7,7 +7,7 @@
 use std::fmt::Write as _;
 use std::net::IpAddr;
 
-use super::{Lease, Round};
+use super::{Lease, Millis, Round};
 use crate::types::names::MacAddr;
 
 /// The table of one lease.
@@ -16,6 +16,31 @@ pub struct Table {
     lease: Lease,
     /// Whether it filters the ports of a bridge, and not the frames that leave an interface.
     bridge: bool,
+}
+
+/// A change of a set or a map of marks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Edit {
+    /// Removes all elements of the set or map with this name.
+    Flush(&'static str),
+    /// Adds an element to a set.
+    Add {
+        /// The name of the set.
+        set: &'static str,
+        /// The element.
+        key: u32,
+        /// The time after which the kernel ignores it.
+        timeout: Millis,
+    },
+    /// Adds an element to a map.
+    Put {
+        /// The name of the map.
+        map: &'static str,
+        /// The key.
+        key: u32,
+        /// Its value.
+        value: u32,
+    },
 }
 
 impl Table {
@@ -61,18 +86,31 @@ impl Table {
     }
 
     /// Starts the timer of a request.
-    pub fn arm(self, round: Round) -> String {
-        format!("add element {self} armed {{ {} timeout {}ms }}", mark(round), self.lease.lasts())
+    pub fn arm(self, round: Round) -> Vec<Edit> {
+        vec![Edit::Add { set: "armed", key: mark(round), timeout: self.lease.lasts() }]
     }
 
     /// Lets frames pass until the timer of this request ends.
-    pub fn confirm(self, round: Round) -> String {
-        format!("{}\nadd element {self} confirmed {{ 1 : {} }}", self.close(), mark(round))
+    pub fn confirm(round: Round) -> Vec<Edit> {
+        vec![Edit::Flush("confirmed"), Edit::Put { map: "confirmed", key: 1, value: mark(round) }]
     }
 
     /// Lets no frames pass.
-    pub fn close(self) -> String {
-        format!("flush map {self} confirmed")
+    pub fn close() -> Vec<Edit> {
+        vec![Edit::Flush("confirmed")]
+    }
+
+    /// Whether its family is `bridge`, and not `netdev`.
+    pub fn is_for_bridge(self) -> bool {
+        self.bridge
+    }
+
+    /// Its name, without the family.
+    pub fn name(self) -> &'static str {
+        match self.lease {
+            Lease::Primary => "trilith-primary",
+            Lease::Node => "trilith-vms",
+        }
     }
 
     /// Removes the table, if it exists.
@@ -100,11 +138,7 @@ counter drop
 
 impl std::fmt::Display for Table {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let family = if self.bridge { "bridge" } else { "netdev" };
-        match self.lease {
-            Lease::Primary => write!(f, "{family} trilith-primary"),
-            Lease::Node => write!(f, "{family} trilith-vms"),
-        }
+        write!(f, "{} {}", if self.bridge { "bridge" } else { "netdev" }, self.name())
     }
 }
 
@@ -119,6 +153,6 @@ fn egress(interfaces: &[&str], rules: &str) -> String {
 }
 
 /// The number of a request as a mark of 32 bits, which is never the key of the map.
-fn mark(round: Round) -> u64 {
-    (round % (1 << 31)) + 2
+fn mark(round: Round) -> u32 {
+    u32::try_from(round % (1 << 31)).unwrap_or_default() + 2
 }
