@@ -8,12 +8,14 @@
 //! | at rest, each VM has one process, on the node of its record | [`rest::places`] |
 //! | a VM leaves a failed node only after a fence, which lasts as long as that boot | [`rest::reach`] |
 //! | no node is fenced without a fault of its own, or during a hold | [`rest::reach`] |
+//! | a node counts as off only after its BMC has cut the power | [`records::watch`] |
+//! | the VMs of a node never claim more memory than it has | [`records::watch`] |
 //! | a VM starts at most once for each node that has failed, and never for the others | [`rest::reach`] |
 
 use std::collections::BTreeSet;
 use std::env;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::thread;
+use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
@@ -26,10 +28,13 @@ use trilith_tests::quorums::PATIENCE;
 use crate::vms::vms;
 use faults::Round;
 use guests::Guests;
+use power::Power;
 use rest::Places;
 
 mod faults; // chooses, begins and ends faults
 mod guests; // the VMs that write
+mod power; // the BMC of a node
+mod records; // checks the records during the faults
 mod rest; // checks the cluster after each round
 
 /// The longest campaign in minutes. The disk of the client that writes to Ceph is full soon after.
@@ -55,29 +60,30 @@ fn nothing_runs_twice_and_nothing_stays_down() -> Result<()> {
     let minutes = setting("TRILITH_MINUTES")?;
     ensure!(minutes <= LONGEST, "a campaign lasts {LONGEST} minutes at most: run several");
     let lab = &cluster()?;
-    let (guests, writers) = (&Guests::create(lab)?, Writers::start(lab)?);
+    let (rooms, power) = (&records::rooms(lab)?, &Power::add(lab)?);
+    let (guests, writers) = (&Guests::create(lab, rooms)?, Writers::start(lab)?);
     let (done, begin) = (&AtomicBool::new(false), Instant::now());
-    let (faults, answers) = thread::scope(|scope| {
+    let (faults, answers, looks, commands) = thread::scope(|scope| {
         let finish = Finish(done);
         let watcher = scope.spawn(|| lab.inside(|| floating::watch(done, &AtomicUsize::new(0))));
+        let looks = scope.spawn(|| records::watch(lab, (rooms, power), done));
+        let commands = scope.spawn(|| power.follow(lab, done));
         for number in 1..=guests::COUNT {
             scope.spawn(move || guests.follow(lab, &format!("w{number}"), done));
         }
-        let faults = rounds(
-            lab,
-            (guests, &writers),
-            (seed, first),
-            begin + Duration::from_mins(minutes.into()),
-        );
+        let end = begin + Duration::from_mins(minutes.into());
+        let faults = rounds(lab, (guests, &writers, power), (seed, first), end);
         drop(finish);
-        (faults, watcher.join())
+        (faults, ended(watcher), ended(looks), ended(commands))
     });
-    let answers = answers.map_err(|_| anyhow!("the watcher has panicked"))??;
+    let (answers, looks) = (answers?, commands.and(looks)?);
+    ensure!(looks > 0, "the records were never read");
     let overlap = answers.overlap().map(|time| time - begin);
     ensure!(overlap.is_none(), "two nodes had the floating address after {overlap:.1?}");
     ensure!(!answers.holders().is_empty(), "the floating address has never answered");
     let faults = faults?;
     println!("the floating address has moved {} times", answers.holders().len() - 1);
+    println!("the records were valid in {looks} looks");
     guests.check(lab)?;
     for report in writers.end()? {
         ensure!(report.lost.is_empty(), "writes are lost: {report:?}");
@@ -85,6 +91,10 @@ fn nothing_runs_twice_and_nothing_stays_down() -> Result<()> {
     }
     println!("seed {seed}: {faults} faults, and everything holds");
     Ok(())
+}
+
+fn ended<T>(thread: ScopedJoinHandle<'_, Result<T>>) -> Result<T> {
+    thread.join().map_err(|_| anyhow!("a thread has panicked"))?
 }
 
 /// A cluster for VMs that admits the clients in the lab's own network.
@@ -100,7 +110,7 @@ fn cluster() -> Result<Lab> {
 /// Runs rounds until this time. Returns the number of faults.
 fn rounds(
     lab: &Lab,
-    (guests, writers): (&Guests, &Writers),
+    (guests, writers, power): (&Guests, &Writers, &Power),
     (seed, first): (u32, u32),
     end: Instant,
 ) -> Result<usize> {
@@ -111,7 +121,7 @@ fn rounds(
     for number in (first..).take_while(|_| Instant::now() < end) {
         let round = Round::choose(seed, number);
         println!("[{:4} s] round {number}: {round}", begin.elapsed().as_secs());
-        let applied = run(lab, guests, &round, &mut places);
+        let applied = run(lab, (guests, power), &round, &mut places);
         let applied = applied.and_then(|count| clients_write(lab, writers).map(|()| count));
         faults += applied.with_context(|| format!("ci/campaign --seed {seed} --round {number}"))?;
     }
@@ -119,14 +129,19 @@ fn rounds(
 }
 
 /// Runs a round, and updates the places. Returns the number of faults that have begun.
-fn run(lab: &Lab, guests: &Guests, round: &Round, places: &mut Places) -> Result<usize> {
+fn run(
+    lab: &Lab,
+    (guests, power): (&Guests, &Power),
+    round: &Round,
+    places: &mut Places,
+) -> Result<usize> {
     let operator = |line: &str| lab.node("n4")?.until(line, PATIENCE, || trilith(lab, line));
     if round.is_held {
         operator("cluster hold --for 1h")?;
     }
     let mut applied = 0;
     for fault in &round.faults {
-        match fault.begin(lab) {
+        match fault.begin(lab, power) {
             Ok(()) => applied += 1,
             Err(error) => {
                 let text = format!("{error:#}");
@@ -143,7 +158,10 @@ fn run(lab: &Lab, guests: &Guests, round: &Round, places: &mut Places) -> Result
     if let Some(lost) = round.lost_node() {
         vms_run_without(lab, guests, lost)?;
     }
-    faults::end(lab, round)?;
+    if round.needs_bmc() {
+        power.is_used(lab)?;
+    }
+    faults::end(lab, round, power)?;
     let after = rest::reach(lab, guests, round, places)?;
     for ((name, old), new) in places.iter().zip(after.values()).filter(|((_, old), new)| old != new)
     {

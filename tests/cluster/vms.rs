@@ -29,7 +29,7 @@ mod matrix; // each certificate, token and account against each service
 mod moves; // VMs that move while they run, and a drained node
 mod placement; // reserved memory, and a node without VMs
 mod pools; // erasure coding, and a full pool
-mod power; // the order of starts, and BMCs (ci/guests)
+pub(crate) mod power; // the order of starts, and BMCs (ci/guests)
 mod relay; // moves by a coordinator
 mod rights; // roles, tokens, revoked operators
 mod schema; // random requests from the OpenAPI document (ci/guests)
@@ -197,6 +197,15 @@ fn a_killed_vm_comes_back_once(lab: &Lab) -> Result<()> {
     Ok(())
 }
 
+/// Waits until the present controller of a node has reported.
+pub(crate) fn controller_is_online(node: &Container<'_>) -> Result<()> {
+    node.until("its controller is online", PATIENCE, || {
+        let controller = node.main_pid("trilith-controller.service")?;
+        node.shell(&format!("journalctl --boot _PID={controller} --grep 'node is online'"))
+            .map(drop)
+    })
+}
+
 fn vms_outlive_the_programs_that_manage_them(lab: &Lab) -> Result<()> {
     let all = vms(lab)?;
     let processes = || all.iter().map(|vm| process(lab, vm)).collect::<Result<Vec<_>>>();
@@ -212,10 +221,7 @@ fn vms_outlive_the_programs_that_manage_them(lab: &Lab) -> Result<()> {
     }
     // Until the sessions of the killed controllers end, the nodes count as online without the new ones.
     for node in lab.nodes() {
-        node.until("its new controller is online", PATIENCE, || {
-            let controller = node.main_pid("trilith-controller.service")?;
-            node.shell(&format!("journalctl --boot _PID={controller} --grep 'node is online'"))
-        })?;
+        controller_is_online(&node)?;
     }
     let first = lab.node("n1")?;
     first.until("all VMs are reported as running", PATIENCE, || {

@@ -6,6 +6,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Child, Stdio};
 
 use anyhow::{Context as _, Result};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use tempfile::TempDir;
 
 use crate::command::run;
@@ -90,8 +92,16 @@ impl Bmc {
         self.0.read("commands")
     }
 
-    /// Reports the server as off from now on.
-    pub fn report_off(&self) -> Result<()> {
-        Ok(fs::write(self.0.folder.path().join("power"), "power:0\n")?)
+    /// Reports the server as on or off from now on.
+    pub fn report(&self, is_on: bool) -> Result<()> {
+        let [beside, file] = ["next", "power"].map(|name| self.0.folder.path().join(name));
+        fs::write(&beside, format!("power:{}\n", u8::from(is_on)))?;
+        Ok(fs::rename(beside, file)?)
+    }
+
+    /// Lets it stop answering, or answer again.
+    pub fn set_silent(&self, is_silent: bool) -> Result<()> {
+        let signal = if is_silent { Signal::SIGSTOP } else { Signal::SIGCONT };
+        Ok(kill(Pid::from_raw(self.0.process.id().try_into()?), signal)?)
     }
 }

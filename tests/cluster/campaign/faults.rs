@@ -9,6 +9,8 @@ use trilith_core::node::render::ports::KEEPER;
 use trilith_tests::api::trilith;
 use trilith_tests::lab::{Container, Cut, Lab};
 
+use super::power::{self, Behaviour, Power};
+
 const NODES: [&str; 4] = ["n1", "n2", "n3", "n4"];
 /// The number of coordinators. They are the first nodes.
 const COORDINATORS: usize = 3;
@@ -16,6 +18,9 @@ const COORDINATORS: usize = 3;
 /// elsewhere.
 const LENGTHS: [u64; 5] = [2, 2, 6, 6, LONG];
 const LONG: u64 = 20;
+
+const KEEPER_UNIT: &str = "trilith-keeper";
+const MONITOR: &str = "ceph-mon@*";
 
 /// The kind of a fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,8 +32,12 @@ pub(super) enum Kind {
     ReachedOnlyByClients,
     /// Its keeper sends, and receives nothing.
     KeeperDeaf,
-    /// Its keeper gets no time, so that nothing freezes its VMs.
-    KeeperStopped,
+    /// It loses the upstream network only.
+    LosesUpstream,
+    /// The node with the BMC loses all networks, until the cluster has tried to switch it off.
+    Hangs(Behaviour),
+    /// A program gets no time, as if its disk hangs. Without its keeper, nothing freezes the VMs of a node.
+    Stopped(&'static str),
     /// A program is killed, and systemd starts it again.
     Killed(&'static str),
     /// An operator makes the node the primary.
@@ -42,13 +51,23 @@ pub(super) enum Kind {
 }
 
 /// Each kind with its share. Faults after which nodes must boot take the most time, so they are rarer.
-const KINDS: [(Kind, usize); 15] = [
+const KINDS: [(Kind, usize); 25] = [
+    (Kind::Stopped("trilith-controller"), 4),
+    (Kind::Stopped("trilithd"), 2),
+    (Kind::Stopped("libvirtd"), 2),
+    (Kind::Stopped("zookeeper"), 3),
+    (Kind::Stopped(MONITOR), 3),
+    (Kind::Stopped("ceph-osd@*"), 2),
+    (Kind::LosesUpstream, 2),
+    (Kind::Hangs(Behaviour::Works), 1),
+    (Kind::Hangs(Behaviour::Ignores), 1),
+    (Kind::Hangs(Behaviour::Silent), 1),
     (Kind::PowerCut, 4),
     (Kind::Isolated, 4),
     (Kind::ReachedOnlyByClients, 4),
     (Kind::KeeperDeaf, 4),
-    (Kind::KeeperStopped, 4),
-    (Kind::Killed("trilith-keeper"), 3),
+    (Kind::Stopped(KEEPER_UNIT), 4),
+    (Kind::Killed(KEEPER_UNIT), 3),
     (Kind::Killed("trilith-controller"), 5),
     (Kind::Killed("trilithd"), 2),
     (Kind::Killed("libvirtd"), 2),
@@ -80,23 +99,29 @@ pub(super) struct Round {
 }
 
 impl Round {
-    /// The same seed and number give the same round.
+    /// The same seed and number give the same round. With the seed 0, each kind comes alone and in turn.
     pub(super) fn choose(seed: u32, number: u32) -> Self {
         let mut random = Rng::with_seed(u64::from(seed) << 32 | u64::from(number));
         let kinds: Vec<Kind> = KINDS.iter().flat_map(|(kind, share)| vec![*kind; *share]).collect();
-        let mut pauses = vec![Duration::from_secs(LENGTHS[random.usize(..LENGTHS.len())])];
+        let in_turn = KINDS[number.saturating_sub(1) as usize % KINDS.len()].0;
+        let [first, last] = [(); 2].map(|()| kinds[random.usize(..kinds.len())]);
+        let hanging = [first, last].into_iter().find(|kind| matches!(kind, Kind::Hangs(_)));
+        if let Some(alone) = if seed == 0 { Some(in_turn) } else { hanging } {
+            let fault = Fault::choose(alone, Duration::from_secs(LONG), &mut random);
+            return Self { faults: vec![fault], is_held: false };
+        }
+        let mut pauses = vec![(last, Duration::from_secs(LENGTHS[random.usize(..LENGTHS.len())]))];
         if random.bool() {
-            pauses.insert(0, Duration::from_millis(random.u64(..7000)));
+            pauses.insert(0, (first, Duration::from_millis(random.u64(..7000))));
         }
         let is_held = random.u8(..10) == 0;
-        let fault = |pause| {
-            let kind = kinds[random.usize(..kinds.len())];
-            let is_for_coordinators = [Kind::Handover, Kind::Killed("zookeeper")].contains(&kind);
-            let nodes = if is_for_coordinators { &NODES[..COORDINATORS] } else { &NODES[..] };
-            let node = nodes[random.usize(..nodes.len())];
-            Fault { kind, node, vm: random.usize(1..=super::guests::COUNT), pause }
-        };
+        let fault = |(kind, pause)| Fault::choose(kind, pause, &mut random);
         Self { faults: pauses.into_iter().map(fault).collect(), is_held }
+    }
+
+    /// Whether it lasts until the cluster has used the BMC.
+    pub(super) fn needs_bmc(&self) -> bool {
+        self.faults.iter().any(|fault| matches!(fault.kind, Kind::Hangs(_)))
     }
 
     pub(super) fn has(&self, kind: Kind) -> bool {
@@ -120,9 +145,29 @@ impl Round {
 }
 
 impl Fault {
+    fn choose(kind: Kind, pause: Duration, random: &mut Rng) -> Self {
+        let nodes = match kind {
+            Kind::Hangs(_) => &[power::NODE][..],
+            Kind::Handover | Kind::Killed("zookeeper") | Kind::Stopped("zookeeper" | MONITOR) => {
+                &NODES[..COORDINATORS]
+            }
+            _ => &NODES[..],
+        };
+        let node = nodes[random.usize(..nodes.len())];
+        Self { kind, node, vm: random.usize(1..=super::guests::COUNT), pause }
+    }
+
     fn silences(self) -> bool {
-        use Kind::{Isolated, KeeperDeaf, KeeperStopped, PowerCut, ReachedOnlyByClients};
-        [PowerCut, Isolated, ReachedOnlyByClients, KeeperDeaf, KeeperStopped].contains(&self.kind)
+        use Kind::{Hangs, Isolated, KeeperDeaf, PowerCut, ReachedOnlyByClients, Stopped};
+        matches!(
+            self.kind,
+            PowerCut
+                | Isolated
+                | ReachedOnlyByClients
+                | KeeperDeaf
+                | Hangs(_)
+                | Stopped(KEEPER_UNIT)
+        )
     }
 
     fn without_power(self) -> Vec<&'static str> {
@@ -135,7 +180,7 @@ impl Fault {
     }
 
     /// Begins the fault. This fails if its node is off, or the cluster refuses a command.
-    pub(super) fn begin(self, lab: &Lab) -> Result<()> {
+    pub(super) fn begin(self, lab: &Lab, power: &Power) -> Result<()> {
         let (name, node) = (self.node, lab.node(self.node)?);
         let cut = |node: &str, from| lab.cut(Cut { node: node.into(), from, network: None });
         let others = || NODES.iter().filter(|it| **it != name).map(ToString::to_string).collect();
@@ -145,13 +190,22 @@ impl Fault {
                 return self.without_power().into_iter().filter(is_on).try_for_each(|it| lab.kill(it));
             }
             Kind::Isolated => return cut(name, Vec::new()),
+            Kind::LosesUpstream => {
+                let network = Some("upstream".into());
+                return lab.cut(Cut { node: name.into(), from: Vec::new(), network });
+            }
+            Kind::Hangs(behaviour) => {
+                Power::introduce(lab)?;
+                power.set(behaviour)?;
+                return cut(name, Vec::new());
+            }
             Kind::ReachedOnlyByClients => return cut(name, others()),
             Kind::SwitchRestarts => return NODES.iter().try_for_each(|node| cut(node, Vec::new())),
             Kind::KeeperDeaf => node.shell(&format!(
                 "nft 'table inet deaf {{ chain in {{ type filter hook input priority -1; tcp sport {KEEPER} drop; \
                  tcp dport {KEEPER} drop; }}; }}'"
             )),
-            Kind::KeeperStopped => signal(&node, "STOP", "trilith-keeper"),
+            Kind::Stopped(unit) => signal(&node, "STOP", unit),
             Kind::Killed(unit) => signal(&node, "KILL", unit),
             Kind::Handover => trilith(lab, &format!("cluster primary {name}")),
             Kind::Move => trilith(lab, &format!("vm move w{} --to {name} --detach", self.vm)),
@@ -161,21 +215,25 @@ impl Fault {
 }
 
 fn signal(node: &Container<'_>, signal: &str, unit: &str) -> Result<String> {
-    node.shell(&format!("systemctl kill --kill-whom=main --signal={signal} {unit}"))
+    // A pattern that matches no unit is no error for `kill`.
+    node.shell(&format!(
+        "systemctl is-active '{unit}' && systemctl kill --kill-whom=main --signal={signal} '{unit}'"
+    ))
 }
 
 /// Ends all faults except power cuts.
-pub(super) fn end(lab: &Lab, round: &Round) -> Result<()> {
+pub(super) fn end(lab: &Lab, round: &Round, power: &Power) -> Result<()> {
     for fault in &round.faults {
         let node = lab.node(fault.node)?;
         // The node may be off, or its fault may not have begun. One that stays keeps the cluster from coming to rest.
         let _ = match fault.kind {
             Kind::KeeperDeaf => node.shell("nft delete table inet deaf"),
-            Kind::KeeperStopped => signal(&node, "CONT", "trilith-keeper"),
+            Kind::Stopped(unit) => signal(&node, "CONT", unit),
             _ => continue,
         };
     }
-    lab.heal(&[])
+    lab.heal(&[])?;
+    power.set(Behaviour::Works)
 }
 
 impl fmt::Display for Round {

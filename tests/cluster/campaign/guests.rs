@@ -16,6 +16,7 @@ use trilith_tests::command::output;
 use trilith_tests::journal::{self, Record};
 use trilith_tests::lab::Lab;
 
+use super::records::Rooms;
 use crate::vms::vms;
 
 /// The number of VMs. They are called `w1`, `w2` and so on.
@@ -30,10 +31,12 @@ const AGAIN: Duration = Duration::from_secs(1);
 pub(super) struct Guests(Mutex<BTreeMap<String, Vec<Record>>>);
 
 impl Guests {
-    /// Creates one VM on each node.
-    pub(super) fn create(lab: &Lab) -> Result<Self> {
+    /// Creates one VM on each node. The smallest node has room for two; they use almost none of their memory.
+    pub(super) fn create(lab: &Lab, rooms: &Rooms) -> Result<Self> {
         add_image(lab, "journal", &journal::disk()?)?;
-        let like = COUNTER.replace("counter", "journal");
+        let memory = rooms.values().min().context("there is no node")? * 9 / 20;
+        let like =
+            COUNTER.replace("counter", "journal").replace("16MiB", &format!("{}MiB", memory >> 20));
         trilith(lab, &format!("vm create w{{1..{COUNT}}} {like} --disk 64MiB --spread"))?;
         Ok(Self::default())
     }

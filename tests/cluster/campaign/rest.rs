@@ -19,6 +19,9 @@ const REST: Duration = Duration::from_mins(6);
 /// The longest wait for a write of a VM that runs.
 const WRITES: Duration = Duration::from_secs(15);
 
+/// The number of floating addresses in the cluster file. Each ends with 250.
+const FLOATING: usize = 2;
+
 /// A VM in a cluster at rest.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Place {
@@ -51,7 +54,13 @@ pub(super) fn places(lab: &Lab, guests: &Guests) -> Result<Places> {
         process(lab, &vm)?;
     }
     // A fence may have been on its way.
-    is_ready(lab).map(|_| places)
+    let primary = is_ready(lab)?;
+    for node in lab.nodes() {
+        let found = node.shell("ip -brief address")?.matches("250/").count();
+        let expected = if node.name() == primary.name() { FLOATING } else { 0 };
+        ensure!(found == expected, "{} has {found} floating addresses", node.name());
+    }
+    Ok(places)
 }
 
 /// Switches on all nodes that are off or restart, and waits until all is well. Fails if the cluster has done more than the

@@ -9,7 +9,7 @@ use trilith_tests::api::cluster;
 use trilith_tests::bmc::{ADDRESS, Bmc, PASSWORD, USER};
 use trilith_tests::command::run;
 use trilith_tests::failover::{bring_back, ready, state};
-use trilith_tests::lab::Lab;
+use trilith_tests::lab::{Container, Lab};
 use trilith_tests::quorums::PATIENCE;
 
 use super::ha::{cut_off, has_recovered};
@@ -54,7 +54,7 @@ fn a_vm_waits_until_another_is_ready(lab: &Lab) -> Result<()> {
     trilith(lab, "vm set db --ready running").map(drop)
 }
 
-pub(super) fn uuid(node: &str) -> String {
+pub(crate) fn uuid(node: &str) -> String {
     format!("4c4c4544-0042-3510-8052-b4c04f4d4e3{}", node.trim_start_matches('n'))
 }
 
@@ -68,26 +68,38 @@ pub(super) fn problem_is(lab: &Lab, node: &str, expected: Option<&str>) -> Resul
     })
 }
 
-/// Gives each node its UUID. Containers have no firmware.
 pub(super) fn give_uuids(lab: &Lab) -> Result<()> {
-    for node in lab.nodes() {
-        node.shell(&format!(
-            "mkdir -p /run/dmi /run/systemd/system/trilith-controller.service.d && echo {} >/run/dmi/product_uuid && \
-             printf '[Service]\\nTemporaryFileSystem=/sys/class\\nBindReadOnlyPaths=/run/dmi:/sys/class/dmi/id\\n' \
-             >/run/systemd/system/trilith-controller.service.d/dmi.conf && systemctl daemon-reload && \
-             systemctl restart trilith-controller",
-            uuid(node.name())
-        ))?;
-    }
-    Ok(())
+    lab.nodes().try_for_each(|node| give_uuid(&node))
 }
 
-pub(super) fn apply(lab: &Lab) -> Result<String> {
+/// Gives a node its UUID until its next boot. Containers have no firmware.
+pub(crate) fn give_uuid(node: &Container<'_>) -> Result<()> {
+    node.shell(&format!(
+        "test -e /run/dmi || {{ mkdir -p /run/dmi /run/systemd/system/trilith-controller.service.d && \
+         echo {} >/run/dmi/product_uuid && \
+         printf '[Service]\\nTemporaryFileSystem=/sys/class\\nBindReadOnlyPaths=/run/dmi:/sys/class/dmi/id\\n' \
+         >/run/systemd/system/trilith-controller.service.d/dmi.conf && systemctl daemon-reload && \
+         systemctl restart trilith-controller; }}",
+        uuid(node.name())
+    ))
+    .map(drop)
+}
+
+/// Writes the BMC of n4 into the cluster file.
+pub(crate) fn name_bmc(lab: &Lab) -> Result<()> {
+    lab.cluster().edit(|file| {
+        for (key, value) in [("address", ADDRESS), ("user", USER), ("secret", "bmc")] {
+            file["nodes"][3]["bmc"][key] = value.into();
+        }
+    })
+}
+
+pub(crate) fn apply(lab: &Lab) -> Result<String> {
     lab.inside(|| run(&mut lab.cluster().apply(&[])?))
 }
 
 /// Stores the password of the devices as the secret `bmc`.
-pub(super) fn set_password(lab: &Lab) -> Result<()> {
+pub(crate) fn set_password(lab: &Lab) -> Result<()> {
     let folder = lab.scratch()?;
     fs::write(folder.path().join("password"), PASSWORD)?;
     run(lab.cluster().set_secret("bmc")?.stdin(File::open(folder.path().join("password"))?))
@@ -96,11 +108,7 @@ pub(super) fn set_password(lab: &Lab) -> Result<()> {
 
 fn problems_of_a_bmc_are_known_before_a_failure(lab: &Lab) -> Result<Bmc> {
     give_uuids(lab)?;
-    lab.cluster().edit(|file| {
-        for (key, value) in [("address", ADDRESS), ("user", USER), ("secret", "bmc")] {
-            file["nodes"][3]["bmc"][key] = value.into();
-        }
-    })?;
+    name_bmc(lab)?;
     apply(lab)?;
     problem_is(lab, "n4", Some("trilith cluster secrets set bmc"))?;
     set_password(lab)?;
@@ -137,7 +145,7 @@ fn a_node_that_hangs_is_restarted(lab: &Lab, bmc: &Bmc) -> Result<()> {
     sent("00")?;
     ensure!(state(lab)?.fences.values().all(|it| it.storage.is_some() && it.power.is_none()));
     lab.kill("n4")?;
-    bmc.report_off()?;
+    bmc.report(false)?;
     sent("001")?;
     ensure!(trilith(lab, "cluster availability")?.contains("was off"));
     has_recovered(lab, &web)?;
