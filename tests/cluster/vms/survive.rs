@@ -4,11 +4,13 @@ use std::fs::{self, File};
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use trilith_tests::api::cluster;
+use tempfile::NamedTempFile;
+use trilith_tests::api::{cluster, prepare};
+use trilith_tests::artifact;
 use trilith_tests::command::run;
 use trilith_tests::failover::{ready, state};
-use trilith_tests::lab::{Container, Lab};
-use trilith_tests::quorums::{PATIENCE, ceph, formed, sql};
+use trilith_tests::lab::{Container, Lab, Spec};
+use trilith_tests::quorums::{PATIENCE, ceph, form, formed, sql, start};
 
 use super::ha::{has_recovered, vm_on};
 use super::power::apply;
@@ -34,9 +36,8 @@ fn one_coordinator_continues_alone_and_the_others_return() -> Result<()> {
     let before = process(lab, &kept)?;
     is_refused(lab, &names, &names, "answers")?;
     lost.iter().try_for_each(|name| lab.kill(name))?;
-    survivor.wait_status("it has no quorum", PATIENCE, |status| {
-        ["zookeeper", "ceph"].iter().all(|name| status.subjects[*name].details.role.is_none())
-    })?;
+    lost.iter().try_for_each(|name| had_more_elections(&lab.node(name)?))?;
+    has_no_quorum(&survivor)?;
     is_refused(lab, &names, "yes", "nothing was changed")?;
     let since = Instant::now();
     println!("{}", survive(lab, &names, &names)?);
@@ -52,7 +53,60 @@ fn one_coordinator_continues_alone_and_the_others_return() -> Result<()> {
     })?;
     say("VMs and Postgres run", since);
     survive(lab, &names, &names).context("the command cannot be repeated")?;
-    they_return(lab, &survivor, &lost)
+    trilith(lab, "token create afterwards --role viewer")?;
+    they_return(lab, &survivor, &lost)?;
+    ensure!(trilith(lab, "token list")?.contains("afterwards"), "the old records have returned");
+    has_recovered(lab, &gone)
+}
+
+#[test]
+fn two_of_five_coordinators_continue() -> Result<()> {
+    let sample = fs::read_to_string(artifact::cluster("lab.yaml"))?;
+    let fifth = r#"
+  - id: 5
+    name: n5
+    links: {wan: {nic: {mac: "52:54:00:30:05:00"}}, core: {nic: {mac: "52:54:00:30:05:01"}}}
+
+ceph:"#;
+    let file = NamedTempFile::new()?;
+    fs::write(&file, sample.replace("[1, 2, 3]", "[1, 2, 3, 4, 5]").replace("\n\nceph:", fifth))?;
+    let lab = &Lab::tied(&Spec { cluster: file.path().to_owned(), ..Spec::sample()? })?;
+    start(lab, &lab.names())?;
+    form(lab, |_| Ok(()))?;
+    prepare(lab)?;
+    ready(lab)?;
+    sql(lab, "n4", "create table kept as select 7 as it")?;
+    ["n1", "n2", "n3"].into_iter().try_for_each(|name| lab.kill(name))?;
+    ["n4", "n5"].into_iter().try_for_each(|name| has_no_quorum(&lab.node(name)?))?;
+    let since = Instant::now();
+    println!("{}", survive(lab, "n1,n2,n3", "n1,n2,n3")?);
+    let survivor = lab.node("n4")?;
+    survivor.until("Postgres takes writes", PATIENCE, || {
+        sql(lab, "n4", "insert into kept values (8)")
+    })?;
+    say("two of five coordinators continue, and Postgres takes writes", since);
+    ensure!(sql(lab, "n4", "select min(it) from kept")?.trim() == "7");
+    trilith(lab, "token create afterwards --role viewer")?;
+    survivor.until("there is a primary", PATIENCE, || {
+        let state = state(lab)?;
+        ensure!(state.primary.is_some() && state.fences.len() == 3, "{state:?}");
+        Ok(())
+    })
+}
+
+/// Gives ZooKeeper on a node that is off a higher epoch, as if it had run on without the survivor.
+fn had_more_elections(node: &Container<'_>) -> Result<()> {
+    for file in ["currentEpoch", "acceptedEpoch"] {
+        fs::write(node.var().join("lib/zookeeper/version-2").join(file), "100")?;
+    }
+    Ok(())
+}
+
+fn has_no_quorum(node: &Container<'_>) -> Result<()> {
+    node.wait_status("it has no quorum", PATIENCE, |status| {
+        ["zookeeper", "ceph"].iter().all(|name| status.subjects[*name].details.role.is_none())
+    })
+    .map(drop)
 }
 
 fn they_return(lab: &Lab, survivor: &Container<'_>, lost: &[&str]) -> Result<()> {

@@ -82,6 +82,8 @@ pub struct Directory {
     /// Whether the file `initialize` exists, which permits a server with an empty database to vote. The server removes
     /// it.
     pub initialize: bool,
+    /// Whether the node was no coordinator since it wrote the database: the file `former`, which this subject writes.
+    pub former: bool,
     /// The last epoch that the server accepted (`version-2/currentEpoch`): -1 before it had data, 0 before its first
     /// quorum.
     pub epoch: Option<i64>,
@@ -117,6 +119,12 @@ pub enum Step {
     /// Remove the files that a server without data left in `version-2`: with them and the file `initialize` it would
     /// not start.
     Clear,
+    /// Mark the database as that of a former coordinator.
+    Retire,
+    /// Remove such a database, so that the server copies the one of the quorum.
+    Discard,
+    /// Remove that mark.
+    Reinstate,
     /// Remove an obsolete file `initialize`.
     Uninitialize,
     /// Mark the directory with the cluster's identity.
@@ -139,11 +147,14 @@ impl Subject for ZooKeeper {
 
     fn plan(desired: &Desired, observed: &Observed) -> Plan<Step> {
         let mut plan = Plan::default();
+        let data = data(desired, &observed.directory);
         if !desired.members.contains_key(&desired.node) {
+            let retires = matches!(data, Data::Present { .. }) && !observed.directory.former;
             plan.steps.extend(observed.permit.then_some(Step::Forbid));
+            plan.steps.extend(retires.then_some(Step::Retire));
             return plan;
         }
-        match data(desired, &observed.directory) {
+        match data {
             Data::Foreign { reason } => {
                 plan.steps.extend(observed.permit.then_some(Step::Forbid));
                 plan.problems.push(problem(
@@ -151,6 +162,7 @@ impl Subject for ZooKeeper {
                     format!("{reason}; the directory is not changed, and ZooKeeper is not started"),
                 ));
             }
+            _ if observed.directory.former => former(desired, observed, &mut plan),
             Data::Empty => empty(desired, observed, &mut plan),
             Data::Founding | Data::Present { .. } => keep(desired, observed, &mut plan),
         }
@@ -281,6 +293,28 @@ fn empty(desired: &Desired, observed: &Observed, plan: &mut Plan<Step>) {
     }
 }
 
+/// Plans the steps for the database of a node that is a coordinator again.
+///
+/// After `trilith cluster survive` it may have another history with a higher epoch. Its server would then win the next
+/// election, and the others would lose their changes. So it is used only if most coordinators answer and have no quorum: they may
+/// need it for one.
+fn former(desired: &Desired, observed: &Observed, plan: &mut Plan<Step>) {
+    let Observed { directory, others, .. } = observed;
+    let is_in_use = observed.permit || !matches!(observed.server, Server::Away(_));
+    let answering = 1 + others.values().filter(|other| other.data().is_some()).count();
+    let others_serve = quorum::serve(others);
+    let is_needed = !others_serve && answering * 2 > desired.members.len();
+    if is_in_use || is_needed || !directory.has_database() {
+        return plan.steps.push(Step::Reinstate);
+    }
+    match quorum::decide(&desired.members, desired.node, others) {
+        Decision::Join if others_serve => plan.steps.extend([Step::Discard, Step::Reinstate]),
+        Decision::Wait(reasons) => plan.problems.extend(reasons),
+        // Then most coordinators have answered, so the database is needed.
+        Decision::Join | Decision::Form => plan.steps.push(Step::Reinstate),
+    }
+}
+
 /// Plans the steps for a directory that belongs to this server.
 fn keep(desired: &Desired, observed: &Observed, plan: &mut Plan<Step>) {
     let directory = &observed.directory;
@@ -321,6 +355,11 @@ impl fmt::Display for Step {
         match self {
             Self::Forbid => write!(f, "remove the permit to start the server"),
             Self::Clear => write!(f, "remove {DIRECTORY}/version-2, which has no data"),
+            Self::Retire => write!(f, "mark {DIRECTORY} as data of a former coordinator"),
+            Self::Discard => {
+                write!(f, "remove {DIRECTORY}/version-2, to copy the data of the quorum")
+            }
+            Self::Reinstate => write!(f, "remove {DIRECTORY}/former"),
             Self::Uninitialize => write!(f, "remove {DIRECTORY}/initialize"),
             Self::Mark(cluster) => write!(f, "mark {DIRECTORY} as data of the cluster {cluster}"),
             Self::Initialize => write!(f, "write {DIRECTORY}/initialize, to form a quorum"),

@@ -149,7 +149,8 @@ impl Ensemble {
 impl Places {
     /// The paths to watch.
     fn watched(&self) -> impl Iterator<Item = PathBuf> {
-        let names = ["cluster", "myid", "initialize", "version-2", "version-2/currentEpoch"];
+        let names =
+            ["cluster", "myid", "initialize", "former", "version-2", "version-2/currentEpoch"];
         let paths = names.into_iter().map(|name| self.directory.join(name));
         paths.chain(self.lock.paths()).chain([self.permit.clone(), self.config.clone()])
     }
@@ -171,6 +172,7 @@ impl Places {
             cluster: text("cluster")?,
             myid: text("myid")?,
             initialize: self.directory.join("initialize").exists(),
+            former: self.directory.join("former").exists(),
             epoch: epoch.and_then(|epoch| epoch.parse().ok()),
             files: database(&self.directory.join("version-2"))?,
         })
@@ -180,11 +182,13 @@ impl Places {
         let own = |name: &str| self.directory.join(name);
         match step {
             Step::Forbid => files::remove(&self.permit)?,
-            Step::Clear => {
+            Step::Clear | Step::Discard => {
                 let path = own("version-2");
                 std::fs::remove_dir_all(&path)
                     .map_err(|source| ZooKeeperError::Remove { path, source })?;
             }
+            Step::Retire => files::publish(&own("former"), "")?,
+            Step::Reinstate => files::remove(&own("former"))?,
             Step::Uninitialize => files::remove(&own("initialize"))?,
             Step::Mark(cluster) => {
                 // The server must be able to write there, and to remove `initialize`.
