@@ -1,13 +1,17 @@
-//! Tests a node whose clock is ten minutes wrong. The Ceph daemons on that node keep the host's clock, because they
+//! Tests a node whose clock is ten minutes wrong, and then steps by hours. The Ceph daemons on that node keep the host's clock, because they
 //! crash with libfaketime.
 
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use trilith_core::types::status::State;
+use trilith_tests::api::{COUNTER, prepare, trilith};
+use trilith_tests::failover::{is_ready, ready};
 use trilith_tests::lab::{Lab, Spec};
-use trilith_tests::quorums::{all_formed, leader, sql, start, subject};
+use trilith_tests::quorums::{leader, sql, start, subject};
+
+use crate::vms::{process, vms};
 
 /// How long to watch for false alarms: several times the longest timeout after which any service declares another one
 /// dead.
@@ -16,21 +20,53 @@ const LOOK: Duration = Duration::from_mins(1);
 const PERIOD: Duration = Duration::from_secs(2);
 
 #[test]
-fn a_clock_difference_of_ten_minutes_raises_no_alarm() -> Result<()> {
+fn a_wrong_clock_raises_no_alarm() -> Result<()> {
     let clocks = vec![("n2".to_owned(), "+600s".to_owned())];
     let lab = Lab::tied(&Spec { clocks, ..Spec::sample()? })?;
     start(&lab, &lab.names())?;
-    all_formed(&lab)?;
+    prepare(&lab)?;
+    is_ahead(&lab, 600)?;
+    quorums_stay(&lab)?;
+    leases_outlast_steps(&lab)
+}
+
+/// Checks that the clock of n2 is about this number of seconds ahead.
+fn is_ahead(lab: &Lab, expected: i64) -> Result<()> {
     let clock = |name: &str| -> Result<i64> {
         // `systemd-run` shows the clock of the node's services.
         let now = lab.node(name)?.shell("systemd-run --quiet --wait --pipe date +%s")?;
         Ok(now.trim().parse()?)
     };
     let ahead = clock("n2")? - clock("n1")?;
-    ensure!((590..620).contains(&ahead), "n2 is {ahead} s ahead: the lab does not set its clock");
+    ensure!((ahead - expected).abs() < 20, "n2 is {ahead} s ahead: the lab does not set its clock");
+    Ok(())
+}
 
+/// n2 is the primary, and runs a VM.
+fn leases_outlast_steps(lab: &Lab) -> Result<()> {
+    ready(lab)?;
+    trilith(lab, &format!("vm create one {COUNTER} --on n2"))?;
+    trilith(lab, "cluster primary n2")?;
+    let vm = vms(lab)?.pop().context("there is no VM")?;
+    let before = process(lab, &vm)?;
+    for offset in [4200, 600] {
+        lab.node("n2")?.set_clock(&format!("{offset:+}s"))?;
+        is_ahead(lab, offset)?;
+        let begin = Instant::now();
+        while begin.elapsed() < LOOK / 3 {
+            ensure!(is_ready(lab)?.name() == "n2", "the primary has changed");
+            // A fixed time, because the absence of events cannot be waited for.
+            thread::sleep(PERIOD);
+        }
+    }
+    lab.node("n2")?.shell("! journalctl --unit trilith-keeper --grep 'stand still'")?;
+    ensure!(process(lab, &vm)? == before, "the VM has started again");
+    Ok(())
+}
+
+fn quorums_stay(lab: &Lab) -> Result<()> {
     let timeline = "select timeline_id from pg_control_checkpoint()";
-    let before = (leader(&lab)?, sql(&lab, "n1", timeline)?);
+    let before = (leader(lab)?, sql(lab, "n1", timeline)?);
     let begin = Instant::now();
     while begin.elapsed() < LOOK {
         for node in lab.nodes() {
@@ -44,7 +80,7 @@ fn a_clock_difference_of_ten_minutes_raises_no_alarm() -> Result<()> {
         // A fixed time, because the absence of events cannot be waited for.
         thread::sleep(PERIOD);
     }
-    let after = (leader(&lab)?, sql(&lab, "n1", timeline)?);
+    let after = (leader(lab)?, sql(lab, "n1", timeline)?);
     ensure!(before == after, "leader of ZooKeeper and timeline: {before:?}, then {after:?}");
     Ok(())
 }

@@ -26,6 +26,9 @@ const NONE: Option<&str> = None;
 /// The path of libfaketime in the node, for a node with a wrong clock.
 const FAKETIME: &str = "usr/lib/trilith/lab/libfaketime.so.1";
 
+/// The file in the node's /var from which libfaketime reads the offset each second.
+pub(super) const OFFSET: &str = "lab-clock";
+
 /// The systemd drop-in that sets a wrong clock.
 const CLOCK: &str = "90-lab-clock.conf";
 
@@ -226,9 +229,10 @@ impl Boot<'_> {
         let Some(offset) = &self.node.clock else { return Ok(()) };
         let folder = root.join("etc/systemd/system.conf.d");
         fs::create_dir_all(&folder)?;
+        fs::write(self.here.join(VAR).join(OFFSET), offset)?;
         let text = format!(
-            "[Manager]\nDefaultEnvironment=LD_PRELOAD=/{FAKETIME} FAKETIME={offset} \
-             FAKETIME_DONT_FAKE_MONOTONIC=1 FAKETIME_DONT_RESET=1 NO_FAKE_STAT=1\n"
+            "[Manager]\nDefaultEnvironment=LD_PRELOAD=/{FAKETIME} FAKETIME_TIMESTAMP_FILE=/var/{OFFSET} \
+             FAKETIME_CACHE_DURATION=1 FAKETIME_DONT_FAKE_MONOTONIC=1 FAKETIME_DONT_RESET=1 NO_FAKE_STAT=1\n"
         );
         fs::write(folder.join(CLOCK), text).context("cannot write the clock's setting")?;
         CLOCKLESS.iter().try_for_each(|unit| {

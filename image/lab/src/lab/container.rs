@@ -57,6 +57,13 @@ impl<'a> Container<'a> {
         self.lab.node_folder(self.plan).join(VAR)
     }
 
+    /// Steps the clock to this offset, such as `-3600s`, within a second. Only nodes in [`super::Spec::clocks`] follow.
+    pub fn set_clock(&self, offset: &str) -> Result<()> {
+        let beside = self.var().join("lab-clock.new");
+        fs::write(&beside, offset)?;
+        Ok(fs::rename(beside, self.var().join(super::boot::OFFSET))?)
+    }
+
     /// The node's disks for OSDs, as devices of the host.
     pub fn disks(&self) -> impl Iterator<Item = &'a Path> {
         self.plan.disks.iter().filter_map(|disk| disk.device.as_deref())
