@@ -3,6 +3,7 @@
 mod agent; // trilithd: bundle, reload, repair, restart
 mod discover; // new servers, and their first node bundle
 mod firewall; // the firewall's answers to nodes and other hosts
+mod guard; // the guard of VMs with PCI devices
 mod harness; // the network harness itself
 mod health_check; // the health check of a new release
 mod lease; // the DHCP lease of a server in its initrd
