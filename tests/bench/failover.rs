@@ -7,15 +7,15 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, anyhow};
 use trilith_tests::api::{COUNTER, cluster, trilith};
-use trilith_tests::failover::{bring_back, ready, runs_elsewhere};
-use trilith_tests::floating::during_takeover;
-use trilith_tests::lab::{Container, Lab};
-use trilith_tests::quorums::{PATIENCE, leader};
+use trilith_tests::failover::{bring_back, is_ready, ready, runs_elsewhere};
+use trilith_tests::floating::{ADDRESS, during_takeover};
+use trilith_tests::lab::{Container, Cut, Lab};
+use trilith_tests::quorums::{PATIENCE, all_formed, leader};
 
 use crate::table::{Table, milliseconds, seconds};
 
-/// The number of planned handovers. Each takes about a second.
-const HANDOVERS: usize = 100;
+/// The number of planned handovers, and of takeovers after a cut. Each takes a few seconds.
+const TAKEOVERS: usize = 100;
 /// Writes to objects on all OSDs until its input ends, and then prints the longest wait in seconds.
 const WRITER: &str = "import rados, select, sys, time
 cluster = rados.Rados(conffile='')
@@ -43,12 +43,18 @@ pub(crate) fn figures(table: &mut Table, rounds: usize) -> Result<()> {
     let lab = &cluster()?;
     trilith(lab, &format!("vm create one {COUNTER}"))?;
     keeper(table, &ready(lab)?)?;
-    let planned: Vec<f64> = (0..HANDOVERS).map(|_| hand_over(lab)).collect::<Result<_>>()?;
+    let planned: Vec<f64> = (0..TAKEOVERS).map(|_| hand_over(lab)).collect::<Result<_>>()?;
     table.add(
         "planned handover: the address is silent, in steps of 5 ms",
         &milliseconds(&planned),
         "300 ms",
     );
+    // A cut that ends after the takeover needs no boot, so there is time for many.
+    trilith(lab, "cluster hold --for 1h")?;
+    let cut: Vec<f64> = (0..TAKEOVERS).map(|_| cut_off(lab)).collect::<Result<_>>()?;
+    table.add("the primary loses all networks: the address is silent", &seconds(&cut), "3 s");
+    all_formed(lab)?;
+    trilith(lab, "cluster hold --end")?;
     let (mut crashed, mut primaries, mut hypervisors) = (Vec::new(), Vec::new(), Vec::new());
     for round in 0..rounds {
         // The worst cases: n1 leads Ceph's monitors.
@@ -81,6 +87,20 @@ pub(crate) fn figures(table: &mut Table, rounds: usize) -> Result<()> {
 fn hand_over(lab: &Lab) -> Result<f64> {
     let new = if ready(lab)?.name() == "n2" { "n3" } else { "n2" };
     let seen = during_takeover(lab, || trilith(lab, &format!("cluster primary {new}")).map(drop))?;
+    Ok(seen.longest_gap().as_secs_f64())
+}
+
+/// Returns the seconds for which the address was silent.
+fn cut_off(lab: &Lab) -> Result<f64> {
+    // Just after the last cut, the records may still name the former primary.
+    let primary = lab.node("n4")?.until("the primary has the address", PATIENCE, || {
+        let primary = is_ready(lab)?;
+        primary.shell(&format!("ip address | grep {ADDRESS}/")).map(|_| primary.name())
+    })?;
+    let cut = Cut { node: primary.into(), from: Vec::new(), network: None };
+    let seen =
+        during_takeover(lab, || lab.cut(cut)).with_context(|| format!("{primary} is cut off"))?;
+    lab.heal(&[])?;
     Ok(seen.longest_gap().as_secs_f64())
 }
 
