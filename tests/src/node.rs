@@ -183,6 +183,8 @@ impl<'a> Node<'a> {
         ssh.args(["300", "ssh", "-F", "none", "-o", "BatchMode=yes", "-o", "ConnectTimeout=10"])
             .args(["-o", "StrictHostKeyChecking=no", "-o", "UserKnownHostsFile=/dev/null"])
             .args(["-o", "LogLevel=ERROR", "-o", "ServerAliveInterval=5"])
+            // An emulated node whose services restart may not answer for many seconds.
+            .args(["-o", "ServerAliveCountMax=12"])
             .args(options)
             .arg("-i")
             .arg(self.cluster.key())

@@ -6,6 +6,7 @@ use std::num::NonZeroU16;
 
 use anyhow::{Result, ensure};
 use trilith_tests::artifact;
+use trilith_tests::command::run;
 use trilith_tests::machine::{BOOT, Machine, REACTION};
 use trilith_tests::node::Node;
 
@@ -117,7 +118,9 @@ pub(crate) fn the_console_shows_the_node(node: &mut Node<'_>) -> Result<()> {
     }
     terminal.press(b"x")?;
     terminal.shows(&status, "")?;
-    trilith_tests::command::run(ssh.arg(kernel))?;
+    // A new connection may fail while many services start.
+    ssh.arg(kernel);
+    terminal.machine.console().until("the kernel has a message", REACTION, || run(&mut ssh))?;
     terminal.machine.console().wait("words across the screen", REACTION)?;
     terminal.shows(&status, "words across")?;
     terminal.picture()?;
