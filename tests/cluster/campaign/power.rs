@@ -17,8 +17,8 @@ use crate::vms::power::{apply, give_uuid, name_bmc, set_password, uuid};
 
 /// The node with the BMC.
 pub(super) const NODE: &str = "n4";
-/// The time that the BMC takes for a command.
-const DELAY: Duration = Duration::from_millis(300);
+/// The time between two looks for new commands.
+const PERIOD: Duration = Duration::from_millis(300);
 
 /// What the BMC does.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -70,8 +70,8 @@ impl Power {
                 seen += 1;
                 self.switch(lab, command == '1')?;
             }
-            // The simulator only appends its commands to a file.
-            thread::sleep(DELAY);
+            // The simulator sends no event: it appends its commands to a file, so this polls.
+            thread::sleep(PERIOD);
         }
         Ok(())
     }

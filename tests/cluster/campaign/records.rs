@@ -44,7 +44,7 @@ pub(super) fn watch(
             all_fit(rooms, &from_value::<VmList>(list)?.vms)?;
             looks += 1;
         }
-        // Samples: a stream of events would end with each fault.
+        // This takes samples, because a stream of events would end with each fault of its node.
         thread::sleep(PERIOD);
     }
     Ok(looks)
