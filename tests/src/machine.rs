@@ -38,8 +38,9 @@ pub const UUID: &str = "7f9c2ba4-e88f-4b1d-9c3a-5d0e6f7a8b9c";
 
 /// The longest wait for anything that includes a boot. Without KVM a boot takes minutes.
 pub const BOOT: Duration = Duration::from_mins(15);
-/// The longest wait for a reaction of a running VM.
-pub const REACTION: Duration = Duration::from_mins(3);
+/// The longest wait for a reaction of a running VM. An emulated node on a busy host needs more than three minutes from
+/// its network to its SSH server.
+pub const REACTION: Duration = Duration::from_mins(10);
 
 /// A running VM. It ends when this value is dropped, and when this process dies.
 #[derive(Debug)]
