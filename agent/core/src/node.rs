@@ -16,5 +16,6 @@ pub mod reach; // what a node must reach after a change of its network
 pub mod render; // configuration files of the services
 pub mod services; // units that run on a node, and the files that they read
 pub mod var_space; // free space in /var
+pub mod vm_networks; // bridges, tunnels and rules for the networks of VMs
 pub mod vms; // VMs: orders, definitions, and descriptions of running ones
 pub mod zookeeper; // ZooKeeper server and its data directory
