@@ -1,0 +1,42 @@
+//! NTP in server mode (RFC 5905), from the clock of the node.
+//!
+//! The stratum, the leap indicator and the dispersion are constants and not measured: an answer claims a synchronised clock even
+//! if the node's chrony has no source, and announces no leap second. The real values are not available, because `adjtimex` needs
+//! `unsafe`, and chrony accepts commands only on its privileged socket.
+
+use std::time::Duration;
+
+/// The size of a message without extensions.
+const SIZE: usize = 48;
+const CLIENT: u8 = 3;
+const SERVER: u8 = 4;
+/// One more than the stratum of a coordinator without a source, so that a VM prefers any other server that it has.
+const STRATUM: u8 = 11;
+/// The precision as a power of two in seconds: about a microsecond.
+const PRECISION: i8 = -20;
+/// The root dispersion in units of 2^-16 seconds: 10 milliseconds.
+const DISPERSION: u32 = 655;
+/// The reference ID that is customary for a local clock.
+const REFERENCE: [u8; 4] = [127, 127, 1, 1];
+/// The seconds from 1900 to 1970.
+const UNIX_EPOCH: u64 = 2_208_988_800;
+
+/// The answer to a client's request; `now` is the time since 1970.
+pub(crate) fn answer(request: &[u8], now: Duration) -> Option<Vec<u8>> {
+    let request: &[u8; SIZE] = request.first_chunk()?;
+    let (version, mode, poll) = ((request[0] >> 3) & 7, request[0] & 7, request[2]);
+    if mode != CLIENT || !(1..=4).contains(&version) {
+        return None;
+    }
+    let start = [(version << 3) | SERVER, STRATUM, poll, PRECISION.cast_unsigned()];
+    let root = [[0; 4], DISPERSION.to_be_bytes(), REFERENCE];
+    // The reference, origin, receive and transmit times. The origin is the transmit time of the request.
+    let (reference, now) = (timestamp(Duration::from_secs(now.as_secs())), timestamp(now));
+    Some([&start[..], root.as_flattened(), &reference, &request[40..], &now, &now].concat())
+}
+
+/// A time in the format of NTP, whose seconds wrap in 2036.
+fn timestamp(time: Duration) -> [u8; 8] {
+    let fraction = (u64::from(time.subsec_nanos()) << 32) / 1_000_000_000;
+    ((time.as_secs().wrapping_add(UNIX_EPOCH) << 32) | fraction).to_be_bytes()
+}
