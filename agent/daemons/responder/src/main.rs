@@ -13,11 +13,20 @@ mod serve; // the file and the sockets
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use tokio::signal::unix::{SignalKind, signal};
 use trilith_core::node::vm_networks::answers;
 
 fn main() -> ExitCode {
     let file = std::env::args_os().nth(1).map_or_else(|| answers::FILE.into(), PathBuf::from);
-    let Err(error) = serve::run(&file);
-    eprintln!("{error:#}");
-    ExitCode::FAILURE
+    let stop = async {
+        signal(SignalKind::terminate())?.recv().await;
+        Ok(())
+    };
+    match serve::run(&file, stop) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("{error:#}");
+            ExitCode::FAILURE
+        }
+    }
 }

@@ -55,7 +55,7 @@ impl Lab {
         }
         sh("ip link set vrf1 up").unwrap();
         let file = lab.folder.path().join("run/network/answers.json");
-        std::thread::spawn(move || crate::serve::run(&file).unwrap());
+        std::thread::spawn(move || crate::serve::run(&file, std::future::pending()).unwrap());
         lab.plug(101);
         lab
     }

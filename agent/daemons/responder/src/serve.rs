@@ -22,7 +22,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use tokio::io::unix::AsyncFd;
 use tokio::sync::watch;
-use tokio::task::{JoinSet, LocalSet, spawn_local};
+use tokio::task::{JoinHandle, JoinSet, LocalSet, spawn_local};
 use tokio::time::sleep;
 use trilith_core::node::vm_networks::answers::Answers;
 
@@ -32,8 +32,10 @@ use limits::Limits;
 /// The first and the longest pause after a socket has failed.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+/// The largest number of threads that close packet sockets. They do nothing else, and end when they are idle.
+const CLOSING_THREADS: usize = 64;
 
-/// What all tasks use.
+/// The state that all tasks share.
 #[derive(Default)]
 struct Shared {
     data: RefCell<Data>,
@@ -44,21 +46,30 @@ struct Shared {
 #[derive(Default)]
 struct Tasks {
     /// The channel reports changes of the port's record.
-    ports: BTreeMap<(String, u32), watch::Sender<()>>,
+    ports: BTreeMap<(String, u32), (watch::Sender<()>, JoinHandle<()>)>,
     tenants: BTreeMap<(String, u32), JoinSet<()>>,
 }
 
-/// Answers VMs from the data in the file. Returns only if the file cannot be watched.
-pub(crate) fn run(path: &Path) -> Result<Infallible> {
+/// Answers VMs from the data in the file, until `stop` resolves.
+pub(crate) fn run(path: &Path, stop: impl Future<Output = Result<()>>) -> Result<()> {
     let mut builder = tokio::runtime::Builder::new_current_thread();
-    // The other threads only close packet sockets, and end when they are idle.
-    let runtime = builder.enable_all().max_blocking_threads(4).build()?;
-    let ended = LocalSet::new().block_on(&runtime, follow(path));
-    ended.with_context(|| format!("cannot watch {}", path.display()))
+    let runtime = builder.enable_all().max_blocking_threads(CLOSING_THREADS).build()?;
+    LocalSet::new().block_on(&runtime, async {
+        let mut tasks = Tasks::default();
+        // Cancel-safe: neither is used again.
+        let ended = tokio::select! {
+            ended = stop => ended,
+            Err(error) = follow(path, &mut tasks) => {
+                Err(error).with_context(|| format!("cannot watch {}", path.display()))
+            }
+        };
+        tasks.stop().await;
+        ended
+    })
 }
 
-async fn follow(path: &Path) -> io::Result<Infallible> {
-    let (file, shared, mut tasks) = (file::File::new(path)?, Rc::default(), Tasks::default());
+async fn follow(path: &Path, tasks: &mut Tasks) -> io::Result<Infallible> {
+    let (file, shared) = (file::File::new(path)?, Rc::default());
     loop {
         file.watch()?;
         match file.read() {
@@ -73,6 +84,15 @@ async fn follow(path: &Path) -> io::Result<Infallible> {
 }
 
 impl Tasks {
+    /// Closes the packet sockets in parallel. The kernel would close one after the other when the process ends, which delays a
+    /// restart by a minute with 5000 ports.
+    async fn stop(self) {
+        let ending: Vec<_> = self.ports.into_values().map(|(_changes, task)| task).collect();
+        for task in ending {
+            let _ended = task.await;
+        }
+    }
+
     /// Replaces the data. Only the sockets of new, removed and recreated interfaces are opened or closed.
     fn update(&mut self, shared: &Rc<Shared>, answers: Answers) {
         let old = shared.data.replace(Data::new(answers)).answers;
@@ -82,10 +102,10 @@ impl Tasks {
         for (name, port) in
             new.ports.iter().filter(|(name, port)| old.ports.get(*name) != Some(port))
         {
-            let changes = self.ports.entry((name.clone(), port.index)).or_insert_with(|| {
+            let (changes, _) = self.ports.entry((name.clone(), port.index)).or_insert_with(|| {
                 let (sender, changes) = watch::channel(());
-                spawn_local(ports::serve(Rc::clone(shared), name.clone(), port.index, changes));
-                sender
+                let task = ports::serve(Rc::clone(shared), name.clone(), port.index, changes);
+                (sender, spawn_local(task))
             });
             changes.send_replace(());
         }

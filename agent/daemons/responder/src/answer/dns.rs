@@ -24,7 +24,7 @@ const INTERNET: u16 = 1;
 /// The type and the data of a record.
 type Record = (u16, Vec<u8>);
 
-/// What to do with a message.
+/// The action for a message.
 #[derive(Debug)]
 pub(crate) enum Decision {
     /// Send this answer.
@@ -35,7 +35,7 @@ pub(crate) enum Decision {
     Ignore,
 }
 
-/// What the tenant's data contains about a name.
+/// The result of looking up a name in the data of a tenant.
 enum Found {
     /// The name exists and has these records of all types.
     Records(Vec<Record>),

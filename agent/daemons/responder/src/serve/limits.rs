@@ -8,7 +8,7 @@ use trilith_core::types::names::VmId;
 
 use crate::data::Client;
 
-/// What a socket is open for. Each purpose has its own limits.
+/// The purpose of a socket. Each purpose has its own limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Purpose {
     /// A question by UDP that waits for a resolver.
