@@ -8,7 +8,7 @@ use crate::cluster::{self, config};
 use crate::exit::{self, Exit};
 use crate::media::{netboot, usb};
 use crate::release::{self, keys};
-use crate::remote::{apply, discover, image, node, operator, pool, rehearse, status};
+use crate::remote::{apply, discover, image, network, node, operator, pool, rehearse, status};
 use crate::remote::{task, template, token, upgrade, vm, volume};
 use crate::{build, completions, old_names};
 
@@ -40,6 +40,8 @@ enum Command {
     Vm(vm::Command),
     #[command(subcommand)]
     Volume(volume::Command),
+    #[command(subcommand)]
+    Network(network::Command),
     #[command(subcommand)]
     Template(template::Command),
     #[command(subcommand)]
@@ -93,6 +95,7 @@ pub(crate) fn run(args: Args) -> anyhow::Result<Exit> {
         Command::Discover(options) => discover::run(&options),
         Command::Image(command) => image::run(&command),
         Command::Keys(command) => keys::run(&command),
+        Command::Network(command) => network::run(&command),
         Command::Node(options) => node::run(&options),
         Command::Netboot(options) => netboot::run(&options),
         Command::Operator(command) => operator::run(&command),

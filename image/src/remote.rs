@@ -1,4 +1,4 @@
-//! The commands for running nodes. `image`, `operator`, `pool`, `task`, `template`, `token`, `vm` and `volume` use the API
+//! The commands for running nodes. `image`, `network`, `operator`, `pool`, `task`, `template`, `token`, `vm` and `volume` use the API
 //! of the cluster, the others connect to the nodes' agents; `rehearse` runs the same upgrade in containers.
 
 pub(crate) mod api; // the client of the API
@@ -6,6 +6,7 @@ pub(crate) mod apply; // brings a changed cluster file to the nodes
 pub(crate) mod availability; // the primary, fenced nodes, and the hold
 pub(crate) mod discover; // finds servers that are not part of the cluster yet
 pub(crate) mod image; // images for VMs
+pub(crate) mod network; // networks of VMs
 pub(crate) mod node; // inspects a node
 pub(crate) mod operator; // revokes certificates of people
 pub(crate) mod pool; // the space for the disks of VMs

@@ -23,19 +23,22 @@ fn frames_of_a_vm_pass_a_bridge_only_while_a_confirmed_timer_runs() -> Result<()
     let (mut nftables, mut sets) = (Nftables::open()?, Sets::open()?);
     let passes = |seconds: u8| vm.sh(&format!("ping -c 1 -i 0.2 -w {seconds} 10.0.0.1")).is_ok();
     let table = Table::of_vms(true);
-    ensure!(sets.change(table, &table.arm(6)).is_err(), "the table does not exist");
+    ensure!(sets.change(&[table], &table.arm(6)).is_err(), "the table does not exist");
     nftables.run(&table.for_vms(None))?;
     ensure!(passes(10), "a VM that needs no lease");
     nftables.run(&table.set_cards([CARD].iter()))?;
-    sets.change(table, &table.arm(7))?;
+    sets.change(&[table], &table.arm(7))?;
     ensure!(!passes(1), "the request is not confirmed");
     let failing = [table.arm(8), Table::confirm(8), vec![Edit::Flush("missing")]].concat();
-    ensure!(sets.change(table, &failing).is_err() && !passes(1), "a part of a transaction counts");
-    sets.change(table, &[table.arm(9), Table::confirm(9)].concat())?;
+    ensure!(
+        sets.change(&[table], &failing).is_err() && !passes(1),
+        "a part of a transaction counts"
+    );
+    sets.change(&[table], &[table.arm(9), Table::confirm(9)].concat())?;
     ensure!(passes(3), "the lease lasts");
-    sets.change(table, &Table::close())?;
+    sets.change(&[table], &Table::close())?;
     ensure!(!passes(1), "the lease is given back");
-    sets.change(table, &[table.arm(10), Table::confirm(10)].concat())?;
+    sets.change(&[table], &[table.arm(10), Table::confirm(10)].concat())?;
     ensure!(passes(3), "the next lease lasts");
     let end = Instant::now() + Duration::from_secs(30);
     while passes(1) {

@@ -15,7 +15,7 @@ use crate::progress::Progress;
 
 /// The agent's programs and their folders in the image. Only `trilithd` is in the `PATH`; the others are called by
 /// services.
-const PROGRAMS: [(&str, &str); 15] = [
+const PROGRAMS: [(&str, &str); 17] = [
     ("trilithd", "usr/bin"),
     ("trilith-rados", "usr/lib/trilith"),
     ("trilith-rbd", "usr/lib/trilith"),
@@ -30,11 +30,13 @@ const PROGRAMS: [(&str, &str); 15] = [
     ("trilith-share", "usr/lib/trilith"),
     ("trilith-controller", "usr/lib/trilith"),
     ("trilith-keeper", "usr/lib/trilith"),
+    ("trilith-network", "usr/lib/trilith"),
+    ("trilith-responder", "usr/lib/trilith"),
     ("trilith-api", "usr/lib/trilith"),
 ];
 
 /// The crates that contain these programs.
-const CRATES: [&str; 14] = [
+const CRATES: [&str; 16] = [
     "trilith-agent",
     "trilith-api",
     "trilith-ceph",
@@ -46,7 +48,9 @@ const CRATES: [&str; 14] = [
     "trilith-installer",
     "trilith-keeper",
     "trilith-netboot",
+    "trilith-network",
     "trilith-osd",
+    "trilith-responder",
     "trilith-tpm",
     "trilith-updater",
 ];

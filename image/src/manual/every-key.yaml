@@ -106,6 +106,13 @@ nodes:
 
 vms: {survive: 1}
 
+vm_networks:
+  trunks:
+    lan: {link: front, vlans: [100-199, 210]}
+  vnis: 10000-19999
+  routed: [203.0.113.0/24, "2001:db8:1::/48"]
+  nat: true
+
 ceph:
   public_network: storage
   cluster_network: storage

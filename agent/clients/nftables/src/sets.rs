@@ -33,9 +33,10 @@ impl Sets {
         Ok(Self { socket })
     }
 
-    /// Makes changes in one transaction: all or none. There must be at least one. Fails with the kernel's error.
-    pub fn change(&mut self, table: Table, edits: &[Edit]) -> io::Result<()> {
-        self.socket.send(&transaction(table, edits), 0)?;
+    /// Makes the same changes in each of these tables, in one transaction: all or none. There must be at least one. Fails
+    /// with the kernel's error.
+    pub fn change(&mut self, tables: &[Table], edits: &[Edit]) -> io::Result<()> {
+        self.socket.send(&transaction(tables, edits), 0)?;
         // The kernel has queued all answers when the call returns.
         let mut result = Err(io::Error::other("nftables does not answer"));
         let (mut has_failed, mut buffer) = (false, [0; LONGEST]);
@@ -53,19 +54,20 @@ impl Sets {
 }
 
 /// The messages of a transaction. Each change asks for an answer.
-fn transaction(table: Table, edits: &[Edit]) -> Vec<u8> {
+fn transaction(tables: &[Table], edits: &[Edit]) -> Vec<u8> {
     let subsystem = u8::from(NetfilterSubsystem::NfTables).into();
     let control = |message: ControlMessage| {
         bytes(NetfilterHeader::new(NetfilterProtoFamily::Unspec, 0, subsystem), message, 0)
     };
-    let family = if table.is_for_bridge() {
-        NetfilterProtoFamily::Bridge
-    } else {
-        NetfilterProtoFamily::NetDev
-    };
     let mut all = control(ControlMessage::BatchBegin);
-    for edit in edits {
-        let (message, flags) = message(table, *edit);
+    for (table, edit) in tables.iter().flat_map(|table| edits.iter().map(move |edit| (table, edit)))
+    {
+        let family = if table.is_for_bridge() {
+            NetfilterProtoFamily::Bridge
+        } else {
+            NetfilterProtoFamily::NetDev
+        };
+        let (message, flags) = message(*table, *edit);
         all.extend(bytes(NetfilterHeader::new(family, 0, 0), message, flags | NLM_F_ACK));
     }
     all.extend(control(ControlMessage::BatchEnd));

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::cluster::drain::Progress;
-use crate::types::names::{ImageName, NodeId, NodeName, Sha256, VmId, VmName};
+use crate::types::names::{ImageName, NodeId, NodeName, Sha256, SshKey, VmId, VmName};
 use crate::types::status::hosting::Hosting;
 use crate::types::vms::features::Features;
 use crate::types::vms::live::Control;
@@ -52,6 +52,7 @@ pub mod volume; // volumes that are no part of a VM
 /// | `hold` | [`Hold`](super::fencing::Hold) | coordinators |
 /// | `handover` | [`Handover`](super::keeper::Handover) | coordinators |
 /// | `lock` | ephemeral: the ID of the node whose controller decides | coordinators |
+/// | [`FOLDERS`](super::networks::FOLDERS) | the records of networks | coordinators |
 pub const TREE: &str = "/trilith/vms";
 
 /// The set of the nodes that are drained.
@@ -111,6 +112,10 @@ pub struct Vm {
     /// have begun. A VM with this field has no entry in `names`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kept_until: Option<u64>,
+    /// The public SSH keys for the metadata service, if it was created with a port.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(value_type = Vec<String>)]
+    pub keys: Vec<SshKey>,
 }
 
 /// The value of [`Vm::kept_until`] from which on a VM cannot be restored.
@@ -148,6 +153,7 @@ impl Vm {
             control: Control::default(),
             origin: None,
             kept_until: None,
+            keys: Vec::new(),
         }
     }
 
@@ -263,4 +269,7 @@ pub struct NodeVms {
     #[serde(default, skip_serializing_if = "is_default")]
     #[schema(value_type = Object)]
     pub server: super::fencing::bmc::Server,
+    /// The state of the networks of its VMs.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub networks: super::networks::catalog::Report,
 }

@@ -20,6 +20,7 @@ mod settings; // Ceph, Postgres, ZooKeeper, Frr, Update, …: valid
 mod spots; // the position of every value
 mod tidy; // checks that hold for every map and list
 mod unsupported; // keys that are accepted but not supported yet
+mod vm_networks; // VmNetworks, Trunk: valid
 
 pub use document::{NotUtf8, decode};
 pub use links::{BalanceHash, Bond, BondMode, LacpRate, Link, LinkKind, NicChoice};
@@ -36,6 +37,7 @@ pub use settings::{
     Patroni, Pool, PoolClass, Postgres, Settings, Update, Weekday, Window, ZooKeeper,
 };
 pub use unsupported::Unsupported;
+pub use vm_networks::{Trunk, VmNetworks};
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};

@@ -214,7 +214,8 @@ fn desired_link(node: &Node, name: &IfName, link: &Link) -> network::Link {
     }
 }
 
-fn selector(choice: &NicChoice) -> network::NicSelector {
+/// The criteria for the NIC that the cluster file chooses.
+pub(crate) fn selector(choice: &NicChoice) -> network::NicSelector {
     let any = network::NicSelector::default();
     match choice {
         NicChoice::Name(name) => network::NicSelector { name: Some(name.clone()), ..any },
@@ -277,7 +278,8 @@ fn subnet_routes(node: &Node) -> impl Iterator<Item = network::Route> {
     })
 }
 
-fn smaller_mtu(node: &Node, net: &NodeNetwork) -> Option<Mtu> {
+/// The MTU of a network, if it is less than that of its link.
+pub(crate) fn smaller_mtu(node: &Node, net: &NodeNetwork) -> Option<Mtu> {
     node.links.get(&net.link).filter(|link| net.mtu < link.mtu).map(|_| net.mtu)
 }
 

@@ -5,6 +5,7 @@ mod hardware; // BMC, disks, reserved CPUs and memory
 mod host; // routes, units, files
 mod network; // links, networks, addresses
 mod services; // server numbers, names, routing, settings
+mod vm_networks; // trunks, tunnels and exits for the networks of VMs
 
 use std::fmt;
 
@@ -49,6 +50,7 @@ pub fn explain(config: &Config, id: NodeId) -> Option<Explanation> {
     sections.extend(network::links(node));
     sections.extend(network::networks(config, node));
     sections.extend(host::routes(config, id));
+    sections.push(vm_networks::vm_networks(config));
     sections.push(hardware::hardware(node));
     sections.extend(services::services(config, node));
     sections.extend(host::services(config, id));

@@ -13,6 +13,7 @@ pub mod host; // host name, hosts, resolv.conf
 pub mod journal; // size of the journal, and forwarding to a log server
 pub mod keeper; // settings of the keeper
 pub mod libvirt; // libvirtd.conf, qemu.conf and their certificates
+pub mod networks; // settings for the networks of VMs
 pub mod patroni; // patroni.yml with Postgres in it
 pub mod ports; // ports of all services
 pub mod records; // accounts for the records of VMs
@@ -129,6 +130,7 @@ pub fn services(facts: Facts<'_>) -> Desired {
         zookeeper::desired(facts),
         patroni::desired(facts),
         keeper::desired(facts),
+        networks::desired(facts),
         rollout::desired(facts),
         api::desired(facts),
     ] {

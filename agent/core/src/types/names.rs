@@ -11,6 +11,7 @@ mod digests; // Sha256
 mod hardware; // PciPath, DriverName, DiskId, Wwn, HardwareUuid, HardwareSerial, EndorsementKey
 mod hosts; // NodeName, ClusterName, DomainName, Host, Endpoint, HttpUrl
 mod nearest; // the valid name that is most like an invalid one
+mod networks; // NetName, Span
 mod routing; // Asn
 mod secrets; // SecretName, SshKey
 mod units; // Count, Period, ByteSize, DiskSize, TimeOfDay
@@ -24,6 +25,7 @@ pub use hardware::{
 };
 pub(crate) use hardware::{is_device_name, is_uuid};
 pub use hosts::{ClusterName, DomainName, Endpoint, Host, HttpUrl, NodeName, Source};
+pub use networks::{NetName, Span};
 pub use routing::Asn;
 pub use secrets::{SecretName, SshKey};
 pub use units::{ByteSize, Count, Period, TimeOfDay, size};

@@ -5,12 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::types::names::{ImageName, LabelKey, LabelValue, NodeName, VmId, VmName};
-use crate::types::names::{VolumeId, VolumeName};
+use crate::types::names::{NetName, VolumeId, VolumeName};
 use features::Features;
 use live::{Control, Live};
 use startup::Startup;
@@ -109,8 +110,20 @@ impl Spec {
 
     /// Whether both descriptions give the same definition for libvirt.
     pub fn has_hardware_of(&self, other: &Self) -> bool {
-        let Self { labels, placement, snapshots, startup, ha, notes, .. } = other.clone();
-        Self { labels, placement, snapshots, startup, ha, notes, ..self.clone() } == *other
+        let Self { labels, placement, snapshots, startup, ha, notes, nics, .. } = other.clone();
+        self.networks().eq(other.networks())
+            && Self { nics, labels, placement, snapshots, startup, ha, notes, ..self.clone() }
+                == *other
+    }
+
+    /// The network of each card.
+    pub fn networks(&self) -> impl Iterator<Item = &str> {
+        self.nics.iter().map(|nic| nic.network.as_str())
+    }
+
+    /// Whether a card is in a network of VMs, and so has a port.
+    pub fn has_ports(&self) -> bool {
+        self.networks().any(|network| network != UPSTREAM)
     }
 
     /// The images of the disks and of the CD.
@@ -211,11 +224,26 @@ pub struct Attached {
 /// A network card of a VM.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Nic {
-    /// The network. This release has `upstream` only: the VM is a neighbour of the nodes there.
+    /// The name of a network of VMs; or `upstream`, where the VM is a neighbour of the nodes, and nothing filters it.
     pub network: String,
+    /// Its security groups; empty: all connections pass.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    #[schema(value_type = Vec<String>)]
+    pub groups: BTreeSet<NetName>,
+    /// The addresses that it must get, at most one of each family. In other subnets it gets the lowest free one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(value_type = Vec<String>)]
+    pub addresses: Vec<IpAddr>,
 }
 
-/// The name of the only network for VMs in this release.
+impl Nic {
+    /// A card in a network, without groups and without given addresses.
+    pub fn new(network: impl Into<String>) -> Self {
+        Self { network: network.into(), groups: BTreeSet::new(), addresses: Vec::new() }
+    }
+}
+
+/// The name by which a card is connected to the upstream network of the nodes.
 pub const UPSTREAM: &str = "upstream";
 
 /// Firmware of a VM.

@@ -10,6 +10,7 @@ use axum::http::uri::PathAndQuery;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use serde::Serialize;
 use tokio::sync::watch;
+use trilith_core::cluster::networks;
 use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::api::check::Known;
 use trilith_core::cluster::vms::api::events::Log;
@@ -19,6 +20,7 @@ use trilith_core::cluster::vms::format::behind;
 use trilith_core::cluster::vms::tasks::Task;
 use trilith_core::node::render::api::settings::{NodeEntry, Settings};
 use trilith_core::node::render::records::{Accounts, WRITER};
+use trilith_core::node::vms::definition::mac;
 use trilith_core::types::names::{NodeId, NodeName, VmId, VmName};
 use trilith_zookeeper::{Access, Change, Versioned, data};
 use uuid::Uuid;
@@ -90,7 +92,13 @@ impl Api {
 
     /// A VM with its present state.
     pub(crate) fn view(&self, records: &Records, vm: &Versioned<Vm>) -> VmView {
-        VmView::new(&vm.value, revision(vm), self.nodes(records))
+        let mut view = VmView::new(&vm.value, revision(vm), self.nodes(records));
+        let cards = (0..vm.value.spec.nics.len()).filter(|_| vm.value.spec.has_ports());
+        let ports = cards.filter_map(|card| records.networks.ports.get(&mac(&view.id, card)));
+        let given: Vec<IpAddr> = ports.flat_map(|port| port.addresses.iter().copied()).collect();
+        view.addresses.retain(|address| !given.contains(address));
+        view.addresses.splice(..0, given);
+        view
     }
 
     /// All VMs outside of the trash, sorted by name. They are serialised once for each state of the records.
@@ -137,7 +145,8 @@ impl Api {
         let images = records.images.iter().map(|(name, image)| (name.clone(), image.value.clone()));
         let (images, nodes) = (images.collect(), self.names.values().cloned().collect());
         let vms = records.vms.values().map(|vm| &vm.value.name).collect();
-        let faults = check(Known { images: &images, nodes: &nodes, vms: &vms });
+        let faults =
+            check(Known { images: &images, nodes: &nodes, vms: &vms, networks: &records.networks });
         if faults.is_empty() { Ok(()) } else { Err(Failure::wrong(faults)) }
     }
 
@@ -148,6 +157,18 @@ impl Api {
             Some(version) => Change::Replace { path, data, version },
             None => Change::Create { path, data, access: self.access(), ephemeral: false },
         }
+    }
+
+    /// The changes that replace the present records of networks by new ones.
+    pub(crate) fn put_networks(&self, records: &Records, new: &networks::Records) -> Vec<Change> {
+        let change = |(path, value): (String, Option<_>)| match (
+            value,
+            records.versions.get(&path).copied(),
+        ) {
+            (Some(value), version) => Some(self.put(path, &value, version)),
+            (None, version) => Some(Change::Delete { path, version: version? }),
+        };
+        new.changes_since(&records.networks).into_iter().filter_map(change).collect()
     }
 
     /// Whether this node is a coordinator.

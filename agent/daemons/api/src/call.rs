@@ -10,6 +10,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
 use serde::Deserialize;
+use trilith_core::cluster::networks::COUNTER;
 use trilith_core::cluster::vms::api::view::Revision;
 use trilith_core::cluster::vms::api::{VmList, VmView};
 use trilith_core::cluster::vms::tasks::{Goal, Task};
@@ -158,6 +159,7 @@ impl Call {
     ) -> Result<Option<Changed>, Failure> {
         let Draft { mut vms, also: mut changes } = draft;
         changes.extend(self.replace(records, &mut vms)?);
+        changes.extend(self.connect(records, &vms)?);
         let task = Task::new(self.task.clone(), task, &vms, (self.client.name(), now()));
         changes.push(self.api.put(path("tasks", &task.id), &task, None));
         if !self.commit(changes).await? {
@@ -200,6 +202,26 @@ impl Call {
             Ok(self.api.put(path("records", &vm.id), vm, version))
         };
         vms.iter_mut().map(replace).collect()
+    }
+
+    /// The changes that give new and changed network cards their ports. The controller removes the ports with their VM.
+    fn connect(&self, records: &Records, vms: &[Vm]) -> Result<Vec<Change>, Failure> {
+        let is_new = |vm: &&Vm| match records.vm(&vm.id) {
+            Some(old) => old.value.spec.nics != vm.spec.nics,
+            None => vm.spec.has_ports(),
+        };
+        let vms: Vec<&Vm> = vms.iter().filter(is_new).collect();
+        if vms.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut networks = records.networks.clone();
+        vms.into_iter().try_for_each(|vm| networks.connect(vm))?;
+        let mut changes = self.api.put_networks(records, &networks);
+        // A card that only joins a group conflicts with the removal of that group as well.
+        if let (true, Some(version)) = (changes.is_empty(), records.versions.get(COUNTER)) {
+            changes.push(self.api.put(COUNTER.to_owned(), &networks.counter, Some(*version)));
+        }
+        Ok(changes)
     }
 
     /// The answer to the earlier request with the same `Idempotency-Key`, if there was one.

@@ -4,6 +4,7 @@ use axum::Json;
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_TYPE, LOCATION};
 use axum::response::{IntoResponse, Response};
+use trilith_core::cluster::networks::changes::Refusal;
 use trilith_core::cluster::vms::api::{Fault, PROBLEM, Problem};
 
 use crate::access::Outcome;
@@ -59,6 +60,17 @@ impl Failure {
     /// An error that is not the client's.
     pub(crate) fn internal(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, detail)
+    }
+}
+
+impl From<Refusal> for Failure {
+    fn from(refusal: Refusal) -> Self {
+        let status = match refusal {
+            Refusal::Wrong(_) => StatusCode::BAD_REQUEST,
+            Refusal::Conflict(_) => StatusCode::CONFLICT,
+            Refusal::Missing(..) => StatusCode::NOT_FOUND,
+        };
+        Self::new(status, refusal.to_string())
     }
 }
 

@@ -10,6 +10,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use serde::de::IgnoredAny;
+use serde_json::Value;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
@@ -18,6 +20,7 @@ use trilith_core::cluster::access::tokens::Token;
 use trilith_core::cluster::fencing::bmc::{PROBLEMS, Problems};
 use trilith_core::cluster::fencing::{FENCES, Fence, HANDOVER, HOLD, Hold};
 use trilith_core::cluster::keeper::Handover;
+use trilith_core::cluster::networks;
 use trilith_core::cluster::vms::tasks::Task;
 use trilith_core::cluster::vms::templates::Template;
 use trilith_core::cluster::vms::volume::Volume;
@@ -78,6 +81,10 @@ pub(crate) struct Records {
     pub(crate) hold: Option<Versioned<Hold>>,
     /// The last request for another primary.
     pub(crate) handover: Option<Versioned<Handover>>,
+    /// The networks, with all that belongs to them.
+    pub(crate) networks: networks::Records,
+    /// The version of each entry of [`Self::networks`], by its path.
+    pub(crate) versions: BTreeMap<String, i32>,
     /// The VMs as lists and events have them, from their first use on.
     pub(crate) listed: OnceLock<Vec<Listed>>,
 }
@@ -252,6 +259,12 @@ async fn carry_out(
     updated
 }
 
+/// The paths and versions of the entries in a folder.
+fn versions(cache: &Cache, folder: &'static str) -> impl Iterator<Item = (String, i32)> + use<> {
+    let all = cache.all::<IgnoredAny>(&format!("{TREE}/{folder}"));
+    all.into_iter().map(move |(name, entry)| (path(folder, name), entry.version))
+}
+
 impl Records {
     fn of(cache: &Cache) -> Self {
         let folder = |name: &str| format!("{TREE}/{name}");
@@ -271,6 +284,13 @@ impl Records {
         };
         Self {
             transaction: cache.transaction(),
+            networks: networks::Records::read(|it| {
+                cache.all::<Value>(it).into_values().map(|it| it.value).collect()
+            }),
+            versions: networks::FOLDERS
+                .into_iter()
+                .flat_map(|folder| versions(cache, folder))
+                .collect(),
             vms,
             trash,
             tasks: cache.all(&folder("tasks")),
@@ -294,6 +314,11 @@ impl Records {
     /// A VM, also one in the trash.
     pub(crate) fn vm(&self, id: &VmId) -> Option<&Versioned<Vm>> {
         self.vms.get(id).or_else(|| self.trash.get(id))
+    }
+
+    /// All VMs, also those in the trash.
+    pub(crate) fn all_vms(&self) -> Vec<&Vm> {
+        self.vms.values().chain(self.trash.values()).map(|vm| &vm.value).collect()
     }
 
     /// Whether a node is drained.

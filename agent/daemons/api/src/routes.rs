@@ -22,6 +22,7 @@ mod availability; // the primary, fenced nodes, and the hold
 mod document; // parts of the OpenAPI document that routes have in common
 pub(crate) mod events; // the stream of all changes
 mod images; // images
+mod networks; // networks of VMs, and all that belongs to them
 mod nodes; // nodes with their capacity, and their drain
 mod operators; // people whose certificates are revoked
 mod pools; // the space in Ceph
@@ -35,7 +36,7 @@ mod volumes; // volumes that are no part of a VM
 
 /// The description of the API in the OpenAPI document.
 const DESCRIPTION: &str = "\
-VMs, images and nodes of a Trilith cluster. Every node answers, on port 443, clients with a token or with the \
+VMs, images, networks and nodes of a Trilith cluster. Every node answers, on port 443, clients with a token or with the \
 certificate of an operator. The roles are `viewer`, `user`, `admin` and `owner`; each includes those before it.
 
 Errors have the media type `application/problem+json` (RFC 9457). A node that cannot carry out a request answers with \
@@ -82,6 +83,7 @@ fn documented() -> OpenApiRouter<Shared> {
         .routes(routes!(volumes::export, volumes::create::import))
         .routes(routes!(volumes::trash::put))
         .routes(routes!(volumes::trash::restore))
+        .merge(networks::routes())
         .routes(routes!(pools::list))
         .routes(routes!(nodes::list))
         .routes(routes!(nodes::drain::drain))

@@ -32,6 +32,7 @@ mod fences; // shuts failed nodes out of Ceph, switches them off, and admits the
 mod health; // whether this coordinator can serve requests
 mod lead; // decisions for all VMs, on the coordinator with the lock
 mod leases; // the connection to the keeper
+mod networks; // the records of networks for this node, and its report about them
 mod node; // orders for the agent, and the report of this node
 mod ports; // whether the ports of VMs are open
 mod stalls; // whether Ceph waits for silent nodes
@@ -121,6 +122,7 @@ async fn session(
             () = agent.changed() => {}
             () = leases.changed() => {}
             () = node.ports.opened() => {}
+            () = node.networks.changed() => {}
             () = lead::wait(lead.as_mut()) => {}
             () = sleep(period) => {}
         }

@@ -42,8 +42,8 @@ pub(crate) struct Node {
     addresses: Vec<IpAddr>,
     nftables: Nftables,
     sets: Sets,
-    /// The table for the VMs.
-    vms: Table,
+    /// The tables for the VMs: one for the ports of bridges, and one for the upstream link if that is no bridge.
+    vms: Vec<Table>,
     /// The interfaces that the tables are attached to.
     links: Links,
     /// Whether the guard reads the time of each lease.
@@ -82,15 +82,22 @@ impl Node {
             addresses: settings.floating.keys().copied().collect(),
             nftables: Nftables::open().context("cannot load libnftables")?,
             sets: Sets::open().context("cannot connect to nftables")?,
-            vms: Table::of_vms(settings.bridge),
+            vms: [Table::of_vms(true)]
+                .into_iter()
+                .chain((!settings.bridge).then(|| Table::of_vms(false)))
+                .collect(),
             links: Links::default(),
             has_guard: settings.guard,
             failure: None,
         };
         let links = Links::read(settings)?;
         node.attach(&links).context("cannot load the rules of nftables")?;
-        // The table from before a change of the link. Not every kernel has both kinds.
-        let _ = node.nftables.run(&Table::of_vms(!settings.bridge).remove());
+        if settings.bridge {
+            // The table from before a change of the link.
+            node.nftables
+                .run(&Table::of_vms(false).remove())
+                .context("cannot remove a table of nftables")?;
+        }
         node.links = links.clone();
         node.set_links(links)?;
         Ok(node)
@@ -109,14 +116,15 @@ impl Node {
     fn attach(&mut self, links: &Links) -> io::Result<()> {
         let names: BTreeSet<&str> = links.floating.values().map(|it| it.name.as_str()).collect();
         let primary = Table::PRIMARY.for_addresses(&Vec::from_iter(names), &self.addresses);
-        let vms = self.vms.for_vms(links.upstream.as_ref().map(|link| link.name.as_str()));
+        let upstream = links.upstream.as_ref().map(|link| link.name.as_str());
+        let vms: String = self.vms.iter().map(|table| table.for_vms(upstream)).collect();
         self.keeper.hurry();
         self.nftables.run(&(primary + &vms + &self.cards()))
     }
 
     fn cards(&self) -> String {
-        self.vms
-            .set_cards(self.keeper.protected().into_iter().flat_map(|vms| vms.values().flatten()))
+        let cards = || self.keeper.protected().into_iter().flat_map(|vms| vms.values().flatten());
+        self.vms.iter().map(|table| table.set_cards(cards()) + "\n").collect()
     }
 
     /// Does what is due, and returns what should happen to the VMs.
@@ -220,17 +228,19 @@ impl Node {
         if let (Action::Confirm(Lease::Node, round), true) = (action, self.has_guard) {
             wire::store(RENEWED, &round)?;
         }
-        let table = |lease| if lease == Lease::Primary { Table::PRIMARY } else { self.vms };
-        let (table, edits) = match action {
-            Action::Arm(lease, round) => (table(lease), table(lease).arm(round)),
-            Action::Confirm(lease, round) => (table(lease), Table::confirm(round)),
-            Action::Close => (Table::PRIMARY, Table::close()),
+        let table =
+            |lease| if lease == Lease::Primary { Table::PRIMARY } else { Table::of_vms(true) };
+        let (lease, edits) = match action {
+            Action::Arm(lease, round) => (lease, table(lease).arm(round)),
+            Action::Confirm(lease, round) => (lease, Table::confirm(round)),
+            Action::Close => (Lease::Primary, Table::close()),
             Action::Send(request) => return self.send(request),
         };
-        if table == Table::PRIMARY && self.addresses.is_empty() {
-            return Ok(());
+        match lease {
+            Lease::Primary if self.addresses.is_empty() => Ok(()),
+            Lease::Primary => self.sets.change(&[Table::PRIMARY], &edits),
+            Lease::Node => self.sets.change(&self.vms, &edits),
         }
-        self.sets.change(table, &edits)
     }
 
     fn send(&mut self, request: Request) -> io::Result<()> {

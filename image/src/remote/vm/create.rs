@@ -98,6 +98,8 @@ pub(super) fn clone(CloneOptions { from, ssh_key, settings, new }: &CloneOptions
     new.create(settings, Some(from.clone()), |api, _, on| {
         let VmView { mut spec, .. } = api.get(&path(from))?;
         settings.apply(&mut spec, on);
+        // The origin keeps its addresses.
+        spec.nics.iter_mut().for_each(|nic| nic.addresses.clear());
         Ok(TemplateOptions { spec, ssh_keys })
     })
 }

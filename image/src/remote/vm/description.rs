@@ -7,12 +7,14 @@ use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use trilith_core::cluster::vms::Image;
 use trilith_core::cluster::vms::templates::{Template, TemplateOptions};
+use trilith_core::types::names::NetName;
 use trilith_core::types::names::{ImageName, NodeName, SshKey, TemplateName};
 use trilith_core::types::vms::{Disk, Firmware, Nic, Spec, UPSTREAM};
 
 use super::create::all_keys;
 use super::settings::{Settings, disk, image};
 use crate::remote::api::{Api, is_missing};
+use crate::remote::network::{self, card};
 use crate::remote::template;
 
 /// The CPUs of a VM without options.
@@ -44,10 +46,15 @@ pub(crate) struct Description {
     /// Start only systems that Microsoft or Debian have signed.
     #[arg(long)]
     secure_boot: bool,
-    /// Network of the VMs. On `upstream`, they are neighbours of the nodes
-    /// [default: upstream]
-    #[arg(long, value_parser = PossibleValuesParser::new([UPSTREAM, "none"]))]
-    network: Option<String>,
+    /// Network of a card; may be repeated. It is one from `trilith network list`,
+    /// `none`, or `upstream`, where the VMs are neighbours of the nodes. Addresses
+    /// after `=` are given to the card [default: upstream]
+    #[arg(long, value_name = "NETWORK[=ADDRESS,…]", value_parser = card)]
+    network: Vec<Nic>,
+    /// Security group of all cards; may be repeated. Without one, all connections
+    /// pass.
+    #[arg(long, value_name = "GROUP", value_parser = network::name)]
+    security_group: Vec<NetName>,
     /// Run the VMs on different nodes as far as possible, also apart from
     /// earlier ones whose names differ only in the number.
     #[arg(long)]
@@ -70,19 +77,21 @@ impl Description {
         nodes: &[NodeName],
         keys: Vec<SshKey>,
     ) -> Result<TemplateOptions> {
-        let upstream = || vec![Nic { network: UPSTREAM.to_owned() }];
         let TemplateOptions { mut spec, ssh_keys } = match &self.template {
             Some(name) => api.get::<Template>(&template::path(name))?.options,
             None => TemplateOptions {
-                spec: Spec { nics: upstream(), ..Spec::new(CPUS, MEMORY) },
+                spec: Spec { nics: vec![Nic::new(UPSTREAM)], ..Spec::new(CPUS, MEMORY) },
                 ssh_keys: Vec::new(),
             },
         };
         spec.disks = self.disks(api, &spec.disks)?;
         spec.firmware = self.firmware.unwrap_or(spec.firmware);
         spec.secure_boot |= self.secure_boot;
-        if let Some(network) = &self.network {
-            spec.nics = if network == UPSTREAM { upstream() } else { Vec::new() };
+        if !self.network.is_empty() {
+            spec.nics = self.network.iter().filter(|nic| nic.network != "none").cloned().collect();
+        }
+        for nic in &mut spec.nics {
+            nic.groups.extend(self.security_group.iter().cloned());
         }
         if self.spread || spec.placement.spread.is_some() {
             spec.placement.spread = Some(group.to_owned());

@@ -6,7 +6,7 @@ use hyper::Method;
 use trilith_core::cluster::vms::api::check::needs_stop;
 use trilith_core::cluster::vms::api::{ChangeVm, ViewState, VmView};
 use trilith_core::types::names::{ByteSize, LabelKey, NodeName};
-use trilith_core::types::vms::{Disk, Nic, Spec, UPSTREAM};
+use trilith_core::types::vms::{Disk, Nic, Spec};
 
 use super::follow::{Goal, Outcome, follow};
 use super::settings::{Settings, disk, key, size};
@@ -37,8 +37,8 @@ pub(crate) struct Options {
     #[arg(long, value_name = "SIZE[@POOL]", value_parser = disk)]
     add_disk: Vec<Disk>,
     /// Network of a new network card; may be repeated.
-    #[arg(long, value_name = "NETWORK", value_parser = [UPSTREAM])]
-    add_card: Vec<String>,
+    #[arg(long, value_name = "NETWORK[=ADDRESS,…]", value_parser = crate::remote::network::card)]
+    add_card: Vec<Nic>,
     /// Remove the last network card.
     #[arg(long, conflicts_with = "add_card")]
     remove_card: bool,
@@ -161,7 +161,7 @@ impl Options {
             disk.size = size.bytes();
         }
         spec.disks.extend_from_slice(&self.add_disk);
-        spec.nics.extend(self.add_card.iter().map(|network| Nic { network: network.clone() }));
+        spec.nics.extend_from_slice(&self.add_card);
         if self.remove_card && spec.nics.pop().is_none() {
             bail!("{} has no network card", vm.name);
         }

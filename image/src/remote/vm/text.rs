@@ -77,6 +77,15 @@ pub(crate) fn spec(spec: &Spec) -> Vec<(&'static str, String)> {
         ("disks", disks(spec)),
         ("CD", joined(&spec.iso)),
         ("networks", joined(spec.nics.iter().map(|nic| &nic.network))),
+        (
+            "security groups",
+            joined(
+                spec.nics
+                    .iter()
+                    .flat_map(|nic| &nic.groups)
+                    .collect::<std::collections::BTreeSet<_>>(),
+            ),
+        ),
         ("firmware", firmware.to_owned()),
         ("TPM", joined(spec.tpm.then_some("2.0"))),
         ("devices", joined(&spec.devices)),

@@ -8,6 +8,7 @@ use std::fmt::Write as _;
 use std::net::IpAddr;
 
 use super::{Lease, Millis, Round};
+use crate::node::vm_networks::names::PORTS;
 use crate::types::names::MacAddr;
 
 /// The table of one lease.
@@ -70,7 +71,7 @@ impl Table {
         let rule = "ether saddr @cards jump lease;";
         let chains = if self.bridge {
             format!(
-                "chain ports {{ type filter hook prerouting priority 0; iifname \"vnet*\" {rule} }}\n"
+                "chain ports {{ type filter hook prerouting priority 0; iifname \"vnet*\" {rule} iifname \"{PORTS}\" {rule} }}\n"
             )
         } else {
             egress(interface.as_slice(), rule)

@@ -192,7 +192,7 @@ pub struct VmView {
     /// Why it is not in the state that it should have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
-    /// Its addresses, if QEMU's guest agent runs in it. They come from its OS, and prove nothing.
+    /// The addresses of its ports, and then those that QEMU's guest agent reports. These come from its OS, and prove nothing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<String>)]
     pub addresses: Vec<IpAddr>,

@@ -10,6 +10,7 @@
 //! | 3 | attached volumes, TPM, devices of the node, limit of CPU time. Nodes that know it also add CPUs and network cards to running VMs |
 //! | 4 | the order of starts, VMs without high availability |
 //! | 5 | the port at which a VM is ready |
+//! | 6 | cards in networks of VMs, SSH keys |
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,7 @@ use crate::types::names::{NodeId, NodeName};
 use crate::types::vms::{Spec, is_default};
 
 /// The newest format that this release knows.
-pub const NEWEST: u16 = FIFTH;
+pub const NEWEST: u16 = SIXTH;
 /// The format that adds the trash, among others.
 pub const SECOND: u16 = 2;
 /// The format that adds volumes.
@@ -27,6 +28,8 @@ pub const THIRD: u16 = 3;
 const FOURTH: u16 = 4;
 /// The format that adds the port at which a VM is ready.
 const FIFTH: u16 = 5;
+/// The format that adds the networks of VMs.
+pub const SIXTH: u16 = 6;
 
 /// The lowest format that can hold a record.
 pub fn least(vm: &Vm) -> u16 {
@@ -65,7 +68,8 @@ pub fn least(vm: &Vm) -> u16 {
     ];
     let third = [!vm.attached.is_empty(), *tpm, !devices.is_empty(), limits.cpu > 0];
     let formats = [
-        (FIFTH, &[startup.port.is_some()][..]),
+        (SIXTH, &[vm.spec.has_ports(), !vm.keys.is_empty()][..]),
+        (FIFTH, &[startup.port.is_some()]),
         (FOURTH, &[!is_default(startup), !ha]),
         (THIRD, &third),
         (SECOND, &second),

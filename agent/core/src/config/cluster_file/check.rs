@@ -15,6 +15,7 @@ mod reserve; // CPUs and memory that are reserved for services
 mod routing; // FRR
 mod services; // Ceph, Postgres, ZooKeeper, updates, logs
 mod template; // values that are still those of `trilith cluster init`
+mod vm_networks; // trunks, VNIs and routed prefixes
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
@@ -151,7 +152,9 @@ pub(super) fn check(check: Check<'_>, file: &RawFile) -> Option<Config> {
         ssh_keys: values(ssh_keys),
     };
     pools::warn_of_division(check, &merged, &config);
-    pools::erasure_fits(check, file, &config).then_some(config)
+    vm_networks::compare(check, file, &config);
+    (pools::erasure_fits(check, file, &config) && !check.problems.borrow().has_errors())
+        .then_some(config)
 }
 
 fn carries_osds(node: &MergedNode) -> bool {
@@ -307,6 +310,7 @@ fn settings(
     let metrics = services::metrics(check, file);
     Some(Settings {
         survive: services::survive(check, file, nodes),
+        vm_networks: vm_networks::values(check, file),
         ceph: ceph?,
         postgres,
         zookeeper: zookeeper?,

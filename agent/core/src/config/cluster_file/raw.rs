@@ -10,8 +10,9 @@ mod schemas; // the JSON Schema of plain values
 mod settings;
 #[cfg(test)]
 mod tests;
+mod vm_networks;
 
-pub(super) use addresses::{Address, AddressV4, AddressV6, SubnetV4, SubnetV6};
+pub(super) use addresses::{Address, AddressV4, AddressV6, Prefix, SubnetV4, SubnetV6};
 pub(super) use links::{RawBond, RawBondMode, RawBridge, RawLink, RawNic, RawVlan};
 pub(super) use networks::{RawFamily, RawNetwork, RawNetworks};
 pub(super) use nodes::{
@@ -22,6 +23,7 @@ pub(super) use settings::{
     RawBfd, RawCeph, RawErasure, RawFrr, RawFrrPeer, RawLogRemote, RawLogging, RawMetrics,
     RawPatroni, RawPool, RawPostgres, RawUpdate, RawVms, RawWindow, RawZooKeeper,
 };
+pub(super) use vm_networks::{RawTrunk, RawVmNetworks};
 
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -59,6 +61,8 @@ pub(super) struct RawFile {
     pub(super) nodes: List<RawNode>,
     /// Placement of VMs.
     pub(super) vms: Given<RawVms>,
+    /// Links, numbers and addresses for the networks of VMs, which `trilith network create` makes.
+    pub(super) vm_networks: Given<RawVmNetworks>,
     /// Ceph: networks, copies of data and memory.
     pub(super) ceph: Given<RawCeph>,
     /// Postgres, which runs on the coordinators, and Patroni, which manages it.

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::NetworkName;
+use super::{NetworkName, VmNetworks};
 use crate::types::names::{
     Asn, ByteSize, Channel, Endpoint, LabelKey, Period, SecretName, Sha256, Source, TimeOfDay,
 };
@@ -17,6 +17,8 @@ use crate::types::names::{
 pub struct Settings {
     /// The number of nodes whose VMs must have room on the others: 0 or 1.
     pub survive: u8,
+    /// The links, numbers and addresses that the networks of VMs may use.
+    pub vm_networks: VmNetworks,
     /// Ceph.
     pub ceph: Ceph,
     /// Postgres and Patroni.

@@ -67,8 +67,17 @@ fn routing(frr: &Frr, node: &Node) -> Section {
 
 /// Explains the settings of all nodes, including defaults.
 pub(super) fn settings(config: &Config) -> Section {
-    let Settings { survive, ceph, postgres, zookeeper, frr: _, update, logging, metrics } =
-        &config.settings;
+    let Settings {
+        vm_networks: _, /* has its own section */
+        survive,
+        ceph,
+        postgres,
+        zookeeper,
+        frr: _,
+        update,
+        logging,
+        metrics,
+    } = &config.settings;
     let mut facts = vec![
         match config.time_servers.as_slice() {
             [] => fact(

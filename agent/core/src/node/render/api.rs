@@ -5,6 +5,7 @@ use super::Facts;
 use super::ceph::keyring;
 use super::records::Accounts;
 use super::tls::{self, Names};
+use crate::cluster::networks::Site;
 use crate::config::cluster_file::{NetworkName, Node, Role};
 use crate::config::operators;
 use crate::config::secrets::services::Entry;
@@ -60,6 +61,7 @@ fn settings(facts: Facts<'_>) -> Settings {
         nodes: facts.config.nodes.values().map(|node| (node.id, entry(node))).collect(),
         floating: facts.floating(NetworkName::Upstream).collect(),
         survive: facts.config.settings.survive,
+        site: Site::of(facts.config),
         zookeeper: facts.zookeeper_servers(),
         accounts: Accounts::of(facts),
     }

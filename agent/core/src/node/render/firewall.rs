@@ -21,6 +21,7 @@ use crate::config::cluster_file::{Metrics, Network, NetworkName, Node};
 use crate::config::operators;
 use crate::node::services::owned::firewall::{CONFIG, UNIT};
 use crate::node::services::{Checker, Desired, DesiredUnit, File};
+use crate::node::vm_networks::names::{ALL, PERMITTED};
 
 /// The transport of an opened port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -93,17 +94,25 @@ destroy table inet trilith
 table inet trilith {{
 {sets}	chain input {{
 		type filter hook input priority filter; policy drop;
+		iifname \"{ALL}\" goto vms
 
 		ct state vmap {{ established : accept, related : accept, invalid : drop }}
 		iif lo accept
 {spoofed}{ICMP}
 {input}{unknown}	}}
 
-	# A node does not route between core networks; the traffic of VMs on bridges is not routed at all.
+	# A node does not route between core networks.
 	chain forward {{
 		type filter hook forward priority filter; policy drop;
-
+		iifname \"{ALL}\" goto vms
+		oifname \"{ALL}\" goto vms
 		ct state established,related accept
+	}}
+
+	# The table trilith-networks marks the packets of VMs that may pass.
+	chain vms {{
+		meta mark & {PERMITTED:#x} != 0 accept
+		drop
 	}}
 }}
 ",
@@ -210,6 +219,8 @@ fn open_on(facts: Facts<'_>, network: &Network) -> Open {
         add(Transport::Tcp, nodes, (ports::PEERS, ports::PEERS));
         add(Transport::Tcp, nodes, (ports::LIBVIRT, ports::LIBVIRT));
         add(Transport::Tcp, nodes, ports::MIGRATION);
+        add(Transport::Tcp, nodes, (ports::CONNECTIONS, ports::CONNECTIONS));
+        add(Transport::Udp, nodes, (ports::VXLAN, ports::VXLAN));
     }
     if network.carries(NetworkName::Cluster) && facts.coordinates() {
         for port in [ports::ZOOKEEPER, facts.config.settings.postgres.port] {

@@ -2,7 +2,8 @@
 //!
 //! The coordinators are route reflectors, and every node is a client of each of them, also the other coordinators. So
 //! routes reach every node even if two coordinators cannot reach each other. The sessions use the cluster network, with
-//! a password and BFD. They carry IPv4, IPv6 and EVPN, which will also connect guest networks.
+//! a password and BFD. They carry IPv4, IPv6 and EVPN. FRR finds the tunnels of managed networks in the kernel, so
+//! nothing here changes when a network comes or goes.
 
 use std::fmt::Write as _;
 use std::net::IpAddr;
@@ -59,7 +60,7 @@ hostname {name}
 log syslog informational
 service integrated-vtysh-config
 !
-{policy}{bfd}\
+{policy}{routed}{bfd}\
 router bgp {asn}
  bgp router-id {router_id}
  no bgp default ipv4-unicast
@@ -72,6 +73,7 @@ router bgp {asn}
 ",
         name = facts.node.name,
         policy = if peers.is_empty() { "" } else { POLICY },
+        routed = if announces(facts) { ROUTED } else { "" },
         bfd = bfd(frr.map_or(Bfd::DEFAULT, |frr| frr.bfd)),
         password = facts.secrets.bgp.reveal(),
     );
@@ -165,6 +167,13 @@ fn families(facts: Facts<'_>, peers: &[FrrPeer], own: IpAddr) -> String {
     for family in ["ipv4 unicast", "ipv6 unicast"] {
         let _ = writeln!(text, " !\n address-family {family}");
         activate(&mut text, reflects);
+        let routed = facts.config.settings.vm_networks.routed.iter().filter(|_| !peers.is_empty());
+        for prefix in routed.filter(|it| it.addr().is_ipv6() == (family == "ipv6 unicast")) {
+            let _ = writeln!(text, "  network {prefix} route-map routed");
+        }
+        if announces(facts) {
+            text.push_str("  neighbor cluster route-map cluster-out out\n");
+        }
         for peer in peers.iter().filter(|peer| peer.address.is_ipv6() == (family == "ipv6 unicast"))
         {
             let address = peer.address;
@@ -177,7 +186,11 @@ fn families(facts: Facts<'_>, peers: &[FrrPeer], own: IpAddr) -> String {
     }
     text.push_str(" !\n address-family l2vpn evpn\n");
     activate(&mut text, reflects);
-    text.push_str("  advertise-all-vni\n exit-address-family\n");
+    // The records decide who has an address, and a VM may move many times in a minute.
+    text.push_str("  advertise-all-vni\n  no dup-addr-detection\n exit-address-family\n");
+    if announces(facts) {
+        text.insert_str(0, " bgp network import-check\n");
+    }
     // Permits IPv4 routes over a cluster network with IPv6 only (RFC 8950).
     if own.is_ipv6() {
         text.insert_str(0, " neighbor cluster capability extended-nexthop\n");
@@ -198,6 +211,28 @@ bgp as-path access-list own seq 5 permit ^$
 !
 route-map upstream-out permit 10
  match as-path own
+exit
+!
+";
+
+/// Whether this node announces prefixes for VMs to upstream routers.
+fn announces(facts: Facts<'_>) -> bool {
+    let settings = &facts.config.settings;
+    !upstream(facts, settings.frr.as_ref()).is_empty() && !settings.vm_networks.routed.is_empty()
+}
+
+/// Route maps that keep the prefixes for VMs from the other nodes. Each coordinator announces them only while
+/// `trilith-network` has added a route for them there.
+const ROUTED: &str = "\
+route-map routed permit 10
+ set tag 117
+exit
+!
+route-map cluster-out deny 10
+ match tag 117
+exit
+!
+route-map cluster-out permit 20
 exit
 !
 ";

@@ -6,6 +6,10 @@ pub const PEERS: u16 = crate::node::peers::PORT;
 pub const OPERATORS: u16 = crate::config::operators::PORT;
 /// The keepers of coordinators, TLS, on the cluster network and the storage network.
 pub const KEEPER: u16 = 29814;
+/// The connections of a VM that has moved, from its old node: TLS, on the cluster network.
+pub const CONNECTIONS: u16 = 29815;
+/// The tunnels of managed networks: VXLAN (RFC 7348), on the cluster network.
+pub const VXLAN: u16 = 4789;
 /// The API for VMs, HTTPS, on the upstream network.
 pub const API: u16 = crate::config::operators::API_PORT;
 /// ZooKeeper's port for clients, TLS, on the cluster network: the one that its documentation uses for TLS.

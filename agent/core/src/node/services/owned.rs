@@ -19,6 +19,7 @@ pub const UNITS: &[UnitName] = &[
     keeper::UNIT,
     libvirt::SLICE,
     libvirt::UNIT,
+    networks::UNIT,
     patroni::UNIT,
     rollout::UNIT,
     zookeeper::UNIT,
@@ -56,6 +57,7 @@ pub const FOLDERS: &[&str] = &[
     keeper::SECRETS,
     libvirt::QEMU_SECRETS,
     libvirt::SECRETS,
+    networks::SECRETS,
     patroni::SECRETS,
     ssh::SECRETS,
     rollout::SECRETS,
@@ -212,6 +214,16 @@ pub mod libvirt {
     /// The folder of the daemon's certificates, with the file names that libvirt's clients expect (`pkipath=` of a
     /// URI).
     pub const SECRETS: &str = "/run/trilith/libvirt";
+}
+
+/// The networks of VMs.
+pub mod networks {
+    use super::UnitName;
+
+    /// The unit, on every node. It starts the responder as well.
+    pub const UNIT: UnitName = UnitName::fixed("trilith-network.service");
+    /// The folder of its settings and its copy of the node's certificate.
+    pub const SECRETS: &str = "/run/trilith/network";
 }
 
 /// Patroni.

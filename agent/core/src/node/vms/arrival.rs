@@ -6,6 +6,8 @@
 use roxmltree::{Document, Node};
 
 use super::VmError;
+use crate::node::vm_networks::names;
+use crate::types::names::MacAddr;
 
 /// The file that switches the check on. libvirt's hook `qemu.d/arrival` looks for it.
 pub const SWITCH: &str = "/run/trilith/libvirt/check-arrivals";
@@ -61,7 +63,7 @@ fn is_harmless(element: Node<'_, '_>) -> bool {
         ("domain", _) => has_word(PARTS, name),
         ("devices", "emulator") => text == "/usr/bin/qemu-system-x86_64",
         ("devices", "disk") => is("type", "file network"),
-        ("devices", "interface") => is("type", "bridge direct network"),
+        ("devices", "interface") => is("type", "bridge direct network") || is_port(element),
         ("devices", "input") => is("type", "mouse keyboard tablet"),
         ("devices", "graphics") => is("type", "vnc"),
         ("devices", "audio") => is("type", "none"),
@@ -79,6 +81,18 @@ fn is_harmless(element: Node<'_, '_>) -> bool {
         _ => true,
     };
     is_known && element.tag_name().namespace().is_none() && has_harmless_paths(element, parent)
+}
+
+/// Whether this is a card in a network of VMs as [`super::definition`] defines it: libvirt creates its interface, and
+/// gives it no addresses or routes.
+fn is_port(card: Node<'_, '_>) -> bool {
+    let value = |part, key| super::child(card, part).and_then(|part| part.attribute(key));
+    let mac = value("mac", "address").and_then(|mac| MacAddr::try_from(mac.to_owned()).ok());
+    let mut parts = card.children().filter(Node::is_element);
+    card.attribute("type") == Some("ethernet")
+        && mac.is_some_and(|mac| value("target", "dev").and_then(names::mac) == Some(mac))
+        && value("target", "managed").is_none()
+        && parts.all(|part| has_word("mac target model alias address", part.tag_name().name()))
 }
 
 fn has_harmless_paths(element: Node<'_, '_>, parent: Node<'_, '_>) -> bool {
@@ -120,7 +134,7 @@ mod tests {
     /// A definition with UEFI, a TPM, an ISO image and a network card.
     fn ordered() -> String {
         let vm = "00000000-0000-4000-8000-000000000001".to_owned().try_into().unwrap();
-        let order = "{name: web1, start: 3, power: on, spec: {memory: 2147483648, tpm: true, iso: a, nics: [{network: upstream}]}}";
+        let order = "{name: web1, start: 3, power: on, spec: {memory: 2147483648, tpm: true, iso: a, nics: [{network: upstream}, {network: front}]}}";
         let desired = "{secret: s, upstream: {link: eth0, bridge: false}}";
         let processor = Processor { kvm: true, hidden: &Features::default() };
         let (order, desired) =
@@ -144,6 +158,8 @@ mod tests {
             "<disk type='network'><backingStore type='block'><source dev='/dev/sda'/></backingStore></disk>",
             "<filesystem><source dir='/'/></filesystem>",
             "<hostdev type='pci'/>",
+            "<interface type='ethernet'><mac address='52:00:00:00:00:01'/><target dev='eth0'/></interface>",
+            "<interface type='ethernet'><mac address='52:00:00:00:00:01'/><target dev='tr-520000000001'/><source/></interface>",
             "<interface type='bridge'><script path='/bin/sh'/></interface>",
             "<interface type='direct'><source dev='eth0' mode='passthrough'/></interface>",
             "<serial type='file'><source path='/etc/passwd'/></serial>",

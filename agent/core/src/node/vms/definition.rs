@@ -8,6 +8,7 @@ use roxmltree::Document;
 
 use super::child;
 use super::orders::{Desired, SHARED_LINK, Upstream};
+use crate::node::vm_networks::names;
 use crate::types::names::{MacAddr, PciPath, VmId, VmName};
 use crate::types::vms::features::Features;
 use crate::types::vms::{Attached, Boot, Firmware, Limits, Nic, Order, Spec, UPSTREAM};
@@ -306,11 +307,20 @@ fn disk_name(number: usize) -> String {
     name
 }
 
-/// A network card. Without a bridge, it shares the link of the node (macvtap): then the VM reaches all machines on the
+/// A network card. In an upstream network without a bridge, it shares the link of the node (macvtap): then the VM reaches all machines on the
 /// network except its own node.
 pub(super) fn card(nic: &Nic, mac: MacAddr, upstream: Option<&Upstream>) -> Result<String, String> {
     if nic.network != UPSTREAM {
-        return Err(format!("this release has no network {} for VMs", nic.network));
+        // libvirt only creates the interface. `trilith-network` connects it once its rules are in force.
+        return Ok(format!(
+            "
+    <interface type='ethernet'>
+      <mac address='{mac}'/>
+      <target dev='{}'/>
+      <model type='virtio'/>
+    </interface>",
+            names::port(mac)
+        ));
     }
     let Upstream { link, bridge, .. } = upstream.ok_or("this node has no upstream network")?;
     let (kind, source) = if *bridge {

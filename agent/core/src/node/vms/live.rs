@@ -228,7 +228,7 @@ fn network_card(
     match (spec.nics.get(number), vm.hardware.cards.contains(&mark)) {
         (Some(nic), false) => card(nic, mac, upstream).ok().map(Edit::Attach),
         (None, true) => {
-            let definition = card(&Nic { network: UPSTREAM.to_owned() }, mac, upstream).ok()?;
+            let definition = card(&Nic::new(UPSTREAM), mac, upstream).ok()?;
             Some(Edit::Detach { definition, mark })
         }
         (Some(_), true) | (None, false) => None,

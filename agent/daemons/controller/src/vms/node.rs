@@ -10,6 +10,7 @@ use tracing::info;
 use trilith_core::cluster::access::operators;
 use trilith_core::cluster::fencing::bmc::Server;
 use trilith_core::cluster::keeper::Status;
+use trilith_core::cluster::networks::catalog;
 use trilith_core::cluster::vms::moves::{self, Requests};
 use trilith_core::cluster::vms::{NodeVms, TREE, decision, format};
 use trilith_core::node::render::records::Accounts;
@@ -20,6 +21,7 @@ use trilith_core::types::vms::features::Features;
 use trilith_zookeeper::{Access, Cache, Change, Store, StoreError, data};
 
 use super::agent::State;
+use super::networks::Networks;
 use super::ports::Ports;
 use super::{Records, tree};
 use crate::host::{self, HostError};
@@ -44,6 +46,7 @@ pub(super) struct Node {
     /// What people have requested of this node.
     pub(super) requests: Requests,
     pub(super) ports: Ports,
+    pub(super) networks: Networks,
     is_coordinator: bool,
     /// The access list of the entry that marks this node as online.
     access: Vec<Access>,
@@ -55,7 +58,16 @@ impl Node {
         let names = settings.nodes.iter().map(|(id, node)| (*id, node.name.clone())).collect();
         let (requests, access) = (Requests::default(), tree::readable(accounts));
         let (ports, is_coordinator) = (Ports::default(), accounts.writer.is_some());
-        Self { id, names, server: host::server(), requests, ports, is_coordinator, access }
+        Self {
+            id,
+            names,
+            server: host::server(),
+            requests,
+            ports,
+            networks: Networks::new(),
+            is_coordinator,
+            access,
+        }
     }
 
     /// Writes the orders, and reports what the agent sees. `None`: the agent does not answer, so this node counts as
@@ -68,15 +80,15 @@ impl Node {
         (seen, keeper): (Option<State>, Status),
     ) -> Result<(), NodeError> {
         let boot = host::boot()?;
-        self.requests = Requests {
-            drained: records.drained.contains(&self.id),
-            moves: moves::of_node(&records.vms, (self.id, &boot), &self.names),
-        };
+        let moves = moves::of_node(&records.vms, (self.id, &boot), &self.names);
+        self.requests = Requests { drained: records.drained.contains(&self.id), moves };
         let all = self.features(cache);
         let present = seen.as_ref().and_then(|seen| Some(&seen.hosting.as_ref()?.features));
         let features = present.or(all.get(&self.id)).cloned().unwrap_or_default();
         let orders =
             decision::orders(&records.vms, self.id, &boot, features.uncommon(all.values()));
+        let (catalog, networks) = self.networks.update(cache, &records.vms);
+        host::write(catalog::FILE, &serde_json::to_string(&catalog)?)?;
         host::write(ORDERS, &serde_json::to_string(&orders)?)?;
         host::write(operators::FILE, &serde_json::to_string(&revoked(cache))?)?;
         let ready =
@@ -96,6 +108,7 @@ impl Node {
                     ready,
                     keeper: Some(keeper),
                     server: self.server.clone(),
+                    networks,
                 };
                 self.report(store, cache, &report).await?
             }

@@ -62,6 +62,7 @@ pub(super) fn completed(job: &Job, answers: &[Value], cache: &Cache) -> Changes 
         }
         Task::Remove => {
             let mut changes = vec![Change::Delete { path: record(&vm.id), version: *version }];
+            changes.extend(super::networks::disconnect(vm, cache));
             let path = format!("{TREE}/names/{}", vm.name);
             let name = cache.get::<VmId>(&path).ok().flatten();
             if let Some(name) = name.filter(|name| name.value == vm.id) {

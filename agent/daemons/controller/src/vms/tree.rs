@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use trilith_core::cluster::fencing::bmc::Server;
+use trilith_core::cluster::networks::{self, catalog::Report};
 use trilith_core::cluster::vms::{NodeVms, TREE};
 use trilith_core::node::render::records::{Accounts, READER, WRITER};
 use trilith_core::node::render::rollout::settings::{ACCOUNT, NodeEntry, Settings};
@@ -64,7 +65,7 @@ pub(super) async fn create(
     }
     let access = access(accounts);
     store.folder(TREE, &access).await?;
-    for folder in FOLDERS {
+    for folder in FOLDERS.into_iter().chain(networks::FOLDERS) {
         store.folder(&format!("{TREE}/{folder}"), &access).await?;
     }
     entry(store, &format!("{TREE}/places"), data(&0), access.clone()).await?;
@@ -109,5 +110,6 @@ fn unseen(node: &NodeEntry) -> NodeVms {
         ready: BTreeMap::new(),
         keeper: None,
         server: Server::default(),
+        networks: Report::default(),
     }
 }

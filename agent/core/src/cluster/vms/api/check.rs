@@ -4,11 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{CreateVms, Fault};
+use crate::cluster::networks::Records;
 use crate::cluster::vms::Image;
 use crate::cluster::vms::snapshots::schedule;
 use crate::types::names::{ImageName, NodeName, VmName, size};
 use crate::types::vms::startup::{LAST_CLASS, is_of_a_vm};
-use crate::types::vms::{Disk, Firmware, LEAST_MEMORY, Schedule, Spec, UPSTREAM};
+use crate::types::vms::{Disk, Firmware, LEAST_MEMORY, Nic, Schedule, Spec, UPSTREAM};
 
 /// Maximum of VMs in one request: their records are written in one transaction, which ZooKeeper limits to 1 MB.
 pub const MOST: usize = 200;
@@ -36,6 +37,8 @@ pub struct Known<'a> {
     pub nodes: &'a BTreeSet<NodeName>,
     /// The names of all VMs.
     pub vms: &'a BTreeSet<&'a VmName>,
+    /// The networks.
+    pub networks: &'a Records,
 }
 
 /// The wrong values in a request for new VMs. `origin`: the description of the VM that they are clones of.
@@ -127,7 +130,11 @@ pub fn needs_stop(old: &Spec, new: &Spec) -> Option<&'static str> {
             added.is_some_and(|added| !added.is_multiple_of(MEMORY_BLOCK)),
             "more memory in other steps than 128 MiB",
         ),
-        (old.nics.iter().zip(&new.nics).any(|(old, new)| old != new), "another network"),
+        (old.networks().zip(new.networks()).any(|(old, new)| old != new), "another network"),
+        (
+            old.nics.iter().zip(&new.nics).any(|(old, new)| old.addresses != new.addresses),
+            "other addresses",
+        ),
         (new.firmware != old.firmware, "another firmware"),
         (new.tpm != old.tpm, "a TPM"),
         (new.devices != old.devices, "other devices of its node"),
@@ -226,9 +233,10 @@ fn spec(spec: &Spec, present: usize, known: Known<'_>) -> Vec<Fault> {
             wrong(format!("/spec/disks/{at}/{field}"), reason);
         }
     }
-    for (at, nic) in spec.nics.iter().enumerate().filter(|(_, nic)| nic.network != UPSTREAM) {
-        let reason = format!("there is no network {:?} for VMs; write {UPSTREAM}", nic.network);
-        wrong(format!("/spec/nics/{at}/network"), reason);
+    for (at, nic) in spec.nics.iter().enumerate() {
+        if let Some(reason) = bad_card(nic, known) {
+            wrong(format!("/spec/nics/{at}/network"), reason);
+        }
     }
     for (at, node) in spec.placement.nodes.iter().enumerate() {
         if !known.nodes.contains(node) {
@@ -259,4 +267,13 @@ fn bad_disk(disk: &Disk, known: Known<'_>) -> Option<(&'static str, String)> {
         }
         Some(_) => None,
     }
+}
+
+/// Why a card does not fit to its network.
+fn bad_card(nic: &Nic, known: Known<'_>) -> Option<String> {
+    if nic.network != UPSTREAM {
+        return known.networks.check_card(nic).err().map(|refusal| refusal.to_string());
+    }
+    let reason = "a card in `upstream` has no groups or given addresses: use a network from `trilith network create`";
+    (*nic != Nic::new(UPSTREAM)).then(|| reason.to_owned())
 }

@@ -5,6 +5,8 @@ use serde_json::json;
 use super::check::{self, Known};
 use super::view::{Nodes, Revision};
 use super::*;
+use crate::cluster::networks::Records;
+use crate::cluster::networks::catalog::Report;
 use crate::cluster::vms::moves::requested;
 use crate::cluster::vms::{FORMAT, NodeVms, Vm, Volumes};
 use crate::types::names::ImageName;
@@ -23,11 +25,7 @@ fn id(number: u16) -> NodeId {
 
 fn spec() -> Spec {
     let disk = Disk { size: 20 << 30, image: Some(text("debian-13")), pool: None };
-    Spec {
-        disks: vec![disk],
-        nics: vec![Nic { network: UPSTREAM.into() }],
-        ..Spec::new(1, 4 << 30)
-    }
+    Spec { disks: vec![disk], nics: vec![Nic::new(UPSTREAM)], ..Spec::new(1, 4 << 30) }
 }
 
 /// A VM whose second start is permitted on node 1.
@@ -56,6 +54,7 @@ fn view(vm: &Vm, seen: [Option<(u64, RunState)>; 2]) -> VmView {
         (
             id(at),
             NodeVms {
+                networks: Report::default(),
                 format: 2,
                 name,
                 boot,
@@ -167,7 +166,16 @@ fn faults(change: impl FnOnce(&mut CreateVms)) -> Vec<Fault> {
         creator: "admin".into(),
     };
     let (images, nodes) = ([(name, image)].into(), [text("hv1")].into());
-    check::create(&request, None, Known { images: &images, nodes: &nodes, vms: &BTreeSet::new() })
+    check::create(
+        &request,
+        None,
+        Known {
+            images: &images,
+            nodes: &nodes,
+            vms: &BTreeSet::new(),
+            networks: &Records::default(),
+        },
+    )
 }
 
 #[test]
@@ -183,7 +191,7 @@ fn wrong_values_of_a_request_are_reported_with_their_place() {
         ("/spec/disks/0/size", None, |it| it.spec.disks[0].size = 7),
         ("/spec/disks/0/size", Some("2147483648"), |it| it.spec.disks[0].size = 1 << 30),
         ("/spec/disks/0/image", None, |it| it.spec.disks[0].image = Some(text("other"))),
-        ("/spec/nics/0/network", Some(UPSTREAM), |it| it.spec.nics[0].network = "lan".into()),
+        ("/spec/nics/0/network", None, |it| it.spec.nics[0].network = "lan".into()),
         ("/spec/placement/nodes/0", None, |it| it.spec.placement.nodes.push(text("hv9"))),
         ("/seed/user_data", None, |it| it.seed.user_data = Some("x".repeat(300 << 10))),
     ];
@@ -201,7 +209,12 @@ fn a_new_description_keeps_the_present_disks() {
         let faults = check::change(
             &spec(),
             new,
-            Known { images: &images, nodes: &nodes, vms: &BTreeSet::new() },
+            Known {
+                images: &images,
+                nodes: &nodes,
+                vms: &BTreeSet::new(),
+                networks: &Records::default(),
+            },
         );
         faults.into_iter().map(|fault| fault.pointer).collect::<Vec<_>>()
     };

@@ -61,6 +61,12 @@ parsed_text! {
     "an IPv6 subnet is expected here, network and prefix length, such as fd00:1::/64"
 }
 
+parsed_text! {
+    /// An IPv4 or IPv6 prefix: network address and prefix length.
+    Prefix(IpNet) like r"^([0-9]{1,3}(\.[0-9]{1,3}){3}|[0-9A-Fa-f.]*:[0-9A-Fa-f.:]+)/[0-9]{1,3}$",
+    "a prefix is expected here, network and prefix length, such as 203.0.113.0/24"
+}
+
 impl From<AddressV4> for IpAddr {
     fn from(address: AddressV4) -> Self {
         Self::V4(address.0)

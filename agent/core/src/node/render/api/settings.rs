@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::networks::Site;
 use crate::node::render::records::Accounts;
 use crate::types::names::{ClusterName, LabelKey, LabelValue, NodeId, NodeName};
 use crate::types::vms::is_default;
@@ -30,6 +31,9 @@ pub struct Settings {
     /// The number of nodes whose VMs must have room on the others.
     #[serde(default, skip_serializing_if = "is_default")]
     pub survive: u8,
+    /// What the networks of VMs may use.
+    #[serde(default)]
+    pub site: Site,
     /// ZooKeeper's servers, `ADDRESS:PORT`.
     pub zookeeper: Vec<String>,
     /// The accounts for the records of VMs; `None`: the node's bundle is from an older release.

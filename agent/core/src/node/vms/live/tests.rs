@@ -66,7 +66,7 @@ fn cpus_cards_and_volumes_are_added_and_only_cards_and_volumes_are_removed() {
     let desired: Desired = serde_json::from_value(upstream).unwrap();
     let small = Case::new().order;
     let mut large = small.clone();
-    (large.spec.cpus, large.spec.nics) = (3, vec![Nic { network: UPSTREAM.into() }]);
+    (large.spec.cpus, large.spec.nics) = (3, vec![Nic::new(UPSTREAM)]);
     let volume = json!([{"id": id(), "name": "data", "size": 512, "slot": 1}]);
     large.attached = serde_json::from_value(volume).unwrap();
     let changes = |from: &Order, to: &Order| {

@@ -101,6 +101,7 @@ fn draft(
     let vms = request.names.iter().zip(ids).zip(nodes).map(|((name, id), node)| Vm {
         power: request.power,
         created: now(),
+        keys: if request.spec.has_ports() { request.seed.ssh_keys.clone() } else { Vec::new() },
         creator: call.client.name().to_owned(),
         origin: origin
             .map(|vm| Origin { vm: vm.value.id.clone(), disks: vm.value.spec.disks.len() }),

@@ -86,7 +86,7 @@ fn check_running(api: &Api, records: &Records, vm: &Vm, spec: &Spec) -> Result<(
             format!("{name} must be off to get {part}: stop it with `trilith vm stop {name}`");
         return Err(Failure::conflict(reason));
     }
-    if (vm.spec.cpus, &vm.spec.nics) != (spec.cpus, &spec.nics) {
+    if vm.spec.cpus != spec.cpus || vm.spec.networks().ne(spec.networks()) {
         api.require(records, THIRD)?;
     }
     stays(vm)?;

@@ -1,0 +1,181 @@
+//! Requests and answers of the API for networks.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::rules::Rule;
+use super::{Exit, Group, Network, Public, Service, Subnet, Tenant};
+use crate::types::names::{MacAddr, NetName, NodeName, VmName};
+
+/// A request for a network. It is bridged if it has a trunk, and else managed.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct NewNetwork {
+    /// Its tenant; without one, it is `default`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub tenant: Option<NetName>,
+    /// Its subnets, at most one of each family. In a managed network, the gateway is by default the first address.
+    pub subnets: Vec<Subnet>,
+    /// The way out of a managed network; by default NAT, if the cluster permits it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub exit: Option<Exit>,
+    /// The trunk of a bridged network.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub trunk: Option<NetName>,
+    /// The VLAN ID of a bridged network.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub vlan: Option<u16>,
+    /// The DNS servers of a bridged network.
+    #[schema(value_type = Vec<String>)]
+    pub dns: Vec<IpAddr>,
+}
+
+/// A change of a network.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ChangeNetwork {
+    /// The new way out of a managed network.
+    pub exit: Exit,
+}
+
+/// A request to create a security group or to replace its rules. A rule is written `PROTOCOL[:PORTS][@PEER]`, such as
+/// `any`, `icmp`, `tcp:22@10.0.0.0/8` or `udp:5000-5010@GROUP`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct GroupRules {
+    /// The tenant of a new group; without one, it is `default`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub tenant: Option<NetName>,
+    /// The connections that others may open to its members.
+    #[schema(value_type = Vec<String>)]
+    pub inbound: Vec<Rule>,
+    /// The connections that its members may open.
+    #[schema(value_type = Vec<String>)]
+    pub outbound: Vec<Rule>,
+}
+
+/// A request for a public address. It has either `vm` or `group`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct NewPublic {
+    /// The address; without one, it is the first free one of the routed prefixes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub address: Option<IpAddr>,
+    /// The port that is forwarded; without one, the VM gets the whole address.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub service: Option<Service>,
+    /// The VM. The address leads to its first card in a managed network with this address family.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub vm: Option<VmName>,
+    /// The security group over whose healthy members the connections are spread.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub group: Option<NetName>,
+}
+
+/// A network with its present state.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct NetworkView {
+    /// Its record.
+    #[serde(flatten)]
+    pub network: Network,
+    /// Its MTU in bytes; missing if the cluster file no longer provides its trunk or its tunnels.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mtu: Option<u32>,
+    /// The number of its ports.
+    pub ports: usize,
+}
+
+/// A port with the state of its VM.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PortView {
+    /// The VM.
+    #[schema(value_type = String)]
+    pub vm: VmName,
+    /// The number of the card in the VM, from 0.
+    pub card: usize,
+    /// The Ethernet address of the card.
+    #[schema(value_type = String)]
+    pub mac: MacAddr,
+    /// The network.
+    #[schema(value_type = String)]
+    pub network: NetName,
+    /// Its addresses.
+    #[schema(value_type = Vec<String>)]
+    pub addresses: Vec<IpAddr>,
+    /// Its security groups; empty: all connections pass.
+    #[schema(value_type = Vec<String>)]
+    pub groups: BTreeSet<NetName>,
+    /// The node on which the VM runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub node: Option<NodeName>,
+}
+
+/// A public address with its VMs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PublicView {
+    /// Its record.
+    #[serde(flatten)]
+    pub public: Public,
+    /// The VMs that get its connections now.
+    #[schema(value_type = Vec<String>)]
+    pub vms: Vec<VmName>,
+}
+
+/// All networks, sorted by name.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct NetworkList {
+    /// The networks.
+    pub networks: Vec<NetworkView>,
+    /// What nodes could not set up, each with the name of the node.
+    pub problems: Vec<String>,
+}
+
+/// All ports, sorted by VM and card.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PortList {
+    /// The ports.
+    pub ports: Vec<PortView>,
+}
+
+/// All tenants, sorted by name.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TenantList {
+    /// The tenants.
+    pub tenants: Vec<Tenant>,
+}
+
+/// All security groups, sorted by name.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct GroupList {
+    /// The groups.
+    pub groups: Vec<Group>,
+}
+
+/// All public addresses, sorted by name.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PublicList {
+    /// The public addresses.
+    pub publics: Vec<PublicView>,
+}
+
+/// The way of the first packet of a connection, according to the records.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Way {
+    /// The steps, in their order.
+    pub steps: Vec<String>,
+    /// The largest packet in bytes that the networks of VMs on this way carry.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mtu: Option<u32>,
+    /// Where and why the packet is dropped after the last step; missing if it arrives.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dropped: Option<String>,
+}

@@ -1,0 +1,160 @@
+//! The records of networks with the state of the VMs: everything that a node needs to know about the others.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::{Kind, Named, Network, Port, Public, Records, Service, Site, Target, Transport};
+use crate::cluster::vms::Vm;
+use crate::types::names::{MacAddr, NetName, NodeId, SshKey, VmName};
+
+/// The file in which `trilith-controller` writes the [`Catalog`] for its node, in JSON.
+pub const FILE: &str = "/run/trilith-controller/networks.json";
+/// The file in which `trilith-network` writes its [`Report`], in JSON.
+pub const REPORT: &str = "/run/trilith-network/report.json";
+
+/// The records, and the VM of each port.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Catalog {
+    /// The records.
+    pub records: Records,
+    /// The card of each port.
+    pub cards: BTreeMap<MacAddr, Card>,
+}
+
+/// A network card with the state of its VM.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Card {
+    /// The name of the VM.
+    pub name: VmName,
+    /// The security groups.
+    pub groups: BTreeSet<NetName>,
+    /// The public SSH keys of the VM.
+    pub keys: Vec<SshKey>,
+    /// The node that runs or starts the VM. During a move, it is still the old one.
+    pub node: Option<NodeId>,
+    /// The load balancers whose health check it passes.
+    pub healthy: BTreeSet<NetName>,
+    /// Whether the VM is deleted. It keeps its addresses, but not its name.
+    pub deleted: bool,
+}
+
+/// What a node reports about the networks of its VMs.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+#[schema(as = NetworkReport)]
+pub struct Report {
+    /// What it could not set up.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<String>,
+    /// Its ports that pass the health check of each load balancer.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[schema(value_type = BTreeMap<String, Vec<String>>)]
+    pub healthy: Named<BTreeSet<MacAddr>>,
+}
+
+/// A port with its card and its network.
+#[derive(Debug, Clone, Copy)]
+pub struct Member<'a> {
+    /// The port.
+    pub port: &'a Port,
+    /// The card.
+    pub card: &'a Card,
+    /// The network.
+    pub network: &'a Network,
+}
+
+impl Catalog {
+    /// Joins the records with all VMs, and with the reports of the nodes that are alive.
+    pub fn new<'a>(
+        records: Records,
+        vms: impl Iterator<Item = &'a Vm>,
+        reports: &[&Report],
+    ) -> Self {
+        let vms: BTreeMap<_, _> = vms.map(|vm| (&vm.id, vm)).collect();
+        let card = |port: &Port| {
+            let vm = vms.get(&port.vm)?;
+            let card = Card {
+                name: vm.name.clone(),
+                groups: vm.spec.nics.get(port.card)?.groups.clone(),
+                keys: vm.keys.clone(),
+                node: vm.place.start.as_ref().map(|_| vm.place.node),
+                healthy: BTreeSet::new(),
+                deleted: vm.kept_until.is_some(),
+            };
+            Some((port.mac, card))
+        };
+        let mut cards: BTreeMap<MacAddr, Card> = records.ports.values().filter_map(card).collect();
+        let healthy = reports.iter().flat_map(|report| &report.healthy);
+        for (name, mac) in healthy.flat_map(|(name, macs)| macs.iter().map(move |mac| (name, mac)))
+        {
+            cards.entry(*mac).and_modify(|card| card.healthy.extend([name.clone()]));
+        }
+        Self { records, cards }
+    }
+
+    /// The port with this Ethernet address.
+    pub fn member(&self, mac: MacAddr) -> Option<Member<'_>> {
+        let port = self.records.ports.get(&mac)?;
+        Some(Member {
+            port,
+            card: self.cards.get(&mac)?,
+            network: self.records.networks.get(&port.network)?,
+        })
+    }
+
+    /// All ports.
+    pub fn members(&self) -> impl Iterator<Item = Member<'_>> {
+        self.cards.keys().filter_map(|mac| self.member(*mac))
+    }
+
+    /// The ports that can get the connections of a public address, healthy or not, with their addresses.
+    pub fn candidates(&self, public: &Public) -> Vec<(Member<'_>, IpAddr)> {
+        let members: Vec<Member<'_>> = match &public.target {
+            Target::Port(mac) => self.member(*mac).into_iter().collect(),
+            Target::Group(name) => {
+                let cards = self.cards.iter().filter(|(_, card)| card.groups.contains(name));
+                cards.filter_map(|(mac, _)| self.member(*mac)).collect()
+            }
+        };
+        let own = members
+            .into_iter()
+            .filter(|it| it.network.is_managed() && it.network.tenant == public.tenant);
+        own.filter_map(|it| Some((it, it.port.address_like(public.address)?))).collect()
+    }
+
+    /// The ports that get the connections of a public address now, with their addresses.
+    pub fn targets(&self, public: &Public) -> Vec<(Member<'_>, IpAddr)> {
+        let mut all = self.candidates(public);
+        all.retain(|(it, _)| {
+            matches!(public.target, Target::Port(_)) || it.card.healthy.contains(&public.name)
+        });
+        all
+    }
+}
+
+impl Public {
+    /// The TCP port to which the health check of a load balancer connects; `None`: a member is healthy while it runs.
+    pub fn checked_port(&self) -> Option<u16> {
+        self.service.filter(|it| it.transport == Transport::Tcp).map(|Service { to, .. }| to)
+    }
+}
+
+impl Site {
+    /// The MTU of a network in bytes; `None`: the cluster file no longer provides its trunk or its tunnels.
+    pub fn mtu(&self, network: &Network) -> Option<u32> {
+        match &network.kind {
+            Kind::Managed { .. } => Some(self.overlay?.mtu),
+            Kind::Bridged { trunk, vlan } => {
+                let trunk = self.trunks.get(trunk)?;
+                let fits = vlan.map_or(trunk.vlans.is_empty(), |id| {
+                    trunk.vlans.iter().any(|it| it.contains(id))
+                });
+                fits.then_some(trunk.mtu)
+            }
+        }
+    }
+}

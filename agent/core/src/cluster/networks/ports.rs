@@ -1,0 +1,125 @@
+//! Gives the network cards of VMs their ports and addresses.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use super::addresses::{hosts, is_host};
+use super::changes::Refusal::{self, Conflict, Wrong};
+use super::{Network, Port, Records, Subnet};
+use crate::cluster::vms::Vm;
+use crate::node::vms::definition::mac;
+use crate::types::vms::{Nic, UPSTREAM};
+
+/// Maximum of ports. One node may have all of them.
+pub const MOST: usize = 5000;
+/// Maximum of security groups of a port.
+pub const MOST_GROUPS: usize = 16;
+
+impl Records {
+    /// Makes the ports of a VM match its cards. A port keeps its addresses unless the card asks for others.
+    ///
+    /// # Errors
+    /// A card names something that does not exist, or an address that is not free. The caller discards the records.
+    pub fn connect(&mut self, vm: &Vm) -> Result<(), Refusal> {
+        let fits = |port: &Port, nic: &Nic| nic.network == port.network.as_str();
+        self.ports.retain(|_, it| {
+            it.vm != vm.id || vm.spec.nics.get(it.card).is_some_and(|nic| fits(it, nic))
+        });
+        for (card, nic) in
+            vm.spec.nics.iter().enumerate().filter(|(_, nic)| nic.network != UPSTREAM)
+        {
+            let mac = mac(&vm.id, card);
+            let old = self.ports.remove(&mac);
+            let network = self.check_card(nic)?;
+            if old.as_ref().is_some_and(|old| old.vm != vm.id) {
+                return Err(Conflict(format!(
+                    "another VM has the Ethernet address {mac}: create {} again",
+                    vm.name
+                )));
+            }
+            if self.ports.len() >= MOST {
+                return Err(Conflict(format!(
+                    "a cluster has room for {MOST} ports: remove cards or VMs first"
+                )));
+            }
+            let ports = self.ports.values().filter(|port| port.network == network.name);
+            let used: BTreeSet<IpAddr> =
+                ports.flat_map(|port| port.addresses.iter().copied()).collect();
+            let wanted: Vec<IpAddr> = nic
+                .addresses
+                .iter()
+                .chain(old.iter().flat_map(|it| &it.addresses))
+                .copied()
+                .collect();
+            let addresses =
+                network.subnets.iter().map(|subnet| address(network, subnet, &wanted, &used));
+            let addresses = addresses.collect::<Result<_, _>>()?;
+            let numbers = self.ports.values().map(|port| port.number);
+            let number = old
+                .map(|old| old.number)
+                .or_else(|| self.free_number(u16::MAX, &numbers.collect()));
+            let number =
+                number.ok_or_else(|| Conflict("all numbers of ports are in use".into()))?;
+            let network = network.name.clone();
+            self.ports
+                .insert(mac, Port { mac, number, vm: vm.id.clone(), card, network, addresses });
+        }
+        Ok(())
+    }
+
+    /// Returns the network of a card that is not in `upstream`.
+    ///
+    /// # Errors
+    /// The network or a group does not exist, or an address is not in the network.
+    pub fn check_card(&self, nic: &Nic) -> Result<&Network, Refusal> {
+        let reason = || {
+            format!(
+                "there is no network {:?}: `trilith network list` shows all networks",
+                nic.network
+            )
+        };
+        let network = self.networks.get(nic.network.as_str()).ok_or_else(|| Wrong(reason()))?;
+        if nic.groups.len() > MOST_GROUPS {
+            return Err(Wrong(format!("a card has at most {MOST_GROUPS} security groups")));
+        }
+        nic.groups.iter().try_for_each(|group| self.group_of(&network.tenant, group))?;
+        let mut families = BTreeSet::new();
+        for address in nic.addresses.iter().copied() {
+            let fits = |it: &Subnet| is_host(it.net, address) && it.gateway != Some(address);
+            if !network.subnets.iter().any(fits) {
+                return Err(Wrong(format!(
+                    "{address} is no address for a VM in the network {}",
+                    network.name
+                )));
+            }
+            if !families.insert(address.is_ipv4()) {
+                return Err(Wrong("a card has one address of each family".into()));
+            }
+        }
+        Ok(network)
+    }
+}
+
+/// The first wanted address in a subnet, or else the lowest free one.
+fn address(
+    network: &Network,
+    subnet: &Subnet,
+    wanted: &[IpAddr],
+    used: &BTreeSet<IpAddr>,
+) -> Result<IpAddr, Refusal> {
+    let name = &network.name;
+    match wanted.iter().find(|address| subnet.net.contains(*address)) {
+        Some(address) if used.contains(address) => {
+            Err(Conflict(format!("another VM has {address} in the network {name}")))
+        }
+        Some(address) => Ok(*address),
+        None => hosts(subnet.net)
+            .find(|address| subnet.gateway != Some(*address) && !used.contains(address))
+            .ok_or_else(|| {
+                Conflict(format!(
+                    "the network {name} has no free address in {}: VMs in the trash keep theirs",
+                    subnet.net
+                ))
+            }),
+    }
+}

@@ -1,0 +1,102 @@
+//! Renders the settings of `trilith-network`, and its copy of the node's certificate.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+use serde::{Deserialize, Serialize};
+
+use super::tls::{self, Names};
+use super::{Facts, address};
+use crate::cluster::networks::{Named, Site};
+use crate::config::cluster_file::{Config, LinkKind, NetworkName, Node, Role, Trunk};
+use crate::node::desired::{selector, smaller_mtu};
+use crate::node::network::NicSelector;
+use crate::node::services::owned::networks::{SECRETS, UNIT};
+use crate::node::services::{Desired, DesiredUnit, File, Owner};
+use crate::types::names::NodeId;
+
+/// Name of the settings file, in JSON.
+pub const SETTINGS: &str = "settings.json";
+
+/// All settings of `trilith-network`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Settings {
+    /// This node.
+    pub node: NodeId,
+    /// Whether it is a coordinator, which gets packets for the routed prefixes.
+    pub coordinator: bool,
+    /// All nodes.
+    pub nodes: BTreeMap<NodeId, Peer>,
+    /// The settings that all nodes share.
+    pub site: Site,
+    /// The link of each trunk.
+    pub trunks: Named<NicSelector>,
+    /// Its addresses on the upstream network, with their prefix lengths.
+    pub upstream: Vec<IpNet>,
+    /// The MTU of the upstream network in bytes, if it is less than that of its link.
+    pub upstream_mtu: Option<u32>,
+    /// The DNS servers of the cluster file.
+    pub resolvers: Vec<IpAddr>,
+}
+
+/// A node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Peer {
+    /// The name in its certificate.
+    pub name: String,
+    /// Its address on the cluster network.
+    pub address: IpAddr,
+}
+
+/// `trilith-network`, on every node. It reads its settings only when it starts, and a restart loses no packet.
+pub fn desired(facts: Facts<'_>) -> Desired {
+    let names = Names {
+        authority: Some("authority.pem"),
+        certificates: &["node.pem"],
+        keys: &["node.key"],
+    };
+    let mut desired = tls::apart(&facts.secrets.identity, SECRETS, &Owner::default(), &names);
+    // Serializing plain values cannot fail.
+    let text =
+        serde_json::to_string_pretty(&Settings::of(facts.config, facts.node)).unwrap_or_default();
+    let path = format!("{SECRETS}/{SETTINGS}");
+    desired.files.insert(path.clone(), File::new(format!("{text}\n")));
+    desired
+        .units
+        .insert(UNIT, DesiredUnit::default().restarts_on(format!("{SECRETS}/")).needs(path));
+    desired
+}
+
+impl Settings {
+    /// Derives the settings of a node from the cluster file.
+    pub fn of(config: &Config, node: &Node) -> Self {
+        let peer = |node: &Node| {
+            let name = format!("{}.{}", node.name, config.domain);
+            Some((node.id, Peer { name, address: address(node, NetworkName::Cluster)? }))
+        };
+        let link = |trunk: &Trunk| match &node.links.get(&trunk.link)?.kind {
+            LinkKind::Nic(choice) => Some(selector(choice)),
+            LinkKind::Bond(_) | LinkKind::Vlan { .. } | LinkKind::Bridge { .. } => {
+                Some(NicSelector { name: Some(trunk.link.clone()), ..NicSelector::default() })
+            }
+        };
+        let (trunks, upstream) =
+            (&config.settings.vm_networks.trunks, node.network(NetworkName::Upstream));
+        Self {
+            node: node.id,
+            coordinator: node.role == Role::Coordinator,
+            nodes: config.nodes.values().filter_map(peer).collect(),
+            site: Site::of(config),
+            trunks: trunks
+                .iter()
+                .filter_map(|(name, it)| Some((name.clone(), link(it)?)))
+                .collect(),
+            upstream: upstream.iter().flat_map(|it| &it.addresses).map(|it| it.address).collect(),
+            upstream_mtu: upstream.and_then(|it| smaller_mtu(node, it)).map(u32::from),
+            resolvers: config.dns_servers.clone(),
+        }
+    }
+}

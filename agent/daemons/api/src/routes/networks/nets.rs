@@ -1,0 +1,99 @@
+//! `/v1/networks`: the networks of VMs.
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use trilith_core::cluster::networks::api::{ChangeNetwork, NetworkList, NetworkView, NewNetwork};
+use trilith_core::cluster::networks::{Network, Records, Site};
+
+use super::{change, parse};
+use crate::api::Shared;
+use crate::call::Call;
+use crate::failure::Failure;
+use crate::request::{Path, Strict};
+
+/// List the networks.
+#[utoipa::path(
+    get, path = "/v1/networks", tag = "networks", operation_id = "list_networks",
+    responses((status = 200, description = "All networks, sorted by name.", body = NetworkList))
+)]
+pub(super) async fn list(State(api): State<Shared>) -> Result<Json<NetworkList>, Failure> {
+    let records = api.records()?;
+    let networks = records
+        .networks
+        .networks
+        .values()
+        .map(|it| view(it, &records.networks, &api.settings.site));
+    let nodes =
+        records.nodes.iter().filter(|(id, _)| records.alive.contains(id)).map(|(_, node)| node);
+    let problems = nodes
+        .flat_map(|node| node.networks.problems.iter().map(|it| format!("{}: {it}", node.name)));
+    Ok(Json(NetworkList { networks: networks.collect(), problems: problems.collect() }))
+}
+
+/// Show a network.
+#[utoipa::path(
+    get, path = "/v1/networks/{name}", tag = "networks", operation_id = "get_network",
+    params(("name" = String, Path, description = "The name of the network.")),
+    responses((status = 200, description = "The network.", body = NetworkView))
+)]
+pub(super) async fn get(
+    State(api): State<Shared>,
+    Path(name): Path<String>,
+) -> Result<Json<NetworkView>, Failure> {
+    find(&api.records()?.networks, &name, &api.settings.site)
+}
+
+/// Create a network.
+#[utoipa::path(
+    put, path = "/v1/networks/{name}", tag = "networks", operation_id = "create_network",
+    params(("name" = String, Path, description = "The name of the network.")),
+    request_body = NewNetwork,
+    responses((status = 200, description = "The new network.", body = NetworkView))
+)]
+pub(super) async fn put(
+    call: Call,
+    Path(name): Path<String>,
+    Strict(request): Strict<NewNetwork>,
+) -> Result<Json<NetworkView>, Failure> {
+    let (name, site) = (parse(name)?, &call.api.settings.site);
+    find(&change(&call, |it, _| it.add_network(&name, &request, site)).await?, name.as_str(), site)
+}
+
+/// Give a managed network another way out.
+#[utoipa::path(
+    patch, path = "/v1/networks/{name}", tag = "networks", operation_id = "change_network",
+    params(("name" = String, Path, description = "The name of the network.")),
+    request_body = ChangeNetwork,
+    responses((status = 200, description = "The network.", body = NetworkView))
+)]
+pub(super) async fn patch(
+    call: Call,
+    Path(name): Path<String>,
+    Strict(ChangeNetwork { exit }): Strict<ChangeNetwork>,
+) -> Result<Json<NetworkView>, Failure> {
+    let (name, site) = (parse(name)?, &call.api.settings.site);
+    find(&change(&call, |it, _| it.set_exit(&name, exit, site)).await?, name.as_str(), site)
+}
+
+/// Delete a network in which no VM has a card.
+#[utoipa::path(
+    delete, path = "/v1/networks/{name}", tag = "networks", operation_id = "delete_network",
+    params(("name" = String, Path, description = "The name of the network.")),
+    responses((status = 204, description = "The network is deleted."))
+)]
+pub(super) async fn delete(call: Call, Path(name): Path<String>) -> Result<StatusCode, Failure> {
+    let name = parse(name)?;
+    change(&call, |it, records| it.remove_network(&name, &records.all_vms())).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+fn find(records: &Records, name: &str, site: &Site) -> Result<Json<NetworkView>, Failure> {
+    let network = records.networks.get(name).ok_or_else(|| Failure::missing("network", name))?;
+    Ok(Json(view(network, records, site)))
+}
+
+fn view(network: &Network, records: &Records, site: &Site) -> NetworkView {
+    let ports = records.ports.values().filter(|port| port.network == network.name).count();
+    NetworkView { network: network.clone(), mtu: site.mtu(network), ports }
+}

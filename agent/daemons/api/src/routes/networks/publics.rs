@@ -1,0 +1,76 @@
+//! `/v1/public-addresses`: addresses of single VMs, forwarded ports, and load balancers.
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use trilith_core::cluster::networks::Public;
+use trilith_core::cluster::networks::api::{NewPublic, PublicList, PublicView};
+use trilith_core::cluster::networks::catalog::Catalog;
+use trilith_core::cluster::networks::changes::Refusal;
+use trilith_core::types::names::VmName;
+
+use super::{catalog, change, parse};
+use crate::api::Shared;
+use crate::call::Call;
+use crate::failure::Failure;
+use crate::request::{Path, Strict};
+
+/// List the public addresses.
+#[utoipa::path(
+    get, path = "/v1/public-addresses", tag = "networks", operation_id = "list_public_addresses",
+    responses((status = 200, description = "All public addresses, sorted by name.", body = PublicList))
+)]
+pub(super) async fn list(State(api): State<Shared>) -> Result<Json<PublicList>, Failure> {
+    let records = api.records()?;
+    let catalog = catalog(records.networks.clone(), &records);
+    Ok(Json(PublicList {
+        publics: catalog.records.publics.values().map(|it| view(it, &catalog)).collect(),
+    }))
+}
+
+/// Create a public address.
+#[utoipa::path(
+    put, path = "/v1/public-addresses/{name}", tag = "networks", operation_id = "create_public_address",
+    params(("name" = String, Path, description = "The name of the public address.")),
+    request_body = NewPublic,
+    responses((status = 200, description = "The new public address.", body = PublicView))
+)]
+pub(super) async fn put(
+    call: Call,
+    Path(name): Path<String>,
+    Strict(request): Strict<NewPublic>,
+) -> Result<Json<PublicView>, Failure> {
+    let (name, before) = (parse(name)?, call.records()?);
+    let networks = change(&call, |networks, records| {
+        let find = |name: &VmName| {
+            let found = records.vms.values().find(|vm| vm.value.name == *name);
+            found
+                .map(|vm| &vm.value)
+                .ok_or_else(|| Refusal::Wrong(format!("there is no VM {name}")))
+        };
+        let vm = request.vm.as_ref().map(find).transpose()?;
+        networks.add_public(&name, (&request, vm), &call.api.settings.site)
+    });
+    let catalog = catalog(networks.await?, &before);
+    let public = catalog.records.publics.get(&name).map(|public| Json(view(public, &catalog)));
+    public.ok_or_else(|| Failure::missing("public address", name.as_str()))
+}
+
+/// Delete a public address.
+#[utoipa::path(
+    delete, path = "/v1/public-addresses/{name}", tag = "networks", operation_id = "delete_public_address",
+    params(("name" = String, Path, description = "The name of the public address.")),
+    responses((status = 204, description = "The public address is deleted."))
+)]
+pub(super) async fn delete(call: Call, Path(name): Path<String>) -> Result<StatusCode, Failure> {
+    let name = parse(name)?;
+    change(&call, |it, _| it.remove_public(&name)).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+fn view(public: &Public, catalog: &Catalog) -> PublicView {
+    let targets = catalog.targets(public).into_iter().filter(|(member, _)| !member.card.deleted);
+    let mut vms: Vec<_> = targets.map(|(member, _)| member.card.name.clone()).collect();
+    vms.sort();
+    PublicView { public: public.clone(), vms }
+}

@@ -1,0 +1,224 @@
+//! Carries out steps.
+
+use std::io;
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+use nix::errno::Errno;
+use nix::net::if_::if_nametoindex;
+use rtnetlink::packet_core::{NLM_F_CREATE, NLM_F_EXCL, NLM_F_REPLACE};
+use rtnetlink::packet_route::address::{AddressAttribute, AddressHeaderFlags, AddressMessage};
+use rtnetlink::packet_route::link::{
+    InfoBridge, InfoBridgePort, InfoData, InfoKind, InfoPortData, InfoPortKind, InfoVlan, InfoVrf,
+    InfoVxlan, LinkAttribute, LinkFlags, LinkInfo, LinkMessage,
+};
+use rtnetlink::packet_route::neighbour::{
+    NeighbourAddress, NeighbourAttribute, NeighbourFlags, NeighbourMessage, NeighbourState,
+};
+use rtnetlink::packet_route::route::{
+    RouteAttribute, RouteMessage, RouteMetric, RouteScope, RouteType,
+};
+use rtnetlink::packet_route::rule::{RuleAction, RuleAttribute, RuleMessage};
+use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage as Message};
+use trilith_core::node::render::ports::VXLAN;
+use trilith_core::node::vm_networks::kernel::{Hop, Kind, Object, Route, Rule, Step};
+use trilith_core::node::vm_networks::names::{self, GROUP, PROTOCOL, SELECTOR};
+use trilith_core::types::names::MacAddr;
+
+use super::Kernel;
+
+/// The priority of the rules. That of the kernel's rule for VRFs is 1000.
+const RULES: u32 = 900;
+/// The metric of the last route in a VRF, which FRR reads as the highest distance.
+const LAST: u32 = 4_278_198_272;
+
+impl Kernel {
+    /// Carries out a step. It is no error if something to remove is gone.
+    pub(crate) fn apply(&mut self, step: &Step) -> io::Result<()> {
+        let done = match step {
+            Step::Sysctl(path, value) => std::fs::write(format!("/proc/sys/{path}"), value),
+            Step::Create(name, kind) => {
+                self.change(&Message::NewLink(new_link(name, kind)?), NLM_F_CREATE | NLM_F_EXCL)
+            }
+            Step::Delete(name) => self.change(&Message::DelLink(link(name, [])), 0),
+            Step::Mtu(name, mtu) => self.set(link(name, [LinkAttribute::Mtu(*mtu)])),
+            Step::Master(name, master) => {
+                let master = master.as_deref().map_or(Ok(0), index)?;
+                self.set(link(name, [LinkAttribute::Controller(master)]))
+            }
+            Step::Quiet(name, is_tunnel) => {
+                let flags = vec![
+                    InfoBridgePort::Learning(false),
+                    InfoBridgePort::UnicastFlood(false),
+                    InfoBridgePort::NeighSupress(*is_tunnel),
+                ];
+                let port = vec![
+                    LinkInfo::PortKind(InfoPortKind::Bridge),
+                    LinkInfo::PortData(InfoPortData::BridgePort(flags)),
+                ];
+                self.set(link(name, [LinkAttribute::LinkInfo(port)]))
+            }
+            Step::Up(name) => {
+                let mut message = link(name, []);
+                (message.header.flags, message.header.change_mask) = (LinkFlags::Up, LinkFlags::Up);
+                self.set(message)
+            }
+            // FRR would add its own entry again if it saw it deleted, so it is replaced.
+            Step::Add(it @ (Object::Station(_) | Object::Neighbour(..))) => {
+                self.change(&object(it, true)?, NLM_F_CREATE | NLM_F_REPLACE)
+            }
+            Step::Add(it) => self.change(&object(it, true)?, NLM_F_CREATE | NLM_F_EXCL),
+            Step::Remove(it) => object(it, false).and_then(|message| self.change(&message, 0)),
+        };
+        let is_gone = |error: &io::Error| {
+            let errno = Errno::from_raw(error.raw_os_error().unwrap_or_default());
+            matches!(errno, Errno::ENOENT | Errno::ESRCH | Errno::ENODEV | Errno::EADDRNOTAVAIL)
+        };
+        match (done, step) {
+            (Err(error), Step::Remove(_) | Step::Delete(_)) if is_gone(&error) => Ok(()),
+            (done, _) => done,
+        }
+    }
+
+    fn set(&mut self, link: LinkMessage) -> io::Result<()> {
+        self.change(&Message::NewLink(link), 0)
+    }
+}
+
+fn index(link: &str) -> io::Result<u32> {
+    Ok(if_nametoindex(link)?)
+}
+
+fn family(address: IpAddr) -> AddressFamily {
+    if address.is_ipv6() { AddressFamily::Inet6 } else { AddressFamily::Inet }
+}
+
+fn link(name: &str, attributes: impl IntoIterator<Item = LinkAttribute>) -> LinkMessage {
+    let mut message = LinkMessage::default();
+    message.attributes =
+        [LinkAttribute::IfName(name.to_owned())].into_iter().chain(attributes).collect();
+    message
+}
+
+fn new_link(name: &str, kind: &Kind) -> io::Result<LinkMessage> {
+    let (kind, data, more) = match kind {
+        Kind::Vrf(table) => (InfoKind::Vrf, InfoData::Vrf(vec![InfoVrf::TableId(*table)]), None),
+        // With snooping, multicast would depend on a querier.
+        Kind::Bridge(mac) => {
+            let data = InfoData::Bridge(vec![InfoBridge::MulticastSnooping(false)]);
+            (InfoKind::Bridge, data, mac.map(|mac| LinkAttribute::Address(mac.0.into())))
+        }
+        Kind::Tunnel(vni, own) => {
+            let data = vec![
+                InfoVxlan::Id(*vni),
+                InfoVxlan::Local(*own),
+                InfoVxlan::Port(VXLAN),
+                InfoVxlan::Learning(false),
+            ];
+            (InfoKind::Vxlan, InfoData::Vxlan(data), None)
+        }
+        Kind::Vlan(parent, id) => (
+            InfoKind::Vlan,
+            InfoData::Vlan(vec![InfoVlan::Id(*id)]),
+            Some(LinkAttribute::Link(index(parent)?)),
+        ),
+        Kind::Other => return Err(Errno::ENODEV.into()),
+    };
+    let info = LinkAttribute::LinkInfo(vec![LinkInfo::Kind(kind), LinkInfo::Data(data)]);
+    Ok(link(name, [LinkAttribute::Group(GROUP), info].into_iter().chain(more)))
+}
+
+/// The request to add an object, or to remove it.
+fn object(object: &Object, add: bool) -> io::Result<Message> {
+    Ok(match (object, add) {
+        (Object::Address(link, net), true) => Message::NewAddress(address(link, *net)?),
+        (Object::Address(link, net), false) => Message::DelAddress(address(link, *net)?),
+        (Object::Station(mac), true) => Message::NewNeighbour(station(*mac)?),
+        (Object::Station(mac), false) => Message::DelNeighbour(station(*mac)?),
+        (Object::Neighbour(link, ip, mac), true) => {
+            Message::NewNeighbour(neighbour(link, *ip, *mac)?)
+        }
+        (Object::Neighbour(link, ip, mac), false) => {
+            Message::DelNeighbour(neighbour(link, *ip, *mac)?)
+        }
+        (Object::Route(it), true) => Message::NewRoute(route(it)?),
+        (Object::Route(it), false) => Message::DelRoute(route(it)?),
+        (Object::Rule(it), true) => Message::NewRule(rule(*it)),
+        (Object::Rule(it), false) => Message::DelRule(rule(*it)),
+    })
+}
+
+fn address(link: &str, net: IpNet) -> io::Result<AddressMessage> {
+    let mut message = AddressMessage::default();
+    let header = &mut message.header;
+    (header.family, header.index, header.prefix_len) =
+        (family(net.addr()), index(link)?, net.prefix_len());
+    header.flags = AddressHeaderFlags::Nodad;
+    message.attributes =
+        vec![AddressAttribute::Local(net.addr()), AddressAttribute::Address(net.addr())];
+    Ok(message)
+}
+
+/// A static forwarding entry, which the kernel calls `NUD_NOARP`.
+fn station(mac: MacAddr) -> io::Result<NeighbourMessage> {
+    let mut message = NeighbourMessage::default();
+    let header = &mut message.header;
+    (header.family, header.ifindex) = (AddressFamily::Bridge, index(&names::port(mac))?);
+    (header.state, header.flags) = (NeighbourState::Noarp, NeighbourFlags::Controller);
+    message.attributes = vec![NeighbourAttribute::LinkLayerAddress(mac.0.into())];
+    Ok(message)
+}
+
+fn neighbour(link: &str, address: IpAddr, mac: MacAddr) -> io::Result<NeighbourMessage> {
+    let mut message = NeighbourMessage::default();
+    let header = &mut message.header;
+    (header.family, header.ifindex, header.state) =
+        (family(address), index(link)?, NeighbourState::Permanent);
+    message.attributes = vec![
+        NeighbourAttribute::Destination(match address {
+            IpAddr::V4(address) => NeighbourAddress::Inet(address),
+            IpAddr::V6(address) => NeighbourAddress::Inet6(address),
+        }),
+        NeighbourAttribute::LinkLayerAddress(mac.0.into()),
+        NeighbourAttribute::Protocol(PROTOCOL.into()),
+    ];
+    Ok(message)
+}
+
+fn route(Route { hop, table, to, mtu }: &Route) -> io::Result<RouteMessage> {
+    let (kind, more) = match hop {
+        Hop::Unreachable => (RouteType::Unreachable, vec![RouteAttribute::Priority(LAST)]),
+        Hop::Blackhole => (RouteType::BlackHole, Vec::new()),
+        Hop::Link(link) => (RouteType::Unicast, vec![RouteAttribute::Oif(index(link)?)]),
+        Hop::Via(link, via) => (
+            RouteType::Unicast,
+            vec![RouteAttribute::Oif(index(link)?), RouteAttribute::Gateway((*via).into())],
+        ),
+    };
+    let mut message = RouteMessage::default();
+    let header = &mut message.header;
+    (header.address_family, header.destination_prefix_length) =
+        (family(to.addr()), to.prefix_len());
+    (header.protocol, header.kind) = (PROTOCOL.into(), kind);
+    header.scope =
+        if matches!(hop, Hop::Link(_)) { RouteScope::Link } else { RouteScope::Universe };
+    message.attributes =
+        vec![RouteAttribute::Table(*table), RouteAttribute::Destination(to.addr().into())];
+    message.attributes.extend(more);
+    message.attributes.extend(mtu.map(|mtu| RouteAttribute::Metrics(vec![RouteMetric::Mtu(mtu)])));
+    Ok(message)
+}
+
+fn rule(Rule { is_ipv6, mark, table }: Rule) -> RuleMessage {
+    let mut message = RuleMessage::default();
+    message.header.family = if is_ipv6 { AddressFamily::Inet6 } else { AddressFamily::Inet };
+    message.header.action = RuleAction::ToTable;
+    message.attributes = vec![
+        RuleAttribute::Priority(RULES),
+        RuleAttribute::FwMark(mark),
+        RuleAttribute::FwMask(SELECTOR),
+        RuleAttribute::Table(table),
+        RuleAttribute::Protocol(PROTOCOL.into()),
+    ];
+    message
+}

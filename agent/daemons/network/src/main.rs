@@ -1,0 +1,72 @@
+//! `trilith-network`: sets up the networks of the VMs on this node ([`trilith_core::node::vm_networks`]).
+//!
+//! One thread compares the kernel with the records, again after each change. The main thread does what must not wait for
+//! that: it activates the port of a VM that arrives, copies its connections, and runs health checks. Packets pass while this
+//! program does not run.
+
+mod arrivals; // activates a port at its first frame
+mod conntrack; // reads and creates tracked connections
+mod events; // waits for changes of the kernel and of the records
+mod files; // files in JSON
+mod health; // health checks of load balancers
+mod kernel; // links, routes and entries
+mod netlink; // requests to the kernel
+mod passes; // compares the kernel with the records
+mod peers; // copies connections between nodes
+
+use std::path::Path;
+use std::process::ExitCode;
+use std::rc::Rc;
+
+use anyhow::{Context as _, Result};
+use tokio::sync::watch;
+use tokio::task::LocalSet;
+use trilith_core::cluster::networks::catalog::{REPORT, Report};
+use trilith_core::node::render::networks::{SETTINGS, Settings};
+use trilith_core::node::services::owned::networks::SECRETS;
+
+use arrivals::Arrivals;
+use health::Health;
+use passes::Outcome;
+use peers::Peers;
+
+fn main() -> ExitCode {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    match runtime.map_err(Into::into).and_then(|it| LocalSet::new().block_on(&it, run())) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("{error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+async fn run() -> Result<()> {
+    let path = Path::new(SECRETS).join(SETTINGS);
+    let settings: Settings =
+        files::load(&path).with_context(|| format!("cannot read {}", path.display()))?;
+    let peers = Rc::new(Peers::new(&settings)?);
+    peers.serve().context("cannot listen for other nodes")?;
+    let (sender, mut outcomes) = watch::channel(Outcome::default());
+    let heard = passes::start(settings, sender)?;
+    let (mut arrivals, mut health) = (Arrivals::new(peers, heard), Health::default());
+    let (mut problems, mut reported) = (Vec::new(), None);
+    loop {
+        // Cancel-safe: both only wait for values that stay.
+        tokio::select! {
+            changed = outcomes.changed() => {
+                changed.context("the thread that sets up the networks has ended")?;
+                let outcome = outcomes.borrow_and_update().clone();
+                arrivals.follow(outcome.waiting);
+                health.follow(outcome.checks);
+                problems = outcome.problems;
+            }
+            () = health.changed() => {}
+        }
+        let report = Some(Report { problems: problems.clone(), healthy: health.healthy() });
+        if report != reported {
+            files::store(REPORT, &report).with_context(|| format!("cannot write {REPORT}"))?;
+            reported = report;
+        }
+    }
+}

@@ -1,0 +1,198 @@
+//! Compares the kernel with the records and applies the difference, in a thread of its own.
+
+use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::net::UnixDatagram;
+use std::time::{Duration, Instant};
+use std::{fs, io, mem};
+
+use anyhow::{Context as _, Result};
+use tokio::sync::watch;
+use trilith_core::cluster::networks::catalog::{self, Catalog};
+use trilith_core::node::render::networks::Settings;
+use trilith_core::node::vm_networks::answers::{self, Answers};
+use trilith_core::node::vm_networks::kernel::Step;
+use trilith_core::node::vm_networks::ruleset::Ruleset;
+use trilith_core::node::vm_networks::{Arrival, Check, Scope, names};
+use trilith_core::types::names::{MacAddr, NetName};
+use trilith_nftables::Nftables;
+
+use crate::events::Events;
+use crate::files;
+use crate::kernel::Kernel;
+
+/// The last records. The controller's file is missing while it has no ZooKeeper after its start.
+const KEPT: &str = "/run/trilith-network/networks.json";
+/// The longest time between two passes. Nothing reports the removal of a table of nftables.
+const PERIOD: Duration = Duration::from_secs(10);
+/// The shortest time from a pass with problems to the next one, which the changes of the first would trigger at once.
+const AFTER_FAILURE: Duration = Duration::from_millis(250);
+/// Maximum of problems in the report, and of steps of one pass in the log.
+const LISTED: usize = 10;
+
+/// The result of a pass, for the main thread.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Outcome {
+    pub(crate) waiting: BTreeMap<MacAddr, Arrival>,
+    pub(crate) checks: BTreeMap<(NetName, MacAddr), Check>,
+    pub(crate) problems: Vec<String>,
+}
+
+/// The inode of a file, and the time of its last change.
+type Version = Option<(u64, i64, i64)>;
+
+struct Passes {
+    settings: Settings,
+    events: Events,
+    host: Host,
+    /// `None`: there were no records since the boot. Then nothing is changed.
+    catalog: Option<Catalog>,
+    version: Version,
+    outcomes: watch::Sender<Outcome>,
+}
+
+/// The kernel and the responder, with what they have got last.
+struct Host {
+    kernel: Kernel,
+    nftables: Nftables,
+    /// `None`: unknown, so the tables are replaced.
+    ruleset: Option<Ruleset>,
+    /// When the tables were last known to exist.
+    probed: Instant,
+    answers: Option<Answers>,
+}
+
+/// Starts the thread. Returns the socket that takes the Ethernet address of a waiting port that has sent a frame.
+pub(crate) fn start(settings: Settings, outcomes: watch::Sender<Outcome>) -> Result<UnixDatagram> {
+    let (events, heard) = Events::open().context("cannot subscribe to the kernel's events")?;
+    // With br_netfilter, the node's firewall would drop the frames between VMs. The image does not load that module.
+    for family in ["iptables", "ip6tables"] {
+        let _ = fs::write(format!("/proc/sys/net/bridge/bridge-nf-call-{family}"), "0");
+    }
+    let run = move || -> Result<()> {
+        let nftables = Nftables::open().context("cannot load libnftables")?;
+        let host = Host {
+            kernel: Kernel::open()?,
+            nftables,
+            ruleset: None,
+            probed: Instant::now(),
+            answers: None,
+        };
+        Passes { settings, events, host, catalog: files::load(KEPT).ok(), version: None, outcomes }
+            .run()
+    };
+    std::thread::Builder::new().spawn(|| run().inspect_err(|error| eprintln!("{error:#}")))?;
+    Ok(heard)
+}
+
+fn version() -> Version {
+    fs::metadata(catalog::FILE).ok().map(|file| (file.ino(), file.mtime(), file.mtime_nsec()))
+}
+
+impl Passes {
+    fn run(mut self) -> Result<()> {
+        loop {
+            let begin = Instant::now();
+            let mut outcome = self.pass().unwrap_or_else(|error| Outcome {
+                problems: vec![format!("{error:#}")],
+                ..self.outcomes.borrow().clone()
+            });
+            outcome.problems.truncate(LISTED);
+            for problem in
+                outcome.problems.iter().filter(|it| !self.outcomes.borrow().problems.contains(it))
+            {
+                eprintln!("{problem}");
+            }
+            let pause = if outcome.problems.is_empty() { Duration::ZERO } else { AFTER_FAILURE };
+            self.outcomes.send_replace(outcome);
+            #[expect(clippy::disallowed_methods, reason = "limits the rate of passes that fail")]
+            std::thread::sleep(pause.saturating_sub(begin.elapsed()));
+            let known = self.version;
+            self.events.wait(PERIOD, || version() != known)?;
+        }
+    }
+
+    fn pass(&mut self) -> Result<Outcome> {
+        let heard = mem::take(&mut self.events.heard);
+        if mem::replace(&mut self.version, version()) != self.version && self.version.is_some() {
+            let catalog = files::load(catalog::FILE)
+                .with_context(|| format!("cannot read {}", catalog::FILE))?;
+            files::store(KEPT, self.catalog.insert(catalog))?;
+        }
+        let Some(catalog) = &self.catalog else { return Ok(Outcome::default()) };
+        let mut observed =
+            self.host.kernel.observe().context("cannot read the links and routes")?;
+        observed.heard = heard;
+        self.events.cards = observed.links.keys().filter_map(|name| names::mac(name)).collect();
+        let scope = Scope::new(&self.settings, catalog, &observed);
+        self.host
+            .set_rules(scope.ruleset())
+            .context("cannot load the rules, so no port is connected")?;
+        self.host
+            .set_answers(scope.answers())
+            .with_context(|| format!("cannot write {}", answers::FILE))?;
+        let mut problems = self.host.apply(&scope.steps());
+        problems.extend_from_slice(&scope.problems);
+        Ok(Outcome { waiting: scope.waiting(), checks: scope.checks(), problems })
+    }
+}
+
+impl Host {
+    fn set_rules(&mut self, new: Ruleset) -> io::Result<()> {
+        let old = self.ruleset.take();
+        let mut commands = new.commands(old.as_ref());
+        if commands.is_empty() && self.probed.elapsed() >= PERIOD {
+            (commands, self.probed) = (new.probe(), Instant::now());
+        }
+        if !commands.is_empty()
+            && let Err(error) = self.nftables.run(&commands)
+        {
+            // The message repeats each failed command, and marks the place in it.
+            let short = |error: io::Error| {
+                io::Error::other(
+                    error
+                        .to_string()
+                        .lines()
+                        .take(2)
+                        .map(|it| it.chars().take(200).collect())
+                        .collect::<Vec<String>>()
+                        .join(": "),
+                )
+            };
+            if old.is_none() {
+                return Err(short(error));
+            }
+            eprintln!("loading all rules again: {}", short(error));
+            self.nftables.run(&new.commands(None)).map_err(short)?;
+        }
+        self.ruleset = Some(new);
+        Ok(())
+    }
+
+    fn set_answers(&mut self, new: Answers) -> io::Result<()> {
+        if self.answers.as_ref() != Some(&new) {
+            files::store(answers::FILE, &new)?;
+            self.answers = Some(new);
+        }
+        Ok(())
+    }
+
+    /// Applies all steps, also after one has failed, and returns the failures.
+    fn apply(&mut self, steps: &[Step]) -> Vec<String> {
+        let (mut done, mut failures) = (Vec::new(), Vec::new());
+        for step in steps {
+            match self.kernel.apply(step) {
+                Ok(()) if matches!(step, Step::Sysctl(..)) => {}
+                Ok(()) => done.push(step),
+                Err(error) => failures.push(format!("cannot {step}: {error}")),
+            }
+        }
+        for step in done.iter().take(LISTED) {
+            eprintln!("{step}");
+        }
+        if done.len() > LISTED {
+            eprintln!("and {} more steps", done.len() - LISTED);
+        }
+        failures
+    }
+}

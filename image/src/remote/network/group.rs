@@ -1,0 +1,97 @@
+//! `trilith network group`: security groups.
+
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use hyper::Method;
+use trilith_core::cluster::networks::Group;
+use trilith_core::cluster::networks::api::{GroupList, GroupRules};
+use trilith_core::cluster::networks::rules::{Protocol, Rule};
+use trilith_core::types::names::{BadValue, NetName};
+
+use super::{One, delete, joined, name, path};
+use crate::exit::Exit;
+use crate::remote::show::{self, Output, print};
+
+/// The path of all groups in the API.
+const GROUPS: &str = "/v1/security-groups";
+
+/// Manage security groups. A port with groups passes only the connections that they allow.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Create a group, or replace all its rules.
+    ///
+    /// A rule is PROTOCOL[:PORTS][@PEER], such as tcp:443, icmp, any@10.0.0.0/8 or
+    /// tcp:5432@web, where web is a group. Answers always pass, and connections
+    /// that are open stay open.
+    #[command(visible_alias = "create")]
+    Set(Set),
+    /// List all groups.
+    List(Output),
+    /// Show a group.
+    Show(One),
+    /// Delete a group that nothing refers to.
+    Delete(One),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Set {
+    /// Rule for connections to the members; may be repeated [default: none]
+    #[arg(long = "in", value_name = "RULE", value_parser = rule)]
+    inbound: Vec<Rule>,
+    /// Rule for connections from the members; may be repeated [default: any]
+    #[arg(long = "out", value_name = "RULE", value_parser = rule)]
+    outbound: Vec<Rule>,
+    /// Allow no connections from the members.
+    #[arg(long, conflicts_with = "outbound")]
+    no_out: bool,
+    /// Tenant of a new group [default: default]
+    #[arg(long, value_parser = name)]
+    tenant: Option<NetName>,
+    #[command(flatten)]
+    one: One,
+}
+
+/// Runs a command.
+pub(super) fn run(command: &Command) -> Result<Exit> {
+    match command {
+        Command::Set(Set { inbound, outbound, no_out, tenant, one: One { name, output } }) => {
+            let any = (outbound.is_empty() && !no_out)
+                .then_some(Rule { protocol: Protocol::Any, peer: None });
+            let outbound = outbound.iter().cloned().chain(any).collect();
+            let rules = GroupRules { tenant: tenant.clone(), inbound: inbound.clone(), outbound };
+            output.reach.with(|api| {
+                print(&api.change(&Method::PUT, &path(GROUPS, name), &rules)?, output.json, full)
+            })
+        }
+        Command::List(output) => output.reach.with(|api| {
+            let GroupList { groups } = api.get(GROUPS)?;
+            print(groups.as_slice(), output.json, list)
+        }),
+        Command::Show(One { name, output }) => {
+            output.reach.with(|api| print(&api.get(&path(GROUPS, name))?, output.json, full))
+        }
+        Command::Delete(one) => delete(GROUPS, one),
+    }
+}
+
+fn rules(rules: &[Rule]) -> String {
+    if rules.is_empty() { "none".to_owned() } else { joined(rules) }
+}
+
+fn row(Group { name, tenant, inbound, outbound }: &Group) -> [String; 4] {
+    [name.to_string(), tenant.to_string(), rules(inbound), rules(outbound)]
+}
+
+const HEAD: [&str; 4] = ["name", "tenant", "inbound", "outbound"];
+
+fn list(groups: &[Group]) -> String {
+    show::list(HEAD, groups.iter().map(row), "no groups: `trilith network group set` creates one")
+}
+
+fn full(group: &Group) -> String {
+    show::fields(HEAD.into_iter().zip(row(group)))
+}
+
+fn rule(text: &str) -> Result<Rule, BadValue> {
+    Rule::try_from(text.to_owned())
+}

@@ -1,0 +1,105 @@
+//! `trilith network port`: the ports of VMs.
+
+use std::net::IpAddr;
+
+use anyhow::{Context as _, Result};
+use clap::{ArgGroup, Args, Subcommand};
+use trilith_core::cluster::networks::api::{PortList, PortView};
+use trilith_core::cluster::vms::api::{ChangeVm, VmView};
+use trilith_core::types::names::{NetName, VmName};
+
+use super::{joined, name, vm};
+use crate::exit::Exit;
+use crate::remote::show::{self, Output, print};
+
+/// The path of all ports in the API.
+pub(super) const PORTS: &str = "/v1/ports";
+
+/// Show and change the ports of VMs. A VM has one for each card in a network.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// List all ports with their addresses.
+    List(Output),
+    /// Change the security groups or the addresses of a port.
+    ///
+    /// Groups change at once. For other addresses, the VM must be off.
+    Set(Set),
+}
+
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("change").required(true).multiple(true))]
+pub(crate) struct Set {
+    /// Name of the VM.
+    #[arg(value_parser = vm)]
+    vm: VmName,
+    /// Number of the card in the VM.
+    #[arg(long, value_name = "NUMBER", default_value_t = 0)]
+    card: usize,
+    /// Security group; may be repeated. The port leaves all other groups.
+    #[arg(long, value_name = "GROUP", value_parser = name, group = "change")]
+    security_group: Vec<NetName>,
+    /// Leave all groups, so that all connections pass.
+    #[arg(long, group = "change", conflicts_with = "security_group")]
+    no_security_group: bool,
+    /// Address; may be given once for IPv4 and once for IPv6.
+    #[arg(long, group = "change")]
+    address: Vec<IpAddr>,
+    #[command(flatten)]
+    output: Output,
+}
+
+/// Runs a command.
+pub(super) fn run(command: &Command) -> Result<Exit> {
+    match command {
+        Command::List(output) => output
+            .reach
+            .with(|api| print(api.get::<PortList>(PORTS)?.ports.as_slice(), output.json, list)),
+        Command::Set(options) => set(options),
+    }
+}
+
+fn set(Set { vm, card, security_group, no_security_group, address, output }: &Set) -> Result<Exit> {
+    output.reach.with(|api| {
+        let path = format!("/v1/vms/{vm}");
+        let VmView { mut spec, version, .. } = api.get(&path)?;
+        let nic = spec
+            .nics
+            .get_mut(*card)
+            .with_context(|| format!("{vm} has no card {card}; the first one is 0"))?;
+        if *no_security_group || !security_group.is_empty() {
+            nic.groups = security_group.iter().cloned().collect();
+        }
+        if !address.is_empty() {
+            nic.addresses.clone_from(address);
+        }
+        api.change_version::<VmView>(
+            &path,
+            &version,
+            &ChangeVm { spec: Some(spec), ..ChangeVm::default() },
+        )?;
+        let PortList { mut ports } = api.get(PORTS)?;
+        ports.retain(|port| port.vm == *vm && port.card == *card);
+        print(ports.as_slice(), output.json, list)
+    })
+}
+
+/// Formats ports as a table.
+pub(super) fn list(ports: &[PortView]) -> String {
+    let row = |PortView { vm, card, mac, network, addresses, groups, node }: &PortView| {
+        [
+            vm.to_string(),
+            card.to_string(),
+            network.to_string(),
+            mac.to_string(),
+            joined(addresses),
+            joined(groups),
+            joined(node),
+        ]
+    };
+    let none = "no ports: `trilith vm create --network NETWORK` makes one";
+    show::list(
+        ["VM", "card", "network", "MAC", "addresses", "groups", "node"],
+        ports.iter().map(row),
+        none,
+    )
+}

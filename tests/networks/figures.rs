@@ -1,0 +1,109 @@
+//! Times and throughput. Each function prints its figure.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use serde_json::json;
+
+use crate::moves::Flow;
+use crate::namespace::Namespace;
+use crate::traffic::{self, Stream};
+use crate::world::{World, until};
+
+fn report(what: &str, mut times: Vec<Duration>) {
+    times.sort();
+    eprintln!(
+        "figure: {what}: median {:?}, worst {:?} of {}",
+        times[times.len() / 2],
+        times[times.len() - 1],
+        times.len()
+    );
+}
+
+/// From the record of a port to the first answer from another node.
+pub(crate) fn new_port(world: &mut World) -> Result<()> {
+    let mut times = Vec::new();
+    for number in 0..10 {
+        let vm = format!("new{number}");
+        world.prepare(&vm, "back", 5)?;
+        let socket = world.vms["a"].os.enter(|| Ok(std::net::UdpSocket::bind("0.0.0.0:0")?))?;
+        socket.set_read_timeout(Some(Duration::from_millis(1)))?;
+        let begin = Instant::now();
+        world.publish()?;
+        until("the VM answers", || {
+            Ok(socket
+                .send_to(&[0], (world.vms[&vm].addresses[0], 80))
+                .and_then(|_| socket.recv(&mut [0]))?)
+        })?;
+        times.push(begin.elapsed());
+    }
+    report("a new port is usable", times);
+    Ok(())
+}
+
+/// The longest time without an answer from a VM with a security group that moves between two other nodes.
+pub(crate) fn gap_of_a_move(world: &mut World) -> Result<()> {
+    world.vm("fast", "back", 5)?;
+    world.vm("stays", "back", 1)?;
+    world.group("fast", json!({"inbound": ["udp:80"]}), &["fast"])?;
+    let flow = Flow::new(world, "a", "fast")?;
+    let gaps =
+        [1, 5].repeat(10).into_iter().map(|to| Ok(flow.during(|| world.migrate("fast", to))?.1));
+    report("gap of a move", gaps.collect::<Result<_>>()?);
+    Ok(())
+}
+
+/// A stream between VMs on two nodes, and one through a VXLAN link and a bridge on two hosts without any rules.
+pub(crate) fn throughput(world: &mut World) -> Result<()> {
+    let [one, two, left, right] =
+        [Namespace::new()?, Namespace::new()?, Namespace::new()?, Namespace::new()?];
+    for (host, vm, own, other) in [(&one, &left, 101, 102), (&two, &right, 102, 101)] {
+        world.router.ip(&format!(
+            "link add name plain{own} up master cl0 type veth peer name cl0 netns {}",
+            host.path()
+        ))?;
+        host.ip(&format!(
+            "link set cl0 up\naddress add 10.0.1.{own}/24 dev cl0\nlink add name plain up type bridge
+            link add name tunnel mtu 1450 up master plain type vxlan id 1 dstport 4789 local 10.0.1.{own} remote 10.0.1.{other}
+            link add name port up master plain type veth peer name cable netns {}",
+            vm.path()
+        ))?;
+        vm.ip(&format!("link add name eth0 mtu 1450 up type bridge\nlink set cable up master eth0\naddress add 10.9.0.{own}/24 dev eth0"))?;
+    }
+    right.enter(|| traffic::serve("plain", 80))?;
+    let mut plain = Stream::open(&left, "10.9.0.102", 80, "plain 10.9.0.101")?;
+    let mut managed = Stream::open(&world.vms["a"].os, "10.1.0.3", 80, "b 10.1.0.2")?;
+    let time = |stream: &mut Stream| {
+        let begin = Instant::now();
+        stream.pour(32 << 20).map(|()| begin.elapsed().as_secs_f64())
+    };
+    let mut ratios = (0..9)
+        .map(|_| Ok(time(&mut plain)? / time(&mut managed)?))
+        .collect::<Result<Vec<f64>>>()?;
+    ratios.sort_by(f64::total_cmp);
+    eprintln!(
+        "figure: throughput against plain VXLAN: median {:.2}, from {:.2} to {:.2}",
+        ratios[4], ratios[0], ratios[8]
+    );
+    Ok(())
+}
+
+/// From the start of `trilith-network` until the last of 500 networks is up.
+pub(crate) fn many_networks(world: &mut World) -> Result<()> {
+    world.daemons.clear();
+    for number in world.records.networks.len()..500 {
+        world.network(&format!("many{number}"), json!({"subnets": [{"net": format!("10.{}.{}.0/24", 100 + number / 256, number % 256)}]}))?;
+    }
+    world.publish()?;
+    world.nodes[&4].sh("rm /run/trilith-network/report.json")?;
+    let begin = Instant::now();
+    world.restart(4)?;
+    let first = (0..10).find_map(|_| until("the first pass is over", || world.report(4)).ok());
+    report("500 networks on a node", vec![begin.elapsed()]);
+    let tunnels = world.nodes[&4].sh("ip -o link show up type vxlan | wc -l")?;
+    ensure!(
+        first.is_some_and(|it| it.problems.is_empty()) && tunnels.trim() == "500",
+        "{tunnels} tunnels"
+    );
+    Ok(())
+}

@@ -1,0 +1,82 @@
+//! Tests the networks of VMs on the image's kernel, which has VRFs, VLANs and connection tracking for bridges. The test
+//! `networks::` of `tests/vm` runs this program in a VM, in a folder with the node bundles and the programs.
+//!
+//! Four nodes, a router and the VMs are network namespaces. Each node has its real firewall, FRR, `trilith-network` and
+//! `trilith-responder`. The test takes the part of the API and of the controller, with their functions from the core.
+
+mod bridged; // VLANs on a trunk
+mod exits; // NAT, routed networks, public addresses and load balancers
+mod figures; // times and throughput
+mod guards; // what a VM cannot reach or forge
+mod moves; // VMs that move, and changes while packets flow
+mod namespace; // a network namespace with its own /run
+mod paths; // packets between VMs, and security groups
+mod services; // DHCP, DNS, NTP and metadata
+mod traffic; // servers, connections and frames
+mod world; // the nodes, the router, the records and the VMs
+
+use std::time::Instant;
+
+use anyhow::{Result, ensure};
+
+use world::World;
+
+/// A check that leaves the VMs on their nodes.
+type Check = fn(&mut World) -> Result<()>;
+
+/// Each function with its name.
+macro_rules! named {
+    ($($check:path),* $(,)?) => { [$((stringify!($check), $check as Check)),*] };
+}
+
+/// Runs the checks whose name contains a word of `TRILITH_CHECKS`, or all, also after one has failed.
+fn run(checks: &[(&str, Check)]) -> Result<()> {
+    let wanted = std::env::var("TRILITH_CHECKS").unwrap_or_default();
+    let mut world = World::start()?;
+    let mut failed: Vec<&str> = Vec::new();
+    for (name, check) in
+        checks.iter().filter(|(name, _)| wanted.split(',').any(|it| name.contains(it)))
+    {
+        let begin = Instant::now();
+        let result = check(&mut world);
+        eprintln!(
+            "{name}: {:?} after {} s",
+            result.as_ref().map_err(|it| format!("{it:#}")),
+            begin.elapsed().as_secs()
+        );
+        failed.extend(result.is_err().then_some(*name));
+    }
+    ensure!(failed.is_empty(), "failed: {failed:?}\n{}", world.logs());
+    Ok(())
+}
+
+#[test]
+fn invariants() -> Result<()> {
+    run(&named![
+        paths::silent_vms_on_hypervisors_reach_each_other_without_a_third_node,
+        paths::tenants_with_the_same_addresses_stay_apart,
+        paths::groups_pass_only_what_their_rules_allow,
+        guards::a_vm_reaches_no_core_address_and_no_other_port_of_its_node,
+        guards::forged_frames_never_leave_their_port,
+        services::the_own_node_answers_dhcp_once_also_without_records,
+        services::the_gateway_answers_dns_ntp_and_metadata,
+        bridged::a_vlan_connects_vms_and_hosts_but_not_the_node,
+        exits::nat_keeps_tenants_apart,
+        exits::a_routed_network_is_reached_through_each_coordinator,
+        exits::public_addresses_and_forwarded_ports_follow_their_vm,
+        exits::a_load_balancer_uses_its_healthy_members,
+        moves::no_packet_is_lost_by_restarts_or_new_networks,
+        moves::foreign_objects_stay_and_own_ones_return,
+        moves::streams_and_entries_survive_moves_of_a_silent_vm,
+    ])
+}
+
+#[test]
+fn figures() -> Result<()> {
+    run(&named![
+        figures::new_port,
+        figures::gap_of_a_move,
+        figures::throughput,
+        figures::many_networks
+    ])
+}

@@ -1,0 +1,160 @@
+//! VMs that move, and changes while packets flow.
+
+use std::net::UdpSocket;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, anyhow, ensure};
+use serde_json::json;
+use trilith_core::cluster::networks::catalog::REPORT;
+use trilith_core::node::vm_networks::names;
+
+use crate::traffic::{SILENCE, Stream, refused};
+use crate::world::{LOG, NODES, World, until};
+
+/// Datagrams that go to a VM and back every 10 ms.
+pub(crate) struct Flow(UdpSocket);
+
+/// The number of lost datagrams, and the longest time between two answers.
+pub(crate) type Loss = (usize, Duration);
+
+impl Flow {
+    pub(crate) fn new(world: &World, from: &str, to: &str) -> Result<Self> {
+        let socket = world.vms[from].os.enter(|| Ok(UdpSocket::bind("0.0.0.0:0")?))?;
+        socket.connect((world.vms[to].addresses[0], 80))?;
+        socket.set_read_timeout(Some(SILENCE))?;
+        until("datagrams return", || Ok(socket.send(&[0]).and_then(|_| socket.recv(&mut [0]))?))?;
+        Ok(Self(socket))
+    }
+
+    /// Sends datagrams during some work.
+    pub(crate) fn during(&self, work: impl FnOnce() -> Result<()>) -> Result<Loss> {
+        let is_over = AtomicBool::new(false);
+        let send = || {
+            let pace = |_: &usize| {
+                thread::park_timeout(Duration::from_millis(10));
+                !is_over.load(Ordering::Relaxed)
+            };
+            (0..).take_while(pace).inspect(|_| drop(self.0.send(&[1]))).count()
+        };
+        let receive = || {
+            let answers = std::iter::from_fn(|| self.0.recv(&mut [0]).ok().map(|_| Instant::now()));
+            answers.collect::<Vec<_>>()
+        };
+        thread::scope(|scope| {
+            let (sender, listener) = (scope.spawn(send), scope.spawn(receive));
+            let done = work();
+            is_over.store(true, Ordering::Relaxed);
+            let (count, times) = sender
+                .join()
+                .and_then(|it| Ok((it, listener.join()?)))
+                .map_err(|_| anyhow!("a thread has panicked"))?;
+            let gap = times.windows(2).map(|two| two[1] - two[0]).max().unwrap_or(Duration::MAX);
+            done.map(|()| (count.saturating_sub(times.len()), gap))
+        })
+    }
+}
+
+/// Restarts `trilith-network` on a node, and waits for the end of its first pass.
+fn restart(world: &mut World, id: u16) -> Result<()> {
+    world.daemons.remove(&id);
+    world.nodes[&id].sh(&format!("rm {REPORT}"))?;
+    world.restart(id)?;
+    until("the first pass is over", || world.report(id).map(drop))
+}
+
+pub(crate) fn no_packet_is_lost_by_restarts_or_new_networks(world: &mut World) -> Result<()> {
+    world.vm("g", "back", 5)?;
+    world.group("echo", json!({"inbound": ["udp:80"]}), &["g"])?;
+    let (lost, _) = Flow::new(world, "a", "g")?.during(|| {
+        for id in [4, 5] {
+            restart(world, id)?;
+            world.nodes[&id].sh(
+                "/usr/lib/frr/frr-reload.py --reload --stdout --rundir /run/frr /run/frr/frr.conf",
+            )?;
+        }
+        world.network("new", json!({"subnets": [{"net": "10.3.0.0/24"}]}))?;
+        world.vm("h", "new", 5)?;
+        Stream::open(&world.vms["a"].os, "10.3.0.2", 80, "h 10.1.0.2").map(drop)
+    })?;
+    ensure!(lost == 0, "{lost} datagrams were lost");
+    Ok(())
+}
+
+pub(crate) fn foreign_objects_stay_and_own_ones_return(world: &mut World) -> Result<()> {
+    let table = 1_000_000 + u32::from(world.records.tenants["default"].number);
+    world.nodes[&4].ip(&format!(
+        "link add foreign type bridge\nroute add blackhole 10.99.0.0/16 table {table}\nrule add fwmark 77 table 77
+        neighbour add 192.0.2.99 lladdr 52:00:00:00:00:99 dev up0 nud permanent"
+    ))?;
+    world.nodes[&4].sh("nft add table bridge foreign")?;
+    let look = "ip -o link | cut -d: -f2; ip route show table all | grep -v 'fe80\\|ff00'; ip rule; ip neighbour show nud permanent | sort; nft list tables | sort";
+    let (before, steps) = (world.nodes[&4].sh(look)?, world.nodes[&4].read(LOG)?);
+    restart(world, 4)?;
+    ensure!(world.nodes[&4].read(LOG)? == steps, "a second look has found something to do");
+    let (tap, mac) = (names::port(world.vms["a"].mac), world.vms["a"].mac);
+    world.nodes[&4].sh(&format!(
+        "bridge fdb delete {mac} dev {tap} master; ip route flush table {table} proto 117; nft delete table inet trilith-networks"
+    ))?;
+    until("everything is as before", || {
+        let after = world.nodes[&4].sh(look)?;
+        ensure!(after == before, "before: {before}\nafter: {after}");
+        Ok(())
+    })?;
+    Stream::open(&world.vms["a"].os, "10.2.0.2", 80, "c 10.1.0.2").map(drop)
+}
+
+/// Checks that each node with the tenant has the entries of a VM, and sends its frames to its node.
+fn is_known(world: &World, vm: &str) -> Result<()> {
+    let vm = &world.vms[vm];
+    for id in [4, 5] {
+        let all = world.nodes[&id]
+            .sh(&format!("{{ bridge fdb; ip neighbour show nud all; }} | grep {}", vm.mac))?;
+        let way = if id == vm.node {
+            format!("dev {} master", names::port(vm.mac))
+        } else {
+            format!("dst 10.0.1.{} ", vm.node)
+        };
+        let has = |address: &std::net::IpAddr| {
+            all.lines().any(|it| {
+                it.starts_with(&format!("{address} "))
+                    && (it.contains("PERMANENT") || it.contains("NOARP"))
+            })
+        };
+        ensure!(all.contains(&way) && vm.addresses.iter().all(has), "node {id} has: {all}");
+    }
+    Ok(())
+}
+
+/// `TRILITH_MOVES` is the number of moves, by default 200.
+pub(crate) fn streams_and_entries_survive_moves_of_a_silent_vm(world: &mut World) -> Result<()> {
+    world.vm("mover", "back", 4)?;
+    let [v4, v6] = [0, 1].map(|at| world.vms["mover"].addresses[at].to_string());
+    let (a, b, mover) = (&world.vms["a"].os, &world.vms["b"].os, &world.vms["mover"].os);
+    let mut streams = [
+        Stream::open(a, &v4, 80, "mover 10.1.0.2")?,
+        Stream::open(b, &v6, 80, "mover fd00:1::3")?,
+        Stream::open(mover, "10.1.0.3", 80, &format!("b {v4}"))?,
+        Stream::open(mover, "fd00:2::2", 80, &format!("c {v6}"))?,
+    ];
+    // From now on, only the tracked state lets a segment pass.
+    world.group("closed", json!({}), &["mover"])?;
+    until("the rules are in force", || refused(&world.vms["a"].os, &[(&v4, 80)]))?;
+    let count = std::env::var("TRILITH_MOVES").map_or(Ok(200), |moves| moves.parse())?;
+    for (number, to) in [5, 4, 5, 1, 4].into_iter().cycle().take(count).enumerate() {
+        world.migrate("mover", to)?;
+        until("all nodes know the new place", || is_known(world, "mover"))?;
+        streams
+            .iter_mut()
+            .try_for_each(|it| it.echo(10))
+            .map_err(|error| error.context(format!("move {number}")))?;
+    }
+    for id in NODES {
+        until("no node has a problem", || {
+            ensure!(world.report(id)?.problems.is_empty());
+            Ok(())
+        })?;
+    }
+    Ok(())
+}

@@ -1,0 +1,99 @@
+//! Runs the tests in `tests/networks` on the image's kernel.
+
+use std::env;
+use std::fs::{self, File};
+use std::process::Command;
+
+use anyhow::{Context as _, Result, ensure};
+use tempfile::TempDir;
+use trilith_tests::artifact;
+use trilith_tests::cluster::Cluster;
+use trilith_tests::command::run;
+use trilith_tests::machine::{Disk, Hardware};
+use trilith_tests::network::Network;
+use trilith_tests::node::Node;
+
+/// The folder of the programs and the node bundles in the VM. Each namespace of the tests has an empty `/run`.
+const FOLDER: &str = "/var/networks";
+/// The variables that select the checks, which the tests in the VM get as well.
+const VARIABLES: [&str; 2] = ["TRILITH_CHECKS", "TRILITH_MOVES"];
+
+#[test]
+fn invariants_hold() -> Result<()> {
+    inside("invariants")
+}
+
+#[test]
+fn figures_are_measured() -> Result<()> {
+    inside("figures")
+}
+
+fn inside(test: &str) -> Result<()> {
+    let network = Network::isolate()?;
+    let cluster = Cluster::sample(&artifact::cluster("homelab.yaml"))?;
+    // A node without the services of a coordinator leaves the processors to the tests.
+    cluster.edit(|file| file["coordinators"] = vec![2].into())?;
+    let mut spec = Node::spec(&network, &cluster, 1)?;
+    (spec.disks, spec.bundle) = (vec![Disk::of(artifact::image()?)], Some(cluster.bundle(1)?));
+    (spec.cores, spec.memory, spec.log) = (2, 4096, Some(format!("networks-{test}")));
+    let node = Node::switch_on(Hardware::assemble(spec)?, &cluster, 1)?;
+    let files = archive()?;
+    node.wait_booted()?;
+    node.ssh("systemctl stop trilithd frr trilith-api trilith-controller trilith-keeper 'trilith-console@*'")?;
+    let unpack = format!("mkdir {FOLDER} && mount -t tmpfs tmpfs {FOLDER} && tar -x -C {FOLDER}");
+    run(node.ssh_command()?.stdin(File::open(files.path().join("all.tar"))?).arg(unpack))?;
+    let settings = VARIABLES
+        .iter()
+        .filter_map(|name| Some(format!("--setenv={name}={} ", env::var(name).ok()?)));
+    node.ssh(&format!(
+        "systemd-run --unit=networks --remain-after-exit --working-directory={FOLDER} --property=StandardOutput=file:{FOLDER}/log \
+         --property=StandardError=inherit {}{FOLDER}/tests --exact {test} --nocapture",
+        settings.collect::<String>()
+    ))?;
+    follow(&node)
+}
+
+/// Prints the messages of the tests until they have ended.
+fn follow(node: &Node<'_>) -> Result<()> {
+    let mut printed = 0;
+    loop {
+        let wait = "for it in 1 2 3 4; do systemctl show -P SubState networks | grep -qx running && sleep 5; done";
+        let state = node.ssh(&format!("{wait}; systemctl show -P SubState networks"))?;
+        let log = node.ssh(&format!("cat {FOLDER}/log"))?;
+        eprint!("{}", log.get(printed..).unwrap_or_default());
+        printed = log.len();
+        if state.trim() != "running" {
+            ensure!(log.contains("test result: ok. 1 passed"), "the tests in the VM have failed");
+            return Ok(());
+        }
+    }
+}
+
+/// Packs the programs and the node bundles into `all.tar`.
+fn archive() -> Result<TempDir> {
+    let (folder, cluster) = (
+        TempDir::new()?,
+        Cluster::sample(&artifact::repository().join("tests/networks/cluster.yaml"))?,
+    );
+    let files = folder.path().join("files");
+    fs::create_dir(&files)?;
+    for id in 1..=5 {
+        fs::write(files.join(format!("node-{id}.yaml")), cluster.bundle(id)?)?;
+    }
+    let tests = env::var_os("TRILITH_NETWORK_TESTS")
+        .context("TRILITH_NETWORK_TESTS names no test binary: ci/networks sets it")?;
+    run(Command::new("strip").arg(tests).arg("-o").arg(files.join("tests")))?;
+    for program in ["trilith-network", "trilith-responder"] {
+        run(Command::new("strip")
+            .arg(artifact::program(program)?)
+            .arg("-o")
+            .arg(files.join(program)))?;
+    }
+    run(Command::new("tar")
+        .arg("-cf")
+        .arg(folder.path().join("all.tar"))
+        .arg("-C")
+        .arg(files)
+        .arg("."))?;
+    Ok(folder)
+}
