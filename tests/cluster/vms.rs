@@ -27,6 +27,7 @@ mod ha; // floating addresses, fencing and recovery
 mod live; // changes of running VMs
 mod matrix; // each certificate, token and account against each service
 mod moves; // VMs that move while they run, and a drained node
+mod networks; // networks from the command line to a real OS (ci/guests)
 mod placement; // reserved memory, and a node without VMs
 mod pools; // erasure coding, and a full pool
 pub(crate) mod power; // the order of starts, and BMCs (ci/guests)

@@ -6,7 +6,7 @@ use serde_json::json;
 use crate::namespace::Namespace;
 use crate::services::offers;
 use crate::traffic::{self, Stream, refused};
-use crate::world::{World, until};
+use crate::world::World;
 
 pub(crate) fn a_vlan_connects_vms_and_hosts_but_not_the_node(world: &mut World) -> Result<()> {
     let subnets = json!([{"net": "172.16.0.0/24", "gateway": "172.16.0.1"}]);
@@ -33,7 +33,7 @@ pub(crate) fn a_vlan_connects_vms_and_hosts_but_not_the_node(world: &mut World) 
         ensure!(!entry.contains("lladdr"), "{entry}");
     }
     world.group("office", json!({"inbound": ["tcp:80@172.16.0.1"]}), &["p"])?;
-    until("the rules are in force", || refused(&host, &[("172.16.0.2", 81)]))?;
+    refused(&host, &[("172.16.0.2", 81)])?;
     let mut stream = Stream::open(&host, "172.16.0.2", 80, "p 172.16.0.1")?;
     world.group("office", json!({"inbound": ["tcp:81"]}), &[])?;
     for to in [5, 4] {

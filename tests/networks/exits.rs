@@ -31,7 +31,7 @@ pub(crate) fn nat_keeps_tenants_apart(world: &mut World) -> Result<()> {
 }
 
 /// Waits until the router has this many ways to both prefixes, and nothing else from the cluster.
-fn announced(world: &World, ways: usize) -> Result<()> {
+pub(crate) fn announced(world: &World, ways: usize) -> Result<()> {
     until("the router has the prefixes", || {
         let routes = world.router.sh("ip route show proto bgp; ip -6 route show proto bgp")?;
         let prefixes: Vec<&str> = routes

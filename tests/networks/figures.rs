@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use serde_json::json;
 
+use crate::exits::announced;
 use crate::moves::Flow;
 use crate::namespace::Namespace;
 use crate::traffic::{self, Stream};
@@ -46,10 +47,39 @@ pub(crate) fn gap_of_a_move(world: &mut World) -> Result<()> {
     world.vm("fast", "back", 5)?;
     world.vm("stays", "back", 1)?;
     world.group("fast", json!({"inbound": ["udp:80"]}), &["fast"])?;
-    let flow = Flow::new(world, "a", "fast")?;
+    let flow = Flow::new(&world.vms["a"].os, &world.vms["fast"])?;
     let gaps =
         [1, 5].repeat(10).into_iter().map(|to| Ok(flow.during(|| world.migrate("fast", to))?.1));
     report("gap of a move", gaps.collect::<Result<_>>()?);
+    Ok(())
+}
+
+/// The time without an answer from a routed VM after the cable of a coordinator is cut, with the default timers of BFD.
+pub(crate) fn lost_way(world: &mut World) -> Result<()> {
+    world.network("dmz", json!({"subnets": [{"net": "203.0.113.128/25"}], "exit": "routed"}))?;
+    world.vm("far", "dmz", 4)?;
+    let timers = "-c 'detect-multiplier 3' -c 'receive-interval 300' -c 'transmit-interval 300'";
+    for (host, profile) in
+        [(&world.router, "slow"), (&world.nodes[&1], "cluster"), (&world.nodes[&2], "cluster")]
+    {
+        host.sh(&format!("vtysh -c configure -c bfd -c 'profile {profile}' {timers}"))?;
+    }
+    let (flow, mut gaps) = (Flow::new(&world.router, &world.vms["far"])?, Vec::new());
+    for _ in 0..5 {
+        // The flow passes one of the two.
+        let cut = |id: u16| {
+            announced(world, 2)?;
+            let (_, gap) = flow.during(|| {
+                world
+                    .router
+                    .ip(&format!("link set up0-{id} nomaster"))
+                    .and_then(|()| announced(world, 1))
+            })?;
+            world.router.ip(&format!("link set up0-{id} master up0")).map(|()| gap)
+        };
+        gaps.push(cut(1)?.max(cut(2)?));
+    }
+    report("a way into the cluster is lost", gaps);
     Ok(())
 }
 

@@ -8,6 +8,7 @@ mod bridged; // VLANs on a trunk
 mod exits; // NAT, routed networks, public addresses and load balancers
 mod figures; // times and throughput
 mod guards; // what a VM cannot reach or forge
+mod migrations; // live migrations of a real QEMU
 mod moves; // VMs that move, and changes while packets flow
 mod namespace; // a network namespace with its own /run
 mod paths; // packets between VMs, and security groups
@@ -77,6 +78,12 @@ fn figures() -> Result<()> {
         figures::new_port,
         figures::gap_of_a_move,
         figures::throughput,
+        figures::lost_way,
         figures::many_networks
     ])
+}
+
+#[test]
+fn migrations() -> Result<()> {
+    run(&named![migrations::a_stream_survives_live_migrations_under_closed_rules])
 }

@@ -7,11 +7,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, ensure};
 use serde_json::json;
-use trilith_core::cluster::networks::catalog::REPORT;
 use trilith_core::node::vm_networks::names;
+use trilith_core::types::networks::catalog::REPORT;
 
+use crate::namespace::Namespace;
 use crate::traffic::{SILENCE, Stream, refused};
-use crate::world::{LOG, NODES, World, until};
+use crate::world::{Guest, LOG, NODES, World, until};
+
+/// The program with which FRR reloads its configuration.
+const RELOAD: &str =
+    "/usr/lib/frr/frr-reload.py --rundir /run/frr --stdout --log-level error /run/frr/frr.conf";
 
 /// Datagrams that go to a VM and back every 10 ms.
 pub(crate) struct Flow(UdpSocket);
@@ -20,9 +25,9 @@ pub(crate) struct Flow(UdpSocket);
 pub(crate) type Loss = (usize, Duration);
 
 impl Flow {
-    pub(crate) fn new(world: &World, from: &str, to: &str) -> Result<Self> {
-        let socket = world.vms[from].os.enter(|| Ok(UdpSocket::bind("0.0.0.0:0")?))?;
-        socket.connect((world.vms[to].addresses[0], 80))?;
+    pub(crate) fn new(from: &Namespace, to: &Guest) -> Result<Self> {
+        let socket = from.enter(|| Ok(UdpSocket::bind("0.0.0.0:0")?))?;
+        socket.connect((to.addresses[0], 80))?;
         socket.set_read_timeout(Some(SILENCE))?;
         until("datagrams return", || Ok(socket.send(&[0]).and_then(|_| socket.recv(&mut [0]))?))?;
         Ok(Self(socket))
@@ -33,7 +38,8 @@ impl Flow {
         let is_over = AtomicBool::new(false);
         let send = || {
             let pace = |_: &usize| {
-                thread::park_timeout(Duration::from_millis(10));
+                // This is the pace of the flow.
+                thread::sleep(Duration::from_millis(10));
                 !is_over.load(Ordering::Relaxed)
             };
             (0..).take_while(pace).inspect(|_| drop(self.0.send(&[1]))).count()
@@ -65,14 +71,22 @@ fn restart(world: &mut World, id: u16) -> Result<()> {
 }
 
 pub(crate) fn no_packet_is_lost_by_restarts_or_new_networks(world: &mut World) -> Result<()> {
+    // The test has not set the host name of the namespace.
+    let changes = world.nodes[&1].sh(&format!("{RELOAD} --test"))?;
+    let (removed, _) = changes.split_once("Lines To Add").unwrap_or((&changes, ""));
+    ensure!(
+        removed.matches("no ").count() == removed.matches("no hostname").count(),
+        "a reload would do this: {changes}"
+    );
     world.vm("g", "back", 5)?;
     world.group("echo", json!({"inbound": ["udp:80"]}), &["g"])?;
-    let (lost, _) = Flow::new(world, "a", "g")?.during(|| {
+    let (lost, _) = Flow::new(&world.vms["a"].os, &world.vms["g"])?.during(|| {
         for id in [4, 5] {
             restart(world, id)?;
-            world.nodes[&id].sh(
-                "/usr/lib/frr/frr-reload.py --reload --stdout --rundir /run/frr /run/frr/frr.conf",
-            )?;
+            world.nodes[&id].sh(&format!("{RELOAD} --reload"))?;
+        }
+        for id in [1, 2] {
+            world.nodes[&id].sh(&format!("{RELOAD} --reload"))?;
         }
         world.network("new", json!({"subnets": [{"net": "10.3.0.0/24"}]}))?;
         world.vm("h", "new", 5)?;
@@ -140,7 +154,7 @@ pub(crate) fn streams_and_entries_survive_moves_of_a_silent_vm(world: &mut World
     ];
     // From now on, only the tracked state lets a segment pass.
     world.group("closed", json!({}), &["mover"])?;
-    until("the rules are in force", || refused(&world.vms["a"].os, &[(&v4, 80)]))?;
+    refused(&world.vms["a"].os, &[(&v4, 80)])?;
     let count = std::env::var("TRILITH_MOVES").map_or(Ok(200), |moves| moves.parse())?;
     for (number, to) in [5, 4, 5, 1, 4].into_iter().cycle().take(count).enumerate() {
         world.migrate("mover", to)?;

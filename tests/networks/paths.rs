@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use serde_json::json;
 
 use crate::traffic::{Stream, ask, refused};
-use crate::world::{World, until};
+use crate::world::World;
 
 /// The bytes that the coordinators have received on the cluster network.
 fn at_coordinators(world: &World) -> Result<u64> {
@@ -68,9 +68,7 @@ pub(crate) fn groups_pass_only_what_their_rules_allow(world: &mut World) -> Resu
         &["server"],
     )?;
     let os = |vm: &str| &world.vms[vm].os;
-    until("the rules are in force", || {
-        refused(os("a"), &[(&server, 80), (&server6, 80), (&client, 80)])
-    })?;
+    refused(os("a"), &[(&server, 80), (&server6, 80), (&client, 80)])?;
     Stream::open(os("client"), &server, 80, &format!("server {client}"))?.echo(100_000)?;
     Stream::open(os("client"), &server6, 80, &format!("server {client6}"))?.echo(100_000)?;
     ensure!(

@@ -5,8 +5,8 @@ use std::thread;
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
-use trilith_core::cluster::networks::catalog;
 use trilith_core::node::vm_networks::{answers, names};
+use trilith_core::types::networks::catalog;
 
 use crate::traffic::{Frames, SILENCE, ask, contains, ipv6, udp};
 use crate::world::{KEY, World, until};
@@ -25,7 +25,7 @@ fn answers(world: &World, vm: &str, request: &[u8], part: &[u8]) -> Result<usize
     let first = until("the node answers", || {
         cable.send(request)?;
         // The test is that no second answer follows.
-        thread::park_timeout(SILENCE);
+        thread::sleep(SILENCE);
         let count = count();
         ensure!(count > 0);
         Ok(count)

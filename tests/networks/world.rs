@@ -6,8 +6,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
-use trilith_core::cluster::networks::catalog::{self, Catalog, Report};
-use trilith_core::cluster::networks::{Records, Site};
 use trilith_core::cluster::vms::{Start, Vm};
 use trilith_core::config::bundle::Bundle;
 use trilith_core::node::render::Size;
@@ -15,6 +13,8 @@ use trilith_core::node::services::owned::{firewall, frr, networks};
 use trilith_core::node::vm_networks::names;
 use trilith_core::node::{desired, vms::definition};
 use trilith_core::types::names::{MacAddr, NetName, NodeId};
+use trilith_core::types::networks::catalog::{self, Catalog, Report};
+use trilith_core::types::networks::{Records, Site};
 use trilith_core::types::vms::{Nic, Spec};
 
 use crate::namespace::{Namespace, Running};
@@ -46,8 +46,10 @@ router bgp 65000
  neighbor six peer-group
  neighbor six remote-as 65001
  neighbor six bfd profile slow
- bgp listen range 192.0.2.0/24 peer-group four
- bgp listen range 2001:db8::/64 peer-group six
+ neighbor 192.0.2.1 peer-group four
+ neighbor 192.0.2.2 peer-group four
+ neighbor 2001:db8::1 peer-group six
+ neighbor 2001:db8::2 peer-group six
  address-family ipv4 unicast
   neighbor four activate
  address-family ipv6 unicast
@@ -80,7 +82,8 @@ pub(crate) fn until<T>(what: &str, mut check: impl FnMut() -> Result<T>) -> Resu
     let end = Instant::now() + PATIENCE;
     loop {
         match check() {
-            Err(_) if Instant::now() < end => std::thread::park_timeout(Duration::from_millis(20)),
+            // Nothing sends an event for these states.
+            Err(_) if Instant::now() < end => std::thread::sleep(Duration::from_millis(20)),
             result => return result.with_context(|| format!("waiting until {what}")),
         }
     }
@@ -211,7 +214,7 @@ impl World {
             self.vms.get_mut(*vm).context("no such VM")?.record.spec.nics[0].groups =
                 [name(group)?].into();
         }
-        self.publish()
+        self.enforce()
     }
 
     /// Creates a public address from a request of the API.
@@ -222,7 +225,23 @@ impl World {
             (&serde_json::from_value(request)?, vm),
             &self.site,
         )?;
-        self.publish()
+        self.enforce()
+    }
+
+    /// Publishes the records, and waits until they are in force. A node keeps a copy when a pass begins, so the second copy
+    /// follows the end of the first pass.
+    pub(crate) fn enforce(&self) -> Result<()> {
+        let kept = "/run/trilith-network/networks.json";
+        for _ in 0..2 {
+            self.nodes
+                .values()
+                .try_for_each(|node| node.enter(|| Ok(std::fs::remove_file(kept)?)))?;
+            self.publish()?;
+            self.nodes.values().try_for_each(|node| {
+                until("the node has the records", || node.read(kept).map(drop))
+            })?;
+        }
+        Ok(())
     }
 
     /// Gives all nodes the records, as their controllers do.
@@ -248,14 +267,20 @@ impl World {
         })
     }
 
-    /// Starts a VM whose record the nodes do not have yet.
-    pub(crate) fn prepare(&mut self, vm: &str, network: &str, node: u16) -> Result<()> {
+    /// Creates the record and the port of a running VM.
+    pub(crate) fn record(&mut self, vm: &str, network: &str, node: u16) -> Result<Vm> {
         let id = format!("00000000-0000-4000-8000-{:012}", self.vms.len()).try_into()?;
         let spec = Spec { nics: vec![Nic::new(network)], ..Spec::new(1, 1 << 30) };
         let mut record = Vm::new(id, vm.to_owned().try_into()?, spec, NodeId::try_from(node)?);
         record.place.start = Some(Start { boot: String::new(), number: 1 });
         record.keys = vec![KEY.to_owned().try_into()?];
         self.records.connect(&record)?;
+        Ok(record)
+    }
+
+    /// Starts a VM whose record the nodes do not have yet.
+    pub(crate) fn prepare(&mut self, vm: &str, network: &str, node: u16) -> Result<()> {
+        let record = self.record(vm, network, node)?;
         let (mac, os) = (definition::mac(&record.id, 0), Namespace::new()?);
         let (addresses, network) =
             (self.records.ports[&mac].addresses.clone(), &self.records.networks[network]);
@@ -294,15 +319,7 @@ impl World {
         let guest = &self.vms[vm];
         let (from, tap) = (guest.node, names::port(guest.mac));
         self.cable(guest, to)?;
-        // The memory of a real VM takes longer than this. The responder has a socket at the port as well.
-        until("the new node listens at the port", || {
-            let sockets = self.nodes[&to].sh("ss --packet --processes --no-header")?;
-            ensure!(
-                sockets.lines().any(|it| it.contains(&tap) && it.contains("trilith-network")),
-                "{sockets}"
-            );
-            Ok(())
-        })?;
+        self.listens(to, &tap)?;
         let cable = guest.os.enter(|| Frames::open(&format!("to{to}")))?;
         guest.os.ip(&format!("link set to{to} master eth0\nlink set to{from} nomaster"))?;
         cable.send(&traffic::frame(guest.mac, 0x8035, &[0; 46]))?;
@@ -320,6 +337,17 @@ impl World {
         let guest = self.vms.get_mut(vm).context("no such VM")?;
         (guest.node, guest.record.place.node) = (to, NodeId::try_from(to)?);
         self.publish()
+    }
+
+    /// Waits until a node listens for the first frame at a port. The memory of a real VM takes longer to move.
+    pub(crate) fn listens(&self, node: u16, tap: &str) -> Result<()> {
+        until("the new node listens at the port", || {
+            // The responder has a socket at the port as well, with a filter.
+            let sockets = self.nodes[&node]
+                .sh(&format!("ss --packet --bpf --no-header --oneline | grep {tap}"))?;
+            ensure!(sockets.lines().any(|it| !it.contains("bpf filter")), "{sockets}");
+            Ok(())
+        })
     }
 
     /// Checks that a node has the static entry of a VM.

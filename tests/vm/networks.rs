@@ -28,6 +28,11 @@ fn figures_are_measured() -> Result<()> {
     inside("figures")
 }
 
+#[test]
+fn migrations_lose_no_stream() -> Result<()> {
+    inside("migrations")
+}
+
 fn inside(test: &str) -> Result<()> {
     let network = Network::isolate()?;
     let cluster = Cluster::sample(&artifact::cluster("homelab.yaml"))?;
@@ -39,6 +44,8 @@ fn inside(test: &str) -> Result<()> {
     let node = Node::switch_on(Hardware::assemble(spec)?, &cluster, 1)?;
     let files = archive()?;
     node.wait_booted()?;
+    // Each message of the kernel on the serial console would stop the packets.
+    node.ssh("dmesg --console-level 1")?;
     node.ssh("systemctl stop trilithd frr trilith-api trilith-controller trilith-keeper 'trilith-console@*'")?;
     let unpack = format!("mkdir {FOLDER} && mount -t tmpfs tmpfs {FOLDER} && tar -x -C {FOLDER}");
     run(node.ssh_command()?.stdin(File::open(files.path().join("all.tar"))?).arg(unpack))?;
@@ -77,6 +84,7 @@ fn archive() -> Result<TempDir> {
     );
     let files = folder.path().join("files");
     fs::create_dir(&files)?;
+    fs::copy("/usr/lib/ipxe/ipxe.lkrn", files.join("ipxe.lkrn"))?;
     for id in 1..=5 {
         fs::write(files.join(format!("node-{id}.yaml")), cluster.bundle(id)?)?;
     }

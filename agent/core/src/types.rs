@@ -4,6 +4,7 @@ pub mod answers; // size limit for answers of services and agents
 pub mod backoff; // pauses between tries that grow
 pub mod machine_marks; // which properties of a machine distinguish it from all others
 pub mod names; // small validated values: `NodeId`, `IfName`, `VlanId`, `Mtu`, …
+pub mod networks; // the records of the networks of VMs
 pub mod problem; // why a part of the node differs from its desired state
 pub mod status; // status of a node, the source of all that is displayed
 pub mod subject; // the trait of one thing that the agent keeps right

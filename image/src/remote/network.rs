@@ -11,9 +11,9 @@ use ipnet::IpNet;
 use trilith_core::cluster::networks::api::{
     ChangeNetwork, NetworkList, NetworkView, NewNetwork, PortList, Way,
 };
-use trilith_core::cluster::networks::rules::Protocol;
-use trilith_core::cluster::networks::{Exit as WayOut, Kind, Subnet};
 use trilith_core::types::names::{BadValue, NetName, VmName};
+use trilith_core::types::networks::rules::Protocol;
+use trilith_core::types::networks::{Exit as WayOut, Kind, Subnet};
 use trilith_core::types::vms::Nic;
 
 use super::show::{self, Output, print};

@@ -20,7 +20,7 @@ const BOOT: Duration = Duration::from_mins(10);
 const MOVES: usize = 100;
 
 /// A login to a VM.
-struct Login<'a> {
+pub(super) struct Login<'a> {
     lab: &'a Lab,
     key: PathBuf,
     address: IpAddr,
@@ -60,7 +60,7 @@ impl<'a> Login<'a> {
     }
 
     /// Waits until a new VM has booted.
-    fn wait(lab: &'a Lab, name: &str, key: PathBuf) -> Result<Self> {
+    pub(super) fn wait(lab: &'a Lab, name: &str, key: PathBuf) -> Result<Self> {
         let since = Instant::now();
         let address = || vm(lab, name)?.addresses.first().copied().context("it has none");
         let login =
@@ -72,7 +72,12 @@ impl<'a> Login<'a> {
     }
 
     /// Runs a shell command in the VM.
-    fn run(&self, line: &str) -> Result<String> {
+    pub(super) fn run(&self, line: &str) -> Result<String> {
+        Ok(run(&mut self.command(line))?.trim().to_owned())
+    }
+
+    /// A shell command in the VM.
+    pub(super) fn command(&self, line: &str) -> Command {
         let mut ssh = self.lab.outside("ssh");
         ssh.args([
             "-F",
@@ -84,11 +89,12 @@ impl<'a> Login<'a> {
         ssh.arg(format!("-oUserKnownHostsFile={}.hosts", self.key.display()))
             .arg("-i")
             .arg(&self.key);
-        Ok(run(ssh.arg(format!("debian@{}", self.address)).arg(line))?.trim().to_owned())
+        ssh.arg(format!("debian@{}", self.address)).arg(line);
+        ssh
     }
 
     /// Waits until a command has this output.
-    fn expect(&self, line: &str, expected: &str) -> Result<()> {
+    pub(super) fn expect(&self, line: &str, expected: &str) -> Result<()> {
         self.lab.node("n1")?.until(line, SOON, || {
             let found = self.run(line)?;
             ensure!(found == expected, "{found:?} is not {expected:?}");

@@ -271,5 +271,5 @@ pub struct NodeVms {
     pub server: super::fencing::bmc::Server,
     /// The state of the networks of its VMs.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub networks: super::networks::catalog::Report,
+    pub networks: crate::types::networks::catalog::Report,
 }

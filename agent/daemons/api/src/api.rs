@@ -10,7 +10,6 @@ use axum::http::uri::PathAndQuery;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use serde::Serialize;
 use tokio::sync::watch;
-use trilith_core::cluster::networks;
 use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::api::check::Known;
 use trilith_core::cluster::vms::api::events::Log;
@@ -22,6 +21,7 @@ use trilith_core::node::render::api::settings::{NodeEntry, Settings};
 use trilith_core::node::render::records::{Accounts, WRITER};
 use trilith_core::node::vms::definition::mac;
 use trilith_core::types::names::{NodeId, NodeName, VmId, VmName};
+use trilith_core::types::networks;
 use trilith_zookeeper::{Access, Change, Versioned, data};
 use uuid::Uuid;
 

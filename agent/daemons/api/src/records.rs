@@ -20,7 +20,7 @@ use trilith_core::cluster::access::tokens::Token;
 use trilith_core::cluster::fencing::bmc::{PROBLEMS, Problems};
 use trilith_core::cluster::fencing::{FENCES, Fence, HANDOVER, HOLD, Hold};
 use trilith_core::cluster::keeper::Handover;
-use trilith_core::cluster::networks;
+use trilith_core::cluster::networks::FOLDERS;
 use trilith_core::cluster::vms::tasks::Task;
 use trilith_core::cluster::vms::templates::Template;
 use trilith_core::cluster::vms::volume::Volume;
@@ -28,6 +28,7 @@ use trilith_core::cluster::vms::{DRAINED, Image, NodeVms, TREE, Vm};
 use trilith_core::node::render::api::settings::Settings;
 use trilith_core::node::services::owned::api::SECRETS;
 use trilith_core::types::names::{ImageName, NodeId, TokenName, VmId};
+use trilith_core::types::networks;
 use trilith_zookeeper::{Cache, Change, Options, StoreError, Versioned};
 
 use crate::api::Listed;
@@ -287,7 +288,7 @@ impl Records {
             networks: networks::Records::read(|it| {
                 cache.all::<Value>(it).into_values().map(|it| it.value).collect()
             }),
-            versions: networks::FOLDERS
+            versions: FOLDERS
                 .into_iter()
                 .flat_map(|folder| versions(cache, folder))
                 .collect(),

@@ -21,9 +21,9 @@ use std::rc::Rc;
 use anyhow::{Context as _, Result};
 use tokio::sync::watch;
 use tokio::task::LocalSet;
-use trilith_core::cluster::networks::catalog::{REPORT, Report};
 use trilith_core::node::render::networks::{SETTINGS, Settings};
 use trilith_core::node::services::owned::networks::SECRETS;
+use trilith_core::types::networks::catalog::{REPORT, Report};
 
 use arrivals::Arrivals;
 use health::Health;

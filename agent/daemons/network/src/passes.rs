@@ -8,13 +8,13 @@ use std::{fs, io, mem};
 
 use anyhow::{Context as _, Result};
 use tokio::sync::watch;
-use trilith_core::cluster::networks::catalog::{self, Catalog};
 use trilith_core::node::render::networks::Settings;
 use trilith_core::node::vm_networks::answers::{self, Answers};
 use trilith_core::node::vm_networks::kernel::Step;
 use trilith_core::node::vm_networks::ruleset::Ruleset;
 use trilith_core::node::vm_networks::{Arrival, Check, Scope, names};
 use trilith_core::types::names::{MacAddr, NetName};
+use trilith_core::types::networks::catalog::{self, Catalog};
 use trilith_nftables::Nftables;
 
 use crate::events::Events;

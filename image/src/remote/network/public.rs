@@ -6,8 +6,8 @@ use anyhow::Result;
 use clap::{ArgGroup, Args, Subcommand};
 use hyper::Method;
 use trilith_core::cluster::networks::api::{NewPublic, PublicList, PublicView};
-use trilith_core::cluster::networks::{Service, Target, Transport};
 use trilith_core::types::names::{NetName, VmName};
+use trilith_core::types::networks::{Service, Target, Transport};
 
 use super::{One, delete, joined, name, path, vm};
 use crate::exit::Exit;

@@ -6,9 +6,9 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::rules::Rule;
-use super::{Exit, Group, Network, Public, Service, Subnet, Tenant};
 use crate::types::names::{MacAddr, NetName, NodeName, VmName};
+use crate::types::networks::rules::Rule;
+use crate::types::networks::{Exit, Group, Network, Public, Service, Subnet, Tenant};
 
 /// A request for a network. It is bridged if it has a trunk, and else managed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -6,12 +6,14 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::addresses::{first_free, hosts, is_host, overlap, unusable};
 use super::api::{GroupRules, NewNetwork, NewPublic};
-use super::{DEFAULT_TENANT, Exit, Group, Kind, LAST_NUMBER, Network, Public, Records};
-use super::{Site, Subnet, Target, Tenant};
 use crate::cluster::vms::Vm;
 use crate::types::names::NetName;
+use crate::types::networks::addresses::{first_free, hosts, is_host, overlap, unusable};
+use crate::types::networks::{
+    DEFAULT_TENANT, Exit, Group, Kind, LAST_NUMBER, Network, Public, Records,
+};
+use crate::types::networks::{Site, Subnet, Target, Tenant};
 use crate::types::vms::UPSTREAM;
 
 /// Maximum of networks, and of tenants. One node may need all of them.
@@ -39,7 +41,7 @@ use Refusal::{Conflict, Missing, Wrong};
 
 /// Refuses a new record whose name is in use, or for which there is no room.
 fn admit<T>(
-    all: &super::Named<T>,
+    all: &crate::types::networks::Named<T>,
     (what, name): (&str, &NetName),
     most: usize,
 ) -> Result<(), Refusal> {

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use super::api::Way;
-use super::catalog::{Catalog, Member};
 use super::changes::Refusal;
-use super::rules::{Peer, Protocol, Rule};
-use super::{Exit, Kind, Public, Site, Target};
 use crate::node::vm_networks::answers::METADATA;
 use crate::types::names::{NetName, NodeId, NodeName, Span};
+use crate::types::networks::catalog::{Catalog, Member};
+use crate::types::networks::rules::{Peer, Protocol, Rule};
+use crate::types::networks::{Exit, Kind, Public, Site, Target};
 
 /// Everything that decides the way.
 #[derive(Debug, Clone, Copy)]
@@ -369,6 +369,6 @@ impl<'a> Walk<'a> {
     }
 }
 
-fn one_port(transport: super::Transport, port: u16) -> Protocol {
+fn one_port(transport: crate::types::networks::Transport, port: u16) -> Protocol {
     Protocol::Ports(transport, Some(Span::new(port.into(), port.into())))
 }

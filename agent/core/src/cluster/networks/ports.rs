@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use super::addresses::{hosts, is_host};
 use super::changes::Refusal::{self, Conflict, Wrong};
-use super::{Network, Port, Records, Subnet};
 use crate::cluster::vms::Vm;
 use crate::node::vms::definition::mac;
+use crate::types::networks::addresses::{hosts, is_host};
+use crate::types::networks::{Network, Port, Records, Subnet};
 use crate::types::vms::{Nic, UPSTREAM};
 
 /// Maximum of ports. One node may have all of them.

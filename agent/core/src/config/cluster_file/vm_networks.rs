@@ -1,11 +1,16 @@
 //! The links, numbers and addresses that the networks of VMs may use.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ipnet::IpNet;
 use serde::Serialize;
 
-use crate::types::names::{IfName, NetName, Span};
+use super::{Config, NetworkName};
+use crate::types::names::{Host, IfName, NetName, Span};
+use crate::types::networks::{Overlay, Site, SiteTrunk};
+
+/// The headers of Ethernet, IPv4, UDP and VXLAN around a packet, in bytes.
+const TUNNEL: u32 = 50;
 
 /// The section `vm_networks`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -37,4 +42,56 @@ pub struct Trunk {
     pub link: IfName,
     /// The VLANs that networks may use. Empty: the link is a bridge, and carries one network without a tag.
     pub vlans: Vec<Span>,
+}
+
+impl Site {
+    /// Derives it from a cluster file.
+    pub fn of(config: &Config) -> Self {
+        let given = &config.settings.vm_networks;
+        let subnets = |name| config.networks.get(name).into_iter().flat_map(|it| &it.subnets);
+        let trunk = |trunk: &Trunk| {
+            let mtus =
+                config.nodes.values().filter_map(|node| Some(node.links.get(&trunk.link)?.mtu));
+            SiteTrunk { vlans: trunk.vlans.clone(), mtu: mtus.min().map_or(1500, u32::from) }
+        };
+        let mtus =
+            config.nodes.values().filter_map(|it| Some(it.network(NetworkName::Cluster)?.mtu));
+        let mtu =
+            mtus.min().filter(|_| subnets(NetworkName::Cluster).any(|it| it.net.addr().is_ipv4()));
+        Self {
+            trunks: given.trunks.iter().map(|(name, it)| (name.clone(), trunk(it))).collect(),
+            overlay: mtu.map(|mtu| Overlay { vnis: given.vnis, mtu: u32::from(mtu) - TUNNEL }),
+            routed: given.routed.clone(),
+            nat: given.nat,
+            gateways: subnets(NetworkName::Upstream).filter_map(|it| it.gateway).collect(),
+            core: config
+                .networks
+                .distinct
+                .iter()
+                .flat_map(|it| &it.subnets)
+                .map(|it| it.net)
+                .collect(),
+            closed: closed(config),
+        }
+    }
+}
+
+fn closed(config: &Config) -> Vec<IpNet> {
+    let mut all = BTreeSet::new();
+    for network in &config.networks.distinct {
+        let is_open = network.carries(NetworkName::Upstream);
+        all.extend(network.subnets.iter().filter(|_| !is_open).map(|it| it.net));
+        all.extend(network.subnets.iter().filter_map(|it| it.floating.map(IpNet::from)));
+    }
+    for node in config.nodes.values() {
+        let own = node.networks.iter().flat_map(|it| &it.addresses).map(|it| it.address.addr());
+        let devices =
+            node.bmc.iter().map(|it| &it.address).chain(node.outlets.iter().map(|it| &it.address));
+        let devices = devices.filter_map(|host| match host {
+            Host::Address(address) => Some(*address),
+            Host::Name(_) => None,
+        });
+        all.extend(own.chain(devices).map(IpNet::from));
+    }
+    IpNet::aggregate(&all.into_iter().collect())
 }

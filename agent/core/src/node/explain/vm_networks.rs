@@ -1,8 +1,8 @@
 //! Explains the trunks, tunnels and exits for the networks of VMs.
 
 use super::{Section, fact, list, section, setting};
-use crate::cluster::networks::Site;
 use crate::config::cluster_file::{Config, VmNetworks};
+use crate::types::networks::Site;
 
 /// The section about the networks of VMs.
 pub(super) fn vm_networks(config: &Config) -> Section {

@@ -5,13 +5,13 @@ use super::Facts;
 use super::ceph::keyring;
 use super::records::Accounts;
 use super::tls::{self, Names};
-use crate::cluster::networks::Site;
 use crate::config::cluster_file::{NetworkName, Node, Role};
 use crate::config::operators;
 use crate::config::secrets::services::Entry;
 use crate::node::libvirt::ENTITY;
 use crate::node::services::owned::api::{SECRETS, UNIT};
 use crate::node::services::{Desired, DesiredUnit, File, Owner};
+use crate::types::networks::Site;
 use settings::{NodeEntry, OPERATORS, SETTINGS, Settings};
 
 pub mod settings; // settings of the API

@@ -47,7 +47,8 @@ bfdd_options=\"-A 127.0.0.1\"
     )
 }
 
-/// Renders `frr.conf`.
+/// Renders `frr.conf`. It has each line that FRR shows for its settings, such as `bfd` beside `bfd profile`: a reload removes
+/// all others, which can end the sessions.
 fn config(facts: Facts<'_>) -> String {
     let frr = facts.config.settings.frr.as_ref();
     let asn = frr.map_or(OWN_ASN, |frr| u32::from(frr.asn));
@@ -69,6 +70,7 @@ router bgp {asn}
  neighbor cluster peer-group
  neighbor cluster remote-as internal
  neighbor cluster password {password}
+ neighbor cluster bfd
  neighbor cluster bfd profile cluster
 ",
         name = facts.node.name,
@@ -151,7 +153,7 @@ fn neighbor(facts: Facts<'_>, peer: &FrrPeer) -> String {
         let _ = writeln!(text, " neighbor {address} password {}", password.reveal());
     }
     if *bfd {
-        let _ = writeln!(text, " neighbor {address} bfd profile cluster");
+        let _ = writeln!(text, " neighbor {address} bfd\n neighbor {address} bfd profile cluster");
     }
     text
 }

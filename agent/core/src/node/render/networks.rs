@@ -8,13 +8,13 @@ use serde::{Deserialize, Serialize};
 
 use super::tls::{self, Names};
 use super::{Facts, address};
-use crate::cluster::networks::{Named, Site};
 use crate::config::cluster_file::{Config, LinkKind, NetworkName, Node, Role, Trunk};
 use crate::node::desired::{selector, smaller_mtu};
 use crate::node::network::NicSelector;
 use crate::node::services::owned::networks::{SECRETS, UNIT};
 use crate::node::services::{Desired, DesiredUnit, File, Owner};
 use crate::types::names::NodeId;
+use crate::types::networks::{Named, Site};
 
 /// Name of the settings file, in JSON.
 pub const SETTINGS: &str = "settings.json";

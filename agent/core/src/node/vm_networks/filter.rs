@@ -11,10 +11,10 @@ use super::answers::METADATA;
 use super::names::{self, LOCAL, PORTS};
 use super::ruleset::{FAMILIES, Family, Table};
 use super::scope::{Local, Scope};
-use crate::cluster::networks::catalog::Member;
-use crate::cluster::networks::rules::{Peer, Protocol, Rule};
-use crate::cluster::networks::{Group, Kind, Tenant};
 use crate::types::names::NetName;
+use crate::types::networks::catalog::Member;
+use crate::types::networks::rules::{Peer, Protocol, Rule};
+use crate::types::networks::{Group, Kind, Tenant};
 
 /// The messages of neighbour discovery and of multicast listeners that a host sends.
 const DISCOVERY: &str = "nd-neighbor-solicit, nd-neighbor-advert, nd-router-solicit, mld-listener-report, \

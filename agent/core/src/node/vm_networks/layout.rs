@@ -8,7 +8,7 @@ use super::answers::METADATA;
 use super::kernel::{Desired, Hop, Kind, Link, Object, Route, Rule, Step, plan};
 use super::names;
 use super::scope::{Placed, Scope};
-use crate::cluster::networks::{self, Exit, Tenant};
+use crate::types::networks::{self, Exit, Tenant};
 
 /// The kernel's main routing table.
 const MAIN: u32 = 254;

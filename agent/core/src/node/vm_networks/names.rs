@@ -6,7 +6,7 @@
 use crate::types::names::{MacAddr, hex};
 
 /// The pattern for all links of the networks of VMs.
-pub const ALL: &str = "tr-*";
+pub const ALL: &str = crate::types::networks::LINKS;
 /// The pattern for the interfaces of VMs. Their Ethernet addresses begin with 0x52.
 pub const PORTS: &str = "tr-52*";
 /// The link group of the links that `trilith-network` has created (`IFLA_GROUP`).

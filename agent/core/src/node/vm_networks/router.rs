@@ -13,8 +13,8 @@ use super::filter::quoted;
 use super::names::{self, ALL, LOCAL, PERMITTED};
 use super::ruleset::{FAMILIES, Family, Table, listed};
 use super::scope::Scope;
-use crate::cluster::networks::{Exit, Kind, LAST_NUMBER, Public, Service, Tenant};
 use crate::node::render::ports::VXLAN;
+use crate::types::networks::{Exit, Kind, LAST_NUMBER, Public, Service, Tenant};
 
 /// The number of parts into which a load balancer divides its clients.
 const SLOTS: u32 = 256;

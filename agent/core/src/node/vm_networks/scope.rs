@@ -7,11 +7,11 @@ use ipnet::IpNet;
 
 use super::kernel::{Object, Observed};
 use super::names;
-use crate::cluster::networks::addresses::overlap;
-use crate::cluster::networks::catalog::{Catalog, Member};
-use crate::cluster::networks::{Exit, Kind, Network, Public, Tenant};
 use crate::node::render::networks::Settings;
 use crate::types::names::{MacAddr, NetName};
+use crate::types::networks::addresses::overlap;
+use crate::types::networks::catalog::{Catalog, Member};
+use crate::types::networks::{Exit, Kind, Network, Public, Tenant};
 
 /// The part of the records that concerns this node, at one moment.
 #[derive(Debug)]

@@ -8,9 +8,9 @@ use ipnet::IpNet;
 use super::answers::{self, Address, Answers, DOMAIN, Router};
 use super::names;
 use super::scope::{Local, Scope};
-use crate::cluster::networks::catalog::Member;
-use crate::cluster::networks::{Exit, Kind, Subnet, Target};
 use crate::types::names::{MacAddr, NetName, VmId};
+use crate::types::networks::catalog::Member;
+use crate::types::networks::{Exit, Kind, Subnet, Target};
 
 /// The health check of a load balancer for one port on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -7,10 +7,10 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::{Interval, MissedTickBehavior, interval};
-use trilith_core::cluster::networks::Records;
-use trilith_core::cluster::networks::catalog::{Catalog, REPORT, Report};
 use trilith_core::cluster::vms::{TREE, Vm};
 use trilith_core::types::names::VmId;
+use trilith_core::types::networks::Records;
+use trilith_core::types::networks::catalog::{Catalog, REPORT, Report};
 use trilith_zookeeper::{Cache, Change};
 
 /// The time between two looks at the report.

@@ -4,11 +4,12 @@
 use std::collections::BTreeMap;
 
 use trilith_core::cluster::fencing::bmc::Server;
-use trilith_core::cluster::networks::{self, catalog::Report};
+use trilith_core::cluster::networks;
 use trilith_core::cluster::vms::{NodeVms, TREE};
 use trilith_core::node::render::records::{Accounts, READER, WRITER};
 use trilith_core::node::render::rollout::settings::{ACCOUNT, NodeEntry, Settings};
 use trilith_core::types::names::NodeId;
+use trilith_core::types::networks::catalog::Report;
 use trilith_core::types::vms::features::Features;
 use trilith_zookeeper::{Access, Change, Store, StoreError, data};
 

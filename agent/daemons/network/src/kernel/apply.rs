@@ -63,8 +63,9 @@ impl Kernel {
                 (message.header.flags, message.header.change_mask) = (LinkFlags::Up, LinkFlags::Up);
                 self.set(message)
             }
+            Step::Add(Object::Station(mac)) => self.take_over(*mac),
             // FRR would add its own entry again if it saw it deleted, so it is replaced.
-            Step::Add(it @ (Object::Station(_) | Object::Neighbour(..))) => {
+            Step::Add(it @ Object::Neighbour(..)) => {
                 self.change(&object(it, true)?, NLM_F_CREATE | NLM_F_REPLACE)
             }
             Step::Add(it) => self.change(&object(it, true)?, NLM_F_CREATE | NLM_F_EXCL),
@@ -78,6 +79,15 @@ impl Kernel {
             (Err(error), Step::Remove(_) | Step::Delete(_)) if is_gone(&error) => Ok(()),
             (done, _) => done,
         }
+    }
+
+    /// Adds a static forwarding entry. An entry that is replaced keeps FRR's flag `extern_learn`, and FRR would not announce
+    /// it. With `NTF_USE`, the bridge first moves the entry as if it had learned it, which clears the flag.
+    fn take_over(&mut self, mac: MacAddr) -> io::Result<()> {
+        let mut learned = station(mac)?;
+        learned.header.flags |= NeighbourFlags::Use;
+        let both = [learned, station(mac)?].map(Message::NewNeighbour);
+        both.iter().try_for_each(|message| self.change(message, NLM_F_CREATE | NLM_F_REPLACE))
     }
 
     fn set(&mut self, link: LinkMessage) -> io::Result<()> {

@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{CreateVms, Fault};
-use crate::cluster::networks::Records;
 use crate::cluster::vms::Image;
 use crate::cluster::vms::snapshots::schedule;
 use crate::types::names::{ImageName, NodeName, VmName, size};
+use crate::types::networks::Records;
 use crate::types::vms::startup::{LAST_CLASS, is_of_a_vm};
 use crate::types::vms::{Disk, Firmware, LEAST_MEMORY, Nic, Schedule, Spec, UPSTREAM};
 

@@ -5,11 +5,11 @@ use serde_json::json;
 use super::check::{self, Known};
 use super::view::{Nodes, Revision};
 use super::*;
-use crate::cluster::networks::Records;
-use crate::cluster::networks::catalog::Report;
 use crate::cluster::vms::moves::requested;
 use crate::cluster::vms::{FORMAT, NodeVms, Vm, Volumes};
 use crate::types::names::ImageName;
+use crate::types::networks::Records;
+use crate::types::networks::catalog::Report;
 use crate::types::vms::{Disk, Ended, Nic, RunState, Seen, UPSTREAM};
 
 const ID: &str = "0d0d7e3e-6b0e-4d7b-9b43-8c2e54f8a9c2";

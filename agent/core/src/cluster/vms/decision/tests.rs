@@ -37,7 +37,7 @@ pub(crate) fn started(power: Power) -> Vm {
 pub(crate) fn node(number: u16, boot: &str, state: Option<RunState>) -> (NodeId, NodeView) {
     let vm = VmId::try_from(ID.to_owned()).unwrap();
     let report = NodeVms {
-        networks: crate::cluster::networks::catalog::Report::default(),
+        networks: crate::types::networks::catalog::Report::default(),
         format: 2,
         name: format!("n{number}").try_into().unwrap(),
         boot: boot.into(),

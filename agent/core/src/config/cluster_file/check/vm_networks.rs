@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 use ipnet::IpNet;
 
 use super::{Check, given_or, items, some};
-use crate::cluster::networks::addresses::{overlap, unusable};
 use crate::config::cluster_file::given::Table;
 use crate::config::cluster_file::problem::{error, warning};
 use crate::config::cluster_file::raw::{RawFile, RawTrunk, RawVmNetworks};
 use crate::config::cluster_file::spots::Spot;
 use crate::config::cluster_file::{Config, LinkKind, NetworkName, Node, Trunk, VmNetworks};
 use crate::types::names::{IfName, Span, VlanId};
+use crate::types::networks::LINKS;
+use crate::types::networks::addresses::{overlap, unusable};
 
 /// The highest VXLAN network identifier (RFC 7348, 5).
 const LAST_VNI: u32 = (1 << 24) - 1;
@@ -44,6 +45,7 @@ fn trunk(check: Check<'_>, (raw, spot): (&RawTrunk, Spot)) -> Option<Trunk> {
 
 /// Compares the section with the links and the core networks of all nodes.
 pub(super) fn compare(check: Check<'_>, file: &RawFile, config: &Config) {
+    reserved_names(check, file, config);
     let Some(raw) = file.vm_networks.get() else { return };
     let mut links = BTreeSet::new();
     let trunks = raw.trunks.get().into_iter().flat_map(Table::entries);
@@ -76,17 +78,39 @@ pub(super) fn compare(check: Check<'_>, file: &RawFile, config: &Config) {
     routed(check, raw, config);
 }
 
+/// Refuses a bond, VLAN or bridge whose name the firewall would take for that of a link of VMs.
+fn reserved_names(check: Check<'_>, file: &RawFile, config: &Config) {
+    let mut links = config.nodes.values().flat_map(|node| &node.links);
+    let is_reserved = |name: &IfName| name.as_str().starts_with(LINKS.trim_end_matches('*'));
+    if let Some((name, _)) =
+        links.find(|(name, it)| is_reserved(name) && !matches!(it.kind, LinkKind::Nic(_)))
+    {
+        let spot = file.links.at().map_or(Spot::ROOT, |(_, spot)| spot);
+        let reason = format!(
+            "the link {name} has a name like {LINKS}, which is reserved for the networks of VMs"
+        );
+        check.tell_new(error(spot, reason).help("give it another name"));
+    }
+}
+
 /// Why a link of a node cannot be a trunk, with the advice.
 fn bad_link(node: &Node, name: &IfName, has_tags: bool) -> Option<(String, String)> {
     let Some(link) = node.links.get(name) else {
         let help = format!("its links are {}", some(node.links.keys()));
         return Some((format!("node {} has no link {name}", node.name), help));
     };
-    if let Some(master) = node.master_of(name) {
-        return Some((format!("{name} is a port of {master}"), format!("write `link: {master}`")));
+    let is_bridge =
+        |name| node.links.get(name).is_some_and(|it| matches!(it.kind, LinkKind::Bridge { .. }));
+    if let Some(bond) = node.master_of(name).filter(|master| !is_bridge(master)) {
+        return Some((format!("{name} is a port of {bond}"), format!("write `link: {bond}`")));
+    }
+    // That bridge would track the connections of VMs before their own one does.
+    if has_tags && is_bridge(name) {
+        let reason = format!("a trunk with VLANs cannot be a bridge, and {name} is one");
+        return Some((reason, format!("name its port: {}", some(link.lower()))));
     }
     let help = "list `vlans`, or name a bridge that no core network uses".to_owned();
-    if !has_tags && !matches!(link.kind, LinkKind::Bridge { .. }) {
+    if !has_tags && !is_bridge(name) {
         return Some((format!("a trunk without VLANs needs a bridge, and {name} is none"), help));
     }
     let core = node.networks.iter().find(|network| !has_tags && network.link == *name)?;

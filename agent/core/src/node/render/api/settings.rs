@@ -5,9 +5,9 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::networks::Site;
 use crate::node::render::records::Accounts;
 use crate::types::names::{ClusterName, LabelKey, LabelValue, NodeId, NodeName};
+use crate::types::networks::Site;
 use crate::types::vms::is_default;
 
 /// Name of the settings file, in JSON.

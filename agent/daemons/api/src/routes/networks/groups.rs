@@ -4,7 +4,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use trilith_core::cluster::networks::api::{GroupList, GroupRules};
-use trilith_core::cluster::networks::{Group, Records};
+use trilith_core::types::networks::{Group, Records};
 
 use super::{change, parse};
 use crate::api::Shared;

@@ -4,7 +4,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use trilith_core::cluster::networks::api::{ChangeNetwork, NetworkList, NetworkView, NewNetwork};
-use trilith_core::cluster::networks::{Network, Records, Site};
+use trilith_core::types::networks::{Network, Records, Site};
 
 use super::{change, parse};
 use crate::api::Shared;

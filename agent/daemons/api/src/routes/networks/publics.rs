@@ -3,11 +3,11 @@
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use trilith_core::cluster::networks::Public;
 use trilith_core::cluster::networks::api::{NewPublic, PublicList, PublicView};
-use trilith_core::cluster::networks::catalog::Catalog;
 use trilith_core::cluster::networks::changes::Refusal;
 use trilith_core::types::names::VmName;
+use trilith_core::types::networks::Public;
+use trilith_core::types::networks::catalog::Catalog;
 
 use super::{catalog, change, parse};
 use crate::api::Shared;

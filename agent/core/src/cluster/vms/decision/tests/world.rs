@@ -259,7 +259,7 @@ impl World {
         let moving = moves::progress(&self.vms, &node.drain);
         let features = Features::default();
         node.report = Some(NodeVms {
-            networks: crate::cluster::networks::catalog::Report::default(),
+            networks: crate::types::networks::catalog::Report::default(),
             format: 2,
             name,
             boot,

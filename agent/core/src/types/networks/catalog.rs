@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{Kind, Named, Network, Port, Public, Records, Service, Site, Target, Transport};
-use crate::cluster::vms::Vm;
 use crate::types::names::{MacAddr, NetName, NodeId, SshKey, VmName};
 
 /// The file in which `trilith-controller` writes the [`Catalog`] for its node, in JSON.
@@ -68,34 +67,6 @@ pub struct Member<'a> {
 }
 
 impl Catalog {
-    /// Joins the records with all VMs, and with the reports of the nodes that are alive.
-    pub fn new<'a>(
-        records: Records,
-        vms: impl Iterator<Item = &'a Vm>,
-        reports: &[&Report],
-    ) -> Self {
-        let vms: BTreeMap<_, _> = vms.map(|vm| (&vm.id, vm)).collect();
-        let card = |port: &Port| {
-            let vm = vms.get(&port.vm)?;
-            let card = Card {
-                name: vm.name.clone(),
-                groups: vm.spec.nics.get(port.card)?.groups.clone(),
-                keys: vm.keys.clone(),
-                node: vm.place.start.as_ref().map(|_| vm.place.node),
-                healthy: BTreeSet::new(),
-                deleted: vm.kept_until.is_some(),
-            };
-            Some((port.mac, card))
-        };
-        let mut cards: BTreeMap<MacAddr, Card> = records.ports.values().filter_map(card).collect();
-        let healthy = reports.iter().flat_map(|report| &report.healthy);
-        for (name, mac) in healthy.flat_map(|(name, macs)| macs.iter().map(move |mac| (name, mac)))
-        {
-            cards.entry(*mac).and_modify(|card| card.healthy.extend([name.clone()]));
-        }
-        Self { records, cards }
-    }
-
     /// The port with this Ethernet address.
     pub fn member(&self, mac: MacAddr) -> Option<Member<'_>> {
         let port = self.records.ports.get(&mac)?;

@@ -1,4 +1,4 @@
-//! All records of networks, and their entries in ZooKeeper below [`TREE`].
+//! The records of networks as entries in ZooKeeper below [`TREE`].
 //!
 //! | path | content |
 //! |---|---|
@@ -12,37 +12,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{Group, Named, Network, Port, Public, Tenant};
 use crate::cluster::vms::TREE;
-use crate::types::names::{MacAddr, NetName, VmId};
+use crate::types::names::VmId;
+use crate::types::networks::{Group, Named, Network, Port, Public, Records, Tenant};
 
 /// The folders below [`TREE`].
 pub const FOLDERS: [&str; 7] =
     ["tenants", "networks", "groups", "publics", "ports", "addresses", "counters"];
 /// The path of [`Records::counter`].
 pub const COUNTER: &str = "/trilith/vms/counters/networks";
-
-/// All records.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Records {
-    /// The tenants.
-    pub tenants: Named<Tenant>,
-    /// The networks.
-    pub networks: Named<Network>,
-    /// The security groups.
-    pub groups: Named<Group>,
-    /// The public addresses.
-    pub publics: Named<Public>,
-    /// The ports.
-    pub ports: BTreeMap<MacAddr, Port>,
-    /// The number of changes. The search for a free number begins at it, so that numbers are not used again soon.
-    pub counter: u32,
-}
 
 impl Records {
     /// Parses the entries that `folder` returns for a path. Those that this release cannot parse are left out.
@@ -97,17 +79,6 @@ impl Records {
         all.extend(named("tenants", &self.tenants).chain(named("networks", &self.networks)));
         all.extend(named("groups", &self.groups).chain(named("publics", &self.publics)));
         all
-    }
-
-    /// The managed networks of a tenant.
-    pub fn managed<'a>(&'a self, tenant: &'a NetName) -> impl Iterator<Item = &'a Network> + Clone {
-        self.networks.values().filter(move |it| it.tenant == *tenant && it.is_managed())
-    }
-
-    /// The zone for connection tracking of a network: the number of its tenant, or its own if it is bridged.
-    pub fn zone(&self, network: &Network) -> u16 {
-        let tenant = self.tenants.get(&network.tenant).filter(|_| network.is_managed());
-        tenant.map_or(network.number, |tenant| tenant.number)
     }
 
     /// A number from 1 to `last` that is not in `used`.

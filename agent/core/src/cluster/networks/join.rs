@@ -1,0 +1,38 @@
+//! Joins the records of networks with the VMs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::cluster::vms::Vm;
+use crate::types::names::MacAddr;
+use crate::types::networks::catalog::{Card, Catalog, Report};
+use crate::types::networks::{Port, Records};
+
+impl Catalog {
+    /// Joins the records with all VMs, and with the reports of the nodes that are alive.
+    pub fn new<'a>(
+        records: Records,
+        vms: impl Iterator<Item = &'a Vm>,
+        reports: &[&Report],
+    ) -> Self {
+        let vms: BTreeMap<_, _> = vms.map(|vm| (&vm.id, vm)).collect();
+        let card = |port: &Port| {
+            let vm = vms.get(&port.vm)?;
+            let card = Card {
+                name: vm.name.clone(),
+                groups: vm.spec.nics.get(port.card)?.groups.clone(),
+                keys: vm.keys.clone(),
+                node: vm.place.start.as_ref().map(|_| vm.place.node),
+                healthy: BTreeSet::new(),
+                deleted: vm.kept_until.is_some(),
+            };
+            Some((port.mac, card))
+        };
+        let mut cards: BTreeMap<MacAddr, Card> = records.ports.values().filter_map(card).collect();
+        let healthy = reports.iter().flat_map(|report| &report.healthy);
+        for (name, mac) in healthy.flat_map(|(name, macs)| macs.iter().map(move |mac| (name, mac)))
+        {
+            cards.entry(*mac).and_modify(|card| card.healthy.extend([name.clone()]));
+        }
+        Self { records, cards }
+    }
+}
