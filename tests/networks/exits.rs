@@ -12,6 +12,8 @@ const ROUTER: [&str; 2] = ["192.0.2.254", "2001:db8::fe"];
 
 pub(crate) fn nat_keeps_tenants_apart(world: &mut World) -> Result<()> {
     let (a, x) = (&world.vms["a"].os, &world.vms["x"].os);
+    // This VM ignores the MTU of its network.
+    x.ip("link set eth0 mtu 1500")?;
     for (to, greeting) in OUTSIDE.into_iter().zip(["outside 192.0.2.4", "outside 2001:db8::4"]) {
         let range = |range: &str| {
             [a, x]

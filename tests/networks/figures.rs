@@ -98,7 +98,7 @@ pub(crate) fn throughput(world: &mut World) -> Result<()> {
             link add name port up master plain type veth peer name cable netns {}",
             vm.path()
         ))?;
-        vm.ip(&format!("link add name eth0 mtu 1450 up type bridge\nlink set cable up master eth0\naddress add 10.9.0.{own}/24 dev eth0"))?;
+        vm.ip(&format!("link add name eth0 up type bridge\nlink set eth0 mtu 1450\nlink set cable up master eth0\naddress add 10.9.0.{own}/24 dev eth0"))?;
     }
     right.enter(|| traffic::serve("plain", 80))?;
     let mut plain = Stream::open(&left, "10.9.0.102", 80, "plain 10.9.0.101")?;

@@ -13,10 +13,13 @@ use trilith_core::node::vms::definition;
 use trilith_core::types::names::MacAddr;
 use trilith_tests::qmp::Qmp;
 
+use crate::moves::is_known;
 use crate::namespace::{Namespace, Running};
 use crate::world::{Guest, World, until};
 
-const SCRIPT: &str = "#!ipxe\n:address\ndhcp || goto address\n:again\nimgfetch http://a.front.internal:82/file && imgfree ||\ngoto again\n";
+/// The commands of iPXE, with tabs between the words, and the script that they load.
+const COMMANDS: &str = "dhcp\t||\tdhcp\t||\tdhcp\t&&\tchain\thttp://a.front.internal:82/script";
+const SCRIPT: &str = "#!ipxe\n:again\nimgfetch --name file file && imgfree file ||\ngoto again\n";
 
 /// QEMU on a node.
 struct Qemu {
@@ -28,7 +31,7 @@ impl Qemu {
     fn start(world: &World, node: u16, mac: MacAddr, more: &str) -> Result<Self> {
         let (tap, socket) = (names::port(mac), format!("qmp-{node}"));
         let line = format!(
-            "qemu-system-x86_64 -nodefaults -display none -accel tcg,tb-size=16 -m 32 -kernel ipxe.lkrn -initrd script \
+            "qemu-system-x86_64 -nodefaults -display none -accel tcg,tb-size=16 -m 32 -kernel ipxe.lkrn -append {COMMANDS} \
              -netdev tap,id=port,ifname={tap},script=no,downscript=no -device virtio-net-pci,netdev=port,mac={mac},romfile= \
              -qmp unix:{socket},server=on,wait=off{more}"
         );
@@ -50,6 +53,14 @@ fn request(client: &mut BufReader<TcpStream>) -> Result<()> {
     Ok(())
 }
 
+/// Answers a request, and waits for the next one.
+fn answer(client: &mut BufReader<TcpStream>, body: &str) -> Result<()> {
+    let head =
+        format!("HTTP/1.1 200 OK\r\nConnection: keep-alive\r\nContent-Length: {}", body.len());
+    client.get_mut().write_all(format!("{head}\r\n\r\n{body}").as_bytes())?;
+    request(client)
+}
+
 /// `TRILITH_MOVES` is the number of migrations, by default 200.
 pub(crate) fn a_stream_survives_live_migrations_under_closed_rules(
     world: &mut World,
@@ -61,7 +72,6 @@ pub(crate) fn a_stream_survives_live_migrations_under_closed_rules(
         .vms
         .insert("real".into(), Guest { record, os: Namespace::new()?, mac, addresses, node: 4 });
     world.publish()?;
-    std::fs::write("script", SCRIPT)?;
     let server = world.vms["a"].os.enter(|| Ok(TcpListener::bind("[::]:82")?))?;
     server.set_nonblocking(true)?;
     let mut old = Qemu::start(world, 4, mac, "")?;
@@ -71,6 +81,7 @@ pub(crate) fn a_stream_survives_live_migrations_under_closed_rules(
     client.set_read_timeout(Some(Duration::from_mins(2)))?;
     let mut client = BufReader::new(client);
     request(&mut client)?;
+    answer(&mut client, SCRIPT)?;
     // From now on, only the tracked state lets a segment pass.
     world.group("closed", json!({}), &["real"])?;
     let count = std::env::var("TRILITH_MOVES").map_or(Ok(200), |moves| moves.parse())?;
@@ -84,11 +95,10 @@ pub(crate) fn a_stream_survives_live_migrations_under_closed_rules(
             Ok(())
         })?;
         old = new;
+        world.vms.get_mut("real").context("no such VM")?.node = to;
+        until("all nodes know the new place", || is_known(world, "real"))?;
         // The record stays as it is, as during a rollout.
-        client.get_mut().write_all(
-            b"HTTP/1.1 200 OK\r\nConnection: keep-alive\r\nContent-Length: 1\r\n\r\nx",
-        )?;
-        request(&mut client)
+        answer(&mut client, "x")
             .with_context(|| format!("the stream is lost after migration {number}"))?;
     }
     eprintln!("a stream has survived {count} live migrations");

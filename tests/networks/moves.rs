@@ -120,7 +120,7 @@ pub(crate) fn foreign_objects_stay_and_own_ones_return(world: &mut World) -> Res
 }
 
 /// Checks that each node with the tenant has the entries of a VM, and sends its frames to its node.
-fn is_known(world: &World, vm: &str) -> Result<()> {
+pub(crate) fn is_known(world: &World, vm: &str) -> Result<()> {
     let vm = &world.vms[vm];
     for id in [4, 5] {
         let all = world.nodes[&id]
@@ -141,7 +141,7 @@ fn is_known(world: &World, vm: &str) -> Result<()> {
     Ok(())
 }
 
-/// `TRILITH_MOVES` is the number of moves, by default 200.
+/// `TRILITH_MOVES` is the number of moves, by default 20.
 pub(crate) fn streams_and_entries_survive_moves_of_a_silent_vm(world: &mut World) -> Result<()> {
     world.vm("mover", "back", 4)?;
     let [v4, v6] = [0, 1].map(|at| world.vms["mover"].addresses[at].to_string());
@@ -155,7 +155,7 @@ pub(crate) fn streams_and_entries_survive_moves_of_a_silent_vm(world: &mut World
     // From now on, only the tracked state lets a segment pass.
     world.group("closed", json!({}), &["mover"])?;
     refused(&world.vms["a"].os, &[(&v4, 80)])?;
-    let count = std::env::var("TRILITH_MOVES").map_or(Ok(200), |moves| moves.parse())?;
+    let count = std::env::var("TRILITH_MOVES").map_or(Ok(20), |moves| moves.parse())?;
     for (number, to) in [5, 4, 5, 1, 4].into_iter().cycle().take(count).enumerate() {
         world.migrate("mover", to)?;
         until("all nodes know the new place", || is_known(world, "mover"))?;

@@ -286,7 +286,7 @@ impl World {
             (self.records.ports[&mac].addresses.clone(), &self.records.networks[network]);
         let mtu = self.site.mtu(network).context("no MTU")?;
         let mut lines = vec![format!(
-            "link set lo up\nlink add name eth0 address {mac} mtu {mtu} up type bridge mcast_snooping 0"
+            "link set lo up\nlink add name eth0 address {mac} up type bridge mcast_snooping 0\nlink set eth0 mtu {mtu}"
         )];
         for (address, subnet) in addresses.iter().zip(&network.subnets) {
             lines.push(format!("address add {address}/{} dev eth0", subnet.net.prefix_len()));

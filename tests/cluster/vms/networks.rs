@@ -90,7 +90,7 @@ fn records_are_made_explained_and_removed(lab: &Lab) -> Result<()> {
         "network tenant create shop",
         "network create front --tenant shop --subnet 10.20.0.0/24 --subnet fd20::/64",
         "network group set web --tenant shop --in tcp:443",
-        "vm create one --memory 64MiB --network front --security-group web --stopped",
+        "vm create one --image counter --memory 64MiB --network front --security-group web --stopped",
         "network public create site --vm one --port tcp:443",
         "network port set one --address 10.20.0.9",
     ] {
@@ -115,7 +115,11 @@ fn records_are_made_explained_and_removed(lab: &Lab) -> Result<()> {
 
 fn one_of_a_hundred_requests_gets_the_last_address(lab: &Lab) -> Result<()> {
     trilith(lab, "network create tiny --subnet 10.21.0.0/30")?;
-    trilith(lab, "vm create x{001..100} --memory 1MiB --firmware bios --network none --stopped")?;
+    let names: Vec<String> = (1..=100).map(|number| format!("x{number:03}")).collect();
+    let request =
+        json!({"names": names, "spec": {"memory": 1 << 20, "firmware": "bios"}, "power": "off"});
+    let created = ask(lab, "n1", "/v1/vms", &["--json", &request.to_string()])?;
+    ensure!(created.0 == 202, "{created:?}");
     let mut spec = vm(lab, "x001")?.spec;
     spec.nics = serde_json::from_value(json!([{"network": "tiny"}]))?;
     let change = json!({"spec": spec}).to_string();

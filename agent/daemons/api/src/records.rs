@@ -288,10 +288,7 @@ impl Records {
             networks: networks::Records::read(|it| {
                 cache.all::<Value>(it).into_values().map(|it| it.value).collect()
             }),
-            versions: FOLDERS
-                .into_iter()
-                .flat_map(|folder| versions(cache, folder))
-                .collect(),
+            versions: FOLDERS.into_iter().flat_map(|folder| versions(cache, folder)).collect(),
             vms,
             trash,
             tasks: cache.all(&folder("tasks")),

@@ -28,6 +28,7 @@ pub(crate) enum Command {
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("change").required(true).multiple(true))]
+#[command(override_usage = "trilith network port set [OPTIONS] <VM>")]
 pub(crate) struct Set {
     /// Name of the VM.
     #[arg(value_parser = vm)]

@@ -100,6 +100,13 @@ trilith-keeper.service:
   - /run/trilith/keeper/settings.json
   permits: []
   limits: {}
+trilith-network.service:
+  reads:
+    /run/trilith/network/: restart
+  needs:
+  - /run/trilith/network/settings.json
+  permits: []
+  limits: {}
 zookeeper.service:
   reads:
     /etc/zookeeper/java.env: restart

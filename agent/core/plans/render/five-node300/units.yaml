@@ -79,6 +79,13 @@ trilith-keeper.service:
   - /run/trilith/keeper/settings.json
   permits: []
   limits: {}
+trilith-network.service:
+  reads:
+    /run/trilith/network/: restart
+  needs:
+  - /run/trilith/network/settings.json
+  permits: []
+  limits: {}
 ceph-osd@.service:
   folder: /var/lib/ceph/osd
   prefix: ceph-

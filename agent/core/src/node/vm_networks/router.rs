@@ -78,7 +78,7 @@ impl<'a> Scope<'a> {
         table.rules("arrive", format!("ip daddr {end} udp dport {VXLAN} notrack accept"));
         let send = format!(
             "ip saddr {end} udp dport {VXLAN} notrack accept
-            oifname \"{ALL}\" icmpv6 type nd-redirect drop
+            icmpv6 type nd-redirect drop
             oifname \"{ALL}\" notrack meta mark set {LOCAL}"
         );
         table.rules("send", send);
@@ -116,6 +116,15 @@ impl<'a> Scope<'a> {
             );
             table.rules("arrive", arrive);
             table.rules("translate", format!("meta mark != 0 {ip} daddr vmap @translations{v}"));
+        }
+        // TCP then needs no ICMP errors to find the MTU, also in a VM that ignores the one from DHCP.
+        let mtu = self.settings.site.overlay.map_or(1280, |overlay| overlay.mtu);
+        for (family, headers) in [("ipv4", 40), ("ipv6", 60)] {
+            let clamp = format!(
+                "tcp flags & syn != 0 meta nfproto {family} tcp option maxseg size set {}",
+                mtu - headers
+            );
+            table.rules("pass", clamp);
         }
         let steer = format!(
             "ct state new meta mark != 0 ct mark set meta mark & {LAST_NUMBER} accept

@@ -1,1 +1,0 @@
-this release has no network blue for VMs
