@@ -30,4 +30,4 @@ frr:
     - {address: 192.0.2.254, asn: 65000}
     - {address: "2001:db8::fe", asn: 65000}
   # Fifteen daemons of FRR share an emulated processor.
-  bfd: {multiplier: 10, receive: 2s, transmit: 2s}
+  bfd: {multiplier: 50, receive: 2s, transmit: 2s}

@@ -35,7 +35,7 @@ pub(crate) const KEY: &str =
 const ROUTER: &str = "frr defaults datacenter
 bfd
  profile slow
-  detect-multiplier 10
+  detect-multiplier 50
   receive-interval 2000
   transmit-interval 2000
 router bgp 65000
@@ -360,18 +360,20 @@ impl World {
     pub(crate) fn logs(&self) -> String {
         let log = |id: u16| {
             let log = self.nodes[&id].read(LOG).unwrap_or_default();
-            format!(
-                "node {id}: {:?}\n{}\n",
-                self.report(id).ok(),
-                trilith_tests::command::tail(&log, 15)
-            )
+            let frr = self.nodes[&id].sh("vtysh -c 'show bgp l2vpn evpn summary' -c 'show evpn mac vni all' | grep '10.0.1.\\|52:'");
+            let (report, log) = (self.report(id).ok(), trilith_tests::command::tail(&log, 15));
+            format!("node {id}: {report:?}\n{log}\n{}\n", frr.unwrap_or_default())
         };
         NODES.map(log).concat()
     }
 }
 
 fn start_frr(host: &Namespace, config: &str) -> Result<Vec<Running>> {
-    host.write("/run/frr/frr.conf", config)?;
+    // On a busy host, an emulated daemon can miss the usual timers.
+    host.write(
+        "/run/frr/frr.conf",
+        &config.replace(" no bgp default", " timers bgp 30 120\n no bgp default"),
+    )?;
     host.sh("chown -R frr:frr /run/frr /var/lib/frr")?;
     let start = |daemon| {
         let program =

@@ -124,7 +124,8 @@ fn one_of_a_hundred_requests_gets_the_last_address(lab: &Lab) -> Result<()> {
     spec.nics = serde_json::from_value(json!([{"network": "tiny"}]))?;
     let change = json!({"spec": spec}).to_string();
     let request = |number: usize| {
-        let more = ["--request", "PATCH", "--json", &change];
+        // A node ends the oldest handshakes if one client begins too many.
+        let more = ["--request", "PATCH", "--json", &change, "--retry", "8", "--retry-all-errors"];
         Ok(ask(lab, ["n1", "n2", "n3"][number % 3], &format!("/v1/vms/x{number:03}"), &more)?.0)
     };
     let codes = thread::scope(|scope| {

@@ -9,6 +9,7 @@ use std::rc::Rc;
 use anyhow::{Context as _, Result};
 use nix::ifaddrs::getifaddrs;
 use nix::libc::PACKET_OUTGOING;
+use nix::net::if_::if_indextoname;
 use nix::sys::socket::{
     AddressFamily, LinkAddr, SockFlag, SockProtocol, SockType, bind, recvfrom, socket,
 };
@@ -53,7 +54,12 @@ impl Arrivals {
     fn spawn(&self, mac: MacAddr, arrival: Arrival) -> JoinHandle<()> {
         let (peers, heard) = (Rc::clone(&self.peers), Rc::clone(&self.heard));
         spawn_local(async move {
+            // The interface of a VM that has left disappears at any time.
+            let is_there = || if_indextoname(arrival.index).is_ok_and(|name| !name.is_empty());
             let activated = activate(&arrival).await;
+            if activated.is_err() && !is_there() {
+                return;
+            }
             let Ok(socket) = activated
                 .inspect_err(|error| eprintln!("the port {mac} stays inactive: {error:#}"))
             else {
