@@ -33,6 +33,7 @@ pub(crate) enum Command {
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("target").required(true))]
+#[command(override_usage = "trilith network public create [OPTIONS] <NAME>")]
 pub(crate) struct Create {
     /// VM that gets the connections.
     #[arg(long, value_parser = vm, group = "target")]
