@@ -44,15 +44,17 @@ pub(in crate::system) struct Prober {
     found: Option<(Device, Kvm)>,
 }
 
-/// The identity of a device: its number, and the time of the last change of its entry.
-type Device = (u64, i64, i64);
+/// The identity of a device: the inode and the permissions of its entry, and the inode of its folder in sysfs. The times of the
+/// entry must not count: udev sets them whenever a VM starts or ends, so each test would cause the next one.
+type Device = (u64, u32, Option<u64>);
 
 impl Prober {
     pub(in crate::system) async fn look(&mut self) -> Kvm {
         let Ok(about) = fs::metadata(KVM) else {
             return Kvm::Missing(flag("vmx").or_else(|| flag("svm")));
         };
-        let device = (about.rdev(), about.ctime(), about.ctime_nsec());
+        let driver = fs::metadata("/sys/class/misc/kvm").ok().map(|folder| folder.ino());
+        let device = (about.ino(), about.mode(), driver);
         if let Some((known, kvm)) = &self.found
             && *known == device
         {
