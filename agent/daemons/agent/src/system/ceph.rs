@@ -197,10 +197,7 @@ impl Places {
             Step::Settle(name) => files::publish(&self.store(name.as_str()).join("quorum"), ""),
             Step::Retire(name) => files::publish(&self.store(name).join(FORMER), ""),
             Step::Reinstate(name) => files::remove(&self.store(name.as_str()).join(FORMER)),
-            Step::Discard(name) => {
-                let path = self.store(name.as_str());
-                std::fs::remove_dir_all(&path).map_err(|source| FileError::Remove { path, source })
-            }
+            Step::Discard(name) => files::discard(&self.store(name.as_str())),
         }
     }
 }

@@ -235,6 +235,20 @@ pub(crate) fn remove(path: &Path) -> Result<(), FileError> {
     remove_if_there(path).map_err(|source| FileError::Remove { path: path.into(), source })
 }
 
+/// Removes a folder with its content. It is renamed first, so a power cut leaves no part of a database under its name.
+pub(crate) fn discard(folder: &Path) -> Result<(), FileError> {
+    let aside = folder.with_file_name("discarded");
+    let discard = || {
+        if aside.exists() {
+            std::fs::remove_dir_all(&aside)?;
+        }
+        std::fs::rename(folder, &aside)?;
+        File::open(folder.parent().unwrap_or(folder))?.sync_all()?;
+        std::fs::remove_dir_all(&aside)
+    };
+    discard().map_err(|source| FileError::Remove { path: folder.into(), source })
+}
+
 fn remove_if_there(path: &Path) -> io::Result<()> {
     match std::fs::remove_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

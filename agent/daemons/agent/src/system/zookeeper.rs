@@ -5,7 +5,6 @@
 //! connection shows at once that the quorum is lost.
 
 use std::collections::BTreeSet;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -57,8 +56,6 @@ struct Places {
 pub(crate) enum ZooKeeperError {
     #[error(transparent)]
     File(#[from] FileError),
-    #[error("cannot remove the folder {}", path.display())]
-    Remove { path: PathBuf, source: io::Error },
 }
 
 /// This node's ZooKeeper.
@@ -182,11 +179,7 @@ impl Places {
         let own = |name: &str| self.directory.join(name);
         match step {
             Step::Forbid => files::remove(&self.permit)?,
-            Step::Clear | Step::Discard => {
-                let path = own("version-2");
-                std::fs::remove_dir_all(&path)
-                    .map_err(|source| ZooKeeperError::Remove { path, source })?;
-            }
+            Step::Clear | Step::Discard => files::discard(&own("version-2"))?,
             Step::Retire => files::publish(&own("former"), "")?,
             Step::Reinstate => files::remove(&own("former"))?,
             Step::Uninitialize => files::remove(&own("initialize"))?,

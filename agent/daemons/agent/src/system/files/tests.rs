@@ -187,3 +187,13 @@ async fn any_change_in_a_watched_folder_is_an_event() {
     std::fs::write(folder.at("beside"), "x").unwrap();
     assert!(is_quiet(&mut watch).await);
 }
+
+#[test]
+fn a_discarded_folder_is_gone_with_the_rest_of_an_interrupted_removal() {
+    let parent = tempfile::tempdir().unwrap();
+    for folder in ["data/old", "discarded/rest"] {
+        std::fs::create_dir_all(parent.path().join(folder)).unwrap();
+    }
+    discard(&parent.path().join("data")).unwrap();
+    assert_eq!(std::fs::read_dir(parent.path()).unwrap().count(), 0);
+}
