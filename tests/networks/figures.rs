@@ -1,14 +1,15 @@
 //! Times and throughput. Each function prints its figure.
 
+use std::io::{Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::exits::announced;
 use crate::moves::Flow;
 use crate::namespace::Namespace;
-use crate::traffic::{self, Stream};
 use crate::world::{World, until};
 
 fn report(what: &str, mut times: Vec<Duration>) {
@@ -31,11 +32,9 @@ pub(crate) fn new_port(world: &mut World) -> Result<()> {
         socket.set_read_timeout(Some(Duration::from_millis(1)))?;
         let begin = Instant::now();
         world.publish()?;
-        until("the VM answers", || {
-            Ok(socket
-                .send_to(&[0], (world.vms[&vm].addresses[0], 80))
-                .and_then(|_| socket.recv(&mut [0]))?)
-        })?;
+        let to = (world.vms[&vm].addresses[0], 80);
+        let answers = |_| socket.send_to(&[0], to).and_then(|_| socket.recv(&mut [0])).is_ok();
+        ensure!((0..10_000).any(answers), "{vm} does not answer");
         times.push(begin.elapsed());
     }
     report("a new port is usable", times);
@@ -69,6 +68,15 @@ pub(crate) fn lost_way(world: &mut World) -> Result<()> {
         // The flow passes one of the two.
         let cut = |id: u16| {
             announced(world, 2)?;
+            // BFD begins only after BGP, and with slow timers.
+            until("BFD watches all four sessions", || {
+                let peers = world.router.sh("vtysh -c 'show bfd peers json'")?;
+                let peers: Vec<Value> = serde_json::from_str(&peers)?;
+                let is_fast =
+                    |it: &&Value| it["status"] == "up" && it["remote-transmit-interval"] == 300;
+                ensure!(peers.iter().filter(is_fast).count() == 4, "{peers:?}");
+                Ok(())
+            })?;
             let (_, gap) = flow.during(|| {
                 world
                     .router
@@ -81,6 +89,25 @@ pub(crate) fn lost_way(world: &mut World) -> Result<()> {
     }
     report("a way into the cluster is lost", gaps);
     Ok(())
+}
+
+/// Returns both ends of a new connection.
+fn connect(from: &Namespace, to: &Namespace, address: &str) -> Result<[TcpStream; 2]> {
+    let server = to.enter(|| Ok(TcpListener::bind("0.0.0.0:5201")?))?;
+    let client =
+        until("the server answers", || from.enter(|| Ok(TcpStream::connect((address, 5201))?)))?;
+    Ok([client, server.accept()?.0])
+}
+
+/// Sends 128 MiB in one direction, in blocks of 128 KiB as iperf3 does, and returns the time in seconds.
+fn pour([from, to]: &[TcpStream; 2]) -> Result<f64> {
+    let (begin, mut from, mut to) = (Instant::now(), from, to);
+    let (sent, mut received) = (vec![1; 128 << 10], vec![0; 128 << 10]);
+    std::thread::scope(|scope| {
+        scope.spawn(move || (0..1024).try_for_each(|_| from.write_all(&sent)));
+        (0..1024).try_for_each(|_| to.read_exact(&mut received))
+    })?;
+    Ok(begin.elapsed().as_secs_f64())
 }
 
 /// A stream between VMs on two nodes, and one through a VXLAN link and a bridge on two hosts without any rules.
@@ -100,16 +127,10 @@ pub(crate) fn throughput(world: &mut World) -> Result<()> {
         ))?;
         vm.ip(&format!("link add name eth0 up type bridge\nlink set eth0 mtu 1450\nlink set cable up master eth0\naddress add 10.9.0.{own}/24 dev eth0"))?;
     }
-    right.enter(|| traffic::serve("plain", 80))?;
-    let mut plain = Stream::open(&left, "10.9.0.102", 80, "plain 10.9.0.101")?;
-    let mut managed = Stream::open(&world.vms["a"].os, "10.1.0.3", 80, "b 10.1.0.2")?;
-    let time = |stream: &mut Stream| {
-        let begin = Instant::now();
-        stream.pour(32 << 20).map(|()| begin.elapsed().as_secs_f64())
-    };
-    let mut ratios = (0..9)
-        .map(|_| Ok(time(&mut plain)? / time(&mut managed)?))
-        .collect::<Result<Vec<f64>>>()?;
+    let plain = connect(&left, &right, "10.9.0.102")?;
+    let managed = connect(&world.vms["a"].os, &world.vms["b"].os, "10.1.0.3")?;
+    let mut ratios =
+        (0..9).map(|_| Ok(pour(&plain)? / pour(&managed)?)).collect::<Result<Vec<f64>>>()?;
     ratios.sort_by(f64::total_cmp);
     eprintln!(
         "figure: throughput against plain VXLAN: median {:.2}, from {:.2} to {:.2}",

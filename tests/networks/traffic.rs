@@ -1,6 +1,6 @@
 //! Servers, connections and frames. Each function works in the namespace of the calling thread.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::thread;
@@ -78,15 +78,6 @@ impl Stream {
         let mut line = String::new();
         ensure!(self.reader.read_line(&mut line)? > 0, "the connection was closed");
         Ok(line.trim_end().to_owned())
-    }
-
-    /// Sends this many bytes, and discards them as they return.
-    pub(crate) fn pour(&mut self, bytes: usize) -> Result<()> {
-        let (mut writer, mut block) = (self.reader.get_ref().try_clone()?, vec![0; 1 << 20]);
-        thread::scope(|scope| {
-            scope.spawn(move || writer.write_all(&vec![0; bytes]));
-            Ok((0..bytes >> 20).try_for_each(|_| self.reader.read_exact(&mut block))?)
-        })
     }
 
     /// Sends a line of this many bytes, and waits until it is back.

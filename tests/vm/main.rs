@@ -25,6 +25,7 @@ mod releases; // signing keys and releases, with the real tools
 mod samples; // the other sample files
 mod screen; // the status screen on the serial console
 mod site; // an image with an operator's own additions
+mod sriov; // VMs with virtual functions, which move between two nodes
 mod trial; // the health check of a new release
 mod trio; // a whole cluster installed from one stick
 mod unknown; // a server without a bundle

@@ -1,8 +1,8 @@
-//! Runs the tests in `tests/networks` on the image's kernel.
+//! Runs the tests in `tests/networks` on the image's kernel, and measures the figures in User-Mode Linux.
 
 use std::env;
 use std::fs::{self, File};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
 use tempfile::TempDir;
@@ -18,14 +18,42 @@ const FOLDER: &str = "/var/networks";
 /// The variables that select the checks, which the tests in the VM get as well.
 const VARIABLES: [&str; 2] = ["TRILITH_CHECKS", "TRILITH_MOVES"];
 
+/// The first process of User-Mode Linux. The root has the packages of the image.
+const INIT: &str = "export PATH=/usr/sbin:/usr/bin
+mount -t proc proc /proc; mount -t sysfs sysfs /sys; mount -t tmpfs tmpfs /tmp; mount -t tmpfs tmpfs /var
+cp /mnt/* /var; mkdir /var/tmp; ln -s /run /var/run; cd /var
+./tests --exact figures --nocapture 2>&1 | tee /mnt/log
+exec systemctl poweroff --force --force
+";
+
 #[test]
 fn invariants_hold() -> Result<()> {
     inside("invariants")
 }
 
+/// An emulated processor would falsify the times. User-Mode Linux has one real processor, and slow system calls.
 #[test]
 fn figures_are_measured() -> Result<()> {
-    inside("figures")
+    let (_network, folder) = (Network::isolate()?, archive()?);
+    let files = folder.path().join("files");
+    fs::write(files.join("init"), INIT)?;
+    let kernel = artifact::target().join("guests/linux.uml");
+    ensure!(kernel.exists(), "{} is missing: ci/networks builds it", kernel.display());
+    let mut sandbox = Command::new("bwrap");
+    sandbox.args(
+        "--die-with-parent --ro-bind / / --dev /dev --tmpfs /tmp --setenv HOME /tmp".split(' '),
+    );
+    sandbox.arg("--ro-bind").arg(artifact::layer()?).arg("/tmp/root");
+    sandbox.arg("--bind").arg(&files).arg("/tmp/root/mnt").arg(kernel);
+    sandbox.args(
+        "mem=4G quiet rw rootfstype=hostfs rootflags=/tmp/root con=null con0=null,fd:1".split(' '),
+    );
+    sandbox
+        .args(VARIABLES.iter().filter_map(|name| Some(format!("{name}={}", env::var(name).ok()?))));
+    sandbox.args(["init=/bin/sh", "--", "/mnt/init"]).stdin(Stdio::null()).status()?;
+    let log = fs::read_to_string(files.join("log"))?;
+    ensure!(log.contains("test result: ok. 1 passed"), "the measurements have failed");
+    Ok(())
 }
 
 #[test]
@@ -92,10 +120,11 @@ fn archive() -> Result<TempDir> {
         .context("TRILITH_NETWORK_TESTS names no test binary: ci/networks sets it")?;
     run(Command::new("strip").arg(tests).arg("-o").arg(files.join("tests")))?;
     for program in ["trilith-network", "trilith-responder"] {
-        run(Command::new("strip")
-            .arg(artifact::program(program)?)
-            .arg("-o")
-            .arg(files.join(program)))?;
+        let built = match env::var_os("TRILITH_NETWORK_PROGRAMS") {
+            Some(folder) => artifact::repository().join(folder).join(program),
+            None => artifact::program(program)?,
+        };
+        run(Command::new("strip").arg(built).arg("-o").arg(files.join(program)))?;
     }
     run(Command::new("tar")
         .arg("-cf")

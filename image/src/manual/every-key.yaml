@@ -28,6 +28,8 @@ links:
     nic: {driver: ixgbe}
   store:
     bridge: {ports: [store0]}
+  sfp:
+    nic: {name: enp66s0f0}
 
 networks:
   upstream:
@@ -109,6 +111,7 @@ vms: {survive: 1}
 vm_networks:
   trunks:
     lan: {link: front, vlans: [100-199, 210]}
+    fast: {link: sfp, vlans: [300-399], virtual_functions: 16}
   vnis: 10000-19999
   routed: [203.0.113.0/24, "2001:db8:1::/48"]
   nat: true

@@ -12,6 +12,7 @@ use trilith_core::cluster::networks::api::{
     ChangeNetwork, NetworkList, NetworkView, NewNetwork, PortList, Way,
 };
 use trilith_core::types::names::{BadValue, NetName, VmName};
+use trilith_core::types::networks::functions::Sriov;
 use trilith_core::types::networks::rules::Protocol;
 use trilith_core::types::networks::{Exit as WayOut, Kind, Subnet};
 use trilith_core::types::vms::Nic;
@@ -262,8 +263,16 @@ pub(super) fn card(text: &str) -> Result<Nic, String> {
     let addresses = addresses
         .split_terminator(',')
         .map(|it| it.parse().map_err(|_| format!("{it:?} is no IP address")));
+    let (network, sriov) = match network.split_once(':') {
+        None => (network, None),
+        Some((network, "macvtap")) => (network, Some(Sriov::Macvtap)),
+        Some((network, "hostdev")) => (network, Some(Sriov::Hostdev)),
+        Some((_, other)) => {
+            return Err(format!("write macvtap or hostdev after `:`, not {other:?}"));
+        }
+    };
     let network = name(network).map_err(|error| error.to_string())?;
-    Ok(Nic { addresses: addresses.collect::<Result<_, _>>()?, ..Nic::new(network) })
+    Ok(Nic { addresses: addresses.collect::<Result<_, _>>()?, sriov, ..Nic::new(network) })
 }
 
 fn vm(text: &str) -> Result<VmName, BadValue> {
@@ -294,6 +303,8 @@ mod tests {
         assert_eq!(card("front"), Ok(Nic::new("front")));
         assert_eq!(joined(card("front=10.0.0.5,fd00::5").unwrap().addresses), "10.0.0.5, fd00::5");
         assert_eq!(card("front=10.0.0.5/24").unwrap_err(), "\"10.0.0.5/24\" is no IP address");
+        assert_eq!(card("fast:hostdev").unwrap().sriov, Some(Sriov::Hostdev));
+        assert!(card("fast:vf").unwrap_err().starts_with("write macvtap or hostdev"));
         assert!(card("Front").unwrap_err().ends_with("write front"));
     }
 }

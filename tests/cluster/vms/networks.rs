@@ -22,7 +22,10 @@ use super::debian::Login;
 use super::{SOON, node, refused, trilith, vm};
 use crate::say;
 
-const SECTION: &str = "vm_networks: {trunks: {lan: {link: lan}}, routed: [203.0.113.0/24]}\n";
+const SECTION: &str = "vm_networks:
+  trunks: {lan: {link: lan}, fast: {link: wan, vlans: [100], virtual_functions: 1}}
+  routed: [203.0.113.0/24]
+";
 
 #[test]
 fn vms_get_ports_and_keep_their_connections_while_they_move() -> Result<()> {
@@ -38,6 +41,7 @@ fn vms_get_ports_and_keep_their_connections_while_they_move() -> Result<()> {
     connect(lab)?;
     records_are_made_explained_and_removed(lab)?;
     one_of_a_hundred_requests_gets_the_last_address(lab)?;
+    functions_are_counted_and_their_absence_is_explained(lab)?;
     let folder = lab.scratch()?;
     let key = folder.path().join("key");
     run(Command::new("ssh-keygen").args(["-q", "-t", "ed25519", "-N", "", "-f"]).arg(&key))?;
@@ -111,6 +115,21 @@ fn records_are_made_explained_and_removed(lab: &Lab) -> Result<()> {
     );
     let all = ["public delete site", "group delete web", "delete front", "tenant delete shop"];
     all.into_iter().try_for_each(|line| trilith(lab, &format!("network {line}")).map(drop))
+}
+
+/// The links of containers have no SR-IOV; `tests/vm/sriov.rs` has real functions.
+fn functions_are_counted_and_their_absence_is_explained(lab: &Lab) -> Result<()> {
+    trilith(lab, "network create media --trunk fast --vlan 100")?;
+    ensure!(trilith(lab, "network list")?.contains("has no SR-IOV"));
+    let create = |name: &str, mode: &str| {
+        format!(
+            "vm create {name} --image counter --memory 16MiB --firmware bios --node n1 --network media:{mode}"
+        )
+    };
+    refused(lab, &create("fast1", "macvtap"), "the trunk fast has no free virtual function here")?;
+    ensure!(trilith(lab, "vm show fast1")?.contains("media:macvtap"));
+    refused(lab, &create("fast2", "hostdev"), "n1 has too few free `virtual_functions`")?;
+    trilith(lab, "vm delete fast1 --purge --yes").map(drop)
 }
 
 fn one_of_a_hundred_requests_gets_the_last_address(lab: &Lab) -> Result<()> {

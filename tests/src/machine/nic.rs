@@ -20,6 +20,8 @@ pub struct Nic {
 pub enum Place {
     /// In a slot of its own, from which it can be unplugged.
     Slot,
+    /// In a slot of its own, as an Intel 82576 with seven virtual functions instead of a virtio NIC.
+    Sriov,
     /// On the bus with this number, as this function of device 0: `0000:3b:00.1`.
     Path {
         /// The bus.
@@ -49,7 +51,7 @@ pub(super) fn arguments(nics: &[Nic]) -> String {
     for (number, nic) in nics.iter().enumerate() {
         add(&format!("-netdev tap,id=net{number},ifname={},script=no,downscript=no", nic.tap));
         let bus = match nic.place {
-            Place::Slot => {
+            Place::Slot | Place::Sriov => {
                 add(&super::slot(number));
                 format!("slot{number}")
             }
@@ -61,8 +63,15 @@ pub(super) fn arguments(nics: &[Nic]) -> String {
             }
         };
         // LACP only bonds ports with a known speed and duplex mode.
-        let device = format!("virtio-net-pci,id=nic{number},netdev=net{number},mac={}", nic.mac);
-        add(&format!("-device {device},speed=10000,duplex=full,romfile=,bus={bus}"));
+        let model = if nic.place == Place::Sriov {
+            "igb"
+        } else {
+            "virtio-net-pci,speed=10000,duplex=full"
+        };
+        add(&format!(
+            "-device {model},id=nic{number},netdev=net{number},mac={},romfile=,bus={bus}",
+            nic.mac
+        ));
     }
     all
 }

@@ -163,9 +163,9 @@ impl Vm {
     }
 
     /// Whether it stands still when its node has no lease, so that it can start elsewhere. The frames of a device of the
-    /// node pass no filter.
+    /// node or of a virtual function pass no filter.
     pub fn is_protected(&self) -> bool {
-        self.spec.ha && self.spec.devices.is_empty()
+        self.spec.ha && self.spec.devices.is_empty() && self.spec.functions().next().is_none()
     }
 
     /// Whether it is off, and no node may start it.

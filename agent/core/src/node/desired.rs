@@ -14,6 +14,7 @@ use crate::node::ceph::{self, osds, pools};
 use crate::node::vms::orders;
 use crate::node::{frr, libvirt, network, patroni, render, services, var_space, zookeeper};
 use crate::types::names::{IfName, Mtu, NodeId};
+use crate::types::networks::Site;
 
 #[cfg(test)]
 mod tests;
@@ -173,7 +174,8 @@ pub fn libvirt(config: &Config, id: NodeId, secrets: &NodeSecrets) -> libvirt::D
     let secret = |key: &Secret| libvirt::StorageSecret { uuid: uuid.clone(), key: key.clone() };
     let reserve = config.node(id).map(|node| node.reserve).unwrap_or_default();
     let without_vms = config.node(id).is_some_and(|node| !node.runs_vms);
-    libvirt::Desired { secret: key.map(secret), reserve, without_vms }
+    let functions = Site::of(config).functions().into_iter().filter(|_| !without_vms).collect();
+    libvirt::Desired { secret: key.map(secret), reserve, without_vms, functions }
 }
 
 /// Properties of the node that are part of the definitions of its VMs.

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::config::cluster_file::Reserve;
 use crate::config::secrets::Secret;
 use crate::node::services::{Capacity, Limits};
+use crate::types::networks::functions::Counts;
 use crate::types::problem::problem;
 use crate::types::status::hosting::{Hosting, Vm};
 use crate::types::status::{Details, Values, values};
@@ -48,6 +49,9 @@ pub struct Desired {
     /// Whether the cluster file keeps VMs off this node. It reports no free memory then, so that rollouts avoid it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub without_vms: bool,
+    /// The virtual functions of the node's trunks.
+    #[serde(default, skip_serializing_if = "Counts::is_empty")]
+    pub functions: Counts,
 }
 
 /// Ceph's key for VMs.
@@ -238,6 +242,7 @@ impl Answer {
             qemu: self.qemu,
             processor: self.processor.clone(),
             features: if is_open { self.features.clone() } else { Features::default() },
+            functions: desired.functions.clone(),
             vms: machines,
         })
     }

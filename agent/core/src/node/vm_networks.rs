@@ -8,8 +8,10 @@
 //! No record says where a port is. It is *active* on the node that has its static forwarding entry. An interface that
 //! appears for an incoming migration *waits* until its first frame, which QEMU sends when the VM continues.
 
+pub mod announcements; // verifies that FRR announces the active ports
 pub mod answers; // the data from which the responder answers VMs
 mod filter; // rules at the ports: against forgery, and for security groups
+pub mod functions; // virtual functions of network cards (SR-IOV)
 pub mod kernel; // links, routes and entries, and the steps that change them
 mod layout; // the desired state of the kernel
 pub mod names; // names of links, and numbers of tables and marks

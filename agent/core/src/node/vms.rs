@@ -8,11 +8,13 @@
 use ring::digest::{SHA256, digest};
 use roxmltree::{Document, Node};
 
+use crate::types::networks::functions::Counts;
 use crate::types::status::hosting::Vm;
 
 pub mod arrival; // checks the definition of a VM that arrives from another node
 pub mod cpu; // CPU models in libvirt's descriptions
 pub mod definition; // the definition of a VM for libvirt
+pub mod functions; // cards with virtual functions (SR-IOV)
 pub mod live; // changes of running VMs
 pub mod orders; // starts and stops the VMs that the controller has ordered
 #[cfg(test)]
@@ -54,6 +56,7 @@ impl Vm {
             // topology").
             passthrough: matches!(mode(root), Some("host-passthrough" | "maximum")),
             without: None,
+            functions: Counts::new(),
             stuck: (!reasons.is_empty()).then(|| reasons.join(", and ")),
         })
     }
@@ -138,7 +141,9 @@ fn against(device: Node<'_, '_>, shared: &impl Fn(&str) -> bool) -> Option<Strin
     let kind = device.attribute("type").unwrap_or_default();
     match device.tag_name().name() {
         "hostdev" => Some(format!("it has a host device ({kind})")),
-        "interface" if kind == "hostdev" => Some("it has a host device (network)".to_owned()),
+        "interface" if kind == "hostdev" && !functions::has_standby(device) => {
+            Some("it has a host device (network)".to_owned())
+        }
         "disk" => disk(device, shared),
         "filesystem" => {
             let source = child(device, "source").and_then(|source| source.attribute("dir"));

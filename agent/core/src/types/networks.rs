@@ -12,6 +12,7 @@ use crate::types::names::{MacAddr, NetName, VmId};
 
 pub mod addresses; // subnets, and free addresses in them
 pub mod catalog; // the records with the state of the VMs
+pub mod functions; // virtual functions of network cards (SR-IOV)
 pub mod rules; // the rules of security groups
 mod site; // the links, numbers and addresses that the cluster file provides
 
@@ -229,6 +230,14 @@ impl Network {
         match self.kind {
             Kind::Managed { exit, .. } => Some(exit),
             Kind::Bridged { .. } => None,
+        }
+    }
+
+    /// The trunk; `None`: the network is managed.
+    pub fn trunk(&self) -> Option<&NetName> {
+        match &self.kind {
+            Kind::Bridged { trunk, .. } => Some(trunk),
+            Kind::Managed { .. } => None,
         }
     }
 

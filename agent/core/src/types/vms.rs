@@ -12,6 +12,7 @@ use utoipa::ToSchema;
 
 use crate::types::names::{ImageName, LabelKey, LabelValue, NodeName, VmId, VmName};
 use crate::types::names::{NetName, VolumeId, VolumeName};
+use crate::types::networks::functions::Sriov;
 use features::Features;
 use live::{Control, Live};
 use startup::Startup;
@@ -112,6 +113,7 @@ impl Spec {
     pub fn has_hardware_of(&self, other: &Self) -> bool {
         let Self { labels, placement, snapshots, startup, ha, notes, nics, .. } = other.clone();
         self.networks().eq(other.networks())
+            && self.functions().eq(other.functions())
             && Self { nics, labels, placement, snapshots, startup, ha, notes, ..self.clone() }
                 == *other
     }
@@ -119,6 +121,12 @@ impl Spec {
     /// The network of each card.
     pub fn networks(&self) -> impl Iterator<Item = &str> {
         self.nics.iter().map(|nic| nic.network.as_str())
+    }
+
+    /// The cards that need a virtual function, with their numbers and networks.
+    pub fn functions(&self) -> impl Iterator<Item = (usize, &str, Sriov)> {
+        let cards = self.nics.iter().enumerate();
+        cards.filter_map(|(number, nic)| Some((number, nic.network.as_str(), nic.sriov?)))
     }
 
     /// Whether a card is in a network of VMs, and so has a port.
@@ -234,12 +242,20 @@ pub struct Nic {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<String>)]
     pub addresses: Vec<IpAddr>,
+    /// How it gets a virtual function of the trunk of its network; missing: it is a port of a bridge.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sriov: Option<Sriov>,
 }
 
 impl Nic {
     /// A card in a network, without groups and without given addresses.
     pub fn new(network: impl Into<String>) -> Self {
-        Self { network: network.into(), groups: BTreeSet::new(), addresses: Vec::new() }
+        Self {
+            network: network.into(),
+            groups: BTreeSet::new(),
+            addresses: Vec::new(),
+            sriov: None,
+        }
     }
 }
 

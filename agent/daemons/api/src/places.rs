@@ -32,7 +32,8 @@ pub(crate) fn nodes<'a>(api: &'a Api, records: &'a Records) -> BTreeMap<NodeId, 
         let hosting = report.and_then(|report| report.hosting.as_ref());
         let (drained, load) = (records.is_drained(*id), report.map_or(0, |report| report.load));
         let NodeEntry { name, labels, devices, without_vms, .. } = node;
-        (*id, Node { name, labels, devices, hosting, drained, without_vms: *without_vms, load })
+        let (networks, without_vms) = (&records.networks.networks, *without_vms);
+        (*id, Node { name, labels, devices, networks, hosting, drained, without_vms, load })
     });
     nodes.collect()
 }

@@ -22,7 +22,7 @@ use virt::domain::{Domain, MigrateParameters};
 use virt::error::{Error, ErrorNumber};
 use virt::sys;
 
-use crate::controller;
+use crate::{controller, functions};
 
 /// The socket of libvirtd on this node. Without it, libvirt would first look for the sockets of the modular daemons.
 const HERE: &str = "qemu+unix:///system?socket=/run/libvirt/libvirt-sock";
@@ -119,18 +119,40 @@ impl Hypervisor {
 
     /// Migrates a VM, and calls `progress` with the percentage. In any case the VM then runs on exactly one of the two
     /// nodes.
-    pub(crate) fn go(&self, to: &Move, mut progress: impl FnMut(u64)) -> Result<(), MoveError> {
-        let refused = |error: Error| {
-            if gone(&error) { MoveError::Ended } else { self.judge(error.message().to_owned()) }
-        };
+    pub(crate) fn go(&self, to: &Move, progress: impl FnMut(u64)) -> Result<(), MoveError> {
+        let refused = |error| self.refused(&error);
         let domain = self.domain(&to.vm).map_err(refused)?.ok_or(MoveError::Ended)?;
         if is_stranded(&domain) {
             return Err(MoveError::Refused(STRANDED.into()));
         }
-        let memory = domain.get_info().map_err(refused)?.max_mem.saturating_mul(1024);
+        let functions = functions::of(&domain).map_err(refused)?;
+        let moved = match functions::remove(&domain, &functions, || self.wait(LOOK)) {
+            Ok(true) => self.transfer(&domain, to, progress),
+            Ok(false) => {
+                Err(MoveError::Refused("its OS has not released a virtual function".into()))
+            }
+            Err(error) => Err(refused(error)),
+        };
+        if moved.is_err() {
+            functions::restore(&domain, &functions);
+        }
+        moved
+    }
+
+    fn refused(&self, error: &Error) -> MoveError {
+        if gone(error) { MoveError::Ended } else { self.judge(error.message().to_owned()) }
+    }
+
+    fn transfer(
+        &self,
+        domain: &Domain,
+        to: &Move,
+        mut progress: impl FnMut(u64),
+    ) -> Result<(), MoveError> {
+        let memory =
+            domain.get_info().map_err(|error| self.refused(&error))?.max_mem.saturating_mul(1024);
         let end = Instant::now() + Duration::from_secs(limit(memory));
         let (tell, told) = mpsc::channel();
-        let domain = &domain;
         let moved = thread::scope(|scope| {
             scope.spawn(move || tell.send(migrate(domain, to)));
             follow(domain, &told, end, &mut progress)

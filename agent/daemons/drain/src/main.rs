@@ -12,6 +12,7 @@
 //! - `admit` checks the definition of an arriving VM, which is on standard input. libvirt's hook runs it.
 
 mod controller; // asks the controller for a migration by a coordinator
+mod functions; // takes virtual functions from a VM for its move
 mod hypervisor; // live migration of VMs by libvirt
 mod run; // main loop: look up the VMs, migrate the next one
 mod tell; // reports the progress

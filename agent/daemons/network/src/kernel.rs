@@ -9,6 +9,7 @@ use rtnetlink::sys::protocols::NETLINK_ROUTE;
 use crate::netlink::Netlink;
 
 mod apply; // carries out steps
+mod functions; // carries out the steps for a virtual function
 mod observe; // reads the state
 
 /// A connection to the kernel's routing.

@@ -3,22 +3,28 @@
 //! One thread compares the kernel with the records, again after each change. The main thread does what must not wait for
 //! that: it activates the port of a VM that arrives, copies its connections, and runs health checks. Packets pass while this
 //! program does not run.
+//!
+//! libvirt's hook runs `trilith-network reserve` and `trilith-network release` for the virtual functions of a VM, whose
+//! definition is on standard input.
 
 mod arrivals; // activates a port at its first frame
 mod conntrack; // reads and creates tracked connections
 mod events; // waits for changes of the kernel and of the records
 mod files; // files in JSON
+mod functions; // creates and reserves virtual functions
 mod health; // health checks of load balancers
 mod kernel; // links, routes and entries
 mod netlink; // requests to the kernel
 mod passes; // compares the kernel with the records
 mod peers; // copies connections between nodes
+mod zebra; // asks FRR which ports it announces
 
+use std::io::{read_to_string, stdin};
 use std::path::Path;
 use std::process::ExitCode;
 use std::rc::Rc;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use tokio::sync::watch;
 use tokio::task::LocalSet;
 use trilith_core::node::render::networks::{SETTINGS, Settings};
@@ -26,13 +32,13 @@ use trilith_core::node::services::owned::networks::SECRETS;
 use trilith_core::types::networks::catalog::{REPORT, Report};
 
 use arrivals::Arrivals;
+use functions::Hook;
 use health::Health;
 use passes::Outcome;
 use peers::Peers;
 
 fn main() -> ExitCode {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    match runtime.map_err(Into::into).and_then(|it| LocalSet::new().block_on(&it, run())) {
+    match dispatch() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("{error:#}");
@@ -41,10 +47,22 @@ fn main() -> ExitCode {
     }
 }
 
-async fn run() -> Result<()> {
+fn dispatch() -> Result<()> {
     let path = Path::new(SECRETS).join(SETTINGS);
     let settings: Settings =
         files::load(&path).with_context(|| format!("cannot read {}", path.display()))?;
+    match std::env::args().nth(1).as_deref() {
+        None => {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            LocalSet::new().block_on(&runtime, run(settings))
+        }
+        Some("reserve") => Hook::new(settings, &read_to_string(stdin())?)?.reserve(),
+        Some("release") => Hook::new(settings, &read_to_string(stdin())?)?.release(),
+        Some(_) => bail!("usage: trilith-network [reserve | release]"),
+    }
+}
+
+async fn run(settings: Settings) -> Result<()> {
     let peers = Rc::new(Peers::new(&settings)?);
     peers.serve().context("cannot listen for other nodes")?;
     let (sender, mut outcomes) = watch::channel(Outcome::default());

@@ -9,6 +9,7 @@ use std::{fs, io, mem};
 use anyhow::{Context as _, Result};
 use tokio::sync::watch;
 use trilith_core::node::render::networks::Settings;
+use trilith_core::node::vm_networks::announcements::Announcements;
 use trilith_core::node::vm_networks::answers::{self, Answers};
 use trilith_core::node::vm_networks::kernel::Step;
 use trilith_core::node::vm_networks::ruleset::Ruleset;
@@ -18,17 +19,20 @@ use trilith_core::types::networks::catalog::{self, Catalog};
 use trilith_nftables::Nftables;
 
 use crate::events::Events;
-use crate::files;
 use crate::kernel::Kernel;
+use crate::zebra::Zebra;
+use crate::{files, functions};
 
 /// The last records. The controller's file is missing while it has no ZooKeeper after its start.
-const KEPT: &str = "/run/trilith-network/networks.json";
+pub(crate) const KEPT: &str = "/run/trilith-network/networks.json";
 /// The longest time between two passes. Nothing reports the removal of a table of nftables.
 const PERIOD: Duration = Duration::from_secs(10);
 /// The shortest time from a pass with problems to the next one, which the changes of the first would trigger at once.
 const AFTER_FAILURE: Duration = Duration::from_millis(250);
 /// Maximum of problems in the report, and of steps of one pass in the log.
 const LISTED: usize = 10;
+/// Maximum of ports for which one pass asks FRR.
+const ASKED: usize = 100;
 
 /// The result of a pass, for the main thread.
 #[derive(Debug, Clone, Default)]
@@ -60,6 +64,9 @@ struct Host {
     /// When the tables were last known to exist.
     probed: Instant,
     answers: Option<Answers>,
+    announcements: Announcements,
+    /// The moment from which [`Self::announcements`] counts the time.
+    started: Instant,
 }
 
 /// Starts the thread. Returns the socket that takes the Ethernet address of a waiting port that has sent a frame.
@@ -77,6 +84,8 @@ pub(crate) fn start(settings: Settings, outcomes: watch::Sender<Outcome>) -> Res
             ruleset: None,
             probed: Instant::now(),
             answers: None,
+            announcements: Announcements::default(),
+            started: Instant::now(),
         };
         Passes { settings, events, host, catalog: files::load(KEPT).ok(), version: None, outcomes }
             .run()
@@ -93,7 +102,10 @@ impl Passes {
     fn run(mut self) -> Result<()> {
         loop {
             let begin = Instant::now();
-            let mut outcome = self.pass().unwrap_or_else(|error| Outcome {
+            let passed = self.pass();
+            // A pass that fails asks no questions.
+            let question = self.host.announcements.next().filter(|_| passed.is_ok());
+            let mut outcome = passed.unwrap_or_else(|error| Outcome {
                 problems: vec![format!("{error:#}")],
                 ..self.outcomes.borrow().clone()
             });
@@ -108,7 +120,8 @@ impl Passes {
             #[expect(clippy::disallowed_methods, reason = "limits the rate of passes that fail")]
             std::thread::sleep(pause.saturating_sub(begin.elapsed()));
             let known = self.version;
-            self.events.wait(PERIOD, || version() != known)?;
+            let rest = question.map_or(PERIOD, |at| at.saturating_sub(self.host.started.elapsed()));
+            self.events.wait(rest.min(PERIOD), || version() != known)?;
         }
     }
 
@@ -119,9 +132,12 @@ impl Passes {
                 .with_context(|| format!("cannot read {}", catalog::FILE))?;
             files::store(KEPT, self.catalog.insert(catalog))?;
         }
-        let Some(catalog) = &self.catalog else { return Ok(Outcome::default()) };
         let mut observed =
             self.host.kernel.observe().context("cannot read the links and routes")?;
+        let mut problems = functions::provide(&self.settings, &observed);
+        let Some(catalog) = &self.catalog else {
+            return Ok(Outcome { problems, ..Outcome::default() });
+        };
         observed.heard = heard;
         self.events.cards = observed.links.keys().filter_map(|name| names::mac(name)).collect();
         let scope = Scope::new(&self.settings, catalog, &observed);
@@ -131,7 +147,8 @@ impl Passes {
         self.host
             .set_answers(scope.answers())
             .with_context(|| format!("cannot write {}", answers::FILE))?;
-        let mut problems = self.host.apply(&scope.steps());
+        problems.extend(self.host.apply(&scope.steps()));
+        problems.extend(self.host.announce(&scope));
         problems.extend_from_slice(&scope.problems);
         Ok(Outcome { waiting: scope.waiting(), checks: scope.checks(), problems })
     }
@@ -175,6 +192,20 @@ impl Host {
             self.answers = Some(new);
         }
         Ok(())
+    }
+
+    /// Repeats the events of the ports that FRR has missed, and returns the problems.
+    fn announce(&mut self, scope: &Scope<'_>) -> Vec<String> {
+        let now = self.started.elapsed();
+        self.announcements.follow(scope.announcements(), now);
+        let (mut zebra, mut problems) = (None, Vec::new());
+        for (mac, port) in self.announcements.due(now).into_iter().take(ASKED) {
+            let answer = zebra.get_or_insert_with(Zebra::open).ask(mac, &port);
+            let steps = self.announcements.note(mac, answer, self.started.elapsed());
+            problems.extend(self.apply(&steps));
+        }
+        problems.extend(self.announcements.problems());
+        problems
     }
 
     /// Applies all steps, also after one has failed, and returns the failures.

@@ -48,7 +48,8 @@ pub(crate) struct Description {
     secure_boot: bool,
     /// Network of a card; may be repeated. It is one from `trilith network list`,
     /// `none`, or `upstream`, where the VMs are neighbours of the nodes. Addresses
-    /// after `=` are given to the card [default: upstream]
+    /// after `=` are given to the card. NETWORK:macvtap and NETWORK:hostdev use a
+    /// virtual function (SR-IOV) [default: upstream]
     #[arg(long, value_name = "NETWORK[=ADDRESS,…]", value_parser = card)]
     network: Vec<Nic>,
     /// Security group of all cards; may be repeated. Without one, all connections

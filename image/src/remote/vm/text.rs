@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use trilith_core::cluster::vms::api::{MoveView, NodeView, VmView};
 use trilith_core::types::names::{LabelKey, LabelValue, NodeName, Period, size};
 use trilith_core::types::vms::startup::{Ready, Startup, USUAL_CLASS};
-use trilith_core::types::vms::{Boot, Disk, Firmware, Limits, Schedule, Spec};
+use trilith_core::types::vms::{Boot, Disk, Firmware, Limits, Nic, Schedule, Spec};
 
 use crate::remote::api::time;
 use crate::remote::show;
@@ -76,7 +76,7 @@ pub(crate) fn spec(spec: &Spec) -> Vec<(&'static str, String)> {
         ("memory", size(spec.memory)),
         ("disks", disks(spec)),
         ("CD", joined(&spec.iso)),
-        ("networks", joined(spec.nics.iter().map(|nic| &nic.network))),
+        ("networks", joined(spec.nics.iter().map(network))),
         (
             "security groups",
             joined(
@@ -160,6 +160,11 @@ fn node(vm: &VmView) -> String {
 /// Joins items with commas.
 pub(crate) fn joined(items: impl IntoIterator<Item: ToString>) -> String {
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
+}
+
+/// The network of a card, as `--network` takes it.
+fn network(nic: &Nic) -> String {
+    nic.sriov.map_or_else(|| nic.network.clone(), |mode| format!("{}:{mode}", nic.network))
 }
 
 #[cfg(test)]

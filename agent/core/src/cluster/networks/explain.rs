@@ -287,6 +287,9 @@ impl<'a> Walk<'a> {
             self.note(format!("{here} routes it into the network {}", to.network.name));
         }
         match &to.network.kind {
+            _ if here == there && from.card.sriov.or(to.card.sriov).is_some() => {
+                self.note(format!("is switched by the NIC of the trunk on {here}"));
+            }
             _ if here == there => self.note(format!("stays on {here}")),
             Kind::Managed { vni, .. } => {
                 self.note(format!("goes from {here} directly to {there} by VXLAN {vni}"));
@@ -315,8 +318,9 @@ impl<'a> Walk<'a> {
         })?;
         self.way.mtu = Some(self.way.mtu.unwrap_or(mtu).min(mtu));
         let address = address.map_or_else(|| port.mac.to_string(), |it| it.to_string());
+        let kind = if card.sriov.is_some() { "virtual function" } else { "port" };
         self.note(format!(
-            "{verb} the port of {} (card {}, {address}) in the network {} on {node}",
+            "{verb} the {kind} of {} (card {}, {address}) in the network {} on {node}",
             card.name, port.card, network.name
         ));
         Ok(())

@@ -17,9 +17,11 @@ impl Catalog {
         let vms: BTreeMap<_, _> = vms.map(|vm| (&vm.id, vm)).collect();
         let card = |port: &Port| {
             let vm = vms.get(&port.vm)?;
+            let nic = vm.spec.nics.get(port.card)?;
             let card = Card {
                 name: vm.name.clone(),
-                groups: vm.spec.nics.get(port.card)?.groups.clone(),
+                groups: nic.groups.clone(),
+                sriov: nic.sriov,
                 keys: vm.keys.clone(),
                 node: vm.place.start.as_ref().map(|_| vm.place.node),
                 healthy: BTreeSet::new(),

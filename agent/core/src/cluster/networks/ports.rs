@@ -7,7 +7,7 @@ use super::changes::Refusal::{self, Conflict, Wrong};
 use crate::cluster::vms::Vm;
 use crate::node::vms::definition::mac;
 use crate::types::networks::addresses::{hosts, is_host};
-use crate::types::networks::{Network, Port, Records, Subnet};
+use crate::types::networks::{Kind, Network, Port, Records, Subnet};
 use crate::types::vms::{Nic, UPSTREAM};
 
 /// Maximum of ports. One node may have all of them.
@@ -82,6 +82,9 @@ impl Records {
         if nic.groups.len() > MOST_GROUPS {
             return Err(Wrong(format!("a card has at most {MOST_GROUPS} security groups")));
         }
+        if nic.sriov.is_some() {
+            check_function(nic, network)?;
+        }
         nic.groups.iter().try_for_each(|group| self.group_of(&network.tenant, group))?;
         let mut families = BTreeSet::new();
         for address in nic.addresses.iter().copied() {
@@ -98,6 +101,23 @@ impl Records {
         }
         Ok(network)
     }
+}
+
+/// Refuses a virtual function in a network that needs the bridge of the node, which the function bypasses.
+fn check_function(nic: &Nic, network: &Network) -> Result<(), Refusal> {
+    let name = &network.name;
+    let reason = if !matches!(network.kind, Kind::Bridged { vlan: Some(_), .. }) {
+        format!("a virtual function needs a bridged network with a VLAN, and {name} is none")
+    } else if !network.subnets.is_empty() {
+        format!(
+            "the node cannot answer DHCP for a virtual function, and {name} has a subnet: use a network without one"
+        )
+    } else if !nic.groups.is_empty() {
+        "the node cannot filter a virtual function: leave out the security groups".to_owned()
+    } else {
+        return Ok(());
+    };
+    Err(Wrong(reason))
 }
 
 /// The first wanted address in a subnet, or else the lowest free one.

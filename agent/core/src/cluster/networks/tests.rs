@@ -9,8 +9,8 @@ use super::sample::{CLUSTER, Sample, name};
 use super::*;
 use crate::config::{cluster_file, operators};
 use crate::golden;
-use crate::types::networks::Records;
 use crate::types::networks::rules::Rule;
+use crate::types::networks::{Records, Site};
 
 fn addresses(sample: &Sample, vm: &str) -> Vec<String> {
     sample.records.ports[&sample.mac(vm)].addresses.iter().map(ToString::to_string).collect()
@@ -65,6 +65,8 @@ fn the_cluster_file_keeps_vms_out_of_core_networks() {
         ("link: trunk0, vlans", "link: other, vlans", "has no link other"),
         ("{nic: {name: trunk0}}", "{bridge: {ports: []}}", "cannot be a bridge"),
         ("  trunk0: {", "  tr-net1: {bridge: {ports: []}}\n  trunk0: {", "is reserved"),
+        ("[100-199]", "[100-199], virtual_functions: 257", "at most 256 virtual functions"),
+        ("link: trunk0, vlans: [100-199]", "link: trunk0, virtual_functions: 4", "needs a bridge"),
         ("100-199", "100-4095", "1 to 4094"),
         ("100-199", "199-100", "a range such as"),
         ("[203.0.113.0/24", "[10.0.0.0/8", "overlaps 10.0.1.0/24"),
@@ -78,6 +80,21 @@ fn the_cluster_file_keeps_vms_out_of_core_networks() {
         let problems = cluster_file::load(&CLUSTER.replacen(old, new, 1)).unwrap_err();
         assert!(problems.iter().any(|it| it.reason.contains(reason)), "{new}: {problems:?}");
     }
+}
+
+#[test]
+fn only_a_nic_has_virtual_functions() {
+    let file = CLUSTER.replace("[100-199]", "[100-199], virtual_functions: 4");
+    assert_eq!(
+        Site::of(&cluster_file::load(&file).unwrap()).functions(),
+        [(name("lan"), 4)].into()
+    );
+    let bond = file.replace(
+        "  trunk0: {nic: {name: trunk0",
+        "  trunk0: {bond: {mode: active-backup, ports: [one]}}\n  one: {nic: {name: eth9",
+    );
+    let problems = cluster_file::load(&bond).unwrap_err();
+    assert!(problems.iter().any(|it| it.reason.starts_with("only a NIC has")), "{problems:?}");
 }
 
 #[test]

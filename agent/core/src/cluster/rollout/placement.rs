@@ -12,10 +12,11 @@ use super::health::Vms;
 use super::{Member, Request};
 use crate::cluster::drain::Move;
 use crate::types::names::{NodeId, NodeName, size};
+use crate::types::networks::functions::{self, Counts};
 use crate::types::status::hosting::{Hosting, Vm};
 
 /// A node that VMs can move to.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 struct Place<'a> {
     name: &'a NodeName,
     hosting: &'a Hosting,
@@ -23,6 +24,8 @@ struct Place<'a> {
     done: bool,
     /// The memory that is still free for VMs, in bytes.
     room: u64,
+    /// The virtual functions that are still free.
+    functions: Counts,
 }
 
 /// The VMs of a node and their target nodes. `None`: libvirt does not answer there.
@@ -60,7 +63,13 @@ fn places<'a>(
     let place = |(id, member): (&NodeId, &'a Member)| {
         let hosting = member.report.as_ref()?.parts.hosting.as_ref()?;
         let done = request.is_some_and(|request| member.has(&request.version));
-        let place = Place { name: &member.name, hosting, done, room: hosting.room };
+        let place = Place {
+            name: &member.name,
+            hosting,
+            done,
+            room: hosting.room,
+            functions: hosting.free_functions(),
+        };
         (*id != from && !left_out(id) && member.is_sound()).then_some((*id, place))
     };
     nodes.iter().filter_map(place).collect()
@@ -77,6 +86,9 @@ fn assign(own: &Hosting, mut places: BTreeMap<NodeId, Place<'_>>, prefer: bool) 
             Ok((id, takes)) => {
                 let Some(place) = places.get_mut(&id) else { continue };
                 place.room = place.room.saturating_sub(takes);
+                if takes > 0 {
+                    functions::take(&mut place.functions, &machine.functions);
+                }
                 let (name, to) = (machine.name.clone(), place.name.clone());
                 machines.moves.push(Move { vm: uuid.clone(), name, to, number: None });
             }
@@ -103,11 +115,15 @@ fn choose(
     if let Some((id, _)) = places.iter().find(|(_, it)| it.hosting.vms.contains_key(uuid)) {
         return Ok((*id, 0));
     }
-    let mut left: Vec<(NodeId, Place<'_>)> = places.iter().map(|(id, it)| (*id, *it)).collect();
+    let mut left: Vec<(NodeId, &Place<'_>)> = places.iter().map(|(id, it)| (*id, it)).collect();
     if left.is_empty() {
         return Err("no other node answers with a proven release and its free memory".into());
     }
     keep_compatible(&mut left, machine, own)?;
+    left.retain(|(_, it)| functions::shortage(&it.functions, &machine.functions).is_none());
+    if left.is_empty() {
+        return Err("no other node has free virtual functions for its cards".into());
+    }
     let takes = machine.takes();
     let most = left.iter().max_by_key(|(id, it)| (it.room, *id)).copied();
     left.retain(|(_, it)| it.room >= takes);
@@ -117,7 +133,7 @@ fn choose(
 
 /// Removes the nodes whose QEMU or CPUs cannot take over a VM. The error is the reason why none is left.
 fn keep_compatible(
-    left: &mut Vec<(NodeId, Place<'_>)>,
+    left: &mut Vec<(NodeId, &Place<'_>)>,
     machine: &Vm,
     own: &Hosting,
 ) -> Result<(), String> {
@@ -143,7 +159,7 @@ fn keep_compatible(
     Ok(())
 }
 
-fn no_room(takes: u64, most: Option<Place<'_>>) -> String {
+fn no_room(takes: u64, most: Option<&Place<'_>>) -> String {
     let most = most.map(|it| format!(", the most is {} on {}", size(it.room), it.name));
     format!(
         "it needs {} of memory, and no other node has that much free{}",

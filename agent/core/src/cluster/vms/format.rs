@@ -11,6 +11,7 @@
 //! | 4 | the order of starts, VMs without high availability |
 //! | 5 | the port at which a VM is ready |
 //! | 6 | cards in networks of VMs, SSH keys |
+//! | 7 | cards with virtual functions |
 
 use std::collections::BTreeMap;
 
@@ -19,7 +20,7 @@ use crate::types::names::{NodeId, NodeName};
 use crate::types::vms::{Spec, is_default};
 
 /// The newest format that this release knows.
-pub const NEWEST: u16 = SIXTH;
+pub const NEWEST: u16 = SEVENTH;
 /// The format that adds the trash, among others.
 pub const SECOND: u16 = 2;
 /// The format that adds volumes.
@@ -30,6 +31,8 @@ const FOURTH: u16 = 4;
 const FIFTH: u16 = 5;
 /// The format that adds the networks of VMs.
 pub const SIXTH: u16 = 6;
+/// The format that adds virtual functions.
+const SEVENTH: u16 = 7;
 
 /// The lowest format that can hold a record.
 pub fn least(vm: &Vm) -> u16 {
@@ -68,7 +71,8 @@ pub fn least(vm: &Vm) -> u16 {
     ];
     let third = [!vm.attached.is_empty(), *tpm, !devices.is_empty(), limits.cpu > 0];
     let formats = [
-        (SIXTH, &[vm.spec.has_ports(), !vm.keys.is_empty()][..]),
+        (SEVENTH, &[vm.spec.functions().next().is_some()][..]),
+        (SIXTH, &[vm.spec.has_ports(), !vm.keys.is_empty()]),
         (FIFTH, &[startup.port.is_some()]),
         (FOURTH, &[!is_default(startup), !ha]),
         (THIRD, &third),

@@ -1,8 +1,8 @@
 //! Chooses the nodes for the VMs of a request, before any of them is created.
 //!
-//! Every VM on record keeps its memory and its devices on its node, also while it is off: so each one can start again. VMs of a group are
-//! spread over the nodes or kept together, and other VMs go where most memory is free. Nodes whose CPUs were busy in the
-//! last hour come last.
+//! Every VM on record keeps its memory, devices and virtual functions on its node, also while it is off: so each one can start
+//! again. VMs of a group are spread over the nodes or kept together, and other VMs go where most memory is free. Nodes whose
+//! CPUs were busy in the last hour come last.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,6 +11,8 @@ use std::fmt;
 
 use super::{Vm, Volumes};
 use crate::types::names::{LabelKey, LabelValue, NodeId, NodeName, VmId, size};
+use crate::types::networks::functions::{self, Counts};
+use crate::types::networks::{Named, Network};
 use crate::types::status::hosting::{self, Hosting};
 use crate::types::vms::{Placement, Spec};
 
@@ -29,6 +31,8 @@ pub struct Node<'a> {
     pub labels: &'a BTreeMap<LabelKey, LabelValue>,
     /// The names of its devices for VMs.
     pub devices: &'a BTreeSet<LabelKey>,
+    /// The networks of the cluster.
+    pub networks: &'a Named<Network>,
     /// Its capacity; `None`: the node, or its libvirt, does not answer.
     pub hosting: Option<&'a Hosting>,
     /// Whether it is drained.
@@ -68,6 +72,8 @@ struct Candidate<'a> {
     name: &'a NodeName,
     /// Free memory in bytes.
     room: u64,
+    /// The virtual functions that are free, and those that the VM needs.
+    functions: (Counts, Counts),
     /// Number of VMs there from which the VM should keep apart.
     rivals: usize,
     /// Number of VMs there with which it should run together.
@@ -141,9 +147,14 @@ pub fn place(
         best.rivals += usize::from(spec.placement.spread.is_some());
         best.partners += usize::from(spec.placement.together.is_some());
         places.push(best.node);
-        if let Some(device) = spec.devices.first() {
-            refused.insert(best.name.clone(), format!("has its {device} for one of them"));
-            candidates.retain(|it| !places.contains(&it.node));
+        let (free, needed) = &mut best.functions;
+        functions::take(free, needed);
+        let full = functions::shortage(free, needed)
+            .map(|trunk| format!("has no more virtual functions of the trunk {trunk}"));
+        let device = spec.devices.first().map(|device| format!("has its {device} for one of them"));
+        if let Some(why) = device.or(full) {
+            refused.insert(best.name.clone(), why);
+            candidates.retain(|it| places.last() != Some(&it.node));
         }
     }
     Ok(places)
@@ -168,6 +179,11 @@ fn candidate<'a>(
     {
         return Err(format!("has given its {device} to {}", vm.name));
     }
+    let (mut free, needed) = (hosting.functions.clone(), needs(spec, node));
+    here().for_each(|vm| functions::take(&mut free, &needs(&vm.spec, node)));
+    if let Some(trunk) = functions::shortage(&free, &needed) {
+        return Err(format!("has too few free `virtual_functions` of the trunk {trunk}"));
+    }
     let members = |group: fn(&Placement) -> &Option<String>| match group(placement) {
         None => 0,
         own => here().filter(|vm| group(&vm.spec.placement) == own).count(),
@@ -176,11 +192,17 @@ fn candidate<'a>(
         node: id,
         name: node.name,
         room: room(hosting, here()),
+        functions: (free, needed),
         rivals: members(|placement| &placement.spread),
         partners: members(|placement| &placement.together),
         narrow: usize::from(spec.cpus) > hosting.cpus,
         busy: node.load >= load::BUSY,
     })
+}
+
+/// The virtual functions that a VM needs.
+fn needs(spec: &Spec, node: Node<'_>) -> Counts {
+    functions::count(spec.functions().filter_map(|(_, name, _)| node.networks.get(name)?.trunk()))
 }
 
 /// The capacity of a node on which a VM may run.

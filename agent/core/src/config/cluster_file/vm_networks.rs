@@ -42,6 +42,8 @@ pub struct Trunk {
     pub link: IfName,
     /// The VLANs that networks may use. Empty: the link is a bridge, and carries one network without a tag.
     pub vlans: Vec<Span>,
+    /// The number of virtual functions of the link.
+    pub virtual_functions: u16,
 }
 
 impl Site {
@@ -52,7 +54,11 @@ impl Site {
         let trunk = |trunk: &Trunk| {
             let mtus =
                 config.nodes.values().filter_map(|node| Some(node.links.get(&trunk.link)?.mtu));
-            SiteTrunk { vlans: trunk.vlans.clone(), mtu: mtus.min().map_or(1500, u32::from) }
+            SiteTrunk {
+                vlans: trunk.vlans.clone(),
+                mtu: mtus.min().map_or(1500, u32::from),
+                functions: trunk.virtual_functions,
+            }
         };
         let mtus =
             config.nodes.values().filter_map(|it| Some(it.network(NetworkName::Cluster)?.mtu));

@@ -8,7 +8,11 @@ use crate::types::networks::Site;
 pub(super) fn vm_networks(config: &Config) -> Section {
     let (given, site) = (&config.settings.vm_networks, Site::of(config));
     let trunks = given.trunks.iter().map(|(name, trunk)| {
-        let value = format!("link {}, VLANs {}", trunk.link, list(&trunk.vlans, "none"));
+        let functions = match trunk.virtual_functions {
+            0 => String::new(),
+            count => format!(", {count} virtual functions on each node"),
+        };
+        let value = format!("link {}, VLANs {}{functions}", trunk.link, list(&trunk.vlans, "none"));
         fact(format!("trunk {name}"), value, "given")
     });
     let mut facts: Vec<_> = trunks.collect();

@@ -103,8 +103,8 @@ fn the_facts_of_a_node_with_1000_vms_fit_into_an_answer_and_into_zookeeper() {
             memory: 64 << 30,
             cpus: 64,
             passthrough: true,
-            without: None,
             stuck: Some(stuck),
+            ..Vm::default()
         };
         (format!("0b7bd9d2-6e6a-4a1e-8f5e-{number:012}"), machine)
     };

@@ -57,12 +57,18 @@ pub fn desired(facts: Facts<'_>) -> Desired {
     let text = serde_json::to_string_pretty(&settings(facts)).unwrap_or_default();
     let path = format!("{SECRETS}/{SETTINGS}");
     desired.files.insert(path.clone(), File::new(format!("{text}\n")));
-    if !facts.node.vm_devices.is_empty() {
+    if has_devices(facts) {
         desired.files.insert(format!("{SECRETS}/{GUARD}"), File::new(String::new()));
     }
     let unit = DesiredUnit::default().restarts_on(format!("{SECRETS}/")).needs(path);
     desired.units.insert(UNIT, unit);
     desired
+}
+
+/// Whether VMs on this node can have devices, whose frames pass no filter of the node.
+fn has_devices(Facts { config, node, .. }: Facts<'_>) -> bool {
+    let mut trunks = config.settings.vm_networks.trunks.values();
+    !node.vm_devices.is_empty() || (node.runs_vms && trunks.any(|it| it.virtual_functions > 0))
 }
 
 fn settings(facts: Facts<'_>) -> Settings {
@@ -80,7 +86,7 @@ fn settings(facts: Facts<'_>) -> Settings {
     let storage = address(node, config.settings.ceph.public_network);
     Settings {
         storage: storage.filter(|it| facts.coordinates() && own.len() > 1 && own.contains(it)),
-        guard: !node.vm_devices.is_empty(),
+        guard: has_devices(facts),
         node: node.id,
         names: config.nodes.values().map(|node| (node.id, facts.full_name(node))).collect(),
         voters: config.coordinator_nodes().map(addresses).collect(),

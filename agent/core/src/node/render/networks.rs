@@ -85,11 +85,13 @@ impl Settings {
         };
         let (trunks, upstream) =
             (&config.settings.vm_networks.trunks, node.network(NetworkName::Upstream));
+        let mut site = Site::of(config);
+        site.trunks.values_mut().filter(|_| !node.runs_vms).for_each(|trunk| trunk.functions = 0);
         Self {
             node: node.id,
             coordinator: node.role == Role::Coordinator,
             nodes: config.nodes.values().filter_map(peer).collect(),
-            site: Site::of(config),
+            site,
             trunks: trunks
                 .iter()
                 .filter_map(|(name, it)| Some((name.clone(), link(it)?)))

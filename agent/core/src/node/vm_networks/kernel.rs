@@ -144,6 +144,8 @@ pub enum Step {
     Up(String),
     /// Add an object.
     Add(Object),
+    /// Make the kernel report an entry again, which stays in use.
+    Repeat(Object),
 }
 
 /// The desired state of the kernel.
@@ -219,7 +221,7 @@ fn parameters(kind: &Kind) -> &'static [(&'static str, &'static str)] {
 
 impl Observed {
     /// The name of the one link that matches all given criteria.
-    pub(super) fn find(&self, wanted: &NicSelector) -> Option<&str> {
+    pub fn find(&self, wanted: &NicSelector) -> Option<&str> {
         let NicSelector { name, mac, pci, driver } = wanted;
         let mut found = self.links.iter().filter(|(own, seen)| {
             let mut names = seen.aliases.iter().chain([*own]);
@@ -264,6 +266,7 @@ impl fmt::Display for Step {
         match self {
             Self::Remove(object) => write!(f, "remove {object}"),
             Self::Add(object) => write!(f, "add {object}"),
+            Self::Repeat(object) => write!(f, "report {object} to FRR again"),
             Self::Delete(name) => write!(f, "delete {name}"),
             Self::Create(name, Kind::Vrf(table)) => {
                 write!(f, "create the VRF {name} with table {table}")

@@ -32,6 +32,11 @@ pub fn mac(link: &str) -> Option<MacAddr> {
     (mac.0[0] == 0x52 && port(mac) == link).then_some(mac)
 }
 
+/// The interface of the virtual function below the card with this address.
+pub fn function(MacAddr([_, rest @ ..]): MacAddr) -> String {
+    format!("tr-vf{}", hex(&rest))
+}
+
 /// The VRF of a tenant.
 pub fn vrf(tenant: u16) -> String {
     format!("tr-vrf{tenant}")

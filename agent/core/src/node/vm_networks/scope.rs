@@ -11,6 +11,7 @@ use crate::node::render::networks::Settings;
 use crate::types::names::{MacAddr, NetName};
 use crate::types::networks::addresses::overlap;
 use crate::types::networks::catalog::{Catalog, Member};
+use crate::types::networks::functions::Sriov;
 use crate::types::networks::{Exit, Kind, Network, Public, Tenant};
 
 /// The part of the records that concerns this node, at one moment.
@@ -126,7 +127,14 @@ impl<'a> Scope<'a> {
             && (observed.objects.contains(&Object::Station(mac))
                 || observed.heard.contains(&mac)
                 || (is_placed && !observed.remote.contains_key(&mac)));
-        (is_placed || index.is_some()).then_some(Local { member, name, index, is_active })
+        // The interface of a card with macvtap is no port of a bridge.
+        let is_bridged = member.card.sriov != Some(Sriov::Macvtap);
+        (is_bridged && (is_placed || index.is_some())).then_some(Local {
+            member,
+            name,
+            index,
+            is_active,
+        })
     }
 
     fn place(&self, network: &'a Network) -> Result<Placed<'a>, String> {

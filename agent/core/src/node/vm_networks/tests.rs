@@ -13,13 +13,13 @@ use crate::node::network::NicSelector;
 use crate::node::render::networks::Settings;
 
 /// A node with a simulated kernel.
-struct Node {
+pub(super) struct Node {
     settings: Settings,
-    kernel: Observed,
+    pub(super) kernel: Observed,
 }
 
 impl Node {
-    fn new(sample: &Sample, id: u16) -> Self {
+    pub(super) fn new(sample: &Sample, id: u16) -> Self {
         let settings =
             Settings::of(&sample.config, sample.config.node(id.try_into().unwrap()).unwrap());
         let addresses =
@@ -54,7 +54,7 @@ impl Node {
             Step::Add(object) => assert!(self.kernel.objects.insert(object)),
             Step::Delete(name) => assert!(self.kernel.links.remove(&name).unwrap().is_own),
             Step::Create(name, kind) => self.add(&name, kind),
-            Step::Sysctl(..) => {}
+            Step::Sysctl(..) | Step::Repeat(_) => {}
             Step::Mtu(name, mtu) => self.link(&name).link.mtu = Some(mtu),
             Step::Master(name, master) => {
                 let learns = master

@@ -83,16 +83,16 @@ fn is_harmless(element: Node<'_, '_>) -> bool {
     is_known && element.tag_name().namespace().is_none() && has_harmless_paths(element, parent)
 }
 
-/// Whether this is a card in a network of VMs as [`super::definition`] defines it: libvirt creates its interface, and
-/// gives it no addresses or routes.
+/// Whether this is a card in a network of VMs as [`super::definition`] defines it: libvirt gives its interface no
+/// addresses or routes. If libvirt does not create the interface, the hook `qemu.d/functions` checks that it is the VM's own.
 fn is_port(card: Node<'_, '_>) -> bool {
     let value = |part, key| super::child(card, part).and_then(|part| part.attribute(key));
     let mac = value("mac", "address").and_then(|mac| MacAddr::try_from(mac.to_owned()).ok());
     let mut parts = card.children().filter(Node::is_element);
     card.attribute("type") == Some("ethernet")
         && mac.is_some_and(|mac| value("target", "dev").and_then(names::mac) == Some(mac))
-        && value("target", "managed").is_none()
-        && parts.all(|part| has_word("mac target model alias address", part.tag_name().name()))
+        && parts
+            .all(|part| has_word("mac target model teaming alias address", part.tag_name().name()))
 }
 
 fn has_harmless_paths(element: Node<'_, '_>, parent: Node<'_, '_>) -> bool {
@@ -134,7 +134,7 @@ mod tests {
     /// A definition with UEFI, a TPM, an ISO image and a network card.
     fn ordered() -> String {
         let vm = "00000000-0000-4000-8000-000000000001".to_owned().try_into().unwrap();
-        let order = "{name: web1, start: 3, power: on, spec: {memory: 2147483648, tpm: true, iso: a, nics: [{network: upstream}, {network: front}]}}";
+        let order = "{name: web1, start: 3, power: on, spec: {memory: 2147483648, tpm: true, iso: a, nics: [{network: upstream}, {network: front}, {network: a, sriov: macvtap}, {network: b, sriov: hostdev}]}}";
         let desired = "{secret: s, upstream: {link: eth0, bridge: false}}";
         let processor = Processor { kvm: true, hidden: &Features::default() };
         let (order, desired) =
@@ -158,6 +158,7 @@ mod tests {
             "<disk type='network'><backingStore type='block'><source dev='/dev/sda'/></backingStore></disk>",
             "<filesystem><source dir='/'/></filesystem>",
             "<hostdev type='pci'/>",
+            "<interface type='hostdev'/>",
             "<interface type='ethernet'><mac address='52:00:00:00:00:01'/><target dev='eth0'/></interface>",
             "<interface type='ethernet'><mac address='52:00:00:00:00:01'/><target dev='tr-520000000001'/><source/></interface>",
             "<interface type='bridge'><script path='/bin/sh'/></interface>",

@@ -10,6 +10,7 @@ use super::child;
 use super::orders::{Desired, SHARED_LINK, Upstream};
 use crate::node::vm_networks::names;
 use crate::types::names::{MacAddr, PciPath, VmId, VmName};
+use crate::types::networks::functions::Sriov;
 use crate::types::vms::features::Features;
 use crate::types::vms::{Attached, Boot, Firmware, Limits, Nic, Order, Spec, UPSTREAM};
 use crate::types::vms::{console, screen, volumes};
@@ -142,7 +143,7 @@ fn own_devices(vm: &VmId, order: &Order, desired: &Desired) -> Result<String, St
     let Order { spec, attached, .. } = order;
     let mut devices = "\n    <controller type='pci' model='pcie-root'/>".to_owned();
     devices += &"\n    <controller type='pci' model='pcie-root-port'/>"
-        .repeat(PORTS + spec.nics.len() + spec.devices.len());
+        .repeat(PORTS + spec.nics.len() + spec.functions().count() + spec.devices.len());
     for number in 0..spec.disks.len() {
         let boot = if number == 0 { boot(spec, Boot::Disk) } else { String::new() };
         let more = boot + &iotune(spec.limits);
@@ -163,14 +164,20 @@ fn own_devices(vm: &VmId, order: &Order, desired: &Desired) -> Result<String, St
 
 /// A PCI device of the node. libvirt takes it from its driver while the VM runs.
 fn host_device(path: &PciPath) -> Option<String> {
-    let parts: Vec<&str> = path.as_str().split([':', '.']).collect();
-    let [domain, bus, slot, function] = parts[..] else { return None };
+    let address = pci_address(path)?;
     Some(format!(
         "
     <hostdev mode='subsystem' type='pci' managed='yes'>
-      <source><address domain='0x{domain}' bus='0x{bus}' slot='0x{slot}' function='0x{function}'/></source>
+      <source><address {address}/></source>
     </hostdev>"
     ))
+}
+
+/// The attributes of a PCI address.
+pub(super) fn pci_address(path: &PciPath) -> Option<String> {
+    let parts: Vec<&str> = path.as_str().split([':', '.']).collect();
+    let [domain, bus, slot, function] = parts[..] else { return None };
+    Some(format!("domain='0x{domain}' bus='0x{bus}' slot='0x{slot}' function='0x{function}'"))
 }
 
 /// The place of a device in the boot order.
@@ -312,12 +319,18 @@ fn disk_name(number: usize) -> String {
 pub(super) fn card(nic: &Nic, mac: MacAddr, upstream: Option<&Upstream>) -> Result<String, String> {
     if nic.network != UPSTREAM {
         // libvirt only creates the interface. `trilith-network` connects it once its rules are in force.
+        let (managed, teaming) = match nic.sriov {
+            None => ("", ""),
+            // The hook `qemu.d/functions` creates this interface.
+            Some(Sriov::Macvtap) => (" managed='no'", ""),
+            Some(Sriov::Hostdev) => ("", "\n      <teaming type='persistent'/>"),
+        };
         return Ok(format!(
             "
     <interface type='ethernet'>
       <mac address='{mac}'/>
-      <target dev='{}'/>
-      <model type='virtio'/>
+      <target dev='{}'{managed}/>
+      <model type='virtio'/>{teaming}
     </interface>",
             names::port(mac)
         ));

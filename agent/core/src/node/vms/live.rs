@@ -12,8 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use super::definition::{self, address, card, disk, drive, escaped, iotune, mac};
 use super::orders::Desired;
-use super::{child, cpus, memory};
-use crate::types::names::VmId;
+use super::{child, cpus, functions, memory};
+use crate::types::names::{MacAddr, VmId};
+use crate::types::networks::functions::Reservations;
 use crate::types::vms::live::{Control, Done, Live};
 use crate::types::vms::{Limits, Nic, Order, Power, Spec, UPSTREAM, volumes};
 
@@ -50,6 +51,10 @@ pub struct Hardware {
     pub cd: Option<String>,
     /// Whether a command has paused the VM.
     pub paused: bool,
+    /// libvirt's number of the QEMU process.
+    pub process: u32,
+    /// The standby cards that have no virtual function beside them.
+    pub standby: BTreeSet<MacAddr>,
 }
 
 /// A request to the guest agent of a VM within the last [`FROZEN`] seconds.
@@ -158,6 +163,16 @@ pub(super) fn next(
     Some((action, next))
 }
 
+/// Adds the virtual functions beside the standby cards, once for each QEMU process. So a function that is removed for a move
+/// stays removed. `boot`: the kernel's ID of this boot.
+pub(super) fn plug(vm: Running<'_>, boot: &str, reserved: &Reservations) -> Option<(Action, Done)> {
+    let plugged = Some(format!("{boot} {}", vm.hardware.process));
+    let device = |mac: &MacAddr| functions::device(*mac, reserved.get(mac)?).map(Edit::Attach);
+    let edits: Vec<Edit> = vm.hardware.standby.iter().filter_map(device).collect();
+    let is_due = !edits.is_empty() && !vm.hardware.paused && vm.live.done.plugged != plugged;
+    is_due.then(|| (Action::Edit(edits), Done { plugged, ..vm.live.done.clone() }))
+}
+
 /// The changes that give a VM the hardware of its description.
 fn edits(vm: Running<'_>, order: &Order, desired: &Desired) -> Vec<Edit> {
     let (now, spec) = (vm.hardware, &order.spec);
@@ -240,6 +255,7 @@ pub fn read(xml: &str) -> Option<(Live, Hardware)> {
     let document = Document::parse(xml).ok()?;
     let root = document.root_element();
     let mut hardware = Hardware { memory: memory(root)?, cpus: cpus(root)?, ..Hardware::default() };
+    hardware.process = root.attribute("id").and_then(|id| id.parse().ok()).unwrap_or_default();
     // Without a limit, the quota is missing or negative.
     let quota = child(root, "cputune").and_then(|tune| child(tune, "global_quota"));
     hardware.quota = quota.and_then(|quota| quota.text()?.parse().ok());
@@ -254,6 +270,7 @@ pub fn read(xml: &str) -> Option<(Live, Hardware)> {
             ("interface", _) => {
                 let mac = child(device, "mac").and_then(|mac| mac.attribute("address"));
                 hardware.cards.extend(mac.map(str::to_owned));
+                hardware.standby.extend(functions::lone_standby(device));
             }
             ("channel", _) => live.agent |= target("state") == Some("connected"),
             _ => {}

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::definition::{Processor, definition};
 use super::live::{self, Action, Hardware, Recent, Running};
 use crate::types::names::{IfName, LabelKey, PciPath, VmId, VmName};
+use crate::types::networks::functions::Reservations;
 use crate::types::status::{Details, Values};
 use crate::types::subject::{OnFailure, Plan, Subject};
 use crate::types::vms::live::Done;
@@ -98,6 +99,8 @@ pub struct Observed {
     pub recent: BTreeMap<VmId, Recent>,
     /// Whether the interface of the upstream network exists, and does not have the name [`SHARED_LINK`].
     pub unnamed: bool,
+    /// The virtual functions that are reserved for VMs.
+    pub functions: Reservations,
 }
 
 /// One change.
@@ -240,7 +243,10 @@ fn change(id: &VmId, seen: &Seen, desired: &Desired, observed: &Observed) -> Opt
     let order = observed.orders().and_then(|orders| orders.vms.get(id));
     let order = order.filter(|order| order.start == seen.start && order.power != Power::Cut);
     let vm = Running { id, live: &seen.live, hardware, recent };
-    live::next(vm, order, desired).map(|(action, done)| Step::Change(id.clone(), action, done))
+    let plug = || live::plug(vm, &observed.boot, &observed.functions);
+    live::next(vm, order, desired)
+        .or_else(plug)
+        .map(|(action, done)| Step::Change(id.clone(), action, done))
 }
 
 /// The step that stops a running VM, if it should be off.
@@ -270,7 +276,10 @@ impl fmt::Display for Step {
             Self::Change(vm, action, done) => {
                 // The agent holds back a step with the same text as the last one.
                 let (changes, resets) = (done.control.changes, done.control.resets);
-                write!(f, "{action} VM {vm} (change {changes}, reset {resets})")
+                write!(f, "{action} VM {vm} (change {changes}, reset {resets})")?;
+                done.plugged
+                    .iter()
+                    .try_for_each(|it| write!(f, " with the functions of process {it}"))
             }
             Self::Cut(vm) => write!(f, "switch VM {vm} off"),
         }

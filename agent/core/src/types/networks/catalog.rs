@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::functions::Sriov;
 use super::{Kind, Named, Network, Port, Public, Records, Service, Site, Target, Transport};
 use crate::types::names::{MacAddr, NetName, NodeId, SshKey, VmName};
 
@@ -39,6 +40,9 @@ pub struct Card {
     pub healthy: BTreeSet<NetName>,
     /// Whether the VM is deleted. It keeps its addresses, but not its name.
     pub deleted: bool,
+    /// How it gets a virtual function.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sriov: Option<Sriov>,
 }
 
 /// What a node reports about the networks of its VMs.

@@ -6,7 +6,9 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 use super::Named;
+use super::functions::Counts;
 use crate::types::names::Span;
+use crate::types::vms::is_default;
 
 /// The part of the cluster file that is the same for the networks of VMs on all nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,6 +39,9 @@ pub struct SiteTrunk {
     pub vlans: Vec<Span>,
     /// The smallest MTU of its link on any node, in bytes.
     pub mtu: u32,
+    /// The number of virtual functions of its card on each node.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub functions: u16,
 }
 
 /// The tunnels between the nodes.
@@ -50,6 +55,12 @@ pub struct Overlay {
 }
 
 impl Site {
+    /// The virtual functions of each node that runs VMs, for the trunks that have any.
+    pub fn functions(&self) -> Counts {
+        let trunks = self.trunks.iter().filter(|(_, trunk)| trunk.functions > 0);
+        trunks.map(|(name, trunk)| (name.clone(), trunk.functions.into())).collect()
+    }
+
     /// Whether the upstream network has a gateway in the family of this address.
     pub fn has_gateway(&self, like: IpAddr) -> bool {
         self.gateways.iter().any(|gateway| gateway.is_ipv4() == like.is_ipv4())

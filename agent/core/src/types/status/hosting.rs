@@ -6,6 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::types::names::size;
+use crate::types::networks::functions::{self, Counts};
 use crate::types::vms::features::Features;
 
 /// The memory that QEMU needs in addition to the VM's own, in bytes: tables, caches, video and threads, rounded up.
@@ -26,6 +27,9 @@ pub struct Hosting {
     /// The CPU features that VMs can have here; empty: they are unknown, or the node runs no VMs.
     #[serde(default, skip_serializing_if = "Features::is_empty")]
     pub features: Features,
+    /// The virtual functions of its trunks, in use or not.
+    #[serde(default, skip_serializing_if = "Counts::is_empty")]
+    pub functions: Counts,
     /// The running VMs, by UUID.
     #[serde(rename = "machines", default, skip_serializing_if = "BTreeMap::is_empty")]
     pub vms: BTreeMap<String, Vm>,
@@ -46,6 +50,9 @@ pub struct Vm {
     /// The CPU features of its node that it does not have; `None`: its CPU has no model.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub without: Option<Features>,
+    /// The virtual functions that it has.
+    #[serde(default, skip_serializing_if = "Counts::is_empty")]
+    pub functions: Counts,
     /// Why it cannot be live-migrated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stuck: Option<String>,
@@ -59,6 +66,13 @@ impl Hosting {
     /// the same time, but a small node can still run a usual VM.
     pub fn can_run(&self, cpus: usize) -> bool {
         cpus <= self.cpus.saturating_mul(SHARED)
+    }
+
+    /// The virtual functions that no running VM has.
+    pub fn free_functions(&self) -> Counts {
+        let mut free = self.functions.clone();
+        self.vms.values().for_each(|vm| functions::take(&mut free, &vm.functions));
+        free
     }
 
     /// Whether a VM with `host-passthrough` can move between the two nodes.

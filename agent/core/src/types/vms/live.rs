@@ -35,6 +35,9 @@ pub struct Done {
     pub freeze: Option<String>,
     /// Whether the file systems may still be frozen.
     pub frozen: bool,
+    /// The boot of the node and the number of the QEMU process there that has got its virtual functions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub plugged: Option<String>,
 }
 
 /// Details of a running VM.

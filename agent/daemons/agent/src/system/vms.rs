@@ -15,6 +15,7 @@ use trilith_core::node::libvirt::Kvm;
 use trilith_core::node::vms::live::{Action, FROZEN, Recent};
 use trilith_core::node::vms::orders::{AGAIN, Desired, Observed, Starts, Step, Vms, left};
 use trilith_core::types::names::VmId;
+use trilith_core::types::networks::functions::{self, Reservations};
 use trilith_core::types::vms::{ORDERS, Orders, Power, RunState, Seen};
 use virt::connect::Connect;
 use virt::domain::Domain;
@@ -128,6 +129,7 @@ impl OrderedVms {
             stranded,
             recent: self.recent.iter().map(|(vm, (recent, _))| (vm.clone(), *recent)).collect(),
             unnamed: desired.shared().map_or(Ok(false), link::is_unnamed)?,
+            functions: reservations()?,
         })
     }
 
@@ -249,6 +251,11 @@ fn has_ended(error: &Error) -> bool {
 fn read<T: DeserializeOwned>(path: &'static str) -> Result<Option<T>, VmsError> {
     let Some(file) = files::read(Path::new(path))? else { return Ok(None) };
     serde_json::from_str(&file.text).map(Some).map_err(|source| VmsError::Form { path, source })
+}
+
+/// The virtual functions that are reserved for VMs.
+pub(super) fn reservations() -> Result<Reservations, VmsError> {
+    Ok(read(functions::FILE)?.unwrap_or_default())
 }
 
 /// Notes the state of a start.

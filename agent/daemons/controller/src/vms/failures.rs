@@ -9,6 +9,7 @@ use trilith_core::cluster::vms::placement::recovery::{self, Recovery};
 use trilith_core::cluster::vms::{NodeVms, placement};
 use trilith_core::node::render::rollout::settings::NodeEntry;
 use trilith_core::types::names::{NodeId, NodeName};
+use trilith_core::types::networks::{Named, Network};
 use trilith_zookeeper::{Cache, Versioned};
 
 use super::{fences, tree};
@@ -22,6 +23,8 @@ pub(super) struct Failures<'a> {
     /// The nodes that most coordinators miss, and those that are fenced.
     pub(super) failed: BTreeSet<NodeId>,
     is_held: bool,
+    /// The networks, if a node has failed.
+    networks: Named<Network>,
 }
 
 impl<'a> Failures<'a> {
@@ -41,10 +44,14 @@ impl<'a> Failures<'a> {
                 .collect(),
             fences: fences::all(cache),
             failed: BTreeSet::new(),
+            networks: Named::new(),
             is_held: cache.get::<Hold>(HOLD).ok().flatten().is_some_and(|it| now < it.value.until),
         };
         all.failed = fencing::silent(&all.nodes());
         all.failed.extend(all.fences.keys());
+        if !all.failed.is_empty() {
+            all.networks = super::networks::records(cache).networks;
+        }
         all
     }
 
@@ -118,7 +125,20 @@ impl<'a> Failures<'a> {
             let report = self.reports.get(id).filter(|_| self.is_alive(*id));
             let (hosting, load) = report.map_or((None, 0), |it| (it.hosting.as_ref(), it.load));
             let (drained, without_vms) = (drained.contains(id), *without_vms);
-            (*id, placement::Node { name, labels, devices, hosting, drained, without_vms, load })
+            let networks = &self.networks;
+            (
+                *id,
+                placement::Node {
+                    name,
+                    labels,
+                    devices,
+                    networks,
+                    hosting,
+                    drained,
+                    without_vms,
+                    load,
+                },
+            )
         });
         recovery::plan(&self.failed, &nodes.collect(), &vms.vms)
     }

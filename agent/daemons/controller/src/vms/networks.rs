@@ -24,7 +24,7 @@ pub(super) struct Networks {
 }
 
 /// The records of all networks.
-fn records(cache: &Cache) -> Records {
+pub(super) fn records(cache: &Cache) -> Records {
     Records::read(|folder| cache.all::<Value>(folder).into_values().map(|it| it.value).collect())
 }
 

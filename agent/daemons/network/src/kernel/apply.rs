@@ -69,6 +69,7 @@ impl Kernel {
                 self.change(&object(it, true)?, NLM_F_CREATE | NLM_F_REPLACE)
             }
             Step::Add(it) => self.change(&object(it, true)?, NLM_F_CREATE | NLM_F_EXCL),
+            Step::Repeat(it) => self.repeat(it),
             Step::Remove(it) => object(it, false).and_then(|message| self.change(&message, 0)),
         };
         let is_gone = |error: &io::Error| {
@@ -76,7 +77,11 @@ impl Kernel {
             matches!(errno, Errno::ENOENT | Errno::ESRCH | Errno::ENODEV | Errno::EADDRNOTAVAIL)
         };
         match (done, step) {
-            (Err(error), Step::Remove(_) | Step::Delete(_)) if is_gone(&error) => Ok(()),
+            (Err(error), Step::Remove(_) | Step::Delete(_) | Step::Repeat(_))
+                if is_gone(&error) =>
+            {
+                Ok(())
+            }
             (done, _) => done,
         }
     }
@@ -90,12 +95,21 @@ impl Kernel {
         both.iter().try_for_each(|message| self.change(message, NLM_F_CREATE | NLM_F_REPLACE))
     }
 
-    fn set(&mut self, link: LinkMessage) -> io::Result<()> {
+    /// The kernel reports only changes, so the entry gets another valid state for a moment.
+    fn repeat(&mut self, entry: &Object) -> io::Result<()> {
+        let wanted = object(entry, true)?;
+        let Message::NewNeighbour(mut other) = wanted.clone() else { return Ok(()) };
+        other.header.state = NeighbourState::Reachable;
+        let both = [Message::NewNeighbour(other), wanted];
+        both.iter().try_for_each(|message| self.change(message, NLM_F_REPLACE))
+    }
+
+    pub(super) fn set(&mut self, link: LinkMessage) -> io::Result<()> {
         self.change(&Message::NewLink(link), 0)
     }
 }
 
-fn index(link: &str) -> io::Result<u32> {
+pub(super) fn index(link: &str) -> io::Result<u32> {
     Ok(if_nametoindex(link)?)
 }
 
@@ -103,7 +117,7 @@ fn family(address: IpAddr) -> AddressFamily {
     if address.is_ipv6() { AddressFamily::Inet6 } else { AddressFamily::Inet }
 }
 
-fn link(name: &str, attributes: impl IntoIterator<Item = LinkAttribute>) -> LinkMessage {
+pub(super) fn link(name: &str, attributes: impl IntoIterator<Item = LinkAttribute>) -> LinkMessage {
     let mut message = LinkMessage::default();
     message.attributes =
         [LinkAttribute::IfName(name.to_owned())].into_iter().chain(attributes).collect();

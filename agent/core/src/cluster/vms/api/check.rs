@@ -135,6 +135,7 @@ pub fn needs_stop(old: &Spec, new: &Spec) -> Option<&'static str> {
             old.nics.iter().zip(&new.nics).any(|(old, new)| old.addresses != new.addresses),
             "other addresses",
         ),
+        (old.functions().ne(new.functions()), "other virtual functions"),
         (new.firmware != old.firmware, "another firmware"),
         (new.tpm != old.tpm, "a TPM"),
         (new.devices != old.devices, "other devices of its node"),
@@ -274,6 +275,6 @@ fn bad_card(nic: &Nic, known: Known<'_>) -> Option<String> {
     if nic.network != UPSTREAM {
         return known.networks.check_card(nic).err().map(|refusal| refusal.to_string());
     }
-    let reason = "a card in `upstream` has no groups or given addresses: use a network from `trilith network create`";
+    let reason = "a card in `upstream` has no groups, given addresses or virtual function: use a network from `trilith network create`";
     (*nic != Nic::new(UPSTREAM)).then(|| reason.to_owned())
 }

@@ -1,6 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::cluster::networks::sample::{Sample, name};
 use crate::cluster::vms::decision::tests::{id, vm};
 use crate::types::vms::Power;
 
@@ -12,6 +13,7 @@ pub(super) struct Cluster {
     pub(super) hostings: Vec<Hosting>,
     labels: BTreeMap<LabelKey, LabelValue>,
     devices: BTreeSet<LabelKey>,
+    networks: Named<Network>,
 }
 
 impl Cluster {
@@ -23,6 +25,7 @@ impl Cluster {
             hostings: rooms.iter().map(hosting).collect(),
             labels: BTreeMap::new(),
             devices: BTreeSet::new(),
+            networks: Named::new(),
         }
     }
 
@@ -33,6 +36,7 @@ impl Cluster {
                 name,
                 labels,
                 devices: &self.devices,
+                networks: &self.networks,
                 hosting,
                 drained: false,
                 without_vms: false,
@@ -164,4 +168,19 @@ fn a_device_of_a_node_goes_to_one_vm() {
         "has no device gpu in `vm_devices`",
     ];
     assert_eq!(reasons, expected);
+}
+
+#[test]
+fn a_node_gets_no_more_cards_than_its_trunk_has_virtual_functions() {
+    let mut cluster = Cluster::new(&[64, 8, 64]);
+    cluster.networks = Sample::full().records.networks;
+    cluster.hostings[0].functions.insert(name("lan"), 2);
+    cluster.hostings[1].functions.insert(name("lan"), 1);
+    let nics = serde_yaml::from_str("[{network: office, sriov: macvtap}]").unwrap();
+    let (wanted, nodes) = (Spec { nics, ..spec(1, false) }, cluster.nodes());
+    assert_eq!(place(&wanted, 3, &nodes, &BTreeMap::new()), Ok(vec![id(1), id(1), id(2)]));
+    let mut vms = existing(&[1]);
+    vms.first_entry().unwrap().get_mut().spec = wanted.clone();
+    let NoRoom { fitting, nodes, .. } = place(&wanted, 3, &nodes, &vms).unwrap_err();
+    assert!(fitting == 2 && nodes.values().all(|why| why.ends_with("the trunk lan")), "{nodes:?}");
 }

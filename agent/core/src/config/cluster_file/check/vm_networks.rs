@@ -16,6 +16,8 @@ use crate::types::networks::addresses::{overlap, unusable};
 
 /// The highest VXLAN network identifier (RFC 7348, 5).
 const LAST_VNI: u32 = (1 << 24) - 1;
+/// Maximum of virtual functions of a trunk.
+const MOST_FUNCTIONS: u16 = 256;
 
 /// Checks each value alone, and returns the section.
 pub(super) fn values(check: Check<'_>, file: &RawFile) -> VmNetworks {
@@ -40,7 +42,8 @@ fn trunk(check: Check<'_>, (raw, spot): (&RawTrunk, Spot)) -> Option<Trunk> {
     }
     let link =
         check.need(&raw.link, spot, "link", "write `link: NAME`, with a name from `links`")?;
-    Some(Trunk { link, vlans: items(&raw.vlans).map(|(vlans, _)| *vlans).collect() })
+    let vlans = items(&raw.vlans).map(|(vlans, _)| *vlans).collect();
+    Some(Trunk { link, vlans, virtual_functions: given_or(&raw.virtual_functions, 0) })
 }
 
 /// Compares the section with the links and the core networks of all nodes.
@@ -60,6 +63,7 @@ pub(super) fn compare(check: Check<'_>, file: &RawFile, config: &Config) {
         if let Some((reason, help)) = nodes.find_map(|node| bad_link(node, link, has_tags)) {
             check.tell(error(spot, reason).help(help));
         }
+        functions(check, trunk, link, config);
         for (vlans, spot) in items(&trunk.vlans) {
             if let Some((name, id)) = own_vlan(config, *vlans) {
                 let reason =
@@ -76,6 +80,24 @@ pub(super) fn compare(check: Check<'_>, file: &RawFile, config: &Config) {
         check.tell(error(spot, reason).help("give `cluster` an IPv4 subnet, or remove this key"));
     }
     routed(check, raw, config);
+}
+
+/// Refuses virtual functions for a link that is no network card. A link without VLANs is a bridge.
+fn functions(check: Check<'_>, trunk: &RawTrunk, link: &IfName, config: &Config) {
+    let Some((count, spot)) = trunk.virtual_functions.at().filter(|(count, _)| **count > 0) else {
+        return;
+    };
+    let is_other = |node: &&Node| {
+        node.runs_vms && node.links.get(link).is_some_and(|it| !matches!(it.kind, LinkKind::Nic(_)))
+    };
+    if *count > MOST_FUNCTIONS {
+        let reason = format!("a trunk has at most {MOST_FUNCTIONS} virtual functions");
+        check.tell(error(spot, reason).help("`sriov_totalvfs` in sysfs has the limit of the NIC"));
+    } else if let Some(node) = config.nodes.values().find(is_other) {
+        let reason =
+            format!("only a NIC has virtual functions, and {link} of {} is none", node.name);
+        check.tell(error(spot, reason).help("give the trunk a NIC of its own, and list `vlans`"));
+    }
 }
 
 /// Refuses a bond, VLAN or bridge whose name the firewall would take for that of a link of VMs.

@@ -36,4 +36,7 @@ pub(in crate::config::cluster_file) struct RawTrunk {
     /// VLAN IDs that networks can use. Without any, the link must be a bridge without a core network, and carries one
     /// network without a tag. Default: none.
     pub(in crate::config::cluster_file) vlans: List<Span>,
+    /// Number of virtual functions (SR-IOV) that each node creates for VMs, up to 256. The link must be a NIC, and the trunk
+    /// needs VLANs. Default: 0.
+    pub(in crate::config::cluster_file) virtual_functions: Given<u16>,
 }

@@ -155,3 +155,47 @@ fn only_a_few_valid_addresses_of_own_cards_are_reported() {
     let many: Vec<_> = (0..200).map(|host| own(&format!("192.0.2.{host}"))).collect();
     assert_eq!(addresses(&id(), &many).len(), ADDRESSES);
 }
+
+#[test]
+fn each_qemu_process_gets_its_virtual_function_once_and_can_still_move() {
+    let cards = json!([{"network": "a", "sriov": "hostdev"}, {"network": "b", "sriov": "macvtap"}]);
+    let mut order = Case::new().order;
+    order.spec.nics = serde_json::from_value(cards).unwrap();
+    let processor = Processor { kvm: true, hidden: &Features::default() };
+    let xml = definition(&id(), &order, &Desired::default(), processor).unwrap();
+    let (vm, cards) = functions::cards(&xml).unwrap();
+    assert!(
+        vm == id()
+            && cards.iter().map(|(_, mode)| Some(*mode)).eq(order
+                .spec
+                .nics
+                .iter()
+                .map(|it| it.sriov))
+    );
+    let function =
+        json!({"vm": id(), "trunk": "lan", "number": 0, "pci": "0000:01:10.0", "vlan": 7});
+    let reserved = cards
+        .iter()
+        .map(|(mac, _)| (*mac, serde_json::from_value(function.clone()).unwrap()))
+        .collect();
+    let step = |xml: &str, done: &Done, boot| {
+        let (live, hardware) =
+            (Live { done: done.clone(), ..Live::default() }, read(xml).unwrap().1);
+        plug(Running { id: &id(), live: &live, hardware: &hardware, recent: None }, boot, &reserved)
+    };
+    let Some((Action::Edit(edits), done)) = step(&xml, &Done::default(), "one") else {
+        panic!("no change")
+    };
+    let [Edit::Attach(device)] = &edits[..] else { panic!("{edits:?}") };
+    assert!(step(&xml, &done, "one").is_none() && step(&xml, &done, "other").is_some());
+    let with = xml.replace("</devices>", &format!("{device}</devices>"));
+    assert_eq!(
+        (step(&with, &done, "other"), functions::plugged(&with)),
+        (None, vec![device.clone()])
+    );
+    let stuck = |xml: &str| crate::types::status::hosting::Vm::read(xml, |_| false).unwrap().stuck;
+    assert!(
+        stuck(&with).is_none()
+            && stuck(&with.replace("<teaming type='persistent'/>", "")).is_some()
+    );
+}

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use nix::sys::statfs::{
     AFS_SUPER_MAGIC, FsType, NFS_SUPER_MAGIC, OCFS2_SUPER_MAGIC, SMB_SUPER_MAGIC, statfs,
 };
+use trilith_core::types::networks::functions;
 use trilith_core::types::status::hosting::Vm;
 use virt::connect::Connect;
 use virt::domain::Domain;
@@ -26,6 +27,12 @@ pub(super) fn look(
             Err(error) if error.code() == ErrorNumber::NoDomain => {}
             Err(error) => return Err(error),
         }
+    }
+    // The subject `vms` reports an error in this file.
+    let reserved = crate::system::vms::reservations().unwrap_or_default();
+    for (uuid, machine) in &mut machines {
+        let own = reserved.values().filter(|it| it.vm.as_str() == uuid);
+        machine.functions = functions::count(own.map(|it| &it.trunk));
     }
     Ok(machines)
 }

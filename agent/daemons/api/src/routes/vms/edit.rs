@@ -66,7 +66,9 @@ pub(super) fn describe(
     if vm.place.start.is_some() && differs {
         check_running(api, records, vm, spec)?;
         vm.control.changes += 1;
-    } else if vm.place.start.is_none() && needs(&vm.spec) != needs(spec) {
+    } else if vm.place.start.is_none()
+        && (needs(&vm.spec) != needs(spec) || vm.spec.functions().ne(spec.functions()))
+    {
         vm.place.node = place(api, records, vm, spec)?;
     }
     if (&vm.spec.disks, vm.spec.firmware, vm.spec.tpm) != (&spec.disks, spec.firmware, spec.tpm) {

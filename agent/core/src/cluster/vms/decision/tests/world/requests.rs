@@ -45,7 +45,7 @@ impl World {
             up.map(|(id, node)| (*id, hosting(node))).collect();
         let names: BTreeMap<NodeId, NodeName> =
             self.nodes.keys().map(|id| (*id, name(*id))).collect();
-        let (labels, devices) = (BTreeMap::new(), BTreeSet::new());
+        let (labels, devices, networks) = (BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
         let nodes = names.iter().map(|(id, name)| {
             let (hosting, drained) = (hostings.get(id), self.drained.contains(id));
             (
@@ -54,6 +54,7 @@ impl World {
                     name,
                     labels: &labels,
                     devices: &devices,
+                    networks: &networks,
                     hosting,
                     drained,
                     without_vms: false,
