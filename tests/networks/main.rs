@@ -1,5 +1,5 @@
 //! Tests the networks of VMs on the image's kernel, which has VRFs, VLANs and connection tracking for bridges. The test
-//! `networks::` of `tests/vm` runs this program in a VM, in a folder with the node bundles and the programs.
+//! `networks::` of `tests/vm` runs this program in a VM or in User-Mode Linux, in a folder with the node bundles and the programs.
 //!
 //! Four nodes, a router and the VMs are network namespaces. Each node has its real firewall, FRR, `trilith-network` and
 //! `trilith-responder`. The test takes the part of the API and of the controller, with their functions from the core.

@@ -39,6 +39,11 @@ fn vms_get_ports_and_keep_their_connections_while_they_move() -> Result<()> {
     start(lab, &lab.names())?;
     prepare(lab)?;
     connect(lab)?;
+    // The unit has no capability to ignore the permissions of FRR's socket.
+    lab.node("n1")?.shell(
+        "systemd-run --wait --quiet --property=CapabilityBoundingSet= \
+         --property=SupplementaryGroups=$(systemctl show -P SupplementaryGroups trilith-network) test -w /run/frr/zebra.vty",
+    )?;
     records_are_made_explained_and_removed(lab)?;
     one_of_a_hundred_requests_gets_the_last_address(lab)?;
     functions_are_counted_and_their_absence_is_explained(lab)?;
