@@ -128,11 +128,16 @@ fn functions_are_counted_and_their_absence_is_explained(lab: &Lab) -> Result<()>
     ensure!(trilith(lab, "network list")?.contains("has no SR-IOV"));
     let create = |name: &str, mode: &str| {
         format!(
-            "vm create {name} --image counter --memory 16MiB --firmware bios --node n1 --network media:{mode}"
+            "vm create {name} --image counter --memory 16MiB --firmware bios --on n1 --detach --network media:{mode}"
         )
     };
-    refused(lab, &create("fast1", "macvtap"), "the trunk fast has no free virtual function here")?;
-    ensure!(trilith(lab, "vm show fast1")?.contains("media:macvtap"));
+    trilith(lab, &create("fast1", "macvtap"))?;
+    lab.node("n1")?.until("the start has failed", SOON, || {
+        let shown = trilith(lab, "vm show fast1")?;
+        let parts = ["media:macvtap", "the trunk fast has no free virtual function here"];
+        ensure!(parts.iter().all(|part| shown.contains(part)), "{shown}");
+        Ok(())
+    })?;
     refused(lab, &create("fast2", "hostdev"), "n1 has too few free `virtual_functions`")?;
     trilith(lab, "vm delete fast1 --purge --yes").map(drop)
 }
