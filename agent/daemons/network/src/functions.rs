@@ -138,7 +138,9 @@ impl Hook {
             if catalog.as_ref().is_ok_and(has_cards) || Instant::now() >= end {
                 return catalog.context("this node has no records of networks yet");
             }
-            #[expect(clippy::disallowed_methods, reason = "a short process polls for a file")]
+            // The loop waits for the records; this only paces it. They are almost always there at the first look, so a
+            // watch on the folder would rarely be used.
+            #[expect(clippy::disallowed_methods, reason = "the pause between two looks at a file")]
             std::thread::sleep(Duration::from_millis(50));
         }
     }
