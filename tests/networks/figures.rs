@@ -41,15 +41,19 @@ pub(crate) fn new_port(world: &mut World) -> Result<()> {
     Ok(())
 }
 
-/// The longest time without an answer from a VM with a security group that moves between two other nodes.
+/// The longest time without an answer from a VM with a security group that moves.
 pub(crate) fn gap_of_a_move(world: &mut World) -> Result<()> {
     world.vm("fast", "back", 5)?;
     world.vm("stays", "back", 1)?;
     world.group("fast", json!({"inbound": ["udp:80"]}), &["fast"])?;
-    let flow = Flow::new(&world.vms["a"].os, &world.vms["fast"])?;
-    let gaps =
-        [1, 5].repeat(10).into_iter().map(|to| Ok(flow.during(|| world.migrate("fast", to))?.1));
-    report("gap of a move", gaps.collect::<Result<_>>()?);
+    for (sender, place) in [("a", "a third node"), ("b", "the old or the new node")] {
+        let flow = Flow::new(&world.vms[sender].os, &world.vms["fast"])?;
+        let gaps = [1, 5]
+            .repeat(10)
+            .into_iter()
+            .map(|to| Ok(flow.during(|| world.migrate("fast", to))?.1));
+        report(&format!("gap of a move, from {place}"), gaps.collect::<Result<_>>()?);
+    }
     Ok(())
 }
 
@@ -64,8 +68,8 @@ pub(crate) fn lost_way(world: &mut World) -> Result<()> {
         host.sh(&format!("vtysh -c configure -c bfd -c 'profile {profile}' {timers}"))?;
     }
     let (flow, mut gaps) = (Flow::new(&world.router, &world.vms["far"])?, Vec::new());
-    for _ in 0..5 {
-        // The flow passes one of the two.
+    // The flow passes one of the two, which can change with each cut. Only cuts that have hit it count.
+    for id in [1, 1, 2, 2].repeat(3) {
         let cut = |id: u16| {
             announced(world, 2)?;
             // BFD begins only after BGP, and with slow timers.
@@ -77,16 +81,20 @@ pub(crate) fn lost_way(world: &mut World) -> Result<()> {
                 ensure!(peers.iter().filter(is_fast).count() == 4, "{peers:?}");
                 Ok(())
             })?;
-            let (_, gap) = flow.during(|| {
+            let (lost, gap) = flow.during(|| {
                 world
                     .router
                     .ip(&format!("link set up0-{id} nomaster"))
                     .and_then(|()| announced(world, 1))
             })?;
-            world.router.ip(&format!("link set up0-{id} master up0")).map(|()| gap)
+            world
+                .router
+                .ip(&format!("link set up0-{id} master up0"))
+                .map(|()| (lost > 0).then_some(gap))
         };
-        gaps.push(cut(1)?.max(cut(2)?));
+        gaps.extend(cut(id)?);
     }
+    ensure!(!gaps.is_empty(), "no cut has hit the flow");
     report("a way into the cluster is lost", gaps);
     Ok(())
 }
@@ -99,13 +107,13 @@ fn connect(from: &Namespace, to: &Namespace, address: &str) -> Result<[TcpStream
     Ok([client, server.accept()?.0])
 }
 
-/// Sends 128 MiB in one direction, in blocks of 128 KiB as iperf3 does, and returns the time in seconds.
+/// Sends 32 MiB in one direction, in blocks of 128 KiB as iperf3 does, and returns the time in seconds.
 fn pour([from, to]: &[TcpStream; 2]) -> Result<f64> {
     let (begin, mut from, mut to) = (Instant::now(), from, to);
     let (sent, mut received) = (vec![1; 128 << 10], vec![0; 128 << 10]);
     std::thread::scope(|scope| {
-        scope.spawn(move || (0..1024).try_for_each(|_| from.write_all(&sent)));
-        (0..1024).try_for_each(|_| to.read_exact(&mut received))
+        scope.spawn(move || (0..256).try_for_each(|_| from.write_all(&sent)));
+        (0..256).try_for_each(|_| to.read_exact(&mut received))
     })?;
     Ok(begin.elapsed().as_secs_f64())
 }
@@ -129,12 +137,24 @@ pub(crate) fn throughput(world: &mut World) -> Result<()> {
     }
     let plain = connect(&left, &right, "10.9.0.102")?;
     let managed = connect(&world.vms["a"].os, &world.vms["b"].os, "10.1.0.3")?;
-    let mut ratios =
-        (0..9).map(|_| Ok(pour(&plain)? / pour(&managed)?)).collect::<Result<Vec<f64>>>()?;
+    compare("throughput", &plain, &managed)?;
+    world.daemons.retain(|id, _| *id < 4);
+    for id in [4, 5] {
+        world.nodes[&id].sh("nft delete table bridge trilith-networks")?;
+    }
+    compare("throughput without any rules at the ports", &plain, &managed)?;
+    [4, 5].into_iter().try_for_each(|id| world.restart(id))
+}
+
+/// Takes short samples in turn, so that other work on the host slows both streams alike.
+fn compare(what: &str, plain: &[TcpStream; 2], managed: &[TcpStream; 2]) -> Result<()> {
+    let times = (0..201).map(|_| Ok((pour(plain)?, pour(managed)?))).collect::<Result<Vec<_>>>()?;
+    let mut ratios: Vec<f64> = times.iter().map(|(plain, managed)| plain / managed).collect();
     ratios.sort_by(f64::total_cmp);
+    let speed = 201.0 * f64::from(256 << 20) / times.iter().map(|it| it.1).sum::<f64>() / 1e9;
+    let [low, median, high] = [50, 100, 150].map(|at| ratios[at]);
     eprintln!(
-        "figure: throughput against plain VXLAN: median {:.2}, from {:.2} to {:.2}",
-        ratios[4], ratios[0], ratios[8]
+        "figure: {what}: {speed:.1} Gbit/s, {median:.2} of plain VXLAN, quartiles {low:.2} and {high:.2}"
     );
     Ok(())
 }

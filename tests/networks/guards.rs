@@ -1,13 +1,13 @@
 //! What a VM cannot reach or forge.
 
-use std::net::Ipv6Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 use anyhow::{Result, ensure};
 use trilith_core::node::vm_networks::names;
 use trilith_core::types::names::MacAddr;
 
-use crate::traffic::{self, Frames, Stream, contains, frame, ipv6, refused, udp};
-use crate::world::{NODES, OUTSIDE, World, until};
+use crate::traffic::{self, Frames, Stream, contains, frame, ipv4, ipv6, refused, udp};
+use crate::world::{Guest, NODES, OUTSIDE, World, until};
 
 pub(crate) fn a_vm_reaches_no_core_address_and_no_other_port_of_its_node(
     world: &mut World,
@@ -91,17 +91,33 @@ fn frames(mac: MacAddr, own: Ipv6Addr) -> Vec<Vec<u8>> {
     ]
 }
 
+/// The same for TCP inside the network, which has a shortcut through the rules. `near` is another VM on the node.
+fn segments(mac: MacAddr, near: &Guest) -> Result<Vec<Vec<u8>>> {
+    let (own, other) = ([10, 1, 0, 2], near.addresses[0].to_string().parse::<Ipv4Addr>()?.octets());
+    let tcp = |mac, from, text: &[u8]| {
+        ipv4(mac, [from, [10, 1, 0, 99]], 6, &[&[0x50; 20], text].concat())
+    };
+    Ok(vec![
+        tcp(near.mac, own, b"forged MAC of TCP"),
+        tcp(mac, other, b"forged address of TCP"),
+        tcp(near.mac, other, b"forged port of TCP"),
+        frame(mac, 0x8100, &[&[0, 5], &tcp(mac, own, b"forged tag of TCP")[12..]].concat()),
+        tcp(mac, own, b"honest TCP"),
+    ])
+}
+
 pub(crate) fn forged_frames_never_leave_their_port(world: &mut World) -> Result<()> {
     world.vm("near", "front", 4)?;
     let (a, near) = (&world.vms["a"], &world.vms["near"]);
     let (sender, receiver) =
         (a.os.enter(|| Frames::open("to4"))?, near.os.enter(|| Frames::open("to4"))?);
     frames(a.mac, "fd00:1::2".parse()?).iter().try_for_each(|frame| sender.send(frame))?;
+    segments(a.mac, near)?.iter().try_for_each(|frame| sender.send(frame))?;
     let mut all = Vec::new();
     until("the honest frames have arrived", || {
         all.extend(receiver.received());
         let honest = all.iter().filter(|frame| contains(frame, b"honest")).count();
-        ensure!(honest == 3, "{honest} of 3");
+        ensure!(honest == 4, "{honest} of 4");
         Ok(())
     })?;
     let forged: Vec<_> = all

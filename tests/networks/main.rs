@@ -68,6 +68,7 @@ fn invariants() -> Result<()> {
         exits::a_load_balancer_uses_its_healthy_members,
         moves::no_packet_is_lost_by_restarts_or_new_networks,
         moves::foreign_objects_stay_and_own_ones_return,
+        moves::nodes_follow_a_move_before_bgp_does,
         moves::streams_and_entries_survive_moves_of_a_silent_vm,
     ])
 }

@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Result, anyhow, bail, ensure};
 use serde_json::json;
 use trilith_core::node::vm_networks::names;
 use trilith_core::types::networks::catalog::REPORT;
 
 use crate::namespace::Namespace;
-use crate::traffic::{SILENCE, Stream, refused};
+use crate::traffic::{SILENCE, Stream, ask, refused};
 use crate::world::{Guest, LOG, NODES, World, until};
 
 /// The program with which FRR reloads its configuration.
@@ -33,7 +33,7 @@ impl Flow {
         Ok(Self(socket))
     }
 
-    /// Sends datagrams during some work.
+    /// Sends datagrams during some work, and for a second after it.
     pub(crate) fn during(&self, work: impl FnOnce() -> Result<()>) -> Result<Loss> {
         let is_over = AtomicBool::new(false);
         let send = || {
@@ -51,6 +51,8 @@ impl Flow {
         thread::scope(|scope| {
             let (sender, listener) = (scope.spawn(send), scope.spawn(receive));
             let done = work();
+            // A gap counts only with its end, and FRR changes entries a moment after the work.
+            thread::sleep(SILENCE / 2);
             is_over.store(true, Ordering::Relaxed);
             let (count, times) = sender
                 .join()
@@ -139,6 +141,43 @@ pub(crate) fn is_known(world: &World, vm: &str) -> Result<()> {
         ensure!(all.contains(&way) && vm.addresses.iter().all(has), "node {id} has: {all}");
     }
     Ok(())
+}
+
+pub(crate) fn nodes_follow_a_move_before_bgp_does(world: &mut World) -> Result<()> {
+    let reflectors = |world: &World, signal: &str| {
+        let command = format!("kill -{signal} $(cat /run/frr/bgpd.pid)");
+        [1, 2].iter().try_for_each(|id| world.nodes[id].sh(&command).map(drop))
+    };
+    world.vm("third", "front", 1)?;
+    world.vm("early", "back", 4)?;
+    let addresses = world.vms["early"].addresses.clone();
+    let is_reached = |world: &World| {
+        let mut pairs = ["a", "b", "c", "third"]
+            .into_iter()
+            .flat_map(|vm| addresses.iter().map(move |it| (vm, it)));
+        pairs.try_for_each(|(vm, to)| ask(&world.vms[vm].os, &to.to_string(), 80, &[0]).map(drop))
+    };
+    // On an emulated processor, a notice can expire.
+    for to in [5, 4].repeat(3) {
+        until("all VMs reach it", || is_reached(world))?;
+        let expired =
+            |world: &World| world.nodes[&to].read(LOG).map(|it| it.matches("only by BGP").count());
+        let before = expired(world)?;
+        reflectors(world, "STOP")?;
+        let reached = world.migrate("early", to).and_then(|()| is_reached(world));
+        reflectors(world, "CONT")?;
+        until("FRR has the new place", || {
+            let command = format!(
+                "vtysh -c 'show evpn mac vni all' | grep '{}.*10.0.1.{to}'",
+                world.vms["early"].mac
+            );
+            world.nodes[&1].sh(&command)
+        })?;
+        if expired(world)? == before {
+            return reached.and_then(|()| until("the entries stay", || is_known(world, "early")));
+        }
+    }
+    bail!("no move has delivered all of its notices")
 }
 
 /// `TRILITH_MOVES` is the number of moves, by default 20.

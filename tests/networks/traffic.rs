@@ -169,13 +169,28 @@ fn length(bytes: usize) -> [u8; 2] {
 
 /// A broadcast of IPv4 with a datagram.
 pub(crate) fn udp(mac: MacAddr, from: [u8; 4], ports: [u16; 2], data: &[u8]) -> Vec<u8> {
-    let mut header =
-        [&[0x45, 0], &length(28 + data.len())[..], &[0, 0, 0, 0, 64, 17, 0, 0], &from, &[0xff; 4]]
-            .concat();
+    let ports = ports.map(u16::to_be_bytes).concat();
+    ipv4(mac, [from, [0xff; 4]], 17, &[&ports, &length(8 + data.len())[..], &[0, 0], data].concat())
+}
+
+/// A broadcast frame with a packet of IPv4.
+pub(crate) fn ipv4(
+    mac: MacAddr,
+    [from, to]: [[u8; 4]; 2],
+    protocol: u8,
+    payload: &[u8],
+) -> Vec<u8> {
+    let mut header = [
+        &[0x45, 0],
+        &length(20 + payload.len())[..],
+        &[0, 0, 0, 0, 64, protocol, 0, 0],
+        &from,
+        &to,
+    ]
+    .concat();
     let sum: u32 = header.chunks(2).map(|two| u32::from(two[0]) << 8 | u32::from(two[1])).sum();
     header[10..12].copy_from_slice(&(!((sum & 0xffff) + (sum >> 16))).to_be_bytes()[2..]);
-    let ports = ports.map(u16::to_be_bytes).concat();
-    frame(mac, 0x0800, &[&header, &ports, &length(8 + data.len())[..], &[0, 0], data].concat())
+    frame(mac, 0x0800, &[&header, payload].concat())
 }
 
 /// A multicast of IPv6 to all nodes, with the checksum of ICMP or UDP at this offset of the payload.

@@ -320,17 +320,15 @@ impl World {
         let (from, tap) = (guest.node, names::port(guest.mac));
         self.cable(guest, to)?;
         self.listens(to, &tap)?;
+        let line = format!("connections of {}", guest.mac);
+        let copies = || self.nodes[&to].read(LOG).map(|log| log.matches(&line).count());
+        let before = copies()?;
         let cable = guest.os.enter(|| Frames::open(&format!("to{to}")))?;
         guest.os.ip(&format!("link set to{to} master eth0\nlink set to{from} nomaster"))?;
         cable.send(&traffic::frame(guest.mac, 0x8035, &[0; 46]))?;
+        // A program that started here would take the processor from the nodes.
         until("the new node has fetched the connections", || {
-            let log = self.nodes[&to].read(LOG)?;
-            let count =
-                |text: &str| log.matches(&text.replace("MAC", &guest.mac.to_string())).count();
-            ensure!(
-                self.has_entries(vm, to).is_ok()
-                    && count("MAC has arrived") == count("connections of MAC")
-            );
+            ensure!(copies()? > before);
             Ok(())
         })?;
         guest.os.ip(&format!("link delete to{from}"))?;
@@ -348,12 +346,6 @@ impl World {
             ensure!(sockets.lines().any(|it| !it.contains("bpf filter")), "{sockets}");
             Ok(())
         })
-    }
-
-    /// Checks that a node has the static entry of a VM.
-    fn has_entries(&self, vm: &str, node: u16) -> Result<String> {
-        self.nodes[&node]
-            .sh(&format!("bridge fdb show dev {} | grep static", names::port(self.vms[vm].mac)))
     }
 
     /// The end of each node's log, and its problems.

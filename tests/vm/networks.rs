@@ -5,6 +5,8 @@ use std::fs::{self, File};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
+use nix::sched::{CpuSet, sched_getcpu, sched_setaffinity};
+use nix::unistd::Pid;
 use tempfile::TempDir;
 use trilith_tests::artifact;
 use trilith_tests::cluster::Cluster;
@@ -39,6 +41,10 @@ fn figures_are_measured() -> Result<()> {
     fs::write(files.join("init"), INIT)?;
     let kernel = artifact::target().join("guests/linux.uml");
     ensure!(kernel.exists(), "{} is missing: ci/networks builds it", kernel.display());
+    // Each system call is a switch between two processes, which takes much longer between two processors.
+    let mut one = CpuSet::new();
+    one.set(sched_getcpu()?)?;
+    sched_setaffinity(Pid::from_raw(0), &one)?;
     let mut sandbox = Command::new("bwrap");
     sandbox.args(
         "--die-with-parent --ro-bind / / --dev /dev --tmpfs /tmp --setenv HOME /tmp".split(' '),

@@ -19,7 +19,7 @@ pub const AGAIN: Duration = Duration::from_secs(5);
 /// Maximum of concurrent TLS handshakes on each address, unless the listener accepts more connections than that.
 pub const HANDSHAKES: usize = 64;
 /// Maximum of concurrent TLS handshakes from one client address, or from one /64 of IPv6.
-const HANDSHAKES_EACH: usize = 4;
+pub const HANDSHAKES_EACH: usize = 4;
 
 /// The unfinished TLS handshakes on one address, the oldest first.
 #[derive(Debug, Default)]

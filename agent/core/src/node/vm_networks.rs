@@ -15,10 +15,12 @@ pub mod functions; // virtual functions of network cards (SR-IOV)
 pub mod kernel; // links, routes and entries, and the steps that change them
 mod layout; // the desired state of the kernel
 pub mod names; // names of links, and numbers of tables and marks
+pub mod notices; // redirects the other nodes when a VM arrives
 mod router; // rules for routed packets: exits and public addresses
 pub mod ruleset; // tables of nftables, and the commands that change them
 mod scope; // the tenants, networks and ports on this node
 mod services; // the data for the responder and for health checks
+mod shortcuts; // short ways through the rules at the ports
 #[cfg(test)]
 mod tests;
 

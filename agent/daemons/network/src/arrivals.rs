@@ -1,5 +1,6 @@
-//! Activates a waiting port at its first frame, and fetches its connections from the old node.
+//! Activates a waiting port at its first frame, fetches its connections from the old node, and redirects the other nodes.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd};
@@ -23,11 +24,14 @@ use trilith_core::types::names::MacAddr;
 use crate::kernel::Kernel;
 use crate::peers::Peers;
 
+/// The newest data of a waiting port, and the task that waits for its frame.
+type Waiting = (Rc<RefCell<Arrival>>, JoinHandle<()>);
+
 /// The tasks that wait for a frame.
 pub(crate) struct Arrivals {
     peers: Rc<Peers>,
     heard: Rc<UnixDatagram>,
-    tasks: BTreeMap<MacAddr, (Arrival, JoinHandle<()>)>,
+    tasks: BTreeMap<MacAddr, Waiting>,
 }
 
 impl Arrivals {
@@ -36,50 +40,55 @@ impl Arrivals {
         Self { peers, heard: Rc::new(heard), tasks: BTreeMap::new() }
     }
 
-    /// Waits for a frame at exactly these ports.
+    /// Waits for a frame at exactly these ports. A port keeps its socket while it keeps its interface, because a silent VM
+    /// sends few frames.
     pub(crate) fn follow(&mut self, waiting: BTreeMap<MacAddr, Arrival>) {
         let mut old = std::mem::take(&mut self.tasks);
         for (mac, arrival) in waiting {
-            let is_same =
-                old.get(&mac).is_some_and(|(known, task)| *known == arrival && !task.is_finished());
-            let task = is_same.then(|| old.remove(&mac)).flatten();
-            self.tasks
-                .insert(mac, task.unwrap_or_else(|| (arrival.clone(), self.spawn(mac, arrival))));
+            let is_same = old.get(&mac).is_some_and(|(known, task)| {
+                known.borrow().index == arrival.index && !task.is_finished()
+            });
+            let kept = is_same.then(|| old.remove(&mac)).flatten();
+            let (known, task) = kept.unwrap_or_else(|| self.spawn(mac, arrival.clone()));
+            known.replace(arrival);
+            self.tasks.insert(mac, (known, task));
         }
         for (_, task) in old.values() {
             task.abort();
         }
     }
 
-    fn spawn(&self, mac: MacAddr, arrival: Arrival) -> JoinHandle<()> {
+    fn spawn(&self, mac: MacAddr, arrival: Arrival) -> Waiting {
         let (peers, heard) = (Rc::clone(&self.peers), Rc::clone(&self.heard));
-        spawn_local(async move {
+        let (index, known) = (arrival.index, Rc::new(RefCell::new(arrival)));
+        let newest = Rc::clone(&known);
+        let task = spawn_local(async move {
             // The interface of a VM that has left disappears at any time.
-            let is_there = || if_indextoname(arrival.index).is_ok_and(|name| !name.is_empty());
-            let activated = activate(&arrival).await;
-            if activated.is_err() && !is_there() {
-                return;
-            }
-            let Ok(socket) = activated
-                .inspect_err(|error| eprintln!("the port {mac} stays inactive: {error:#}"))
-            else {
-                return;
+            let is_there = || if_indextoname(index).is_ok_and(|name| !name.is_empty());
+            let socket = match activate(index, &newest).await {
+                Ok(socket) => socket,
+                Err(_) if !is_there() => return,
+                Err(error) => return eprintln!("the port {mac} stays inactive: {error:#}"),
             };
             let _ = heard.send(&mac.0);
             eprintln!("{mac} has arrived");
             // Closing a packet socket waits for all processors.
             tokio::task::spawn_blocking(move || drop(socket));
-            spawn_local(peers.fetch(mac, arrival));
-        })
+            let arrival = newest.borrow().clone();
+            spawn_local(Rc::clone(&peers).fetch(mac, arrival.clone()));
+            for (node, notice) in arrival.notices {
+                spawn_local(Rc::clone(&peers).notify(node, notice));
+            }
+        });
+        (known, task)
     }
 }
 
 /// Waits for a frame from the port, and adds its entries. Returns the socket that has received the frame.
-async fn activate(arrival: &Arrival) -> Result<OwnedFd> {
+async fn activate(index: u32, arrival: &RefCell<Arrival>) -> Result<OwnedFd> {
     let mut kernel = Kernel::open()?;
-    let socket =
-        first_frame(usize::try_from(arrival.index)?).await.context("cannot listen at it")?;
-    for step in arrival.entries.iter().cloned().map(Step::Add) {
+    let socket = first_frame(usize::try_from(index)?).await.context("cannot listen at it")?;
+    for step in arrival.borrow().entries.iter().cloned().map(Step::Add) {
         kernel.apply(&step).with_context(|| format!("cannot {step}"))?;
     }
     Ok(socket)

@@ -16,7 +16,7 @@ mod health; // health checks of load balancers
 mod kernel; // links, routes and entries
 mod netlink; // requests to the kernel
 mod passes; // compares the kernel with the records
-mod peers; // copies connections between nodes
+mod peers; // copies connections between nodes, and sends notices
 mod zebra; // asks FRR which ports it announces
 
 use std::io::{read_to_string, stdin};

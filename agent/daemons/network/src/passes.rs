@@ -150,7 +150,10 @@ impl Passes {
         problems.extend(self.host.apply(&scope.steps()));
         problems.extend(self.host.announce(&scope));
         problems.extend_from_slice(&scope.problems);
-        Ok(Outcome { waiting: scope.waiting(), checks: scope.checks(), problems })
+        let waiting = scope.waiting();
+        // The entries without an address list the nodes that get the notices.
+        self.events.cards.extend((!waiting.is_empty()).then_some(MacAddr([0; 6])));
+        Ok(Outcome { waiting, checks: scope.checks(), problems })
     }
 }
 

@@ -1,12 +1,12 @@
-//! Copies the tracked connections of a VM from its old node, over mutual TLS. The client sends one request as a line of JSON,
-//! and the server answers with a list.
+//! Requests from the new node of a VM to other nodes, over mutual TLS: it copies the tracked connections from the old node,
+//! and sends notices. A connection has one request and one answer, each a line of JSON.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use serde::de::DeserializeOwned;
@@ -15,17 +15,20 @@ use tokio::io::{
     AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
 };
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
 use tokio::task::{spawn_blocking, spawn_local};
 use tokio::time::{sleep, timeout};
 use trilith_core::node::render::networks::Settings;
 use trilith_core::node::render::ports::CONNECTIONS;
 use trilith_core::node::services::owned::networks::SECRETS;
 use trilith_core::node::vm_networks::Arrival;
+use trilith_core::node::vm_networks::notices::{LIFETIME, Notice};
 use trilith_core::types::names::MacAddr;
-use trilith_http::listen::{AGAIN, HANDSHAKES, Handshakes, bind};
+use trilith_http::listen::{AGAIN, HANDSHAKES, HANDSHAKES_EACH, Handshakes, bind};
 use trilith_tls::{Ends, is_of};
 
 use crate::conntrack::{self, Connection};
+use crate::kernel::Kernel;
 
 /// The time limit of a whole exchange.
 const LIMIT: Duration = Duration::from_secs(20);
@@ -34,19 +37,22 @@ const REQUEST: u64 = 4096;
 /// The longest answer in bytes, which holds 300,000 connections.
 const ANSWER: u64 = 64 << 20;
 
-/// The connections that a node asks for.
+/// A request. A node closes the connection if its release does not know the request.
 #[derive(Debug, Serialize, Deserialize)]
-struct Request {
-    zone: u16,
-    /// Empty: all of the zone.
-    addresses: Vec<IpAddr>,
+#[serde(untagged)]
+enum Request {
+    /// Asks for the connections of these addresses; without addresses, for all of the zone.
+    Connections { zone: u16, addresses: Vec<IpAddr> },
+    /// Redirects a port to the sender. The answer is `null`.
+    Notice(Notice),
 }
 
 /// The other nodes.
 pub(crate) struct Peers {
     ends: Ends,
-    /// The name in the certificate of each node, by its address.
-    names: BTreeMap<IpAddr, String>,
+    /// The name in the certificate of each node, by its address, and the permits for requests to it. With more
+    /// handshakes at once, as for a VM with many cards, the node would end the oldest ones.
+    nodes: BTreeMap<IpAddr, (String, Semaphore)>,
     own: IpAddr,
     /// The addresses that NAT gives to connections on this node.
     shared: Vec<IpAddr>,
@@ -57,7 +63,11 @@ impl Peers {
     pub(crate) fn new(settings: &Settings) -> Result<Self> {
         Ok(Self {
             ends: Ends::read(Path::new(SECRETS))?,
-            names: settings.nodes.values().map(|node| (node.address, node.name.clone())).collect(),
+            nodes: settings
+                .nodes
+                .values()
+                .map(|node| (node.address, (node.name.clone(), Semaphore::new(HANDSHAKES_EACH))))
+                .collect(),
             own: settings.nodes.get(&settings.node).context("the settings lack this node")?.address,
             shared: settings.upstream.iter().map(ipnet::IpNet::addr).collect(),
         })
@@ -78,16 +88,33 @@ impl Peers {
                 continue;
             };
             handshakes.make_room(from, HANDSHAKES);
-            let answer = timeout(LIMIT, Rc::clone(&self).answer(stream, from.ip().to_canonical()));
-            handshakes.add(from, spawn_local(answer).abort_handle());
+            let accept = timeout(LIMIT, Rc::clone(&self).accept(stream, from.ip().to_canonical()));
+            handshakes.add(from, spawn_local(accept).abort_handle());
         }
     }
 
-    async fn answer(self: Rc<Self>, stream: TcpStream, from: IpAddr) -> Result<()> {
-        stream.set_nodelay(true)?;
+    /// Authenticates a node. The answer has its own task, so that further connections cannot end it.
+    async fn accept(self: Rc<Self>, stream: TcpStream, from: IpAddr) -> Result<()> {
+        let begin = Instant::now();
         let mut stream = self.ends.server.accept(stream).await?;
-        ensure!(self.names.get(&from).is_some_and(|name| is_of(stream.get_ref().1, name)));
-        let Request { zone, addresses } = read(&mut stream, REQUEST).await?;
+        ensure!(self.nodes.get(&from).is_some_and(|(name, _)| is_of(stream.get_ref().1, name)));
+        spawn_local(timeout(LIMIT, async move {
+            match read(&mut stream, REQUEST).await? {
+                Request::Connections { zone, addresses } => {
+                    write(&mut stream, &self.connections(zone, &addresses).await?).await?;
+                }
+                Request::Notice(notice) => {
+                    ensure!(begin.elapsed() < LIFETIME);
+                    Kernel::open()?.redirect(&notice, from)?;
+                    write(&mut stream, &()).await?;
+                }
+            }
+            Ok(())
+        }));
+        Ok(())
+    }
+
+    async fn connections(&self, zone: u16, addresses: &[IpAddr]) -> Result<Vec<Connection>> {
         let mut all = spawn_blocking(move || conntrack::list(zone)).await??;
         // A connection with this node's address cannot go on elsewhere.
         all.retain(|it| !self.shared.contains(&it.reply.to.ip()));
@@ -95,7 +122,16 @@ impl Peers {
             addresses.is_empty()
                 || [it.original.from, it.reply.from].iter().any(|end| addresses.contains(&end.ip()))
         });
-        Ok(write(&mut stream, &all).await?)
+        Ok(all)
+    }
+
+    /// Sends a notice, and logs a failure.
+    pub(crate) async fn notify(self: Rc<Self>, node: IpAddr, notice: Notice) {
+        let (mac, request) = (notice.arrived, Request::Notice(notice));
+        let sent = timeout(LIFETIME, self.ask::<()>(node, &request)).await;
+        if let Err(error) = sent.context("no answer").flatten() {
+            eprintln!("{node} gets the new place of {mac} only by BGP: {error:#}");
+        }
     }
 
     /// Copies the connections of a port that has arrived, and logs the result.
@@ -108,14 +144,20 @@ impl Peers {
     }
 
     async fn copy(&self, from: IpAddr, arrival: &Arrival) -> Result<usize> {
-        let name = self.names.get(&from).context("this is no node")?.clone();
-        let stream = TcpStream::connect((from, CONNECTIONS)).await?;
-        stream.set_nodelay(true)?;
-        let mut stream = self.ends.client.connect(name.try_into()?, stream).await?;
-        let zone = arrival.zone;
-        write(&mut stream, &Request { zone, addresses: arrival.addresses.clone() }).await?;
-        let all: Vec<Connection> = read(&mut stream, ANSWER).await?;
+        let (zone, addresses) = (arrival.zone, arrival.addresses.clone());
+        let all: Vec<Connection> =
+            self.ask(from, &Request::Connections { zone, addresses }).await?;
         Ok(spawn_blocking(move || conntrack::create(zone, &all).map(|()| all.len())).await??)
+    }
+
+    async fn ask<T: DeserializeOwned>(&self, node: IpAddr, request: &Request) -> Result<T> {
+        let (name, permits) = self.nodes.get(&node).context("this is no node")?;
+        let _permit = permits.acquire().await?;
+        let stream = TcpStream::connect((node, CONNECTIONS)).await?;
+        stream.set_nodelay(true)?;
+        let mut stream = self.ends.client.connect(name.clone().try_into()?, stream).await?;
+        write(&mut stream, request).await?;
+        Ok(read(&mut stream, ANSWER).await?)
     }
 }
 

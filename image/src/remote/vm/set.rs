@@ -36,7 +36,8 @@ pub(crate) struct Options {
     /// repeated.
     #[arg(long, value_name = "SIZE[@POOL]", value_parser = disk)]
     add_disk: Vec<Disk>,
-    /// Network of a new network card; may be repeated.
+    /// Network of a new network card; may be repeated. While the VM is off, `NETWORK:macvtap` and `NETWORK:hostdev` add a
+    /// virtual function.
     #[arg(long, value_name = "NETWORK[=ADDRESS,…]", value_parser = crate::remote::network::card)]
     add_card: Vec<Nic>,
     /// Remove the last network card.

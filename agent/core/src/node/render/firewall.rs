@@ -95,7 +95,7 @@ table inet trilith {{
 {sets}	chain input {{
 		type filter hook input priority filter; policy drop;
 		iifname \"{ALL}\" goto vms
-
+{tunnels}
 		ct state vmap {{ established : accept, related : accept, invalid : drop }}
 		iif lo accept
 {spoofed}{ICMP}
@@ -117,9 +117,20 @@ table inet trilith {{
 }}
 ",
         sets = sets(facts),
+        tunnels = tunnels(facts),
         spoofed = spoofed(facts),
         unknown = unknown(facts),
     )
+}
+
+/// Accepts VXLAN from nodes. It is not tracked, so each packet would pass all rules before this one.
+fn tunnels(facts: Facts<'_>) -> String {
+    let networks =
+        facts.config.networks.distinct.iter().filter(|it| it.carries(NetworkName::Cluster));
+    let mut subnets = networks.flat_map(|it| &it.subnets).map(|it| it.net);
+    let Some(net) = subnets.find(|net| net.addr().is_ipv4()) else { return String::new() };
+    let from = format!("ip saddr {net} ip saddr @nodes_v4 ip daddr {net} fib saddr . iif oif != 0");
+    format!("\t\tudp dport {} {from} accept\n", ports::VXLAN)
 }
 
 /// The addresses of coordinators and of all nodes on every core network, as sets by address family.
@@ -220,7 +231,6 @@ fn open_on(facts: Facts<'_>, network: &Network) -> Open {
         add(Transport::Tcp, nodes, (ports::LIBVIRT, ports::LIBVIRT));
         add(Transport::Tcp, nodes, ports::MIGRATION);
         add(Transport::Tcp, nodes, (ports::CONNECTIONS, ports::CONNECTIONS));
-        add(Transport::Udp, nodes, (ports::VXLAN, ports::VXLAN));
     }
     if network.carries(NetworkName::Cluster) && facts.coordinates() {
         for port in [ports::ZOOKEEPER, facts.config.settings.postgres.port] {

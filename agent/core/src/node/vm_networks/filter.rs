@@ -58,6 +58,7 @@ impl<'a> Scope<'a> {
             table.declare(format!("gateway{v}"), format!("type ifname . ipv{v}_addr"));
         }
         table.hook("guard", "filter hook prerouting priority -300");
+        self.shortcuts(&mut table);
         table.rules("guard", format!("iifname \"{PORTS}\" jump from_vm"));
         table.rules("from_vm", from_vm());
         let rule =
@@ -194,9 +195,11 @@ impl<'a> Scope<'a> {
 /// The rules before those of the groups: they pass open connections, and what every host needs.
 fn exceptions(table: &mut Table) {
     table.hook("leaving", "filter hook prerouting priority -100");
+    // A connection that has its zone in both directions cannot be one of another tenant.
+    table.rules("leaving", "ct state established ct reply zone != 0 accept");
     table.rules("leaving", "meta ibrname vmap @owners\niifname @guarded goto outbound");
     table.hook("arriving", "filter hook postrouting priority 0");
-    table.rules("arriving", "oifname @guarded goto inbound");
+    table.rules("arriving", "ct state established accept\noifname @guarded goto inbound");
     let (known, other) =
         ("ct state established,related accept", "meta protocol { arp, 0x8035 } accept");
     let discovery = format!(

@@ -21,6 +21,8 @@ pub struct Observed {
     pub addresses: BTreeMap<IpAddr, String>,
     /// The cards that FRR has found on other nodes, with the address of that node if the tunnel has it.
     pub remote: BTreeMap<MacAddr, Option<IpAddr>>,
+    /// The other nodes that FRR has found for each tunnel.
+    pub tunnel_ends: BTreeMap<String, BTreeSet<IpAddr>>,
     /// The waiting ports that have sent a frame.
     pub heard: BTreeSet<MacAddr>,
 }

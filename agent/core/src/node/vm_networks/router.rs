@@ -127,7 +127,8 @@ impl<'a> Scope<'a> {
             table.rules("pass", clamp);
         }
         let steer = format!(
-            "ct state new meta mark != 0 ct mark set meta mark & {LAST_NUMBER} accept
+            "ct state untracked accept
+            ct state new meta mark != 0 ct mark set meta mark & {LAST_NUMBER} accept
             ct status dnat ct mark != 0 meta mark set ct mark accept
             iifname {outside} ct mark != 0 meta mark set ct mark"
         );

@@ -7,6 +7,7 @@ use ipnet::IpNet;
 
 use super::kernel::{Object, Observed};
 use super::names;
+use super::notices::Notice;
 use crate::node::render::networks::Settings;
 use crate::types::names::{MacAddr, NetName};
 use crate::types::networks::addresses::overlap;
@@ -61,6 +62,8 @@ pub struct Arrival {
     pub index: u32,
     /// Its entries, which make the other nodes send to this one.
     pub entries: Vec<Object>,
+    /// The notices to send, each with the address of its node.
+    pub notices: Vec<(IpAddr, Notice)>,
     /// The address of the node that has its connections.
     pub from: Option<IpAddr>,
     /// Its zone for connection tracking, which is also the mark of its connections.
@@ -165,6 +168,7 @@ impl<'a> Scope<'a> {
             let arrival = Arrival {
                 index: local.index.filter(|_| !local.is_active)?,
                 entries: self.entries(local),
+                notices: self.notices(local.member),
                 from: from.filter(|_| network.is_managed() || !card.groups.is_empty()),
                 zone: self.catalog.records.zone(network),
                 addresses: port.addresses.clone(),

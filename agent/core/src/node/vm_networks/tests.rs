@@ -148,6 +148,27 @@ fn a_port_is_active_on_one_node_during_a_move() {
 }
 
 #[test]
+fn an_arrival_is_sent_only_to_the_nodes_of_its_managed_network() {
+    let sample = Sample::full();
+    let mut node = Node::new(&sample, 5);
+    for (network, end) in [("front", 1), ("twin", 2), ("office", 3)] {
+        let tunnel = names::tunnel(sample.records.networks[network].number);
+        node.kernel.tunnel_ends.insert(tunnel, [[10, 0, 1, end].into()].into());
+    }
+    let mut notices = |vm| {
+        node.add(&names::port(sample.mac(vm)), Kind::Other);
+        json!(node.waits(&sample, vm).unwrap().notices)
+    };
+    let notice = json!({
+        "arrived": sample.mac("web1"),
+        "network": sample.records.networks["front"].number,
+        "addresses": ["10.1.0.2", "fd00:1::2"],
+    });
+    assert_eq!(notices("web1"), json!([["10.0.1.1", notice]]));
+    assert_eq!(notices("pc"), json!([]));
+}
+
+#[test]
 fn a_new_port_changes_only_elements_however_many_there_are() {
     let mut sample = Sample::full();
     let node = Node::new(&sample, 5);

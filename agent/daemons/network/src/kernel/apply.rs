@@ -23,6 +23,7 @@ use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage as Message};
 use trilith_core::node::render::ports::VXLAN;
 use trilith_core::node::vm_networks::kernel::{Hop, Kind, Object, Route, Rule, Step};
 use trilith_core::node::vm_networks::names::{self, GROUP, PROTOCOL, SELECTOR};
+use trilith_core::node::vm_networks::notices::Notice;
 use trilith_core::types::names::MacAddr;
 
 use super::Kernel;
@@ -93,6 +94,26 @@ impl Kernel {
         learned.header.flags |= NeighbourFlags::Use;
         let both = [learned, station(mac)?].map(Message::NewNeighbour);
         both.iter().try_for_each(|message| self.change(message, NLM_F_CREATE | NLM_F_REPLACE))
+    }
+
+    /// Sends the frames for a port to this node, with the same entries that FRR writes.
+    pub(crate) fn redirect(&mut self, notice: &Notice, node: IpAddr) -> io::Result<()> {
+        let Notice { arrived, network, addresses } = notice;
+        let mut entry = neighbour(&names::tunnel(*network), node, *arrived)?;
+        let header = &mut entry.header;
+        (header.family, header.state) = (AddressFamily::Bridge, NeighbourState::Reachable);
+        header.flags = NeighbourFlags::Own | NeighbourFlags::Controller;
+        let mut entries = vec![entry];
+        for address in addresses {
+            let mut entry = neighbour(&names::bridge(*network), *address, *arrived)?;
+            entry.header.state = NeighbourState::Noarp;
+            entries.push(entry);
+        }
+        entries.into_iter().try_for_each(|mut entry| {
+            entry.header.flags |= NeighbourFlags::ExtLearned;
+            entry.attributes.retain(|it| !matches!(it, NeighbourAttribute::Protocol(_)));
+            self.change(&Message::NewNeighbour(entry), NLM_F_CREATE | NLM_F_REPLACE)
+        })
     }
 
     /// The kernel reports only changes, so the entry gets another valid state for a moment.

@@ -231,6 +231,10 @@ fn neighbour(message: &NeighbourMessage, names: &Names, observed: &mut Observed)
         (AddressFamily::Bridge, _, None) if is_tunnel => {
             observed.remote.entry(mac).or_default();
         }
+        // The tunnel sends broadcasts to the nodes in its entries without an address.
+        (AddressFamily::Bridge, _, Some(node)) if mac.0 == [0; 6] => {
+            observed.tunnel_ends.entry(link.clone()).or_default().insert(node);
+        }
         // The kernel lists the entries of the bridge before those of its port.
         (AddressFamily::Bridge, _, Some(node)) => *observed.remote.get_mut(&mac)? = Some(node),
         (AddressFamily::Bridge, NeighbourState::Noarp, None) if *link == names::port(mac) => {

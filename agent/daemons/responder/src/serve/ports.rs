@@ -5,7 +5,7 @@ use std::os::fd::AsRawFd as _;
 use std::rc::Rc;
 use std::time::Duration;
 
-use nix::sys::socket::{SockaddrIn6, bind};
+use nix::sys::socket::{SockaddrIn6, bind, setsockopt};
 use socket2::{Domain, SockFilter, Socket, Type};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use tokio::task::{spawn_blocking, yield_now};
 use tokio::time::{MissedTickBehavior, interval};
 
+use self::option::IgnoreOutgoing;
 use super::{Shared, insist, register};
 use crate::answer::frames::{self, DHCP4_PORT, DHCP6_PORT, SOLICITATION};
 
@@ -22,6 +23,20 @@ const PERIOD: Duration = Duration::from_mins(10);
 const LARGEST: u16 = 1514;
 /// The size of the receive buffer in bytes, which limits the kernel memory that a VM can fill.
 const BUFFER: usize = 16 * 1024;
+
+/// A socket option that nix lacks.
+mod option {
+    use nix::{setsockopt_impl, sockopt_impl};
+
+    sockopt_impl!(
+        /// `PACKET_IGNORE_OUTGOING`. Without it, the kernel clones each frame to the VM before the filter drops it.
+        IgnoreOutgoing,
+        SetOnly,
+        libc::SOL_PACKET,
+        libc::PACKET_IGNORE_OUTGOING,
+        bool
+    );
+}
 
 /// Answers a port until the sender of `changes` is dropped.
 pub(super) async fn serve(
@@ -79,6 +94,7 @@ fn open(index: u32) -> io::Result<AsyncFd<Socket>> {
     // Without a protocol, the socket receives nothing until it is bound.
     let socket = Socket::new(Domain::PACKET, Type::RAW.nonblocking(), None)?;
     socket.attach_filter(&filter())?;
+    setsockopt(&socket, IgnoreOutgoing, &true)?;
     socket.set_recv_buffer_size(BUFFER)?;
     bind(socket.as_raw_fd(), &all_frames_of(index))?;
     register(socket)
