@@ -5,6 +5,7 @@ mod authority; // issues certificates
 pub(crate) mod config; // `trilith config`: checks and explains the cluster file
 pub(crate) mod file; // `--cluster FILE`
 pub(crate) mod gitignore; // keeps files with secrets out of git
+mod import; // `config import`
 mod init; // `cluster init`
 mod make; // generates secrets
 pub(crate) mod nodes; // finds the node that a command line names

@@ -11,7 +11,7 @@ use serde::Serialize;
 use trilith_core::config::cluster_file::{self, Checked, Problem, Severity};
 use trilith_core::node::explain;
 
-use super::{ClusterFile, ClusterOption, nodes};
+use super::{ClusterFile, ClusterOption, import, nodes};
 use crate::exit::{self, Exit, ReaderGone};
 
 /// Check and explain the cluster file.
@@ -41,6 +41,8 @@ pub(crate) enum Command {
     },
     /// Print the JSON Schema of the cluster file, for editors.
     Schema,
+    #[command(subcommand)]
+    Import(import::Command),
 }
 
 /// Runs a command.
@@ -52,6 +54,7 @@ pub(crate) fn run(command: Command) -> anyhow::Result<Exit> {
         Command::Check { files, json, .. } => check(&files, json),
         Command::Explain { cluster, node, json } => explain(cluster.path(), &node, json),
         Command::Schema => schema(),
+        Command::Import(command) => import::run(&command),
     }
 }
 
