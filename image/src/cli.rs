@@ -8,7 +8,9 @@ use crate::cluster::{self, config};
 use crate::exit::{self, Exit};
 use crate::media::{netboot, usb};
 use crate::release::{self, keys};
-use crate::remote::{apply, discover, image, network, node, operator, pool, rehearse, status};
+use crate::remote::{
+    apply, backup, discover, image, network, node, operator, pool, rehearse, status,
+};
 use crate::remote::{task, template, token, upgrade, vm, volume};
 use crate::{build, completions, old_names};
 
@@ -42,6 +44,8 @@ enum Command {
     Volume(volume::Command),
     #[command(subcommand)]
     Network(network::Command),
+    #[command(subcommand)]
+    Backup(backup::Command),
     #[command(subcommand)]
     Template(template::Command),
     #[command(subcommand)]
@@ -88,6 +92,7 @@ pub(crate) fn parse() -> Args {
 pub(crate) fn run(args: Args) -> anyhow::Result<Exit> {
     match args.command {
         Command::Apply(options) => apply::run(&options),
+        Command::Backup(command) => backup::run(&command),
         Command::Build(options) => build::run(options),
         Command::Config(command) => config::run(command),
         Command::Completions(options) => completions::run(&options),

@@ -21,6 +21,11 @@ impl Postponed {
         Self::these(&END)
     }
 
+    /// Waits for one of the signals that [`Self::end`] delays, which then has no other effect.
+    pub(crate) fn wait() -> nix::Result<()> {
+        SigSet::from_iter(END).wait().map(drop)
+    }
+
     fn these(signals: &[Signal]) -> Self {
         let signals: SigSet = signals.iter().copied().collect();
         Self { before: signals.thread_swap_mask(SigmaskHow::SIG_BLOCK).ok() }

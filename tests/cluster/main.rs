@@ -7,6 +7,7 @@ use std::time::Instant;
 
 mod apply; // changed cluster files on running nodes
 mod authority; // replaces secrets and the certificate authority
+mod backups; // backups and restores
 mod campaign; // random faults (ci/campaign)
 mod clock; // a node with a wrong clock
 mod closed; // ports and secrets reachable from outside

@@ -80,7 +80,7 @@ fn vms_are_created_survive_failures_and_are_deleted() -> Result<()> {
 }
 
 /// Runs a command that must fail with a message that contains this text.
-fn refused(lab: &Lab, line: &str, why: &str) -> Result<()> {
+pub(crate) fn refused(lab: &Lab, line: &str, why: &str) -> Result<()> {
     let Err(error) = trilith(lab, line) else { bail!("`trilith {line}` was not refused") };
     ensure!(format!("{error:#}").contains(why), "{error:#}");
     Ok(())
@@ -90,7 +90,7 @@ pub(crate) fn vms(lab: &Lab) -> Result<Vec<VmView>> {
     Ok(serde_json::from_str(&trilith(lab, "vm list --json")?)?)
 }
 
-fn vm(lab: &Lab, name: &str) -> Result<VmView> {
+pub(crate) fn vm(lab: &Lab, name: &str) -> Result<VmView> {
     Ok(serde_json::from_str(&trilith(lab, &format!("vm show {name} --json"))?)?)
 }
 
@@ -117,7 +117,7 @@ pub(crate) fn process(lab: &Lab, vm: &VmView) -> Result<String> {
 }
 
 /// The next number that a VM prints on its console.
-fn count(lab: &Lab, name: &str) -> Result<u32> {
+pub(crate) fn count(lab: &Lab, name: &str) -> Result<u32> {
     let mut command = lab.cluster().operate(&["vm", "console", name])?;
     let command = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
     let mut console = lab.inside(|| Ok(command.spawn()?))?;

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
-use trilith_core::cluster::vms::storage::{Command, GroupCommand, Members, PROGRAM};
+use trilith_core::cluster::vms::storage::{Command, GroupCommand, PROGRAM};
 use trilith_core::node::ceph::pools::answer::Reply;
 use trilith_tests::lab::Container;
 
@@ -79,8 +79,7 @@ fn remove_with_snapshots(node: &Container<'_>, volume: &str) -> Result<()> {
     let (done, found) =
         (Reply::Answer(Value::Null), |names: Vec<&str>| Reply::Answer(json!(names)));
     let group = |command| Command::Group { name: "vm-test".into(), command };
-    let members =
-        || Members { volumes: vec![volume.to_owned()], others: vec!["vm-test-other".into()] };
+    let members = || vec![volume.to_owned()];
     let snapshot = || "monday".to_owned();
     let take = || group(GroupCommand::Take { snapshot: snapshot(), members: members() });
     let commands = [

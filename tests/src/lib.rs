@@ -25,6 +25,7 @@ pub mod program; // a program that runs during a test
 pub mod qmp; // QEMU's control socket
 pub mod release; // a small release
 pub mod server; // a web server with releases
+pub mod targets; // servers for S3 and NFS
 pub mod trip; // upgrades a node and measures the cost
 pub mod uki; // takes UKIs apart and rebuilds them
 #[cfg(test)]

@@ -20,6 +20,7 @@ mod medium; // `trilith usb` on a real disk
 mod nested; // VMs on a node with its own kernel: AppArmor, limits of CPU time, PCI devices
 mod netboot; // nodes that boot from the network
 mod networks; // the networks of VMs, on the image's kernel
+mod nfs; // backups on an NFS share (ci/backups)
 mod reinstall; // installation of another release on an installed node
 mod releases; // signing keys and releases, with the real tools
 mod samples; // the other sample files

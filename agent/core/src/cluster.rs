@@ -2,6 +2,7 @@
 
 pub mod access; // who may do what in the API
 pub mod apply; // a changed cluster file comes to running nodes
+pub mod backups; // backups of VMs and of the cluster's state
 pub mod discover; // servers that are not part of the cluster yet
 pub mod drain; // moves of running VMs to other nodes
 pub mod fencing; // shuts a failed node out, so that its VMs can start elsewhere

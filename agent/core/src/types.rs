@@ -2,6 +2,7 @@
 
 pub mod answers; // size limit for answers of services and agents
 pub mod backoff; // pauses between tries that grow
+pub mod backups; // targets and schedules of backups
 pub mod machine_marks; // which properties of a machine distinguish it from all others
 pub mod names; // small validated values: `NodeId`, `IfName`, `VlanId`, `Mtu`, …
 pub mod networks; // the records of the networks of VMs

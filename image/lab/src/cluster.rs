@@ -81,6 +81,14 @@ impl Cluster {
         Ok(Self { config, folder: folder.to_owned(), _temporary: None })
     }
 
+    /// Replaces all secrets by new ones, which makes it another cluster.
+    pub fn replace_secrets(&self) -> Result<()> {
+        [self.at("secrets.age"), self.identity(), self.operator()]
+            .iter()
+            .try_for_each(fs::remove_file)?;
+        self.make_secrets(&[])
+    }
+
     /// The parsed cluster file.
     pub fn config(&self) -> &Config {
         &self.config

@@ -82,7 +82,8 @@ pub fn all_formed(lab: &Lab) -> Result<()> {
     for node in lab.nodes().filter(|node| node.disks().next().is_some()) {
         ceph::osds_are_active(&node)?;
     }
-    ceph::storage_serves(lab, &all, lab.nodes().map(|node| node.disks().count()).sum())?;
+    let osds = lab.nodes().map(|node| Ok(node.config()?.osds.len())).sum::<Result<_>>()?;
+    ceph::storage_serves(lab, &all, osds)?;
     for node in lab.nodes() {
         node.until("all routing sessions are established", PATIENCE, || routes(&node, lab))?;
     }

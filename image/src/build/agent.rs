@@ -15,7 +15,7 @@ use crate::progress::Progress;
 
 /// The agent's programs and their folders in the image. Only `trilithd` is in the `PATH`; the others are called by
 /// services.
-const PROGRAMS: [(&str, &str); 17] = [
+const PROGRAMS: [(&str, &str); 18] = [
     ("trilithd", "usr/bin"),
     ("trilith-rados", "usr/lib/trilith"),
     ("trilith-rbd", "usr/lib/trilith"),
@@ -32,13 +32,15 @@ const PROGRAMS: [(&str, &str); 17] = [
     ("trilith-keeper", "usr/lib/trilith"),
     ("trilith-network", "usr/lib/trilith"),
     ("trilith-responder", "usr/lib/trilith"),
+    ("trilith-backup", "usr/lib/trilith"),
     ("trilith-api", "usr/lib/trilith"),
 ];
 
 /// The crates that contain these programs.
-const CRATES: [&str; 16] = [
+const CRATES: [&str; 17] = [
     "trilith-agent",
     "trilith-api",
+    "trilith-backup",
     "trilith-ceph",
     "trilith-console",
     "trilith-controller",

@@ -8,6 +8,7 @@ use time::Duration;
 use trilith_core::config::cluster_file::Config;
 use trilith_core::config::operators::{self, Right};
 use trilith_core::config::secrets::Secret;
+use trilith_core::config::secrets::services::Entry;
 use trilith_core::types::names::{NodeId, SecretName};
 
 use super::store::ClusterSecrets;
@@ -53,6 +54,15 @@ impl Unlocked<'_> {
         let subject = subject.context("an operator needs a name")?;
         let pair = make::person(&self.secrets.operator_signer(), &subject, LIFE, super::now())?;
         Ok(pair.with_authority(&self.secrets.authority))
+    }
+
+    /// Saves the secrets, and returns the key of the backups.
+    pub(crate) fn backup_key(&mut self) -> anyhow::Result<Secret> {
+        let key = self.secrets.named.get(&Entry::BackupKey.name()).cloned();
+        let key = key.context(
+            "there is no key yet: add a target to `backups.targets` in the cluster file",
+        )?;
+        self.vault.save(&self.secrets).map(|()| key)
     }
 
     /// Returns the addresses at which a node may be reached: the present ones, and former ones.

@@ -132,6 +132,21 @@ postgres:
 
 zookeeper: {tick: 500ms, init_limit: 40, sync_limit: 6, max_connections: 60, heap: 1GiB}
 
+backups:
+  targets:
+    nas1: {nfs: "nas.example.net:/backups", rate: 50MB, verify_every: 7d}
+    nas2: {nfs: "[2001:db8::5]:/backups"}
+    usb: {disk: /dev/disk/by-label/backups, node: 3}
+    cloud: {s3: "https://s3.example.net/backups", region: eu-central-1, secret: s3-cloud, verify: false}
+    other: {nfs: "nas.example.net:/backups", from: cellar, key: cellar-backup-key}
+  schedules:
+    nightly:
+      to: nas1
+      labels: {tier: gold}
+      every: 1d
+      at: "02:00"
+      keep: {last: 3, daily: 7, weekly: 4, monthly: 6}
+
 frr:
   asn: 4200000030
   peers:

@@ -215,6 +215,11 @@ impl Api {
         self.ask(&Method::PUT, path, &Bytes::new()).map(drop)
     }
 
+    /// Sends a PUT request in JSON whose answer is empty.
+    pub(crate) fn store(&mut self, path: &str, value: &impl Serialize) -> Result<()> {
+        self.ask(&Method::PUT, path, &serde_json::to_vec(value)?.into()).map(drop)
+    }
+
     /// Sends a DELETE request.
     pub(crate) fn delete(&mut self, path: &str) -> Result<()> {
         self.ask(&Method::DELETE, path, &Bytes::new()).map(drop)

@@ -79,7 +79,16 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
         Ok(unlocked) => unlocked,
         Err(exit) => return Ok(exit),
     };
-    let change = Change::find(&cluster, &unlocked);
+    let exit = apply(&cluster, &mut unlocked, *plan)?;
+    if exit == Exit::Ok && !plan && !cluster.config.settings.backups.targets.is_empty() {
+        let (admin, secrets) = (unlocked.admin()?, access.path(options.cluster.path())?);
+        super::backup::store_files(cluster, admin, &secrets)?;
+    }
+    Ok(exit)
+}
+
+fn apply(cluster: &Cluster, unlocked: &mut Unlocked<'_>, plan: bool) -> Result<Exit> {
+    let change = Change::find(cluster, unlocked);
     let running = change.iter().flat_map(|change| change.present.keys().copied()).collect();
     let new = NewServers::find(&cluster.config, &running, &unlocked.admin()?)?;
     config::print(&new.text())?;
@@ -94,23 +103,23 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
             return Ok(Exit::Failed);
         }
     }
-    if *plan {
+    if plan {
         return Ok(Exit::Ok);
     }
-    if !new.install(&mut unlocked)? {
+    if !new.install(unlocked)? {
         return Ok(Exit::Failed);
     }
     let change = change.filter(|change| !(change.stages.is_empty() && change.away.is_empty()));
     let Some(change) = change else { return Ok(Exit::Ok) };
     let progress = Progress::start();
     if change.steps.is_empty() {
-        return change.carry_out(&mut unlocked, &progress);
+        return change.carry_out(unlocked, &progress);
     }
-    if !coordinators::carry_out(&cluster, &change.steps, &mut unlocked, &progress)? {
+    if !coordinators::carry_out(cluster, &change.steps, unlocked, &progress)? {
         return Ok(Exit::Failed);
     }
     // The other nodes follow.
-    Change::find(&cluster, &unlocked)?.without(&new).carry_out(&mut unlocked, &progress)
+    Change::find(cluster, unlocked)?.without(&new).carry_out(unlocked, &progress)
 }
 
 /// What changes on all nodes.

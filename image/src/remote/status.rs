@@ -11,12 +11,14 @@ use clap::Args;
 use http_body_util::Empty;
 use hyper::Request;
 use hyper::body::Bytes;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 use tokio_rustls::TlsConnector;
-use trilith_core::cluster::fencing::Availability;
+use trilith_core::cluster::backups::api::JobList;
+use trilith_core::cluster::backups::jobs;
 use trilith_core::cluster::overview::{Answer, Answers, Asked, Overview, overview, text};
 use trilith_core::cluster::rollout::View;
 use trilith_core::cluster::vms::api::PORT;
@@ -98,9 +100,13 @@ fn shown(overview: &Overview, options: &Options) -> Result<String> {
 
 /// Asks all nodes of the cluster file, with the clients for their agents and for their API.
 async fn ask(path: &Path, config: &Config, [tls, api]: &[TlsConnector; 2]) -> Result<Answers> {
-    let questions = config.coordinator_nodes().map(|node| Question::new(node, config, api));
-    let availability =
-        tokio::spawn(timeout_at(Instant::now() + LIMIT, availability(questions.collect())));
+    let questions =
+        || config.coordinator_nodes().map(|node| Question::new(node, config, api)).collect();
+    let availability = tokio::spawn(timeout_at(Instant::now() + LIMIT, first(questions(), STATE)));
+    let backups = &config.settings.backups;
+    let asked = if backups.targets.is_empty() { Vec::new() } else { questions() };
+    let list =
+        tokio::spawn(timeout_at(Instant::now() + LIMIT, first::<JobList>(asked, "/v1/jobs")));
     let (view, permits) = (Arc::new(Mutex::new(None)), Arc::new(Semaphore::new(AT_ONCE)));
     let mut asking = Vec::new();
     for node in config.nodes.values() {
@@ -118,9 +124,12 @@ async fn ask(path: &Path, config: &Config, [tls, api]: &[TlsConnector; 2]) -> Re
         let answer = answer.await.context("a request was interrupted")?;
         nodes.insert(node.id, Asked { name: node.name.clone(), coordinator, answer });
     }
+    let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();
+    let list = list.await.context("a request was interrupted")?.ok().flatten();
     Ok(Answers {
         cluster: config.name.clone(),
-        now: SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs(),
+        now,
+        backups: list.map(|it| jobs::problems(backups, &it.jobs, now)).unwrap_or_default(),
         nodes,
         view: view.lock().await.take(),
         availability: availability.await.context("a request was interrupted")?.ok().flatten(),
@@ -128,9 +137,12 @@ async fn ask(path: &Path, config: &Config, [tls, api]: &[TlsConnector; 2]) -> Re
     })
 }
 
-/// Asks the API of these nodes for the state of high availability, and returns the first answer.
-async fn availability(nodes: Vec<Question>) -> Option<Availability> {
-    let mut questions: JoinSet<_> = nodes.into_iter().map(Question::availability).collect();
+/// Asks the API of these nodes for a path, and returns the first answer.
+async fn first<T: DeserializeOwned + Send + 'static>(
+    nodes: Vec<Question>,
+    path: &'static str,
+) -> Option<T> {
+    let mut questions: JoinSet<_> = nodes.into_iter().map(|node| node.get(path)).collect();
     loop {
         if let Ok(Ok(state)) = questions.join_next().await? {
             return Some(state);
@@ -168,11 +180,11 @@ impl Question {
         }
     }
 
-    async fn availability(self) -> Result<Availability> {
+    async fn get<T: DeserializeOwned>(self, path: &str) -> Result<T> {
         let addresses: Vec<_> =
             self.addresses.iter().map(|ip| SocketAddr::new(*ip, PORT)).collect();
         let stream = agent::dial(&self.host, &addresses, &self.tls, CONNECT).await?;
-        let request = Request::get(STATE).header("host", &self.host).body(Empty::<Bytes>::new())?;
+        let request = Request::get(path).header("host", &self.host).body(Empty::<Bytes>::new())?;
         Ok(serde_json::from_slice(&trilith_http::ask(stream, request, LIMIT).await?)?)
     }
 

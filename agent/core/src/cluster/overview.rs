@@ -44,6 +44,8 @@ pub struct Answers {
     pub view: Option<View>,
     /// The state of high availability; `None`: no API has reported it.
     pub availability: Option<Availability>,
+    /// The [problems](crate::cluster::backups::jobs::problems) of backups.
+    pub backups: Vec<String>,
     /// Options for the commands that the overview suggests, such as `--cluster FILE`, with a space
     /// before them; or empty.
     pub options: String,

@@ -41,6 +41,7 @@ pub mod volume; // volumes that are no part of a VM
 /// | `volumes/NAME` | [`Volume`](volume::Volume) | coordinators |
 /// | `templates/NAME` | [`Template`](templates::Template) | coordinators |
 /// | `tasks/ID` | [`Task`](tasks::Task) | coordinators |
+/// | `jobs/ID` | [`Job`](super::backups::jobs::Job) | coordinators |
 /// | `tokens/NAME` | [`Token`](super::access::tokens::Token) | coordinators |
 /// | `revoked/NAME` | [`RevokedOperator`](super::access::operators::RevokedOperator) | coordinators |
 /// | `nodes/ID` | [`NodeVms`] | this node |

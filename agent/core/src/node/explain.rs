@@ -1,6 +1,7 @@
 //! Explains the cluster file for one node: every derived value with its derivation. Golden tests compare the text word
 //! by word.
 
+mod backups; // targets and schedules
 mod hardware; // BMC, disks, reserved CPUs and memory
 mod host; // routes, units, files
 mod network; // links, networks, addresses
@@ -51,6 +52,7 @@ pub fn explain(config: &Config, id: NodeId) -> Option<Explanation> {
     sections.extend(network::networks(config, node));
     sections.extend(host::routes(config, id));
     sections.push(vm_networks::vm_networks(config));
+    sections.extend(backups::backups(&config.settings.backups));
     sections.push(hardware::hardware(node));
     sections.extend(services::services(config, node));
     sections.extend(host::services(config, id));

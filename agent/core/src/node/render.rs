@@ -5,6 +5,7 @@
 //! overlay of `/etc` that the agent fills at each boot.
 
 pub mod api; // settings of the API for VMs
+pub mod backups; // targets of backups, with their keys
 pub mod ceph; // ceph.conf and keyrings
 pub mod chrony; // chrony.conf
 pub mod firewall; // rules of nftables
@@ -133,6 +134,7 @@ pub fn services(facts: Facts<'_>) -> Desired {
         networks::desired(facts),
         rollout::desired(facts),
         api::desired(facts),
+        backups::desired(facts),
     ] {
         all.add(part);
     }

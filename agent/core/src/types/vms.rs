@@ -469,6 +469,11 @@ pub mod volumes {
         format!("vm-{vm}-")
     }
 
+    /// A volume by its name in a snapshot or a backup of a VM: `disk0`, or the whole name of an attached volume.
+    pub fn part(vm: &VmId, part: &str) -> String {
+        if part.starts_with(SEPARATE) { part.to_owned() } else { all(vm) + part }
+    }
+
     /// The group of a VM's volumes in Ceph. Its snapshots have all of them at the same moment.
     pub fn group(vm: &VmId) -> String {
         format!("vm-{vm}")

@@ -44,6 +44,11 @@ impl From<Operator> for Identity {
 }
 
 impl Identity {
+    /// A name for records, with the lowest role.
+    pub(crate) fn named(name: &str) -> Self {
+        Self { name: name.to_owned(), role: Role::Viewer, token: None, ticket: None }
+    }
+
     /// The holder of a token; `None`: there is no such token.
     fn of_token(text: &str, records: &Records) -> Option<Self> {
         let token = records.tokens.get(&tokens::name(text)?)?;

@@ -1,6 +1,7 @@
 //! A request that changes records. All such routes have the same parameters and rules: `plan=true` changes nothing; and for
 //! VMs, the change and its task are one transaction, which a repeated `Idempotency-Key` does not repeat.
 
+use std::net::Ipv6Addr;
 use std::sync::Arc;
 
 use axum::Json;
@@ -19,7 +20,7 @@ use trilith_core::types::names::{BadValue, TaskId};
 use trilith_zookeeper::{Change, Versioned};
 use uuid::Uuid;
 
-use crate::access::Outcome;
+use crate::access::{Identity, Outcome};
 use crate::api::{Shared, now, revision};
 use crate::door::Client;
 use crate::failure::Failure;
@@ -95,6 +96,20 @@ impl FromRequestParts<Shared> for Call {
 }
 
 impl Call {
+    /// Changes that the API makes by itself, for a job that this operator or token has created.
+    pub(crate) fn own(api: &Shared, creator: &str) -> Result<Self, Failure> {
+        let (from, identity) = (Ipv6Addr::LOCALHOST.into(), Some(Identity::named(creator)));
+        let client = Client { from, identity, identified: Arc::default() };
+        Ok(Self {
+            api: Arc::clone(api),
+            client,
+            plan: false,
+            uri: Uri::default(),
+            expected: None,
+            task: random_id()?,
+        })
+    }
+
     /// Runs work in a task of its own, so that it also ends in order if the client disconnects.
     pub(crate) async fn finish<T: Send + 'static>(
         work: impl Future<Output = Result<T, Failure>> + Send + 'static,

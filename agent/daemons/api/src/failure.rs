@@ -63,6 +63,18 @@ impl Failure {
     }
 }
 
+impl std::fmt::Display for Failure {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Refused { detail, faults, .. } => {
+                f.write_str(detail)?;
+                faults.iter().try_for_each(|fault| write!(f, ": {}", fault.reason))
+            }
+            Self::Elsewhere(url) => write!(f, "only {url} can do this"),
+        }
+    }
+}
+
 impl From<Refusal> for Failure {
     fn from(refusal: Refusal) -> Self {
         let status = match refusal {

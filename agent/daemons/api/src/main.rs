@@ -2,7 +2,7 @@
 //!
 //! Reads are answered from a copy of the records in ZooKeeper. A change is one transaction on a coordinator; the
 //! controller and the agents carry it out. The API itself writes only images, separate volumes, and the disks from which cloud-init reads
-//! the first settings of VMs.
+//! the first settings of VMs. It also runs the jobs of backups.
 
 use std::fs;
 use std::path::Path;
@@ -13,6 +13,7 @@ use trilith_core::node::services::owned::api::SECRETS;
 
 mod access; // who may do what, and the log of changes
 mod api; // data that all routes share
+mod backups; // runs the jobs of backups
 mod call; // a request that changes records
 mod claims; // things that only one request may use at a time
 mod door; // the TLS listener

@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 use trilith_core::cluster::access::operators::RevokedOperator;
 use trilith_core::cluster::access::tokens::Token;
+use trilith_core::cluster::backups::jobs::Job;
 use trilith_core::cluster::fencing::bmc::{PROBLEMS, Problems};
 use trilith_core::cluster::fencing::{FENCES, Fence, HANDOVER, HOLD, Hold};
 use trilith_core::cluster::keeper::Handover;
@@ -59,6 +60,8 @@ pub(crate) struct Records {
     pub(crate) trash: BTreeMap<VmId, Versioned<Vm>>,
     /// The tasks, by their IDs.
     pub(crate) tasks: BTreeMap<String, Versioned<Task>>,
+    /// The jobs of backups, by their IDs.
+    pub(crate) jobs: BTreeMap<String, Versioned<Job>>,
     /// The templates, by their names.
     pub(crate) templates: BTreeMap<String, Versioned<Template>>,
     pub(crate) images: BTreeMap<ImageName, Versioned<Image>>,
@@ -292,6 +295,7 @@ impl Records {
             vms,
             trash,
             tasks: cache.all(&folder("tasks")),
+            jobs: cache.all(&folder("jobs")),
             volumes: cache.all(&folder("volumes")),
             listed: OnceLock::new(),
             templates: cache.all(&folder("templates")),

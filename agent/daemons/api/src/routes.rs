@@ -19,6 +19,7 @@ use crate::failure::Failure;
 
 mod about; // the cluster and this node
 mod availability; // the primary, fenced nodes, and the hold
+mod backups; // backups and their jobs
 mod document; // parts of the OpenAPI document that routes have in common
 pub(crate) mod events; // the stream of all changes
 mod images; // images
@@ -83,6 +84,7 @@ fn documented() -> OpenApiRouter<Shared> {
         .routes(routes!(volumes::export, volumes::create::import))
         .routes(routes!(volumes::trash::put))
         .routes(routes!(volumes::trash::restore))
+        .merge(backups::routes())
         .merge(networks::routes())
         .routes(routes!(pools::list))
         .routes(routes!(nodes::list))

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use trilith_core::config::cluster_file::{
     Config, LinkKind, NetworkName, NicChoice, Node, NodeNetwork,
 };
+use trilith_core::types::backups::Location;
 use trilith_core::types::names::IfName;
 
 use crate::cluster::peer_addresses;
@@ -54,7 +55,7 @@ pub struct NodePlan {
     pub name: String,
     /// The NICs.
     pub nics: Vec<NicPlan>,
-    /// The disks for OSDs.
+    /// The disks for OSDs and backups.
     pub disks: Vec<DiskPlan>,
     /// The clock's offset in libfaketime's format: `+600s`.
     pub clock: Option<String>,
@@ -125,13 +126,18 @@ fn taken(config: &Config) -> BTreeSet<IpAddr> {
 /// Connects these nodes: links that carry the same core network end in the same switch.
 pub(super) fn wire(config: &Config, nodes: &[&Node]) -> Result<(Vec<Switch>, Vec<NodePlan>)> {
     let (mut switches, taken) = (Vec::new(), taken(config));
-    let nodes = nodes.iter().map(|node| plug(node, &mut switches, &taken));
+    let nodes = nodes.iter().map(|node| plug(config, node, &mut switches, &taken));
     let nodes = nodes.collect::<Result<_>>()?;
     Ok((switches, nodes))
 }
 
 /// Plans the NICs and disks of one node.
-fn plug(node: &Node, switches: &mut Vec<Switch>, taken: &BTreeSet<IpAddr>) -> Result<NodePlan> {
+fn plug(
+    config: &Config,
+    node: &Node,
+    switches: &mut Vec<Switch>,
+    taken: &BTreeSet<IpAddr>,
+) -> Result<NodePlan> {
     let mut nics: BTreeMap<&IfName, NicPlan> = BTreeMap::new();
     for attached in &node.networks {
         let switch = switch(switches, attached, nics.get(&attached.link).map(|nic| &*nic.switch))?;
@@ -145,7 +151,7 @@ fn plug(node: &Node, switches: &mut Vec<Switch>, taken: &BTreeSet<IpAddr>) -> Re
         id: node.id.into(),
         name: node.name.to_string(),
         nics: nics.into_values().collect(),
-        disks: disks(node)?,
+        disks: disks(config, node)?,
         clock: None,
     })
 }
@@ -208,7 +214,7 @@ fn nic(node: &Node, link: &IfName, number: usize, switch: &str) -> Result<NicPla
     Ok(nic)
 }
 
-fn disks(node: &Node) -> Result<Vec<DiskPlan>> {
+fn disks(config: &Config, node: &Node) -> Result<Vec<DiskPlan>> {
     let rules =
         node.osds.iter().flat_map(|osd| [Some(&osd.disk), osd.db.as_ref().map(|db| &db.disk)]);
     let links = rules.flatten().map(|disk| match (&disk.id, &disk.path) {
@@ -221,5 +227,11 @@ fn disks(node: &Node) -> Result<Vec<DiskPlan>> {
     let plan = |(number, link): (usize, Result<PathBuf>)| {
         Ok(DiskPlan { link: link?, file: format!("disk{number}.img").into(), device: None })
     };
-    links.enumerate().map(plan).collect()
+    let backups = config.settings.backups.targets.values().filter_map(|it| match &it.location {
+        Location::Disk(id, path) if *id == node.id && it.from.is_none() => {
+            path.as_str().strip_prefix("/dev/disk/")
+        }
+        _ => None,
+    });
+    links.chain(backups.map(|link| Ok(link.into()))).enumerate().map(plan).collect()
 }

@@ -223,6 +223,9 @@ impl<'a> Remap<'a> {
         if self.leave_out("logging", "remote") {
             self.tell("logging.remote", "removed: the containers do not reach the log server");
         }
+        if self.file.as_mapping_mut().and_then(|file| file.shift_remove("backups")).is_some() {
+            self.tell("backups", "removed: the containers do not reach the targets");
+        }
         self.update();
         self.tell("ssh.keys", "replaced by a new key");
         self.tell("secrets", "replaced by new ones: the secrets file is not read");

@@ -261,6 +261,7 @@ fn remove(pool: &Pool, name: &str) -> io::Result<()> {
                 return Err(ErrorKind::ResourceBusy.into());
             }
             unless(ErrorKind::NotFound, open(pool, name)?.remove_snapshot(SNAPSHOT))?;
+            pool.remove_bases(name, |_| true)?;
             pool.remove(name)
         }
         done => done,

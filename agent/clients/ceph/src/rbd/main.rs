@@ -13,16 +13,14 @@
 
 mod commands; // carries out commands
 mod copy; // copies whole volumes from the input or to the output
-mod library; // the functions of librbd
 mod mirror; // keeps a small file in a volume
-mod pool; // the pool and its volumes
 
 use std::env;
 use std::io::{self, Write as _};
 use std::path::Path;
 use std::process::ExitCode;
 
-use pool::Pool;
+use trilith_ceph::pool::{self, Pool};
 
 /// Wrong arguments (sysexits.h).
 const USAGE: u8 = 64;

@@ -68,6 +68,8 @@ pub enum Cause {
     Subject,
     /// The VMs of a node that fails would not start elsewhere.
     Availability,
+    /// Backups have failed, or are damaged.
+    Backups,
     /// Certificates expire soon.
     Certificate,
 }
@@ -80,6 +82,13 @@ pub(super) fn all(answers: &Answers, overview: &Overview) -> Vec<Attention> {
     all.extend(rollout(answers, overview));
     all.extend(on_nodes(answers));
     all.extend(super::availability::problems(answers));
+    all.extend(answers.backups.iter().map(|text| Attention {
+        urgency: Urgency::Risk,
+        cause: Cause::Backups,
+        nodes: Vec::new(),
+        text: text.clone(),
+        help: format!("trilith backup jobs{}", answers.options),
+    }));
     all.extend(certificates(answers));
     all.sort_by_key(|it| (it.urgency, it.cause));
     all

@@ -170,6 +170,7 @@ impl Case {
             nodes: (1..=self.nodes).map(asked).collect(),
             view,
             availability: None,
+            backups: Vec::new(),
             options: String::new(),
         }
     }

@@ -12,6 +12,7 @@
 //! | 5 | the port at which a VM is ready |
 //! | 6 | cards in networks of VMs, SSH keys |
 //! | 7 | cards with virtual functions |
+//! | 8 | nothing in the record. Nodes that know it take and remove the snapshots of backups |
 
 use std::collections::BTreeMap;
 
@@ -20,7 +21,7 @@ use crate::types::names::{NodeId, NodeName};
 use crate::types::vms::{Spec, is_default};
 
 /// The newest format that this release knows.
-pub const NEWEST: u16 = SEVENTH;
+pub const NEWEST: u16 = EIGHTH;
 /// The format that adds the trash, among others.
 pub const SECOND: u16 = 2;
 /// The format that adds volumes.
@@ -33,6 +34,8 @@ const FIFTH: u16 = 5;
 pub const SIXTH: u16 = 6;
 /// The format that adds virtual functions.
 const SEVENTH: u16 = 7;
+/// The format of the nodes that know backups.
+pub const EIGHTH: u16 = 8;
 
 /// The lowest format that can hold a record.
 pub fn least(vm: &Vm) -> u16 {

@@ -8,7 +8,7 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::decision::{self, Step, View};
-use super::storage::{Command, GroupCommand, Members};
+use super::storage::{Command, GroupCommand};
 use super::{Vm, Volumes};
 use crate::types::names::SnapshotName;
 use crate::types::vms::{Firmware, volumes};
@@ -78,7 +78,7 @@ impl Snapshot {
     }
 
     /// Its name in Ceph.
-    fn label(&self) -> String {
+    pub fn label(&self) -> String {
         format!("{}:{}:{}", self.name, self.created, self.volumes.join(","))
     }
 
@@ -148,14 +148,7 @@ pub fn begun(vm: &Vm, action: Action, snapshot: Snapshot) -> Vm {
 /// The commands for the operation in the record of a VM. With a schedule, the last one is the [`question`].
 pub fn commands(vm: &Vm) -> Vec<Command> {
     let Some(Operation { action, snapshot, error: _ }) = &vm.snapshot else { return Vec::new() };
-    let members = || {
-        let name = |part: &String| volumes::all(&vm.id) + part;
-        let others = parts(vm).into_iter().filter(|part| !snapshot.volumes.contains(part));
-        Members {
-            volumes: snapshot.volumes.iter().map(name).collect(),
-            others: others.map(|part| name(&part)).collect(),
-        }
-    };
+    let members = || snapshot.volumes.iter().map(|part| volumes::part(&vm.id, part)).collect();
     let label = snapshot.label();
     let command = match action {
         Action::Take => GroupCommand::Take { snapshot: label, members: members() },
@@ -253,7 +246,7 @@ mod tests {
         vm.spec.disks.push(Disk::new(1 << 30));
         let rolled = begun(&vm, Action::Rollback, snapshot);
         let full = |part: &str| format!("vm-{ID}-{part}");
-        let members = json!({"volumes": [full("disk0")], "others": [full("disk1"), full("uefi")]});
+        let members = [full("disk0")];
         let command = json!({"rollback": {"snapshot": "monday:7:disk0", "members": members}});
         let expected = json!([{"group": {"name": format!("vm-{ID}"), "command": command}}]);
         assert_eq!(json!(commands(&rolled)), expected);

@@ -11,7 +11,7 @@ use crate::types::names::VmId;
 use crate::types::vms::{Firmware, volumes};
 
 pub use crate::node::vms::definition::variables;
-pub use groups::{GroupCommand, Members};
+pub use groups::GroupCommand;
 
 mod groups; // commands for groups of volumes
 

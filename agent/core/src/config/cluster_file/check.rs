@@ -2,6 +2,7 @@
 //! only a file without errors becomes a [`Config`].
 
 mod addresses; // no two hosts have the same address
+mod backups; // targets and schedules
 mod disks; // disk rules and OSDs
 mod kinds; // the kind of each link
 mod links; // how the links of one node depend on each other
@@ -152,6 +153,7 @@ pub(super) fn check(check: Check<'_>, file: &RawFile) -> Option<Config> {
         ssh_keys: values(ssh_keys),
     };
     pools::warn_of_division(check, &merged, &config);
+    backups::compare(check, file, &config);
     vm_networks::compare(check, file, &config);
     (pools::erasure_fits(check, file, &config) && !check.problems.borrow().has_errors())
         .then_some(config)
@@ -310,6 +312,7 @@ fn settings(
     let metrics = services::metrics(check, file);
     Some(Settings {
         survive: services::survive(check, file, nodes),
+        backups: backups::values(check, file),
         vm_networks: vm_networks::values(check, file),
         ceph: ceph?,
         postgres,

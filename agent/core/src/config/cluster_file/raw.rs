@@ -2,6 +2,7 @@
 //! comments here are the descriptions in the JSON Schema, so they speak to the person who writes YAML.
 
 mod addresses; // subnets and addresses of one family
+mod backups;
 mod disks; // names and sizes of disks in the forms of other programs
 mod links;
 mod networks;
@@ -13,6 +14,7 @@ mod tests;
 mod vm_networks;
 
 pub(super) use addresses::{Address, AddressV4, AddressV6, Prefix, SubnetV4, SubnetV6};
+pub(super) use backups::{RawBackups, RawSchedule, RawTarget};
 pub(super) use links::{RawBond, RawBondMode, RawBridge, RawLink, RawNic, RawVlan};
 pub(super) use networks::{RawFamily, RawNetwork, RawNetworks};
 pub(super) use nodes::{
@@ -63,6 +65,8 @@ pub(super) struct RawFile {
     pub(super) vms: Given<RawVms>,
     /// Links, numbers and addresses for the networks of VMs, which `trilith network create` makes.
     pub(super) vm_networks: Given<RawVmNetworks>,
+    /// Targets and schedules of backups.
+    pub(super) backups: Given<RawBackups>,
     /// Ceph: networks, copies of data and memory.
     pub(super) ceph: Given<RawCeph>,
     /// Postgres, which runs on the coordinators, and Patroni, which manages it.

@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{NetworkName, VmNetworks};
+use crate::types::backups::Backups;
 use crate::types::names::{
     Asn, ByteSize, Channel, Endpoint, LabelKey, Period, SecretName, Sha256, Source, TimeOfDay,
 };
@@ -19,6 +20,9 @@ pub struct Settings {
     pub survive: u8,
     /// The links, numbers and addresses that the networks of VMs may use.
     pub vm_networks: VmNetworks,
+    /// Targets and schedules of backups.
+    #[serde(skip_serializing_if = "crate::types::vms::is_default")]
+    pub backups: Backups,
     /// Ceph.
     pub ceph: Ceph,
     /// Postgres and Patroni.

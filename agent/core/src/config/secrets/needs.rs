@@ -44,7 +44,7 @@ impl Needs {
             names: CertificateNames::of(config, node),
             coordinator,
             ceph: ceph_entities(config, node),
-            named: if coordinator { routers(config) } else { BTreeSet::new() },
+            named: if coordinator { required(config) } else { BTreeSet::new() },
         }
     }
 }
@@ -90,18 +90,21 @@ fn ceph_entities(config: &Config, node: &Node) -> BTreeSet<String> {
     CEPH_EVERYWHERE.into_iter().chain(disks).map(str::to_owned).collect()
 }
 
-/// All secrets that the cluster file refers to: the passwords of upstream routers, management controllers and PDUs.
-/// Coordinators get those that are set.
+/// All secrets that the cluster file refers to: the passwords of upstream routers, management controllers, PDUs and
+/// backup targets. Coordinators get those that are set.
 pub fn all_named(config: &Config) -> BTreeSet<SecretName> {
     let controllers = config.nodes.values().filter_map(|node| node.bmc.as_ref());
     let outlets = config.nodes.values().flat_map(|node| &node.outlets).map(|it| it.secret.clone());
-    controllers.map(|bmc| bmc.secret.clone()).chain(outlets).chain(routers(config)).collect()
+    controllers.map(|bmc| bmc.secret.clone()).chain(outlets).chain(required(config)).collect()
 }
 
-/// The passwords of the upstream routers, to which the coordinators connect.
-fn routers(config: &Config) -> BTreeSet<SecretName> {
+/// The passwords of the upstream routers, to which the coordinators connect, and the secrets of backup targets.
+fn required(config: &Config) -> BTreeSet<SecretName> {
     let routers = config.settings.frr.iter().flat_map(|frr| &frr.peers);
-    routers.filter_map(|peer| peer.secret.clone()).collect()
+    routers
+        .filter_map(|peer| peer.secret.clone())
+        .chain(config.settings.backups.secrets().cloned())
+        .collect()
 }
 
 /// The text in a node bundle in place of the password of a management controller. Earlier releases wrote it always.
@@ -130,6 +133,12 @@ const LONGEST_BGP_PASSWORD: usize = 80;
 /// Why a secret cannot be used for its purpose in the cluster file; `None`: it can. Only new secrets and new bundles
 /// are checked, because a node must start with the bundle that it has.
 pub fn unfit(config: &Config, name: &SecretName, secret: &Secret) -> Option<String> {
+    let mut targets = config.settings.backups.targets.values();
+    if targets.any(|it| it.location.secret() == Some(name)) && !secret.reveal().contains(':') {
+        return Some(
+            "the secret of an S3 store is ACCESS_KEY:SECRET_KEY, and this one has no colon".into(),
+        );
+    }
     let mut routers = config.settings.frr.iter().flat_map(|frr| &frr.peers);
     let bgp = routers.any(|peer| peer.secret.as_ref() == Some(name));
     let length = secret.reveal().len();

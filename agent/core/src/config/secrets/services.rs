@@ -36,6 +36,8 @@ pub enum Entry {
     OperatorAuthority,
     /// The same for the authority that will sign next. Nodes already trust it.
     NextOperatorAuthority,
+    /// The key that encrypts backups, on coordinators only. It exists from the first target on, and never changes.
+    BackupKey,
     /// The edition of the last bundles ([`crate::config::bundle::Edition`]). It is stored only in the secrets file.
     Edition,
     /// The addresses at which operators have reached a node, the last ones first. They are stored only in the secrets
@@ -86,6 +88,7 @@ impl fmt::Display for Entry {
             Self::Operators => "operators",
             Self::OperatorAuthority => "operator-authority",
             Self::NextOperatorAuthority => "operator-authority-next",
+            Self::BackupKey => "backup-key",
             Self::Edition => "edition",
             Self::Addresses => "addresses",
         })

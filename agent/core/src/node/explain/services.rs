@@ -68,6 +68,7 @@ fn routing(frr: &Frr, node: &Node) -> Section {
 /// Explains the settings of all nodes, including defaults.
 pub(super) fn settings(config: &Config) -> Section {
     let Settings {
+        backups: _,
         vm_networks: _, /* has its own section */
         survive,
         ceph,

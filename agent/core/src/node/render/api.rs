@@ -62,6 +62,7 @@ fn settings(facts: Facts<'_>) -> Settings {
         floating: facts.floating(NetworkName::Upstream).collect(),
         survive: facts.config.settings.survive,
         site: Site::of(facts.config),
+        backups: facts.config.settings.backups.clone(),
         zookeeper: facts.zookeeper_servers(),
         accounts: Accounts::of(facts),
     }

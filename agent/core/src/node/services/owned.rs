@@ -51,6 +51,7 @@ pub const FILES: &[&str] = &[
 /// `/run/trilith/<service>`, with one folder for each user that may read them.
 pub const FOLDERS: &[&str] = &[
     api::SECRETS,
+    backups::SECRETS,
     ceph::AGENT_SECRETS,
     ceph::SECRETS,
     journal::SECRETS,
@@ -214,6 +215,15 @@ pub mod libvirt {
     /// The folder of the daemon's certificates, with the file names that libvirt's clients expect (`pkipath=` of a
     /// URI).
     pub const SECRETS: &str = "/run/trilith/libvirt";
+}
+
+/// Backups.
+pub mod backups {
+    /// The folder of the settings.
+    pub const SECRETS: &str = "/run/trilith/backup";
+
+    /// The targets with their keys, in JSON.
+    pub const SETTINGS: &str = "/run/trilith/backup/targets.json";
 }
 
 /// The networks of VMs.

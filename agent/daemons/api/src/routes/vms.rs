@@ -4,12 +4,12 @@ pub(super) mod attach; // volumes of VMs
 pub(super) mod change; // power, description, restart, removal
 pub(super) mod console; // serial consoles and screens
 pub(super) mod control; // reset and suspension
-pub(super) mod create; // new VMs
+pub(crate) mod create; // new VMs
 pub(super) mod disks; // the content of disks
 mod edit; // changes of descriptions and names
 pub(super) mod list; // VMs with their states
 pub(super) mod moves; // moves to other nodes
-pub(super) mod snapshots; // snapshots
+pub(crate) mod snapshots; // snapshots
 pub(super) mod trash; // deleted VMs that can be restored
 
 use axum::Json;
@@ -26,7 +26,7 @@ use crate::failure::Failure;
 use crate::records::Records;
 
 /// Finds a VM by its name.
-fn find<'a>(records: &'a Records, name: &str) -> Result<&'a Versioned<Vm>, Failure> {
+pub(super) fn find<'a>(records: &'a Records, name: &str) -> Result<&'a Versioned<Vm>, Failure> {
     let found = records.vms.values().find(|vm| vm.value.name.as_str() == name);
     found.ok_or_else(|| Failure::missing("VM", name))
 }

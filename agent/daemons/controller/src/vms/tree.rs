@@ -14,7 +14,8 @@ use trilith_core::types::vms::features::Features;
 use trilith_zookeeper::{Access, Change, Store, StoreError, data};
 
 /// The folders below [`TREE`].
-const FOLDERS: [&str; 10] = [
+const FOLDERS: [&str; 11] = [
+    "jobs",
     "fences",
     "records",
     "names",

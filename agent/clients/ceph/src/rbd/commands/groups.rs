@@ -6,7 +6,7 @@
 use std::io::{self, ErrorKind};
 
 use serde_json::{Value, json};
-use trilith_core::cluster::vms::storage::{GroupCommand, Members};
+use trilith_core::cluster::vms::storage::GroupCommand;
 
 use super::{failed, unless};
 use crate::pool::Pool;
@@ -19,10 +19,15 @@ const UNFINISHED: &str = "unfinished";
 pub(super) fn carry_out(pool: &Pool, group: &str, command: &GroupCommand) -> Result<Value, String> {
     match command {
         GroupCommand::Take { snapshot, members } => {
-            take(pool, group, snapshot, members).map_err(failed("take a snapshot of", group))?;
+            let taken = take(pool, group, snapshot, members);
+            // An attached volume can go to another VM, and can be in one group only.
+            let left = leave(pool, group, |volume| !volume.starts_with(group));
+            taken.and(left).map_err(failed("take a snapshot of", group))?;
         }
         GroupCommand::Rollback { snapshot, members } => {
-            let done = join(pool, group, members);
+            // Ceph does not count a rollback among the changes since a snapshot, so the next backup must read everything.
+            let done = members.iter().try_for_each(|it| pool.remove_bases(it, |_| true));
+            let done = done.and_then(|()| join(pool, group, members));
             let done = done.and_then(|()| pool.roll_back_group(group, snapshot));
             done.map_err(failed("roll back", group))?;
         }
@@ -43,7 +48,7 @@ pub(super) fn carry_out(pool: &Pool, group: &str, command: &GroupCommand) -> Res
     Ok(Value::Null)
 }
 
-fn take(pool: &Pool, group: &str, snapshot: &str, members: &Members) -> io::Result<()> {
+fn take(pool: &Pool, group: &str, snapshot: &str, members: &[String]) -> io::Result<()> {
     unless(ErrorKind::AlreadyExists, pool.create_group(group))?;
     if pool.group_snapshots(group)?.iter().any(|name| name == snapshot) {
         return Ok(());
@@ -57,12 +62,20 @@ fn take(pool: &Pool, group: &str, snapshot: &str, members: &Members) -> io::Resu
 fn remove(pool: &Pool, group: &str, snapshot: &str) -> io::Result<()> {
     unless(ErrorKind::NotFound, pool.remove_group_snapshot(group, UNFINISHED))?;
     unless(ErrorKind::NotFound, pool.rename_group_snapshot(group, snapshot, UNFINISHED))?;
-    unless(ErrorKind::NotFound, pool.remove_group_snapshot(group, UNFINISHED))
+    unless(ErrorKind::NotFound, pool.remove_group_snapshot(group, UNFINISHED))?;
+    let complete =
+        |all: Vec<String>| all.iter().try_for_each(|it| pool.remove_bases(it, |_| false));
+    unless(ErrorKind::NotFound, pool.members(group).and_then(complete))
 }
 
-/// Gives a group the volumes of a snapshot.
-fn join(pool: &Pool, group: &str, members: &Members) -> io::Result<()> {
-    members.volumes.iter().try_for_each(|volume| pool.join(group, volume))?;
-    let leave = |volume: &String| unless(ErrorKind::NotFound, pool.leave(group, volume));
-    members.others.iter().try_for_each(leave)
+/// Gives a group exactly the volumes of a snapshot, because Ceph makes and restores snapshots only of the whole group.
+fn join(pool: &Pool, group: &str, members: &[String]) -> io::Result<()> {
+    members.iter().try_for_each(|volume| pool.join(group, volume))?;
+    leave(pool, group, |volume| !members.contains(volume))
+}
+
+/// Takes the volumes that match out of a group.
+fn leave(pool: &Pool, group: &str, matches: impl Fn(&String) -> bool) -> io::Result<()> {
+    let mut volumes = pool.members(group)?.into_iter().filter(matches);
+    volumes.try_for_each(|volume| unless(ErrorKind::NotFound, pool.leave(group, &volume)))
 }

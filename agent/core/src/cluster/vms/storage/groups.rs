@@ -11,14 +11,14 @@ pub enum GroupCommand {
         /// Its name.
         snapshot: String,
         /// Its volumes.
-        members: Members,
+        members: Vec<String>,
     },
     /// Give all volumes the content and the size that they had at a snapshot.
     Rollback {
         /// Its name.
         snapshot: String,
         /// Its volumes.
-        members: Members,
+        members: Vec<String>,
     },
     /// Remove a snapshot. It is no error if it does not exist.
     Drop {
@@ -29,14 +29,4 @@ pub enum GroupCommand {
     List,
     /// Remove the group with all snapshots. Its volumes stay. It is no error if it does not exist.
     Remove,
-}
-
-/// The volumes of a snapshot. Ceph makes and restores snapshots only of the whole group, so the group gets these volumes
-/// first.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Members {
-    /// The names of the volumes.
-    pub volumes: Vec<String>,
-    /// The names of volumes that may be in the group because of another snapshot. They need not exist.
-    pub others: Vec<String>,
 }

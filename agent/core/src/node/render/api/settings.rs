@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use crate::node::render::records::Accounts;
+use crate::types::backups::Backups;
 use crate::types::names::{ClusterName, LabelKey, LabelValue, NodeId, NodeName};
 use crate::types::networks::Site;
 use crate::types::vms::is_default;
@@ -34,6 +35,9 @@ pub struct Settings {
     /// What the networks of VMs may use.
     #[serde(default)]
     pub site: Site,
+    /// The targets and schedules of backups.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub backups: Backups,
     /// ZooKeeper's servers, `ADDRESS:PORT`.
     pub zookeeper: Vec<String>,
     /// The accounts for the records of VMs; `None`: the node's bundle is from an older release.

@@ -137,7 +137,7 @@ fn check_names(request: &CreateVms, records: &Records) -> Result<(), Failure> {
 }
 
 /// Chooses a node for each of several VMs with the same description. `all`: the VMs that take memory.
-pub(super) fn choose(
+pub(crate) fn choose(
     (spec, count): (&Spec, usize),
     all: &BTreeMap<VmId, Vm>,
     records: &Records,

@@ -7,6 +7,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
+use trilith_core::cluster::backups::snapshots::target;
 use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::api::{Problem, VmView};
 use trilith_core::cluster::vms::snapshots::{self, Action, NewSnapshot, Snapshot, SnapshotList};
@@ -66,6 +67,9 @@ pub(crate) async fn take(
     Path(name): Path<String>,
     Strict(request): Strict<NewSnapshot>,
 ) -> Result<Response, Failure> {
+    if target(request.name.as_str()).is_some() {
+        return Err(Failure::conflict("backups use names of this form: choose another one"));
+    }
     let (begun, snapshot) = begin(&call, &name, Action::Take, &request.name).await?;
     finish(&call.api, &begun).await?;
     let status = if call.plan { StatusCode::OK } else { StatusCode::CREATED };
@@ -125,8 +129,13 @@ fn parse(snapshot: String) -> Result<SnapshotName, Failure> {
     SnapshotName::try_from(snapshot).map_err(|_| missing)
 }
 
-/// Asks Ceph for all snapshots of a VM.
+/// The snapshots of a VM, without those that backups are reading.
 async fn known(vm: &Vm) -> Result<Vec<Snapshot>, Failure> {
+    Ok(all(vm).await?.into_iter().filter(|it| target(it.name.as_str()).is_none()).collect())
+}
+
+/// Asks Ceph for all snapshots of a VM.
+pub(crate) async fn all(vm: &Vm) -> Result<Vec<Snapshot>, Failure> {
     let answers = programs::volumes(&[snapshots::question(vm)]).await;
     let answers = answers.map_err(|error| {
         Failure::internal(format!("cannot read the snapshots of {}: {error}", vm.name))

@@ -145,7 +145,7 @@ async fn begin(call: &Call, name: VolumeName, pool: Option<String>) -> Result<Vo
 }
 
 /// Refuses a name that is in use.
-fn is_free(records: &Records, name: &VolumeName) -> Result<(), Failure> {
+pub(crate) fn is_free(records: &Records, name: &VolumeName) -> Result<(), Failure> {
     let Some(other) = records.volumes.get(name.as_str()) else { return Ok(()) };
     Err(Failure::conflict(format!(
         "there is a volume {name} already ({}): choose another name, or remove it with `trilith volume delete --purge {name}`",

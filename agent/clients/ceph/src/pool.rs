@@ -13,9 +13,10 @@ use trilith_core::types::vms::volumes::POOL;
 use super::library::{self, Image, ListEntry, Options, bytes, done};
 
 mod groups; // groups of volumes, and their snapshots
+mod snapshots; // reads snapshots, and lists their differences
 
 /// The size of the objects of new volumes, as a power of two: 4 MiB, Ceph's default.
-pub(super) const ORDER: u8 = 22;
+pub const ORDER: u8 = 22;
 
 /// Keeps a removed volume in Ceph's trash until the last volume that was cloned from it is removed.
 const KEEP_PARENTS: &CStr = c"rbd_move_parent_to_trash_on_remove";
@@ -24,21 +25,24 @@ const KEEP_PARENTS: &CStr = c"rbd_move_parent_to_trash_on_remove";
 const NO_ENTRY: ListEntry = ListEntry { id: ptr::null_mut(), name: ptr::null_mut() };
 
 /// The pool of all volumes. Threads may use it at the same time.
-pub(crate) struct Pool {
+pub struct Pool {
     context: IoCtx,
     /// The connection, which ends after the context.
     _cluster: Rados,
 }
 
 /// An open volume.
-pub(crate) struct Volume<'a> {
+pub struct Volume<'a> {
     image: Image,
     pool: PhantomData<&'a Pool>,
 }
 
+// SAFETY: librbd has a lock for the state of each volume, and takes calls from any thread.
+unsafe impl Sync for Volume<'_> {}
+
 /// How a volume is opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Mode {
+pub enum Mode {
     /// Only for reading: other clients do not see that it is open.
     Read,
     /// For changes.
@@ -47,7 +51,7 @@ pub(crate) enum Mode {
 
 impl Pool {
     /// Connects as this client.
-    pub(crate) fn open(user: &str) -> Result<Self, String> {
+    pub fn open(user: &str) -> Result<Self, String> {
         let cluster = connect_to_ceph(user, CONFIG)
             .map_err(|error| format!("cannot connect to the monitors: {error}"))?;
         // SAFETY: the connection is open as long as `cluster` lives. Both texts end with a zero, and librados copies
@@ -70,7 +74,7 @@ impl Pool {
     }
 
     /// Creates an empty volume. `data`: another pool for its data.
-    pub(crate) fn create(&self, name: &str, size: u64, data: Option<&str>) -> io::Result<()> {
+    pub fn create(&self, name: &str, size: u64, data: Option<&str>) -> io::Result<()> {
         let (name, options) = (CString::new(name)?, NewOptions::new(data)?);
         // SAFETY: the pool's context and the options are valid, and the name ends with a zero and outlives the call.
         done(unsafe { library::rbd_create4(self.context(), name.as_ptr(), size, options.0) })
@@ -78,12 +82,7 @@ impl Pool {
 
     /// Creates a volume with the content of another one's snapshot, which needs no copy. The snapshot is not protected:
     /// Ceph counts its clones (clone format 2).
-    pub(crate) fn clone(
-        &self,
-        from: (&str, &str),
-        name: &str,
-        data: Option<&str>,
-    ) -> io::Result<()> {
+    pub fn clone(&self, from: (&str, &str), name: &str, data: Option<&str>) -> io::Result<()> {
         let (from, snapshot, name) =
             (CString::new(from.0)?, CString::new(from.1)?, CString::new(name)?);
         let options = NewOptions::new(data)?;
@@ -103,21 +102,21 @@ impl Pool {
     }
 
     /// Removes a volume. Fails if a client has it open (`ResourceBusy`) or it has snapshots (`DirectoryNotEmpty`).
-    pub(crate) fn remove(&self, name: &str) -> io::Result<()> {
+    pub fn remove(&self, name: &str) -> io::Result<()> {
         let name = CString::new(name)?;
         // SAFETY: the pool's context is open, and the name ends with a zero and outlives the call.
         done(unsafe { library::rbd_remove(self.context(), name.as_ptr()) })
     }
 
     /// Renames a volume. Fails if the new name is taken.
-    pub(crate) fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+    pub fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         let (from, to) = (CString::new(from)?, CString::new(to)?);
         // SAFETY: the pool's context is open, and both names end with a zero and outlive the call.
         done(unsafe { library::rbd_rename(self.context(), from.as_ptr(), to.as_ptr()) })
     }
 
     /// The names of all volumes.
-    pub(crate) fn names(&self) -> io::Result<Vec<String>> {
+    pub fn names(&self) -> io::Result<Vec<String>> {
         let mut list = vec![NO_ENTRY; 1024];
         let count = loop {
             let mut count = list.len();
@@ -140,7 +139,7 @@ impl Pool {
     }
 
     /// Opens a volume; `None`: it does not exist.
-    pub(crate) fn volume(&self, name: &str, mode: Mode) -> io::Result<Option<Volume<'_>>> {
+    pub fn volume(&self, name: &str, mode: Mode) -> io::Result<Option<Volume<'_>>> {
         let name = CString::new(name)?;
         let mut image: Image = ptr::null_mut();
         let open = match mode {
@@ -202,7 +201,7 @@ impl Drop for NewOptions {
 
 impl Volume<'_> {
     /// The size in bytes.
-    pub(crate) fn size(&self) -> io::Result<u64> {
+    pub fn size(&self) -> io::Result<u64> {
         let mut size = 0;
         // SAFETY: the volume is open, and `size` is a variable of this function.
         done(unsafe { library::rbd_get_size(self.image, &raw mut size) })?;
@@ -210,27 +209,27 @@ impl Volume<'_> {
     }
 
     /// Changes the size. A smaller size removes data.
-    pub(crate) fn resize(&self, size: u64) -> io::Result<()> {
+    pub fn resize(&self, size: u64) -> io::Result<()> {
         // SAFETY: the volume is open.
         done(unsafe { library::rbd_resize(self.image, size) })
     }
 
     /// Creates a snapshot. Fails if the name is taken (`AlreadyExists`).
-    pub(crate) fn snapshot(&self, name: &str) -> io::Result<()> {
+    pub fn snapshot(&self, name: &str) -> io::Result<()> {
         let name = CString::new(name)?;
         // SAFETY: the volume is open, and the name ends with a zero and outlives the call.
         done(unsafe { library::rbd_snap_create(self.image, name.as_ptr()) })
     }
 
     /// Removes a snapshot. While it has clones, Ceph keeps its data.
-    pub(crate) fn remove_snapshot(&self, name: &str) -> io::Result<()> {
+    pub fn remove_snapshot(&self, name: &str) -> io::Result<()> {
         let name = CString::new(name)?;
         // SAFETY: the volume is open, and the name ends with a zero and outlives the call.
         done(unsafe { library::rbd_snap_remove(self.image, name.as_ptr()) })
     }
 
     /// The number of clients that have the volume open for changes, with this one if it has.
-    pub(crate) fn watchers(&self) -> io::Result<usize> {
+    pub fn watchers(&self) -> io::Result<usize> {
         let mut count = 0;
         // SAFETY: the volume is open. With a length of 0, librbd only writes the needed length to `count`, and fails
         // with ERANGE if it is not 0.
@@ -243,20 +242,20 @@ impl Volume<'_> {
     }
 
     /// Reads data from this position, and returns its length. It is shorter than `data` at the end of the volume.
-    pub(crate) fn read(&self, from: u64, data: &mut [u8]) -> io::Result<usize> {
+    pub fn read(&self, from: u64, data: &mut [u8]) -> io::Result<usize> {
         // SAFETY: the volume is open, and librbd writes at most `data.len()` bytes to `data`.
         bytes(unsafe { library::rbd_read(self.image, from, data.len(), data.as_mut_ptr().cast()) })
     }
 
     /// Writes data at this position. An error may also appear only at the next [`Self::flush`].
-    pub(crate) fn write(&self, to: u64, data: &[u8]) -> io::Result<()> {
+    pub fn write(&self, to: u64, data: &[u8]) -> io::Result<()> {
         // SAFETY: the volume is open, and librbd reads `data.len()` bytes of `data` before it returns.
         bytes(unsafe { library::rbd_write(self.image, to, data.len(), data.as_ptr().cast()) })?;
         Ok(())
     }
 
     /// Waits until all written data is safe.
-    pub(crate) fn flush(&self) -> io::Result<()> {
+    pub fn flush(&self) -> io::Result<()> {
         // SAFETY: the volume is open.
         done(unsafe { library::rbd_flush(self.image) })
     }

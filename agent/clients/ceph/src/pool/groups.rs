@@ -5,7 +5,7 @@ use std::ffi::CString;
 use std::{io, ptr};
 
 use super::{Pool, text};
-use crate::library::{self, GroupSnapshot, done};
+use crate::library::{self, GroupSnapshot, Member, done};
 
 /// An entry that librbd has not filled in.
 const NO_ENTRY: GroupSnapshot = GroupSnapshot { name: ptr::null_mut(), state: 0 };
@@ -14,21 +14,21 @@ const ENTRY: usize = size_of::<GroupSnapshot>();
 
 impl Pool {
     /// Creates an empty group. Fails if the name is taken (`AlreadyExists`).
-    pub(crate) fn create_group(&self, name: &str) -> io::Result<()> {
+    pub fn create_group(&self, name: &str) -> io::Result<()> {
         let name = CString::new(name)?;
         // SAFETY: the pool's context is open, and the name ends with a zero and outlives the call.
         done(unsafe { library::rbd_group_create(self.context(), name.as_ptr()) })
     }
 
     /// Removes a group with its snapshots. Its volumes stay.
-    pub(crate) fn remove_group(&self, name: &str) -> io::Result<()> {
+    pub fn remove_group(&self, name: &str) -> io::Result<()> {
         let name = CString::new(name)?;
         // SAFETY: the pool's context is open, and the name ends with a zero and outlives the call.
         done(unsafe { library::rbd_group_remove(self.context(), name.as_ptr()) })
     }
 
     /// Adds a volume to a group. It may be there already.
-    pub(crate) fn join(&self, group: &str, volume: &str) -> io::Result<()> {
+    pub fn join(&self, group: &str, volume: &str) -> io::Result<()> {
         let (group, volume) = (CString::new(group)?, CString::new(volume)?);
         let pool = self.context();
         // SAFETY: the pool's context is open, and both names end with a zero and outlive the call.
@@ -36,7 +36,7 @@ impl Pool {
     }
 
     /// Takes a volume out of a group. Its snapshots in the group stay. Fails if the volume does not exist (`NotFound`).
-    pub(crate) fn leave(&self, group: &str, volume: &str) -> io::Result<()> {
+    pub fn leave(&self, group: &str, volume: &str) -> io::Result<()> {
         let (group, volume) = (CString::new(group)?, CString::new(volume)?);
         let pool = self.context();
         // SAFETY: the pool's context is open, and both names end with a zero and outlive the call.
@@ -45,8 +45,30 @@ impl Pool {
         })
     }
 
+    /// The names of the volumes in a group.
+    pub fn members(&self, group: &str) -> io::Result<Vec<String>> {
+        let (group, size) = (CString::new(group)?, size_of::<Member>());
+        // A VM has far fewer volumes.
+        let mut list = [Member { name: ptr::null_mut(), pool: 0, state: 0 }; 256];
+        let (pool, mut count) = (self.context(), list.len());
+        // SAFETY: `list` has room for `count` entries, and the name of the group ends with a zero and outlives the call.
+        done(unsafe {
+            library::rbd_group_image_list(
+                pool,
+                group.as_ptr(),
+                list.as_mut_ptr(),
+                size,
+                &raw mut count,
+            )
+        })?;
+        let names = list.iter().take(count).map(|entry| text(entry.name)).collect();
+        // SAFETY: librbd has allocated the names of the first `count` entries, and nothing refers to them any more.
+        unsafe { library::rbd_group_image_list_cleanup(list.as_mut_ptr(), size, count) };
+        Ok(names)
+    }
+
     /// Takes a snapshot of all volumes in a group. Fails if the name is taken (`AlreadyExists`).
-    pub(crate) fn snapshot_group(&self, group: &str, name: &str) -> io::Result<()> {
+    pub fn snapshot_group(&self, group: &str, name: &str) -> io::Result<()> {
         let (group, name) = (CString::new(group)?, CString::new(name)?);
         let (pool, flags) = (self.context(), library::SKIP_QUIESCE);
         // SAFETY: the pool's context is open, and both names end with a zero and outlive the call.
@@ -54,7 +76,7 @@ impl Pool {
     }
 
     /// Removes a snapshot of a group. Fails if it does not exist (`NotFound`).
-    pub(crate) fn remove_group_snapshot(&self, group: &str, name: &str) -> io::Result<()> {
+    pub fn remove_group_snapshot(&self, group: &str, name: &str) -> io::Result<()> {
         let (group, name) = (CString::new(group)?, CString::new(name)?);
         let pool = self.context();
         // SAFETY: the pool's context is open, and both names end with a zero and outlive the call.
@@ -62,12 +84,7 @@ impl Pool {
     }
 
     /// Renames a snapshot of a group. Fails if it does not exist (`NotFound`).
-    pub(crate) fn rename_group_snapshot(
-        &self,
-        group: &str,
-        from: &str,
-        to: &str,
-    ) -> io::Result<()> {
+    pub fn rename_group_snapshot(&self, group: &str, from: &str, to: &str) -> io::Result<()> {
         let (group, from, to) = (CString::new(group)?, CString::new(from)?, CString::new(to)?);
         let pool = self.context();
         // SAFETY: the pool's context is open, and all names end with a zero and outlive the call.
@@ -78,7 +95,7 @@ impl Pool {
 
     /// Gives all volumes in a group the content and the size that they had at a snapshot. Fails if the group has other
     /// volumes than the snapshot (`InvalidInput`).
-    pub(crate) fn roll_back_group(&self, group: &str, snapshot: &str) -> io::Result<()> {
+    pub fn roll_back_group(&self, group: &str, snapshot: &str) -> io::Result<()> {
         let (group, snapshot) = (CString::new(group)?, CString::new(snapshot)?);
         let pool = self.context();
         // SAFETY: the pool's context is open, and both names end with a zero and outlive the call.
@@ -86,7 +103,7 @@ impl Pool {
     }
 
     /// The names of all snapshots of a group; none if it does not exist.
-    pub(crate) fn group_snapshots(&self, group: &str) -> io::Result<Vec<String>> {
+    pub fn group_snapshots(&self, group: &str) -> io::Result<Vec<String>> {
         let group = CString::new(group)?;
         let mut list = vec![NO_ENTRY; 64];
         let count = loop {

@@ -40,6 +40,32 @@ pub(super) struct GroupSnapshot {
     pub(super) state: c_int,
 }
 
+/// A snapshot of a volume in a list (`rbd_snap_info_t`). The name belongs to librbd.
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub(super) struct SnapshotEntry {
+    pub(super) id: u64,
+    pub(super) size: u64,
+    pub(super) name: *const c_char,
+}
+
+/// The snapshot of a group that a snapshot of a volume is part of (`rbd_snap_group_namespace_t`). The names belong to librbd.
+#[repr(C)]
+pub(super) struct GroupOrigin {
+    pub(super) pool: i64,
+    pub(super) group: *mut c_char,
+    pub(super) snapshot: *mut c_char,
+}
+
+/// A volume in a group (`rbd_group_image_info_t`). The name belongs to librbd.
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub(super) struct Member {
+    pub(super) name: *mut c_char,
+    pub(super) pool: i64,
+    pub(super) state: c_int,
+}
+
 #[link(name = "rados")]
 unsafe extern "C" {
     pub(super) fn rados_set_pool_full_try(pool: rados_ioctx_t);
@@ -94,6 +120,50 @@ unsafe extern "C" {
     pub(super) fn rbd_resize(image: Image, size: u64) -> c_int;
     pub(super) fn rbd_snap_create(image: Image, name: *const c_char) -> c_int;
     pub(super) fn rbd_snap_remove(image: Image, name: *const c_char) -> c_int;
+    pub(super) fn rbd_snap_list(
+        image: Image,
+        snapshots: *mut SnapshotEntry,
+        count: *mut c_int,
+    ) -> c_int;
+    pub(super) fn rbd_snap_list_end(snapshots: *mut SnapshotEntry);
+    pub(super) fn rbd_snap_remove_by_id(image: Image, id: u64) -> c_int;
+    pub(super) fn rbd_snap_get_trash_namespace(
+        image: Image,
+        id: u64,
+        name: *mut c_char,
+        length: size_t,
+    ) -> c_int;
+    pub(super) fn rbd_snap_set_by_id(image: Image, id: u64) -> c_int;
+    pub(super) fn rbd_snap_get_group_namespace(
+        image: Image,
+        id: u64,
+        origin: *mut GroupOrigin,
+        size: size_t,
+    ) -> c_int;
+    pub(super) fn rbd_snap_group_namespace_cleanup(origin: *mut GroupOrigin, size: size_t)
+    -> c_int;
+    pub(super) fn rbd_diff_iterate2(
+        image: Image,
+        from: *const c_char,
+        offset: u64,
+        length: u64,
+        include_parent: u8,
+        whole_object: u8,
+        each: unsafe extern "C" fn(u64, size_t, c_int, *mut c_void) -> c_int,
+        argument: *mut c_void,
+    ) -> c_int;
+    pub(super) fn rbd_group_image_list(
+        pool: rados_ioctx_t,
+        group: *const c_char,
+        members: *mut Member,
+        entry_size: size_t,
+        count: *mut size_t,
+    ) -> c_int;
+    pub(super) fn rbd_group_image_list_cleanup(
+        members: *mut Member,
+        entry_size: size_t,
+        count: size_t,
+    ) -> c_int;
     pub(super) fn rbd_watchers_list(
         image: Image,
         watchers: Watchers,

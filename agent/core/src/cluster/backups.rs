@@ -1,0 +1,148 @@
+//! Backups of VMs and of the cluster's own state. Times are in seconds since 1970-01-01 UTC.
+//!
+//! Only the target has the list of its backups, so nothing is lost with the cluster. ZooKeeper has the [`jobs`]. The API of
+//! one coordinator runs the jobs of a target, and gives each step to `trilith-backup` as one of the [`orders`].
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::cluster::access::operators::RevokedOperator;
+use crate::cluster::vms::Vm;
+use crate::cluster::vms::templates::Template;
+use crate::cluster::vms::volume::Volume;
+use crate::types::names::{BackupName, BadValue};
+use crate::types::networks::{self, Port};
+
+pub mod api; // requests and answers of the API
+pub mod jobs; // backups, restores and verifications with their progress
+pub mod orders; // requests to `trilith-backup`
+pub mod restore; // the records for a restored VM
+pub mod snapshots; // the snapshots that backups read
+#[cfg(test)]
+mod tests;
+
+/// The series with the records and the dump of Postgres. No VM can have this name.
+pub const STATE: &str = "_state";
+/// The series with the cluster file and the secrets file.
+pub const FILES: &str = "_files";
+/// The part of [`STATE`] with the [`State`].
+pub const RECORDS: &str = "records.json";
+
+/// The ID of a backup, as text `SERIES.NUMBER.TIME.JOB`. The backups of a series are ordered by their numbers.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct BackupId {
+    /// The ID of the VM, [`STATE`] or [`FILES`].
+    pub series: String,
+    /// One more than that of the newest backup before it.
+    pub number: u32,
+    /// The moment that it shows.
+    pub created: u64,
+    /// The ID of the job that has made it.
+    pub job: String,
+}
+
+/// Everything in a backup but the content of its parts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Header {
+    /// See [`BackupId::series`].
+    pub series: String,
+    /// The moment that the backup shows.
+    pub created: u64,
+    /// The ID of the job.
+    pub job: String,
+    /// The schedule whose retention deletes it; `None`: only people do.
+    pub schedule: Option<BackupName>,
+    /// The VM, unless it is a backup of the cluster's state or files.
+    pub vm: Option<SavedVm>,
+}
+
+/// The records of a VM in a backup.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedVm {
+    /// Its record.
+    pub record: Vm,
+    /// Its ports.
+    pub ports: Vec<Port>,
+    /// The volumes that were attached to it.
+    pub volumes: Vec<Volume>,
+}
+
+/// The records of a cluster. Tokens are left out, so that no restore brings back a revoked one.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct State {
+    /// The VMs.
+    pub vms: Vec<Vm>,
+    /// The networks, with all that belongs to them.
+    pub networks: networks::Records,
+    /// The templates.
+    pub templates: Vec<Template>,
+    /// The people whose certificates are revoked.
+    pub revoked: Vec<RevokedOperator>,
+}
+
+/// A backup in a list.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Backup {
+    /// Its ID: `SERIES.NUMBER.TIME.JOB`, with the ID of the VM and the time in seconds since 1970-01-01 UTC.
+    #[schema(value_type = String)]
+    pub id: BackupId,
+    /// The name that the VM had; `_state` for the records and Postgres; `_files` for cluster file and secrets file.
+    pub name: String,
+    /// The schedule that has made it.
+    #[schema(value_type = Option<String>)]
+    pub schedule: Option<BackupName>,
+    /// The size of all disks in bytes.
+    pub size: u64,
+    /// The bytes that it has added to the target.
+    pub added: u64,
+    /// When it was last verified, in seconds since 1970-01-01 UTC.
+    pub verified: Option<u64>,
+    /// Why it is damaged.
+    pub problem: Option<String>,
+}
+
+impl Header {
+    /// The name by which people choose the backup.
+    pub fn name(&self) -> &str {
+        self.vm.as_ref().map_or(&self.series, |vm| vm.record.name.as_str())
+    }
+}
+
+impl TryFrom<String> for BackupId {
+    type Error = BadValue;
+
+    fn try_from(text: String) -> Result<Self, BadValue> {
+        let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_.".contains(it);
+        let parse = || {
+            let words: Vec<&str> =
+                text.split('.').filter(|it| (1..=36).contains(&it.len())).collect();
+            let [series, number, created, job] = words[..] else { return None };
+            Some(Self {
+                series: series.into(),
+                number: number.parse().ok()?,
+                created: created.parse().ok()?,
+                job: job.into(),
+            })
+        };
+        let id = parse().filter(|id| text.chars().all(is_plain) && id.to_string() == text);
+        id.ok_or_else(|| {
+            BadValue("this is no ID of a backup: take it from the list of backups".into())
+        })
+    }
+}
+
+impl From<BackupId> for String {
+    fn from(id: BackupId) -> Self {
+        id.to_string()
+    }
+}
+
+impl fmt::Display for BackupId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}.{}.{}", self.series, self.number, self.created, self.job)
+    }
+}

@@ -1,0 +1,271 @@
+//! Backups, restores and verifications with their progress, in `/trilith/vms/jobs/ID`.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::BackupId;
+use super::orders::Progress;
+use super::restore::Restore;
+use crate::cluster::vms::tasks::TaskState;
+use crate::cluster::vms::{Vm, Volumes};
+use crate::types::backups::{Backups, DAY, Target};
+use crate::types::names::{BackupName, NodeId, VmId};
+
+/// The creator of scheduled jobs.
+pub const AUTOMATIC: &str = "the cluster file";
+/// The action of a verification.
+pub const VERIFY: &str = "verify";
+/// The number of finished jobs that are kept, besides the last one of each schedule.
+const KEPT: usize = 100;
+/// Seconds for which a finished job is kept in any case, for the person who waits for it.
+const RECENT: u64 = 600;
+/// Maximum of failures that a job lists.
+const LISTED: usize = 20;
+
+/// The record of a job.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Job {
+    /// The part that people see.
+    pub view: JobView,
+    /// The work.
+    pub work: Work,
+    /// The node that has begun it last.
+    pub node: Option<NodeId>,
+    /// The last VM that is finished. VMs are copied in the order of their IDs.
+    pub after: Option<VmId>,
+    /// Whether a person has cancelled it. Its node then cleans up, and ends it.
+    pub is_cancelled: bool,
+}
+
+/// A backup, a restore, a verification or a deletion.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = BackupJob)]
+pub struct JobView {
+    /// Its ID.
+    pub id: String,
+    /// The target.
+    #[schema(value_type = String)]
+    pub target: BackupName,
+    /// The work, for people.
+    pub action: String,
+    /// Its state. A job that waits for another one is `running` as well.
+    pub state: TaskState,
+    /// The present step, for people.
+    pub detail: String,
+    /// The progress of that step.
+    pub progress: Progress,
+    /// The bytes that it has added to the target.
+    pub added: u64,
+    /// The number of steps that have failed.
+    pub failures: usize,
+    /// The reasons of the first 20 failures.
+    pub problems: Vec<String>,
+    /// When it was requested, in seconds since 1970-01-01 UTC.
+    pub created: u64,
+    /// When it has ended.
+    pub finished: Option<u64>,
+    /// The name of the operator or token that has requested it.
+    pub creator: String,
+}
+
+/// The work of a job.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Work {
+    /// Copies the VMs of a schedule and the state of the cluster, and applies the retention.
+    Schedule(BackupName),
+    /// Copies these VMs; without any, all VMs and the state of the cluster.
+    Backup(BTreeSet<VmId>),
+    /// Deletes a backup.
+    Delete(BackupId),
+    /// Restores a VM or a disk.
+    Restore(Box<Restore>),
+    /// Reads all backups.
+    Verify,
+}
+
+/// The queues of a target. Each runs one job at a time, so no deletion runs beside a backup.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Queue {
+    /// Backups and deletions.
+    Write,
+    /// Restores.
+    Restore,
+    /// Verifications.
+    Verify,
+}
+
+impl Work {
+    /// Its queue.
+    pub fn queue(&self) -> Queue {
+        match self {
+            Self::Schedule(_) | Self::Backup(_) | Self::Delete(_) => Queue::Write,
+            Self::Restore(_) => Queue::Restore,
+            Self::Verify => Queue::Verify,
+        }
+    }
+}
+
+impl Job {
+    /// A job that waits for its node. `by` is its creator and the present time.
+    pub fn new(
+        id: String,
+        target: BackupName,
+        (action, work): (String, Work),
+        by: (&str, u64),
+    ) -> Self {
+        let view = JobView {
+            id,
+            target,
+            action,
+            state: TaskState::Running,
+            detail: "waiting for a coordinator, or for an earlier job".into(),
+            progress: Progress::default(),
+            added: 0,
+            failures: 0,
+            problems: Vec::new(),
+            created: by.1,
+            finished: None,
+            creator: by.0.into(),
+        };
+        Self { view, work, node: None, after: None, is_cancelled: false }
+    }
+
+    /// Whether it has not ended.
+    pub fn is_open(&self) -> bool {
+        self.view.finished.is_none()
+    }
+
+    /// The VM that it is restoring.
+    pub fn restores(&self) -> Option<&Vm> {
+        let Work::Restore(restore) = &self.work else { return None };
+        restore.vm.as_ref().filter(|_| self.is_open())
+    }
+
+    /// Notes the failure of a step.
+    pub fn fail(&mut self, reason: &str) {
+        self.view.failures += 1;
+        self.view.problems.push(reason.chars().take(500).collect());
+        self.view.problems.truncate(LISTED);
+    }
+
+    /// Ends it.
+    pub fn finish(&mut self, now: u64) {
+        let view = &mut self.view;
+        view.state = match (self.is_cancelled, view.failures) {
+            (true, _) => TaskState::Cancelled,
+            (false, 0) => TaskState::Done,
+            (false, _) => TaskState::Failed,
+        };
+        (view.finished, view.detail, view.progress) =
+            (Some(now), String::new(), Progress::default());
+    }
+
+    /// The next VM to copy. VMs without disks and volumes have nothing to copy.
+    pub fn next_vm<'a>(
+        &self,
+        settings: &Backups,
+        vms: impl Iterator<Item = &'a Vm>,
+    ) -> Option<&'a Vm> {
+        let is_wanted = |vm: &&Vm| match &self.work {
+            Work::Schedule(name) => {
+                settings.schedules.get(name).is_some_and(|it| it.includes(&vm.spec.labels))
+            }
+            Work::Backup(ids) => ids.is_empty() || ids.contains(&vm.id),
+            Work::Delete(_) | Work::Restore(_) | Work::Verify => false,
+        };
+        let left = vms.filter(|vm| Some(&vm.id) > self.after.as_ref() && has_data(vm));
+        left.filter(is_wanted).min_by_key(|vm| &vm.id)
+    }
+}
+
+/// Whether a VM has disks or volumes to copy.
+pub fn has_data(vm: &Vm) -> bool {
+    vm.volumes != Volumes::Deleted
+        && (!vm.spec.disks.is_empty() || vm.attached.iter().any(|it| !it.leaving))
+}
+
+/// The node that runs a job. `alive`: the coordinators that answer. A job stays on its
+/// node as long as that answers.
+pub fn runner(target: &Target, job: Option<&Job>, alive: &BTreeSet<NodeId>) -> Option<NodeId> {
+    let present = job.and_then(|job| job.node).filter(|node| alive.contains(node));
+    target.location.node().or(present).or(alive.first().copied())
+}
+
+/// The job that a queue runs now, of all jobs of a target.
+pub fn first<'a>(queue: Queue, jobs: &[&'a Job]) -> Option<&'a Job> {
+    let open = jobs.iter().copied().filter(|job| job.is_open() && job.work.queue() == queue);
+    open.min_by_key(|job| (job.node.is_none(), job.view.created, &job.view.id))
+}
+
+/// The work that is due on a target with these jobs, with its description.
+///
+/// A cluster without VMs, or with unfinished restores, may be recovering from a disaster. Its empty state must not replace the
+/// last good one, so it gets no scheduled backups.
+pub fn due(
+    settings: &Backups,
+    target: &BackupName,
+    jobs: &[&Job],
+    has_vms: bool,
+    now: u64,
+) -> Option<(String, Work)> {
+    // A time far in the future is from a clock that was wrong.
+    let has_run = |work: &Work, since: u64| {
+        jobs.iter().any(|it| {
+            it.work == *work && (it.is_open() || (since..now + DAY).contains(&it.view.created))
+        })
+    };
+    if !has_vms || first(Queue::Restore, jobs).is_some() {
+        return None;
+    }
+    let schedules = settings.schedules.iter().filter(|(_, it)| it.to == *target);
+    let schedules = schedules
+        .map(|(name, it)| (format!("schedule {name}"), Work::Schedule(name.clone()), it.due(now)));
+    // The first verification waits for the first backup.
+    let has_backup =
+        jobs.iter().any(|it| !it.is_open() && it.view.added > 0 || it.work == Work::Verify);
+    let verify = settings.targets.get(target)?.verify.filter(|_| has_backup);
+    let verify = verify.map(|every| (VERIFY.to_owned(), Work::Verify, now.saturating_sub(every)));
+    let (action, work, _) =
+        schedules.chain(verify).find(|(_, work, since)| !has_run(work, *since))?;
+    Some((action, work))
+}
+
+/// The finished jobs whose records are removed.
+pub fn expired<'a>(jobs: impl Iterator<Item = &'a Job>, now: u64) -> Vec<&'a Job> {
+    let mut finished: Vec<&Job> = jobs.filter(|job| !job.is_open()).collect();
+    finished.sort_by_key(|job| std::cmp::Reverse(job.view.finished));
+    let mut seen = BTreeSet::new();
+    finished.retain(|Job { work, view, .. }| {
+        !(matches!(work, Work::Schedule(_) | Work::Verify)
+            && seen.insert((&view.target, &view.action)))
+    });
+    finished
+        .into_iter()
+        .skip(KEPT)
+        .filter(|job| job.view.finished < now.checked_sub(RECENT))
+        .collect()
+}
+
+/// The schedules and verifications whose last job has failed, and the jobs that have taken more than a day, for people. `jobs`
+/// has the oldest one first.
+pub fn problems(settings: &Backups, jobs: &[JobView], now: u64) -> Vec<String> {
+    let schedules =
+        settings.schedules.iter().map(|(name, it)| (&it.to, format!("schedule {name}")));
+    let regular =
+        schedules.chain(settings.targets.keys().map(|target| (target, VERIFY.to_owned())));
+    let has_result = |it: &JobView| matches!(it.state, TaskState::Done | TaskState::Failed);
+    let last = regular.filter_map(|(to, action)| {
+        jobs.iter().rfind(|it| it.target == *to && it.action == action && has_result(it))
+    });
+    let failed =
+        last.filter_map(|job| Some((job, format!("has failed: {}", job.problems.first()?))));
+    let late = jobs
+        .iter()
+        .filter(|it| it.finished.is_none() && it.creator == AUTOMATIC && it.created + DAY < now);
+    let all =
+        failed.chain(late.map(|job| (job, format!("has taken more than a day: {}", job.detail))));
+    all.map(|(job, text)| format!("backups on {}: `{}` {text}", job.target, job.action)).collect()
+}

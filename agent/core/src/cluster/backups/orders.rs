@@ -1,0 +1,81 @@
+//! Requests to `trilith-backup`. systemd starts it for each connection to [`SOCKET`]. It reads one [`Request`] and writes
+//! [`Reply`]s, each a line of JSON, and ends when the connection is closed.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use utoipa::ToSchema;
+
+use super::{BackupId, Header};
+use crate::cluster::vms::snapshots::Snapshot;
+use crate::types::backups::Keep;
+use crate::types::names::BackupName;
+
+/// The socket, which the API may use.
+pub const SOCKET: &str = "/run/trilith-backup.sock";
+
+/// An order with the name of its target.
+pub type Request = (BackupName, Order);
+
+/// One piece of work. Each can be repeated after an interruption.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Order {
+    /// Lists the backups of the series with these IDs or names; without any, the newest one of each series.
+    List(Vec<String>),
+    /// Returns the [`Header`] of a backup, and the size of each part in bytes.
+    Describe(BackupId),
+    /// Returns the [`State`](super::State) in a backup.
+    State(BackupId),
+    /// Gives the volumes of a series their base snapshots for a job. Returns true if the job has sealed its backup already.
+    Prepare(String, Vec<String>, String),
+    /// Copies the snapshot of a VM. Returns the added bytes.
+    Copy(Box<Header>, Snapshot),
+    /// Stores files, each in base64. The series of the state also gets a dump of Postgres. Returns the added bytes, and
+    /// the reason why the dump has failed.
+    Store(Box<Header>, BTreeMap<String, String>),
+    /// Applies the retention of a schedule to a series.
+    Prune(String, Option<BackupName>, Keep),
+    /// Writes parts of a backup into new volumes.
+    Restore(BackupId, Vec<Destination>),
+    /// Reads all backups that have no result with this time yet. Returns the damaged ones.
+    Verify(u64),
+    /// Deletes a backup.
+    Delete(BackupId),
+}
+
+/// The volume that gets a part of a backup.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Destination {
+    /// The name of the part, such as `disk0`.
+    pub part: String,
+    /// The name of the volume in Ceph.
+    pub volume: String,
+    /// The pool of its data; `None`: that of the volume itself.
+    pub pool: Option<String>,
+}
+
+/// A line of the answer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Reply {
+    /// The work goes on. This comes each second.
+    Progress(Progress),
+    /// The result.
+    Done(Value),
+    /// The work has failed for this reason, and another try may succeed.
+    Failed(String),
+    /// The same, but a person must act first.
+    Refused(String),
+    /// The backup does not exist.
+    Missing,
+}
+
+/// The progress of one step.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = BackupProgress)]
+pub struct Progress {
+    /// The bytes that are done.
+    pub done: u64,
+    /// The bytes of the whole step; 0: unknown.
+    pub total: u64,
+}

@@ -1,0 +1,32 @@
+//! The snapshots that backups read.
+//!
+//! A backup reads a snapshot of the VM's group, which has all volumes at the same moment, and is deleted afterwards. Ceph 18
+//! cannot list the changes since such a snapshot. So each volume gets an ordinary one just before, its *base*, which stays
+//! until the next backup to the same target. Both have the same name.
+
+use crate::cluster::vms::Vm;
+use crate::cluster::vms::snapshots::Snapshot;
+use crate::types::names::{BackupName, BadValue};
+use crate::types::vms::volumes;
+
+/// The number of hexadecimal digits in the ID of a job, and at the end of the name of a snapshot.
+pub const DIGITS: usize = 16;
+
+/// The name of the snapshots that a job takes of the VM with this ID. One job can meet a volume at two VMs.
+pub fn name(target: &BackupName, job: &str, vm: &str) -> String {
+    format!("backup.{target}.{job:.8}{vm:.8}")
+}
+
+/// The target in the name of a snapshot; `None`: it is no snapshot of a backup.
+pub fn target(name: &str) -> Option<&str> {
+    let (target, job) = name.strip_prefix("backup.")?.split_once('.')?;
+    (job.len() == DIGITS && job.bytes().all(|it| it.is_ascii_hexdigit())).then_some(target)
+}
+
+/// The snapshot of a VM for a job. Unlike others, it includes the attached volumes.
+pub fn new(vm: &Vm, name: String, now: u64) -> Result<Snapshot, BadValue> {
+    let mut snapshot = Snapshot::new(vm, name.try_into()?, now);
+    let attached = vm.attached.iter().filter(|it| !it.leaving);
+    snapshot.volumes.extend(attached.map(|it| volumes::separate(&it.id)));
+    Ok(snapshot)
+}

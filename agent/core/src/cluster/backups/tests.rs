@@ -1,0 +1,171 @@
+use std::cell::Cell;
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use super::jobs::{self, Job, Queue, Work};
+use super::restore::{Planner, Restore};
+use super::*;
+use crate::cluster::networks::sample::{CLUSTER, Sample};
+use crate::config::cluster_file;
+use crate::types::backups::{Backups, DAY};
+use crate::types::names::NodeId;
+use crate::types::vms::Disk;
+
+/// A day at 03:00.
+const NOW: u64 = 20_000 * DAY + 3 * 3600;
+const VOLUME: &str = "22222222-0000-4000-8000-000000000000";
+
+fn name(text: &str) -> BackupName {
+    text.to_owned().try_into().unwrap()
+}
+
+fn settings() -> Backups {
+    let section = "backups:
+  targets: {nas: {nfs: 'nas:/b'}, usb: {disk: /dev/disk/by-label/b, node: 3}}
+  schedules: {nightly: {to: nas, labels: {tier: gold}}}";
+    cluster_file::load(&format!("{CLUSTER}{section}\n")).unwrap().settings.backups
+}
+
+fn job(work: Work, created: u64) -> Job {
+    Job::new(created.to_string(), name("nas"), (format!("{work:?}"), work), ("alice", created))
+}
+
+fn done(work: Work, created: u64) -> Job {
+    let mut job = job(work, created);
+    job.view.added = 1;
+    job.finish(created);
+    job
+}
+
+/// Restores `web2` of the sample, which had a disk from an image and the volume `data`, into these networks.
+fn restore(request: Value, networks: &networks::Records) -> Result<Restore, BadValue> {
+    let sample = Sample::full();
+    let mut record = sample.vms[1].clone();
+    record.spec.disks =
+        serde_json::from_value(json!([{"size": 512, "image": "debian", "pool": "hdd"}])).unwrap();
+    let volumes = json!([{"format": 1, "id": VOLUME, "name": "data", "size": 1, "pool": "machines", "complete": true, "created": 0, "creator": ""}]);
+    let ports = vec![sample.records.ports[&sample.mac("web2")].clone()];
+    let count = Cell::new(0);
+    let planner = Planner {
+        request: &serde_json::from_value(request).unwrap(),
+        saved: &SavedVm { record, ports, volumes: serde_json::from_value(volumes).unwrap() },
+        sizes: &BTreeMap::from([
+            ("disk0".into(), 1024),
+            ("seed".into(), 9),
+            (format!("volume-{VOLUME}"), 2048),
+        ]),
+        networks,
+        has_volume: &|name| name == "data",
+        random: &|| format!("11111111-0000-4000-8000-{:012}", count.replace(count.get() + 1)),
+        by: ("alice", NOW),
+    };
+    planner.plan("a.1.2.b".to_owned().try_into()?)
+}
+
+#[test]
+fn a_vm_returns_with_its_id_and_with_its_addresses_if_they_are_free() {
+    let Sample { mut records, vms, .. } = Sample::full();
+    assert!(restore(json!({}), &records).unwrap().vm.unwrap().spec.nics[0].addresses.is_empty());
+    records.ports.clear();
+    let Restore { vm, parts, .. } = restore(json!({}), &records).unwrap();
+    let vm = vm.unwrap();
+    assert_eq!((&vm.id, vm.is_off(), parts.len()), (&vms[1].id, true, 3));
+    assert_eq!(
+        json!(vm.spec.nics),
+        json!([{"network": "front", "groups": ["web"], "addresses": ["10.1.0.3", "fd00:1::3"]}])
+    );
+    assert_eq!(json!(vm.spec.disks), json!([{"size": 1024, "pool": "hdd"}]));
+    assert_eq!((vm.attached[0].name.as_str(), vm.attached[0].size), ("data-2", 2048));
+}
+
+#[test]
+fn a_copy_writes_only_new_volumes_and_takes_pool_and_network_from_the_request() {
+    let request = json!({"name": "copy", "pool": "machines", "network": "back"});
+    let Restore { vm, parts, .. } = restore(request, &Sample::full().records).unwrap();
+    assert!(
+        parts.len() == 2
+            && parts.iter().all(|it| it.volume.contains("11111111") && it.pool.is_none())
+    );
+    assert_eq!(json!(vm.unwrap().spec.nics), json!([{"network": "back"}]));
+}
+
+#[test]
+fn a_single_disk_is_chosen_by_number_or_name() {
+    let disk = |from: &str| {
+        restore(json!({"disk": {"from": from, "volume": "new"}}), &networks::Records::default())
+    };
+    assert_eq!(["1", "data"].map(|it| disk(it).unwrap().volumes[0].size), [1024, 2048]);
+    assert_eq!(disk("2").unwrap_err().0, "the backup has no disk \"2\", only 1, data");
+}
+
+#[test]
+fn the_id_of_a_backup_cannot_name_another_folder() {
+    for text in ["a/b.1.2.c", "...1.2.c", "a.1.2./", "a.01.2.c", "a.1.2", "a.1.2.c.", ""] {
+        assert!(BackupId::try_from(text.to_owned()).is_err(), "{text}");
+    }
+}
+
+#[test]
+fn a_schedule_runs_once_in_its_period_and_not_during_a_recovery() {
+    let nightly = Work::Schedule(name("nightly"));
+    let due = |all: &[&Job], has_vms| {
+        jobs::due(&settings(), &name("nas"), all, has_vms, NOW).map(|it| it.1)
+    };
+    for created in [NOW - 3601, NOW + 2 * DAY] {
+        assert_eq!(due(&[&done(nightly.clone(), created)], true), Some(nightly.clone()));
+    }
+    assert_eq!(due(&[&job(nightly.clone(), 0)], true), None);
+    let today = done(nightly, NOW - 3600);
+    assert_eq!(due(&[&today, &done(Work::Verify, NOW - 31 * DAY)], true), Some(Work::Verify));
+    assert_eq!(due(&[&today, &done(Work::Verify, NOW - 29 * DAY)], true), None);
+    let restore =
+        job(Work::Restore(restore(json!({}), &Sample::full().records).unwrap().into()), NOW);
+    assert_eq!((due(&[], false), due(&[&restore], true)), (None, None));
+}
+
+#[test]
+fn a_schedule_takes_each_vm_with_its_labels_and_a_disk_once() {
+    let (mut vms, mut job) = (Sample::full().vms, job(Work::Schedule(name("nightly")), NOW));
+    for at in 0..3 {
+        vms[at].spec.disks.push(Disk::new(512));
+        vms[at + 1].spec.labels.clone_from(&settings().schedules["nightly"].labels);
+    }
+    for expected in [Some(&vms[1]), Some(&vms[2]), None] {
+        assert_eq!(job.next_vm(&settings(), vms.iter().rev()), expected);
+        job.after = expected.map(|vm| vm.id.clone());
+    }
+}
+
+#[test]
+fn a_job_keeps_its_place_in_the_queue_and_its_node_until_that_fails() {
+    let [one, two, three] = [1, 2, 3].map(|id| NodeId::try_from(id).unwrap());
+    let (begun, targets) = (Job { node: Some(two), ..job(Work::Verify, 9) }, settings().targets);
+    assert_eq!(jobs::first(Queue::Verify, &[&job(Work::Verify, 1), &begun]), Some(&begun));
+    assert_eq!(jobs::runner(&targets["nas"], Some(&begun), &[one, two].into()), Some(two));
+    assert_eq!(jobs::runner(&targets["nas"], Some(&begun), &[one, three].into()), Some(one));
+    assert_eq!(jobs::runner(&targets["usb"], None, &[one].into()), Some(three));
+}
+
+#[test]
+fn old_jobs_expire_except_the_last_one_of_each_schedule() {
+    let mut all = vec![done(Work::Verify, 1), done(Work::Verify, 2), job(Work::Verify, 0)];
+    all.extend((10..111).map(|time| done(Work::Backup([].into()), time)));
+    assert_eq!(jobs::expired(all.iter(), NOW), [&all[3], &all[0]]);
+}
+
+#[test]
+fn a_failed_schedule_is_a_problem_until_it_succeeds() {
+    let work = jobs::due(&settings(), &name("nas"), &[], true, NOW).unwrap();
+    let [mut failed, mut next] = [1, 2]
+        .map(|id| Job::new(id.to_string(), name("nas"), work.clone(), (jobs::AUTOMATIC, NOW)));
+    failed.fail("it is full");
+    failed.finish(NOW);
+    let problems = |next: &Job, now| {
+        jobs::problems(&settings(), &[failed.view.clone(), next.view.clone()], now)
+    };
+    assert_eq!(problems(&next, NOW), ["backups on nas: `schedule nightly` has failed: it is full"]);
+    assert!(problems(&next, NOW + 2 * DAY)[1].contains("more than a day"));
+    next.finish(NOW);
+    assert!(problems(&next, NOW + 2 * DAY).is_empty());
+}

@@ -1,0 +1,82 @@
+//! Requests to `trilith-backup`, which has the keys of the targets.
+
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use serde::de::DeserializeOwned;
+use serde_json::json;
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
+use tokio::net::UnixStream;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+use trilith_core::cluster::backups::orders::{Order, Reply, SOCKET};
+use trilith_core::types::names::BackupName;
+
+use crate::failure::Failure;
+
+/// The time limit of a question. Clients wait a minute for an answer.
+const PATIENCE: Duration = Duration::from_secs(50);
+/// The permits for questions of clients. Each is a process.
+static QUESTIONS: Semaphore = Semaphore::const_new(4);
+
+/// A running order, or the reason why it has not begun. The work ends with this value.
+pub(super) struct Worker(std::io::Result<Lines<BufReader<UnixStream>>>);
+
+impl Worker {
+    pub(super) async fn start(target: &BackupName, order: &Order) -> Self {
+        let connect = async {
+            let mut stream = UnixStream::connect(SOCKET).await?;
+            stream.write_all(format!("{}\n", json!((target, order))).as_bytes()).await?;
+            Ok(BufReader::new(stream).lines())
+        };
+        Self(connect.await)
+    }
+
+    pub(super) async fn next(&mut self) -> Reply {
+        let line = match &mut self.0 {
+            Ok(lines) => timeout(PATIENCE, lines.next_line()).await.ok().and_then(|it| it.ok()?),
+            Err(error) => return Reply::Failed(format!("cannot start trilith-backup: {error}")),
+        };
+        let reply = line.and_then(|line| serde_json::from_str(&line).ok());
+        reply.unwrap_or_else(|| {
+            Reply::Failed("trilith-backup has ended or hangs: see its journal".into())
+        })
+    }
+}
+
+/// Carries out a short order for a client.
+pub(crate) async fn ask<T: DeserializeOwned>(
+    target: &BackupName,
+    order: &Order,
+) -> Result<T, Failure> {
+    let answer = async {
+        let (_permit, mut worker) = (QUESTIONS.acquire().await, Worker::start(target, order).await);
+        loop {
+            match worker.next().await {
+                Reply::Progress(_) => {}
+                last => return result(target, last),
+            }
+        }
+    };
+    let late = |_| {
+        Failure::internal(format!(
+            "the target {target} does not answer within {} s",
+            PATIENCE.as_secs()
+        ))
+    };
+    timeout(PATIENCE, answer).await.map_err(late)?
+}
+
+/// The result in the last reply.
+pub(super) fn result<T: DeserializeOwned>(target: &BackupName, reply: Reply) -> Result<T, Failure> {
+    match reply {
+        Reply::Done(value) => serde_json::from_value(value)
+            .map_err(|it| Failure::internal(format!("cannot parse the backup: {it}"))),
+        Reply::Failed(reason) | Reply::Refused(reason) => {
+            Err(Failure::internal(format!("target {target}: {reason}")))
+        }
+        Reply::Missing | Reply::Progress(_) => {
+            Err(Failure::new(StatusCode::NOT_FOUND, format!("{target} has no such backup")))
+        }
+    }
+}

@@ -1,0 +1,241 @@
+//! `/v1/targets/NAME`: the backups on a target of the cluster file.
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::{StatusCode, Uri};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use trilith_core::cluster::backups::api::{BackupList, ClusterFiles, CreateBackups};
+use trilith_core::cluster::backups::jobs::{Job, JobView, VERIFY, Work, has_data};
+use trilith_core::cluster::backups::orders::Order;
+use trilith_core::cluster::backups::{BackupId, FILES, Header};
+use trilith_core::cluster::vms::api::check::MOST;
+use trilith_core::cluster::vms::format::EIGHTH;
+use trilith_core::types::backups::Keep;
+use trilith_core::types::names::{BackupName, VmName};
+use trilith_zookeeper::Change;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::vms::find;
+use crate::api::{Api, Shared, now};
+use crate::backups::worker::ask;
+use crate::backups::{job, new_id, put};
+use crate::call::Call;
+use crate::failure::Failure;
+use crate::records::Records;
+use crate::request::{Params, Path, Strict};
+
+mod jobs; // the jobs with their progress
+mod restore; // restores of VMs, disks and records
+
+/// Maximum of jobs that have not ended.
+const OPEN: usize = 2000;
+/// The retention of the cluster file and the secrets file.
+const VERSIONS: Keep = Keep { last: 20, ..Keep::DEFAULT };
+
+type Created = Result<(StatusCode, Json<JobView>), Failure>;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Filter {
+    name: Option<String>,
+}
+
+/// All routes for backups.
+pub(super) fn routes() -> OpenApiRouter<Shared> {
+    OpenApiRouter::new()
+        .routes(routes!(list, create))
+        .routes(routes!(delete))
+        .routes(routes!(verify))
+        .routes(routes!(files))
+        .routes(routes!(restore::restore))
+        .routes(routes!(restore::records))
+        .routes(routes!(jobs::list))
+        .routes(routes!(jobs::get, jobs::cancel))
+}
+
+/// List backups.
+#[utoipa::path(
+    get, path = "/v1/targets/{target}/backups", tag = "backups", operation_id = "list_backups",
+    params(
+        ("target" = String, Path, description = "The name of the target."),
+        ("name" = Option<String>, Query, description = "Lists all backups of the VMs with this name or ID, instead of the newest one of each VM."),
+    ),
+    responses(
+        (status = 200, description = "The backups.", body = BackupList),
+        (status = 307, description = "A coordinator answers: `Location` has its URL."),
+    )
+)]
+async fn list(
+    State(api): State<Shared>,
+    Path(target): Path<String>,
+    Params(Filter { name }): Params<Filter>,
+    uri: Uri,
+) -> Result<Json<BackupList>, Failure> {
+    let (target, records) = (readable(&api, &target, &uri)?, api.records()?);
+    // The VM may have got its name after its last backup.
+    let id = name.as_ref().and_then(|name| Some(find(&records, name).ok()?.value.id.to_string()));
+    Ok(Json(BackupList {
+        backups: ask(target, &Order::List(name.into_iter().chain(id).collect())).await?,
+    }))
+}
+
+/// Back up VMs.
+#[utoipa::path(
+    post, path = "/v1/targets/{target}/backups", tag = "backups", operation_id = "create_backups",
+    params(("target" = String, Path, description = "The name of the target.")),
+    request_body = CreateBackups,
+    responses(
+        (status = 200, description = "The job that would be created.", body = JobView),
+        (status = 201, description = "The job.", body = JobView),
+    )
+)]
+async fn create(
+    call: Call,
+    Path(target): Path<String>,
+    Strict(CreateBackups { vms }): Strict<CreateBackups>,
+) -> Created {
+    let (target, records) = (writable(&call, &target)?, call.records()?);
+    let action = match &vms[..] {
+        [] => "back up everything".to_owned(),
+        [one] => format!("back up {one}"),
+        all if all.len() <= MOST => format!("back up {} VMs", all.len()),
+        _ => return Err(Failure::bad(format!("a request names at most {MOST} VMs"))),
+    };
+    let id = |name: &VmName| {
+        let vm = &find(&records, name.as_str())?.value;
+        has_data(vm)
+            .then(|| vm.id.clone())
+            .ok_or_else(|| Failure::conflict(format!("{name} has no disks")))
+    };
+    let work = Work::Backup(vms.iter().map(id).collect::<Result<_, _>>()?);
+    submit(&call, job(&call, target, (action, work))?, |_| Ok(Vec::new())).await
+}
+
+/// Delete a backup.
+///
+/// All other backups stay complete.
+#[utoipa::path(
+    delete, path = "/v1/targets/{target}/backups/{id}", tag = "backups", operation_id = "delete_backup",
+    params(
+        ("target" = String, Path, description = "The name of the target."),
+        ("id" = String, Path, description = "The ID of the backup."),
+    ),
+    responses(
+        (status = 200, description = "The job that would be created.", body = JobView),
+        (status = 201, description = "The job.", body = JobView),
+    )
+)]
+async fn delete(call: Call, Path((target, id)): Path<(String, String)>) -> Created {
+    let (target, id) = (writable(&call, &target)?, parse(id)?);
+    submit(
+        &call,
+        job(
+            &call,
+            target,
+            (format!("delete backup {} of {:.8}", id.number, id.series), Work::Delete(id)),
+        )?,
+        |_| Ok(Vec::new()),
+    )
+    .await
+}
+
+/// Read all backups, and check their hashes.
+#[utoipa::path(
+    post, path = "/v1/targets/{target}/verify", tag = "backups", operation_id = "verify_backups",
+    params(("target" = String, Path, description = "The name of the target.")),
+    responses(
+        (status = 200, description = "The job that would be created.", body = JobView),
+        (status = 201, description = "The job.", body = JobView),
+    )
+)]
+async fn verify(call: Call, Path(target): Path<String>) -> Created {
+    submit(&call, job(&call, writable(&call, &target)?, (VERIFY.into(), Work::Verify))?, |_| {
+        Ok(Vec::new())
+    })
+    .await
+}
+
+/// Store the cluster file and the secrets file.
+///
+/// The nodes do not have the secrets file, so `trilith apply` sends both.
+#[utoipa::path(
+    put, path = "/v1/targets/{target}/files", tag = "backups", operation_id = "back_up_files",
+    params(("target" = String, Path, description = "The name of the target.")),
+    request_body = ClusterFiles,
+    responses((status = 204, description = "The files are stored."))
+)]
+async fn files(
+    call: Call,
+    Path(target): Path<String>,
+    Strict(ClusterFiles { cluster, secrets }): Strict<ClusterFiles>,
+) -> Result<StatusCode, Failure> {
+    let target = writable(&call, &target)?;
+    if [&cluster, &secrets].iter().any(|it| it.is_empty() || BASE64_STANDARD.decode(it).is_err()) {
+        return Err(Failure::bad("both files must be in base64"));
+    }
+    if !call.plan {
+        let header = Header {
+            series: FILES.into(),
+            created: now(),
+            job: new_id()?,
+            schedule: None,
+            vm: None,
+        };
+        let files = [("cluster.yaml".into(), cluster), ("secrets.age".into(), secrets)].into();
+        ask::<IgnoredAny>(target, &Order::Store(header.into(), files)).await?;
+        ask::<()>(target, &Order::Prune(FILES.into(), None, VERSIONS)).await?;
+    }
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Finds a target, on a node that reaches it. Other nodes refer to one.
+fn readable<'a>(api: &'a Api, name: &str, uri: &Uri) -> Result<&'a BackupName, Failure> {
+    let missing = || {
+        Failure::new(
+            StatusCode::NOT_FOUND,
+            format!(
+                "there is no target {name:?}: add it to `backups.targets`, and run `trilith apply`"
+            ),
+        )
+    };
+    let (name, target) = api.settings.backups.targets.get_key_value(name).ok_or_else(missing)?;
+    match target.location.node().filter(|node| *node != api.settings.node) {
+        Some(node) => Err(api.elsewhere(node, uri)),
+        None => api.may_change(uri).map(|()| name),
+    }
+}
+
+/// The same for a change.
+fn writable<'a>(call: &'a Call, name: &str) -> Result<&'a BackupName, Failure> {
+    match call.api.settings.backups.targets.get(name).and_then(|it| it.from.as_ref()) {
+        Some((cluster, _)) => Err(Failure::conflict(format!(
+            "{name} has the backups of the cluster {cluster}, and is only read"
+        ))),
+        None => readable(&call.api, name, &call.uri),
+    }
+}
+
+fn parse(id: String) -> Result<BackupId, Failure> {
+    let missing = Failure::missing("backup", &id);
+    id.try_into().map_err(|_| missing)
+}
+
+/// Creates a job, with the changes that `also` returns.
+async fn submit(
+    call: &Call,
+    job: Job,
+    also: impl Fn(&Records) -> Result<Vec<Change>, Failure> + Send + Sync,
+) -> Created {
+    let changes = |records: &Records| {
+        call.api.require(records, EIGHTH)?;
+        if records.jobs.values().filter(|it| it.value.is_open()).count() >= OPEN {
+            return Err(Failure::conflict(format!("{OPEN} jobs are waiting: try again later")));
+        }
+        Ok(also(records)?.into_iter().chain([put(&call.api, records, &job)]).collect())
+    };
+    call.write(changes).await?;
+    Ok((if call.plan { StatusCode::OK } else { StatusCode::CREATED }, Json(job.view)))
+}

@@ -1,0 +1,140 @@
+//! `trilith-backup`: carries out one order of the API ([`trilith_core::cluster::backups::orders`]).
+//!
+//! It begins as root, to read the keys and to mount the target, and gives up these rights before it reads any backup.
+
+mod postgres; // the dump of all databases
+mod target; // mounts and opens a target
+mod volumes; // copies volumes from and to Ceph
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind, Write as _};
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::thread;
+use std::time::Duration;
+
+use anyhow::Result;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use serde_json::{Value, json};
+use trilith_core::cluster::backups::orders::{Order, Reply, Request};
+use trilith_core::cluster::backups::{Header, RECORDS, STATE};
+use trilith_repository::{Fault, Meter, Repository};
+
+use postgres::Dump;
+
+/// The time between two messages about the progress.
+const PERIOD: Duration = Duration::from_secs(1);
+/// Seconds for which a change of snapshots can delay the end.
+const GRACE: u32 = 10;
+
+fn main() {
+    let (meter, (sender, replies)) = (Meter::default(), channel());
+    let (work, closed) = (meter.clone(), sender.clone());
+    let line = io::stdin().lines().next().and_then(Result::ok).unwrap_or_default();
+    thread::spawn(move || {
+        sender.send(Some(run(&line, work).map_or_else(|it| failure(&it), Reply::Done)))
+    });
+    // The work ends with the connection, because another process may continue it.
+    thread::spawn(move || {
+        let _ = io::copy(&mut io::stdin(), &mut io::sink());
+        closed.send(None)
+    });
+    loop {
+        let reply = match replies.recv_timeout(PERIOD) {
+            Ok(Some(reply)) => reply,
+            Err(RecvTimeoutError::Timeout) => Reply::Progress(meter.progress()),
+            Ok(None) | Err(RecvTimeoutError::Disconnected) => return stop(),
+        };
+        if writeln!(io::stdout(), "{}", json!(reply)).is_err() {
+            return stop();
+        }
+        if !matches!(reply, Reply::Progress(_)) {
+            return;
+        }
+    }
+}
+
+/// Ends the process while the work goes on. An ordinary exit would free the data of librbd under its threads.
+fn stop() {
+    nix::unistd::alarm::set(GRACE);
+    let _calm = volumes::CHANGING.lock();
+    let _ = nix::sys::signal::raise(nix::sys::signal::SIGTERM);
+}
+
+fn run(line: &str, meter: Meter) -> Result<Value> {
+    let (name, order): Request = serde_json::from_str(line)?;
+    let access = target::settings(&name)?;
+    meter.limit(
+        access
+            .target
+            .rate
+            .filter(|_| matches!(order, Order::Copy(..) | Order::Store(..) | Order::Verify(_))),
+    );
+    let has_dump = matches!(&order, Order::Store(header, _) if header.series == STATE);
+    let dump = has_dump.then(|| Dump::start(access.postgres)).transpose()?;
+    let is_question =
+        matches!(order, Order::List(_) | Order::Describe(_) | Order::State(_) | Order::Restore(..));
+    anyhow::ensure!(
+        is_question || access.target.from.is_none(),
+        "the backups of another cluster are only read"
+    );
+    let repository = target::open(&access, meter)?;
+    Ok(match order {
+        Order::List(wanted) => json!(repository.list(&wanted)?),
+        Order::Describe(id) => {
+            let seal = repository.seal(&id)?;
+            json!((
+                seal.header,
+                seal.parts.iter().map(|(name, it)| (name, it.size)).collect::<BTreeMap<_, _>>()
+            ))
+        }
+        Order::State(id) => {
+            serde_json::from_slice(&repository.reader(&repository.seal(&id)?, RECORDS)?.content()?)?
+        }
+        Order::Prepare(series, volumes, job) => {
+            json!(volumes::prepare(&repository, (&name, &series), &volumes, &job)?)
+        }
+        Order::Copy(header, snapshot) => {
+            json!(volumes::copy(&repository, &name, *header, &snapshot)?)
+        }
+        Order::Store(header, files) => json!(store(&repository, *header, &files, dump)?),
+        Order::Prune(series, schedule, keep) => {
+            json!(repository.prune(&series, schedule.as_ref(), keep)?)
+        }
+        Order::Restore(id, parts) => json!(volumes::restore(&repository, &id, &parts)?),
+        Order::Verify(time) => json!(repository.verify(Some(time))?),
+        Order::Delete(id) => json!(repository.delete(&[&id])?),
+    })
+}
+
+/// Stores files, and returns the added bytes with the reason why the dump is missing. The records must not depend on Postgres.
+fn store(
+    repository: &Repository,
+    header: Header,
+    files: &BTreeMap<String, String>,
+    dump: Option<Dump>,
+) -> Result<(u64, Option<String>)> {
+    let mut round = repository.begin(header)?;
+    for (name, content) in files {
+        round.add(name, BASE64_STANDARD.decode(content)?.as_slice())?;
+    }
+    let problem = dump.and_then(|dump| round.add(postgres::PART, dump).err());
+    Ok((round.seal()?.added, problem.map(|error| format!("{error:#}"))))
+}
+
+fn failure(error: &anyhow::Error) -> Reply {
+    use ErrorKind::{
+        InvalidInput, NotFound, PermissionDenied, QuotaExceeded, ReadOnlyFilesystem, StorageFull,
+    };
+    match (error.downcast_ref(), error.downcast_ref::<io::Error>().map(io::Error::kind)) {
+        (Some(Fault::Unsealed), _) => Reply::Missing,
+        (Some(_), _)
+        | (
+            _,
+            Some(
+                InvalidInput | NotFound | PermissionDenied | QuotaExceeded | ReadOnlyFilesystem
+                | StorageFull,
+            ),
+        ) => Reply::Refused(format!("{error:#}")),
+        _ => Reply::Failed(format!("{error:#}")),
+    }
+}

@@ -1,0 +1,185 @@
+//! Copies volumes from and to Ceph ([`trilith_core::cluster::backups::snapshots`]).
+
+use std::collections::BTreeSet;
+use std::io::{self, ErrorKind};
+use std::sync::Mutex;
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use trilith_ceph::pool::{Mode, ORDER, Pool, Volume};
+use trilith_core::cluster::backups::orders::Destination;
+use trilith_core::cluster::backups::restore::SEED;
+use trilith_core::cluster::backups::{BackupId, Header, snapshots};
+use trilith_core::cluster::vms::snapshots::Snapshot;
+use trilith_core::types::names::{BackupName, VmId};
+use trilith_core::types::vms::volumes;
+use trilith_repository::{BLOCK, Reader, Repository, Source, parallel};
+
+const _: () = assert!(BLOCK == 1 << ORDER);
+
+/// Locked while snapshots change. This process may then have the locks of a running VM's volumes, and if it ended, the VM
+/// would wait half a minute for them.
+pub(crate) static CHANGING: Mutex<()> = Mutex::new(());
+
+/// A volume at the moment of a backup.
+struct Frozen<'a> {
+    volume: Volume<'a>,
+    size: u64,
+    /// The base of the parent, with its name.
+    base: Option<(&'a str, Volume<'a>)>,
+    /// The name of the base for the next backup.
+    next: Option<&'a str>,
+}
+
+fn pool() -> Result<Pool> {
+    Pool::open("libvirt").map_err(|error| anyhow!(error))
+}
+
+fn exists(volume: io::Result<Option<Volume<'_>>>) -> io::Result<Volume<'_>> {
+    volume?.ok_or_else(|| {
+        io::Error::new(ErrorKind::NotFound, "the volume or its snapshot was deleted")
+    })
+}
+
+/// Takes the base snapshots for a job, and removes those of failed jobs. Returns true if the job has sealed its backup already.
+pub(crate) fn prepare(
+    repository: &Repository,
+    (target, series): (&BackupName, &str),
+    names: &[String],
+    job: &str,
+) -> Result<bool> {
+    let newest = repository.ids(Some(series))?.pop();
+    if newest.as_ref().is_some_and(|id| id.job == job) {
+        return Ok(true);
+    }
+    let (pool, kept) = (
+        pool()?,
+        newest.map(|id| snapshots::name(target, &id.job, &id.series)).unwrap_or_default(),
+    );
+    let _changing = CHANGING.lock();
+    parallel(names, |name| {
+        keep_base(&pool, name, target, &kept)?;
+        let taken =
+            exists(pool.volume(name, Mode::Write))?.snapshot(&snapshots::name(target, job, series));
+        taken.with_context(|| format!("cannot take a snapshot of {name}"))
+    })?;
+    Ok(false)
+}
+
+/// Removes all other bases that a volume has for a target.
+fn keep_base(pool: &Pool, name: &str, target: &BackupName, kept: &str) -> Result<()> {
+    let removed =
+        pool.remove_bases(name, |it| snapshots::target(it) == Some(target.as_str()) && it != kept);
+    removed.with_context(|| format!("cannot remove the snapshots of earlier backups from {name}"))
+}
+
+/// Copies the snapshot of a VM, and returns the added bytes.
+pub(crate) fn copy(
+    repository: &Repository,
+    target: &BackupName,
+    header: Header,
+    snapshot: &Snapshot,
+) -> Result<u64> {
+    let (pool, vm) = (pool()?, VmId::try_from(header.series.clone())?);
+    let frozen = |part: &str| exists(pool.volume_at(&volumes::part(&vm, part), &snapshot.label()));
+    let own = snapshot.name.as_str();
+    let seal = if let Some(seal) = repository.sealed(&header.series, &header.job)? {
+        seal
+    } else {
+        let mut round = repository.begin(header)?;
+        let parent = round
+            .parent()
+            .map(|id| snapshots::name(target, &id.job, &id.series))
+            .unwrap_or_default();
+        for part in &snapshot.volumes {
+            let (name, volume) = (volumes::part(&vm, part), frozen(part)?);
+            let base = pool.volume_at(&name, &parent)?.map(|base| (parent.as_str(), base));
+            let next = pool.volume_at(&name, own)?.map(|_| own);
+            round.copy(part, &Frozen { size: volume.size()?, volume, base, next })?;
+        }
+        let volume = exists(pool.volume(&volumes::seed(&vm), Mode::Read))?;
+        round.copy(SEED, &Frozen { size: volume.size()?, volume, base: None, next: None })?;
+        // A snapshot that was deleted meanwhile, with its VM, has given zeros.
+        snapshot.volumes.iter().try_for_each(|part| frozen(part).map(drop))?;
+        round.seal()?
+    };
+    let _changing = CHANGING.lock();
+    parallel(&snapshot.volumes, |part| keep_base(&pool, &volumes::part(&vm, part), target, own))?;
+    Ok(seal.added)
+}
+
+/// Writes parts of a backup into new volumes, or into those of an interrupted try. All are open from the beginning, so no
+/// other try can begin while this one may still write.
+pub(crate) fn restore(repository: &Repository, id: &BackupId, parts: &[Destination]) -> Result<()> {
+    let (pool, seal, mut all) = (pool()?, repository.seal(id)?, Vec::new());
+    for destination in parts {
+        let reader = repository.reader(&seal, &destination.part)?;
+        all.push((
+            open(&pool, destination, &reader)
+                .with_context(|| format!("cannot create {}", destination.volume))?,
+            reader,
+        ));
+    }
+    for (volume, reader) in &all {
+        let written = volume.changes(None)?;
+        reader.copy(
+            |block| written.get(&block).and_then(|_| read(volume, block).ok()),
+            |at, data| volume.write(at, data),
+        )?;
+        volume.flush()?;
+    }
+    Ok(())
+}
+
+/// Opens a volume that has the size of a part, and no data where the part has none.
+fn open<'a>(
+    pool: &'a Pool,
+    Destination { volume: name, pool: data, part: _ }: &Destination,
+    reader: &Reader<'_>,
+) -> Result<Volume<'a>> {
+    if let Some(old) = pool.volume(name, Mode::Write)? {
+        ensure!(old.watchers()? <= 1, "an earlier try still has it open");
+        if old.size()? == reader.size() && old.changes(None)?.is_subset(&reader.blocks()?) {
+            return Ok(old);
+        }
+    }
+    pool.remove(name)
+        .or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })?;
+    pool.create(name, reader.size(), data.as_deref())?;
+    Ok(exists(pool.volume(name, Mode::Write))?)
+}
+
+fn read(volume: &Volume<'_>, block: u64) -> io::Result<Vec<u8>> {
+    let at = block << ORDER;
+    let mut data =
+        vec![0; volume.size()?.saturating_sub(at).try_into().unwrap_or(BLOCK).min(BLOCK)];
+    if !data.is_empty() && volume.read(at, &mut data)? != data.len() {
+        return Err(ErrorKind::UnexpectedEof.into());
+    }
+    Ok(data)
+}
+
+impl Source for Frozen<'_> {
+    fn size(&self) -> u64 {
+        self.size
+    }
+
+    fn allocated(&self) -> io::Result<BTreeSet<u64>> {
+        self.volume.changes(None)
+    }
+
+    fn changed(&self) -> io::Result<Option<BTreeSet<u64>>> {
+        self.base.as_ref().map(|(name, _)| self.volume.changes(Some(name))).transpose()
+    }
+
+    fn unsettled(&self) -> io::Result<BTreeSet<u64>> {
+        self.next.map_or(Ok(BTreeSet::new()), |name| self.volume.changes(Some(name)))
+    }
+
+    fn read(&self, block: u64) -> io::Result<Vec<u8>> {
+        read(&self.volume, block)
+    }
+
+    fn read_base(&self, block: u64) -> Option<Vec<u8>> {
+        read(&self.base.as_ref()?.1, block).ok()
+    }
+}

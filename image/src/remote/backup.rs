@@ -1,0 +1,254 @@
+//! `trilith backup`: makes, lists and restores backups.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, bail};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use clap::{ArgGroup, Args, Subcommand};
+use hyper::{Method, StatusCode};
+use trilith_core::cluster::backups::Backup;
+use trilith_core::cluster::backups::api::{BackupList, ClusterFiles, CreateBackups, path};
+use trilith_core::cluster::vms::api::VmList;
+use trilith_core::config::secrets::Secret;
+
+use super::api::{Api, Refusal, time};
+use super::show::{Output, print};
+use crate::cluster::{Access, Cluster, file};
+use crate::exit::{self, Exit};
+use crate::output::NewFiles;
+use crate::terminal::confirmed;
+use choice::{Choice, table};
+
+mod choice; // lists backups, and chooses one
+mod disk; // a disk in a backup as a file
+mod jobs; // follows and lists jobs
+mod mount; // mounts the file systems in a backup
+mod open; // reads backups without a cluster
+mod restore; // restores VMs, disks and whole clusters
+
+/// The time in which the API of a node starts with a new cluster file.
+const RESTART: Duration = Duration::from_secs(30);
+
+/// Back up and restore VMs, and the state of the cluster.
+///
+/// The targets and schedules are in the section `backups` of the cluster file.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Write the key of the backups to a file. Keep it away from the cluster.
+    Key {
+        /// New file for the key.
+        #[arg(long, value_name = "FILE")]
+        output: PathBuf,
+        /// Cluster file.
+        #[arg(long, value_name = "FILE", default_value = file::NAME)]
+        cluster: PathBuf,
+        #[command(flatten)]
+        access: Access,
+    },
+    /// Back up VMs now. These backups stay until you delete them.
+    Create {
+        /// Names of the VMs [default: all, and the state of the cluster]
+        #[arg(value_name = "NAME")]
+        names: Vec<String>,
+        #[command(flatten)]
+        work: Work,
+    },
+    /// List the newest backup of each VM, or all backups of one.
+    List {
+        /// Name or ID of the VM.
+        name: Option<String>,
+        #[command(flatten)]
+        place: Place,
+    },
+    Restore(restore::Options),
+    RestoreDisk(restore::DiskOptions),
+    Recover(restore::RecoverOptions),
+    /// Read all backups, and check their hashes.
+    Verify(Work),
+    /// Delete a backup. All others stay complete.
+    #[command(group = ArgGroup::new("which").args(["at", "all"]).required(true))]
+    Delete {
+        #[command(flatten)]
+        choice: Choice,
+        /// Delete all backups of the VM.
+        #[arg(long)]
+        all: bool,
+        /// Do not ask.
+        #[arg(long)]
+        yes: bool,
+        #[command(flatten)]
+        work: Work,
+    },
+    /// List running and recent jobs, with their failures.
+    Jobs(Output),
+    /// Wait for the end of a job.
+    Wait(jobs::One),
+    /// Cancel a job.
+    Cancel(jobs::One),
+    Open(open::Options),
+}
+
+/// The options of a command for one target.
+#[derive(Debug, Args)]
+pub(crate) struct Place {
+    /// Name of the target [default: the only one]
+    #[arg(long, value_name = "NAME")]
+    target: Option<String>,
+    #[command(flatten)]
+    output: Output,
+}
+
+/// The options of a command that creates jobs.
+#[derive(Debug, Args)]
+pub(crate) struct Work {
+    /// Do not wait for the end.
+    #[arg(long)]
+    detach: bool,
+    #[command(flatten)]
+    place: Place,
+}
+
+/// Runs a command.
+pub(crate) fn run(command: &Command) -> Result<Exit> {
+    match command {
+        Command::Key { output, cluster, access } => key(cluster, access, output),
+        Command::Create { names, work } => match super::vm::names::expand(names) {
+            Ok(vms) => work.run(|api, it| {
+                Ok(vec![api.change(
+                    &Method::POST,
+                    &format!("/v1/targets/{it}/backups"),
+                    &CreateBackups { vms },
+                )?])
+            }),
+            Err(reason) => Ok(exit::usage(&reason)),
+        },
+        Command::List { name, place } => {
+            place.with(|api, it| show(api, it, name.as_deref(), place.output.json))
+        }
+        Command::Restore(options) => restore::vm(options),
+        Command::RestoreDisk(options) => restore::disk(options),
+        Command::Recover(options) => restore::cluster(options),
+        Command::Verify(work) => work.run(|api, it| {
+            Ok(vec![api.change(&Method::POST, &format!("/v1/targets/{it}/verify"), &())?])
+        }),
+        Command::Delete { choice, all, yes, work } => work.run(|api, target| {
+            let found = list(api, target, Some(&choice.name))?;
+            let one = choice.among(&found)?;
+            let (ids, which) = if *all {
+                (
+                    found.iter().map(|it| it.id.clone()).collect(),
+                    format!("All {} backups", found.len()),
+                )
+            } else {
+                (vec![one.clone()], format!("The backup from {}", time(one.created)))
+            };
+            anyhow::ensure!(
+                *yes || confirmed(&format!("{which} of {} will be lost.", choice.name))?,
+                "nothing is deleted"
+            );
+            ids.iter().map(|id| api.change(&Method::DELETE, &path(target, id), &())).collect()
+        }),
+        Command::Jobs(output) => jobs::list(output),
+        Command::Wait(one) => jobs::wait(one),
+        Command::Cancel(one) => jobs::cancel(one),
+        Command::Open(options) => open::run(options),
+    }
+}
+
+impl Place {
+    /// Does something with the API and the name of the target.
+    fn with(&self, work: impl FnOnce(&mut Api, &str) -> Result<Exit>) -> Result<Exit> {
+        self.output.reach.with(|api| {
+            let all: Vec<String> = api.config().settings.backups.targets.keys().map(ToString::to_string).collect();
+            match (&self.target, &all[..]) {
+                (_, []) => bail!("there is no target: add one to `backups.targets` in the cluster file, and run `trilith apply`"),
+                (None, [only]) => work(api, only),
+                (Some(name), _) if all.contains(name) => work(api, name),
+                _ => Ok(exit::usage(&format!("choose one of the targets with --target: {}", all.join(", ")))),
+            }
+        })
+    }
+}
+
+fn list(api: &mut Api, target: &str, name: Option<&str>) -> Result<Vec<Backup>> {
+    let query = url::form_urlencoded::Serializer::new(String::new())
+        .extend_pairs(name.map(|it| ("name", it)))
+        .finish();
+    Ok(api.get::<BackupList>(&format!("/v1/targets/{target}/backups?{query}"))?.backups)
+}
+
+/// Prints backups. The list of all also names the VMs that have none.
+fn show(api: &mut Api, target: &str, name: Option<&str>, json: bool) -> Result<Exit> {
+    let all = list(api, target, name)?;
+    print(&*all, json, table)?;
+    if name.is_none()
+        && api.config().settings.backups.targets.get(target).is_some_and(|it| it.from.is_none())
+    {
+        let (VmList { vms }, saved) =
+            (api.get("/v1/vms")?, all.iter().map(|it| &*it.id.series).collect::<BTreeSet<_>>());
+        let names: Vec<&str> = vms
+            .iter()
+            .filter(|vm| !saved.contains(vm.id.as_str()))
+            .map(|vm| vm.name.as_str())
+            .collect();
+        if !names.is_empty() {
+            exit::note(&format!("without a backup on {target}: {}", names.join(", ")));
+        }
+    }
+    Ok(Exit::Ok)
+}
+
+fn key(file: &Path, access: &Access, output: &Path) -> Result<Exit> {
+    let cluster = match Cluster::read(file)? {
+        Ok(cluster) => cluster,
+        Err(exit) => return Ok(exit),
+    };
+    let key = match cluster.unlock(access)? {
+        Ok(mut unlocked) => unlocked.backup_key()?,
+        Err(exit) => return Ok(exit),
+    };
+    let mut files = NewFiles::begin();
+    files.private(output, format!("{}\n", key.reveal()).as_bytes())?;
+    files.keep();
+    exit::note(&format!(
+        "{} opens all backups of this cluster: keep it at another site, and out of git",
+        output.display()
+    ));
+    Ok(Exit::Ok)
+}
+
+/// Stores the cluster file and the secrets file on each target. A target that fails gets a message.
+pub(crate) fn store_files(cluster: Cluster, admin: Secret, secrets: &Path) -> Result<()> {
+    let secrets =
+        std::fs::read(secrets).with_context(|| format!("cannot read {}", secrets.display()))?;
+    let files = ClusterFiles {
+        cluster: BASE64_STANDARD.encode(&cluster.text),
+        secrets: BASE64_STANDARD.encode(secrets),
+    };
+    let (targets, end) =
+        (cluster.config.settings.backups.targets.clone(), Instant::now() + RESTART);
+    let mut api = Api::new(cluster, admin)?;
+    let may_restart = |error: &anyhow::Error| {
+        error.downcast_ref::<Refusal>().is_none_or(|it| it.code == StatusCode::NOT_FOUND)
+    };
+    for (name, _) in targets.iter().filter(|(_, it)| it.from.is_none()) {
+        let note = loop {
+            match api.store(&format!("/v1/targets/{name}/files"), &files) {
+                // Nothing reports that the API has started.
+                Err(error) if may_restart(&error) && Instant::now() < end => {
+                    std::thread::sleep(Duration::from_secs(1));
+                }
+                Err(error) => {
+                    break format!(
+                        "NOT backed up to {name}, so run this command again later: {error:#}"
+                    );
+                }
+                Ok(()) => break format!("backed up to {name}"),
+            }
+        };
+        exit::note(&format!("the cluster file and the secrets file are {note}"));
+    }
+    Ok(())
+}

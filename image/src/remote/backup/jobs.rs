@@ -1,0 +1,150 @@
+//! Follows and lists jobs.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result};
+use clap::Args;
+use trilith_core::cluster::backups::api::JobList;
+use trilith_core::cluster::backups::jobs::JobView;
+use trilith_core::cluster::vms::tasks::TaskState;
+use trilith_core::types::names::{BackupName, size};
+
+use super::Work;
+use crate::exit::{self, Exit};
+use crate::progress::Progress;
+use crate::remote::api::{Api, Refusal, time};
+use crate::remote::show::{self, Output, print};
+
+/// The time between two questions for the progress.
+const AGAIN: Duration = Duration::from_millis(500);
+/// The time for which no node has to answer, as during an election.
+const SILENCE: Duration = Duration::from_mins(2);
+
+/// The options of a command for one job.
+#[derive(Debug, Args)]
+pub(crate) struct One {
+    /// ID of the job.
+    #[arg(value_parser = |id: &str| BackupName::try_from(id.to_owned()).map_err(|_| "`trilith backup jobs` lists the IDs"))]
+    id: BackupName,
+    #[command(flatten)]
+    output: Output,
+}
+
+impl Work {
+    /// Creates jobs on the target, and waits for them.
+    pub(super) fn run(
+        &self,
+        create: impl FnOnce(&mut Api, &str) -> Result<Vec<JobView>>,
+    ) -> Result<Exit> {
+        let json = self.place.output.json;
+        self.place.with(|api, target| {
+            let jobs = create(api, target)?;
+            if self.detach {
+                print(&*jobs, json, table)
+            } else {
+                follow_all(api, jobs, json, TaskState::Done)
+            }
+        })
+    }
+}
+
+pub(super) fn list(output: &Output) -> Result<Exit> {
+    output.reach.with(|api| print(&*api.get::<JobList>("/v1/jobs")?.jobs, output.json, table))
+}
+
+pub(super) fn wait(One { id, output }: &One) -> Result<Exit> {
+    output.reach.with(|api| {
+        let job = api.get(&path(id.as_str()))?;
+        follow_all(api, vec![job], output.json, TaskState::Done)
+    })
+}
+
+pub(super) fn cancel(One { id, output }: &One) -> Result<Exit> {
+    output.reach.with(|api| {
+        let job = api.delete(&path(id.as_str())).and_then(|()| api.get(&path(id.as_str())))?;
+        follow_all(api, vec![job], output.json, TaskState::Cancelled)
+    })
+}
+
+fn path(id: &str) -> String {
+    format!("/v1/jobs/{id}")
+}
+
+fn follow_all(
+    api: &mut Api,
+    mut jobs: Vec<JobView>,
+    json: bool,
+    wanted: TaskState,
+) -> Result<Exit> {
+    let progress = Progress::start();
+    // They run in this order.
+    jobs.sort_by_key(|job| (job.created, job.id.clone()));
+    for job in &mut jobs {
+        follow(api, job, progress).with_context(|| {
+            format!("the job goes on: `trilith backup wait {}` shows it", job.id)
+        })?;
+    }
+    print(&*jobs, json, rows)?;
+    problems(&jobs).for_each(|line| exit::note(&line));
+    Ok(if jobs.iter().all(|job| job.state == wanted) { Exit::Ok } else { Exit::Failed })
+}
+
+fn follow(api: &mut Api, job: &mut JobView, progress: Progress) -> Result<()> {
+    let (mut shown, mut heard) = (String::new(), Instant::now());
+    while job.finished.is_none() {
+        // The API has no events for jobs.
+        std::thread::sleep(AGAIN);
+        match api.get(&path(&job.id)) {
+            Ok(new) => (*job, heard) = (new, Instant::now()),
+            Err(error) if !error.is::<Refusal>() && heard.elapsed() < SILENCE => {}
+            Err(error) => return Err(error),
+        }
+        if job.finished.is_none() && std::mem::replace(&mut shown, detail(job)) != shown {
+            progress.step(&shown);
+        }
+    }
+    Ok(())
+}
+
+fn detail(JobView { detail, progress, added, finished, .. }: &JobView) -> String {
+    match (progress.done, progress.total) {
+        _ if finished.is_some() && *added > 0 => format!("{} added", size(*added)),
+        (0, 0) => detail.clone(),
+        (done, 0) => format!("{detail} ({})", size(done)),
+        (done, total) => format!("{detail} ({} of {})", size(done), size(total)),
+    }
+}
+
+fn problems(jobs: &[JobView]) -> impl Iterator<Item = String> {
+    jobs.iter().flat_map(|job| {
+        let more = (job.failures > job.problems.len())
+            .then(|| format!("{} failures in all", job.failures));
+        job.problems
+            .iter()
+            .cloned()
+            .chain(more)
+            .map(|it| format!("job {}: {}", job.id, it.replace(char::is_control, " ")))
+    })
+}
+
+fn rows(jobs: &[JobView]) -> String {
+    let row = |it: &JobView| {
+        [
+            it.id.clone(),
+            time(it.created),
+            it.target.to_string(),
+            it.action.clone(),
+            it.state.to_string(),
+            detail(it),
+        ]
+    };
+    show::list(
+        ["job", "time", "target", "action", "state", "detail"],
+        jobs.iter().map(row),
+        "no jobs",
+    )
+}
+
+fn table(jobs: &[JobView]) -> String {
+    problems(jobs).fold(rows(jobs), |text, line| text + &line + "\n")
+}

@@ -1,0 +1,166 @@
+//! Restores VMs, disks and whole clusters.
+
+use anyhow::{Context as _, Result};
+use clap::Args;
+use hyper::Method;
+use trilith_core::cluster::backups::api::{
+    MissingVm, RestoreBackup, RestoreDisk, RestoredState, path,
+};
+use trilith_core::cluster::backups::jobs::JobView;
+use trilith_core::cluster::backups::{BackupId, STATE};
+use trilith_core::types::names::{VmName, VolumeName};
+use trilith_core::types::vms::Power;
+
+use super::{Choice, Work, list};
+use crate::exit::{self, Exit};
+use crate::remote::api::{Api, time};
+
+/// Restore a VM with its disks and volumes.
+///
+/// It returns with its name and its addresses, so it must not exist any more. With --as, it becomes a new VM, like a clone.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    choice: Choice,
+    /// Name for a copy.
+    #[arg(long = "as", value_name = "NAME", value_parser = |it: &str| VmName::try_from(it.to_owned()))]
+    copy: Option<VmName>,
+    /// Start it.
+    #[arg(long)]
+    start: bool,
+    #[command(flatten)]
+    changes: Changes,
+    #[command(flatten)]
+    work: Work,
+}
+
+/// Restore one disk of a VM as a new volume.
+#[derive(Debug, Args)]
+pub(crate) struct DiskOptions {
+    #[command(flatten)]
+    choice: Choice,
+    /// Name of the new volume.
+    #[arg(value_parser = |it: &str| VolumeName::try_from(it.to_owned()))]
+    volume: VolumeName,
+    /// Number of the disk, or name of a volume that the VM had.
+    #[arg(long, default_value = "1")]
+    disk: String,
+    /// Pool for the volume [default: that of the disk]
+    #[arg(long, value_name = "NAME")]
+    pool: Option<String>,
+    #[command(flatten)]
+    work: Work,
+}
+
+/// Restore a whole cluster: its networks, templates and VMs.
+///
+/// Each VM that the cluster lacks returns from its newest intact backup. The command can run again.
+#[derive(Debug, Args)]
+pub(crate) struct RecoverOptions {
+    /// Use the backup of _state from this time, and no later backups of VMs.
+    #[arg(long, value_name = "TIME")]
+    at: Option<String>,
+    /// Start the VMs that were on.
+    #[arg(long)]
+    start: bool,
+    #[command(flatten)]
+    changes: Changes,
+    #[command(flatten)]
+    work: Work,
+}
+
+/// The options for a cluster that differs from that of the backup.
+#[derive(Debug, Args)]
+struct Changes {
+    /// Pool for all disks [default: their former ones]
+    #[arg(long, value_name = "NAME")]
+    pool: Option<String>,
+    /// Network for all cards, or none [default: their former ones]
+    #[arg(long, value_name = "NAME")]
+    network: Option<String>,
+    /// Leave out rules of placement and PCI devices.
+    #[arg(long)]
+    anywhere: bool,
+}
+
+impl Changes {
+    fn request(&self, name: Option<VmName>, start: bool) -> RestoreBackup {
+        RestoreBackup {
+            name,
+            disk: None,
+            pool: self.pool.clone(),
+            network: self.network.clone(),
+            anywhere: self.anywhere,
+            start,
+        }
+    }
+}
+
+pub(super) fn vm(Options { choice, copy, start, changes, work }: &Options) -> Result<Exit> {
+    one(choice, work, &changes.request(copy.clone(), *start))
+}
+
+pub(super) fn disk(DiskOptions { choice, volume, disk, pool, work }: &DiskOptions) -> Result<Exit> {
+    let disk = Some(RestoreDisk { from: disk.clone(), volume: volume.clone() });
+    one(choice, work, &RestoreBackup { disk, pool: pool.clone(), ..RestoreBackup::default() })
+}
+
+fn one(choice: &Choice, work: &Work, request: &RestoreBackup) -> Result<Exit> {
+    work.run(|api, target| {
+        let id = choice.among(&list(api, target, Some(&choice.name))?)?;
+        Ok(vec![begin(api, target, (&choice.name, &id), request)?])
+    })
+}
+
+fn begin(
+    api: &mut Api,
+    target: &str,
+    (name, id): (&str, &BackupId),
+    request: &RestoreBackup,
+) -> Result<JobView> {
+    let job = api.change(&Method::POST, &format!("{}/restore", path(target, id)), request)?;
+    exit::note(&format!("restoring {name} from {}", time(id.created)));
+    Ok(job)
+}
+
+pub(super) fn cluster(
+    RecoverOptions { at, start, changes, work }: &RecoverOptions,
+) -> Result<Exit> {
+    let mut left = Vec::new();
+    let exit = work.run(|api, target| {
+        let state = Choice { name: STATE.into(), at: at.clone() }.among(&list(
+            api,
+            target,
+            Some(STATE),
+        )?)?;
+        let RestoredState { records, missing } =
+            api.change(&Method::POST, &format!("{}/records", path(target, &state)), &())?;
+        let result = if records {
+            "are restored"
+        } else {
+            "are left out, because the cluster has VMs or networks"
+        };
+        exit::note(&format!("the networks and templates from {} {result}", time(state.created)));
+        let mut restore = |vm: &MissingVm| {
+            let mut all = list(api, target, Some(vm.id.as_str()))?;
+            all.retain(|it| {
+                it.problem.is_none() && (at.is_none() || it.id.created <= state.created)
+            });
+            let id = all.pop().context("it has no intact backup on this target")?.id;
+            begin(
+                api,
+                target,
+                (vm.name.as_str(), &id),
+                &changes.request(None, *start && vm.power == Power::On),
+            )
+        };
+        let jobs = missing.iter().map(|vm| {
+            restore(vm).map_err(|it| left.push(format!("{} is not restored: {it:#}", vm.name)))
+        });
+        Ok(jobs.filter_map(Result::ok).collect())
+    })?;
+    for line in &left {
+        exit::note(line);
+    }
+    Ok(if left.is_empty() { exit } else { Exit::Failed })
+}

@@ -1,0 +1,143 @@
+//! Scheduled backups in an S3 store, a single file from them, and the recovery of a lost site as `docs/recovery.md` describes it.
+
+use std::fs::{self, File};
+use std::process::Command;
+use std::time::Instant;
+
+use anyhow::{Result, ensure};
+use trilith_tests::api::{COUNTER, prepare};
+use trilith_tests::command::run;
+use trilith_tests::program::Program;
+use trilith_tests::quorums::{PATIENCE, database_leader, sql, start, within};
+
+use super::Setup;
+use crate::say;
+use crate::vms::{count, refused, vm};
+
+/// Makes a disk with a partition whose file system is in use, so its file is only in the journal.
+const DISK: &str = "truncate --size 64M used; echo start=2048 | sfdisk --quiet used; mkfs.ext4 -q -F -E offset=1048576 used 60M
+mkdir mounted; mount -o loop,offset=1048576 used mounted; echo important >mounted/letter; sync mounted/letter; cp used documents";
+
+#[test]
+fn a_lost_site_returns_from_an_s3_store() -> Result<()> {
+    let mut setup = Setup::start()?;
+    let (url, it) = (setup.start_s3()?, &setup);
+    let place = format!("{url}/lab --secret s3");
+    fill(it)?;
+    it.apply(&format!(
+        "{{targets: {{cloud: {{s3: '{url}', secret: s3}}}}, schedules: {{often: {{to: cloud, every: 1m, labels: {{tier: gold}}, keep: {{last: 1}}}}}}}}"
+    ))?;
+    within(2 * PATIENCE, || {
+        let (state, jobs) = (it.list("_state")?, it.run("backup jobs")?);
+        ensure!(
+            matches!(&state[..], [only] if only.id.number > 1)
+                && jobs.contains("verify")
+                && !jobs.contains("failed"),
+            "{jobs}"
+        );
+        Ok(())
+    })?;
+    ensure!(it.list("scratch")?.is_empty());
+    let before = look(it)?;
+    for name in it.lab.names() {
+        it.lab.kill(name).and_then(|()| it.lab.wipe(name))?;
+    }
+    a_single_file_needs_no_cluster(it, &place)?;
+    recover(it, &place)?;
+    let after = look(it)?;
+    ensure!(after == before, "{before}\n{after}");
+    count(&it.lab, "web")?;
+    another_cluster_only_reads(it, &url)
+}
+
+/// The lab's kernel has no VRFs, so only a VM that is off has a port.
+fn fill(it: &Setup) -> Result<()> {
+    run(Command::new("unshare").args(["--mount", "sh", "-ec", DISK]).current_dir(&it.folder))?;
+    let port = "--image counter --memory 256MiB --stopped --network front";
+    for line in [
+        "network create front --subnet 10.20.0.0/24",
+        "network group set mail --in tcp:25",
+        "template save small --image counter",
+        &format!("volume import documents {}", it.at("documents").display()),
+        &format!("vm create web {COUNTER} --label tier=gold"),
+        "volume attach documents web",
+        &format!("vm create scratch {port}"),
+        &format!("vm create mail {port} --security-group mail --tpm --label tier=gold"),
+    ] {
+        it.run(line)?;
+    }
+    sql(&it.lab, "n1", "create table kept as select 42").map(drop)
+}
+
+/// Everything that must return.
+fn look(it: &Setup) -> Result<String> {
+    let (mail, mut disks) = (vm(&it.lab, "mail")?, it.disks("web")?);
+    disks.extend(["disk0", "uefi", "tpm", "seed"].map(|part| format!("vm-{}-{part}", mail.id)));
+    let texts = [
+        it.run("template list")?,
+        it.run("network group list")?,
+        sql(&it.lab, "n1", "select * from kept")?,
+    ];
+    Ok(format!("{:?}", (mail.id, mail.addresses, it.digests(&disks)?, texts)))
+}
+
+fn a_single_file_needs_no_cluster(it: &Setup, place: &str) -> Result<()> {
+    let since = Instant::now();
+    let mount =
+        Program::start(&mut it.open(&format!("{place} mount web files --disk documents"))?)?;
+    mount.until("files/disk")?;
+    let (letter, is_changed) =
+        (fs::read_to_string(it.at("files/1/letter")), fs::write(it.at("files/1/new"), "").is_ok());
+    say("figure: a single file from an S3 store", since);
+    ensure!(mount.terminate()? && !it.at("files").exists());
+    ensure!(letter? == "important\n" && !is_changed);
+    run(&mut it.open(&format!("{place} extract web web"))?)?;
+    ensure!(fs::read(it.at("web/volume-documents.raw"))? == fs::read(it.at("documents"))?);
+    run(&mut it.open(&format!("{place} verify"))?).map(drop)
+}
+
+/// The operator has kept only the key of the backups, the account of the store, and the key of the secrets file.
+fn recover(it: &Setup, place: &str) -> Result<()> {
+    let (lab, since) = (&it.lab, Instant::now());
+    run(&mut it.open(&format!("{place} extract _files site"))?)?;
+    run(&mut it.open(&format!("{place} extract _state state"))?)?;
+    fs::remove_file(lab.cluster().operator())?;
+    for name in ["cluster.yaml", "secrets.age"] {
+        fs::copy(it.at("site").join(name), lab.cluster().file().with_file_name(name))?;
+    }
+    lab.deliver()?;
+    start(lab, &lab.names())?;
+    prepare(lab)?;
+    let mut psql = database_leader(lab, "n1")?.command("runuser")?;
+    ensure!(
+        psql.args("-u postgres -- psql --quiet --host=/run/patroni".split(' '))
+            .stdin(File::open(it.at("state/postgres.sql"))?)
+            .status()?
+            .success()
+    );
+    refused(lab, "backup recover --start", "scratch is not restored: it has no intact backup")?;
+    within(PATIENCE, || count(lab, "web").map(drop))?;
+    say("figure: from empty servers to a running VM", since);
+    Ok(())
+}
+
+/// The servers become a new cluster, with another name and other secrets.
+fn another_cluster_only_reads(it: &Setup, url: &str) -> Result<()> {
+    let (lab, content) = (&it.lab, it.digests(&it.disks("web")?)?);
+    lab.names().into_iter().try_for_each(|name| lab.kill(name).and_then(|()| lab.wipe(name)))?;
+    lab.cluster().edit(|file| {
+        (file["cluster"]["name"], file["backups"]) =
+            ("cellar".into(), serde_yaml::Mapping::new().into());
+    })?;
+    lab.cluster().replace_secrets()?;
+    lab.deliver()?;
+    start(lab, &lab.names())?;
+    prepare(lab)?;
+    it.apply(&format!("targets: {{old: {{s3: '{url}', secret: s3, from: lab, key: key}}}}"))?;
+    within(PATIENCE, || refused(&it.lab, "backup delete web --all --yes", "is only read"))?;
+    refused(lab, "backup restore mail", "there is no network")?;
+    it.job("restore mail --network none")?;
+    it.job("restore web")?;
+    ensure!(it.digests(&it.disks("web")?)? == content);
+    Ok(())
+}
