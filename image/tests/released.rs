@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use serde_yaml::Value;
+use trilith_core::cluster::backups::State;
 use trilith_core::cluster::vms::{NodeVms, Vm, format};
 use trilith_core::config::bundle::Bundle;
 use trilith_core::config::secrets::services::{Entry, LibvirtUse};
@@ -129,4 +130,27 @@ fn a_vm_keeps_its_format_and_its_node_counts_as_behind() {
             [vec![], vec!["n4"]]
         );
     }
+}
+
+/// The second backup of `web` has only a changed sector, and shares the rest with the first one.
+#[test]
+fn backups_of_format_1_are_verified_and_extracted() {
+    let folder = tempfile::tempdir().unwrap();
+    let at = |name: &str| folder.path().join(name).display().to_string();
+    tar::Archive::new(fs::File::open(released("../d4acf36/backups.tar")).unwrap())
+        .unpack(&folder)
+        .unwrap();
+    let key = released("../d4acf36/backup-key.txt").display().to_string();
+    for words in
+        [&["verify"][..], &["extract", "web", &at("web")], &["extract", "_state", &at("state")]]
+    {
+        trilith(&[&["backup", "open", &at("lab"), "--key", &key], words].concat());
+    }
+    let mut disk: Vec<u8> = "first\n".bytes().cycle().take(1 << 20).collect();
+    disk[6000..6005].copy_from_slice(b"other");
+    disk.resize(5 << 20, 0);
+    assert!(fs::read(at("web/disk1.raw")).unwrap() == disk);
+    let state: State =
+        serde_json::from_slice(&fs::read(at("state/records.json")).unwrap()).unwrap();
+    assert_eq!(state.vms[0].name.as_str(), "web");
 }

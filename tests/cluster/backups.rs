@@ -14,7 +14,6 @@ use crate::vms::{count, refused, vm};
 use setup::Setup;
 
 mod faults; // random faults during backups (ci/backups)
-mod figures; // bytes and times (ci/backups)
 mod setup; // the cluster and its targets
 mod site; // S3, schedules, single files and a lost site (ci/backups)
 
