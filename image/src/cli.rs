@@ -11,7 +11,7 @@ use crate::release::{self, keys};
 use crate::remote::{
     apply, backup, discover, image, network, node, operator, pool, rehearse, status,
 };
-use crate::remote::{task, template, token, upgrade, vm, volume};
+use crate::remote::{peer, replica, task, template, token, upgrade, vm, volume};
 use crate::{build, completions, old_names};
 
 /// Create, install, inspect and upgrade Trilith clusters.
@@ -46,6 +46,10 @@ enum Command {
     Network(network::Command),
     #[command(subcommand)]
     Backup(backup::Command),
+    #[command(subcommand)]
+    Peer(peer::Command),
+    #[command(subcommand)]
+    Replica(replica::Command),
     #[command(subcommand)]
     Template(template::Command),
     #[command(subcommand)]
@@ -104,6 +108,8 @@ pub(crate) fn run(args: Args) -> anyhow::Result<Exit> {
         Command::Node(options) => node::run(&options),
         Command::Netboot(options) => netboot::run(&options),
         Command::Operator(command) => operator::run(&command),
+        Command::Peer(command) => peer::run(&command),
+        Command::Replica(command) => replica::run(&command),
         Command::Pool(command) => pool::run(&command),
         Command::Rehearse(options) => rehearse::run(&options),
         Command::Release(options) => release::run(&options),

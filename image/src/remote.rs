@@ -1,4 +1,4 @@
-//! The commands for running nodes. `backup`, `image`, `network`, `operator`, `pool`, `task`, `template`, `token`, `vm` and `volume` use the API
+//! The commands for running nodes. `backup`, `image`, `network`, `operator`, `peer`, `pool`, `replica`, `task`, `template`, `token`, `vm` and `volume` use the API
 //! of the cluster, the others connect to the nodes' agents; `rehearse` runs the same upgrade in containers.
 
 pub(crate) mod api; // the client of the API
@@ -10,8 +10,10 @@ pub(crate) mod image; // images for VMs
 pub(crate) mod network; // networks of VMs
 pub(crate) mod node; // inspects a node
 pub(crate) mod operator; // revokes certificates of people
+pub(crate) mod peer; // pairs clusters
 pub(crate) mod pool; // the space for the disks of VMs
 pub(crate) mod rehearse; // rehearses an upgrade in containers on this machine
+pub(crate) mod replica; // copies of VMs in a peer cluster
 mod show; // answers of the API as text or JSON
 pub(crate) mod status; // shows the whole cluster
 pub(crate) mod task; // changes of VMs with their results

@@ -39,7 +39,7 @@ fn only_changes_are_sent(it: &Setup) -> Result<()> {
     add_image(&it.lab, "filled", &[counter::disk(), vec![7; 11 << 20]].concat())?;
     within(PATIENCE, || it.run("volume create data --size 5MiB --pool machines-ec-2-2").map(drop))?;
     it.run(&format!(
-        "vm create a {} --disk 12MiB --disk 64MiB@machines-ec-2-2",
+        "vm create a {} --on n4 --disk 12MiB --disk 64MiB@machines-ec-2-2",
         COUNTER.replace("counter", "filled")
     ))?;
     it.run("volume attach data a")?;
@@ -103,7 +103,9 @@ fn a_rollback_and_a_new_name_are_followed(it: &Setup) -> Result<()> {
         (it.job("create z")?.added, vm(&it.lab, "z")?.id, it.digests(&it.disks("z")?)?);
     ensure!(added < 3 << 19, "{added}");
     it.run("vm delete --yes --purge z")?;
-    it.job("restore z")?;
+    // Its node still has the number of its last start.
+    it.job("restore z --start")?;
+    count(&it.lab, "z")?;
     ensure!(vm(&it.lab, "z")?.id == id && it.digests(&it.disks("z")?)? == content);
     Ok(())
 }

@@ -17,10 +17,12 @@ mod harness; // the container lab itself
 mod machines; // VMs: running, migrating, monitored
 mod operators; // an operator's access to nodes
 mod quorum; // quorums: forming, joining, losing nodes
+mod replicas; // replication between two clusters
 mod restart_lock; // changes that restart all coordinators one after the other
 mod rollout; // rollouts over the whole cluster
 mod secrets; // refused bundles, and the stored one
 mod services; // units killed, stopped, failing and crashing repeatedly
+mod site; // direct access to the data of VMs
 mod vms; // VMs of operators, from the image to the removed disks
 mod volumes; // volumes of VMs and images in Ceph
 

@@ -9,5 +9,6 @@ pub mod fencing; // shuts a failed node out, so that its VMs can start elsewhere
 pub mod keeper; // leases: which coordinator is the primary, and which nodes may run VMs
 pub mod networks; // networks of VMs, their ports and their security groups
 pub mod overview; // the whole cluster on one screen, from the answers of all nodes
+pub mod replicas; // replication of VMs to a peer cluster
 pub mod rollout; // a release going over the whole cluster, one node at a time
 pub mod vms; // VMs as objects of the cluster

@@ -100,8 +100,16 @@ pub struct Lab {
 impl Lab {
     /// Creates a lab that ends when this value is dropped or this process ends. Its nodes are off.
     pub fn tied(spec: &Spec) -> Result<Self> {
-        let number = artifact::target().join("lab").join(format!("test-{}", std::process::id()));
-        Self::make(&number, spec, true)
+        Self::tied_as("test", spec)
+    }
+
+    /// The same for a process with several labs, each with another name.
+    pub fn tied_as(name: &str, spec: &Spec) -> Result<Self> {
+        Self::make(
+            &artifact::target().join("lab").join(format!("{name}-{}", std::process::id())),
+            spec,
+            true,
+        )
     }
 
     /// Creates a lab that stays until [`Lab::down`]. Its nodes are off.

@@ -15,7 +15,7 @@ use crate::progress::Progress;
 
 /// The agent's programs and their folders in the image. Only `trilithd` is in the `PATH`; the others are called by
 /// services.
-const PROGRAMS: [(&str, &str); 18] = [
+const PROGRAMS: [(&str, &str); 19] = [
     ("trilithd", "usr/bin"),
     ("trilith-rados", "usr/lib/trilith"),
     ("trilith-rbd", "usr/lib/trilith"),
@@ -33,11 +33,12 @@ const PROGRAMS: [(&str, &str); 18] = [
     ("trilith-network", "usr/lib/trilith"),
     ("trilith-responder", "usr/lib/trilith"),
     ("trilith-backup", "usr/lib/trilith"),
+    ("trilith-replica", "usr/lib/trilith"),
     ("trilith-api", "usr/lib/trilith"),
 ];
 
 /// The crates that contain these programs.
-const CRATES: [&str; 17] = [
+const CRATES: [&str; 18] = [
     "trilith-agent",
     "trilith-api",
     "trilith-backup",
@@ -52,6 +53,7 @@ const CRATES: [&str; 17] = [
     "trilith-netboot",
     "trilith-network",
     "trilith-osd",
+    "trilith-replica",
     "trilith-responder",
     "trilith-tpm",
     "trilith-updater",

@@ -4,6 +4,7 @@ use clap::Args;
 use time::OffsetDateTime;
 use trilith_core::config::cluster_file::Config;
 use trilith_core::config::secrets::Secret;
+use trilith_core::config::secrets::services::Entry;
 
 use super::Access;
 use super::store::{Authority, ClusterSecrets};
@@ -41,6 +42,7 @@ enum Kind {
     Libvirt,
     SshHostKeys,
     Bgp,
+    PeerKey,
     ZooKeeper(Keeper),
     Postgres(Account),
     /// The key of a Ceph user, which the monitors store in their own database as well.
@@ -73,6 +75,7 @@ impl Kind {
             ("libvirt", Self::Libvirt),
             ("ssh-host-keys", Self::SshHostKeys),
             ("bgp", Self::Bgp),
+            ("peer-key", Self::PeerKey),
             ("zookeeper-agent", Self::ZooKeeper(Keeper::Agent)),
             ("zookeeper-patroni", Self::ZooKeeper(Keeper::Patroni)),
             ("postgres-superuser", Self::Postgres(Account::Superuser)),
@@ -106,6 +109,7 @@ impl Kind {
             Self::Bgp => {
                 "password of BGP inside the cluster; sessions between nodes with different passwords are down"
             }
+            Self::PeerKey => "key for peer clusters; replication stops until they are paired again",
             Self::ZooKeeper(Keeper::Agent) => {
                 "ZooKeeper password of the agents; replaced in two steps, each followed by new bundles for all nodes"
             }
@@ -197,6 +201,7 @@ fn rotate(
                 }
             }
         }
+        Kind::PeerKey => drop(secrets.named.insert(Entry::PeerKey.name(), make::password()?)),
         Kind::Bgp => secrets.bgp = make::password()?,
         Kind::ZooKeeper(Keeper::Agent) => return services::rotate_agent(secrets),
         Kind::ZooKeeper(Keeper::Patroni) => secrets.zookeeper.patroni = Some(make::password()?),

@@ -36,7 +36,9 @@ pub(super) fn complete(
     let patroni = CertificateNames::person(&owner(secrets, config));
     keep(secrets, Entry::Patroni.name(), (&patroni, &Purpose::Operator(authority::LIFE)), now)?;
     let key = (!config.settings.backups.targets.is_empty()).then_some(Entry::BackupKey);
-    for account in [Entry::RecordsWriter, Entry::RecordsReader].into_iter().chain(key) {
+    for account in
+        [Entry::RecordsWriter, Entry::RecordsReader, Entry::PeerKey].into_iter().chain(key)
+    {
         if let MapEntry::Vacant(missing) = secrets.named.entry(account.name()) {
             missing.insert(make::password()?);
         }
@@ -186,7 +188,9 @@ pub(super) fn share(secrets: &ClusterSecrets, node: &Node) -> Vec<(SecretName, S
     let operators = operators.filter(|operators| *operators != secrets.authority.trusted());
     all.push((Entry::Operators.name(), operators.map(Secret::from)));
     if node.role == Role::Coordinator {
-        all.extend([same(Entry::Patroni), same(Entry::RecordsWriter), same(Entry::BackupKey)]);
+        all.extend(
+            [Entry::Patroni, Entry::RecordsWriter, Entry::BackupKey, Entry::PeerKey].map(same),
+        );
     }
     all.into_iter().filter_map(|(name, secret)| Some((name, secret?))).collect()
 }

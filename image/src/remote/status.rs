@@ -20,6 +20,7 @@ use tokio_rustls::TlsConnector;
 use trilith_core::cluster::backups::api::JobList;
 use trilith_core::cluster::backups::jobs;
 use trilith_core::cluster::overview::{Answer, Answers, Asked, Overview, overview, text};
+use trilith_core::cluster::replicas::api::ReplicaList;
 use trilith_core::cluster::rollout::View;
 use trilith_core::cluster::vms::api::PORT;
 use trilith_core::config::bundle::Edition;
@@ -107,6 +108,10 @@ async fn ask(path: &Path, config: &Config, [tls, api]: &[TlsConnector; 2]) -> Re
     let asked = if backups.targets.is_empty() { Vec::new() } else { questions() };
     let list =
         tokio::spawn(timeout_at(Instant::now() + LIMIT, first::<JobList>(asked, "/v1/jobs")));
+    let replicas = tokio::spawn(timeout_at(
+        Instant::now() + LIMIT,
+        first::<ReplicaList>(questions(), super::replica::REPLICAS),
+    ));
     let (view, permits) = (Arc::new(Mutex::new(None)), Arc::new(Semaphore::new(AT_ONCE)));
     let mut asking = Vec::new();
     for node in config.nodes.values() {
@@ -126,10 +131,16 @@ async fn ask(path: &Path, config: &Config, [tls, api]: &[TlsConnector; 2]) -> Re
     }
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();
     let list = list.await.context("a request was interrupted")?.ok().flatten();
+    let replicas = replicas.await.context("a request was interrupted")?.ok().flatten();
     Ok(Answers {
         cluster: config.name.clone(),
         now,
         backups: list.map(|it| jobs::problems(backups, &it.jobs, now)).unwrap_or_default(),
+        replicas: replicas
+            .into_iter()
+            .flat_map(|it| it.replicas)
+            .filter_map(|it| it.alert)
+            .collect(),
         nodes,
         view: view.lock().await.take(),
         availability: availability.await.context("a request was interrupted")?.ok().flatten(),

@@ -78,6 +78,7 @@ pub(crate) enum Command {
     Rollback(snapshots::RollbackOptions),
     DeleteSnapshot(snapshots::DeleteOptions),
     Export(export::Options),
+    Replicate(super::replica::ReplicateOptions),
     Delete(trash::DeleteOptions),
     /// List the deleted VMs that can be restored.
     Trash(Output),
@@ -166,6 +167,7 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
         Command::Rollback(options) => snapshots::roll_back(options),
         Command::DeleteSnapshot(options) => snapshots::delete(options),
         Command::Export(options) => export::run(options),
+        Command::Replicate(options) => super::replica::replicate(options),
         Command::Delete(options) => trash::delete(options),
         Command::Trash(output) => trash::list(output),
         Command::Undelete(options) => trash::undelete(options),
@@ -279,6 +281,12 @@ pub(super) fn changed(api: &mut Api, vm: VmView) -> Result<Option<String>> {
     let Outcome { vms, failed } = follow(api, vec![vm], Goal::Changed)?;
     let refused = vms.into_iter().filter(|vm| vm.needs_restart).filter_map(|vm| vm.problem);
     Ok(failed.into_iter().chain(refused).next())
+}
+
+/// Waits until a VM runs that another command has started.
+pub(super) fn started(api: &mut Api, name: &VmName) -> Result<()> {
+    let vm = api.get(&path(name))?;
+    follow(api, vec![vm], Goal::Running)?.failed.pop().map_or(Ok(()), |reason| bail!(reason))
 }
 
 /// Requests an action for each VM, and returns them with their new states.

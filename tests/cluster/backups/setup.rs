@@ -1,4 +1,4 @@
-//! A cluster with targets for backups, and access to its volumes and to the files on its targets.
+//! A cluster with targets for backups, and access to the files on its targets.
 
 use std::fs::{self, File};
 use std::path::PathBuf;
@@ -8,16 +8,14 @@ use anyhow::{Context as _, Result, ensure};
 use tempfile::TempDir;
 use trilith_core::cluster::backups::Backup;
 use trilith_core::cluster::backups::jobs::JobView;
-use trilith_core::cluster::vms::storage::PROGRAM;
-use trilith_core::cluster::vms::volume::VolumeView;
-use trilith_tests::api::{prepare, trilith};
+use trilith_tests::api::prepare;
 use trilith_tests::artifact;
 use trilith_tests::command::run;
 use trilith_tests::lab::{Lab, Spec};
 use trilith_tests::quorums::{PATIENCE, start, within};
 use trilith_tests::targets::{ACCOUNT, PORT, Server};
 
-use crate::vms::vm;
+use crate::site::Site;
 
 /// The disk of n3 that is the target `usb`.
 pub(super) const DISK: &str = "/dev/disk/by-label/backups";
@@ -26,7 +24,15 @@ pub(super) const DISK: &str = "/dev/disk/by-label/backups";
 pub(super) struct Setup {
     s3: Option<Server>,
     pub(super) folder: TempDir,
-    pub(super) lab: Lab,
+    site: Site,
+}
+
+impl std::ops::Deref for Setup {
+    type Target = Site;
+
+    fn deref(&self) -> &Site {
+        &self.site
+    }
 }
 
 impl Setup {
@@ -44,7 +50,7 @@ impl Setup {
         start(&lab, &lab.names())?;
         prepare(&lab)?;
         lab.node("n3")?.shell(&format!("mkfs.ext4 -q -L backups {DISK} 3G"))?;
-        let setup = Self { s3: None, folder, lab };
+        let setup = Self { s3: None, folder, site: Site { lab } };
         setup.run(&format!(
             "backup key --output {} --identity {}",
             setup.at("key").display(),
@@ -99,10 +105,6 @@ impl Setup {
         self.folder.path().join(name)
     }
 
-    pub(super) fn run(&self, line: &str) -> Result<String> {
-        trilith(&self.lab, line)
-    }
-
     /// Runs `trilith backup`, and returns its job.
     pub(super) fn job(&self, line: &str) -> Result<JobView> {
         serde_json::from_str::<Vec<JobView>>(&self.run(&format!("backup {line} --json"))?)?
@@ -128,47 +130,5 @@ impl Setup {
     pub(super) fn on_disk(&self, line: &str) -> Result<String> {
         let line = format!("mount {DISK} /mnt; cd /mnt/lab; {line}");
         run(self.lab.node("n3")?.command("unshare")?.args(["--mount", "sh", "-ec", &line]))
-    }
-
-    /// The names in Ceph of the disks of a VM, and of its volumes.
-    pub(super) fn disks(&self, name: &str) -> Result<Vec<String>> {
-        let vm = vm(&self.lab, name)?;
-        let disks = (0..vm.spec.disks.len()).map(|number| format!("vm-{}-disk{number}", vm.id));
-        Ok(disks.chain(self.volumes(|it| it.vm.as_ref() == Some(&vm.name))?).collect())
-    }
-
-    pub(super) fn volumes(&self, matches: impl Fn(&VolumeView) -> bool) -> Result<Vec<String>> {
-        let all: Vec<VolumeView> = serde_json::from_str(&self.run("volume list --json")?)?;
-        Ok(all.into_iter().filter(matches).map(|it| format!("volume-{}", it.id)).collect())
-    }
-
-    /// The SHA-256 of each volume, without the code of backups.
-    pub(super) fn digests(&self, volumes: &[String]) -> Result<Vec<String>> {
-        let line = format!(
-            "for it in {}; do {PROGRAM} libvirt export $it | sha256sum; done",
-            volumes.join(" ")
-        );
-        let text =
-            run(self.lab.node("n4")?.command("bash")?.args(["-eo", "pipefail", "-c", &line]))?;
-        Ok(text.lines().map(|line| line.chars().take(64).collect()).collect())
-    }
-
-    /// Python with the volumes as the list `d`. `M` is a MiB.
-    pub(super) fn python(&self, volumes: &[String], code: &str) -> Result<Command> {
-        let code = format!(
-            "import rados, rbd, select, sys; from os import urandom; M = 1 << 20
-ceph = rados.Rados(conffile='/etc/ceph/ceph.conf', rados_id='libvirt', conf={{'rbd_cache': 'false'}}); ceph.connect()
-d = [rbd.Image(ceph.open_ioctx('machines'), it) for it in {volumes:?}]
-{code}
-for it in d: it.close()"
-        );
-        let mut command = self.lab.node("n4")?.command("python3")?;
-        command.args(["-uc", &code]);
-        Ok(command)
-    }
-
-    /// Runs [`Self::python`] with the disks of a VM, which may run.
-    pub(super) fn change(&self, vm: &str, code: &str) -> Result<String> {
-        run(&mut self.python(&self.disks(vm)?, code)?)
     }
 }

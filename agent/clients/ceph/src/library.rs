@@ -115,6 +115,27 @@ unsafe extern "C" {
         image: *mut Image,
         snapshot: *const c_char,
     ) -> c_int;
+    pub(super) fn rbd_flatten_with_progress(
+        image: Image,
+        each: unsafe extern "C" fn(u64, u64, *mut c_void) -> c_int,
+        argument: *mut c_void,
+    ) -> c_int;
+    pub(super) fn rbd_lock_acquire(image: Image, mode: c_int) -> c_int;
+    pub(super) fn rbd_metadata_get(
+        image: Image,
+        key: *const c_char,
+        value: *mut c_char,
+        length: *mut size_t,
+    ) -> c_int;
+    pub(super) fn rbd_metadata_set(image: Image, key: *const c_char, value: *const c_char)
+    -> c_int;
+    pub(super) fn rbd_write_zeroes(
+        image: Image,
+        offset: u64,
+        length: size_t,
+        zero_flags: c_int,
+        flags: c_int,
+    ) -> ssize_t;
     pub(super) fn rbd_close(image: Image) -> c_int;
     pub(super) fn rbd_get_size(image: Image, size: *mut u64) -> c_int;
     pub(super) fn rbd_resize(image: Image, size: u64) -> c_int;

@@ -13,6 +13,7 @@ use trilith_core::types::vms::volumes::POOL;
 use super::library::{self, Image, ListEntry, Options, bytes, done};
 
 mod groups; // groups of volumes, and their snapshots
+mod replicas; // locks, metadata and whole objects of a volume
 mod snapshots; // reads snapshots, and lists their differences
 
 /// The size of the objects of new volumes, as a power of two: 4 MiB, Ceph's default.
@@ -39,6 +40,8 @@ pub struct Volume<'a> {
 
 // SAFETY: librbd has a lock for the state of each volume, and takes calls from any thread.
 unsafe impl Sync for Volume<'_> {}
+// SAFETY: the same holds for the call that closes it.
+unsafe impl Send for Volume<'_> {}
 
 /// How a volume is opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

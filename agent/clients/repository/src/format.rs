@@ -86,11 +86,18 @@ pub fn is_empty(data: &[u8]) -> bool {
 }
 
 /// The piece that changes a block: a bitmap of the sectors that differ, and their new content. `None` is a block of zeros.
-pub(crate) fn difference(old: Option<&[u8]>, new: &[u8]) -> Vec<u8> {
+pub fn difference(old: Option<&[u8]>, new: &[u8]) -> Vec<u8> {
+    piece(new, |at, sector| {
+        sector != old.map_or(&[0; SECTOR][..], |old| &old[at * SECTOR..][..SECTOR])
+    })
+}
+
+/// The piece with those sectors of a block that match, by their number and their content.
+pub fn piece(new: &[u8], matches: impl Fn(usize, &[u8]) -> bool) -> Vec<u8> {
     let mut piece = Vec::with_capacity(BITMAP + BLOCK);
     piece.resize(BITMAP, 0);
     for (at, sector) in new.chunks(SECTOR).enumerate() {
-        if sector != old.map_or(&[0; SECTOR][..], |old| &old[at * SECTOR..][..SECTOR]) {
+        if matches(at, sector) {
             piece[at / 8] |= 1 << (at % 8);
             piece.extend_from_slice(sector);
         }
@@ -104,7 +111,7 @@ pub(crate) fn weight(piece: &[u8]) -> usize {
 }
 
 /// Applies a piece to a block; `None`: the piece is too short.
-pub(crate) fn patch(block: &mut [u8], piece: &[u8]) -> Option<()> {
+pub fn patch(block: &mut [u8], piece: &[u8]) -> Option<()> {
     let (bitmap, sectors) = piece.split_at_checked(BITMAP)?;
     let mut sectors = sectors.chunks_exact(SECTOR);
     for (_, sector) in
@@ -116,7 +123,7 @@ pub(crate) fn patch(block: &mut [u8], piece: &[u8]) -> Option<()> {
 }
 
 /// Fills the last block of a part with zeros.
-pub(crate) fn padded(mut data: Vec<u8>) -> Vec<u8> {
+pub fn padded(mut data: Vec<u8>) -> Vec<u8> {
     data.append(&mut vec![0; BLOCK - data.len()]);
     data
 }

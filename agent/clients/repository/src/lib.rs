@@ -21,8 +21,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use cipher::Cipher;
-pub use format::{BLOCK, Part, SECTOR, Seal, is_empty};
-pub use pace::{Meter, parallel};
+pub use format::{BLOCK, Part, SECTOR, Seal, difference, is_empty, padded, patch, piece};
+pub use pace::{Meter, THREADS, parallel};
 pub use read::Reader;
 pub use store::{Folder, S3, Store};
 pub use write::{Round, Source};

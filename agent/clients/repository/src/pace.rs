@@ -9,7 +9,7 @@ use anyhow::{Result, anyhow};
 use trilith_core::cluster::backups::orders::Progress;
 
 /// The number of blocks under way. An interruption loses no more work than these.
-pub(crate) const THREADS: usize = 8;
+pub const THREADS: usize = 8;
 
 /// The progress of the work, and the limit of its rate. Clones share both.
 #[derive(Debug, Clone, Default)]
@@ -38,17 +38,17 @@ impl Meter {
     }
 
     /// Adds blocks to the total.
-    pub(crate) fn expect(&self, blocks: usize) {
+    pub fn expect(&self, blocks: usize) {
         self.state().progress.total += (blocks * crate::BLOCK) as u64;
     }
 
     /// Counts finished blocks.
-    pub(crate) fn advance(&self, blocks: usize) {
+    pub fn advance(&self, blocks: usize) {
         self.state().progress.done += (blocks * crate::BLOCK) as u64;
     }
 
     /// Waits until the limit permits a transfer.
-    pub(crate) fn wait(&self, bytes: u64) {
+    pub fn wait(&self, bytes: u64) {
         let now = Instant::now();
         let pause = self.state().limit.as_mut().map(|(rate, used)| {
             *used = now.max(*used) + Duration::from_micros(bytes * 1_000_000 / *rate);

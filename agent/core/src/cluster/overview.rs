@@ -46,6 +46,8 @@ pub struct Answers {
     pub availability: Option<Availability>,
     /// The [problems](crate::cluster::backups::jobs::problems) of backups.
     pub backups: Vec<String>,
+    /// The [alerts](crate::cluster::replicas::api::ReplicaView::alert) of replicas.
+    pub replicas: Vec<String>,
     /// Options for the commands that the overview suggests, such as `--cluster FILE`, with a space
     /// before them; or empty.
     pub options: String,

@@ -42,6 +42,8 @@ pub mod volume; // volumes that are no part of a VM
 /// | `templates/NAME` | [`Template`](templates::Template) | coordinators |
 /// | `tasks/ID` | [`Task`](tasks::Task) | coordinators |
 /// | `jobs/ID` | [`Job`](super::backups::jobs::Job) | coordinators |
+/// | `peers/NAME` | [`Peer`](super::replicas::peers::Peer) | coordinators |
+/// | `replicas/ID` | [`Replica`](super::replicas::Replica) | coordinators |
 /// | `tokens/NAME` | [`Token`](super::access::tokens::Token) | coordinators |
 /// | `revoked/NAME` | [`RevokedOperator`](super::access::operators::RevokedOperator) | coordinators |
 /// | `nodes/ID` | [`NodeVms`] | this node |
@@ -117,6 +119,9 @@ pub struct Vm {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<String>)]
     pub keys: Vec<SshKey>,
+    /// Its permission to start, if it has a replica in another cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replicated: Option<super::replicas::Replicated>,
 }
 
 /// The value of [`Vm::kept_until`] from which on a VM cannot be restored.
@@ -155,6 +160,7 @@ impl Vm {
             origin: None,
             kept_until: None,
             keys: Vec::new(),
+            replicated: None,
         }
     }
 

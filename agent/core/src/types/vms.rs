@@ -20,6 +20,7 @@ use startup::Startup;
 pub mod features; // features of CPUs
 pub mod live; // requests to a running VM, and its answers
 pub mod startup; // the order in which VMs start
+pub mod volumes; // the names of volumes in Ceph
 
 /// The file in which `trilith-controller` writes the [`Orders`] for the agent of its node, in JSON.
 pub const ORDERS: &str = "/run/trilith-controller/vms.json";
@@ -433,72 +434,4 @@ pub fn console(vm: &VmId) -> String {
 /// The socket with the screen of a VM (VNC), on its node.
 pub fn screen(vm: &VmId) -> String {
     format!("{CONSOLES}/{vm}.vnc")
-}
-
-/// Names of the volumes of VMs and images in Ceph.
-pub mod volumes {
-    use crate::types::names::{ImageName, VmId, VolumeId};
-
-    /// The pool of all volumes. The data of a disk can be in another one.
-    pub const POOL: &str = "machines";
-    /// The snapshot of an image that disks are cloned from.
-    pub const SNAPSHOT: &str = "image";
-
-    /// A disk of a VM, counted from 0.
-    pub fn disk(vm: &VmId, number: usize) -> String {
-        format!("vm-{vm}-disk{number}")
-    }
-
-    /// The small disk from which cloud-init reads the first settings of a VM.
-    pub fn seed(vm: &VmId) -> String {
-        format!("vm-{vm}-seed")
-    }
-
-    /// The variables of the UEFI firmware of a VM.
-    pub fn firmware(vm: &VmId) -> String {
-        format!("vm-{vm}-uefi")
-    }
-
-    /// The state of the TPM of a VM. `trilith-vm-tpm@.service` uses the same name.
-    pub fn tpm(vm: &VmId) -> String {
-        format!("vm-{vm}-tpm")
-    }
-
-    /// The beginning of the names of all volumes of a VM.
-    pub fn all(vm: &VmId) -> String {
-        format!("vm-{vm}-")
-    }
-
-    /// A volume by its name in a snapshot or a backup of a VM: `disk0`, or the whole name of an attached volume.
-    pub fn part(vm: &VmId, part: &str) -> String {
-        if part.starts_with(SEPARATE) { part.to_owned() } else { all(vm) + part }
-    }
-
-    /// The group of a VM's volumes in Ceph. Its snapshots have all of them at the same moment.
-    pub fn group(vm: &VmId) -> String {
-        format!("vm-{vm}")
-    }
-
-    /// The beginning of the names of volumes that are no part of a VM.
-    pub const SEPARATE: &str = "volume-";
-
-    /// A volume that is no part of a VM.
-    pub fn separate(id: &VolumeId) -> String {
-        format!("{SEPARATE}{id}")
-    }
-
-    /// The file from which such a volume is being imported.
-    pub fn import(id: &VolumeId) -> String {
-        format!("import-{id}")
-    }
-
-    /// An image.
-    pub fn image(name: &ImageName) -> String {
-        format!("image-{name}")
-    }
-
-    /// The data of an image that is being added.
-    pub fn upload(name: &ImageName) -> String {
-        format!("upload-{name}")
-    }
 }

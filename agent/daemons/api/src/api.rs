@@ -27,6 +27,7 @@ use uuid::Uuid;
 
 use crate::claims::Claims;
 use crate::failure::Failure;
+use crate::peers::link::Links;
 use crate::records::{Handle, Records};
 use crate::tickets::Tickets;
 
@@ -52,6 +53,7 @@ pub(crate) struct Api {
     pub(crate) uploads: Claims<String>,
     /// The disks that are being sent, each by a random ID.
     pub(crate) exports: Claims<Uuid>,
+    pub(crate) peers: Links,
     names: BTreeMap<NodeId, NodeName>,
 }
 
@@ -73,6 +75,7 @@ impl Api {
         let names = settings.nodes.iter().map(|(id, node)| (*id, node.name.clone())).collect();
         let (consoles, uploads) = (Claims::new(CONSOLES), Claims::new(UPLOADS));
         Arc::new(Self {
+            peers: Links::new(settings.peer_key.as_ref()),
             settings,
             release,
             records,

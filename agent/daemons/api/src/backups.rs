@@ -19,6 +19,7 @@ use crate::failure::Failure;
 use crate::records::{Records, State, path};
 
 mod copy; // backups of VMs and of the cluster's state
+pub(crate) mod groups; // snapshots of whole VMs
 pub(crate) mod restore; // restores
 mod run; // a job on this node
 pub(crate) mod worker; // requests to trilith-backup
@@ -59,7 +60,7 @@ fn jobs_of<'a>(records: &'a Records, target: &BackupName) -> Vec<&'a Job> {
 }
 
 /// The coordinators that answer.
-fn alive(api: &Api, records: &Records) -> BTreeSet<NodeId> {
+pub(crate) fn alive(api: &Api, records: &Records) -> BTreeSet<NodeId> {
     let is_coordinator = |id: &NodeId| api.settings.nodes.get(id).is_some_and(|it| it.coordinator);
     records.alive.iter().copied().filter(is_coordinator).collect()
 }

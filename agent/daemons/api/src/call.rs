@@ -173,6 +173,9 @@ impl Call {
         draft: Draft,
     ) -> Result<Option<Changed>, Failure> {
         let Draft { mut vms, also: mut changes } = draft;
+        if let Some(reason) = vms.iter().find_map(|new| records.vm(&new.id)?.value.refuses(new)) {
+            return Err(Failure::conflict(reason));
+        }
         changes.extend(self.replace(records, &mut vms)?);
         changes.extend(self.connect(records, &vms)?);
         let task = Task::new(self.task.clone(), task, &vms, (self.client.name(), now()));

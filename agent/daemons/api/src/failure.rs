@@ -6,6 +6,7 @@ use axum::http::header::{CONTENT_TYPE, LOCATION};
 use axum::response::{IntoResponse, Response};
 use trilith_core::cluster::networks::changes::Refusal;
 use trilith_core::cluster::vms::api::{Fault, PROBLEM, Problem};
+use trilith_core::types::names::BadValue;
 
 use crate::access::Outcome;
 use crate::records::ChangeError;
@@ -57,6 +58,11 @@ impl Failure {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, detail)
     }
 
+    /// Whether the request was refused, so that nothing has changed.
+    pub(crate) fn is_refusal(&self) -> bool {
+        matches!(self, Self::Refused { status, .. } if status.is_client_error())
+    }
+
     /// An error that is not the client's.
     pub(crate) fn internal(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, detail)
@@ -83,6 +89,12 @@ impl From<Refusal> for Failure {
             Refusal::Missing(..) => StatusCode::NOT_FOUND,
         };
         Self::new(status, refusal.to_string())
+    }
+}
+
+impl From<BadValue> for Failure {
+    fn from(error: BadValue) -> Self {
+        Self::conflict(error.0)
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Reads are answered from a copy of the records in ZooKeeper. A change is one transaction on a coordinator; the
 //! controller and the agents carry it out. The API itself writes only images, separate volumes, and the disks from which cloud-init reads
-//! the first settings of VMs. It also runs the jobs of backups.
+//! the first settings of VMs. It also runs the jobs of backups, and replication.
 
 use std::fs;
 use std::path::Path;
@@ -19,9 +19,11 @@ mod claims; // things that only one request may use at a time
 mod door; // the TLS listener
 mod failure; // errors as answers
 mod log; // destination of log lines
+mod peers; // connections with peer clusters
 mod places; // choices of nodes for VMs
 mod programs; // trilith-rbd and qemu-img
 mod records; // the records of VMs in ZooKeeper
+mod replicas; // replicates VMs to peers, and from them
 mod request; // strict reading of requests
 mod routes; // the routes and their OpenAPI document
 mod seed; // the disk with the first settings of a VM

@@ -22,6 +22,8 @@ use trilith_core::cluster::fencing::bmc::{PROBLEMS, Problems};
 use trilith_core::cluster::fencing::{FENCES, Fence, HANDOVER, HOLD, Hold};
 use trilith_core::cluster::keeper::Handover;
 use trilith_core::cluster::networks::FOLDERS;
+use trilith_core::cluster::replicas::Replica;
+use trilith_core::cluster::replicas::peers::Peer;
 use trilith_core::cluster::vms::tasks::Task;
 use trilith_core::cluster::vms::templates::Template;
 use trilith_core::cluster::vms::volume::Volume;
@@ -62,6 +64,10 @@ pub(crate) struct Records {
     pub(crate) tasks: BTreeMap<String, Versioned<Task>>,
     /// The jobs of backups, by their IDs.
     pub(crate) jobs: BTreeMap<String, Versioned<Job>>,
+    /// The peers, by their names.
+    pub(crate) peers: BTreeMap<String, Versioned<Peer>>,
+    /// The replicated VMs, by their IDs.
+    pub(crate) replicas: BTreeMap<String, Versioned<Replica>>,
     /// The templates, by their names.
     pub(crate) templates: BTreeMap<String, Versioned<Template>>,
     pub(crate) images: BTreeMap<ImageName, Versioned<Image>>,
@@ -296,6 +302,8 @@ impl Records {
             trash,
             tasks: cache.all(&folder("tasks")),
             jobs: cache.all(&folder("jobs")),
+            peers: cache.all(&folder("peers")),
+            replicas: cache.all(&folder("replicas")),
             volumes: cache.all(&folder("volumes")),
             listed: OnceLock::new(),
             templates: cache.all(&folder("templates")),

@@ -26,7 +26,9 @@ mod images; // images
 mod networks; // networks of VMs, and all that belongs to them
 mod nodes; // nodes with their capacity, and their drain
 mod operators; // people whose certificates are revoked
-mod pools; // the space in Ceph
+mod peers; // peer clusters
+pub(crate) mod pools; // the space in Ceph
+mod replicas; // replicated VMs
 mod tasks; // changes with their progress
 mod templates; // saved options for new VMs
 #[cfg(test)]
@@ -84,7 +86,7 @@ fn documented() -> OpenApiRouter<Shared> {
         .routes(routes!(volumes::export, volumes::create::import))
         .routes(routes!(volumes::trash::put))
         .routes(routes!(volumes::trash::restore))
-        .merge(backups::routes())
+        .merge(backups::routes().merge(peers::routes()).merge(replicas::routes()))
         .merge(networks::routes())
         .routes(routes!(pools::list))
         .routes(routes!(nodes::list))

@@ -11,7 +11,7 @@ use trilith_core::node::services::owned::api::SECRETS;
 use crate::api::Api;
 use crate::door::Door;
 use crate::tls::{self, TlsError};
-use crate::{backups, records, routes, seed};
+use crate::{backups, peers, records, routes, seed};
 
 /// Runs until the program ends.
 ///
@@ -27,6 +27,7 @@ pub(crate) async fn run(settings: Settings) -> Result<Infallible, TlsError> {
     tokio::spawn(routes::events::follow(Arc::clone(&api)));
     tokio::spawn(seed::remove_leftovers(Arc::clone(&api)));
     backups::start(&api);
+    tokio::spawn(peers::run(Arc::clone(&api), addresses.clone()));
     let door = Door::new(tls, routes::all(api));
     // Dropped, with all connections, when this function ends.
     let mut listeners = JoinSet::new();

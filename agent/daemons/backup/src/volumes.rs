@@ -122,7 +122,7 @@ pub(crate) fn restore(repository: &Repository, id: &BackupId, parts: &[Destinati
     for (volume, reader) in &all {
         let written = volume.changes(None)?;
         reader.copy(
-            |block| written.get(&block).and_then(|_| read(volume, block).ok()),
+            |block| written.get(&block).and_then(|_| volume.object(block).ok()),
             |at, data| volume.write(at, data),
         )?;
         volume.flush()?;
@@ -148,16 +148,6 @@ fn open<'a>(
     Ok(exists(pool.volume(name, Mode::Write))?)
 }
 
-fn read(volume: &Volume<'_>, block: u64) -> io::Result<Vec<u8>> {
-    let at = block << ORDER;
-    let mut data =
-        vec![0; volume.size()?.saturating_sub(at).try_into().unwrap_or(BLOCK).min(BLOCK)];
-    if !data.is_empty() && volume.read(at, &mut data)? != data.len() {
-        return Err(ErrorKind::UnexpectedEof.into());
-    }
-    Ok(data)
-}
-
 impl Source for Frozen<'_> {
     fn size(&self) -> u64 {
         self.size
@@ -176,10 +166,10 @@ impl Source for Frozen<'_> {
     }
 
     fn read(&self, block: u64) -> io::Result<Vec<u8>> {
-        read(&self.volume, block)
+        self.volume.object(block)
     }
 
     fn read_base(&self, block: u64) -> Option<Vec<u8>> {
-        read(&self.base.as_ref()?.1, block).ok()
+        self.base.as_ref()?.1.object(block).ok()
     }
 }

@@ -49,7 +49,7 @@ const PERCENTAGES: &str = "--mon-data-avail-warn=-1 --mon-data-avail-crit=-1";
 const QUICK_JAVA: &str = "[Service]\nEnvironment=JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1\n";
 
 /// The agent's helper programs. They are beside the agent in the build folder, and in the agent's folder on the node.
-const HELPERS: [&str; 10] = [
+const HELPERS: [&str; 11] = [
     "trilith-network",
     "trilith-responder",
     "trilith-keeper",
@@ -60,6 +60,7 @@ const HELPERS: [&str; 10] = [
     "trilith-drain",
     "trilith-api",
     "trilith-backup",
+    "trilith-replica",
 ];
 const FOLDER: &str = "usr/lib/trilith";
 

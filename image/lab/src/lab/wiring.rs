@@ -56,6 +56,20 @@ impl Lab {
         self.set_cuts(&cuts)
     }
 
+    /// Connects the gateways of two labs, whose subnets must differ. Each routes all other packets over its new link `peer`.
+    pub fn connect(&self, other: &Self) -> Result<()> {
+        let cable = format!(
+            "link add peer type veth peer name peer netns {}\n",
+            other.keeper.network().display()
+        );
+        feed(self.outside("ip").args(["-batch", "-"]), &cable)?;
+        for (lab, own, far) in [(self, 1, 2), (other, 2, 1)] {
+            lab.ip(&format!("address add 192.0.2.{own}/30 dev peer\nlink set peer up\nroute add default via 192.0.2.{far}\n"))?;
+            lab.inside(|| Ok(fs::write("/proc/sys/net/ipv4/ip_forward", "1")?))?;
+        }
+        Ok(())
+    }
+
     /// The current network partitions.
     pub fn cuts(&self) -> Result<Vec<Cut>> {
         let path = self.folder.join(FILE);

@@ -14,6 +14,7 @@ use crate::exit::{self, Exit};
 use crate::progress::Progress;
 use crate::remote::api::{Api, Refusal, time};
 use crate::remote::show::{self, Output, print};
+use crate::remote::vm;
 
 /// The time between two questions for the progress.
 const AGAIN: Duration = Duration::from_millis(500);
@@ -31,7 +32,7 @@ pub(crate) struct One {
 }
 
 impl Work {
-    /// Creates jobs on the target, and waits for them.
+    /// Creates jobs on the target, and waits for them and for the VMs that they start.
     pub(super) fn run(
         &self,
         create: impl FnOnce(&mut Api, &str) -> Result<Vec<JobView>>,
@@ -40,9 +41,14 @@ impl Work {
         self.place.with(|api, target| {
             let jobs = create(api, target)?;
             if self.detach {
-                print(&*jobs, json, table)
-            } else {
-                follow_all(api, jobs, json, TaskState::Done)
+                return print(&*jobs, json, table);
+            }
+            let names: Vec<_> = jobs.iter().filter_map(|job| job.starts.clone()).collect();
+            match follow_all(api, jobs, json, TaskState::Done)? {
+                Exit::Ok => {
+                    names.iter().try_for_each(|name| vm::started(api, name)).map(|()| Exit::Ok)
+                }
+                failed => Ok(failed),
             }
         })
     }

@@ -160,7 +160,7 @@ pub(super) fn disk(text: &str) -> Result<Disk, String> {
 }
 
 /// Parses bytes per second on the command line.
-fn bandwidth(text: &str) -> Result<u64, String> {
+pub(crate) fn bandwidth(text: &str) -> Result<u64, String> {
     if text == "0" { Ok(0) } else { size(text.trim_end_matches("/s")).map(ByteSize::bytes) }
 }
 

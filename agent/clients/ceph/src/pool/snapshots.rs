@@ -28,7 +28,10 @@ impl Pool {
             if (target(&name).is_some() && matches(&name)) || volume.is_half_removed(id) {
                 // SAFETY: the volume is open.
                 let code = unsafe { library::rbd_snap_remove_by_id(volume.image, id) };
-                (code != -libc::ENOENT).then(|| done(code)).transpose()?;
+                // A snapshot of a replica stays in the trash as long as it has clones.
+                let is_over =
+                    code == -libc::ENOENT || code == -libc::EBUSY && volume.is_half_removed(id);
+                (!is_over).then(|| done(code)).transpose()?;
             }
         }
         Ok(())
@@ -36,7 +39,7 @@ impl Pool {
 }
 
 impl Volume<'_> {
-    /// Whether a snapshot of a backup or of a group is in Ceph's trash. It has no clones, so its removal was interrupted,
+    /// Whether a snapshot of a backup or of a group is in Ceph's trash. Without clones, its removal was interrupted,
     /// and it would take space for ever.
     fn is_half_removed(&self, id: u64) -> bool {
         let mut name = [0; 256];
@@ -49,7 +52,7 @@ impl Volume<'_> {
     }
 
     /// The IDs of all snapshots, by name. Those of a group have the name that they have there.
-    fn snapshots(&self) -> io::Result<BTreeMap<String, u64>> {
+    pub fn snapshots(&self) -> io::Result<BTreeMap<String, u64>> {
         let mut count: c_int = 64;
         let mut list = loop {
             let mut list = vec![

@@ -11,7 +11,7 @@ use super::restore::Restore;
 use crate::cluster::vms::tasks::TaskState;
 use crate::cluster::vms::{Vm, Volumes};
 use crate::types::backups::{Backups, DAY, Target};
-use crate::types::names::{BackupName, NodeId, VmId};
+use crate::types::names::{BackupName, NodeId, VmId, VmName};
 
 /// The creator of scheduled jobs.
 pub const AUTOMATIC: &str = "the cluster file";
@@ -68,6 +68,9 @@ pub struct JobView {
     pub finished: Option<u64>,
     /// The name of the operator or token that has requested it.
     pub creator: String,
+    /// The VM that starts when the job is done.
+    #[schema(value_type = Option<String>)]
+    pub starts: Option<VmName>,
 }
 
 /// The work of a job.
@@ -80,8 +83,8 @@ pub enum Work {
     Backup(BTreeSet<VmId>),
     /// Deletes a backup.
     Delete(BackupId),
-    /// Restores a VM or a disk.
-    Restore(Box<Restore>),
+    /// Restores a VM or a disk from this backup.
+    Restore(BackupId, Box<Restore>),
     /// Reads all backups.
     Verify,
 }
@@ -102,7 +105,7 @@ impl Work {
     pub fn queue(&self) -> Queue {
         match self {
             Self::Schedule(_) | Self::Backup(_) | Self::Delete(_) => Queue::Write,
-            Self::Restore(_) => Queue::Restore,
+            Self::Restore(..) => Queue::Restore,
             Self::Verify => Queue::Verify,
         }
     }
@@ -129,8 +132,11 @@ impl Job {
             created: by.1,
             finished: None,
             creator: by.0.into(),
+            starts: None,
         };
-        Self { view, work, node: None, after: None, is_cancelled: false }
+        let mut job = Self { view, work, node: None, after: None, is_cancelled: false };
+        job.view.starts = job.restores().filter(|vm| !vm.is_off()).map(|vm| vm.name.clone());
+        job
     }
 
     /// Whether it has not ended.
@@ -140,7 +146,7 @@ impl Job {
 
     /// The VM that it is restoring.
     pub fn restores(&self) -> Option<&Vm> {
-        let Work::Restore(restore) = &self.work else { return None };
+        let Work::Restore(_, restore) = &self.work else { return None };
         restore.vm.as_ref().filter(|_| self.is_open())
     }
 
@@ -174,7 +180,7 @@ impl Job {
                 settings.schedules.get(name).is_some_and(|it| it.includes(&vm.spec.labels))
             }
             Work::Backup(ids) => ids.is_empty() || ids.contains(&vm.id),
-            Work::Delete(_) | Work::Restore(_) | Work::Verify => false,
+            Work::Delete(_) | Work::Restore(..) | Work::Verify => false,
         };
         let left = vms.filter(|vm| Some(&vm.id) > self.after.as_ref() && has_data(vm));
         left.filter(is_wanted).min_by_key(|vm| &vm.id)

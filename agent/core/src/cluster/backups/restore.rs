@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::SavedVm;
 use super::api::{RestoreBackup, RestoreDisk};
 use super::orders::Destination;
-use super::{BackupId, SavedVm};
 use crate::cluster::vms::volume::{self, Volume};
 use crate::cluster::vms::{FORMAT, Vm};
 use crate::types::names::{BadValue, VolumeName};
@@ -19,8 +19,6 @@ pub const SEED: &str = "seed";
 /// The plan of a restore.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restore {
-    /// The backup.
-    pub backup: BackupId,
     /// The VM. It gets its node and its record when all data is there.
     pub vm: Option<Vm>,
     /// The new volumes. Their records exist from the beginning, as incomplete ones.
@@ -41,6 +39,8 @@ pub struct Planner<'a> {
     pub networks: &'a Records,
     /// Whether this cluster has a volume with a name.
     pub has_volume: &'a dyn Fn(&str) -> bool,
+    /// Whether the volumes keep their IDs, as those of a promoted replica do.
+    pub keeps_ids: bool,
     /// Returns a new UUID.
     pub random: &'a dyn Fn() -> String,
     /// The creator of the request, and the present time.
@@ -72,8 +72,8 @@ impl Planner<'_> {
     ///
     /// # Errors
     /// The request does not fit the backup.
-    pub fn plan(&self, backup: BackupId) -> Result<Restore, BadValue> {
-        let mut plan = Restore { backup, vm: None, volumes: Vec::new(), parts: Vec::new() };
+    pub fn plan(&self) -> Result<Restore, BadValue> {
+        let mut plan = Restore { vm: None, volumes: Vec::new(), parts: Vec::new() };
         if let Some(RestoreDisk { from, volume }) = &self.request.disk {
             if (RestoreBackup { disk: None, pool: None, ..self.request.clone() })
                 != RestoreBackup::default()
@@ -128,9 +128,10 @@ impl Planner<'_> {
         name: VolumeName,
         plan: &mut Restore,
     ) -> Result<Volume, BadValue> {
+        let kept = part.strip_prefix(volumes::SEPARATE).filter(|_| self.keeps_ids);
         let volume = Volume {
             format: FORMAT,
-            id: (self.random)().try_into()?,
+            id: kept.map_or_else(self.random, str::to_owned).try_into()?,
             name,
             size: *self
                 .sizes
@@ -180,10 +181,10 @@ impl Planner<'_> {
 
     /// A card gets its former addresses if its network has them free, unless the VM is a copy.
     fn card(&self, card: usize, nic: &Nic) -> Option<Nic> {
-        match self.request.network.as_deref() {
-            Some("none") => return None,
-            Some(other) if other != nic.network => return Some(Nic::new(other)),
-            Some(_) | None => {}
+        match self.request.network.as_deref().unwrap_or(&nic.network) {
+            "none" => return None,
+            other if other != nic.network => return Some(Nic::new(other)),
+            _ => {}
         }
         let port =
             self.saved.ports.iter().find(|it| it.card == card && self.request.name.is_none());

@@ -12,14 +12,18 @@ use crate::types::vms::volumes;
 /// The number of hexadecimal digits in the ID of a job, and at the end of the name of a snapshot.
 pub const DIGITS: usize = 16;
 
+/// The beginning of the names of the snapshots for replication, and their [`target`]. No other target can have this name.
+pub const REPLICA: &str = "replica.";
+
 /// The name of the snapshots that a job takes of the VM with this ID. One job can meet a volume at two VMs.
 pub fn name(target: &BackupName, job: &str, vm: &str) -> String {
     format!("backup.{target}.{job:.8}{vm:.8}")
 }
 
-/// The target in the name of a snapshot; `None`: it is no snapshot of a backup.
+/// The target in the name of a snapshot; `None`: it is no snapshot of a backup or a replica.
 pub fn target(name: &str) -> Option<&str> {
-    let (target, job) = name.strip_prefix("backup.")?.split_once('.')?;
+    let of_replica = name.strip_prefix(REPLICA).map(|round| (REPLICA, round));
+    let (target, job) = of_replica.or_else(|| name.strip_prefix("backup.")?.split_once('.'))?;
     (job.len() == DIGITS && job.bytes().all(|it| it.is_ascii_hexdigit())).then_some(target)
 }
 

@@ -57,10 +57,11 @@ fn restore(request: Value, networks: &networks::Records) -> Result<Restore, BadV
         ]),
         networks,
         has_volume: &|name| name == "data",
+        keeps_ids: false,
         random: &|| format!("11111111-0000-4000-8000-{:012}", count.replace(count.get() + 1)),
         by: ("alice", NOW),
     };
-    planner.plan("a.1.2.b".to_owned().try_into()?)
+    planner.plan()
 }
 
 #[test]
@@ -119,8 +120,13 @@ fn a_schedule_runs_once_in_its_period_and_not_during_a_recovery() {
     let today = done(nightly, NOW - 3600);
     assert_eq!(due(&[&today, &done(Work::Verify, NOW - 31 * DAY)], true), Some(Work::Verify));
     assert_eq!(due(&[&today, &done(Work::Verify, NOW - 29 * DAY)], true), None);
-    let restore =
-        job(Work::Restore(restore(json!({}), &Sample::full().records).unwrap().into()), NOW);
+    let restore = job(
+        Work::Restore(
+            "a.1.2.b".to_owned().try_into().unwrap(),
+            restore(json!({}), &Sample::full().records).unwrap().into(),
+        ),
+        NOW,
+    );
     assert_eq!((due(&[], false), due(&[&restore], true)), (None, None));
 }
 

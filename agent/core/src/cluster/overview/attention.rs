@@ -70,6 +70,8 @@ pub enum Cause {
     Availability,
     /// Backups have failed, or are damaged.
     Backups,
+    /// A replica is too old, or needs a decision.
+    Replicas,
     /// Certificates expire soon.
     Certificate,
 }
@@ -82,13 +84,18 @@ pub(super) fn all(answers: &Answers, overview: &Overview) -> Vec<Attention> {
     all.extend(rollout(answers, overview));
     all.extend(on_nodes(answers));
     all.extend(super::availability::problems(answers));
-    all.extend(answers.backups.iter().map(|text| Attention {
-        urgency: Urgency::Risk,
-        cause: Cause::Backups,
-        nodes: Vec::new(),
-        text: text.clone(),
-        help: format!("trilith backup jobs{}", answers.options),
-    }));
+    for (texts, cause, command) in [
+        (&answers.backups, Cause::Backups, "backup jobs"),
+        (&answers.replicas, Cause::Replicas, "replica list"),
+    ] {
+        all.extend(texts.iter().map(|text| Attention {
+            urgency: Urgency::Risk,
+            cause,
+            nodes: Vec::new(),
+            text: text.clone(),
+            help: format!("trilith {command}{}", answers.options),
+        }));
+    }
     all.extend(certificates(answers));
     all.sort_by_key(|it| (it.urgency, it.cause));
     all

@@ -171,6 +171,7 @@ impl Case {
             view,
             availability: None,
             backups: Vec::new(),
+            replicas: Vec::new(),
             options: String::new(),
         }
     }

@@ -445,6 +445,12 @@ fn permit(vm: &Vm, view: &View, wait: Option<Wait<'_>>) -> Option<Step> {
         let other = other.unwrap_or_default();
         return tell(vm, &format!("{name} does not answer: it starts when {name} is back{other}"));
     };
+    if let Some(peer) = vm.awaited_peer() {
+        return tell(
+            vm,
+            &format!("it starts when the cluster {peer} has confirmed that it does not run there"),
+        );
+    }
     match wait {
         Some(Wait::For(other)) => return tell(vm, &format!("it starts when {other} is ready")),
         Some(Wait::Turn) => return change(vm, vm.clone()),

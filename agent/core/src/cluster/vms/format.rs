@@ -12,7 +12,7 @@
 //! | 5 | the port at which a VM is ready |
 //! | 6 | cards in networks of VMs, SSH keys |
 //! | 7 | cards with virtual functions |
-//! | 8 | nothing in the record. Nodes that know it take and remove the snapshots of backups |
+//! | 8 | replication. Nodes that know it also take and remove the snapshots of backups |
 
 use std::collections::BTreeMap;
 
@@ -34,7 +34,7 @@ const FIFTH: u16 = 5;
 pub const SIXTH: u16 = 6;
 /// The format that adds virtual functions.
 const SEVENTH: u16 = 7;
-/// The format of the nodes that know backups.
+/// The format of the nodes that know backups and replication.
 pub const EIGHTH: u16 = 8;
 
 /// The lowest format that can hold a record.
@@ -74,7 +74,8 @@ pub fn least(vm: &Vm) -> u16 {
     ];
     let third = [!vm.attached.is_empty(), *tpm, !devices.is_empty(), limits.cpu > 0];
     let formats = [
-        (SEVENTH, &[vm.spec.functions().next().is_some()][..]),
+        (EIGHTH, &[vm.replicated.is_some()][..]),
+        (SEVENTH, &[vm.spec.functions().next().is_some()]),
         (SIXTH, &[vm.spec.has_ports(), !vm.keys.is_empty()]),
         (FIFTH, &[startup.port.is_some()]),
         (FOURTH, &[!is_default(startup), !ha]),

@@ -38,6 +38,8 @@ pub enum Entry {
     NextOperatorAuthority,
     /// The key that encrypts backups, on coordinators only. It exists from the first target on, and never changes.
     BackupKey,
+    /// The secret from which the key for connections with peer clusters follows, on coordinators only.
+    PeerKey,
     /// The edition of the last bundles ([`crate::config::bundle::Edition`]). It is stored only in the secrets file.
     Edition,
     /// The addresses at which operators have reached a node, the last ones first. They are stored only in the secrets
@@ -89,6 +91,7 @@ impl fmt::Display for Entry {
             Self::OperatorAuthority => "operator-authority",
             Self::NextOperatorAuthority => "operator-authority-next",
             Self::BackupKey => "backup-key",
+            Self::PeerKey => "peer-key",
             Self::Edition => "edition",
             Self::Addresses => "addresses",
         })

@@ -324,6 +324,9 @@ fn operators(facts: Facts<'_>) -> String {
     let mut text = to(&own, ports::OPERATORS);
     let all = own.iter().copied().chain(facts.floating(NetworkName::Upstream)).collect();
     text.push_str(&to(&all, ports::API));
+    if facts.coordinates() {
+        text.push_str(&to(&all, ports::REPLICATION));
+    }
     let Metrics { network, port } = facts.config.settings.metrics;
     if network == Some(NetworkName::Upstream) {
         text.push_str(&to(&own, port));

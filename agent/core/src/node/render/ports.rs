@@ -8,6 +8,8 @@ pub const OPERATORS: u16 = crate::config::operators::PORT;
 pub const KEEPER: u16 = 29814;
 /// The connections of a VM that has moved, from its old node: TLS, on the cluster network.
 pub const CONNECTIONS: u16 = 29815;
+/// Replication between clusters: mutual TLS, on the upstream network of coordinators.
+pub const REPLICATION: u16 = 29816;
 /// The tunnels of managed networks: VXLAN (RFC 7348), on the cluster network.
 pub const VXLAN: u16 = 4789;
 /// The API for VMs, HTTPS, on the upstream network.

@@ -102,7 +102,7 @@ fn subject_lines(text: &mut String, name: &str, subject: &SubjectStatus, now: u6
 }
 
 /// A time span by its two largest units.
-fn span(seconds: u64) -> String {
+pub fn span(seconds: u64) -> String {
     let (days, hours, minutes) = (seconds / 86400, seconds / 3600 % 24, seconds / 60 % 60);
     match (days, hours, minutes) {
         (0, 0, 0) => format!("{seconds} s"),

@@ -1,26 +1,21 @@
 //! Backups of VMs and of the cluster's state. Each step looks at Ceph and the target first, so any node can continue a job.
 
-use std::sync::atomic::{AtomicI32, Ordering};
-use std::time::Duration;
-
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::json;
 use trilith_core::cluster::backups::jobs::Work;
 use trilith_core::cluster::backups::orders::Order;
-use trilith_core::cluster::backups::{Header, RECORDS, STATE, SavedVm, State, snapshots};
-use trilith_core::cluster::vms::snapshots::{Action, Snapshot, begun, refusal};
-use trilith_core::cluster::vms::{Vm, Volumes};
+use trilith_core::cluster::backups::{Header, RECORDS, STATE, State, snapshots};
+use trilith_core::cluster::vms::Vm;
+use trilith_core::cluster::vms::snapshots::{Action, Snapshot};
 use trilith_core::types::names::{BackupName, VmId};
 use trilith_core::types::vms::volumes;
 
+use super::groups::{answers, delete, idle, operate, saved};
 use super::run::{Run, Stop};
 use crate::api::now;
 use crate::failure::Failure;
 use crate::records::Records;
 use crate::routes::vms::snapshots::all as existing;
-
-/// The longest wait until a VM is ready for a snapshot, and until the controller has taken it.
-const PATIENCE: Duration = Duration::from_mins(5);
 
 /// Copies the VMs of a job, also after one has failed, and then the state of the cluster.
 pub(super) async fn all(run: &Run) -> Result<(), Stop> {
@@ -52,20 +47,14 @@ async fn one(run: &Run, vm: &Vm) -> Result<(), Stop> {
     if matches!(copied, Err(Stop::Lost(_))) {
         return copied;
     }
-    let is_own =
-        |it: &Snapshot| snapshots::target(it.name.as_str()) == Some(run.job.view.target.as_str());
-    let clean = async {
-        for snapshot in existing(vm).await.map_err(Stop::Failed)?.into_iter().filter(is_own) {
-            operate(run, &vm.id, Action::Delete, &snapshot).await?;
-        }
-        Ok(())
-    };
+    let is_own = |records: &Records| run.present(records).map(drop);
+    let clean = delete(&run.call, &vm.id, run.job.view.target.as_str(), &is_own);
     copied.and(clean.await)?;
     prune(run, vm.id.as_str(), vm.name.as_str()).await
 }
 
 async fn copy(run: &Run, id: &VmId, name: &str) -> Result<(), Stop> {
-    let (job, vm) = (&run.job.view, idle(run, id, |vm| vm.open_move().is_none()).await?);
+    let (job, vm) = (&run.job.view, idle(&run.call, id, |vm| vm.open_move().is_none()).await?);
     let new = snapshots::new(&vm, snapshots::name(&job.target, &job.id, id.as_str()), 0);
     let new = new.map_err(|error| Stop::Failed(Failure::internal(error.0)))?;
     let found =
@@ -73,74 +62,22 @@ async fn copy(run: &Run, id: &VmId, name: &str) -> Result<(), Stop> {
     let snapshot = if let Some(found) = found {
         found
     } else {
-        // Ceph would cut a VM off from its disks that does not let go of them for the snapshot.
-        if vm.place.start.is_some()
-            && !run.call.records().map_err(Stop::Lost)?.alive.contains(&vm.place.node)
-        {
-            return Err(Stop::Failed(Failure::conflict("its node does not answer")));
-        }
+        answers(&*run.call.records().map_err(Stop::Lost)?, &vm).map_err(Stop::Failed)?;
         let names = new.volumes.iter().map(|part| volumes::part(id, part)).collect();
         let prepare = Order::Prepare(id.to_string(), names, job.id.clone());
         if run.order(&format!("{name}: taking a snapshot"), &prepare).await? {
             return Ok(());
         }
         let new = Snapshot { created: now(), ..new };
-        operate(run, id, Action::Take, &new).await.map(|()| new)?
+        operate(&run.call, id, Action::Take, &new, &|it| run.present(it).map(drop))
+            .await
+            .map(|()| new)?
     };
     let saved = saved(vm, &snapshot, &*run.call.records().map_err(Stop::Lost)?);
     let header = Header { created: snapshot.created, vm: Some(saved), ..header(run, id.as_str()) };
     let added: u64 =
         run.order(&format!("{name}: copying"), &Order::Copy(header.into(), snapshot)).await?;
     run.update(|job| job.view.added += added).await.map_err(Stop::Lost)
-}
-
-/// The records of a VM, without the disks that it has got since a snapshot.
-fn saved(mut record: Vm, snapshot: &Snapshot, records: &Records) -> SavedVm {
-    record.spec.disks.truncate(snapshot.volumes.iter().filter(|it| it.starts_with("disk")).count());
-    let volume = |part: &String| {
-        records.volumes.values().map(|it| &it.value).find(|it| volumes::separate(&it.id) == *part)
-    };
-    let ports = records.networks.ports.values().filter(|it| it.vm == record.id).cloned().collect();
-    SavedVm {
-        record,
-        ports,
-        volumes: snapshot.volumes.iter().filter_map(volume).cloned().collect(),
-    }
-}
-
-/// Waits until a VM can begin an operation with a snapshot. It should also be calm, but a long move does not prevent a backup.
-async fn idle(run: &Run, id: &VmId, is_calm: fn(&Vm) -> bool) -> Result<Vm, Stop> {
-    let is_ready = |vm: &Vm| {
-        vm.volumes == Volumes::Deleted || refusal(vm, Action::Delete).is_none() && is_calm(vm)
-    };
-    let is_over = |records: &Records| records.vms.get(id).is_none_or(|it| is_ready(&it.value));
-    run.call.api.records.wait(PATIENCE, |state| state.as_deref().is_ok_and(is_over)).await;
-    ready(&*run.call.records().map_err(Stop::Lost)?, id).cloned().map_err(Stop::Failed)
-}
-
-fn ready<'a>(records: &'a Records, id: &VmId) -> Result<&'a Vm, Failure> {
-    let vm = &records.vms.get(id).ok_or_else(|| Failure::conflict("it was deleted"))?.value;
-    refusal(vm, Action::Delete).map_or(Ok(vm), |reason| Err(Failure::conflict(reason)))
-}
-
-/// Lets the controller take or delete a snapshot, and waits for the result.
-async fn operate(run: &Run, id: &VmId, action: Action, snapshot: &Snapshot) -> Result<(), Stop> {
-    idle(run, id, |_| true).await?;
-    let before = AtomicI32::new(0);
-    let begin = |records: &Records| {
-        before.store(records.vms.get(id).map_or(0, |it| it.version), Ordering::Relaxed);
-        run.present(records)?;
-        run.call.replace(records, &mut [begun(ready(records, id)?, action, snapshot.clone())])
-    };
-    // If another operation was faster, the step begins again.
-    run.call.write(begin).await.map_err(Stop::Lost)?;
-    let is_new = |records: &Records| {
-        records.vms.get(id).is_none_or(|it| it.version != before.load(Ordering::Relaxed))
-    };
-    run.call.api.records.wait(PATIENCE, |state| state.as_deref().is_ok_and(is_new)).await;
-    let last = idle(run, id, |_| true).await?.snapshot.filter(|it| it.snapshot == *snapshot);
-    last.and_then(|it| it.error)
-        .map_or(Ok(()), |reason| Err(Stop::Failed(Failure::internal(reason))))
 }
 
 async fn state(run: &Run) -> Result<(), Stop> {

@@ -1,6 +1,7 @@
 //! Restores. A VM gets its record only after all of its data, so it never starts with a part of it.
 
 use tokio::time::{Instant, sleep};
+use trilith_core::cluster::backups::BackupId;
 use trilith_core::cluster::backups::orders::Order;
 use trilith_core::cluster::backups::restore::{Restore, SEED};
 use trilith_core::cluster::vms::api::{SeedRequest, check};
@@ -35,6 +36,8 @@ pub(crate) fn placed(api: &Api, records: &Records, vm: &Vm) -> Result<Vm, Failur
             "{name} is in the trash: run `trilith vm purge`, {copy}"
         )));
     }
+    // A node never repeats the number of a start, and a VM with this ID may have run there. Each start takes a transaction.
+    vm.place.starts = records.transaction.unsigned_abs();
     vm.spec.iso.take_if(|iso| !records.images.contains_key(iso));
     api.check(records, |known| check::new(&vm.spec, known))?;
     records.networks.clone().connect(&vm)?;
@@ -45,12 +48,12 @@ pub(crate) fn placed(api: &Api, records: &Records, vm: &Vm) -> Result<Vm, Failur
 }
 
 /// Writes the data, and ends the job together with the new records. After a failure, nothing remains.
-pub(super) async fn run(run: &Run, plan: &Restore) -> Result<(), Stop> {
+pub(super) async fn run(run: &Run, id: &BackupId, plan: &Restore) -> Result<(), Stop> {
     let records = run.call.records().map_err(Stop::Lost)?;
     if plan.vm.as_ref().is_some_and(|vm| records.vm(&vm.id).is_some()) {
         return Err(Stop::Failed(Failure::conflict("the VM exists already")));
     }
-    let done = write(run, plan).await;
+    let done = write(run, id, plan).await;
     if matches!(done, Ok(()) | Err(Stop::Lost(_))) {
         return done;
     }
@@ -85,16 +88,9 @@ pub(super) async fn run(run: &Run, plan: &Restore) -> Result<(), Stop> {
     done
 }
 
-async fn write(run: &Run, plan: &Restore) -> Result<(), Stop> {
-    run.order::<()>("writing the disks", &Order::Restore(plan.backup.clone(), plan.parts.clone()))
-        .await?;
-    if let Some(vm) = plan.vm.as_ref().filter(|_| plan.parts.iter().all(|it| it.part != SEED)) {
-        let request = SeedRequest { ssh_keys: vm.keys.clone(), ..SeedRequest::default() };
-        let written =
-            programs::volumes(&seed::commands(plan.vm.as_slice(), &request).map_err(Stop::Failed)?)
-                .await;
-        written.map_err(|error| Stop::Failed(Failure::internal(error.to_string())))?;
-    }
+async fn write(run: &Run, id: &BackupId, plan: &Restore) -> Result<(), Stop> {
+    run.order::<()>("writing the disks", &Order::Restore(id.clone(), plan.parts.clone())).await?;
+    write_seed(plan).await.map_err(Stop::Failed)?;
     run.check()?;
     let made = match &plan.vm {
         Some(vm) => run
@@ -133,4 +129,14 @@ fn edit(run: &Run, records: &Records, plan: &Restore, edit: fn(&mut Volume)) -> 
         Some(run.call.api.put(path("volumes", &new.name), &own.value, Some(own.version)))
     };
     plan.volumes.iter().filter_map(change).collect()
+}
+
+/// Gives a copy of a VM its own first settings.
+pub(crate) async fn write_seed(plan: &Restore) -> Result<(), Failure> {
+    let Some(vm) = plan.vm.as_ref().filter(|_| plan.parts.iter().all(|it| it.part != SEED)) else {
+        return Ok(());
+    };
+    let request = SeedRequest { ssh_keys: vm.keys.clone(), ..SeedRequest::default() };
+    let written = programs::volumes(&seed::commands(plan.vm.as_slice(), &request)?).await;
+    written.map(drop).map_err(|error| Failure::internal(error.to_string()))
 }

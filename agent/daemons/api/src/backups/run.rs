@@ -34,13 +34,22 @@ pub(super) struct Run {
 }
 
 /// Why a step has no result.
-pub(super) enum Stop {
+pub(crate) enum Stop {
     /// This node has lost the job or ZooKeeper. The step is repeated later, so nothing may be cleaned up.
     Lost(Failure),
     /// A person has cancelled the job.
     Cancelled,
     /// The step has failed.
     Failed(Failure),
+}
+
+impl From<Stop> for Failure {
+    fn from(stop: Stop) -> Self {
+        match stop {
+            Stop::Lost(failure) | Stop::Failed(failure) => failure,
+            Stop::Cancelled => Self::conflict("it was cancelled"),
+        }
+    }
 }
 
 /// Takes a job and runs it to its end.
@@ -69,7 +78,7 @@ pub(super) async fn run(api: &Shared, job: Job) -> Result<(), Failure> {
         Work::Delete(id) => run.order("deleting", &Order::Delete(id.clone())).await,
         Work::Verify => verify(&run).await,
         // Its last transaction ends the job.
-        Work::Restore(plan) => match restore::run(&run, plan).await {
+        Work::Restore(id, plan) => match restore::run(&run, id, plan).await {
             Ok(()) => return Ok(()),
             stopped => stopped,
         },

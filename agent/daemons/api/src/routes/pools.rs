@@ -35,7 +35,7 @@ pub(super) async fn check(records: &Records, spec: &Spec) -> Result<(), Failure>
 }
 
 /// Asks Ceph for the pools.
-pub(super) async fn read(records: &Records) -> Result<PoolList, Failure> {
+pub(crate) async fn read(records: &Records) -> Result<PoolList, Failure> {
     let vms = records.vms.values().chain(records.trash.values());
     let disks = vms.flat_map(|vm| &vm.value.spec.disks).map(|disk| (disk.pool(), disk.size));
     let volumes = records.volumes.values().map(|it| (it.value.pool.as_str(), it.value.size));

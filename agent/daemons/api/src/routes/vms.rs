@@ -32,7 +32,7 @@ pub(super) fn find<'a>(records: &'a Records, name: &str) -> Result<&'a Versioned
 }
 
 /// Finds a VM whose disks can be copied: it is off, and they do not change.
-fn resting<'a>(records: &'a Records, name: &str) -> Result<&'a Versioned<Vm>, Failure> {
+pub(super) fn resting<'a>(records: &'a Records, name: &str) -> Result<&'a Versioned<Vm>, Failure> {
     let vm = find(records, name)?;
     if !vm.value.is_off() {
         return Err(Failure::conflict(format!(

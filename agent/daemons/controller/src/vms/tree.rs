@@ -14,7 +14,9 @@ use trilith_core::types::vms::features::Features;
 use trilith_zookeeper::{Access, Change, Store, StoreError, data};
 
 /// The folders below [`TREE`].
-const FOLDERS: [&str; 11] = [
+const FOLDERS: [&str; 13] = [
+    "peers",
+    "replicas",
     "jobs",
     "fences",
     "records",

@@ -52,8 +52,10 @@ impl<'a> Queue<'a> {
                 return Some((&vm.id, Wait::Turn));
             }
             // These may wait for long, and must not keep others from starting.
-            let is_held =
-                vm.problem.as_deref() == Some(OPEN) || pauses(vm, view.now) || vm.rolls_back();
+            let is_held = vm.problem.as_deref() == Some(OPEN)
+                || pauses(vm, view.now)
+                || vm.rolls_back()
+                || vm.awaited_peer().is_some();
             *busy += usize::from(!is_held);
             None
         });

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::config::secrets::Secret;
 use crate::node::render::records::Accounts;
 use crate::types::backups::Backups;
 use crate::types::names::{ClusterName, LabelKey, LabelValue, NodeId, NodeName};
@@ -43,6 +44,9 @@ pub struct Settings {
     /// The accounts for the records of VMs; `None`: the node's bundle is from an older release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accounts: Option<Accounts>,
+    /// The secret for connections with peer clusters; `None`: this is no coordinator, or its bundle is from an older release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub peer_key: Option<Secret>,
 }
 
 /// A node of the cluster file.

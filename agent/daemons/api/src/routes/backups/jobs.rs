@@ -52,7 +52,9 @@ pub(super) async fn cancel(call: Call, Path(id): Path<String>) -> Result<StatusC
         if !job.is_open() {
             return Err(Failure::conflict("the job has ended already"));
         }
-        if job.node.is_none() && !matches!(&job.work, Work::Restore(it) if !it.volumes.is_empty()) {
+        if job.node.is_none()
+            && !matches!(&job.work, Work::Restore(_, it) if !it.volumes.is_empty())
+        {
             job.finish(now());
         }
         Ok(vec![put(&call.api, records, &job)])

@@ -56,10 +56,11 @@ pub(super) async fn restore(
         sizes: &sizes,
         networks: &known.networks,
         has_volume: &|name| known.volumes.contains_key(name),
+        keeps_ids: false,
         random: &|| Uuid::new_v4().to_string(),
         by: (call.client.name(), now()),
     }
-    .plan(id)
+    .plan()
     .map_err(|error| Failure::bad(error.0))?;
     let pools = pools::read(&known).await?;
     if let Some(reason) = plan.parts.iter().find_map(|it| pools.lacks(it.pool.as_ref()?)) {
@@ -72,7 +73,7 @@ pub(super) async fn restore(
         saved.record.name,
         new.map(|it| format!(" as {it}")).unwrap_or_default()
     );
-    let job = backups::job(&call, target, (action, Work::Restore(plan.clone().into())))?;
+    let job = backups::job(&call, target, (action, Work::Restore(id, plan.clone().into())))?;
     submit(&call, job, |now| reserve(&call.api, now, &plan)).await
 }
 
@@ -80,6 +81,12 @@ pub(super) async fn restore(
 fn reserve(api: &Api, known: &Records, plan: &Restore) -> Result<Vec<Change>, Failure> {
     if let Some(vm) = &plan.vm {
         placed(api, known, vm)?;
+        if known.replicas.contains_key(vm.id.as_str()) {
+            return Err(Failure::conflict(format!(
+                "{} has a replica here: promote or remove that, or restore a copy with `--as NAME`",
+                vm.name
+            )));
+        }
         if is_restoring(known, vm) {
             return Err(Failure::conflict(format!(
                 "{} is being restored: see `trilith backup jobs`",

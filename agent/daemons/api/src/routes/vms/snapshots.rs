@@ -68,7 +68,9 @@ pub(crate) async fn take(
     Strict(request): Strict<NewSnapshot>,
 ) -> Result<Response, Failure> {
     if target(request.name.as_str()).is_some() {
-        return Err(Failure::conflict("backups use names of this form: choose another one"));
+        return Err(Failure::conflict(
+            "backups and replicas use names of this form: choose another one",
+        ));
     }
     let (begun, snapshot) = begin(&call, &name, Action::Take, &request.name).await?;
     finish(&call.api, &begun).await?;
@@ -130,7 +132,7 @@ fn parse(snapshot: String) -> Result<SnapshotName, Failure> {
 }
 
 /// The snapshots of a VM, without those that backups are reading.
-async fn known(vm: &Vm) -> Result<Vec<Snapshot>, Failure> {
+pub(crate) async fn known(vm: &Vm) -> Result<Vec<Snapshot>, Failure> {
     Ok(all(vm).await?.into_iter().filter(|it| target(it.name.as_str()).is_none()).collect())
 }
 

@@ -1,0 +1,312 @@
+//! Replication of VMs to a peer cluster. Times are in seconds since 1970-01-01 UTC.
+//!
+//! Both clusters have a [`Replica`] for a replicated VM. The *source* runs the VM and sends its changes in *rounds*. The
+//! *standby* has a copy of each volume, and a snapshot of all of them after each complete round: a *seal*. Only a seal can
+//! start. Each change of the source increases the *epoch*, and a cluster that learns of a higher epoch stops its VM.
+//!
+//! The API of one coordinator has the connections to a peer, and carries out the [`steps`] of all replicas with that peer.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::backups::SavedVm;
+use super::backups::orders::Progress;
+use super::backups::restore::Restore;
+use super::vms::snapshots::Snapshot;
+use super::vms::{FORMAT, Vm};
+use crate::types::names::{BadValue, ClusterName, VmId, VmName};
+use crate::types::vms::{Spec, volumes};
+
+pub mod api; // requests and answers of the API
+pub mod epochs; // changes of the source
+pub mod orders; // requests to `trilith-replica`
+pub mod peers; // paired clusters
+pub mod promotion; // the VM that a seal becomes
+pub mod protocol; // questions between two clusters
+pub mod seals; // which rounds a standby accepts, and which seals it keeps
+pub mod steps; // the next work for a replica
+#[cfg(test)]
+mod tests;
+
+/// The record of a replicated VM.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Replica {
+    /// The format of the record.
+    pub format: u16,
+    /// The values that the source sends with each round.
+    pub terms: Terms,
+    /// The other cluster.
+    pub peer: ClusterName,
+    /// The part that this cluster has.
+    pub role: Role,
+    /// When the record was created, or this cluster last became the source.
+    pub since: u64,
+    /// The time of the data with which this cluster last became the source.
+    pub promoted_from: Option<u64>,
+    /// The last epoch that began with a move to this cluster; 0: there was none.
+    pub moved: u64,
+    /// The beginning of the names of the standby's volumes. It is new each time this cluster becomes the standby.
+    pub store: String,
+    /// The pool of each part in the store.
+    pub pools: BTreeMap<String, String>,
+    /// The seals, the oldest first. A source has only the newest one that the standby has confirmed.
+    pub seals: Vec<Seal>,
+    /// The stores from before promotions. They are removed when the VM has its own copy of their data.
+    pub former_stores: Vec<String>,
+    /// The description with which the VM last ran here. Its rules of placement and its devices apply only here.
+    pub former_spec: Option<Spec>,
+    /// The VMs that are being cloned from seals, and the drills until their end.
+    pub copies: Vec<Copy>,
+    /// The number of blocks that checks have found different, since the last whole check without any.
+    pub differences: u64,
+    /// The progress of the present round.
+    pub progress: Progress,
+    /// Why the last step has failed.
+    pub problem: Option<String>,
+    /// Why the last move was given up.
+    pub refusal: Option<String>,
+}
+
+/// The values that the source decides.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Terms {
+    /// The ID of the VM, which is the same in both clusters.
+    pub id: VmId,
+    /// The name of the VM.
+    pub name: VmName,
+    /// The epoch, from 1.
+    pub epoch: u64,
+    /// Seconds between two rounds.
+    pub every: u64,
+    /// The limit of a round, in bytes per second.
+    pub rate: Option<u64>,
+}
+
+/// The part that a cluster has for a VM.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Role {
+    /// It runs the VM, and sends rounds.
+    Source(Source),
+    /// It has given up the VM after the last round of a move, and waits for the confirmation of the peer.
+    HandingOver {
+        /// Whether the VM starts there.
+        start: bool,
+    },
+    /// The peer has promoted its replica. The VM is off here, with data that the peer lacks, until a person decides.
+    Superseded {
+        /// The promotion.
+        claim: protocol::Claim,
+        /// When this cluster learned of it.
+        since: u64,
+    },
+    /// The volumes of the VM become the store of a standby.
+    Demoting,
+    /// It receives rounds.
+    Standby,
+    /// A seal becomes the VM.
+    Promoting(Box<Copy>),
+    /// Replication ends. The snapshots and stores are removed, and then the record. A VM stays.
+    Removing,
+}
+
+/// The state of a source.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Source {
+    /// The round whose snapshots exist, and which the standby has not confirmed.
+    pub open: Option<Box<Round>>,
+    /// A round that a person has requested, and that has not begun.
+    pub request: Option<api::SyncReplica>,
+    /// The move to the peer.
+    pub moving: Option<Move>,
+}
+
+/// A round that has begun.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Round {
+    /// The seal that it will be.
+    pub seal: Seal,
+    /// The snapshot of the VM's group; `None`: the VM was off, so the snapshots of the single volumes show one moment.
+    pub group: Option<Snapshot>,
+    /// The unchanged blocks that are compared as well.
+    pub check: orders::Check,
+}
+
+/// A move of the VM to the peer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Move {
+    /// Whether the power is cut, instead of a shutdown.
+    pub now: bool,
+    /// Its progress.
+    pub stage: Stage,
+}
+
+/// The progress of a move.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Stage {
+    /// The VM runs, and this number of rounds took too long.
+    Copying(u8),
+    /// The last round was short, so the VM can stop.
+    Ready,
+    /// The VM stops, and the last round follows.
+    Last {
+        /// Whether the VM was on.
+        start: bool,
+    },
+}
+
+/// All volumes of a VM at one moment.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Seal {
+    /// The name of its snapshots in both clusters: [`snapshots::REPLICA`](super::backups::snapshots::REPLICA), and random digits.
+    pub name: String,
+    /// The moment that it shows, by the clock of this cluster.
+    pub created: u64,
+    /// The records of the VM.
+    pub vm: SavedVm,
+    /// The size of each part in bytes.
+    pub sizes: BTreeMap<String, u64>,
+    /// Whether this cluster has made it, so that its networks need no mapping.
+    pub is_own: bool,
+    /// The bytes that the last try of its round has sent.
+    pub sent: u64,
+}
+
+/// A VM from a seal.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Copy {
+    /// The store.
+    pub store: String,
+    /// The name of the seal.
+    pub seal: String,
+    /// The records and volumes.
+    pub plan: Restore,
+    /// Whether the VM has been created.
+    pub exists: bool,
+    /// When the VM is deleted; `None`: it stays.
+    pub until: Option<u64>,
+}
+
+/// The field of a replicated VM's own record. The controller starts the VM only with a permission from the API.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Replicated {
+    /// The cluster with the replica.
+    #[schema(value_type = String)]
+    pub peer: ClusterName,
+    /// The number of the last start that is permitted.
+    pub permitted: u64,
+    /// Whether the VM must neither start nor change, because the peer gets it or has it.
+    pub is_locked: bool,
+}
+
+impl Replica {
+    /// A new record without seals.
+    pub fn new(terms: Terms, peer: ClusterName, role: Role, store: String, now: u64) -> Self {
+        Self {
+            format: FORMAT,
+            terms,
+            peer,
+            role,
+            since: now,
+            promoted_from: None,
+            moved: 0,
+            store,
+            pools: BTreeMap::new(),
+            seals: Vec::new(),
+            former_stores: Vec::new(),
+            former_spec: None,
+            copies: Vec::new(),
+            differences: 0,
+            progress: Progress::default(),
+            problem: None,
+            refusal: None,
+        }
+    }
+
+    /// The state of the source, if this cluster is the source.
+    pub fn source(&self) -> Option<&Source> {
+        if let Role::Source(source) = &self.role { Some(source) } else { None }
+    }
+
+    /// The same for a change.
+    ///
+    /// # Errors
+    /// This cluster is not the source.
+    pub fn source_mut(&mut self) -> Result<&mut Source, BadValue> {
+        match &mut self.role {
+            Role::Source(source) => Ok(source),
+            _ => Err(BadValue(format!(
+                "this cluster is not the source of {}: see `trilith replica list`",
+                self.terms.name
+            ))),
+        }
+    }
+
+    /// The progress of the move to the peer, until the last round is confirmed.
+    pub fn stage(&self) -> Option<Stage> {
+        Some(self.source()?.moving?.stage)
+    }
+
+    /// Whether the time of a copy is over.
+    pub fn ends(&self, copy: &Copy, now: u64) -> bool {
+        self.role == Role::Removing || copy.until.is_some_and(|until| until <= now)
+    }
+
+    /// Whether a copy still needs its seal.
+    pub fn is_cloning(&self) -> bool {
+        self.copies.iter().any(|it| !it.exists)
+    }
+
+    /// Whether work that began with another version of the record may go on.
+    pub fn continues(&self, other: &Self) -> bool {
+        let key = |it: &Self| {
+            (it.terms.epoch, it.terms.rate, std::mem::discriminant(&it.role), it.store.clone())
+        };
+        key(self) == key(other)
+    }
+}
+
+impl Seal {
+    /// A seal of this cluster. The small parts have the size 0 until their snapshots are taken.
+    pub fn new(vm: SavedVm, name: String, created: u64) -> Self {
+        let mut sizes: BTreeMap<String, u64> =
+            vm.parts().into_keys().map(|part| (part, 0)).collect();
+        sizes.extend(
+            vm.record.spec.disks.iter().enumerate().map(|(at, it)| (format!("disk{at}"), it.size)),
+        );
+        sizes.extend(vm.volumes.iter().map(|it| (volumes::separate(&it.id), it.size)));
+        Self { name, created, vm, sizes, is_own: true, sent: 0 }
+    }
+}
+
+impl Vm {
+    /// Whether it must neither start nor change, because a peer gets it or has it.
+    pub fn is_locked(&self) -> bool {
+        self.replicated.as_ref().is_some_and(|it| it.is_locked)
+    }
+
+    /// The peer that must be asked for its epoch before the next start.
+    pub fn awaited_peer(&self) -> Option<&ClusterName> {
+        self.replicated
+            .as_ref()
+            .filter(|it| it.is_locked || it.permitted <= self.place.starts)
+            .map(|it| &it.peer)
+    }
+
+    /// Why a person cannot replace this record by another one. A locked VM can only get another node.
+    pub fn refuses(&self, new: &Self) -> Option<String> {
+        let rest = |vm: &Self| {
+            let place = super::vms::Place { node: self.place.node, ..vm.place.clone() };
+            Self { place, moving: None, problem: None, ..vm.clone() }
+        };
+        let peer =
+            &self.replicated.as_ref().filter(|it| it.is_locked && rest(self) != rest(new))?.peer;
+        Some(format!(
+            "{0} cannot start or change, because the cluster {peer} takes it over: see `trilith replica show {0}`",
+            self.name
+        ))
+    }
+}

@@ -1,0 +1,112 @@
+//! Takes and deletes the snapshots of whole VMs that backups and replication read.
+
+use std::sync::atomic::{AtomicI32, Ordering};
+use std::time::Duration;
+
+use trilith_core::cluster::backups::{SavedVm, snapshots};
+use trilith_core::cluster::vms::snapshots::{Action, Snapshot, begun, commands, refusal};
+use trilith_core::cluster::vms::{PURGED, Vm, Volumes};
+use trilith_core::types::names::VmId;
+use trilith_core::types::vms::volumes;
+
+use super::run::Stop;
+use crate::call::Call;
+use crate::failure::Failure;
+use crate::programs;
+use crate::records::Records;
+use crate::routes::vms::snapshots::all;
+
+/// The longest wait until a VM is ready for a snapshot, and until the controller has taken it.
+const PATIENCE: Duration = Duration::from_mins(5);
+
+/// Refuses a change after another node has taken the work over.
+pub(crate) type Guard<'a> = &'a (dyn Fn(&Records) -> Result<(), Failure> + Sync);
+
+/// Refuses a snapshot while the node of a VM is silent. Ceph would cut a VM off from its disks that does not let go of them.
+pub(crate) fn answers(records: &Records, vm: &Vm) -> Result<(), Failure> {
+    let is_silent = vm.place.start.is_some() && !records.alive.contains(&vm.place.node);
+    if is_silent { Err(Failure::conflict("its node does not answer")) } else { Ok(()) }
+}
+
+/// Deletes all snapshots that a VM has for a target.
+pub(crate) async fn delete(
+    call: &Call,
+    id: &VmId,
+    target: &str,
+    is_own: Guard<'_>,
+) -> Result<(), Stop> {
+    let records = call.records().map_err(Stop::Lost)?;
+    let stays =
+        |vm: &&Vm| vm.volumes != Volumes::Deleted || vm.kept_until.is_some_and(|it| it != PURGED);
+    let Some(vm) = records.vm(id).map(|it| &it.value).filter(stays) else { return Ok(()) };
+    for it in all(vm)
+        .await
+        .map_err(Stop::Failed)?
+        .into_iter()
+        .filter(|it| snapshots::target(it.name.as_str()) == Some(target))
+    {
+        if vm.volumes == Volumes::Deleted {
+            // The controller leaves the snapshots of a VM in the trash alone.
+            let done = programs::volumes(&commands(&begun(vm, Action::Delete, it))).await;
+            done.map_err(|error| Stop::Failed(Failure::internal(error.to_string())))?;
+        } else {
+            operate(call, id, Action::Delete, &it, is_own).await?;
+        }
+    }
+    Ok(())
+}
+
+/// The records of a VM, without the disks that it has got since a snapshot.
+pub(crate) fn saved(mut record: Vm, snapshot: &Snapshot, records: &Records) -> SavedVm {
+    record.spec.disks.truncate(snapshot.volumes.iter().filter(|it| it.starts_with("disk")).count());
+    let volume = |part: &String| {
+        records.volumes.values().map(|it| &it.value).find(|it| volumes::separate(&it.id) == *part)
+    };
+    let ports = records.networks.ports.values().filter(|it| it.vm == record.id).cloned().collect();
+    SavedVm {
+        record,
+        ports,
+        volumes: snapshot.volumes.iter().filter_map(volume).cloned().collect(),
+    }
+}
+
+/// Waits until a VM can begin an operation with a snapshot. It should also be calm, but a long move does not prevent a backup.
+pub(crate) async fn idle(call: &Call, id: &VmId, is_calm: fn(&Vm) -> bool) -> Result<Vm, Stop> {
+    let is_ready = |vm: &Vm| {
+        vm.volumes == Volumes::Deleted || refusal(vm, Action::Delete).is_none() && is_calm(vm)
+    };
+    let is_over = |records: &Records| records.vms.get(id).is_none_or(|it| is_ready(&it.value));
+    call.api.records.wait(PATIENCE, |state| state.as_deref().is_ok_and(is_over)).await;
+    ready(&*call.records().map_err(Stop::Lost)?, id).cloned().map_err(Stop::Failed)
+}
+
+fn ready<'a>(records: &'a Records, id: &VmId) -> Result<&'a Vm, Failure> {
+    let vm = &records.vms.get(id).ok_or_else(|| Failure::conflict("it was deleted"))?.value;
+    refusal(vm, Action::Delete).map_or(Ok(vm), |reason| Err(Failure::conflict(reason)))
+}
+
+/// Lets the controller take or delete a snapshot, and waits for the result.
+pub(crate) async fn operate(
+    call: &Call,
+    id: &VmId,
+    action: Action,
+    snapshot: &Snapshot,
+    is_own: Guard<'_>,
+) -> Result<(), Stop> {
+    idle(call, id, |_| true).await?;
+    let before = AtomicI32::new(0);
+    let begin = |records: &Records| {
+        before.store(records.vms.get(id).map_or(0, |it| it.version), Ordering::Relaxed);
+        is_own(records)?;
+        call.replace(records, &mut [begun(ready(records, id)?, action, snapshot.clone())])
+    };
+    // If another operation was faster, the step begins again.
+    call.write(begin).await.map_err(Stop::Lost)?;
+    let is_new = |records: &Records| {
+        records.vms.get(id).is_none_or(|it| it.version != before.load(Ordering::Relaxed))
+    };
+    call.api.records.wait(PATIENCE, |state| state.as_deref().is_ok_and(is_new)).await;
+    let last = idle(call, id, |_| true).await?.snapshot.filter(|it| it.snapshot == *snapshot);
+    last.and_then(|it| it.error)
+        .map_or(Ok(()), |reason| Err(Stop::Failed(Failure::internal(reason))))
+}

@@ -1,0 +1,110 @@
+//! Connections with peer clusters ([`trilith_core::cluster::replicas::protocol`]). One coordinator works for each peer.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::{AbortHandle, JoinSet};
+use trilith_core::cluster::backups::jobs::AUTOMATIC;
+use trilith_core::cluster::replicas::peers::Peer;
+use trilith_core::types::names::ClusterName;
+use trilith_zookeeper::Change;
+
+use crate::api::{Api, Shared, now};
+use crate::backups::alive;
+use crate::call::Call;
+use crate::failure::Failure;
+use crate::records::{Records, path};
+use crate::replicas;
+
+mod answer; // answers the questions of a peer
+pub(crate) mod contact; // exchanges epochs, and permits starts
+pub(crate) mod link; // opens connections
+mod listen; // accepts connections
+mod tls; // the key of this cluster
+
+/// The longest time between two looks at the records: rounds and invitations depend on the time.
+const PERIOD: Duration = Duration::from_secs(1);
+
+/// A task that runs as long as the records call for it.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Duty {
+    Listen(IpAddr),
+    /// The name of a peer, and its key.
+    Contact(ClusterName, Option<String>),
+    /// The ID of a replicated VM, and the position of a step.
+    Steps(String, usize),
+}
+
+/// Starts and ends all work for peers. A cluster that has invited none does not listen.
+pub(crate) async fn run(api: Shared, addresses: Vec<IpAddr>) {
+    let (mut handle, mut tasks, mut running) =
+        (api.records.clone(), JoinSet::new(), BTreeMap::<Duty, AbortHandle>::new());
+    while api.is_coordinator() {
+        let wanted = api.records().map(|it| duties(&api, &it, &addresses)).unwrap_or_default();
+        // Steps end by themselves.
+        let is_over = |duty: &Duty, it: &mut AbortHandle| {
+            it.is_finished() || !matches!(duty, Duty::Steps(..)) && !wanted.contains(duty)
+        };
+        running.extract_if(.., is_over).for_each(|(_, it)| it.abort());
+        for duty in wanted {
+            running
+                .entry(duty)
+                .or_insert_with_key(|duty| tasks.spawn(perform(Arc::clone(&api), duty.clone())));
+        }
+        while tasks.try_join_next().is_some() {}
+        if tokio::time::timeout(PERIOD, handle.changed()).await == Ok(false) {
+            return;
+        }
+    }
+}
+
+fn duties(api: &Api, records: &Records, addresses: &[IpAddr]) -> Vec<Duty> {
+    let peers = records.peers.values().map(|it| &it.value);
+    let calls = |it: &Peer| {
+        it.addresses.is_empty() && it.invitation.as_ref().is_none_or(|(_, end)| now() < *end)
+    };
+    let listeners =
+        addresses.iter().filter(|_| peers.clone().any(calls)).copied().map(Duty::Listen);
+    let own = peers
+        .clone()
+        .filter(|it| is_own(api, records, &it.name))
+        .map(|it| Duty::Contact(it.name.clone(), it.key.clone()));
+    let steps = records.replicas.keys().flat_map(|id| {
+        replicas::due(api, records, id)
+            .into_iter()
+            .enumerate()
+            .filter_map(|(at, step)| step.map(|_| Duty::Steps(id.clone(), at)))
+    });
+    listeners.chain(own).chain(steps).collect()
+}
+
+async fn perform(api: Shared, duty: Duty) {
+    let Ok(call) = Call::own(&api, AUTOMATIC) else { return };
+    match duty {
+        Duty::Listen(ip) => listen::listen(&api, ip).await,
+        Duty::Contact(name, _) => {
+            _ = tokio::join!(contact::keep(&call, &name), answer::wait(&api, &name));
+        }
+        Duty::Steps(id, position) => replicas::work(&call, &id, position).await,
+    }
+}
+
+/// Whether this node works for a peer.
+pub(crate) fn is_own(api: &Api, records: &Records, name: &ClusterName) -> bool {
+    find(records, name.as_str())
+        .is_ok_and(|it| it.runner(&alive(api, records)) == Some(api.settings.node))
+}
+
+/// Finds a peer by its name.
+pub(crate) fn find<'a>(records: &'a Records, name: &str) -> Result<&'a Peer, Failure> {
+    Ok(&records.peers.get(name).ok_or_else(|| Failure::missing("peer", name))?.value)
+}
+
+/// The change that writes a peer, unless it is unchanged.
+pub(crate) fn put(api: &Api, records: &Records, peer: &Peer) -> Vec<Change> {
+    let old = records.peers.get(peer.name.as_str());
+    let put = || api.put(path("peers", &peer.name), peer, old.map(|it| it.version));
+    old.is_none_or(|it| it.value != *peer).then(put).into_iter().collect()
+}

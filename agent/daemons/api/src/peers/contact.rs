@@ -1,0 +1,161 @@
+//! Exchanges the epochs with a peer every few seconds, and before each start of a replicated VM.
+
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+use tracing::warn;
+use trilith_core::cluster::replicas::peers::Peer;
+use trilith_core::cluster::replicas::protocol::{Answer, Claims, Question};
+use trilith_core::cluster::replicas::steps::{awaits_permission, starts_alone};
+use trilith_core::cluster::vms::Vm;
+use trilith_core::types::names::{ClusterName, VmId};
+
+use super::{PERIOD, find, is_own, put};
+use crate::api::now;
+use crate::call::Call;
+use crate::failure::Failure;
+use crate::records::Records;
+use crate::replicas::edit;
+
+/// The time between two exchanges.
+const AGAIN: Duration = Duration::from_secs(5);
+/// The longest wait for the end of VMs that the peer has taken over.
+pub(crate) const ENDS: Duration = Duration::from_secs(3);
+
+/// Runs as long as this node works for the peer. A change that ZooKeeper does not take is made in the next turn.
+pub(super) async fn keep(call: &Call, name: &ClusterName) {
+    // The beginning of the first question without an answer.
+    let (api, silent) = (&call.api, watch::Sender::new(None));
+    let together = async {
+        loop {
+            silent.send_modify(|it| _ = it.get_or_insert_with(Instant::now));
+            let problem = exchange(call, name).await.err().map(|it| it.to_string());
+            if problem.is_none() {
+                silent.send_replace(None);
+            }
+            let _ = note(call, name, problem.as_ref()).await;
+            let is_due = |it: &Records| problem.is_none() && !waiting(it, name).is_empty();
+            api.records
+                .wait(if problem.is_none() { AGAIN } else { PERIOD }, |it| {
+                    it.as_deref().is_ok_and(is_due)
+                })
+                .await;
+        }
+    };
+    let alone = async {
+        loop {
+            // The rule depends on the time.
+            sleep(PERIOD).await;
+            let (silence, Ok(records)) =
+                (silent.borrow().map(|it| it.elapsed()).unwrap_or_default(), api.records())
+            else {
+                continue;
+            };
+            if find(&records, name.as_str())
+                .is_ok_and(|it| starts_alone(it.rules.without_peer, silence))
+            {
+                let _ = permit(call, &waiting(&records, name)).await;
+            }
+        }
+    };
+    tokio::join!(together, alone);
+}
+
+async fn note(call: &Call, name: &ClusterName, problem: Option<&String>) -> Result<(), Failure> {
+    let api = &call.api;
+    call.write(|records| {
+        let peer = Peer {
+            node: Some(api.settings.node),
+            problem: problem.cloned(),
+            ..find(records, name.as_str())?.clone()
+        };
+        Ok(if is_own(api, records, name) { put(api, records, &peer) } else { Vec::new() })
+    })
+    .await
+}
+
+/// Exchanges the claims once, and permits the starts that have waited for that.
+pub(crate) async fn exchange(call: &Call, name: &ClusterName) -> Result<(), Failure> {
+    let records = call.records()?;
+    let (answer, _) = call
+        .api
+        .peers
+        .ask(find(&records, name.as_str())?, &Question::Claims(claims(&records, name)))
+        .await?;
+    let Answer::Claims(theirs) = answer else {
+        return Err(Failure::internal("it has not sent its epochs"));
+    };
+    obey(call, name, &theirs).await?;
+    permit(call, &waiting(&records, name)).await
+}
+
+/// Answers the claims of a peer with those of this cluster.
+pub(super) async fn answer(
+    call: &Call,
+    name: &ClusterName,
+    theirs: &Claims,
+) -> Result<Answer, Failure> {
+    obey(call, name, theirs).await?;
+    let runs = |records: &Records| {
+        theirs
+            .keys()
+            .filter_map(|id| records.vms.get(id))
+            .any(|it| it.value.is_locked() && !it.value.is_off())
+    };
+    call.api.records.wait(ENDS, |it| !it.as_deref().is_ok_and(runs)).await;
+    Ok(Answer::Claims(claims(&*call.records()?, name)))
+}
+
+fn claims(records: &Records, peer: &ClusterName) -> Claims {
+    let all = records.replicas.values().map(|it| &it.value).filter(|it| it.peer == *peer);
+    all.filter_map(|it| Some((it.terms.id.clone(), it.claim()?))).collect()
+}
+
+/// Switches off the VMs for which the peer has a higher epoch.
+async fn obey(call: &Call, peer: &ClusterName, theirs: &Claims) -> Result<(), Failure> {
+    let records = call.records()?;
+    for (id, claim) in theirs {
+        let Some(old) = records
+            .replicas
+            .get(id.as_str())
+            .filter(|it| it.value.peer == *peer && it.value.loses_to(*claim))
+        else {
+            continue;
+        };
+        warn!("{} is switched off, because {peer} has promoted its replica", old.value.terms.name);
+        edit(call, id, |_, it| {
+            if let Some(vm) =
+                it.vm.as_mut().filter(|vm| !vm.is_in_trash() && it.replica.loses_to(*claim))
+            {
+                it.replica.supersede(vm, *claim, now());
+            }
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+/// The VMs that wait for this peer, each with the number of its next start.
+fn waiting(records: &Records, peer: &ClusterName) -> Vec<(VmId, u64)> {
+    let vms = records
+        .vms
+        .values()
+        .map(|it| &it.value)
+        .filter(|vm| awaits_permission(vm) && vm.awaited_peer() == Some(peer));
+    vms.map(|vm| (vm.id.clone(), vm.place.starts + 1)).collect()
+}
+
+async fn permit(call: &Call, starts: &[(VmId, u64)]) -> Result<(), Failure> {
+    for (id, number) in starts {
+        let permitted = |records: &Records| -> Option<Vm> {
+            let mut vm =
+                records.vms.get(id).filter(|it| awaits_permission(&it.value))?.value.clone();
+            vm.replicated.as_mut()?.permitted = *number;
+            Some(vm)
+        };
+        call.write(|records| call.replace(records, permitted(records).as_mut_slice())).await?;
+    }
+    Ok(())
+}

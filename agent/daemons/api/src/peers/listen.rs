@@ -1,0 +1,95 @@
+//! Accepts the connections of peers, and of clusters with an invitation.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+use tracing::{info, warn};
+use trilith_core::cluster::backups::jobs::AUTOMATIC;
+use trilith_core::cluster::replicas::peers::Peer;
+use trilith_core::cluster::replicas::protocol::{Answer, Greeting};
+use trilith_core::node::render::ports::REPLICATION;
+use trilith_core::types::names::ClusterName;
+use trilith_http::listen::{AGAIN, HANDSHAKE, HANDSHAKES, Handshakes, bind};
+
+use super::answer::{MOST, answer, failure};
+use super::link::Connection;
+use super::put;
+use super::tls::key_of;
+use crate::api::{Shared, now};
+use crate::call::Call;
+use crate::failure::Failure;
+use crate::records::Records;
+
+/// Listens on one address, until an error.
+pub(super) async fn listen(api: &Shared, ip: IpAddr) {
+    let Err(error) = accept(api, ip).await;
+    warn!("cannot listen for peers on {ip}, port {REPLICATION}: {error}");
+    // Nothing reports that the cause has passed.
+    sleep(AGAIN).await;
+}
+
+async fn accept(api: &Shared, ip: IpAddr) -> std::io::Result<std::convert::Infallible> {
+    let listener = bind(SocketAddr::new(ip, REPLICATION))?;
+    let (mut checks, mut answers, mut handshakes) =
+        (JoinSet::new(), JoinSet::new(), Handshakes::default());
+    loop {
+        // Cancel-safe: `accept` and `join_next` are documented as cancel-safe.
+        tokio::select! {
+            accepted = listener.accept() => match accepted {
+                Ok((stream, from)) => {
+                    handshakes.make_room(from, HANDSHAKES);
+                    handshakes.add(from, checks.spawn(greet(Arc::clone(api), stream)));
+                }
+                Err(error) if error.kind() == std::io::ErrorKind::ConnectionAborted => {}
+                Err(error) => return Err(error),
+            },
+            Some(checked) = checks.join_next() => {
+                if let Some((peer, connection)) = checked.ok().flatten().filter(|_| answers.len() < MOST) {
+                    answers.spawn(answer(Arc::clone(api), peer, connection));
+                }
+            }
+            Some(_) = answers.join_next() => {}
+        }
+    }
+}
+
+/// Identifies a peer. Returns its connection if a question follows.
+async fn greet(api: Shared, stream: TcpStream) -> Option<(ClusterName, Connection)> {
+    let stream =
+        timeout(HANDSHAKE, api.peers.ends().ok()?.server.accept(stream)).await.ok()?.ok()?;
+    let (key, mut connection) = (key_of(stream.get_ref().1)?, Connection::new(stream));
+    let greeting = connection.read(HANDSHAKE).await.ok()?;
+    let peer = admit(&api, &key, &greeting).await;
+    connection.send(&peer.as_ref().map_or_else(failure, |_| Answer::Done)).await.ok()?;
+    let name = peer.ok()?;
+    match greeting {
+        Greeting::Asks => return Some((name, connection)),
+        Greeting::Waits => api.peers.keep(key, connection).await,
+        Greeting::Join(_) => info!("the peer {name} has joined with the key {key}"),
+    }
+    None
+}
+
+/// Finds the peer with a key or an invitation. The node with its waiting connection works for it.
+async fn admit(api: &Shared, key: &str, greeting: &Greeting) -> Result<ClusterName, Failure> {
+    let admitted = |records: &Records| {
+        let mut all = records.peers.values().map(|it| &it.value);
+        match (all.clone().find(|it| it.key.as_deref() == Some(key)), greeting) {
+            _ if !records.alive.contains(&api.settings.node) => Err(Failure::away("its node is not ready")),
+            (Some(peer), Greeting::Waits) => Ok(Peer { node: Some(api.settings.node), ..peer.clone() }),
+            (Some(peer), _) => Ok(peer.clone()),
+            (None, Greeting::Join(secret)) => all.find(|it| it.is_invited(secret, now()))
+                .map(|it| Peer { key: Some(key.into()), invitation: None, ..it.clone() })
+                .ok_or_else(|| Failure::conflict("the invitation is used, replaced or older than a day: run `trilith peer invite` again")),
+            (None, _) => Err(Failure::conflict("it does not know the key of this cluster: pair them again with `trilith peer invite`")),
+        }
+    };
+    let name = admitted(&*api.records()?)?.name;
+    Call::own(api, AUTOMATIC)?
+        .write(|records| Ok(put(api, records, &admitted(records)?)))
+        .await
+        .map(|()| name)
+}

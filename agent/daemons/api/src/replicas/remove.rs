@@ -1,0 +1,61 @@
+//! Removes the stores and snapshots that replication no longer needs.
+
+use std::collections::BTreeSet;
+
+use tokio::sync::Semaphore;
+use trilith_core::cluster::backups::snapshots::REPLICA;
+use trilith_core::cluster::replicas::orders::Order;
+use trilith_zookeeper::Change;
+
+use super::send::new_seal;
+use super::{Task, worker, write};
+use crate::backups::groups;
+use crate::failure::Failure;
+use crate::records::path;
+
+/// One VM at a time copies its data, because it takes twice its space meanwhile.
+static FLATTENS: Semaphore = Semaphore::const_new(1);
+
+/// Removes the newest store from before a promotion, after the VM has got its own copy of the data.
+pub(super) async fn former_store(task: &Task<'_>) -> Result<(), Failure> {
+    let (_permit, Some(store)) = (FLATTENS.acquire().await, task.replica.former_stores.last())
+    else {
+        return Ok(());
+    };
+    worker::order::<()>(Order::Flatten(volumes(task)?, store.clone())).await?;
+    task.edit(|_, it| {
+        it.replica.former_stores.retain(|it| it != store);
+        Ok(())
+    })
+    .await
+}
+
+/// Removes all of a replica. Ceph keeps the data that a VM still shares with a store.
+pub(super) async fn all(task: &Task<'_>) -> Result<(), Failure> {
+    let (Task { call, replica }, id) = (task, &task.replica.terms.id);
+    groups::delete(call, id, REPLICA, &|it| task.present(it).map(drop)).await?;
+    let former = replica.seals.iter().filter(|it| it.is_own).flat_map(|it| it.vm.volume_names());
+    let names: BTreeSet<String> = former.chain(volumes(task)?).collect();
+    worker::order::<()>(Order::Forget(Vec::from_iter(names), None)).await?;
+    for store in [&replica.store].into_iter().chain(replica.former_stores.iter().rev()) {
+        worker::order::<()>(Order::Prune(store.clone(), Vec::new())).await?;
+    }
+    write(call, id, |records| {
+        task.present(records)?;
+        Ok(Vec::from_iter(
+            records
+                .replicas
+                .get(id.as_str())
+                .map(|it| Change::Delete { path: path("replicas", id), version: it.version }),
+        ))
+    })
+    .await
+}
+
+/// The names of the VM's volumes; none if this cluster does not have it.
+fn volumes(task: &Task<'_>) -> Result<Vec<String>, Failure> {
+    let records = task.call.records()?;
+    let Some(vm) = records.vm(&task.replica.terms.id) else { return Ok(Vec::new()) };
+    groups::answers(&records, &vm.value)?;
+    Ok(new_seal(&records, &vm.value)?.0.vm.volume_names())
+}

@@ -1,0 +1,166 @@
+//! Moves, promotions and drills.
+
+use anyhow::{Context as _, Result, ensure};
+use clap::Args;
+use hyper::Method;
+use trilith_core::cluster::replicas::api::ReplicaState::{Demoting, Moving, Promoting, Standby};
+use trilith_core::cluster::replicas::api::{
+    DemoteReplica, DrillReplica, MoveReplica, PromoteReplica, ReplicaView,
+};
+use trilith_core::cluster::replicas::promotion::{DRILL, copy_name};
+use trilith_core::types::names::VmName;
+use trilith_core::types::status::text::span;
+
+use super::{One, REPLICAS, agree, post, seconds};
+use crate::exit::{self, Exit};
+use crate::remote::api::time;
+use crate::remote::vm;
+
+/// On the standby: start a copy without networks, as NAME-drill.
+///
+/// The VM at the source and its replication go on.
+#[derive(Debug, Args)]
+pub(crate) struct DrillOptions {
+    #[command(flatten)]
+    one: One,
+    #[command(flatten)]
+    at: At,
+    /// Time until the copy is deleted. A renamed one stays.
+    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = seconds)]
+    keep: u32,
+}
+
+/// On the source: move a VM to the peer, without loss of data.
+///
+/// The VM runs until few changes are left. Then it shuts down and starts there, and this cluster becomes its standby.
+#[derive(Debug, Args)]
+pub(crate) struct MoveOptions {
+    #[command(flatten)]
+    one: One,
+    /// Cut the power instead of asking the OS to shut down.
+    #[arg(long)]
+    now: bool,
+    /// Accept the loss of the VM's snapshots.
+    #[arg(long)]
+    delete_snapshots: bool,
+    /// Cancel the move that is under way.
+    #[arg(long, conflicts_with_all = ["now", "delete_snapshots"])]
+    cancel: bool,
+}
+
+/// On the standby: run the VM here, because the source has failed.
+///
+/// The changes since the last copy are missing. If the source still runs the VM, it does so until the clusters have contact again.
+#[derive(Debug, Args)]
+pub(crate) struct PromoteOptions {
+    #[command(flatten)]
+    one: One,
+    #[command(flatten)]
+    at: At,
+    /// Another name for the VM.
+    #[arg(long = "as", value_name = "NAME", value_parser = vm::one)]
+    other: Option<VmName>,
+    /// Network for all cards, or none [default: as in `trilith peer set`]
+    #[arg(long, value_name = "NAME")]
+    network: Option<String>,
+    /// Do not start it.
+    #[arg(long)]
+    stopped: bool,
+    /// Do not ask.
+    #[arg(long)]
+    yes: bool,
+}
+
+/// After a promotion in the peer: make this cluster the standby.
+///
+/// The present data stays as the VM NAME-left-EPOCH, without networks. The peer sends only the blocks that differ.
+#[derive(Debug, Args)]
+pub(crate) struct DemoteOptions {
+    #[command(flatten)]
+    one: One,
+    /// Keep no VM with the present data.
+    #[arg(long)]
+    discard: bool,
+    /// Accept the loss of the VM's snapshots.
+    #[arg(long)]
+    delete_snapshots: bool,
+}
+
+#[derive(Debug, Args)]
+struct At {
+    /// Time of a copy in `trilith replica show`, or its beginning [default: the newest]
+    #[arg(long, value_name = "TIME")]
+    at: Option<String>,
+}
+
+impl At {
+    fn among(&self, ReplicaView { name, seals, .. }: &ReplicaView) -> Result<Option<u64>> {
+        let Some(at) = &self.at else { return Ok(None) };
+        let found = seals.iter().rfind(|it| time(**it).starts_with(&at.replace(' ', "T")));
+        found.map(|it| Some(*it)).with_context(|| {
+            format!("{name} has no copy from {at}: `trilith replica show {name}` lists all")
+        })
+    }
+}
+
+pub(super) fn drill(DrillOptions { one, at, keep }: &DrillOptions) -> Result<Exit> {
+    one.with(|api, it| {
+        let (request, name) =
+            (DrillReplica { at: at.among(&it)?, keep: Some(*keep) }, copy_name(&it.name, DRILL)?);
+        let done = post(api, &it, "drill", &request, |it| !it.cloning.is_empty())?;
+        vm::started(api, &name)?;
+        exit::note(&format!(
+            "{name} runs for {}: `trilith vm console {name}` shows it",
+            span((*keep).into())
+        ));
+        Ok(done)
+    })
+}
+
+pub(super) fn to_peer(
+    MoveOptions { one, now, delete_snapshots, cancel }: &MoveOptions,
+) -> Result<Exit> {
+    one.with(|api, it| {
+        if *cancel {
+            return api.change(&Method::DELETE, &format!("{REPLICAS}/{}/move", it.id), &());
+        }
+        let request = MoveReplica { now: *now, delete_snapshots: *delete_snapshots };
+        let done = post(api, &it, "move", &request, |it| matches!(it.state, Moving | Demoting))?;
+        ensure!(
+            done.state == Standby,
+            "{} has not moved: {}",
+            it.name,
+            done.refusal.or(done.alert).unwrap_or(done.detail)
+        );
+        exit::note(&format!("{} is in the cluster {} now", it.name, it.peer));
+        Ok(done)
+    })
+}
+
+pub(super) fn promote(
+    PromoteOptions { one, at, other, network, stopped, yes }: &PromoteOptions,
+) -> Result<Exit> {
+    one.with(|api, it| {
+        let request = PromoteReplica { at: at.among(&it)?, name: other.clone(), network: network.clone(), stopped: *stopped };
+        let ReplicaView { name, peer, seals, age, state, .. } = post(api, &it, "promote?plan=true", &request, |_| false)?;
+        let data = match seals.last().filter(|_| state == Standby).map(|newest| (request.at.unwrap_or(*newest), newest)) {
+            Some((chosen, newest)) => format!("its data from {}, which is {} old", time(chosen), span(age + newest - chosen)),
+            None => "the data that it has here".into(),
+        };
+        agree(*yes, &format!(
+            "{name} will have {data}. Later changes in {peer} will be missing.\n\
+             If {peer} still runs {name}, both copies will run until the clusters have contact again."
+        ))?;
+        let done = post(api, &it, "promote", &request, |it| it.state == Promoting)?;
+        if *stopped { Ok(done) } else { vm::started(api, &done.name).map(|()| done) }
+    })
+}
+
+pub(super) fn demote(
+    DemoteOptions { one, discard, delete_snapshots }: &DemoteOptions,
+) -> Result<Exit> {
+    let request = DemoteReplica { discard: *discard, delete_snapshots: *delete_snapshots };
+    one.with(|api, it| {
+        post(api, &it, "demote", &request, |it| it.state == Demoting || !it.cloning.is_empty())
+    })
+}

@@ -1,0 +1,195 @@
+//! A VM that is replicated between two clusters of one node, moves in both directions, and is promoted during a split.
+
+use std::time::Instant;
+
+use anyhow::{Context as _, Result, ensure};
+use trilith_core::cluster::replicas::api::ReplicaState::{Source, Superseded};
+use trilith_core::cluster::replicas::peers::Invitation;
+use trilith_tests::api::{COUNTER, add_image, curl};
+use trilith_tests::command::run;
+use trilith_tests::counter;
+
+use crate::say;
+use crate::site::Site;
+use crate::vms::{count, processes, refused, vm};
+use pair::{Pair, until};
+
+mod faults; // random faults in both clusters (ci/replicas)
+mod figures; // speed, bytes and times (ci/replicas)
+mod pair; // the two clusters
+
+#[test]
+fn a_vm_moves_between_two_clusters_and_survives_a_split() -> Result<()> {
+    let pair = pair::unpaired(1)?;
+    for step in [
+        only_the_invited_cluster_joins,
+        only_changes_are_sent,
+        a_changed_replica_is_mended,
+        a_move_loses_nothing,
+        a_split_ends_with_one_running_copy,
+        the_way_back_needs_no_full_copy,
+        nothing_remains,
+    ] {
+        let since = Instant::now();
+        step(&pair).inspect_err(|_| pair.iter().for_each(Site::report))?;
+        say("a step with replicas", since);
+    }
+    Ok(())
+}
+
+fn only_the_invited_cluster_joins([attic, cellar]: &Pair) -> Result<()> {
+    let fails = |done: Result<String>, why: &str| {
+        ensure!(done.as_ref().is_err_and(|it| format!("{it:#}").contains(why)), "{done:?}");
+        Ok(())
+    };
+    ensure!(!cellar.node()?.shell("ss -ltn")?.contains(":29816"));
+    let (old, new) = (cellar.run("peer invite attic")?, cellar.run("peer invite attic")?);
+    fails(attic.join(&old, ""), "the invitation is used, replaced")?;
+    fails(cellar.join(&new, ""), "use it in the other one")?;
+    let forged = Invitation::parse(&new)?;
+    fails(
+        attic.join(Invitation { key: "other".into(), ..forged }.text().reveal(), ""),
+        "another key",
+    )?;
+    attic.join(&new, "")?;
+    refused(&cellar.lab, "peer invite attic", "add --replace")?;
+    let again = cellar.run("peer invite attic --replace --address 10.31.0.250")?;
+    attic.shows("peer list", "it does not know the key of this cluster")?;
+    attic.join(&again, " --replace")?;
+    cellar.shows("peer list", " connected\n")
+}
+
+/// The VM has a disk from an image, a thin one in another pool, and a volume.
+fn only_changes_are_sent([attic, cellar]: &Pair) -> Result<()> {
+    add_image(&attic.lab, "filled", &[counter::disk(), vec![7; 11 << 20]].concat())?;
+    until(|| attic.run("volume create data --size 5MiB --pool machines-ec-2-2"))?;
+    until(|| cellar.run("peer set attic --pool machines=machines-ec-2-2"))?;
+    attic.run(&format!(
+        "vm create old {} --disk 12MiB --disk 64MiB@machines-ec-2-2 --stopped",
+        COUNTER.replace("counter", "filled")
+    ))?;
+    attic.run("volume attach data old")?;
+    attic.change("old", "d[1].write(urandom(9 * M), 3 * M); d[2].write(urandom(M), 4 * M)")?;
+    refused(&attic.lab, "vm replicate old --to cellar --every 5s", "between a minute and a week")?;
+    println!("{}", attic.run("vm replicate old --to cellar --every 1h")?);
+    ensure!((10 << 20..11 << 20).contains(&cellar.replica("show old")?.sent));
+    ["vm rename old a", "vm set a --disk-size 2=80MiB", "vm start a"]
+        .iter()
+        .try_for_each(|it| attic.run(it).map(drop))?;
+    let discards = "d[0].discard(4 * M, 5 * M); d[1].discard(4 * M, 6 * M)";
+    attic.change(
+        "a",
+        &format!(
+            "{discards}; d[1].write(urandom(65536), 70 * M); d[2].write(urandom(65536), 4 * M)"
+        ),
+    )?;
+    let sent = attic.replica("sync a")?.sent;
+    ensure!((131_072..144_000).contains(&sent), "{sent}");
+    println!("{}", cellar.run("replica drill a")?);
+    count(&cellar.lab, "a-drill")?;
+    ensure!(cellar.content("a-drill")? == attic.content("a")?);
+    let disks = vm(&cellar.lab, "a-drill")?.spec.disks;
+    ensure!([disks[0].pool(), disks[1].pool()] == ["machines-ec-2-2", "machines"]);
+    ensure!(
+        run(&mut curl(&cellar.lab, "n1", "/v1/metrics")?)?
+            .contains("trilith_replica_age_seconds{vm=\"a\"")
+    );
+    Ok(())
+}
+
+/// Ceph knows of the first change. The second one is made to an object, so only a check finds it.
+fn a_changed_replica_is_mended([attic, cellar]: &Pair) -> Result<()> {
+    cellar.in_stores(
+        "with rbd.Image(io, next(it for it in stores if it.endswith('disk1'))) as it:
+    it.write(b'stranger', 40 * M)
+    io.set_self_managed_snap_write([snap['id'] for snap in it.list_snaps()])
+    io.write(it.block_name_prefix() + '.%016x' % 0, b'rot', 3 * M)",
+    )?;
+    attic.replica("sync a --check")?;
+    attic.shows("status", "the replica of a had wrong data in 1 of its blocks")?;
+    ensure!(attic.replica("sync a --check")?.alert.is_none());
+    Ok(())
+}
+
+fn a_move_loses_nothing([attic, cellar]: &Pair) -> Result<()> {
+    refused(&attic.lab, "replica move a --now", "trilith peer set attic --moves allow")?;
+    cellar.run("peer set attic --moves allow")?;
+    until(|| attic.run("vm snapshot a before"))?;
+    refused(&attic.lab, "replica move a --now", "add --delete-snapshots")?;
+    attic.change("a", "d[1].write(urandom(M), 20 * M)")?;
+    let (before, content) = (vm(&attic.lab, "a")?, attic.content("a")?);
+    ensure!(attic.replica("move a --now --delete-snapshots")?.epoch == 2);
+    count(&cellar.lab, "a")?;
+    ensure!(cellar.content("a")? == content && vm(&cellar.lab, "a")?.id == before.id);
+    ensure!(processes(&attic.node()?, &before)?.is_empty());
+    cellar.change("a", "d[1].write(urandom(65536), 20 * M)")?;
+    let sent = cellar.replica("sync a")?.sent;
+    ensure!(sent < 72_000, "{sent}");
+    Ok(())
+}
+
+/// The line is cut in the middle of a round.
+fn a_split_ends_with_one_running_copy([attic, cellar]: &Pair) -> Result<()> {
+    let sealed = cellar.content("a")?;
+    cellar.change("a", "for at in range(16): d[1].write(urandom(M // 2), at * 4 * M)")?;
+    cellar.run("vm replicate a --to attic --rate 128KiB --detach")?;
+    until(|| {
+        cellar.replica("show a")?.progress.done.checked_sub(5 << 20).context("no block has arrived")
+    })?;
+    cellar.line(false)?;
+    refused(&attic.lab, "replica promote a", "both copies will run")?;
+    attic.replica("promote a --yes")?;
+    ensure!(attic.content("a")? == sealed);
+    cellar.run("peer set attic --without-peer wait")?;
+    cellar.run("vm stop --now a")?;
+    cellar.run("vm start a --detach")?;
+    cellar.shows("peer list", "no contact")?;
+    attic.run("vm restart --now a")?;
+    cellar.shows("vm show a", "it starts when the cluster attic has confirmed")?;
+    cellar.run("peer set attic --without-peer start")?;
+    until(|| count(&cellar.lab, "a"))?;
+    cellar.line(true)?;
+    println!("{:?}", cellar.reaches("a", Superseded)?.alert);
+    until(|| {
+        processes(&cellar.node()?, &vm(&cellar.lab, "a")?)?
+            .is_empty()
+            .then_some(())
+            .context("it runs twice")
+    })?;
+    ["vm start a", "vm delete --yes a"]
+        .iter()
+        .try_for_each(|it| refused(&cellar.lab, it, "takes it over"))?;
+    cellar.shows("status", "a is off here, because attic promoted its replica")?;
+    count(&attic.lab, "a").map(drop)
+}
+
+fn the_way_back_needs_no_full_copy([attic, cellar]: &Pair) -> Result<()> {
+    until(|| refused(&attic.lab, "replica sync a", "run `trilith replica demote a` there"))?;
+    let left = cellar.content("a")?;
+    cellar.replica("demote a")?;
+    until(|| attic.replica("sync a"))?;
+    ensure!(cellar.content("a-left-2")? == left);
+    until(|| attic.in_stores("assert not stores, stores"))?;
+    let content = attic.content("a")?;
+    // With contact, the VM of the source ends at once.
+    cellar.replica("promote a --yes")?;
+    attic.reaches("a", Superseded)?;
+    ensure!(cellar.content("a")? == content);
+    cellar.change("a", "d[1].write(urandom(65536), 20 * M)")?;
+    until(|| attic.replica("demote a --discard"))?;
+    let sent = cellar.reaches("a", Source)?.sent;
+    ensure!((65_536..72_000).contains(&sent), "{sent}");
+    Ok(())
+}
+
+fn nothing_remains(pair @ [attic, cellar]: &Pair) -> Result<()> {
+    refused(&attic.lab, "peer remove cellar", "trilith replica remove a")?;
+    cellar.run("vm delete --yes --purge a a-left-2")?;
+    cellar.shows("replica list", "no replicated VMs")?;
+    cellar.run("volume delete --yes --purge data data-left-2")?;
+    attic.run("replica remove a --yes")?;
+    attic.run("peer remove cellar")?;
+    let code = "left = rbd.RBD().list(io) + [it['name'] for it in rbd.RBD().trash_list(io)]
+assert all(it.startswith('image-') for it in left), left";
+    pair.iter().try_for_each(|it| until(|| it.in_stores(code)).map(drop))
+}

@@ -1,0 +1,118 @@
+//! The figures of replication between two clusters of three nodes. The data is random, so compression saves nothing.
+
+use std::fs;
+use std::thread::{scope, sleep};
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, anyhow};
+use trilith_core::cluster::replicas::api::ReplicaState::{Source, Superseded};
+use trilith_tests::api::COUNTER;
+use trilith_tests::command::run;
+
+use super::pair::{self, Pair, until};
+use crate::site::Site;
+use crate::vms::vm;
+
+fn seconds<T>(work: impl FnOnce() -> Result<T>) -> Result<f64> {
+    let begin = Instant::now();
+    work().map(|_| begin.elapsed().as_secs_f64())
+}
+
+#[test]
+fn speed_bytes_and_times_are_measured() -> Result<()> {
+    let pair = pair::paired(3)?;
+    pair[0].run(&format!("vm create a {COUNTER} --disk 1MiB --disk 1GiB"))?;
+    pair[0].change("a", "for at in range(256): d[1].write(urandom(4 * M), at * 4 * M)")?;
+    [speed, bytes, times]
+        .iter()
+        .try_for_each(|it| it(&pair))
+        .inspect_err(|_| pair.iter().for_each(Site::report))
+}
+
+fn speed([attic, cellar]: &Pair) -> Result<()> {
+    let export = format!("rbd export --no-progress machines/{} -", attic.disks("a")?[1]);
+    let pipe = seconds(|| attic.node()?.shell(&format!("{export} | cat >/dev/null")))?;
+    let import = seconds(|| {
+        let mut sender = attic
+            .node()?
+            .command("sh")?
+            .args(["-c", &export])
+            .stdout(std::process::Stdio::piped())
+            .spawn()?;
+        run(cellar
+            .node()?
+            .command("rbd")?
+            .args(["import", "--no-progress", "-", "machines/plain"])
+            .stdin(sender.stdout.take().ok_or(anyhow!("no pipe"))?))?;
+        Ok(sender.wait()?)
+    })?;
+    cellar.node()?.shell("rbd rm --no-progress machines/plain")?;
+    let full = seconds(|| attic.run("vm replicate a --to cellar --every 1h"))?;
+    let empty = seconds(|| attic.replica("sync a"))?;
+    println!(
+        "figure: 1 GiB: export to a pipe {pipe:.1} s, into an import in the peer {import:.1} s; first round {full:.1} s, one without changes {empty:.1} s"
+    );
+    Ok(())
+}
+
+fn bytes([attic, _]: &Pair) -> Result<()> {
+    for (count, length) in [(16, 4 << 20), (256, 65_536), (256, 4096), (16, 4096)] {
+        attic.change(
+            "a",
+            &format!(
+                "for at in range({count}): d[1].write(urandom({length}), at * 1024 * M // {count})"
+            ),
+        )?;
+        let sent = f64::from(u32::try_from(attic.replica("sync a")?.sent)?);
+        println!(
+            "figure: {count} changes of {length} bytes: {:.3} times as many are sent",
+            sent / f64::from(count * length)
+        );
+    }
+    Ok(())
+}
+
+fn times([attic, cellar]: &Pair) -> Result<()> {
+    let id = vm(&attic.lab, "a")?.id.to_string();
+    for site in [attic, cellar, attic, cellar] {
+        site.change("a", "d[1].write(urandom(32 * M), 0)")?;
+        println!(
+            "figure: a move: {:.1} s without a QEMU",
+            downtime(&id, || site.replica("move a --now").map(drop))?
+        );
+    }
+    for [from, to] in [[attic, cellar], [cellar, attic]] {
+        from.line(false)?;
+        to.shows("peer list", "no contact")?;
+        println!(
+            "figure: a promotion, until the VM runs: {:.1} s",
+            seconds(|| to.replica("promote a --yes"))?
+        );
+        from.line(true)?;
+        from.reaches("a", Superseded)?;
+        until(|| from.replica("demote a --discard"))?;
+        println!("figure: the way back sends {} bytes", to.reaches("a", Source)?.sent);
+        until(|| to.in_stores("assert not stores"))?;
+    }
+    Ok(())
+}
+
+/// The seconds during some work in which this machine has no QEMU of a VM.
+fn downtime(id: &str, work: impl FnOnce() -> Result<()> + Send) -> Result<f64> {
+    let is_own = |it: fs::DirEntry| {
+        fs::read_to_string(it.path().join("cmdline"))
+            .is_ok_and(|it| it.contains(&format!("-uuid\0{id}")))
+    };
+    scope(|scope| {
+        let (work, mut seen, mut longest) = (scope.spawn(work), Instant::now(), Duration::ZERO);
+        while !work.is_finished() {
+            // This is the resolution of the figure.
+            sleep(Duration::from_millis(200));
+            longest = longest.max(seen.elapsed());
+            if fs::read_dir("/proc")?.flatten().any(is_own) {
+                seen = Instant::now();
+            }
+        }
+        work.join().map_err(|_| anyhow!("the work has panicked"))?.map(|()| longest.as_secs_f64())
+    })
+}
