@@ -11,7 +11,7 @@ use crate::release::{self, keys};
 use crate::remote::{
     apply, backup, discover, image, network, node, operator, pool, rehearse, status,
 };
-use crate::remote::{task, template, token, upgrade, vm, volume};
+use crate::remote::{pvc, task, template, token, upgrade, vm, volume};
 use crate::{build, completions, old_names};
 
 /// Create, install, inspect and upgrade Trilith clusters.
@@ -50,6 +50,8 @@ enum Command {
     Template(template::Command),
     #[command(subcommand)]
     Pool(pool::Command),
+    #[command(subcommand)]
+    Pvc(pvc::Command),
     #[command(subcommand)]
     Task(task::Command),
     #[command(subcommand)]
@@ -105,6 +107,7 @@ pub(crate) fn run(args: Args) -> anyhow::Result<Exit> {
         Command::Netboot(options) => netboot::run(&options),
         Command::Operator(command) => operator::run(&command),
         Command::Pool(command) => pool::run(&command),
+        Command::Pvc(command) => pvc::run(&command),
         Command::Rehearse(options) => rehearse::run(&options),
         Command::Release(options) => release::run(&options),
         Command::Status(options) => status::run(&options),

@@ -31,6 +31,7 @@ mod networks; // networks from the command line to a real OS (ci/guests)
 mod placement; // reserved memory, and a node without VMs
 mod pools; // erasure coding, and a full pool
 pub(crate) mod power; // the order of starts, and BMCs (ci/guests)
+mod pvc; // PVC's API, mirrors and backups (ci/pvc)
 mod relay; // moves by a coordinator
 mod rights; // roles, tokens, revoked operators
 mod schema; // random requests from the OpenAPI document (ci/guests)

@@ -108,6 +108,11 @@ nodes:
 
 vms: {survive: 1}
 
+pvc:
+  clients: [192.0.2.0/24]
+  networks: {office: 100}
+  pools: {machines: [vms, fast]}
+
 vm_networks:
   trunks:
     lan: {link: front, vlans: [100-199, 210]}

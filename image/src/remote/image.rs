@@ -1,7 +1,7 @@
 //! `trilith image`: the images from which VMs are created.
 
 mod ova; // the disks in an OVA
-mod source; // the file of a new image
+pub(super) mod source; // the file of a new image
 
 use std::path::PathBuf;
 

@@ -327,6 +327,13 @@ fn label(text: &str) -> Result<(LabelKey, LabelValue), String> {
     Ok((key, value))
 }
 
+/// Waits until a new VM runs, or is off with all of its disks, and prints it.
+pub(super) fn await_new(api: &mut Api, vm: VmView, json: bool) -> Result<Exit> {
+    let goal = if vm.power == Power::On { Goal::Running } else { Goal::Off };
+    let Outcome { vms, failed } = follow(api, vec![vm], goal)?;
+    end(vms, &failed, json)
+}
+
 #[cfg(test)]
 mod tests {
     use trilith_core::cluster::vms::api::ViewState;

@@ -181,6 +181,13 @@ unsafe extern "C" {
         length: size_t,
         buffer: *const c_char,
     ) -> ssize_t;
+    pub(super) fn rbd_write_zeroes(
+        image: Image,
+        offset: u64,
+        length: size_t,
+        zero_flags: c_int,
+        flags: c_int,
+    ) -> ssize_t;
     pub(super) fn rbd_flush(image: Image) -> c_int;
     pub(super) fn rbd_group_create(pool: rados_ioctx_t, name: *const c_char) -> c_int;
     pub(super) fn rbd_group_remove(pool: rados_ioctx_t, name: *const c_char) -> c_int;

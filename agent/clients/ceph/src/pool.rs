@@ -254,6 +254,12 @@ impl Volume<'_> {
         Ok(())
     }
 
+    /// Fills this range of less than 2 GiB with zeros, which take no space.
+    pub fn write_zeros(&self, to: u64, length: usize) -> io::Result<()> {
+        // SAFETY: the volume is open.
+        bytes(unsafe { library::rbd_write_zeroes(self.image, to, length, 0, 0) }).map(drop)
+    }
+
     /// Waits until all written data is safe.
     pub fn flush(&self) -> io::Result<()> {
         // SAFETY: the volume is open.

@@ -39,6 +39,7 @@ pub mod volume; // volumes that are no part of a VM
 /// | `names/NAME` | the ID of the VM with this name | coordinators |
 /// | `images/NAME` | [`Image`] | coordinators |
 /// | `volumes/NAME` | [`Volume`](volume::Volume) | coordinators |
+/// | `imports/NAME` | a VM that arrives from PVC (`trilith_pvc::imports::Import`) | coordinators |
 /// | `templates/NAME` | [`Template`](templates::Template) | coordinators |
 /// | `tasks/ID` | [`Task`](tasks::Task) | coordinators |
 /// | `jobs/ID` | [`Job`](super::backups::jobs::Job) | coordinators |

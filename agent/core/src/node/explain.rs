@@ -5,6 +5,7 @@ mod backups; // targets and schedules
 mod hardware; // BMC, disks, reserved CPUs and memory
 mod host; // routes, units, files
 mod network; // links, networks, addresses
+mod pvc; // PVC's clients and names
 mod services; // server numbers, names, routing, settings
 mod vm_networks; // trunks, tunnels and exits for the networks of VMs
 
@@ -52,6 +53,7 @@ pub fn explain(config: &Config, id: NodeId) -> Option<Explanation> {
     sections.extend(network::networks(config, node));
     sections.extend(host::routes(config, id));
     sections.push(vm_networks::vm_networks(config));
+    sections.extend(pvc::pvc(&config.settings.pvc));
     sections.extend(backups::backups(&config.settings.backups));
     sections.push(hardware::hardware(node));
     sections.extend(services::services(config, node));

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::types::names::{ImageName, LabelKey, LabelValue, NodeName, VmId, VmName};
-use crate::types::names::{NetName, VolumeId, VolumeName};
+use crate::types::names::{MacAddr, NetName, VolumeId, VolumeName};
 use crate::types::networks::functions::Sriov;
 use features::Features;
 use live::{Control, Live};
@@ -149,7 +149,7 @@ pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Boot {
-    /// The first disk.
+    /// The first disk. If `boot` names it and the VM has no disks, it is the first volume.
     Disk,
     /// The CD drive.
     Cd,
@@ -245,6 +245,10 @@ pub struct Nic {
     /// How it gets a virtual function of the trunk of its network; missing: it is a port of a bridge.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sriov: Option<Sriov>,
+    /// Its Ethernet address, which begins with `52:`; missing: it follows from the ID of the VM.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub mac: Option<MacAddr>,
 }
 
 impl Nic {
@@ -255,9 +259,13 @@ impl Nic {
             groups: BTreeSet::new(),
             addresses: Vec::new(),
             sriov: None,
+            mac: None,
         }
     }
 }
+
+/// The first byte of the Ethernet address of every card. The nodes recognise the links of cards by it.
+pub const CARD_PREFIX: u8 = 0x52;
 
 /// The name by which a card is connected to the upstream network of the nodes.
 pub const UPSTREAM: &str = "upstream";

@@ -154,6 +154,17 @@ fn identify(api: &Api, client: &Client, request: &Request) -> Result<Identity, F
     Ok(identity)
 }
 
+/// Identifies a client of PVC's API by the token in its header `X-Api-Key`.
+pub(crate) fn by_key(api: &Api, client: &mut Client, key: &str) -> Result<(), Failure> {
+    let records = api.records()?;
+    let reason = "the header `X-Api-Key` has no valid token: `trilith token create` creates one";
+    let identity = Identity::of_token(key, &records).ok_or_else(|| refuse(reason))?;
+    identity.refusal(&records).map_or(Ok(()), |reason| Err(refuse(reason)))?;
+    client.identity = Some(identity);
+    client.identified.notify_one();
+    Ok(())
+}
+
 /// The holder of the token or the ticket in a header `Authorization: Bearer TEXT`.
 fn bearer(
     api: &Api,
@@ -179,7 +190,7 @@ fn refuse(reason: impl Into<String>) -> Failure {
 }
 
 /// Marks the last answer of a connection. A client without a valid token needs a new connection for each try.
-fn last(mut response: Response) -> Response {
+pub(crate) fn last(mut response: Response) -> Response {
     let is_refusal = response.status() == StatusCode::UNAUTHORIZED;
     let headers = response.headers_mut();
     headers.insert(CONNECTION, HeaderValue::from_static("close"));

@@ -19,7 +19,7 @@ use trilith_core::cluster::vms::format::behind;
 use trilith_core::cluster::vms::tasks::Task;
 use trilith_core::node::render::api::settings::{NodeEntry, Settings};
 use trilith_core::node::render::records::{Accounts, WRITER};
-use trilith_core::node::vms::definition::mac;
+use trilith_core::node::vms::definition::macs;
 use trilith_core::types::names::{NodeId, NodeName, VmId, VmName};
 use trilith_core::types::networks;
 use trilith_zookeeper::{Access, Change, Versioned, data};
@@ -93,8 +93,8 @@ impl Api {
     /// A VM with its present state.
     pub(crate) fn view(&self, records: &Records, vm: &Versioned<Vm>) -> VmView {
         let mut view = VmView::new(&vm.value, revision(vm), self.nodes(records));
-        let cards = (0..vm.value.spec.nics.len()).filter(|_| vm.value.spec.has_ports());
-        let ports = cards.filter_map(|card| records.networks.ports.get(&mac(&view.id, card)));
+        let cards = if view.spec.has_ports() { macs(&view.id, &view.spec) } else { Vec::new() };
+        let ports = cards.iter().filter_map(|mac| records.networks.ports.get(mac));
         let given: Vec<IpAddr> = ports.flat_map(|port| port.addresses.iter().copied()).collect();
         view.addresses.retain(|address| !given.contains(address));
         view.addresses.splice(..0, given);

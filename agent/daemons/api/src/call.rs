@@ -12,6 +12,7 @@ use axum::http::{HeaderValue, StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
 use serde::Deserialize;
 use trilith_core::cluster::networks::COUNTER;
+use trilith_core::cluster::networks::ports::check_macs;
 use trilith_core::cluster::vms::api::view::Revision;
 use trilith_core::cluster::vms::api::{VmList, VmView};
 use trilith_core::cluster::vms::tasks::{Goal, Task};
@@ -223,12 +224,13 @@ impl Call {
     fn connect(&self, records: &Records, vms: &[Vm]) -> Result<Vec<Change>, Failure> {
         let is_new = |vm: &&Vm| match records.vm(&vm.id) {
             Some(old) => old.value.spec.nics != vm.spec.nics,
-            None => vm.spec.has_ports(),
+            None => vm.spec.has_ports() || vm.spec.nics.iter().any(|nic| nic.mac.is_some()),
         };
         let vms: Vec<&Vm> = vms.iter().filter(is_new).collect();
         if vms.is_empty() {
             return Ok(Vec::new());
         }
+        check_macs(&vms, &records.all_vms())?;
         let mut networks = records.networks.clone();
         vms.into_iter().try_for_each(|vm| networks.connect(vm))?;
         let mut changes = self.api.put_networks(records, &networks);

@@ -20,7 +20,6 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tracing::{info, warn};
-use trilith_core::cluster::vms::api::PORT;
 use trilith_core::config::operators::who;
 use trilith_core::config::secrets::certificate::Certificate;
 use trilith_http::listen::{AGAIN, HANDSHAKE, HANDSHAKES, Handshakes, IDLE, bind};
@@ -79,14 +78,14 @@ impl Door {
     }
 
     /// Listens on one address until dropped.
-    pub(crate) async fn listen(self: Arc<Self>, ip: IpAddr) {
+    pub(crate) async fn listen(self: Arc<Self>, ip: IpAddr, port: u16) {
         loop {
-            match bind(SocketAddr::new(ip, PORT)) {
+            match bind(SocketAddr::new(ip, port)) {
                 Ok(listener) => {
-                    info!("listening on {ip}, port {PORT}");
+                    info!("listening on {ip}, port {port}");
                     return self.accept(&listener).await;
                 }
-                Err(error) => warn!("cannot listen on {ip}, port {PORT}: {error}"),
+                Err(error) => warn!("cannot listen on {ip}, port {port}: {error}"),
             }
             sleep(AGAIN).await;
         }

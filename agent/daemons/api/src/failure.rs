@@ -6,6 +6,7 @@ use axum::http::header::{CONTENT_TYPE, LOCATION};
 use axum::response::{IntoResponse, Response};
 use trilith_core::cluster::networks::changes::Refusal;
 use trilith_core::cluster::vms::api::{Fault, PROBLEM, Problem};
+use trilith_core::types::names::BadValue;
 
 use crate::access::Outcome;
 use crate::records::ChangeError;
@@ -83,6 +84,12 @@ impl From<Refusal> for Failure {
             Refusal::Missing(..) => StatusCode::NOT_FOUND,
         };
         Self::new(status, refusal.to_string())
+    }
+}
+
+impl From<BadValue> for Failure {
+    fn from(BadValue(reason): BadValue) -> Self {
+        Self::bad(reason)
     }
 }
 

@@ -21,6 +21,7 @@ mod failure; // errors as answers
 mod log; // destination of log lines
 mod places; // choices of nodes for VMs
 mod programs; // trilith-rbd and qemu-img
+mod pvc; // PVC's API, as an adapter
 mod records; // the records of VMs in ZooKeeper
 mod request; // strict reading of requests
 mod routes; // the routes and their OpenAPI document

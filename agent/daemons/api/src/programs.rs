@@ -162,8 +162,20 @@ pub(crate) struct Import {
 impl Import {
     /// Creates a volume of this size, or begins to overwrite it.
     pub(crate) fn start(volume: &str, size: u64) -> Result<Self, ProgramError> {
-        let size = size.to_string();
-        let mut running = Running::start(PROGRAM, &[USER, "import", volume, &size], Stdio::null())?;
+        Self::with(&[USER, "import", volume, &size.to_string()])
+    }
+
+    /// Begins to apply an export of Ceph, which leads from the snapshot `base` or from no data to another snapshot.
+    pub(crate) fn patch(
+        volume: &str,
+        snapshot: &str,
+        base: Option<&str>,
+    ) -> Result<Self, ProgramError> {
+        Self::with(&[&[USER, "patch", volume, snapshot], base.as_slice()].concat())
+    }
+
+    fn with(arguments: &[&str]) -> Result<Self, ProgramError> {
+        let mut running = Running::start(PROGRAM, arguments, Stdio::null())?;
         let Some(input) = running.child.stdin.take() else {
             let source = io::ErrorKind::BrokenPipe.into();
             return Err(ProgramError::Talk { program: PROGRAM, source });

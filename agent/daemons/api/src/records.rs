@@ -30,6 +30,7 @@ use trilith_core::node::render::api::settings::Settings;
 use trilith_core::node::services::owned::api::SECRETS;
 use trilith_core::types::names::{ImageName, NodeId, TokenName, VmId};
 use trilith_core::types::networks;
+use trilith_pvc::imports::Import;
 use trilith_zookeeper::{Cache, Change, Options, StoreError, Versioned};
 
 use crate::api::Listed;
@@ -67,6 +68,8 @@ pub(crate) struct Records {
     pub(crate) images: BTreeMap<ImageName, Versioned<Image>>,
     /// The volumes, by their names.
     pub(crate) volumes: BTreeMap<String, Versioned<Volume>>,
+    /// The VMs that arrive from PVC, by their names.
+    pub(crate) imports: BTreeMap<String, Versioned<Import>>,
     pub(crate) tokens: BTreeMap<TokenName, Versioned<Token>>,
     /// The people whose certificates are revoked, by their names.
     pub(crate) revoked: BTreeMap<String, Versioned<RevokedOperator>>,
@@ -301,6 +304,7 @@ impl Records {
             templates: cache.all(&folder("templates")),
             images: images.map(|image| (image.value.name.clone(), image)).collect(),
             tokens: tokens.map(|token| (token.value.name.clone(), token)).collect(),
+            imports: cache.all(&folder("imports")),
             revoked: cache.all(&folder("revoked")),
             alive: nodes.keys().copied().filter(lives).collect(),
             nodes,

@@ -23,6 +23,7 @@ mod backups; // backups and their jobs
 mod document; // parts of the OpenAPI document that routes have in common
 pub(crate) mod events; // the stream of all changes
 mod images; // images
+mod imports; // VMs that arrive from PVC
 mod networks; // networks of VMs, and all that belongs to them
 mod nodes; // nodes with their capacity, and their drain
 mod operators; // people whose certificates are revoked
@@ -78,12 +79,9 @@ fn documented() -> OpenApiRouter<Shared> {
         .routes(routes!(vms::snapshots::roll_back))
         .routes(routes!(images::list))
         .routes(routes!(images::get, images::upload::put, images::delete))
+        .merge(imports::routes())
         .routes(routes!(vms::attach::attach, vms::attach::detach))
-        .routes(routes!(volumes::list, volumes::create::create))
-        .routes(routes!(volumes::get, volumes::resize, volumes::trash::purge))
-        .routes(routes!(volumes::export, volumes::create::import))
-        .routes(routes!(volumes::trash::put))
-        .routes(routes!(volumes::trash::restore))
+        .merge(volumes::routes())
         .merge(backups::routes())
         .merge(networks::routes())
         .routes(routes!(pools::list))

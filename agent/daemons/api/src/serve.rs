@@ -5,13 +5,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 use tokio::task::JoinSet;
+use trilith_core::cluster::vms::api::PORT;
 use trilith_core::node::render::api::settings::Settings;
 use trilith_core::node::services::owned::api::SECRETS;
 
 use crate::api::Api;
 use crate::door::Door;
 use crate::tls::{self, TlsError};
-use crate::{backups, records, routes, seed};
+use crate::{backups, pvc, records, routes, seed};
 
 /// Runs until the program ends.
 ///
@@ -27,11 +28,16 @@ pub(crate) async fn run(settings: Settings) -> Result<Infallible, TlsError> {
     tokio::spawn(routes::events::follow(Arc::clone(&api)));
     tokio::spawn(seed::remove_leftovers(Arc::clone(&api)));
     backups::start(&api);
-    let door = Door::new(tls, routes::all(api));
+    let routes = routes::all(Arc::clone(&api));
+    let adapter = pvc::routes(api, routes.clone()).map(|it| Door::new(Arc::clone(&tls), it));
+    let door = Door::new(tls, routes);
     // Dropped, with all connections, when this function ends.
     let mut listeners = JoinSet::new();
     for ip in addresses {
-        listeners.spawn(Arc::clone(&door).listen(ip));
+        listeners.spawn(Arc::clone(&door).listen(ip, PORT));
+        if let Some(adapter) = &adapter {
+            listeners.spawn(Arc::clone(adapter).listen(ip, pvc::PORT));
+        }
     }
     Ok(follower.run().await)
 }

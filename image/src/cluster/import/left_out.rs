@@ -34,7 +34,7 @@ const REASONS: &[(&str, &str)] = &[
     ),
     (
         "pvc_api_*",
-        "PVC's API is not brought over. Trilith has its own API, certificates and tokens.",
+        "PVC's API is off: `pvc.clients` opens it. `trilith token create` makes new tokens.",
     ),
     (
         "pvc_fence_* pvc_suicide_intervals pvc_keepalive_interval pvc_monitoring_interval \

@@ -117,11 +117,20 @@ impl Source {
 }
 
 /// A file as the body of a request.
-pub(super) struct Upload {
+pub(crate) struct Upload {
     file: File,
     left: u64,
     sent: progress::Bytes,
     progress: Progress,
+}
+
+impl Upload {
+    /// Opens a file to send all of it.
+    pub(crate) fn open(path: &Path, progress: Progress) -> Result<Self> {
+        let file = File::open(path)?;
+        let left = file.metadata()?.len();
+        Ok(Self { file, left, sent: progress.bytes("sending", left), progress })
+    }
 }
 
 impl Body for Upload {

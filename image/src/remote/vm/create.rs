@@ -99,7 +99,7 @@ pub(super) fn clone(CloneOptions { from, ssh_key, settings, new }: &CloneOptions
         let VmView { mut spec, .. } = api.get(&path(from))?;
         settings.apply(&mut spec, on);
         // The origin keeps its addresses.
-        spec.nics.iter_mut().for_each(|nic| nic.addresses.clear());
+        spec.nics.iter_mut().for_each(|nic| (nic.addresses, nic.mac) = (Vec::new(), None));
         Ok(TemplateOptions { spec, ssh_keys })
     })
 }

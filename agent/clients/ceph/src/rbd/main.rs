@@ -6,6 +6,7 @@
 //! - `trilith-rbd USER import VOLUME SIZE` fills a volume from its input. Each second, it prints how many bytes it has
 //!   read.
 //! - `trilith-rbd USER export VOLUME` writes the content of a volume to its output.
+//! - `trilith-rbd USER patch VOLUME SNAPSHOT [BASE]` applies an export of Ceph from its input, up to this snapshot.
 //! - `trilith-rbd USER mirror VOLUME FILE` keeps a small file in a volume, until it gets SIGTERM.
 //!
 //! USER is the name of a Ceph client without `client.`; `ceph.conf` names its keyring. This is a program of its own for
@@ -14,6 +15,7 @@
 mod commands; // carries out commands
 mod copy; // copies whole volumes from the input or to the output
 mod mirror; // keeps a small file in a volume
+mod patch; // applies Ceph's exports
 
 use std::env;
 use std::io::{self, Write as _};
@@ -33,13 +35,14 @@ enum Task<'a> {
     Import(&'a str, u64),
     Export(&'a str),
     Mirror(&'a str, &'a Path),
+    Patch(&'a str, &'a str, Option<&'a str>),
 }
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = env::args().skip(1).collect();
     let Some((user, task)) = parse(&arguments) else {
         complain(
-            "usage: trilith-rbd USER [import VOLUME SIZE | export VOLUME | mirror VOLUME FILE]",
+            "usage: trilith-rbd USER [import VOLUME SIZE | export VOLUME | mirror VOLUME FILE | patch VOLUME SNAPSHOT [BASE]]",
         );
         return USAGE.into();
     };
@@ -72,6 +75,9 @@ fn run(pool: &Pool, task: &Task<'_>) -> Result<(), String> {
             .map_err(|error| format!("cannot fill {volume}: {error}")),
         Task::Mirror(volume, file) => mirror::run(pool, volume, file)
             .map_err(|error| format!("cannot keep {} in {volume}: {error}", file.display())),
+        Task::Patch(volume, snapshot, base) => {
+            patch::run(pool, volume, snapshot, base).map_err(|error| error.to_string())
+        }
         Task::Export(volume) => {
             copy::export(pool, volume).map_err(|error| format!("cannot copy {volume}: {error}"))
         }
@@ -85,6 +91,9 @@ fn parse(arguments: &[String]) -> Option<(&str, Task<'_>)> {
         [word, volume, size] if word == "import" => Task::Import(volume, size.parse().ok()?),
         [word, volume] if word == "export" => Task::Export(volume),
         [word, volume, file] if word == "mirror" => Task::Mirror(volume, Path::new(file)),
+        [word, volume, snapshot, base @ ..] if word == "patch" && base.len() < 2 => {
+            Task::Patch(volume, snapshot, base.first().map(String::as_str))
+        }
         _ => return None,
     };
     Some((user, task))

@@ -188,6 +188,7 @@ impl Planner<'_> {
         let port =
             self.saved.ports.iter().find(|it| it.card == card && self.request.name.is_none());
         let same = Nic {
+            mac: nic.mac.filter(|_| self.request.name.is_none()),
             addresses: port.map(|it| it.addresses.clone()).unwrap_or_default(),
             ..nic.clone()
         };

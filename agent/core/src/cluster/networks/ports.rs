@@ -1,11 +1,11 @@
 //! Gives the network cards of VMs their ports and addresses.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use super::changes::Refusal::{self, Conflict, Wrong};
 use crate::cluster::vms::Vm;
-use crate::node::vms::definition::mac;
+use crate::node::vms::definition::macs;
 use crate::types::networks::addresses::{hosts, is_host};
 use crate::types::networks::{Kind, Network, Port, Records, Subnet};
 use crate::types::vms::{Nic, UPSTREAM};
@@ -21,14 +21,16 @@ impl Records {
     /// # Errors
     /// A card names something that does not exist, or an address that is not free. The caller discards the records.
     pub fn connect(&mut self, vm: &Vm) -> Result<(), Refusal> {
-        let fits = |port: &Port, nic: &Nic| nic.network == port.network.as_str();
+        let cards: Vec<_> = vm.spec.nics.iter().zip(macs(&vm.id, &vm.spec)).collect();
         self.ports.retain(|_, it| {
-            it.vm != vm.id || vm.spec.nics.get(it.card).is_some_and(|nic| fits(it, nic))
+            it.vm != vm.id
+                || cards
+                    .iter()
+                    .any(|(nic, mac)| *mac == it.mac && nic.network == it.network.as_str())
         });
-        for (card, nic) in
-            vm.spec.nics.iter().enumerate().filter(|(_, nic)| nic.network != UPSTREAM)
+        for (card, (nic, mac)) in
+            cards.into_iter().enumerate().filter(|(_, (nic, _))| nic.network != UPSTREAM)
         {
-            let mac = mac(&vm.id, card);
             let old = self.ports.remove(&mac);
             let network = self.check_card(nic)?;
             if old.as_ref().is_some_and(|old| old.vm != vm.id) {
@@ -101,6 +103,27 @@ impl Records {
         }
         Ok(network)
     }
+}
+
+/// Refuses changed VMs with an Ethernet address that another card has. `all`: the present VMs, also those in the trash.
+pub fn check_macs(changed: &[&Vm], all: &[&Vm]) -> Result<(), Refusal> {
+    if changed.iter().flat_map(|vm| &vm.spec.nics).all(|nic| nic.mac.is_none()) {
+        return Ok(());
+    }
+    let mut used = BTreeMap::new();
+    for vm in all.iter().filter(|vm| changed.iter().all(|it| it.id != vm.id)) {
+        used.extend(macs(&vm.id, &vm.spec).into_iter().map(|mac| (mac, &vm.name)));
+    }
+    for vm in changed {
+        for mac in macs(&vm.id, &vm.spec) {
+            if let Some(other) = used.insert(mac, &vm.name) {
+                return Err(Conflict(format!(
+                    "{other} has the Ethernet address {mac} already: choose another one, or purge that VM"
+                )));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Refuses a virtual function in a network that needs the bridge of the node, which the function bypasses.

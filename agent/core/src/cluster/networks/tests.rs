@@ -17,6 +17,22 @@ fn addresses(sample: &Sample, vm: &str) -> Vec<String> {
 }
 
 #[test]
+fn a_given_ethernet_address_replaces_the_derived_one_and_is_unique() {
+    let mut sample = Sample::full();
+    let (given, ports) = ("52:54:00:00:00:07", sample.records.ports.len());
+    sample.vm("one", 1, json!([{"network": "front"}])).unwrap();
+    sample.vm("one", 1, json!([{"network": "front", "mac": given}])).unwrap();
+    assert_eq!(sample.records.ports.len(), ports + 1);
+    assert!(sample.records.ports.contains_key(&given.to_owned().try_into().unwrap()));
+    let derived = sample.mac("web1").to_string();
+    for (mac, is_free) in [(given, false), (&derived, false), ("52:54:00:00:00:08", true)] {
+        sample.vm("two", 1, json!([{"network": "upstream", "mac": mac}])).unwrap();
+        let all: Vec<_> = sample.vms.iter().collect();
+        assert_eq!(ports::check_macs(&all[all.len() - 1..], &all).is_ok(), is_free, "{mac}");
+    }
+}
+
+#[test]
 fn wrong_networks_are_refused_with_the_reason() {
     let net = |net: &str| json!({"subnets": [{"net": net}]});
     for (request, reason) in [

@@ -12,7 +12,7 @@
 //! | 5 | the port at which a VM is ready |
 //! | 6 | cards in networks of VMs, SSH keys |
 //! | 7 | cards with virtual functions |
-//! | 8 | nothing in the record. Nodes that know it take and remove the snapshots of backups |
+//! | 8 | given Ethernet addresses. Nodes that know it take and remove the snapshots of backups |
 
 use std::collections::BTreeMap;
 
@@ -43,7 +43,7 @@ pub fn least(vm: &Vm) -> u16 {
         cpus: _,
         memory: _,
         disks,
-        nics: _,
+        nics,
         firmware: _,
         labels: _,
         placement,
@@ -74,7 +74,8 @@ pub fn least(vm: &Vm) -> u16 {
     ];
     let third = [!vm.attached.is_empty(), *tpm, !devices.is_empty(), limits.cpu > 0];
     let formats = [
-        (SEVENTH, &[vm.spec.functions().next().is_some()][..]),
+        (EIGHTH, &[nics.iter().any(|nic| nic.mac.is_some())][..]),
+        (SEVENTH, &[vm.spec.functions().next().is_some()]),
         (SIXTH, &[vm.spec.has_ports(), !vm.keys.is_empty()]),
         (FIFTH, &[startup.port.is_some()]),
         (FOURTH, &[!is_default(startup), !ha]),

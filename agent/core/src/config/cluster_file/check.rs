@@ -12,6 +12,7 @@ mod networks; // the core networks
 mod nodes; // the nodes, alone and compared with each other
 mod pools; // Ceph's pools
 mod power; // management controllers and switched outlets
+mod pvc; // PVC's clients and names
 mod reserve; // CPUs and memory that are reserved for services
 mod routing; // FRR
 mod services; // Ceph, Postgres, ZooKeeper, updates, logs
@@ -321,5 +322,6 @@ fn settings(
         update: update.ok()?,
         logging: logging?,
         metrics,
+        pvc: pvc::values(check, file),
     })
 }

@@ -7,6 +7,7 @@ mod disks; // names and sizes of disks in the forms of other programs
 mod links;
 mod networks;
 mod nodes;
+mod pvc;
 mod schemas; // the JSON Schema of plain values
 mod settings;
 #[cfg(test)]
@@ -81,6 +82,8 @@ pub(super) struct RawFile {
     pub(super) logging: Given<RawLogging>,
     /// Metrics for Prometheus.
     pub(super) metrics: Given<RawMetrics>,
+    /// PVC's API, and PVC's names for networks and pools.
+    pub(super) pvc: Given<pvc::RawPvc>,
     /// SSH access to the nodes.
     pub(super) ssh: Given<RawSsh>,
 }

@@ -12,6 +12,7 @@ use crate::types::backups::Backups;
 use crate::types::names::{
     Asn, ByteSize, Channel, Endpoint, LabelKey, Period, SecretName, Sha256, Source, TimeOfDay,
 };
+use crate::types::pvc::Pvc;
 
 /// Settings of services.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -37,6 +38,9 @@ pub struct Settings {
     pub logging: Logging,
     /// Metrics.
     pub metrics: Metrics,
+    /// Clients and VMs of PVC.
+    #[serde(skip_serializing_if = "crate::types::vms::is_default")]
+    pub pvc: Pvc,
 }
 
 /// Ceph.

@@ -78,6 +78,7 @@ pub(super) fn settings(config: &Config) -> Section {
         update,
         logging,
         metrics,
+        pvc: _,
     } = &config.settings;
     let mut facts = vec![
         match config.time_servers.as_slice() {

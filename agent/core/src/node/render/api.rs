@@ -65,5 +65,6 @@ fn settings(facts: Facts<'_>) -> Settings {
         backups: facts.config.settings.backups.clone(),
         zookeeper: facts.zookeeper_servers(),
         accounts: Accounts::of(facts),
+        pvc: facts.config.settings.pvc.clone(),
     }
 }

@@ -331,6 +331,13 @@ fn operators(facts: Facts<'_>) -> String {
     if !facts.config.ssh_keys.is_empty() {
         text.push_str(&to(&all, ports::SSH));
     }
+    for from in facts.config.settings.pvc.clients.iter().filter(|_| facts.coordinates()) {
+        for own in all.iter().filter(|own| own.is_ipv6() == from.addr().is_ipv6()) {
+            let (ip, port) = (family(own.is_ipv6()), ports::PVC);
+            let _ =
+                writeln!(text, "\t\t{ip} saddr {from} {ip} daddr {own} tcp dport {port} accept");
+        }
+    }
     text
 }
 

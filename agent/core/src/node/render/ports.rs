@@ -12,6 +12,8 @@ pub const CONNECTIONS: u16 = 29815;
 pub const VXLAN: u16 = 4789;
 /// The API for VMs, HTTPS, on the upstream network.
 pub const API: u16 = crate::config::operators::API_PORT;
+/// PVC's API, HTTPS, on the upstream network, if the cluster file names its clients.
+pub const PVC: u16 = crate::types::pvc::PORT;
 /// ZooKeeper's port for clients, TLS, on the cluster network: the one that its documentation uses for TLS.
 pub const ZOOKEEPER: u16 = crate::node::zookeeper::CLIENT_PORT;
 /// ZooKeeper's port for followers of the leader, TLS, on the cluster network.

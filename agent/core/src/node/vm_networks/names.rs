@@ -29,7 +29,7 @@ pub fn port(mac: MacAddr) -> String {
 /// The address of the card with this interface; `None`: it is another link.
 pub fn mac(link: &str) -> Option<MacAddr> {
     let mac = MacAddr::try_from(link.strip_prefix("tr-")?.to_owned()).ok()?;
-    (mac.0[0] == 0x52 && port(mac) == link).then_some(mac)
+    (mac.0[0] == crate::types::vms::CARD_PREFIX && port(mac) == link).then_some(mac)
 }
 
 /// The interface of the virtual function below the card with this address.

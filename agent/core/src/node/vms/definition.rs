@@ -13,7 +13,7 @@ use crate::types::names::{MacAddr, PciPath, VmId, VmName};
 use crate::types::networks::functions::Sriov;
 use crate::types::vms::features::Features;
 use crate::types::vms::{Attached, Boot, Firmware, Limits, Nic, Order, Spec, UPSTREAM};
-use crate::types::vms::{console, screen, volumes};
+use crate::types::vms::{CARD_PREFIX, console, screen, volumes};
 
 /// The XML namespace of the element that contains the number of a VM's start.
 const NAMESPACE: &str = "https://trilith.dev/vm";
@@ -150,10 +150,10 @@ fn own_devices(vm: &VmId, order: &Order, desired: &Desired) -> Result<String, St
         devices += &disk(&volumes::disk(vm, number), number, &more, desired);
     }
     devices += &disk(&volumes::seed(vm), spec.disks.len(), "\n      <readonly/>", desired);
-    devices.extend(attached.iter().map(|it| volume(it, spec.limits, desired)));
+    devices.extend(attached.iter().map(|it| volume(it, spec, desired)));
     devices += &drive(spec, desired);
-    for (number, nic) in spec.nics.iter().enumerate() {
-        devices += &card(nic, mac(vm, number), desired.upstream.as_ref())?;
+    for (nic, mac) in spec.nics.iter().zip(macs(vm, spec)) {
+        devices += &card(nic, mac, desired.upstream.as_ref())?;
     }
     for name in &spec.devices {
         let address = desired.devices.get(name).and_then(host_device);
@@ -249,10 +249,19 @@ pub fn start(definition: &str) -> Option<u64> {
     own.attribute("start")?.parse().ok()
 }
 
-/// The Ethernet address of a network card: locally administered, and the same at each start.
+/// The Ethernet address of each network card.
+pub fn macs(vm: &VmId, spec: &Spec) -> Vec<MacAddr> {
+    spec.nics
+        .iter()
+        .enumerate()
+        .map(|(card, nic)| nic.mac.unwrap_or_else(|| mac(vm, card)))
+        .collect()
+}
+
+/// The Ethernet address of a network card without a given one: locally administered, and the same at each start.
 pub fn mac(vm: &VmId, card: usize) -> MacAddr {
     let hash = digest(&SHA256, format!("{vm} {card}").as_bytes());
-    let mut address = [0x52; 6];
+    let mut address = [CARD_PREFIX; 6];
     for (byte, random) in address.iter_mut().skip(1).zip(hash.as_ref().iter()) {
         *byte = *random;
     }
@@ -285,9 +294,13 @@ pub(super) fn disk(volume: &str, number: usize, more: &str, desired: &Desired) -
 }
 
 /// An attached volume. Its name is its serial number, by which the OS finds it.
-pub(super) fn volume(it: &Attached, limits: Limits, desired: &Desired) -> String {
+pub(super) fn volume(it: &Attached, spec: &Spec, desired: &Desired) -> String {
     let (number, name) = (FIRST_SLOT + usize::from(it.slot), escaped(it.name.as_str()));
-    let more = format!("\n      <serial>{name}</serial>{}{}", address(number), iotune(limits));
+    let mut more =
+        format!("\n      <serial>{name}</serial>{}{}", address(number), iotune(spec.limits));
+    if it.slot == 0 && spec.disks.is_empty() && !spec.boot.is_empty() {
+        more += &boot(spec, Boot::Disk);
+    }
     disk(&volumes::separate(&it.id), number, &more, desired)
 }
 
@@ -352,7 +365,7 @@ pub(super) fn card(nic: &Nic, mac: MacAddr, upstream: Option<&Upstream>) -> Resu
 }
 
 /// Escapes the characters with a meaning in XML.
-pub(super) fn escaped(text: &str) -> String {
+pub fn escaped(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {
         match c {

@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use roxmltree::{Document, Node};
 use serde::{Deserialize, Serialize};
 
-use super::definition::{self, address, card, disk, drive, escaped, iotune, mac};
+use super::definition::{self, address, card, disk, drive, escaped, iotune, macs};
 use super::orders::Desired;
 use super::{child, cpus, functions, memory};
 use crate::types::names::{MacAddr, VmId};
@@ -29,9 +29,6 @@ pub const FROZEN: u64 = 30;
 
 /// Maximum of reported addresses of a VM. Its OS must not be able to fill the report of its node.
 const ADDRESSES: usize = 8;
-
-/// Maximum of network cards of a VM.
-const CARDS: usize = 16;
 
 /// The present hardware of a running VM.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -186,7 +183,7 @@ fn edits(vm: Running<'_>, order: &Order, desired: &Desired) -> Vec<Edit> {
     edits.extend((quota != now.quota).then_some(Edit::Quota(quota)));
     edits.extend(disks(vm, spec, desired));
     edits.extend(attached(now, order, desired));
-    edits.extend((0..CARDS).filter_map(|number| network_card(vm, (spec, number), desired)));
+    edits.extend(network_cards(vm, spec, desired));
     if spec.iso.as_ref().map(volumes::image) != now.cd {
         edits.push(Edit::Medium(drive(spec, desired)));
     }
@@ -227,27 +224,24 @@ fn attached(now: &Hardware, order: &Order, desired: &Desired) -> Vec<Edit> {
     let limits = order.spec.limits;
     let others = order.attached.iter().map(|it| {
         let present = present(now, &volumes::separate(&it.id), it.size, limits);
-        present.unwrap_or_else(|| Edit::Attach(definition::volume(it, limits, desired)))
+        present.unwrap_or_else(|| Edit::Attach(definition::volume(it, &order.spec, desired)))
     });
     removals.chain(others).collect()
 }
 
-/// The change that adds or removes the network card with this number.
-fn network_card(
-    vm: Running<'_>,
-    (spec, number): (&Spec, usize),
-    desired: &Desired,
-) -> Option<Edit> {
-    let (mac, upstream) = (mac(vm.id, number), desired.upstream.as_ref());
-    let mark = mac.to_string();
-    match (spec.nics.get(number), vm.hardware.cards.contains(&mark)) {
-        (Some(nic), false) => card(nic, mac, upstream).ok().map(Edit::Attach),
-        (None, true) => {
-            let definition = card(&Nic::new(UPSTREAM), mac, upstream).ok()?;
-            Some(Edit::Detach { definition, mark })
-        }
-        (Some(_), true) | (None, false) => None,
-    }
+/// The changes that remove and add network cards.
+fn network_cards(vm: Running<'_>, spec: &Spec, desired: &Desired) -> Vec<Edit> {
+    let (wanted, present, upstream) =
+        (macs(vm.id, spec), &vm.hardware.cards, desired.upstream.as_ref());
+    let removals = present.iter().filter_map(|mark| {
+        let mac = MacAddr::try_from(mark.clone()).ok().filter(|mac| !wanted.contains(mac))?;
+        let definition = card(&Nic::new(UPSTREAM), mac, upstream).ok()?;
+        Some(Edit::Detach { definition, mark: mark.clone() })
+    });
+    let new = spec.nics.iter().zip(&wanted).filter(|(_, mac)| !present.contains(&mac.to_string()));
+    removals
+        .chain(new.filter_map(|(nic, mac)| card(nic, *mac, upstream).ok().map(Edit::Attach)))
+        .collect()
 }
 
 /// Parses libvirt's description of a running VM; `None`: it is invalid.
@@ -294,8 +288,7 @@ pub fn element(done: &Done) -> String {
 
 /// The addresses by which others can reach a VM, IPv4 first. `reported`: Ethernet address and IP address, from its guest
 /// agent. Interfaces that its OS has created, such as those of containers, are left out.
-pub fn addresses(vm: &VmId, reported: &[(String, String)]) -> Vec<IpAddr> {
-    let cards: Vec<String> = (0..CARDS).map(|card| mac(vm, card).to_string()).collect();
+pub fn addresses(cards: &BTreeSet<String>, reported: &[(String, String)]) -> Vec<IpAddr> {
     let own = reported.iter().filter(|(mac, _)| cards.contains(&mac.to_ascii_lowercase()));
     let mut addresses: Vec<IpAddr> = own.filter_map(|(_, address)| address.parse().ok()).collect();
     addresses.retain(|address| match address {

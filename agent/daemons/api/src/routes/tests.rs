@@ -24,6 +24,7 @@ use crate::records::{Handle, Records};
 
 mod access; // roles, tokens, revoked operators
 mod changes; // plans, versions, repeated requests, nodes of older releases
+mod pvc; // the adapter for PVC's API
 mod tickets; // tickets for consoles
 mod volumes; // volumes and their VMs
 

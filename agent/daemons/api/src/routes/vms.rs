@@ -6,7 +6,7 @@ pub(super) mod console; // serial consoles and screens
 pub(super) mod control; // reset and suspension
 pub(crate) mod create; // new VMs
 pub(super) mod disks; // the content of disks
-mod edit; // changes of descriptions and names
+pub(crate) mod edit; // changes of descriptions and names
 pub(super) mod list; // VMs with their states
 pub(super) mod moves; // moves to other nodes
 pub(crate) mod snapshots; // snapshots

@@ -1,6 +1,7 @@
 //! `/v1/volumes`: volumes that are no part of a VM. The answer to a change comes when it is done, so there are no tasks.
 
 pub(super) mod create; // new volumes
+mod rename; // new names
 pub(super) mod trash; // deleted volumes
 
 use std::collections::BTreeMap;
@@ -18,6 +19,8 @@ use trilith_core::cluster::vms::volume::{
 use trilith_core::types::names::VolumeId;
 use trilith_core::types::vms::volumes;
 use trilith_zookeeper::{Change, Versioned};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
 
 use super::vms::stays;
 use crate::api::{Api, Shared};
@@ -28,6 +31,17 @@ use crate::programs;
 use crate::records::{Records, path};
 use crate::request::{Path, Strict};
 use crate::transfer::download;
+
+/// The routes with their documentation.
+pub(super) fn routes() -> OpenApiRouter<Shared> {
+    OpenApiRouter::new()
+        .routes(routes!(list, create::create))
+        .routes(routes!(get, resize, trash::purge))
+        .routes(routes!(export, create::import))
+        .routes(routes!(trash::put))
+        .routes(routes!(trash::restore))
+        .routes(routes!(rename::rename))
+}
 
 /// List the volumes.
 #[utoipa::path(

@@ -17,7 +17,7 @@ use trilith_core::cluster::fencing::HANDOVER;
 use trilith_core::cluster::keeper::{Orders, SOCKET, Status, guard};
 use trilith_core::cluster::vms::Vm;
 use trilith_core::node::render::rollout::settings::Settings;
-use trilith_core::node::vms::definition::mac;
+use trilith_core::node::vms::definition::macs;
 use trilith_core::types::names::{NodeId, VmId};
 use trilith_zookeeper::Cache;
 
@@ -59,7 +59,7 @@ impl Leases {
 
     /// Sends the orders, if they have changed, and returns the last status.
     pub(super) fn update(&mut self, cache: &Cache, vms: &BTreeMap<VmId, Vm>) -> Status {
-        let cards = |vm: &Vm| (0..vm.spec.nics.len()).map(|card| mac(&vm.id, card)).collect();
+        let cards = |vm: &Vm| macs(&vm.id, &vm.spec).into_iter().collect();
         let protected =
             vms.values().filter(|vm| vm.is_protected()).map(|vm| (vm.id.clone(), cards(vm)));
         let can_fence = self.can_fence(cache);

@@ -14,12 +14,13 @@ use trilith_core::types::vms::features::Features;
 use trilith_zookeeper::{Access, Change, Store, StoreError, data};
 
 /// The folders below [`TREE`].
-const FOLDERS: [&str; 11] = [
+const FOLDERS: [&str; 12] = [
     "jobs",
     "fences",
     "records",
     "names",
     "images",
+    "imports",
     "volumes",
     "nodes",
     "tokens",

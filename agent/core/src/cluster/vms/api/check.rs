@@ -9,7 +9,7 @@ use crate::cluster::vms::snapshots::schedule;
 use crate::types::names::{ImageName, NodeName, VmName, size};
 use crate::types::networks::Records;
 use crate::types::vms::startup::{LAST_CLASS, is_of_a_vm};
-use crate::types::vms::{Disk, Firmware, LEAST_MEMORY, Nic, Schedule, Spec, UPSTREAM};
+use crate::types::vms::{CARD_PREFIX, Disk, Firmware, LEAST_MEMORY, Nic, Schedule, Spec, UPSTREAM};
 
 /// Maximum of VMs in one request: their records are written in one transaction, which ZooKeeper limits to 1 MB.
 pub const MOST: usize = 200;
@@ -132,7 +132,10 @@ pub fn needs_stop(old: &Spec, new: &Spec) -> Option<&'static str> {
         ),
         (old.networks().zip(new.networks()).any(|(old, new)| old != new), "another network"),
         (
-            old.nics.iter().zip(&new.nics).any(|(old, new)| old.addresses != new.addresses),
+            old.nics
+                .iter()
+                .zip(&new.nics)
+                .any(|(old, new)| old.addresses != new.addresses || old.mac != new.mac),
             "other addresses",
         ),
         (old.functions().ne(new.functions()), "other virtual functions"),
@@ -272,9 +275,12 @@ fn bad_disk(disk: &Disk, known: Known<'_>) -> Option<(&'static str, String)> {
 
 /// Why a card does not fit to its network.
 fn bad_card(nic: &Nic, known: Known<'_>) -> Option<String> {
+    if nic.mac.is_some_and(|mac| mac.0[0] != CARD_PREFIX) {
+        return Some(format!("the Ethernet address of a card begins with {CARD_PREFIX:x}:"));
+    }
     if nic.network != UPSTREAM {
         return known.networks.check_card(nic).err().map(|refusal| refusal.to_string());
     }
     let reason = "a card in `upstream` has no groups, given addresses or virtual function: use a network from `trilith network create`";
-    (*nic != Nic::new(UPSTREAM)).then(|| reason.to_owned())
+    (*nic != Nic { mac: nic.mac, ..Nic::new(UPSTREAM) }).then(|| reason.to_owned())
 }

@@ -9,6 +9,7 @@ use crate::node::render::records::Accounts;
 use crate::types::backups::Backups;
 use crate::types::names::{ClusterName, LabelKey, LabelValue, NodeId, NodeName};
 use crate::types::networks::Site;
+use crate::types::pvc::Pvc;
 use crate::types::vms::is_default;
 
 /// Name of the settings file, in JSON.
@@ -43,6 +44,9 @@ pub struct Settings {
     /// The accounts for the records of VMs; `None`: the node's bundle is from an older release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accounts: Option<Accounts>,
+    /// Clients and VMs of PVC.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub pvc: Pvc,
 }
 
 /// A node of the cluster file.

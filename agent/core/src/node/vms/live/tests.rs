@@ -2,7 +2,7 @@ use serde_json::json;
 
 use super::super::definition::definition;
 use super::*;
-use crate::node::vms::definition::Processor;
+use crate::node::vms::definition::{Processor, mac};
 use crate::types::vms::Disk;
 use crate::types::vms::features::Features;
 
@@ -90,6 +90,10 @@ fn cpus_cards_and_volumes_are_added_and_only_cards_and_volumes_are_removed() {
     };
     assert!(volume.contains("'sdbb'") && *mark == mac(&id(), 0).to_string());
     assert_eq!(changes(&large, &large), []);
+    large.spec.nics[0].mac = Some(MacAddr([0x52, 0x54, 0, 0, 0, 7]));
+    assert_eq!(changes(&large, &large), []);
+    let shrunk = changes(&large, &small);
+    assert!(matches!(&shrunk[1], Edit::Detach { mark, .. } if mark == "52:54:00:00:00:07"));
 }
 
 #[test]
@@ -148,12 +152,13 @@ fn stored_requests_are_read_again() {
 
 #[test]
 fn only_a_few_valid_addresses_of_own_cards_are_reported() {
+    let cards = [mac(&id(), 0).to_string()].into();
     let own = |address: &str| (mac(&id(), 0).to_string(), address.to_owned());
     let mut reported = ["2001:db8::1", "fe80::1", "192.0.2.1", "\u{1b}[2J"].map(own).to_vec();
     reported.push(("02:42:00:00:00:01".into(), "172.17.0.1".into()));
-    assert_eq!(json!(addresses(&id(), &reported)), json!(["192.0.2.1", "2001:db8::1"]));
+    assert_eq!(json!(addresses(&cards, &reported)), json!(["192.0.2.1", "2001:db8::1"]));
     let many: Vec<_> = (0..200).map(|host| own(&format!("192.0.2.{host}"))).collect();
-    assert_eq!(addresses(&id(), &many).len(), ADDRESSES);
+    assert_eq!(addresses(&cards, &many).len(), ADDRESSES);
 }
 
 #[test]

@@ -89,8 +89,10 @@ async fn follow(mut vms: watch::Receiver<BTreeSet<VmId>>, found: watch::Sender<A
 fn ask(connect: &Connect, vm: &VmId) -> Result<Option<Vec<IpAddr>>, Error> {
     let domain = Domain::lookup_by_uuid_string(connect, vm.as_str())?;
     let details = live::read(&domain.get_xml_desc(0)?);
-    if details.is_none_or(|(live, _)| !live.agent || live.done.control.suspended) {
+    let Some((_, hardware)) =
+        details.filter(|(live, _)| live.agent && !live.done.control.suspended)
+    else {
         return Ok(None);
-    }
-    Ok(Some(live::addresses(vm, &guest::addresses(&domain)?)))
+    };
+    Ok(Some(live::addresses(&hardware.cards, &guest::addresses(&domain)?)))
 }

@@ -11,7 +11,7 @@ use super::*;
 use crate::api::now;
 
 /// Records with a valid token for each role, and the texts of these tokens.
-fn with_tokens() -> (Records, [String; 4]) {
+pub(super) fn with_tokens() -> (Records, [String; 4]) {
     let mut records = records();
     let texts = Role::ALL.map(|role| {
         let request = json!({"name": role, "role": role, "lifetime": 60});

@@ -42,7 +42,7 @@ impl From<Edited> for Draft {
 }
 
 /// Waits a moment if the node of a VM has reported that it is off, and its record does not say so yet.
-pub(super) async fn settled(api: &Api, name: &str) {
+pub(crate) async fn settled(api: &Api, name: &str) {
     let is_settled = |state: &State| {
         let Ok(records) = state else { return true };
         let is_off = |vm| api.view(records, vm).state == ViewState::Off;

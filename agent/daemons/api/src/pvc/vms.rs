@@ -1,0 +1,118 @@
+//! `/vm`: VMs, and the mirrors that PVC has sent.
+
+use std::future::ready;
+
+use axum::http::StatusCode;
+use serde_json::json;
+use trilith_core::cluster::vms::api::VmView;
+use trilith_core::types::names::BadValue;
+use trilith_core::types::vms::Spec;
+use trilith_pvc::domain::Domain;
+use trilith_pvc::labels;
+
+use super::ask::Reply;
+use super::{Ask, Route, route, volumes};
+use crate::call::TRIES;
+use crate::failure::Failure;
+use crate::records::ChangeError;
+
+mod control; // power and moves
+mod define; // definitions in XML
+pub(super) mod list; // VMs in JSON
+mod meta; // tags, names and placement
+pub(super) mod snapshots; // snapshots
+
+pub(super) fn routes() -> Vec<Route> {
+    let define = "xml node limit selector autostart? migration_method migration_max_downtime user_tags+ protected_tags+";
+    let meta = "limit selector autostart? profile migration_method migration_max_downtime";
+    // After its first changed blocks, a sending cluster repeats their arguments in every request.
+    let state = "state force? wait? pool volume snapshot source_snapshot";
+    vec![
+        route("GET /vm", "limit node state tag negate?", list::list),
+        route("POST /vm", define, define::create),
+        route("GET /vm/*", "", list::list),
+        route("PUT /vm/*", "xml restart?", define::replace),
+        route("DELETE /vm/*", "delete_disks?", define::remove),
+        route("POST /vm/*/device", "xml", |ask| define::device(ask, true)),
+        route("DELETE /vm/*/device", "xml", |ask| define::device(ask, false)),
+        route("GET /vm/*/state", "", |ask| ready(list::part(&ask, "state"))),
+        route("POST /vm/*/state", state, control::state),
+        route("GET /vm/*/node", "", |ask| ready(list::part(&ask, "node last_node"))),
+        route("POST /vm/*/node", "action node force? wait? force_live?", control::migrate),
+        route("GET /vm/*/meta", "", |ask| ready(list::part(&ask, list::META))),
+        route("POST /vm/*/meta", meta, meta::change),
+        route("GET /vm/*/tags", "", |ask| ready(list::part(&ask, "tags"))),
+        route("POST /vm/*/tags", "action tag protected?", meta::tag),
+        route("POST /vm/*/rename", "new_name", meta::rename),
+        route("POST /vm/*/snapshot", "snapshot_name", snapshots::take),
+        route("DELETE /vm/*/snapshot", "snapshot_name", snapshots::delete),
+        route("POST /vm/*/snapshot/rollback", "snapshot_name", snapshots::roll_back),
+    ]
+}
+
+/// All VMs outside of the trash.
+pub(super) fn all(ask: &Ask) -> impl Iterator<Item = VmView> {
+    ask.records.vms.values().map(|vm| ask.api().view(&ask.records, vm))
+}
+
+/// The VM with the name or the UUID in the path.
+pub(super) fn find(ask: &Ask) -> Result<VmView, Failure> {
+    let mut all = ask.records.vms.values();
+    let found = all.find(|it| {
+        [labels::name(&it.value.spec, &it.value.name), it.value.id.as_str()].contains(&ask.name(0))
+    });
+    found
+        .map(|vm| ask.api().view(&ask.records, vm))
+        .ok_or_else(|| Failure::missing("VM", ask.name(0)))
+}
+
+/// A path of a VM in Trilith's own API.
+pub(super) fn path(vm: &VmView, rest: &str) -> String {
+    format!("/v1/vms/{}{rest}", vm.name)
+}
+
+/// The definition of a VM, with its volumes after its own disks.
+pub(super) fn domain(ask: &Ask, vm: &VmView) -> Domain {
+    let mut domain = Domain::of(&vm.id, &vm.name, &vm.spec, &ask.names);
+    let attached = vm.volumes.iter().filter_map(|name| ask.records.volumes.get(name.as_str()));
+    domain.devices.disks.extend(attached.map(|it| volumes::source(ask, &it.value)));
+    domain
+}
+
+/// The node from which a VM was migrated, unless it is there again.
+pub(super) fn last_node(vm: &VmView) -> Option<&str> {
+    labels::get(&vm.spec, labels::LAST_NODE)
+        .filter(|last| vm.node.as_ref().is_none_or(|it| it.as_str() != *last))
+}
+
+/// Changes the present description of a VM. Changes by others at the same time are kept.
+pub(super) async fn edit(
+    ask: &Ask,
+    vm: &VmView,
+    change: impl Fn(&mut Spec) -> Result<(), BadValue>,
+) -> Result<Reply, Failure> {
+    let path = path(vm, "");
+    for _ in 0..TRIES {
+        let VmView { mut spec, version, .. } = ask.get(&path).await?;
+        change(&mut spec)?;
+        match ask.forward("PATCH", &path, &version, json!({"spec": spec}).to_string().into()).await
+        {
+            Err(Failure::Refused { status: StatusCode::PRECONDITION_FAILED, .. }) => {}
+            done => return done,
+        }
+    }
+    Err(ChangeError::Changed.into())
+}
+
+/// Sets or removes a label of a VM, if it differs.
+pub(super) async fn label(
+    ask: &Ask,
+    vm: &VmView,
+    key: &str,
+    value: Option<&str>,
+) -> Result<(), Failure> {
+    if labels::get(&vm.spec, key) != value {
+        edit(ask, vm, |spec| labels::set(spec, key, value)).await?;
+    }
+    Ok(())
+}
