@@ -12,6 +12,7 @@ pub(crate) mod node; // inspects a node
 pub(crate) mod operator; // revokes certificates of people
 pub(crate) mod peer; // pairs clusters
 pub(crate) mod pool; // the space for the disks of VMs
+pub(crate) mod pvc; // VMs and backups from PVC
 pub(crate) mod rehearse; // rehearses an upgrade in containers on this machine
 pub(crate) mod replica; // copies of VMs in a peer cluster
 mod show; // answers of the API as text or JSON

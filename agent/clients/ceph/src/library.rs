@@ -129,13 +129,6 @@ unsafe extern "C" {
     ) -> c_int;
     pub(super) fn rbd_metadata_set(image: Image, key: *const c_char, value: *const c_char)
     -> c_int;
-    pub(super) fn rbd_write_zeroes(
-        image: Image,
-        offset: u64,
-        length: size_t,
-        zero_flags: c_int,
-        flags: c_int,
-    ) -> ssize_t;
     pub(super) fn rbd_close(image: Image) -> c_int;
     pub(super) fn rbd_get_size(image: Image, size: *mut u64) -> c_int;
     pub(super) fn rbd_resize(image: Image, size: u64) -> c_int;
@@ -201,6 +194,13 @@ unsafe extern "C" {
         offset: u64,
         length: size_t,
         buffer: *const c_char,
+    ) -> ssize_t;
+    pub(super) fn rbd_write_zeroes(
+        image: Image,
+        offset: u64,
+        length: size_t,
+        zero_flags: c_int,
+        flags: c_int,
     ) -> ssize_t;
     pub(super) fn rbd_flush(image: Image) -> c_int;
     pub(super) fn rbd_group_create(pool: rados_ioctx_t, name: *const c_char) -> c_int;

@@ -93,8 +93,8 @@ impl From<Refusal> for Failure {
 }
 
 impl From<BadValue> for Failure {
-    fn from(error: BadValue) -> Self {
-        Self::conflict(error.0)
+    fn from(BadValue(reason): BadValue) -> Self {
+        Self::bad(reason)
     }
 }
 

@@ -22,6 +22,7 @@ mod log; // destination of log lines
 mod peers; // connections with peer clusters
 mod places; // choices of nodes for VMs
 mod programs; // trilith-rbd and qemu-img
+mod pvc; // PVC's API, as an adapter
 mod records; // the records of VMs in ZooKeeper
 mod replicas; // replicates VMs to peers, and from them
 mod request; // strict reading of requests

@@ -66,5 +66,6 @@ fn settings(facts: Facts<'_>) -> Settings {
         zookeeper: facts.zookeeper_servers(),
         accounts: Accounts::of(facts),
         peer_key: facts.secrets.further(Entry::PeerKey).cloned(),
+        pvc: facts.config.settings.pvc.clone(),
     }
 }

@@ -14,7 +14,7 @@ use trilith_core::types::vms::features::Features;
 use trilith_zookeeper::{Access, Change, Store, StoreError, data};
 
 /// The folders below [`TREE`].
-const FOLDERS: [&str; 13] = [
+const FOLDERS: [&str; 14] = [
     "peers",
     "replicas",
     "jobs",
@@ -22,6 +22,7 @@ const FOLDERS: [&str; 13] = [
     "records",
     "names",
     "images",
+    "imports",
     "volumes",
     "nodes",
     "tokens",

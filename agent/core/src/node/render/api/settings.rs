@@ -10,6 +10,7 @@ use crate::node::render::records::Accounts;
 use crate::types::backups::Backups;
 use crate::types::names::{ClusterName, LabelKey, LabelValue, NodeId, NodeName};
 use crate::types::networks::Site;
+use crate::types::pvc::Pvc;
 use crate::types::vms::is_default;
 
 /// Name of the settings file, in JSON.
@@ -47,6 +48,9 @@ pub struct Settings {
     /// The secret for connections with peer clusters; `None`: this is no coordinator, or its bundle is from an older release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peer_key: Option<Secret>,
+    /// Clients and VMs of PVC.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub pvc: Pvc,
 }
 
 /// A node of the cluster file.
