@@ -5,6 +5,7 @@ use std::time::Instant;
 use anyhow::{Context as _, Result, ensure};
 use trilith_core::cluster::replicas::api::ReplicaState::{Source, Superseded};
 use trilith_core::cluster::replicas::peers::Invitation;
+use trilith_core::cluster::vms::storage::PROGRAM;
 use trilith_tests::api::{COUNTER, add_image, curl};
 use trilith_tests::command::run;
 use trilith_tests::counter;
@@ -29,6 +30,7 @@ fn a_vm_moves_between_two_clusters_and_survives_a_split() -> Result<()> {
         a_split_ends_with_one_running_copy,
         the_way_back_needs_no_full_copy,
         nothing_remains,
+        a_write_into_a_full_pool_fails,
     ] {
         let since = Instant::now();
         step(&pair).inspect_err(|_| pair.iter().for_each(Site::report))?;
@@ -192,4 +194,15 @@ fn nothing_remains(pair @ [attic, cellar]: &Pair) -> Result<()> {
     let code = "left = rbd.RBD().list(io) + [it['name'] for it in rbd.RBD().trash_list(io)]
 assert all(it.startswith('image-') for it in left), left";
     pair.iter().try_for_each(|it| until(|| it.in_stores(code)).map(drop))
+}
+
+/// All programs write to Ceph with the same code. Its input pauses, so the write has failed before the last flush begins.
+fn a_write_into_a_full_pool_fails([attic, _]: &Pair) -> Result<()> {
+    let input = "head -c 8M /dev/urandom; ceph osd pool set-quota machines max_bytes 1; \
+                 until ceph osd pool ls detail | grep -q full_quota; do :; done; sleep 2; head -c 4M /dev/urandom; sleep 3";
+    let done = attic.node()?.shell(&format!(
+        "({input}) | {PROGRAM} libvirt import full 16777216 2>&1 || echo refused"
+    ))?;
+    ensure!(done.ends_with("refused\n") && done.contains("quota"), "{done}");
+    Ok(())
 }

@@ -82,9 +82,10 @@ fn campaign(pair: &Pair) -> Result<()> {
             VMS / 2 - 1
         ))?;
     }
-    for (set, fault) in
-        (0..number("TRILITH_ROUNDS", 500)?.div_ceil(VMS)).zip(FAULTS.into_iter().cycle())
-    {
+    let only = env::var("TRILITH_FAULT").unwrap_or_default();
+    let faults = FAULTS.into_iter().filter(|it| format!("{it:?}").contains(&only));
+    ensure!(faults.clone().count() > 0, "there is no fault {only}");
+    for (set, fault) in (0..number("TRILITH_ROUNDS", 500)?.div_ceil(VMS)).zip(faults.cycle()) {
         let (since, sites) = (Instant::now(), [&pair[set % 2], &pair[1 - set % 2]]);
         let mut known = BTreeSet::new();
         for site in pair {

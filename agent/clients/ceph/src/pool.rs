@@ -19,8 +19,13 @@ mod snapshots; // reads snapshots, and lists their differences
 /// The size of the objects of new volumes, as a power of two: 4 MiB, Ceph's default.
 pub const ORDER: u8 = 22;
 
-/// Keeps a removed volume in Ceph's trash until the last volume that was cloned from it is removed.
-const KEEP_PARENTS: &CStr = c"rbd_move_parent_to_trash_on_remove";
+/// The settings of librbd.
+const SETTINGS: [(&CStr, &CStr); 2] = [
+    // Keeps a removed volume in Ceph's trash until the last volume that was cloned from it is removed.
+    (c"rbd_move_parent_to_trash_on_remove", c"true"),
+    // The cache confirms a write at once. If the write then fails, as in a full pool, a later flush can still succeed.
+    (c"rbd_cache", c"false"),
+];
 
 /// An entry that librbd has not filled in.
 const NO_ENTRY: ListEntry = ListEntry { id: ptr::null_mut(), name: ptr::null_mut() };
@@ -57,11 +62,12 @@ impl Pool {
     pub fn open(user: &str) -> Result<Self, String> {
         let cluster = connect_to_ceph(user, CONFIG)
             .map_err(|error| format!("cannot connect to the monitors: {error}"))?;
-        // SAFETY: the connection is open as long as `cluster` lives. Both texts end with a zero, and librados copies
-        // them (librados.h, rados_conf_set).
-        let set =
-            unsafe { rados_conf_set(*cluster.inner(), KEEP_PARENTS.as_ptr(), c"true".as_ptr()) };
-        done(set).map_err(|error| format!("cannot set {KEEP_PARENTS:?}: {error}"))?;
+        for (key, value) in SETTINGS {
+            // SAFETY: the connection is open as long as `cluster` lives. Both texts end with a zero, and librados copies
+            // them (librados.h, rados_conf_set).
+            let set = unsafe { rados_conf_set(*cluster.inner(), key.as_ptr(), value.as_ptr()) };
+            done(set).map_err(|error| format!("cannot set {key:?}: {error}"))?;
+        }
         let context = cluster
             .get_rados_ioctx(POOL)
             .map_err(|error| format!("cannot open the pool {POOL}: {error}"))?;
@@ -250,7 +256,7 @@ impl Volume<'_> {
         bytes(unsafe { library::rbd_read(self.image, from, data.len(), data.as_mut_ptr().cast()) })
     }
 
-    /// Writes data at this position. An error may also appear only at the next [`Self::flush`].
+    /// Writes data at this position, and waits until Ceph has it.
     pub fn write(&self, to: u64, data: &[u8]) -> io::Result<()> {
         // SAFETY: the volume is open, and librbd reads `data.len()` bytes of `data` before it returns.
         bytes(unsafe { library::rbd_write(self.image, to, data.len(), data.as_ptr().cast()) })?;

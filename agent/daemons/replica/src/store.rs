@@ -74,7 +74,7 @@ impl Replica for Part<'_> {
 
     fn write(&self, at: u64, data: &[u8]) -> Result<()> {
         if is_empty(data) {
-            self.volume.discard(at, data.len())
+            self.volume.write_zeros(at, data.len())
         } else {
             self.volume.write(at, data)
         }

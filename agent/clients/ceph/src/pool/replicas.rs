@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::{ORDER, Volume, text};
-use crate::library::{self, bytes, done};
+use crate::library::{self, done};
 
 impl Volume<'_> {
     /// Reads an object by its number. The last one may be shorter, and later ones are empty.
@@ -17,12 +17,6 @@ impl Volume<'_> {
             return Err(ErrorKind::UnexpectedEof.into());
         }
         Ok(data)
-    }
-
-    /// Writes zeros, and frees their space as far as possible.
-    pub fn discard(&self, at: u64, length: usize) -> io::Result<()> {
-        // SAFETY: the volume is open.
-        bytes(unsafe { library::rbd_write_zeroes(self.image, at, length, 0, 0) }).map(drop)
     }
 
     /// Keeps all other writers out until the volume is closed, so it must not be the disk of a VM. Ceph cuts off a former holder

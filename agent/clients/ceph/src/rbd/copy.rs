@@ -1,8 +1,10 @@
 //! Copies the content of whole volumes from the input or to the output.
 
+use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, Read as _, Write as _};
 use std::os::fd::AsFd as _;
+use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
 use super::commands;
@@ -10,38 +12,45 @@ use super::pool::{Mode, ORDER, Pool};
 
 /// The length of one read or write in bytes: an object of the volume.
 const PIECE: usize = 1 << ORDER;
+/// The number of writes that run while the next piece is read.
+const AT_ONCE: usize = 6;
 /// The time between two messages about the progress.
 const PERIOD: Duration = Duration::from_secs(1);
 
 /// Fills a volume of this size from the input. The rest, and pieces with only zeros, take no space in Ceph.
 pub(crate) fn import(pool: &Pool, name: &str, size: u64) -> io::Result<()> {
     let volume = commands::empty(pool, name, size)?;
-    // After the first flush, librbd returns from a write before Ceph has confirmed it
-    // (`rbd_cache_writethrough_until_flush`). So several writes run at the same time.
-    volume.flush()?;
-    let (mut input, mut output) = (io::stdin().lock(), io::stdout().lock());
-    let (mut piece, mut at, mut shown) = (Vec::with_capacity(PIECE), 0, Instant::now());
-    loop {
-        piece.clear();
-        input.by_ref().take(1 << ORDER).read_to_end(&mut piece)?;
-        if piece.is_empty() {
-            break;
+    let (volume, mut input, mut output) = (&volume, io::stdin().lock(), io::stdout().lock());
+    let (mut at, mut shown) = (0, Instant::now());
+    thread::scope(|scope| {
+        let mut writes = VecDeque::new();
+        loop {
+            let mut piece = Vec::with_capacity(PIECE);
+            input.by_ref().take(1 << ORDER).read_to_end(&mut piece)?;
+            if piece.is_empty() {
+                return writes.into_iter().try_for_each(result);
+            }
+            let end = at + u64::try_from(piece.len()).unwrap_or(u64::MAX);
+            if end > size {
+                return Err(io::Error::other(format!("the input is longer than {size} bytes")));
+            }
+            if piece.iter().any(|byte| *byte != 0) {
+                writes.push_back(scope.spawn(move || volume.write(at, &piece)));
+            }
+            writes.drain(..writes.len().saturating_sub(AT_ONCE)).try_for_each(result)?;
+            at = end;
+            if shown.elapsed() >= PERIOD {
+                writeln!(output, "{at}")?;
+                shown = Instant::now();
+            }
         }
-        let end = at + u64::try_from(piece.len()).unwrap_or(u64::MAX);
-        if end > size {
-            return Err(io::Error::other(format!("the input is longer than {size} bytes")));
-        }
-        if piece.iter().any(|byte| *byte != 0) {
-            volume.write(at, &piece)?;
-        }
-        at = end;
-        if shown.elapsed() >= PERIOD {
-            writeln!(output, "{at}")?;
-            shown = Instant::now();
-        }
-    }
+    })?;
     volume.flush()?;
     writeln!(output, "{at}")
+}
+
+fn result(write: ScopedJoinHandle<'_, io::Result<()>>) -> io::Result<()> {
+    write.join().unwrap_or_else(|_| Err(io::Error::other("a thread has panicked")))
 }
 
 /// Writes the content of a volume to the output.
