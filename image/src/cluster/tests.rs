@@ -138,6 +138,7 @@ fn a_coordinator_gets_the_keys_of_all_its_services() {
         "trilith-libvirt-use",
         "trilith-operators",
         "trilith-patroni",
+        "trilith-peer-key",
         "trilith-zookeeper-reader",
         "trilith-zookeeper-records",
     ];

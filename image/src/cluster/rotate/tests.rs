@@ -103,6 +103,7 @@ fn changed(before: &ClusterSecrets, after: &ClusterSecrets) -> Vec<String> {
         ("postgres replication", postgres.replication != before.postgres.replication),
         ("postgres rewind", postgres.rewind != before.postgres.rewind),
         ("bgp", *bgp != before.bgp),
+        ("peer key", before.named[&Entry::PeerKey.name()] != after.named[&Entry::PeerKey.name()]),
         ("libvirt", service(Entry::Libvirt)),
         ("patroni", service(Entry::Patroni)),
         ("api", service(Entry::Api)),

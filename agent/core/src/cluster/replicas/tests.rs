@@ -73,9 +73,9 @@ impl Site {
                     replica.source_mut().unwrap().open.get_or_insert(new.into()).seal.clone();
                 other.0.seal(replica.terms.clone(), open);
                 if is_answered {
-                    replica.confirm(Some(Sent::default())).unwrap()
+                    replica.confirm(Some(Sent::default())).unwrap();
                 } else {
-                    replica.give_up(own, "cut")
+                    replica.give_up(own, "cut");
                 }
             }
             Some(Step::Send) => replica.give_up(own, "refused"),
@@ -84,10 +84,10 @@ impl Site {
                 match other.0.answer_handover(replica.terms.epoch, &replica.seals[0].name) {
                     None => other.promote(true),
                     Some(Answer::Done) if is_answered => {
-                        replica.demote(replica.seals[0].clone(), String::new())
+                        replica.demote(replica.seals[0].clone(), String::new());
                     }
                     Some(Answer::Claims(all)) if is_answered => {
-                        replica.supersede(own, all[&own.id], NOW)
+                        replica.supersede(own, all[&own.id], NOW);
                     }
                     Some(Answer::Refused(_)) if is_answered => replica.take_back(own, true, NOW),
                     _ => {}

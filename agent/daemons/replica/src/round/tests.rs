@@ -100,7 +100,7 @@ impl Write for Faulty {
         let mut data = data.to_vec();
         match self.1.take() {
             Some((left, changes)) if left >= data.len() => {
-                self.1 = Some((left - data.len(), changes))
+                self.1 = Some((left - data.len(), changes));
             }
             // A changed length would only leave both ends waiting.
             Some((_, true)) => *data.last_mut().unwrap() ^= 1,
