@@ -196,6 +196,7 @@ fn strike(
     match fault {
         Fault::Kill(unit) => one.lab.nodes().try_for_each(|it| it.shell(&format!("systemctl reset-failed; systemctl kill --signal=KILL '{unit}' || true")).map(drop)),
         Fault::Cut => cut(one, pause),
+        // The pause is the length of the fault.
         Fault::Full => one.node()?.shell(
             "ceph osd pool set-quota machines max_bytes 1; until ceph osd pool ls detail | grep full_quota; do :; done; \
              sleep 8; ceph osd pool set-quota machines max_bytes 0; while ceph osd pool ls detail | grep full_quota; do :; done",
