@@ -17,7 +17,7 @@ use crate::table::{Table, milliseconds, seconds};
 /// The number of planned handovers, and of takeovers after a cut. Each takes a few seconds.
 const TAKEOVERS: usize = 100;
 /// Writes to objects on all OSDs until its input ends, and then prints the longest wait in seconds.
-const WRITER: &str = "import rados, select, sys, time
+const WRITER: &str = "import os, rados, select, sys, time
 cluster = rados.Rados(conffile='')
 cluster.connect()
 pool, longest = cluster.open_ioctx('machines'), 0
@@ -27,7 +27,8 @@ while not select.select([sys.stdin], [], [], 0.1)[0]:
     for write in [pool.aio_write_full(f'stall{it}', b'x') for it in range(16)]:
         write.wait_for_complete()
     longest = max(longest, time.monotonic() - begin)
-print(longest)";
+print(longest, flush=True)
+os._exit(0)  # exit handlers can crash the threads of librados";
 
 /// The effects of a power cut, in seconds.
 struct Outage {

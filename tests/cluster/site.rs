@@ -48,13 +48,16 @@ impl Site {
     }
 
     /// Python with the volumes as the list `d`. `M` is a MiB.
+    ///
+    /// It skips the exit handlers, which free the options of librados while its timer may read them.
     pub(crate) fn python(&self, volumes: &[String], code: &str) -> Result<Command> {
         let code = format!(
-            "import rados, rbd, select, sys; from os import urandom; M = 1 << 20
+            "import os, rados, rbd, select, sys; from os import urandom; M = 1 << 20
 ceph = rados.Rados(conffile='/etc/ceph/ceph.conf', rados_id='libvirt', conf={{'rbd_cache': 'false'}}); ceph.connect()
 d = [rbd.Image(ceph.open_ioctx('machines'), it) for it in {volumes:?}]
 {code}
-for it in d: it.close()"
+for it in d: it.close()
+os._exit(0)"
         );
         let mut command = self.node()?.command("python3")?;
         command.args(["-uc", &code]);

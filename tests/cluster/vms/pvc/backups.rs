@@ -29,6 +29,7 @@ for name in sys.argv[2:]:
             it.discard(step * 4 * M, 4 * M)
             it.write(os.urandom(5000), step * M + 3)
             it.write(os.urandom(512), it.size() - 512)
+os._exit(0)  # exit handlers can crash the threads of librados
 ";
 
 pub(super) fn full_and_incremental_backups_are_restored(it: &Client) -> Result<()> {
