@@ -2,7 +2,6 @@
 
 use std::ffi::{CStr, CString, c_char, c_int};
 use std::io;
-use std::marker::PhantomData;
 use std::ptr;
 
 use ceph::ceph::{IoCtx, Rados, connect_to_ceph};
@@ -40,7 +39,8 @@ pub struct Pool {
 /// An open volume.
 pub struct Volume<'a> {
     image: Image,
-    pool: PhantomData<&'a Pool>,
+    pool: &'a Pool,
+    name: CString,
 }
 
 // SAFETY: librbd has a lock for the state of each volume, and takes calls from any thread.
@@ -149,17 +149,25 @@ impl Pool {
 
     /// Opens a volume; `None`: it does not exist.
     pub fn volume(&self, name: &str, mode: Mode) -> io::Result<Option<Volume<'_>>> {
-        let name = CString::new(name)?;
+        self.open_volume(CString::new(name)?, None, mode)
+    }
+
+    fn open_volume(
+        &self,
+        name: CString,
+        snapshot: Option<&CStr>,
+        mode: Mode,
+    ) -> io::Result<Option<Volume<'_>>> {
+        let snapshot = snapshot.map_or(ptr::null(), CStr::as_ptr);
         let mut image: Image = ptr::null_mut();
         let open = match mode {
             Mode::Read => library::rbd_open_read_only,
             Mode::Write => library::rbd_open,
         };
-        // SAFETY: the pool's context is open, the name ends with a zero, `image` is a variable of this function, and no
-        // snapshot is chosen.
-        let code = unsafe { open(self.context(), name.as_ptr(), &raw mut image, ptr::null()) };
+        // SAFETY: the pool's context is open, the names end with a zero, and `image` is a variable of this function.
+        let code = unsafe { open(self.context(), name.as_ptr(), &raw mut image, snapshot) };
         match done(code) {
-            Ok(()) => Ok(Some(Volume { image, pool: PhantomData })),
+            Ok(()) => Ok(Some(Volume { image, pool: self, name })),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error),
         }
@@ -223,11 +231,19 @@ impl Volume<'_> {
         done(unsafe { library::rbd_resize(self.image, size) })
     }
 
-    /// Creates a snapshot. Fails if the name is taken (`AlreadyExists`).
-    pub fn snapshot(&self, name: &str) -> io::Result<()> {
-        let name = CString::new(name)?;
+    /// Creates a snapshot. Fails if the name is taken (`AlreadyExists`) or the pool is full (`StorageFull`).
+    pub fn snapshot(&self, snapshot: &str) -> io::Result<()> {
+        let name = CString::new(snapshot)?;
         // SAFETY: the volume is open, and the name ends with a zero and outlives the call.
-        done(unsafe { library::rbd_snap_create(self.image, name.as_ptr()) })
+        let taken = done(unsafe { library::rbd_snap_create(self.image, name.as_ptr()) });
+        let exists =
+            taken.as_ref().err().is_none_or(|it| it.kind() == io::ErrorKind::AlreadyExists);
+        // In a full pool, librbd reports success for a snapshot without an object map, which can never be cloned.
+        if exists && self.pool.open_volume(self.name.clone(), Some(&name), Mode::Read)?.is_none() {
+            self.remove_snapshot(snapshot)?;
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        taken
     }
 
     /// Removes a snapshot. While it has clones, Ceph keeps its data.
