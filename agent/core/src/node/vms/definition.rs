@@ -15,6 +15,9 @@ use crate::types::vms::features::Features;
 use crate::types::vms::{Attached, Boot, Firmware, Limits, Nic, Order, Spec, UPSTREAM};
 use crate::types::vms::{CARD_PREFIX, console, screen, volumes};
 
+/// The beginning of the alias of a card with a given Ethernet address. Cards that a person adds with virsh lack it.
+pub(super) const GIVEN: &str = "ua-given-";
+
 /// The XML namespace of the element that contains the number of a VM's start.
 const NAMESPACE: &str = "https://trilith.dev/vm";
 
@@ -330,6 +333,8 @@ fn disk_name(number: usize) -> String {
 /// A network card. In an upstream network without a bridge, it shares the link of the node (macvtap): then the VM reaches all machines on the
 /// network except its own node.
 pub(super) fn card(nic: &Nic, mac: MacAddr, upstream: Option<&Upstream>) -> Result<String, String> {
+    let alias =
+        nic.mac.map(|_| format!("<alias name='{GIVEN}{}'/>", names::port(mac))).unwrap_or_default();
     if nic.network != UPSTREAM {
         // libvirt only creates the interface. `trilith-network` connects it once its rules are in force.
         let (managed, teaming) = match nic.sriov {
@@ -343,7 +348,7 @@ pub(super) fn card(nic: &Nic, mac: MacAddr, upstream: Option<&Upstream>) -> Resu
     <interface type='ethernet'>
       <mac address='{mac}'/>
       <target dev='{}'{managed}/>
-      <model type='virtio'/>{teaming}
+      <model type='virtio'/>{alias}{teaming}
     </interface>",
             names::port(mac)
         ));
@@ -359,7 +364,7 @@ pub(super) fn card(nic: &Nic, mac: MacAddr, upstream: Option<&Upstream>) -> Resu
     <interface type='{kind}'>
       <mac address='{mac}'/>
       <source {source}/>
-      <model type='virtio'/>
+      <model type='virtio'/>{alias}
     </interface>"
     ))
 }

@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use roxmltree::{Document, Node};
 use serde::{Deserialize, Serialize};
 
-use super::definition::{self, address, card, disk, drive, escaped, iotune, macs};
+use super::definition::{self, GIVEN, address, card, disk, drive, escaped, iotune, mac, macs};
 use super::orders::Desired;
 use super::{child, cpus, functions, memory};
 use crate::types::names::{MacAddr, VmId};
@@ -30,6 +30,9 @@ pub const FROZEN: u64 = 30;
 /// Maximum of reported addresses of a VM. Its OS must not be able to fill the report of its node.
 const ADDRESSES: usize = 8;
 
+/// Maximum of network cards of a VM.
+const CARDS: usize = 16;
+
 /// The present hardware of a running VM.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -40,6 +43,8 @@ pub struct Hardware {
     pub quota: Option<u64>,
     /// The Ethernet addresses of the network cards.
     pub cards: BTreeSet<String>,
+    /// Those of them that the description of the VM has given.
+    pub given: BTreeSet<String>,
     /// The memory in bytes.
     pub memory: u64,
     /// libvirt's name of each disk, by its volume.
@@ -229,11 +234,15 @@ fn attached(now: &Hardware, order: &Order, desired: &Desired) -> Vec<Edit> {
     removals.chain(others).collect()
 }
 
-/// The changes that remove and add network cards.
+/// The changes that remove and add network cards. Cards that a person has added stay.
 fn network_cards(vm: Running<'_>, spec: &Spec, desired: &Desired) -> Vec<Edit> {
     let (wanted, present, upstream) =
         (macs(vm.id, spec), &vm.hardware.cards, desired.upstream.as_ref());
-    let removals = present.iter().filter_map(|mark| {
+    let is_own = |it: &&String| {
+        vm.hardware.given.contains(*it)
+            || (0..CARDS).any(|card| mac(vm.id, card).to_string() == **it)
+    };
+    let removals = present.iter().filter(is_own).filter_map(|mark| {
         let mac = MacAddr::try_from(mark.clone()).ok().filter(|mac| !wanted.contains(mac))?;
         let definition = card(&Nic::new(UPSTREAM), mac, upstream).ok()?;
         Some(Edit::Detach { definition, mark: mark.clone() })
@@ -264,6 +273,9 @@ pub fn read(xml: &str) -> Option<(Live, Hardware)> {
             ("interface", _) => {
                 let mac = child(device, "mac").and_then(|mac| mac.attribute("address"));
                 hardware.cards.extend(mac.map(str::to_owned));
+                let alias =
+                    child(device, "alias").and_then(|it| it.attribute("name")?.strip_prefix(GIVEN));
+                hardware.given.extend(alias.and(mac).map(str::to_owned));
                 hardware.standby.extend(functions::lone_standby(device));
             }
             ("channel", _) => live.agent |= target("state") == Some("connected"),

@@ -71,8 +71,10 @@ fn cpus_cards_and_volumes_are_added_and_only_cards_and_volumes_are_removed() {
     large.attached = serde_json::from_value(volume).unwrap();
     let changes = |from: &Order, to: &Order| {
         let processor = Processor { kvm: true, hidden: &Features::default() };
-        let (live, hardware) =
+        let (live, mut hardware) =
             read(&definition(&id(), from, &desired, processor).unwrap()).unwrap();
+        // A person has added this card with virsh.
+        hardware.cards.insert("52:54:00:aa:bb:cc".into());
         assert_eq!(live.volumes.len(), from.attached.len());
         let vm = Running { id: &id(), live: &live, hardware: &hardware, recent: None };
         let mut edits = edits(vm, to, &desired);
