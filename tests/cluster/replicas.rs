@@ -5,7 +5,7 @@ use std::time::Instant;
 use anyhow::{Context as _, Result, ensure};
 use trilith_core::cluster::replicas::api::ReplicaState::{Source, Superseded};
 use trilith_core::cluster::replicas::peers::Invitation;
-use trilith_core::cluster::vms::storage::PROGRAM;
+use trilith_core::cluster::vms::storage::{Command, PROGRAM};
 use trilith_tests::api::{COUNTER, add_image, curl};
 use trilith_tests::command::run;
 use trilith_tests::counter;
@@ -17,6 +17,7 @@ use pair::{Pair, until};
 
 mod faults; // random faults in both clusters (ci/replicas)
 mod figures; // speed, bytes and times (ci/replicas)
+mod hardware; // firmware, TPM and networks (ci/replicas)
 mod pair; // the two clusters
 
 #[test]
@@ -31,6 +32,7 @@ fn a_vm_moves_between_two_clusters_and_survives_a_split() -> Result<()> {
         the_way_back_needs_no_full_copy,
         nothing_remains,
         a_write_into_a_full_pool_fails,
+        a_snapshot_in_a_full_pool_fails,
     ] {
         let since = Instant::now();
         step(&pair).inspect_err(|_| pair.iter().for_each(Site::report))?;
@@ -198,6 +200,7 @@ assert all(it.startswith('image-') for it in left), left";
 
 /// All programs write to Ceph with the same code. Its input pauses, so the write has failed before the last flush begins.
 fn a_write_into_a_full_pool_fails([attic, _]: &Pair) -> Result<()> {
+    attic.node()?.shell("rbd create --size 8 machines/plain")?;
     let input = "head -c 8M /dev/urandom; ceph osd pool set-quota machines max_bytes 1; \
                  until ceph osd pool ls detail | grep -q full_quota; do :; done; sleep 2; head -c 4M /dev/urandom; sleep 3";
     let done = attic.node()?.shell(&format!(
@@ -205,4 +208,14 @@ fn a_write_into_a_full_pool_fails([attic, _]: &Pair) -> Result<()> {
     ))?;
     ensure!(done.ends_with("refused\n") && done.contains("quota"), "{done}");
     Ok(())
+}
+
+/// The pool is still full. A seal with such a snapshot could not be promoted.
+fn a_snapshot_in_a_full_pool_fails([attic, _]: &Pair) -> Result<()> {
+    let command = serde_json::to_string(&Command::Snapshot { volume: "plain".into() })?;
+    let done = attic.node()?.shell(&format!("echo '{command}' | {PROGRAM} libvirt"))?;
+    ensure!(done.contains("no storage space"), "{done}");
+    attic
+        .in_stores("assert not list(rbd.Image(io, 'plain', read_only=True).list_snaps())")
+        .map(drop)
 }

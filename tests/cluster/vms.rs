@@ -38,7 +38,7 @@ mod schema; // random requests from the OpenAPI document (ci/guests)
 mod snapshots; // snapshots and changes of a VM
 mod survive; // a minority of the coordinators continues alone (ci/guests)
 mod switches; // Redfish and PDUs (ci/guests)
-mod tpm; // the state of a TPM in Ceph
+pub(crate) mod tpm; // the state of a TPM in Ceph
 mod volumes; // volumes that are no part of a VM
 
 /// The programs that manage VMs on a node. None of them is QEMU.

@@ -1,10 +1,11 @@
-//! The figures of replication between two clusters of three nodes. The data is random, so compression saves nothing.
+//! The figures of replication between two clusters. The data is random, so compression saves nothing.
 
-use std::fs;
-use std::thread::{scope, sleep};
+use std::net::TcpListener;
+use std::thread::{scope, sleep, spawn};
 use std::time::{Duration, Instant};
+use std::{fs, io};
 
-use anyhow::{Result, anyhow};
+use anyhow::{Result, anyhow, ensure};
 use trilith_core::cluster::replicas::api::ReplicaState::{Source, Superseded};
 use trilith_tests::api::COUNTER;
 use trilith_tests::command::run;
@@ -18,11 +19,44 @@ fn seconds<T>(work: impl FnOnce() -> Result<T>) -> Result<f64> {
     work().map(|_| begin.elapsed().as_secs_f64())
 }
 
-#[test]
-fn speed_bytes_and_times_are_measured() -> Result<()> {
-    let pair = pair::paired(3)?;
+/// Two clusters with this number of nodes, and the VM `a` with a GiB of data.
+fn filled(nodes: usize) -> Result<Pair> {
+    let pair = pair::paired(nodes)?;
     pair[0].run(&format!("vm create a {COUNTER} --disk 1MiB --disk 1GiB"))?;
     pair[0].change("a", "for at in range(256): d[1].write(urandom(4 * M), at * 4 * M)")?;
+    Ok(pair)
+}
+
+/// The line is the limit here, as between two sites. In the other test, the processors of this machine are.
+#[test]
+fn the_speed_on_a_line_is_measured() -> Result<()> {
+    let [attic, cellar] = &filled(1)?;
+    run(attic
+        .lab
+        .outside("tc")
+        .args("qdisc add dev peer root tbf rate 100mbit burst 256k latency 50ms".split(' ')))?;
+    let listener = cellar.lab.inside(|| Ok(TcpListener::bind("10.31.0.254:9000")?))?;
+    let sink = spawn(move || io::copy(&mut listener.accept()?.0, &mut io::sink()));
+    let export = format!(
+        "rbd export --no-progress machines/{} - | cat >/dev/tcp/10.31.0.254/9000",
+        attic.disks("a")?[1]
+    );
+    let pipe = seconds(|| {
+        run(attic.node()?.command("bash")?.args(["-c", &export]))?;
+        ensure!(matches!(sink.join(), Ok(Ok(bytes)) if bytes == 1 << 30));
+        Ok(())
+    })?;
+    let full = seconds(|| attic.run("vm replicate a --to cellar --every 1h"))?;
+    println!(
+        "figure: 1 GiB at 100 Mbit/s: export to a pipe {pipe:.1} s, first round {full:.1} s, ratio {:.2}",
+        pipe / full
+    );
+    Ok(())
+}
+
+#[test]
+fn speed_bytes_and_times_are_measured() -> Result<()> {
+    let pair = filled(3)?;
     [speed, bytes, times]
         .iter()
         .try_for_each(|it| it(&pair))

@@ -31,6 +31,8 @@ pub(super) fn unpaired(nodes: usize) -> Result<Pair> {
             serde_yaml::from_str(&fs::read_to_string(&spec.cluster)?.replace("10.30.", subnet))?;
         file["cluster"]["name"] = name.into();
         file["nodes"].as_sequence_mut().context("no nodes")?.truncate(nodes);
+        file["links"]["lan"] = serde_yaml::from_str("bridge: {ports: []}")?;
+        file["vm_networks"] = serde_yaml::from_str("trunks: {lan: {link: lan}}")?;
         if nodes == 1 {
             let osd = |at| {
                 serde_yaml::from_str::<Value>(&format!("{{disk: {{id: lab-osd{at}}}, class: ssd}}"))

@@ -30,7 +30,7 @@ pub(super) fn a_tpm_keeps_its_state_on_every_node(lab: &Lab) -> Result<()> {
 }
 
 /// Waits until Ceph has the state that the VM's node has, and returns the beginning of the key's certificate in it.
-fn certificate(lab: &Lab) -> Result<String> {
+pub(crate) fn certificate(lab: &Lab) -> Result<String> {
     let vm = vm(lab, "s1")?;
     let (node, id) = (node(lab, &vm)?, &vm.id);
     let file = format!("/var/lib/libvirt/swtpm/{id}/tpm2/tpm2-00.permall");

@@ -16,7 +16,7 @@ use super::backups::orders::Progress;
 use super::backups::restore::Restore;
 use super::vms::snapshots::Snapshot;
 use super::vms::{FORMAT, Vm};
-use crate::types::names::{BadValue, ClusterName, VmId, VmName};
+use crate::types::names::{ClusterName, VmId, VmName};
 use crate::types::vms::{Spec, volumes};
 
 pub mod api; // requests and answers of the API
@@ -202,6 +202,11 @@ pub struct Replicated {
     pub is_locked: bool,
 }
 
+/// Why the present state of a replica does not permit a change, with what to do.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct WrongState(pub String);
+
 impl Replica {
     /// A new record without seals.
     pub fn new(terms: Terms, peer: ClusterName, role: Role, store: String, now: u64) -> Self {
@@ -235,10 +240,10 @@ impl Replica {
     ///
     /// # Errors
     /// This cluster is not the source.
-    pub fn source_mut(&mut self) -> Result<&mut Source, BadValue> {
+    pub fn source_mut(&mut self) -> Result<&mut Source, WrongState> {
         match &mut self.role {
             Role::Source(source) => Ok(source),
-            _ => Err(BadValue(format!(
+            _ => Err(WrongState(format!(
                 "this cluster is not the source of {}: see `trilith replica list`",
                 self.terms.name
             ))),

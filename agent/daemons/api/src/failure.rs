@@ -5,6 +5,7 @@ use axum::http::StatusCode;
 use axum::http::header::{CONTENT_TYPE, LOCATION};
 use axum::response::{IntoResponse, Response};
 use trilith_core::cluster::networks::changes::Refusal;
+use trilith_core::cluster::replicas::WrongState;
 use trilith_core::cluster::vms::api::{Fault, PROBLEM, Problem};
 use trilith_core::types::names::BadValue;
 
@@ -95,6 +96,12 @@ impl From<Refusal> for Failure {
 impl From<BadValue> for Failure {
     fn from(BadValue(reason): BadValue) -> Self {
         Self::bad(reason)
+    }
+}
+
+impl From<WrongState> for Failure {
+    fn from(WrongState(reason): WrongState) -> Self {
+        Self::conflict(reason)
     }
 }
 

@@ -3,12 +3,12 @@
 //! A move gives up the VM before the peer gets it, so it never runs twice. A promotion cannot wait for the peer, so both copies
 //! can run until the clusters have contact again.
 
+use super::WrongState;
 use super::orders::{Check, Sent};
 use super::protocol::{Answer, Claim};
 use super::{Copy, Replica, Replicated, Role, Seal, Source, Stage};
 use crate::cluster::backups::orders::Progress;
 use crate::cluster::vms::{Vm, Volumes};
-use crate::types::names::BadValue;
 use crate::types::vms::Power;
 
 /// The longest time for the blocks of a round after which a moving VM stops, in milliseconds.
@@ -42,7 +42,7 @@ impl Replica {
     ///
     /// # Errors
     /// This cluster is not the source.
-    pub fn confirm(&mut self, sent: Option<Sent>) -> Result<(), BadValue> {
+    pub fn confirm(&mut self, sent: Option<Sent>) -> Result<(), WrongState> {
         let Some(round) = self.source_mut()?.open.take() else { return Ok(()) };
         let Sent { bytes, differences, .. } = sent.unwrap_or_default();
         let before =
@@ -75,7 +75,7 @@ impl Replica {
     ///
     /// # Errors
     /// This cluster is not the source.
-    pub fn stop_for_move(&mut self, vm: &mut Vm) -> Result<(), BadValue> {
+    pub fn stop_for_move(&mut self, vm: &mut Vm) -> Result<(), WrongState> {
         let source = self.source_mut()?;
         let Some(moving) = source.moving.as_mut().filter(|it| it.stage == Stage::Ready) else {
             return Ok(());
@@ -170,9 +170,9 @@ impl Replica {
     ///
     /// # Errors
     /// Its volumes are about to get other names, and would be lost.
-    pub fn end(&mut self, vm: Option<&mut Vm>) -> Result<(), BadValue> {
+    pub fn end(&mut self, vm: Option<&mut Vm>) -> Result<(), WrongState> {
         if matches!(self.role, Role::Demoting | Role::Promoting(_)) {
-            return Err(BadValue(format!(
+            return Err(WrongState(format!(
                 "the disks of {} are changing: try again later",
                 self.terms.name
             )));
