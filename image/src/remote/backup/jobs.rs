@@ -1,7 +1,5 @@
 //! Follows and lists jobs.
 
-use std::time::{Duration, Instant};
-
 use anyhow::{Context as _, Result};
 use clap::Args;
 use trilith_core::cluster::backups::api::JobList;
@@ -12,14 +10,10 @@ use trilith_core::types::names::{BackupName, size};
 use super::Work;
 use crate::exit::{self, Exit};
 use crate::progress::Progress;
-use crate::remote::api::{Api, Refusal, time};
+use crate::remote::api::{Api, time};
+use crate::remote::poll::poll;
 use crate::remote::show::{self, Output, print};
 use crate::remote::vm;
-
-/// The time between two questions for the progress.
-const AGAIN: Duration = Duration::from_millis(500);
-/// The time for which no node has to answer, as during an election.
-const SILENCE: Duration = Duration::from_mins(2);
 
 /// The options of a command for one job.
 #[derive(Debug, Args)]
@@ -96,15 +90,9 @@ fn follow_all(
 }
 
 fn follow(api: &mut Api, job: &mut JobView, progress: Progress) -> Result<()> {
-    let (mut shown, mut heard) = (String::new(), Instant::now());
+    let mut shown = String::new();
     while job.finished.is_none() {
-        // The API has no events for jobs.
-        std::thread::sleep(AGAIN);
-        match api.get(&path(&job.id)) {
-            Ok(new) => (*job, heard) = (new, Instant::now()),
-            Err(error) if !error.is::<Refusal>() && heard.elapsed() < SILENCE => {}
-            Err(error) => return Err(error),
-        }
+        *job = poll(api, &path(&job.id))?;
         if job.finished.is_none() && std::mem::replace(&mut shown, detail(job)) != shown {
             progress.step(&shown);
         }
