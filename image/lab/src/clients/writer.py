@@ -1,7 +1,7 @@
 """Writes a number every 100 ms to ZooKeeper, Postgres or an RBD image, with retries, until stdin closes. Prints the
 result of each second; at the end it reads all confirmed writes back and prints a report. The output is JSON, one
 object per line. Addresses and keys are in /mnt."""
-import collections, json, logging, select, struct, sys, threading, time
+import collections, json, logging, os, select, struct, sys, threading, time
 
 PERIOD, SOON = 0.1, 2.0
 
@@ -160,6 +160,8 @@ def main():
     tell(report={"kind": kind, "written": number, "errors": errors, "kinds": kinds, "lost": lost,
         "worst": order[0][0], "median": order[len(order) // 2][0],
         "longest": [[round(seconds, 2), round(at)] for seconds, at in order[:8]]})
+    # Exit handlers can crash the threads of librados.
+    os._exit(0)
 
 
 main()
