@@ -4,6 +4,7 @@
 //! Four nodes, a router and the VMs are network namespaces. Each node has its real firewall, FRR, `trilith-network` and
 //! `trilith-responder`. The test takes the part of the API and of the controller, with their functions from the core.
 
+mod acl; // the rules at the border of a network
 mod bridged; // VLANs on a trunk
 mod exits; // NAT, routed networks, public addresses and load balancers
 mod figures; // times and throughput
@@ -63,6 +64,7 @@ fn invariants() -> Result<()> {
         services::the_gateway_answers_dns_ntp_and_metadata,
         bridged::a_vlan_connects_vms_and_hosts_but_not_the_node,
         exits::nat_keeps_tenants_apart,
+        acl::rules_apply_in_their_order_and_only_across_the_border,
         exits::a_routed_network_is_reached_through_each_coordinator,
         exits::public_addresses_and_forwarded_ports_follow_their_vm,
         exits::a_load_balancer_uses_its_healthy_members,

@@ -72,7 +72,7 @@ pub(crate) fn the_own_node_answers_dhcp_once_also_without_records(world: &mut Wo
 }
 
 /// A question for the IPv4 address of a name.
-fn question(name: &str) -> Vec<u8> {
+pub(crate) fn question(name: &str) -> Vec<u8> {
     let label =
         |label: &str| [&[u8::try_from(label.len()).unwrap_or_default()], label.as_bytes()].concat();
     [

@@ -36,8 +36,8 @@ pub(crate) enum Command {
 ///
 /// The command prints the settings that it leaves out, with the reasons, and
 /// the lines that you must complete. The passwords of the management
-/// controllers go into the secrets file. VMs and PVC's API are not brought
-/// over, and no server is contacted.
+/// controllers go into the secrets file. No server is contacted: VMs
+/// come over later, see `trilith pvc`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     /// Hosts file of the inventory, in INI format.

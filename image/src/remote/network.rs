@@ -11,7 +11,7 @@ use ipnet::IpNet;
 use trilith_core::cluster::networks::api::{
     ChangeNetwork, NetworkList, NetworkView, NewNetwork, PortList, Way,
 };
-use trilith_core::types::names::{BadValue, NetName, VmName};
+use trilith_core::types::names::{BadValue, DomainName, NetName, VmName};
 use trilith_core::types::networks::functions::Sriov;
 use trilith_core::types::networks::rules::Protocol;
 use trilith_core::types::networks::{Exit as WayOut, Kind, Subnet};
@@ -20,9 +20,11 @@ use trilith_core::types::vms::Nic;
 use super::show::{self, Output, print};
 use crate::exit::{self, Exit};
 
+mod acl; // the rules at the border of a network
 mod group; // security groups
 mod port; // the ports of VMs
 mod public; // public addresses, forwarded ports and load balancers
+mod reserved; // reserved addresses
 mod tenant; // tenants
 
 /// The path of all networks in the API.
@@ -39,12 +41,18 @@ pub(crate) enum Command {
     Create(Create),
     /// List all networks, and what nodes could not set up.
     List(Output),
-    /// Show a network and its ports.
+    /// Show a network with its ACL, its reserved addresses and its ports.
     Show(One),
-    /// Give a managed network another way out.
+    /// Give a managed network another way out, or another DNS domain.
     Set(Set),
     /// Delete a network in which no VM has a card.
     Delete(One),
+    /// Keep an address for one card, or for a host outside of the cluster.
+    Reserve(reserved::Reserve),
+    /// End the reservation of an address.
+    Release(reserved::Address),
+    #[command(subcommand)]
+    Acl(acl::Command),
     #[command(subcommand)]
     Port(port::Command),
     #[command(subcommand)]
@@ -91,6 +99,9 @@ pub(crate) struct Create {
     /// cluster file]
     #[arg(long, value_name = "ADDRESS", requires = "trunk")]
     dns: Vec<IpAddr>,
+    /// DNS domain of a managed network, beside NAME.internal.
+    #[arg(long, value_parser = domain, conflicts_with = "trunk")]
+    domain: Option<DomainName>,
     /// Tenant of the network [default: default]
     #[arg(long, value_parser = name)]
     tenant: Option<NetName>,
@@ -101,8 +112,11 @@ pub(crate) struct Create {
 #[derive(Debug, Args)]
 pub(crate) struct Set {
     /// The new way out.
-    #[arg(long, value_parser = way_out())]
-    exit: WayOut,
+    #[arg(long, value_parser = way_out(), required_unless_present = "domain")]
+    exit: Option<WayOut>,
+    /// The new DNS domain; NAME.internal removes the present one.
+    #[arg(long, value_parser = domain)]
+    domain: Option<DomainName>,
     #[command(flatten)]
     one: One,
 }
@@ -136,11 +150,14 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
                 format!("{}\n{}", full(it), port::list(&ports))
             })
         }),
-        Command::Set(Set { exit, one: One { name, output } }) => output.reach.with(|api| {
-            let change = ChangeNetwork { exit: *exit };
+        Command::Set(Set { exit, domain, one: One { name, output } }) => output.reach.with(|api| {
+            let change = ChangeNetwork { exit: *exit, domain: domain.clone() };
             print(&api.change(&Method::PATCH, &path(NETWORKS, name), &change)?, output.json, full)
         }),
         Command::Delete(one) => delete(NETWORKS, one),
+        Command::Reserve(options) => reserved::reserve(options),
+        Command::Release(address) => reserved::release(address),
+        Command::Acl(command) => acl::run(command),
         Command::Port(command) => port::run(command),
         Command::Group(command) => group::run(command),
         Command::Public(command) => public::run(command),
@@ -156,8 +173,17 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
 }
 
 fn create(options: &Create) -> Result<Exit> {
-    let Create { subnet: _, gateway, exit, trunk, vlan, dns, tenant, one: One { name, output } } =
-        options;
+    let Create {
+        subnet: _,
+        gateway,
+        exit,
+        trunk,
+        vlan,
+        dns,
+        domain,
+        tenant,
+        one: One { name, output },
+    } = options;
     let subnet = |net: &IpNet| Subnet {
         net: *net,
         gateway: gateway.iter().copied().find(|it| net.contains(it)),
@@ -177,6 +203,7 @@ fn create(options: &Create) -> Result<Exit> {
         trunk: trunk.clone(),
         vlan: *vlan,
         dns: dns.clone(),
+        domain: domain.clone(),
     };
     output.reach.with(|api| {
         print(&api.change(&Method::PUT, &path(NETWORKS, name), &request)?, output.json, full)
@@ -235,8 +262,10 @@ fn full(NetworkView { network, mtu, ports: _ }: &NetworkView) -> String {
         ("subnets", joined(network.subnets.iter().map(|subnet| subnet.net))),
         ("gateways", joined(network.subnets.iter().filter_map(|subnet| subnet.gateway))),
         ("DNS servers", joined(&network.dns)),
+        ("domain", joined(&network.domain)),
+        ("reserved", joined(network.reserved.iter().map(reserved::text))),
         mtu.map_or_else(|| ("problem", gone.to_owned()), |mtu| ("MTU", mtu.to_string())),
-    ])
+    ]) + &acl::text(&network.acl)
 }
 
 fn way(Way { steps, mtu, dropped }: &Way) -> String {
@@ -273,6 +302,10 @@ pub(super) fn card(text: &str) -> Result<Nic, String> {
     };
     let network = name(network).map_err(|error| error.to_string())?;
     Ok(Nic { addresses: addresses.collect::<Result<_, _>>()?, sriov, ..Nic::new(network) })
+}
+
+fn domain(text: &str) -> Result<DomainName, BadValue> {
+    text.to_owned().try_into()
 }
 
 fn vm(text: &str) -> Result<VmName, BadValue> {

@@ -16,6 +16,7 @@ use super::trilith;
 mod adapter; // the daily work of PVC's client
 mod backups; // backup folders
 mod mirrors; // VMs that a cluster sends
+mod objects; // profiles, pools, snapshots of volumes, and the settings of networks
 
 /// The definition of a VM with two disks and a card.
 const XML: &str = include_str!("../../../agent/clients/pvc/src/sample.xml");
@@ -51,6 +52,9 @@ fn clients_vms_and_backups_of_pvc_are_accepted() -> Result<()> {
     it.ok("POST /network?vni=100&description=Office&nettype=managed&ip4_network=10.9.0.0/24")?;
     mirrors::a_vm_arrives_in_rounds_and_starts(it)?;
     backups::full_and_incremental_backups_are_restored(it)?;
+    objects::a_profile_is_made_from_its_parts(it)?;
+    objects::an_added_pool_has_volumes_with_snapshots(it)?;
+    objects::both_clients_see_the_settings_of_a_network(it)?;
     adapter::vms_volumes_and_nodes_are_managed(it)?;
     let left = it.lab.node("n1")?.shell("rbd ls machines")?;
     ensure!(left.trim() == "image-counter", "{left}");

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use trilith_core::types::names::{BadValue, VmName, VolumeName};
+use trilith_core::types::names::{BadValue, VmName, VolumeId, VolumeName};
 use trilith_core::types::networks::{Kind, Network};
 use trilith_core::types::pvc::{LAST_VNI, Pvc};
 use trilith_core::types::vms::UPSTREAM;
@@ -53,6 +53,11 @@ impl Names {
         Self { networks, pools }
     }
 
+    /// Adds a name that a client has given to a pool. The names in the cluster file have priority.
+    pub fn add_pool(&mut self, name: &str, own: &str) {
+        self.pools.push((name.to_owned(), own.to_owned()));
+    }
+
     /// The network with this number. `upstream` has the same name on both sides.
     pub fn network(&self, vni: &str) -> Result<&str, BadValue> {
         let found = vni.parse().ok().and_then(|vni| self.networks.get(&vni)).map(String::as_str);
@@ -100,7 +105,7 @@ pub fn vm(name: &str) -> Result<VmName, BadValue> {
     label(name).try_into()
 }
 
-fn label(text: &str) -> String {
+pub(crate) fn label(text: &str) -> String {
     let text = text.to_ascii_lowercase().replace(|c: char| !c.is_ascii_alphanumeric(), "-");
     text.trim_matches('-').to_owned()
 }
@@ -127,6 +132,11 @@ pub fn shown_volume(name: &VolumeName) -> String {
         shown = shown.replace(&format!("---{letter}"), &letter.to_ascii_uppercase().to_string());
     }
     shown.replace("--", "_")
+}
+
+/// The beginning of the names of the clones that are the snapshots of a volume. It stays when the volume is renamed.
+pub fn snapshots_of(volume: &VolumeId) -> String {
+    format!("snap-{:.8}-", volume.as_str())
 }
 
 /// Parses a size such as `10G`, `10GiB` or `1024` to bytes. All units are powers of 1024.

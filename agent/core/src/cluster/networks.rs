@@ -11,6 +11,7 @@ mod join; // joins the records with the VMs
 pub mod ports; // gives the cards of VMs their ports
 #[cfg(test)]
 pub(crate) mod sample; // records for tests
+mod settings; // the domain, the reserved addresses and the ACL of a network
 #[cfg(test)]
 mod tests;
 

@@ -8,6 +8,7 @@
 //! No record says where a port is. It is *active* on the node that has its static forwarding entry. An interface that
 //! appears for an incoming migration *waits* until its first frame, which QEMU sends when the VM continues.
 
+mod acl; // the ACLs of networks at their ports
 pub mod announcements; // verifies that FRR announces the active ports
 pub mod answers; // the data from which the responder answers VMs
 mod filter; // rules at the ports: against forgery, and for security groups

@@ -8,8 +8,9 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::types::names::{MacAddr, NetName, VmId};
+use crate::types::names::{DomainName, MacAddr, NetName, VmId};
 
+pub mod acl; // the rules at the border of a network
 pub mod addresses; // subnets, and free addresses in them
 pub mod catalog; // the records with the state of the VMs
 pub mod functions; // virtual functions of network cards (SR-IOV)
@@ -77,6 +78,28 @@ pub struct Network {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<String>)]
     pub dns: Vec<IpAddr>,
+    /// The DNS domain that the VMs of a managed network have beside `NETWORK.internal`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub domain: Option<DomainName>,
+    /// Its reserved addresses.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reserved: Vec<Reservation>,
+    /// The rules at the border of a managed network, in their order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub acl: Vec<acl::AclRule>,
+}
+
+/// An address that only one card can get. The card need not exist.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Reservation {
+    /// The address.
+    #[schema(value_type = String)]
+    pub address: IpAddr,
+    /// The Ethernet address of the card; without one, no VM gets the address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub mac: Option<MacAddr>,
 }
 
 /// How a network is connected.

@@ -1,6 +1,6 @@
 //! PVC's API (`/api/v1`), as an adapter for its clients and for clusters that send their VMs.
 //!
-//! The adapter stores nothing. It reads only data that every role may read. Each change is a request to [`crate::routes`] with
+//! The adapter reads only data that every role may read. Each change is a request to [`crate::routes`] with
 //! the identity of the client, so roles, checks and the log are the same. Its own URLs are never logged: PVC's clients put the
 //! keys of other clusters there.
 
@@ -22,15 +22,20 @@ use crate::failure::Failure;
 use crate::transfer::patient::patient;
 use ask::Ask;
 
+mod acl; // the rules of networks
 mod ask; // a request, and the requests that carry it out
 mod ceph; // pools, OSDs, and the state of Ceph
 mod cluster; // status, faults and tasks
 mod metrics; // the status for Prometheus
 mod networks; // networks and their addresses
 mod nodes; // nodes, the primary, and drains
+mod objects; // the objects that exist only for these clients
 mod others; // the better ways for routes that are not offered
+mod parts; // the templates and scripts from which profiles are made
+mod pools; // further names of pools
 mod profiles; // templates as profiles of the provisioner
 mod receive; // VMs that a PVC cluster sends
+mod snapshots; // snapshots of single volumes
 mod vms; // VMs
 mod volumes; // volumes and the disks of VMs
 
@@ -73,12 +78,16 @@ pub(crate) fn routes(api: Shared, own: Router) -> Option<Router> {
         return None;
     }
     let parts = [
+        acl::routes,
         ceph::routes,
         cluster::routes,
         networks::routes,
         nodes::routes,
+        parts::routes,
+        pools::routes,
         profiles::routes,
         receive::routes,
+        snapshots::routes,
         vms::routes,
         volumes::routes,
     ];

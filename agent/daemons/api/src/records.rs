@@ -33,6 +33,7 @@ use trilith_core::node::services::owned::api::SECRETS;
 use trilith_core::types::names::{ImageName, NodeId, TokenName, VmId};
 use trilith_core::types::networks;
 use trilith_pvc::imports::Import;
+use trilith_pvc::objects::{self, Object};
 use trilith_zookeeper::{Cache, Change, Options, StoreError, Versioned};
 
 use crate::api::Listed;
@@ -76,6 +77,8 @@ pub(crate) struct Records {
     pub(crate) volumes: BTreeMap<String, Versioned<Volume>>,
     /// The VMs that arrive from PVC, by their names.
     pub(crate) imports: BTreeMap<String, Versioned<Import>>,
+    /// The objects of PVC's clients, by [`Object::key`].
+    pub(crate) pvc: BTreeMap<String, Versioned<Object>>,
     pub(crate) tokens: BTreeMap<TokenName, Versioned<Token>>,
     /// The people whose certificates are revoked, by their names.
     pub(crate) revoked: BTreeMap<String, Versioned<RevokedOperator>>,
@@ -313,6 +316,7 @@ impl Records {
             images: images.map(|image| (image.value.name.clone(), image)).collect(),
             tokens: tokens.map(|token| (token.value.name.clone(), token)).collect(),
             imports: cache.all(&folder("imports")),
+            pvc: cache.all(&folder(objects::FOLDER)),
             revoked: cache.all(&folder("revoked")),
             alive: nodes.keys().copied().filter(lives).collect(),
             nodes,

@@ -29,6 +29,7 @@ mod nodes; // nodes with their capacity, and their drain
 mod operators; // people whose certificates are revoked
 mod peers; // peer clusters
 pub(crate) mod pools; // the space in Ceph
+mod pvc_objects; // objects that exist only for PVC's clients
 mod replicas; // replicated VMs
 mod tasks; // changes with their progress
 mod templates; // saved options for new VMs
@@ -82,6 +83,7 @@ fn documented() -> OpenApiRouter<Shared> {
         .routes(routes!(images::list))
         .routes(routes!(images::get, images::upload::put, images::delete))
         .merge(imports::routes())
+        .routes(routes!(pvc_objects::replace))
         .routes(routes!(vms::attach::attach, vms::attach::detach))
         .merge(volumes::routes())
         .merge(backups::routes())

@@ -26,7 +26,7 @@ pub(super) fn vms_volumes_and_nodes_are_managed(it: &Client) -> Result<()> {
     it.ok("DELETE /network/100").map(drop)
 }
 
-fn task(it: &Client, line: &str) -> Result<()> {
+pub(super) fn task(it: &Client, line: &str) -> Result<()> {
     let path =
         format!("/tasks/{}", it.ask(202, line, &[])?["task_id"].as_str().context("no task")?);
     it.lab.node("n1")?.until(line, SOON, || it.shows(&path, "/state", "SUCCESS"))
@@ -42,7 +42,10 @@ fn an_undefined_vm_returns_with_its_disks(it: &Client) -> Result<()> {
     let xml = definition(it)?.replace("</devices>", card).replace(">16<", ">24<");
     it.ok("DELETE /vm/web?delete_disks=False")?;
     it.ask(404, "GET /vm/web", &[])?;
+    it.ok("POST /network/100/lease?macaddress=52:54:00:00:00:09&ipaddress=10.9.0.66")?;
     it.ask(200, "POST /vm?node=n3&user_tags=a&user_tags=b", &["--data-urlencode", &xml])?;
+    it.shows("/network/100/lease/web", "/0/ip4_address", "10.9.0.66")?;
+    it.ok("DELETE /network/100/lease/52:54:00:00:00:09")?;
     it.ok("POST /network/100/lease?macaddress=52:54:00:00:00:09&ipaddress=10.9.0.77")?;
     it.ok("POST /vm/web/state?state=start&wait=True")?;
     count(&it.lab, "web")?;

@@ -6,7 +6,8 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::types::names::{MacAddr, NetName, NodeName, VmName};
+use crate::types::names::{DomainName, MacAddr, NetName, NodeName, VmName};
+use crate::types::networks::acl::AclRule;
 use crate::types::networks::rules::Rule;
 use crate::types::networks::{Exit, Group, Network, Public, Service, Subnet, Tenant};
 
@@ -33,13 +34,33 @@ pub struct NewNetwork {
     /// The DNS servers of a bridged network.
     #[schema(value_type = Vec<String>)]
     pub dns: Vec<IpAddr>,
+    /// The DNS domain of a managed network, beside `NETWORK.internal`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub domain: Option<DomainName>,
 }
 
 /// A change of a network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ChangeNetwork {
     /// The new way out of a managed network.
-    pub exit: Exit,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exit: Option<Exit>,
+    /// Its new DNS domain. `NETWORK.internal` removes the one that it was given.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub domain: Option<DomainName>,
+}
+
+/// A request to add a rule to the ACL of a network.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct NewAclRule {
+    /// The rule.
+    pub rule: AclRule,
+    /// The rule before which it is inserted; without one, it is the last.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub before: Option<NetName>,
 }
 
 /// A request to create a security group or to replace its rules. A rule is written `PROTOCOL[:PORTS][@PEER]`, such as

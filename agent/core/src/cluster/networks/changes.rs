@@ -112,7 +112,10 @@ impl Records {
             check_subnet(subnet, site)?;
         }
         let (name, number, dns) = (name.clone(), self.new_number()?, request.dns.clone());
-        let network = Network { name, number, tenant, kind, subnets, dns };
+        let (domain, reserved, acl) = Default::default();
+        let mut network =
+            Network { name, number, tenant, kind, subnets, dns, domain, reserved, acl };
+        network.set_domain(request.domain.as_ref())?;
         self.check_place(&network, site)?;
         self.networks.insert(network.name.clone(), network);
         Ok(())

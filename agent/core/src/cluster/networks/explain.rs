@@ -8,6 +8,7 @@ use super::api::Way;
 use super::changes::Refusal;
 use crate::node::vm_networks::answers::METADATA;
 use crate::types::names::{NetName, NodeId, NodeName, Span};
+use crate::types::networks::acl::{Action, Direction};
 use crate::types::networks::catalog::{Catalog, Member};
 use crate::types::networks::rules::{Peer, Protocol, Rule};
 use crate::types::networks::{Exit, Kind, Public, Site, Target};
@@ -303,11 +304,13 @@ impl<'a> Walk<'a> {
 
     fn send(&mut self, from: End<'a>, to: Option<IpAddr>) -> Result<(), Dropped> {
         self.visit("leaves", from)?;
+        self.acl(from, Direction::Out, to)?;
         self.filter(from.0, "outbound", to)
     }
 
     fn receive(&mut self, to: End<'a>, from: Option<IpAddr>) -> Result<(), Dropped> {
         self.visit("reaches", to)?;
+        self.acl(to, Direction::In, from)?;
         self.filter(to.0, "inbound", from)
     }
 
@@ -323,6 +326,24 @@ impl<'a> Walk<'a> {
             "{verb} the {kind} of {} (card {}, {address}) in the network {} on {node}",
             card.name, port.card, network.name
         ));
+        Ok(())
+    }
+
+    fn acl(
+        &mut self,
+        (member, own): End<'a>,
+        direction: Direction,
+        peer: Option<IpAddr>,
+    ) -> Result<(), Dropped> {
+        let rule = own
+            .zip(peer)
+            .and_then(|ends| member.network.deciding_rule(direction, self.protocol, ends));
+        let Some(rule) = rule else { return Ok(()) };
+        let text = format!("the rule {} in the ACL of {}", rule.name, member.network.name);
+        if rule.action == Action::Drop {
+            return Err(format!("{text} forbids it"));
+        }
+        self.note(format!("passes by {text}"));
         Ok(())
     }
 

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use super::changes::Refusal::{self, Conflict, Wrong};
 use crate::cluster::vms::Vm;
 use crate::node::vms::definition::macs;
+use crate::types::names::MacAddr;
 use crate::types::networks::addresses::{hosts, is_host};
 use crate::types::networks::{Kind, Network, Port, Records, Subnet};
 use crate::types::vms::{Nic, UPSTREAM};
@@ -44,18 +45,8 @@ impl Records {
                     "a cluster has room for {MOST} ports: remove cards or VMs first"
                 )));
             }
-            let ports = self.ports.values().filter(|port| port.network == network.name);
-            let used: BTreeSet<IpAddr> =
-                ports.flat_map(|port| port.addresses.iter().copied()).collect();
-            let wanted: Vec<IpAddr> = nic
-                .addresses
-                .iter()
-                .chain(old.iter().flat_map(|it| &it.addresses))
-                .copied()
-                .collect();
-            let addresses =
-                network.subnets.iter().map(|subnet| address(network, subnet, &wanted, &used));
-            let addresses = addresses.collect::<Result<_, _>>()?;
+            let wanted = nic.addresses.iter().chain(old.iter().flat_map(|it| &it.addresses));
+            let addresses = self.addresses(network, mac, wanted.copied().collect())?;
             let numbers = self.ports.values().map(|port| port.number);
             let number = old
                 .map(|old| old.number)
@@ -67,6 +58,33 @@ impl Records {
                 .insert(mac, Port { mac, number, vm: vm.id.clone(), card, network, addresses });
         }
         Ok(())
+    }
+
+    /// One address in each subnet for a card without a port.
+    fn addresses(
+        &self,
+        network: &Network,
+        mac: MacAddr,
+        mut wanted: Vec<IpAddr>,
+    ) -> Result<Vec<IpAddr>, Refusal> {
+        let reserved = |is_own| {
+            network
+                .reserved
+                .iter()
+                .filter(move |it| (it.mac == Some(mac)) == is_own)
+                .map(|it| it.address)
+        };
+        if let Some(address) = reserved(false).find(|it| wanted.contains(it)) {
+            return Err(Conflict(format!(
+                "{address} is reserved: `trilith network release {} {address}` frees it",
+                network.name
+            )));
+        }
+        wanted.extend(reserved(true));
+        let ports = self.ports.values().filter(|port| port.network == network.name);
+        let used =
+            ports.flat_map(|port| port.addresses.iter().copied()).chain(reserved(false)).collect();
+        network.subnets.iter().map(|subnet| address(network, subnet, &wanted, &used)).collect()
     }
 
     /// Returns the network of a card that is not in `upstream`.

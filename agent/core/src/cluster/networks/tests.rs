@@ -33,6 +33,95 @@ fn a_given_ethernet_address_replaces_the_derived_one_and_is_unique() {
 }
 
 #[test]
+fn a_reserved_address_goes_only_to_its_card() {
+    let (mut sample, mac) = (Sample::full(), "52:54:00:00:00:07");
+    assert_eq!(sample.records.format(), 6);
+    for (request, reason) in [
+        (json!({"address": "10.2.0.3"}), "Ok"),
+        (json!({"address": "10.2.0.4", "mac": mac}), "Ok"),
+        (json!({"address": "10.2.0.4", "mac": mac}), "Ok"),
+        (json!({"address": "10.2.0.4"}), "in use or reserved"),
+        (json!({"address": "10.2.0.2"}), "in use or reserved"),
+        (json!({"address": "10.2.0.9", "mac": mac}), "has 10.2.0.4 already"),
+        (json!({"address": "10.2.0.9", "mac": sample.mac("db")}), "has 10.2.0.2 already"),
+        (json!({"address": "10.2.0.1"}), "no address for a VM"),
+    ] {
+        let done = sample.records.reserve(&name("back"), serde_json::from_value(request).unwrap());
+        assert!(format!("{done:?}").contains(reason), "{reason}: {done:?}");
+    }
+    assert_eq!(sample.records.format(), 8);
+    sample.vm("one", 1, json!([{"network": "back"}])).unwrap();
+    assert_eq!(addresses(&sample, "one"), ["10.2.0.5"]);
+    sample.vm("two", 1, json!([{"network": "back", "mac": mac}])).unwrap();
+    assert_eq!(json!(sample.records.ports)[mac]["addresses"], json!(["10.2.0.4"]));
+    let card = json!([{"network": "back", "addresses": ["10.2.0.3"]}]);
+    assert!(sample.vm("three", 1, card.clone()).unwrap_err().to_string().contains("is reserved"));
+    sample.records.network_mut(&name("back")).unwrap().release([10, 2, 0, 3].into()).unwrap();
+    sample.vm("three", 1, card).unwrap();
+}
+
+#[test]
+fn the_first_rule_of_an_acl_decides_only_at_the_border_of_its_network() {
+    let mut sample = Sample::full();
+    let front = sample.records.network_mut(&name("front")).unwrap();
+    for (mut rule, before, reason) in [
+        (json!({"name": "all", "action": "count"}), None, "Ok"),
+        (json!({"name": "rest", "action": "drop"}), None, "Ok"),
+        (
+            json!({"name": "web", "action": "accept", "protocol": "tcp:80", "to": "10.1.0.2/32"}),
+            Some("rest"),
+            "Ok",
+        ),
+        (json!({"name": "rest", "action": "accept"}), None, "already"),
+        (json!({"name": "a", "action": "drop"}), Some("typo"), "Missing"),
+        (json!({"name": "a", "action": "drop", "from": "10.0.0.1/8"}), None, "write 10.0.0.0/8"),
+        (
+            json!({"name": "a", "action": "drop", "from": "::/0", "to": "10.0.0.0/8"}),
+            None,
+            "family",
+        ),
+    ] {
+        rule["direction"] = "in".into();
+        let done = front
+            .add_rule(&serde_json::from_value(json!({"rule": rule, "before": before})).unwrap());
+        assert!(format!("{done:?}").contains(reason), "{reason}: {done:?}");
+    }
+    let nodes = sample.config.nodes.iter().map(|(id, node)| (*id, node.name.clone())).collect();
+    let world = World {
+        catalog: &sample.catalog(),
+        site: &sample.site,
+        nodes: &nodes,
+        upstream: &BTreeMap::new(),
+    };
+    let dropped =
+        |from, to| explain(world, from, to, "tcp:80".try_into().unwrap()).unwrap().dropped;
+    assert_eq!(
+        [dropped("mail", "web1"), dropped("web1", "web2"), dropped("web2", "mail")],
+        [None, None, None]
+    );
+    assert_eq!(dropped("mail", "web2").unwrap(), "the rule rest in the ACL of front forbids it");
+}
+
+#[test]
+fn a_managed_network_gets_a_domain_but_not_that_of_another_one() {
+    let mut sample = Sample::full();
+    let mut set = |network, domain: &str| {
+        let it = sample.records.network_mut(&name(network)).unwrap();
+        it.set_domain(Some(&domain.to_owned().try_into().unwrap())).map(|()| json!(it.domain)).ok()
+    };
+    assert_eq!(set("front", "Shop.example.net."), Some("shop.example.net".into()));
+    assert_eq!(set("front", "front.internal"), Some(Value::Null));
+    assert_eq!(
+        [
+            set("front", "back.internal"),
+            set("office", "example.net"),
+            set("front", &"a.".repeat(40))
+        ],
+        [None, None, None]
+    );
+}
+
+#[test]
 fn wrong_networks_are_refused_with_the_reason() {
     let net = |net: &str| json!({"subnets": [{"net": net}]});
     for (request, reason) in [

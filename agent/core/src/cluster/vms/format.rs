@@ -12,7 +12,7 @@
 //! | 5 | the port at which a VM is ready |
 //! | 6 | cards in networks of VMs, SSH keys |
 //! | 7 | cards with virtual functions |
-//! | 8 | replication, given Ethernet addresses. Nodes that know it also take and remove the snapshots of backups |
+//! | 8 | replication, given Ethernet addresses. Nodes that know it also take and remove the snapshots of backups, and apply the domains, reservations and ACLs of networks |
 
 use std::collections::BTreeMap;
 

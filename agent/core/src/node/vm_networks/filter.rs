@@ -13,7 +13,7 @@ use super::ruleset::{FAMILIES, Family, Table};
 use super::scope::{Local, Scope};
 use crate::types::names::NetName;
 use crate::types::networks::catalog::Member;
-use crate::types::networks::rules::{Peer, Protocol, Rule};
+use crate::types::networks::rules::{Peer, Rule};
 use crate::types::networks::{Group, Kind, Tenant};
 
 /// The messages of neighbour discovery and of multicast listeners that a host sends.
@@ -73,6 +73,7 @@ impl<'a> Scope<'a> {
         if self.is_stateful() {
             self.zones(&mut table);
             self.groups(&mut table);
+            self.acls(&mut table);
         }
         table
     }
@@ -255,12 +256,7 @@ fn own(zone: u16, table: &mut Table) {
 
 /// The lines for a rule of a group. `end` is the field with the address of the peer.
 fn allow(Rule { protocol, peer }: &Rule, end: &str) -> String {
-    let protocol = match protocol {
-        Protocol::Any => "meta protocol { ip, ip6 }".to_owned(),
-        Protocol::Icmp => "meta l4proto { icmp, ipv6-icmp }".to_owned(),
-        Protocol::Ports(transport, None) => format!("meta l4proto {transport}"),
-        Protocol::Ports(transport, Some(ports)) => format!("{transport} dport {ports}"),
-    };
+    let protocol = protocol.nftables();
     let peers = match peer {
         None => vec![String::new()],
         Some(Peer::Prefix(net)) => vec![format!("{} {end} {net} ", Family::of(net.addr()).ip)],

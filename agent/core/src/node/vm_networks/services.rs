@@ -10,7 +10,7 @@ use super::names;
 use super::scope::{Local, Scope};
 use crate::types::names::{MacAddr, NetName, VmId};
 use crate::types::networks::catalog::Member;
-use crate::types::networks::{Exit, Kind, Subnet, Target};
+use crate::types::networks::{Exit, Kind, Network, Subnet, Target};
 
 /// The health check of a load balancer for one port on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,11 +64,13 @@ impl<'a> Scope<'a> {
             else {
                 continue;
             };
-            tenant
-                .names
-                .entry(format!("{}.{}.{DOMAIN}", card.name, network.name))
-                .or_default()
-                .extend(&port.addresses);
+            for domain in domains(network) {
+                tenant
+                    .names
+                    .entry(format!("{}.{domain}", card.name))
+                    .or_default()
+                    .extend(&port.addresses);
+            }
         }
         answers
     }
@@ -84,10 +86,8 @@ impl<'a> Scope<'a> {
         };
         let (dns, router) = match network.kind {
             Kind::Managed { vni, .. } => {
-                let (vrf, domain) = (
-                    names::vrf(self.catalog.records.zone(network)),
-                    format!("{}.{DOMAIN}", network.name),
-                );
+                let (vrf, domain) =
+                    (names::vrf(self.catalog.records.zone(network)), domains(network).next()?);
                 let gateways = network.subnets.iter().filter_map(|subnet| subnet.gateway).collect();
                 (gateways, Some(Router { mac: names::gateway(vni), vrf, domain }))
             }
@@ -134,4 +134,9 @@ impl<'a> Scope<'a> {
         }
         checks
     }
+}
+
+/// The DNS domains of a managed network. DHCP announces the first one.
+fn domains(network: &Network) -> impl Iterator<Item = String> {
+    network.domain.iter().map(ToString::to_string).chain([format!("{}.{DOMAIN}", network.name)])
 }

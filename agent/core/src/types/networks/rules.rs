@@ -21,9 +21,11 @@ pub struct Rule {
 }
 
 /// The protocol of a rule.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
 pub enum Protocol {
     /// All protocols.
+    #[default]
     Any,
     /// ICMP of both families.
     Icmp,
@@ -41,6 +43,16 @@ pub enum Peer {
 }
 
 impl Protocol {
+    /// The condition for it in nftables.
+    pub fn nftables(self) -> String {
+        match self {
+            Self::Any => "meta protocol { ip, ip6 }".to_owned(),
+            Self::Icmp => "meta l4proto { icmp, ipv6-icmp }".to_owned(),
+            Self::Ports(transport, None) => format!("meta l4proto {transport}"),
+            Self::Ports(transport, Some(ports)) => format!("{transport} dport {ports}"),
+        }
+    }
+
     /// Whether it includes all connections of another protocol.
     pub fn includes(self, other: Self) -> bool {
         match (self, other) {
@@ -74,6 +86,20 @@ impl TryFrom<&str> for Protocol {
                     .into(),
             )),
         }
+    }
+}
+
+impl TryFrom<String> for Protocol {
+    type Error = BadValue;
+
+    fn try_from(text: String) -> Result<Self, BadValue> {
+        text.as_str().try_into()
+    }
+}
+
+impl From<Protocol> for String {
+    fn from(protocol: Protocol) -> Self {
+        protocol.to_string()
     }
 }
 

@@ -67,7 +67,8 @@ impl Ask {
             parts.headers.get(name).and_then(|it| it.to_str().ok()).unwrap_or_default().to_owned()
         });
         let records = adapter.api.records()?;
-        let names = Names::new(&adapter.api.settings.pvc, records.networks.networks.values());
+        let mut names = Names::new(&adapter.api.settings.pvc, records.networks.networks.values());
+        super::pools::added(&records).for_each(|(name, pool, _)| names.add_pool(name, pool));
         let arguments = form_urlencoded::parse(parts.uri.query().unwrap_or_default().as_bytes())
             .into_owned()
             .collect();
@@ -161,6 +162,18 @@ impl Ask {
     ) -> Result<Option<T>, Failure> {
         let parsed = self.text(name).map(str::parse).transpose();
         parsed.map_err(|error| Failure::bad(format!("the argument {name:?} is wrong: {error}")))
+    }
+
+    /// Removes a prefix from the names of the arguments that have it.
+    pub(super) fn strip_prefix(&mut self, prefix: &str) {
+        for (name, _) in self.arguments.iter_mut().filter(|(name, _)| name.starts_with(prefix)) {
+            name.drain(..prefix.len());
+        }
+    }
+
+    /// Those of these arguments that are given, each as `NAME=VALUE`.
+    pub(super) fn given(&self, names: &[&'static str]) -> Vec<String> {
+        names.iter().filter_map(|it| Some(format!("{it}={}", self.text(it)?))).collect()
     }
 
     /// A boolean argument.

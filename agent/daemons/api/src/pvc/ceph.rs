@@ -1,11 +1,14 @@
 //! `/storage/ceph`: the state of Ceph, its pools and its OSDs, as the monitors report them.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value, json};
 use trilith_core::cluster::vms::pools::PoolList;
 use trilith_core::node::diagnosis::table;
 use trilith_core::types::names::size;
 use trilith_core::types::vms::volumes::POOL;
 
+use super::pools::added;
 use super::{Answer, Ask, Route, route, volumes};
 use crate::failure::Failure;
 use crate::programs;
@@ -88,7 +91,11 @@ async fn utilization(ask: Ask) -> Answer {
 async fn pools(ask: Ask) -> Answer {
     let (space, map) = tokio::try_join!(read("df"), read("osd dump"))?;
     let volumes = volumes::all(&ask);
-    let all = items(&space["pools"]).iter().filter(|it| is_for_vms(&it["name"])).map(|pool| {
+    let own = items(&space["pools"]).iter().filter(|it| is_for_vms(&it["name"]));
+    let own = own.map(|it| (ask.names.shown_pool(text(&it["name"])), it));
+    let added = added(&ask.records)
+        .map(|(name, pool, _)| (name, item(&space["pools"], "name", &pool.into())));
+    let all = added.chain(own).collect::<BTreeMap<_, _>>().into_iter().map(|(shown, pool)| {
         let (name, it) = (text(&pool["name"]), &pool["stats"]);
         let stats = json!({
             "id": pool["id"], "stored_bytes": it["stored"], "free_bytes": it["max_avail"],
@@ -97,10 +104,10 @@ async fn pools(ask: Ask) -> Answer {
             "read_ops": it["rd"], "read_bytes": it["rd_bytes"], "write_ops": it["wr"], "write_bytes": it["wr_bytes"],
         });
         json!({
-            "name": ask.names.shown_pool(name), "stats": stats,
+            "name": shown, "stats": stats,
             "tier": name.split_once('-').map_or("default", |(_, tier)| tier),
             "pgs": item(&map["pools"], "pool", &pool["id"])["pg_num"].to_string(),
-            "volume_count": volumes.iter().filter(|it| volumes::is_in(&ask, it, name)).count(),
+            "volume_count": volumes.iter().filter(|it| volumes::is_in(&ask, it, shown)).count(),
         })
     });
     Ok(ask.select(("pool", 0), &["name"], all.collect())?.into())

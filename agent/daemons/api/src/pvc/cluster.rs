@@ -80,7 +80,7 @@ pub(super) async fn status(ask: Ask) -> Answer {
     let (nodes, vms) = (nodes::all(&ask).await?, vms::list::all(&ask));
     let Availability { primary, hold, .. } = ask.get("/v1/availability").await?;
     let (ceph, map, snapshots) =
-        tokio::join!(ceph::read("status"), ceph::read("osd dump"), volumes::snapshots(&ask));
+        tokio::join!(ceph::read("status"), ceph::read("osd dump"), super::snapshots::all(&ask));
     let (faults, map, settings) =
         (faults(&nodes, &vms, &ceph), map.unwrap_or_default(), &ask.api().settings);
     let messages = faults.iter().map(

@@ -1,5 +1,6 @@
 //! `/network`: networks by PVC's numbers, and the addresses of their ports as leases.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 
 use serde_json::{Value, json};
@@ -25,21 +26,18 @@ pub(super) fn routes() -> Vec<Route> {
         route("POST /network", NEW, create),
         route("GET /network/*", "", list),
         route("POST /network/*", NEW, create),
+        route("PUT /network/*", NEW, change),
         route("DELETE /network/*", "", delete),
         route("GET /network/*/lease", "limit static?", leases),
         route("POST /network/*/lease", "macaddress ipaddress hostname", reserve),
         route("GET /network/*/lease/*", "", leases),
         route("POST /network/*/lease/*", "ipaddress hostname", reserve),
         route("DELETE /network/*/lease/*", "", release),
-        // Rules belong to the cards of VMs, so no network has any.
-        route("GET /network/*/acl", "limit direction", |ask| async move {
-            find(&ask).map(|_| json!([]))
-        }),
     ]
 }
 
 /// The network with the number or the description in the path.
-fn find(ask: &Ask) -> Result<&Network, Failure> {
+pub(super) fn find(ask: &Ask) -> Result<&Network, Failure> {
     let found = ask.select(("network", 0), &["vni", "description"], all(ask))?;
     let [found] = &found[..] else {
         return Err(Failure::bad("several networks have this description: use the VNI"));
@@ -56,7 +54,7 @@ pub(super) fn all(ask: &Ask) -> Vec<Value> {
         json!({
             "vni": ask.names.vni(name), "description": names::in_name(name).map_or(name, |(_, text)| text),
             "type": if it.is_managed() { "managed" } else { "bridged" }, "mtu": text(mtu),
-            "domain": NONE, "name_servers": it.dns, "ip4": family(true), "ip6": family(false),
+            "domain": text(it.domain.as_ref()), "name_servers": it.dns, "ip4": family(true), "ip6": family(false),
         })
     };
     ask.records.networks.networks.values().map(describe).collect()
@@ -91,12 +89,12 @@ async fn create(ask: Ask) -> Answer {
     let subnets = subnets.filter_map(|(net, gateway)| {
         Some(json!({"net": ask.text(net)?, "gateway": ask.text(gateway)}))
     });
-    let mut request = json!({"subnets": subnets.collect::<Value>()});
-    let mut unused = vec!["domain", "name_servers", "dhcp4_start", "dhcp4_end"];
+    let mut request = json!({"subnets": subnets.collect::<Value>(), "domain": ask.text("domain")});
+    let mut unused = vec!["name_servers", "dhcp4_start", "dhcp4_end"];
     if ask.choice("nettype", &["managed", "bridged"])? == "bridged" {
         // In PVC, the nodes never answer DHCP in such a network.
         request = json!({"trunk": trunk(&ask, vni)?, "vlan": vni});
-        unused.extend(["ip4_network", "ip6_network"]);
+        unused.extend(["domain", "ip4_network", "ip6_network"]);
     } else if !ask.is("dhcp4") {
         unused.push("dhcp4");
     }
@@ -104,9 +102,21 @@ async fn create(ask: Ask) -> Answer {
     let new: NetworkView =
         ask.send("PUT", &format!("/v1/networks/{name}"), request).await?.json()?;
     unused.extend((mtu != new.mtu).then_some("mtu"));
-    let left_out: Vec<String> =
-        unused.into_iter().filter_map(|it| Some(format!("{it}={}", ask.text(it)?))).collect();
-    Ok(partly(&format!("The network {name} is created."), &left_out))
+
+    Ok(partly(&format!("The network {name} is created."), &ask.given(&unused)))
+}
+
+async fn change(ask: Ask) -> Answer {
+    let mut others = NEW.split_whitespace().map(|it| it.trim_end_matches(['?', '+']));
+    if let Some(other) = others.find(|it| *it != "domain" && ask.text(it).is_some()) {
+        return Err(instead(&format!(
+            "only the domain of a network can change, not {other}: create another one"
+        )));
+    }
+    let name = &find(&ask)?.name;
+    ask.send("PATCH", &format!("/v1/networks/{name}"), json!({"domain": ask.need("domain")?}))
+        .await?;
+    Ok(message(format!("The network {name} is changed.")))
 }
 
 /// The only trunk that carries a VLAN.
@@ -133,43 +143,77 @@ async fn delete(ask: Ask) -> Answer {
     Ok(message(format!("The network {name} is deleted.")))
 }
 
-/// Lists the IPv4 addresses of all ports. None of them expires.
+/// Lists the IPv4 addresses of all ports and reservations. None of them expires.
 async fn leases(ask: Ask) -> Answer {
     let network = find(&ask)?;
     let ports = ask.records.networks.ports.values().filter(|port| port.network == network.name);
     let leases = ports.filter_map(|port| {
-        let (name, address) = (&ask.records.vm(&port.vm)?.value.name, port.addresses.iter().find(|it| it.is_ipv4())?);
-        Some(json!({"hostname": name, "ip4_address": address, "mac_address": port.mac, "timestamp": "static"}))
+        let (name, address) =
+            (&ask.records.vm(&port.vm)?.value.name, port.addresses.iter().find(|it| it.is_ipv4())?);
+        Some((*address, (name.as_str(), port.mac)))
+    });
+    let reserved = network
+        .reserved
+        .iter()
+        .filter(|it| it.address.is_ipv4())
+        .filter_map(|it| Some((it.address, (NONE, it.mac?))));
+    let leases = reserved.chain(leases).collect::<BTreeMap<_, _>>().into_iter().map(|(address, (name, mac))| {
+        json!({"hostname": name, "ip4_address": address, "mac_address": mac, "timestamp": "static"})
     });
     Ok(ask
         .select(("lease", 1), &["mac_address", "hostname", "ip4_address"], leases.collect())?
         .into())
 }
 
+/// Reserves an address. A card that exists gets it as a part of its description.
 async fn reserve(ask: Ask) -> Answer {
-    let text = ask.need("ipaddress")?;
-    let name = set_address(&ask, ask.parsed("ipaddress")?).await?;
-    let other = ask.text("hostname").filter(|it| *it != name).map(|it| format!("hostname={it}"));
-    Ok(partly(&format!("{name} has the address {text}."), other.as_slice()))
+    let (network, mac) = card(&ask)?;
+    let address = ask.need("ipaddress")?;
+    let vm = set_address(&ask, ask.parsed("ipaddress")?).await?;
+    if vm.is_none() {
+        ask.send(
+            "POST",
+            &format!("/v1/networks/{}/reservations", network.name),
+            json!({"address": address, "mac": mac}),
+        )
+        .await?;
+    }
+    let other = ask
+        .text("hostname")
+        .filter(|it| Some(*it) != vm.as_deref())
+        .map(|it| format!("hostname={it}"));
+    Ok(partly(&format!("{address} is reserved for {mac}."), other.as_slice()))
 }
 
 async fn release(ask: Ask) -> Answer {
-    let name = set_address(&ask, None).await?;
-    Ok(message(format!(
-        "The reservation is removed. {name} keeps the address as long as it has this card."
-    )))
+    let ((network, mac), vm) = (card(&ask)?, set_address(&ask, None).await?);
+    if let Some(it) = network.reserved.iter().find(|it| it.mac == Some(mac) && it.address.is_ipv4())
+    {
+        ask.send(
+            "DELETE",
+            &format!("/v1/networks/{}/reservations/{}", network.name, it.address),
+            Value::Null,
+        )
+        .await?;
+    } else if vm.is_none() {
+        return Err(Failure::missing("lease", ask.name(1)));
+    }
+    Ok(message("The reservation is removed. A card that has the address keeps it."))
 }
 
-/// Sets the IPv4 address that a card must get, and returns the name of its VM.
-async fn set_address(ask: &Ask, address: Option<Ipv4Addr>) -> Result<String, Failure> {
-    let (network, mac) = (find(ask)?, MacAddr::try_from(ask.name_or(1, "macaddress")?.to_owned())?);
+/// The network and the Ethernet address in a request.
+fn card(ask: &Ask) -> Result<(&Network, MacAddr), Failure> {
+    Ok((find(ask)?, ask.name_or(1, "macaddress")?.to_owned().try_into()?))
+}
+
+/// Sets the IPv4 address that a card must get, and returns the name of its VM; `None`: no VM has the card.
+async fn set_address(ask: &Ask, address: Option<Ipv4Addr>) -> Result<Option<String>, Failure> {
+    let (network, mac) = card(ask)?;
     let port = ask.records.networks.ports.get(&mac).filter(|port| port.network == network.name);
     let found = port.and_then(|port| {
         Some((port.card, ask.api().view(&ask.records, ask.records.vms.get(&port.vm)?)))
     });
-    let (card, vm) = found.ok_or_else(|| {
-        instead("only the card of a VM in this network can have an address: add the card first")
-    })?;
+    let Some((card, vm)) = found else { return Ok(None) };
     let change = |spec: &mut Spec| {
         if let Some(nic) = spec.nics.get_mut(card) {
             nic.addresses.retain(IpAddr::is_ipv6);
@@ -177,5 +221,5 @@ async fn set_address(ask: &Ask, address: Option<Ipv4Addr>) -> Result<String, Fai
         }
         Ok(())
     };
-    vms::edit(ask, &vm, change).await.map(|_| vm.name.to_string())
+    vms::edit(ask, &vm, change).await.map(|_| Some(vm.name.to_string()))
 }

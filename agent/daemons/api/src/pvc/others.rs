@@ -4,7 +4,7 @@ use super::instead;
 use crate::failure::Failure;
 
 /// Beginnings of paths, each with the better way. The first match counts.
-const WAYS: [(&str, &str); 20] = [
+const WAYS: [(&str, &str); 17] = [
     ("login logout", "send a token in the header `X-Api-Key`"),
     ("initialize", "a cluster forms by itself from its cluster file"),
     ("restore", "use `trilith backup recover`"),
@@ -22,8 +22,6 @@ const WAYS: [(&str, &str); 20] = [
     ),
     ("vm/*/console", "use `trilith vm console`"),
     ("vm/*/locks", "the cluster frees the disks of a VM by itself"),
-    ("network/*/acl", "use security groups: `trilith network group`"),
-    ("network", "a network keeps its settings: create another one"),
     ("sriov", "use `virtual_functions` of a trunk in the cluster file"),
     (
         "storage/ceph/osd storage/ceph/osddb",
@@ -34,7 +32,6 @@ const WAYS: [(&str, &str); 20] = [
         "pools follow from `ceph` in the cluster file, and `pvc.pools` gives them PVC's names",
     ),
     ("storage/ceph/volume/*/*/upload", "use `trilith volume import`"),
-    ("storage/ceph/snapshot", "take a snapshot of the whole VM, or clone the volume"),
     ("storage", "run `ceph` or `rbd` on a coordinator"),
     (
         "provisioner",

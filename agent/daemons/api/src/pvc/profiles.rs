@@ -2,15 +2,23 @@
 
 use serde_json::{Value, json};
 use trilith_core::cluster::vms::templates::{Template, TemplateOptions};
+use trilith_core::types::names::TemplateName;
+use trilith_core::types::vms::{Nic, Spec};
 use trilith_pvc::labels;
+use trilith_pvc::objects::Content;
 
-use super::{Answer, Ask, Route, instead, message, route};
+use super::{Answer, Ask, Route, instead, message, objects, partly, route};
 use crate::failure::Failure;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
         route("GET /provisioner/profile", "limit", list),
         route("GET /provisioner/profile/*", "", list),
+        route(
+            "POST /provisioner/profile",
+            "name profile_type system_template network_template storage_template userdata script ova arg+",
+            add,
+        ),
         route("DELETE /provisioner/profile/*", "", delete),
         route("POST /provisioner/create", "name profile define_vm? start_vm? arg+", create),
     ]
@@ -32,6 +40,59 @@ async fn list(ask: Ask) -> Answer {
         })
     });
     Ok(ask.select(("profile", 0), &["name"], all.collect())?.into())
+}
+
+/// Saves a template with the present content of the parts.
+async fn add(ask: Ask) -> Answer {
+    if ask.text("ova").is_some() || ask.text("profile_type").is_some_and(|it| it != "provisioner") {
+        return Err(instead("`trilith image add` reads OVA files"));
+    }
+    if ask.text("userdata").is_some_and(|it| it != "empty") {
+        return Err(instead(
+            "user data can have secrets, so it is not stored: use `trilith vm create --user-data`",
+        ));
+    }
+    let name = TemplateName::try_from(ask.need("name")?.to_owned())?;
+    if ask.records.templates.contains_key(name.as_str()) {
+        return Err(Failure::conflict(format!("there is a profile {name} already")));
+    }
+    ask.send("PUT", &format!("/v1/templates/{name}"), json!({"spec": join(&ask)?})).await?;
+    let left_out = ask.text("arg").map(|_| "the arguments of the script".to_owned());
+    Ok(partly(&format!("The profile {name} is created."), left_out.as_slice()))
+}
+
+/// The description of a VM with the parts that a request names.
+fn join(ask: &Ask) -> Result<Spec, Failure> {
+    let mut spec = Spec::new(0, 0);
+    ask.need("system_template")?;
+    for argument in ["system_template", "network_template", "storage_template", "script"] {
+        let Some(name) = ask.text(argument).filter(|it| (argument, *it) != ("script", "empty"))
+        else {
+            continue;
+        };
+        match objects::find(&ask.records, argument.trim_end_matches("_template"), name)?
+            .content
+            .clone()
+        {
+            Content::System(system) => spec = *system,
+            Content::Network(all) => {
+                spec.nics = all
+                    .iter()
+                    .map(|it| ask.names.network(it).map(Nic::new))
+                    .collect::<Result<_, _>>()?;
+            }
+            Content::Storage(all) => spec.disks = all.into_values().collect(),
+            Content::Script(image) => {
+                let first = spec
+                    .disks
+                    .first_mut()
+                    .ok_or_else(|| Failure::bad("a script needs a storage template with a disk"));
+                first?.image = Some(image);
+            }
+            Content::Pool { .. } => {}
+        }
+    }
+    Ok(spec)
 }
 
 async fn delete(ask: Ask) -> Answer {

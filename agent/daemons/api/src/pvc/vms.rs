@@ -19,7 +19,7 @@ use crate::records::ChangeError;
 mod control; // power and moves
 mod define; // definitions in XML
 pub(super) mod list; // VMs in JSON
-mod meta; // tags, names and placement
+pub(super) mod meta; // tags, names and placement
 pub(super) mod snapshots; // snapshots
 
 pub(super) fn routes() -> Vec<Route> {

@@ -1,17 +1,18 @@
 //! `/storage/ceph/volume`: volumes. PVC makes no difference between these, the own disks of VMs, and those of mirrors.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use trilith_core::cluster::vms::api::VmView;
 use trilith_core::cluster::vms::pools::PoolList;
-use trilith_core::cluster::vms::volume::{Volume, VolumeState};
+use trilith_core::cluster::vms::volume::{Volume, VolumeState, VolumeView};
 use trilith_core::types::names::VolumeName;
 use trilith_core::types::vms::Spec;
 use trilith_pvc::imports::Import;
 use trilith_pvc::names;
 
-use super::{Answer, Ask, Route, instead, message, receive, route, vms};
+use super::{Answer, Ask, Route, instead, message, pools, receive, route, snapshots, vms};
 use crate::failure::Failure;
 use crate::records::State;
 
@@ -31,13 +32,12 @@ pub(super) fn routes() -> Vec<Route> {
         route("PUT /storage/ceph/volume/*/*", change_arguments, change),
         route("DELETE /storage/ceph/volume/*/*", "", delete),
         route("POST /storage/ceph/volume/*/*/clone", "new_volume force? force_flag?", clone),
-        route("GET /storage/ceph/snapshot", "limit pool volume", list_snapshots),
     ]
 }
 
 /// A volume as `POOL/NAME`.
 pub(super) fn source(ask: &Ask, volume: &Volume) -> String {
-    format!("{}/{}", ask.names.shown_pool(&volume.pool), names::shown_volume(&volume.name))
+    format!("{}/{}", pools::of(ask, volume), names::shown_volume(&volume.name))
 }
 
 /// Finds a volume by `POOL/NAME`.
@@ -50,7 +50,7 @@ pub(super) fn find<'a>(ask: &'a Ask, source: &str) -> Result<&'a Volume, Failure
         found.filter(|it| it.state() == VolumeState::Ready && ask.names.pool(pool) == Ok(&it.pool));
     found.ok_or_else(|| match own_disk(ask, source) {
         Some(_) => instead(
-            "this disk is part of its VM, and can only grow: clone, rename or delete the VM",
+            "this disk is part of its VM, and can only grow: take a snapshot of the VM, or clone, rename or delete the VM",
         ),
         None => Failure::missing("volume", source),
     })
@@ -102,18 +102,27 @@ pub(super) fn all(ask: &Ask) -> Vec<Value> {
         .values()
         .flat_map(|it| disks(&it.value.round.sources, &it.value.round.spec));
     let own = vms::all(ask).flat_map(|vm| disks(&vms::domain(ask, &vm).devices.disks, &vm.spec));
+    let hidden: BTreeSet<_> = ask
+        .records
+        .volumes
+        .values()
+        .flat_map(|it| snapshots::of(ask, &it.value))
+        .map(|(_, it)| &it.id)
+        .collect();
     let volumes = ask
         .records
         .volumes
         .values()
         .map(|it| &it.value)
-        .filter(|it| it.state() == VolumeState::Ready);
+        .filter(|it| it.state() == VolumeState::Ready && !hidden.contains(&it.id));
     mirrors.chain(own).chain(volumes.map(|it| describe(&source(ask, it), it.size))).collect()
 }
 
 /// Whether a volume or a snapshot in JSON is in a pool, by any of its names.
 pub(super) fn is_in(ask: &Ask, it: &Value, pool: &str) -> bool {
-    ask.names.pool(it["pool"].as_str().unwrap_or_default()) == ask.names.pool(pool)
+    let own = it["pool"].as_str().unwrap_or_default();
+    let is_exact = pools::is_added(ask, own) || pools::is_added(ask, pool);
+    if is_exact { own == pool } else { ask.names.pool(own) == ask.names.pool(pool) }
 }
 
 async fn list(ask: Ask) -> Answer {
@@ -124,26 +133,6 @@ async fn list(ask: Ask) -> Answer {
         all.retain(|it| if is_exact { it["pool"] == pool } else { is_in(&ask, it, pool) });
     }
     Ok(ask.select(("volume", 1), &["name"], all)?.into())
-}
-
-/// The snapshots of the disks of all VMs in JSON.
-pub(super) async fn snapshots(ask: &Ask) -> Result<Vec<Value>, Failure> {
-    let mut vms = vms::list::all(ask);
-    vms::snapshots::add(ask, &mut vms).await?;
-    let all = vms.iter().filter_map(|vm| vm["snapshots"].as_array()).flatten();
-    let all = all.filter_map(|it| it["rbd_snapshots"].as_array()).flatten().filter_map(|name| {
-        let (source, snapshot) = name.as_str()?.split_once('@')?;
-        let (pool, volume) = source.split_once('/')?;
-        Some(json!({"pool": pool, "volume": volume, "snapshot": snapshot, "stats": {}}))
-    });
-    Ok(all.collect())
-}
-
-async fn list_snapshots(ask: Ask) -> Answer {
-    let mut all = snapshots(&ask).await?;
-    all.retain(|it| ask.text("pool").is_none_or(|pool| is_in(&ask, it, pool)));
-    all.retain(|it| ask.text("volume").is_none_or(|volume| it["volume"] == volume));
-    Ok(ask.select(("snapshot", 0), &["snapshot"], all)?.into())
 }
 
 /// Refuses more bytes that could fill a pool above 80 %, unless the request is forced.
@@ -178,14 +167,18 @@ async fn create(ask: Ask) -> Answer {
         (ask.names.pool(ask.name_or(0, "pool")?)?, new_name(&ask, ask.name_or(1, "volume")?)?);
     let size = names::size(ask.need("size")?)?;
     has_room(&ask, pool, size).await?;
-    ask.send("POST", "/v1/volumes", json!({"name": name, "pool": pool, "size": size})).await?;
-    Ok(message(format!("The volume {name} is created.")))
+    add(&ask, json!({"name": name, "pool": pool, "size": size})).await
 }
 
 async fn clone(ask: Ask) -> Answer {
     let (from, name) = (find(&ask, &named(&ask))?, new_name(&ask, ask.need("new_volume")?)?);
     has_room(&ask, &from.pool, from.size).await?;
-    ask.send("POST", "/v1/volumes", json!({"name": name, "from": from.name})).await?;
+    add(&ask, json!({"name": name, "from": from.name})).await
+}
+
+async fn add(ask: &Ask, request: Value) -> Answer {
+    let VolumeView { id, name, .. } = ask.send("POST", "/v1/volumes", request).await?.json()?;
+    pools::join(ask, ask.name_or(0, "pool")?, &id).await?;
     Ok(message(format!("The volume {name} is created.")))
 }
 
@@ -225,9 +218,13 @@ async fn delete(ask: Ask) -> Answer {
     purge(&ask, name).await.map(|()| message(format!("The volume {name} is deleted.")))
 }
 
-/// Deletes a volume, and waits until its name is free.
+/// Deletes a volume with its snapshots, and waits until its name is free.
 pub(super) async fn purge(ask: &Ask, name: &VolumeName) -> Result<(), Failure> {
+    let snapshots = ask.records.volumes.get(name.as_str()).map(|it| snapshots::of(ask, &it.value));
     ask.send("DELETE", &format!("/v1/volumes/{name}"), Value::Null).await?;
+    for (_, it) in snapshots.unwrap_or_default() {
+        ask.send("DELETE", &format!("/v1/volumes/{}", it.name), Value::Null).await?;
+    }
     let is_gone = |state: &State| {
         state.as_ref().is_ok_and(|it| {
             it.volumes.get(name.as_str()).is_none_or(|it| it.value.state() != VolumeState::Deleting)

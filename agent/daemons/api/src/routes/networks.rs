@@ -1,7 +1,6 @@
 //! The routes for the networks of VMs. Each change is one transaction, and takes effect on the nodes at once.
 
 use trilith_core::cluster::networks::changes::Refusal;
-use trilith_core::cluster::vms::format::SIXTH;
 use trilith_core::types::names::NetName;
 use trilith_core::types::networks::Records as Networks;
 use trilith_core::types::networks::catalog::Catalog;
@@ -13,10 +12,12 @@ use crate::call::Call;
 use crate::failure::Failure;
 use crate::records::Records;
 
+mod acl; // the ACLs of networks
 mod groups; // security groups
 mod nets; // networks
 mod ports; // ports, and the way of a packet
 mod publics; // public addresses
+mod reservations; // reserved addresses
 mod tenants; // tenants
 
 /// The routes with their documentation.
@@ -24,6 +25,10 @@ pub(super) fn routes() -> OpenApiRouter<Shared> {
     OpenApiRouter::new()
         .routes(routes!(nets::list))
         .routes(routes!(nets::get, nets::put, nets::patch, nets::delete))
+        .routes(routes!(acl::add))
+        .routes(routes!(acl::remove))
+        .routes(routes!(reservations::add))
+        .routes(routes!(reservations::remove))
         .routes(routes!(ports::list))
         .routes(routes!(ports::way))
         .routes(routes!(tenants::list))
@@ -45,9 +50,9 @@ async fn change(
 ) -> Result<Networks, Failure> {
     let result = std::sync::Mutex::new(Networks::default());
     call.write(|records| {
-        call.api.require(records, SIXTH)?;
         let mut networks = records.networks.clone();
         edit(&mut networks, records)?;
+        call.api.require(records, networks.format())?;
         let changes = call.api.put_networks(records, &networks);
         result.lock().into_iter().for_each(|mut result| result.clone_from(&networks));
         Ok(changes)

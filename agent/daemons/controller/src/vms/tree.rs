@@ -14,7 +14,7 @@ use trilith_core::types::vms::features::Features;
 use trilith_zookeeper::{Access, Change, Store, StoreError, data};
 
 /// The folders below [`TREE`].
-const FOLDERS: [&str; 14] = [
+const FOLDERS: [&str; 15] = [
     "peers",
     "replicas",
     "jobs",
@@ -23,6 +23,7 @@ const FOLDERS: [&str; 14] = [
     "names",
     "images",
     "imports",
+    "pvc",
     "volumes",
     "nodes",
     "tokens",

@@ -36,6 +36,8 @@ pub(super) async fn create(ask: Ask) -> Answer {
     };
     let name = labels::set_name(&mut spec, &new.name)?;
     labels::set(&mut spec, labels::DISABLED, None)?;
+    // In PVC, the limit ends with the old definition.
+    spec.placement.nodes.clear();
     meta::apply(&ask, &mut spec)?;
     if let Some(node) = ask.text("node").filter(|node| ask.api().node(node).is_none()) {
         return Err(Failure::missing("node", node));

@@ -13,7 +13,7 @@ use crate::pvc::{Answer, Ask, instead, message, partly};
 const USUAL_DOWNTIME: u32 = 300;
 
 /// Checks the settings in a request, and returns those without an effect.
-pub(super) fn left_out(ask: &Ask) -> Result<Vec<String>, Failure> {
+pub(in crate::pvc) fn left_out(ask: &Ask) -> Result<Vec<String>, Failure> {
     let choice = |name, words: &[&str]| ask.text(name).map(|_| ask.choice(name, words)).transpose();
     if choice("migration_method", &["none", "live", "shutdown"])? == Some("shutdown") {
         return Err(instead(
@@ -29,7 +29,7 @@ pub(super) fn left_out(ask: &Ask) -> Result<Vec<String>, Failure> {
 }
 
 /// Applies the settings and the tags in a request.
-pub(super) fn apply(ask: &Ask, spec: &mut Spec) -> Result<(), BadValue> {
+pub(in crate::pvc) fn apply(ask: &Ask, spec: &mut Spec) -> Result<(), BadValue> {
     if let Some(nodes) = ask.all("limit").next() {
         let nodes = nodes.split(',').filter(|node| !node.is_empty());
         spec.placement.nodes =

@@ -4,6 +4,8 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use trilith_core::cluster::networks::api::{ChangeNetwork, NetworkList, NetworkView, NewNetwork};
+use trilith_core::cluster::networks::changes::Refusal;
+use trilith_core::types::names::NetName;
 use trilith_core::types::networks::{Network, Records, Site};
 
 use super::{change, parse};
@@ -56,11 +58,10 @@ pub(super) async fn put(
     Path(name): Path<String>,
     Strict(request): Strict<NewNetwork>,
 ) -> Result<Json<NetworkView>, Failure> {
-    let (name, site) = (parse(name)?, &call.api.settings.site);
-    find(&change(&call, |it, _| it.add_network(&name, &request, site)).await?, name.as_str(), site)
+    edit(&call, name, |it, name| it.add_network(name, &request, &call.api.settings.site)).await
 }
 
-/// Give a managed network another way out.
+/// Give a managed network another way out, or another DNS domain.
 #[utoipa::path(
     patch, path = "/v1/networks/{name}", tag = "networks", operation_id = "change_network",
     params(("name" = String, Path, description = "The name of the network.")),
@@ -70,10 +71,13 @@ pub(super) async fn put(
 pub(super) async fn patch(
     call: Call,
     Path(name): Path<String>,
-    Strict(ChangeNetwork { exit }): Strict<ChangeNetwork>,
+    Strict(ChangeNetwork { exit, domain }): Strict<ChangeNetwork>,
 ) -> Result<Json<NetworkView>, Failure> {
-    let (name, site) = (parse(name)?, &call.api.settings.site);
-    find(&change(&call, |it, _| it.set_exit(&name, exit, site)).await?, name.as_str(), site)
+    edit(&call, name, |it, name| {
+        exit.map_or(Ok(()), |exit| it.set_exit(name, exit, &call.api.settings.site))?;
+        it.network_mut(name)?.set_domain(domain.as_ref())
+    })
+    .await
 }
 
 /// Delete a network in which no VM has a card.
@@ -86,6 +90,16 @@ pub(super) async fn delete(call: Call, Path(name): Path<String>) -> Result<Statu
     let name = parse(name)?;
     change(&call, |it, records| it.remove_network(&name, &records.all_vms())).await?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+/// Changes the records, and returns the network with this name.
+pub(super) async fn edit(
+    call: &Call,
+    name: String,
+    edit: impl Fn(&mut Records, &NetName) -> Result<(), Refusal> + Send + Sync,
+) -> Result<Json<NetworkView>, Failure> {
+    let name = parse(name)?;
+    find(&change(call, |it, _| edit(it, &name)).await?, name.as_str(), &call.api.settings.site)
 }
 
 fn find(records: &Records, name: &str, site: &Site) -> Result<Json<NetworkView>, Failure> {

@@ -44,6 +44,7 @@ async fn the_adapter_applies_the_roles_of_the_api() {
     assert_eq!(answer(&viewer, "POST /vm/web01/state?state=start").await.0, 403);
     for line in [
         "DELETE /vm/web01",
+        "POST /provisioner/template/storage?name=a",
         "POST /status?state=true",
         "POST /vm/web01/state?state=disable",
         "POST /vm/web01/tags?action=add&tag=a",
@@ -74,7 +75,10 @@ async fn the_adapter_reads_arguments_strictly_and_names_better_ways() {
         ("DELETE /vm/web01/snapshot?snapshot_name=../..", 400, "name of a snapshot"),
         ("POST /vm/web01/meta?selector=load", 501, "by their memory"),
         ("POST /vm/autobackup", 501, "trilith backup"),
-        ("POST /network/5/acl", 501, "security groups"),
+        ("PUT /network/5?mtu=9000", 501, "not mtu"),
+        ("POST /provisioner/script?name=debootstrap", 501, "image add debootstrap"),
+        ("POST /provisioner/profile?name=a&system_template=b", 404, "no system template"),
+        ("DELETE /storage/ceph/pool/vms?yes-i-really-mean-it=yes", 501, "cluster file"),
     ] {
         let found = answer(&owner, line).await;
         assert!(found.0 == status && found.1.contains(text), "{line}: {found:?}");

@@ -1,0 +1,81 @@
+//! The named objects that exist only for PVC's clients: the parts of profiles, and further names of pools. No VM depends on them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use trilith_core::types::names::{ImageName, TemplateName, VolumeId};
+use trilith_core::types::vms::{Disk, Spec};
+use utoipa::ToSchema;
+
+/// The path of the objects in the API.
+pub const PATH: &str = "/v1/pvc-objects";
+/// Their folder among the records.
+pub const FOLDER: &str = "pvc";
+
+/// The record of an object.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = PvcObject)]
+pub struct Object {
+    /// Its name, which no other object of its kind has.
+    #[schema(value_type = String)]
+    pub name: TemplateName,
+    /// Its content.
+    pub content: Content,
+}
+
+/// The content of an object.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+#[schema(as = PvcContent)]
+pub enum Content {
+    /// A system template: a VM without disks and cards.
+    System(Box<Spec>),
+    /// A network template: PVC's number of the network of each card.
+    Network(Vec<String>),
+    /// A storage template: the disks by their names, such as `sda`.
+    Storage(BTreeMap<String, Disk>),
+    /// A script: the image that replaces it.
+    #[schema(value_type = String)]
+    Script(ImageName),
+    /// A further name of a pool.
+    Pool {
+        /// The pool in Ceph.
+        pool: String,
+        /// The volumes that were created with this name of the pool.
+        #[schema(value_type = Vec<String>)]
+        volumes: BTreeSet<VolumeId>,
+    },
+}
+
+/// A request to change an object.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = PvcChange)]
+pub struct Replace {
+    /// The present object; without one, the new one is created.
+    pub old: Option<Object>,
+    /// The new object, of the same kind and name; without one, the old one is deleted.
+    pub new: Option<Object>,
+}
+
+/// The name of the record for an object of this kind.
+pub fn key(kind: &str, name: &str) -> String {
+    format!("{kind}.{name}")
+}
+
+impl Object {
+    /// Its kind, as in PVC's paths.
+    pub fn kind(&self) -> &'static str {
+        match self.content {
+            Content::System(_) => "system",
+            Content::Network(_) => "network",
+            Content::Storage(_) => "storage",
+            Content::Script(_) => "script",
+            Content::Pool { .. } => "pool",
+        }
+    }
+
+    /// The name of its record.
+    pub fn key(&self) -> String {
+        key(self.kind(), self.name.as_str())
+    }
+}

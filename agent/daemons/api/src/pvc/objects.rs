@@ -1,0 +1,64 @@
+//! Reads and changes the objects of [`trilith_pvc::objects`].
+
+use serde_json::json;
+use trilith_pvc::objects::{Content, Object, PATH, Replace, key};
+
+use super::{Answer, Ask, message};
+use crate::call::TRIES;
+use crate::failure::Failure;
+use crate::records::{ChangeError, Records};
+
+/// The kind of an object for people.
+fn noun(kind: &str) -> String {
+    if ["script", "pool"].contains(&kind) { kind.to_owned() } else { format!("{kind} template") }
+}
+
+pub(super) fn find<'a>(
+    records: &'a Records,
+    kind: &str,
+    name: &str,
+) -> Result<&'a Object, Failure> {
+    records
+        .pvc
+        .get(&key(kind, name))
+        .map(|it| &it.value)
+        .ok_or_else(|| Failure::missing(&noun(kind), name))
+}
+
+/// Creates an object, and returns the sentence about that.
+pub(super) async fn create(ask: &Ask, name: &str, content: Content) -> Result<String, Failure> {
+    let new = Object { name: name.to_owned().try_into()?, content };
+    let what = format!("{} {name}", noun(new.kind()));
+    if ask.records.pvc.contains_key(&new.key()) {
+        return Err(Failure::conflict(format!("there is a {what} already")));
+    }
+    ask.send("POST", PATH, json!(Replace { old: None, new: Some(new) })).await?;
+    Ok(format!("The {what} is created."))
+}
+
+/// Changes an object. Changes by others at the same time are kept.
+pub(super) async fn edit(
+    ask: &Ask,
+    kind: &str,
+    name: &str,
+    change: impl Fn(&mut Content) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let collision = Failure::from(ChangeError::Changed);
+    for _ in 0..TRIES {
+        let old = find(&*ask.api().records()?, kind, name)?.clone();
+        let mut new = old.clone();
+        change(&mut new.content)?;
+        match ask.send("POST", PATH, json!(Replace { old: Some(old), new: Some(new) })).await {
+            Err(failure) if failure == collision => {}
+            done => return done.map(drop),
+        }
+    }
+    Err(collision)
+}
+
+/// Deletes the object with the name in the path.
+pub(super) async fn delete(ask: Ask, kind: &'static str) -> Answer {
+    let old = Some(find(&ask.records, kind, ask.name(0))?.clone());
+    ask.send("POST", PATH, json!(Replace { old, new: None })).await?;
+    Ok(message(format!("The {} {} is deleted.", noun(kind), ask.name(0))))
+}
