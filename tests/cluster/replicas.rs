@@ -214,7 +214,7 @@ fn a_write_into_a_full_pool_fails([attic, _]: &Pair) -> Result<()> {
 fn a_snapshot_in_a_full_pool_fails([attic, _]: &Pair) -> Result<()> {
     let command = serde_json::to_string(&Command::Snapshot { volume: "plain".into() })?;
     let done = attic.node()?.shell(&format!("echo '{command}' | {PROGRAM} libvirt"))?;
-    ensure!(done.contains("no storage space"), "{done}");
+    ensure!(done.contains("the pool is full"), "{done}");
     attic
         .in_stores("assert not list(rbd.Image(io, 'plain', read_only=True).list_snaps())")
         .map(drop)

@@ -47,8 +47,12 @@ pub(super) fn an_added_pool_has_volumes_with_snapshots(it: &Client) -> Result<()
             .context("no volume")
     };
     let fill = |byte: u8| {
-        let options = format!("--io-type write --io-total 1M --io-size 64K --pattern-byte {byte}");
-        it.lab.node("n1")?.shell(&format!("rbd bench {options} machines/{}", in_ceph("data")?))
+        let volume = format!("rbd.Image(ceph.open_ioctx('machines'), '{}')", in_ceph("data")?);
+        it.lab.node("n1")?.shell(&format!(
+            "python3 -c \"import os, rados, rbd; ceph = rados.Rados(conffile=''); ceph.connect()
+with {volume} as it: it.write(bytes([{byte}]), 0)
+os._exit(0)\""
+        ))
     };
     let remove = "DELETE /storage/ceph/pool/shop?yes-i-really-mean-it=yes";
     it.ask(501, "POST /storage/ceph/pool/shop?replcfg=copies=4,mincopies=2", &[])?;
