@@ -48,7 +48,7 @@ pub enum Direction {
     Out,
 }
 
-/// What a rule does beside counting packets.
+/// The action of a rule. Each rule also counts its packets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 #[schema(as = AclAction)]
