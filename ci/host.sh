@@ -150,4 +150,4 @@ build_packages=(build-essential ca-certificates git librados-dev librbd-dev libv
 # shellcheck disable=SC2034
 # Packages for VMs and network namespaces in tests: the tools tree, and programs that run outside of it.
 lab_packages=(mmdebstrap bubblewrap curl dnsmasq-base fdisk iproute2 iputils-ping ipxe libfaketime nftables openssh-client
-    qemu-utils)
+    openssl python3-aiosmtpd qemu-utils snmptrapd)

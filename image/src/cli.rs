@@ -8,6 +8,7 @@ use crate::cluster::{self, config};
 use crate::exit::{self, Exit};
 use crate::media::{netboot, usb};
 use crate::release::{self, keys};
+use crate::remote::{alert, history};
 use crate::remote::{
     apply, backup, discover, image, network, node, operator, pool, rehearse, status,
 };
@@ -58,6 +59,10 @@ enum Command {
     Pvc(pvc::Command),
     #[command(subcommand)]
     Task(task::Command),
+    #[command(subcommand)]
+    Alert(alert::Command),
+    History(history::Options),
+    Logs(history::LogOptions),
     #[command(subcommand)]
     Token(token::Command),
     #[command(subcommand)]
@@ -118,6 +123,9 @@ pub(crate) fn run(args: Args) -> anyhow::Result<Exit> {
         Command::Release(options) => release::run(&options),
         Command::Status(options) => status::run(&options),
         Command::Task(command) => task::run(&command),
+        Command::Alert(command) => alert::run(&command),
+        Command::History(options) => history::run(options),
+        Command::Logs(options) => history::logs(options),
         Command::Template(command) => template::run(&command),
         Command::Token(command) => token::run(&command),
         Command::Upgrade(options) => upgrade::run(&options),

@@ -1,11 +1,13 @@
 //! The commands for running nodes. `backup`, `image`, `network`, `operator`, `peer`, `pool`, `replica`, `task`, `template`, `token`, `vm` and `volume` use the API
 //! of the cluster, the others connect to the nodes' agents; `rehearse` runs the same upgrade in containers.
 
+pub(crate) mod alert; // alerts and silences
 pub(crate) mod api; // the client of the API
 pub(crate) mod apply; // brings a changed cluster file to the nodes
 pub(crate) mod availability; // the primary, fenced nodes, and the hold
 pub(crate) mod backup; // makes and restores backups
 pub(crate) mod discover; // finds servers that are not part of the cluster yet
+pub(crate) mod history; // past events, and the logs of all nodes
 pub(crate) mod image; // images for VMs
 pub(crate) mod network; // networks of VMs
 pub(crate) mod node; // inspects a node

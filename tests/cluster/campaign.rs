@@ -31,6 +31,7 @@ use guests::Guests;
 use power::Power;
 use rest::Places;
 
+mod alerts; // the alert of each fault (ci/alerts)
 mod faults; // chooses, begins and ends faults
 mod guests; // the VMs that write
 mod power; // the BMC of a node

@@ -20,7 +20,7 @@ use trilith_tests::quorums::{PATIENCE, address, all_formed, leader, subject};
 /// networks have none.
 const UPSTREAM: [u16; 3] = [22, 443, 29811];
 /// Ports open to the cluster's nodes on the cluster network. The firewall recognises nodes by their addresses.
-const CLUSTER: [u16; 9] = [BGP, 2281, 3300, 5432, 6800, 16514, 29810, 29814, 29815];
+const CLUSTER: [u16; 10] = [BGP, 2281, 3300, 5432, 6800, 16514, 29810, 29814, 29815, 29817];
 /// Ports open only to coordinators on the cluster network: ZooKeeper's members, and Patroni.
 const COORDINATORS: [u16; 3] = [2888, 3888, 8008];
 const BGP: u16 = 179;

@@ -15,6 +15,7 @@ mod coordinators; // changes of the list of coordinators
 mod disks; // creation of OSDs, with foreign data and power cuts
 mod harness; // the container lab itself
 mod machines; // VMs: running, migrating, monitored
+mod monitoring; // the overview, metrics, history and alerts
 mod operators; // an operator's access to nodes
 mod quorum; // quorums: forming, joining, losing nodes
 mod replicas; // replication between two clusters

@@ -4,6 +4,7 @@
 mod aborts; // a rollout that the operator aborts
 mod drain; // VMs leave a node before it restarts
 mod outage; // power cuts of the whole site
+mod quiet; // no alert during normal work (ci/alerts)
 mod rehearsal; // a rehearsed upgrade
 mod rolling; // rollouts over a whole cluster
 mod trials; // releases that fail their health check

@@ -23,8 +23,10 @@ pub mod node; // a node that boots the image with a bundle
 pub mod operator; // keys and releases
 pub mod program; // a program that runs during a test
 pub mod qmp; // QEMU's control socket
+pub mod receivers; // servers for mail, webhooks, traps and syslog
 pub mod release; // a small release
 pub mod server; // a web server with releases
+mod simulator; // a server of this host on the lab's upstream network
 pub mod targets; // servers for S3 and NFS
 pub mod trip; // upgrades a node and measures the cost
 pub mod uki; // takes UKIs apart and rebuilds them

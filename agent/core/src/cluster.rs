@@ -1,11 +1,13 @@
 //! Decisions about the cluster as a whole. Each node computes them by itself from the state that all share.
 
 pub mod access; // who may do what in the API
+pub mod alerts; // problems that last, and the messages about them
 pub mod apply; // a changed cluster file comes to running nodes
 pub mod backups; // backups of VMs and of the cluster's state
 pub mod discover; // servers that are not part of the cluster yet
 pub mod drain; // moves of running VMs to other nodes
 pub mod fencing; // shuts a failed node out, so that its VMs can start elsewhere
+pub mod history; // past events, logs and graphs
 pub mod keeper; // leases: which coordinator is the primary, and which nodes may run VMs
 pub mod networks; // networks of VMs, their ports and their security groups
 pub mod overview; // the whole cluster on one screen, from the answers of all nodes

@@ -15,7 +15,7 @@ use crate::progress::Progress;
 
 /// The agent's programs and their folders in the image. Only `trilithd` is in the `PATH`; the others are called by
 /// services.
-const PROGRAMS: [(&str, &str); 19] = [
+const PROGRAMS: [(&str, &str); 20] = [
     ("trilithd", "usr/bin"),
     ("trilith-rados", "usr/lib/trilith"),
     ("trilith-rbd", "usr/lib/trilith"),
@@ -30,6 +30,7 @@ const PROGRAMS: [(&str, &str); 19] = [
     ("trilith-share", "usr/lib/trilith"),
     ("trilith-controller", "usr/lib/trilith"),
     ("trilith-keeper", "usr/lib/trilith"),
+    ("trilith-monitor", "usr/lib/trilith"),
     ("trilith-network", "usr/lib/trilith"),
     ("trilith-responder", "usr/lib/trilith"),
     ("trilith-backup", "usr/lib/trilith"),
@@ -38,7 +39,7 @@ const PROGRAMS: [(&str, &str); 19] = [
 ];
 
 /// The crates that contain these programs.
-const CRATES: [&str; 18] = [
+const CRATES: [&str; 19] = [
     "trilith-agent",
     "trilith-api",
     "trilith-backup",
@@ -50,6 +51,7 @@ const CRATES: [&str; 18] = [
     "trilith-initrd",
     "trilith-installer",
     "trilith-keeper",
+    "trilith-monitor",
     "trilith-netboot",
     "trilith-network",
     "trilith-osd",

@@ -171,5 +171,19 @@ logging:
 
 metrics: {network: cluster, port: 9555}
 
+alerts:
+  wait: 2m
+  repeat: 12h
+  heartbeat: {secret: heartbeat-url, every: 10m}
+  receivers:
+    ops:
+      mail: {server: "mail.example.net:587", encryption: starttls, secret: smtp, from: cloud@example.net, to: [ops@example.net]}
+    pager: {webhook: {secret: pager-url}, urgency: outage}
+    tickets: {webhook: {url: "https://tickets.example.net/hook"}}
+    nms: {snmp: {server: "nms.example.net:162", user: trilith, secret: snmp-traps}}
+    siem: {syslog: {address: "siem.example.net:6514", protocol: syslog-tls}}
+
+history: {metrics: 90d, metrics_size: 8GiB, events: 180d}
+
 ssh:
   keys: [ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAILM+rvN+ot98qgEN796jTiQfZfG1KaT0PtFDJ/XFSqti alice]

@@ -90,12 +90,13 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
 }
 
 fn shown(overview: &Overview, options: &Options) -> Result<String> {
+    let now = UNIX_EPOCH.elapsed()?.as_secs();
     Ok(match (options.json, options.watch) {
         (true, false) => serde_json::to_string_pretty(overview)? + "\n",
         (true, true) => serde_json::to_string(overview)? + "\n",
-        (false, false) => text(overview),
+        (false, false) => text(overview, now),
         // Without a terminal, the output has no control characters.
-        (false, true) => format!("{CLEAR}{}", text(overview)),
+        (false, true) => format!("{CLEAR}{}", text(overview, now)),
     })
 }
 
@@ -103,15 +104,14 @@ fn shown(overview: &Overview, options: &Options) -> Result<String> {
 async fn ask(path: &Path, config: &Config, [tls, api]: &[TlsConnector; 2]) -> Result<Answers> {
     let questions =
         || config.coordinator_nodes().map(|node| Question::new(node, config, api)).collect();
-    let availability = tokio::spawn(timeout_at(Instant::now() + LIMIT, first(questions(), STATE)));
     let backups = &config.settings.backups;
-    let asked = if backups.targets.is_empty() { Vec::new() } else { questions() };
-    let list =
-        tokio::spawn(timeout_at(Instant::now() + LIMIT, first::<JobList>(asked, "/v1/jobs")));
-    let replicas = tokio::spawn(timeout_at(
-        Instant::now() + LIMIT,
-        first::<ReplicaList>(questions(), super::replica::REPLICAS),
-    ));
+    let (availability, observed) =
+        (start(questions(), STATE), start(questions(), "/v1/observations"));
+    let list = start::<JobList>(
+        if backups.targets.is_empty() { Vec::new() } else { questions() },
+        "/v1/jobs",
+    );
+    let replicas = start::<ReplicaList>(questions(), super::replica::REPLICAS);
     let (view, permits) = (Arc::new(Mutex::new(None)), Arc::new(Semaphore::new(AT_ONCE)));
     let mut asking = Vec::new();
     for node in config.nodes.values() {
@@ -130,8 +130,8 @@ async fn ask(path: &Path, config: &Config, [tls, api]: &[TlsConnector; 2]) -> Re
         nodes.insert(node.id, Asked { name: node.name.clone(), coordinator, answer });
     }
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();
-    let list = list.await.context("a request was interrupted")?.ok().flatten();
-    let replicas = replicas.await.context("a request was interrupted")?.ok().flatten();
+    let list = list.await;
+    let replicas = replicas.await;
     Ok(Answers {
         cluster: config.name.clone(),
         now,
@@ -143,9 +143,20 @@ async fn ask(path: &Path, config: &Config, [tls, api]: &[TlsConnector; 2]) -> Re
             .collect(),
         nodes,
         view: view.lock().await.take(),
-        availability: availability.await.context("a request was interrupted")?.ok().flatten(),
+        availability: availability.await,
+        observed: observed.await.unwrap_or_default(),
+        is_inside: false,
         options: file::typed(path),
     })
+}
+
+/// Starts [`first`] at once, with a time limit.
+fn start<T: DeserializeOwned + Send + 'static>(
+    nodes: Vec<Question>,
+    path: &'static str,
+) -> impl Future<Output = Option<T>> {
+    let task = tokio::spawn(timeout_at(Instant::now() + LIMIT, first(nodes, path)));
+    async { task.await.ok()?.ok()? }
 }
 
 /// Asks the API of these nodes for a path, and returns the first answer.

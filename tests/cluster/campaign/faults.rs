@@ -51,7 +51,7 @@ pub(super) enum Kind {
 }
 
 /// Each kind with its share. Faults after which nodes must boot take the most time, so they are rarer.
-const KINDS: [(Kind, usize); 25] = [
+pub(super) const KINDS: [(Kind, usize); 25] = [
     (Kind::Stopped("trilith-controller"), 4),
     (Kind::Stopped("trilithd"), 2),
     (Kind::Stopped("libvirtd"), 2),

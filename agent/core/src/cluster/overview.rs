@@ -9,27 +9,41 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::fencing::Availability;
+use crate::cluster::history::line;
 use crate::cluster::rollout::View;
 use crate::config::bundle::Edition;
+use crate::node::ceph::osds::Osds;
 use crate::node::frr;
 use crate::node::libvirt::Libvirt;
 use crate::types::names::{ClusterName, NodeId, NodeName};
 use crate::types::status::trial::{TrialReport, TrialState};
+use crate::types::status::values::{OsdState, Share};
 use crate::types::status::{NodeStatus, State};
 use crate::types::subject::Subject as _;
 
 mod attention; // problems that need a person
 mod availability; // problems of high availability
+mod faults; // faults of nodes, with their symptoms
+mod forecasts; // problems that announce themselves
+mod observations; // the observations of the monitors
+mod problem; // the type of a problem
 mod progress; // the rollout
+mod resilience; // whether a node may fail now
 mod services; // quorums of the coordinators, and the data in Ceph
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 mod text; // the overview as text
+mod workload; // the VMs, and the resources that they take
 
-pub use attention::{Attention, Cause, Urgency};
+pub use crate::types::problem::Urgency;
+pub use forecasts::Growth;
+pub use observations::{DiskWear, Observations, PoolSpace, Recorded, Vitals, VmUse};
+pub use problem::{Attention, Cause};
 pub use progress::{Rollout, RolloutState};
+pub use resilience::Resilience;
 pub use services::{DataState, Quorum, QuorumState, Service, Storage};
 pub use text::text;
+pub use workload::{Amounts, Busy, Capacity, VmSummary, Workload, float};
 
 /// The answers of all nodes at one time.
 #[derive(Debug, Clone)]
@@ -48,6 +62,10 @@ pub struct Answers {
     pub backups: Vec<String>,
     /// The [alerts](crate::cluster::replicas::api::ReplicaView::alert) of replicas.
     pub replicas: Vec<String>,
+    /// The observations of the monitors; empty if none has reported them.
+    pub observed: Observations,
+    /// Whether a node has asked, and not the computer of an operator.
+    pub is_inside: bool,
     /// Options for the commands that the overview suggests, such as `--cluster FILE`, with a space
     /// before them; or empty.
     pub options: String,
@@ -79,10 +97,21 @@ pub enum Answer {
 }
 
 /// The overview of a cluster.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct Overview {
     /// The cluster's name.
+    #[schema(value_type = String)]
     pub cluster: ClusterName,
+    /// The state of the cluster in one sentence.
+    pub headline: String,
+    /// Whether a node may fail now.
+    pub resilience: Resilience,
+    /// The resources for VMs; missing while the records of VMs cannot be read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub capacity: Option<Capacity>,
+    /// The VMs; missing while their records cannot be read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub vms: Option<VmSummary>,
     /// The problems that need a person, the most urgent first.
     pub attention: Vec<Attention>,
     /// Every node of the cluster file.
@@ -96,15 +125,19 @@ pub struct Overview {
     /// Nodes whose bundle has an older edition than that of another node. This is no problem by
     /// itself: bundles that were made one after the other have different editions, even with the
     /// same content.
+    #[schema(value_type = Vec<String>)]
     pub older_bundles: Vec<NodeName>,
 }
 
 /// A node in the overview.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, utoipa::ToSchema)]
+#[schema(as = NodeOverview)]
 pub struct Node {
     /// Its ID.
+    #[schema(value_type = u16)]
     pub id: NodeId,
     /// Its short name.
+    #[schema(value_type = String)]
     pub name: NodeName,
     /// Whether it is a coordinator.
     pub coordinator: bool,
@@ -122,13 +155,24 @@ pub struct Node {
     /// Memory that is free for further VMs, in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub free_memory: Option<u64>,
+    /// The memory of its VMs, in bytes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub promised_memory: Option<u64>,
+    /// The use of its CPUs, in per cent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cpu: Option<f64>,
+    /// Its OSDs that serve; missing if it has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub osds: Option<Share>,
     /// The time at which its certificate expires, in seconds since 1970-01-01 UTC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_ends: Option<u64>,
 }
 
 /// The state of a node, from the best to the worst.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, utoipa::ToSchema,
+)]
 #[serde(rename_all = "kebab-case")]
 pub enum NodeState {
     /// It is as the cluster file describes it.
@@ -137,7 +181,7 @@ pub enum NodeState {
     Changing,
     /// It runs a release that has not passed its health check yet.
     Trial,
-    /// It does not answer because a rollout restarts it.
+    /// It does not answer because a rollout or a person restarts it.
     Restarting,
     /// It reports problems.
     Degraded,
@@ -150,6 +194,10 @@ pub fn overview(answers: &Answers) -> Overview {
     let node = |(id, asked): (&NodeId, &Asked)| node(answers, *id, asked);
     let mut overview = Overview {
         cluster: answers.cluster.clone(),
+        headline: String::new(),
+        resilience: Resilience::default(),
+        capacity: answers.observed.capacity(),
+        vms: answers.observed.vms(),
         attention: Vec::new(),
         nodes: answers.nodes.iter().map(node).collect(),
         quorums: services::quorums(answers),
@@ -158,7 +206,34 @@ pub fn overview(answers: &Answers) -> Overview {
         older_bundles: answers.older_bundles(),
     };
     overview.attention = attention::all(answers, &overview);
+    overview.resilience = resilience::resilience(answers, &overview);
+    overview.headline = headline(&overview);
     overview
+}
+
+fn headline(Overview { attention, nodes, vms, .. }: &Overview) -> String {
+    let running = || nodes.iter().filter_map(|node| node.vms).map(|it| it as usize).sum();
+    let restarting = match nodes.iter().filter(|node| node.state == NodeState::Restarting).count() {
+        0 => String::new(),
+        count => format!(" ({count} restarting)"),
+    };
+    match attention.as_slice() {
+        [] => {
+            let vms = vms.as_ref().map_or_else(running, |it| it.total);
+            format!(
+                "All well: {}{restarting}, {}",
+                counted(nodes.len(), "node"),
+                counted(vms, "VM")
+            )
+        }
+        [one] => format!("1 problem: {}", line(&one.text)),
+        [first, ..] => format!("{} problems, first: {}", attention.len(), line(&first.text)),
+    }
+}
+
+/// A number with its noun.
+fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 fn node(answers: &Answers, id: NodeId, asked: &Asked) -> Node {
@@ -169,7 +244,16 @@ fn node(answers: &Answers, id: NodeId, asked: &Asked) -> Node {
     let status = asked.status();
     let values = status.and_then(|status| status.values(Libvirt::NAME));
     let libvirt = status.and_then(|status| status.subjects.get(Libvirt::NAME));
+    let osds = status.and_then(|status| status.values(Osds::NAME)).map_or(&[][..], |it| &it.osds);
+    let serving = osds.iter().filter(|osd| osd.state == Some(OsdState::Active)).count();
     Node {
+        promised_memory: answers
+            .observed
+            .workload
+            .as_ref()
+            .map(|it| it.memory.get(&id).copied().unwrap_or_default()),
+        cpu: answers.observed.vitals.get(&id).and_then(|it| it.cpu),
+        osds: (!osds.is_empty()).then_some(Share { of: serving as u64, all: osds.len() as u64 }),
         id,
         name: asked.name.clone(),
         coordinator: asked.coordinator,
@@ -220,14 +304,30 @@ impl Asked {
 }
 
 impl Answers {
-    /// Whether a rollout restarts the node.
+    /// Whether a rollout or a person restarts the node.
     fn restarts(&self, id: NodeId) -> bool {
         let upgrading = self.view.as_ref().and_then(|view| view.upgrading.as_ref());
         upgrading.is_some_and(|upgrading| upgrading.node == id && upgrading.activated())
+            || (self.observed.leaving.contains(&id) && !self.is_fenced(id))
+    }
+
+    fn is_fenced(&self, id: NodeId) -> bool {
+        let both = self.availability.as_ref().zip(self.nodes.get(&id));
+        both.is_some_and(|(state, asked)| state.fences.contains_key(&asked.name))
+    }
+
+    /// Whether the node is away for the other nodes.
+    fn is_away(&self, id: NodeId) -> bool {
+        let is_silent = self.nodes.get(&id).is_none_or(|asked| asked.status().is_none());
+        self.observed.unreachable.contains(&id)
+            || (is_silent && (self.restarts(id) || self.is_reached(id) != Some(true)))
     }
 
     /// Whether the other nodes reach a node; `None`: none of them reports it.
     fn is_reached(&self, id: NodeId) -> Option<bool> {
+        if self.is_inside {
+            return Some(!self.observed.unreachable.contains(&id));
+        }
         let view = self.view.as_ref();
         if let Some(member) = view.and_then(|view| view.nodes.get(&id)) {
             return Some(member.silent.is_none());
@@ -240,9 +340,7 @@ impl Answers {
 
     /// The names of the nodes that are away for the other nodes as well.
     fn away(&self) -> BTreeSet<&str> {
-        let silent = self.nodes.iter().filter(|(_, asked)| asked.status().is_none());
-        let away =
-            silent.filter(|(id, _)| self.restarts(**id) || self.is_reached(**id) != Some(true));
+        let away = self.nodes.iter().filter(|(id, _)| self.is_away(**id));
         away.map(|(_, asked)| asked.name.as_str()).collect()
     }
 

@@ -9,6 +9,7 @@ mod known_requests; // advice for requests that the file cannot express
 mod limits; // limits for the size of the file's lists
 mod links; // Link, Nic, Bond, …: valid
 mod merge; // raw -> merged: each node with the cluster's defaults
+pub mod monitoring; // alerts and the history
 mod networks; // Network, NodeNetwork, Subnet: valid
 mod nodes; // Node, DiskRule, OsdRule, …: valid
 mod power; // management controllers and switched outlets

@@ -4,6 +4,7 @@
 mod backups; // targets and schedules
 mod hardware; // BMC, disks, reserved CPUs and memory
 mod host; // routes, units, files
+mod monitoring; // alerts and the history
 mod network; // links, networks, addresses
 mod pvc; // PVC's clients and names
 mod services; // server numbers, names, routing, settings
@@ -59,6 +60,7 @@ pub fn explain(config: &Config, id: NodeId) -> Option<Explanation> {
     sections.extend(services::services(config, node));
     sections.extend(host::services(config, id));
     sections.push(services::settings(config));
+    sections.push(monitoring::monitoring(config));
     Some(Explanation { node: id, sections })
 }
 

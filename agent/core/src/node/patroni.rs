@@ -59,7 +59,7 @@ pub struct Desired {
     pub accounts: BTreeMap<Account, Secret>,
 }
 
-/// An account of Postgres that Patroni uses.
+/// An account of Postgres.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Account {
@@ -69,11 +69,13 @@ pub enum Account {
     Replicator,
     /// The account for rewinding a former leader (`pg_rewind`).
     Rewinder,
+    /// The account for the history. The agent creates it, with a schema of the same name.
+    History,
 }
 
 impl Account {
     /// All accounts.
-    pub const ALL: [Self; 3] = [Self::Postgres, Self::Replicator, Self::Rewinder];
+    pub const ALL: [Self; 4] = [Self::Postgres, Self::Replicator, Self::Rewinder, Self::History];
 
     /// Its name in Postgres.
     pub fn name(self) -> &'static str {
@@ -81,6 +83,7 @@ impl Account {
             Self::Postgres => "postgres",
             Self::Replicator => "replicator",
             Self::Rewinder => "rewinder",
+            Self::History => "trilith_history",
         }
     }
 }

@@ -14,9 +14,11 @@ pub mod host; // host name, hosts, resolv.conf
 pub mod journal; // size of the journal, and forwarding to a log server
 pub mod keeper; // settings of the keeper
 pub mod libvirt; // libvirtd.conf, qemu.conf and their certificates
+pub mod monitor; // settings of the monitor
 pub mod networks; // settings for the networks of VMs
 pub mod patroni; // patroni.yml with Postgres in it
 pub mod ports; // ports of all services
+pub mod prometheus; // the history of metrics
 pub mod records; // accounts for the records of VMs
 pub mod rollout; // settings of the rollout controller
 pub mod ssh; // SSH access for operators
@@ -135,6 +137,8 @@ pub fn services(facts: Facts<'_>) -> Desired {
         rollout::desired(facts),
         api::desired(facts),
         backups::desired(facts),
+        monitor::desired(facts),
+        prometheus::desired(facts),
     ] {
         all.add(part);
     }

@@ -32,6 +32,8 @@ pub struct Share {
 
 /// The whole journal (`SystemMaxUse`), even if the cluster file permits more.
 pub const JOURNAL: Share = Share { permille: 100, most: 1 << 20 };
+/// The history of metrics (`storage.tsdb.retention.size`), even if the cluster file permits more.
+pub const METRICS: Share = Share { permille: 100, most: 1 << 20 };
 /// Queued log entries while the log server does not answer.
 pub const LOG_QUEUE: Share = Share { permille: 10, most: 256 };
 /// One transaction log of ZooKeeper (`snapSizeLimitInKb`). The logs since the third last snapshot are kept.
@@ -54,7 +56,7 @@ pub const CLEANED: [Cleaned; 3] = [
 ];
 
 /// Other folders that may fill /var, with what a person can do about each.
-pub const WATCHED: [(&str, &str); 6] = [
+pub const WATCHED: [(&str, &str); 7] = [
     (
         "/var/lib/postgresql",
         "delete data that is not needed, and bring replicas back that are away: WAL is kept for them",
@@ -63,6 +65,7 @@ pub const WATCHED: [(&str, &str); 6] = [
     ("/var/lib/zookeeper", "ZooKeeper removes old logs within an hour"),
     ("/var/lib/libvirt", "move disks and saved VMs into Ceph"),
     ("/var/lib/trilith-update", "finish or cancel the update: its downloads are removed then"),
+    ("/var/lib/prometheus", "set a smaller `history.metrics_size` in the cluster file"),
     ("/var/log/journal", "set a smaller `logging.keep` in the cluster file"),
 ];
 

@@ -7,6 +7,7 @@
 //! conversion: the node keeps its present bundle until it is upgraded.
 
 mod access; // TokenName, PersonName
+mod alerts; // ReceiverName, MailAddress, SnmpUser
 mod backups; // BackupName, NfsShare, DiskPath
 mod digests; // Sha256
 mod hardware; // PciPath, DriverName, DiskId, Wwn, HardwareUuid, HardwareSerial, EndorsementKey
@@ -20,6 +21,7 @@ mod vms; // VmName, VmId, ImageName, SnapshotName, TemplateName, TaskId, VolumeN
 mod words; // Label keys and values, Channel
 
 pub use access::{PersonName, TokenName};
+pub use alerts::{MailAddress, ReceiverName, SnmpUser};
 pub use backups::{BackupName, DiskPath, NfsShare};
 pub use digests::{Fingerprint, RootHash, Sha256, hex};
 pub use hardware::{

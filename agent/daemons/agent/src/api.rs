@@ -7,7 +7,7 @@
 //! `GET /metrics` is Prometheus text. [`crate::diagnosis`] and [`crate::share`] add the routes below `/v1/`.
 
 use std::io;
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -17,11 +17,13 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use axum::routing::get;
 use axum::{Json, Router};
+use nix::fcntl::OFlag;
 use nix::unistd::{Group, geteuid};
 use serde::{Deserialize, Serialize};
 use tokio::net::UnixListener;
 use tokio::sync::watch;
 use tokio::time::timeout;
+use trilith_core::node::render::monitor::METRICS;
 use trilith_core::types::status::NodeStatus;
 
 pub(crate) mod client; // the client, for `trilithd status`
@@ -181,8 +183,15 @@ async fn give_status(
 }
 
 async fn give_metrics(State(status): State<watch::Receiver<NodeStatus>>) -> impl IntoResponse {
-    let text = metrics::render(&status.borrow());
+    let text = metrics::render(&status.borrow()) + &measurements().unwrap_or_default();
     ([(CONTENT_TYPE, "text/plain; version=0.0.4")], text)
+}
+
+/// The metrics of the monitor, from a file in memory. Its folder belongs to another user, so links and pipes are refused.
+fn measurements() -> io::Result<String> {
+    let flags = OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK;
+    let file = std::fs::File::options().read(true).custom_flags(flags.bits()).open(METRICS)?;
+    io::read_to_string(io::Read::take(file, 4 << 20))
 }
 
 #[cfg(test)]

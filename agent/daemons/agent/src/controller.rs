@@ -25,7 +25,12 @@ const LIMIT: Duration = Duration::from_secs(50);
 
 /// The routes for operators.
 pub(crate) fn for_operators() -> Router {
-    Router::new().route(PATH, get(|| pass_on(Request::get(PATH), String::new(), LIMIT)).post(say))
+    for_readers().route(PATH, post(say))
+}
+
+/// The routes for the local socket.
+pub(crate) fn for_readers() -> Router {
+    Router::new().route(PATH, get(|| pass_on(Request::get(PATH), String::new(), LIMIT)))
 }
 
 /// The routes for the other nodes.

@@ -122,7 +122,7 @@ async fn run_here(options: Options) -> anyhow::Result<Exit> {
     let follower = Follower::new(sources, forwards, report.clone(), console.clone()).await?;
     let status = report.subscribe();
     let diagnosis = diagnosis::routes(report.subscribe(), report.redactor());
-    let more = diagnosis.merge(share::local(talk.dialer()));
+    let more = diagnosis.merge(share::local(talk.dialer())).merge(controller::for_readers());
     let mut served = routes(&report);
     served.operators = served.operators.merge(configuration::routes(configuration.clone()));
     let pending = configuration::pending::routes(configuration.clone(), pending);

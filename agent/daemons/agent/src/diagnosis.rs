@@ -4,7 +4,7 @@
 //! - `GET /v1/status`, `/v1/net`, `/v1/disks`: JSON.
 //! - `/v1/status/news`: the status as a line of JSON, and a new line after each change.
 //! - `/v1/logs?unit=U&lines=N&priority=P&boot=B&follow=true`: a line of JSON for each message
-//!   ([`trilith_core::node::diagnosis::journal::Line`]); endless with `follow`.
+//!   ([`trilith_core::node::diagnosis::journal::Line`]); endless with `follow`. With `since` or `pattern`, the newest comes first.
 //! - `/v1/parts`: the names of the parts, as JSON; `/v1/parts/NAME`: one part, as text.
 //!
 //! The node's secrets are removed from every text.
@@ -19,7 +19,7 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use axum::{Json, Router};
+use axum::{Extension, Json, Router};
 use futures_util::stream;
 use serde::Deserialize;
 use tokio::sync::watch;
@@ -33,6 +33,7 @@ use trilith_core::node::network::{Desired, Network};
 use trilith_core::types::status::NodeStatus;
 
 use crate::error::chain;
+use crate::peers::Client;
 use crate::reconcile::Host;
 use crate::system::exec::{self, ExecError, Talking};
 use crate::system::netlink::Netlink;
@@ -61,6 +62,10 @@ struct Logs {
     priority: Option<u8>,
     /// 0: this boot; -1: the previous boot.
     boot: Option<i32>,
+    /// Only messages from this time on, in seconds since 1970-01-01 UTC.
+    since: Option<u64>,
+    /// Only messages that match this regular expression (PCRE2).
+    pattern: Option<String>,
     #[serde(default)]
     follow: bool,
 }
@@ -127,14 +132,26 @@ async fn give_news(State(sources): State<Sources>) -> Response {
 async fn give_logs(
     State(sources): State<Sources>,
     Query(logs): Query<Logs>,
+    remote: Option<Extension<Client>>,
 ) -> Result<Response, Failure> {
-    let Logs { unit, lines, priority, boot, follow } = logs;
+    let Logs { unit, lines, priority, boot, since, pattern, follow } = logs;
+    // The pattern is applied before secrets are removed.
+    if pattern.is_some() && remote.is_some() {
+        return Err(Failure::Unknown(
+            "only the local socket has `pattern`: use `trilith logs`".into(),
+        ));
+    }
     let lines = lines.unwrap_or(LINES).min(MOST);
     let mut args = vec!["--output=json".to_owned(), "--no-pager".into(), "--quiet".into()];
     args.extend([format!("--output-fields={FIELDS}"), format!("--lines={lines}")]);
     args.extend(unit.map(|unit| format!("--unit={unit}")));
     args.extend(priority.map(|priority| format!("--priority={priority}")));
     args.extend(boot.map(|boot| format!("--boot={boot}")));
+    // Otherwise journalctl would return the oldest lines since that time.
+    args.extend(
+        since.into_iter().flat_map(|since| [format!("--since=@{since}"), "--reverse".into()]),
+    );
+    args.extend(pattern.map(|pattern| format!("--grep={pattern}")));
     args.extend(follow.then(|| "--follow".to_owned()));
     let talking = exec::listen("journalctl", &args)?;
     let redactor = sources.redactor.borrow().clone();

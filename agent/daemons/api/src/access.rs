@@ -12,6 +12,7 @@ use axum::response::{IntoResponse as _, Response};
 use tracing::info;
 use trilith_core::cluster::access::tokens::{self, Token};
 use trilith_core::cluster::access::{Role, routes, tickets};
+use trilith_core::cluster::history::Entry;
 use trilith_core::config::operators::{Operator, person};
 use trilith_core::types::names::VmId;
 use trilith_zookeeper::Versioned;
@@ -87,6 +88,11 @@ impl Client {
     /// The VM of its ticket; `None`: it has not used one.
     pub(crate) fn ticket(&self) -> Option<&VmId> {
         self.identity.as_ref()?.ticket.as_ref()
+    }
+
+    /// Whether it has used a token, and not an operator's certificate.
+    pub(crate) fn has_token(&self) -> bool {
+        self.identity.as_ref().is_some_and(|identity| identity.token.is_some())
     }
 
     /// Refuses a client whose role has not the rights of `least`.
@@ -213,7 +219,9 @@ async fn change(client: Client, least: Option<Role>, request: Request, next: Nex
         let outcome = response.extensions().get::<Outcome>();
         let outcome = outcome.map(|Outcome(text)| format!(": {text}")).unwrap_or_default();
         let ticket = if client.ticket().is_some() { "a ticket of " } else { "" };
-        info!(operator = who, %from, "{ticket}{who} from {from}: {what}: {status}{outcome}");
+        let audit =
+            Entry::audit((who, from), &what, status.as_u16(), &format!("{status}{outcome}"));
+        info!(target: "audit", operator = who, %from, audit, "{ticket}{who} from {from}: {what}: {status}{outcome}");
     }
     response
 }

@@ -238,7 +238,7 @@ pub(crate) fn random() -> Result<[u8; 32], Failure> {
 }
 
 /// The path of a request, with its parameters.
-fn path(uri: &Uri) -> &str {
+pub(crate) fn path(uri: &Uri) -> &str {
     uri.path_and_query().map_or("/", PathAndQuery::as_str)
 }
 

@@ -19,6 +19,7 @@ mod claims; // things that only one request may use at a time
 mod door; // the TLS listener
 mod failure; // errors as answers
 mod log; // destination of log lines
+mod monitor; // the client of the monitor
 mod peers; // connections with peer clusters
 mod places; // choices of nodes for VMs
 mod programs; // trilith-rbd and qemu-img

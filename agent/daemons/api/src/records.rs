@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 use trilith_core::cluster::access::operators::RevokedOperator;
 use trilith_core::cluster::access::tokens::Token;
-use trilith_core::cluster::backups::jobs::Job;
+use trilith_core::cluster::backups::jobs::{Job, JobView};
 use trilith_core::cluster::fencing::bmc::{PROBLEMS, Problems};
 use trilith_core::cluster::fencing::{FENCES, Fence, HANDOVER, HOLD, Hold};
 use trilith_core::cluster::keeper::Handover;
@@ -337,6 +337,13 @@ impl Records {
     /// All VMs, also those in the trash.
     pub(crate) fn all_vms(&self) -> Vec<&Vm> {
         self.vms.values().chain(self.trash.values()).map(|vm| &vm.value).collect()
+    }
+
+    /// The jobs of backups, the oldest first.
+    pub(crate) fn job_views(&self) -> Vec<JobView> {
+        let mut jobs: Vec<_> = self.jobs.values().collect();
+        jobs.sort_by_key(|it| it.created);
+        jobs.iter().map(|it| it.value.view.clone()).collect()
     }
 
     /// Whether a node is drained.

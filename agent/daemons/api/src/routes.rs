@@ -18,19 +18,20 @@ use crate::api::Shared;
 use crate::failure::Failure;
 
 mod about; // the cluster and this node
-mod availability; // the primary, fenced nodes, and the hold
+pub(crate) mod availability; // the primary, fenced nodes, and the hold
 mod backups; // backups and their jobs
 mod document; // parts of the OpenAPI document that routes have in common
 pub(crate) mod events; // the stream of all changes
 mod images; // images
 mod imports; // VMs that arrive from PVC
+mod monitoring; // the overview, alerts, history and metrics
 mod networks; // networks of VMs, and all that belongs to them
 mod nodes; // nodes with their capacity, and their drain
 mod operators; // people whose certificates are revoked
 mod peers; // peer clusters
 pub(crate) mod pools; // the space in Ceph
 mod pvc_objects; // objects that exist only for PVC's clients
-mod replicas; // replicated VMs
+pub(crate) mod replicas; // replicated VMs
 mod tasks; // changes with their progress
 mod templates; // saved options for new VMs
 #[cfg(test)]
@@ -89,6 +90,7 @@ fn documented() -> OpenApiRouter<Shared> {
         .merge(backups::routes())
         .merge(peers::routes())
         .merge(replicas::routes())
+        .merge(monitoring::routes())
         .merge(networks::routes())
         .routes(routes!(pools::list))
         .routes(routes!(nodes::list))

@@ -28,6 +28,7 @@ pub(crate) async fn run(settings: Settings) -> Result<Infallible, TlsError> {
     tokio::spawn(routes::events::follow(Arc::clone(&api)));
     tokio::spawn(seed::remove_leftovers(Arc::clone(&api)));
     backups::start(&api);
+    tokio::spawn(crate::monitor::feed(Arc::clone(&api)));
     tokio::spawn(peers::run(Arc::clone(&api), addresses.clone()));
     let routes = routes::all(Arc::clone(&api));
     let adapter = pvc::routes(api, routes.clone()).map(|it| Door::new(Arc::clone(&tls), it));

@@ -13,9 +13,10 @@ use tokio::time::sleep;
 use trilith_core::node::diagnosis::disks::{self, Disk};
 use trilith_core::node::diagnosis::journal::Line;
 use trilith_core::node::diagnosis::net::Net;
+use trilith_core::node::render::monitor::OVERVIEW;
 use trilith_core::types::status::NodeStatus;
 
-use crate::view::Page;
+use crate::view::{Cluster, Page};
 
 /// The agent's socket.
 const SOCKET: &str = "/run/trilith/agent.sock";
@@ -28,6 +29,8 @@ const LINES: u32 = 500;
 pub(crate) enum News {
     /// The node's new status.
     Status(Box<NodeStatus>),
+    /// The state of the cluster; `None`: it is unknown.
+    Cluster(Option<Cluster>),
     /// The agent does not answer, for this reason.
     Silent(String),
     /// The content of a page, from its beginning.
@@ -47,6 +50,26 @@ pub(crate) async fn follow_status(to: Sender<News>) {
             return;
         }
         sleep(AGAIN).await;
+    }
+}
+
+/// Sends each new state of the cluster, until the receiver is closed.
+pub(crate) async fn follow_cluster(to: Sender<News>) {
+    let mut shown = None;
+    loop {
+        let age = std::fs::metadata(OVERVIEW)
+            .and_then(|it| it.modified())
+            .ok()
+            .and_then(|it| it.elapsed().ok());
+        let text = std::fs::read(OVERVIEW).ok().filter(|_| age < Some(Duration::from_mins(1)));
+        let cluster: Option<Cluster> =
+            text.and_then(|it| serde_json::from_slice(&it).ok()).map(Cluster::of);
+        if cluster != shown && to.send(News::Cluster(cluster.clone())).await.is_err() {
+            return;
+        }
+        shown = cluster;
+        // The monitor replaces the file this often.
+        sleep(Duration::from_secs(5)).await;
     }
 }
 

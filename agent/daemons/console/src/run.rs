@@ -17,7 +17,7 @@ use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use tokio::time::sleep;
 
 use crate::End;
-use crate::ask::{News, fill, follow_status};
+use crate::ask::{News, fill, follow_cluster, follow_status};
 use crate::kernel::Kernel;
 use crate::keys::{Action, press};
 use crate::terminal::{Raw, answers, forget, wait_for_key};
@@ -87,6 +87,7 @@ struct App {
 async fn live() -> Result<End> {
     let (news, mut incoming) = channel(WAITING);
     spawn_local(follow_status(news.clone()));
+    spawn_local(follow_cluster(news.clone()));
     let mut keys = keys();
     let mut kernel = Kernel::listen();
     let mut life = App { paper: blank()?, screen: Screen::default(), filler: None, news };
@@ -129,6 +130,7 @@ impl App {
     fn take(&mut self, news: News) {
         match news {
             News::Status(status) => self.screen.set_status(*status),
+            News::Cluster(cluster) => self.screen.cluster = cluster,
             News::Silent(reason) => self.screen.set_silent(reason),
             News::Page(page, lines) => self.screen.set_lines(page, lines),
             News::Logged(lines) => self.screen.add_lines(lines),

@@ -8,6 +8,7 @@ use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Color, Modifier, Style, Stylize as _};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Paragraph, Wrap};
+use trilith_core::cluster::overview::Overview;
 use trilith_core::types::status::trial::TrialReport;
 use trilith_core::types::status::{NodeStatus, State, SubjectStatus};
 
@@ -34,6 +35,7 @@ pub(crate) enum Page {
 pub(crate) struct Screen {
     pub(crate) page: Page,
     status: Option<NodeStatus>,
+    pub(crate) cluster: Option<Cluster>,
     /// Why the agent does not answer.
     silent: Option<String>,
     /// The lines of the current page. The page `Status` is rendered from `status` instead.
@@ -44,6 +46,32 @@ pub(crate) struct Screen {
     seen: (usize, usize),
     /// Whether the page scrolls along with new lines.
     follows: bool,
+}
+
+/// The lines about the whole cluster.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Cluster {
+    state: Vec<Line<'static>>,
+    /// Whether a node may fail.
+    resilience: String,
+}
+
+impl Cluster {
+    pub(crate) fn of(Overview { headline, attention, resilience, .. }: Overview) -> Self {
+        let style = if attention.is_empty() { Style::new().fg(Color::Green) } else { bad() };
+        let mut state = vec![Line::from(headline).style(style)];
+        if let Some(first) = attention.first() {
+            let since = first
+                .since
+                .map(|it| humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(it)));
+            let since = since.map(|it| format!("since {it}; ")).unwrap_or_default();
+            state.extend(
+                [format!("  {since}{}", first.consequence), format!("  try: {}", first.help)]
+                    .map(Line::from),
+            );
+        }
+        Self { state, resilience: resilience.text }
+    }
 }
 
 /// The number of journal lines that can be scrolled back to.
@@ -146,6 +174,13 @@ fn page(screen: &Screen) -> Vec<Line<'static>> {
             Line::default(),
             Line::from("  VMs on this node are stopped. There is no check whether the cluster can"),
             Line::from("  do without this node: look at the quorums on the status page first."),
+            Line::default(),
+            screen
+                .cluster
+                .as_ref()
+                .map(|it| format!("  {}", it.resilience))
+                .unwrap_or_default()
+                .into(),
         ],
     }
 }
@@ -154,6 +189,10 @@ fn overview(screen: &Screen) -> Vec<Line<'static>> {
     let mut lines = Vec::new();
     if let Some(reason) = &screen.silent {
         lines.push(Line::from(format!("the agent does not answer: {reason}")).style(bad()));
+    }
+    if let Some(Cluster { state, resilience }) = screen.cluster.clone() {
+        lines.extend(state);
+        lines.push(resilience.into());
     }
     let Some(status) = &screen.status else { return lines };
     lines.extend(origin(status));

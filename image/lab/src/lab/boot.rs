@@ -49,7 +49,7 @@ const PERCENTAGES: &str = "--mon-data-avail-warn=-1 --mon-data-avail-crit=-1";
 const QUICK_JAVA: &str = "[Service]\nEnvironment=JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1\n";
 
 /// The agent's helper programs. They are beside the agent in the build folder, and in the agent's folder on the node.
-const HELPERS: [&str; 11] = [
+const HELPERS: [&str; 12] = [
     "trilith-network",
     "trilith-responder",
     "trilith-keeper",
@@ -61,6 +61,7 @@ const HELPERS: [&str; 11] = [
     "trilith-api",
     "trilith-backup",
     "trilith-replica",
+    "trilith-monitor",
 ];
 const FOLDER: &str = "usr/lib/trilith";
 

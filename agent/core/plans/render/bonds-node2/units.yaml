@@ -67,6 +67,13 @@ patroni.service:
   limits:
     cpu_weight: 1000
     io_weight: 1000
+prometheus.service:
+  reads:
+    /run/trilith/prometheus/: restart
+  needs:
+  - /run/trilith/prometheus/web.yml
+  permits: []
+  limits: {}
 systemd-journald.service:
   reads:
     /etc/systemd/journald.conf.d/60-trilith.conf: restart
@@ -98,6 +105,13 @@ trilith-keeper.service:
     /run/trilith/keeper/: restart
   needs:
   - /run/trilith/keeper/settings.json
+  permits: []
+  limits: {}
+trilith-monitor.service:
+  reads:
+    /run/trilith/monitor/: restart
+  needs:
+  - /run/trilith/monitor/settings.json
   permits: []
   limits: {}
 trilith-network.service:

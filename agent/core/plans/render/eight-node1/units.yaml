@@ -69,6 +69,13 @@ patroni.service:
   limits:
     cpu_weight: 1000
     io_weight: 1000
+prometheus.service:
+  reads:
+    /run/trilith/prometheus/: restart
+  needs:
+  - /run/trilith/prometheus/web.yml
+  permits: []
+  limits: {}
 rsyslog.service:
   reads:
     /etc/rsyslog.conf: restart
@@ -107,6 +114,13 @@ trilith-keeper.service:
     /run/trilith/keeper/: restart
   needs:
   - /run/trilith/keeper/settings.json
+  permits: []
+  limits: {}
+trilith-monitor.service:
+  reads:
+    /run/trilith/monitor/: restart
+  needs:
+  - /run/trilith/monitor/settings.json
   permits: []
   limits: {}
 trilith-network.service:

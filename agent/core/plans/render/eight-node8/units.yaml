@@ -80,6 +80,13 @@ trilith-keeper.service:
   - /run/trilith/keeper/settings.json
   permits: []
   limits: {}
+trilith-monitor.service:
+  reads:
+    /run/trilith/monitor/: restart
+  needs:
+  - /run/trilith/monitor/settings.json
+  permits: []
+  limits: {}
 trilith-network.service:
   reads:
     /run/trilith/network/: restart

@@ -1,12 +1,13 @@
 //! The problems that need a person, each with the command or the action that helps.
 
-use std::collections::BTreeMap;
-
-use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::progress::RolloutState;
 use super::services::{DataState, Quorum, QuorumState, Storage};
-use super::{Answers, Asked, Overview, Reported};
+use super::{
+    Answers, Asked, Attention, Cause, Observations, Overview, Reported, Service, Urgency,
+    availability, faults, forecasts, workload,
+};
 use crate::config::secrets::certificate;
 use crate::node::ceph::Ceph;
 use crate::node::ceph::osds::Osds;
@@ -20,168 +21,85 @@ use crate::types::problem::Problem;
 use crate::types::status::NodeStatus;
 use crate::types::subject::Subject as _;
 
-/// A problem that needs a person.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Attention {
-    /// Its urgency.
-    pub urgency: Urgency,
-    /// Its kind.
-    pub cause: Cause,
-    /// The nodes that have it; empty: the cluster as a whole.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub nodes: Vec<NodeName>,
-    /// The problem, for people.
-    pub text: String,
-    /// The command or the action that helps, for people.
-    pub help: String,
-}
-
-/// The urgency of a problem, the highest first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Urgency {
-    /// Something does not work.
-    Outage,
-    /// Everything that the cluster needs works, and a further failure may be an outage.
-    Risk,
-    /// It becomes a problem later, or concerns only this computer.
-    Later,
-}
-
-/// The kind of a problem, in the order in which problems of the same urgency are listed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Cause {
-    /// Nodes do not answer.
-    Silent,
-    /// A service has no leader or no majority.
-    Quorum,
-    /// Data in Ceph is unavailable, or OSDs are down.
-    Data,
-    /// A rollout has stopped or cannot continue by itself.
-    Rollout,
-    /// Nodes refuse a release.
-    Release,
-    /// Node bundles have problems.
-    Bundle,
-    /// Subjects of nodes report problems.
-    Subject,
-    /// The VMs of a node that fails would not start elsewhere.
-    Availability,
-    /// Backups have failed, or are damaged.
-    Backups,
-    /// A replica is too old, or needs a decision.
-    Replicas,
-    /// Certificates expire soon.
-    Certificate,
-}
-
 /// Lists all problems, the most urgent first. The overview has everything else already.
 pub(super) fn all(answers: &Answers, overview: &Overview) -> Vec<Attention> {
-    let mut all = silent(answers, overview);
-    all.extend(lost(answers, overview));
+    let mut all = lost(answers, overview);
     all.extend(overview.storage.as_ref().and_then(|it| data(answers, it)));
     all.extend(rollout(answers, overview));
     all.extend(on_nodes(answers));
-    all.extend(super::availability::problems(answers));
-    for (texts, cause, command) in [
-        (&answers.backups, Cause::Backups, "backup jobs"),
-        (&answers.replicas, Cause::Replicas, "replica list"),
+    all.extend(unmonitored(answers));
+    all.extend(availability::problems(answers));
+    all.extend(workload::problems(answers));
+    for (texts, id, cause, command) in [
+        (&answers.backups, "backups", Cause::Backups, "backup jobs"),
+        (&answers.replicas, "replicas", Cause::Replicas, "replica list"),
     ] {
-        all.extend(texts.iter().map(|text| Attention {
-            urgency: Urgency::Risk,
-            cause,
-            nodes: Vec::new(),
-            text: text.clone(),
-            help: format!("trilith {command}{}", answers.options),
+        all.extend(texts.iter().map(|text| {
+            Attention::new(id, Urgency::Risk, cause, text.clone(), answers.command(command))
         }));
     }
+    all.extend(answers.observed.undelivered.iter().map(|(name, why)| {
+        let text = format!("alerts cannot be sent to {name}: {why}");
+        Attention::new(
+            &format!("receiver {name}"),
+            Urgency::Risk,
+            Cause::Receiver,
+            text,
+            answers.command("alert test"),
+        )
+    }));
     all.extend(certificates(answers));
+    all.extend(forecasts::problems(answers));
+    let mut all = faults::fold(answers, faults::problems(answers, overview), all);
+    for problem in &mut all {
+        problem.since = answers.observed.since.get(&problem.id).copied();
+    }
     all.sort_by_key(|it| (it.urgency, it.cause));
     all
 }
 
-/// Nodes that do not answer: coordinators apart from others, and nodes that the other nodes reach
-/// apart from the rest.
-fn silent(answers: &Answers, overview: &Overview) -> Vec<Attention> {
-    let mut groups: BTreeMap<(bool, Option<bool>), Vec<&NodeName>> = BTreeMap::new();
-    for (id, asked) in &answers.nodes {
-        if asked.status().is_none() && !answers.restarts(*id) {
-            let group = (asked.coordinator, answers.is_reached(*id));
-            groups.entry(group).or_default().push(&asked.name);
-        }
-    }
-    let attention = |((coordinators, reached), nodes): ((bool, Option<bool>), Vec<&NodeName>)| {
-        let (urgency, consequence) = match (coordinators, reached) {
-            (_, Some(true)) => (Urgency::Later, String::new()),
-            (true, _) => consequence(overview),
-            (false, _) => (Urgency::Risk, String::new()),
-        };
-        let names: Vec<&str> = nodes.iter().map(|name| name.as_str()).collect();
-        let first = names.first().copied().unwrap_or_default();
-        let why = overview.nodes.iter().find(|node| node.name.as_str() == first);
-        let why = why.and_then(|node| node.silent.as_deref()).unwrap_or_default();
-        let help = match reached {
-            _ if overview.nodes.iter().all(|node| node.silent.is_some()) => format!(
-                "check the network here, or make a new certificate: trilith cluster operator{}",
-                answers.options
-            ),
-            Some(true) => format!("check the upstream network between this computer and {first}"),
-            Some(false) | None => {
-                format!("check power and network of {first}, and read its console")
-            }
-        };
-        let text =
-            format!("{} {}{consequence}: {why}", list(&names), silence(reached, names.len()));
-        let nodes = nodes.into_iter().cloned().collect();
-        Attention { urgency, cause: Cause::Silent, nodes, text, help }
-    };
-    groups.into_iter().map(attention).collect()
-}
-
-/// The words for the silence of one or more nodes. `reached`: whether the other nodes reach them.
-fn silence(reached: Option<bool>, nodes: usize) -> &'static str {
-    match (reached, nodes) {
-        (Some(true), 1) => "answers the other nodes, but not this computer",
-        (Some(true), _) => "answer the other nodes, but not this computer",
-        (Some(false), 1) => "answers neither this computer nor the other nodes",
-        (Some(false), _) => "answer neither this computer nor the other nodes",
-        (None, 1) => "does not answer",
-        (None, _) => "do not answer",
-    }
-}
-
-/// The consequence of coordinators that are away.
-fn consequence(overview: &Overview) -> (Urgency, String) {
-    let lost = overview.quorums.iter().filter(|quorum| quorum.state == QuorumState::Lost);
-    let lost: Vec<&str> = lost.map(|quorum| quorum.service.title()).collect();
-    if !lost.is_empty() {
-        return (Urgency::Outage, format!("; {} stopped", list(&lost)));
-    }
-    let is_critical = overview.quorums.iter().any(Quorum::is_last_majority);
-    let text = if is_critical { "; if one more coordinator fails, the cluster stops" } else { "" };
-    (Urgency::Risk, text.to_owned())
-}
-
-/// Services that do not work although no coordinator is away. Otherwise, [`silent`] names the
-/// cause.
+/// Services that do not work.
 fn lost(answers: &Answers, overview: &Overview) -> Vec<Attention> {
-    let is_cause = |(id, asked): (&NodeId, &Asked)| {
-        let silent = asked.coordinator && asked.status().is_none() && !answers.restarts(*id);
-        silent && answers.is_reached(*id) != Some(true)
-    };
-    if answers.nodes.iter().any(is_cause) {
-        return Vec::new();
-    }
     let lost = overview.quorums.iter().filter(|quorum| quorum.state == QuorumState::Lost);
     let attention = |quorum: &Quorum| {
         let (service, members) = (quorum.service.title(), quorum.members.len());
         let text = format!("{service} stopped: {} of {members} members serve", quorum.serving());
         let first = quorum.missing().next().or(quorum.members.keys().next());
         let help = answers.node_command(first.map_or("", NodeName::as_str), "status");
-        Attention { urgency: Urgency::Outage, cause: Cause::Quorum, nodes: Vec::new(), text, help }
+        let problem = Attention::new("quorum", Urgency::Outage, Cause::Quorum, text, help);
+        match quorum.service {
+            Service::Zookeeper => problem,
+            Service::CephMonitors => problem.so("the disks of VMs hang"),
+            Service::Postgres => {
+                problem.so("the history and other databases are unavailable; VMs run on")
+            }
+        }
     };
     lost.map(attention).collect()
+}
+
+/// Nodes whose agent answers and whose monitor does not, although their release has one.
+fn unmonitored(answers: &Answers) -> Option<Attention> {
+    let Observations { vitals, unreachable, .. } = &answers.observed;
+    let release = |id: &NodeId| Some(&answers.nodes.get(id)?.status()?.version);
+    let releases: BTreeSet<&String> = vitals.keys().filter_map(release).collect();
+    let lacks = |id| {
+        !vitals.contains_key(id)
+            && !unreachable.contains(id)
+            && release(id).is_some_and(|it| releases.contains(it))
+    };
+    let nodes: Vec<&NodeName> =
+        answers.nodes.iter().filter(|(id, _)| lacks(*id)).map(|(_, it)| &it.name).collect();
+    let names: Vec<&str> = nodes.iter().map(|it| it.as_str()).collect();
+    let help = answers.node_command(names.first()?, "logs --unit trilith-monitor");
+    let problem = Attention::new(
+        "monitor",
+        Urgency::Risk,
+        Cause::Subject,
+        format!("the monitor of {} does not answer", list(&names)),
+        help,
+    );
+    Some(problem.on(nodes).so("metrics and some alerts are missing"))
 }
 
 /// Data that is unavailable, and OSDs that are down for no reason that another problem names. Ceph
@@ -206,7 +124,8 @@ fn data(answers: &Answers, storage: &Storage) -> Option<Attention> {
         DataState::LacksCopies | DataState::Whole => return None,
     };
     let help = answers.node_command(reporter.as_str(), "status");
-    Some(Attention { urgency, cause: Cause::Data, nodes: Vec::new(), text, help })
+    let problem = Attention::new("data", urgency, Cause::Data, text, help);
+    Some(if urgency == Urgency::Outage { problem.so("the disks of VMs hang") } else { problem })
 }
 
 /// A rollout that has stopped, or that waits for a person.
@@ -230,8 +149,7 @@ fn rollout(answers: &Answers, overview: &Overview) -> Option<Attention> {
     };
     let reasons: Vec<String> = rollout.reasons.iter().map(Problem::to_string).collect();
     let text = format!("the upgrade to {version} {what}: {}", reasons.join("; "));
-    let (urgency, cause) = (Urgency::Risk, Cause::Rollout);
-    Some(Attention { urgency, cause, nodes: Vec::new(), text, help })
+    Some(Attention::new("rollout", Urgency::Risk, Cause::Rollout, text, help))
 }
 
 /// A problem that a node reports. Nodes with the same problem share one entry.
@@ -244,6 +162,9 @@ struct Shared {
     text: String,
     /// The part of `trilith node` that shows more.
     view: &'static str,
+    /// The words of its ID.
+    name: String,
+    subject: Option<String>,
 }
 
 fn on_nodes(answers: &Answers) -> Vec<Attention> {
@@ -253,18 +174,27 @@ fn on_nodes(answers: &Answers) -> Vec<Attention> {
             all.entry(problem).or_default().push(&asked.name);
         }
     }
-    let attention =
-        |(Shared { urgency, cause, text, view, rank: _ }, nodes): (Shared, Vec<&NodeName>)| {
-            let names: Vec<&str> = nodes.iter().map(|name| name.as_str()).collect();
-            let help = answers.node_command(names.first().copied().unwrap_or_default(), view);
-            let text = format!("{}: {text}", list(&names));
-            Attention { urgency, cause, nodes: nodes.into_iter().cloned().collect(), text, help }
+    let attention = |(it, nodes): (Shared, Vec<&NodeName>)| {
+        let names: Vec<&str> = nodes.iter().map(|name| name.as_str()).collect();
+        let help = answers.node_command(names.first().copied().unwrap_or_default(), it.view);
+        let text = format!("{}: {}", list(&names), it.text);
+        let problem = Attention {
+            subject: it.subject,
+            ..Attention::new(&it.name, it.urgency, it.cause, text, help).on(nodes)
         };
+        match SUBJECTS.get(it.rank).filter(|_| it.cause == Cause::Subject) {
+            Some((.., consequence)) => problem.so(*consequence),
+            None => problem,
+        }
+    };
     all.into_iter().map(attention).collect()
 }
 
 fn on_node(answers: &Answers, status: &NodeStatus) -> Vec<Shared> {
-    let shared = |urgency, cause, text| Shared { urgency, cause, rank: 0, text, view: "status" };
+    let shared = |urgency, cause, text| {
+        let name = if cause == Cause::Bundle { "bundle" } else { "release" }.to_owned();
+        Shared { urgency, cause, rank: 0, text, view: "status", name, subject: None }
+    };
     let bundle = status.bundle.problems.iter();
     let bundle =
         bundle.map(|it| shared(Urgency::Risk, Cause::Bundle, format!("node bundle: {it}")));
@@ -278,26 +208,36 @@ fn on_node(answers: &Answers, status: &NodeStatus) -> Vec<Shared> {
     bundle.chain(warnings).chain(refused).chain(subjects).collect()
 }
 
-/// Subjects with their name for people and the part of `trilith node` that shows more. Each one
-/// depends on those before it, so their problems come first.
-const SUBJECTS: [(&str, &str, &str); 7] = [
-    (Network::NAME, "network", "net"),
-    (ZooKeeper::NAME, "ZooKeeper", "status"),
-    (Ceph::NAME, "Ceph monitor", "status"),
-    (Osds::NAME, "disks for Ceph", "disks"),
-    (Pools::NAME, "Ceph", "status"),
-    (Patroni::NAME, "Postgres", "status"),
-    (Frr::NAME, "routing", "net"),
+/// Subjects with their name for people, the part of `trilith node` that shows more, and the consequence of their problems.
+/// Each one depends on those before it, so their problems come first.
+const SUBJECTS: [(&str, &str, &str, &str); 7] = [
+    (Network::NAME, "network", "net", "a network of the node is down or has no spare link"),
+    (ZooKeeper::NAME, "ZooKeeper", "status", "ZooKeeper tolerates fewer failures"),
+    (Ceph::NAME, "Ceph monitor", "status", "Ceph tolerates fewer failures"),
+    (Osds::NAME, "disks for Ceph", "disks", "Ceph has less space, and may lack copies"),
+    (Pools::NAME, "Ceph", "status", "writes may stop, or data may be lost"),
+    (Patroni::NAME, "Postgres", "status", "Postgres tolerates fewer failures"),
+    (Frr::NAME, "routing", "net", "networks of VMs may be unreachable"),
 ];
 
 fn subject(Reported { subject, object, reason }: Reported<'_>) -> Shared {
     let rank = SUBJECTS.iter().position(|(name, ..)| *name == subject).unwrap_or(SUBJECTS.len());
-    let (_, title, view) = SUBJECTS.get(rank).copied().unwrap_or((subject, subject, "status"));
+    let (title, view) = SUBJECTS.get(rank).map_or((subject, "status"), |it| (it.1, it.2));
     let text = match object {
         "" => format!("{title}: {reason}"),
         object => format!("{title}: {object}: {reason}"),
     };
-    Shared { urgency: Urgency::Risk, cause: Cause::Subject, rank, text, view }
+    // A failed question about the pools is a problem of the monitors.
+    let source = if subject == Pools::NAME && object.is_empty() { Ceph::NAME } else { subject };
+    Shared {
+        urgency: Urgency::Risk,
+        cause: Cause::Subject,
+        rank,
+        text,
+        view,
+        name: subject.into(),
+        subject: Some(source.into()),
+    }
 }
 
 /// Certificates that expire soon, in one entry.
@@ -315,8 +255,7 @@ fn certificates(answers: &Answers) -> Option<Attention> {
     let names: Vec<&str> = nodes.iter().map(NodeName::as_str).collect();
     let text = format!("{}: {problem}", list(&names));
     let help = format!("trilith apply{}", answers.options);
-    let (urgency, cause) = (Urgency::Later, Cause::Certificate);
-    Some(Attention { urgency, cause, nodes, text, help })
+    Some(Attention::new("certificates", Urgency::Later, Cause::Certificate, text, help).on(&nodes))
 }
 
 /// Joins names. Of more than four, only the first three are named.
@@ -332,6 +271,11 @@ pub(super) fn list(names: &[&str]) -> String {
 impl Answers {
     /// The command that shows more about a node.
     fn node_command(&self, node: &str, view: &str) -> String {
-        format!("trilith node {node} {view}{}", self.options)
+        self.command(&format!("node {node} {view}"))
+    }
+
+    /// A command of `trilith`, with the options of this run.
+    pub(super) fn command(&self, words: &str) -> String {
+        format!("trilith {words}{}", self.options)
     }
 }

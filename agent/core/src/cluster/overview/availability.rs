@@ -7,9 +7,15 @@ use crate::types::names::NodeName;
 
 pub(super) fn problems(answers: &Answers) -> Vec<Attention> {
     let Some(state) = &answers.availability else { return Vec::new() };
-    let problem = |urgency, nodes: &[NodeName], text: String, command: &str| {
-        let help = format!("trilith cluster {command}{}", answers.options);
-        Attention { urgency, cause: Cause::Availability, nodes: nodes.to_vec(), text, help }
+    let problem = |id, urgency, nodes: &[NodeName], text: String, command: &str| {
+        Attention::new(
+            id,
+            urgency,
+            Cause::Availability,
+            text,
+            answers.command(&format!("cluster {command}")),
+        )
+        .on(nodes)
     };
     let mut all = Vec::new();
     all.extend(state.hold.iter().map(|hold| {
@@ -18,7 +24,7 @@ pub(super) fn problems(answers: &Answers) -> Vec<Attention> {
             "no node is fenced for {minutes} min more, because of a hold by {}",
             hold.creator
         );
-        problem(Urgency::Risk, &[], text, "hold --end")
+        Attention { expected: true, ..problem("hold", Urgency::Risk, &[], text, "hold --end") }
     }));
     if !state.unprotected.is_empty() && can_protect_all(answers) {
         let names: Vec<&str> = state.unprotected.iter().map(NodeName::as_str).collect();
@@ -26,11 +32,11 @@ pub(super) fn problems(answers: &Answers) -> Vec<Attention> {
             "{} could not be fenced: VMs there would not start elsewhere",
             names.join(", ")
         );
-        all.push(problem(Urgency::Risk, &state.unprotected, text, "availability"));
+        all.push(problem("fencing", Urgency::Risk, &state.unprotected, text, "availability"));
     }
     all.extend(state.bmcs.iter().map(|(node, why)| {
         let text = format!("{node} has a problem with its power switch: {why}");
-        problem(Urgency::Later, std::slice::from_ref(node), text, "availability")
+        problem("power switch", Urgency::Later, std::slice::from_ref(node), text, "availability")
     }));
     all
 }

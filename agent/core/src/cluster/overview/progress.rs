@@ -9,18 +9,20 @@ use crate::types::status::values::Share;
 use crate::types::version::Version;
 
 /// The last rollout.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct Rollout {
     /// Its state.
     pub state: RolloutState,
     /// Its release; `None`: there is no rollout, or it is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
     pub version: Option<Version>,
     /// The nodes that have the release, of those that the rollout does not skip.
     #[serde(default)]
     pub done: Share,
     /// The node that is being upgraded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
     pub upgrading: Option<NodeName>,
     /// Why it has stopped, or why the next node waits.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -28,7 +30,7 @@ pub struct Rollout {
 }
 
 /// The state of a rollout.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum RolloutState {
     /// No coordinator reports whether there is a rollout.

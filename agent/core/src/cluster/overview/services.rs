@@ -16,7 +16,8 @@ use crate::types::status::{MemberState, ServiceRole};
 use crate::types::subject::Subject as _;
 
 /// A service that the coordinators form together.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
+#[schema(as = QuorumService)]
 #[serde(rename_all = "kebab-case")]
 pub enum Service {
     /// The ZooKeeper ensemble.
@@ -28,7 +29,7 @@ pub enum Service {
 }
 
 /// The state of such a service.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct Quorum {
     /// The service.
     pub service: Service,
@@ -36,13 +37,15 @@ pub struct Quorum {
     pub state: QuorumState,
     /// The coordinator that leads it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
     pub leader: Option<NodeName>,
     /// The state of each member.
+    #[schema(value_type = BTreeMap<String, String>)]
     pub members: BTreeMap<NodeName, MemberState>,
 }
 
 /// Whether a service works.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum QuorumState {
     /// All members serve.
@@ -56,9 +59,10 @@ pub enum QuorumState {
 }
 
 /// The data in Ceph.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct Storage {
     /// The node that reports it.
+    #[schema(value_type = String)]
     pub reporter: NodeName,
     /// The state of the data.
     pub data: DataState,
@@ -72,7 +76,7 @@ pub struct Storage {
 }
 
 /// The state of the data in Ceph.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum DataState {
     /// All data has all of its copies.
@@ -124,6 +128,12 @@ impl Quorum {
     /// The members that do not serve.
     pub(super) fn missing(&self) -> impl Iterator<Item = &NodeName> {
         self.members.iter().filter(|(_, state)| !serves(state)).map(|(name, _)| name)
+    }
+
+    /// Whether the service stops when this node fails.
+    pub(super) fn needs(&self, node: &NodeName) -> bool {
+        self.members.get(node).is_some_and(serves)
+            && self.serving() <= self.service.needs(self.members.len())
     }
 
     /// Whether the service stops when one more member fails.

@@ -5,7 +5,7 @@ use crate::golden;
 use crate::types::problem::Problem;
 use crate::types::status::hosting::Hosting;
 use crate::types::status::update;
-use crate::types::status::values::{Ceph, Libvirt as Daemon, Share, Space};
+use crate::types::status::values::{Ceph, Libvirt as Daemon, Osd, Space};
 use crate::types::status::{Details, MemberState, PeerStatus, ServiceRole, SubjectStatus, Values};
 
 /// 2026-11-21 00:00 UTC.
@@ -45,6 +45,9 @@ struct Case {
     /// Releases that a node refuses, with the reasons.
     #[serde(default)]
     refused: BTreeMap<u16, Vec<Problem>>,
+    /// The observations of the monitors.
+    #[serde(default)]
+    observed: Observations,
 }
 
 fn name(id: u16) -> NodeName {
@@ -92,10 +95,14 @@ impl Case {
         let values = Values::default;
         let libvirt = Daemon { running_vms: 4, ..Daemon::default() };
         let libvirt = Details::of(Values { libvirt: Some(libvirt), ..values() });
+        let osds =
+            vec![Osd { number: id.into(), disk: "sda".into(), state: Some(OsdState::Active) }];
         let hosting = Some(Hosting { room: 40 << 30, ..Hosting::default() });
-        let mut all =
-            vec![("libvirt", Details { hosting, ..libvirt }), ("osds", Details::default())];
-        all.extend(["network", "frr"].map(|subject| (subject, Details::default())));
+        let mut all = vec![
+            ("libvirt", Details { hosting, ..libvirt }),
+            ("osds", Details::of(Values { osds, ..values() })),
+        ];
+        all.extend(["network", "frr", "var"].map(|subject| (subject, Details::default())));
         if id > 3 {
             return all;
         }
@@ -164,6 +171,8 @@ impl Case {
             let asked = Asked { name: name(id), coordinator: id <= 3, answer: self.answer(id) };
             (node_id(id), asked)
         };
+        let states = [("running".to_owned(), 4 * usize::from(self.nodes))].into();
+        let workload = Workload { states, ..self.observed.workload.clone().unwrap_or_default() };
         Answers {
             cluster: ClusterName::try_from("attic".to_owned()).unwrap(),
             now: NOW,
@@ -172,9 +181,17 @@ impl Case {
             availability: None,
             backups: Vec::new(),
             replicas: Vec::new(),
+            observed: Observations { workload: Some(workload), ..self.observed.clone() },
+            is_inside: false,
             options: String::new(),
         }
     }
+}
+
+/// The overview of a [`Case`] in YAML.
+pub(in crate::cluster) fn sample(case: &str) -> Overview {
+    let case: Case = serde_yaml::from_str(case).unwrap();
+    overview(&case.answers(case.view()))
 }
 
 /// Reads YAML with enums as maps, which is their form in the nodes' answers.
@@ -194,7 +211,7 @@ fn golden_overviews() {
         let overview = overview(&case.answers(view));
         let json = serde_json::to_string(&overview).unwrap();
         assert_eq!(serde_json::from_str::<Overview>(&json).unwrap(), overview);
-        let screen = text(&overview);
+        let screen = text(&overview, NOW);
         let long = |line: &&str| !line.starts_with("  try: ") && line.chars().count() > 80;
         assert_eq!(screen.lines().find(long), None, "wider than a terminal");
         let listed = (4..=12).contains(&case.nodes);
@@ -276,4 +293,22 @@ fn problems_of_high_availability_are_listed_before_a_failure() {
     assert_eq!(texts(&answers), expected);
     answers.nodes.get_mut(&node_id(2)).unwrap().answer = Answer::Silent("no answer".into());
     assert_eq!(texts(&answers), [expected[0], expected[2]], "its silence is listed already");
+}
+
+#[test]
+fn steady_growth_predicts_full_storage_and_one_import_does_not() {
+    let days = |sizes: &[f64]| {
+        let mut growth = Growth::default();
+        let mut left = None;
+        for (now, used) in (0..).map(|day| NOW + day * DAY).zip(sizes) {
+            left = growth
+                .forecast(PoolSpace { used: *used, free: 1000.0 - used }, now)
+                .map(|full| (full - now) / DAY);
+        }
+        left
+    };
+    assert_eq!(days(&[100.0, 150.0, 200.0]), None);
+    assert_eq!(days(&[100.0, 150.0, 200.0, 250.0]), Some(15));
+    assert_eq!(days(&[100.0, 101.0, 699.0, 700.0]), Some(300));
+    assert_eq!(days(&[300.0, 200.0, 200.0, 100.0]), None);
 }

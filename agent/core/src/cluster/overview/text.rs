@@ -3,32 +3,40 @@
 
 use std::collections::BTreeMap;
 
-use super::attention::{Attention, list};
+use super::attention::list;
 use super::progress::{Rollout, RolloutState};
 use super::services::{DataState, Quorum, QuorumState, Storage};
-use super::{Node, NodeState, Overview};
+use super::{Attention, Node, NodeState, Overview};
 use crate::node::diagnosis::table;
 use crate::types::names::{NodeName, size};
+use crate::types::status::text::span;
 
 /// Width of the text, in characters.
 const WIDTH: usize = 80;
 /// Maximum number of lines for the problems.
-const PROBLEMS: usize = 10;
+const PROBLEMS: usize = 9;
 /// Maximum number of lines for the text of one problem, if there are several.
 const PROBLEM: usize = 2;
 /// Number of nodes up to which all of them are listed.
 const ALL: usize = 12;
 
-/// Formats the overview.
-pub fn text(overview: &Overview) -> String {
-    let Overview { cluster, attention, nodes, quorums, storage, rollout, older_bundles } = overview;
-    let count = match attention.len() {
-        0 => "no problems".to_owned(),
-        1 => "1 problem".to_owned(),
-        count => format!("{count} problems"),
-    };
-    let mut lines = vec![format!("cluster {cluster}: {count}")];
-    lines.extend(problems(attention));
+/// Formats the overview. `now`: the time, in seconds since 1970-01-01 UTC.
+pub fn text(overview: &Overview, now: u64) -> String {
+    let Overview {
+        cluster,
+        headline,
+        resilience,
+        attention,
+        nodes,
+        quorums,
+        storage,
+        rollout,
+        older_bundles,
+        ..
+    } = overview;
+    let mut lines = vec![cut(&format!("cluster {cluster}: {headline}"))];
+    lines.extend(problems(attention, now));
+    lines.extend(wrapped(&resilience.text, 2));
     lines.push(String::new());
     let nodes: Vec<&Node> = nodes.iter().collect();
     lines.extend(if nodes.len() > ALL { summary(&nodes) } else { rows(&nodes) });
@@ -46,11 +54,19 @@ fn unreported() -> String {
 }
 
 /// Formats the problems. Those that do not fit are counted.
-fn problems(attention: &[Attention]) -> Vec<String> {
+fn problems(attention: &[Attention], now: u64) -> Vec<String> {
     let mut lines = Vec::new();
-    for (number, Attention { text, help, .. }) in attention.iter().enumerate() {
-        let most = if attention.len() == 1 { PROBLEMS - 1 } else { PROBLEM };
-        let mut own = wrapped(text, most);
+    for (number, Attention { text, help, consequence, since, related, .. }) in
+        attention.iter().enumerate()
+    {
+        let most = if attention.len() == 1 { PROBLEMS - 3 } else { PROBLEM };
+        let mut own = wrapped(&format!("! {text}"), most);
+        let since = since
+            .map(|it| format!("began {} ago; ", span(now.saturating_sub(it))))
+            .unwrap_or_default();
+        own.extend(wrapped(&format!("  {since}{consequence}"), PROBLEM));
+        let shown = if attention.len() == 1 { 3 } else { 1 };
+        own.extend(related.iter().take(shown).flat_map(|it| wrapped(&format!("  also: {it}"), 1)));
         // Not shortened, so that a command can be copied.
         own.push(format!("  try: {help}"));
         if number > 0 && lines.len() + own.len() > PROBLEMS {
@@ -62,10 +78,11 @@ fn problems(attention: &[Attention]) -> Vec<String> {
     lines
 }
 
-/// Breaks the text of a problem into lines, and cuts it off after `most` lines.
+/// Breaks a text into lines, and cuts it off after `most` lines.
 fn wrapped(text: &str, most: usize) -> Vec<String> {
-    let (mut lines, mut line) = (Vec::new(), "!".to_owned());
-    for word in text.split_whitespace() {
+    let mut words = text.split(char::is_whitespace);
+    let (mut lines, mut line) = (Vec::new(), words.next().unwrap_or_default().to_owned());
+    for word in words {
         if line.chars().count() + 1 + word.chars().count() > WIDTH {
             lines.push(std::mem::replace(&mut line, " ".to_owned()));
         }

@@ -7,6 +7,7 @@ mod disks; // disk rules and OSDs
 mod kinds; // the kind of each link
 mod links; // how the links of one node depend on each other
 mod marks; // the values that recognise each node's server
+mod monitoring; // alerts and the history
 mod mtus; // no MTU is larger than that of the link below
 mod networks; // the core networks
 mod nodes; // the nodes, alone and compared with each other
@@ -322,6 +323,8 @@ fn settings(
         update: update.ok()?,
         logging: logging?,
         metrics,
+        alerts: monitoring::alerts(check, file),
+        history: monitoring::history(check, file),
         pvc: pvc::values(check, file),
     })
 }

@@ -5,6 +5,7 @@ mod addresses; // subnets and addresses of one family
 mod backups;
 mod disks; // names and sizes of disks in the forms of other programs
 mod links;
+mod monitoring;
 mod networks;
 mod nodes;
 mod pvc;
@@ -17,6 +18,7 @@ mod vm_networks;
 pub(super) use addresses::{Address, AddressV4, AddressV6, Prefix, SubnetV4, SubnetV6};
 pub(super) use backups::{RawBackups, RawSchedule, RawTarget};
 pub(super) use links::{RawBond, RawBondMode, RawBridge, RawLink, RawNic, RawVlan};
+pub(super) use monitoring::{RawAlerts, RawHistory, RawMail, RawReceiver};
 pub(super) use networks::{RawFamily, RawNetwork, RawNetworks};
 pub(super) use nodes::{
     RawBmc, RawDisk, RawMatch, RawNode, RawNodeDefaults, RawNodeNetwork, RawOsd, RawOsdDb,
@@ -82,6 +84,10 @@ pub(super) struct RawFile {
     pub(super) logging: Given<RawLogging>,
     /// Metrics for Prometheus.
     pub(super) metrics: Given<RawMetrics>,
+    /// When and where alerts are sent.
+    pub(super) alerts: Given<RawAlerts>,
+    /// Limits of the history.
+    pub(super) history: Given<RawHistory>,
     /// PVC's API, and PVC's names for networks and pools.
     pub(super) pvc: Given<pvc::RawPvc>,
     /// SSH access to the nodes.

@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::monitoring::{Alerts, History};
 use super::{NetworkName, VmNetworks};
 use crate::types::backups::Backups;
 use crate::types::names::{
@@ -38,6 +39,12 @@ pub struct Settings {
     pub logging: Logging,
     /// Metrics.
     pub metrics: Metrics,
+    /// When and where alerts are sent.
+    #[serde(skip_serializing_if = "crate::types::vms::is_default")]
+    pub alerts: Alerts,
+    /// The limits of the history.
+    #[serde(skip_serializing_if = "crate::types::vms::is_default")]
+    pub history: History,
     /// Clients and VMs of PVC.
     #[serde(skip_serializing_if = "crate::types::vms::is_default")]
     pub pvc: Pvc,

@@ -98,12 +98,13 @@ pub fn all_named(config: &Config) -> BTreeSet<SecretName> {
     controllers.map(|bmc| bmc.secret.clone()).chain(outlets).chain(required(config)).collect()
 }
 
-/// The passwords of the upstream routers, to which the coordinators connect, and the secrets of backup targets.
+/// The passwords of the upstream routers, to which the coordinators connect, and the secrets of backups and alerts.
 fn required(config: &Config) -> BTreeSet<SecretName> {
     let routers = config.settings.frr.iter().flat_map(|frr| &frr.peers);
     routers
         .filter_map(|peer| peer.secret.clone())
         .chain(config.settings.backups.secrets().cloned())
+        .chain(config.settings.alerts.secrets().cloned())
         .collect()
 }
 
@@ -133,6 +134,9 @@ const LONGEST_BGP_PASSWORD: usize = 80;
 /// Why a secret cannot be used for its purpose in the cluster file; `None`: it can. Only new secrets and new bundles
 /// are checked, because a node must start with the bundle that it has.
 pub fn unfit(config: &Config, name: &SecretName, secret: &Secret) -> Option<String> {
+    if let Some(reason) = config.settings.alerts.unfit(name, secret.reveal()) {
+        return Some(reason.into());
+    }
     let mut targets = config.settings.backups.targets.values();
     if targets.any(|it| it.location.secret() == Some(name)) && !secret.reveal().contains(':') {
         return Some(

@@ -13,7 +13,8 @@ pub const FIELDS: &str = "MESSAGE,PRIORITY,SYSLOG_IDENTIFIER,_COMM,_PID,_SYSTEMD
 pub const MOST: u32 = 100_000;
 
 /// One message.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
+#[schema(as = JournalLine)]
 pub struct Line {
     /// Time of the message, in microseconds since 1970-01-01 UTC of the node's clock.
     pub at: u64,

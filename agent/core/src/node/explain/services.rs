@@ -78,6 +78,8 @@ pub(super) fn settings(config: &Config) -> Section {
         update,
         logging,
         metrics,
+        alerts: _,
+        history: _,
         pvc: _,
     } = &config.settings;
     let mut facts = vec![

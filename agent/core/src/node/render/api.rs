@@ -22,15 +22,10 @@ const USER: &str = "trilith-api";
 /// The API, on every node. It reads its settings only when it starts.
 pub fn desired(facts: Facts<'_>) -> Desired {
     let owner = Owner::new(USER, USER);
-    let names = Names {
-        authority: Some("authority.pem"),
-        certificates: &["node.pem"],
-        keys: &["node.key"],
-    };
     // A bundle from an older release has no certificate for the API. The node's own has the same names.
     let own = facts.secrets.identity_of(Entry::Api);
     let identity = own.as_ref().unwrap_or(&facts.secrets.identity);
-    let mut desired = tls::apart(identity, SECRETS, &owner, &names);
+    let mut desired = tls::apart(identity, SECRETS, &owner, &Names::USUAL);
     let operators = File::secret(facts.secrets.operator_authorities().to_owned(), owner.clone());
     desired.files.insert(format!("{SECRETS}/{OPERATORS}"), operators);
     if let Some(key) = facts.secrets.ceph.keys.get(ENTITY).filter(|_| facts.coordinates()) {

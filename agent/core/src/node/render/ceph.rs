@@ -15,6 +15,7 @@ use crate::node::services::owned::api::SECRETS as API;
 use crate::node::services::owned::ceph::{
     AGENT_SECRETS, CONFIG, DISK, MANAGER, MONITOR, OSD, SECRETS,
 };
+use crate::node::services::owned::monitor::SECRETS as MONITORING;
 use crate::node::services::{
     Checker, Desired, DesiredUnit, File, Instances, Limits, OnChange, Owner,
 };
@@ -200,7 +201,7 @@ crush location = {location}
 keyring = {AGENT_SECRETS}/ceph.client.bootstrap-osd.keyring
 
 [client.trilith]
-keyring = {AGENT_SECRETS}/ceph.client.trilith.keyring
+keyring = {AGENT_SECRETS}/ceph.client.trilith.keyring,{MONITORING}/ceph.client.trilith.keyring
 
 # The first of these files that a program can read.
 [client.libvirt]

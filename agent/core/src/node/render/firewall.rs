@@ -231,6 +231,7 @@ fn open_on(facts: Facts<'_>, network: &Network) -> Open {
         add(Transport::Tcp, nodes, (ports::LIBVIRT, ports::LIBVIRT));
         add(Transport::Tcp, nodes, ports::MIGRATION);
         add(Transport::Tcp, nodes, (ports::CONNECTIONS, ports::CONNECTIONS));
+        add(Transport::Tcp, nodes, (ports::MONITOR, ports::MONITOR));
     }
     if network.carries(NetworkName::Cluster) && facts.coordinates() {
         for port in [ports::ZOOKEEPER, facts.config.settings.postgres.port] {

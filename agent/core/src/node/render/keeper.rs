@@ -47,12 +47,8 @@ pub struct Settings {
 
 /// The keeper, on every node. It reads its settings only when it starts.
 pub fn desired(facts: Facts<'_>) -> Desired {
-    let names = Names {
-        authority: Some("authority.pem"),
-        certificates: &["node.pem"],
-        keys: &["node.key"],
-    };
-    let mut desired = tls::apart(&facts.secrets.identity, SECRETS, &Owner::default(), &names);
+    let mut desired =
+        tls::apart(&facts.secrets.identity, SECRETS, &Owner::default(), &Names::USUAL);
     // Serializing plain values cannot fail.
     let text = serde_json::to_string_pretty(&settings(facts)).unwrap_or_default();
     let path = format!("{SECRETS}/{SETTINGS}");

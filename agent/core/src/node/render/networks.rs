@@ -53,12 +53,8 @@ pub struct Peer {
 
 /// `trilith-network`, on every node. It reads its settings only when it starts, and a restart loses no packet.
 pub fn desired(facts: Facts<'_>) -> Desired {
-    let names = Names {
-        authority: Some("authority.pem"),
-        certificates: &["node.pem"],
-        keys: &["node.key"],
-    };
-    let mut desired = tls::apart(&facts.secrets.identity, SECRETS, &Owner::default(), &names);
+    let mut desired =
+        tls::apart(&facts.secrets.identity, SECRETS, &Owner::default(), &Names::USUAL);
     // Serializing plain values cannot fail.
     let text =
         serde_json::to_string_pretty(&Settings::of(facts.config, facts.node)).unwrap_or_default();

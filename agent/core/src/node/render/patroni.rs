@@ -8,6 +8,7 @@
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use ring::digest::{Context, SHA256};
+use ring::hmac;
 use serde_json::{Value, json};
 
 use super::tls::{self, Names};
@@ -38,12 +39,7 @@ pub fn desired(facts: Facts<'_>) -> Desired {
         return Desired::default();
     };
     let owner = Owner::new("postgres", "postgres");
-    let names = Names {
-        authority: Some("authority.pem"),
-        certificates: &["node.pem"],
-        keys: &["node.key"],
-    };
-    let mut desired = tls::apart(&facts.secrets.identity, SECRETS, &owner, &names);
+    let mut desired = tls::apart(&facts.secrets.identity, SECRETS, &owner, &Names::USUAL);
     let towards_zookeeper =
         Names { authority: None, certificates: &["zookeeper.pem"], keys: &["zookeeper.key"] };
     let common = facts.secrets.identity_of(Entry::Patroni);
@@ -260,13 +256,21 @@ fn account(account: Account, password: &Secret) -> Value {
 }
 
 /// The passwords of Postgres' accounts.
-pub(crate) fn accounts(accounts: &secrets::Postgres) -> [(Account, Secret); 3] {
+pub(crate) fn accounts(accounts: &secrets::Postgres) -> [(Account, Secret); 4] {
     let secrets::Postgres { superuser, replication, rewind } = accounts;
     [
         (Account::Postgres, superuser.clone()),
         (Account::Replicator, replication.clone()),
         (Account::Rewinder, rewind.clone()),
+        (Account::History, history_password(accounts)),
     ]
+}
+
+/// The password of [`Account::History`]. It is derived from that of the superuser, so older bundles have it too, and it is
+/// replaced together with that one.
+pub(super) fn history_password(accounts: &secrets::Postgres) -> Secret {
+    let key = hmac::Key::new(hmac::HMAC_SHA256, accounts.superuser.reveal().as_bytes());
+    BASE64_STANDARD.encode(hmac::sign(&key, b"trilith history")).into()
 }
 
 /// Users of this node that may connect as `postgres` through the Unix socket (`pg_ident.conf`): `postgres` itself and

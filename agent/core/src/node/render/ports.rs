@@ -10,6 +10,10 @@ pub const KEEPER: u16 = 29814;
 pub const CONNECTIONS: u16 = 29815;
 /// Replication between clusters: mutual TLS, on the upstream network of coordinators.
 pub const REPLICATION: u16 = 29816;
+/// The monitors, mutual TLS, on the cluster network.
+pub const MONITOR: u16 = 29817;
+/// Prometheus, mutual TLS, on the loopback address of coordinators.
+pub const PROMETHEUS: u16 = 29818;
 /// The tunnels of managed networks: VXLAN (RFC 7348), on the cluster network.
 pub const VXLAN: u16 = 4789;
 /// The API for VMs, HTTPS, on the upstream network.

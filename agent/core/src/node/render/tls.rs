@@ -20,6 +20,12 @@ pub(super) struct Names<'a> {
     pub(super) keys: &'a [&'a str],
 }
 
+impl Names<'_> {
+    /// The names for every service that permits any.
+    pub(super) const USUAL: Self =
+        Self { authority: Some("authority.pem"), certificates: &["node.pem"], keys: &["node.key"] };
+}
+
 /// Writes authority, certificate and key to separate files.
 pub(super) fn apart(
     identity: &Identity,

@@ -19,8 +19,10 @@ pub const UNITS: &[UnitName] = &[
     keeper::UNIT,
     libvirt::SLICE,
     libvirt::UNIT,
+    monitor::UNIT,
     networks::UNIT,
     patroni::UNIT,
+    prometheus::UNIT,
     rollout::UNIT,
     zookeeper::UNIT,
 ];
@@ -58,8 +60,10 @@ pub const FOLDERS: &[&str] = &[
     keeper::SECRETS,
     libvirt::QEMU_SECRETS,
     libvirt::SECRETS,
+    monitor::SECRETS,
     networks::SECRETS,
     patroni::SECRETS,
+    prometheus::SECRETS,
     ssh::SECRETS,
     rollout::SECRETS,
     zookeeper::SECRETS,
@@ -224,6 +228,26 @@ pub mod backups {
 
     /// The targets with their keys, in JSON.
     pub const SETTINGS: &str = "/run/trilith/backup/targets.json";
+}
+
+/// The monitor.
+pub mod monitor {
+    use super::UnitName;
+
+    /// The unit, on every node.
+    pub const UNIT: UnitName = UnitName::fixed("trilith-monitor.service");
+    /// The folder of its settings, its copy of the node's certificate and, on coordinators, its key for Ceph.
+    pub const SECRETS: &str = "/run/trilith/monitor";
+}
+
+/// Prometheus.
+pub mod prometheus {
+    use super::UnitName;
+
+    /// The unit, on coordinators.
+    pub const UNIT: UnitName = UnitName::fixed("prometheus.service");
+    /// The folder of its configuration and its copy of the node's certificate.
+    pub const SECRETS: &str = "/run/trilith/prometheus";
 }
 
 /// The networks of VMs.

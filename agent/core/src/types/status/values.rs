@@ -297,7 +297,7 @@ pub struct Ceph {
 }
 
 /// Space on all OSDs of a Ceph cluster. Each copy of the data counts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct Space {
     /// Size, in bytes.
     pub size: u64,
@@ -323,7 +323,7 @@ pub enum CephHealth {
 }
 
 /// A number of daemons in the expected state, out of all daemons of that kind.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct Share {
     /// The daemons in the expected state.
     pub of: u64,

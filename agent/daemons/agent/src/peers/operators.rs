@@ -16,6 +16,7 @@ use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
 use tracing::info;
 use trilith_core::cluster::access::operators::FILE;
+use trilith_core::cluster::history::Entry;
 use trilith_core::config::operators::{Operator, PORT, who};
 use trilith_core::config::secrets::certificate::Certificate;
 
@@ -82,7 +83,8 @@ async fn log_change(
         && is_change
     {
         let (from, status) = (from.ip(), response.status());
-        info!(operator = name, %from, "operators: {name} from {from}: {what}: {status}");
+        let audit = Entry::audit((&name, from), &what, status.as_u16(), &status.to_string());
+        info!(target: "audit", operator = name, %from, audit, "operators: {name} from {from}: {what}: {status}");
     }
     response
 }

@@ -164,7 +164,8 @@ fn objection<'a>(node: Option<&'a Node<'_>>) -> Option<&'a str> {
     }
 }
 
-fn view(api: &Api, records: &Records) -> Availability {
+/// The state of high availability.
+pub(crate) fn view(api: &Api, records: &Records) -> Availability {
     let nodes = keepers(api, records);
     let name = |id: NodeId| Some(api.settings.nodes.get(&id)?.name.clone());
     let fence =

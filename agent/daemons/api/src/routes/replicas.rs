@@ -30,7 +30,6 @@ type Viewed = Result<Json<ReplicaView>, Failure>;
 pub(super) fn routes() -> OpenApiRouter<Shared> {
     OpenApiRouter::new()
         .routes(routes!(list))
-        .routes(routes!(metrics))
         .routes(routes!(get, replicate, remove))
         .routes(routes!(actions::sync))
         .routes(routes!(actions::begin_move, actions::cancel_move))
@@ -45,20 +44,15 @@ pub(super) fn routes() -> OpenApiRouter<Shared> {
     responses((status = 200, description = "The replicas.", body = ReplicaList))
 )]
 async fn list(State(api): State<Shared>) -> Result<Json<ReplicaList>, Failure> {
-    let records = api.records()?;
-    let mut replicas: Vec<ReplicaView> =
-        records.replicas.values().map(|it| view(&records, &it.value)).collect();
-    replicas.sort_by(|one, other| one.name.cmp(&other.name));
-    Ok(Json(ReplicaList { replicas }))
+    Ok(Json(all(&*api.records()?)))
 }
 
-/// Read the metrics of replication.
-#[utoipa::path(
-    get, path = "/v1/metrics", tag = "replicas", operation_id = "get_metrics",
-    responses((status = 200, description = "The text format of Prometheus.", body = String))
-)]
-async fn metrics(api: State<Shared>) -> Result<String, Failure> {
-    Ok(list(api).await?.metrics())
+/// All replicas, sorted by name.
+pub(crate) fn all(records: &Records) -> ReplicaList {
+    let mut replicas: Vec<ReplicaView> =
+        records.replicas.values().map(|it| view(records, &it.value)).collect();
+    replicas.sort_by(|one, other| one.name.cmp(&other.name));
+    ReplicaList { replicas }
 }
 
 /// Show a replicated VM.

@@ -137,3 +137,19 @@ fn keys_switch_pages_and_only_y_confirms_a_reboot() {
     screen.turn(Page::Status);
     assert_eq!(press(&mut screen, ctrl_l), Action::Repaint);
 }
+
+#[test]
+fn the_state_of_the_cluster_comes_first() {
+    let overview = "
+cluster: home
+headline: '1 problem: hv3 does not answer'
+resilience: {safe: false, text: 'hv1 and hv2 must not fail: ZooKeeper and Ceph would stop.'}
+attention: [{id: node-hv3, urgency: risk, cause: silent, text: hv3 does not answer, since: 1795264175,
+  consequence: VMs and OSDs there are unavailable, help: check power and network of hv3}]
+nodes: []
+quorums: []
+rollout: {state: idle}
+older_bundles: []";
+    let cluster = Some(Cluster::of(serde_yaml::from_str(overview).unwrap()));
+    golden("cluster", Screen { cluster, ..shows(&subjects("state: converged")) });
+}

@@ -41,11 +41,11 @@ pub fn check(
     ))
 }
 
-/// For each node that could not be drained, the memory of its VMs without room, in bytes.
-fn homeless<'a>(
+/// The memory that is free for new VMs, and for each node the memory of its VMs that would have no room elsewhere, in bytes.
+pub fn reserve<'a>(
     nodes: &BTreeMap<NodeId, Node<'_>>,
     vms: impl Iterator<Item = &'a Vm>,
-) -> BTreeMap<NodeId, u64> {
+) -> (u64, BTreeMap<NodeId, u64>) {
     let mut guests: Guests<'_> = nodes.keys().map(|id| (*id, Vec::new())).collect();
     for vm in vms.filter(|vm| vm.volumes != Volumes::Deleted) {
         guests.entry(vm.destination()).or_default().push(vm);
@@ -59,13 +59,33 @@ fn homeless<'a>(
         .iter()
         .filter_map(|(id, node)| Some((*id, *node, room(node.hosting?, own(id)))))
         .collect();
-    let is_away = |node: &Node<'_>| !node.without_vms && (node.drained || node.hosting.is_none());
-    let any_away = nodes.values().any(is_away);
-    let missing = nodes.iter().filter(|(_, node)| is_away(node) || !any_away).map(|(id, _)| {
+    let missing = nodes.keys().map(|id| {
         let others = rooms.iter().filter(|(other, ..)| other != id);
         (*id, unplaced(own(id), others.map(|(_, node, room)| (*node, *room)).collect()))
     });
-    missing.filter(|(_, memory)| *memory > 0).collect()
+    let free = rooms
+        .iter()
+        .filter(|(_, node, _)| !node.drained && !node.without_vms)
+        .map(|(.., room)| *room);
+    (free.fold(0, u64::saturating_add), missing.filter(|(_, memory)| *memory > 0).collect())
+}
+
+/// Whether a VM would start on no other node, whatever memory is free.
+pub fn is_bound(vm: &Vm, nodes: &BTreeMap<NodeId, Node<'_>>) -> bool {
+    !vm.spec.ha
+        || !nodes.iter().any(|(id, node)| *id != vm.destination() && admit(&vm.spec, *node).is_ok())
+}
+
+/// For each node that could not be drained, the memory of its VMs without room, in bytes.
+fn homeless<'a>(
+    nodes: &BTreeMap<NodeId, Node<'_>>,
+    vms: impl Iterator<Item = &'a Vm>,
+) -> BTreeMap<NodeId, u64> {
+    let is_away = |node: &Node<'_>| !node.without_vms && (node.drained || node.hosting.is_none());
+    let any_away = nodes.values().any(is_away);
+    let (_, mut missing) = reserve(nodes, vms);
+    missing.retain(|id, _| !any_away || nodes.get(id).is_some_and(is_away));
+    missing
 }
 
 /// The memory of the VMs that fit on none of these nodes, in bytes. Each node comes with its free memory.

@@ -12,6 +12,11 @@ use trilith_core::node::render::patroni::{PROGRAMS, RUNTIME};
 
 use crate::system::exec::{self, ExecError};
 
+/// Creates the account for the history, with its schema. This waits for no replica: another leader would repeat it.
+const HISTORY: &str = "SET synchronous_commit = local;
+    DO $$ BEGIN CREATE ROLE trilith_history LOGIN CONNECTION LIMIT 12; EXCEPTION WHEN duplicate_object THEN END $$;
+    CREATE SCHEMA IF NOT EXISTS AUTHORIZATION trilith_history;";
+
 /// A failed query or change of the database.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum AccountError {
@@ -72,7 +77,8 @@ impl Accounts {
         SystemRandom::new().fill(&mut salt).map_err(|_| AccountError::Random)?;
         let verifier = scram::verifier(password, &salt);
         // Neither value contains characters that need escaping.
-        let order = format!("ALTER ROLE \"{}\" PASSWORD '{verifier}';", account.name());
+        let create = if account == Account::History { HISTORY } else { "" };
+        let order = format!("{create}ALTER ROLE \"{}\" PASSWORD '{verifier}';", account.name());
         self.sql(&order).await.map_err(|source| AccountError::Set(account, source)).map(drop)
     }
 

@@ -19,10 +19,7 @@ use crate::request::Path;
     responses((status = 200, description = "The jobs, the oldest first.", body = JobList))
 )]
 pub(super) async fn list(State(api): State<Shared>) -> Result<Json<JobList>, Failure> {
-    let records = api.records()?;
-    let mut jobs: Vec<_> = records.jobs.values().collect();
-    jobs.sort_by_key(|it| it.created);
-    Ok(Json(JobList { jobs: jobs.iter().map(|it| it.value.view.clone()).collect() }))
+    Ok(Json(JobList { jobs: api.records()?.job_views() }))
 }
 
 /// Show a job.

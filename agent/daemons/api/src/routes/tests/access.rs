@@ -122,3 +122,17 @@ async fn all_certificates_of_a_revoked_person_are_refused() {
         assert_eq!(status, expected, "{problem}");
     }
 }
+
+/// A client that may search learns that the node does not exist.
+#[tokio::test]
+async fn logs_are_for_operators_and_for_the_tokens_of_admins() {
+    let (_, [_, user, admin, _]) = with_tokens();
+    for (request, right, expected) in [
+        (bearer(&user), None, 403),
+        (bearer(&admin), None, 404),
+        (Request::builder(), Some(Right::Look), 404),
+    ] {
+        let request = request.uri("/v1/logs?node=hv9").body(Body::empty()).unwrap();
+        assert_eq!(send(1, with_tokens().0, right, request).await.0, expected);
+    }
+}

@@ -1,0 +1,3 @@
+nodes: 3
+observed:
+  workload: {without_room: {3: 23622320128}}

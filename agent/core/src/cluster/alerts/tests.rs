@@ -1,0 +1,211 @@
+use proptest::prelude::*;
+use serde_json::json;
+
+use super::api::{Command, NewSilence, Refusal};
+use super::election::{Choice, Standing, choose};
+use super::messages::{Event, Message};
+use super::*;
+use crate::cluster::overview::tests::sample;
+use crate::config::cluster_file::monitoring::Alerts;
+use crate::types::names::NodeId;
+
+const WELL: &str = "nodes: 4";
+const DOWN: &str = "{nodes: 4, silent: {4: gone}}";
+const TWO_DOWN: &str = "{nodes: 4, silent: {3: gone, 4: gone}}";
+const BACK: &str = "{nodes: 4, observed: {vitals: {1: {}, 2: {}, 3: {}, 4: {unclean: true}}}}";
+const DISK: &str = "{nodes: 4, problems: {4: {osds: [{object: sda, reason: it is gone}]}}}";
+const NOTHING: [&str; 0] = [];
+
+/// A leader with one receiver, and the default times.
+#[derive(Clone)]
+struct Leader {
+    ledger: Ledger,
+    settings: Alerts,
+    now: u64,
+    has_majority: bool,
+    reaches_receiver: bool,
+    messages: Vec<Message>,
+}
+
+impl Leader {
+    fn new(urgency: &str) -> Self {
+        let receivers = json!({ "ops": { "urgency": urgency, "destination": { "webhook": { "secret": "url" } } } });
+        let settings =
+            Alerts { receivers: serde_json::from_value(receivers).unwrap(), ..Alerts::default() };
+        Self {
+            ledger: Ledger::default(),
+            settings,
+            now: 0,
+            has_majority: true,
+            reaches_receiver: true,
+            messages: Vec::new(),
+        }
+    }
+
+    /// Lets a state last, and returns the notices, each with its delay in seconds.
+    fn sees(&mut self, case: &str, seconds: u64) -> Vec<String> {
+        let (overview, name) = (sample(case), ReceiverName::try_from("ops".to_owned()).unwrap());
+        let mut all = Vec::new();
+        for delay in (0..seconds).step_by(5) {
+            self.ledger.update(&overview, self.now, 60, self.has_majority);
+            let due = self.ledger.due(&name, &self.settings, self.now);
+            if self.reaches_receiver && !due.is_empty() {
+                self.ledger.delivered(&name, &due, self.now);
+                all.extend(due.iter().map(|it| format!("{delay} {it}")));
+                self.messages.push(Message::new(&overview, due));
+            }
+            self.now += 5;
+        }
+        self.ledger = serde_json::from_value(json!(self.ledger)).unwrap();
+        all
+    }
+
+    fn silence(&mut self, request: serde_json::Value) -> Result<(), Refusal> {
+        let new: NewSilence = serde_json::from_value(request).unwrap();
+        self.ledger.apply(
+            Command::Silence(new.begin("s".into(), "alice".into(), self.now).unwrap()),
+            self.now,
+        )
+    }
+}
+
+#[test]
+fn a_power_cut_is_one_alert_until_the_node_is_well() {
+    let mut it = Leader::new("later");
+    assert_eq!(it.sees(DOWN, 300), ["60 NEW (risk): n4 does not answer"]);
+    assert_eq!([it.sees(WELL, 10), it.sees(BACK, 120)].concat(), NOTHING);
+    assert_eq!(it.sees(WELL, 2 * DAY), ["30 ENDED (risk): n4 does not answer"]);
+    assert_eq!(it.ledger, Ledger::default());
+    let expected = "\
+[attic] 1 problem: n4 does not answer
+Any one node may fail: quorums hold, data has its copies, VMs have room.
+
+NEW (risk): n4 does not answer
+  since: 1970-01-01T00:00:00Z
+  consequence: VMs and OSDs there are unavailable
+  try: check power and network of n4, and read its console
+  acknowledge: trilith alert ack node-n4
+";
+    assert_eq!(it.messages[0].text(), expected);
+    assert_eq!(it.messages[1].subject(), "[attic] All well: 4 nodes, 16 VMs");
+}
+
+#[test]
+fn short_problems_and_planned_restarts_are_no_alerts() {
+    let mut it = Leader::new("later");
+    let leaving = "{nodes: 4, silent: {3: gone}, observed: {leaving: [3]}, problems: {1: {patroni: [{object: a, reason: b}]}}}";
+    let starting =
+        "{nodes: 3, observed: {vitals: {1: {}, 2: {}, 3: {starting: true}}}, groups: {peering: 4}}";
+    for (case, seconds) in
+        [(DOWN, 55), (WELL, 60), (DISK, 170), (leaving, 900), (starting, 300), (WELL, 600)]
+    {
+        assert_eq!(it.sees(case, seconds), NOTHING, "{case}");
+    }
+}
+
+#[test]
+fn an_alert_is_repeated_until_it_is_acknowledged_and_returns_when_it_gets_worse() {
+    let mut it = Leader::new("later");
+    assert_eq!(it.sees(DOWN, 5 * 3600)[1..], ["14460 REPEATED (risk): n4 does not answer"]);
+    let acknowledge =
+        |id: &str| Command::Acknowledge(id.into(), Acknowledgement { by: "alice".into(), at: 0 });
+    assert_eq!(
+        it.ledger.apply(acknowledge("n4"), it.now),
+        Err(Refusal::Missing("alert", "n4".into()))
+    );
+    it.ledger.apply(acknowledge("node-n4"), it.now).unwrap();
+    assert_eq!(it.sees(DOWN, DAY), NOTHING);
+    assert_eq!(it.sees(TWO_DOWN, 300), ["60 WORSE (risk): n3 and n4 do not answer"]);
+    assert_eq!(it.ledger.list(it.now).alerts[0].acknowledged, None);
+    assert_eq!(it.sees(DOWN, 2 * 3600), NOTHING);
+    assert_eq!(it.sees(TWO_DOWN, 300), ["60 WORSE (risk): n3 and n4 do not answer"]);
+}
+
+#[test]
+fn a_silence_covers_only_its_node_and_its_time() {
+    let mut it = Leader::new("later");
+    assert!(it.silence(json!({ "seconds": 600, "alert": "typo" })).is_err());
+    it.silence(json!({ "seconds": 600, "node": "n4" })).unwrap();
+    assert_eq!(it.sees(DOWN, 300), NOTHING);
+    assert_eq!(it.clone().sees(WELL, 2 * DAY), NOTHING);
+    assert_eq!(
+        it.clone().sees(TWO_DOWN, 100).last().unwrap(),
+        "60 WORSE (risk): n3 and n4 do not answer"
+    );
+    assert_eq!(it.sees(DOWN, 600), ["300 NEW (risk): n4 does not answer"]);
+}
+
+#[test]
+fn a_receiver_gets_only_its_urgencies_and_news_are_grouped() {
+    let mut it = Leader::new("outage");
+    assert_eq!(it.sees(DOWN, 300), NOTHING);
+    assert_eq!(
+        it.sees("{nodes: 4, observed: {workload: {down: {a: [n1, x], b: [n2, y]}}}}", 300).len(),
+        2
+    );
+    assert_eq!(it.messages.len(), 1);
+}
+
+#[test]
+fn an_alert_does_not_end_because_its_node_falls_silent() {
+    let mut it = Leader::new("later");
+    assert_eq!(it.sees(DISK, 300), ["180 NEW (risk): n4: disks for Ceph: sda: it is gone"]);
+    assert_eq!(it.sees(DOWN, 300), ["60 NEW (risk): n4 does not answer"]);
+    assert_eq!(it.sees(DISK, 300), ["30 ENDED (risk): n4 does not answer"]);
+}
+
+#[test]
+fn a_receiver_that_was_away_learns_of_the_alert_afterwards() {
+    let mut it = Leader { reaches_receiver: false, ..Leader::new("later") };
+    assert_eq!([it.sees(DOWN, 300), it.sees(WELL, 300)].concat(), NOTHING);
+    it.reaches_receiver = true;
+    assert_eq!(it.sees(WELL, 300), ["0 ENDED (risk): n4 does not answer"]);
+}
+
+#[test]
+fn after_a_split_only_the_alerts_that_the_minority_has_sent_are_ended() {
+    for reaches_receiver in [false, true] {
+        let mut minority = Leader { has_majority: false, reaches_receiver, ..Leader::new("later") };
+        assert_eq!(minority.sees("{nodes: 4, silent: {2: gone, 3: gone}}", 180), NOTHING);
+        let sent = minority.sees("{nodes: 4, silent: {2: gone, 3: gone}}", 100).len();
+        let mut majority = Leader { now: minority.now, ..Leader::new("later") };
+        majority.ledger.absorb(minority.ledger.clone());
+        majority.ledger.absorb(minority.ledger);
+        assert_eq!([sent, majority.sees(WELL, 300).len()], [usize::from(reaches_receiver); 2]);
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 64, rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+    #[test]
+    fn every_alert_ends_exactly_once(course in prop::collection::vec((0..5_usize, 5..300_u64), 1..12)) {
+        let mut it = Leader::new("later");
+        for (case, seconds) in course {
+            it.sees([WELL, DOWN, TWO_DOWN, BACK, DISK][case], seconds);
+        }
+        it.sees(WELL, 200);
+        let mut open = BTreeSet::new();
+        for notice in it.messages.iter().flat_map(|it| &it.alerts) {
+            let key = (&notice.problem.id, notice.problem.since);
+            let is_in_order = match notice.event {
+                Event::New => open.insert(key),
+                Event::Ended => open.remove(&key),
+                Event::Worse | Event::Repeated | Event::Test => open.contains(&key),
+            };
+            prop_assert!(is_in_order, "{notice}");
+        }
+        prop_assert!(open.is_empty());
+    }
+
+    #[test]
+    fn coordinators_that_reach_each_other_have_one_leader(
+        all in prop::collection::btree_map(1..6_u16, (any::<bool>(), 0..3_u64), 1..5),
+    ) {
+        let standing = |(id, (leads, version))| (NodeId::try_from(id).unwrap(), Standing { leads, version });
+        let all: BTreeMap<NodeId, Standing> = all.into_iter().map(standing).collect();
+        let leaders: Vec<_> = all.iter().filter(|(id, _)| matches!(choose(**id, &all), Choice::Lead(_))).collect();
+        prop_assert_eq!(leaders.len(), 1);
+        prop_assert_eq!(leaders[0].1.leads, all.values().any(|it| it.leads), "a leader stays");
+    }
+}

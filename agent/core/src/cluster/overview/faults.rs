@@ -1,0 +1,225 @@
+//! The faults of nodes. One fault makes many parts of the cluster complain, so these symptoms are listed below their cause.
+
+use std::collections::BTreeMap;
+
+use super::attention::list;
+use super::{
+    Answers, Asked, Attention, Cause, Overview, Quorum, QuorumState, Urgency, Vitals, counted,
+};
+use crate::node::ceph::Ceph;
+use crate::node::ceph::pools::Pools;
+use crate::node::frr::Frr;
+use crate::node::patroni::Patroni;
+use crate::node::var_space::Var;
+use crate::node::zookeeper::ZooKeeper;
+use crate::types::names::{NodeId, NodeName};
+use crate::types::subject::Subject as _;
+
+/// The fault of a node. Of several, the first one in this order counts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Fault<'a> {
+    Down,
+    Hung(&'a str),
+    NoUpstream,
+    NoLease,
+    Unclean,
+    Crashed(&'a str),
+    NoAgent,
+    /// Only the computer of the operator cannot reach the node.
+    Hidden,
+}
+
+/// One problem for each fault, with all nodes that have it.
+pub(super) fn problems(answers: &Answers, overview: &Overview) -> Vec<Attention> {
+    let mut groups: BTreeMap<Fault<'_>, Vec<&NodeName>> = BTreeMap::new();
+    for (id, asked) in &answers.nodes {
+        if let Some(fault) = fault(answers, *id, asked) {
+            groups.entry(fault).or_default().push(&asked.name);
+        }
+    }
+    groups.into_iter().map(|(fault, nodes)| problem(answers, overview, fault, &nodes)).collect()
+}
+
+fn fault<'a>(answers: &'a Answers, id: NodeId, asked: &Asked) -> Option<Fault<'a>> {
+    if answers.restarts(id) {
+        return None;
+    }
+    if answers.is_away(id) {
+        return Some(Fault::Down);
+    }
+    let is_silent = asked.status().is_none();
+    let Some(Vitals { hung, crashed, unreached, unclean, starting, .. }) =
+        answers.observed.vitals.get(&id)
+    else {
+        return is_silent.then_some(Fault::Hidden);
+    };
+    let is_up = |other: &NodeId| answers.observed.vitals.get(other).is_some_and(|it| !it.starting);
+    let is_missed = answers.availability.as_ref().is_some_and(|it| it.silent.contains(&asked.name))
+        || answers.is_fenced(id);
+    let all = [
+        hung.first().map(|unit| Fault::Hung(unit)),
+        (!starting && unreached.iter().any(is_up)).then_some(Fault::NoUpstream),
+        (!starting && is_missed).then_some(Fault::NoLease),
+        unclean.then_some(Fault::Unclean),
+        crashed.first().map(|unit| Fault::Crashed(unit)),
+        is_silent.then_some(if answers.is_inside { Fault::NoAgent } else { Fault::Hidden }),
+    ];
+    all.into_iter().flatten().next()
+}
+
+fn problem(
+    answers: &Answers,
+    overview: &Overview,
+    fault: Fault<'_>,
+    nodes: &[&NodeName],
+) -> Attention {
+    let names: Vec<&str> = nodes.iter().map(|name| name.as_str()).collect();
+    let (all, first) = (list(&names), names.first().copied().unwrap_or_default());
+    let [does, has] = if names.len() == 1 { ["does", "has"] } else { ["do", "have"] };
+    let logs = |unit: &str| answers.command(&format!("logs --node {first} --unit {unit}"));
+    let why = overview
+        .nodes
+        .iter()
+        .find(|node| node.name.as_str() == first)
+        .and_then(|node| node.silent.as_deref());
+    let why = why.unwrap_or_default();
+    let (text, help) = match fault {
+        Fault::Down if names.len() == answers.nodes.len() => (
+            format!("{all} {does} not answer: {why}"),
+            format!(
+                "check the network here, or make a new certificate: {}",
+                answers.command("cluster operator")
+            ),
+        ),
+        Fault::Down => (
+            format!("{all} {does} not answer"),
+            format!("check power and network of {first}, and read its console"),
+        ),
+        Fault::Hung(unit) => (format!("{unit} hangs on {all}"), logs(unit)),
+        Fault::NoUpstream => (
+            format!("{all} {has} lost the upstream network"),
+            format!("check the upstream cable and switch port of {first}"),
+        ),
+        Fault::NoLease => (format!("{all} {has} lost the lease for VMs"), logs("trilith-keeper")),
+        Fault::Unclean => (
+            format!("{all} {has} restarted after a power cut or a crash"),
+            answers.command(&format!("node {first} logs --boot=-1")),
+        ),
+        Fault::Crashed(unit) => (format!("{unit} has crashed on {all}"), logs(unit)),
+        Fault::NoAgent => {
+            (format!("the agent of {all} does not answer"), format!("read the console of {first}"))
+        }
+        Fault::Hidden => (
+            format!("this computer cannot reach {all}, but the other nodes can: {why}"),
+            format!("check the upstream network between this computer and {first}"),
+        ),
+    };
+    let cause =
+        if matches!(fault, Fault::Down | Fault::Hidden) { Cause::Silent } else { Cause::Node };
+    let (urgency, consequence) = consequence(answers, overview, fault, nodes);
+    Attention::new(&format!("node {first}"), urgency, cause, text, help)
+        .on(nodes.iter().copied())
+        .so(consequence)
+}
+
+fn consequence(
+    answers: &Answers,
+    overview: &Overview,
+    fault: Fault<'_>,
+    nodes: &[&NodeName],
+) -> (Urgency, String) {
+    let affected =
+        || overview.quorums.iter().filter(|it| it.missing().any(|name| nodes.contains(&name)));
+    let lost: Vec<&str> = affected()
+        .filter(|it| it.state == QuorumState::Lost)
+        .map(|it| it.service.title())
+        .collect();
+    let own = || overview.nodes.iter().filter(|node| nodes.contains(&&node.name));
+    let direct = match fault {
+        Fault::Hidden => return (Urgency::Later, "the cluster is not affected".into()),
+        Fault::Down if nodes.len() == answers.nodes.len() => "the state of the cluster is unknown",
+        _ if !lost.is_empty() => return (Urgency::Outage, format!("{} stopped", list(&lost))),
+        _ if own().all(|node| answers.is_fenced(node.id)) => {
+            "after the fence, VMs with high availability start elsewhere"
+        }
+        Fault::Down => "VMs and OSDs there are unavailable",
+        Fault::Hung(_) => "the service does no work",
+        Fault::NoUpstream => "clients reach neither the API nor the VMs there",
+        Fault::NoLease => "VMs there stand still",
+        Fault::Unclean => "VMs there were interrupted",
+        Fault::Crashed(_) => "the service was interrupted",
+        Fault::NoAgent => "no VM starts or stops there",
+    };
+    let further = if affected().any(Quorum::is_last_majority) {
+        "; if one more coordinator fails, the cluster stops"
+    } else {
+        ""
+    };
+    (Urgency::Risk, format!("{direct}{further}"))
+}
+
+/// Moves each symptom below the fault that explains it, and marks those that a planned restart explains.
+pub(super) fn fold(
+    answers: &Answers,
+    mut faults: Vec<Attention>,
+    others: Vec<Attention>,
+) -> Vec<Attention> {
+    let is_planned = |id: NodeId| {
+        answers.restarts(id) || answers.observed.vitals.get(&id).is_some_and(|it| it.starting)
+    };
+    let planned: Vec<NodeName> = answers
+        .nodes
+        .iter()
+        .filter(|(id, _)| is_planned(**id))
+        .map(|(_, it)| it.name.clone())
+        .collect();
+    let mut symptoms: Vec<Vec<Attention>> = vec![Vec::new(); faults.len()];
+    let mut rest = Vec::new();
+    for mut problem in others {
+        let cause = faults
+            .iter()
+            .zip(&mut symptoms)
+            .find(|(it, _)| it.is_fault() && explains(answers, &it.nodes, &problem));
+        if let Some((_, own)) = cause {
+            own.push(problem);
+        } else {
+            problem.expected |= !planned.is_empty() && explains(answers, &planned, &problem);
+            rest.push(problem);
+        }
+    }
+    faults.iter_mut().zip(symptoms).for_each(|(fault, symptoms)| absorb(fault, symptoms));
+    faults.extend(rest);
+    faults
+}
+
+fn absorb(fault: &mut Attention, symptoms: Vec<Attention>) {
+    let vms = symptoms.iter().filter(|it| it.cause == Cause::Vm).count();
+    let is_known = fault.urgency == Urgency::Outage;
+    let outages = symptoms
+        .iter()
+        .filter(|it| it.urgency == Urgency::Outage && it.cause != Cause::Vm && !is_known);
+    let parts = outages
+        .map(|it| it.text.clone())
+        .chain((vms > 0).then(|| format!("{} cannot run", counted(vms, "VM"))));
+    fault.consequence = parts.chain([fault.consequence.clone()]).collect::<Vec<_>>().join("; ");
+    for symptom in symptoms {
+        fault.urgency = fault.urgency.min(symptom.urgency);
+        fault.relate(symptom.text);
+    }
+}
+
+/// Whether a problem may follow from the absence or a fault of these nodes.
+fn explains(answers: &Answers, nodes: &[NodeName], problem: &Attention) -> bool {
+    let coordinates = answers.nodes.values().any(|it| it.coordinator && nodes.contains(&it.name));
+    let is_there = !problem.nodes.is_empty() && problem.nodes.iter().all(|it| nodes.contains(it));
+    match (problem.cause, problem.subject.as_deref()) {
+        (Cause::Data, _) => true,
+        (Cause::Quorum, _)
+        | (Cause::Subject, Some(ZooKeeper::NAME | Ceph::NAME | Patroni::NAME)) => coordinates,
+        (Cause::Subject, Some(Frr::NAME)) => is_there || coordinates,
+        // A full disk is a cause, and the health checks of Ceph are about the whole cluster.
+        (Cause::Subject, Some(Var::NAME | Pools::NAME)) => false,
+        (Cause::Subject | Cause::Vm | Cause::Availability, _) => is_there,
+        _ => false,
+    }
+}

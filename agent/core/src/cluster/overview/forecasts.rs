@@ -1,0 +1,133 @@
+//! Problems that announce themselves: storage that fills up, worn disks, heat, overload, and signatures that expire.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Answers, Attention, Cause, DiskWear, PoolSpace, Urgency, Vitals, counted};
+use crate::types::names::NodeName;
+
+const DAY: u64 = 86_400;
+/// The days that the forecast looks back, and the days before a full storage at which it is a problem.
+const DAYS: u64 = 30;
+/// The time before their expiry at which signatures are a problem. The first one lasts 30 days.
+const SIGNATURES: u64 = 7 * DAY;
+/// The used part of a disk's life, in per cent, from which it should be replaced.
+const WORN: u64 = 90;
+/// The part of the time, in per cent, from which stalls are a problem.
+const STALLED: f64 = 10.0;
+
+/// The size of the data in Ceph at the beginning of each of the last days, in bytes, by the days since 1970-01-01.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Growth(BTreeMap<u64, u64>);
+
+impl Growth {
+    /// Takes a measurement, and returns the time at which Ceph will be full; `None`: not within ten years, or the
+    /// measurements cover less than three days. The median of the daily growth counts, so one import raises no alarm.
+    #[expect(
+        clippy::cast_possible_truncation,
+        clippy::cast_sign_loss,
+        reason = "these are whole numbers of bytes"
+    )]
+    pub fn forecast(&mut self, space: PoolSpace, now: u64) -> Option<u64> {
+        let today = now / DAY;
+        self.0.entry(today).or_insert(space.used as u64);
+        self.0.retain(|day, _| (today.saturating_sub(DAYS)..=today).contains(day));
+        let pairs = self.0.iter().zip(self.0.iter().skip(1));
+        let mut daily: Vec<u64> =
+            pairs.map(|((from, old), (to, new))| new.saturating_sub(*old) / (to - from)).collect();
+        daily.sort_unstable();
+        let median = daily.get(daily.len().saturating_sub(1) / 2).filter(|_| daily.len() >= 3)?;
+        let days = (space.free as u64).checked_div(*median).filter(|days| *days <= 3650)?;
+        Some(now + days * DAY)
+    }
+}
+
+pub(super) fn problems(answers: &Answers) -> Vec<Attention> {
+    let (observed, now) = (&answers.observed, answers.now);
+    let within = |time: u64| {
+        counted(usize::try_from(time.saturating_sub(now) / DAY + 1).unwrap_or_default(), "day")
+    };
+    let mut all = Vec::new();
+    all.extend(observed.storage_full.filter(|it| *it < now + DAYS * DAY).map(|full| {
+        let urgency = if full < now + 7 * DAY { Urgency::Risk } else { Urgency::Later };
+        let help = format!("add disks or delete data: {}", answers.command("pool list"));
+        Attention::new(
+            "storage full",
+            urgency,
+            Cause::Space,
+            format!("Ceph will be full within {}", within(full)),
+            help,
+        )
+    }));
+    all.extend(observed.signatures_end.filter(|it| *it < now + SIGNATURES).map(|end| {
+        let when = if end < now {
+            "have expired".into()
+        } else {
+            format!("expire within {}", within(end))
+        };
+        let text = format!("the signatures of the published releases {when}");
+        Attention::new(
+            "signatures",
+            Urgency::Later,
+            Cause::Signatures,
+            text,
+            "trilith release refresh FOLDER".into(),
+        )
+    }));
+    for (id, asked) in &answers.nodes {
+        all.extend(
+            observed.vitals.get(id).into_iter().flat_map(|it| on_node(answers, &asked.name, it)),
+        );
+    }
+    all
+}
+
+fn on_node(answers: &Answers, node: &NodeName, vitals: &Vitals) -> Vec<Attention> {
+    let problem = |object: &str, urgency, cause, text: String, help| {
+        Attention::new(&format!("{node} {object}"), urgency, cause, format!("{node}: {text}"), help)
+            .on([node])
+    };
+    let disks = vitals.disks.iter().filter_map(|(name, disk)| {
+        let (urgency, sign) = wear(disk)?;
+        let help = format!("replace the disk: {}", answers.command(&format!("node {node} disks")));
+        let text = format!("the disk {name} with the serial number {} {sign}", disk.serial);
+        Some(problem(&format!("disk {}", disk.serial), urgency, Cause::Disk, text, help))
+    });
+    let hot = vitals.hot.iter().map(|(sensor, celsius)| {
+        let text = format!("the sensor {sensor} is at {celsius:.0} °C");
+        problem(
+            "heat",
+            Urgency::Risk,
+            Cause::Heat,
+            text,
+            format!("check the fans and the air flow of {node}"),
+        )
+    });
+    let stalled =
+        vitals.stalled.iter().filter(|(_, share)| **share > STALLED).map(|(resource, share)| {
+            let awaited = if resource == "io" { "disks" } else { resource };
+            let text = format!("all processes wait for {awaited} {share:.0} % of the time");
+            problem(
+                &format!("{resource} pressure"),
+                Urgency::Later,
+                Cause::Pressure,
+                text,
+                answers.command("vm balance --plan"),
+            )
+        });
+    disks.chain(hot).chain(stalled).collect()
+}
+
+/// The strongest sign that a disk will fail.
+fn wear(DiskWear { health, has_new_defects, serial: _ }: &DiskWear) -> Option<(Urgency, String)> {
+    if health.passed == Some(false) {
+        return Some((Urgency::Risk, "fails its own health check".into()));
+    }
+    let defects = has_new_defects.then(|| format!("has new defects, {} in all", health.defects));
+    let worn = health
+        .used
+        .filter(|used| *used >= WORN)
+        .map(|used| format!("has used {used} % of its life"));
+    defects.or(worn).map(|sign| (Urgency::Later, sign))
+}

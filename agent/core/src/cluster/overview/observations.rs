@@ -1,0 +1,116 @@
+//! The observations of the monitors, which add to the status of the agents. Monitors of different releases exchange these
+//! values, so every field has a default.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::Workload;
+use crate::cluster::fencing::Availability;
+use crate::node::diagnosis::disks::Health;
+use crate::types::names::NodeId;
+
+/// The observations of all monitors. Times are seconds since 1970-01-01 UTC.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Observations {
+    /// The nodes whose monitor answers.
+    pub vitals: BTreeMap<NodeId, Vitals>,
+    /// The nodes that do not answer on the cluster network.
+    pub unreachable: BTreeSet<NodeId>,
+    /// The nodes that have announced their shutdown, and still have time to return.
+    pub leaving: BTreeSet<NodeId>,
+    /// The VMs on record; `None`: the records cannot be read.
+    pub workload: Option<Workload>,
+    /// When Ceph will be full.
+    pub storage_full: Option<u64>,
+    /// When the first signature of the published releases expires.
+    pub signatures_end: Option<u64>,
+    /// The receivers to which the last message could not be sent, with the reason.
+    pub undelivered: BTreeMap<String, String>,
+    /// When each problem began, by its ID.
+    pub since: BTreeMap<String, u64>,
+}
+
+/// The observations of the monitor of one node.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Vitals {
+    /// Whether the node has just booted, and its services still have time to start.
+    pub starting: bool,
+    /// Whether it has just booted without a shutdown before.
+    pub unclean: bool,
+    /// The units whose process is stopped or blocked in the kernel.
+    pub hung: BTreeSet<String>,
+    /// The units that have just crashed.
+    pub crashed: BTreeSet<String>,
+    /// The nodes that it has tried on the upstream network, if none of them has answered.
+    pub unreached: BTreeSet<NodeId>,
+    /// The disks with SMART, by the kernel's name.
+    pub disks: BTreeMap<String, DiskWear>,
+    /// The sensors near their critical temperature, in degrees Celsius.
+    pub hot: BTreeMap<String, f64>,
+    /// For `io` and `memory`: the part of the last five minutes in which all processes waited for it, in per cent.
+    pub stalled: BTreeMap<String, f64>,
+    /// The use of its CPUs, in per cent.
+    pub cpu: Option<f64>,
+    /// Its running VMs, by name.
+    pub vms: BTreeMap<String, VmUse>,
+    /// The space for VMs in Ceph, from the node with the leading Ceph monitor.
+    pub space: Option<PoolSpace>,
+}
+
+/// The state of a disk.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DiskWear {
+    /// Its serial number.
+    pub serial: String,
+    /// Its SMART values.
+    pub health: Health,
+    /// Whether the number of its defects has grown in the last week.
+    pub has_new_defects: bool,
+}
+
+/// The resources that a VM uses now.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct VmUse {
+    /// Busy CPUs.
+    pub cpus: f64,
+    /// Resident memory in bytes.
+    pub memory: f64,
+    /// Bytes read and written per second.
+    pub disk: f64,
+}
+
+/// Space in Ceph, in bytes. Copies do not count.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PoolSpace {
+    /// The data in all pools.
+    pub used: f64,
+    /// The data that the default pool can still take.
+    pub free: f64,
+}
+
+/// The part of the overview that follows from the records in ZooKeeper. The API sends it to the monitor of its node.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Recorded {
+    /// The state of high availability.
+    pub availability: Availability,
+    /// The problems of backups.
+    pub backups: Vec<String>,
+    /// The problems of replicas.
+    pub replicas: Vec<String>,
+    /// The VMs.
+    pub workload: Workload,
+}
+
+impl Observations {
+    /// The space for VMs in Ceph.
+    pub fn space(&self) -> Option<PoolSpace> {
+        self.vitals.values().find_map(|it| it.space)
+    }
+}

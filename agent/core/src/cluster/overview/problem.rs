@@ -1,0 +1,160 @@
+//! A problem that needs a person.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::types::names::NodeName;
+use crate::types::problem::Urgency;
+
+/// The most texts in [`Attention::related`].
+const RELATED: usize = 10;
+
+/// A problem that needs a person.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Attention {
+    /// A name that stays while its text changes. Problems with the same ID are one alert.
+    pub id: String,
+    /// Its urgency.
+    pub urgency: Urgency,
+    /// Its kind.
+    pub cause: Cause,
+    /// The nodes that have it; empty: the cluster as a whole.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(value_type = Vec<String>)]
+    pub nodes: Vec<NodeName>,
+    /// The subject of the agent that reports it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subject: Option<String>,
+    /// The problem, for people.
+    pub text: String,
+    /// Its consequence, for people.
+    pub consequence: String,
+    /// The command or the action that helps, for people.
+    pub help: String,
+    /// Up to ten further problems that probably have the same cause.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub related: Vec<String>,
+    /// When it began, in seconds since 1970-01-01 UTC; missing if no monitor has seen it yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub since: Option<u64>,
+    /// Whether it follows from a planned restart or a command, so that it raises no alert.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub expected: bool,
+}
+
+/// The kind of a problem, in the order in which problems of the same urgency are listed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum Cause {
+    /// Nodes do not answer.
+    Silent,
+    /// Nodes answer, but have lost a service, a network or their lease.
+    Node,
+    /// A service has no leader or no majority.
+    Quorum,
+    /// Data in Ceph is unavailable, or OSDs are down.
+    Data,
+    /// A VM that should run does not.
+    Vm,
+    /// A rollout has stopped or cannot continue by itself.
+    Rollout,
+    /// Nodes refuse a release.
+    Release,
+    /// Node bundles have problems.
+    Bundle,
+    /// Subjects of nodes report problems.
+    Subject,
+    /// The VMs of a node that fails would not start elsewhere.
+    Availability,
+    /// Backups have failed, or are damaged.
+    Backups,
+    /// A replica is too old, or needs a decision.
+    Replicas,
+    /// A disk is about to fail.
+    Disk,
+    /// A server is too hot.
+    Heat,
+    /// Ceph will be full soon.
+    Space,
+    /// The processes of a node wait for memory or disks.
+    Pressure,
+    /// Certificates expire soon.
+    Certificate,
+    /// The signatures of releases expire soon.
+    Signatures,
+    /// Alerts cannot be sent.
+    Receiver,
+    /// A test, or a kind that this release does not know.
+    #[serde(other)]
+    Other,
+}
+
+impl Cause {
+    /// The consequence, unless a problem names a more exact one.
+    fn consequence(self) -> &'static str {
+        match self {
+            Self::Silent | Self::Node | Self::Subject => "the node does not do all of its work",
+            Self::Quorum => "VMs cannot be changed or recovered",
+            Self::Data => "some data lacks copies",
+            Self::Vm => "its services are unavailable",
+            Self::Rollout | Self::Release => "nodes stay on their present releases",
+            Self::Bundle => "the node may not follow the cluster file",
+            Self::Availability => "VMs may stay down after the failure of a node",
+            Self::Backups => "recent data may have no backup",
+            Self::Replicas => "the loss of a site would cost more data than planned",
+            Self::Disk => "the disk may fail soon",
+            Self::Heat => "the server may slow down or switch off",
+            Self::Space => "then no VM can write to its disks",
+            Self::Pressure => "VMs and storage are slow",
+            Self::Certificate => "then the node drops out of the cluster",
+            Self::Signatures => "nodes refuse releases with expired signatures",
+            Self::Receiver => "people may miss alerts",
+            Self::Other => "none is known",
+        }
+    }
+}
+
+impl Attention {
+    /// A problem of the whole cluster. Its ID consists of the words of `name`.
+    pub fn new(name: &str, urgency: Urgency, cause: Cause, text: String, help: String) -> Self {
+        let words: Vec<&str> =
+            name.split(|c: char| !c.is_ascii_alphanumeric()).filter(|it| !it.is_empty()).collect();
+        let (id, consequence) = (words.join("-").to_lowercase(), cause.consequence().to_owned());
+        Self {
+            id,
+            urgency,
+            cause,
+            nodes: Vec::new(),
+            subject: None,
+            text,
+            consequence,
+            help,
+            related: Vec::new(),
+            since: None,
+            expected: false,
+        }
+    }
+
+    /// The same problem on these nodes.
+    #[must_use]
+    pub fn on<'a>(self, nodes: impl IntoIterator<Item = &'a NodeName>) -> Self {
+        Self { nodes: nodes.into_iter().cloned().collect(), ..self }
+    }
+
+    /// The same problem with this consequence.
+    #[must_use]
+    pub fn so(self, consequence: impl Into<String>) -> Self {
+        Self { consequence: consequence.into(), ..self }
+    }
+
+    /// Whether it is the fault of nodes, from which other problems follow.
+    pub fn is_fault(&self) -> bool {
+        self.cause <= Cause::Node && self.urgency != Urgency::Later
+    }
+
+    /// Adds the text of a problem with the same cause.
+    pub(in crate::cluster) fn relate(&mut self, text: String) {
+        self.related.push(text);
+        self.related.truncate(RELATED);
+    }
+}

@@ -1,0 +1,46 @@
+//! Explains the sections `alerts` and `history`.
+
+use super::{Section, fact, list, section, setting};
+use crate::config::cluster_file::Config;
+use crate::config::cluster_file::monitoring::{Alerts, Destination, History, Snmp};
+use crate::node::render::monitor::snmp_engine;
+
+pub(super) fn monitoring(config: &Config) -> Section {
+    let Alerts { wait, repeat, receivers, heartbeat } = &config.settings.alerts;
+    let History { metrics, metrics_size, events } = &config.settings.history;
+    let (alerts, history) = (Alerts::default(), History::default());
+    let mut facts = vec![
+        setting("alerts wait", wait, &alerts.wait),
+        setting("alerts repeat", repeat, &alerts.repeat),
+    ];
+    if receivers.is_empty() {
+        facts.push(fact("alerts to", "nobody", "no receiver is given"));
+    }
+    facts.extend(receivers.iter().map(|(name, it)| {
+        let value = match &it.destination {
+            Destination::Mail(mail) => format!("{} through {}", list(&mail.to, ""), mail.server),
+            Destination::Webhook(hook) => hook.to_string(),
+            Destination::Snmp(Snmp { server, user: None, .. }) => format!("{server} by SNMP 2c"),
+            Destination::Snmp(Snmp { server, user: Some(user), .. }) => {
+                format!("{server} by SNMP 3, user {user}, engine ID {}", snmp_engine(&config.name))
+            }
+            Destination::Syslog(address, _) => format!("{address} by syslog"),
+        };
+        fact(
+            format!("alerts to {name}"),
+            value,
+            format!("those with the urgency `{}` or a higher one", it.urgency),
+        )
+    }));
+    facts.extend(heartbeat.iter().map(|it| {
+        fact(
+            "heartbeat",
+            format!("the URL in the secret {}, every {}", it.secret, it.every),
+            "given",
+        )
+    }));
+    facts.push(setting("metrics kept", metrics, &history.metrics));
+    facts.push(setting("metrics at most", metrics_size, &history.metrics_size));
+    facts.push(setting("events kept", events, &history.events));
+    section("monitoring", facts)
+}

@@ -1,0 +1,111 @@
+//! The client of this node's monitor. On a coordinator it also sends the monitor what follows from the records.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use axum::body::{Body, Bytes};
+use axum::http::Request;
+use axum::http::header::{CONTENT_TYPE, HOST};
+use axum::http::request::Builder;
+use serde::Serialize;
+use tokio::net::UnixStream;
+use tokio::time::sleep;
+use trilith_core::cluster::backups::jobs;
+use trilith_core::cluster::history::Entry;
+use trilith_core::cluster::overview::{Recorded, Workload};
+use trilith_core::cluster::vms::Vm;
+use trilith_core::node::render::monitor::SOCKET;
+use trilith_http::HttpError;
+
+use crate::api::{Api, Shared, now};
+use crate::failure::Failure;
+use crate::places;
+use crate::records::Records;
+use crate::routes::availability;
+
+/// The time limit of an answer. The monitor's own limits are shorter.
+const LIMIT: Duration = Duration::from_secs(25);
+const PERIOD: Duration = Duration::from_secs(3);
+
+pub(crate) async fn get(path: &str) -> Result<Bytes, Failure> {
+    ask(Request::get(path), Vec::new()).await
+}
+
+pub(crate) async fn post(path: &str, body: &(impl Serialize + Sync)) -> Result<Bytes, Failure> {
+    // Plain values can always be serialised.
+    ask(
+        Request::post(path).header(CONTENT_TYPE, "application/json"),
+        serde_json::to_vec(body).unwrap_or_default(),
+    )
+    .await
+}
+
+async fn ask(request: Builder, body: Vec<u8>) -> Result<Bytes, Failure> {
+    let request = request
+        .header(HOST, "trilith")
+        .body(Body::from(body))
+        .map_err(|it| Failure::bad(it.to_string()))?;
+    let answer =
+        async { trilith_http::ask(UnixStream::connect(SOCKET).await?, request, LIMIT).await };
+    answer.await.map_err(|error| match error {
+        HttpError::Refused { code, text } => Failure::new(code, text),
+        error => Failure::away(format!("trilith-monitor does not answer on this node: {error}")),
+    })
+}
+
+/// Runs until the program ends. Errors are not logged: the monitor reports its own absence and that of Postgres.
+pub(crate) async fn feed(api: Shared) {
+    let summaries = async {
+        loop {
+            let _ = post("/recorded", &api.records().ok().map(|records| recorded(&api, &records)))
+                .await;
+            // Ages change without any change of the records.
+            sleep(PERIOD).await;
+        }
+    };
+    if api.is_coordinator() {
+        tokio::join!(summaries, archive(&api));
+    }
+}
+
+/// Copies finished tasks and jobs into the history. Every coordinator does so, and the history keeps one copy.
+async fn archive(api: &Api) {
+    let mut stored = BTreeSet::new();
+    loop {
+        // Tasks that end within this time are stored together.
+        sleep(PERIOD).await;
+        let Ok(records) = api.records() else { continue };
+        let tasks = records.tasks.values().filter_map(|it| Entry::of_task(&it.value));
+        let all: Vec<Entry> = tasks
+            .chain(records.jobs.values().filter_map(|it| Entry::of_job(&it.value.view)))
+            .collect();
+        let new: Vec<&Entry> = all.iter().filter(|it| !stored.contains(&it.id)).collect();
+        if !new.is_empty() && post("/history", &new).await.is_ok() {
+            stored = all.into_iter().map(|it| it.id).collect();
+        }
+    }
+}
+
+fn recorded(api: &Api, records: &Records) -> Recorded {
+    let backups = &api.settings.backups;
+    let has_copy = |vm: &Vm| {
+        records.replicas.contains_key(vm.id.as_str())
+            || backups.schedules.values().any(|it| it.includes(&vm.spec.labels))
+    };
+    let vms: Vec<_> = records
+        .vms
+        .values()
+        .map(|it| (&it.value, api.view(records, it), has_copy(&it.value)))
+        .collect();
+    let volumes = records.volumes.values().map(|it| it.value.size).sum();
+    Recorded {
+        availability: availability::view(api, records),
+        backups: jobs::problems(backups, &records.job_views(), now()),
+        replicas: crate::routes::replicas::all(records)
+            .replicas
+            .into_iter()
+            .filter_map(|it| it.alert)
+            .collect(),
+        workload: Workload::of(&vms, &places::nodes(api, records), volumes),
+    }
+}

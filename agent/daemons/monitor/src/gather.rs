@@ -1,0 +1,168 @@
+//! Collects the state of all nodes, of the rollout and of the published releases, on the leader.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+use anyhow::{Context as _, Result};
+use futures_util::future::join_all;
+use reqwest::Method;
+use reqwest::redirect::Policy;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use tracing::info;
+use trilith_core::cluster::overview::{
+    Answer, Answers, Asked, Observations, Recorded, RolloutState, Vitals,
+};
+use trilith_core::config::bundle::Edition;
+use trilith_core::node::render::ports::PEERS;
+use trilith_core::node::render::rollout::settings::PATH;
+use trilith_core::types::names::{NodeId, Source};
+use trilith_core::types::status::NodeStatus;
+
+use crate::client::{SLOW, first, json, outside};
+use crate::lead::ROUND;
+use crate::monitor::{Monitor, every, now};
+
+/// The time that a node has for a planned restart. Some servers test their memory for ten minutes.
+const RESTART: Duration = Duration::from_mins(15);
+
+/// The answer of a monitor to the leader.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Report {
+    status: Result<NodeStatus, String>,
+    vitals: Option<Vitals>,
+}
+
+/// The report of this node.
+pub(crate) async fn report(monitor: &Monitor) -> Report {
+    let status = monitor.status().await.map_err(|error| format!("{error:#}"));
+    let state = monitor.state();
+    let crashed = state.crashes.iter().filter(|(_, at)| now().abs_diff(**at) < monitor.aftermath());
+    let crashed = crashed.map(|(unit, _)| unit.clone()).collect();
+    Report { status, vitals: Some(Vitals { crashed, ..state.vitals.clone() }) }
+}
+
+/// Asks a node. Without its monitor, as in an older release, the agent answers.
+async fn ask(monitor: &Monitor, id: NodeId) -> Report {
+    if id == monitor.settings.node {
+        return report(monitor).await;
+    }
+    if let Ok(report) = json(monitor.get(id, "/report")).await {
+        return report;
+    }
+    let status = json(monitor.request(Method::GET, (id, PEERS), "/v1/status")).await;
+    Report { status: status.map_err(|error| format!("{error:#}")), vitals: None }
+}
+
+/// Asks all nodes.
+pub(crate) async fn answers(monitor: &Monitor) -> Answers {
+    let all = &monitor.settings.nodes;
+    let reports = join_all(all.keys().map(|id| ask(monitor, *id))).await;
+    let (mut nodes, mut observed) = (BTreeMap::new(), Observations::default());
+    for ((id, node), Report { status, vitals }) in all.iter().zip(reports) {
+        observed.unreachable.extend((status.is_err() && vitals.is_none()).then_some(id));
+        observed.vitals.extend(vitals.map(|it| (*id, it)));
+        let answer = status.map_or_else(Answer::Silent, |status| Answer::Status {
+            edition: status.bundle.edition.as_deref().and_then(Edition::parse),
+            status: Box::new(status),
+        });
+        nodes.insert(*id, Asked { name: node.name.clone(), coordinator: node.coordinator, answer });
+    }
+    let present = monitor.coordinators().into_iter().filter(|id| observed.vitals.contains_key(id));
+    let recorded =
+        first::<Recorded>(present.map(|id| monitor.get(id, "/recorded")).collect()).await;
+    let (availability, backups, replicas, workload) = recorded
+        .map(|it| (Some(it.availability), it.backups, it.replicas, Some(it.workload)))
+        .unwrap_or_default();
+    let mut state = monitor.state();
+    forget_returned(&mut state.leaving, &observed);
+    let (leaving, undelivered) =
+        (state.leaving.keys().copied().collect(), state.undelivered.clone());
+    Answers {
+        cluster: monitor.settings.cluster.clone(),
+        now: now(),
+        nodes,
+        view: state.view.clone(),
+        availability,
+        backups,
+        replicas,
+        observed: Observations { leaving, workload, undelivered, ..observed },
+        is_inside: true,
+        options: String::new(),
+    }
+}
+
+/// Forgets the shutdowns of nodes that are back or overdue. An observation may be some rounds older than the shutdown.
+pub(crate) fn forget_returned(leaving: &mut BTreeMap<NodeId, Instant>, observed: &Observations) {
+    leaving.retain(|id, since| {
+        since.elapsed() < if observed.vitals.contains_key(id) { SLOW } else { RESTART }
+    });
+}
+
+/// Follows the rollout. For each answer the controller asks Ceph, so a cluster at rest is asked only twice a minute.
+pub(crate) async fn rollout(monitor: &Monitor) {
+    let mut timer = every(2 * ROUND);
+    for turn in (0..3).cycle() {
+        timer.tick().await;
+        let is_calm = monitor.overview().is_ok_and(|it| it.rollout.state == RolloutState::Idle);
+        if !monitor.standing().leads {
+            monitor.state().view = None;
+        } else if turn == 0 || !is_calm {
+            let view = json(monitor.agent(PATH).timeout(SLOW)).await;
+            monitor.state().view = view.ok();
+        }
+    }
+}
+
+/// Reads the expiry of the signatures of releases once an hour.
+pub(crate) async fn signatures(monitor: &Monitor) {
+    let (mut timer, mut next) = (every(ROUND), Instant::now());
+    loop {
+        timer.tick().await;
+        if !monitor.standing().leads || Instant::now() < next {
+            continue;
+        }
+        next = Instant::now() + Duration::from_hours(1);
+        let Some(Source::Url(url)) = &monitor.settings.releases else {
+            monitor.state().copied.ledger.signatures_end = None;
+            continue;
+        };
+        match expiry(url.as_str()).await {
+            Ok(end) => monitor.state().copied.ledger.signatures_end = Some(end),
+            Err(error) => {
+                info!("cannot read the signatures of the releases: {:.200}", error.to_string());
+            }
+        }
+    }
+}
+
+/// The first expiry in the metadata of TUF. The signatures are not checked, because only a reminder depends on them.
+async fn expiry(source: &str) -> Result<u64> {
+    let client = outside(Policy::default())?;
+    let read = async |name: String| {
+        json::<Value>(client.get(format!("{}/metadata/{name}", source.trim_end_matches('/')))).await
+    };
+    let named = |parent: &Value, name: &str| {
+        format!("{}.{name}", parent["signed"]["meta"][name]["version"].as_u64().unwrap_or(1))
+    };
+    let timestamp = read("timestamp.json".into()).await?;
+    let snapshot = read(named(&timestamp, "snapshot.json")).await?;
+    let targets = read(named(&snapshot, "targets.json")).await?;
+    let mut root = Value::Null;
+    for version in 1..100 {
+        let Ok(newer) = read(format!("{version}.root.json")).await else { break };
+        root = newer;
+    }
+    let end = |it: &Value| {
+        humantime::parse_rfc3339_weak(it["signed"]["expires"].as_str()?)
+            .ok()?
+            .duration_since(UNIX_EPOCH)
+            .ok()
+    };
+    Ok([timestamp, snapshot, targets, root]
+        .iter()
+        .filter_map(end)
+        .min()
+        .context("the metadata have no expiry")?
+        .as_secs())
+}

@@ -1,0 +1,137 @@
+//! The election among the coordinators, the work of the leader, and the copies of its results.
+
+use std::collections::BTreeMap;
+use std::fs;
+
+use anyhow::Result;
+use futures_util::future::join_all;
+use tracing::{debug, info};
+use trilith_core::cluster::alerts::election::{Choice, Standing, choose};
+use trilith_core::cluster::overview::{Observations, overview};
+use trilith_core::node::render::monitor::OVERVIEW;
+use trilith_core::types::names::NodeId;
+
+use crate::client::json;
+use crate::monitor::{Copied, Monitor, every, now};
+use crate::{files, gather, history, notify};
+
+/// The seconds between two rounds.
+pub(crate) const ROUND: u64 = 5;
+
+/// Runs until the program ends.
+pub(crate) async fn run(monitor: &Monitor) {
+    if monitor.own.coordinator {
+        tokio::join!(
+            rounds(monitor),
+            store(monitor),
+            gather::rollout(monitor),
+            gather::signatures(monitor),
+            notify::run(monitor),
+            history::keep(monitor),
+        );
+    } else {
+        rounds(monitor).await;
+    }
+}
+
+async fn rounds(monitor: &Monitor) {
+    let (mut timer, mut is_patient) = (every(ROUND), monitor.coordinators().len() > 1);
+    loop {
+        timer.tick().await;
+        let result = if monitor.own.coordinator {
+            elect(monitor, &mut is_patient).await
+        } else {
+            monitor
+                .any(|id| monitor.get(id, "/v1/overview"))
+                .await
+                .map(|it| monitor.state().overview.set(it))
+        };
+        if let Err(error) = result {
+            debug!("cannot read the state of the cluster: {error:#}");
+        }
+        match monitor.overview() {
+            Ok(overview) => files::store(OVERVIEW, &overview).await,
+            // The file may be gone already.
+            Err(_) => drop(fs::remove_file(OVERVIEW)),
+        }
+    }
+}
+
+/// One round of a coordinator. `is_patient`: whether it waits for another round before it replaces a silent leader.
+async fn elect(monitor: &Monitor, is_patient: &mut bool) -> Result<()> {
+    let (own, all) = (monitor.settings.node, monitor.coordinators());
+    let ask = async |id: &NodeId| {
+        Some((*id, json::<Standing>(monitor.get(*id, "/standing")).await.ok()?))
+    };
+    let answers = join_all(all.iter().filter(|id| **id != own).map(ask)).await;
+    let standings: BTreeMap<_, _> =
+        answers.into_iter().flatten().chain([(own, monitor.standing())]).collect();
+    monitor.state().has_majority = standings.len() * 2 > all.len();
+    match choose(own, &standings) {
+        Choice::Follow(leader) => {
+            *is_patient = true;
+            follow(monitor, leader).await?;
+        }
+        Choice::Lead(source) if !std::mem::take(is_patient) => {
+            if source != own {
+                let copied = json(monitor.get(source, "/copy")).await?;
+                monitor.state().copied = copied;
+            }
+            if monitor.state().leader.replace(own) != Some(own) {
+                info!("this node sends the alerts");
+            }
+            judge(monitor).await;
+        }
+        Choice::Lead(_) | Choice::Wait => monitor.state().leader = None,
+    }
+    Ok(())
+}
+
+async fn follow(monitor: &Monitor, leader: NodeId) -> Result<()> {
+    if monitor.standing().leads {
+        let request = monitor.post(leader, "/ledger", &monitor.state().copied.ledger);
+        json::<()>(request).await?;
+        info!("node {leader} sends the alerts");
+    }
+    monitor.state().leader = Some(leader);
+    let copied: Copied = json(monitor.get(leader, "/copy")).await?;
+    let overview = json(monitor.get(leader, "/v1/overview")).await;
+    let mut state = monitor.state();
+    gather::forget_returned(&mut state.leaving, &copied.observed);
+    state.copied = copied;
+    state.overview.set(overview?);
+    Ok(())
+}
+
+/// Makes the overview, and updates the alerts.
+async fn judge(monitor: &Monitor) {
+    let mut answers = gather::answers(monitor).await;
+    let state = &mut *monitor.state();
+    let ledger = &mut state.copied.ledger;
+    answers.observed.storage_full =
+        answers.observed.space().and_then(|it| ledger.growth.forecast(it, now()));
+    answers.observed.signatures_end = ledger.signatures_end;
+    let mut overview = overview(&answers);
+    ledger.update(&overview, now(), monitor.wait(), state.has_majority);
+    let since = ledger.since(&overview.attention);
+    for problem in &mut overview.attention {
+        problem.since = since.get(&problem.id).copied();
+    }
+    state.copied.observed = Observations { since, ..answers.observed };
+    state.copied.version += u64::from(state.has_majority);
+    state.overview.set(Some(overview));
+}
+
+/// Stores the ledger after each change. This is a task of its own, so that a disk that hangs delays no alert.
+async fn store(monitor: &Monitor) {
+    let (mut timer, mut stored) = (every(2), monitor.state().copied.ledger.clone());
+    loop {
+        timer.tick().await;
+        if monitor.state().copied.ledger != stored {
+            let copied =
+                Copied { observed: Observations::default(), ..monitor.state().copied.clone() };
+            files::store(files::LEDGER, &copied).await;
+            stored = copied.ledger;
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! Reads the SMART values of the disks from the agent, and notices defects that grow.
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+use trilith_core::cluster::overview::{DiskWear, float};
+use trilith_core::node::diagnosis::disks::Disk;
+
+use super::samples::Samples;
+use crate::client::{SLOW, json};
+use crate::files::{self, DEFECTS};
+use crate::monitor::{Monitor, now};
+
+const WEEK: u64 = 7 * 86_400;
+
+/// For each serial number: the highest number of defects, and when it has grown, in seconds since 1970-01-01 UTC.
+pub(super) type Defects = BTreeMap<String, (u64, Option<u64>)>;
+
+pub(super) async fn measure(monitor: &Monitor) -> Result<Samples> {
+    let disks: Vec<Disk> = json(monitor.agent("/v1/disks").timeout(SLOW * 3)).await?;
+    let before: Defects = files::load(DEFECTS).unwrap_or_default();
+    let mut defects = before.clone();
+    let (all, wear) = compare(disks, &mut defects, now());
+    monitor.state().vitals.disks = wear;
+    if defects != before {
+        files::store(DEFECTS, &defects).await;
+    }
+    Ok(all)
+}
+
+pub(super) fn compare(
+    disks: Vec<Disk>,
+    defects: &mut Defects,
+    now: u64,
+) -> (Samples, BTreeMap<String, DiskWear>) {
+    let (mut all, mut wear) = (Samples::default(), BTreeMap::new());
+    for Disk { name, block, health, .. } in disks {
+        let Some(health) = health else { continue };
+        let serial = block.label_serial().map_or_else(|| name.clone(), Into::into);
+        let labels = [("disk", name.as_str()), ("serial", &serial)];
+        all.add(
+            ("disk_healthy", "1 if a disk passes its own health check."),
+            &labels,
+            health.passed.map(f64::from),
+        );
+        all.add(
+            ("disk_defects", "Defective sectors and media errors."),
+            &labels,
+            float(health.defects),
+        );
+        all.add(
+            ("disk_wear_ratio", "The used part of a disk's life."),
+            &labels,
+            health.used.map(|it| float(it) / 100.0),
+        );
+        all.add(
+            ("disk_age_seconds", "Time for which a disk had power."),
+            &labels,
+            health.hours.map(|it| float(it) * 3600.0),
+        );
+        all.add(
+            ("disk_celsius", "Temperature of a disk."),
+            &labels,
+            health.celsius.and_then(|it| i32::try_from(it).ok()).map(f64::from),
+        );
+        let known = defects.entry(serial.clone()).or_insert((health.defects, None));
+        if health.defects > known.0 {
+            *known = (health.defects, Some(now));
+        }
+        wear.insert(
+            name,
+            DiskWear { serial, health, has_new_defects: known.1.is_some_and(|at| now < at + WEEK) },
+        );
+    }
+    (all, wear)
+}

@@ -1,0 +1,67 @@
+//! Measures the daemons by their control groups, and finds those that hang.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use trilith_core::node::services::owned::UNITS;
+
+use super::samples::{Samples, entries, field, read};
+
+/// The daemons besides the single units of the agent.
+const FURTHER: [&str; 6] =
+    ["trilithd", "trilith-responder", "virtlogd", "ceph-mon", "ceph-mgr", "ceph-osd"];
+
+/// The name of a unit without its type; `None`: it is none of the node's daemons.
+pub(crate) fn name(unit: &str) -> Option<&str> {
+    let name = unit.strip_suffix(".service")?;
+    (UNITS.iter().any(|it| it.as_str() == unit) || FURTHER.contains(&name.split('@').next()?))
+        .then_some(name)
+}
+
+/// Returns the daemons whose main process is stopped, or blocked in the kernel without any progress since the last call.
+/// `blocked`: the ID and the CPU time of each blocked process.
+pub(super) fn measure(
+    root: &Path,
+    all: &mut Samples,
+    blocked: &mut BTreeSet<String>,
+) -> BTreeSet<String> {
+    let (before, mut hung) = (std::mem::take(blocked), BTreeSet::new());
+    for (unit, group) in groups(&root.join("sys/fs/cgroup")) {
+        let (labels, time) =
+            ([("unit", unit.as_str())], field(&read(group.join("cpu.stat")), "usage_usec"));
+        all.add(
+            ("service_cpu_seconds_total", "CPU time of a daemon."),
+            &labels,
+            time.map(|it| it / 1e6),
+        );
+
+        for id in read(group.join("cgroup.procs")).lines() {
+            let memory = field(&read(root.join(format!("proc/{id}/status"))), "RssAnon")
+                .map(|it| it * 1024.0);
+            all.add(
+                ("service_memory_bytes", "Memory of a daemon, without cached files."),
+                &labels,
+                memory,
+            );
+            // The fields after the name are the state and the parent (proc_pid_stat(5)).
+            let (stat, mark) =
+                (read(root.join(format!("proc/{id}/stat"))), format!("{id} {time:?}"));
+            let is = |state: &str| {
+                stat.rsplit_once(") ")
+                    .is_some_and(|(_, rest)| rest.starts_with(&format!("{state} 1 ")))
+            };
+            hung.extend((is("T") || (is("D") && before.contains(&mark))).then(|| unit.clone()));
+            blocked.extend(is("D").then_some(mark));
+        }
+    }
+    hung
+}
+
+fn groups(folder: &Path) -> Vec<(String, PathBuf)> {
+    let below = |(entry, path): (String, PathBuf)| match name(&entry) {
+        Some(name) => vec![(name.to_owned(), path)],
+        None if path.extension().is_some_and(|it| it == "slice") => groups(&path),
+        None => Vec::new(),
+    };
+    entries(folder).into_iter().flat_map(below).collect()
+}

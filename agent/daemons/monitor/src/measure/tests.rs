@@ -1,0 +1,84 @@
+use std::fs;
+
+use serde_json::json;
+use tempfile::TempDir;
+
+use super::*;
+
+fn tree(files: &[(&str, &str)]) -> TempDir {
+    let root = TempDir::new().unwrap();
+    for (path, text) in files {
+        let path = root.path().join(path);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    }
+    root
+}
+
+#[test]
+fn only_real_sensors_near_their_limit_are_hot() {
+    let root = tree(&[
+        ("sys/class/hwmon/hwmon0/name", "chip\n"),
+        ("sys/class/hwmon/hwmon0/temp1_input", "98000\n"),
+        ("sys/class/hwmon/hwmon0/temp1_crit", "100000\n"),
+        ("sys/class/hwmon/hwmon0/temp1_label", "\"CPU\"\n"),
+        ("sys/class/hwmon/hwmon0/temp2_input", "30000\n"),
+        ("sys/class/hwmon/hwmon0/temp2_crit", "0\n"),
+        ("sys/class/hwmon/hwmon0/power1_average", "120500000\n"),
+    ]);
+    let (all, hot) = sensors::measure(root.path());
+    assert_eq!(json!(hot), json!({ "chip hwmon0 \"CPU\"": 98.0 }));
+    let text = all.text("n1");
+    assert!(
+        text.contains(r#"trilith_sensor_celsius{node="n1",sensor="chip hwmon0 \"CPU\""} 98"#),
+        "{text}"
+    );
+    assert!(text.contains("power1\"} 120.5\n"), "{text}");
+}
+
+#[test]
+fn a_blocked_daemon_hangs_only_without_progress() {
+    let mut blocked = BTreeSet::new();
+    let mut hung = |state: &str, time: u32| {
+        let root = tree(&[
+            ("sys/fs/cgroup/system.slice/osd.slice/ceph-osd@3.service/cgroup.procs", "7\n"),
+            (
+                "sys/fs/cgroup/system.slice/osd.slice/ceph-osd@3.service/cpu.stat",
+                &format!("usage_usec {time}\n"),
+            ),
+            ("proc/7/stat", &format!("7 (ceph-osd) {state} 1 7 7")),
+        ]);
+        services::measure(root.path(), &mut Samples::default(), &mut blocked).contains("ceph-osd@3")
+    };
+    assert_eq!(
+        [hung("D", 1), hung("D", 2), hung("D", 2), hung("S", 2), hung("T", 3)],
+        [false, false, true, false, true]
+    );
+}
+
+#[test]
+fn the_devices_of_a_vm_are_summed() {
+    let text = "Domain: 'a'\n  block.0.name=sda\n  block.0.wr.bytes=5\n  block.1.wr.bytes=7\n\nDomain: 'b'\n  balloon.rss=2\n";
+    let text = vms::parse(text, &mut Rates::default()).0.text("n1");
+    assert!(
+        text.contains(
+            "trilith_vm_disk_bytes_total{node=\"n1\",vm=\"a\",direction=\"written\"} 12 "
+        ),
+        "{text}"
+    );
+    assert!(text.ends_with("trilith_vm_resident_bytes{node=\"n1\",vm=\"b\"} 2048\n"), "{text}");
+}
+
+#[test]
+fn defects_count_for_a_week_after_they_have_grown() {
+    let mut known = disks::Defects::new();
+    let mut is_new = |defects: u64, day: u64| {
+        let all = json!([{ "name": "sda", "size": 1, "health": { "defects": defects } }]);
+        disks::compare(serde_json::from_value(all).unwrap(), &mut known, day * 86_400).1["sda"]
+            .has_new_defects
+    };
+    assert_eq!(
+        [is_new(8, 0), is_new(9, 1), is_new(9, 7), is_new(9, 8)],
+        [false, true, true, false]
+    );
+}

@@ -1,0 +1,142 @@
+//! `trilith alert`: open alerts, their acknowledgement, and silences.
+
+use anyhow::{Result, ensure};
+use clap::{Args, Subcommand};
+use hyper::Method;
+use trilith_core::cluster::alerts::api::{AlertList, AlertView, Deliveries, NewSilence, Silence};
+use trilith_core::cluster::history::line;
+use trilith_core::types::names::{NodeName, Period};
+
+use super::api::time;
+use super::show::{self, Output, print};
+use super::token::period;
+use crate::exit::Exit;
+
+/// List, acknowledge and silence alerts, and test their receivers.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// List the open alerts and the silences.
+    List(Output),
+    /// Acknowledge an alert: it is not repeated unless it gets worse.
+    #[command(alias = "acknowledge")]
+    Ack(One),
+    /// Send no alerts for some time: one alert, those of a node, or all.
+    Silence(SilenceOptions),
+    /// End a silence now.
+    Unsilence(One),
+    /// Send a test message to every receiver.
+    Test(Output),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct One {
+    /// ID, as `trilith alert list` shows it.
+    #[arg(value_parser = id)]
+    id: String,
+    #[command(flatten)]
+    output: Output,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct SilenceOptions {
+    /// Silence only the alert with this ID.
+    #[arg(value_parser = id)]
+    id: Option<String>,
+    /// Silence only the alerts about this node.
+    #[arg(long, value_name = "NAME", value_parser = |name: &str| NodeName::try_from(name.to_owned()))]
+    node: Option<NodeName>,
+    /// Length of the silence, such as 2h, and at most 90d.
+    #[arg(long = "for", value_name = "TIME", value_parser = period)]
+    length: Period,
+    /// Reason, for other operators.
+    #[arg(long, value_name = "TEXT")]
+    reason: Option<String>,
+    #[command(flatten)]
+    output: Output,
+}
+
+/// Runs a command.
+pub(crate) fn run(command: &Command) -> Result<Exit> {
+    let change = |output: &Output, method: Method, path: &str, body: Option<NewSilence>| {
+        output.reach.with(|api| print(&api.change(&method, path, &body)?, output.json, list))
+    };
+    match command {
+        Command::List(output) => {
+            output.reach.with(|api| print(&api.get("/v1/alerts")?, output.json, list))
+        }
+        Command::Ack(One { id, output }) => {
+            change(output, Method::POST, &format!("/v1/alerts/{id}/acknowledge"), None)
+        }
+        Command::Unsilence(One { id, output }) => {
+            change(output, Method::DELETE, &format!("/v1/silences/{id}"), None)
+        }
+        Command::Silence(SilenceOptions { id, node, length, reason, output }) => {
+            let seconds = length.as_duration().as_secs();
+            let new = NewSilence {
+                seconds,
+                reason: reason.clone(),
+                alert: id.clone(),
+                node: node.clone(),
+            };
+            change(output, Method::POST, "/v1/silences", Some(new))
+        }
+        Command::Test(output) => output.reach.with(|api| {
+            let all: Deliveries = api.change(&Method::POST, "/v1/alerts/test", &())?;
+            ensure!(
+                !all.results.is_empty(),
+                "the nodes know no receiver: write `alerts.receivers`, and run `trilith apply`"
+            );
+            print(&all, output.json, |all| {
+                show::fields(all.results.iter().map(|it| {
+                    (
+                        it.receiver.as_str(),
+                        it.error.as_ref().map_or("sent".into(), |why| format!("FAILED: {why}")),
+                    )
+                }))
+            })?;
+            Ok(if all.results.iter().all(|it| it.error.is_none()) {
+                Exit::Ok
+            } else {
+                Exit::Failed
+            })
+        }),
+    }
+}
+
+fn id(text: &str) -> Result<String, &'static str> {
+    let is_valid = !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
+    is_valid.then(|| text.to_owned()).ok_or("an ID has only letters, digits and '-'")
+}
+
+fn list(AlertList { alerts, silences }: &AlertList) -> String {
+    let mut parts: Vec<String> = alerts.iter().map(alert).collect();
+    parts.extend(alerts.is_empty().then(|| "no alerts\n".to_owned()));
+    let row = |Silence { id, until, creator, reason, alert, node }: &Silence| {
+        let node = node.as_ref().map(|node| format!(" of {node}")).unwrap_or_default();
+        let object = format!("{}{node}", alert.as_deref().unwrap_or("all alerts"));
+        [id.clone(), object, time(*until), creator.clone(), reason.clone().unwrap_or_default()]
+    };
+    parts.extend((!silences.is_empty()).then(|| {
+        show::list(["silence", "for", "until", "by", "reason"], silences.iter().map(row), "")
+    }));
+    parts.join("\n")
+}
+
+fn alert(AlertView { problem, acknowledged, silenced_until }: &AlertView) -> String {
+    show::fields([
+        ("alert", format!("{} ({})", problem.id, problem.urgency)),
+        ("problem", line(&problem.text)),
+        ("since", problem.since.map(time).unwrap_or_default()),
+        ("consequence", problem.consequence.clone()),
+        ("also", problem.related.iter().map(|it| line(it)).collect::<Vec<_>>().join("\n")),
+        ("try", problem.help.clone()),
+        (
+            "acknowledged",
+            acknowledged
+                .as_ref()
+                .map(|it| format!("{} by {}", time(it.at), it.by))
+                .unwrap_or_default(),
+        ),
+        ("silenced until", silenced_until.map(time).unwrap_or_default()),
+    ])
+}
