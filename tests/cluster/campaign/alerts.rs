@@ -12,9 +12,10 @@ use trilith_tests::quorums::{PATIENCE, within};
 use trilith_tests::receivers::Receivers;
 
 use super::faults::{self, Fault, KINDS, Kind, Round};
-use super::power::Power;
+use super::power::{self, Power};
 use super::{Finish, cluster, setting};
 use crate::monitoring::{alerts, overview};
+use crate::vms::power::give_uuid;
 
 /// The `alerts.wait` of the cluster.
 const WAIT: Duration = Duration::from_secs(20);
@@ -116,6 +117,7 @@ fn switch_on(lab: &Lab) -> Result<()> {
 fn rest(lab: &Lab) -> Result<()> {
     lab.node("n4")?.until("all is well", 3 * PATIENCE, || {
         switch_on(lab)?;
+        give_uuid(&lab.node(power::NODE)?)?;
         let overview = overview(lab, "n4")?;
         ensure!(overview.attention.is_empty() && overview.resilience.safe, "{overview:?}");
         ensure!(alerts(lab)?.alerts.is_empty(), "an alert is open");

@@ -30,7 +30,7 @@ pub(super) fn changes_are_found(lab: &Lab) -> Result<()> {
     has(lab, "history --kind task --object web1 --since 1h", "move")?;
     has(lab, "history NOBODY --kind audit --who alice", "404 Not Found")?;
     has(lab, "history ';--%", "no events")?;
-    println!("{}", has(lab, "history", "create: done")?);
+    println!("{}", has(lab, "history", "web1 to web10: done")?);
     let page = |options: &str| {
         Ok::<HistoryPage, anyhow::Error>(serde_json::from_str(&trilith(
             lab,
@@ -51,7 +51,7 @@ fn old_events_are_removed(lab: &Lab) -> Result<()> {
     // A new leader removes them at once, and not within an hour.
     lab.nodes().try_for_each(|node| node.shell("systemctl restart trilith-monitor").map(drop))?;
     has(lab, "history --object nobody", "no events")?;
-    has(lab, "history", "create: done").map(drop)
+    has(lab, "history", "web1 to web10: done").map(drop)
 }
 
 pub(super) fn logs_are_merged(lab: &Lab) -> Result<()> {

@@ -10,6 +10,7 @@ use tokio_postgres::types::ToSql;
 use tokio_postgres::{Config, Row};
 use tokio_postgres_rustls::MakeRustlsConnect;
 use trilith_core::cluster::history::{Entry, HistoryPage, MOST, Search, line};
+use trilith_core::cluster::overview::Service;
 use trilith_core::node::patroni::Account;
 
 use crate::client::bad;
@@ -112,7 +113,14 @@ async fn query(
         .connect_timeout(Duration::from_secs(2))
         .tcp_user_timeout(LIMIT)
         .options("-c statement_timeout=12s");
-    for node in monitor.coordinators().iter().filter_map(|id| monitor.settings.nodes.get(id)) {
+    // The known leader comes first, because a replica logs each connection that is dropped.
+    let quorums = monitor.overview().map(|it| it.quorums).unwrap_or_default();
+    let leader =
+        quorums.into_iter().find(|it| it.service == Service::Postgres).and_then(|it| it.leader);
+    let mut nodes: Vec<_> =
+        monitor.coordinators().iter().filter_map(|id| monitor.settings.nodes.get(id)).collect();
+    nodes.sort_by_key(|node| Some(&node.name) != leader.as_ref());
+    for node in nodes {
         config.host(node.address.to_string());
     }
     let run = async {
