@@ -1,14 +1,16 @@
 //! Applies each fault of the campaign once, and prints its alerts as a table. `ci/alerts` runs this.
 
+use std::fs;
 use std::sync::atomic::AtomicBool;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use serde_json::Value;
 use trilith_core::cluster::alerts::messages::Event;
 use trilith_tests::api::{COUNTER, trilith};
 use trilith_tests::lab::Lab;
-use trilith_tests::quorums::{PATIENCE, within};
+use trilith_tests::quorums::{PATIENCE, nodes, within};
 use trilith_tests::receivers::Receivers;
 
 use super::faults::{self, Fault, KINDS, Kind, Round};
@@ -89,6 +91,7 @@ fn run(lab: &Lab, receivers: &Receivers, power: &Power, round: &Round) -> Result
     }
     rest(lab)?;
     let has_ended = delay.is_some() && within(2 * WAIT, || has(Some(Event::Ended))).is_ok();
+within(PATIENCE, || is_stored(lab))?;
     let notices = receivers.notices()?.split_off(before);
     let count = |event| notices.iter().filter(|it| it.event == event).count();
     let is_local = length.is_none();
@@ -96,7 +99,7 @@ fn run(lab: &Lab, receivers: &Receivers, power: &Power, round: &Round) -> Result
         let text = &first.problem.text;
         causes.iter().any(|it| text.contains(it))
             && (!is_local || text.contains(node))
-            && count(Event::New) <= 1
+            && (count(Event::New) == 1 || (kind == Kind::SwitchRestarts && notices.len() == 1))
             && count(Event::Ended) == 1
     });
     let texts: Vec<String> = notices
@@ -107,6 +110,16 @@ fn run(lab: &Lab, receivers: &Receivers, power: &Power, round: &Round) -> Result
     let delay = delay.map(|it| format!("{} s", it.as_secs())).unwrap_or_default();
     println!("| {kind:?} at {node} | {} | {delay} | {has_ended} | {is_right} |", texts.join("; "));
     Ok(is_right)
+}
+
+/// Checks that all coordinators have stored the last message. After a power cut before that, it would come twice.
+fn is_stored(lab: &Lab) -> Result<()> {
+    for node in nodes(lab)? {
+        let stored: Value = serde_json::from_slice(&fs::read(node.var().join("lib/trilith-monitor/ledger.json"))?)?;
+        let mut all = stored["ledger"]["alerts"].as_array().into_iter().flatten();
+        ensure!(all.all(|it| it["ended"].is_u64() && it["sent"]["hook"][1] == it["ended"]), "{stored}");
+    }
+    Ok(())
 }
 
 /// A container that restarts stays off.

@@ -71,7 +71,7 @@ pub(super) fn logs_are_merged(lab: &Lab) -> Result<()> {
         found.iter().map(|it| format!("{} {}", it.node, it.line.text)).collect();
     ensure!(found == ["n2 Größe(.* web1 3", "n4 Größe(.* web1 4"], "{found:?}");
     let nodes: BTreeSet<String> =
-        logs("--vm web1 --unit systemd-machined")?.lines.into_iter().map(|it| it.node).collect();
+        logs("--vm web1 --unit trilithd")?.lines.into_iter().map(|it| it.node).collect();
     println!("{}", trilith(lab, "logs --vm web1 --since 1h")?);
     ensure!(nodes.len() == 2, "the VM was on two nodes: {nodes:?}");
     refused(lab, "logs --node n9", "there is no node")

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use crate::client::text;
-use crate::files::{self, BOOT, RUNNING, STOPPING};
+use crate::files::{self, BOOT, FENCED, RUNNING, STOPPING};
 use crate::monitor::{Monitor, every};
 
 /// The seconds that the services of a node have for their start.
@@ -48,11 +48,13 @@ pub(crate) async fn follow(monitor: &Monitor) {
 
 /// Notes the orderly end of the monitor, and announces a shutdown of the node.
 pub(crate) async fn stop(monitor: &Monitor) {
-    // After an error here, the restart causes an alert.
-    let _ = fs::remove_file(RUNNING);
+    let is_fenced = Path::new(FENCED).exists();
+if !is_fenced {
+// After an error here, the restart causes an alert.
+let _ = fs::remove_file(RUNNING); }
     if Path::new(STOPPING).exists() {
         let others = monitor.coordinators().into_iter().filter(|id| *id != monitor.settings.node);
-        join_all(others.map(|id| text(monitor.post(id, "/leaving", &())))).await;
+        join_all(others.map(|id| text(monitor.post(id, "/leaving", &is_fenced)))).await;
     }
 }
 

@@ -78,6 +78,7 @@ pub(crate) async fn answers(monitor: &Monitor) -> Answers {
     forget_returned(&mut state.leaving, &observed);
     let (leaving, undelivered) =
         (state.leaving.keys().copied().collect(), state.undelivered.clone());
+let fenced = state.leaving.iter().filter(|(_, it)| it.1).map(|(id, _)| *id).collect();
     Answers {
         cluster: monitor.settings.cluster.clone(),
         now: now(),
@@ -86,15 +87,15 @@ pub(crate) async fn answers(monitor: &Monitor) -> Answers {
         availability,
         backups,
         replicas,
-        observed: Observations { leaving, workload, undelivered, ..observed },
+        observed: Observations { leaving, fenced, workload, undelivered, ..observed },
         is_inside: true,
         options: String::new(),
     }
 }
 
 /// Forgets the shutdowns of nodes that are back or overdue. An observation may be some rounds older than the shutdown.
-pub(crate) fn forget_returned(leaving: &mut BTreeMap<NodeId, Instant>, observed: &Observations) {
-    leaving.retain(|id, since| {
+pub(crate) fn forget_returned(leaving: &mut BTreeMap<NodeId, (Instant, bool)>, observed: &Observations) {
+    leaving.retain(|id, (since, _)| {
         since.elapsed() < if observed.vitals.contains_key(id) { SLOW } else { RESTART }
     });
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::time::Duration;
 
 use anyhow::Result;
 use futures_util::future::join_all;
@@ -95,12 +96,19 @@ async fn follow(monitor: &Monitor, leader: NodeId) -> Result<()> {
     }
     monitor.state().leader = Some(leader);
     let copied: Copied = json(monitor.get(leader, "/copy")).await?;
-    let overview = json(monitor.get(leader, "/v1/overview")).await;
-    let mut state = monitor.state();
-    gather::forget_returned(&mut state.leaving, &copied.observed);
-    state.copied = copied;
-    state.overview.set(overview?);
-    Ok(())
+gather::forget_returned(&mut monitor.state().leaving, &copied.observed);
+monitor.state().copied = copied;
+let overview = json(monitor.get(leader, "/v1/overview")).await?;
+monitor.state().overview.set(overview);
+Ok(())
+}
+
+/// Sends the ledger to the other coordinators at once, so that a successor repeats no message and loses no command.
+pub(crate) async fn share(monitor: &Monitor) {
+let ledger = monitor.state().copied.ledger.clone();
+let others = monitor.coordinators().into_iter().filter(|id| *id != monitor.settings.node && !monitor.is_away(*id));
+let requests: Vec<_> = others.map(|id| monitor.post(id, "/copy", &ledger).timeout(Duration::from_secs(1)).send()).collect();
+join_all(requests).await;
 }
 
 /// Makes the overview, and updates the alerts.
@@ -124,7 +132,7 @@ async fn judge(monitor: &Monitor) {
 
 /// Stores the ledger after each change. This is a task of its own, so that a disk that hangs delays no alert.
 async fn store(monitor: &Monitor) {
-    let (mut timer, mut stored) = (every(2), monitor.state().copied.ledger.clone());
+    let (mut timer, mut stored) = (every(1), monitor.state().copied.ledger.clone());
     loop {
         timer.tick().await;
         if monitor.state().copied.ledger != stored {

@@ -49,8 +49,8 @@ pub(crate) struct State {
     pub(crate) has_majority: bool,
     /// The rollout, on the leader.
     pub(crate) view: Option<View>,
-    /// When each node has announced its shutdown.
-    pub(crate) leaving: BTreeMap<NodeId, Instant>,
+    /// When each node has announced its shutdown, and whether it is fenced.
+    pub(crate) leaving: BTreeMap<NodeId, (Instant, bool)>,
     /// The last error of each receiver, on the leader.
     pub(crate) undelivered: BTreeMap<String, String>,
 }

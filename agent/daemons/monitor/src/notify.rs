@@ -6,19 +6,22 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow};
 use futures_util::future::join_all;
-use reqwest::RequestBuilder;
+use reqwest::{RequestBuilder, Url};
 use reqwest::redirect::Policy;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use tokio::time::timeout;
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+use trilith_core::config::cluster_file::LogProtocol;
 use tracing::{info, warn};
 use trilith_core::cluster::alerts::api::{Deliveries, Delivery};
 use trilith_core::cluster::alerts::messages::Message;
 use trilith_core::cluster::history::line;
-use trilith_core::config::cluster_file::monitoring::{Destination, Hook};
+use trilith_core::config::cluster_file::monitoring::{Destination, Hook, Mail};
 use trilith_core::types::names::{ReceiverName, SecretName};
 
 use crate::client::{Refused, SLOW, first, outside, text, with_json};
+use crate::lead;
 use crate::monitor::{Monitor, every, now};
 
 mod mail; // SMTP
@@ -48,29 +51,55 @@ async fn serve(monitor: &Monitor, name: &ReceiverName) {
     let mut timer = every(1);
     loop {
         timer.tick().await;
-        let due = monitor.state().copied.ledger.due(name, &monitor.settings.alerts, now());
-        if due.is_empty() || !monitor.standing().leads {
+        let Err(error) = deliver(monitor, name).await else {
             monitor.state().undelivered.remove(name.as_str());
             continue;
+        };
+        let reason = line(&format!("{error:#}"));
+        if monitor.state().undelivered.insert(name.to_string(), reason.clone()).is_none() {
+            warn!("cannot send alerts to {name}: {reason}");
         }
-        let Ok(overview) = monitor.overview() else { continue };
-        let result =
-            relay(monitor, &Order::Message(name.clone(), Message::new(&overview, due.clone())))
-                .await;
-        let mut state = monitor.state();
-        if let Err(error) = result {
-            let reason = line(&format!("{error:#}"));
-            if state.undelivered.insert(name.to_string(), reason.clone()).is_none() {
-                warn!("cannot send alerts to {name}: {reason}");
-            }
-            timer.reset_after(AGAIN);
-        } else {
-            state.copied.ledger.delivered(name, &due, now());
-            for notice in due {
-                info!("sent to {name}: {notice}");
-            }
-        }
+        timer.reset_after(AGAIN);
     }
+}
+
+/// Sends the message that is due, if there is one.
+async fn deliver(monitor: &Monitor, name: &ReceiverName) -> Result<()> {
+    let due = || {
+        let all = monitor.state().copied.ledger.due(name, &monitor.settings.alerts, now());
+        (monitor.standing().leads && !all.is_empty()).then_some(all)
+    };
+    if due().is_some() && !monitor.state().has_majority {
+        knock(monitor, name).await?;
+        // The network may have just returned for several leaders. In this time they agree on one.
+        sleep(AGAIN).await;
+    }
+    let Some((notices, overview)) = due().and_then(|it| Some((it, monitor.overview().ok()?))) else { return Ok(()) };
+    relay(monitor, &Order::Message(name.clone(), Message::new(&overview, notices.clone()))).await?;
+    monitor.state().copied.ledger.delivered(name, &notices, now());
+    lead::share(monitor).await;
+    for notice in notices {
+        info!("sent to {name}: {notice}");
+    }
+    Ok(())
+}
+
+/// Checks that a receiver accepts connections, if it uses TCP.
+async fn knock(monitor: &Monitor, name: &ReceiverName) -> Result<()> {
+    let server = match destination(monitor, name)? {
+        Destination::Snmp(_) | Destination::Syslog(_, LogProtocol::SyslogUdp) => return Ok(()),
+        Destination::Mail(Mail { server, .. }) | Destination::Syslog(server, _) => server.to_string(),
+        Destination::Webhook(hook) => {
+            let url = Url::parse(url(monitor, hook)?)?;
+            format!("{}:{}", url.host_str().unwrap_or_default(), url.port_or_known_default().unwrap_or_default())
+        }
+    };
+    timeout(LIMIT, TcpStream::connect(server)).await.ok().context("no answer in time")??;
+    Ok(())
+}
+
+fn destination<'a>(monitor: &'a Monitor, name: &ReceiverName) -> Result<&'a Destination> {
+    Ok(&monitor.settings.alerts.receivers.get(name).context("this node's bundle has no such receiver")?.destination)
 }
 
 /// Calls the dead man's switch while this node leads a majority and has a fresh overview.
@@ -126,12 +155,7 @@ async fn transmit(monitor: &Monitor, order: &Order) -> Result<()> {
             &alerts.heartbeat.as_ref().context("this node's bundle has no heartbeat")?.secret;
         return call(outside(Policy::default())?.get(secret(monitor, name)?)).await;
     };
-    match &alerts
-        .receivers
-        .get(name)
-        .context("this node's bundle has no such receiver")?
-        .destination
-    {
+match destination(monitor, name)? {
         Destination::Mail(to) => {
             let account = to.secret.as_ref().map(|name| secret(monitor, name)).transpose()?;
             mail::send(to, account, &monitor.own.host, message).await

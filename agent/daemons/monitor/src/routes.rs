@@ -9,6 +9,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
+use trilith_core::cluster::alerts::Ledger;
 use trilith_core::cluster::alerts::api::{AlertList, Command, Refusal};
 use trilith_core::cluster::history::{Entry, Kind};
 use trilith_core::types::answers::LONGEST;
@@ -16,7 +17,7 @@ use trilith_core::types::names::NodeId;
 
 use crate::client::{Refused, json};
 use crate::monitor::{Monitor, now};
-use crate::{gather, graphs, history, logs, measure, notify};
+use crate::{gather, graphs, history, lead, logs, measure, notify};
 
 type Own = State<&'static Monitor>;
 type Routes = Router<&'static Monitor>;
@@ -26,7 +27,7 @@ const NO_LEADER: &str =
 
 /// The routes for every node.
 pub(crate) fn for_nodes() -> Routes {
-    let leaving = async |it: Own, Extension(id)| it.state().leaving.extend([(id, Instant::now())]);
+    let leaving = async |it: Own, Extension(id), Json(is_fenced)| { it.state().leaving.insert(id, (Instant::now(), is_fenced)); };
     Router::new()
         .route("/v1/overview", get(async |it: Own| reply(it.overview())))
         .route("/leaving", post(leaving))
@@ -45,9 +46,9 @@ pub(crate) fn for_coordinators() -> Routes {
         .route("/metrics", get(async |it: Own| measure::text(&it)))
         .route("/report", get(async |it: Own| Json(gather::report(&it).await)))
         .route("/standing", get(async |it: Own| Json(it.standing())))
-        .route("/copy", get(async |it: Own| Json(it.state().copied.clone())))
+        .route("/copy", get(async |it: Own| Json(it.state().copied.clone())).post(copy))
         .route("/ledger", post(absorb))
-        .route("/command", post(async |it: Own, Json(order)| reply(command(&it, order))))
+        .route("/command", post(obey))
         .route("/recorded", get(recorded))
         .route("/send", post(async |it: Own, Json(order)| reply(notify::send(&it, &order).await)))
         .route("/journal", post(async |it: Own, Json(search)| reply(logs::own(&it, &search).await)))
@@ -93,6 +94,18 @@ async fn to_leader(monitor: &Monitor, order: Order) -> anyhow::Result<AlertList>
     answer.map_err(|error| if error.is::<Refused>() { error } else { anyhow!(NO_LEADER) })
 }
 
+async fn obey(monitor: Own, Json(order): Json<Order>) -> Response {
+let (is_change, result) = (order.0.is_some(), command(&monitor, order));
+if is_change && result.is_ok() { lead::share(&monitor).await; }
+reply(result)
+}
+
+/// Takes a change of the ledger from the leader.
+async fn copy(monitor: Own, Extension(from): Extension<NodeId>, Json(ledger): Json<Ledger>) {
+let mut state = monitor.state();
+if state.leader == Some(from) { state.copied.ledger = ledger; }
+}
+
 fn command(monitor: &Monitor, (command, is_plan): Order) -> anyhow::Result<AlertList> {
     anyhow::ensure!(monitor.standing().leads, NO_LEADER);
     let ledger = &mut monitor.state().copied.ledger;
@@ -108,7 +121,7 @@ fn command(monitor: &Monitor, (command, is_plan): Order) -> anyhow::Result<Alert
 
 async fn absorb(
     monitor: Own,
-    Json(other): Json<trilith_core::cluster::alerts::Ledger>,
+    Json(other): Json<Ledger>,
 ) -> Response {
     reply(
         monitor

@@ -47,7 +47,7 @@ pub enum Event {
     New,
     /// It is more urgent, or concerns more.
     Worse,
-    /// It lasts, and nobody has acknowledged it.
+    /// The alert is still open, and is not acknowledged.
     Repeated,
     /// It is over.
     Ended,

@@ -45,7 +45,7 @@ fn fault<'a>(answers: &'a Answers, id: NodeId, asked: &Asked) -> Option<Fault<'a
         return None;
     }
     if answers.is_away(id) {
-        return Some(Fault::Down);
+        return Some(if answers.observed.fenced.contains(&id) { Fault::NoLease } else { Fault::Down });
     }
     let is_silent = asked.status().is_none();
     let Some(Vitals { hung, crashed, unreached, unclean, starting, .. }) =
@@ -91,10 +91,7 @@ fn problem(
                 answers.command("cluster operator")
             ),
         ),
-        Fault::Down => (
-            format!("{all} {does} not answer"),
-            format!("check power and network of {first}, and read its console"),
-        ),
+Fault::Down => (format!("{all} {does} not answer"), advice(&names)),
         Fault::Hung(unit) => (format!("{unit} hangs on {all}"), logs(unit)),
         Fault::NoUpstream => (
             format!("{all} {has} lost the upstream network"),
@@ -102,7 +99,7 @@ fn problem(
         ),
         Fault::NoLease => (format!("{all} {has} lost the lease for VMs"), logs("trilith-keeper")),
         Fault::Unclean => (
-            format!("{all} {has} restarted after a power cut or a crash"),
+            format!("{all} {has} restarted after a power cut, a crash or a fence"),
             answers.command(&format!("node {first} logs --boot=-1")),
         ),
         Fault::Crashed(unit) => (format!("{unit} has crashed on {all}"), logs(unit)),
@@ -120,6 +117,14 @@ fn problem(
     Attention::new(&format!("node {first}"), urgency, cause, text, help)
         .on(nodes.iter().copied())
         .so(consequence)
+}
+
+/// The advice for nodes that do not answer.
+fn advice(nodes: &[&str]) -> String {
+match nodes {
+ [one] => format!("check power and network of {one}, and read its console"),
+ _ => "check the switches and the power that these nodes share".into(),
+}
 }
 
 fn consequence(

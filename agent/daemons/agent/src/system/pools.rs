@@ -20,7 +20,8 @@ const USER: &str = "admin";
 /// Interval between queries without an event: the monitors send events only to permanently connected clients.
 const AGAIN: Duration = Duration::from_secs(30);
 
-/// Interval while a pool of the cluster file is missing: it is created when the first OSD exists.
+/// Interval while a pool of the cluster file is missing: it is created when the first OSD exists. It also applies
+/// while data is unavailable, so that a second of peering is not reported as an outage of half a minute.
 const SOON: Duration = Duration::from_secs(5);
 
 /// The state of the Ceph cluster.
@@ -65,7 +66,8 @@ impl Host<Pools> for Storage {
                 Err(error) => return Err(error.into()),
             }
         }
-        if desired.pools.keys().any(|pool| !cluster.pools.contains_key(pool)) {
+        let waits = cluster.groups.keys().any(|state| !state.split('+').any(|it| it == "active"));
+if waits || desired.pools.keys().any(|pool| !cluster.pools.contains_key(pool)) {
             self.again = Some(Instant::now() + SOON);
         }
         Ok(Observed { cluster: Some(cluster) })

@@ -75,7 +75,7 @@ pub(super) fn number(path: impl AsRef<Path>) -> Option<f64> {
 
 /// The number after a name, as in `MemTotal: 8 kB`, `usage_usec 8` and `total=8`.
 pub(super) fn field(text: &str, name: &str) -> Option<f64> {
-    let words = text.split([' ', '\n', ':', '=']).filter(|word| !word.is_empty());
+    let words = text.split([' ', '\t', '\n', ':', '=']).filter(|word| !word.is_empty());
     words.skip_while(|word| *word != name).nth(1)?.parse().ok()
 }
 
