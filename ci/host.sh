@@ -64,6 +64,18 @@ need_cargo_tool() {
     )
 }
 
+# need_web_tools: installs the tools that check and test the web page, unless they are up to date.
+need_web_tools() {
+    [[ agent/web/node_modules/.package-lock.json -nt agent/web/package-lock.json ]] ||
+        (cd agent/web && npm ci --ignore-scripts --loglevel=error)
+}
+
+# need_browser: installs everything for the tests of the web page.
+need_browser() {
+    need_packages chromium fonts-dejavu-core
+    need_web_tools
+}
+
 # programs [CARGO ARGUMENT…]: builds all programs, or the selected ones. There are no examples, but asking for them makes
 # cargo choose the same features of all crates as for tests. Without it, cargo compiles most crates twice.
 programs() { cargo build --workspace --examples --locked --quiet "${@:---bins}"; }
@@ -147,6 +159,8 @@ guest_image() {
 # Packages for every build of the workspace: the linker for rustc, certificates for cargo, libvirt for the agent, and
 # Ceph's libraries for trilith-rados and trilith-rbd.
 build_packages=(build-essential ca-certificates git librados-dev librbd-dev libvirt-dev pkg-config)
+# npm downloads the libraries of the web page. Node.js from other sources includes it, and conflicts with Debian's package.
+command -v npm >/dev/null || build_packages+=(npm)
 # shellcheck disable=SC2034
 # Packages for VMs and network namespaces in tests: the tools tree, and programs that run outside of it.
 lab_packages=(mmdebstrap bubblewrap curl dnsmasq-base fdisk iproute2 iputils-ping ipxe libfaketime nftables openssh-client

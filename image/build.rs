@@ -10,8 +10,13 @@ use std::process::Command;
 /// The sources of an image. Cargo needs all crates of the workspace, but not the data of their tests.
 const SOURCES: [&str; 8] =
     ["Cargo.toml", "Cargo.lock", "LICENSE", "mkosi.conf", "agent", "image", "overlays", "tests"];
-const TEST_DATA: [&str; 4] =
-    ["agent/core/plans", "image/tests/messages", "tests/clusters", "tests/released"];
+const TEST_DATA: [&str; 5] = [
+    "agent/core/plans",
+    "agent/web/node_modules",
+    "image/tests/messages",
+    "tests/clusters",
+    "tests/released",
+];
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=build.rs");

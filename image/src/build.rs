@@ -21,6 +21,7 @@ mod sizes; // the largest packages in the root
 mod sources; // Debian archives
 mod space; // checks the free disk space
 mod tools; // the tools tree
+mod web; // the web page and its libraries
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -47,7 +48,7 @@ pub(crate) use self::tools::Tools;
 
 /// Build the image of a release: disk image, UKI, package list, SBOM.
 ///
-/// Run it as root in the repository. It needs mmdebstrap, bubblewrap and a Rust toolchain; everything else
+/// Run it as root in the repository. It needs mmdebstrap, bubblewrap, npm and a Rust toolchain; everything else
 /// comes from a tools tree that it creates below target/. A second build repeats only the steps whose
 /// inputs have changed.
 #[derive(Debug, clap::Args)]

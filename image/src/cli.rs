@@ -11,7 +11,7 @@ use crate::release::{self, keys};
 use crate::remote::{
     apply, backup, discover, image, network, node, operator, pool, rehearse, status,
 };
-use crate::remote::{peer, pvc, replica, task, template, token, upgrade, vm, volume};
+use crate::remote::{peer, pvc, replica, task, template, token, upgrade, vm, volume, web};
 use crate::{build, completions, old_names};
 
 /// Create, install, inspect and upgrade Trilith clusters.
@@ -36,6 +36,7 @@ enum Command {
     Apply(apply::Options),
     Status(status::Options),
     Node(node::Options),
+    Web(web::Options),
     #[command(subcommand)]
     Image(image::Command),
     #[command(subcommand)]
@@ -124,6 +125,7 @@ pub(crate) fn run(args: Args) -> anyhow::Result<Exit> {
         Command::Usb(options) => usb::run(&options),
         Command::Vm(command) => vm::run(&command),
         Command::Volume(command) => volume::run(&command),
+        Command::Web(options) => web::run(&options),
     }
 }
 

@@ -24,3 +24,4 @@ pub(crate) mod token; // tokens for the API
 pub(crate) mod upgrade; // starts and follows a rollout
 pub(crate) mod vm; // creates and controls VMs
 pub(crate) mod volume; // volumes that are no part of a VM
+pub(crate) mod web; // the web page on this computer

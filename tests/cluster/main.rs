@@ -25,6 +25,7 @@ mod services; // units killed, stopped, failing and crashing repeatedly
 mod site; // direct access to the data of VMs
 mod vms; // VMs of operators, from the image to the removed disks
 mod volumes; // volumes of VMs and images in Ceph
+mod web; // the web page in a browser
 
 /// Prints a measurement in the output of the test.
 fn say(what: &str, since: Instant) {

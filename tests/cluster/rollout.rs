@@ -84,7 +84,7 @@ fn with_slots(trial: &str) -> Result<Lab> {
 }
 
 /// Sets the source of releases and the time limit of the health check in the cluster file. No node may be running yet.
-fn has_releases(lab: &Lab, trial: &str) -> Result<()> {
+pub(crate) fn has_releases(lab: &Lab, trial: &str) -> Result<()> {
     lab.cluster().edit(|file| {
         file["update"]["source"] = "https://releases.example.net/trilith".into();
         file["update"]["trust"] = "5".repeat(64).into();

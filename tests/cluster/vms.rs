@@ -70,6 +70,7 @@ fn vms_are_created_survive_failures_and_are_deleted() -> Result<()> {
     files::an_exported_disk_returns_in_an_ova(&lab)?;
     volumes::a_volume_goes_from_vm_to_vm_with_its_data(&lab)?;
     tpm::a_tpm_keeps_its_state_on_every_node(&lab)?;
+    crate::web::a_browser_creates_a_vm_and_types_in_it(&lab)?;
     twenty_start_at_once(&lab)?;
     snapshots::disks_return_to_a_snapshot_and_grow(&lab)?;
     rights::rights_are_given_and_taken(&lab)?;

@@ -10,6 +10,7 @@ use anyhow::{Context, Result, bail};
 
 use super::place::{self, Place};
 use super::tools::Tools;
+use super::web;
 use crate::exec;
 use crate::progress::Progress;
 
@@ -71,6 +72,8 @@ pub(crate) struct Agent {
     pub(crate) tree: PathBuf,
     /// The crates in these programs with their licences, as `cargo tree` prints them.
     pub(crate) crates: String,
+    /// The lockfile of the web page, which is in the tree as well.
+    pub(crate) npm: String,
 }
 
 /// The list of the agent's crates, beside its compiled programs.
@@ -98,7 +101,8 @@ pub(crate) fn build(
     install_all(&folder, &PROGRAMS, &tree)?;
     let initrd = place.kept.join("initrd-tree");
     install_all(&folder, &INITRD, &initrd)?;
-    Ok(Agent { initrd, tree, crates })
+    let npm = web::install(place, progress, tools, &tree)?;
+    Ok(Agent { initrd, tree, crates, npm })
 }
 
 /// Compiles the agent, and returns the folder of its programs and the list of its crates. cargo recompiles only what has

@@ -97,6 +97,7 @@ pub(crate) fn complete(
         epoch: release.epoch,
         status: &status,
         crates: &agent.crates,
+        npm: &agent.npm,
     };
     place::write(&artifacts.path("spdx.json"), &sbom::spdx(&inputs))?;
     let hash = disk::root_hash(&artifacts.path("efi"))?;

@@ -17,6 +17,8 @@ pub(crate) struct Inputs<'a> {
     pub(crate) status: &'a str,
     /// The output of `cargo tree --prefix none --edges normal --format '{p}|{l}'` for the agent.
     pub(crate) crates: &'a str,
+    /// The text of the web page's `package-lock.json`.
+    pub(crate) npm: &'a str,
 }
 
 /// A Debian package that is installed in the image.
@@ -69,12 +71,14 @@ pub(crate) fn package_list(packages: &[Package]) -> String {
 
 /// Formats the SBOM as SPDX 2.3 JSON (<https://spdx.github.io/spdx-spec/v2.3/>).
 pub(crate) fn spdx(inputs: &Inputs<'_>) -> String {
-    let Inputs { name, version, epoch, status, crates } = inputs;
+    let Inputs { name, version, epoch, status, crates, npm } = inputs;
     let mut parts: Vec<Value> = packages(status).iter().map(debian_part).collect();
     let mut crates: Vec<_> = crates.lines().filter_map(crate_part).collect();
     crates.sort_by_key(|part| part["SPDXID"].to_string());
     crates.dedup();
     parts.extend(crates);
+    let lockfile: Value = serde_json::from_str(npm).unwrap_or_default();
+    parts.extend(lockfile["packages"].as_object().into_iter().flatten().filter_map(npm_part));
     let relationships: Vec<Value> = std::iter::once(relationship("DOCUMENT", "DESCRIBES", "image"))
         .chain(parts.iter().filter_map(|p| Some(contains(p["SPDXID"].as_str()?))))
         .collect();
@@ -148,6 +152,23 @@ fn crate_part(line: &str) -> Option<Value> {
         "filesAnalyzed": false,
         "externalRefs": [reference(&format!("pkg:cargo/{}@{}", purl(name), purl(version)))],
     }))
+}
+
+/// Describes a package of an npm lockfile; `None`: it is a tool or has only types, so it is not in the image.
+fn npm_part((path, package): (&String, &Value)) -> Option<Value> {
+    let name = path.rsplit_once("node_modules/")?.1;
+    let version = package["version"].as_str()?;
+    (package["dev"] != true && !name.starts_with("@types/")).then(|| {
+        json!({
+            "SPDXID": spdx_id("npm", name, version),
+            "name": name,
+            "versionInfo": version,
+            "licenseDeclared": package["license"].as_str().unwrap_or("NOASSERTION"),
+            "downloadLocation": "NOASSERTION",
+            "filesAnalyzed": false,
+            "externalRefs": [reference(&format!("pkg:npm/{}@{}", name.replace('@', "%40"), purl(version)))],
+        })
+    })
 }
 
 fn reference(purl: &str) -> Value {

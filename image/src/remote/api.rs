@@ -1,6 +1,8 @@
 //! The client of `trilith-api`, which manages VMs and images. It finds a node that answers, and follows redirects to
 //! the node that can carry out a request.
 
+pub(crate) mod proxy; // requests of a browser
+
 use std::error::Error;
 use std::io;
 use std::net::{IpAddr, SocketAddr};

@@ -3,6 +3,7 @@
 //! Every program of the nodes and `trilith` use this client. Requests need a `Host` header (RFC 9112, 3.2); a service on a
 //! Unix socket accepts any value.
 
+pub mod browser; // rules for servers that browsers use
 pub mod listen; // TCP listeners with limits for each client
 
 use std::error::Error;

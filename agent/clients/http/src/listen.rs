@@ -36,10 +36,20 @@ impl Handshakes {
     /// The newest handshake is never refused: a client that holds connections open cannot lock out one that finishes
     /// its handshake at once, not even from the same address.
     pub fn make_room(&mut self, from: SocketAddr, most: usize) -> Option<SocketAddr> {
+        self.make_room_within(from, HANDSHAKES_EACH, most)
+    }
+
+    /// Like [`Self::make_room`], with another limit for each client.
+    pub fn make_room_within(
+        &mut self,
+        from: SocketAddr,
+        most_each: usize,
+        most: usize,
+    ) -> Option<SocketAddr> {
         self.0.retain(|(_, check)| !check.is_finished());
         let same = |(other, _): &(SocketAddr, _)| origin(other.ip()) == origin(from.ip());
         let each = self.0.iter().filter(|it| same(it)).count();
-        let oldest = if each >= HANDSHAKES_EACH {
+        let oldest = if each >= most_each {
             self.0.iter().position(same)?
         } else if self.0.len() >= most {
             0

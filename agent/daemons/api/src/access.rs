@@ -133,7 +133,7 @@ pub(crate) async fn check(
 }
 
 /// Identifies the client of a request. A token or a ticket has priority over the certificate of the connection.
-fn identify(api: &Api, client: &Client, request: &Request) -> Result<Identity, Failure> {
+pub(crate) fn identify(api: &Api, client: &Client, request: &Request) -> Result<Identity, Failure> {
     let identity = match (request.headers().get(AUTHORIZATION), &client.identity) {
         (Some(header), _) => bearer(api, header, request.extensions().get())?,
         (None, Some(identity)) => identity.clone(),

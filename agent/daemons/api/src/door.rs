@@ -28,6 +28,8 @@ use crate::access::Identity;
 
 /// Maximum of concurrent connections of identified clients on each address.
 const MOST: usize = 256;
+/// Maximum of concurrent handshakes of one client. A browser opens six connections at once, and further ones for its tabs.
+const EACH: usize = 16;
 /// Maximum of remembered refusals. They are remembered so that each is logged once.
 const REFUSALS: usize = 256;
 
@@ -100,7 +102,7 @@ impl Door {
             tokio::select! {
                 accepted = listener.accept() => match accepted {
                     Ok((stream, from)) => {
-                        if let Some(ended) = handshakes.make_room(from, MOST.max(HANDSHAKES)) {
+                        if let Some(ended) = handshakes.make_room_within(from, EACH, MOST.max(HANDSHAKES)) {
                             self.refuse(ended.ip(), "too many unfinished TLS handshakes");
                         }
                         let check = checks.spawn(Arc::clone(self).check(stream, from.ip()));

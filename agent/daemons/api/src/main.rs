@@ -32,6 +32,7 @@ mod serve; // starts everything
 mod tickets; // the unused tickets for consoles
 mod tls; // certificates
 mod transfer; // files of disks between clients and Ceph
+mod web; // the web page, and the API for browsers
 
 /// The exit status without settings (sysexits.h: a configuration error).
 const NO_SETTINGS: u8 = 78;

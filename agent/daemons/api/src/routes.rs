@@ -22,6 +22,7 @@ mod availability; // the primary, fenced nodes, and the hold
 mod backups; // backups and their jobs
 mod document; // parts of the OpenAPI document that routes have in common
 pub(crate) mod events; // the stream of all changes
+mod identity; // the name and the role of a client
 mod images; // images
 mod imports; // VMs that arrive from PVC
 mod networks; // networks of VMs, and all that belongs to them
@@ -100,6 +101,7 @@ fn documented() -> OpenApiRouter<Shared> {
         .routes(routes!(availability::hold, availability::end_hold))
         .routes(routes!(tokens::list, tokens::create))
         .routes(routes!(tokens::revoke))
+        .routes(routes!(identity::get))
         .routes(routes!(operators::list))
         .routes(routes!(operators::revoke, operators::restore))
 }

@@ -12,6 +12,8 @@ use trilith_core::node::services::owned::api::SECRETS;
 use crate::api::Api;
 use crate::door::Door;
 use crate::tls::{self, TlsError};
+use crate::web::relay::Relay;
+use crate::web::{FILES, Web};
 use crate::{backups, peers, pvc, records, routes, seed};
 
 /// Runs until the program ends.
@@ -30,8 +32,10 @@ pub(crate) async fn run(settings: Settings) -> Result<Infallible, TlsError> {
     backups::start(&api);
     tokio::spawn(peers::run(Arc::clone(&api), addresses.clone()));
     let routes = routes::all(Arc::clone(&api));
+    let relay = Relay { tls: tls::relay(Path::new(SECRETS))?, port: PORT };
+    let web = Web { api: Arc::clone(&api), files: FILES.into(), relay };
     let adapter = pvc::routes(api, routes.clone()).map(|it| Door::new(Arc::clone(&tls), it));
-    let door = Door::new(tls, routes);
+    let door = Door::new(tls, web.around(routes));
     // Dropped, with all connections, when this function ends.
     let mut listeners = JoinSet::new();
     for ip in addresses {

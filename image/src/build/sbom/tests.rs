@@ -28,7 +28,14 @@ libc v0.2.180|MIT OR Apache-2.0 (*)
 ";
 
 fn inputs() -> Inputs<'static> {
-    Inputs { name: "trilith", version: "1.2.3", epoch: 86_400, status: STATUS, crates: CRATES }
+    Inputs {
+        name: "trilith",
+        version: "1.2.3",
+        epoch: 86_400,
+        status: STATUS,
+        crates: CRATES,
+        npm: "",
+    }
 }
 
 #[test]
@@ -73,4 +80,12 @@ fn package_urls_are_encoded() {
 #[test]
 fn the_same_inputs_give_the_same_bytes() {
     assert_eq!(spdx(&inputs()), spdx(&inputs()));
+}
+
+#[test]
+fn the_libraries_of_the_web_page_are_listed_without_its_tools() {
+    let npm = include_str!("../../../../agent/web/package-lock.json");
+    let text = spdx(&Inputs { npm, ..inputs() });
+    assert!(text.contains("pkg:npm/%40novnc/novnc@") && text.contains("MPL-2.0"));
+    assert!(!text.contains("typescript") && !text.contains("trusted-types"));
 }

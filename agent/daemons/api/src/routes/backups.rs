@@ -29,6 +29,7 @@ use crate::request::{Params, Path, Strict};
 
 mod jobs; // the jobs with their progress
 mod restore; // restores of VMs, disks and records
+mod targets; // the list of targets
 
 /// Maximum of jobs that have not ended.
 const OPEN: usize = 2000;
@@ -46,6 +47,7 @@ struct Filter {
 /// All routes for backups.
 pub(super) fn routes() -> OpenApiRouter<Shared> {
     OpenApiRouter::new()
+        .routes(routes!(targets::list))
         .routes(routes!(list, create))
         .routes(routes!(delete))
         .routes(routes!(verify))

@@ -27,6 +27,7 @@ mod changes; // plans, versions, repeated requests, nodes of older releases
 mod pvc; // the adapter for PVC's API
 mod tickets; // tickets for consoles
 mod volumes; // volumes and their VMs
+mod web; // files, cookies, origins and WebSockets of browsers
 
 /// `TRILITH_BLESS=1` writes the document again.
 #[test]

@@ -25,6 +25,7 @@ use crate::claims::Busy;
 use crate::door::Client;
 use crate::failure::Failure;
 use crate::request::Path;
+use crate::web::Pipe;
 
 /// Connect to the serial console of a VM.
 ///
@@ -151,9 +152,13 @@ async fn connect(
     let mut socket = socket.map_err(|error| {
         Failure::internal(format!("cannot open the console of {name}: {error}"))
     })?;
+    let pipe = Pipe::of(&request);
     let upgrade = hyper::upgrade::on(request);
     tokio::spawn(async move {
         let talk = async {
+            if let Some(mut pipe) = pipe {
+                return copy_bidirectional(&mut pipe, &mut socket).await;
+            }
             let stream = upgrade.await.map_err(io::Error::other)?;
             copy_bidirectional(&mut TokioIo::new(stream), &mut socket).await
         };

@@ -1,0 +1,174 @@
+// Actions on existing VMs.
+import { change } from "../api.js";
+import { NAME, PERIODS, options } from "../forms.js";
+import { live } from "../state.js";
+import { table } from "../ui.js";
+
+/** @param {string[]} names */
+const object = (names) => (names.length === 1 ? names[0] : `${names.length} VMs`);
+
+/** @param {string[]} names @returns {Action} */
+export const start = (names) => ({
+  verb: "Start",
+  object: object(names),
+  role: "user",
+  command: () => ["vm", "start", ...names],
+  changes: () => names.map((name) => change("patch", "/v1/vms/{name}", { name }, { power: "on" })),
+});
+
+/** @param {string[]} names @returns {Action} */
+export const stop = (names) => ({
+  verb: "Stop",
+  object: object(names),
+  role: "user",
+  text: "The operating system is asked to shut down.",
+  fields: [{ name: "now", label: "Cut the power instead; unsaved data is lost", type: "checkbox" }],
+  command: ({ now }) => ["vm", "stop", ...names, ...options({ now: !!now })],
+  changes: ({ now }) =>
+    names.map((name) => change("patch", "/v1/vms/{name}", { name }, { power: now ? "cut" : "off" })),
+});
+
+const CONTROLS = {
+  restart: ["Restart", "The operating system is asked to shut down, and starts again."],
+  reset: ["Reset", "This acts like the reset button of a server: unsaved data is lost."],
+  suspend: ["Suspend", "The VM stands still, and keeps its memory."],
+  resume: ["Resume", "The VM continues."],
+};
+
+/** @param {keyof CONTROLS} verb @param {string[]} names @returns {Action} */
+export const control = (verb, names) => ({
+  verb: CONTROLS[verb][0],
+  object: object(names),
+  role: "user",
+  text: CONTROLS[verb][1],
+  command: () => ["vm", verb, ...names],
+  changes: () => names.map((name) => change("post", `/v1/vms/{name}/${verb}`, { name })),
+});
+
+/** @param {Vm[]} vms */
+const moves = (vms) =>
+  table(
+    "Plan",
+    vms,
+    [
+      ["VM", (vm) => vm.name],
+      ["From", (vm) => live.vms.get(vm.name)?.node],
+      ["To", (vm) => vm.moving?.to ?? vm.node],
+    ],
+    "No VM has to move.",
+  );
+
+/** @type {Field} */
+const FALLBACK = {
+  name: "restart",
+  label: "Restart a VM on its new node if it cannot move while it runs",
+  type: "checkbox",
+};
+
+/** @param {string[]} names @returns {Action} */
+export function move(names) {
+  const nodes = [...live.nodes.keys()].filter((node) => names.some((name) => live.vms.get(name)?.node !== node));
+  return {
+    verb: "Move",
+    object: object(names),
+    fields: [{ name: "to", label: "New node", choices: [["", "The cluster chooses"], ...nodes] }, FALLBACK],
+    command: ({ to, restart }) => ["vm", "move", ...names, ...options({ to, fallback: restart && "restart" })],
+    changes: ({ to, restart }) =>
+      names.map((name) =>
+        change(
+          "post",
+          "/v1/vms/{name}/move",
+          { name },
+          { to: to || undefined, fallback: restart ? "restart" : "stay" },
+        ),
+      ),
+    // The plans of several VMs would each count on the same free memory.
+    plan: names.length === 1 ? moves : undefined,
+  };
+}
+
+/** @param {string} name @returns {Action} */
+export const drain = (name) => ({
+  verb: "Drain",
+  object: name,
+  text: "The node gets no new VMs, and its VMs move to other nodes.",
+  fields: [FALLBACK],
+  command: ({ restart }) => ["node", name, "drain", ...options({ fallback: restart && "restart" })],
+  changes: ({ restart }) => [
+    change("post", "/v1/nodes/{name}/drain", { name }, { fallback: restart ? "restart" : "stay" }),
+  ],
+  plan: ([{ vms }]) => moves(vms),
+});
+
+/** @type {Action} */
+export const balance = {
+  verb: "Balance",
+  object: "the VMs",
+  command: () => ["vm", "balance"],
+  changes: () => [change("post", "/v1/balance")],
+  plan: ([{ vms }]) => moves(vms),
+};
+
+/** @param {string[]} names @returns {Action} */
+export const remove = (names) => ({
+  verb: "Delete",
+  object: object(names),
+  danger: true,
+  text: "A deleted VM is switched off, and stays in the trash for 24 hours.",
+  command: () => ["vm", "delete", ...names],
+  changes: () => names.map((name) => change("post", "/v1/vms/{name}/trash", { name }, { keep: PERIODS["1d"] })),
+  next: () => "#/vms",
+});
+
+/** The word for a VM in the trash, where several can have the same name. @param {Vm} vm */
+const trashed = ({ id, name }) => ([...live.trash.values()].some((it) => it.name === name && it.id !== id) ? id : name);
+
+/** @param {Vm} vm @returns {Action} */
+export const undelete = (vm) => ({
+  verb: "Undelete",
+  object: vm.name,
+  fields: [{ ...NAME, value: vm.name }],
+  command: ({ name }) => ["vm", "undelete", trashed(vm), ...options({ as: name !== vm.name && name })],
+  changes: ({ name }) => [change("post", "/v1/trash/{id}/restore", { id: vm.id }, { name })],
+});
+
+/** @param {Vm} vm @returns {Action} */
+export const purge = (vm) => ({
+  verb: "Purge",
+  object: vm.name,
+  danger: true,
+  text: "Its disks and snapshots are removed for good.",
+  command: () => ["vm", "purge", trashed(vm)],
+  changes: () => [change("delete", "/v1/trash/{id}", { id: vm.id })],
+});
+
+/** @param {string} vm @returns {Action} */
+export const snapshot = (vm) => ({
+  verb: "Snapshot",
+  object: vm,
+  role: "user",
+  fields: [{ ...NAME, hint: "before-upgrade" }],
+  command: ({ name }) => ["vm", "snapshot", vm, name || "NAME"],
+  changes: ({ name }) => [change("post", "/v1/vms/{name}/snapshots", { name: vm }, { name })],
+});
+
+/** @param {string} name @param {string} snapshot @returns {Action} */
+export const rollBack = (name, snapshot) => ({
+  verb: "Roll back",
+  object: `to ${snapshot}`,
+  role: "user",
+  danger: true,
+  text: `Everything that ${name} has written to its disks since this snapshot is lost.`,
+  command: () => ["vm", "rollback", name, snapshot],
+  changes: () => [change("post", "/v1/vms/{name}/snapshots/{snapshot}/rollback", { name, snapshot })],
+});
+
+/** @param {string} name @param {string} snapshot @returns {Action} */
+export const deleteSnapshot = (name, snapshot) => ({
+  verb: "Delete",
+  object: `the snapshot ${snapshot}`,
+  role: "user",
+  danger: true,
+  command: () => ["vm", "delete-snapshot", name, snapshot],
+  changes: () => [change("delete", "/v1/vms/{name}/snapshots/{snapshot}", { name, snapshot })],
+});

@@ -1,0 +1,81 @@
+// The client of the API. A node identifies it by a cookie, and `trilith web` by a key.
+
+/** A request that has failed. The status is 0 if there was no answer. */
+export class Failure extends Error {
+  /** @param {number} status @param {Api["Problem"]} problem */
+  constructor(status, { title, detail, problems = [] }) {
+    const faults = problems.map((it) => `${it.pointer}: ${it.reason}${it.instead ? `; write ${it.instead}` : ""}`);
+    super([detail || title || `status ${status}`, ...faults].join("\n"));
+    this.status = status;
+  }
+}
+
+/** @param {unknown} error */
+export const reason = (error) => (error instanceof Error ? error.message : String(error));
+
+/** @param {keyof Paths} path @param {Params} params */
+export function address(path, params = {}) {
+  const rest = Object.entries(params).filter(([name, value]) => value && !path.includes(`{${name}}`));
+  const query = new URLSearchParams(rest.map(([name, value]) => [name, String(value)]));
+  return (
+    path.replace(/{(\w+)}/g, (_, name) => encodeURIComponent(params[name] ?? "")) + (rest.length ? `?${query}` : "")
+  );
+}
+
+/**
+ * Describes a change without sending it.
+ * @template {keyof Paths} P
+ * @template {"post" | "put" | "patch" | "delete"} M
+ * @param {M} method @param {P} path @param {Params} [params] @param {Sent<P, M>} [body]
+ * @returns {Change}
+ */
+export const change = (method, path, params, body) => ({
+  method: method.toUpperCase(),
+  url: address(path, params),
+  body,
+});
+
+/** Sends a request, and returns the JSON of its answer. @param {Change} request */
+export async function send({ method, url, body, version }, key = localStorage.getItem("key")) {
+  const [headers, isFile, isRead] = [new Headers(), body instanceof File, method === "GET"];
+  if (key) headers.set("Authorization", `Bearer ${key}`);
+  if (version) headers.set("If-Match", `"${version}"`);
+  if (body) headers.set("Content-Type", isFile ? "application/octet-stream" : "application/json");
+  const options = { method, headers, body: body instanceof File ? body : JSON.stringify(body) };
+  const answer = await fetch(url, { ...options, signal: isRead ? AbortSignal.timeout(30_000) : null }).catch(() => {
+    const detail = `${location.host} does not answer${isRead ? "" : ": it is unknown whether the change was made"}`;
+    throw new Failure(0, { detail });
+  });
+  if (answer.status === 401) dispatchEvent(new Event("signed-out"));
+  if (!answer.ok) throw new Failure(answer.status, await answer.json().catch(() => ({})));
+  return answer.headers.get("Content-Type")?.includes("json") ? answer.json() : undefined;
+}
+
+/** @template {keyof Paths} P @param {P} path @param {Params} [params] @returns {Promise<Got<P>>} */
+export const get = (path, params) => send({ method: "GET", url: address(path, params) });
+
+/** Opens a console or the events. @param {keyof Paths} path @param {Params} [params] */
+export function connect(path, params) {
+  const key = localStorage.getItem("key");
+  const socket = new WebSocket(
+    location.origin.replace("http", "ws") + address(path, params),
+    key ? ["trilith", key] : [],
+  );
+  socket.binaryType = "arraybuffer";
+  return socket;
+}
+
+/** @param {string} token */
+export async function signIn(token) {
+  const answer = await send({ method: "POST", url: "/sign-in" }, token);
+  if (answer) localStorage.setItem("key", answer.key);
+}
+
+export async function signOut() {
+  await send({ method: "DELETE", url: "/sign-in" });
+  localStorage.removeItem("key");
+  // All tabs reload, also this one, which closes their consoles and events.
+  new BroadcastChannel("sign-out").postMessage(null);
+}
+
+new BroadcastChannel("sign-out").onmessage = () => location.reload();

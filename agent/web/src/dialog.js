@@ -1,0 +1,118 @@
+// The dialog of an action: its fields, its plan, its command line, and the button.
+import { render } from "./vendor/lit-html.js";
+import { reason, send } from "./api.js";
+import { field, line, read } from "./forms.js";
+import { refresh } from "./state.js";
+import { command, html, note, nothing, notify } from "./ui.js";
+
+class Dialog {
+  element = document.body.appendChild(document.createElement("dialog"));
+  /** @type {Values | undefined} */ values;
+  /** The plan or the result. @type {unknown} */ outcome;
+  /** The changes that have succeeded, which a second try leaves out. */
+  done = new Set();
+  error = "";
+  busy = false;
+  finished = false;
+  timer = 0;
+
+  /** @param {Action} action */
+  constructor(action) {
+    this.action = action;
+    this.title = `${action.verb} ${action.object ?? ""}`.trim();
+    this.element.ariaLabel = this.title;
+    this.element.onclose = () => this.element.remove();
+    this.draw();
+    this.form = /** @type {HTMLFormElement} */ (this.element.querySelector("form"));
+  }
+
+  edit() {
+    const values = read(this.form, this.action.fields ?? []);
+    Object.assign(this, { values, error: "", outcome: undefined });
+    clearTimeout(this.timer);
+    // The plan is requested when the person has stopped typing.
+    if (this.action.plan && this.form.checkValidity()) this.timer = setTimeout(() => this.plan(values), 250);
+    this.draw();
+  }
+
+  /** @param {Values} values */
+  async plan(values) {
+    try {
+      const answers = await Promise.all(
+        this.action.changes(values).map((it) => send({ ...it, url: `${it.url}?plan=true` })),
+      );
+      if (values === this.values) this.outcome = this.action.plan?.(answers);
+    } catch (error) {
+      if (values === this.values) this.error = reason(error);
+    }
+    this.draw();
+  }
+
+  /** Sends all changes, also after one has failed. @param {Change[]} changes */
+  async sendAll(changes) {
+    const [answers, errors] = [/** @type {unknown[]} */ ([]), /** @type {string[]} */ ([])];
+    for (const change of changes.filter((it) => !this.done.has(JSON.stringify(it)))) {
+      try {
+        answers.push(await send(change));
+        this.done.add(JSON.stringify(change));
+      } catch (error) {
+        errors.push((changes.length > 1 ? `${change.url.split("/")[3]}: ` : "") + reason(error));
+      }
+    }
+    if (errors.length) throw new Error(errors.join("\n"));
+    return answers;
+  }
+
+  /** @param {Event} event */
+  async submit(event) {
+    event.preventDefault();
+    const { action, element, values = {} } = this;
+    const file = [...new FormData(this.form).values()].find((it) => it instanceof File);
+    Object.assign(this, { busy: true, error: "" }).draw();
+    try {
+      const answers = await this.sendAll(action.changes(values, file));
+      Object.assign(this, { finished: true, outcome: action.result?.(answers) });
+      if (action.next && element.open) location.hash = action.next(values);
+      if (!action.result) element.close();
+      notify(`Accepted: ${this.title}`);
+    } catch (error) {
+      this.error = reason(error);
+      // The person may have closed the dialog during an upload.
+      if (!element.open) document.body.appendChild(element).showModal();
+    }
+    Object.assign(this, { busy: false }).draw();
+    refresh();
+  }
+
+  draw() {
+    const { action, values, busy, finished, outcome } = this;
+    const isSimple = !action.fields && !action.danger && !action.plan;
+    const form = html`<form @input=${() => this.edit()} @submit=${(/** @type {Event} */ event) => this.submit(event)}>
+      <h2>${this.title}</h2>
+      ${action.text ? html`<p>${action.text}</p>` : nothing}
+      ${action.fields ? html`<div class="fields">${action.fields.map(field)}</div>` : nothing}
+      <div aria-live="polite">${outcome}${note(this.error, "bad")}</div>
+      ${values ? command(line(action.command(values))) : nothing}
+      <div class="buttons">
+        <button type="button" ?autofocus=${!action.fields && !isSimple} @click=${() => this.element.close()}>
+          ${busy || finished ? "Close" : "Cancel"}
+        </button>
+        <button
+          class="primary ${action.danger ? "danger" : ""}"
+          ?autofocus=${isSimple}
+          ?disabled=${busy || finished || (action.plan && !outcome)}
+        >
+          ${busy ? "Working…" : action.verb}
+        </button>
+      </div>
+    </form>`;
+    render(form, this.element);
+  }
+}
+
+/** @param {Action} action */
+export function open(action) {
+  const dialog = new Dialog(action);
+  dialog.edit();
+  dialog.element.showModal();
+}

@@ -1,0 +1,39 @@
+// Numbers, sizes and times as text.
+
+const UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
+
+/** Orders names like a person: web2 before web10. */
+export const compare = new Intl.Collator("en", { numeric: true }).compare;
+
+/** @param {number} value */
+export const number = (value) => String(value >= 100 ? Math.round(value) : +value.toFixed(value >= 1 ? 1 : 2));
+
+/** @param {number | null | undefined} bytes */
+export function size(bytes) {
+  if (bytes == null) return "–";
+  const power = Math.min(5, Math.floor(Math.log2(Math.max(bytes, 1)) / 10));
+  return `${number(bytes / 1024 ** power)} ${UNITS[power]}`;
+}
+
+/** @param {number} seconds */
+export function duration(seconds) {
+  if (seconds < 60) return `${Math.floor(seconds)} s`;
+  if (seconds < 3600) return `${Math.floor(seconds / 60)} min`;
+  return seconds < 172_800 ? `${Math.round(seconds / 3600)} h` : `${Math.round(seconds / 86_400)} days`;
+}
+
+/** @param {number} amount @param {string} noun */
+export const count = (amount, noun) => `${amount} ${noun}${amount === 1 ? "" : "s"}`;
+
+/** @param {Vm} vm */
+export const labels = (vm) => Object.entries(vm.spec.labels ?? {}).map((pair) => pair.join("="));
+
+/** The words by which a search finds a VM. @param {Vm} vm */
+export const keywords = (vm) => [vm.name, vm.state, vm.node, ...(vm.addresses ?? []), ...labels(vm)].join(" ");
+
+/** Whether a text contains all words of a search. @param {string} text @param {string} search */
+export const matches = (text, search) =>
+  search
+    .toLowerCase()
+    .split(/\s+/)
+    .every((word) => text.toLowerCase().includes(word));

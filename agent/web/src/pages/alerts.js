@@ -1,0 +1,37 @@
+// The open alerts, the silences, and the past alerts.
+import { acknowledge, silence, test, unsilence } from "../actions/alerts.js";
+import { historyTable, problem } from "../parts.js";
+import { watch } from "../state.js";
+import { button, card, empty, heading, shown, table, when } from "../ui.js";
+
+/** @param {Alert} it */
+const alert = (it) =>
+  problem(
+    it,
+    [button(acknowledge(it), !it.acknowledged), button(silence({ alert: it.id }))],
+    [
+      it.acknowledged && empty([`Acknowledged by ${it.acknowledged.by} `, when(it.acknowledged.at)]),
+      it.silenced_until && empty(["Silenced. The silence ends ", when(it.silenced_until)]),
+    ],
+  );
+
+/** @param {Got<"/v1/alerts">} list */
+const open = ({ alerts, silences }) => [
+  card("Open", alerts.length ? alerts.map(alert) : empty("There are no alerts.")),
+  card(
+    "Silences",
+    table("Silences", silences, [
+      ["For", (it) => [it.alert, it.node].filter(Boolean).join(" on ") || "all alerts"],
+      ["Ends", (it) => when(it.until)],
+      ["By", (it) => it.creator],
+      ["Reason", (it) => it.reason],
+      ["", (it) => button(unsilence(it.id))],
+    ]),
+  ),
+];
+
+export default () => [
+  heading("Alerts", [button(test), button(silence({}))]),
+  shown(watch("/v1/alerts"), open),
+  card("Past alerts", shown(watch("/v1/history", { kind: "alert", limit: 20 }), historyTable)),
+];

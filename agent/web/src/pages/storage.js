@@ -1,0 +1,38 @@
+// The state of Ceph, and the space in its pools.
+import { size } from "../format.js";
+import { graphs } from "../graphs.js";
+import { room } from "../parts.js";
+import { watch } from "../state.js";
+import { badge, bar, card, facts, heading, html, note, shown, table, when } from "../ui.js";
+
+/** @param {Overview} overview */
+function health({ storage, capacity }) {
+  if (!storage) return note("No node reports the state of Ceph.");
+  const state = facts({
+    Data: badge(storage.data),
+    OSDs: `${storage.osds.of} of ${storage.osds.all} up`,
+    "Raw space": storage.space && `${size(storage.space.size)}, ${storage.space.used} % used`,
+    "Expected to be full": capacity?.storage_full && when(capacity.storage_full),
+  });
+  return html`<div class="columns">${state} ${room("For VMs", capacity?.storage, size)}</div>`;
+}
+
+/** @param {Api["PoolList"]} list */
+const pools = (list) =>
+  table("Pools", list.pools, [
+    ["Pool", (it) => it.name],
+    ["Fill", (it) => bar(it.used + it.free, it.promised, it.used)],
+    ["Used", (it) => size(it.used)],
+    ["Free", (it) => size(it.free)],
+    [
+      "Promised",
+      (it) => [size(it.promised), " ", it.promised > it.used + it.free ? badge("overcommitted", "warn") : ""],
+    ],
+  ]);
+
+export default () => [
+  heading("Storage"),
+  card("State", shown(watch("/v1/overview"), health)),
+  card("Pools", shown(watch("/v1/pools", {}, 30), pools)),
+  graphs(["storage-space", "storage-traffic", "osd-latency", "osd-space"]),
+];

@@ -1,0 +1,52 @@
+// The running and the newest tasks. Older ones are in the history.
+import { change } from "../api.js";
+import { filterBox, filtered } from "../forms.js";
+import { live } from "../state.js";
+import { button, card, heading, html, loaded, names, nothing, progress, table, when } from "../ui.js";
+
+/** @param {Api["Task"]} task @returns {Action} */
+const cancel = ({ id }) => ({
+  verb: "Cancel task",
+  text: "The starts and moves that have not begun are cancelled.",
+  command: () => ["task", "cancel", id],
+  changes: () => [change("delete", "/v1/tasks/{id}", { id })],
+});
+
+/** @param {Api["Task"]} task */
+const vms = (task) => task.items.map((it) => it.name);
+
+/** @param {Api["Task"]} task */
+function details({ items }) {
+  const open = items.filter((it) => it.state !== "done");
+  const lines = open.map((it) => html`<p class="prose">${it.name}: ${it.detail || it.state}</p>`);
+  const summary = `${items.length - open.length} of ${items.length} done`;
+  return open.length > 3
+    ? html`<details>
+        <summary>${summary}</summary>
+        ${lines}
+      </details>`
+    : open.length
+      ? lines
+      : summary;
+}
+
+function list() {
+  const tasks = filtered(live.tasks.values(), (it) => [it.action, it.state, it.creator, ...vms(it)].join(" "));
+  return table(
+    "Tasks",
+    tasks.sort((one, other) => other.created - one.created),
+    [
+      ["Task", (it) => it.action],
+      ["State", (it) => progress(it.state)],
+      ["VMs", (it) => names(vms(it), 3)],
+      ["Started", (it) => [when(it.created), ` by ${it.creator}`]],
+      ["Progress", details],
+      ["", (it) => (it.state === "running" ? button(cancel(it)) : nothing)],
+    ],
+  );
+}
+
+export default () => [
+  heading("Tasks", filterBox("Filter")),
+  card("Newest tasks", loaded(list), html`<a href="#/history?kind=task">Older tasks</a>`),
+];

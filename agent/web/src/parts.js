@@ -1,0 +1,99 @@
+// Parts that the overview shares with other pages.
+import { number, size } from "./format.js";
+import { live, watch } from "./state.js";
+import { badge, bar, card, command, empty, html, link, names, nothing, shown, table, when } from "./ui.js";
+
+/** A problem with its consequence and its remedy. @param {Attention} it @param {unknown} buttons @param {unknown} [more] */
+export const problem = (it, buttons, more) =>
+  html`<div class="problem">
+    <div class="heading">
+      ${badge(it.urgency)}
+      <b>${it.text}</b> ${it.since ? html`<span class="quiet">began ${when(it.since)}</span>` : nothing}
+      <div class="buttons">${buttons}</div>
+    </div>
+    ${it.consequence ? html`<p>${it.consequence}</p>` : nothing}
+    ${it.help.startsWith("trilith ") ? command(it.help) : empty(it.help)} ${more}
+  </div>`;
+
+/** @param {string} title @param {{total: number, used?: number | null, promised: number, free: number} | null | undefined} it @param {(value: number) => string} format */
+export const room = (title, it, format) =>
+  it &&
+  html`<div class="room">
+    <p>
+      <b>${title}</b> <span><strong>${format(it.free)}</strong> free of ${format(it.total)}</span>
+    </p>
+    ${bar(it.total, it.promised, it.used ?? 0)}
+    <p class="quiet">
+      <span>${it.used == null ? "" : `${format(it.used)} used`}</span> <span>${format(it.promised)} promised</span>
+    </p>
+  </div>`;
+
+/** A line of percentages. Its scale is at least 10 %, so that a calm node looks calm. @param {(number | null)[]} values */
+function sparkline(values = []) {
+  const known = values.filter((it) => it !== null);
+  if (!known.length) return "–";
+  const most = Math.max(...known);
+  const point = (/** @type {number | null} */ value, /** @type {number} */ at) =>
+    value === null
+      ? ""
+      : `${values[at - 1] == null ? "M" : "L"}${(100 * at) / values.length} ${17 - (16 * value) / Math.max(10, most)}h0`;
+  return html`<svg class="spark" viewBox="0 0 100 18" role="img" aria-label="at most ${number(most)} %">
+    <path d=${values.map(point).join("")} />
+  </svg>`;
+}
+
+/** The nodes. Without an overview, it shows their records. */
+export function nodeTable() {
+  const judged = new Map(watch("/v1/overview").data?.nodes.map((it) => [it.name, it]));
+  const pressure = watch("/v1/graphs/{name}", { name: "node-pressure", range: 3600 }, 60).data?.series;
+  const rows = [...new Set([...judged.keys(), ...live.nodes.keys()])].map((name) => ({
+    ...judged.get(name),
+    name,
+    record: live.nodes.get(name),
+  }));
+  return table("Nodes", rows, [
+    [
+      "Node",
+      (it) => html`${link("nodes", it.name)} <small>${it.coordinator ? "coordinator" : ""}</small>`,
+      (it) => it.name,
+    ],
+    [
+      "State",
+      (it) => [
+        badge(it.state ?? (it.record?.online ? "online" : "offline")),
+        " ",
+        it.record?.drained ? badge("drained") : "",
+      ],
+    ],
+    ["VMs", (it) => it.vms ?? "–", (it) => it.vms ?? 0],
+    ["Memory promised", (it) => size(it.promised_memory), (it) => it.promised_memory ?? 0],
+    ["Free", (it) => size(it.free_memory), (it) => it.free_memory ?? 0],
+    ["CPU", (it) => (it.cpu == null ? "–" : `${Math.round(it.cpu)} %`), (it) => Math.round(it.cpu ?? 0)],
+    ["OSDs", (it) => (it.osds ? `${it.osds.of} of ${it.osds.all}` : "–")],
+    ["Release", (it) => it.release ?? "–"],
+    ["Pressure, 1 h", (it) => sparkline(pressure?.find((line) => line.name === it.name)?.values)],
+  ]);
+}
+
+/** @param {Got<"/v1/history">} history */
+export const historyTable = ({ entries }) =>
+  table(
+    "History",
+    entries,
+    [
+      ["When", (it) => when(it.at)],
+      ["Who", (it) => html`${it.who} <small>${it.from}</small>`],
+      ["What", (it) => html`<div class="prose">${it.action}</div>`],
+      ["Objects", (it) => names(it.objects ?? [], 3)],
+      ["Outcome", (it) => html`<div class="prose">${it.failed ? badge("failed") : nothing} ${it.outcome}</div>`],
+    ],
+    "No entries.",
+  );
+
+/** The last ten entries of the history. @param {string} [object] */
+export const lastChanges = (object) =>
+  card(
+    "Last changes",
+    shown(watch("/v1/history", { object, limit: 10 }), historyTable),
+    html`<a href="#/history${object ? `?object=${object}` : ""}">Whole history</a>`,
+  );

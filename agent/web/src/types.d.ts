@@ -1,0 +1,71 @@
+// The types of the page. Those of the API come from its OpenAPI document, so a changed route fails the check.
+import type { components, paths } from "../node_modules/.cache/openapi.d.ts";
+
+type Json<T> = T extends { content: { "application/json": infer Body } } ? Body : never;
+
+declare global {
+  type Api = components["schemas"];
+  type Paths = paths;
+  type Vm = Api["VmView"];
+  /** The answer to a GET request. */
+  type Got<P extends keyof paths> = paths[P] extends { get: { responses: { 200: infer R } } } ? Json<R> : never;
+  /** The body of a change. */
+  type Sent<P extends keyof paths, M extends keyof paths[P]> = paths[P][M] extends { requestBody?: infer R }
+    ? Json<R> | File
+    : never;
+  type Overview = Got<"/v1/overview">;
+  type Attention = Overview["attention"][number];
+  type Alert = Got<"/v1/alerts">["alerts"][number];
+  type Graph = Got<"/v1/graphs/{name}">;
+
+  /** Values for the placeholders of a path. The others become its query. */
+  type Params = Record<string, string | number | null | undefined>;
+  /** The last answer to a repeated request, and the error of the last try. */
+  type Answer<T> = { data?: T; error?: string };
+  type Change = { method: string; url: string; body?: unknown; version?: string };
+  /** A column of a table: its title, the content of a cell, and the value to sort by. */
+  type Column<T> = [string, (row: T) => unknown, ((row: T) => string | number)?];
+  /** The entries of a form. A checkbox is "on" or empty. */
+  type Values = Record<string, string>;
+
+  interface Field {
+    name: string;
+    label: string;
+    type?: "number" | "checkbox" | "textarea" | "file";
+    /** Each choice is a value, or a value with its label. */
+    choices?: (string | string[])[];
+    value?: string | number;
+    hint?: string;
+    required?: boolean;
+  }
+
+  /** A change that a person confirms in a dialog. */
+  interface Action {
+    /** The label of the button. */
+    verb: string;
+    /** The rest of the dialog's title. */
+    object?: string;
+    /** The least role; without one, `admin`. */
+    role?: Api["Role"];
+    text?: string;
+    danger?: boolean;
+    fields?: Field[];
+    /** The arguments of `trilith` with the same effect. */
+    command(values: Values): string[];
+    changes(values: Values, file?: File): Change[];
+    /** Shows the answers with `plan=true`. The button works only after them. */
+    plan?(answers: any[]): unknown;
+    /** Shows the answers in the dialog, which stays open. */
+    result?(answers: any[]): unknown;
+    /** The page to show afterwards. */
+    next?(values: Values): string;
+  }
+
+  /** A connected console. */
+  interface Terminal {
+    type(text: string): Promise<void>;
+    /** Keys that the browser would keep for itself, by their labels. */
+    keys: Record<string, () => void>;
+    focus(): void;
+  }
+}
