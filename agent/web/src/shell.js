@@ -2,7 +2,7 @@
 import { reason, signOut } from "./api.js";
 import { openSearch, search } from "./search.js";
 import { live, redraw, route, state, watch } from "./state.js";
-import { command, html, names, note, nothing, notify, progress } from "./ui.js";
+import { command, html, note, nothing, notify, progress, when } from "./ui.js";
 
 /** The sections by their modules in `pages`. `one` is the module for a single object; `icon` is an SVG path. */
 export const SECTIONS = new Map([
@@ -64,13 +64,7 @@ function tasks() {
     .sort((one, other) => rank(other) - rank(one) || other.created - one.created)
     .slice(0, 3);
   const line = (/** @type {Api["Task"]} */ task) =>
-    html`<p>
-      ${progress(task.state)} ${task.action}:
-      ${names(
-        task.items.map((it) => it.name),
-        2,
-      )}
-    </p>`;
+    html`<p>${progress(task.state)} <a href="#/tasks">${task.action}</a> <small>${when(task.created)}</small></p>`;
   return first.length ? html`<footer aria-label="Last tasks">${first.map(line)}</footer>` : nothing;
 }
 

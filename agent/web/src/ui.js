@@ -104,7 +104,9 @@ export function command(line) {
       () => notify("Copied."),
       () => notify("The browser does not allow copying."),
     );
-  return html`<div class="command"><code>${line}</code><button type="button" @click=${copy}>Copy</button></div>`;
+  // A line breaks between words, and not after the dashes of an option.
+  const words = line.split(/( )/).map((word) => (word.startsWith("-") ? html`<span>${word}</span>` : word));
+  return html`<div class="command"><code>${words}</code><button type="button" @click=${copy}>Copy</button></div>`;
 }
 
 let noticeEnds = 0;

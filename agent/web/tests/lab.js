@@ -35,8 +35,7 @@ export function parses(line) {
   const { stderr } = spawnSync("sh", ["-c", `${line.replace("trilith", '"$0"')} --cluster missing.yaml`, TRILITH], {
     encoding: "utf8",
   });
-  assert.match(stderr, /cannot (read|open)|there is no/, line);
-  assert.doesNotMatch(stderr, /--help/, line);
+  assert.match(stderr, /there is no cluster file/, line);
 }
 
 /** Runs the steps in their order, with the name and the time of each. */
@@ -79,7 +78,7 @@ export const row = (page, text) => page.locator("main tr", { hasText: text });
 
 /** Signs in on a node with a new token. */
 export async function signIn(url, role = "owner", name = `web${process.pid}`) {
-  const token = trilith(`token create ${name} --role ${role} --output -`).match(/^trl_\S+/m)[0];
+  const token = trilith(`token create ${name} --role ${role}`).match(/^trl_\S+/m)[0];
   cleanups.push(() => json("token list").some((it) => it.name === name) && trilith(`token revoke ${name}`));
   const page = await tab(url);
   await page.goto(url);

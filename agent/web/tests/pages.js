@@ -32,7 +32,9 @@ async function checkCommands() {
     if (seen.has(verb)) continue;
     seen.add(verb);
     await it.click();
-    parses((await page.locator("dialog .command code").innerText()).replace("NAME", "name"));
+    parses(
+      (await page.locator("dialog .command code").innerText()).replace("NAME", "name").replace("SUBNET", "10.1.0.0/24"),
+    );
     await page.keyboard.press("Escape");
     await page.locator("dialog .command").waitFor({ state: "detached" });
   }

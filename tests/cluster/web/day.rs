@@ -18,7 +18,7 @@ const DISK: &str = "/dev/disk/by-label/backups";
 fn an_operator_works_in_the_browser() -> Result<()> {
     let lab = cluster()?;
     a_browser_creates_a_vm_and_types_in_it(&lab)?;
-    for name in ["work", "pages", "many"] {
+    for name in ["work", "pages", "many", "seldom"] {
         run(&lab, name)?;
     }
     a_rollout_is_watched(&lab)?;

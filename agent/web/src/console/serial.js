@@ -6,6 +6,7 @@ const xterm = new Xterm({
   screenReaderMode: true,
   scrollback: 10_000,
   fontSize: 14,
+  lineHeight: 1.2,
   fontFamily: "ui-monospace, monospace",
 });
 

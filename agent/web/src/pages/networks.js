@@ -20,7 +20,7 @@ const create = {
     "network",
     "create",
     name || "NAME",
-    ...options({ subnet: words(subnets), ...rest }),
+    ...options({ subnet: words(subnets || (rest.trunk ? "" : "SUBNET")), ...rest }),
   ],
   changes({ name, subnets, vlan, ...rest }) {
     const given = Object.fromEntries(Object.entries(rest).filter(([, value]) => value));
