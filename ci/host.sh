@@ -164,4 +164,4 @@ command -v npm >/dev/null || build_packages+=(npm)
 # shellcheck disable=SC2034
 # Packages for VMs and network namespaces in tests: the tools tree, and programs that run outside of it.
 lab_packages=(mmdebstrap bubblewrap curl dnsmasq-base fdisk iproute2 iputils-ping ipxe libfaketime nftables openssh-client
-    qemu-utils)
+    openssl python3-aiosmtpd qemu-utils snmptrapd)
