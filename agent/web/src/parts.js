@@ -12,20 +12,26 @@ export const problem = (it, buttons, more) =>
       <div class="buttons">${buttons}</div>
     </div>
     ${it.consequence ? html`<p>${it.consequence}</p>` : nothing}
+    ${
+      it.related?.length
+        ? html`<details>
+            <summary>Related problems (${it.related.length})</summary>
+            ${it.related.map(empty)}
+          </details>`
+        : nothing
+    }
     ${it.help.startsWith("trilith ") ? command(it.help) : empty(it.help)} ${more}
   </div>`;
 
-/** @param {string} title @param {{total: number, used?: number | null, promised: number, free: number} | null | undefined} it @param {(value: number) => string} format */
+/** @param {string} title @param {Api["Amounts"] | undefined} it @param {(value: number) => string} format */
 export const room = (title, it, format) =>
   it &&
   html`<div class="room">
     <p>
       <b>${title}</b> <span><strong>${format(it.free)}</strong> free of ${format(it.total)}</span>
     </p>
-    ${bar(it.total, it.promised, it.used ?? 0)}
-    <p class="quiet">
-      <span>${it.used == null ? "" : `${format(it.used)} used`}</span> <span>${format(it.promised)} promised</span>
-    </p>
+    ${bar(it.total, it.promised, it.used)}
+    <p class="quiet"><span>${format(it.used)} used</span> <span>${format(it.promised)} promised</span></p>
   </div>`;
 
 /** A line of percentages. Its scale is at least 10 %, so that a calm node looks calm. @param {(number | null)[]} values */

@@ -22,7 +22,7 @@ await run({
   },
   async "the overview names the node"() {
     await page.goto("/#/");
-    await see(page.locator("h1"), /need/);
+    await see(page.locator("h1"), /problem.*n1/);
     await alert().waitFor();
     await inspect(page, "overview-alert");
   },

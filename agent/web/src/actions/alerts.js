@@ -46,7 +46,7 @@ export const test = {
   text: "Each receiver in the cluster file gets a test message.",
   command: () => ["alert", "test"],
   changes: () => [change("post", "/v1/alerts/test")],
-  result: (/** @type {{results: Values[]}[]} */ [{ results }]) =>
+  result: (/** @type {Api["Deliveries"][]} */ [{ results }]) =>
     table(
       "Results",
       results,

@@ -14,8 +14,8 @@ function verdict({ headline, attention, resilience, rollout }, isOld) {
         ? "warn"
         : "good";
   const upgrade = html`<p>
-    <a href="#/rollouts">Rollout of ${rollout.version}</a>: ${rollout.state}, ${rollout.done.of} of ${rollout.done.all}
-    nodes
+    <a href="#/rollouts">Rollout of ${rollout.version}</a>: ${rollout.state}, ${rollout.done?.of} of
+    ${rollout.done?.all} nodes
   </p>`;
   return html`<section class="verdict ${tone}">
       <h1 aria-live="polite">${isOld ? "Last known: " : ""}${headline}</h1>

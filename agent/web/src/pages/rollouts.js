@@ -11,7 +11,7 @@ function choices({ state, version }) {
 }
 
 /** @param {Overview["rollout"]} rollout */
-function summary({ state, version, done, reasons = [] }) {
+function summary({ state, version, done = { of: 0, all: 0 }, reasons = [] }) {
   if (state === "unknown") return card("State", note("No coordinator reports the rollout."));
   if (state === "idle") return card("State", empty("No rollout is running."));
   const body = html`<p aria-live="polite">${done.of} of ${done.all} nodes are upgraded.</p>
