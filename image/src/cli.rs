@@ -12,7 +12,7 @@ use crate::remote::{alert, history};
 use crate::remote::{
     apply, backup, discover, image, network, node, operator, pool, rehearse, status,
 };
-use crate::remote::{peer, pvc, replica, task, template, token, upgrade, vm, volume};
+use crate::remote::{peer, pvc, replica, task, template, token, upgrade, vm, volume, web};
 use crate::{build, completions, old_names};
 
 /// Create, install, inspect and upgrade Trilith clusters.
@@ -37,6 +37,7 @@ enum Command {
     Apply(apply::Options),
     Status(status::Options),
     Node(node::Options),
+    Web(web::Options),
     #[command(subcommand)]
     Image(image::Command),
     #[command(subcommand)]
@@ -132,6 +133,7 @@ pub(crate) fn run(args: Args) -> anyhow::Result<Exit> {
         Command::Usb(options) => usb::run(&options),
         Command::Vm(command) => vm::run(&command),
         Command::Volume(command) => volume::run(&command),
+        Command::Web(options) => web::run(&options),
     }
 }
 

@@ -22,6 +22,7 @@ pub(crate) mod availability; // the primary, fenced nodes, and the hold
 mod backups; // backups and their jobs
 mod document; // parts of the OpenAPI document that routes have in common
 pub(crate) mod events; // the stream of all changes
+mod identity; // the name and the role of a client
 mod images; // images
 mod imports; // VMs that arrive from PVC
 mod monitoring; // the overview, alerts, history and metrics
@@ -102,6 +103,7 @@ fn documented() -> OpenApiRouter<Shared> {
         .routes(routes!(availability::hold, availability::end_hold))
         .routes(routes!(tokens::list, tokens::create))
         .routes(routes!(tokens::revoke))
+        .routes(routes!(identity::get))
         .routes(routes!(operators::list))
         .routes(routes!(operators::revoke, operators::restore))
 }
