@@ -91,7 +91,7 @@ fn run(lab: &Lab, receivers: &Receivers, power: &Power, round: &Round) -> Result
     }
     rest(lab)?;
     let has_ended = delay.is_some() && within(2 * WAIT, || has(Some(Event::Ended))).is_ok();
-within(PATIENCE, || is_stored(lab))?;
+    within(PATIENCE, || is_stored(lab))?;
     let notices = receivers.notices()?.split_off(before);
     let count = |event| notices.iter().filter(|it| it.event == event).count();
     let is_local = length.is_none();
@@ -115,9 +115,13 @@ within(PATIENCE, || is_stored(lab))?;
 /// Checks that all coordinators have stored the last message. After a power cut before that, it would come twice.
 fn is_stored(lab: &Lab) -> Result<()> {
     for node in nodes(lab)? {
-        let stored: Value = serde_json::from_slice(&fs::read(node.var().join("lib/trilith-monitor/ledger.json"))?)?;
+        let stored: Value =
+            serde_json::from_slice(&fs::read(node.var().join("lib/trilith-monitor/ledger.json"))?)?;
         let mut all = stored["ledger"]["alerts"].as_array().into_iter().flatten();
-        ensure!(all.all(|it| it["ended"].is_u64() && it["sent"]["hook"][1] == it["ended"]), "{stored}");
+        ensure!(
+            all.all(|it| it["ended"].is_u64() && it["sent"]["hook"][1] == it["ended"]),
+            "{stored}"
+        );
     }
     Ok(())
 }

@@ -79,10 +79,15 @@ impl Ledger {
     /// answer; otherwise the others may have a leader too, which gets a head start.
     pub fn update(&mut self, overview: &Overview, now: u64, wait: u64, has_majority: bool) {
         // After a fault, quorums and data need some time.
-let is_recent = |it: &Alert| it.raised.is_some() && it.ended.is_none_or(|at| now < at + wait * DOUBT);
-let recovers = self.alerts.iter().any(|it| it.problem.is_fault() && it.absent.is_some() && is_recent(it));
-let patience = |it: &Attention| {
-            let is_certain = has_majority && (it.is_fault() || (it.urgency == Urgency::Outage && !recovers));
+        let is_recent =
+            |it: &Alert| it.raised.is_some() && it.ended.is_none_or(|at| now < at + wait * DOUBT);
+        let recovers = self
+            .alerts
+            .iter()
+            .any(|it| it.problem.is_fault() && it.absent.is_some() && is_recent(it));
+        let patience = |it: &Attention| {
+            let is_certain =
+                has_majority && (it.is_fault() || (it.urgency == Urgency::Outage && !recovers));
             if is_certain { wait } else { wait * DOUBT }
         };
         let mut found: BTreeMap<usize, Vec<&Attention>> = BTreeMap::new();

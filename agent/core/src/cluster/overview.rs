@@ -313,7 +313,8 @@ impl Answers {
 
     fn is_fenced(&self, id: NodeId) -> bool {
         let both = self.availability.as_ref().zip(self.nodes.get(&id));
-        self.observed.fenced.contains(&id) || both.is_some_and(|(state, asked)| state.fences.contains_key(&asked.name))
+        self.observed.fenced.contains(&id)
+            || both.is_some_and(|(state, asked)| state.fences.contains_key(&asked.name))
     }
 
     /// Whether the node is away for the other nodes.

@@ -49,9 +49,10 @@ pub(crate) async fn follow(monitor: &Monitor) {
 /// Notes the orderly end of the monitor, and announces a shutdown of the node.
 pub(crate) async fn stop(monitor: &Monitor) {
     let is_fenced = Path::new(FENCED).exists();
-if !is_fenced {
-// After an error here, the restart causes an alert.
-let _ = fs::remove_file(RUNNING); }
+    if !is_fenced {
+        // After an error here, the restart causes an alert.
+        let _ = fs::remove_file(RUNNING);
+    }
     if Path::new(STOPPING).exists() {
         let others = monitor.coordinators().into_iter().filter(|id| *id != monitor.settings.node);
         join_all(others.map(|id| text(monitor.post(id, "/leaving", &is_fenced)))).await;

@@ -78,7 +78,7 @@ pub(crate) async fn answers(monitor: &Monitor) -> Answers {
     forget_returned(&mut state.leaving, &observed);
     let (leaving, undelivered) =
         (state.leaving.keys().copied().collect(), state.undelivered.clone());
-let fenced = state.leaving.iter().filter(|(_, it)| it.1).map(|(id, _)| *id).collect();
+    let fenced = state.leaving.iter().filter(|(_, it)| it.1).map(|(id, _)| *id).collect();
     Answers {
         cluster: monitor.settings.cluster.clone(),
         now: now(),
@@ -94,7 +94,10 @@ let fenced = state.leaving.iter().filter(|(_, it)| it.1).map(|(id, _)| *id).coll
 }
 
 /// Forgets the shutdowns of nodes that are back or overdue. An observation may be some rounds older than the shutdown.
-pub(crate) fn forget_returned(leaving: &mut BTreeMap<NodeId, (Instant, bool)>, observed: &Observations) {
+pub(crate) fn forget_returned(
+    leaving: &mut BTreeMap<NodeId, (Instant, bool)>,
+    observed: &Observations,
+) {
     leaving.retain(|id, (since, _)| {
         since.elapsed() < if observed.vitals.contains_key(id) { SLOW } else { RESTART }
     });

@@ -96,19 +96,24 @@ async fn follow(monitor: &Monitor, leader: NodeId) -> Result<()> {
     }
     monitor.state().leader = Some(leader);
     let copied: Copied = json(monitor.get(leader, "/copy")).await?;
-gather::forget_returned(&mut monitor.state().leaving, &copied.observed);
-monitor.state().copied = copied;
-let overview = json(monitor.get(leader, "/v1/overview")).await?;
-monitor.state().overview.set(overview);
-Ok(())
+    gather::forget_returned(&mut monitor.state().leaving, &copied.observed);
+    monitor.state().copied = copied;
+    let overview = json(monitor.get(leader, "/v1/overview")).await?;
+    monitor.state().overview.set(overview);
+    Ok(())
 }
 
 /// Sends the ledger to the other coordinators at once, so that a successor repeats no message and loses no command.
 pub(crate) async fn share(monitor: &Monitor) {
-let ledger = monitor.state().copied.ledger.clone();
-let others = monitor.coordinators().into_iter().filter(|id| *id != monitor.settings.node && !monitor.is_away(*id));
-let requests: Vec<_> = others.map(|id| monitor.post(id, "/copy", &ledger).timeout(Duration::from_secs(1)).send()).collect();
-join_all(requests).await;
+    let ledger = monitor.state().copied.ledger.clone();
+    let others = monitor
+        .coordinators()
+        .into_iter()
+        .filter(|id| *id != monitor.settings.node && !monitor.is_away(*id));
+    let requests: Vec<_> = others
+        .map(|id| monitor.post(id, "/copy", &ledger).timeout(Duration::from_secs(1)).send())
+        .collect();
+    join_all(requests).await;
 }
 
 /// Makes the overview, and updates the alerts.

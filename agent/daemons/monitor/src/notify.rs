@@ -6,17 +6,17 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow};
 use futures_util::future::join_all;
-use reqwest::{RequestBuilder, Url};
 use reqwest::redirect::Policy;
+use reqwest::{RequestBuilder, Url};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
-use trilith_core::config::cluster_file::LogProtocol;
 use tracing::{info, warn};
 use trilith_core::cluster::alerts::api::{Deliveries, Delivery};
 use trilith_core::cluster::alerts::messages::Message;
 use trilith_core::cluster::history::line;
+use trilith_core::config::cluster_file::LogProtocol;
 use trilith_core::config::cluster_file::monitoring::{Destination, Hook, Mail};
 use trilith_core::types::names::{ReceiverName, SecretName};
 
@@ -74,7 +74,10 @@ async fn deliver(monitor: &Monitor, name: &ReceiverName) -> Result<()> {
         // The network may have just returned for several leaders. In this time they agree on one.
         sleep(AGAIN).await;
     }
-    let Some((notices, overview)) = due().and_then(|it| Some((it, monitor.overview().ok()?))) else { return Ok(()) };
+    let Some((notices, overview)) = due().and_then(|it| Some((it, monitor.overview().ok()?)))
+    else {
+        return Ok(());
+    };
     relay(monitor, &Order::Message(name.clone(), Message::new(&overview, notices.clone()))).await?;
     monitor.state().copied.ledger.delivered(name, &notices, now());
     lead::share(monitor).await;
@@ -88,10 +91,16 @@ async fn deliver(monitor: &Monitor, name: &ReceiverName) -> Result<()> {
 async fn knock(monitor: &Monitor, name: &ReceiverName) -> Result<()> {
     let server = match destination(monitor, name)? {
         Destination::Snmp(_) | Destination::Syslog(_, LogProtocol::SyslogUdp) => return Ok(()),
-        Destination::Mail(Mail { server, .. }) | Destination::Syslog(server, _) => server.to_string(),
+        Destination::Mail(Mail { server, .. }) | Destination::Syslog(server, _) => {
+            server.to_string()
+        }
         Destination::Webhook(hook) => {
             let url = Url::parse(url(monitor, hook)?)?;
-            format!("{}:{}", url.host_str().unwrap_or_default(), url.port_or_known_default().unwrap_or_default())
+            format!(
+                "{}:{}",
+                url.host_str().unwrap_or_default(),
+                url.port_or_known_default().unwrap_or_default()
+            )
         }
     };
     timeout(LIMIT, TcpStream::connect(server)).await.ok().context("no answer in time")??;
@@ -99,7 +108,13 @@ async fn knock(monitor: &Monitor, name: &ReceiverName) -> Result<()> {
 }
 
 fn destination<'a>(monitor: &'a Monitor, name: &ReceiverName) -> Result<&'a Destination> {
-    Ok(&monitor.settings.alerts.receivers.get(name).context("this node's bundle has no such receiver")?.destination)
+    Ok(&monitor
+        .settings
+        .alerts
+        .receivers
+        .get(name)
+        .context("this node's bundle has no such receiver")?
+        .destination)
 }
 
 /// Calls the dead man's switch while this node leads a majority and has a fresh overview.
@@ -155,7 +170,7 @@ async fn transmit(monitor: &Monitor, order: &Order) -> Result<()> {
             &alerts.heartbeat.as_ref().context("this node's bundle has no heartbeat")?.secret;
         return call(outside(Policy::default())?.get(secret(monitor, name)?)).await;
     };
-match destination(monitor, name)? {
+    match destination(monitor, name)? {
         Destination::Mail(to) => {
             let account = to.secret.as_ref().map(|name| secret(monitor, name)).transpose()?;
             mail::send(to, account, &monitor.own.host, message).await

@@ -27,7 +27,9 @@ const NO_LEADER: &str =
 
 /// The routes for every node.
 pub(crate) fn for_nodes() -> Routes {
-    let leaving = async |it: Own, Extension(id), Json(is_fenced)| { it.state().leaving.insert(id, (Instant::now(), is_fenced)); };
+    let leaving = async |it: Own, Extension(id), Json(is_fenced)| {
+        it.state().leaving.insert(id, (Instant::now(), is_fenced));
+    };
     Router::new()
         .route("/v1/overview", get(async |it: Own| reply(it.overview())))
         .route("/leaving", post(leaving))
@@ -95,15 +97,19 @@ async fn to_leader(monitor: &Monitor, order: Order) -> anyhow::Result<AlertList>
 }
 
 async fn obey(monitor: Own, Json(order): Json<Order>) -> Response {
-let (is_change, result) = (order.0.is_some(), command(&monitor, order));
-if is_change && result.is_ok() { lead::share(&monitor).await; }
-reply(result)
+    let (is_change, result) = (order.0.is_some(), command(&monitor, order));
+    if is_change && result.is_ok() {
+        lead::share(&monitor).await;
+    }
+    reply(result)
 }
 
 /// Takes a change of the ledger from the leader.
 async fn copy(monitor: Own, Extension(from): Extension<NodeId>, Json(ledger): Json<Ledger>) {
-let mut state = monitor.state();
-if state.leader == Some(from) { state.copied.ledger = ledger; }
+    let mut state = monitor.state();
+    if state.leader == Some(from) {
+        state.copied.ledger = ledger;
+    }
 }
 
 fn command(monitor: &Monitor, (command, is_plan): Order) -> anyhow::Result<AlertList> {
@@ -119,10 +125,7 @@ fn command(monitor: &Monitor, (command, is_plan): Order) -> anyhow::Result<Alert
     Ok(ledger.list(now()))
 }
 
-async fn absorb(
-    monitor: Own,
-    Json(other): Json<Ledger>,
-) -> Response {
+async fn absorb(monitor: Own, Json(other): Json<Ledger>) -> Response {
     reply(
         monitor
             .standing()

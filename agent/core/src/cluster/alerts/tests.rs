@@ -139,7 +139,8 @@ fn a_silence_covers_only_its_node_and_its_time() {
 fn a_receiver_gets_only_its_urgencies_and_news_are_grouped() {
     let mut it = Leader::new("outage");
     assert_eq!([it.sees(DOWN, 300), it.sees(WELL, 300)].concat(), NOTHING);
-    assert_eq!(it.sees("{nodes: 4, observed: {workload: {down: {a: [n1, x], b: [n2, y]}}}}", 300).len(),
+    assert_eq!(
+        it.sees("{nodes: 4, observed: {workload: {down: {a: [n1, x], b: [n2, y]}}}}", 300).len(),
         2
     );
     assert_eq!(it.messages.len(), 1);
@@ -179,7 +180,10 @@ fn the_recovery_after_a_fault_is_no_second_alert_unless_it_lasts() {
     let mut it = Leader::new("later");
     it.sees(DOWN, 300);
     let second = "180 NEW (outage): Ceph cannot read or write some data: 4 placement groups";
-    assert_eq!(it.sees("{nodes: 4, groups: {peering: 4}}", 300), ["30 ENDED (risk): n4 does not answer", second]);
+    assert_eq!(
+        it.sees("{nodes: 4, groups: {peering: 4}}", 300),
+        ["30 ENDED (risk): n4 does not answer", second]
+    );
 }
 
 proptest! {

@@ -45,7 +45,11 @@ fn fault<'a>(answers: &'a Answers, id: NodeId, asked: &Asked) -> Option<Fault<'a
         return None;
     }
     if answers.is_away(id) {
-        return Some(if answers.observed.fenced.contains(&id) { Fault::NoLease } else { Fault::Down });
+        return Some(if answers.observed.fenced.contains(&id) {
+            Fault::NoLease
+        } else {
+            Fault::Down
+        });
     }
     let is_silent = asked.status().is_none();
     let Some(Vitals { hung, crashed, unreached, unclean, starting, .. }) =
@@ -91,7 +95,7 @@ fn problem(
                 answers.command("cluster operator")
             ),
         ),
-Fault::Down => (format!("{all} {does} not answer"), advice(&names)),
+        Fault::Down => (format!("{all} {does} not answer"), advice(&names)),
         Fault::Hung(unit) => (format!("{unit} hangs on {all}"), logs(unit)),
         Fault::NoUpstream => (
             format!("{all} {has} lost the upstream network"),
@@ -121,10 +125,10 @@ Fault::Down => (format!("{all} {does} not answer"), advice(&names)),
 
 /// The advice for nodes that do not answer.
 fn advice(nodes: &[&str]) -> String {
-match nodes {
- [one] => format!("check power and network of {one}, and read its console"),
- _ => "check the switches and the power that these nodes share".into(),
-}
+    match nodes {
+        [one] => format!("check power and network of {one}, and read its console"),
+        _ => "check the switches and the power that these nodes share".into(),
+    }
 }
 
 fn consequence(

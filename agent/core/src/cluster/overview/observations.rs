@@ -20,8 +20,8 @@ pub struct Observations {
     pub unreachable: BTreeSet<NodeId>,
     /// The nodes that have announced their shutdown, and still have time to return.
     pub leaving: BTreeSet<NodeId>,
-/// Those of them that restart because they are fenced.
-pub fenced: BTreeSet<NodeId>,
+    /// Those of them that restart because they are fenced.
+    pub fenced: BTreeSet<NodeId>,
     /// The VMs on record; `None`: the records cannot be read.
     pub workload: Option<Workload>,
     /// When Ceph will be full.

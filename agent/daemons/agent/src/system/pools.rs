@@ -66,8 +66,9 @@ impl Host<Pools> for Storage {
                 Err(error) => return Err(error.into()),
             }
         }
-        let waits = cluster.groups.keys().any(|state| !state.split('+').any(|it| it == "active"));
-if waits || desired.pools.keys().any(|pool| !cluster.pools.contains_key(pool)) {
+        let waits =
+            cluster.placement.keys().any(|state| !state.split('+').any(|it| it == "active"));
+        if waits || desired.pools.keys().any(|pool| !cluster.pools.contains_key(pool)) {
             self.again = Some(Instant::now() + SOON);
         }
         Ok(Observed { cluster: Some(cluster) })
