@@ -15,6 +15,8 @@ const UNITS = {
   seconds: (value) => (value < 1 ? `${number(value * 1000)} ms` : `${number(value)} s`),
   celsius: (value) => `${number(value)} °C`,
 };
+const HOUR = new Intl.DateTimeFormat(undefined, { timeStyle: "short" });
+const DAY = new Intl.DateTimeFormat(undefined, { month: "short", day: "numeric" });
 /** Steps of an axis that are round in KiB, MiB and so on. */
 const BINARY = Array.from({ length: 56 }, (_, power) => 2 ** power);
 
@@ -45,8 +47,15 @@ function settings({ unit, series }, element) {
     series: [{ value: (_, time) => (time ? new Date(time * 1000).toLocaleString() : "latest") }, ...lines],
     scales: { y: { range: (_plot, _least, most) => [0, most * 1.1 || 1] } },
     axes: [
-      { ...axis, space: 70 },
-      { ...axis, ...steps, size: 72, values: (_, ticks) => ticks.map(format) },
+      {
+        ...axis,
+        space: 70,
+        size: 28,
+        gap: 8,
+        values: (_plot, ticks, _axis, _space, step) =>
+          ticks.map((it) => (step < 86_400 ? HOUR : DAY).format(it * 1000)),
+      },
+      { ...axis, ...steps, size: 72, space: 24, values: (_, ticks) => ticks.map(format) },
     ],
   };
 }
@@ -68,6 +77,11 @@ class Plot extends HTMLElement {
     });
   }
 
+  connectedCallback() {
+    // A canvas does not follow the colour scheme. The style sheet turns a change of the colour into this event.
+    this.ontransitionend = () => this.#plot?.redraw(false);
+  }
+
   disconnectedCallback() {
     this.#observer.disconnect();
     this.#plot?.destroy();
@@ -82,7 +96,7 @@ document.head.append(
 /** @param {Graph} graph */
 function figure(graph) {
   const hasData = graph.series.some((it) => it.values.some((value) => value !== null));
-  return html`<h3>${graph.title}</h3>
+  return html`<h3>${graph.title.replace(/ of (VMs|nodes)$/, "")}</h3>
     ${hasData ? html`<trilith-plot .graph=${graph}></trilith-plot>` : empty("No measurements in this period.")}`;
 }
 

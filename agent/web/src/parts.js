@@ -81,6 +81,9 @@ export function nodeTable() {
   ]);
 }
 
+/** Shortens the IDs in a text. @param {string} text */
+const brief = (text) => text.replace(/\b([0-9a-f]{8})-[0-9a-f-]{27}[0-9a-f.]*/g, "$1…");
+
 /** @param {Got<"/v1/history">} history */
 export const historyTable = ({ entries }) =>
   table(
@@ -89,9 +92,15 @@ export const historyTable = ({ entries }) =>
     [
       ["When", (it) => when(it.at)],
       ["Who", (it) => html`${it.who} <small>${it.from}</small>`],
-      ["What", (it) => html`<div class="prose">${it.action}</div>`],
-      ["Objects", (it) => names(it.objects ?? [], 3)],
-      ["Outcome", (it) => html`<div class="prose">${it.failed ? badge("failed") : nothing} ${it.outcome}</div>`],
+      ["What", (it) => html`<div class="prose" title=${it.action}>${brief(it.action)}</div>`],
+      ["Objects", (it) => names(it.objects.map(brief), 3)],
+      [
+        "Outcome",
+        (it) =>
+          html`<div class="prose" title=${it.outcome}>
+            ${it.failed && it.kind !== "alert" ? badge("failed") : nothing} ${brief(it.outcome)}
+          </div>`,
+      ],
     ],
     "No entries.",
   );

@@ -40,8 +40,10 @@ export async function paste(page, text) {
 /** Types in both consoles of a VM, and returns their tabs. */
 export async function typeInConsoles(page, name) {
   const serial = await openConsole(page, name, "serial");
-  // The firmware can take the first characters.
-  await serial.keyboard.type("... hello ");
+  // Input is lost while the firmware runs, which prints nothing here.
+  const knock = setInterval(() => serial.keyboard.type("x"), 1000);
+  await printed(serial, /X/).finally(() => clearInterval(knock));
+  await serial.keyboard.type(" hello ");
   await printed(serial, /HELLO/);
   await paste(serial, "pasted ");
   await printed(serial, /PASTED/);

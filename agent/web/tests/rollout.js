@@ -1,7 +1,7 @@
-// A rollout, until its first node runs the new release. The page comes from that node, and is not reloaded.
+// A rollout over all nodes. The page comes from one of them, and is not reloaded when that node restarts.
 import { N4, inspect, row, run, see, shell, signIn } from "./lab.js";
 
-const [NEXT, LONG] = ["2999.2.1-1", 600_000];
+const [NEXT, LONG] = ["2999.3.1-1", 900_000];
 let page;
 
 /** Runs a command that the page shows. */
@@ -9,22 +9,21 @@ const runShown = async (text) =>
   shell(`${(await page.locator("code", { hasText: text }).innerText()).replace("VERSION", NEXT)} --detach`);
 
 await run({
-  async "a rollout begins"() {
+  async "a rollout begins, and restarts the node of the page"() {
     page = await signIn(`${N4}/#/rollouts`);
     await runShown(/VERSION$/);
-    await see(page, `Release ${NEXT}`);
-    await see(page, "0 of 4 nodes");
-  },
-  async "the page loses its node, and shows it with the new release"() {
     await see(page, "connection to the cluster is lost", LONG);
-    await runShown("--pause");
-    await see(row(page, "n4"), NEXT, LONG);
     await see(row(page, "n4"), "done", LONG);
-    await see(page, "1 of 4 nodes");
-    await inspect(page, "rollout-paused");
+    await see(page, /[1-3] of 4 nodes/);
   },
-  async "the rollout is aborted"() {
-    await runShown("--abort");
-    await see(page, "aborted");
+  async "the rollout is paused and resumed"() {
+    await runShown("--pause");
+    await see(page, /^paused$/);
+    await inspect(page, "rollout-paused");
+    await runShown("--resume");
+  },
+  async "all nodes run the new release"() {
+    await see(page, "No rollout is running", LONG);
+    for (const name of ["n1", "n2", "n3", "n4"]) await see(row(page, name), NEXT);
   },
 });

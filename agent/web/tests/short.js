@@ -23,10 +23,20 @@ let page;
 /** Loads the overview with an empty cache. Returns the bytes with headers, and the time until its sentence is there. */
 async function firstView() {
   const fresh = await tab(N4, { storageState: await page.context().storageState() });
-  const [tools, bytes, types] = [await fresh.context().newCDPSession(fresh), { files: 0, data: 0 }, new Map()];
+  const [tools, bytes, types] = [
+    await fresh.context().newCDPSession(fresh),
+    { files: 0, data: 0, repeated: 0, events: 0 },
+    new Map(),
+  ];
   await tools.send("Network.enable");
-  tools.on("Network.responseReceived", (it) => types.set(it.requestId, it.type === "Fetch" ? "data" : "files"));
+  const seen = new Set();
+  tools.on("Network.responseReceived", ({ requestId, type, response }) => {
+    types.set(requestId, seen.has(response.url) ? "repeated" : type === "Fetch" ? "data" : "files");
+    seen.add(response.url);
+  });
   tools.on("Network.loadingFinished", (it) => (bytes[types.get(it.requestId)] += it.encodedDataLength));
+  // The overview does not wait for the events, whose size grows with the number of VMs.
+  fresh.on("websocket", (socket) => socket.on("framereceived", (it) => (bytes.events += it.payload.length)));
   await fresh.addInitScript(() => {
     const note = () => (window.drawn ??= document.querySelector(".verdict") && performance.now());
     new MutationObserver(note).observe(document, { childList: true, subtree: true });

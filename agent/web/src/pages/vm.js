@@ -54,7 +54,7 @@ function settings(vm) {
 /** @param {Vm} vm */
 function copies({ name }) {
   const replica = watch("/v1/replicas").data?.replicas.find((it) => it.name === name);
-  const snapshots = shown(watch("/v1/vms/{name}/snapshots", { name }), (list) =>
+  const snapshots = shown(watch("/v1/vms/{name}/snapshots", { name }, 15), (list) =>
     table(
       "Snapshots",
       list.snapshots,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use axum::body::{Body, HttpBody as _, to_bytes};
 use axum::extract::Request;
-use axum::http::header::{CONNECTION, LOCATION};
+use axum::http::header::{CONNECTION, LOCATION, UPGRADE};
 use axum::http::{StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
@@ -54,8 +54,10 @@ impl Relay {
         };
         let Some(node) = referred(&here) else { return here };
         let (who, from) = (client.name(), client.from);
-        // The log of the other node has the address of this one.
-        info!(operator = who, %from, "{who} from {from}: {} {}: passed to {node}", parts.method, parts.uri);
+        // The other node logs changes and consoles with the address of this one.
+        if !parts.method.is_safe() || parts.headers.contains_key(UPGRADE) {
+            info!(operator = who, %from, "{who} from {from}: {} {}: passed to {node}", parts.method, parts.uri);
+        }
         self.send(node, Request::from_parts(parts, body)).await.into_response()
     }
 
