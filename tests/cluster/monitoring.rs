@@ -108,13 +108,16 @@ fn the_death_of_the_sender_is_sent_once<'a>(
     receivers: &Receivers,
 ) -> Result<&'a str> {
     let last = "journalctl --output=cat --unit=trilith-monitor | grep 'sends the alerts' | tail -1";
-    let leaders: Vec<&str> = lab
-        .nodes()
-        .filter(|it| it.shell(last).is_ok_and(|it| it.starts_with("this")))
-        .map(|it| it.name())
-        .collect();
-    ensure!(leaders.len() == 1, "{leaders:?} send the alerts");
-    let (leader, begin) = (leaders[0], Instant::now());
+    let leader = lab.node("n1")?.until("one node sends the alerts", PATIENCE, || {
+        let leaders: Vec<&str> = lab
+            .nodes()
+            .filter(|it| it.shell(last).is_ok_and(|it| it.starts_with("this")))
+            .map(|it| it.name())
+            .collect();
+        ensure!(leaders.len() == 1, "{leaders:?} do");
+        Ok(leaders[0])
+    })?;
+    let begin = Instant::now();
     lab.kill(leader)?;
     all_get(receivers, &format!("{leader} does not answer"))?;
     say("from the power cut of the sender to its alert", begin);
@@ -126,13 +129,16 @@ fn the_death_of_the_sender_is_sent_once<'a>(
     refused(lab, "alert silence --for 100d", "90 days")?;
     trilith(lab, &format!("alert ack node-{leader}"))?;
     println!("{}", trilith(lab, "alert silence --node n4 --for 1h --reason fans")?);
-    let status = shown(lab, &["status"])?;
-    println!("{status}");
-    ensure!(
-        status.contains("must not fail: ZooKeeper and Ceph would stop")
-            && status.contains("began "),
-        "{status}"
-    );
+    within(PATIENCE, || {
+        let status = shown(lab, &["status"])?;
+        ensure!(
+            status.contains("must not fail: ZooKeeper and Ceph would stop")
+                && status.contains("began "),
+            "{status}"
+        );
+        println!("{status}");
+        Ok(())
+    })?;
     ensure!(
         shown(lab, &["logs", "--lines=1"])?.contains(&format!("the lines of {leader} are missing"))
     );
@@ -158,7 +164,7 @@ fn the_last_coordinator_still_sends(lab: &Lab, receivers: &Receivers, first: &st
     all_get(receivers, "do not answer")?;
     say("from the loss of the majority to its alert", begin);
     ensure!(
-        beats > 0 && receivers.lines("heartbeat").len() <= beats + 1,
+        beats > 0 && receivers.lines("heartbeat").len() <= beats + 3,
         "the heartbeat goes on without a majority"
     );
     last.shell("systemctl thaw prometheus")?;

@@ -42,7 +42,7 @@ pub(crate) struct SilenceOptions {
     /// Silence only the alert with this ID.
     #[arg(value_parser = id)]
     id: Option<String>,
-    /// Silence only the alerts about this node.
+    /// Silence only the alerts about this node, except outages.
     #[arg(long, value_name = "NAME", value_parser = |name: &str| NodeName::try_from(name.to_owned()))]
     node: Option<NodeName>,
     /// Length of the silence, such as 2h, and at most 90d.

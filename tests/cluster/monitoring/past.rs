@@ -78,11 +78,19 @@ pub(super) fn logs_are_merged(lab: &Lab) -> Result<()> {
 }
 
 pub(super) fn everything_is_measured(lab: &Lab) -> Result<()> {
-    let metrics = run(&mut curl(lab, "n4", "/v1/metrics")?)?;
-    ensure!(
-        metrics.contains("trilith_service_memory_bytes{node=\"n4\",unit=\"trilithd\"}"),
-        "{metrics}"
-    );
+    lab.node("n4")?.until("its API has its measurements", PATIENCE, || {
+        let metrics = run(&mut curl(lab, "n4", "/v1/metrics")?)?;
+        ensure!(
+            metrics.contains("trilith_service_memory_bytes{node=\"n4\",unit=\"trilithd\"}"),
+            "{metrics}"
+        );
+        Ok(())
+    })?;
+    let mut agent = lab.outside("curl");
+    agent
+        .args(["--silent", "--noproxy", "*", "http://agent/metrics", "--unix-socket"])
+        .arg(lab.node("n4")?.root()?.join("run/trilith/agent.sock"));
+    ensure!(run(&mut agent)?.contains("trilith_node_cpus{"), "the agent lacks the measurements");
     let GraphList { graphs } = serde_json::from_value(ask(lab, "n4", "/v1/graphs", &[])?.1)?;
     // The host of the lab may have neither sensors nor disks of its own.
     for name in graphs

@@ -92,9 +92,10 @@ async fn follow(monitor: &Monitor, leader: NodeId) -> Result<()> {
     if monitor.standing().leads {
         let request = monitor.post(leader, "/ledger", &monitor.state().copied.ledger);
         json::<()>(request).await?;
+    }
+    if monitor.state().leader.replace(leader) != Some(leader) {
         info!("node {leader} sends the alerts");
     }
-    monitor.state().leader = Some(leader);
     let copied: Copied = json(monitor.get(leader, "/copy")).await?;
     gather::forget_returned(&mut monitor.state().leaving, &copied.observed);
     monitor.state().copied = copied;

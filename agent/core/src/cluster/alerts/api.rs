@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{Alert, DAY, Ledger};
-use crate::cluster::overview::Attention;
+use crate::cluster::overview::{Attention, Urgency};
 use crate::types::names::NodeName;
 
 /// The most silences at a time.
@@ -59,7 +59,7 @@ pub struct Silence {
     /// Only the alert with this ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub alert: Option<String>,
-    /// Only alerts about this node.
+    /// Only alerts about this node, except outages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub node: Option<NodeName>,
@@ -76,7 +76,7 @@ pub struct NewSilence {
     pub reason: Option<String>,
     /// Only the alert with this ID.
     pub alert: Option<String>,
-    /// Only alerts about this node.
+    /// Only alerts about this node, except outages.
     #[schema(value_type = Option<String>)]
     pub node: Option<NodeName>,
 }
@@ -196,7 +196,8 @@ impl Ledger {
         Ok(())
     }
 
-    /// The end of the silence of a problem. One that is about several nodes needs a silence for each.
+    /// The end of the silence of a problem. One that is about several nodes needs a silence for each. The silence of a node
+    /// covers no outage, which may have a second cause.
     pub(super) fn silenced_until(&self, problem: &Attention, time: u64) -> Option<u64> {
         let until = |node: Option<&NodeName>| {
             let all = self.silences.iter().filter(|it| time < it.until && it.node.as_ref() == node);
@@ -204,6 +205,13 @@ impl Ledger {
                 .map(|it| it.until)
                 .max()
         };
-        problem.nodes.iter().map(|node| until(Some(node))).min().flatten().max(until(None))
+        problem
+            .nodes
+            .iter()
+            .map(|node| until(Some(node)))
+            .min()
+            .flatten()
+            .filter(|_| problem.urgency != Urgency::Outage)
+            .max(until(None))
     }
 }

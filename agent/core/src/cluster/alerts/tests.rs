@@ -186,6 +186,21 @@ fn the_recovery_after_a_fault_is_no_second_alert_unless_it_lasts() {
     );
 }
 
+#[test]
+fn planned_work_on_a_node_hides_no_outage() {
+    for observed in ["{}", "{leaving: [4]}"] {
+        let mut it = Leader::new("later");
+        it.silence(json!({ "seconds": 600, "node": "n4" })).unwrap();
+        let sent = it.sees(
+            &format!(
+                "{{nodes: 4, silent: {{4: gone}}, groups: {{down: 4}}, observed: {observed}}}"
+            ),
+            100,
+        );
+        assert!(sent.concat().starts_with("60 NEW (outage)"), "{observed}: {sent:?}");
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
 

@@ -173,15 +173,19 @@ pub(super) fn fold(
     mut faults: Vec<Attention>,
     others: Vec<Attention>,
 ) -> Vec<Attention> {
-    let is_planned = |id: NodeId| {
-        answers.restarts(id) || answers.observed.vitals.get(&id).is_some_and(|it| it.starting)
+    let starts = |id: NodeId| answers.observed.vitals.get(&id).is_some_and(|it| it.starting);
+    let is_expected = |problem: &Attention| {
+        // A restart should cause no outage. The start of the whole cluster begins with one.
+        let is_planned =
+            |id: NodeId| starts(id) || (answers.restarts(id) && problem.urgency != Urgency::Outage);
+        let planned: Vec<NodeName> = answers
+            .nodes
+            .iter()
+            .filter(|(id, _)| is_planned(**id))
+            .map(|(_, it)| it.name.clone())
+            .collect();
+        !planned.is_empty() && explains(answers, &planned, problem)
     };
-    let planned: Vec<NodeName> = answers
-        .nodes
-        .iter()
-        .filter(|(id, _)| is_planned(**id))
-        .map(|(_, it)| it.name.clone())
-        .collect();
     let mut symptoms: Vec<Vec<Attention>> = vec![Vec::new(); faults.len()];
     let mut rest = Vec::new();
     for mut problem in others {
@@ -192,7 +196,7 @@ pub(super) fn fold(
         if let Some((_, own)) = cause {
             own.push(problem);
         } else {
-            problem.expected |= !planned.is_empty() && explains(answers, &planned, &problem);
+            problem.expected |= is_expected(&problem);
             rest.push(problem);
         }
     }
