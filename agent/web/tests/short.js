@@ -58,12 +58,12 @@ await run({
     assert.equal(await page.evaluate("document.cookie + JSON.stringify(localStorage)"), "{}");
   },
   async "an image is uploaded"() {
-    await page.getByRole("link", { name: "Images" }).click();
+    await page.getByRole("link", { name: "Images", exact: true }).click();
     await act(page, "Add image", IMAGE);
     await see(row(page, "echo"), "4 MiB");
   },
   async "a VM is created like its command line would"() {
-    await page.getByRole("link", { name: "VMs" }).click();
+    await page.getByRole("link", { name: "VMs", exact: true }).click();
     const { line } = await prepare(page, "Create VM", { ...VM, name: "page1", labels: "team=shop", spread: true });
     const [planned] = JSON.parse(shell(`${line} --plan --json`));
     await confirm(page);

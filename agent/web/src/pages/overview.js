@@ -72,7 +72,7 @@ function vms({ vms }) {
       ${busiest("Most CPU", vms.busiest_cpu, (value) => `${number(value)} CPUs`)}
       ${busiest("Most disk traffic", vms.busiest_disk, (value) => `${size(value)}/s`)}
       <div>
-        <h3>Without backup or replica</h3>
+        <h3>No backup schedule or replica</h3>
         ${vms.without_copy.length ? html`<p>${names(vms.without_copy, 10)}</p>` : empty("None.")}
       </div>
     </div>`,

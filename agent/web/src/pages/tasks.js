@@ -36,7 +36,7 @@ function list() {
     "Tasks",
     tasks.sort((one, other) => other.created - one.created),
     [
-      ["Task", (it) => it.action],
+      ["Task", (it) => html`<div class="prose">${it.action}</div>`],
       ["State", (it) => progress(it.state)],
       ["VMs", (it) => names(vms(it), 3)],
       ["Started", (it) => [when(it.created), ` by ${it.creator}`]],
