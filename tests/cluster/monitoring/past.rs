@@ -30,7 +30,7 @@ pub(super) fn changes_are_found(lab: &Lab) -> Result<()> {
     has(lab, "history --kind task --object web1 --since 1h", "move")?;
     has(lab, "history NOBODY --kind audit --who alice", "404 Not Found")?;
     has(lab, "history ';--%", "no events")?;
-    println!("{}", has(lab, "history", "create: done")?);
+    println!("{}", has(lab, "history", "web1 to web10: done")?);
     let page = |options: &str| {
         Ok::<HistoryPage, anyhow::Error>(serde_json::from_str(&trilith(
             lab,
@@ -51,7 +51,7 @@ fn old_events_are_removed(lab: &Lab) -> Result<()> {
     // A new leader removes them at once, and not within an hour.
     lab.nodes().try_for_each(|node| node.shell("systemctl restart trilith-monitor").map(drop))?;
     has(lab, "history --object nobody", "no events")?;
-    has(lab, "history", "create: done").map(drop)
+    has(lab, "history", "web1 to web10: done").map(drop)
 }
 
 pub(super) fn logs_are_merged(lab: &Lab) -> Result<()> {
@@ -71,7 +71,7 @@ pub(super) fn logs_are_merged(lab: &Lab) -> Result<()> {
         found.iter().map(|it| format!("{} {}", it.node, it.line.text)).collect();
     ensure!(found == ["n2 Größe(.* web1 3", "n4 Größe(.* web1 4"], "{found:?}");
     let nodes: BTreeSet<String> =
-        logs("--vm web1 --unit systemd-machined")?.lines.into_iter().map(|it| it.node).collect();
+        logs("--vm web1 --unit trilithd")?.lines.into_iter().map(|it| it.node).collect();
     println!("{}", trilith(lab, "logs --vm web1 --since 1h")?);
     ensure!(nodes.len() == 2, "the VM was on two nodes: {nodes:?}");
     refused(lab, "logs --node n9", "there is no node")
