@@ -78,13 +78,12 @@ impl Ledger {
     /// Follows the overview. `wait`: the seconds for which a fault must last. `has_majority`: whether most coordinators
     /// answer; otherwise the others may have a leader too, which gets a head start.
     pub fn update(&mut self, overview: &Overview, now: u64, wait: u64, has_majority: bool) {
-        // After a fault, quorums and data need some time.
+        // After a fault, quorums, data and VMs need some time.
         let is_recent =
             |it: &Alert| it.raised.is_some() && it.ended.is_none_or(|at| now < at + wait * DOUBT);
-        let recovers = self
-            .alerts
-            .iter()
-            .any(|it| it.problem.is_fault() && it.absent.is_some() && is_recent(it));
+        let is_back = |it: &Alert| it.absent.is_some() || it.problem.cause == Cause::Node;
+        let recovers =
+            self.alerts.iter().any(|it| it.problem.is_fault() && is_back(it) && is_recent(it));
         let patience = |it: &Attention| {
             let is_certain =
                 has_majority && (it.is_fault() || (it.urgency == Urgency::Outage && !recovers));

@@ -84,8 +84,7 @@ pub(crate) async fn read(
         .context("Prometheus answers on no coordinator")?;
     let mut lines: BTreeMap<String, BTreeMap<u64, f64>> = BTreeMap::new();
     for Line { metric, values } in answers.into_iter().flatten().flat_map(|it| it.data.result) {
-        let values =
-            values.into_iter().filter_map(|(time, value)| Some((time, value.parse::<f64>().ok()?)));
+        let values = values.into_iter().filter_map(|(time, value)| Some((time, rounded(&value)?)));
         lines.entry(metric.into_values().collect::<Vec<_>>().join(" ")).or_default().extend(values);
     }
     let series = lines.into_iter().map(|(name, all)| Series {
@@ -93,6 +92,11 @@ pub(crate) async fn read(
         values: times.iter().map(|it| all.get(it).copied()).collect(),
     });
     Ok(Graph { series: series.collect(), times, ..graph.empty() })
+}
+
+/// A number with three significant digits. More would only make the answer longer.
+fn rounded(text: &str) -> Option<f64> {
+    format!("{:.2e}", text.parse::<f64>().ok()?).parse().ok()
 }
 
 /// Passes a query on to the Prometheus of this node.

@@ -44,12 +44,12 @@ fn fault<'a>(answers: &'a Answers, id: NodeId, asked: &Asked) -> Option<Fault<'a
     if answers.restarts(id) {
         return None;
     }
+    // The monitor ends first, and the agent may answer for the rest of the shutdown.
+    if answers.observed.fenced.contains(&id) {
+        return Some(Fault::NoLease);
+    }
     if answers.is_away(id) {
-        return Some(if answers.observed.fenced.contains(&id) {
-            Fault::NoLease
-        } else {
-            Fault::Down
-        });
+        return Some(Fault::Down);
     }
     let is_silent = asked.status().is_none();
     let Some(Vitals { hung, crashed, unreached, unclean, starting, .. }) =

@@ -116,7 +116,12 @@ async fn test(call: Call) -> Answer {
 async fn silence(call: Call, Strict(new): Strict<NewSilence>) -> Answer {
     check_node(&call.api, new.node.as_ref().map(ToString::to_string).as_deref())?;
     let id = format!("{:.8}", Uuid::new_v4().to_string());
-    let outcome = Outcome(format!("{id}: {}", serde_json::json!(new)));
+    let node = new.node.as_ref().map(|node| format!(" of {node}")).unwrap_or_default();
+    let outcome = Outcome(format!(
+        "silence {id} for {}{node}, {} s",
+        new.alert.as_deref().unwrap_or("all alerts"),
+        new.seconds
+    ));
     let silence = new.begin(id, call.client.name().to_owned(), now()).map_err(Failure::bad)?;
     Ok((Extension(outcome), command(&call, Command::Silence(silence)).await?).into_response())
 }

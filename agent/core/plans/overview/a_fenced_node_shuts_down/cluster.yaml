@@ -1,0 +1,2 @@
+nodes: 3
+observed: {leaving: [3], fenced: [3]}
