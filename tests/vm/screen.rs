@@ -103,7 +103,12 @@ pub(crate) fn the_console_shows_the_node(node: &mut Node<'_>) -> Result<()> {
     let kernel = "echo '<3>words across the screen' >/dev/kmsg";
     let mut ssh = node.ssh_command()?;
     let mut terminal = Terminal::attach(node.machine(), "hv1")?;
-    let status = ["hv1 (ID 1) of cluster home", "network     converged", "services    ", "l logs"];
+    let status = [
+        "hv1 (ID 1) of cluster home",
+        "hv2 and hv3 do not answer",
+        "network     converged",
+        "l logs",
+    ];
     terminal.shows(&status, "")?;
     terminal.keep("status")?;
     for (key, word, page) in [
