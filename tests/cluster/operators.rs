@@ -70,10 +70,10 @@ fn the_journal_comes_and_goes_on(lab: &Lab, node: &Container<'_>) -> Result<()> 
     })
 }
 
-/// A command that finds a running journalctl on the node.
+/// A command that finds a journalctl of the agent. Those of the monitor have another user.
 fn journalctl(node: &Container<'_>) -> Result<std::process::Command> {
     let mut find = node.command("pgrep")?;
-    find.args(["--exact", "journalctl"]);
+    find.args(["--euid", "root", "--exact", "journalctl"]);
     Ok(find)
 }
 
