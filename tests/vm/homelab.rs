@@ -109,7 +109,11 @@ fn kernel_state(node: &Node<'_>) -> Result<Value> {
 
 fn drop_moving(value: &mut Value) {
     match value {
-        Value::Array(items) => items.iter_mut().for_each(drop_moving),
+        Value::Array(items) => {
+            // A service that may still be starting gives the upstream link this second name.
+            items.retain(|item| item != "vm-upstream");
+            items.iter_mut().for_each(drop_moving);
+        }
         Value::Object(fields) => {
             fields.retain(|key, _| !key.ends_with("_timer") && key != "expires");
             fields.values_mut().for_each(drop_moving);
