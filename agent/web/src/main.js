@@ -3,7 +3,7 @@ import { render } from "./vendor/lit-html.js";
 import { Failure, get, reason, signIn } from "./api.js";
 import { openSearch } from "./search.js";
 import { SECTIONS, shell, signInForm } from "./shell.js";
-import { follow, redraw, route, state, watch } from "./state.js";
+import { needObjects, redraw, route, state, watch } from "./state.js";
 import { heading, loading, note, nothing, tables } from "./ui.js";
 
 /** @type {(name: string) => unknown} */
@@ -14,6 +14,7 @@ let entrance;
 function draw() {
   if (!state.identity) return render(entrance ? signInForm(entrance.error, enter) : nothing, document.body);
   const { section, name } = route();
+  if (section) needObjects();
   document.title = [name, SECTIONS.get(section)?.title, watch("/v1", {}, 60).data?.cluster, "Trilith"]
     .filter(Boolean)
     .join(" · ");
@@ -39,9 +40,7 @@ async function enter(token) {
   let refusal = "";
   if (token) await signIn(token).catch((error) => (refusal = reason(error)));
   try {
-    const identity = await get("/v1/identity");
-    if (!state.identity) follow();
-    state.identity = identity;
+    state.identity = await get("/v1/identity");
   } catch (error) {
     const isStranger = error instanceof Failure && error.status === 401;
     entrance = {

@@ -1,6 +1,6 @@
 // Parts that the overview shares with other pages.
 import { number, size } from "./format.js";
-import { live, watch } from "./state.js";
+import { live, state, watch } from "./state.js";
 import { badge, bar, card, command, empty, html, link, names, nothing, shown, table, when } from "./ui.js";
 
 /** A problem with its consequence and its remedy. @param {Attention} it @param {unknown} buttons @param {unknown} [more] */
@@ -52,10 +52,11 @@ function sparkline(values = []) {
 export function nodeTable() {
   const judged = new Map(watch("/v1/overview").data?.nodes.map((it) => [it.name, it]));
   const pressure = watch("/v1/graphs/{name}", { name: "node-pressure", range: 3600 }, 60).data?.series;
-  const rows = [...new Set([...judged.keys(), ...live.nodes.keys()])].map((name) => ({
+  const records = state.loaded ? live.nodes : new Map(watch("/v1/nodes").data?.nodes.map((it) => [it.name, it]));
+  const rows = [...new Set([...judged.keys(), ...records.keys()])].map((name) => ({
     ...judged.get(name),
     name,
-    record: live.nodes.get(name),
+    record: records.get(name),
   }));
   return table("Nodes", rows, [
     [

@@ -1,6 +1,6 @@
 // The search for objects and pages, by name, address or label.
 import { compare, keywords, matches } from "./format.js";
-import { live, redraw, watch } from "./state.js";
+import { live, needObjects, redraw, watch } from "./state.js";
 import { html, nothing } from "./ui.js";
 
 /** @typedef {Map<string, {title: string}>} Sections */
@@ -10,6 +10,7 @@ let [text, chosen] = ["", 0];
 const dialog = () => /** @type {HTMLDialogElement | null} */ (document.getElementById("search"));
 
 export function openSearch() {
+  needObjects();
   dialog()?.showModal();
   dialog()?.querySelector("input")?.select();
   redraw();

@@ -60,7 +60,8 @@ function navigation() {
 /** The running tasks, then the newest ones. */
 function tasks() {
   const rank = (/** @type {Api["Task"]} */ task) => +(task.state === "running");
-  const first = [...live.tasks.values()]
+  const known = state.loaded ? live.tasks.values() : (watch("/v1/tasks", { limit: 3 }).data?.tasks ?? []);
+  const first = [...known]
     .sort((one, other) => rank(other) - rank(one) || other.created - one.created)
     .slice(0, 3);
   const line = (/** @type {Api["Task"]} */ task) =>

@@ -78,8 +78,16 @@ function apply({ complete, objects }) {
   redraw();
 }
 
+let isFollowing = false;
+
+/** Fills `live` from now on. The overview does without it, because the first event grows with the number of VMs. */
+export function needObjects() {
+  if (!isFollowing) follow();
+  isFollowing = true;
+}
+
 /** Follows the events of the cluster, and connects again after a failure. */
-export function follow() {
+function follow() {
   const [socket, decoder] = [connect("/v1/events"), new TextDecoder()];
   const again = () => {
     clearTimeout(silence);

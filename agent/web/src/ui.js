@@ -26,9 +26,9 @@ export const link = (section, name) =>
   name ? html`<a href="#/${section}/${encodeURIComponent(name)}">${name}</a>` : "–";
 
 /** The first names of a list, with links to those that exist. @param {string[]} all */
-export function names(all, most = 5) {
+export function names(all, most = 5, areVms = false) {
   const one = (/** @type {string} */ it) =>
-    live.vms.has(it) ? link("vms", it) : live.nodes.has(it) ? link("nodes", it) : it;
+    areVms || live.vms.has(it) ? link("vms", it) : live.nodes.has(it) ? link("nodes", it) : it;
   return [
     all.slice(0, most).map((it, index) => [index ? ", " : "", one(it)]),
     all.length > most ? ` and ${all.length - most} more` : "",

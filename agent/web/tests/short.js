@@ -25,7 +25,7 @@ async function firstView() {
   const fresh = await tab(N4, { storageState: await page.context().storageState() });
   const [tools, bytes, types] = [
     await fresh.context().newCDPSession(fresh),
-    { files: 0, data: 0, repeated: 0, events: 0 },
+    { files: 0, data: 0, repeated: 0, streams: 0 },
     new Map(),
   ];
   await tools.send("Network.enable");
@@ -35,8 +35,8 @@ async function firstView() {
     seen.add(response.url);
   });
   tools.on("Network.loadingFinished", (it) => (bytes[types.get(it.requestId)] += it.encodedDataLength));
-  // The overview does not wait for the events, whose size grows with the number of VMs.
-  fresh.on("websocket", (socket) => socket.on("framereceived", (it) => (bytes.events += it.payload.length)));
+  // The stream of events would grow with the number of VMs.
+  fresh.on("websocket", () => bytes.streams++);
   await fresh.addInitScript(() => {
     const note = () => (window.drawn ??= document.querySelector(".verdict") && performance.now());
     new MutationObserver(note).observe(document, { childList: true, subtree: true });
@@ -46,6 +46,9 @@ async function firstView() {
   await settled(fresh);
   const figures = { ...bytes, milliseconds: Math.round(await fresh.evaluate("drawn")) };
   await checkAccess(fresh, "overview");
+  await fresh.keyboard.press("/");
+  await fresh.keyboard.type("n2");
+  await fresh.getByRole("option", { name: "n2" }).waitFor();
   await fresh.context().close();
   return figures;
 }
@@ -85,6 +88,7 @@ await run({
     const figures = await firstView();
     console.log("first view:", figures);
     assert(figures.files > 10_000 && figures.files + figures.data <= 60_000);
+    assert.equal(figures.streams, 0);
   },
   async "signing out removes the cookie"() {
     await button(page, "Sign out").click();

@@ -73,7 +73,7 @@ function vms({ vms }) {
       ${busiest("Most disk traffic", vms.busiest_disk, (value) => `${size(value)}/s`)}
       <div>
         <h3>No backup schedule or replica</h3>
-        ${vms.without_copy.length ? html`<p>${names(vms.without_copy, 10)}</p>` : empty("None.")}
+        ${vms.without_copy.length ? html`<p>${names(vms.without_copy, 10, true)}</p>` : empty("None.")}
       </div>
     </div>`,
   );
