@@ -11,6 +11,7 @@ mod make; // generates secrets
 pub(crate) mod nodes; // finds the node that a command line names
 pub(crate) mod operator; // `cluster operator`
 mod operator_authority; // the authority that signs for operators
+pub(crate) mod replacement; // new secrets for those of a lost server
 mod rotate; // `cluster rotate`
 mod secrets; // `cluster secrets`
 mod services; // certificates of single services
@@ -34,7 +35,7 @@ use trilith_core::types::names::{NodeId, SecretName};
 
 use crate::exit::{self, Exit};
 use crate::output::write_private;
-use crate::remote::apply::survive;
+use crate::remote::apply::{replace, survive};
 use crate::remote::availability;
 use store::ClusterSecrets;
 use vault::Vault;
@@ -54,6 +55,7 @@ pub(crate) enum Command {
     Bundle(BundleOptions),
     Operator(operator::Options),
     Rotate(rotate::Options),
+    ReplaceNode(replace::Options),
     #[command(flatten)]
     Availability(availability::Command),
     Survive(survive::Options),
@@ -93,12 +95,14 @@ pub(crate) fn run(command: Command) -> anyhow::Result<Exit> {
         Command::Bundle(options) => bundle(&options),
         Command::Operator(options) => operator::run(&options),
         Command::Rotate(options) => rotate::run(&options),
+        Command::ReplaceNode(options) => replace::run(&options),
         Command::Availability(command) => availability::run(&command),
         Command::Survive(options) => survive::run(&options),
     }
 }
 
 /// A cluster file without errors.
+#[derive(Clone)]
 pub(crate) struct Cluster {
     file: PathBuf,
     pub(crate) text: String,
@@ -242,6 +246,9 @@ fn text(
     secrets: &ClusterSecrets,
     edition: Edition,
 ) -> anyhow::Result<String> {
+    if let Some(replacement) = secrets.replacement().filter(|it| it.nodes.contains(&node.id)) {
+        anyhow::bail!(replacement.unfinished());
+    }
     let share = secrets.share(&cluster.config, node);
     let share = share.context("the secrets file has no keys for this node")?;
     let signer = &secrets.authority.current.key;

@@ -37,6 +37,7 @@ mod guests; // the VMs that write
 mod power; // the BMC of a node
 mod records; // checks the records during the faults
 mod rest; // checks the cluster after each round
+mod theft; // the replacement of a stolen server (ci/theft)
 
 /// The longest campaign in minutes. The disk of the client that writes to Ceph is full soon after.
 const LONGEST: u32 = 180;

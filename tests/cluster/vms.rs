@@ -25,7 +25,7 @@ mod failures; // nodes without storage, without VMs, or with the leader of Postg
 mod files; // exported disks, and an OVA
 mod ha; // floating addresses, fencing and recovery
 mod live; // changes of running VMs
-mod matrix; // each certificate, token and account against each service
+pub(crate) mod matrix; // each certificate, token and account against each service
 mod moves; // VMs that move while they run, and a drained node
 mod networks; // networks from the command line to a real OS (ci/guests)
 mod placement; // reserved memory, and a node without VMs

@@ -8,6 +8,7 @@ use clap::Args;
 use time::Duration;
 use trilith_core::config::operators::{self, Right};
 
+use super::store::Authority;
 use super::{Access, Cluster, ClusterFile, gitignore, make};
 use crate::exit::{self, Exit};
 use crate::output;
@@ -83,4 +84,19 @@ fn other(path: &Path, name: Option<&str>) -> Option<String> {
     let present = output::operator(&text)?.name;
     let (_, person) = present.split_once(':')?;
     (Some(person) != name).then(|| present.clone())
+}
+
+/// Replaces the trusted authorities in a certificate file, if it exists and belongs to this cluster.
+pub(super) fn trust(path: &Path, authority: &Authority) -> anyhow::Result<()> {
+    const END: &str = "-----END CERTIFICATE-----\n";
+    let text = path.is_file().then(|| fs::read_to_string(path).ok()).flatten().unwrap_or_default();
+    let trusted = authority.trusted();
+    let is_ours = |old: &str| trusted.split_inclusive(END).any(|it| old.contains(it));
+    match text.split_once(END) {
+        Some((own, old)) if old != trusted && is_ours(old) => {
+            output::write_private(path, format!("{own}{END}{trusted}").as_bytes())
+                .with_context(|| format!("cannot write {}", path.display()))
+        }
+        _ => Ok(()),
+    }
 }

@@ -7,7 +7,7 @@ use trilith_core::config::secrets::Secret;
 use trilith_core::config::secrets::services::Entry;
 
 use super::Access;
-use super::store::{Authority, ClusterSecrets};
+use super::store::ClusterSecrets;
 use super::{Cluster, ClusterOption, authority, config, make, operator_authority, services};
 use crate::exit::{self, Exit};
 
@@ -158,6 +158,9 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<Exit> {
     if matches!(kind, Kind::Ceph(_)) && !options.not_formed {
         return Ok(exit::usage(&kept(name)));
     }
+    if let Some(replacement) = secrets.replacement() {
+        anyhow::bail!(replacement.unfinished());
+    }
     let next = rotate(&mut secrets, &cluster.config, kind, super::now())?;
     vault.save(&secrets)?;
     eprintln!("{name}: {next}");
@@ -168,7 +171,8 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<Exit> {
 fn kept(name: &str) -> String {
     format!(
         "cannot replace the key of {name}: Ceph's monitors store the old one and would refuse nodes with the new one. \
-         Add --not-formed if the cluster has never formed, or if its disks are wiped"
+         Add --not-formed if the cluster has never formed, or if its disks are wiped. After the loss of a server, use \
+         `trilith cluster replace-node`"
     )
 }
 
@@ -227,14 +231,12 @@ fn step(
     config: &Config,
     now: OffsetDateTime,
 ) -> anyhow::Result<&'static str> {
-    let Authority { current, next, last } = &mut secrets.authority;
-    if last.take().is_some() {
+    if secrets.authority.last.take().is_some() {
         return Ok(
             "step 3 of 3: the old authority is no longer trusted. Give every node a new bundle",
         );
     }
-    if let Some(next) = next.take() {
-        *last = Some(std::mem::replace(current, next).certificate);
+    if secrets.authority.switch() {
         operator_authority::switch(secrets, now)?;
         make::complete(secrets, config, now)?;
         return Ok(
@@ -242,7 +244,7 @@ fn step(
              Create new certificates with `trilith cluster operator`; give every node a new bundle, and only then run this command again",
         );
     }
-    *next = Some(authority::new(config.name.as_str(), now)?);
+    secrets.authority.next = Some(authority::new(config.name.as_str(), now)?);
     operator_authority::follow(secrets, config, now)?;
     Ok(
         "step 1 of 3: a new authority is created and trusted, the old one still signs. Give every node a new bundle, \

@@ -182,6 +182,9 @@ pub(super) fn share(secrets: &ClusterSecrets, node: &Node) -> Vec<(SecretName, S
         same(Entry::LibvirtClients),
         same(Entry::FormerAgent),
         same(Entry::RecordsReader),
+        same(Entry::OtherReader),
+        same(Entry::Lost),
+        same(Entry::VmEntity),
     ];
     // Without the entry, a node accepts the operators of the cluster's authority.
     let operators = Some(secrets.operator_authorities());
@@ -189,7 +192,14 @@ pub(super) fn share(secrets: &ClusterSecrets, node: &Node) -> Vec<(SecretName, S
     all.push((Entry::Operators.name(), operators.map(Secret::from)));
     if node.role == Role::Coordinator {
         all.extend(
-            [Entry::Patroni, Entry::RecordsWriter, Entry::BackupKey, Entry::PeerKey].map(same),
+            [
+                Entry::Patroni,
+                Entry::RecordsWriter,
+                Entry::OtherWriter,
+                Entry::BackupKey,
+                Entry::PeerKey,
+            ]
+            .map(same),
         );
     }
     all.into_iter().filter_map(|(name, secret)| Some((name, secret?))).collect()

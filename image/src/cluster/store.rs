@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use trilith_core::config::cluster_file::{Config, Node};
 use trilith_core::config::secrets::needs::{Needs, all_named};
+use trilith_core::config::secrets::replacement::VM_ENTITIES;
 use trilith_core::config::secrets::{Ceph, Identity, NodeSecrets, Postgres, Secret, ZooKeeper};
 use trilith_core::types::names::{ClusterName, NodeId, SecretName};
 
@@ -86,6 +87,13 @@ pub(crate) struct NodeOwn {
 }
 
 impl Authority {
+    /// Lets the next authority sign. Returns whether there was one.
+    pub(super) fn switch(&mut self) -> bool {
+        let Some(next) = self.next.take() else { return false };
+        self.last = Some(std::mem::replace(&mut self.current, next).certificate);
+        true
+    }
+
     /// Returns the certificates of all trusted authorities, in PEM format.
     pub(crate) fn trusted(&self) -> String {
         let next = self.next.as_ref().map(|next| next.certificate.as_str());
@@ -101,7 +109,9 @@ impl ClusterSecrets {
         let needs = Needs::of(config, node);
         let NodeOwn { identity, ssh_host_key } = self.nodes.get(&node.id)?.clone();
         let Ceph { fsid, keys, libvirt_uuid } = &self.ceph;
-        let keys = keys.iter().filter(|(entity, _)| needs.ceph.contains(*entity));
+        let keys = keys
+            .iter()
+            .filter(|(entity, _)| needs.ceph.contains(*entity) || entity.starts_with(VM_ENTITIES));
         let all = all_named(config);
         let named = self.named.iter().filter(|(name, _)| needs.coordinator && all.contains(*name));
         let named = named.map(|(name, secret)| (name.clone(), secret.clone()));

@@ -9,11 +9,13 @@ use trilith_core::config::cluster_file::Config;
 use trilith_core::config::operators::{self, Right};
 use trilith_core::config::secrets::Secret;
 use trilith_core::config::secrets::services::Entry;
+use trilith_core::node::desired;
 use trilith_core::types::names::{NodeId, SecretName};
 
+use super::replacement::Replacement;
 use super::store::ClusterSecrets;
 use super::vault::Vault;
-use super::{Access, Cluster, make, secrets, services, text};
+use super::{Access, Cluster, make, operator, secrets, services, text};
 use crate::exit::{self, Exit};
 
 /// Lifetime of the certificate with which such a command connects to the nodes. It is never stored.
@@ -98,5 +100,41 @@ impl Unlocked<'_> {
         let nodes = nodes.iter().filter_map(|id| cluster.config.node(*id));
         let bundle = |node| text(cluster, node, &self.secrets, edition);
         nodes.map(|node| Ok((node.id, Secret::from(bundle(node)?)))).collect()
+    }
+}
+
+impl Unlocked<'_> {
+    /// Returns the replacement of servers that is not complete.
+    pub(crate) fn replacement(&self) -> Option<Replacement> {
+        self.secrets.replacement()
+    }
+
+    /// Takes a step of a replacement, without saving it yet.
+    pub(crate) fn replace(&mut self, next: &Replacement) -> anyhow::Result<()> {
+        self.secrets.replace(next, &self.cluster.config, super::now())
+    }
+
+    /// Records that all nodes have the last step.
+    pub(crate) fn end_replacement(&mut self) -> anyhow::Result<()> {
+        self.secrets.named.remove(&Entry::Replacement.name());
+        self.vault.save(&self.secrets)
+    }
+
+    /// Whether a node is or was a coordinator. The key of its manager stays in the secrets file.
+    pub(crate) fn was_coordinator(&self, id: NodeId) -> bool {
+        let node = self.cluster.config.node(id);
+        node.is_none_or(|node| self.secrets.ceph.keys.contains_key(&format!("mgr.{}", node.name)))
+    }
+
+    /// Returns the hash of the keys that Ceph's monitors should have.
+    pub(crate) fn ceph_hash(&self) -> Option<String> {
+        let config = &self.cluster.config;
+        let share = self.secrets.share(config, config.coordinator_nodes().next()?)?;
+        Some(desired::keys(config, &share).hash())
+    }
+
+    /// Lets the operator's certificate beside the cluster file trust exactly the present authorities.
+    pub(crate) fn update_operator_file(&self) -> anyhow::Result<()> {
+        operator::trust(&self.cluster.file.with_file_name(operator::FILE), &self.secrets.authority)
     }
 }

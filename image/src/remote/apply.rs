@@ -4,6 +4,7 @@ mod coordinators; // changes the list of coordinators step by step
 mod install; // installs servers that wait to be found
 mod nodes; // connections to the nodes
 mod pending; // bundles of nodes that do not answer
+pub(crate) mod replace; // new secrets for those of a lost server
 pub(crate) mod survive; // a minority of the coordinators continues alone
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -88,6 +89,9 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
 }
 
 fn apply(cluster: &Cluster, unlocked: &mut Unlocked<'_>, plan: bool) -> Result<Exit> {
+    if let Some(replacement) = unlocked.replacement() {
+        bail!(replacement.unfinished());
+    }
     let change = Change::find(cluster, unlocked);
     let running = change.iter().flat_map(|change| change.present.keys().copied()).collect();
     let new = NewServers::find(&cluster.config, &running, &unlocked.admin()?)?;
@@ -295,14 +299,8 @@ impl<'a> Change<'a> {
     /// Changes one node, and waits until it keeps the change, or until it works as before.
     fn change(&self, id: NodeId, offer: &Offer, settles: bool, progress: &Progress) -> Result<()> {
         let name = self.name(id);
-        let way = self.ways.get(&id).context("the cluster file does not have this node")?;
-        let answer = way.ask(&self.operator, |agent| agent.say(&offer.path(), offer))?;
-        let offered: Configuration = serde_json::from_slice(&answer)?;
         let say = |what: &str| progress.step(&format!("{name}: {what}"));
-        say("tries the new configuration");
-        // The node does not announce the change, and a confirmation before it would be refused.
-        sleep(Duration::from_secs(offer.delay) + PERIOD);
-        self.keep(way, &Keep { edition: offered.edition }, &say)?;
+        self.offer(id, offer, &say)?;
         say("keeps it");
         if !settles {
             return Ok(());
@@ -312,6 +310,17 @@ impl<'a> Change<'a> {
         } else {
             self.settle(id, SETTLED, &say)
         }
+    }
+
+    /// Sends a node its bundle, and waits until it keeps it.
+    fn offer(&self, id: NodeId, offer: &Offer, say: &dyn Fn(&str)) -> Result<()> {
+        let way = self.ways.get(&id).context("the cluster file does not have this node")?;
+        let answer = way.ask(&self.operator, |agent| agent.say(&offer.path(), offer))?;
+        let offered: Configuration = serde_json::from_slice(&answer)?;
+        say("tries the new configuration");
+        // The node does not announce the change, and a confirmation before it would be refused.
+        sleep(Duration::from_secs(offer.delay) + PERIOD);
+        self.keep(way, &Keep { edition: offered.edition }, say)
     }
 
     /// Confirms the new configuration over a new connection. The node refuses as long as it does not reach the others.
@@ -369,13 +378,16 @@ fn ask_all(
     unlocked: &Unlocked<'_>,
     operator: &Secret,
 ) -> (BTreeMap<NodeId, Way>, BTreeMap<NodeId, Answer>) {
+    // A stolen server must get no bundle, and its answers must not count.
+    let lost = unlocked.replacement().map(|it| it.nodes).unwrap_or_default();
+    let stays = |node: &&Node| !lost.contains(&node.id);
     let way = |node: &Node| Way::to(node, after).with(unlocked.addresses(node.id));
     let mut ways: BTreeMap<NodeId, Way> =
-        after.nodes.values().map(|node| (node.id, way(node))).collect();
+        after.nodes.values().filter(stays).map(|node| (node.id, way(node))).collect();
     let mut answers = nodes::look(&ways, operator);
     if let Some(before) = newest(&answers) {
         // The nodes still have their former addresses, and nodes that the file no longer has may run.
-        for node in before.nodes.values() {
+        for node in before.nodes.values().filter(stays) {
             let old = Way::to(node, &before);
             let way = ways.remove(&node.id).map_or(old.clone(), |way| way.or(old));
             ways.insert(node.id, way);
@@ -413,4 +425,22 @@ fn difference(
         text: node.configuration.cluster_file != cluster.text,
         ..difference
     })
+}
+
+/// Repeats an attempt until it succeeds. After a minute, shows why it fails.
+fn until<T>(progress: &Progress, what: &str, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    let (begin, mut shown) = (Instant::now(), String::new());
+    loop {
+        let line = match attempt() {
+            Err(_) if begin.elapsed() < PERIOD * 60 => format!("waiting until {what}"),
+            Err(error) if begin.elapsed() < SETTLED => format!("still waiting: {error:#}"),
+            result => return result.with_context(|| format!("gave up waiting until {what}")),
+        };
+        if line != shown {
+            progress.step(&line);
+            shown = line;
+        }
+        // The services restart, so no node can announce the change.
+        sleep(PERIOD);
+    }
 }

@@ -2,11 +2,12 @@
 //! coordinator's addresses, so that the services decide, and not the firewall.
 
 use std::fs;
+use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use trilith_core::config::operators;
 use trilith_tests::command::run;
-use trilith_tests::lab::Lab;
+use trilith_tests::lab::{Container, Lab};
 use trilith_tests::quorums::address;
 
 use super::trilith;
@@ -68,21 +69,32 @@ fn services(lab: &Lab) -> Result<String> {
     }
     let stranger = "openssl req -x509 -newkey ed25519 -noenc -subj /CN=admin -keyout - 2>/dev/null";
     fs::write(folder.path().join("stranger"), server.shell(stranger)?)?;
+    let names: Vec<_> = SERVICES.lines().filter_map(|line| line.split(':').next()).collect();
+    let found = services_of(lab, folder.path(), &names)?;
+    trilith(lab, "token revoke matrix").map(|_| found)
+}
+
+/// The services of n1 that accept the credentials in these files of a folder, with a line for each file.
+pub(crate) fn services_of(lab: &Lab, folder: &Path, names: &[&str]) -> Result<String> {
+    let server = lab.node("n1")?;
     let upstream = operators::addresses(server.config()?).first().copied().context("no address")?;
     let mut probe = lab.enter_network(&lab.node("n2")?)?;
-    probe.args(["python3", "-c", include_str!("matrix/services.py")]).arg(folder.path());
+    probe.args(["python3", "-c", include_str!("matrix/services.py")]).arg(folder);
     probe.args([upstream.to_string(), address(&server)?.to_string()]);
-    let found = run(probe.args(SERVICES.lines().filter_map(|line| line.split(':').next())))?;
-    trilith(lab, "token revoke matrix").map(|_| found)
+    run(probe.args(names))
 }
 
 fn accounts(lab: &Lab) -> Result<String> {
     let settings = lab.node("n1")?.shell("cat /run/trilith/controller/settings.json")?;
-    let node = lab.node("n4")?;
+    accounts_of(&lab.node("n4")?, &settings)
+}
+
+/// The entries in ZooKeeper that the accounts in a controller's settings open, with the certificate of this node.
+pub(crate) fn accounts_of(node: &Container<'_>, settings: &str) -> Result<String> {
     let root = node.root()?;
     fs::write(root.join("run/matrix.py"), include_str!("matrix/accounts.py"))?;
     fs::write(root.join("run/trilith/matrix.json"), settings)?;
-    node.shell("python3 /run/matrix.py /run/trilith/matrix.json; rm /run/matrix.py /run/trilith/matrix.json")
+    node.shell("python3 /run/matrix.py /run/trilith/matrix.json && rm /run/matrix.py /run/trilith/matrix.json")
 }
 
 fn keys(lab: &Lab) -> Result<String> {

@@ -7,7 +7,7 @@ use std::ptr;
 use std::slice;
 
 use ceph::ceph::Rados;
-use ceph::rados::{rados_buffer_free, rados_mon_command};
+use ceph::rados::{rados_buffer_free, rados_mon_command, rados_osd_command};
 use libc::size_t;
 
 /// Bytes that librados has allocated.
@@ -42,29 +42,37 @@ impl Drop for Buffer {
     }
 }
 
-/// Sends a command to the monitors (librados.h, `rados_mon_command`) and returns their answer.
+/// Sends a command with its input to the monitors or to one OSD (librados.h, `rados_mon_command`), and returns the answer.
 ///
 /// # Errors
 /// The text of the monitors' refusal, or the meaning of the error number if there is no text.
-pub(crate) fn ask(cluster: &Rados, command: &str) -> Result<Vec<u8>, String> {
+pub(crate) fn ask(
+    cluster: &Rados,
+    osd: Option<i32>,
+    command: &str,
+    input: &str,
+) -> Result<Vec<u8>, String> {
     let command =
         CString::new(command).map_err(|_| "the command contains a zero byte".to_owned())?;
     let mut first = command.as_ptr();
     let (mut answer, mut said) = (Buffer::empty(), Buffer::empty());
-    // SAFETY: the connection is open as long as `cluster` lives. There is one command, which ends with a zero and
-    // outlives the call, and no data. The last four arguments are variables of this function, which librados fills in.
-    let code = unsafe {
-        rados_mon_command(
-            *cluster.inner(),
-            &raw mut first,
-            1,
-            ptr::null(),
-            0,
-            &raw mut answer.start,
-            &raw mut answer.length,
-            &raw mut said.start,
-            &raw mut said.length,
-        )
+    let (rados, words, data, size) =
+        (*cluster.inner(), &raw mut first, input.as_ptr().cast(), input.len());
+    let (out, text) = (
+        (&raw mut answer.start, &raw mut answer.length),
+        (&raw mut said.start, &raw mut said.length),
+    );
+    let code = match osd {
+        // SAFETY: the connection is open as long as `cluster` lives. There is one command, which ends with a zero. It outlives
+        // the call, as does the input with its size. The last four arguments are variables of this function, which librados
+        // fills in.
+        None => unsafe {
+            rados_mon_command(rados, words, 1, data, size, out.0, out.1, text.0, text.1)
+        },
+        // SAFETY: as above. An OSD that does not exist is an error code.
+        Some(osd) => unsafe {
+            rados_osd_command(rados, osd, words, 1, data, size, out.0, out.1, text.0, text.1)
+        },
     };
     if code >= 0 {
         return Ok(answer.bytes().to_vec());

@@ -5,6 +5,9 @@
 //! larger (18.2.7, resident), where the whole agent may have 30 MiB. This program has 27 MiB and a dozen threads for 60
 //! ms, and takes 31 ms of processor time; called once in 30 s, by one node, that is 0.1 % of a core. The commands are
 //! no secrets; the key is read from the keyring that `ceph.conf` names.
+//!
+//! Two further fields of a command are for this program. With `has_input`, the standard input is sent with the command, and may
+//! be a secret. With `to_osd`, the OSD with this number gets the command.
 
 mod command; // sends one command through librados
 
@@ -49,7 +52,14 @@ fn main() -> ExitCode {
 }
 
 fn ask(cluster: &Rados, command: &Value) -> Reply {
-    match command::ask(cluster, &command.to_string()) {
+    let input = if command["has_input"] == true {
+        io::read_to_string(io::stdin())
+    } else {
+        Ok(String::new())
+    };
+    let input = input.map_err(|error| format!("cannot read the input: {error}"));
+    let osd = command["to_osd"].as_i64().and_then(|osd| i32::try_from(osd).ok());
+    match input.and_then(|input| command::ask(cluster, osd, &command.to_string(), &input)) {
         // Commands that change something answer with no JSON: their text, if any, is in another field.
         Ok(answer) => Reply::Answer(serde_json::from_slice(&answer).unwrap_or_default()),
         Err(refusal) => Reply::Refusal(refusal),

@@ -3,7 +3,7 @@
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
-use zookeeper_client::{Acl, AuthId, Permission};
+use zookeeper_client::{Acl, AuthId, Client, Error, Permission};
 
 /// Access to an entry for one kind of client.
 #[derive(Clone, PartialEq, Eq)]
@@ -29,6 +29,42 @@ pub enum Access {
 /// The access list in the form of the client library.
 pub fn acl(access: &[Access]) -> Vec<Acl> {
     access.iter().map(Access::entry).collect()
+}
+
+/// Replaces the first of each pair by the second in the access lists of these entries. Returns the entries directly below them.
+pub(crate) async fn replace(
+    client: &Client,
+    paths: &[String],
+    pairs: &[(Acl, Acl)],
+) -> Result<Vec<String>, Error> {
+    let replaced =
+        |it: &Acl| pairs.iter().find(|(old, _)| old == it).map_or(it, |(_, new)| new).clone();
+    // All requests are sent before the first answer arrives.
+    let requests: Vec<_> = paths.iter().map(|path| client.get_acl(path)).collect();
+    let (mut changes, mut below) = (Vec::new(), Vec::new());
+    for (path, request) in paths.iter().zip(requests) {
+        let Some((old, stat)) = reachable(request.await)? else { continue };
+        let new: Vec<Acl> = old.iter().map(replaced).collect();
+        changes.extend((new != old).then_some((path, new)));
+        if stat.num_children > 0 {
+            let names = reachable(client.list_children(path).await)?.unwrap_or_default();
+            below.extend(names.iter().map(|name| format!("{path}/{name}")));
+        }
+    }
+    let requests: Vec<_> =
+        changes.iter().map(|(path, new)| client.set_acl(path, new, None)).collect();
+    for request in requests {
+        reachable(request.await)?;
+    }
+    Ok(below)
+}
+
+/// An answer; `None`: the entry was removed meanwhile, or belongs to the session of another node.
+fn reachable<T>(answer: Result<T, Error>) -> Result<Option<T>, Error> {
+    match answer {
+        Err(Error::NoNode | Error::NoAuth) => Ok(None),
+        answer => answer.map(Some),
+    }
 }
 
 impl Access {

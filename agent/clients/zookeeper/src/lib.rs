@@ -203,6 +203,21 @@ impl Store {
         }
         Ok(())
     }
+
+    /// In the access lists of a whole tree, replaces each client in `old` by the one at the same position in `new`.
+    pub async fn replace_access(
+        &self,
+        tree: &str,
+        old: &[Access],
+        new: &[Access],
+    ) -> Result<(), StoreError> {
+        let pairs: Vec<_> = acl(old).into_iter().zip(acl(new)).collect();
+        let mut level = vec![tree.to_owned()];
+        while !level.is_empty() {
+            level = access::replace(&self.client, &level, &pairs).await?;
+        }
+        Ok(())
+    }
 }
 
 impl Change {

@@ -19,6 +19,7 @@ pub mod coordinators; // the list of coordinators changes one node at a time
 mod difference; // what changes on one node
 pub mod pending; // bundles of nodes that did not answer
 mod refusals; // changes that would lose a quorum or data
+pub mod replacement; // the conditions for replacing the secrets of a lost server
 mod settled; // whether a node works as well as before
 mod stages; // the order of the nodes
 pub mod survival; // a minority of the coordinators continues alone

@@ -27,6 +27,7 @@ use crate::types::status::{Details, MemberState, ServiceRole, Values};
 use crate::types::subject::{Plan, Subject};
 
 pub mod answer; // answer of a monitor to `mon_status`
+pub mod keys; // the keys in the monitors' store
 pub mod osds; // OSDs on the disks of a node
 pub mod pools; // pools, clients and health of the whole cluster
 #[cfg(test)]

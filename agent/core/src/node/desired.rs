@@ -10,7 +10,9 @@ use crate::config::cluster_file::{
 };
 use crate::config::secrets::needs::{CEPH_EVERYWHERE, Needs};
 use crate::config::secrets::{NodeSecrets, Secret};
+use crate::node::ceph::keys;
 use crate::node::ceph::{self, osds, pools};
+use crate::node::vms::login::Login;
 use crate::node::vms::orders;
 use crate::node::{frr, libvirt, network, patroni, render, services, var_space, zookeeper};
 use crate::types::names::{IfName, Mtu, NodeId};
@@ -97,6 +99,7 @@ pub fn services_outline(config: &Config, id: NodeId) -> Option<services::Desired
 pub fn zookeeper(config: &Config, id: NodeId, secrets: &NodeSecrets) -> zookeeper::Desired {
     zookeeper::Desired {
         node: id,
+        lost: secrets.lost(),
         members: config.coordinator_nodes().map(|node| (node.id, node.name.clone())).collect(),
         cluster: secrets.ceph.fsid.clone(),
     }
@@ -127,7 +130,7 @@ pub fn osds(config: &Config, id: NodeId, secrets: &NodeSecrets) -> osds::Desired
 
 /// Ceph's pools, monitors and the capabilities of its clients, the same for every node: one pool for the disks of VMs,
 /// with the pool settings of the cluster file.
-pub fn pools(config: &Config) -> pools::Desired {
+pub fn pools(config: &Config, secrets: &NodeSecrets) -> pools::Desired {
     let ceph = &config.settings.ceph;
     let domain = render::ceph::failure_domain(&ceph.failure_domain).to_owned();
     let pool = pools::DesiredPool {
@@ -138,15 +141,22 @@ pub fn pools(config: &Config) -> pools::Desired {
         chosen: ceph.pool.class.is_some(),
         erasure: ceph.erasure,
     };
-    let may = |client: &str| {
-        let all = render::ceph::capabilities(client).iter();
-        all.map(|(kind, allowed)| ((*kind).to_owned(), (*allowed).to_owned())).collect()
-    };
+    let clients = CEPH_EVERYWHERE.into_iter().chain(secrets.vm_entity());
     pools::Desired {
         pools: [(pools::MACHINES.to_owned(), pool)].into(),
-        clients: CEPH_EVERYWHERE.map(|client| (client.to_owned(), may(client))).into(),
+        clients: clients.map(|client| (client.to_owned(), render::ceph::allowed(client))).collect(),
         monitors: config.coordinator_nodes().map(|node| node.name.to_string()).collect(),
     }
+}
+
+/// The keys that Ceph's monitors should store. Only the bundle of a coordinator has them all, so other nodes get none.
+pub fn keys(config: &Config, secrets: &NodeSecrets) -> keys::Desired {
+    let mut keys = secrets.ceph.keys.clone();
+    if keys.remove("mon.").is_none() {
+        return keys::Desired::default();
+    }
+    let lost = secrets.lost().into_iter().filter_map(|id| Some(config.node(id)?.name.to_string()));
+    keys::Desired { generation: secrets.ceph.generation(), keys, lost: lost.collect() }
 }
 
 /// The Postgres cluster of Patroni. Only coordinators are members of it.
@@ -175,7 +185,9 @@ pub fn libvirt(config: &Config, id: NodeId, secrets: &NodeSecrets) -> libvirt::D
     let reserve = config.node(id).map(|node| node.reserve).unwrap_or_default();
     let without_vms = config.node(id).is_some_and(|node| !node.runs_vms);
     let functions = Site::of(config).functions().into_iter().filter(|_| !without_vms).collect();
-    libvirt::Desired { secret: key.map(secret), reserve, without_vms, functions }
+    let login = Login::of(secrets)
+        .zip(secrets.vm_entity().and_then(|it| secrets.ceph.keys.get(it).cloned()));
+    libvirt::Desired { secret: key.map(secret), login, reserve, without_vms, functions }
 }
 
 /// Properties of the node that are part of the definitions of its VMs.
@@ -187,7 +199,8 @@ pub fn vms(config: &Config, id: NodeId, secrets: &NodeSecrets) -> orders::Desire
         Some(orders::Upstream { link: link.clone(), bridge, address })
     });
     let devices = config.node(id).map(|node| node.vm_devices.clone()).unwrap_or_default();
-    orders::Desired { secret: secrets.ceph.libvirt_uuid.clone(), upstream, devices }
+    let user = Login::of(secrets).map(|login| login.user);
+    orders::Desired { secret: secrets.ceph.libvirt_uuid.clone(), user, upstream, devices }
 }
 
 /// Whether a full /var on the node affects a coordinator's services.

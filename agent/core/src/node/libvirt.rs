@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::config::cluster_file::Reserve;
 use crate::config::secrets::Secret;
 use crate::node::services::{Capacity, Limits};
+use crate::node::vms::login::{self, Login};
 use crate::types::networks::functions::Counts;
 use crate::types::problem::problem;
 use crate::types::status::hosting::{Hosting, Vm};
@@ -26,6 +27,9 @@ mod tests;
 
 /// Usage name of the storage secret in libvirt (`<usage type='ceph'>`). It marks the secret that the agent manages.
 pub const USAGE: &str = "trilithd client.libvirt";
+
+/// Usage name of the second secret, which VMs use after a replacement of the keys.
+pub const SECOND_USAGE: &str = "trilithd client.vms";
 
 /// The key's name in Ceph.
 pub const ENTITY: &str = "client.libvirt";
@@ -44,6 +48,9 @@ pub struct Desired {
     /// Ceph's key for the disks of VMs; `None` if the node bundle has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub secret: Option<StorageSecret>,
+    /// The user of VMs after a replacement of the keys, with its key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub login: Option<(Login, Secret)>,
     /// CPUs and memory that VMs may not use.
     pub reserve: Reserve,
     /// Whether the cluster file keeps VMs off this node. It reports no free memory then, so that rollouts avoid it.
@@ -52,6 +59,22 @@ pub struct Desired {
     /// The virtual functions of the node's trunks.
     #[serde(default, skip_serializing_if = "Counts::is_empty")]
     pub functions: Counts,
+}
+
+impl Desired {
+    /// All secrets that libvirt should have.
+    pub fn secrets(&self) -> Vec<StorageSecret> {
+        let second = self
+            .login
+            .iter()
+            .map(|(_, key)| StorageSecret { uuid: login::SECRET.into(), key: key.clone() });
+        self.secret.iter().cloned().chain(second).collect()
+    }
+}
+
+/// The usage name of the agent's secret with this UUID.
+pub fn usage(uuid: &str) -> &'static str {
+    if uuid == login::SECRET { SECOND_USAGE } else { USAGE }
 }
 
 /// Ceph's key for VMs.
@@ -116,7 +139,7 @@ pub struct Answer {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Found {
-    /// Whether its usage is [`USAGE`]. libvirt permits only one secret for each usage.
+    /// Whether its usage is [`USAGE`] or [`SECOND_USAGE`]. libvirt permits only one secret for each usage.
     pub ours: bool,
     /// Whether it is ephemeral and not private, as the agent defines its secret.
     pub open: bool,
@@ -185,7 +208,7 @@ impl Subject for Libvirt {
             }
             Daemon::Answers(answer) => {
                 remove(desired, answer, &mut plan);
-                if let Some(wanted) = &desired.secret {
+                for wanted in &desired.secrets() {
                     keep(wanted, answer.secrets.get(&wanted.uuid), &mut plan);
                 }
             }
@@ -284,9 +307,9 @@ fn reserved(reserve: Reserve, capacity: &Capacity) -> Option<values::Reserve> {
 
 /// Removes the agent's secrets that are not desired, or that are not ephemeral or are private.
 fn remove(desired: &Desired, answer: &Answer, plan: &mut Plan<Step>) {
-    let wanted = desired.secret.as_ref().map(|secret| &secret.uuid);
+    let wanted: Vec<_> = desired.secrets().into_iter().map(|secret| secret.uuid).collect();
     let stale =
-        |(uuid, found): &(&String, &Found)| found.ours && !(wanted == Some(*uuid) && found.open);
+        |(uuid, found): &(&String, &Found)| found.ours && !(wanted.contains(uuid) && found.open);
     let stale = answer.secrets.iter().filter(stale);
     plan.steps.extend(stale.map(|(uuid, _)| Step::Undefine(uuid.clone())));
 }

@@ -16,6 +16,7 @@ pub mod cpu; // CPU models in libvirt's descriptions
 pub mod definition; // the definition of a VM for libvirt
 pub mod functions; // cards with virtual functions (SR-IOV)
 pub mod live; // changes of running VMs
+pub mod login; // the Ceph user of VMs after a replacement of the keys
 pub mod orders; // starts and stops the VMs that the controller has ordered
 #[cfg(test)]
 mod tests;
@@ -57,6 +58,7 @@ impl Vm {
             passthrough: matches!(mode(root), Some("host-passthrough" | "maximum")),
             without: None,
             functions: Counts::new(),
+            old_key: false,
             stuck: (!reasons.is_empty()).then(|| reasons.join(", and ")),
         })
     }

@@ -48,6 +48,9 @@ pub struct Desired {
     pub members: BTreeMap<NodeId, NodeName>,
     /// The cluster's identity, a UUID (its fsid), with which the data directory is marked.
     pub cluster: String,
+    /// The nodes whose servers are being replaced. A restart does not wait for them, although it may pause the ensemble.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub lost: BTreeSet<NodeId>,
 }
 
 /// Observed state of the node.
@@ -166,9 +169,11 @@ impl Subject for ZooKeeper {
             Data::Empty => empty(desired, observed, &mut plan),
             Data::Founding | Data::Present { .. } => keep(desired, observed, &mut plan),
         }
-        let Desired { node: me, members, .. } = desired;
-        let role = observed.server.role();
-        let table = Coordinators { members, me: *me, role, others: &observed.others };
+        let (members, others) = (&mut desired.members.clone(), &mut observed.others.clone());
+        members.retain(|id, _| !desired.lost.contains(id));
+        others.retain(|id, _| !desired.lost.contains(id));
+        let table =
+            Coordinators { members, me: desired.node, role: observed.server.role(), others };
         let lock = restart_lock::plan(table, &observed.restart_lock);
         plan.steps.extend(lock.steps.into_iter().map(Step::RestartLock));
         plan.problems.extend(lock.problems);

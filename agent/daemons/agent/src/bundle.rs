@@ -11,7 +11,7 @@ use trilith_core::config::cluster_file;
 use trilith_core::config::enrollment::Enrollment;
 use trilith_core::config::secrets::Secret;
 use trilith_core::config::secrets::redact::Redactor;
-use trilith_core::node::ceph::{self, osds, pools};
+use trilith_core::node::ceph::{self, keys, osds, pools};
 use trilith_core::node::peers::Members;
 use trilith_core::node::reach::{self, Target};
 use trilith_core::node::render::Size;
@@ -76,6 +76,8 @@ pub(crate) struct Assignment {
     pub(crate) ceph: ceph::Desired,
     pub(crate) osds: osds::Desired,
     pub(crate) pools: pools::Desired,
+    /// The keys in Ceph's monitors.
+    pub(crate) keys: keys::Desired,
     pub(crate) patroni: patroni::Desired,
     pub(crate) frr: frr::Desired,
     pub(crate) libvirt: libvirt::Desired,
@@ -153,7 +155,8 @@ fn assign(bundle: &Bundle) -> Option<Assignment> {
         zookeeper: desired::zookeeper(config, *id, secrets),
         ceph: desired::ceph(config, *id, secrets),
         osds: desired::osds(config, *id, secrets),
-        pools: desired::pools(config),
+        pools: desired::pools(config, secrets),
+        keys: desired::keys(config, secrets),
         patroni: desired::patroni(config, *id, secrets),
         frr: desired::frr(config, *id, secrets)?,
         libvirt: desired::libvirt(config, *id, secrets),

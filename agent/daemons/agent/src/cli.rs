@@ -221,7 +221,7 @@ async fn plan(arg: &BundleArg) -> anyhow::Result<Exit> {
     let ensemble = Ensemble::new(views.clone(), dialer.clone());
     let database = Database::new(views.clone(), dialer, Report::new().subscribe());
     let monitors = Monitors::new(views.clone());
-    // The pools of Ceph are left out: only the node of the leading monitor manages them, and only the running agent
+    // The pools and keys of Ceph are left out: only the node of the leading monitor manages them, and only the running agent
     // knows which one leads.
     let all = [
         would::<Network, _>(Netlink::new(), &assignment.network).await?,

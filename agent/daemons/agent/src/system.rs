@@ -9,6 +9,7 @@ pub(crate) mod exec; // runs programs
 pub(crate) mod files; // reads, writes and watches files
 pub(crate) mod firmware; // serial number and other data from SMBIOS
 pub(crate) mod frr; // the routing sessions, through vtysh
+pub(crate) mod keys; // the keys in Ceph's monitors
 pub(crate) mod libvirt; // libvirt's daemon, and KVM
 pub(crate) mod memory; // the agent's state on the disk
 pub(crate) mod netlink; // network links, addresses, routes and kernel parameters

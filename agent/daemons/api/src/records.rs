@@ -157,7 +157,7 @@ pub(crate) fn new(settings: &Settings) -> (Handle, Follower) {
     let options = settings.accounts.as_ref().map(|accounts| Options {
         servers: settings.zookeeper.clone(),
         certificates: PathBuf::from(SECRETS),
-        accounts: accounts.all(),
+        accounts: accounts.logins(),
         session: SESSION,
     });
     let reason = match options {

@@ -136,7 +136,7 @@ fn options(settings: &Settings, accounts: &Accounts) -> Options {
     Options {
         servers: settings.zookeeper.clone(),
         certificates: SECRETS.into(),
-        accounts: accounts.all().into_iter().chain(agents).collect(),
+        accounts: accounts.logins().into_iter().chain(agents).collect(),
         session: SESSION,
     }
 }

@@ -14,7 +14,9 @@ use std::time::{Duration, Instant};
 
 use trilith_core::cluster::drain::relay::Outcome;
 use trilith_core::cluster::drain::{Move, Seen, limit};
+use trilith_core::node::services::owned::ceph::LOGIN;
 use trilith_core::node::services::owned::libvirt::SECRETS;
+use trilith_core::node::vms::login::Login;
 use trilith_core::node::vms::{definition, without_profile};
 use trilith_libvirt::{News, Session, abort_job, is_stranded, turn_events};
 use virt::connect::Connect;
@@ -224,6 +226,9 @@ fn uri(node: &str) -> String {
 
 fn parameters(domain: &Domain) -> Result<MigrateParameters, Error> {
     let xml = domain.get_xml_desc(sys::VIR_DOMAIN_XML_MIGRATABLE | sys::VIR_DOMAIN_XML_SECURE)?;
+    // Without this file, the keys for Ceph were never replaced.
+    let login = std::fs::read(LOGIN).ok().and_then(|it| serde_json::from_slice::<Login>(&it).ok());
+    let xml = login.and_then(|login| login.switch(&xml)).unwrap_or(xml);
     Ok(MigrateParameters { dest_xml: without_profile(&xml), ..MigrateParameters::default() })
 }
 

@@ -2,8 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead as _};
-use std::thread::sleep;
-use std::time::Instant;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::Args;
@@ -16,7 +14,7 @@ use trilith_core::config::secrets::Secret;
 use trilith_core::types::names::NodeId;
 
 use super::nodes::each;
-use super::{Change, PERIOD, SETTLED};
+use super::{Change, until};
 use crate::cluster::{Access, Cluster, ClusterFile, Unlocked, config, nodes};
 use crate::exit::{self, Exit};
 use crate::progress::Progress;
@@ -174,17 +172,4 @@ fn fence(api: &mut Api, name: &str) -> Result<()> {
         state.fences.iter().any(|(node, it)| node.as_str() == name && it.storage.is_some());
     ensure!(is_blocked, "see `trilith cluster availability`");
     Ok(())
-}
-
-/// Repeats an attempt until it succeeds.
-fn until(progress: &Progress, what: &str, mut attempt: impl FnMut() -> Result<()>) -> Result<()> {
-    progress.step(&format!("waiting until {what}"));
-    let begin = Instant::now();
-    loop {
-        match attempt() {
-            // The services restart, so no node can announce the change.
-            Err(_) if begin.elapsed() < SETTLED => sleep(PERIOD),
-            result => return result.with_context(|| format!("gave up waiting until {what}")),
-        }
-    }
 }

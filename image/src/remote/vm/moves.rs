@@ -117,7 +117,7 @@ pub(in crate::remote) fn show_plan(vms: &[VmView], json: bool) -> Result<()> {
 }
 
 /// Prints why VMs cannot move.
-fn report(reasons: &[String]) -> Exit {
+pub(in crate::remote) fn report(reasons: &[String]) -> Exit {
     for reason in reasons {
         exit::note(reason);
     }
@@ -134,11 +134,20 @@ pub(in crate::remote) fn finish(
     if vms.is_empty() && !json {
         return Ok(report(&failed));
     }
+    let (vms, late) = wait(api, vms)?;
+    failed.extend(late);
+    end(vms, &failed, json)
+}
+
+/// Waits until the VMs have moved. Returns them, and why some of them have not.
+pub(in crate::remote) fn wait(
+    api: &mut Api,
+    vms: Vec<VmView>,
+) -> Result<(Vec<VmView>, Vec<String>)> {
     let target = |vm: &VmView| (vm.id.clone(), text::destination(vm).cloned());
     let targets: BTreeMap<VmId, Option<NodeName>> = vms.iter().map(target).collect();
-    let Outcome { vms, failed: late } = follow(api, vms, Goal::Moved)?;
-    failed.extend(late);
+    let Outcome { vms, mut failed } = follow(api, vms, Goal::Moved)?;
     let is_elsewhere = |vm: &&VmView| vm.moving.is_none() && targets.get(&vm.id) != Some(&vm.node);
     failed.extend(vms.iter().filter(is_elsewhere).map(text::progress));
-    end(vms, &failed, json)
+    Ok((vms, failed))
 }

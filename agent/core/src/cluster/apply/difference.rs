@@ -132,7 +132,7 @@ impl Difference {
             }
             let effect = changed.iter().filter_map(|path| unit.on_change(path)).max();
             let effect = match effect {
-                Some(OnChange::Restart) => Effect::Restart,
+                Some(OnChange::Restart | OnChange::RestartAtOnce) => Effect::Restart,
                 Some(OnChange::Reload) => Effect::Reload,
                 Some(OnChange::Nothing) | None => continue,
             };

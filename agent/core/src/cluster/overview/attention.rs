@@ -10,6 +10,7 @@ use super::{
 };
 use crate::config::secrets::certificate;
 use crate::node::ceph::Ceph;
+use crate::node::ceph::keys::Keys;
 use crate::node::ceph::osds::Osds;
 use crate::node::ceph::pools::Pools;
 use crate::node::frr::Frr;
@@ -210,12 +211,13 @@ fn on_node(answers: &Answers, status: &NodeStatus) -> Vec<Shared> {
 
 /// Subjects with their name for people, the part of `trilith node` that shows more, and the consequence of their problems.
 /// Each one depends on those before it, so their problems come first.
-const SUBJECTS: [(&str, &str, &str, &str); 7] = [
+const SUBJECTS: [(&str, &str, &str, &str); 8] = [
     (Network::NAME, "network", "net", "a network of the node is down or has no spare link"),
     (ZooKeeper::NAME, "ZooKeeper", "status", "ZooKeeper tolerates fewer failures"),
     (Ceph::NAME, "Ceph monitor", "status", "Ceph tolerates fewer failures"),
     (Osds::NAME, "disks for Ceph", "disks", "Ceph has less space, and may lack copies"),
     (Pools::NAME, "Ceph", "status", "writes may stop, or data may be lost"),
+    (Keys::NAME, "keys of Ceph", "status", "old keys may still be valid"),
     (Patroni::NAME, "Postgres", "status", "Postgres tolerates fewer failures"),
     (Frr::NAME, "routing", "net", "networks of VMs may be unreachable"),
 ];
@@ -227,8 +229,12 @@ fn subject(Reported { subject, object, reason }: Reported<'_>) -> Shared {
         "" => format!("{title}: {reason}"),
         object => format!("{title}: {object}: {reason}"),
     };
-    // A failed question about the pools is a problem of the monitors.
-    let source = if subject == Pools::NAME && object.is_empty() { Ceph::NAME } else { subject };
+    // A failed question about pools or keys is a problem of the monitors.
+    let source = if [Pools::NAME, Keys::NAME].contains(&subject) && object.is_empty() {
+        Ceph::NAME
+    } else {
+        subject
+    };
     Shared {
         urgency: Urgency::Risk,
         cause: Cause::Subject,

@@ -30,6 +30,16 @@ pub enum Entry {
     RecordsWriter,
     /// The password of the account that reads the records of VMs in ZooKeeper.
     RecordsReader,
+    /// The next or the previous password of [`Self::RecordsWriter`]. Sessions have it too, and no record stays open to it.
+    OtherWriter,
+    /// The same for [`Self::RecordsReader`].
+    OtherReader,
+    /// The IDs of the nodes whose servers are being replaced, separated by spaces.
+    Lost,
+    /// The Ceph entity with which VMs start, unless it is `client.libvirt`.
+    VmEntity,
+    /// The progress of `trilith cluster replace-node`. It is stored only in the secrets file.
+    Replacement,
     /// The certificates of the authorities that sign for operators, if these are not the cluster's own.
     Operators,
     /// The key and certificate of the authority that signs for operators. They are stored only in the secrets file.
@@ -62,8 +72,16 @@ pub enum LibvirtUse {
 
 impl Entry {
     /// The entries that are no secrets. Their values may appear in any text.
-    pub const SETTINGS: [Self; 5] =
-        [Self::LibvirtUse, Self::LibvirtClients, Self::Operators, Self::Edition, Self::Addresses];
+    pub const SETTINGS: [Self; 8] = [
+        Self::LibvirtUse,
+        Self::LibvirtClients,
+        Self::Operators,
+        Self::Edition,
+        Self::Addresses,
+        Self::Lost,
+        Self::VmEntity,
+        Self::Replacement,
+    ];
 
     /// The name of the entry in a bundle.
     pub fn name(self) -> SecretName {
@@ -87,6 +105,11 @@ impl fmt::Display for Entry {
             Self::Api => "api",
             Self::RecordsWriter => "zookeeper-records",
             Self::RecordsReader => "zookeeper-reader",
+            Self::OtherWriter => "zookeeper-records-other",
+            Self::OtherReader => "zookeeper-reader-other",
+            Self::Lost => "lost",
+            Self::VmEntity => "vm-entity",
+            Self::Replacement => "replacement",
             Self::Operators => "operators",
             Self::OperatorAuthority => "operator-authority",
             Self::NextOperatorAuthority => "operator-authority-next",

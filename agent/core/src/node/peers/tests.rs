@@ -103,6 +103,7 @@ fn the_facts_of_a_node_with_1000_vms_fit_into_an_answer_and_into_zookeeper() {
             memory: 64 << 30,
             cpus: 64,
             passthrough: true,
+            old_key: true,
             stuck: Some(stuck),
             ..Vm::default()
         };

@@ -9,20 +9,25 @@ use std::net::IpAddr;
 use super::{Facts, HEADER, before_others, bracketed, ports};
 use crate::config::cluster_file::{FailureDomain, NetworkName};
 use crate::config::secrets::Secret;
+use crate::config::secrets::replacement::VM_ENTITIES;
 use crate::node::ceph::osds;
+use crate::node::ceph::pools::Capabilities;
 use crate::node::quorum::restart_lock;
 use crate::node::services::owned::api::SECRETS as API;
 use crate::node::services::owned::ceph::{
-    AGENT_SECRETS, CONFIG, DISK, MANAGER, MONITOR, OSD, SECRETS,
+    AGENT_SECRETS, CONFIG, DISK, LOGIN, MANAGER, MONITOR, OSD, SECRETS,
 };
 use crate::node::services::owned::monitor::SECRETS as MONITORING;
 use crate::node::services::{
     Checker, Desired, DesiredUnit, File, Instances, Limits, OnChange, Owner,
 };
+use crate::node::vms::login::Login;
 use crate::types::subject::Subject as _;
 
 /// The keyring with which the first monitors are created (`ceph-mon --mkfs --keyring`).
 pub const MONITORS_KEYRING: &str = "/run/trilith/ceph/monitors.keyring";
+/// The key that the monitors share, which `ceph-mon-prepare` copies into the store.
+const SHARED_KEY: &str = "/run/trilith/ceph/mon.keyring";
 /// The lines of ceph.conf with the list of monitors. Running daemons get it from the monitors, so that they do not
 /// restart when the coordinators change.
 const INITIAL: [&str; 2] = ["mon initial members = ", "mon host = "];
@@ -42,14 +47,20 @@ pub fn desired(facts: Facts<'_>) -> Desired {
     for (path, file) in keyrings(facts) {
         desired.files.insert(path, file);
     }
+    if let Some(login) = Login::of(facts.secrets) {
+        desired.files.insert(LOGIN.into(), File::new(format!("{}\n", serde_json::json!(login))));
+    }
     let restart = restart_lock::permit(crate::node::ceph::Ceph::NAME);
     let unit = || DesiredUnit::default().restarts_on(CONFIG).asks(&restart);
     if facts.coordinates() {
         let key = format!("{SECRETS}/mgr.{}.keyring", facts.node.name);
         let monitor = unit().needs(crate::node::ceph::MONITOR_PERMIT).limited(before_others());
+        // Monitors with different keys form no quorum, so they cannot restart one after the other.
+        let monitor = monitor.reads(SHARED_KEY, OnChange::RestartAtOnce);
         desired.units.insert(MONITOR.of_node(&facts.node.name), monitor);
-        // `ceph-mgr-prepare` reads the keyring of the monitors, but only before the first start.
-        let manager = unit().restarts_on(key).reads(MONITORS_KEYRING, OnChange::Nothing);
+        // `ceph-mgr-prepare` reads the keyring of the monitors, but only for a new key of the manager.
+        let manager =
+            unit().reads(key, OnChange::RestartAtOnce).reads(MONITORS_KEYRING, OnChange::Nothing);
         let manager = manager.needs(crate::node::ceph::MANAGER_PERMIT);
         desired.units.insert(MANAGER.of_node(&facts.node.name), manager);
     }
@@ -80,8 +91,12 @@ fn keyrings(facts: Facts<'_>) -> Vec<(String, File)> {
         if entity.starts_with("client.") {
             let path = format!("{AGENT_SECRETS}/ceph.{entity}.keyring");
             files.push((path, File::secret(keyring(entity, key), Owner::default())));
+        } else if entity == "mon." {
+            files.push((
+                SHARED_KEY.into(),
+                File::secret(with_capabilities(entity, key), ceph.clone()),
+            ));
         } else if *entity == format!("mgr.{}", facts.node.name) {
-            // With capabilities: `/usr/lib/trilith/ceph-mgr-prepare` gives the monitors this key.
             let path = format!("{SECRETS}/{entity}.keyring");
             files.push((path, File::secret(with_capabilities(entity, key), ceph.clone())));
         }
@@ -286,24 +301,33 @@ fn monitors_keyring(facts: Facts<'_>) -> String {
     text
 }
 
-/// An entity's section of a keyring, with its capabilities.
+/// An entity's section of a keyring, with its initial capabilities.
 fn with_capabilities(entity: &str, key: &Secret) -> String {
-    let mut text = format!("[{entity}]\n\tkey = {}\n", key.reveal());
-    for (service, allowed) in capabilities(entity) {
+    section(entity, key, &allowed(entity))
+}
+
+/// An entity's section of a keyring, with these capabilities.
+pub(crate) fn section(entity: &str, key: &Secret, may: &Capabilities) -> String {
+    let mut text = keyring(entity, key);
+    for (service, allowed) in may {
         let _ = writeln!(text, "\tcaps {service} = \"{allowed}\"");
     }
     text
 }
 
-/// Capabilities of an entity, by the kind of daemon.
-pub(crate) fn capabilities(entity: &str) -> &'static [(&'static str, &'static str)] {
+/// Initial capabilities of an entity, by the kind of daemon.
+pub(crate) fn allowed(entity: &str) -> Capabilities {
+    capabilities(entity).iter().map(|(kind, may)| ((*kind).into(), (*may).into())).collect()
+}
+
+fn capabilities(entity: &str) -> &'static [(&'static str, &'static str)] {
     match entity {
         "mon." => &[("mon", "allow *")],
         "client.admin" => {
             &[("mon", "allow *"), ("mgr", "allow *"), ("osd", "allow *"), ("mds", "allow *")]
         }
         "client.bootstrap-osd" => &[("mon", "profile bootstrap-osd")],
-        "client.libvirt" => {
+        vms if vms == "client.libvirt" || vms.starts_with(VM_ENTITIES) => {
             &[("mon", "profile rbd"), ("osd", "profile rbd"), ("mgr", "profile rbd")]
         }
         // Read access only, since nodes without Ceph daemons have this key, too. The rollout controller also sets

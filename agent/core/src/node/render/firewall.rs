@@ -95,7 +95,7 @@ table inet trilith {{
 {sets}	chain input {{
 		type filter hook input priority filter; policy drop;
 		iifname \"{ALL}\" goto vms
-{tunnels}
+{lost}{tunnels}
 		ct state vmap {{ established : accept, related : accept, invalid : drop }}
 		iif lo accept
 {spoofed}{ICMP}
@@ -117,10 +117,22 @@ table inet trilith {{
 }}
 ",
         sets = sets(facts),
+        lost = lost(facts),
         tunnels = tunnels(facts),
         spoofed = spoofed(facts),
         unknown = unknown(facts),
     )
+}
+
+/// Drops all packets from the servers that are being replaced, also in existing connections.
+fn lost(facts: Facts<'_>) -> String {
+    let mut text = String::new();
+    for node in facts.secrets.lost().into_iter().filter_map(|id| facts.config.node(id)) {
+        for own in node.networks.iter().flat_map(|it| &it.addresses).map(|it| it.address.addr()) {
+            let _ = writeln!(text, "\t\t{} saddr {own} drop", family(own.is_ipv6()));
+        }
+    }
+    text
 }
 
 /// Accepts VXLAN from nodes. It is not tracked, so each packet would pass all rules before this one.

@@ -22,6 +22,9 @@ pub struct Accounts {
     /// The password of [`WRITER`]; `None` on a node that is no coordinator.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub writer: Option<String>,
+    /// The same accounts with their next or their previous passwords.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub other: Option<Box<Accounts>>,
 }
 
 impl Accounts {
@@ -29,11 +32,20 @@ impl Accounts {
     pub(super) fn of(facts: Facts<'_>) -> Option<Self> {
         let password =
             |entry: Entry| facts.secrets.further(entry).map(Secret::reveal).map(str::to_owned);
-        let writer = password(Entry::RecordsWriter).filter(|_| facts.coordinates());
-        Some(Self { reader: password(Entry::RecordsReader)?, writer })
+        let accounts = |reader, writer, other| {
+            let writer = password(writer).filter(|_| facts.coordinates());
+            Some(Self { reader: password(reader)?, writer, other })
+        };
+        let other = accounts(Entry::OtherReader, Entry::OtherWriter, None);
+        accounts(Entry::RecordsReader, Entry::RecordsWriter, other.map(Box::new))
     }
 
-    /// The name and password of each account, for a session in ZooKeeper.
+    /// The names and passwords for a session in ZooKeeper. With both passwords, it reaches all records while they change.
+    pub fn logins(&self) -> Vec<(String, String)> {
+        self.all().into_iter().chain(self.other.iter().flat_map(|it| it.all())).collect()
+    }
+
+    /// The name and password of each account, for access lists.
     pub fn all(&self) -> Vec<(String, String)> {
         let writer = self.writer.iter().map(|password| (WRITER, password));
         let all = writer.chain([(READER, &self.reader)]);

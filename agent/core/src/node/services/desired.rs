@@ -57,6 +57,8 @@ pub enum OnChange {
     Reload,
     /// The unit must restart.
     Restart,
+    /// The unit must restart without waiting for its permits, because it cannot work with the old file.
+    RestartAtOnce,
 }
 
 /// Units of a template, one for each folder that exists: an OSD starts because its data is on the host.
@@ -359,6 +361,7 @@ impl fmt::Display for OnChange {
             Self::Nothing => "nothing",
             Self::Reload => "reload",
             Self::Restart => "restart",
+            Self::RestartAtOnce => "restart at once",
         })
     }
 }

@@ -34,6 +34,7 @@ pub const TEMPLATES: &[Template] = &[ceph::MANAGER, ceph::MONITOR, ceph::OSD, ce
 pub const FILES: &[&str] = &[
     ssh::AUTHORIZED_KEYS,
     ceph::CONFIG,
+    ceph::LOGIN,
     chrony::CONFIG,
     firewall::CONFIG,
     frr::CONFIG,
@@ -116,6 +117,9 @@ pub mod ceph {
 
     /// The configuration of all Ceph programs.
     pub const CONFIG: &str = "/etc/ceph/ceph.conf";
+
+    /// The user that VMs get when they move, for `trilith-drain`.
+    pub const LOGIN: &str = "/etc/ceph/vms.json";
 
     /// The folder of the daemons' keyrings, for the user `ceph`.
     pub const SECRETS: &str = "/run/trilith/ceph";

@@ -132,14 +132,16 @@ fn read_again(view: &View<'_>, (name, desired, unit): Kept<'_>, plan: &mut Plan<
         return;
     }
     let missing = missing(view, &desired.permits);
-    if unit.active == Active::Active && !missing.is_empty() {
+    if unit.active == Active::Active && !missing.is_empty() && *change != OnChange::RestartAtOnce {
         let reason = format!("waits to {change} for a changed file until {missing} exists");
         return plan.problems.push(problem(name.as_str(), reason));
     }
     plan.steps.push(match change {
         // A unit that waits for its restart cannot reload.
         OnChange::Reload if unit.active == Active::Active => Step::Reload(name.clone()),
-        OnChange::Reload | OnChange::Restart => Step::Restart(name.clone()),
+        OnChange::Reload | OnChange::Restart | OnChange::RestartAtOnce => {
+            Step::Restart(name.clone())
+        }
         OnChange::Nothing => Step::Unmark(name.clone()),
     });
 }

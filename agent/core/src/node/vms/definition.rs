@@ -7,6 +7,7 @@ use ring::digest::{SHA256, digest};
 use roxmltree::Document;
 
 use super::child;
+use super::login;
 use super::orders::{Desired, SHARED_LINK, Upstream};
 use crate::node::vm_networks::names;
 use crate::types::names::{MacAddr, PciPath, VmId, VmName};
@@ -314,13 +315,11 @@ pub(super) fn address(number: usize) -> String {
 
 /// A volume in Ceph, with the key for it.
 fn source(volume: &str, desired: &Desired) -> String {
-    format!(
-        "<source protocol='rbd' name='{pool}/{volume}'>\
-         <auth username='libvirt'><secret type='ceph' uuid='{secret}'/></auth></source>",
-        pool = volumes::POOL,
-        volume = escaped(volume),
-        secret = escaped(&desired.secret),
-    )
+    let auth = match &desired.user {
+        Some(user) => login::element(user, login::SECRET),
+        None => login::element("libvirt", &desired.secret),
+    };
+    format!("<source protocol='rbd' name='{}/{}'>{auth}</source>", volumes::POOL, escaped(volume))
 }
 
 /// The name of a disk as Linux counts them: `sda` to `sdz`, then `sdaa`.

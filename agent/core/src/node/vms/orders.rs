@@ -39,6 +39,9 @@ pub struct Vms;
 pub struct Desired {
     /// UUID of libvirt's secret with Ceph's key for VMs.
     pub secret: String,
+    /// The Ceph user of VMs after a replacement of the keys, which has another secret ([`super::login`]).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
     /// The link of the upstream network.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub upstream: Option<Upstream>,

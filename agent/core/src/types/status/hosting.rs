@@ -56,6 +56,9 @@ pub struct Vm {
     /// Why it cannot be live-migrated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stuck: Option<String>,
+    /// Whether it has a key for Ceph with which VMs no longer start.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub old_key: bool,
 }
 
 /// The number of a VM's CPUs for each CPU of its node, at most. VMs share the CPUs of their node.

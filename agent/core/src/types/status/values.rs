@@ -55,9 +55,21 @@ pub struct Values {
     /// The whole Ceph cluster, reported by the node with the leading monitor.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ceph: Option<Ceph>,
+    /// The keys in Ceph's monitors after a replacement, reported by the same node once it has changed them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keys: Option<CephKeys>,
     /// VMs that this node has started or that have moved here; `None`: libvirt does not answer.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "known_vms")]
     pub vms: Option<BTreeMap<VmId, Seen>>,
+}
+
+/// The keys in Ceph's monitors.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CephKeys {
+    /// A hash of those that come from the secrets file.
+    pub hash: String,
+    /// The other entities whose keys are from before the last replacement.
+    pub old: BTreeSet<String>,
 }
 
 /// The role of a node in a service.

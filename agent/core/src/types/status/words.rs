@@ -23,6 +23,8 @@ pub(super) fn members(values: &Values) -> Texts {
 pub(super) fn more(values: &Values) -> Texts {
     let named = |(name, text): (&str, String)| (name.to_owned(), text);
     let zxid = values.zxid.map(|zxid| ("zxid", format!("{zxid:#x}")));
+    let old = values.keys.iter().filter(|it| !it.old.is_empty());
+    let old = old.map(|it| ("not replaced", Vec::from_iter(it.old.clone()).join(", ")));
     let mut texts: Texts = zxid
         .into_iter()
         .chain(values.postgres.iter().flat_map(postgres))
@@ -30,6 +32,7 @@ pub(super) fn more(values: &Values) -> Texts {
         .chain(values.reserve.iter().map(|it| ("reserve", reserve(it))))
         .chain(values.kvm.iter().map(|it| ("kvm", kvm(it))))
         .chain(values.ceph.iter().flat_map(ceph))
+        .chain(old)
         .map(named)
         .collect();
     texts.extend(values.osds.iter().map(|it| (it.disk.clone(), osd(it))));

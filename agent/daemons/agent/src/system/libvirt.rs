@@ -11,7 +11,8 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use trilith_core::node::libvirt::{
-    Answer, Daemon, Desired, Found, KVM, Libvirt, Observed, Step, StorageSecret, USAGE, Value,
+    Answer, Daemon, Desired, Found, KVM, Libvirt, Observed, SECOND_USAGE, Step, StorageSecret,
+    USAGE, Value, usage,
 };
 use trilith_libvirt::value_of;
 use virt::connect::Connect;
@@ -79,13 +80,13 @@ impl Hypervisor {
         }
     }
 
-    async fn daemon(&mut self, wanted: Option<StorageSecret>) -> Result<Daemon, CallError> {
+    async fn daemon(&mut self, desired: Desired) -> Result<Daemon, CallError> {
         if !Path::new(SOCKET).exists() {
             return Ok(Daemon::Away(format!("there is no {SOCKET}: libvirt was not started yet")));
         }
         self.requests = self.requests.saturating_add(QUESTIONS);
         let known = self.processor.clone();
-        match self.worker.call(move |connect| look(connect, wanted.as_ref(), known)).await {
+        match self.worker.call(move |connect| look(connect, &desired, known)).await {
             Ok((answer, processor)) => {
                 self.processor = processor;
                 let machines = u64::try_from(answer.vms.len()).unwrap_or_default();
@@ -102,7 +103,7 @@ impl Hypervisor {
     async fn look(&mut self, desired: &Desired) -> Result<Observed, LibvirtError> {
         self.files.on([SOCKET.into(), KVM.into()])?;
         let mut prober = std::mem::take(&mut self.prober);
-        let (daemon, kvm) = tokio::join!(self.daemon(desired.secret.clone()), prober.look());
+        let (daemon, kvm) = tokio::join!(self.daemon(desired.clone()), prober.look());
         self.prober = prober;
         Ok(Observed { daemon: daemon?, kvm, host: kvm::host(), capacity: capacity::look() })
     }
@@ -117,11 +118,12 @@ pub(super) fn address() -> String {
 /// Reads the daemon's whole state.
 fn look(
     connect: &Connect,
-    wanted: Option<&StorageSecret>,
+    desired: &Desired,
     mut processor: Processor,
 ) -> Result<(Answer, Processor), Error> {
     processor.complete(connect);
-    let machines = machines::look(connect, &mut processor)?;
+    let login = desired.login.as_ref().map(|(login, _)| login);
+    let machines = machines::look(connect, &mut processor, login)?;
     let answer = Answer {
         libvirt: connect.get_lib_version()?,
         qemu: connect.get_hyp_version()?,
@@ -130,25 +132,22 @@ fn look(
         vms: machines,
         processor: processor.description.clone(),
         features: processor.features.clone(),
-        secrets: secrets(connect, wanted)?,
+        secrets: secrets(connect, &desired.secrets())?,
     };
     Ok((answer, processor))
 }
 
 /// Reads the secrets, by their UUIDs.
-fn secrets(
-    connect: &Connect,
-    wanted: Option<&StorageSecret>,
-) -> Result<BTreeMap<String, Found>, Error> {
+fn secrets(connect: &Connect, wanted: &[StorageSecret]) -> Result<BTreeMap<String, Found>, Error> {
     let mut secrets = BTreeMap::new();
     let open = sys::VIR_CONNECT_LIST_SECRETS_EPHEMERAL | sys::VIR_CONNECT_LIST_SECRETS_NO_PRIVATE;
     let open = connect.list_all_secrets(open)?;
     let open = open.iter().map(Secret::get_uuid_string).collect::<Result<Vec<_>, _>>()?;
-    let own = own(connect)?;
+    let own = [own(connect, USAGE)?, own(connect, SECOND_USAGE)?];
     for secret in connect.list_all_secrets(0)? {
         let uuid = secret.get_uuid_string()?;
-        let (ours, open) = (own.as_ref() == Some(&uuid), open.contains(&uuid));
-        let value = match wanted.filter(|wanted| wanted.uuid == uuid) {
+        let (ours, open) = (own.contains(&Some(uuid.clone())), open.contains(&uuid));
+        let value = match wanted.iter().find(|wanted| wanted.uuid == uuid) {
             Some(wanted) if open && ours => compare(&secret, wanted)?,
             _ => Value::Unknown,
         };
@@ -159,9 +158,9 @@ fn secrets(
 
 /// The UUID of the agent's own secret, looked up by its usage. Reading the usage of a secret is impossible with `virt`
 /// 0.4.3: its `get_usage_id` frees a string that belongs to libvirt.
-fn own(connect: &Connect) -> Result<Option<String>, Error> {
+fn own(connect: &Connect, usage: &str) -> Result<Option<String>, Error> {
     let kind = sys::VIR_SECRET_USAGE_TYPE_CEPH.cast_signed();
-    match Secret::lookup_by_usage(connect, kind, USAGE) {
+    match Secret::lookup_by_usage(connect, kind, usage) {
         Ok(secret) => secret.get_uuid_string().map(Some),
         Err(error) if error.code() == ErrorNumber::NoSecret => Ok(None),
         Err(error) => Err(error),
@@ -189,7 +188,8 @@ fn carry_out(connect: &Connect, step: &Step) -> Result<(), Error> {
             let xml = format!(
                 "<secret ephemeral='yes' private='no'><uuid>{uuid}</uuid>\
                  <description>Ceph's key for machines; trilithd keeps it</description>\
-                 <usage type='ceph'><name>{USAGE}</name></usage></secret>"
+                 <usage type='ceph'><name>{}</name></usage></secret>",
+                usage(uuid)
             );
             Secret::define_xml(connect, &xml, 0).map(drop)
         }

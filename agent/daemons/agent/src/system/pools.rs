@@ -15,7 +15,7 @@ use crate::reconcile::{Host, HostError};
 use crate::wake;
 
 /// The Ceph user with the right to change pools. Coordinators have its key.
-const USER: &str = "admin";
+pub(super) const USER: &str = "admin";
 
 /// Interval between queries without an event: the monitors send events only to permanently connected clients.
 const AGAIN: Duration = Duration::from_secs(30);

@@ -44,8 +44,17 @@ pub(super) async fn objection(user: &str, osds: &[String]) -> Option<String> {
 
 /// Sends one command to the monitors. A refusal is an error.
 pub(super) async fn order(user: &str, command: &Value) -> Result<(), RadosError> {
-    let mut replies = ask(user, std::slice::from_ref(command)).await?;
-    match replies.pop() {
+    accepted(ask(user, std::slice::from_ref(command)).await?.pop())
+}
+
+/// Like [`order`], for a command with input, which may be a secret.
+pub(super) async fn order_with(user: &str, command: &Value, input: &str) -> Result<(), RadosError> {
+    let output = exec::tell(PROGRAM, &[user, &command.to_string()], input).await?;
+    accepted(Some(serde_json::from_str(&output)?))
+}
+
+fn accepted(reply: Option<Reply>) -> Result<(), RadosError> {
+    match reply {
         Some(Reply::Refusal(reason)) => Err(RadosError::Refused(reason)),
         Some(Reply::Answer(_)) | None => Ok(()),
     }

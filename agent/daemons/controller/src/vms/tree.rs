@@ -57,7 +57,7 @@ pub(super) fn readable(accounts: &Accounts) -> Vec<Access> {
     vec![Access::Account { name: READER.into(), password, write: false }]
 }
 
-/// Creates what is missing.
+/// Creates what is missing, and closes all entries to replaced passwords.
 pub(super) async fn create(
     store: &Store,
     settings: &Settings,
@@ -68,6 +68,9 @@ pub(super) async fn create(
     let agents = Access::Account { name: ACCOUNT.into(), password, write: true };
     if let Some((above, _)) = TREE.rsplit_once('/') {
         entry(store, above, Vec::new(), vec![agents]).await?;
+    }
+    if let Some(other) = &accounts.other {
+        store.replace_access(TREE, &access(other), &access(accounts)).await?;
     }
     let access = access(accounts);
     store.folder(TREE, &access).await?;

@@ -100,20 +100,20 @@ struct Managers {
 
 /// The fields of `osd dump` that are used.
 #[derive(Deserialize)]
-struct Map {
-    osds: Vec<Osd>,
+pub(in crate::node::ceph) struct Map {
+    pub(in crate::node::ceph) osds: Vec<Osd>,
     pools: Vec<Settings>,
 }
 
 /// An OSD in `osd dump`. Its states are 0 or 1.
 #[derive(Deserialize)]
-struct Osd {
+pub(in crate::node::ceph) struct Osd {
     #[serde(rename = "osd")]
-    number: u64,
-    uuid: String,
-    up: u8,
+    pub(in crate::node::ceph) number: u64,
+    pub(in crate::node::ceph) uuid: String,
+    pub(in crate::node::ceph) up: u8,
     #[serde(rename = "in")]
-    data: u8,
+    pub(in crate::node::ceph) data: u8,
 }
 
 /// A pool in `osd dump`.
@@ -226,7 +226,10 @@ fn replaced(osds: &[Osd]) -> BTreeMap<u64, Replaced> {
     osds.iter().filter(gone).map(|osd| (osd.number, state(osd))).collect()
 }
 
-fn answer<T>(question: &'static str, reply: Option<Reply>) -> Result<T, ReplyError>
+pub(in crate::node::ceph) fn answer<T>(
+    question: &'static str,
+    reply: Option<Reply>,
+) -> Result<T, ReplyError>
 where
     T: for<'de> Deserialize<'de>,
 {

@@ -84,7 +84,7 @@ impl Effects {
             zookeeper: desired::zookeeper(config, id, &secrets),
             ceph: desired::ceph(config, id, &secrets),
             osds: desired::osds(config, id, &secrets),
-            pools: desired::pools(config),
+            pools: desired::pools(config, &secrets),
             patroni: desired::patroni(config, id, &secrets),
             frr: desired::frr(config, id, &secrets),
             libvirt: desired::libvirt(config, id, &secrets),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use nix::sys::statfs::{
     AFS_SUPER_MAGIC, FsType, NFS_SUPER_MAGIC, OCFS2_SUPER_MAGIC, SMB_SUPER_MAGIC, statfs,
 };
+use trilith_core::node::vms::login::Login;
 use trilith_core::types::networks::functions;
 use trilith_core::types::status::hosting::Vm;
 use virt::connect::Connect;
@@ -18,10 +19,11 @@ use super::processor::Processor;
 pub(super) fn look(
     connect: &Connect,
     processor: &mut Processor,
+    login: Option<&Login>,
 ) -> Result<BTreeMap<String, Vm>, Error> {
     let mut machines = BTreeMap::new();
     for domain in connect.list_all_domains(sys::VIR_CONNECT_LIST_DOMAINS_ACTIVE)? {
-        match machine(connect, &domain, processor) {
+        match machine(connect, &domain, processor, login) {
             Ok((uuid, machine)) => _ = machines.insert(uuid, machine),
             // The VM has ended since the list was read.
             Err(error) if error.code() == ErrorNumber::NoDomain => {}
@@ -41,11 +43,16 @@ fn machine(
     connect: &Connect,
     domain: &Domain,
     processor: &mut Processor,
+    login: Option<&Login>,
 ) -> Result<(String, Vm), Error> {
     let (uuid, name, xml) =
         (domain.get_uuid_string()?, domain.get_name()?, domain.get_xml_desc(0)?);
-    let machine =
-        Vm::read(&xml, is_shared).map(|vm| Vm { without: processor.unused(connect, &xml), ..vm });
+    let old_key = login.is_some_and(|login| login.switch(&xml).is_some());
+    let machine = Vm::read(&xml, is_shared).map(|vm| Vm {
+        without: processor.unused(connect, &xml),
+        old_key,
+        ..vm
+    });
     Ok((uuid, machine.unwrap_or_else(|error| Vm::unknown(name, &error))))
 }
 

@@ -124,8 +124,9 @@ fn pending() -> Result<BTreeMap<UnitName, OnChange>, FileError> {
     for (name, _) in files::list(Path::new(owned::PENDING))? {
         let Ok(unit) = UnitName::try_from(name) else { continue };
         let Some(mark) = files::look(&mark_of(&unit))? else { continue };
-        let reload = mark.text.trim() == OnChange::Reload.to_string();
-        marks.insert(unit, if reload { OnChange::Reload } else { OnChange::Restart });
+        let mut others = [OnChange::Reload, OnChange::RestartAtOnce].into_iter();
+        let change = others.find(|it| mark.text.trim() == it.to_string());
+        marks.insert(unit, change.unwrap_or(OnChange::Restart));
     }
     Ok(marks)
 }

@@ -22,7 +22,7 @@ fn desired(members: u16) -> Desired {
     let node = |number: u16| NodeId::try_from(number).unwrap();
     let name = |number: u16| format!("node{number}").try_into().unwrap();
     let members = (1..=members).map(|number| (node(number), name(number))).collect();
-    Desired { node: node(1), members, cluster: CLUSTER.into() }
+    Desired { node: node(1), members, cluster: CLUSTER.into(), lost: [].into() }
 }
 
 /// Plans and applies until there is nothing to do, and returns all steps.

@@ -1,0 +1,88 @@
+//! The conditions for the steps of `trilith cluster replace-node`.
+
+use std::collections::BTreeSet;
+
+use super::Alive;
+use super::survival::has_quorums;
+use crate::config::cluster_file::Config;
+use crate::node::services::Services;
+use crate::node::services::owned::zookeeper::UNIT;
+use crate::node::zookeeper::ZooKeeper;
+use crate::types::names::NodeId;
+use crate::types::status::{NodeStatus, State};
+use crate::types::subject::Subject as _;
+
+/// Why the secrets of the nodes in `lost` cannot be replaced now; `None`: they can.
+pub fn obstacle(config: &Config, lost: &BTreeSet<NodeId>, alive: &Alive<'_>) -> Option<String> {
+    if config.coordinators.difference(lost).count() <= config.coordinators.len() / 2 {
+        return Some(
+            "the other coordinators have no majority: run `trilith cluster survive` first".into(),
+        );
+    }
+    let others = config.nodes.values().filter(|it| !lost.contains(&it.id));
+    let away: Vec<_> =
+        others.filter(|it| !alive.contains_key(&it.id)).map(|it| it.name.as_str()).collect();
+    (!away.is_empty()).then(|| {
+        format!(
+            "no answer from {}, and a node that misses the new secrets cannot return: start it, or name it too if \
+             its server is lost",
+            away.join(", ")
+        )
+    })
+}
+
+/// What a node still has to do with its new bundle; `None`: it is ready for the next one. The lost node causes problems in
+/// most subjects, so only those count that would make the next step unsafe.
+pub fn unready(status: &NodeStatus, is_coordinator: bool) -> Option<&'static str> {
+    let restarts = match status.subjects.get(Services::NAME).map(|it| &it.state) {
+        Some(State::Converged) => false,
+        Some(State::Degraded { problems }) => problems.iter().any(|it| it.object == UNIT.as_str()),
+        Some(State::Running | State::Waiting { .. } | State::Retry { .. }) | None => {
+            return Some("its services change");
+        }
+    };
+    let lock = status.subjects.get(ZooKeeper::NAME).and_then(|it| it.details.restart_lock);
+    if restarts || lock.is_some_and(|lock| lock.asks.is_some()) {
+        return Some("ZooKeeper restarts");
+    }
+    (is_coordinator && !has_quorums(status)).then_some("ZooKeeper or Ceph has no quorum")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::vms::decision::tests::id;
+    use crate::config::cluster_file::load;
+    use crate::types::problem::problem;
+    use crate::types::status::SubjectStatus;
+
+    #[test]
+    fn all_other_nodes_must_answer_and_have_a_majority() {
+        let config = load(include_str!("../../../../../tests/clusters/valid/lab.yaml")).unwrap();
+        let status = NodeStatus::new("1".into());
+        let why = |lost: &[u16], alive: &[u16]| {
+            let alive = alive.iter().map(|it| (id(*it), &status)).collect();
+            obstacle(&config, &lost.iter().map(|it| id(*it)).collect(), &alive)
+        };
+        assert_eq!(why(&[3, 4], &[1, 2]), None);
+        assert!(why(&[3], &[1, 2]).unwrap().starts_with("no answer from n4,"));
+        assert!(why(&[2, 3], &[1, 4]).unwrap().contains("cluster survive"));
+    }
+
+    #[test]
+    fn a_failed_osd_does_not_delay_the_next_step_but_zookeeper_does() {
+        let with = |unit: &str| {
+            let mut status = NodeStatus::new("1".into());
+            let state = State::Degraded { problems: vec![problem(unit, "waits".into())] };
+            let services = SubjectStatus { state, ..SubjectStatus::waiting("", 0) };
+            status.subjects.insert(Services::NAME.into(), services);
+            status
+        };
+        assert_eq!(unready(&with("ceph-osd@1.service"), false), None);
+        assert_eq!(
+            unready(&with("ceph-osd@1.service"), true),
+            Some("ZooKeeper or Ceph has no quorum")
+        );
+        assert_eq!(unready(&with("zookeeper.service"), true), Some("ZooKeeper restarts"));
+    }
+}

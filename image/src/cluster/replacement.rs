@@ -1,0 +1,158 @@
+//! Replaces all secrets that lost servers had, in steps. Each step is followed by new bundles for all other nodes. The
+//! secrets file records the present step, so that an interrupted command continues.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+use serde::{Deserialize, Serialize};
+use time::OffsetDateTime;
+use trilith_core::config::cluster_file::Config;
+use trilith_core::config::secrets::replacement::VM_ENTITIES;
+use trilith_core::config::secrets::services::Entry;
+use trilith_core::config::secrets::{Postgres, Secret};
+use trilith_core::node::libvirt::ENTITY;
+use trilith_core::types::names::NodeId;
+
+use super::store::ClusterSecrets;
+use super::{authority, make};
+
+#[cfg(test)]
+mod tests;
+
+/// The accounts for the records of VMs, each with the entry for its second password.
+const RECORDS: [(Entry, Entry); 2] =
+    [(Entry::RecordsWriter, Entry::OtherWriter), (Entry::RecordsReader, Entry::OtherReader)];
+
+/// A replacement that has begun.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Replacement {
+    /// The nodes whose servers are lost.
+    pub(crate) nodes: BTreeSet<NodeId>,
+    /// The last step in the secrets file. The nodes may not have it yet.
+    pub(crate) step: Step,
+}
+
+/// A step of the replacement. [`Step::about`] describes each one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Step {
+    Firewall,
+    Passwords,
+    Certificates,
+    Authority,
+    Disks,
+}
+
+impl Step {
+    /// All steps in their order.
+    pub(crate) const ALL: [Self; 5] =
+        [Self::Firewall, Self::Passwords, Self::Certificates, Self::Authority, Self::Disks];
+
+    /// The description for people.
+    pub(crate) fn about(self) -> &'static str {
+        match self {
+            Self::Firewall => "step 1 of 5: the firewalls drop packets from the old server",
+            Self::Passwords => {
+                "step 2 of 5: new keys for Ceph's daemons and tools, new passwords for Postgres and BGP"
+            }
+            Self::Certificates => "step 3 of 5: a new authority signs all certificates",
+            Self::Authority => "step 4 of 5: the old certificates and ZooKeeper passwords end",
+            Self::Disks => "step 5 of 5: the old key for the disks of VMs ends",
+        }
+    }
+}
+
+impl ClusterSecrets {
+    /// Returns the replacement that is not complete.
+    pub(super) fn replacement(&self) -> Option<Replacement> {
+        serde_json::from_str(self.named.get(&Entry::Replacement.name())?.reveal()).ok()
+    }
+
+    /// Takes a step. All other nodes must have the step before it; the first one can follow any other.
+    pub(super) fn replace(
+        &mut self,
+        next: &Replacement,
+        config: &Config,
+        now: OffsetDateTime,
+    ) -> Result<()> {
+        let newest = format!("{VM_ENTITIES}{}", self.ceph.generation());
+        match next.step {
+            Step::Firewall => {
+                let ids: Vec<_> = next.nodes.iter().map(ToString::to_string).collect();
+                self.set(Entry::Lost, ids.join(" ").into());
+            }
+            Step::Passwords => {
+                self.replace_passwords()?;
+                self.replace_ceph_keys(now)?;
+                self.authority.last = None;
+                self.authority.next = Some(authority::new(config.name.as_str(), now)?);
+            }
+            Step::Certificates => {
+                self.authority.switch();
+                // This includes the SSH host key, from which the key of a pending bundle follows.
+                self.nodes.retain(|id, _| !next.nodes.contains(id));
+                self.set(Entry::VmEntity, newest.into());
+                for (used, other) in RECORDS.map(|(used, other)| (used.name(), other.name())) {
+                    let new = self.named.remove(&other);
+                    let old = new.and_then(|new| self.named.insert(used, new));
+                    self.named.extend(old.map(|old| (other, old)));
+                }
+            }
+            Step::Authority => {
+                self.authority.last = None;
+                self.named.remove(&Entry::FormerAgent.name());
+            }
+            Step::Disks => {
+                self.ceph.keys.retain(|name, _| *name == newest || !is_for_disks(name));
+                self.named.remove(&Entry::Lost.name());
+            }
+        }
+        self.set(Entry::Replacement, serde_json::to_string(next)?.into());
+        // This creates the keys that were removed, and the certificates of a new authority.
+        make::complete(self, config, now)
+    }
+
+    fn replace_passwords(&mut self) -> Result<()> {
+        let Postgres { superuser, replication, rewind } = &mut self.postgres;
+        let all = [superuser, replication, rewind, &mut self.bgp];
+        for password in all.into_iter().chain(&mut self.zookeeper.patroni) {
+            *password = make::password()?;
+        }
+        let former = std::mem::replace(&mut self.zookeeper.agent, make::password()?);
+        self.set(Entry::FormerAgent, former);
+        for (_, other) in RECORDS {
+            self.set(other, make::password()?);
+        }
+        Ok(())
+    }
+
+    /// Replaces the keys that no VM uses, and adds the next user for VMs.
+    fn replace_ceph_keys(&mut self, now: OffsetDateTime) -> Result<()> {
+        for (_, key) in self.ceph.keys.iter_mut().filter(|(name, _)| !is_for_disks(name)) {
+            *key = make::ceph_key(now)?;
+        }
+        let next = format!("{VM_ENTITIES}{}", self.ceph.generation() + 1);
+        self.ceph.keys.insert(next, make::ceph_key(now)?);
+        Ok(())
+    }
+
+    fn set(&mut self, entry: Entry, value: Secret) {
+        self.named.insert(entry.name(), value);
+    }
+}
+
+impl Replacement {
+    /// The message for a command that must wait for the end of this replacement.
+    pub(crate) fn unfinished(&self) -> String {
+        let ids: Vec<_> = self.nodes.iter().map(ToString::to_string).collect();
+        format!(
+            "a server is being replaced: complete `trilith cluster replace-node {}` first",
+            ids.join(" ")
+        )
+    }
+}
+
+/// Whether running VMs may use this entity of Ceph.
+fn is_for_disks(entity: &str) -> bool {
+    entity == ENTITY || entity.starts_with(VM_ENTITIES)
+}

@@ -1,0 +1,122 @@
+//! The texts before and after a replacement: what happens, and what is still valid.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, SystemTime};
+
+use trilith_core::config::cluster_file::Config;
+use trilith_core::config::secrets::needs::all_named;
+use trilith_core::node::ceph::keys::LOCKBOX;
+use trilith_core::types::names::NodeId;
+
+use crate::cluster::replacement::{Replacement, Step};
+
+/// The longest life of a key with which Ceph signs tickets. OSDs accept three such keys, and the monitors create one each hour
+/// (`auth_service_ticket_ttl`). Ceph 18 has no command that ends them earlier.
+const TICKETS: Duration = Duration::from_hours(3);
+
+/// The steps that remain, and their effects.
+pub(super) fn plan(config: &Config, state: &Replacement) -> String {
+    let steps = Step::ALL.into_iter().filter(|step| *step >= state.step).map(Step::about);
+    let spare =
+        config.coordinators.difference(&state.nodes).count() > config.coordinators.len() / 2 + 1;
+    let pause =
+        if spare { "Its clients reconnect" } else { "The API and Postgres pause at each restart" };
+    format!(
+        "{}\nThe OSDs of {} can never start again, and Ceph recreates their copies.\n\
+         ZooKeeper restarts in steps 2 to 4. {pause}.\n\
+         BGP sessions restart in step 2, and managed networks pause meanwhile.\n\
+         Each running VM moves once before step 5.\n",
+        steps.collect::<Vec<_>>().join("\n"),
+        names(config, &state.nodes),
+    )
+}
+
+/// The facts from which follows what is still valid.
+pub(super) struct Remains {
+    /// Whether one of the servers ever had the secrets of a coordinator.
+    pub(super) was_coordinator: bool,
+    /// The entities of Ceph that still have an old key.
+    pub(super) old: BTreeSet<String>,
+    /// The end of the replacement.
+    pub(super) now: SystemTime,
+}
+
+impl Remains {
+    /// What is still valid until when, and what to do next.
+    pub(super) fn text(&self, config: &Config, nodes: &BTreeSet<NodeId>) -> String {
+        let end = humantime::format_rfc3339_seconds(self.now + TICKETS);
+        let mut valid = vec![
+            format!("Ceph's keys for tickets, which open OSDs from the address of a node: until {end} at the latest"),
+            "its certificate, for clients of the API that trust the old authority: until they get the new one".into(),
+        ];
+        valid.extend(
+            self.was_coordinator.then(|| self.of_coordinator(config)).into_iter().flatten(),
+        );
+        let names = names(config, nodes);
+        format!(
+            "The nodes refuse the keys, passwords and certificates that {names} had.\n\nStill valid:\n  {}\n\n\
+             Next:\n  Commit the secrets file: earlier copies no longer reach the nodes.\n  \
+             Give other operators new certificates (`trilith cluster operator`), and programs and browsers the new \
+             authority (`trilith cluster secrets show authority`).\n  \
+             Install a new server as {names} from a new medium, or remove the node from the cluster file.\n",
+            valid.join("\n  ")
+        )
+    }
+
+    fn of_coordinator(&self, config: &Config) -> Vec<String> {
+        let named = all_named(config).into_iter().map(|name| {
+            format!("the secret {name}: until you change it at its source, and with `trilith cluster secrets set {name}`")
+        });
+        let entities = self.old.iter().filter(|it| !it.starts_with(LOCKBOX)).map(|entity| {
+            let until =
+                if entity.starts_with("osd.") { "this OSD starts again" } else { "you replace it" };
+            format!("Ceph's key of {entity}: until {until}")
+        });
+        let fixed = [
+            (
+                self.old.iter().any(|it| it.starts_with(LOCKBOX)),
+                "the monitors' keys of encrypted OSDs: until these OSDs are created anew",
+            ),
+            (
+                !config.settings.backups.targets.is_empty(),
+                "the key of the backups: for ever, so keep their targets closed",
+            ),
+            (
+                true,
+                "the key for peer clusters, if there are any: until `trilith cluster rotate peer-key` and a new pairing",
+            ),
+        ];
+        named
+            .chain(entities)
+            .chain(fixed.iter().filter(|it| it.0).map(|it| it.1.to_owned()))
+            .collect()
+    }
+}
+
+fn names(config: &Config, nodes: &BTreeSet<NodeId>) -> String {
+    let names = nodes.iter().filter_map(|id| Some(config.node(*id)?.name.as_str()));
+    names.collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use trilith_core::config::cluster_file::load;
+
+    use super::*;
+
+    #[test]
+    fn only_a_coordinator_had_the_passwords_of_routers_and_all_keys_of_ceph() {
+        let config = load(include_str!("../../../../../tests/clusters/valid/bonds.yaml")).unwrap();
+        for was_coordinator in [false, true] {
+            let old = ["osd.7".into(), "client.kubernetes".into()].into();
+            let remains = Remains { was_coordinator, old, now: SystemTime::UNIX_EPOCH };
+            let text = remains.text(&config, &config.coordinators);
+            assert!(text.contains("until 1970-01-01T03:00:00Z"), "{text}");
+            for part in
+                ["set bgp-upstream", "osd.7: until this OSD starts", "kubernetes: until you"]
+            {
+                assert_eq!(text.contains(part), was_coordinator, "{text}");
+            }
+        }
+    }
+}

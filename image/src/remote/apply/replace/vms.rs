@@ -1,0 +1,80 @@
+//! Moves each VM that has the old key for its disks. QEMU on the new node starts with the new key.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Result, ensure};
+use hyper::Method;
+use trilith_core::cluster::vms::api::{MoveVm, NodeList, VmView};
+use trilith_core::cluster::vms::moves::Fallback;
+use trilith_core::node::libvirt::Libvirt;
+use trilith_core::types::subject::Subject as _;
+
+use crate::exit::Exit;
+use crate::progress::Progress;
+use crate::remote::api::{Api, Refusal};
+use crate::remote::apply::{Change, until};
+use crate::remote::vm::{moves, path};
+
+impl Change<'_> {
+    /// Moves these VMs, one after the other, so that one free place is enough. Fails if any of them remains.
+    pub(super) fn move_vms(&self, progress: &Progress) -> Result<()> {
+        let names = until(progress, "libvirt lists the VMs", || self.with_old_key())?;
+        if names.is_empty() {
+            return Ok(());
+        }
+        let mut api = Api::new(self.cluster.clone(), self.operator.clone())?;
+        until(progress, "the nodes take VMs", || {
+            let NodeList { nodes, .. } = api.get("/v1/nodes")?;
+            let ready = nodes.iter().filter(|it| it.online && it.room.is_some()).count();
+            ensure!(ready >= self.present.len(), "see `trilith status`");
+            Ok(())
+        })?;
+        let mut stuck = BTreeSet::new();
+        for (number, name) in (1..).zip(&names) {
+            progress
+                .step(&format!("{name} moves to get the new key ({number} of {})", names.len()));
+            if !has_moved(&mut api, name, progress)? {
+                stuck.insert(name.clone());
+            }
+        }
+        let stuck = Vec::from_iter(&stuck & &self.with_old_key()?).join(", ");
+        ensure!(
+            stuck.is_empty(),
+            "the old key for the disks of all VMs is STILL VALID, because these VMs use it and cannot move: {stuck}\n\
+             Shut them down, run this command again, and start them"
+        );
+        until(progress, "no VM has the old key", || {
+            let rest = Vec::from_iter(self.with_old_key()?).join(", ");
+            ensure!(rest.is_empty(), "these still have it: {rest}");
+            Ok(())
+        })
+    }
+
+    /// The names of the running VMs with the old key, including those that were defined with `virsh`.
+    fn with_old_key(&self) -> Result<BTreeSet<String>> {
+        let mut names = BTreeSet::new();
+        for (id, mut status) in self.statuses()? {
+            let hosting = status.subjects.remove(Libvirt::NAME).and_then(|it| it.details.hosting);
+            ensure!(hosting.is_some(), "libvirt on {} does not answer", self.name(id));
+            let vms = hosting.into_iter().flat_map(|it| it.vms.into_values());
+            names.extend(vms.filter(|vm| vm.old_key).map(|vm| vm.name));
+        }
+        Ok(names)
+    }
+}
+
+/// Moves one VM to any other node. Prints the reason if it stays.
+fn has_moved(api: &mut Api, name: &str, progress: &Progress) -> Result<bool> {
+    let Ok(name) = name.to_owned().try_into() else { return Ok(false) };
+    let request = MoveVm { to: None, fallback: Fallback::Stay };
+    let moving: Result<VmView> =
+        api.change(&Method::POST, &format!("{}/move", path(&name)), &request);
+    match moving {
+        Ok(vm) => Ok(moves::report(&moves::wait(api, vec![vm])?.1) == Exit::Ok),
+        Err(error) if error.is::<Refusal>() => {
+            progress.step(&error.to_string());
+            Ok(false)
+        }
+        Err(error) => Err(error),
+    }
+}
