@@ -35,7 +35,11 @@ pub(crate) async fn contacts(targets: &[Target]) -> BTreeSet<Contact> {
         });
     }
     let mut contacts = BTreeSet::new();
-    while let Some(tried) = tries.join_next().await {
+    let all: BTreeSet<&Contact> = targets.iter().map(|it| &it.contact).collect();
+    // One answer for each contact is enough, so a node that is off causes no delay.
+    while contacts.len() < all.len()
+        && let Some(tried) = tries.join_next().await
+    {
         contacts.extend(tried.ok().flatten());
     }
     contacts
