@@ -78,6 +78,11 @@ pub struct Config {
 }
 
 impl Config {
+    /// The number of coordinators beyond a majority, without these nodes; `None`: there is no majority.
+    pub fn spare_coordinators(&self, without: &BTreeSet<NodeId>) -> Option<usize> {
+        self.coordinators.difference(without).count().checked_sub(self.coordinators.len() / 2 + 1)
+    }
+
     /// The node with this ID, defaults merged in; `None` if the cluster has no such node.
     pub fn node(&self, id: NodeId) -> Option<&Node> {
         self.nodes.get(&id)

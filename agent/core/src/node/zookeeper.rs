@@ -48,7 +48,7 @@ pub struct Desired {
     pub members: BTreeMap<NodeId, NodeName>,
     /// The cluster's identity, a UUID (its fsid), with which the data directory is marked.
     pub cluster: String,
-    /// The nodes whose servers are being replaced. A restart does not wait for them, although it may pause the ensemble.
+    /// The nodes whose servers are being replaced. A restart does not wait for them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub lost: BTreeSet<NodeId>,
 }

@@ -14,7 +14,7 @@ use crate::types::subject::Subject as _;
 
 /// Why the secrets of the nodes in `lost` cannot be replaced now; `None`: they can.
 pub fn obstacle(config: &Config, lost: &BTreeSet<NodeId>, alive: &Alive<'_>) -> Option<String> {
-    if config.coordinators.difference(lost).count() <= config.coordinators.len() / 2 {
+    if config.spare_coordinators(lost).is_none() {
         return Some(
             "the other coordinators have no majority: run `trilith cluster survive` first".into(),
         );

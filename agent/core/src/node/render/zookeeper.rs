@@ -11,7 +11,7 @@ use super::{Facts, HEADER, PERMITS, before_others, bracketed, ports};
 use crate::config::cluster_file::NetworkName;
 use crate::node::quorum::restart_lock;
 use crate::node::services::owned::zookeeper::{CONFIG, ENVIRONMENT, SECRETS, UNIT};
-use crate::node::services::{Desired, DesiredUnit, File, Owner};
+use crate::node::services::{Desired, DesiredUnit, File, OnChange, Owner};
 use crate::node::var_space;
 
 /// Data directory of ZooKeeper.
@@ -36,10 +36,16 @@ pub fn desired(facts: Facts<'_>) -> Desired {
     desired.files.insert(format!("{SECRETS}/node.pem"), node);
     desired.files.insert(CONFIG.into(), File::new(config(facts)));
     desired.files.insert(ENVIRONMENT.into(), File::new(environment(facts)));
+    // If each restart pauses the ensemble because servers are lost, a common restart pauses it only once.
+    let lost = facts.secrets.lost();
+    let together = !lost.is_empty() && facts.config.spare_coordinators(&lost) == Some(0);
     let unit = DesiredUnit::default()
         .restarts_on(CONFIG)
         .restarts_on(ENVIRONMENT)
-        .restarts_on(format!("{SECRETS}/"))
+        .reads(
+            format!("{SECRETS}/"),
+            if together { OnChange::RestartAtOnce } else { OnChange::Restart },
+        )
         .needs(format!("{PERMITS}/zookeeper"))
         .asks(restart_lock::permit("zookeeper"))
         .limited(before_others());
@@ -80,6 +86,8 @@ learner.closeSocketAsync=true
 leader.closeSocketAsync=true
 # A server that finds no others repeats its search every 5 s, instead of up to once a minute.
 fastleader.maxNotificationInterval=5000
+# A follower tries five times to reach a new leader. If that one is slower, two servers wait for each other until initLimit.
+leaderConnectDelayDuringRetryMs=400
 
 # TLS only: there is no clientPort.
 secureClientPort={client}

@@ -17,8 +17,7 @@ const TICKETS: Duration = Duration::from_hours(3);
 /// The steps that remain, and their effects.
 pub(super) fn plan(config: &Config, state: &Replacement) -> String {
     let steps = Step::ALL.into_iter().filter(|step| *step >= state.step).map(Step::about);
-    let spare =
-        config.coordinators.difference(&state.nodes).count() > config.coordinators.len() / 2 + 1;
+    let spare = config.spare_coordinators(&state.nodes) > Some(0);
     let pause =
         if spare { "Its clients reconnect" } else { "The API and Postgres pause at each restart" };
     format!(
