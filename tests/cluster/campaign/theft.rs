@@ -85,7 +85,7 @@ fn a_coordinator_is_stolen(lab: &Lab, guests: &Guests) -> Result<()> {
     loot.opens_nothing(lab)?;
     ensure!(writing(lab, guests)? == boots, "a VM has restarted");
     trilith(lab, "vm stop --now uefi")?;
-    trilith(lab, "vm delete uefi").map(drop)
+    trilith(lab, "vm delete uefi --yes").map(drop)
 }
 
 /// Waits until each VM confirms a further write. Returns the number of boots of each.

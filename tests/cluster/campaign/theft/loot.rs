@@ -19,12 +19,14 @@ const CERTIFICATES: [(&str, &str); 4] = [
     ("patroni", "patroni/zookeeper.*"),
 ];
 
-/// Prints the entities of a keyring that Ceph accepts. Any error other than a refusal fails.
+/// Prints the entities of a keyring that the monitor of n1 accepts. Any error other than a refusal fails. With all monitors, a
+/// refused client would wait for the lost one.
 const CEPH: &str = r#"python3 -c '
 import re, rados
+settings = {"keyring": "/run/loot", "mon_host": "v2:10.30.1.1:3300", "client_mount_timeout": "30"}
 for name in re.findall(r"^\[(.+)\]", open("/run/loot").read(), re.M):
     try:
-        with rados.Rados(name=name, conffile="/etc/ceph/ceph.conf", conf={"keyring": "/run/loot"}):
+        with rados.Rados(name=name, conffile="/etc/ceph/ceph.conf", conf=settings):
             print(name, flush=True)
     except rados.PermissionDeniedError:
         pass

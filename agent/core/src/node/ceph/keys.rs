@@ -68,7 +68,7 @@ pub struct Cluster {
     pub osds: BTreeMap<u64, Osd>,
 }
 
-/// A user or daemon of Ceph, as `auth ls` shows it.
+/// A user or daemon of Ceph, as `auth export` shows it.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Entity {
     /// Its key.

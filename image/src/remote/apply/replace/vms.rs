@@ -67,14 +67,15 @@ impl Change<'_> {
 fn has_moved(api: &mut Api, name: &str, progress: &Progress) -> Result<bool> {
     let Ok(name) = name.to_owned().try_into() else { return Ok(false) };
     let request = MoveVm { to: None, fallback: Fallback::Stay };
-    let moving: Result<VmView> =
-        api.change(&Method::POST, &format!("{}/move", path(&name)), &request);
-    match moving {
-        Ok(vm) => Ok(moves::report(&moves::wait(api, vec![vm])?.1) == Exit::Ok),
-        Err(error) if error.is::<Refusal>() => {
-            progress.step(&error.to_string());
-            Ok(false)
+    let moving: Result<VmView> = until(progress, "a coordinator takes the move", || {
+        match api.change(&Method::POST, &format!("{}/move", path(&name)), &request) {
+            Err(error) if !error.is::<Refusal>() => Err(error),
+            answer => Ok(answer),
         }
-        Err(error) => Err(error),
-    }
+    })?;
+    let reasons = match moving {
+        Ok(vm) => moves::wait(api, vec![vm])?.1,
+        Err(refusal) => vec![refusal.to_string()],
+    };
+    Ok(moves::report(&reasons) == Exit::Ok)
 }

@@ -9,12 +9,7 @@ use super::{Cluster, Entity, Osd, RECORD};
 use crate::node::ceph::pools::Replaced;
 use crate::node::ceph::pools::answer::{Map, Reply, ReplyError, answer};
 
-/// The answer to `auth ls`.
-#[derive(Deserialize)]
-struct Entities {
-    auth_dump: Vec<Named>,
-}
-
+/// An entry in the answer to `auth export`. `auth ls` does not show pending keys.
 #[derive(Deserialize)]
 struct Named {
     entity: String,
@@ -39,7 +34,7 @@ struct Bucket {
 /// The commands that read the state. The OSDs come before the keys, so that a new OSD never seems to have no key.
 pub fn questions() -> Vec<Value> {
     let lists =
-        ["osd dump", "osd tree", "auth ls"].map(|it| json!({"prefix": it, "format": "json"}));
+        ["osd dump", "osd tree", "auth export"].map(|it| json!({"prefix": it, "format": "json"}));
     lists.into_iter().chain([json!({"prefix": "config-key dump", "key": RECORD})]).collect()
 }
 
@@ -51,7 +46,7 @@ pub fn cluster(replies: Vec<Reply>) -> Result<Cluster, ReplyError> {
     let mut replies = replies.into_iter();
     let map: Map = answer("osd dump", replies.next())?;
     let tree: Tree = answer("osd tree", replies.next())?;
-    let entities: Entities = answer("auth ls", replies.next())?;
+    let entities: Vec<Named> = answer("auth export", replies.next())?;
     let values: BTreeMap<String, String> = answer("config-key dump", replies.next())?;
     let hosts = tree.nodes.iter().flat_map(|it| it.children.iter().map(|id| (*id, &it.name)));
     let hosts: BTreeMap<i64, &String> = hosts.collect();
@@ -62,7 +57,7 @@ pub fn cluster(replies: Vec<Reply>) -> Result<Cluster, ReplyError> {
         (osd.number, Osd { host: host.unwrap_or_default(), uuid: osd.uuid, down })
     });
     Ok(Cluster {
-        entities: entities.auth_dump.into_iter().map(|it| (it.entity, it.rest)).collect(),
+        entities: entities.into_iter().map(|it| (it.entity, it.rest)).collect(),
         // Without a readable record, all keys are replaced once more.
         old: values.get(RECORD).and_then(|it| serde_json::from_str(it).ok()).unwrap_or_default(),
         osds: osds.collect(),
