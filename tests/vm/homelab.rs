@@ -197,7 +197,7 @@ fn a_changed_bundle_is_taken_up(node: &Node<'_>, cluster: &Cluster) -> Result<()
     node.wait_converged().map(drop)
 }
 
-fn put(node: &Node<'_>, path: &str, text: &str) -> Result<()> {
+pub(crate) fn put(node: &Node<'_>, path: &str, text: &str) -> Result<()> {
     let command = format!(
         "mkdir -p $(dirname {path}) && umask 077 && cat >{path}.new <<'END' && mv {path}.new {path}\n{text}END"
     );

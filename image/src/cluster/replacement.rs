@@ -91,6 +91,9 @@ impl ClusterSecrets {
                 self.authority.switch();
                 // This includes the SSH host key, from which the key of a pending bundle follows.
                 self.nodes.retain(|id, _| !next.nodes.contains(id));
+                self.named.retain(|name, _| {
+                    next.nodes.iter().all(|id| *name != Entry::VarKey.of_node(*id))
+                });
                 self.set(Entry::VmEntity, newest.into());
                 for (used, other) in RECORDS.map(|(used, other)| (used.name(), other.name())) {
                     let new = self.named.remove(&other);

@@ -11,6 +11,7 @@ use time::OffsetDateTime;
 use trilith_core::config::cluster_file::Config;
 use trilith_core::config::secrets::Secret;
 use trilith_core::config::secrets::needs::{all_named, unfit};
+use trilith_core::config::secrets::services::Entry;
 use trilith_core::types::names::SecretName;
 
 use super::access::{Access, NAME, PASSPHRASE};
@@ -87,6 +88,8 @@ pub(crate) enum Shown {
     CephAdmin,
     /// Password of the Postgres superuser.
     Postgres,
+    /// Recovery key of each encrypted /var, behind the ID of its node.
+    VarKeys,
 }
 
 /// Lists the names in the help, but accepts any text, because this argument may also be the cluster file.
@@ -272,5 +275,13 @@ fn shown(secrets: &ClusterSecrets, name: Shown) -> anyhow::Result<String> {
             line(key.ok_or_else(|| anyhow!("the secrets file has no key for client.admin"))?)
         }
         Shown::Postgres => line(&secrets.postgres.superuser),
+        Shown::VarKeys => {
+            let key = |id: &_| {
+                Some(format!("{id} {}", line(secrets.named.get(&Entry::VarKey.of_node(*id))?)))
+            };
+            let all: String = secrets.nodes.keys().filter_map(key).collect();
+            anyhow::ensure!(!all.is_empty(), "no node has got a bundle with `encrypt_var` yet");
+            all
+        }
     })
 }

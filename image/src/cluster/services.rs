@@ -44,6 +44,9 @@ pub(super) fn complete(
         }
     }
     for node in config.nodes.values() {
+        if node.encrypt_var {
+            secrets.named.entry(Entry::VarKey.of_node(node.id)).or_insert(make::password()?);
+        }
         let known = Secret::from(words(&all_addresses(secrets, node)));
         secrets.named.insert(Entry::Addresses.of_node(node.id), known);
         let names = CertificateNames::of(config, node);
@@ -178,6 +181,7 @@ pub(super) fn share(secrets: &ClusterSecrets, node: &Node) -> Vec<(SecretName, S
     let mut all = vec![
         own(Entry::Libvirt),
         own(Entry::Api),
+        own(Entry::VarKey),
         same(Entry::LibvirtUse),
         same(Entry::LibvirtClients),
         same(Entry::FormerAgent),

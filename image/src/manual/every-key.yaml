@@ -45,6 +45,7 @@ networks:
 
 node_defaults:
   system_disk: {kind: ssd, max_size: 500GB}
+  encrypt_var: true
   osds:
     - disk: {kind: hdd, min_size: 16TB}
       count: 8
@@ -104,6 +105,7 @@ nodes:
     links:
       front: {bond: {mode: active-backup, ports: [nic0, nic1], primary: nic0}}
     var_disk: {wwn: "0x5002538e40b12345", model: Samsung SSD 870}
+    encrypt_var: false
     labels: {rack: r4}
 
 vms: {survive: 1}

@@ -13,6 +13,7 @@ use trilith_core::lifecycle::boot::{self, Boot, FOLDER, Partition, VAR_TYPE};
 
 use crate::var_disk;
 use trilith_disks::block::{Devices, News};
+use trilith_disks::encrypted::{self, Content};
 use trilith_disks::exec;
 
 /// Mount point of `/var` before the root becomes `/`.
@@ -20,6 +21,9 @@ const HERE: &str = "/sysroot/var";
 
 /// Drop-in for the root's own mount unit, with the `/var` of this boot.
 const UNIT: &str = "/run/systemd/system/var.mount.d/50-trilith.conf";
+
+/// The sealed key of `/var`, which the boot loader has read from the ESP (systemd-stub(7)).
+const SEALED: &str = "/.extra/global_credentials/trilith-var.cred";
 
 /// How long the partition of an installed disk may take to appear. The disk itself is there already.
 const PATIENCE: Duration = Duration::from_secs(90);
@@ -37,8 +41,29 @@ pub fn run() -> Result<()> {
         return live(&boot, folder);
     }
     let var = find(&boot)?;
-    mount_disk(&format!("/dev/{}", var.name), Path::new(HERE))?;
+    let device = format!("/dev/{}", var.name);
+    if decrypt(&device)? {
+        mount_disk(encrypted::OPEN, Path::new(HERE))?;
+        return tell(&format!("What={}\n", encrypted::OPEN));
+    }
+    mount_disk(&device, Path::new(HERE))?;
     tell(&on_disk(&var.uuid))
+}
+
+/// Opens a `/var` that is or should be encrypted. Returns `false` if it has stayed plain: the node boots then.
+fn decrypt(device: &str) -> Result<bool> {
+    if Path::new(SEALED).exists() {
+        match exec::run("unshare", &["--mount", "/usr/lib/trilith/open-var", device, SEALED]) {
+            Ok(()) => return Ok(true),
+            Err(error) => eprintln!("{error:#}"),
+        }
+    }
+    if encrypted::content(device)? != Content::Plain {
+        bail!(
+            "the TPM does not open the encrypted /var: boot this node from a new medium of `trilith usb`, which has its recovery key"
+        );
+    }
+    Ok(false)
 }
 
 /// Provides `/var` after a boot from a medium or the network, which leaves the boot disk unchanged.

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
 use nix::unistd;
-use trilith_core::lifecycle::disks::System;
+use trilith_core::lifecycle::disks::{System, Var};
 use trilith_core::lifecycle::install::{FOLDER, Install, Observed, Step};
 use trilith_core::lifecycle::slots::Slot;
 use trilith_core::types::problem::Problem;
@@ -15,7 +15,7 @@ use crate::boot_entries;
 use trilith_disks::block::{self, Device, Devices, News};
 use trilith_disks::mounted::{Mounted, Way};
 use trilith_disks::state::{self, State};
-use trilith_disks::{esp, exec, repart, slot, table};
+use trilith_disks::{encrypted, esp, exec, repart, slot, table};
 
 mod again; // boots the installed disk from a medium without bundles
 mod backoff; // backoff between tries
@@ -123,6 +123,8 @@ impl Work<'_> {
                 let var = self.device(disk, self.system(disk)?.layout.var.number)?;
                 let Request { bundle, text, desired, .. } = self.request;
                 let state = State { bundle, text: Some(text), prepared: &desired.medium };
+                let is_empty = self.system(disk)?.var == Var::Empty;
+                encrypted::prepare(&self.esp(disk)?, &var, bundle, is_empty)?;
                 state::write(&var, &state)
             }
             Step::WriteKernel(disk) => self.write_kernel(disk),

@@ -3,6 +3,7 @@
 pub mod block; // disks and partitions, as udev describes them
 pub mod candidate; // a disk that may be used, and its contents
 pub mod efi; // the firmware's variables
+pub mod encrypted; // an encrypted /var
 pub mod esp; // boot loader and UKIs on the node's disk
 pub mod exec; // runs other programs
 pub mod held; // releases in the slots of disks

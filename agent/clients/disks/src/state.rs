@@ -11,6 +11,7 @@ use trilith_core::config::enrollment::Enrollment;
 use trilith_core::lifecycle::disks::Var;
 use trilith_core::lifecycle::install::MEDIUM;
 
+use crate::encrypted::{self, Content};
 use crate::exec;
 use crate::mounted::{Mounted, Way};
 
@@ -19,7 +20,10 @@ const FOLDER: &str = "lib/trilith";
 
 /// Reads the identity in the `/var` on this device. A file system that cannot be mounted gives [`Var::Unreadable`].
 pub fn read(device: &str, bundle: &Bundle) -> Var {
-    let read = || -> Result<Var> {
+    if encrypted::content(device).is_ok_and(|it| it == Content::Unfinished) {
+        return Var::Empty;
+    }
+    let read = |device: &str| -> Result<Var> {
         let var = Mounted::var(device, Way::Read)?;
         let text = |path: PathBuf| match fs::read_to_string(&path) {
             Ok(text) => Ok(Some(text)),
@@ -31,7 +35,8 @@ pub fn read(device: &str, bundle: &Bundle) -> Var {
         var.close()?;
         Ok(Var::of(belonging.as_deref(), medium.as_deref().map(str::trim), bundle))
     };
-    read().unwrap_or_else(|error| Var::Unreadable(format!("{error:#}")))
+    encrypted::with(device, bundle, read)
+        .unwrap_or_else(|error| Var::Unreadable(format!("{error:#}")))
 }
 
 /// The data for a new `/var`.
@@ -47,6 +52,10 @@ pub struct State<'a> {
 /// Writes the identity of the node: a machine ID and an enrollment, unless they exist, its bundle, and last what `/var`
 /// was prepared from.
 pub fn write(device: &str, state: &State<'_>) -> Result<()> {
+    encrypted::with(device, state.bundle, |device| fill(device, state))
+}
+
+fn fill(device: &str, state: &State<'_>) -> Result<()> {
     exec::run("/usr/lib/systemd/systemd-fsck", &[device])?;
     let var = Mounted::var(device, Way::Write)?;
     let folder = var.path().join(FOLDER);

@@ -23,6 +23,7 @@ pub mod records; // accounts for the records of VMs
 pub mod rollout; // settings of the rollout controller
 pub mod ssh; // SSH access for operators
 mod tls; // a service's own copy of the node's certificate
+pub mod var; // the encryption of /var
 pub mod zookeeper; // zoo.cfg and its certificates
 
 #[cfg(test)]
@@ -126,6 +127,7 @@ pub fn services(facts: Facts<'_>) -> Desired {
         journal::desired(facts),
         firewall::desired(facts),
         ssh::desired(facts),
+        var::desired(facts),
         chrony::desired(facts),
         frr::desired(facts),
         libvirt::desired(facts),

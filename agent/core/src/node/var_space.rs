@@ -122,6 +122,8 @@ pub struct Observed {
     pub entries: BTreeMap<String, Vec<Entry>>,
     /// Bytes in the folders of [`WATCHED`]; measured only when little space is free.
     pub taken: BTreeMap<String, u64>,
+    /// The state of the encryption, as text for people.
+    pub encryption: Option<String>,
 }
 
 /// An entry of a folder in [`CLEANED`].
@@ -180,7 +182,11 @@ impl Subject for Var {
     fn details(_desired: &Desired, observed: &Observed) -> Details {
         let free =
             format!("{} % of {}", percent(observed.free, observed.size), size(observed.size));
-        Details { more: [("free".to_owned(), free)].into(), ..Details::default() }
+        let encryption = observed.encryption.clone().map(|it| ("encryption".to_owned(), it));
+        Details {
+            more: encryption.into_iter().chain([("free".to_owned(), free)]).collect(),
+            ..Details::default()
+        }
     }
 }
 

@@ -13,7 +13,9 @@ const NOW: OffsetDateTime = OffsetDateTime::UNIX_EPOCH.saturating_add(time::Dura
 
 /// The secrets of the lost coordinator's position, before the first step and after each one.
 fn bundles(steps: impl IntoIterator<Item = Step>) -> Vec<NodeSecrets> {
-    let config = cluster_file::load(LAB).unwrap();
+    let config =
+        cluster_file::load(&LAB.replace("node_defaults:", "node_defaults:\n  encrypt_var: true"))
+            .unwrap();
     let node = config.coordinator_nodes().next().unwrap();
     let mut secrets = make::cluster(&config, Vec::new(), NOW).unwrap();
     let mut all = vec![secrets.share(&config, node).unwrap()];

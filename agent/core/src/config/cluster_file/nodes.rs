@@ -34,6 +34,8 @@ pub struct Node {
     pub system_disk: Option<DiskSelector>,
     /// The disk for `/var` of a diskless node. `None`: `/var` is in memory, or on the system disk.
     pub var_disk: Option<DiskSelector>,
+    /// Whether `/var` on the system disk is encrypted.
+    pub encrypt_var: bool,
     /// Disks that may become the system disk or the disk for `/var` although they are not empty, by serial number or
     /// name below `/dev/disk/by-id`.
     pub wipe: Vec<String>,

@@ -50,6 +50,8 @@ pub enum Entry {
     BackupKey,
     /// The secret from which the key for connections with peer clusters follows, on coordinators only.
     PeerKey,
+    /// The recovery key of the node's `/var`. It exists once the node has `encrypt_var`, and changes only with the server.
+    VarKey,
     /// The edition of the last bundles ([`crate::config::bundle::Edition`]). It is stored only in the secrets file.
     Edition,
     /// The addresses at which operators have reached a node, the last ones first. They are stored only in the secrets
@@ -115,6 +117,7 @@ impl fmt::Display for Entry {
             Self::NextOperatorAuthority => "operator-authority-next",
             Self::BackupKey => "backup-key",
             Self::PeerKey => "peer-key",
+            Self::VarKey => "var-key",
             Self::Edition => "edition",
             Self::Addresses => "addresses",
         })

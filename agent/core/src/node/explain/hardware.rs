@@ -40,6 +40,7 @@ pub(super) fn hardware(node: &Node) -> Section {
             None => fact("disk of /var", "none", "no rule is given: /var is memory"),
         });
     }
+    facts.extend(node.encrypt_var.then(|| fact("/var", "encrypted", "the TPM opens it")));
     if !node.wipe.is_empty() {
         let names = list(node.wipe.iter().cloned(), "");
         let disk = if node.system_disk.is_some() { "system disk" } else { "disk of /var" };

@@ -24,6 +24,7 @@ pub const UNITS: &[UnitName] = &[
     patroni::UNIT,
     prometheus::UNIT,
     rollout::UNIT,
+    var::UNIT,
     zookeeper::UNIT,
 ];
 
@@ -67,6 +68,7 @@ pub const FOLDERS: &[&str] = &[
     prometheus::SECRETS,
     ssh::SECRETS,
     rollout::SECRETS,
+    var::SECRETS,
     zookeeper::SECRETS,
 ];
 
@@ -126,6 +128,17 @@ pub mod ceph {
 
     /// The folder of the agent's keyrings, for root only.
     pub const AGENT_SECRETS: &str = "/run/trilith/agent";
+}
+
+/// The encryption of `/var`.
+pub mod var {
+    use super::UnitName;
+
+    /// The unit, on nodes with a recovery key.
+    pub const UNIT: UnitName = UnitName::fixed("trilith-var-encryption.service");
+
+    /// The folder of the key, for root only.
+    pub const SECRETS: &str = "/run/trilith/var";
 }
 
 /// chrony.

@@ -12,6 +12,7 @@ use trilith_core::node::var_space::{
     CLEANED, Desired, Entry, FOLDER, Observed, Remove, Var, WATCHED,
 };
 
+use super::files::Watched;
 use crate::reconcile::{Host, HostError};
 use crate::wake;
 
@@ -24,6 +25,9 @@ const BLOCK: u64 = 512;
 
 /// The folder with a file `NAME.pid` for each running VM.
 const RUNNING: &str = "/run/libvirt/qemu";
+
+/// The state of the encryption, which `trilith-var-encryption.service` writes.
+const ENCRYPTION: &str = "/run/trilith-var-encryption/state";
 
 /// A failed operation on `/var`.
 #[derive(Debug, thiserror::Error)]
@@ -41,6 +45,7 @@ pub(crate) enum VarError {
 pub(crate) struct Space {
     /// The time of the next observation.
     again: Option<Instant>,
+    files: Watched,
 }
 
 /// The size of `/var` in bytes; 0 if it cannot be read.
@@ -55,6 +60,7 @@ fn look() -> Result<Observed, VarError> {
         free: about.blocks_available() * about.fragment_size(),
         files: about.files(),
         free_files: about.files_available(),
+        encryption: fs::read_to_string(ENCRYPTION).ok().map(|it| it.trim().to_owned()),
         ..Observed::default()
     };
     for cleaned in &CLEANED {
@@ -118,6 +124,7 @@ fn remove(path: &Path) -> Result<(), VarError> {
 impl Host<Var> for Space {
     async fn observe(&mut self, _desired: &Desired) -> Result<Observed, HostError> {
         self.again = Some(Instant::now() + AGAIN);
+        self.files.on([ENCRYPTION.into()])?;
         Ok(look()?)
     }
 
@@ -126,6 +133,10 @@ impl Host<Var> for Space {
     }
 
     async fn changed(&mut self) {
-        wake::at(self.again).await;
+        // Cancel-safe: both are documented as cancel-safe.
+        tokio::select! {
+            () = wake::at(self.again) => {}
+            () = self.files.changed() => {}
+        }
     }
 }

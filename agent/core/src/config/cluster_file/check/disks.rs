@@ -33,6 +33,12 @@ pub(super) fn var_disk(check: Check<'_>, node: &MergedNode) -> Result<Option<Dis
             check.tell_on(node, error(*spot, reason).on_key().help(help));
             Err(Told)
         }
+        Given::Is(_, spot) if node.encrypt_var.get() == Some(&true) => {
+            let reason = "/var can be encrypted only on a system disk";
+            let help = "write `system_disk` instead, or `encrypt_var: false` for this node";
+            check.tell_on(node, error(*spot, reason).on_key().help(help));
+            Err(Told)
+        }
         Given::Is(raw, spot) => rule(check, node, raw, *spot).map(Some).ok_or(Told),
     }
 }

@@ -87,6 +87,7 @@ fn one(
         outlets: outlets?,
         system_disk: system_disk.ok()?,
         var_disk: var_disk.ok()?,
+        encrypt_var: given_or(&node.encrypt_var, false),
         wipe,
         osds,
         reserve,

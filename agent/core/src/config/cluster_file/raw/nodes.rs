@@ -34,6 +34,8 @@ pub(in crate::config::cluster_file) struct RawNode {
     pub(in crate::config::cluster_file) system_disk: Given<RawDisk>,
     /// Disk for /var of a node without `system_disk`. Default: none, /var is in memory and lost when the node stops.
     pub(in crate::config::cluster_file) var_disk: Given<RawDisk>,
+    /// Whether /var on the system disk is encrypted. It needs a TPM, and cannot be undone. Default: false.
+    pub(in crate::config::cluster_file) encrypt_var: Given<bool>,
     /// Disks that can be used as `system_disk` or `var_disk` although they are not blank, by serial number or name in
     /// /dev/disk/by-id. **Everything on them is destroyed**, once for each boot medium, and once for a `var_disk`. Default:
     /// none.
@@ -71,6 +73,8 @@ pub(in crate::config::cluster_file) struct RawNodeDefaults {
     /// Disk for /var of nodes without `system_disk`. `system_disk` or `var_disk` of a node replaces the whole rule. Default:
     /// none.
     pub(in crate::config::cluster_file) var_disk: Given<RawDisk>,
+    /// Whether /var on the system disk is encrypted. It needs a TPM, and cannot be undone. Default: false.
+    pub(in crate::config::cluster_file) encrypt_var: Given<bool>,
     /// Disks for Ceph. The list of a node replaces the whole list. Default: none.
     pub(in crate::config::cluster_file) osds: List<RawOsd>,
     /// CPUs and memory that VMs cannot use: `auto`, or numbers, which a node overrides one by one. Default: auto, which is

@@ -1,0 +1,21 @@
+//! Renders the recovery key for `trilith-var-encryption.service`.
+
+use super::Facts;
+use crate::config::secrets::services::Entry;
+use crate::node::services::owned::var::{SECRETS, UNIT};
+use crate::node::services::{Desired, DesiredUnit, File, Owner};
+
+/// The unit runs on each node that ever had `encrypt_var`, because an encrypted `/var` stays so.
+pub fn desired(facts: Facts<'_>) -> Desired {
+    let mut desired = Desired::default();
+    if facts.node.encrypt_var {
+        desired.files.insert(format!("{SECRETS}/wanted"), File::secret("", Owner::default()));
+    }
+    if let Some(key) = facts.secrets.further(Entry::VarKey) {
+        desired
+            .files
+            .insert(format!("{SECRETS}/key"), File::secret(key.reveal(), Owner::default()));
+        desired.units.insert(UNIT, DesiredUnit::default().restarts_on(format!("{SECRETS}/")));
+    }
+    desired
+}

@@ -1,0 +1,16 @@
+# Only the /var on a system disk can be encrypted.
+version: 1
+cluster: {name: lab, domain: lab.example.net}
+coordinators: [1, 2, 3]
+links:
+  lan: {nic: {driver: virtio_net}}
+networks:
+  upstream:
+    link: lan
+    ipv4: {subnet: 10.0.0.0/24, gateway: 10.0.0.254}
+  cluster: {same_as: upstream}
+  storage: {same_as: upstream}
+nodes:
+  - {id: 1, name: a}
+  - {id: 2, name: b, encrypt_var: true, var_disk: {serial: S2}}
+  - {id: 3, name: c}
