@@ -26,6 +26,8 @@ fn nothing_of_a_replaced_server_opens_anything_and_no_write_is_lost() -> Result<
     let lab = &cluster()?;
     let guests =
         &Guests::create(lab, &records::rooms(lab)?.into_keys().map(|it| (it, 80 << 20)).collect())?;
+    // At full speed, the VMs and their OSDs would take all processors of the lab.
+    trilith(lab, &format!("vm set w{{1..{COUNT}}} --iops-limit 10"))?;
     sql(lab, "n1", "create table kept (it int)")?;
     let done = &AtomicBool::new(false);
     let (rows, tokens) = thread::scope(|scope| {
