@@ -32,7 +32,7 @@ fn nodes_follow_a_changed_cluster_file_and_take_a_wrong_one_back() -> Result<()>
 }
 
 /// Runs `trilith apply` on a neighbour on the upstream network. Returns whether it succeeded, and its output.
-fn apply(lab: &Lab, words: &[&str]) -> Result<(bool, String)> {
+pub(crate) fn apply(lab: &Lab, words: &[&str]) -> Result<(bool, String)> {
     let done = lab.inside(|| attempt(&mut lab.cluster().apply(words)?))?;
     println!("{}", done.1);
     Ok(done)

@@ -14,6 +14,7 @@ mod closed; // ports and secrets reachable from outside
 mod coordinators; // changes of the list of coordinators
 mod disks; // creation of OSDs, with foreign data and power cuts
 mod harness; // the container lab itself
+mod layouts; // rings, racks, rented servers and IPv6 alone
 mod machines; // VMs: running, migrating, monitored
 mod monitoring; // the overview, metrics, history and alerts
 mod operators; // an operator's access to nodes

@@ -73,6 +73,23 @@ impl Bench {
 }
 
 #[test]
+fn a_server_gets_image_and_bundle_with_ipv6_alone() -> Result<()> {
+    let bench = Bench::new()?;
+    sh("ip -4 address flush dev server")?;
+    sh("ip address add fd09::1/64 dev server nodad")?;
+    let server = bench.serve(&["--dhcp", "fd09::100-fd09::120", "--approve", "auto"])?;
+    server.until(" at http://[fd09::1]:29812/")?;
+    let machine = bench.start("first")?;
+    machine.until("servers: http://[fd09::1]:29812/")?;
+    server.until("node 1 has its bundle")?;
+    ensure!(machine.ended_well()?, "the machine gave up");
+    ensure!(fs::read(bench.at("first.raw"))? == bench.disk, "the disk is another one");
+    let link = bench.machine.sh("ip -brief address show nic")?;
+    ensure!(!link.contains("fd09:"), "left behind: {link}");
+    Ok(())
+}
+
+#[test]
 fn only_one_server_gets_the_bundle_of_a_node() -> Result<()> {
     let bench = Bench::new()?;
     let mut server = bench.serve(&["--dhcp", "10.9.0.100-10.9.0.120"])?;

@@ -48,6 +48,15 @@ impl Lan {
         Self::diskless(None)
     }
 
+    /// Like [`Lan::without_disks`], with IPv6 alone.
+    pub fn with_ipv6() -> Result<Self> {
+        let lan = Self::without_disks()?;
+        let upstream =
+            serde_yaml::from_str("{link: lan, ipv6: {subnet: 'fd10::/64', gateway: 'fd10::fe'}}")?;
+        lan.cluster.edit(|file| file["networks"]["upstream"] = upstream)?;
+        Ok(Self { cluster: Cluster::sample(&lan.cluster.file())?, ..lan })
+    }
+
     /// Like [`Lan::without_disks`], with /var on the disk with this serial number.
     pub fn with_var_on(serial: &str) -> Result<Self> {
         Self::diskless(Some(&format!("  var_disk: {{serial: {serial}}}")))
@@ -92,9 +101,12 @@ impl Lan {
         let mut command = Command::new(program("trilith")?);
         command.arg("netboot").arg(self.cluster.file()).arg("--identity");
         command.arg(self.cluster.identity()).arg("--image").arg(release);
-        command.args(["--interface", "sw0", "--dhcp", "10.10.0.100-10.10.0.120"]);
+        let mut subnets = self.cluster.config().networks.distinct.iter().flat_map(|it| &it.subnets);
+        let has_ipv4 = subnets.any(|it| it.net.addr().is_ipv4());
+        let range = if has_ipv4 { "10.10.0.100-10.10.0.120" } else { "fd10::100-fd10::120" };
+        command.args(["--interface", "sw0", "--dhcp", range]);
         let server = Program::start(command.args(arguments))?;
-        server.until(" at http://10.10.0.254:29812/")?;
+        server.until(" at http://")?;
         Ok(server)
     }
 }

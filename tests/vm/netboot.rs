@@ -60,6 +60,29 @@ fn by_uefi_http_after_the_operators_approval() -> Result<()> {
     check(&node)
 }
 
+#[test]
+fn over_ipv6_by_uefi_http() -> Result<()> {
+    over_ipv6(Way::Http, "downloads uki.efi")
+}
+
+#[test]
+fn over_ipv6_by_pxe() -> Result<()> {
+    over_ipv6(Way::Pxe, "snponly.efi")
+}
+
+/// Boots a node in a network without IPv4. `first` is what the server reports about the firmware.
+fn over_ipv6(way: Way, first: &str) -> Result<()> {
+    let lan = Lan::with_ipv6()?;
+    let mut machine = lan.machine(way)?;
+    // The firmware would try IPv4 first, for minutes.
+    machine.spec.firmware.push(("opt/org.tianocore/IPv4Support", "n"));
+    let server = lan.serve(&release()?, &["--approve", "auto"])?;
+    let node = Node::switch_on(machine, &lan.cluster, 1)?;
+    server.until_within(first, BOOT)?;
+    server.until_within("node 1 has its bundle", BOOT)?;
+    check(&node)
+}
+
 /// With the operator's Secure Boot keys, the firmware boots the UKI of a signed release, which `trilith netboot` serves
 /// from the release folder. The keys come from a boot medium of that release, a disk with sectors of 4096 bytes.
 #[test]

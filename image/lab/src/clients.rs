@@ -80,7 +80,7 @@ pub(crate) fn admit(layer: &Path, switches: &[Switch]) -> Result<()> {
         format!("ExecStartPost={add}\nExecReload={add}\n")
     };
     let lines: String =
-        addresses.filter_map(|address| address.split('/').next()).map(add).collect();
+        addresses.filter_map(|address| address.split(['/', ' ']).next()).map(add).collect();
     let folder = layer.join("etc/systemd/system/nftables.service.d");
     fs::create_dir_all(&folder)?;
     Ok(fs::write(folder.join("lab.conf"), format!("[Service]\n{lines}"))?)

@@ -298,12 +298,15 @@ fn with_ssh_key(text: &str, key: &str) -> Result<String> {
 
 /// The peer's addresses. The first is the gateway's address if it is in the subnet, otherwise the highest free address
 /// but the last of the subnet, both with the prefix length; the second is a gateway outside the subnet, such as a
-/// link-local one.
+/// link-local one. For a node with a single address, there is only the gateway, with the node as its other end.
 pub fn peer_addresses(
     own: IpNet,
     gateway: Option<IpAddr>,
     taken: &BTreeSet<IpAddr>,
 ) -> Vec<String> {
+    if own.prefix_len() == own.max_prefix_len() {
+        return gateway.iter().map(|gateway| format!("{gateway} peer {own}")).collect();
+    }
     let before = |step: u32| match own.broadcast() {
         IpAddr::V4(last) => IpAddr::from(u32::from(last).saturating_sub(step).to_be_bytes()),
         IpAddr::V6(last) => {
@@ -316,7 +319,9 @@ pub fn peer_addresses(
     let free = (2..=last).map(before).find(|address| !taken.contains(address));
     let neighbour = inside.or(free).unwrap_or_else(|| before(2));
     let mut addresses = vec![format!("{neighbour}/{}", own.prefix_len())];
-    addresses.extend(gateway.filter(|_| inside.is_none()).map(|outside| format!("{outside}/64")));
+    let length = own.max_prefix_len().min(64);
+    addresses
+        .extend(gateway.filter(|_| inside.is_none()).map(|outside| format!("{outside}/{length}")));
     addresses
 }
 

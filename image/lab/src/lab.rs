@@ -23,7 +23,7 @@ use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, bail, ensure};
 use tempfile::TempDir;
-use trilith_core::config::cluster_file::Node;
+use trilith_core::config::cluster_file::{Network, Node};
 use trilith_core::types::version::Version;
 
 use crate::cluster::Cluster;
@@ -356,6 +356,7 @@ fn plan(spec: &Spec, cluster: &Cluster, folder: &Path) -> Result<Plan> {
         agent: spec.agent.as_ref().map(whole).transpose()?,
         overlay: spec.overlay.as_ref().map(whole).transpose()?,
         switches,
+        routes: cluster.config().networks.distinct.iter().any(Network::is_routed),
         nodes,
     };
     for (name, offset) in &spec.clocks {

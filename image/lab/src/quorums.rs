@@ -193,7 +193,9 @@ fn routes(node: &Container<'_>, lab: &Lab) -> Result<()> {
     let families = summary.as_object().into_iter().flat_map(serde_json::Map::values);
     let peers: BTreeSet<&String> =
         families.filter_map(|it| it["peers"].as_object()).flat_map(serde_json::Map::keys).collect();
-    ensure!(peers.len() == wanted, "{} sessions of {wanted}", peers.len());
+    // The sessions of a ring have the names of links.
+    let count = peers.iter().filter(|peer| peer.parse::<IpAddr>().is_ok()).count();
+    ensure!(count == wanted, "{count} sessions of {wanted}");
     Ok(())
 }
 

@@ -27,20 +27,40 @@ links:
   store0:
     nic: {driver: ixgbe}
   store:
-    bridge: {ports: [store0]}
+    bridge: {ports: [store0], stp: true}
   sfp:
     nic: {name: enp66s0f0}
+  mesh0:
+    nic: {name: enp67s0f0}
+  mesh1:
+    nic: {name: enp67s0f1}
+  mesh2:
+    nic: {name: enp67s0f2}
 
 networks:
   upstream:
     link: up
     mtu: 1500
-    ipv4: {subnet: 192.0.2.0/24, gateway: 192.0.2.254, floating: 192.0.2.250}
-    ipv6: {subnet: "2001:db8::/64", gateway: "fe80::1", floating: "2001:db8::250"}
+    ipv4:
+      subnet: 192.0.2.0/24
+      gateway: 192.0.2.254
+      on_link: false
+      floating: 192.0.2.250
+      offset: 30
+      routes: [{to: 10.8.0.0/16, via: 192.0.2.253}]
+      racks: {r4: {subnet: 10.4.0.0/24, gateway: 10.4.0.254}}
+    ipv6:
+      subnet: "2001:db8::/64"
+      gateway: "fe80::1"
+      on_link: false
+      floating: "2001:db8::250"
+      offset: 256
+      routes: [{to: "fd08::/48", via: "fe80::2"}]
+      racks: {r4: {subnet: "fd04::/64", gateway: "fe80::1"}}
   cluster:
     same_as: upstream
   storage:
-    link: store
+    ring: [mesh0, mesh1, mesh2]
     ipv4: {subnet: 10.0.2.0/24}
 
 node_defaults:
@@ -68,14 +88,14 @@ nodes:
     links:
       nic0: {nic: {mac: "52:54:00:00:01:00"}}
       store: {absent: true}
-      store1: {nic: {mac: "52:54:00:00:01:01"}}
+      mesh0: {nic: {mac: "52:54:00:00:01:01"}}
     networks:
       upstream:
         link: up
         mtu: 1500
-        ipv4: {address: 192.0.2.11}
-        ipv6: {address: "2001:db8::11"}
-      storage: {link: store1}
+        ipv4: {address: 192.0.2.11, subnet: 192.0.2.0/24, gateway: 192.0.2.254}
+        ipv6: {address: "2001:db8::11", subnet: "2001:db8::/64", gateway: "fe80::1"}
+      storage: {ipv4: {address: 10.0.2.11}}
     system_disk: {serial: S4EVNX0R123456}
     wipe: [S4EVNX0R123456]
     osds: [{disk: {kind: hdd}}]

@@ -11,6 +11,7 @@ mod server; // the HTTP server
 mod signed; // reads a release of `trilith release`
 mod terminal; // the operator's terminal
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -35,7 +36,7 @@ use server::Office;
 ///
 /// The command runs until control-C. It answers DHCP itself or next to an
 /// existing DHCP server, and sends the release by UEFI HTTP boot or PXE. It needs
-/// root, dnsmasq, for PXE also the package ipxe, and IPv4.
+/// root, dnsmasq, and for PXE also the package ipxe.
 ///
 /// A server is recognised by the `match` of its node: MAC address, serial number
 /// or UUID. Its bundle is encrypted with a key that the server creates, and whose
@@ -52,11 +53,11 @@ use server::Office;
 pub(crate) struct Options {
     #[command(flatten)]
     cluster: ClusterFile,
-    /// Network interface to serve; it needs an IPv4 address.
+    /// Network interface to serve; it needs an address.
     #[arg(long, value_name = "INTERFACE")]
     interface: String,
     /// `proxy` if another DHCP server assigns the addresses, or the range of
-    /// addresses to assign.
+    /// addresses to assign. IPv6 needs a range.
     #[arg(long, value_name = "proxy|FIRST-LAST", default_value = "proxy")]
     dhcp: Dhcp,
     /// Which servers get a bundle.
@@ -97,7 +98,7 @@ pub(crate) enum Rule {
 
 /// Serves until control-C or SIGTERM.
 pub(crate) fn run(options: &Options) -> Result<Exit> {
-    let lan = Lan::of(&options.interface)?;
+    let lan = Lan::of(&options.interface, options.dhcp.first())?;
     if let Err(reason) = options.dhcp.fits(&lan) {
         return Ok(exit::usage(&reason));
     }
@@ -148,8 +149,9 @@ fn open(options: &Options) -> Result<Result<Office, Exit>> {
 }
 
 async fn serve(options: &Options, lan: &Lan, office: &Arc<Office>) -> Result<()> {
-    let url = format!("http://{}:{}/", lan.address.addr(), options.port);
-    let listener = tokio::net::TcpListener::bind((lan.address.addr(), options.port)).await;
+    let address = SocketAddr::new(lan.address.addr(), options.port);
+    let url = format!("http://{address}/");
+    let listener = tokio::net::TcpListener::bind(address).await;
     let listener = listener.with_context(|| format!("cannot listen on {url}"))?;
     let folder = tempfile::Builder::new().prefix("trilith-netboot-").tempdir();
     let folder = folder.context("cannot create a temporary folder")?;

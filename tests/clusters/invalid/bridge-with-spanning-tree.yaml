@@ -6,7 +6,7 @@ links:
   lan: {nic: {driver: igc}}
   left: {nic: {path: "0000:02:00.0"}}
   right: {nic: {path: "0000:02:00.1"}}
-  ring: {bridge: {ports: [left, right], stp: true}}
+  ring: {bridge: {ports: [left, right], rstp: true}}
 networks:
   upstream: {link: lan, ipv4: {subnet: 10.33.0.0/24, gateway: 10.33.0.254}}
   cluster: {link: ring, ipv4: {subnet: 10.34.0.0/24}}

@@ -1,4 +1,4 @@
-# A routed subnet for each rack.
+# The subnet of a node has no router.
 version: 1
 cluster: {name: attic, domain: attic.example.net}
 coordinators: [1, 2, 3]

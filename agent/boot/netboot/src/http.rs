@@ -33,6 +33,11 @@ impl Source {
         Some(Self { url: url.trim().to_owned(), address, folder })
     }
 
+    /// Whether the server has an IPv6 address.
+    pub(crate) fn is_ipv6(&self) -> bool {
+        self.address.is_ipv6()
+    }
+
     /// Requests a file, from byte `from` on.
     pub(crate) async fn get(&self, name: &str, from: u64) -> Result<Response<Incoming>> {
         let mut request = Request::builder().method(Method::GET);

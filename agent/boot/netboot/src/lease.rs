@@ -13,7 +13,7 @@ use crate::backoff::Backoff;
 use crate::dhcp::{self, Answer, Client, Kind};
 use crate::http::Source;
 use crate::links::{self, Links, Nic};
-use crate::say;
+use crate::{dhcp6, say};
 
 /// How long the client waits for answers. Proxies answer a little later than other servers, and servers may first check
 /// whether an address is in use (RFC 2131, 2.2), which takes dnsmasq three seconds.
@@ -22,8 +22,16 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// How long the client waits for further answers once it has an address and a netboot server.
 const OTHERS: Duration = Duration::from_millis(500);
 
-/// An address that a server gave to a NIC, and the netboot servers that were named with it.
-pub(crate) struct Lease {
+/// The netboot servers, and the address from which this machine reaches them.
+pub(crate) struct Found {
+    /// The netboot servers.
+    pub(crate) sources: Vec<Source>,
+    /// `None`: the address is of IPv6, and the kernel keeps it.
+    lease: Option<Lease>,
+}
+
+/// An address that a server gave to a NIC.
+struct Lease {
     nic: Nic,
     address: (Ipv4Addr, u8),
     router: Option<Ipv4Addr>,
@@ -33,19 +41,17 @@ pub(crate) struct Lease {
     asked: Instant,
     /// `None`: the lease never ends.
     times: Option<Times>,
-    /// The netboot servers.
-    pub(crate) sources: Vec<Source>,
 }
 
 /// Gets a lease on the first NIC on which a DHCP server names a netboot server. Any lease is enough if the kernel's
 /// command line names one. Tries forever, because the machine cannot boot without it.
-pub(crate) async fn take(links: &Links, named: &[&str]) -> Result<Lease> {
+pub(crate) async fn take(links: &Links, named: &[&str]) -> Result<Found> {
     let (mut backoff, mut lonely) = (Backoff::new(), false);
     loop {
         links.bring_up_new().await;
         for nic in links.connected() {
             match on(links, &nic, named).await {
-                Ok(Some(lease)) => return Ok(lease),
+                Ok(Some(found)) => return Ok(found),
                 Ok(None) => say(&format!("{}: no DHCP server names a netboot server", nic.name)),
                 Err(error) => say(&format!("{}: {error:#}", nic.name)),
             }
@@ -63,8 +69,9 @@ pub(crate) async fn take(links: &Links, named: &[&str]) -> Result<Lease> {
 
 /// Keeps the NIC's address: renews the lease, removes the address when the lease ends, and then gets a new lease.
 /// Returns only with a lease that names other netboot servers.
-pub(crate) async fn keep(links: &Links, mut lease: Lease, named: &[&str]) -> Result<Lease> {
+pub(crate) async fn keep(links: &Links, mut found: Found, named: &[&str]) -> Result<Found> {
     loop {
+        let Some(lease) = &mut found.lease else { return std::future::pending().await };
         let Some(times) = lease.times else { return std::future::pending().await };
         let (server, patience) = match times.next(lease.asked.elapsed()) {
             Next::Wait(time) => {
@@ -75,10 +82,10 @@ pub(crate) async fn keep(links: &Links, mut lease: Lease, named: &[&str]) -> Res
             Next::Rebind(patience) => (Ipv4Addr::BROADCAST, patience),
             Next::End => {
                 let next = lease.replace(links, named).await?;
-                if next.sources != lease.sources {
+                if next.sources != found.sources {
                     return Ok(next);
                 }
-                lease = next;
+                found = next;
                 continue;
             }
         };
@@ -111,7 +118,7 @@ impl Lease {
     }
 
     /// Removes the address, which another machine may get from now on, and gets a new lease.
-    async fn replace(&self, links: &Links, named: &[&str]) -> Result<Self> {
+    async fn replace(&self, links: &Links, named: &[&str]) -> Result<Found> {
         let Self { nic, address, .. } = self;
         links.forget(nic, *address).await;
         say(&format!("{}: the lease of {} has ended, asking for a new one", nic.name, address.0));
@@ -119,18 +126,22 @@ impl Lease {
     }
 }
 
-/// Gets a lease on one NIC and sets the address. Returns `None` if no netboot server is known there.
-async fn on(links: &Links, nic: &Nic, named: &[&str]) -> Result<Option<Lease>> {
-    let Some((lease, urls)) = ask(nic, named).await? else { return Ok(None) };
+/// Gets a lease on one NIC and sets the address, or else tries IPv6. Returns `None` if no netboot server is known there.
+async fn on(links: &Links, nic: &Nic, named: &[&str]) -> Result<Option<Found>> {
+    let Some((lease, urls)) = ask(nic, named).await? else {
+        let sources = dhcp6::servers(nic, named).await?;
+        return Ok((!sources.is_empty()).then_some(Found { sources, lease: None }));
+    };
     let (ip, prefix) = lease.address;
     links.address(nic, lease.address, lease.router).await?;
     say(&format!("{} ({}) has {ip}/{prefix}, servers: {}", nic.name, nic.mac, urls.join(" ")));
-    if lease.sources.is_empty() {
+    let sources: Vec<_> = urls.iter().filter_map(|url| Source::new(url)).collect();
+    if sources.is_empty() {
         say("none of these URLs has a numeric address, such as http://10.0.0.1:29812/");
         links.forget(nic, lease.address).await;
         return Ok(None);
     }
-    Ok(Some(lease))
+    Ok(Some(Found { sources, lease: Some(lease) }))
 }
 
 /// Runs one DHCP exchange on a NIC. Returns the lease, and the URLs of netboot servers.
@@ -162,9 +173,8 @@ async fn ask(nic: &Nic, named: &[&str]) -> Result<Option<(Lease, Vec<String>)>> 
     let last =
         last.with_context(|| format!("{server} offered {address} and then did not grant it"))?;
     let address = last.address.context("no address")?;
-    let sources = urls.iter().filter_map(|url| Source::new(url)).collect();
     let Answer { router, times, .. } = last;
-    let lease = Lease { nic: nic.clone(), address, router, server, asked, times, sources };
+    let lease = Lease { nic: nic.clone(), address, router, server, asked, times };
     Ok(Some((lease, urls)))
 }
 
@@ -212,7 +222,7 @@ fn socket(nic: &Nic) -> Result<UdpSocket> {
 }
 
 /// A transaction ID that no other machine in the network uses at the same time: it is random.
-fn number(nic: &Nic) -> u32 {
+pub(crate) fn number(nic: &Nic) -> u32 {
     let [a, b, c, d, ..] = *uuid::Uuid::new_v4().as_bytes();
     u32::from_be_bytes([a, b, c, d]) ^ nic.index
 }

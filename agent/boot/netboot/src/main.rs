@@ -4,6 +4,7 @@
 mod backoff; // backoff between tries
 mod bundle; // the node bundle for this machine
 mod dhcp; // DHCP messages
+mod dhcp6; // netboot servers in a network with IPv6
 mod disk; // the disk image in memory
 mod download; // download of the disk image
 mod http; // requests to netboot servers
@@ -83,17 +84,17 @@ async fn boot(args: &Args) -> Result<()> {
         return Ok(());
     }
     let links = Links::bring_up().await?;
-    let mut lease = lease::take(&links, &named).await?;
+    let mut found = lease::take(&links, &named).await?;
     let image = disk::Image::new(args.only_file.as_deref(), &args.folder)?;
     loop {
-        let sources = lease.sources.clone();
+        let sources = found.sources.clone();
         let fetched = async {
             tokio::join!(download::image(&sources, root_hash, &image), ask(args, &sources))
         };
         // Both start again if a new lease names other netboot servers.
-        lease = tokio::select! {
+        found = tokio::select! {
             (disk, bundle) = fetched => break disk.and(bundle)?,
-            other = lease::keep(&links, lease, &named) => other?,
+            other = lease::keep(&links, found, &named) => other?,
         };
     }
     if args.only_file.is_none() {

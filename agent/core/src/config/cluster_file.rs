@@ -25,10 +25,10 @@ mod vm_networks; // VmNetworks, Trunk: valid
 
 pub use document::{NotUtf8, decode};
 pub use links::{BalanceHash, Bond, BondMode, LacpRate, Link, LinkKind, NicChoice};
-pub use networks::Subnet;
 pub use networks::{
     AddressFrom, MtuFrom, Network, NetworkName, Networks, NodeAddress, NodeNetwork,
 };
+pub use networks::{RingLink, StaticRoute, Subnet};
 pub use nodes::{DiskKind, DiskSelector, Match, Node, Osd, OsdDb, Role, Transport};
 pub use power::{Bmc, BmcProtocol, Outlet, PduAgent};
 pub use problem::{Position, Problem, Severity};

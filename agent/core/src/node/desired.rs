@@ -6,7 +6,7 @@ use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
 use crate::config::cluster_file::{
     BalanceHash, Bond, BondMode, Config, LacpRate, Link, LinkKind, NetworkName, NicChoice, Node,
-    NodeAddress, NodeNetwork, device_classes,
+    NodeAddress, NodeNetwork, StaticRoute, Subnet, device_classes,
 };
 use crate::config::secrets::needs::{CEPH_EVERYWHERE, Needs};
 use crate::config::secrets::{NodeSecrets, Secret};
@@ -68,8 +68,8 @@ pub fn network(config: &Config, id: NodeId) -> Option<network::Desired> {
     let links =
         node.links.iter().map(|(name, link)| (name.clone(), desired_link(node, name, link)));
     Some(network::Desired {
-        links: links.collect(),
-        routes: subnet_routes(node).chain(default_routes(node)).collect(),
+        links: links.chain(ring_bridges(node)).collect(),
+        routes: subnet_routes(node).chain(router_routes(config, node)).collect(),
         sysctls: texts(&HOST_SYSCTLS),
         link_sysctls: texts(&LINK_SYSCTLS),
     })
@@ -201,6 +201,7 @@ fn texts(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
 
 fn desired_link(node: &Node, name: &IfName, link: &Link) -> network::Link {
     let Link { kind, mtu, mtu_from: _ /* for people */ } = link;
+    let ring = node.networks.iter().flat_map(|net| &net.ring).find(|it| it.nic == *name);
     network::Link {
         kind: match kind {
             LinkKind::Nic(choice) => network::Kind::Nic(selector(choice)),
@@ -208,12 +209,32 @@ fn desired_link(node: &Node, name: &IfName, link: &Link) -> network::Link {
             LinkKind::Vlan { parent, id } => {
                 network::Kind::Vlan { parent: parent.clone(), id: *id }
             }
-            LinkKind::Bridge { ports: _ /* each port names its master */ } => network::Kind::Bridge,
+            LinkKind::Bridge { ports: _ /* each port names its master */, stp: _ } => {
+                network::Kind::Bridge
+            }
         },
         mtu: *mtu,
-        master: node.master_of(name).cloned(),
+        stp: matches!(kind, LinkKind::Bridge { stp: true, .. }),
+        master: node.master_of(name).or(ring.map(|it| &it.bridge)).cloned(),
         addresses: addresses_on(node, name).map(|address| address.address).collect::<BTreeSet<_>>(),
     }
+}
+
+/// The bridges of each ring: one on each NIC, and one with the node's addresses. FRR adds a route to each other node.
+/// Without it, the route of the subnet keeps the packets for that node away from the default gateway.
+fn ring_bridges(node: &Node) -> impl Iterator<Item = (IfName, network::Link)> {
+    node.networks.iter().flat_map(|net| {
+        let bridge = move |addresses| network::Link {
+            kind: network::Kind::Bridge,
+            mtu: net.mtu,
+            stp: false,
+            master: None,
+            addresses,
+        };
+        let own = net.addresses.iter().map(|it| it.address).collect();
+        let ends = net.ring.iter().map(move |link| (link.bridge.clone(), bridge(BTreeSet::new())));
+        ends.chain(net.ring_holder().map(|name| (name, bridge(own))))
+    })
 }
 
 /// The criteria for the NIC that the cluster file chooses.
@@ -259,7 +280,10 @@ fn policy(hash: BalanceHash) -> network::XmitHashPolicy {
 }
 
 fn addresses_on<'a>(node: &'a Node, link: &'a IfName) -> impl Iterator<Item = &'a NodeAddress> {
-    node.networks.iter().filter(move |net| net.link == *link).flat_map(|net| &net.addresses)
+    node.networks
+        .iter()
+        .filter(move |net| net.link == *link && !net.is_ring())
+        .flat_map(|net| &net.addresses)
 }
 
 /// Metric of a route that takes precedence over the kernel's own route to the same subnet (256).
@@ -285,19 +309,30 @@ pub(crate) fn smaller_mtu(node: &Node, net: &NodeNetwork) -> Option<Mtu> {
     node.links.get(&net.link).filter(|link| net.mtu < link.mtu).map(|_| net.mtu)
 }
 
-fn default_routes(node: &Node) -> impl Iterator<Item = network::Route> {
-    let with_gateway = node.networks.iter().flat_map(|net| {
-        net.addresses.iter().filter_map(move |address| Some((net, address.gateway?)))
-    });
-    with_gateway.map(|(net, gateway)| network::Route {
-        destination: if gateway.is_ipv4() {
-            IpNet::V4(Ipv4Net::default())
-        } else {
-            IpNet::V6(Ipv6Net::default())
-        },
-        gateway: Some(gateway),
-        link: net.link.clone(),
-        metric: None,
-        mtu: smaller_mtu(node, net),
-    })
+/// The routes through routers. A router outside of the subnet first gets a route of its own on the link.
+fn router_routes(config: &Config, node: &Node) -> Vec<network::Route> {
+    let mut routes = Vec::new();
+    for (net, own) in
+        node.networks.iter().flat_map(|net| net.addresses.iter().map(move |it| (net, it)))
+    {
+        let route = |destination, gateway| network::Route {
+            destination,
+            gateway,
+            link: net.link.clone(),
+            metric: None,
+            mtu: smaller_mtu(node, net),
+        };
+        let to = match own.address {
+            IpNet::V4(_) => Ipv4Net::default().into(),
+            IpNet::V6(_) => Ipv6Net::default().into(),
+        };
+        let default = own.gateway.filter(|_| net.carries(NetworkName::Upstream));
+        let mut all = Vec::from_iter(default.map(|via| StaticRoute { to, via }));
+        all.extend(config.networks.get(net.name).into_iter().flat_map(|it| it.routes(own)));
+        let hops: BTreeSet<_> = all.iter().map(|it| it.via).collect();
+        let outside = hops.into_iter().filter(|via| Subnet::is_outside(own.address, *via));
+        routes.extend(outside.map(|via| route(via.into(), None)));
+        routes.extend(all.iter().map(|it| route(it.to, Some(it.via))));
+    }
+    routes
 }

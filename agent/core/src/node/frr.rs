@@ -5,10 +5,12 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::fmt;
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::types::names::IfName;
 use crate::types::problem::Problem;
 use crate::types::status::values::{self, BfdState, BgpState};
 use crate::types::status::{Details, ServiceRole, Values};
@@ -31,8 +33,27 @@ pub struct Frr;
 pub struct Desired {
     /// Whether the node is a route reflector, as coordinators are.
     pub reflects: bool,
-    /// The peer of each session, by address.
-    pub neighbors: BTreeMap<IpAddr, Neighbor>,
+    /// The peer of each session.
+    pub neighbors: BTreeMap<Remote, Neighbor>,
+}
+
+/// FRR's name for the other end of a session.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum Remote {
+    /// Its address.
+    Address(IpAddr),
+    /// The link that leads to it (BGP unnumbered).
+    Link(IfName),
+}
+
+impl fmt::Display for Remote {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Address(address) => address.fmt(f),
+            Self::Link(link) => link.fmt(f),
+        }
+    }
 }
 
 /// The peer of a session.
@@ -51,8 +72,8 @@ pub struct Neighbor {
 pub enum Observed {
     /// FRR does not report its sessions, with the reason.
     Away(String),
-    /// Every session that FRR has, by the address of the peer.
-    Sessions(BTreeMap<IpAddr, Session>),
+    /// Every session that FRR has.
+    Sessions(BTreeMap<Remote, Session>),
 }
 
 /// One session.
@@ -85,7 +106,7 @@ impl Subject for Frr {
                 vec![Problem { object: "frr.service".into(), reason: reason.clone() }]
             }
             Observed::Sessions(sessions) => {
-                let problem = |(address, neighbor): (&IpAddr, &Neighbor)| {
+                let problem = |(address, neighbor): (&Remote, &Neighbor)| {
                     let reason = trouble(neighbor, sessions.get(address))?;
                     let object = format!("{SESSION}{}", neighbor.name);
                     Some(Problem { object, reason })
@@ -99,7 +120,7 @@ impl Subject for Frr {
     fn details(desired: &Desired, observed: &Observed) -> Details {
         let Observed::Sessions(sessions) = observed else { return Details::default() };
         let role = if desired.reflects { ServiceRole::RouteReflector } else { ServiceRole::Client };
-        let session = |(address, neighbor): (&IpAddr, &Neighbor)| {
+        let session = |(address, neighbor): (&Remote, &Neighbor)| {
             (neighbor.name.clone(), value(sessions.get(address)))
         };
         let sessions = desired.neighbors.iter().map(session).collect();

@@ -14,6 +14,7 @@ mod choose; // the host's NIC for each logical name
 mod desired; // desired state
 mod links; // creating, stacking, sizing and removing links
 mod observed; // the kernel's state
+mod renamed; // NICs that have another name than before
 mod routes; // adding and removing routes
 mod step; // the changes and their descriptions
 mod sysctls; // kernel parameters
@@ -29,7 +30,8 @@ pub use desired::{
 pub use observed::{
     Observed, ObservedAddress, ObservedBond, ObservedKind, ObservedLink, ObservedRoute, Probe,
 };
-pub use step::{BondOption, Hop, NewLink, Step};
+pub use renamed::{KnownNics, former_name, known_nics};
+pub use step::{BondOption, Hop, NewLink, Step, stp};
 pub use sysctls::sysctl_paths;
 
 use crate::types::subject::{OnFailure, Plan, Subject};
@@ -65,6 +67,7 @@ impl Subject for Network {
         links::build(&view, &mut plan);
         addresses::add(&view, &mut plan);
         routes::add(&view, &mut plan);
+        renamed::mark(&view, &mut plan.steps);
         plan
     }
 }

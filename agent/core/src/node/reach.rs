@@ -19,12 +19,15 @@ pub enum Contact {
     Gateway4,
     /// The default gateway of IPv6.
     Gateway6,
+    /// The router between the subnets of this network, which is not upstream.
+    Router(NetworkName),
 }
 
 impl fmt::Display for Contact {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Nodes(network) => write!(f, "network {network}"),
+            Self::Router(network) => write!(f, "gateway of {network}"),
             Self::Gateway4 => f.write_str("IPv4 gateway"),
             Self::Gateway6 => f.write_str("IPv6 gateway"),
         }
@@ -73,6 +76,14 @@ pub fn targets(config: &Config, id: NodeId) -> Vec<Target> {
             let node = Some(Neighbour { id: other.id, name: other.name.clone(), mtu });
             Some(Target { contact, address, node })
         }));
+        if !network.carries(NetworkName::Upstream) {
+            // The nodes use the first address among themselves.
+            let (contact, own) = (Contact::Router(network.name), network.addresses.first());
+            targets.extend(
+                own.and_then(|it| Some(Target { contact, address: it.gateway?, node: None })),
+            );
+            continue;
+        }
         let gateways = network.addresses.iter().filter_map(|address| address.gateway);
         targets.extend(gateways.map(|address| Target {
             contact: if address.is_ipv4() { Contact::Gateway4 } else { Contact::Gateway6 },

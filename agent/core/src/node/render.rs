@@ -30,7 +30,7 @@ mod tests;
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use crate::config::cluster_file::{Config, NetworkName, Node, Role};
+use crate::config::cluster_file::{Config, NetworkName, Node, NodeNetwork, Role};
 use crate::config::secrets::NodeSecrets;
 use crate::node::services::{Desired, Limits};
 use crate::types::names::NodeId;
@@ -86,6 +86,11 @@ impl<'a> Facts<'a> {
     fn floating(self, network: NetworkName) -> impl Iterator<Item = IpAddr> + use<'a> {
         let network = self.config.networks.get(network).filter(|_| self.coordinates());
         network.into_iter().flat_map(|it| &it.subnets).filter_map(|subnet| subnet.floating)
+    }
+
+    /// The networks of this node that are rings.
+    fn rings(self) -> impl Iterator<Item = &'a NodeNetwork> {
+        self.node.networks.iter().filter(|network| network.is_ring())
     }
 
     /// ZooKeeper's servers, `ADDRESS:PORT`.

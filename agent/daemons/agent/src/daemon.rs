@@ -174,7 +174,7 @@ impl Loops<'_> {
     /// Starts the loop of every subject.
     fn start_all(&mut self, talk: &Talk) {
         let network = After::Settled(Network::NAME);
-        self.start::<Network, _>(Netlink::new(), After::Nothing, |all| &all.network);
+        self.start::<Network, _>(Netlink::storing(), After::Nothing, |all| &all.network);
         // Waits for a settled network, not a converged one: a missing NIC must not keep the operator from logging in.
         self.start::<Services, _>(Systemd::new(), network, |all| &all.services);
         // These subjects do not wait for `services`: they prepare what some of the services need to start.

@@ -190,8 +190,9 @@ fn wire(network: &Network, plan: &Plan) -> Result<()> {
         // Otherwise a bridge has the lowest address of its ports, which changes when a node goes off or on.
         sh(&format!("ip link set {} address 02:00:00:00:fe:{number:02x}", switch.name))?;
     }
-    // The nodes' packets use only the switches, not this host's routes or filters.
-    sh("sysctl -qw net.ipv4.ip_forward=0").map(drop)
+    // Unless a network has several subnets, the nodes' packets use only the switches.
+    let on = u8::from(plan.routes);
+    sh(&format!("sysctl -qw net.ipv4.ip_forward={on} net.ipv6.conf.all.forwarding={on}")).map(drop)
 }
 
 fn say_ready() -> Result<()> {

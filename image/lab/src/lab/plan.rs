@@ -30,6 +30,9 @@ pub struct Plan {
     pub overlay: Option<PathBuf>,
     /// The switches.
     pub switches: Vec<Switch>,
+    /// Whether the lab is the router between the subnets of a network.
+    #[serde(default)]
+    pub routes: bool,
     /// The nodes, one container each.
     pub nodes: Vec<NodePlan>,
 }
@@ -140,11 +143,17 @@ fn plug(
 ) -> Result<NodePlan> {
     let mut nics: BTreeMap<&IfName, NicPlan> = BTreeMap::new();
     for attached in &node.networks {
-        let switch = switch(switches, attached, nics.get(&attached.link).map(|nic| &*nic.switch))?;
-        switch.take(attached, taken);
-        let number = nics.len();
-        if !nics.contains_key(&attached.link) {
-            nics.insert(&attached.link, nic(node, &attached.link, number, &switch.name)?);
+        let mut ends = cables(config, node, attached, switches)?;
+        if ends.is_empty() {
+            let ports = ports(node, &attached.link);
+            let plugged = ports.first().and_then(|port| nics.get(port));
+            let switch = switch(switches, attached, plugged.map(|nic| &*nic.switch))?;
+            switch.take(attached, taken);
+            ends.extend(ports.iter().map(|port| (port, switch.name.clone())));
+        }
+        for (link, switch) in ends {
+            let plan = nic(node, link, nics.len(), &switch)?;
+            nics.entry(link).or_insert(plan);
         }
     }
     Ok(NodePlan {
@@ -154,6 +163,45 @@ fn plug(
         disks: disks(config, node)?,
         clock: None,
     })
+}
+
+/// The ports of a bridge, or else the link itself.
+fn ports<'a>(node: &'a Node, link: &'a IfName) -> &'a [IfName] {
+    match node.links.get(link).map(|link| &link.kind) {
+        Some(LinkKind::Bridge { ports, stp }) if *stp || ports.len() == 1 => ports,
+        _ => std::slice::from_ref(link),
+    }
+}
+
+/// The NICs of a node in a ring, each with its cable: a switch with two ports and without an address. The first NIC leads
+/// to the node before, and the second to the next one.
+fn cables<'a>(
+    config: &Config,
+    node: &Node,
+    network: &'a NodeNetwork,
+    switches: &mut Vec<Switch>,
+) -> Result<Vec<(&'a IfName, String)>> {
+    if network.ring.len() > 2 {
+        bail!("the lab can only cable a ring with two links on each node");
+    }
+    let place = config.nodes.range(..node.id).count();
+    let mut ends = Vec::new();
+    for (number, link) in (place..).zip(&network.ring) {
+        let name = format!("{}{}", network.name, number % config.nodes.len());
+        if switches.iter().all(|switch| switch.name != name) {
+            switches.push(Switch {
+                name: name.clone(),
+                networks: names(network),
+                addresses: Vec::new(),
+            });
+        }
+        ends.push((&link.nic, name));
+    }
+    Ok(ends)
+}
+
+fn names(network: &NodeNetwork) -> Vec<String> {
+    [&network.name].into_iter().chain(&network.shared_by).map(NetworkName::to_string).collect()
 }
 
 /// The switch for this network: the switch of the node's link, if `plugged` has one already.
@@ -180,11 +228,9 @@ fn switch<'a>(
 impl Switch {
     /// Adds this network to the switch, with the lab's own addresses on it.
     fn take(&mut self, network: &NodeNetwork, taken: &BTreeSet<IpAddr>) {
-        let networks =
-            [&network.name].into_iter().chain(&network.shared_by).map(NetworkName::to_string);
         let own = network.addresses.iter();
         let addresses = own.flat_map(|own| peer_addresses(own.address, own.gateway, taken));
-        self.networks.extend(networks);
+        self.networks.extend(names(network));
         self.addresses.extend(addresses);
         for list in [&mut self.networks, &mut self.addresses] {
             list.sort();

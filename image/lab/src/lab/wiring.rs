@@ -212,6 +212,7 @@ mod tests {
             agent: None,
             overlay: None,
             switches: vec![switch(0, "upstream"), switch(1, "cluster")],
+            routes: false,
             nodes: vec![node(1), node(2)],
         }
     }

@@ -56,6 +56,7 @@ pub fn remap(text: &str) -> Result<Remapped> {
     );
     let file = serde_yaml::from_str(text)?;
     let mut remap = Remap { config: &config, file, changes: Vec::new() };
+    remap.rings();
     remap.links()?;
     remap.disks()?;
     remap.machines()?;
@@ -107,6 +108,19 @@ impl<'a> Remap<'a> {
             act(self.config.node(id).context("a node that is not in the cluster")?, node)?;
         }
         Ok(())
+    }
+
+    /// Replaces each ring by a switch, on which the clients of the rehearsal reach the nodes.
+    fn rings(&mut self) {
+        let networks = self.config.nodes.values().take(1).flat_map(|node| &node.networks);
+        for ring in networks.filter(|network| network.is_ring()) {
+            if let Some(own) = self.file["networks"][ring.name.as_str()].as_mapping_mut() {
+                own.shift_remove("ring");
+                own.insert("link".into(), ring.link.as_str().into());
+            }
+            let what = "replaced by a switch: the clients of the rehearsal are not in the ring";
+            self.tell(&format!("networks.{}.ring", ring.name), what);
+        }
     }
 
     /// Replaces every link that carries a core network by a NIC of its own. This host's kernel may not support bonds,
@@ -305,8 +319,8 @@ fn kind(kind: &LinkKind) -> String {
         LinkKind::Nic(_) => "a NIC".into(),
         LinkKind::Bond(bond) => format!("a bond of {}", all(&bond.ports)),
         LinkKind::Vlan { parent, id } => format!("VLAN {} of {parent}", u16::from(*id)),
-        LinkKind::Bridge { ports } if ports.is_empty() => "a bridge".into(),
-        LinkKind::Bridge { ports } => format!("a bridge of {}", all(ports)),
+        LinkKind::Bridge { ports, .. } if ports.is_empty() => "a bridge".into(),
+        LinkKind::Bridge { ports, .. } => format!("a bridge of {}", all(ports)),
     }
 }
 

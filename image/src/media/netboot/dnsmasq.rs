@@ -2,7 +2,7 @@
 //! iPXE.
 
 use std::fmt::Write as _;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::path::Path;
 use std::str::FromStr;
 
@@ -21,9 +21,9 @@ pub(crate) enum Dhcp {
     /// dnsmasq assigns addresses from this range.
     Own {
         /// The first address.
-        first: Ipv4Addr,
+        first: IpAddr,
         /// The last address.
-        last: Ipv4Addr,
+        last: IpAddr,
     },
 }
 
@@ -31,14 +31,13 @@ impl FromStr for Dhcp {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let rule =
-            "write `proxy` or a range of IPv4 addresses, such as 192.168.1.100-192.168.1.150";
+        let rule = "write `proxy` or a range of addresses, such as 192.168.1.100-192.168.1.150";
         if text == "proxy" {
             return Ok(Self::Proxy);
         }
         let (first, last) = text.split_once('-').ok_or(rule)?;
         let parse = |text: &str| text.parse().map_err(|_| rule);
-        let (first, last): (Ipv4Addr, Ipv4Addr) = (parse(first)?, parse(last)?);
+        let (first, last): (IpAddr, IpAddr) = (parse(first)?, parse(last)?);
         if first > last {
             return Err(format!("{first} is higher than {last}: write the lower address first"));
         }
@@ -47,16 +46,34 @@ impl FromStr for Dhcp {
 }
 
 impl Dhcp {
+    /// The first address of the range.
+    pub(crate) fn first(&self) -> Option<IpAddr> {
+        match self {
+            Self::Proxy => None,
+            Self::Own { first, .. } => Some(*first),
+        }
+    }
+
     /// Checks that the range is in the subnet and does not contain the address of this machine. Returns the reason if
     /// not.
     pub(crate) fn fits(&self, lan: &Lan) -> Result<(), String> {
+        let (net, interface) = (lan.address, &lan.interface);
+        if net.addr().is_ipv6() && net.prefix_len() != 64 {
+            return Err(format!(
+                "{interface} has {net}, and servers choose their IPv6 addresses only in a /64: add an address with that prefix length"
+            ));
+        }
+        if net.addr().is_ipv6() && *self == Self::Proxy {
+            return Err(format!(
+                "{interface} has only IPv6, for which dnsmasq is no proxy: write --dhcp FIRST-LAST with free addresses in {}",
+                net.trunc()
+            ));
+        }
         let Self::Own { first, last } = self else { return Ok(()) };
-        let net = lan.address;
         let strange = [first, last].into_iter().find(|address| {
             !net.contains(*address) || **address == net.network() || **address == net.broadcast()
         });
         if let Some(address) = strange {
-            let Lan { interface, .. } = lan;
             return Err(format!(
                 "--dhcp: {address} is not a host address in {}, the subnet of {interface}",
                 net.trunc()
@@ -89,6 +106,9 @@ pub(crate) struct Plan<'a> {
 /// Returns the text of the configuration file.
 pub(crate) fn config(plan: &Plan<'_>) -> String {
     let mut text = general(plan);
+    if plan.lan.address.addr().is_ipv6() {
+        return text + &boot_urls(plan);
+    }
     let url = plan.url;
     // Writing to a `String` cannot fail.
     let _ = writeln!(
@@ -137,6 +157,15 @@ fn general(plan: &Plan<'_>) -> String {
              dhcp-pxe-vendor=PXEClient,HTTPClient,{VENDOR_CLASS}",
             net.network()
         ),
+        Dhcp::Own { first, last } if first.is_ipv6() => writeln!(
+            text,
+            "# Firmware takes a lease, and a node in its initrd chooses an address itself. This machine is no router.\n\
+             dhcp-range={first},{last},slaac,64,10m\n\
+             dhcp-leasefile={folder}/leases\n\
+             ra-param={},10,0\n\
+             dhcp-option=option6:dns-server",
+            lan.interface
+        ),
         // Firmware accepts an offer for HTTP boot only with this vendor class. The option for a router is empty,
         // because this machine does not forward packets.
         Dhcp::Own { first, last } => writeln!(
@@ -149,6 +178,38 @@ fn general(plan: &Plan<'_>) -> String {
              dhcp-option-force=tag:node,option:vendor-class,{VENDOR_CLASS}"
         ),
     };
+    text
+}
+
+/// The vendor class without which firmware accepts no offer for HTTP boot over IPv6: the enterprise number 343, a length,
+/// and `HTTPClient`.
+const HTTP_CLIENT: &str = "00:00:01:57:00:0a:48:54:54:50:43:6c:69:65:6e:74";
+
+/// The boot file of each kind of client over IPv6, where all are URLs (RFC 5970).
+fn boot_urls(Plan { lan, url, folder, ipxe, .. }: &Plan<'_>) -> String {
+    let mut text = format!(
+        "\ndhcp-userclass=set:node,{VENDOR_CLASS}\n\
+         dhcp-userclass=set:ipxe,iPXE\n\
+         dhcp-vendorclass=set:efi,enterprise:343,PXEClient:Arch:00007\n\
+         dhcp-vendorclass=set:efi,enterprise:343,PXEClient:Arch:00009\n\
+         dhcp-vendorclass=set:http,enterprise:343,HTTPClient:Arch:00016\n\
+         dhcp-option-force=tag:http,option6:16,{HTTP_CLIENT}\n\
+         dhcp-option=tag:node,option6:bootfile-url,{url}\n\
+         dhcp-option=tag:http,option6:bootfile-url,{url}{}\n\
+         dhcp-option=tag:ipxe,option6:bootfile-url,{url}{}\n",
+        path::UKI,
+        path::SCRIPT,
+    );
+    if *ipxe {
+        let _ = writeln!(
+            text,
+            "enable-tftp\n\
+             tftp-root={}/tftp\n\
+             dhcp-option=tag:efi,tag:!ipxe,option6:bootfile-url,tftp://[{}]/{FIRST_STAGE}",
+            folder.display(),
+            lan.address.addr()
+        );
+    }
     text
 }
 

@@ -1,38 +1,39 @@
 //! The network interface that `trilith netboot` serves.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 
 use anyhow::{Context as _, Result};
-use ipnet::{IpNet, Ipv4Net};
+use ipnet::IpNet;
 use nix::ifaddrs::getifaddrs;
-use nix::sys::socket::SockaddrStorage;
+use nix::sys::socket::{SockaddrIn6, SockaddrStorage};
 
-/// An interface with its first IPv4 address.
+/// An interface with one of its addresses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Lan {
     /// Name of the interface.
     pub(crate) interface: String,
     /// Address of the interface, with the prefix length of the subnet.
-    pub(crate) address: Ipv4Net,
+    pub(crate) address: IpNet,
 }
 
 impl Lan {
-    /// Returns the first IPv4 address of an interface.
-    pub(crate) fn of(interface: &str) -> Result<Self> {
+    /// Returns the address of an interface whose subnet contains `near`, or else its first one, IPv4 before IPv6.
+    pub(crate) fn of(interface: &str, near: Option<IpAddr>) -> Result<Self> {
         let all = getifaddrs().context("cannot list the network interfaces")?;
         let own = all.filter(|found| found.interface_name == interface);
-        let v4 = |address: Option<SockaddrStorage>| -> Option<Ipv4Addr> {
-            Some(address?.as_sockaddr_in()?.ip())
+        let ip = |address: SockaddrStorage| -> Option<IpAddr> {
+            let v6 = address
+                .as_sockaddr_in6()
+                .map(SockaddrIn6::ip)
+                .filter(|ip| !ip.is_unicast_link_local());
+            v6.map(IpAddr::from).or_else(|| Some(address.as_sockaddr_in()?.ip().into()))
         };
-        let address = own.filter_map(|found| {
-            let (address, mask) = (v4(found.address)?, v4(found.netmask)?);
-            match IpNet::with_netmask(address.into(), IpAddr::from(mask)).ok()? {
-                IpNet::V4(net) => Some(net),
-                IpNet::V6(_) => None,
-            }
-        });
-        let address = { address }.next().with_context(|| {
-            format!("the interface {interface} has no IPv4 address, which netboot needs")
+        let nets =
+            own.filter_map(|it| IpNet::with_netmask(ip(it.address?)?, ip(it.netmask?)?).ok());
+        let best = nets
+            .min_by_key(|net| (!near.is_some_and(|it| net.contains(&it)), net.addr().is_ipv6()));
+        let address = best.with_context(|| {
+            format!("the interface {interface} has no address, which netboot needs")
         })?;
         Ok(Self { interface: interface.to_owned(), address })
     }

@@ -84,7 +84,7 @@ impl Office {
     /// Further details are left out.
     pub(crate) fn tell_dhcp(&self, line: &str) {
         let said = line.split_once(": ").map_or(line, |(_, said)| said);
-        let words = ["PXE(", "DHCPACK(", "sent ", "error", "failed", "file "];
+        let words = ["PXE(", "DHCPACK(", "DHCPREPLY(", "sent ", "error", "failed", "file "];
         if words.iter().any(|word| said.contains(word)) && !said.contains("sent size") {
             self.tell(format!("dnsmasq: {said}"));
         }

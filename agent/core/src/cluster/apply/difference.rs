@@ -6,7 +6,7 @@ use std::fmt;
 use ipnet::IpNet;
 use serde::Serialize;
 
-use crate::config::cluster_file::{Config, Node};
+use crate::config::cluster_file::{Config, Node, NodeNetwork};
 use crate::node::ceph::pools::MACHINES;
 use crate::node::desired;
 use crate::node::network::{self, Kind, Link, Route};
@@ -75,6 +75,12 @@ impl Difference {
             disks: disk_lines(before.node(id)?, after.node(id)?),
             ..Self::default()
         };
+        let asn = |config: &Config| config.settings.frr.as_ref().map(|frr| frr.asn);
+        if asn(before) != asn(after) && after.node(id)?.networks.iter().any(NodeNetwork::is_ring) {
+            difference
+                .network
+                .push("the ring is interrupted while BGP gets its new AS number".into());
+        }
         let code =
             after.settings.ceph.erasure.filter(|code| before.settings.ceph.erasure != Some(*code));
         difference
@@ -187,6 +193,12 @@ fn link_lines(name: &IfName, before: &Link, after: &Link) -> Vec<String> {
     }
     if before.mtu != after.mtu {
         lines.push(format!("{name}: MTU {} becomes {}", before.mtu, after.mtu));
+    }
+    if before.stp != after.stp {
+        lines.push(format!(
+            "{name}: the spanning tree is switched {}",
+            if after.stp { "on" } else { "off" }
+        ));
     }
     if before.master != after.master {
         let master = after.master.as_ref().map_or("no other link".into(), ToString::to_string);

@@ -2,7 +2,7 @@
 
 use super::coordinators::{idle, name};
 use super::{Alive, Difference};
-use crate::config::cluster_file::{Config, Node, Role};
+use crate::config::cluster_file::{Config, LinkKind, Node, NodeNetwork, Role, Subnet};
 use crate::types::names::NodeId;
 use crate::types::problem::{Problem, problem};
 
@@ -21,6 +21,7 @@ pub fn refusals(before: &Config, after: &Config, alive: &Alive<'_>) -> Vec<Probl
         refusals.extend(releases(before, after, alive));
         refusals.extend(networks(before, after));
     }
+    refusals.extend(new_layout(before, after, alive));
     refusals.extend(renamed(before, after));
     refusals.extend(moved_monitors(before, after));
     refusals.extend(removed(before, after, alive));
@@ -83,14 +84,47 @@ fn present(before: &Config) -> String {
 /// Older releases cannot change the list one coordinator at a time.
 fn releases(before: &Config, after: &Config, alive: &Alive<'_>) -> Option<Problem> {
     let all = before.coordinators.union(&after.coordinators);
-    let mut all = all.filter_map(|id| Some((*id, alive.get(id)?.version.as_str())));
+    let mixed = mixed(before, after, alive, all)?;
+    Some(problem("coordinators", format!("{mixed}: upgrade the cluster before the list changes")))
+}
+
+/// Names two of these nodes that run different releases.
+fn mixed<'a>(
+    before: &Config,
+    after: &Config,
+    alive: &Alive<'_>,
+    nodes: impl Iterator<Item = &'a NodeId>,
+) -> Option<String> {
+    let mut all = nodes.filter_map(|id| Some((*id, alive.get(id)?.version.as_str())));
     let (first, version) = all.next()?;
     let (other, its) = all.find(|(_, other)| *other != version)?;
     let [first, other] = [first, other].map(|id| name(before, after, id));
-    let reason = format!(
-        "{first} runs {version}, and {other} runs {its}: upgrade the cluster before the list changes"
-    );
-    Some(problem("coordinators", reason))
+    Some(format!("{first} runs {version}, and {other} runs {its}"))
+}
+
+/// Older releases refuse the keys of some network layouts, so only a part of the nodes would change.
+fn new_layout(before: &Config, after: &Config, alive: &Alive<'_>) -> Option<Problem> {
+    if has_newer_keys(before) || !has_newer_keys(after) {
+        return None;
+    }
+    let mixed = mixed(before, after, alive, alive.keys())?;
+    let reason =
+        format!("{mixed}, and one of them may not know the new keys: upgrade the cluster first");
+    Some(problem("networks", reason))
+}
+
+fn has_newer_keys(config: &Config) -> bool {
+    let of_subnet = |it: &Subnet| {
+        it.offset.is_some()
+            || !it.routes.is_empty()
+            || it.gateway.is_some_and(|gateway| Subnet::is_outside(it.net, gateway))
+    };
+    let of_node = |node: &Node| {
+        node.networks.iter().any(NodeNetwork::is_ring)
+            || node.links.values().any(|it| matches!(it.kind, LinkKind::Bridge { stp: true, .. }))
+    };
+    config.networks.distinct.iter().any(|it| it.is_routed() || it.subnets.iter().any(of_subnet))
+        || config.nodes.values().any(of_node)
 }
 
 /// A changed network can require that all nodes change at the same time.

@@ -103,8 +103,9 @@ fn moved(before: &Config, after: &Config) -> Option<NetworkName> {
     NetworkName::ALL.into_iter().find(has_moved)
 }
 
-/// What decides which other nodes a node reaches on a network: the VLAN tags down to the NIC, and the subnets.
-fn segment(node: &Node, network: NetworkName) -> Option<(Vec<VlanId>, Vec<ipnet::IpNet>)> {
+/// What decides which other nodes a node reaches on a network: the VLAN tags down to the NIC, the subnets, and
+/// whether it is a ring.
+fn segment(node: &Node, network: NetworkName) -> Option<(Vec<VlanId>, Vec<ipnet::IpNet>, bool)> {
     let network = node.network(network)?;
     let mut tags = Vec::new();
     let mut link: &IfName = &network.link;
@@ -113,7 +114,7 @@ fn segment(node: &Node, network: NetworkName) -> Option<(Vec<VlanId>, Vec<ipnet:
         link = parent;
     }
     // The ports of a bridge can be VLANs as well.
-    if let LinkKind::Bridge { ports } = &node.links.get(link)?.kind {
+    if let LinkKind::Bridge { ports, .. } = &node.links.get(link)?.kind {
         let tag = |port: &IfName| match &node.links.get(port)?.kind {
             LinkKind::Vlan { parent: _, id } => Some(*id),
             LinkKind::Nic(_) | LinkKind::Bond(_) | LinkKind::Bridge { .. } => None,
@@ -121,5 +122,5 @@ fn segment(node: &Node, network: NetworkName) -> Option<(Vec<VlanId>, Vec<ipnet:
         tags.extend(ports.iter().filter_map(tag));
     }
     let subnets = network.addresses.iter().map(|address| address.address.trunc());
-    Some((tags, subnets.collect()))
+    Some((tags, subnets.collect(), network.is_ring()))
 }

@@ -15,8 +15,11 @@ mod pools; // Ceph's pools
 mod power; // management controllers and switched outlets
 mod pvc; // PVC's clients and names
 mod reserve; // CPUs and memory that are reserved for services
+mod rings; // networks without a switch
+mod routes; // static routes
 mod routing; // FRR
 mod services; // Ceph, Postgres, ZooKeeper, updates, logs
+mod subnets; // the subnets of a network, of its racks and of single nodes
 mod template; // values that are still those of `trilith cluster init`
 mod vm_networks; // trunks, VNIs and routed prefixes
 
@@ -126,7 +129,7 @@ pub(super) fn check(check: Check<'_>, file: &RawFile) -> Option<Config> {
         return None;
     }
     let merged = merge(file);
-    let networks = networks::networks(check, file);
+    let networks = networks::networks(check, file, &merged);
     let coordinators = coordinators(check, file, &merged, &networks);
     let nodes = nodes::nodes(check, file, &merged, &networks, &coordinators);
     addresses::addresses(check, file, &merged, &networks);
@@ -155,6 +158,8 @@ pub(super) fn check(check: Check<'_>, file: &RawFile) -> Option<Config> {
         ssh_keys: values(ssh_keys),
     };
     pools::warn_of_division(check, &merged, &config);
+    subnets::compare(check, &networks, &config);
+    rings::compare(check, &networks, &config);
     backups::compare(check, file, &config);
     vm_networks::compare(check, file, &config);
     (pools::erasure_fits(check, file, &config) && !check.problems.borrow().has_errors())

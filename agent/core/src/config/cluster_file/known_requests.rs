@@ -11,18 +11,19 @@ const LIST: &str = "[]";
 
 /// For static routes, and for a second gateway.
 pub(super) const ROUTES: &str = "\
-    remove it: nodes have only the default route, through the gateway of upstream; BGP (`frr`) \
-    adds the routes that your routers announce";
+    for other routers, write static routes beside the `subnet` of a network, such as \
+    `routes: [{to: 10.8.0.0/16, via: 10.0.0.9}]`";
 /// For OSDs on the system disk.
 pub(super) const ONE_DISK: &str = "\
     a node needs one disk for the system and others for Ceph; with a single disk, add an SSD or a \
     USB stick of 32 GB for the system, or write `osds: []`";
 /// For a routed subnet in each rack.
-pub(super) const ONE_SUBNET: &str = "\
-    all nodes of a network are in one subnet: a routed subnet for each rack is not possible yet; \
-    use a subnet that reaches all racks, such as a VLAN";
+pub(super) const RACKS: &str = "\
+    for a routed subnet in each rack, write `racks: {r1: {subnet: 10.0.1.0/24, gateway: \
+    10.0.1.254}}` below `ipv4` or `ipv6` of the network, and give the nodes `labels: {rack: r1}`";
+const OFFSET: &str = "write `offset`: with `offset: 30`, node 1 has the host number 31";
 const GATEWAY: &str = "\
-    nodes have only one gateway: write it for all of them, as in \
+    write the gateway beside its subnet, as in \
     `networks: {upstream: {ipv4: {subnet: 10.0.0.0/24, gateway: 10.0.0.254}}}`";
 const DHCP_V4: &str = "\
     addresses are fixed and follow from the node ID: with `ipv4: {subnet: 10.0.0.0/24}`, node 3 \
@@ -34,14 +35,14 @@ const ADDRESS: &str = "\
     addresses follow from the node ID; to give a node another one, write \
     `networks: {upstream: {ipv4: {address: 10.0.0.17}}}` below that node";
 const SPANNING_TREE: &str = "\
-    remove it: bridges have no spanning tree, so they must not form a loop; combine two NICs in a \
-    bond, and connect nodes through a switch: a ring without one is not possible yet";
+    write `bridge: {ports: [nic0, nic1], stp: true}`: bridges have the spanning tree of 802.1D, \
+    with fixed timers";
 const STATIC: &str = "write balance-xor, for which the switch needs a static link aggregation";
 const BALANCE: &str = "\
     write active-backup, which needs nothing from the switch, or 802.3ad if the switch has LACP";
 const BROADCAST: &str = "\
-    connect the nodes through a switch, and write active-backup: a ring of nodes without a switch \
-    is not possible yet";
+    for nodes without a switch, remove the bond and give the network `ring: [nic0, nic1]` instead \
+    of `link`";
 const ONE_LINK: &str = "\
     write one link: to use several NICs, combine them in a bond, such as \
     `bond0: {bond: {mode: active-backup, ports: [nic0, nic1]}}`";
@@ -62,7 +63,7 @@ pub(super) fn help(spots: &Spots, spot: Spot) -> Option<String> {
 fn answer(path: &str, given: &str) -> Option<String> {
     let (parent, key) = path.rsplit_once('.').unwrap_or(("", path));
     // The keys of these maps are names that the operator chooses.
-    if matches!(last(parent), "links" | "labels") {
+    if matches!(last(parent), "links" | "labels" | "racks") {
         return None;
     }
     if key == "secret" {
@@ -92,7 +93,7 @@ fn of_list(path: &str, key: &str) -> Option<&'static str> {
         "system_disk" | "var_disk" => Some(MIRROR),
         "link" | "nic" => Some(ONE_LINK),
         "gateway" => Some(ROUTES),
-        "subnet" | "ipv4" | "ipv6" if path.contains("networks.") => Some(ONE_SUBNET),
+        "subnet" | "ipv4" | "ipv6" if path.contains("networks.") => Some(RACKS),
         _ => None,
     }
 }
@@ -136,17 +137,21 @@ fn of_key(parent: &str, key: &str) -> Option<&'static str> {
     let is_family = matches!(last(parent), "ipv4" | "ipv6");
     let is_disk = matches!(last(parent), "system_disk" | "var_disk");
     Some(match key {
+        "routes" if is_family && !of_node => return None,
+        "stp" if last(parent) == "bridge" => return None,
         "routes" | "route" | "static_routes" | "static_route" | "extra_routes" | "gateways"
         | "routing_policy" | "metric" => ROUTES,
-        "gateway" if of_node || !(is_family || parent.starts_with("frr")) => GATEWAY,
+        "gateway" | "destination" | "next_hop" if last(parent).starts_with("routes[") => ROUTES,
+        "gateway" if !(is_family || parent.contains(".racks.") || parent.starts_with("frr")) => {
+            GATEWAY
+        }
         "gateway4" | "gateway6" | "default_gateway" | "default_route" | "gw" => GATEWAY,
         "dhcp" | "dhcp4" | "dhcpv4" => DHCP_V4,
         "dhcp6" | "dhcpv6" | "slaac" | "accept_ra" | "autoconf" => DHCP_V6,
         "address" if is_node || (is_family && !of_node) => ADDRESS,
         "ip" | "ipv4" | "ipv6" | "ip_address" | "addresses" if is_node => ADDRESS,
-        "first" | "first_address" | "start" | "offset" | "range" if is_family => ADDRESS,
-        "subnet" | "prefix" | "netmask" if is_family && of_node => ONE_SUBNET,
-        "subnets" => ONE_SUBNET,
+        "first" | "first_address" | "start" | "range" if is_family => OFFSET,
+        "subnets" => RACKS,
         "stp" | "rstp" | "mstp" | "spanning_tree" | "bridge_stp" | "forward_delay" => SPANNING_TREE,
         "miimon" | "mii_monitor" | "mii_monitor_interval" | "bond_miimon" => CARRIER,
         "raid" | "raid1" | "raid_level" | "mirror" | "system_disks" | "boot_disks" => MIRROR,
@@ -206,7 +211,7 @@ mod tests {
             ("balance-rr", "write active-backup, which needs nothing from the switch"),
             ("Active_Backup", "write active-backup"),
             ("mode2", "static link aggregation"),
-            ("broadcast", "through a switch"),
+            ("broadcast", "ring: [nic0, nic1]"),
             ("802.3ad", ""),
             ("active-backup", ""),
             ("balance-xor", ""),
@@ -224,13 +229,13 @@ mod tests {
             ("networks.upstream.ipv6", "auto", "node 3 has fd00:1::3"),
             ("nodes[2].networks.upstream.ipv4.address", "DHCP", "addresses are fixed"),
             ("links.lan.dhcp4", "true", "addresses are fixed"),
-            ("networks.storage.ipv4.routes", LIST, "BGP (`frr`)"),
-            ("networks.upstream.ipv4.gateway", LIST, "BGP (`frr`)"),
-            ("nodes[0].networks.upstream.ipv4.gateway", "10.0.0.1", "only one gateway"),
-            ("nodes[0].networks.cluster.ipv4.subnet", "10.1.0.0/24", "for each rack"),
-            ("networks.cluster.ipv4.subnet", LIST, "for each rack"),
+            ("networks.storage.routes", LIST, "static routes"),
+            ("networks.upstream.ipv4.gateway", LIST, "static routes"),
+            ("nodes[0].gateway", "10.0.0.1", "beside its subnet"),
+            ("networks.cluster.ipv4.start", "30", "offset"),
+            ("networks.cluster.ipv4.subnet", LIST, "in each rack"),
             ("nodes[0].address", "10.0.0.5", "follow from the node ID"),
-            ("links.ring.bridge.stp", "true", "no spanning tree"),
+            ("links.ring.bridge.rstp", "true", "stp: true"),
             ("node_defaults.system_disk", LIST, "cannot be mirrored"),
             ("nodes[0].system_disk.partition", "1", "for the system"),
             ("networks.upstream.link", LIST, "bond0"),
@@ -247,6 +252,9 @@ mod tests {
             ("frr.peers[0].address", "10.0.0.1", ""),
             ("node_defaults.osds[0].count", "0", ""),
             ("node_defaults.system_disk", "", ""),
+            ("links.br0.bridge.stp", "true", ""),
+            ("networks.storage.ipv4.routes", LIST, ""),
+            ("networks.storage.ipv4.racks.r1.gateway", "10.0.0.1", ""),
             ("links.stp", "", ""),
             ("nodes[0].links.gateway", "", ""),
             ("nodes[0].labels.raid", "", ""),

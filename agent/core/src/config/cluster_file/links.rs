@@ -27,7 +27,7 @@ impl Link {
             LinkKind::Nic(_) => &[],
             LinkKind::Bond(bond) => &bond.ports,
             LinkKind::Vlan { parent, .. } => std::slice::from_ref(parent),
-            LinkKind::Bridge { ports } => ports,
+            LinkKind::Bridge { ports, .. } => ports,
         }
     }
 }
@@ -51,6 +51,9 @@ pub enum LinkKind {
     Bridge {
         /// The ports of the bridge; may be empty.
         ports: Vec<IfName>,
+        /// Whether it takes part in the spanning tree protocol.
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        stp: bool,
     },
 }
 

@@ -2,12 +2,15 @@
 //! node's own entry or in the defaults.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use ipnet::IpNet;
 
 use super::NetworkName;
 use super::given::{Given, OrAuto, Table};
 use super::raw::{
-    AddressV4, AddressV6, List, RawBmc, RawBond, RawBridge, RawDisk, RawFile, RawLink, RawMatch,
-    RawNode, RawNodeDefaults, RawNodeNetwork, RawOsd, RawOutlet, RawReserve, RawVlan,
+    List, RawBmc, RawBond, RawBridge, RawDisk, RawFile, RawLink, RawMatch, RawNode,
+    RawNodeDefaults, RawNodeFamily, RawNodeNetwork, RawOsd, RawOutlet, RawReserve, RawVlan,
 };
 use super::spots::Spot;
 use crate::types::names::{IfName, LabelKey, LabelValue, Mtu, NodeId, NodeName, PciPath};
@@ -52,8 +55,24 @@ pub(super) struct MergedNetwork {
     pub(super) own: Option<Spot>,
     pub(super) link: Given<IfName>,
     pub(super) mtu: Given<Mtu>,
-    pub(super) ipv4: Given<AddressV4>,
-    pub(super) ipv6: Given<AddressV6>,
+    pub(super) ring: List<IfName>,
+    pub(super) ipv4: OwnAddress,
+    pub(super) ipv6: OwnAddress,
+}
+
+/// What the entry of a node says about its address of one family.
+pub(super) type OwnAddress = RawNodeFamily<IpNet, IpAddr>;
+
+impl MergedNode {
+    /// The node's own keys for IPv4 or IPv6 on a network.
+    pub(super) fn own(&self, network: NetworkName, v4: bool) -> Option<&OwnAddress> {
+        self.networks.get(&network).map(|it| if v4 { &it.ipv4 } else { &it.ipv6 })
+    }
+
+    /// The value of the label `rack`.
+    pub(super) fn rack(&self) -> Option<&LabelValue> {
+        self.labels.iter().find(|(key, _)| key.as_str() == "rack")?.1.get()
+    }
 }
 
 /// Merges all nodes that have a valid entry.
@@ -224,7 +243,8 @@ fn merge_vlan(own: &Given<RawVlan>, default: &Given<RawVlan>) -> Given<RawVlan> 
 
 fn merge_bridge(own: &Given<RawBridge>, default: &Given<RawBridge>) -> Given<RawBridge> {
     let (Given::Is(own, spot), Some(default)) = (own, default.get()) else { return own.clone() };
-    Given::Is(RawBridge { ports: own.ports.or(&default.ports).clone() }, *spot)
+    let stp = own.stp.or(&default.stp).clone();
+    Given::Is(RawBridge { ports: own.ports.or(&default.ports).clone(), stp }, *spot)
 }
 
 fn merge_network(file: &RawFile, node: &RawNode, name: NetworkName) -> MergedNetwork {
@@ -239,7 +259,17 @@ fn merge_network(file: &RawFile, node: &RawNode, name: NetworkName) -> MergedNet
         own: spot,
         link: own_link.or(&link).clone(),
         mtu: own_mtu.or(&mtu).clone(),
-        ipv4: ipv4.get().map(|family| family.address.clone()).unwrap_or_default(),
-        ipv6: ipv6.get().map(|family| family.address.clone()).unwrap_or_default(),
+        ring: default.map(|default| default.ring.clone()).unwrap_or_default(),
+        ipv4: own_address(ipv4),
+        ipv6: own_address(ipv6),
+    }
+}
+
+fn own_address(raw: Given<RawNodeFamily<impl Into<IpNet>, impl Into<IpAddr>>>) -> OwnAddress {
+    let Given::Is(raw, _) = raw else { return OwnAddress::default() };
+    OwnAddress {
+        address: raw.address.map(Into::into),
+        subnet: raw.subnet.map(Into::into),
+        gateway: raw.gateway.map(Into::into),
     }
 }

@@ -56,7 +56,7 @@ pub struct Node {
 impl Node {
     /// The node's configuration on the network `name`.
     pub fn network(&self, name: NetworkName) -> Option<&NodeNetwork> {
-        self.networks.iter().find(|net| net.name == name || net.shared_by.contains(&name))
+        self.networks.iter().find(|net| net.carries(name))
     }
 
     /// The BGP router ID and its origin: the node's IPv4 address on the cluster, upstream or storage network, otherwise
@@ -82,7 +82,7 @@ impl Node {
     pub fn master_of(&self, port: &IfName) -> Option<&IfName> {
         let holds = |link: &Link| match &link.kind {
             super::LinkKind::Bond(bond) => bond.ports.contains(port),
-            super::LinkKind::Bridge { ports } => ports.contains(port),
+            super::LinkKind::Bridge { ports, .. } => ports.contains(port),
             super::LinkKind::Nic(_) | super::LinkKind::Vlan { .. } => false,
         };
         self.links.iter().find(|(_, link)| holds(link)).map(|(name, _)| name)

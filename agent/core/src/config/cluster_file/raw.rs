@@ -19,10 +19,10 @@ pub(super) use addresses::{Address, AddressV4, AddressV6, Prefix, SubnetV4, Subn
 pub(super) use backups::{RawBackups, RawSchedule, RawTarget};
 pub(super) use links::{RawBond, RawBondMode, RawBridge, RawLink, RawNic, RawVlan};
 pub(super) use monitoring::{RawAlerts, RawHistory, RawMail, RawReceiver};
-pub(super) use networks::{RawFamily, RawNetwork, RawNetworks};
+pub(super) use networks::{RawFamily, RawNetwork, RawNetworks, RawRoute};
 pub(super) use nodes::{
-    RawBmc, RawDisk, RawMatch, RawNode, RawNodeDefaults, RawNodeNetwork, RawOsd, RawOsdDb,
-    RawOutlet, RawReserve,
+    RawBmc, RawDisk, RawMatch, RawNode, RawNodeDefaults, RawNodeFamily, RawNodeNetwork, RawOsd,
+    RawOsdDb, RawOutlet, RawReserve,
 };
 pub(super) use settings::{
     RawBfd, RawCeph, RawErasure, RawFrr, RawFrrPeer, RawLogRemote, RawLogging, RawMetrics,

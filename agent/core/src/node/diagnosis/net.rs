@@ -84,6 +84,7 @@ fn kind(link: &ObservedLink) -> String {
             Some(parent) => format!("vlan {id} on {parent}"),
             None => format!("vlan {id}"),
         },
+        ObservedKind::Bridge if link.stp => "bridge with STP".into(),
         ObservedKind::Bridge => "bridge".into(),
         ObservedKind::Other(kind) => kind.clone(),
     };

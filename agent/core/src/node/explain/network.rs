@@ -7,7 +7,7 @@ use ipnet::IpNet;
 use super::{Fact, Section, fact, list, section, setting, word};
 use crate::config::cluster_file::{
     AddressFrom, BalanceHash, Bond, BondMode, Config, LacpRate, Link, LinkKind, MtuFrom,
-    NetworkName, Node, NodeAddress, NodeNetwork,
+    NetworkName, Node, NodeAddress, NodeNetwork, RingLink, StaticRoute, Subnet,
 };
 use crate::types::names::IfName;
 
@@ -25,9 +25,10 @@ fn one_link(node: &Node, name: &IfName, link: &Link) -> Section {
         LinkKind::Vlan { parent, id } => {
             vec![fact("is", format!("VLAN {id} on {parent}"), format!("links.{name}.vlan"))]
         }
-        LinkKind::Bridge { ports } => {
+        LinkKind::Bridge { ports, stp } => {
+            let tree = if *stp { ", with spanning tree" } else { "" };
             let ports = list(ports, "no ports");
-            vec![fact("is", format!("a bridge of {ports}"), format!("links.{name}.bridge"))]
+            vec![fact("is", format!("a bridge of {ports}{tree}"), format!("links.{name}.bridge"))]
         }
     };
     if let Some(master) = node.master_of(name) {
@@ -75,20 +76,39 @@ pub(super) fn networks(config: &Config, node: &Node) -> Vec<Section> {
 fn one_network(config: &Config, node: &Node, name: NetworkName) -> Option<Section> {
     let network = node.network(name)?;
     let facts = if network.name == name {
-        own_network(config, network)
+        own_network(config, node, network)
     } else {
         vec![fact("same as", network.name, format!("networks.{name}.same_as"))]
     };
     Some(section(format!("network {name}"), facts))
 }
 
-fn own_network(config: &Config, network: &NodeNetwork) -> Vec<Fact> {
-    let mut facts = vec![fact("link", &network.link, "given")];
+fn own_network(config: &Config, node: &Node, network: &NodeNetwork) -> Vec<Fact> {
+    let in_ring = |RingLink { nic, bridge }: &RingLink| {
+        fact("ring", nic, format!("given: BGP finds the neighbour on the interface {bridge}"))
+    };
+    let mut facts: Vec<Fact> = network.ring.iter().map(in_ring).collect();
+    if !network.is_ring() {
+        facts.push(fact("link", &network.link, "given"));
+    }
     facts.push(fact("mtu", network.mtu, mtu_because(&network.mtu_from)));
     for address in &network.addresses {
-        facts.push(fact("address", address.address, address_because(address)));
+        facts.push(fact("address", address.address, address_because(node, address)));
         if let Some(gateway) = address.gateway {
-            facts.push(fact("gateway", gateway, "given: the default route leads there"));
+            let purpose = if network.carries(NetworkName::Upstream) {
+                "the default route leads there"
+            } else {
+                "it leads to the other subnets"
+            };
+            let place =
+                if Subnet::is_outside(address.address, gateway) { ", on the link" } else { "" };
+            facts.push(fact("gateway", gateway, format!("given{place}: {purpose}")));
+        }
+        let Some(whole) = config.networks.get(network.name) else { continue };
+        for StaticRoute { to, via } in whole.routes(address) {
+            let is_subnet = whole.subnets.iter().any(|subnet| subnet.net == to);
+            let because = if is_subnet { "another subnet of this network" } else { "given" };
+            facts.push(fact("route", format!("{to} via {via}"), because));
         }
     }
     let subnets = config.networks.get(network.name).into_iter().flat_map(|net| &net.subnets);
@@ -98,13 +118,17 @@ fn own_network(config: &Config, network: &NodeNetwork) -> Vec<Fact> {
     facts
 }
 
-fn address_because(address: &NodeAddress) -> String {
+fn address_because(node: &Node, address: &NodeAddress) -> String {
     let net = address.address.trunc();
     match address.from {
         AddressFrom::Given => "given for this node".to_owned(),
         AddressFrom::NodeId => {
             let number = host_number(address.address);
-            format!("host number {number} = node ID {number} in {net}")
+            let offset = match number.saturating_sub(u16::from(node.id).into()) {
+                0 => String::new(),
+                offset => format!("offset {offset} + "),
+            };
+            format!("host number {number} = {offset}node ID {} in {net}", node.id)
         }
     }
 }

@@ -1,11 +1,10 @@
 //! Parses the JSON answers of FRR's daemons.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 use serde::Deserialize;
 
-use super::{ESTABLISHED, Observed, Session};
+use super::{ESTABLISHED, Observed, Remote, Session};
 
 /// Commands for one call of `vtysh`; the answers follow one after the other.
 pub const QUESTIONS: [&str; 3] =
@@ -47,8 +46,8 @@ pub fn parse(text: &str) -> Observed {
 
 type Answers<'a> = serde_json::Deserializer<serde_json::de::StrRead<'a>>;
 
-fn read(values: &mut Answers<'_>) -> serde_json::Result<BTreeMap<IpAddr, Session>> {
-    let mut sessions: BTreeMap<IpAddr, Session> = BTreeMap::new();
+fn read(values: &mut Answers<'_>) -> serde_json::Result<BTreeMap<Remote, Session>> {
+    let mut sessions: BTreeMap<Remote, Session> = BTreeMap::new();
     for (address, peer) in peers(values)? {
         let session = sessions.entry(address).or_default();
         // One session carries several address families, and is established for all of them or none.
@@ -60,8 +59,7 @@ fn read(values: &mut Answers<'_>) -> serde_json::Result<BTreeMap<IpAddr, Session
         session.reason = peer.last_reset_due_to.filter(|_| session.state != ESTABLISHED);
     }
     for bfd in Vec::<Bfd>::deserialize(values)? {
-        let Some(session) = bfd.peer.parse().ok().and_then(|it: IpAddr| sessions.get_mut(&it))
-        else {
+        let Some(session) = remote(&bfd.peer).and_then(|it| sessions.get_mut(&it)) else {
             continue;
         };
         let is_up = bfd.status.as_deref() == Some("up");
@@ -71,8 +69,13 @@ fn read(values: &mut Answers<'_>) -> serde_json::Result<BTreeMap<IpAddr, Session
     Ok(sessions)
 }
 
-fn peers(values: &mut Answers<'_>) -> serde_json::Result<Vec<(IpAddr, Peer)>> {
+fn peers(values: &mut Answers<'_>) -> serde_json::Result<Vec<(Remote, Peer)>> {
     let families = BTreeMap::<String, Family>::deserialize(values)?;
     let peers = families.into_values().flat_map(|family| family.peers);
-    Ok(peers.filter_map(|(address, peer)| Some((address.parse().ok()?, peer))).collect())
+    Ok(peers.filter_map(|(address, peer)| Some((remote(&address)?, peer))).collect())
+}
+
+fn remote(name: &str) -> Option<Remote> {
+    let address = name.parse().ok().map(Remote::Address);
+    address.or_else(|| name.to_owned().try_into().ok().map(Remote::Link))
 }

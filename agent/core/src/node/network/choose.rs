@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::desired::{Desired, Kind, NicSelector};
 use super::observed::{Observed, ObservedKind, ObservedLink};
+use super::renamed;
 use crate::types::names::{IfName, MacAddr};
 use crate::types::problem::Problem;
 
@@ -23,7 +24,12 @@ pub(super) fn choose<'a>(
     problems: &mut Vec<Problem>,
 ) -> Choice<'a> {
     let mut choice = Choice::default();
-    for (logical, link) in &desired.links {
+    let known = renamed::recognised(desired, observed);
+    for (logical, nic) in &known {
+        claim(logical, nic, &mut choice, problems);
+    }
+    let is_open = |logical: &IfName| known.iter().all(|(other, _)| *other != logical);
+    for (logical, link) in desired.links.iter().filter(|(logical, _)| is_open(logical)) {
         let Kind::Nic(selector) = &link.kind else { continue };
         match pick(selector, observed) {
             Ok(nic) => claim(logical, nic, &mut choice, problems),
@@ -71,18 +77,25 @@ fn pick<'o>(
             .filter(|nic| nic.master.is_none() && matches(selector, nic, |nic| nic.mac))
             .collect();
     }
+    if let Some(name) = selector.name.as_ref().filter(|_| matching.is_empty()) {
+        matching.extend(renamed::with_port_name(name, observed));
+    }
     match matching.as_slice() {
         [nic] => Ok(nic),
         _ => Err(matching),
     }
 }
 
-fn nics(observed: &Observed) -> impl Iterator<Item = &ObservedLink> {
+pub(super) fn nics(observed: &Observed) -> impl Iterator<Item = &ObservedLink> {
     observed.links.iter().filter(|link| link.kind == ObservedKind::Nic)
 }
 
-fn by_permanent(nic: &ObservedLink) -> Option<MacAddr> {
+pub(super) fn by_permanent(nic: &ObservedLink) -> Option<MacAddr> {
     nic.permanent_mac.or(nic.mac)
+}
+
+pub(super) fn answers_to(nic: &ObservedLink, name: &IfName) -> bool {
+    *name == nic.name || nic.alternative_names.iter().any(|other| other == name.as_str())
 }
 
 fn matches(
@@ -91,10 +104,7 @@ fn matches(
     mac_of: impl Fn(&ObservedLink) -> Option<MacAddr>,
 ) -> bool {
     let NicSelector { name, mac, pci, driver } = selector;
-    let answers_to = |name: &IfName| {
-        *name == nic.name || nic.alternative_names.iter().any(|other| other == name.as_str())
-    };
-    name.as_ref().is_none_or(answers_to)
+    name.as_ref().is_none_or(|name| answers_to(nic, name))
         && mac.is_none_or(|mac| mac_of(nic) == Some(mac))
         && pci.as_ref().is_none_or(|pci| nic.pci.as_ref() == Some(pci))
         && driver.as_ref().is_none_or(|driver| nic.driver.as_ref() == Some(driver))

@@ -37,6 +37,9 @@ pub struct Link {
     /// MTU in bytes. A bond's ports have the bond's MTU instead.
     #[serde(default = "ethernet_mtu")]
     pub mtu: Mtu,
+    /// Whether it is a bridge that takes part in the spanning tree protocol.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stp: bool,
     /// The bond or bridge that it is a port of, by logical name.
     #[serde(default)]
     pub master: Option<IfName>,
@@ -65,7 +68,7 @@ pub enum Kind {
         /// The tag.
         id: VlanId,
     },
-    /// A software bridge without spanning tree. Its ports name it as their master.
+    /// A software bridge. Its ports name it as their master.
     Bridge,
 }
 

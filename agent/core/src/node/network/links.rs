@@ -131,6 +131,10 @@ fn stack(view: &View, logical: &IfName, kernel: &IfName, link: &Link, steps: &mu
         Kind::Nic(_) | Kind::Vlan { .. } => {}
         Kind::Bond(want) => bond::shape(view, logical, kernel, want, steps),
         Kind::Bridge => {
+            // This comes before the ports, which would form a loop.
+            if view.seen(logical).is_some_and(|seen| seen.stp) != link.stp {
+                steps.push(Step::SetStp { link: kernel.clone(), on: link.stp });
+            }
             for (port, _) in view.ports(logical) {
                 let Some(port_kernel) = view.kernel_name(port) else { continue };
                 if !is_port(view, port, logical) {
@@ -193,6 +197,9 @@ fn carriers(view: &View, problems: &mut Vec<Problem>) {
             Kind::Nic(_) => "no carrier: is the cable plugged in and the switch port on?",
             Kind::Bond(_) if port_has_carrier(view, &seen.name) => {
                 "no carrier although a port has: does the switch have the same bond?"
+            }
+            Kind::Bridge if link.stp && port_has_carrier(view, &seen.name) => {
+                "no port forwards yet: the spanning tree takes up to 30 s"
             }
             Kind::Bridge if port_has_carrier(view, &seen.name) => "no carrier although a port has",
             Kind::Vlan { parent, .. } if view.seen(parent).is_some_and(|parent| parent.carrier) => {

@@ -7,7 +7,7 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 use super::desired::{BondMode, LacpRate, XmitHashPolicy};
-use super::{ADDRESS_PROTOCOL, LINK_GROUP, ROUTE_PROTOCOL};
+use super::{ADDRESS_PROTOCOL, KnownNics, LINK_GROUP, ROUTE_PROTOCOL};
 use crate::types::names::{IfName, MacAddr, VlanId};
 
 /// The host's links, addresses and routes of the main table, and the kernel parameters that the plan needs.
@@ -29,11 +29,15 @@ pub struct Observed {
     /// Results of recent ARP probes.
     #[serde(default)]
     pub probes: Vec<Probe>,
+    /// The NICs that the names in the cluster file have meant before.
+    #[serde(default, skip_serializing)]
+    pub known: KnownNics,
 }
 
 /// A link.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags of the kernel")]
 pub struct ObservedLink {
     /// The kernel's name.
     pub name: IfName,
@@ -78,6 +82,9 @@ pub struct ObservedLink {
     /// The link group: [`LINK_GROUP`] marks links that the agent manages.
     #[serde(default)]
     pub group: u32,
+    /// Whether it is a bridge that takes part in the spanning tree protocol.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stp: bool,
 }
 
 fn ethernet_mtu() -> u32 {

@@ -97,7 +97,16 @@ fn reaches(view: &View, hop: &Hop, plan: &mut Plan<Step>) -> bool {
     if matches!(gateway, IpAddr::V6(ip) if ip.is_unicast_link_local()) {
         return true;
     }
-    let covers = |link: &IfName, address: &IpNet| *link == hop.link && address.contains(&gateway);
+    // A router with a route of its own on the link needs only an address of its family there.
+    let is_direct = view.desired.routes.iter().any(|it| {
+        it.gateway.is_none()
+            && it.destination == gateway.into()
+            && view.kernel_name(&it.link) == Some(&hop.link)
+    });
+    let fits = |address: &IpNet| {
+        address.contains(&gateway) || (is_direct && address.addr().is_ipv4() == gateway.is_ipv4())
+    };
+    let covers = |link: &IfName, address: &IpNet| *link == hop.link && fits(address);
     let stays = |seen: &ObservedAddress| {
         covers(&seen.link, &seen.address)
             && view.logical(&seen.link).is_some()
@@ -111,8 +120,7 @@ fn reaches(view: &View, hop: &Hop, plan: &mut Plan<Step>) -> bool {
         return true;
     }
     let hopeful = view.bottom_up().any(|(logical, link)| {
-        view.kernel_name(logical) == Some(&hop.link)
-            && link.addresses.iter().any(|address| address.contains(&gateway))
+        view.kernel_name(logical) == Some(&hop.link) && link.addresses.iter().any(fits)
     });
     if !hopeful {
         let reason = format!("{gateway} is in no subnet of {}", hop.link);

@@ -52,6 +52,22 @@ pub enum Step {
         /// The MTU in bytes.
         mtu: u32,
     },
+    /// Switch the spanning tree of a bridge on, with the parameters in [`stp`], or off.
+    SetStp {
+        /// The bridge.
+        link: IfName,
+        /// Whether it is switched on.
+        on: bool,
+    },
+    /// Add or remove an alternative name of a link.
+    SetAlternativeName {
+        /// The link.
+        link: IfName,
+        /// The alternative name.
+        name: String,
+        /// Whether it is added.
+        present: bool,
+    },
     /// Change parameters of a bond.
     SetBond {
         /// The bond.
@@ -81,6 +97,19 @@ pub enum Step {
     ReplaceRoute(Hop),
     /// Remove a route that the agent added.
     RemoveRoute(Hop),
+}
+
+/// Parameters of the spanning tree. The times are the shortest that 802.1D permits, in hundredths of a second. All bridges
+/// use those of the root bridge.
+pub mod stp {
+    /// The lowest priority, so that a switch stays the root.
+    pub const PRIORITY: u16 = 0xf000;
+    /// The interval of the root's messages.
+    pub const HELLO: u32 = 100;
+    /// The time without a message after which a path counts as lost.
+    pub const MAX_AGE: u32 = 600;
+    /// The time that a port listens, and then learns, before it forwards.
+    pub const FORWARD_DELAY: u32 = 400;
 }
 
 /// Kind of a link to be created.
@@ -144,6 +173,14 @@ impl fmt::Display for Step {
             Self::SetUp(name) => write!(f, "set {name} up"),
             Self::SetDown(name) => write!(f, "set {name} down"),
             Self::SetMtu { link, mtu } => write!(f, "set MTU of {link} to {mtu}"),
+            Self::SetStp { link, on } => {
+                write!(f, "switch the spanning tree of {link} {}", if *on { "on" } else { "off" })
+            }
+            Self::SetAlternativeName { link, name, present } => write!(
+                f,
+                "{} the alternative name {name} of {link}",
+                if *present { "add" } else { "remove" }
+            ),
             Self::SetBond { link, options } => write!(f, "set {} of {link}", list(options)),
             Self::AddAddress { link, address } => write!(f, "add {address} to {link}"),
             Self::RemoveAddress { link, address } => write!(f, "remove {address} from {link}"),

@@ -71,6 +71,7 @@ impl World {
             usb: false,
             mtu,
             max_mtu: None,
+            stp: false,
             up: false,
             carrier: false,
             master: None,
@@ -92,6 +93,7 @@ impl World {
             addresses: self.addresses.clone(),
             routes: self.routes.clone(),
             probes: self.probes.clone(),
+            known: BTreeMap::new(),
             sysctls: BTreeMap::new(),
         };
         for link in &mut observed.links {
@@ -159,6 +161,8 @@ impl World {
             Step::SetUp(name) => self.set_up(name),
             Step::SetDown(name) => self.set_down(name),
             Step::SetMtu { link, mtu } => self.set_mtu(link, *mtu),
+            Step::SetStp { link, on } => self.link(link).map(|link| link.stp = *on),
+            Step::SetAlternativeName { .. } => Err("no NIC is renamed here".into()),
             Step::SetBond { link, options } => {
                 options.iter().try_for_each(|option| self.set_bond(link, option))
             }
@@ -349,7 +353,11 @@ impl World {
     }
 
     fn add_route(&mut self, hop: &Hop, replace: bool) -> Refused {
-        let reached = is_reached(&self.addresses, &hop.link, hop.gateway);
+        let is_direct = |it: &ObservedRoute| {
+            it.link == hop.link && Some(it.destination) == hop.gateway.map(IpNet::from)
+        };
+        let reached = is_reached(&self.addresses, &hop.link, hop.gateway)
+            || self.routes.iter().any(is_direct);
         if !reached || !self.link(&hop.link)?.up {
             return Err(format!("{hop} is unreachable"));
         }

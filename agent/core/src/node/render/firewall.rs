@@ -17,7 +17,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 
 use super::{Facts, HEADER, frr, keeper, ports};
-use crate::config::cluster_file::{Metrics, Network, NetworkName, Node};
+use crate::config::cluster_file::{Metrics, Network, NetworkName, Node, NodeNetwork};
 use crate::config::operators;
 use crate::node::services::owned::firewall::{CONFIG, UNIT};
 use crate::node::services::{Checker, Desired, DesiredUnit, File};
@@ -79,11 +79,12 @@ fn config(facts: Facts<'_>) -> String {
     let mut input = String::new();
     for network in &facts.config.networks.distinct {
         let open = open_on(facts, network);
-        for subnet in &network.subnets {
-            input.push_str(&from_subnet(subnet.net, &open));
+        for v6 in [false, true] {
+            input.extend(subnets(network, v6).map(|all| from_subnet(&all, v6, &open)));
         }
     }
     input.push_str(&peers_inside(facts));
+    input.extend(facts.rings().map(peers_in_ring));
     input.push_str(&peers_upstream(facts));
     input.push_str(&operators(facts));
     format!(
@@ -106,7 +107,7 @@ table inet trilith {{
 		type filter hook forward priority filter; policy drop;
 		iifname \"{ALL}\" goto vms
 		oifname \"{ALL}\" goto vms
-		ct state established,related accept
+{transit}		ct state established,related accept
 	}}
 
 	# The table trilith-networks marks the packets of VMs that may pass.
@@ -118,6 +119,7 @@ table inet trilith {{
 ",
         sets = sets(facts),
         tunnels = tunnels(facts),
+        transit = transit(facts),
         spoofed = spoofed(facts),
         unknown = unknown(facts),
     )
@@ -125,12 +127,52 @@ table inet trilith {{
 
 /// Accepts VXLAN from nodes. It is not tracked, so each packet would pass all rules before this one.
 fn tunnels(facts: Facts<'_>) -> String {
-    let networks =
-        facts.config.networks.distinct.iter().filter(|it| it.carries(NetworkName::Cluster));
-    let mut subnets = networks.flat_map(|it| &it.subnets).map(|it| it.net);
-    let Some(net) = subnets.find(|net| net.addr().is_ipv4()) else { return String::new() };
-    let from = format!("ip saddr {net} ip saddr @nodes_v4 ip daddr {net} fib saddr . iif oif != 0");
+    let network = facts.config.networks.get(NetworkName::Cluster);
+    let Some(net) = network.and_then(|it| subnets(it, false)) else { return String::new() };
+    let ring = facts.rings().find(|ring| ring.carries(NetworkName::Cluster));
+    let link =
+        ring.map_or("fib saddr . iif oif != 0".into(), |it| format!("iifname {}", links(it)));
+    let from = format!("ip saddr {net} ip saddr @nodes_v4 ip daddr {net} {link}");
     format!("\t\tudp dport {} {from} accept\n", ports::VXLAN)
+}
+
+/// The subnets of one family of a network, as a value for a rule; `None` if it has none.
+fn subnets(network: &Network, v6: bool) -> Option<String> {
+    let all = network.subnets.iter().filter(|it| it.net.addr().is_ipv6() == v6);
+    let mut all: Vec<String> = all.map(|it| it.net.to_string()).collect();
+    if all.len() > 1 { Some(format!("{{ {} }}", all.join(", "))) } else { all.pop() }
+}
+
+/// The interfaces of a ring, as a set.
+fn links(ring: &NodeNetwork) -> String {
+    let names: Vec<String> = ring.ring.iter().map(|it| format!("\"{}\"", it.bridge)).collect();
+    format!("{{ {} }}", names.join(", "))
+}
+
+/// Each subnet of a ring, with its family and the interfaces of the ring.
+fn ring_subnets(facts: Facts<'_>) -> impl Iterator<Item = (&'static str, IpNet, String)> {
+    facts.rings().flat_map(|ring| {
+        let subnets = ring.addresses.iter().map(|it| it.address.trunc());
+        subnets.map(|net| (family(net.addr().is_ipv6()), net, links(ring)))
+    })
+}
+
+/// Forwards packets between the neighbours in a ring. Their connections may have begun on another path.
+fn transit(facts: Facts<'_>) -> String {
+    let mut text = String::new();
+    for (ip, net, links) in ring_subnets(facts) {
+        let _ = writeln!(
+            text,
+            "\t\tiifname {links} oifname {links} {ip} saddr {net} {ip} daddr {net} accept"
+        );
+    }
+    text
+}
+
+/// Accepts the routing sessions of the neighbours in a ring, which FRR finds by their router advertisements.
+fn peers_in_ring(ring: &NodeNetwork) -> String {
+    let from = format!("iifname {} ip6 saddr fe80::/10", links(ring));
+    format!("{}\t\t{from} icmpv6 type nd-router-advert accept\n", routing(&from, false))
 }
 
 /// The addresses of coordinators and of all nodes on every core network, as sets by address family.
@@ -197,6 +239,7 @@ fn spoofed(facts: Facts<'_>) -> String {
         .networks
         .distinct
         .iter()
+        .filter(|network| facts.rings().all(|ring| ring.name != network.name))
         .flat_map(|network| &network.subnets)
         .map(|subnet| subnet.net)
         .collect();
@@ -211,6 +254,10 @@ fn spoofed(facts: Facts<'_>) -> String {
             let (family, set) = (family(v6), set.join(", "));
             let _ = writeln!(text, "\t\t{family} saddr {{ {set} }} fib saddr . iif oif 0 drop");
         }
+    }
+    // In a ring, a packet and its answer may take different paths.
+    for (ip, net, links) in ring_subnets(facts) {
+        let _ = writeln!(text, "\t\t{ip} saddr {net} iifname != {links} drop");
     }
     text
 }
@@ -264,8 +311,7 @@ fn open_on(facts: Facts<'_>, network: &Network) -> Open {
     open
 }
 
-fn from_subnet(subnet: IpNet, open: &Open) -> String {
-    let v6 = subnet.addr().is_ipv6();
+fn from_subnet(subnet: &str, v6: bool, open: &Open) -> String {
     let family = family(v6);
     let rule = |((transport, peers), ports): (&(Transport, Peers), &BTreeSet<(u16, u16)>)| {
         let ports: Vec<String> = ports.iter().map(|range| written(*range)).collect();
@@ -296,9 +342,7 @@ fn peers_inside(facts: Facts<'_>) -> String {
 
 /// Accepts routing sessions from the routers in the cluster file. Only coordinators have sessions with them.
 fn peers_upstream(facts: Facts<'_>) -> String {
-    let frr = facts.config.settings.frr.as_ref().filter(|_| facts.coordinates());
-    let peers = frr.into_iter().flat_map(|frr| &frr.peers);
-    let rules = peers.map(|peer| {
+    let rules = frr::upstream(facts).into_iter().map(|peer| {
         let from = format!("{} saddr {}", family(peer.address.is_ipv6()), peer.address);
         // A router may also still have a session from before this node's restart.
         let old = format!("\t\t{from} tcp sport {} {OPENS_NOTHING} accept\n", ports::BGP);

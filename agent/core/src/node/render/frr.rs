@@ -5,11 +5,13 @@
 //! a password and BFD. They carry IPv4, IPv6 and EVPN. FRR finds the tunnels of managed networks in the kernel, so
 //! nothing here changes when a network comes or goes.
 
+mod ring; // routes among nodes without a switch
+
 use std::fmt::Write as _;
 use std::net::IpAddr;
 
 use super::{Facts, HEADER, address, before_others};
-use crate::config::cluster_file::{Bfd, Frr, FrrPeer, NetworkName, Node};
+use crate::config::cluster_file::{Bfd, FrrPeer, Network, NetworkName, Node};
 use crate::node::frr;
 use crate::node::services::owned::frr::{CONFIG, DAEMONS, UNIT};
 use crate::node::services::{Checker, Desired, DesiredUnit, File, Owner};
@@ -52,7 +54,7 @@ bfdd_options=\"-A 127.0.0.1\"
 fn config(facts: Facts<'_>) -> String {
     let frr = facts.config.settings.frr.as_ref();
     let asn = frr.map_or(OWN_ASN, |frr| u32::from(frr.asn));
-    let peers = upstream(facts, frr);
+    let peers = &upstream(facts);
     let (router_id, _) = facts.node.router_id();
     let mut text = format!(
         "!\n! Written by trilithd from the cluster file; changes here are undone.\n!\n\
@@ -61,7 +63,7 @@ hostname {name}
 log syslog informational
 service integrated-vtysh-config
 !
-{policy}{routed}{bfd}\
+{rings}{policy}{routed}{bfd}\
 router bgp {asn}
  bgp router-id {router_id}
  no bgp default ipv4-unicast
@@ -70,15 +72,18 @@ router bgp {asn}
  neighbor cluster peer-group
  neighbor cluster remote-as internal
  neighbor cluster password {password}
- neighbor cluster bfd
- neighbor cluster bfd profile cluster
 ",
+        rings = ring::general(facts),
         name = facts.node.name,
         policy = if peers.is_empty() { "" } else { POLICY },
         routed = if announces(facts) { ROUTED } else { "" },
         bfd = bfd(frr.map_or(Bfd::DEFAULT, |frr| frr.bfd)),
         password = facts.secrets.bgp.reveal(),
     );
+    if is_one_segment(facts) {
+        text.push_str(" neighbor cluster bfd\n neighbor cluster bfd profile cluster\n");
+    }
+    text.push_str(&ring::neighbors(facts));
     let inner: Vec<(&Node, IpAddr)> = neighbors(facts).collect();
     let own = facts.own(NetworkName::Cluster);
     // There is no `update-source`: with it, FRR 10.3 sometimes treats such a session as multihop for BFD on one side
@@ -97,18 +102,34 @@ router bgp {asn}
 
 /// The sessions of the rendered configuration, for the subject `frr`, which monitors them.
 pub(crate) fn sessions(facts: Facts<'_>) -> frr::Desired {
+    let bfd = is_one_segment(facts);
     let nodes = neighbors(facts)
-        .map(|(node, address)| (address, frr::Neighbor { name: node.name.to_string(), bfd: true }));
-    let routers = upstream(facts, facts.config.settings.frr.as_ref()).iter().map(|peer| {
+        .map(|(node, address)| (address, frr::Neighbor { name: node.name.to_string(), bfd }));
+    let routers = upstream(facts).into_iter().map(|peer| {
         (peer.address, frr::Neighbor { name: peer.address.to_string(), bfd: peer.bfd })
     });
-    frr::Desired { reflects: facts.coordinates(), neighbors: nodes.chain(routers).collect() }
+    let numbered = nodes.chain(routers).map(|(address, it)| (frr::Remote::Address(address), it));
+    frr::Desired {
+        reflects: facts.coordinates(),
+        neighbors: numbered.chain(ring::sessions(facts)).collect(),
+    }
+}
+
+/// Whether no router is between the nodes on the cluster network. Only then do their sessions have BFD: it would end them
+/// while the routers choose another path.
+fn is_one_segment(facts: Facts<'_>) -> bool {
+    !facts.config.networks.get(NetworkName::Cluster).is_some_and(Network::is_routed)
+        && facts.node.network(NetworkName::Cluster).is_none_or(|it| it.ring.is_empty())
 }
 
 /// The upstream routers. Only coordinators have sessions with them: other nodes learn their routes from the
-/// coordinators.
-fn upstream<'a>(facts: Facts<'_>, frr: Option<&'a Frr>) -> &'a [FrrPeer] {
-    frr.filter(|_| facts.coordinates()).map_or(&[], |frr| &frr.peers)
+/// coordinators. The router of another subnet is for the coordinators there, unless it has `multihop`.
+pub(super) fn upstream(facts: Facts<'_>) -> Vec<&FrrPeer> {
+    let own = || facts.node.network(NetworkName::Upstream).into_iter().flat_map(|it| &it.addresses);
+    let frr = facts.config.settings.frr.iter().filter(|_| facts.coordinates());
+    let is_near =
+        |peer: &&FrrPeer| peer.multihop || own().any(|it| it.address.contains(&peer.address));
+    frr.flat_map(|frr| &frr.peers).filter(is_near).collect()
 }
 
 /// The neighbours inside the cluster: all other nodes for a coordinator, the coordinators for another node.
@@ -163,7 +184,7 @@ fn external(facts: Facts<'_>, asn: Asn) -> bool {
 }
 
 /// Renders the address families of the sessions.
-fn families(facts: Facts<'_>, peers: &[FrrPeer], own: IpAddr) -> String {
+fn families(facts: Facts<'_>, peers: &[&FrrPeer], own: IpAddr) -> String {
     let mut text = String::new();
     let reflects = facts.coordinates();
     for family in ["ipv4 unicast", "ipv6 unicast"] {
@@ -184,6 +205,7 @@ fn families(facts: Facts<'_>, peers: &[FrrPeer], own: IpAddr) -> String {
             let _ = writeln!(text, "  neighbor {address} route-map upstream-out out");
             let _ = writeln!(text, "  neighbor {address} soft-reconfiguration inbound");
         }
+        text.push_str(&ring::family(facts, family == "ipv6 unicast", peers));
         text.push_str(" exit-address-family\n");
     }
     text.push_str(" !\n address-family l2vpn evpn\n");
@@ -220,7 +242,7 @@ exit
 /// Whether this node announces prefixes for VMs to upstream routers.
 fn announces(facts: Facts<'_>) -> bool {
     let settings = &facts.config.settings;
-    !upstream(facts, settings.frr.as_ref()).is_empty() && !settings.vm_networks.routed.is_empty()
+    !upstream(facts).is_empty() && !settings.vm_networks.routed.is_empty()
 }
 
 /// Route maps that keep the prefixes for VMs from the other nodes. Each coordinator announces them only while

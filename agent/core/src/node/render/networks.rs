@@ -82,6 +82,9 @@ impl Settings {
         let (trunks, upstream) =
             (&config.settings.vm_networks.trunks, node.network(NetworkName::Upstream));
         let mut site = Site::of(config);
+        // Each subnet has its own.
+        site.gateways =
+            upstream.iter().flat_map(|it| &it.addresses).filter_map(|it| it.gateway).collect();
         site.trunks.values_mut().filter(|_| !node.runs_vms).for_each(|trunk| trunk.functions = 0);
         Self {
             node: node.id,

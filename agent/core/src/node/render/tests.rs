@@ -12,11 +12,13 @@ use crate::node::services::owned::{self, libvirt};
 use crate::node::services::{Desired, Owner};
 use crate::types::names::{NodeId, SecretName};
 
-const SAMPLES: [(&str, &str, &[u16]); 4] = [
+const SAMPLES: [(&str, &str, &[u16]); 6] = [
     ("homelab", include_str!("../../../../../tests/clusters/valid/homelab.yaml"), &[1]),
     ("bonds", include_str!("../../../../../tests/clusters/valid/bonds.yaml"), &[2]),
     ("eight", include_str!("../../../../../tests/clusters/valid/eight.yaml"), &[1, 8]),
     ("five", include_str!("../../../../../tests/clusters/valid/five.yaml"), &[14, 300]),
+    ("ring", include_str!("../../../../../tests/clusters/valid/ring.yaml"), &[1]),
+    ("racks", include_str!("../../../../../tests/clusters/valid/racks.yaml"), &[1]),
 ];
 
 fn secret(name: impl std::fmt::Display) -> Secret {

@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use ipnet::IpNet;
 
 use super::names;
-use crate::node::network::NicSelector;
+use crate::node::network::{NicSelector, former_name};
 use crate::types::names::MacAddr;
 
 /// The state of the kernel.
@@ -225,6 +225,11 @@ impl Observed {
     /// The name of the one link that matches all given criteria.
     pub fn find(&self, wanted: &NicSelector) -> Option<&str> {
         let NicSelector { name, mac, pci, driver } = wanted;
+        let former = name.as_ref().map(former_name);
+        let is_renamed = |seen: &Seen| former.as_ref().is_some_and(|it| seen.aliases.contains(it));
+        if let Some((name, _)) = self.links.iter().find(|(_, seen)| is_renamed(seen)) {
+            return Some(name);
+        }
         let mut found = self.links.iter().filter(|(own, seen)| {
             let mut names = seen.aliases.iter().chain([*own]);
             name.as_ref().is_none_or(|name| names.any(|it| it == name.as_str()))

@@ -8,6 +8,7 @@ use super::answers::METADATA;
 use super::kernel::{Desired, Hop, Kind, Link, Object, Route, Rule, Step, plan};
 use super::names;
 use super::scope::{Placed, Scope};
+use crate::config::cluster_file::Subnet;
 use crate::types::networks::{self, Exit, Tenant};
 
 /// The kernel's main routing table.
@@ -83,6 +84,9 @@ impl<'a> Scope<'a> {
             desired.objects.insert(rule(own.addr(), tenant.number.into()));
         }
         for gateway in self.settings.site.gateways.iter().copied() {
+            if self.settings.upstream.iter().all(|own| Subnet::is_outside(*own, gateway)) {
+                desired.objects.insert(route(table, gateway.into(), Hop::Link(link.into())));
+            }
             let hop = Hop::Via(link.into(), gateway);
             desired.objects.insert(Object::Route(Route {
                 hop,

@@ -4,12 +4,11 @@
 //! another node's agent appears or disappears: one run of `vtysh` per [`PERIOD`] in the steady state.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::Instant;
-use trilith_core::node::frr::{Desired, Frr, Observed, answer};
+use trilith_core::node::frr::{Desired, Frr, Observed, Remote, answer};
 use trilith_core::types::names::NodeId;
 
 use super::exec::{self, ExecError};
@@ -31,7 +30,7 @@ pub(crate) struct Router {
     /// Which nodes' agents answered at the last observation.
     present: BTreeMap<NodeId, bool>,
     /// The start of each session, as first reported.
-    since: BTreeMap<IpAddr, u64>,
+    since: BTreeMap<Remote, u64>,
     /// The time of the next query.
     due: Option<Instant>,
     requests: u64,
@@ -64,7 +63,7 @@ impl Router {
                 .copied()
                 .filter(|old| old.abs_diff(*since) <= BLUR)
                 .unwrap_or(*since);
-            self.since.insert(*address, *since);
+            self.since.insert(address.clone(), *since);
         }
     }
 }

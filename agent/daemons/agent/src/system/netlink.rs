@@ -1,5 +1,5 @@
 //! The adapter for the network: rtnetlink for links, addresses and routes, `/proc/sys` for kernel parameters, and a
-//! packet socket for ARP. It uses no other part of the host and starts no program.
+//! packet socket for ARP. One file has the NICs that were chosen by name. It starts no program.
 
 mod apply; // converts a step into a message to the kernel
 mod arp; // checks by ARP whether an IPv4 address is in use (RFC 5227)
@@ -7,6 +7,7 @@ mod bond; // converts a bond's parameters
 mod connection; // sends requests and reads the answers
 mod device; // a NIC's PCI address and driver, from `/sys`
 mod events; // the kernel's change events
+mod known; // stores the NICs that were chosen by name
 #[cfg(test)]
 mod netns; // tests on the real kernel, each in its own network namespace
 mod observe; // converts the kernel's messages into `Observed`
@@ -76,12 +77,19 @@ pub(crate) struct Netlink {
     connection: Option<Connection>,
     events: Option<Events>,
     probes: Vec<(Probe, Instant)>,
+    /// Whether it stores the NICs that it finds by name.
+    stores: bool,
 }
 
 impl Netlink {
     /// Creates the adapter without a connection.
     pub(crate) fn new() -> Self {
         Self::default()
+    }
+
+    /// Creates the adapter that configures the network, and so stores which NICs it uses.
+    pub(crate) fn storing() -> Self {
+        Self { stores: true, ..Self::default() }
     }
 
     /// The connection for requests.
@@ -110,6 +118,10 @@ impl Netlink {
     async fn look(&mut self, desired: &Desired) -> Result<Observed, NetlinkError> {
         self.listen(desired)?;
         let mut observed = observe::observe(self.connection()?).await?;
+        observed.known = known::read();
+        if self.stores {
+            known::update(desired, &observed);
+        }
         observed.sysctls = sysctl::read(sysctl_paths(desired, &observed));
         self.probes.retain(|(_, at)| at.elapsed() < PROBE_LIFE);
         observed.probes = self.probes.iter().map(|(probe, _)| probe.clone()).collect();

@@ -40,3 +40,14 @@ fn invalid_address_ranges_are_refused() {
         assert!(reason.contains(words), "{bad}: {reason}");
     }
 }
+
+#[test]
+fn ipv6_needs_a_range_in_a_subnet_of_64_bits() {
+    let fits = |own: &str, dhcp: &str| {
+        dhcp.parse::<Dhcp>()?.fits(&Lan { address: own.parse().unwrap(), ..lan() })
+    };
+    assert_eq!(fits("fd09::1/64", "fd09::100-fd09::120"), Ok(()));
+    assert!(fits("fd09::1/64", "proxy").unwrap_err().contains("--dhcp FIRST-LAST"));
+    assert!(fits("fd09::1/96", "fd09::100-fd09::120").unwrap_err().contains("only in a /64"));
+    assert!(fits("fd09::1/64", "10.9.0.1-fd09::120").unwrap_err().contains("not a host address"));
+}

@@ -5,9 +5,9 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::networks::{Core, CoreSubnet, host, last_host, misfit, span};
+use super::networks::{Core, CoreSubnet, host, is_single, last_host, misfit, span};
 use super::{Check, items};
-use crate::config::cluster_file::known_requests::ONE_SUBNET;
+use crate::config::cluster_file::known_requests::RACKS;
 use crate::config::cluster_file::merge::MergedNode;
 use crate::config::cluster_file::problem::error;
 use crate::config::cluster_file::raw::{Address, RawFile, RawFrrPeer};
@@ -38,8 +38,11 @@ pub(super) fn addresses(check: Check<'_>, file: &RawFile, nodes: &[MergedNode], 
     for node in nodes {
         owners.bmc(node);
     }
-    let gateways = cores.iter().flat_map(|core| &core.subnets).filter_map(|subnet| subnet.gateway);
-    let gateways: Vec<IpAddr> = gateways.map(|(gateway, _)| gateway).collect();
+    let routers = cores.iter().flat_map(|core| &core.subnets).flat_map(|subnet| {
+        let vias = subnet.routes.iter().map(|(route, _)| route.via);
+        vias.chain(subnet.gateway.map(|(gateway, _)| gateway))
+    });
+    let gateways: Vec<IpAddr> = routers.collect();
     for (peer, _) in file.frr.get().into_iter().flat_map(|frr| items(&frr.peers)) {
         owners.peer(peer, &gateways);
     }
@@ -50,8 +53,7 @@ fn everywhere<'n>(
     cores: &'n [Core],
 ) -> impl Iterator<Item = (&'n MergedNode, &'n Core, &'n CoreSubnet)> {
     nodes.iter().flat_map(move |node| {
-        let subnets = cores.iter().flat_map(sound_subnets);
-        subnets.map(move |(core, subnet)| (node, core, subnet))
+        subnets_of(node, cores).map(move |(core, subnet)| (node, core, subnet))
     })
 }
 
@@ -59,6 +61,17 @@ fn everywhere<'n>(
 /// address twice.
 fn sound_subnets(core: &Core) -> impl Iterator<Item = (&Core, &CoreSubnet)> {
     core.subnets.iter().filter(|subnet| !subnet.refused).map(move |subnet| (core, subnet))
+}
+
+/// The subnets without an error that a node is in.
+fn subnets_of<'n>(
+    node: &'n MergedNode,
+    cores: &'n [Core],
+) -> impl Iterator<Item = (&'n Core, &'n CoreSubnet)> {
+    cores.iter().flat_map(move |core| {
+        let own = core.subnets_of(node).into_iter().flatten();
+        own.filter(|subnet| !subnet.refused).map(move |subnet| (core, subnet))
+    })
 }
 
 /// The key for a node's own address in a subnet.
@@ -70,10 +83,10 @@ fn key(core: &Core, net: IpNet) -> String {
 /// The keys and values with which a node keeps the addresses that follow from its ID.
 pub(super) fn kept(node: &MergedNode, cores: &[Core]) -> Vec<String> {
     let own = |(core, subnet): (&Core, &CoreSubnet)| {
-        let (address, _) = node_address(node, core, subnet.net, AddressFrom::NodeId)?;
+        let (address, _) = node_address(node, core, subnet, AddressFrom::NodeId)?;
         Some(format!("`{}` ({address})", key(core, subnet.net)))
     };
-    cores.iter().flat_map(sound_subnets).filter_map(own).collect()
+    subnets_of(node, cores).filter_map(own).collect()
 }
 
 impl Owners<'_> {
@@ -90,6 +103,9 @@ impl Owners<'_> {
         let name = core.name;
         if let Some((address, spot)) = subnet.gateway {
             self.take(address, &format!("the gateway of {name}"), spot);
+        }
+        for (route, spot) in &subnet.routes {
+            self.take(route.via, &format!("the router to {}", route.to), *spot);
         }
         if let Some((address, spot)) = subnet.floating {
             self.claim(
@@ -110,7 +126,7 @@ impl Owners<'_> {
     }
 
     fn node(&mut self, node: &MergedNode, core: &Core, subnet: &CoreSubnet, from: AddressFrom) {
-        let Some((address, spot)) = node_address(node, core, subnet.net, from) else { return };
+        let Some((address, spot)) = node_address(node, core, subnet, from) else { return };
         let id = node.id.get().copied();
         let again = id.is_some_and(|id| *self.first.entry(id).or_insert(node.spot) != node.spot);
         if again && from == AddressFrom::NodeId {
@@ -119,7 +135,9 @@ impl Owners<'_> {
         let owner = format!("the address of node {} on {}", node.label, core.name);
         let key = key(core, subnet.net);
         let help = match from {
-            AddressFrom::NodeId => format!("give the node `{key}`, or another ID"),
+            AddressFrom::NodeId => {
+                format!("give the node `{key}`, or another ID, or the network an `offset`")
+            }
             AddressFrom::Given => format!("give another `{key}`, or remove it: the ID gives one"),
         };
         self.claim(address, &owner, spot, &help);
@@ -149,31 +167,32 @@ impl Owners<'_> {
 fn node_address(
     node: &MergedNode,
     core: &Core,
-    net: IpNet,
+    subnet: &CoreSubnet,
     wanted: AddressFrom,
 ) -> Option<(IpAddr, Spot)> {
-    let (address, spot) = match (explicit(node, core, net), wanted) {
+    let (address, spot) = match (explicit(node, core, subnet), wanted) {
         (Some(given), AddressFrom::Given) => given,
         (None, AddressFrom::NodeId) => {
             let (id, spot) = node.id.at()?;
-            (by_id(net, *id)?, spot)
+            (by_id(subnet, *id)?, spot)
         }
         _ => return None,
     };
     Some((address, spot))
 }
 
-fn by_id(net: IpNet, id: NodeId) -> Option<IpAddr> {
-    host(net, u16::from(id).into())
+fn by_id(subnet: &CoreSubnet, id: NodeId) -> Option<IpAddr> {
+    host(subnet.net, u128::from(u16::from(id)) + u128::from(subnet.offset.unwrap_or_default()))
 }
 
-/// The address that the cluster file gives for this node.
-fn explicit(node: &MergedNode, core: &Core, net: IpNet) -> Option<(IpAddr, Spot)> {
-    let own = node.networks.get(&core.name)?;
-    match net {
-        IpNet::V4(_) => own.ipv4.at().map(|(address, spot)| ((*address).into(), spot)),
-        IpNet::V6(_) => own.ipv6.at().map(|(address, spot)| ((*address).into(), spot)),
-    }
+/// The address that the cluster file gives for this node, also as a subnet of one address.
+fn explicit(node: &MergedNode, core: &Core, subnet: &CoreSubnet) -> Option<(IpAddr, Spot)> {
+    let own = node.own(core.name, subnet.net.addr().is_ipv4())?;
+    let single = own.subnet.at().filter(|(net, _)| is_single(**net));
+    own.address
+        .at()
+        .map(|(address, spot)| (*address, spot))
+        .or(single.map(|(net, spot)| (net.addr(), spot)))
 }
 
 /// The node's addresses on a network, IPv4 first. Returns `None` after reporting an impossible one.
@@ -182,7 +201,16 @@ pub(super) fn of_node(
     node: &MergedNode,
     core: &Core,
 ) -> Option<Vec<NodeAddress>> {
-    core.subnets.iter().map(|subnet| on_subnet(check, node, core, subnet)).collect()
+    let subnets = core.subnets_of(node);
+    if subnets.iter().any(Option::is_none) {
+        let rack = node.rack().map_or("no label `rack`".into(), |rack| format!("the rack {rack}"));
+        let reason =
+            format!("{} has no subnet for node {}, which has {rack}", core.name, node.label);
+        let help =
+            "give the node `labels: {rack: NAME}` with a name from `racks`, or its own `subnet`";
+        check.tell(error(node.spot, reason).help(help));
+    }
+    subnets.into_iter().map(|subnet| on_subnet(check, node, core, subnet?)).collect()
 }
 
 fn on_subnet(
@@ -195,9 +223,9 @@ fn on_subnet(
         return None;
     }
     let net = subnet.net;
-    let (address, from) = match explicit(node, core, net) {
+    let (address, from) = match explicit(node, core, subnet) {
         Some((address, spot)) => (given(check, net, address, spot)?, AddressFrom::Given),
-        None => (derive(check, node, core, net)?, AddressFrom::NodeId),
+        None => (derive(check, node, core, subnet)?, AddressFrom::NodeId),
     };
     let address = IpNet::new(address, net.prefix_len()).ok()?;
     Some(NodeAddress { address, gateway: subnet.gateway.map(|(gateway, _)| gateway), from })
@@ -206,17 +234,19 @@ fn on_subnet(
 /// Returns the address that the file gives for a node, or reports why the node cannot have it.
 fn given(check: Check<'_>, net: IpNet, address: IpAddr, spot: Spot) -> Option<IpAddr> {
     let Some(reason) = misfit(net, address) else { return Some(address) };
-    let more = if net.contains(&address) { String::new() } else { format!("; {ONE_SUBNET}") };
+    let more = if net.contains(&address) { String::new() } else { format!("; {RACKS}") };
     check.tell(error(spot, reason).help(format!("write {}{more}", span(net))));
     None
 }
 
-fn derive(check: Check<'_>, node: &MergedNode, core: &Core, net: IpNet) -> Option<IpAddr> {
+fn derive(check: Check<'_>, node: &MergedNode, core: &Core, subnet: &CoreSubnet) -> Option<IpAddr> {
+    let net = subnet.net;
     let (id, spot) = node.id.at()?;
-    let address = by_id(net, *id);
+    let address = by_id(subnet, *id);
     if address.is_none() {
+        let offset = subnet.offset.map(|it| format!(" plus the offset {it}")).unwrap_or_default();
         let reason = format!(
-            "ID {id} is too large for {net} of {}: the last is {}",
+            "ID {id}{offset} is too large for {net} of {}: the last is {}",
             core.name,
             last_host(net)
         );

@@ -1,6 +1,6 @@
 //! Checks each link alone: a NIC, a bond, a VLAN or a bridge.
 
-use super::{Check, items};
+use super::{Check, given_or, items};
 use crate::config::cluster_file::given::Given;
 use crate::config::cluster_file::merge::{MergedLink, MergedNode};
 use crate::config::cluster_file::problem::{Draft, error};
@@ -78,7 +78,8 @@ impl Checker<'_> {
             return self.vlan(vlan, spot);
         }
         let lower = ports(&bridge.get()?.ports);
-        Some((LinkKind::Bridge { ports: names(&lower) }, lower))
+        let stp = given_or(&bridge.get()?.stp, false);
+        Some((LinkKind::Bridge { ports: names(&lower), stp }, lower))
     }
 
     fn nothing_said(&self, name: &IfName, spot: Spot) {

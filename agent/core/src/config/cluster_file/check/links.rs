@@ -15,8 +15,7 @@ use crate::types::names::IfName;
 /// The advice for a bridge that may form a loop.
 const NO_LOOP: &str = "\
     combine NICs in a bond, which can be the port of the bridge: \
-    `bond0: {bond: {mode: active-backup, ports: [nic0, nic1]}}`; a ring of nodes without a switch \
-    is not possible yet";
+    `bond0: {bond: {mode: active-backup, ports: [nic0, nic1]}}`; or give the bridge `stp: true`";
 
 /// The links of one node that are valid by themselves.
 pub(super) struct NodeLinks<'a> {
@@ -219,11 +218,11 @@ impl<'a> NodeLinks<'a> {
         way
     }
 
-    /// Warns of bridges that connect two NICs or bonds, because bridges have no spanning tree. The
+    /// Warns of bridges that connect two NICs or bonds without a spanning tree. The
     /// links must not have cycles.
     fn warn_of_loops(&self) {
         for (bridge, shape) in &self.shapes {
-            if !matches!(shape.kind, LinkKind::Bridge { .. }) {
+            if !matches!(shape.kind, LinkKind::Bridge { stp: false, .. }) {
                 continue;
             }
             let Some((first, _)) = shape.lower.first() else { continue };

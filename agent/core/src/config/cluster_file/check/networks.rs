@@ -4,13 +4,14 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::Check;
-use crate::config::cluster_file::given::Given;
-use crate::config::cluster_file::known_requests::ROUTES;
+use super::subnets::Family;
+use super::{Check, rings, routes};
+use crate::config::cluster_file::merge::MergedNode;
 use crate::config::cluster_file::problem::error;
-use crate::config::cluster_file::raw::{RawFamily, RawFile, RawNetwork, RawNetworks};
+use crate::config::cluster_file::raw::{RawFile, RawNetwork, RawNetworks};
 use crate::config::cluster_file::spots::Spot;
-use crate::config::cluster_file::{Network, NetworkName, Subnet};
+use crate::config::cluster_file::{Network, NetworkName, StaticRoute, Subnet};
+use crate::types::names::LabelValue;
 
 /// A distinct core network with positions.
 #[derive(Debug)]
@@ -30,15 +31,48 @@ pub(super) struct CoreSubnet {
     pub(super) refused: bool,
     pub(super) gateway: Option<(IpAddr, Spot)>,
     pub(super) floating: Option<(IpAddr, Spot)>,
+    pub(super) offset: Option<u32>,
+    pub(super) routes: Vec<(StaticRoute, Spot)>,
+    /// The nodes in it. Nodes that name the same subnet and gateway share one entry.
+    pub(super) users: Vec<Users>,
+}
+
+/// The nodes that a subnet is for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Users {
+    /// The node at this position.
+    Node(Spot),
+    /// The nodes with this label `rack` and no subnet of their own.
+    Rack(LabelValue),
+    /// All other nodes.
+    Others,
 }
 
 impl Core {
+    /// The subnet of a node for each family of the network, IPv4 first; `None` where it has none.
+    pub(super) fn subnets_of(&self, node: &MergedNode) -> Vec<Option<&CoreSubnet>> {
+        let rack = node.rack().cloned().map(Users::Rack);
+        let order = [Some(Users::Node(node.spot)), rack, Some(Users::Others)];
+        let families =
+            self.subnets.chunk_by(|a, b| a.net.addr().is_ipv4() == b.net.addr().is_ipv4());
+        families
+            .map(|all| {
+                order
+                    .iter()
+                    .flatten()
+                    .find_map(|users| all.iter().find(|it| it.users.contains(users)))
+            })
+            .collect()
+    }
+
     /// The network without positions.
     pub(super) fn valid(&self) -> Network {
         let subnet = |subnet: &CoreSubnet| Subnet {
             net: subnet.net,
             gateway: subnet.gateway.map(|(address, _)| address),
             floating: subnet.floating.map(|(address, _)| address),
+            offset: subnet.offset,
+            routes: subnet.routes.iter().map(|(route, _)| *route).collect(),
         };
         Network {
             name: self.name,
@@ -49,7 +83,7 @@ impl Core {
 }
 
 /// The distinct networks.
-pub(super) fn networks(check: Check<'_>, file: &RawFile) -> Vec<Core> {
+pub(super) fn networks(check: Check<'_>, file: &RawFile, nodes: &[MergedNode]) -> Vec<Core> {
     let help = "write\nnetworks:\n  upstream: {link: lan, ipv4: {subnet: 10.0.0.0/24, gateway: 10.0.0.1}}\n  \
                 cluster: {same_as: upstream}\n  storage: {same_as: upstream}";
     let Some(raw) = check.need(&file.networks, Spot::ROOT, "networks", help) else {
@@ -62,15 +96,19 @@ pub(super) fn networks(check: Check<'_>, file: &RawFile) -> Vec<Core> {
         let present = check.need(raw.get(name), parent, name.as_str(), &help);
         let Some((network, spot)) = present.and(raw.get(name).at()) else { continue };
         if network.same_as.is_absent() {
-            cores.push(core(check, name, network, spot));
+            cores.push(core(check, name, network, spot, nodes));
         } else {
             check_sharing(check, name, network, &raw);
         }
     }
     for core in &mut cores {
         core.shared_by = shared_by(core.name, &raw);
+        if let Some(network) = raw.get(core.name).get() {
+            rings::network(check, core, network);
+        }
     }
     refuse_overlaps(check, &mut cores);
+    routes::compare(check, &cores);
     cores
 }
 
@@ -85,7 +123,7 @@ fn shared_by(base: NetworkName, raw: &RawNetworks) -> Vec<(NetworkName, Spot)> {
 
 /// Checks that a network with `same_as` has no other keys.
 fn check_sharing(check: Check<'_>, name: NetworkName, network: &RawNetwork, raw: &RawNetworks) {
-    let RawNetwork { same_as, link, mtu, ipv4, ipv6 } = network;
+    let RawNetwork { same_as, link, ring, mtu, ipv4, ipv6 } = network;
     let Some((&base, spot)) = same_as.at() else { return };
     if base == name {
         let help = "name another network, or give this one a link and subnets";
@@ -100,58 +138,37 @@ fn check_sharing(check: Check<'_>, name: NetworkName, network: &RawNetwork, raw:
         check.tell(error(spot, reason).help(help));
     }
     let link = link.at().map(|(_, spot)| ("link", spot));
+    let ring = ring.at().map(|(_, spot)| ("ring", spot));
     let mtu = mtu.at().map(|(_, spot)| ("mtu", spot));
     let ipv4 = ipv4.at().map(|(_, spot)| ("ipv4", spot));
     let ipv6 = ipv6.at().map(|(_, spot)| ("ipv6", spot));
-    for (key, spot) in [link, mtu, ipv4, ipv6].into_iter().flatten() {
+    for (key, spot) in [link, ring, mtu, ipv4, ipv6].into_iter().flatten() {
         let reason = format!("{name} is the same as {base}, so `{key}` would be configured twice");
         let help = format!("remove `{key}` here, or remove `same_as`");
         check.tell(error(spot, reason).on_key().help(help));
     }
 }
 
-fn core(check: Check<'_>, name: NetworkName, network: &RawNetwork, spot: Spot) -> Core {
-    let RawNetwork { same_as: _, link: _, mtu: _, ipv4, ipv6 } = network;
+fn core(
+    check: Check<'_>,
+    name: NetworkName,
+    network: &RawNetwork,
+    spot: Spot,
+    nodes: &[MergedNode],
+) -> Core {
+    let RawNetwork { same_as: _, link: _, ring: _, mtu: _, ipv4, ipv6 } = network;
     if ipv4.is_absent() && ipv6.is_absent() {
         let reason = format!("{name} has neither IPv4 nor IPv6");
         let help = "give `ipv4: {subnet: 10.0.0.0/24}` or `ipv6: {subnet: fd00:1::/64}`";
         check.tell(error(spot, reason).help(help));
     }
-    let subnets = [family(check, name, ipv4), family(check, name, ipv6)];
+    let family = |v4| Family { check, name, v4, nodes };
+    let subnets = [family(true).subnets(ipv4), family(false).subnets(ipv6)];
     Core { name, spot, shared_by: Vec::new(), subnets: subnets.into_iter().flatten().collect() }
 }
 
-fn family<S, A>(
-    check: Check<'_>,
-    name: NetworkName,
-    raw: &Given<RawFamily<S, A>>,
-) -> Option<CoreSubnet>
-where
-    S: Copy + Into<IpNet>,
-    A: Copy + Into<IpAddr>,
-{
-    let (family, parent) = raw.at()?;
-    let help = "write `subnet: 10.0.0.0/24` (or an IPv6 one below ipv6)";
-    check.need(&family.subnet, parent, "subnet", help);
-    let (subnet, spot) = family.subnet.at()?;
-    let net: IpNet = (*subnet).into();
-    let refused = !check_subnet(check, net, spot);
-    let net = net.trunc();
-    if refused {
-        return Some(CoreSubnet { net, spot, refused, gateway: None, floating: None });
-    }
-    let gateway = family.gateway.at().and_then(|(address, spot)| {
-        check_gateway(check, name, net, (*address).into(), spot)
-            .then_some(((*address).into(), spot))
-    });
-    let floating = family.floating.at().and_then(|(address, spot)| {
-        is_host(check, net, (*address).into(), spot).then_some(((*address).into(), spot))
-    });
-    Some(CoreSubnet { net, spot, refused, gateway, floating })
-}
-
 /// Whether a subnet can be a core network. Reports if not.
-fn check_subnet(check: Check<'_>, net: IpNet, spot: Spot) -> bool {
+pub(super) fn check_subnet(check: Check<'_>, net: IpNet, spot: Spot, users: &Users) -> bool {
     if net.trunc() != net {
         let reason = format!(
             "{net} is a host's address, not a network: bits after /{} are set",
@@ -161,11 +178,12 @@ fn check_subnet(check: Check<'_>, net: IpNet, spot: Spot) -> bool {
     }
     let net = net.trunc();
     let longest = net.max_prefix_len() - 2;
-    if net.prefix_len() > longest {
+    let is_own_address = is_single(net) && matches!(users, Users::Node(_));
+    if net.prefix_len() > longest && !is_own_address {
         let reason = format!("{net} has no room for nodes and their router");
         let help = format!(
-            "write the subnet of all nodes, with a prefix length of at most {longest}; rented \
-             servers with single addresses need a network of the provider that has a router of its own"
+            "write the subnet of all nodes, with a prefix length of at most {longest}; for a \
+             server with a single address, write `subnet` and `gateway` in the `networks` of its node"
         );
         check.tell(error(spot, reason).help(help));
         return false;
@@ -180,6 +198,11 @@ fn check_subnet(check: Check<'_>, net: IpNet, spot: Spot) -> bool {
         return false;
     }
     true
+}
+
+/// Whether a subnet has only one address.
+pub(super) fn is_single(net: IpNet) -> bool {
+    net.prefix_len() == net.max_prefix_len()
 }
 
 /// Why no node can have this address.
@@ -200,7 +223,7 @@ pub(super) fn unusable(address: IpAddr) -> Option<&'static str> {
 }
 
 /// Checks that an address in a subnet is possible for a host, and reports if not.
-fn is_host(check: Check<'_>, net: IpNet, address: IpAddr, spot: Spot) -> bool {
+pub(super) fn is_host(check: Check<'_>, net: IpNet, address: IpAddr, spot: Spot) -> bool {
     let Some(reason) = misfit(net, address) else { return true };
     check.tell(error(spot, reason).help(format!("write {}", span(net))));
     false
@@ -210,6 +233,8 @@ fn is_host(check: Check<'_>, net: IpNet, address: IpAddr, spot: Spot) -> bool {
 pub(super) fn misfit(net: IpNet, address: IpAddr) -> Option<String> {
     if !net.contains(&address) {
         Some(format!("{address} is outside of {net}"))
+    } else if is_single(net) {
+        None
     } else if address == net.network() {
         Some(format!("{address} is the address of the network {net} itself"))
     } else if net.addr().is_ipv4() && address == net.broadcast() {
@@ -238,7 +263,7 @@ pub(super) fn span(net: IpNet) -> String {
 pub(super) fn last_host(net: IpNet) -> u128 {
     let bits = u32::from(net.max_prefix_len() - net.prefix_len());
     let all = 1_u128.checked_shl(bits).map_or(u128::MAX, |count| count - 1);
-    if net.addr().is_ipv4() { all - 1 } else { all }
+    if net.addr().is_ipv4() { all.saturating_sub(1) } else { all }
 }
 
 /// The address with this host number; `None` if the subnet is too small.
@@ -252,34 +277,7 @@ pub(super) fn host(net: IpNet, number: u128) -> Option<IpAddr> {
     })
 }
 
-fn check_gateway(
-    check: Check<'_>,
-    name: NetworkName,
-    net: IpNet,
-    address: IpAddr,
-    spot: Spot,
-) -> bool {
-    if name != NetworkName::Upstream {
-        let reason = format!("{name} cannot have a gateway: the default route uses upstream");
-        check.tell(error(spot, reason).on_key().help(ROUTES));
-        return false;
-    }
-    // Routers often advertise their link-local address as the gateway, and it is valid on every link.
-    let link_local = matches!(address, IpAddr::V6(v6) if v6.is_unicast_link_local());
-    let Some(reason) = misfit(net, address).filter(|_| !link_local) else { return true };
-    let draft = if net.contains(&address) {
-        error(spot, reason).help("write the router's address")
-    } else {
-        error(spot, reason + ": a router outside of the subnet is not possible yet").help(
-            "write the router's address in the subnet; if the router of rented servers is \
-             elsewhere, use a network of the provider that has a router of its own",
-        )
-    };
-    check.tell(draft);
-    false
-}
-
-/// Refuses each subnet that overlaps one of an earlier network.
+/// Refuses each subnet that overlaps an earlier one.
 fn refuse_overlaps(check: Check<'_>, cores: &mut [Core]) {
     let mut known: Vec<(NetworkName, IpNet, Spot)> = Vec::new();
     for core in cores {
@@ -306,6 +304,12 @@ fn is_taken(
         taken = true;
         let line = check.spots.line(*at);
         let reason = format!("{net} of {name} overlaps {other} of {other_name} (line {line})");
+        if *other_name == name {
+            let help =
+                "use another subnet, or write the same `subnet` and `gateway` in both places";
+            check.tell(error(subnet.spot, reason).help(help));
+            break;
+        }
         let help = format!(
             "use another subnet, or write `{name}: {{same_as: {other_name}}}` if they are one \
              network; several NICs in one network are combined in a bond"

@@ -6,9 +6,9 @@ use std::hash::Hash;
 
 use super::networks::Core;
 use super::reserve::reserve;
-use super::{Check, addresses, disks, given_or, items, links, marks, power, some};
+use super::{Check, addresses, disks, given_or, items, links, marks, power, rings, some};
 use crate::config::cluster_file::given::Table;
-use crate::config::cluster_file::merge::{MergedNetwork, MergedNode};
+use crate::config::cluster_file::merge::{MergedNetwork, MergedNode, OwnAddress};
 use crate::config::cluster_file::problem::error;
 use crate::config::cluster_file::raw::RawFile;
 use crate::config::cluster_file::spots::Spot;
@@ -160,9 +160,11 @@ fn network(
     let merged = node.networks.get(&core.name)?;
     no_foreign_family(check, core, merged);
     let addresses = addresses::of_node(check, node, core);
-    let link = network_link(check, node, core, merged);
+    let ring = rings::of_node(check, node, core.name, merged)?;
+    let first = ring.first().map(|link| link.nic.clone());
+    let link = first.or_else(|| network_link(check, node, core, merged));
     let (name, link) = links.and_then(|links| links.get_key_value(&link?))?;
-    let fits = not_a_port(check, node, merged, links?);
+    let fits = !ring.is_empty() || not_a_port(check, node, merged, links?);
     let (mtu, mtu_from) = match merged.mtu.at() {
         None => (link.mtu, MtuFrom::Under(name.clone())),
         Some((mtu, spot)) if *mtu > link.mtu => {
@@ -180,6 +182,7 @@ fn network(
         name: core.name,
         shared_by,
         link: name.clone(),
+        ring,
         mtu,
         mtu_from,
         addresses: addresses?,
@@ -228,8 +231,12 @@ fn not_a_port(
 
 fn no_foreign_family(check: Check<'_>, core: &Core, merged: &MergedNetwork) {
     let has = |v4: bool| core.subnets.iter().any(|subnet| subnet.net.addr().is_ipv4() == v4);
-    let v4 = merged.ipv4.at().map(|(_, spot)| ("IPv4", spot, has(true)));
-    let v6 = merged.ipv6.at().map(|(_, spot)| ("IPv6", spot, has(false)));
+    let spot = |own: &OwnAddress| {
+        let address = own.address.at().or(own.gateway.at());
+        address.map(|(_, spot)| spot).or(own.subnet.at().map(|(_, spot)| spot))
+    };
+    let v4 = spot(&merged.ipv4).map(|spot| ("IPv4", spot, has(true)));
+    let v6 = spot(&merged.ipv6).map(|spot| ("IPv6", spot, has(false)));
     for (family, spot, known) in [v4, v6].into_iter().flatten() {
         if !known && !core.subnets.is_empty() {
             let reason = format!("{} has no {family} subnet for this address", core.name);

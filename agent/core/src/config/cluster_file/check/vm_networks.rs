@@ -157,7 +157,8 @@ fn routed(check: Check<'_>, raw: &RawVmNetworks, config: &Config) {
         let is_alike = |net: &IpNet| net.addr().is_ipv4() == prefix.addr().is_ipv4();
         let upstream = config.networks.get(NetworkName::Upstream).map(|it| &it.subnets);
         let upstream =
-            upstream.into_iter().flatten().find(|it| is_alike(&it.net) && it.gateway.is_some());
+            upstream.into_iter().flatten().filter(|it| is_alike(&it.net) && it.gateway.is_some());
+        let upstream = upstream.max_by_key(|it| it.floating.is_some());
         let mut peers = config.settings.frr.iter().flat_map(|frr| &frr.peers);
         if let Some(reason) = unusable(prefix) {
             check.tell(

@@ -97,4 +97,7 @@ pub(in crate::config::cluster_file) struct RawVlan {
 pub(in crate::config::cluster_file) struct RawBridge {
     /// Names of the links that are ports of the bridge.
     pub(in crate::config::cluster_file) ports: List<IfName>,
+    /// Whether the bridge takes part in the spanning tree protocol (802.1D), which blocks loops. Default: false.
+    #[schemars(with = "YesOrNo")]
+    pub(in crate::config::cluster_file) stp: Given<bool>,
 }

@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::schemas::{Number, Text, YesOrNo};
-use super::{AddressV4, AddressV6, List, RawLink, disks};
+use super::{AddressV4, AddressV6, List, RawLink, SubnetV4, SubnetV6, disks};
 use crate::config::cluster_file::given::{Given, OrAuto, Table};
 use crate::config::cluster_file::{BmcProtocol, DiskKind, NetworkName, PduAgent, Transport};
 use crate::types::names::{
@@ -251,22 +251,26 @@ pub(in crate::config::cluster_file) struct RawNodeNetwork {
     /// Largest packet in bytes on this node. Default: the one of the cluster.
     pub(in crate::config::cluster_file) mtu: Given<Mtu>,
     /// IPv4 address of this node. Default: the one that follows from its ID.
-    pub(in crate::config::cluster_file) ipv4: Given<RawNodeFamily<AddressV4>>,
+    pub(in crate::config::cluster_file) ipv4: Given<RawNodeFamily<SubnetV4, AddressV4>>,
     /// IPv6 address of this node. Default: the one that follows from its ID.
-    pub(in crate::config::cluster_file) ipv6: Given<RawNodeFamily<AddressV6>>,
+    pub(in crate::config::cluster_file) ipv6: Given<RawNodeFamily<SubnetV6, AddressV6>>,
 }
 
 /// Address of a node that does not follow from its ID.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
-#[serde(default, deny_unknown_fields, bound = "A: Deserialize<'de>")]
+#[serde(default, deny_unknown_fields, bound = "S: Deserialize<'de>, A: Deserialize<'de>")]
 #[schemars(rename = "NodeAddress_{A}")]
-pub(in crate::config::cluster_file) struct RawNodeFamily<A> {
-    /// Address in the subnet of the network.
+pub(in crate::config::cluster_file) struct RawNodeFamily<S, A> {
+    /// Address in the subnet of the node. Default: the one that follows from its ID.
     pub(in crate::config::cluster_file) address: Given<A>,
+    /// Subnet of this node, which can be a single address. Default: the one of its rack, or of the network.
+    pub(in crate::config::cluster_file) subnet: Given<S>,
+    /// Address of the router for this `subnet`. Required if the network has other subnets.
+    pub(in crate::config::cluster_file) gateway: Given<A>,
 }
 
-impl<A> Default for RawNodeFamily<A> {
+impl<S, A> Default for RawNodeFamily<S, A> {
     fn default() -> Self {
-        Self { address: Given::Absent }
+        Self { address: Given::Absent, subnet: Given::Absent, gateway: Given::Absent }
     }
 }

@@ -246,6 +246,8 @@ fn every_supported_key_has_an_effect() {
     collect_keys(&schema, resolve(&schema, &schema), &mut missing);
     assert!(missing.remove(VERSION) && missing.remove(AGENT) && missing.len() > 100, "{missing:?}");
     missing.retain(|key| !READ_BY_OPERATORS.contains(&key.as_str()));
+    // It only permits a gateway that would be refused as a typing error.
+    missing.retain(|key| key.rsplit('.').next() != Some("on_link"));
     // An erasure code can only be changed if there are more failure domains than it needs.
     let coded = DEFAULTS
         .replace("hdd}}", "hdd}, count: 8}")

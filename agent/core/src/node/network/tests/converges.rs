@@ -63,7 +63,13 @@ fn shapes() -> impl Strategy<Value = Shape> {
 
 fn link(kind: Kind, mtu: u32, master: Option<&str>) -> Link {
     let mtu = mtu.try_into().unwrap();
-    Link { kind, mtu, master: master.map(if_name), addresses: std::collections::BTreeSet::new() }
+    Link {
+        kind,
+        mtu,
+        stp: false,
+        master: master.map(if_name),
+        addresses: std::collections::BTreeSet::new(),
+    }
 }
 
 fn nic(n: u8) -> Kind {
@@ -93,7 +99,10 @@ fn desired(shape: &Shape) -> Desired {
         links.insert(if_name(&format!("vlan{n}")), link(kind, shape.vlan_mtu, master));
     }
     if shape.bridge.is_some() {
-        links.insert(if_name("br0"), link(Kind::Bridge, shape.vlan_mtu, None));
+        links.insert(
+            if_name("br0"),
+            Link { stp: shape.both, ..link(Kind::Bridge, shape.vlan_mtu, None) },
+        );
     }
     if shape.bridge == Some(false) {
         links.insert(if_name("p3"), link(nic(3), shape.vlan_mtu, Some("br0")));

@@ -5,7 +5,9 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use rtnetlink::packet_core::{NLM_F_CREATE, NLM_F_EXCL, NLM_F_REPLACE};
 use rtnetlink::packet_route::address::{AddressAttribute, AddressMessage, AddressProtocol};
-use rtnetlink::packet_route::link::{LinkAttribute, LinkMessage};
+use rtnetlink::packet_route::link::{
+    BridgeStpState, InfoBridge, InfoData, InfoKind, LinkAttribute, LinkInfo, LinkMessage, Prop,
+};
 use rtnetlink::packet_route::route::{
     RouteAttribute, RouteHeader, RouteMessage, RouteMetric, RouteProtocol, RouteScope, RouteType,
 };
@@ -14,7 +16,7 @@ use rtnetlink::{
     AddressMessageBuilder, LinkBond, LinkBridge, LinkMessageBuilder, LinkUnspec, LinkVlan,
 };
 use trilith_core::node::network::{
-    ADDRESS_PROTOCOL, BondOption, Hop, LINK_GROUP, NewLink, ROUTE_PROTOCOL, Step,
+    ADDRESS_PROTOCOL, BondOption, Hop, LINK_GROUP, NewLink, ROUTE_PROTOCOL, Step, stp,
 };
 use trilith_core::types::names::IfName;
 
@@ -31,6 +33,10 @@ pub(super) async fn apply(connection: &Connection, step: &Step) -> Result<(), Ne
         Step::SetSysctl { .. } | Step::Probe(_) => Ok(()),
         Step::CreateLink { name, kind, mtu } => create(connection, name, kind, *mtu).await,
         Step::SetBond { link, options } => set_bond(connection, link, options).await,
+        Step::SetStp { link, on } => set_stp(connection, link, *on).await,
+        Step::SetAlternativeName { link, name, present } => {
+            set_alternative_name(connection, link, name, *present).await
+        }
         Step::DeleteLink(name) => {
             let link = LinkUnspec::new_with_index(index(connection, name).await?).build();
             connection.change(RouteNetlinkMessage::DelLink(link), 0).await
@@ -58,15 +64,10 @@ pub(super) async fn apply(connection: &Connection, step: &Step) -> Result<(), Ne
             let message = address_message(index(connection, link).await?, *address);
             connection.change(RouteNetlinkMessage::DelAddress(message), 0).await
         }
-        Step::AddRoute(hop) => {
+        Step::AddRoute(hop) | Step::ReplaceRoute(hop) => {
             let message = route_message(index(connection, &hop.link).await?, hop);
-            let flags = NLM_F_CREATE | NLM_F_EXCL;
-            connection.change(RouteNetlinkMessage::NewRoute(message), flags).await
-        }
-        Step::ReplaceRoute(hop) => {
-            let message = route_message(index(connection, &hop.link).await?, hop);
-            let flags = NLM_F_CREATE | NLM_F_REPLACE;
-            connection.change(RouteNetlinkMessage::NewRoute(message), flags).await
+            let how = if matches!(step, Step::AddRoute(_)) { NLM_F_EXCL } else { NLM_F_REPLACE };
+            connection.change(RouteNetlinkMessage::NewRoute(message), NLM_F_CREATE | how).await
         }
         Step::RemoveRoute(hop) => {
             let message = route_message(index(connection, &hop.link).await?, hop);
@@ -139,10 +140,8 @@ async fn set_bond(
     name: &IfName,
     options: &[BondOption],
 ) -> Result<(), NetlinkError> {
-    let mut link = LinkMessageBuilder::<LinkBond>::new_with_info_kind(
-        rtnetlink::packet_route::link::InfoKind::Bond,
-    )
-    .index(index(connection, name).await?);
+    let mut link = LinkMessageBuilder::<LinkBond>::new_with_info_kind(InfoKind::Bond)
+        .index(index(connection, name).await?);
     for option in options {
         let port = match option {
             BondOption::Primary(Some(port)) => index(connection, port).await?,
@@ -151,6 +150,36 @@ async fn set_bond(
         link = link.append_info_data(bond::option(option, port));
     }
     connection.change(RouteNetlinkMessage::NewLink(link.build()), 0).await
+}
+
+async fn set_stp(connection: &Connection, name: &IfName, on: bool) -> Result<(), NetlinkError> {
+    let data = InfoData::Bridge(vec![
+        InfoBridge::Priority(stp::PRIORITY),
+        InfoBridge::HelloTime(stp::HELLO),
+        InfoBridge::MaxAge(stp::MAX_AGE),
+        InfoBridge::ForwardDelay(stp::FORWARD_DELAY),
+        InfoBridge::StpState(if on { BridgeStpState::KernelStp } else { BridgeStpState::Disabled }),
+    ]);
+    let mut link = LinkUnspec::new_with_index(index(connection, name).await?).build();
+    let infos = vec![LinkInfo::Kind(InfoKind::Bridge), LinkInfo::Data(data)];
+    link.attributes.push(LinkAttribute::LinkInfo(infos));
+    connection.change(RouteNetlinkMessage::NewLink(link), 0).await
+}
+
+async fn set_alternative_name(
+    connection: &Connection,
+    link: &IfName,
+    name: &str,
+    present: bool,
+) -> Result<(), NetlinkError> {
+    let mut link = LinkUnspec::new_with_index(index(connection, link).await?).build();
+    link.attributes.push(LinkAttribute::PropList(vec![Prop::AltIfName(name.to_owned())]));
+    let message = if present {
+        RouteNetlinkMessage::NewLinkProp(link)
+    } else {
+        RouteNetlinkMessage::DelLinkProp(link)
+    };
+    connection.change(message, 0).await
 }
 
 fn address_message(index: u32, address: IpNet) -> AddressMessage {

@@ -7,8 +7,8 @@ use ipnet::IpNet;
 use nix::time::{ClockId, clock_gettime};
 use rtnetlink::packet_route::address::{AddressAttribute, AddressFlags, AddressMessage};
 use rtnetlink::packet_route::link::{
-    InfoBondPort, InfoData, InfoKind, InfoPortData, LinkAttribute, LinkExtentMask, LinkFlags,
-    LinkInfo, LinkLayerType, LinkMessage, Prop,
+    BridgeStpState, InfoBondPort, InfoBridge, InfoData, InfoKind, InfoPortData, LinkAttribute,
+    LinkExtentMask, LinkFlags, LinkInfo, LinkLayerType, LinkMessage, Prop,
 };
 use rtnetlink::packet_route::route::{
     RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteMetric, RouteType,
@@ -118,6 +118,7 @@ fn observed_link(message: &LinkMessage, names: &Names) -> Option<ObservedLink> {
         carrier: message.header.flags.contains(LinkFlags::LowerUp),
         master: None,
         group: 0,
+        stp: has_stp(message),
     };
     let mut parent = (None, None);
     for attribute in &message.attributes {
@@ -147,6 +148,13 @@ fn observed_link(message: &LinkMessage, names: &Names) -> Option<ObservedLink> {
         link.driver = Some("veth".into());
     }
     Some(link)
+}
+
+fn has_stp(message: &LinkMessage) -> bool {
+    let off = InfoBridge::StpState(BridgeStpState::Disabled);
+    infos(message)
+        .iter()
+        .any(|info| matches!(info, LinkInfo::Data(InfoData::Bridge(all)) if !all.contains(&off)))
 }
 
 /// Parses a MAC address: six bytes that are not all zero.
