@@ -21,6 +21,7 @@ fn formed(sample: &str) -> Result<Lab> {
     form(&lab, |_| Ok(()))?;
     say(&format!("{sample}: power-on to all quorums formed"), since);
     is_whole(&lab)?;
+    lab.cluster().make_operator(&[])?;
     let list = || lab.inside(|| run(&mut lab.cluster().operate(&["vm", "list"])?));
     lab.node("n1")?.until("the API answers", PATIENCE, list)?;
     Ok(lab)

@@ -48,7 +48,7 @@ networks:
       floating: 192.0.2.250
       offset: 30
       routes: [{to: 10.8.0.0/16, via: 192.0.2.253}]
-      racks: {r4: {subnet: 10.4.0.0/24, gateway: 10.4.0.254}}
+      racks: {r4: {subnet: 10.4.0.0/24, gateway: 10.4.0.1}}
     ipv6:
       subnet: "2001:db8::/64"
       gateway: "fe80::1"

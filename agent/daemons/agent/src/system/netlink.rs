@@ -8,6 +8,7 @@ mod connection; // sends requests and reads the answers
 mod device; // a NIC's PCI address and driver, from `/sys`
 mod events; // the kernel's change events
 mod known; // stores the NICs that were chosen by name
+mod neighbours; // the kernel's table of neighbours
 #[cfg(test)]
 mod netns; // tests on the real kernel, each in its own network namespace
 mod observe; // converts the kernel's messages into `Observed`
@@ -28,6 +29,7 @@ use connection::Connection;
 use events::Events;
 
 pub(crate) use device::speed;
+pub(crate) use neighbours::is_resolved;
 
 /// How long the answer to an ARP probe is valid: long enough for the plan that requested it, and short enough that an
 /// address is soon tried again after its holder has left.

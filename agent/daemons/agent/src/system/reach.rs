@@ -17,6 +17,8 @@ use trilith_core::node::peers::PORT;
 use trilith_core::node::reach::{self, Contact, Target};
 use trilith_core::types::problem::Problem;
 
+use super::netlink::is_resolved;
+
 /// Timeout of a connection. The kernel gives up neighbour discovery after 3 s (`mcast_solicit` × `retrans_time`), so a
 /// connection that has no result by now has found a machine that ignores it.
 const LIMIT: Duration = Duration::from_secs(5);
@@ -27,10 +29,14 @@ const SMALL: u16 = 100;
 /// Returns the contacts with an address that a machine answers for.
 pub(crate) async fn contacts(targets: &[Target]) -> BTreeSet<Contact> {
     let mut tries = JoinSet::new();
-    for Target { contact, address, node: _ } in targets.iter().cloned() {
+    for Target { contact, address, node } in targets.iter().cloned() {
         tries.spawn_local(async move {
             let answer = timeout(LIMIT, TcpStream::connect((address, PORT))).await;
-            let silent = matches!(&answer, Ok(Err(error)) if is_silence(error.kind()));
+            let silent = match answer {
+                Ok(result) => result.is_err_and(|error| is_silence(error.kind())),
+                // While many packets wait for a gateway, the kernel drops most of them without an error.
+                Err(_) => node.is_none() && matches!(is_resolved(address).await, Ok(false)),
+            };
             (!silent).then_some(contact)
         });
     }

@@ -49,3 +49,19 @@ fn a_switch_that_drops_large_packets_is_noticed() {
     far.sh("ip link set far down").unwrap();
     assert_eq!(problems(), [], "a node that is off says nothing about the switch");
 }
+
+#[test]
+fn without_an_error_a_missing_gateway_is_told_from_one_that_ignores_connections() {
+    let network = Network::isolate().unwrap();
+    let far = Neighbour::new().unwrap();
+    plug(&network, &far);
+    // No packet comes back, be it an answer of the neighbour or an error of this kernel.
+    sh("nft add table inet deaf").unwrap();
+    sh("nft add chain inet deaf in { type filter hook input priority 0 ; policy drop ; }").unwrap();
+    let gateway = |contact, address| Target { contact, node: None, ..target(address) };
+    let missing = gateway(Contact::Router(NetworkName::Cluster), "10.0.0.9");
+    let targets = [gateway(Contact::Gateway4, "10.0.0.2"), missing];
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let found = runtime.block_on(LocalSet::new().run_until(contacts(&targets)));
+    assert_eq!(found, [Contact::Gateway4].into());
+}
