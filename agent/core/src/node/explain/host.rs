@@ -9,25 +9,23 @@ use crate::types::names::NodeId;
 /// Explains the routes beyond those that the kernel derives from addresses.
 pub(super) fn routes(config: &Config, id: NodeId) -> Option<Section> {
     let desired = desired::network(config, id)?;
-    let facts: Vec<Fact> = desired.routes.iter().map(route).collect();
+    let facts: Vec<Fact> = desired.routes.iter().map(|it| route(config, it)).collect();
     (!facts.is_empty()).then(|| section("routes", facts))
 }
 
-fn route(route: &Route) -> Fact {
+fn route(config: &Config, route: &Route) -> Fact {
     let Route { destination, gateway, link, metric: _ /* only orders them */, mtu } = route;
     let mtu = mtu.map_or_else(String::new, |mtu| format!(", packets up to {mtu} bytes"));
-    match gateway {
-        Some(gateway) => fact(
-            destination.to_string(),
-            format!("via {gateway} on {link}{mtu}"),
-            "the gateway of upstream",
-        ),
-        None => fact(
-            destination.to_string(),
-            format!("on {link}{mtu}"),
-            "the network's MTU is less than the link's",
-        ),
-    }
+    let mut subnets = config.networks.distinct.iter().flat_map(|network| &network.subnets);
+    let because = match (gateway, subnets.any(|subnet| subnet.net == *destination)) {
+        (Some(_), _) if destination.prefix_len() == 0 => "the gateway of upstream",
+        (Some(_), true) => "another subnet of a core network",
+        (Some(_), false) => "a static route",
+        (None, true) => "the network's MTU is less than the link's",
+        (None, false) => "a router outside of the subnet",
+    };
+    let via = gateway.map(|gateway| format!("via {gateway} ")).unwrap_or_default();
+    fact(destination.to_string(), format!("{via}on {link}{mtu}"), because)
 }
 
 /// Explains the units that the agent starts and the files that it writes.

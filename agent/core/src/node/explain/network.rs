@@ -7,7 +7,7 @@ use ipnet::IpNet;
 use super::{Fact, Section, fact, list, section, setting, word};
 use crate::config::cluster_file::{
     AddressFrom, BalanceHash, Bond, BondMode, Config, LacpRate, Link, LinkKind, MtuFrom,
-    NetworkName, Node, NodeAddress, NodeNetwork, RingLink, StaticRoute, Subnet,
+    NetworkName, Node, NodeAddress, NodeNetwork, RingLink, Subnet,
 };
 use crate::types::names::IfName;
 
@@ -103,12 +103,6 @@ fn own_network(config: &Config, node: &Node, network: &NodeNetwork) -> Vec<Fact>
             let place =
                 if Subnet::is_outside(address.address, gateway) { ", on the link" } else { "" };
             facts.push(fact("gateway", gateway, format!("given{place}: {purpose}")));
-        }
-        let Some(whole) = config.networks.get(network.name) else { continue };
-        for StaticRoute { to, via } in whole.routes(address) {
-            let is_subnet = whole.subnets.iter().any(|subnet| subnet.net == to);
-            let because = if is_subnet { "another subnet of this network" } else { "given" };
-            facts.push(fact("route", format!("{to} via {via}"), because));
         }
     }
     let subnets = config.networks.get(network.name).into_iter().flat_map(|net| &net.subnets);
