@@ -74,8 +74,10 @@ fn over_ipv6_by_pxe() -> Result<()> {
 fn over_ipv6(way: Way, first: &str) -> Result<()> {
     let lan = Lan::with_ipv6()?;
     let mut machine = lan.machine(way)?;
-    // The firmware would try IPv4 first, for minutes.
-    machine.spec.firmware.push(("opt/org.tianocore/IPv4Support", "n"));
+    // The firmware would try IPv4 first, for minutes. Its HTTP boot needs that time to get a link-local address.
+    if way == Way::Pxe {
+        machine.spec.firmware.push(("opt/org.tianocore/IPv4Support", "n"));
+    }
     let server = lan.serve(&release()?, &["--approve", "auto"])?;
     let node = Node::switch_on(machine, &lan.cluster, 1)?;
     server.until_within(first, BOOT)?;

@@ -162,8 +162,7 @@ fn general(plan: &Plan<'_>) -> String {
             "# Firmware takes a lease, and a node in its initrd chooses an address itself. This machine is no router.\n\
              dhcp-range={first},{last},slaac,64,10m\n\
              dhcp-leasefile={folder}/leases\n\
-             ra-param={},10,0\n\
-             dhcp-option=option6:dns-server",
+             ra-param={},10,0",
             lan.interface
         ),
         // Firmware accepts an offer for HTTP boot only with this vendor class. The option for a router is empty,
@@ -181,9 +180,9 @@ fn general(plan: &Plan<'_>) -> String {
     text
 }
 
-/// The vendor class without which firmware accepts no offer for HTTP boot over IPv6: the enterprise number 343, a length,
-/// and `HTTPClient`.
-const HTTP_CLIENT: &str = "00:00:01:57:00:0a:48:54:54:50:43:6c:69:65:6e:74";
+/// The vendor class without which firmware accepts no offer for HTTP boot over IPv6. dnsmasq writes two bytes of length
+/// before each word, so the first word fills the four bytes of the enterprise number, which firmware ignores.
+const HTTP_CLIENT: &str = "00,HTTPClient";
 
 /// The boot file of each kind of client over IPv6, where all are URLs (RFC 5970).
 fn boot_urls(Plan { lan, url, folder, ipxe, .. }: &Plan<'_>) -> String {
