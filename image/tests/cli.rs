@@ -216,7 +216,7 @@ fn a_missing_secret_is_reported_with_its_name() {
 /// A cluster works without them; only its nodes cannot be switched off.
 #[test]
 fn a_bundle_needs_no_password_of_a_management_controller() {
-    let secrets = Secrets::new("unsupported", "warnings/unsupported.yaml");
+    let secrets = Secrets::new("bmcs", "warnings/metadata-disk.yaml");
     assert_eq!(secrets.bundle("1").status.code(), Some(0));
     let list = secrets.run(&["secrets", "list"], &[]);
     assert_eq!(String::from_utf8(list.stdout).unwrap(), "bmc missing\n");

@@ -15,6 +15,8 @@ use trilith_tests::quorums::{PATIENCE, ceph, coordinators, subject};
 
 use crate::say;
 
+mod layouts; // each layout loses its disk (ci/cluster --full disks::)
+
 /// The name of the disk below /dev/disk/by-id, which the cluster file uses.
 const NAME: &str = "lab-osd0";
 

@@ -9,6 +9,7 @@ mod checkers; // checks every generated file with the service that reads it
 mod cuts; // power cuts during an installation
 mod disc; // an installation disc that stays in its drive
 mod discover; // new servers become a cluster
+mod encrypted; // encrypted OSDs, one of them on the system disk
 mod faults; // the fault matrix of upgrades
 mod harness; // the harness of the VM tests
 mod homelab; // one node of the example cluster

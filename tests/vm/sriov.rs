@@ -36,7 +36,8 @@ const IDLE: [&str; 8] = [
     "trilith-keeper.service",
     "zookeeper.service",
 ];
-const NOTHING: &str = "[Service]\nType=simple\nWatchdogSec=0\nPIDFile=\nExecStartPre=\nExecStartPost=\nExecStart=\nExecStart=sleep infinity\n";
+/// The drop-in for such a unit.
+pub(crate) const NOTHING: &str = "[Service]\nType=simple\nWatchdogSec=0\nPIDFile=\nExecStartPre=\nExecStartPost=\nExecStart=\nExecStart=sleep infinity\n";
 /// The addresses that `tests/guest/failover` gives to its first card and to its second one.
 const ADDRESSES: [&str; 2] = ["10.100.0.2", "10.101.0.2"];
 const ID: &str = "00000000-0000-4000-8000-000000000001";

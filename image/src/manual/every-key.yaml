@@ -53,6 +53,7 @@ node_defaults:
       db: {disk: {kind: nvme}, size: 160GiB}
       encrypted: true
       overwrite: [ZL2ABCDE]
+      auto_replace: true
   reserve: {cpus: 6, memory: 65GiB}
   labels: {site: cellar}
   bmc: {user: trilith, secret: bmc}
@@ -78,7 +79,7 @@ nodes:
       storage: {link: store1}
     system_disk: {serial: S4EVNX0R123456}
     wipe: [S4EVNX0R123456]
-    osds: [{disk: {kind: hdd}}]
+    osds: [{disk: {kind: hdd}}, {system_size: 64GiB, class: hdd}]
     reserve: auto
     runs_vms: false
     labels: {rack: r1}

@@ -1,6 +1,7 @@
 //! `trilith node`: inspects a node through its agent, and drains it.
 
 pub(crate) mod agent; // the connection to a node's agent
+mod disk; // replaces a disk
 mod drain; // moves all VMs off a node
 mod support; // creates the support bundle
 
@@ -23,12 +24,13 @@ use crate::cluster::{Access, Cluster, config, nodes, operator};
 use crate::exit::{self, Exit};
 use agent::Agent;
 
-/// Inspect a node, or move its VMs away.
+/// Inspect a node, replace a disk, or move its VMs away.
 ///
 /// The command uses the certificate of `trilith cluster operator`, or the
 /// read-only one in the secrets file. `drain` and `undrain` use the API of any
 /// node and need a certificate for changes. All others connect to the agent of
-/// the node over the upstream network, and change nothing.
+/// the node over the upstream network. Of these, only `disk` changes
+/// something, and needs an admin certificate.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     /// ID or name of the node.
@@ -67,6 +69,9 @@ enum Question {
     },
     /// Show disks, their names, their content and their health.
     Disks(DisksOptions),
+    /// Replace a disk of Ceph, or find its bay.
+    #[command(subcommand)]
+    Disk(disk::Action),
     /// Collect everything that helps to find a fault in one file, without secrets.
     SupportBundle {
         /// File to write [default: NODE-TIME.tar.zst in the current folder]
@@ -138,11 +143,16 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
     }
     let host = format!("{}.{}", found.name, cluster.config.domain);
     let addresses = address.map_or_else(|| operators::addresses(found), |one| vec![one]);
-    let mut agent = Agent::connect(&host, &addresses, &operator)
-        .with_context(|| format!("cannot connect to node {}", found.name))?;
+    let connect = || {
+        Agent::connect(&host, &addresses, &operator)
+            .with_context(|| format!("cannot connect to node {}", found.name))
+    };
+    let mut agent = connect()?;
     if let Question::SupportBundle { output } = question {
         let path = support::write(&mut agent, &cluster, found.name.as_str(), output.as_deref())?;
         eprintln!("wrote {}", path.display());
+    } else if let Question::Disk(action) = question {
+        disk::run(&mut agent, connect, found.name.as_str(), action)?;
     } else {
         show(&mut agent, question)?;
     }
@@ -187,7 +197,10 @@ fn show(agent: &mut Agent, question: &Question) -> Result<()> {
             }
         }
         Question::Logs(options) => logs(agent, options),
-        Question::SupportBundle { .. } | Question::Drain(_) | Question::Undrain => Ok(()),
+        Question::SupportBundle { .. }
+        | Question::Disk(_)
+        | Question::Drain(_)
+        | Question::Undrain => Ok(()),
     }
 }
 

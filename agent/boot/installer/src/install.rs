@@ -108,7 +108,7 @@ impl Work<'_> {
             self.teller.doing(&tell::subject(disk, self.observed), words)?;
         }
         match step {
-            Step::Partition(disk) => repart::divide(&self.disk(disk)?, DEFINITIONS),
+            Step::Partition(disk) => self.partition(&self.disk(disk)?),
             Step::EmptySlot(disk, slot) => {
                 table::empty(&self.disk(disk)?, *slot)?;
                 block::settle()
@@ -137,6 +137,14 @@ impl Work<'_> {
             Step::Count(disk) => self.count(disk),
             Step::BootNext(disk) => boot_entries::next(disk, &self.system(disk)?.layout.esp.uuid),
             Step::Reboot => exec::run("systemctl", &["reboot"]),
+        }
+    }
+
+    fn partition(&self, disk: &Device) -> Result<()> {
+        let cluster = &self.request.bundle.secrets.ceph.fsid;
+        match self.request.desired.var_size() {
+            Some(var) => repart::divide_with_osd(disk, DEFINITIONS, var, cluster),
+            None => repart::divide(disk, DEFINITIONS),
         }
     }
 

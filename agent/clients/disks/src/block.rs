@@ -40,6 +40,15 @@ pub struct Device {
 }
 
 impl Device {
+    /// The device with this path, without the data of udev.
+    pub fn at(path: &Path) -> Result<Self> {
+        let real =
+            fs::canonicalize(path).with_context(|| format!("cannot find {}", path.display()))?;
+        let name = real.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let folder = Devices::here().block.join(&name);
+        Ok(Self { name, folder, properties: BTreeMap::new(), links: Vec::new() })
+    }
+
     /// Reads a udev property.
     pub fn property(&self, name: &str) -> Option<&str> {
         self.properties.get(name).map(String::as_str)

@@ -16,6 +16,8 @@ use uuid::Uuid;
 
 use crate::block::Device;
 
+pub mod areas; // adds and removes the partitions of OSDs
+
 /// A partition table.
 #[derive(Debug, Clone)]
 pub struct Table {
@@ -72,13 +74,16 @@ fn parse(device: impl gpt::DiskDevice, sector: LogicalBlockSize) -> Option<Table
     // An unreadable table counts as none.
     let table = GptConfig::new().logical_block_size(sector).open_from_device(device).ok()?;
     let used = table.partitions().iter().filter(|(_, part)| part.is_used());
-    let part = |(number, part): (&u32, &gpt::partition::Partition)| Part {
+    Some(Table { uuid: table.guid().to_string(), parts: used.map(part).collect() })
+}
+
+fn part((number, part): (&u32, &gpt::partition::Partition)) -> Part {
+    Part {
         number: *number,
         kind: part.part_type_guid.guid.to_string().to_lowercase(),
         uuid: part.part_guid.to_string(),
         label: part.name.clone(),
-    };
-    Some(Table { uuid: table.guid().to_string(), parts: used.map(part).collect() })
+    }
 }
 
 /// Changes the labels and UUIDs of partitions, by number.

@@ -20,7 +20,6 @@ mod reserve; // CPUs and memory that are reserved for services
 mod settings; // Ceph, Postgres, ZooKeeper, Frr, Update, …: valid
 mod spots; // the position of every value
 mod tidy; // checks that hold for every map and list
-mod unsupported; // keys that are accepted but not supported yet
 mod vm_networks; // VmNetworks, Trunk: valid
 
 pub use document::{NotUtf8, decode};
@@ -37,7 +36,6 @@ pub use settings::{
     Bfd, Ceph, Erasure, FailureDomain, Frr, FrrPeer, LogProtocol, LogRemote, Logging, Metrics,
     Patroni, Pool, PoolClass, Postgres, Settings, Update, Weekday, Window, ZooKeeper,
 };
-pub use unsupported::Unsupported;
 pub use vm_networks::{Trunk, VmNetworks};
 
 use std::cell::RefCell;

@@ -17,7 +17,7 @@ use crate::config::bundle::Bundle;
 use crate::config::cluster_file::DiskSelector;
 use crate::lifecycle::disks::choose::{Wanted, unfit};
 use crate::lifecycle::disks::{Candidate, System, Var};
-use crate::lifecycle::slots::{LEAST, Release, Slot};
+use crate::lifecycle::slots::{LEAST, LEAST_VAR, Release, Slot};
 use crate::types::problem::problem;
 use crate::types::subject::{OnFailure, Plan, Subject};
 
@@ -43,6 +43,9 @@ pub const TIMES: u32 = 3;
 /// File on the disk's `/var`: the medium that `/var` was prepared from.
 pub const MEDIUM: &str = "lib/trilith/medium";
 
+/// The least space for an OSD on the system disk, in bytes.
+const LEAST_OSD: u64 = 5 << 30;
+
 /// The subject that installs a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Install;
@@ -55,6 +58,8 @@ pub struct Desired {
     pub disk: DiskSelector,
     /// Rules for OSD disks, which are never installed on.
     pub osds: Vec<DiskSelector>,
+    /// The bytes for the system, if an OSD gets the rest of the disk.
+    pub system_size: Option<u64>,
     /// Disks that may be erased, by serial number or by-id name.
     pub wipe: BTreeSet<String>,
     /// The release to install.
@@ -116,8 +121,14 @@ impl Desired {
         unfit(self.wanted(), disk).is_none()
     }
 
+    /// The size of `/var` in bytes, in whole MiB; `None`: the rest of the disk.
+    pub fn var_size(&self) -> Option<u64> {
+        self.system_size.map(|size| (size.saturating_sub(LEAST) + LEAST_VAR) >> 20 << 20)
+    }
+
     fn wanted(&self) -> Wanted<'_> {
-        Wanted { disk: &self.disk, osds: &self.osds, least: LEAST }
+        let least = self.system_size.map_or(LEAST, |size| size.saturating_add(LEAST_OSD));
+        Wanted { disk: &self.disk, osds: &self.osds, least }
     }
 
     /// Derives the installation from a node's bundle, and from the release and medium that were booted. Returns `None`
@@ -125,8 +136,17 @@ impl Desired {
     pub fn of(bundle: &Bundle, release: Release, medium: String) -> Option<Self> {
         let node = bundle.config.node(bundle.node)?;
         let disk = node.system_disk.clone()?;
-        let osds = node.osds.iter().map(|osd| osd.disk.clone()).collect();
-        Some(Self { disk, osds, wipe: node.wipe.iter().cloned().collect(), release, medium })
+        let apart = node.osds.iter().filter(|osd| osd.system_size.is_none());
+        let osds = apart.map(|osd| osd.disk.clone()).collect();
+        let system_size = node.osds.iter().find_map(|osd| Some(osd.system_size?.bytes()));
+        Some(Self {
+            disk,
+            osds,
+            system_size,
+            wipe: node.wipe.iter().cloned().collect(),
+            release,
+            medium,
+        })
     }
 }
 

@@ -11,12 +11,17 @@ use crate::types::version::{self, Version};
 pub const EMPTY: &str = "_empty";
 
 /// Minimum size of a disk in bytes: the sum of `overlays/install`, and the two partition tables.
-pub const LEAST: u64 = (2 << 30) + 2 * ((3 << 30) + (64 << 20)) + (16 << 30) + (2 << 20);
+pub const LEAST: u64 = (2 << 30) + 2 * ((3 << 30) + (64 << 20)) + LEAST_VAR + (2 << 20);
+/// Minimum size of `/var` in bytes.
+pub const LEAST_VAR: u64 = 16 << 30;
 
 /// Partition type of an EFI system partition (UEFI 2.10, 5.3.3).
 pub const ESP: &str = "c12a7328-f81f-11d2-ba4b-00a0c93ec93b";
 /// Partition type of a root's hash tree (UAPI group, Discoverable Partitions Specification; x86-64).
 pub const TREE: &str = "2c7357ed-ebd2-46d9-aec1-23d437ec2bf5";
+
+/// Partition type of the data of an OSD. The label of the partition is the `fsid` of the cluster.
+pub const OSD: &str = "7d1c5a0e-3b86-4f52-9c47-61e0b2a8d3f1";
 
 /// A partition. UUIDs are in lower case.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,8 +82,12 @@ impl Slot {
 }
 
 impl Layout {
-    /// Recognizes the partitions of an installed disk. Returns `None` for any other partitions.
+    /// Recognizes the partitions of an installed disk, which an OSD may follow. Returns `None` for any other partitions.
     pub fn of(parts: &[Part]) -> Option<Self> {
+        let parts = match parts {
+            [system @ .., last] if last.kind == OSD => system,
+            all => all,
+        };
         let [esp, a, a_tree, b, b_tree, var] = parts else { return None };
         let kinds = [esp, a, a_tree, b, b_tree, var].map(|part| part.kind.as_str());
         (kinds == [ESP, ROOT, TREE, ROOT, TREE, VAR_TYPE]).then(|| Self {
@@ -167,6 +176,10 @@ mod tests {
     fn only_all_partitions_in_order_are_an_installed_disk() {
         let mut all = parts([EMPTY, EMPTY]);
         assert!(Layout::of(&all).unwrap().is_free());
+        for (kind, is_installed) in [(OSD, true), (VAR_TYPE, false)] {
+            let last = Part { kind: kind.into(), ..all[5].clone() };
+            assert_eq!(Layout::of(&[&all[..], &[last]].concat()).is_some(), is_installed);
+        }
         assert_eq!(Layout::of(&all[..5]), None);
         all.swap(0, 5);
         assert_eq!(Layout::of(&all), None);

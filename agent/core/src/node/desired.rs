@@ -122,7 +122,8 @@ pub fn osds(config: &Config, id: NodeId, secrets: &NodeSecrets) -> osds::Desired
     let rules = node.into_iter().flat_map(|node| &node.osds).map(osds::Rule::of).collect();
     let system =
         node.and_then(|node| node.system_disk.as_ref().or(node.var_disk.as_ref())).cloned();
-    osds::Desired { cluster: secrets.ceph.fsid.clone(), node: id.into(), rules, system }
+    let name = node.map(|node| node.name.to_string()).unwrap_or_default();
+    osds::Desired { cluster: secrets.ceph.fsid.clone(), node: id.into(), name, rules, system }
 }
 
 /// Ceph's pools, monitors and the capabilities of its clients, the same for every node: one pool for the disks of VMs,
@@ -142,9 +143,10 @@ pub fn pools(config: &Config) -> pools::Desired {
         let all = render::ceph::capabilities(client).iter();
         all.map(|(kind, allowed)| ((*kind).to_owned(), (*allowed).to_owned())).collect()
     };
+    let clients = CEPH_EVERYWHERE.into_iter().chain(["client.bootstrap-osd"]);
     pools::Desired {
         pools: [(pools::MACHINES.to_owned(), pool)].into(),
-        clients: CEPH_EVERYWHERE.map(|client| (client.to_owned(), may(client))).into(),
+        clients: clients.map(|client| (client.to_owned(), may(client))).collect(),
         monitors: config.coordinator_nodes().map(|node| node.name.to_string()).collect(),
     }
 }

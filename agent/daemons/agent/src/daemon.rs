@@ -156,7 +156,7 @@ async fn run_here(options: Options) -> anyhow::Result<Exit> {
 pub(crate) fn routes(report: &Report) -> Routes {
     let diagnosis = diagnosis::routes(report.subscribe(), report.redactor());
     Routes {
-        operators: diagnosis.merge(controller::for_operators()),
+        operators: diagnosis.merge(controller::for_operators()).merge(crate::disks::routes()),
         nodes: share::routes(report.subscribe()).merge(controller::for_nodes()),
         metrics: api::metrics_route(report.subscribe()),
     }

@@ -13,6 +13,7 @@ mod controller; // passes requests on to the controller
 mod daemon; // starts all tasks of `trilithd run`
 mod diagnosis; // the API for troubleshooting: status, journal, disks, support bundle
 mod discover; // lets `trilith discover` find a server without a bundle
+mod disks; // the API with which an operator replaces disks
 mod error; // formats errors with their causes
 mod exit; // exit codes
 mod peers; // the API between nodes and for operators

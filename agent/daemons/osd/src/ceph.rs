@@ -1,16 +1,22 @@
-//! Commands to the Ceph monitors, with a key that may only create OSDs.
+//! Commands to the Ceph monitors, with a key that may only create and remove OSDs.
 
 use anyhow::{Context as _, Result, bail};
 use serde_json::{Value, json};
 use trilith_core::node::ceph::osds::activation::Known;
+use trilith_core::node::ceph::osds::removal::Need;
 use trilith_core::node::ceph::pools::answer::Reply;
+use trilith_core::node::ceph::pools::is_missed;
 use trilith_disks::exec;
+
+use crate::encryption::Keys;
 
 /// The program for commands without secrets. The alternative `ceph` starts a Python interpreter and takes ten times as
 /// long.
 const PROGRAM: &str = "/usr/lib/trilith/trilith-rados";
 
 const USER: &str = "bootstrap-osd";
+/// The user that may read the state of the data.
+const READER: &str = "trilith";
 
 /// Returns every OSD in the OSD map.
 pub(crate) fn map() -> Result<Vec<Known>> {
@@ -26,8 +32,17 @@ pub(crate) fn forget(number: u32) -> Result<()> {
 
 /// Registers an OSD, and returns its number. The key is passed on standard input, because every process can read
 /// arguments.
-pub(crate) fn register(uuid: &str, key: &str, class: Option<&str>) -> Result<u32> {
+pub(crate) fn register(
+    uuid: &str,
+    key: &str,
+    class: Option<&str>,
+    keys: Option<&Keys>,
+) -> Result<u32> {
     let mut about = json!({ "cephx_secret": key });
+    if let Some(Keys { disk, lockbox }) = keys {
+        about["dmcrypt_key"] = disk.as_str().into();
+        about["cephx_lockbox_secret"] = lockbox.as_str().into();
+    }
     if let Some(class) = class {
         about["crush_device_class"] = class.into();
     }
@@ -40,9 +55,46 @@ pub(crate) fn register(uuid: &str, key: &str, class: Option<&str>) -> Result<u32
         .with_context(|| format!("`osd new` returned no number: {}", number.trim()))
 }
 
-fn ask(command: &Value) -> Result<Value> {
-    let output = exec::output(PROGRAM, &[USER, &command.to_string()])?;
-    match serde_json::from_str(&output).context("cannot parse the monitors' answer")? {
+/// Creates a key for an entity of Ceph.
+pub(crate) fn new_key() -> Result<String> {
+    Ok(exec::output("ceph-authtool", &["--gen-print-key"])?.trim().to_owned())
+}
+
+/// Whether an OSD has last run on another node.
+pub(crate) fn is_elsewhere(osd: &Known) -> Result<bool> {
+    let found = ask(&json!({ "prefix": "osd find", "id": osd.number, "format": "json" }))?;
+    let own = exec::output("ceph-conf", &["--name", "osd.0", "--lookup", "crush location"])?;
+    let host = found["crush_location"]["host"].as_str();
+    Ok(host.is_some() && host != own.split_whitespace().find_map(|it| it.strip_prefix("host=")))
+}
+
+/// How much Ceph depends on these OSDs.
+pub(crate) fn need(osds: &[Known]) -> Result<Need> {
+    let accepts = |command| anyhow::Ok(matches!(send(READER, &command)?, Reply::Answer(_)));
+    let mut is_safe = true;
+    for osd in osds {
+        is_safe &= accepts(is_missed(osd.number.into()))?;
+    }
+    let may_stop = accepts(on_all("osd ok-to-stop", osds))?;
+    Ok(match send(READER, &json!({ "prefix": "status", "format": "json" }))? {
+        Reply::Answer(status) => Need::of(is_safe, may_stop, &status),
+        Reply::Refusal(_) => Need::Data,
+    })
+}
+
+/// A command for several OSDs.
+pub(crate) fn on_all(prefix: &str, osds: &[Known]) -> Value {
+    json!({ "prefix": prefix, "ids": osds.iter().map(|osd| osd.number.to_string()).collect::<Vec<_>>() })
+}
+
+fn send(user: &str, command: &Value) -> Result<Reply> {
+    let output = exec::output(PROGRAM, &[user, &command.to_string()])?;
+    serde_json::from_str(&output).context("cannot parse the monitors' answer")
+}
+
+/// Sends a command. A refusal is an error.
+pub(crate) fn ask(command: &Value) -> Result<Value> {
+    match send(USER, command)? {
         Reply::Answer(answer) => Ok(answer),
         Reply::Refusal(reason) => bail!("the monitors refuse {command}: {reason}"),
     }

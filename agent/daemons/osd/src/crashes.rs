@@ -9,7 +9,7 @@ use trilith_core::node::ceph::osds::FOLDER;
 use trilith_core::node::ceph::osds::crashes::{Crashes, DOWN, MEMORY, Verdict};
 use trilith_disks::exec;
 
-use crate::publish;
+use crate::{delete, publish};
 
 /// Handles the end of an OSD. systemd passes the exit status in the environment (systemd.exec(5), `$EXIT_STATUS`).
 pub(crate) fn ended(number: u32) -> Result<()> {
@@ -29,10 +29,7 @@ pub(crate) fn ended(number: u32) -> Result<()> {
             publish(&down, &serde_yaml::to_string(&why)?)?;
             eprintln!("OSD {number} crashed {} times and stays down", why.crashes);
             // A later start begins with a new count.
-            fs::remove_file(&memory).or_else(|error| match error.kind() {
-                std::io::ErrorKind::NotFound => Ok(()),
-                _ => Err(error),
-            })?;
+            delete(&memory)?;
             // A unit that is stopped is not restarted, whatever its Restart= says (systemd.service(5)).
             exec::run("systemctl", &["--no-block", "stop", &format!("ceph-osd@{number}.service")])
         }

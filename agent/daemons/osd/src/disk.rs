@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result};
 use serde::Deserialize;
 use trilith_core::node::ceph::osds::activation::Content;
-use trilith_core::node::ceph::osds::label::{BEGINNING, Label, uuids};
+use trilith_core::node::ceph::osds::label::{BEGINNING, Label, encrypted, uuids};
 use trilith_disks::exec;
 
 /// A device in the output of lsblk.
@@ -37,12 +37,26 @@ pub(crate) fn label(device: &str) -> Result<Option<Label>> {
     Label::parse(&text).ok().context("cannot parse the output of ceph-bluestore-tool")
 }
 
-/// Returns all other content of a disk.
-pub(crate) fn content(device: &str) -> Result<Content> {
+/// Reads the first two blocks of a device.
+pub(crate) fn beginning(device: &str) -> Result<Vec<u8>> {
     let mut beginning = vec![0; BEGINNING];
     File::open(device)
         .and_then(|mut disk| disk.read_exact(&mut beginning))
         .with_context(|| format!("cannot read {device}"))?;
+    Ok(beginning)
+}
+
+/// Returns the content of a partition for an OSD. Signatures do not count: they can be older than the partition.
+pub(crate) fn of_partition(device: &str) -> Result<Content> {
+    let mut content = content(&std::fs::canonicalize(device)?.to_string_lossy())?;
+    content.signatures.clear();
+    content.uuids.extend(encrypted(&beginning(device)?));
+    Ok(content)
+}
+
+/// Returns all other content of a disk.
+pub(crate) fn content(device: &str) -> Result<Content> {
+    let beginning = beginning(device)?;
     let signatures = exec::output("wipefs", &["--noheadings", "--output", "TYPE", device])?;
     let list = exec::output("lsblk", &["--json", "--output", "NAME,MOUNTPOINTS", device])?;
     let read_only = exec::output("blockdev", &["--getro", device])?;

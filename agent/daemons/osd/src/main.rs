@@ -7,8 +7,11 @@ mod activate; // prepares the OSD on a disk for its start
 mod ceph; // commands to the Ceph monitors
 mod crashes; // counts crashes of an OSD
 mod disk; // reads the content of a disk
+mod encryption; // LUKS, and the keys in the monitors
 mod folder; // the data folder of an OSD
 mod make; // creates an OSD
+mod partitions; // partitions for OSDs and their metadata
+mod remove; // removes the OSDs of disks
 
 use std::fs;
 use std::path::Path;
@@ -34,6 +37,8 @@ enum Command {
         /// The kernel's name of the disk, such as sda. The request is in /run/trilith/osds/disk-NAME/request.
         disk: String,
     },
+    /// Carry out the removals that `trilith node NODE disk replace` has requested.
+    Remove,
     /// Count the end of an OSD if it was a crash; after too many the OSD stays down. For `ExecStopPost=`.
     Ended {
         /// The number of the OSD.
@@ -44,6 +49,7 @@ enum Command {
 fn main() -> ExitCode {
     let done = match Cli::parse().command {
         Command::Activate { disk } => activate::run(&disk),
+        Command::Remove => remove::run().map(|()| ExitCode::SUCCESS),
         Command::Ended { number } => crashes::ended(number).map(|()| ExitCode::SUCCESS),
     };
     done.unwrap_or_else(|error| {
@@ -58,4 +64,12 @@ fn publish(path: &Path, text: &str) -> Result<()> {
     let beside = path.with_extension("new");
     let failed = || format!("cannot write {}", path.display());
     fs::write(&beside, text).and_then(|()| fs::rename(&beside, path)).with_context(failed)
+}
+
+/// Deletes a file, if it exists.
+fn delete(path: &Path) -> Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        done => done.with_context(|| format!("cannot remove {}", path.display())),
+    }
 }

@@ -7,12 +7,13 @@ use std::path::Path;
 use anyhow::{Context as _, Result};
 use nix::libc;
 use nix::unistd::{User, chown};
-use trilith_core::node::ceph::osds::Request;
 use trilith_core::node::ceph::osds::activation::Making;
 use trilith_core::node::ceph::osds::label::BEGINNING;
 use trilith_disks::exec;
 
-use crate::ceph;
+use crate::activate::Place;
+use crate::encryption::{Keys, Role};
+use crate::{ceph, partitions};
 
 /// Ceph's user and group.
 pub(crate) const CEPH: &str = "ceph";
@@ -26,37 +27,54 @@ pub(crate) fn erase(device: &str) -> Result<()> {
         .with_context(|| format!("cannot write to {device}"))
 }
 
-/// Creates an OSD on an erased disk. `here` is the folder of the request, which holds the temporary files.
-pub(crate) fn make(request: &Request, making: &Making, device: &str, here: &Path) -> Result<()> {
+/// A random UUID.
+pub(crate) fn random_uuid() -> Result<String> {
+    Ok(fs::read_to_string("/proc/sys/kernel/random/uuid")?.trim().to_owned())
+}
+
+/// Creates an OSD on an erased disk or partition.
+pub(crate) fn make(Place { request, device, here, .. }: &Place, making: &Making) -> Result<()> {
     for number in &making.forget {
         ceph::forget(*number)?;
     }
-    let uuid = match &making.uuid {
-        Some(uuid) => uuid.clone(),
-        None => fs::read_to_string("/proc/sys/kernel/random/uuid")?.trim().to_owned(),
-    };
-    let key = exec::output("ceph-authtool", &["--gen-print-key"])?;
+    let uuid = making.uuid.clone().map_or_else(random_uuid, Ok)?;
+    let mut db = request.db_size.map(|_| partitions::add_metadata(request, &uuid)).transpose()?;
+    let (key, keys) = (ceph::new_key()?, request.encrypted.then(Keys::new).transpose()?);
     let class = request.class.map(|class| class.to_string());
-    let number = ceph::register(&uuid, key.trim(), class.as_deref())?.to_string();
+    let number = ceph::register(&uuid, &key, class.as_deref(), keys.as_ref())?.to_string();
     eprintln!("creating OSD {number} on {device}");
+    let mut block = device.clone();
+    if let Some(keys) = &keys {
+        block = keys.format(device, &uuid, Role::Data)?;
+        db = db.map(|db| keys.format(&db, &uuid, Role::Metadata)).transpose()?;
+    }
     let folder = here.join("new");
     remove(&folder)?;
     fs::create_dir(&folder).context("cannot create a folder for the new OSD")?;
-    symlink(device, folder.join("block"))?;
     give_to_ceph(&folder)?;
-    give_to_ceph(Path::new(device))?;
+    for (device, file) in db.iter().map(|db| (db, "block.db")).chain([(&block, "block")]) {
+        symlink(device, folder.join(file))?;
+        give_to_ceph(Path::new(device))?;
+    }
     let data = folder.to_str().context("the folder's path is not UTF-8")?;
     let what = ["--mkfs", "--id", &number, "--osd-uuid", &uuid, "--osd-objectstore", "bluestore"];
     let how = ["--osd-data", data, "--keyfile", "-", "--no-mon-config"];
     let user = ["--setuser", CEPH, "--setgroup", CEPH];
     exec::tell("ceph-osd", &[&what[..], &how, &user].concat(), &key)?;
     remove(&folder)?;
-    mark(device)
+    if db.is_some() {
+        mark(&block, "trilith_db")?;
+    }
+    mark(&block, MADE)?;
+    keys.map_or(Ok(()), |keys| keys.store(device))
 }
 
-/// Marks the OSD on a disk as completely created.
-pub(crate) fn mark(device: &str) -> Result<()> {
-    let mark = ["set-label-key", "--dev", device, "--key", "trilith_made", "--value", "yes"];
+/// The key in the label of an OSD that is completely created.
+pub(crate) const MADE: &str = "trilith_made";
+
+/// Sets a key in the label of an OSD.
+pub(crate) fn mark(device: &str, key: &str) -> Result<()> {
+    let mark = ["set-label-key", "--dev", device, "--key", key, "--value", "yes"];
     exec::run("ceph-bluestore-tool", &mark)
 }
 

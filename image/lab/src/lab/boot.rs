@@ -252,9 +252,13 @@ impl Boot<'_> {
         }
         for disk in &self.node.disks {
             let device = disk.device.as_deref().and_then(Path::file_name).unwrap_or_default();
-            let link = run.join("disk").join(&disk.link);
-            fs::create_dir_all(link.parent().unwrap_or(run))?;
-            symlink(Path::new("../..").join(device), link)?;
+            // A test that exchanges disks writes the by-id name of each into this file.
+            let id = fs::read_to_string(self.here.join(&disk.file).with_extension("id"));
+            for link in id.map(|id| Path::new("by-id").join(id)).iter().chain([&disk.link]) {
+                let link = run.join("disk").join(link);
+                fs::create_dir_all(link.parent().unwrap_or(run))?;
+                symlink(Path::new("../..").join(device), link)?;
+            }
         }
         fs::create_dir_all(run.join("disk"))?;
         // A name for this process's own network namespace, which is already the node's.

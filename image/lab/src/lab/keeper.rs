@@ -104,7 +104,9 @@ fn attach(folder: &Path) -> Result<Vec<File>> {
         for disk in &mut node.disks {
             let file = here.join(&disk.file);
             File::create(&file)?.set_len(DISK_SIZE)?;
-            let device = run(Command::new("losetup").args(["--find", "--show"]).arg(&file))?;
+            // With --partscan, the kernel removes the partitions together with the device.
+            let device =
+                run(Command::new("losetup").args(["--find", "--show", "--partscan"]).arg(&file))?;
             let device = PathBuf::from(device.trim_end());
             held.push(File::open(&device)?);
             // Detached while it is open: the kernel then removes the device when the last user closes it, even after a

@@ -217,7 +217,10 @@ fn nic(node: &Node, link: &IfName, number: usize, switch: &str) -> Result<NicPla
 fn disks(config: &Config, node: &Node) -> Result<Vec<DiskPlan>> {
     let rules =
         node.osds.iter().flat_map(|osd| [Some(&osd.disk), osd.db.as_ref().map(|db| &db.disk)]);
-    let links = rules.flatten().map(|disk| match (&disk.id, &disk.path) {
+    // Several rules can have one disk for their metadata.
+    let rules: Vec<_> = rules.flatten().collect();
+    let rules = rules.iter().enumerate().filter(|(at, disk)| !rules[..*at].contains(disk));
+    let links = rules.map(|(_, disk)| disk).map(|disk| match (&disk.id, &disk.path) {
         (Some(id), _) => Ok(Path::new("by-id").join(id.as_str())),
         (None, Some(path)) => Ok(Path::new("by-path").join(path.as_str())),
         (None, None) => {

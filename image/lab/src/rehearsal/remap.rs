@@ -315,7 +315,7 @@ fn is_plain(osd: &Osd) -> bool {
     let DiskSelector { id, path, .. } = &osd.disk;
     let name = DiskSelector { id: id.clone(), path: path.clone(), ..DiskSelector::default() };
     let named = id.is_some() != path.is_some() && osd.disk == name;
-    let alone = osd.count.get() == 1 && osd.per_disk.get() == 1;
+    let alone = osd.count.get() == 1 && osd.per_disk.get() == 1 && osd.system_size.is_none();
     named && alone && osd.class.is_some() && osd.db.is_none() && !osd.encrypted
 }
 

@@ -90,7 +90,7 @@ fn on_node(answers: &Answers, node: &NodeName, vitals: &Vitals) -> Vec<Attention
     };
     let disks = vitals.disks.iter().filter_map(|(name, disk)| {
         let (urgency, sign) = wear(disk)?;
-        let help = format!("replace the disk: {}", answers.command(&format!("node {node} disks")));
+        let help = answers.command(&format!("node {node} disk replace {}", disk.serial));
         let text = format!("the disk {name} with the serial number {} {sign}", disk.serial);
         Some(problem(&format!("disk {}", disk.serial), urgency, Cause::Disk, text, help))
     });

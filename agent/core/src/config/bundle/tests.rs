@@ -5,7 +5,7 @@ use crate::config::secrets::sample::{self, Authority};
 
 const HOMELAB: &str = include_str!("../../../../../tests/clusters/valid/homelab.yaml");
 const EIGHT: &str = include_str!("../../../../../tests/clusters/valid/eight.yaml");
-const UNSUPPORTED: &str = include_str!("../../../../../tests/clusters/warnings/unsupported.yaml");
+const WITH_BMCS: &str = include_str!("../../../../../tests/clusters/warnings/metadata-disk.yaml");
 
 fn id(number: u16) -> NodeId {
     NodeId::try_from(number).unwrap()
@@ -266,9 +266,9 @@ fn limits_of_services_apply_only_to_new_bundles() {
 fn bundle_has_an_entry_for_a_management_controller_also_without_its_password() {
     let bmc = SecretName::try_from("bmc".to_owned()).unwrap();
     let named = |secrets: &NodeSecrets| {
-        Bundle::parse(&signed::bundle(id(1), UNSUPPORTED, secrets).unwrap()).unwrap().secrets.named
+        Bundle::parse(&signed::bundle(id(1), WITH_BMCS, secrets).unwrap()).unwrap().secrets.named
     };
-    let mut secrets = secrets(UNSUPPORTED, 1);
+    let mut secrets = secrets(WITH_BMCS, 1);
     assert!(named(&secrets).contains_key(&bmc));
     assert_eq!(secrets::needs::bmc_password(&named(&secrets), &bmc), None);
     secrets.named.insert(bmc.clone(), Secret::from("swordfish".to_owned()));

@@ -31,7 +31,7 @@ use super::merge::{MergedNode, merge};
 use super::problem::{Draft, Problems, error, warning};
 use super::raw::{List, RawCluster, RawFile};
 use super::spots::{Spot, Spots};
-use super::{Config, Networks, Settings, limits, unsupported};
+use super::{Config, Networks, Settings, limits};
 use crate::types::names::{Host, NodeId};
 
 /// An error that has already been reported.
@@ -137,7 +137,6 @@ pub(super) fn check(check: Check<'_>, file: &RawFile) -> Option<Config> {
         check.distinct(&file.time.get().cloned().unwrap_or_default().servers, "time server");
     let dns_servers = dns_servers(check, file);
     warn_of_names(check, &time_servers, &dns_servers);
-    unsupported::warn(check, &merged);
     let ssh_keys = check.distinct(&file.ssh.get().cloned().unwrap_or_default().keys, "the key");
     if check.problems.borrow().has_errors() {
         return None;

@@ -15,8 +15,7 @@ pub(super) const ROUTES: &str = "\
     adds the routes that your routers announce";
 /// For OSDs on the system disk.
 pub(super) const ONE_DISK: &str = "\
-    a node needs one disk for the system and others for Ceph; with a single disk, add an SSD or a \
-    USB stick of 32 GB for the system, or write `osds: []`";
+    to use one disk for the system and for Ceph, write `osds: [{system_size: 64GiB}]`";
 /// For a routed subnet in each rack.
 pub(super) const ONE_SUBNET: &str = "\
     all nodes of a network are in one subnet: a routed subnet for each rack is not possible yet; \

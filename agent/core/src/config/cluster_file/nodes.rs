@@ -217,6 +217,10 @@ pub struct Osd {
     pub db: Option<OsdDb>,
     /// Whether the OSD is encrypted (dm-crypt).
     pub encrypted: bool,
+    /// The space for the system, if the OSD is on the system disk.
+    pub system_size: Option<ByteSize>,
+    /// Whether a new disk replaces the missing disk of its bay without a command.
+    pub auto_replace: bool,
     /// Disks that may be overwritten although they are not empty, by serial number or name below `/dev/disk/by-id`. An
     /// OSD of this cluster is never overwritten, even if its label cannot be read.
     pub overwrite: Vec<String>,

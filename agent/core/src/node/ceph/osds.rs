@@ -9,19 +9,27 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::config::cluster_file::{DiskKind, DiskSelector, Osd, Unsupported};
+use crate::config::cluster_file::{DiskKind, DiskSelector, Osd};
 use crate::lifecycle::disks::Block;
 use crate::types::problem::problem;
 use crate::types::status::values::{self, OsdState};
 use crate::types::status::{Details, Values};
 use crate::types::subject::{OnFailure, Plan, Subject};
 use crashes::Down;
+use outcome::{Outcome, listed};
+use records::{Identity, Record};
+use removal::{Removal, Stage};
 
 pub mod activation; // whether a disk gets an OSD
 mod choose; // the disks that the rules select
+pub mod command; // commands of operators for a disk
 pub mod crashes; // when an OSD stays down
 pub mod label; // an OSD's label and UUID on its disk
+pub mod layout; // partitions for OSDs and their metadata
 pub(crate) mod osd_uuid; // UUIDs of OSDs, derived from their disk
+pub mod outcome; // the result of a request
+pub mod records; // missing disks and their successors
+pub mod removal; // removes the OSDs of a disk
 #[cfg(test)]
 mod tests;
 
@@ -30,6 +38,9 @@ pub const FOLDER: &str = "/run/trilith/osds";
 
 /// Folder of the activated OSDs, one folder `ceph-NUMBER` for each (`osd data`).
 pub const ACTIVE: &str = "/var/lib/ceph/osd";
+
+/// Folder in which systemd keeps a folder for each disk whose unit is active.
+pub const UNITS: &str = "/run/trilith-osd";
 
 /// Prefix of a request's folder; the kernel's name of the disk follows.
 pub const PREFIX: &str = "disk-";
@@ -46,6 +57,9 @@ pub struct Desired {
     pub cluster: String,
     /// This node's ID.
     pub node: u16,
+    /// This node's name.
+    #[serde(default)]
+    pub name: String,
     /// The rules, in the order of the cluster file. The first rule that matches a disk applies.
     pub rules: Vec<Rule>,
     /// The system disk, or the disk with /var on a diskless node. It never carries an OSD.
@@ -65,8 +79,16 @@ pub struct Rule {
     pub class: Option<DiskKind>,
     /// Disks that may be overwritten, by serial number, WWN or name in `/dev/disk/by-id`.
     pub overwrite: BTreeSet<String>,
-    /// The options of the rule that this release does not support yet.
-    pub unable: Option<String>,
+    /// Number of OSDs on each disk.
+    pub per_disk: u16,
+    /// The rule for the disks with the metadata, and the bytes for each OSD.
+    pub db: Option<(DiskSelector, u64)>,
+    /// Whether new OSDs are encrypted.
+    pub encrypted: bool,
+    /// Whether the OSD is in a partition of the system disk.
+    pub on_system_disk: bool,
+    /// Whether a new disk replaces the missing disk of its bay.
+    pub auto_replace: bool,
 }
 
 /// Observed state of the node.
@@ -77,18 +99,84 @@ pub struct Observed {
     pub disks: BTreeMap<String, Block>,
     /// The written requests, by the disk's name.
     pub requests: BTreeMap<String, Request>,
-    /// Result of each request, by the disk's name: `osd NUMBER` or `foreign REASON`.
+    /// The text of each request's [`Outcome`], by the disk's name.
     pub outcomes: BTreeMap<String, String>,
-    /// State that the OSD on a disk reports, by the disk's name: `active`, `booting`. An OSD that does not answer is
-    /// missing here.
-    pub states: BTreeMap<String, String>,
-    /// Why the OSD on a disk stays down, by the disk's name.
-    pub down: BTreeMap<String, Down>,
+    /// The disks whose unit is active.
+    pub units: BTreeSet<String>,
+    /// State that each OSD reports: `active`, `booting`. An OSD that does not answer is missing here.
+    pub states: BTreeMap<u32, String>,
+    /// Why an OSD stays down.
+    pub down: BTreeMap<u32, Down>,
+    /// The records of disks, by their ID.
+    pub records: BTreeMap<String, Record>,
+    /// The removals, by the disk's ID.
+    pub removals: BTreeMap<String, (Stage, Removal)>,
+    /// What each removal waits for, by the disk's ID.
+    pub progress: BTreeMap<String, String>,
+}
+
+impl Observed {
+    /// The result of a disk's request; empty if there is none.
+    pub fn outcome(&self, disk: &str) -> Outcome {
+        self.outcomes.get(disk).map(|text| Outcome::parse(text)).unwrap_or_default()
+    }
+
+    /// What Ceph has on a disk, as a text for people.
+    pub fn usage(&self, disk: &str) -> Option<String> {
+        let outcomes = self.outcomes.keys().map(|name| self.outcome(name));
+        let served = listed(outcomes.filter(|it| it.db.contains(disk)).flat_map(|it| it.osds));
+        let parts = [
+            self.outcomes.contains_key(disk).then(|| self.outcome(disk).summary()),
+            (!served.is_empty()).then(|| format!("metadata of osd {served}")),
+            self.identity(disk).and_then(|it| self.replacement(&it.id)),
+        ];
+        Some(listed(parts.into_iter().flatten())).filter(|text| !text.is_empty())
+    }
+
+    /// The progress of a disk's removal; `None` if there is none, or if it is complete and the disk is gone.
+    fn replacement(&self, id: &str) -> Option<String> {
+        let (stage, removal) = self.removals.get(id)?;
+        let has_metadata = self.records.values().flat_map(|it| &it.db).any(|it| it.id == id);
+        if *stage == Stage::Removed && !has_metadata {
+            return self.find(&removal.record.disk).map(|_| "removed: take it out".into());
+        }
+        Some(
+            self.progress
+                .get(id)
+                .map_or_else(|| "being replaced".into(), |it| format!("being replaced: {it}")),
+        )
+    }
+
+    /// The persistent names of the disk with this kernel's name.
+    fn identity(&self, disk: &str) -> Option<Identity> {
+        let block = self.disks.get(disk)?;
+        let mut all = choose::Disk::all(self).into_iter();
+        Identity::of(&all.find(|it| it.name == disk || it.block.is_same_disk(block))?.block)
+    }
+
+    /// The kernel's name of a disk; `None`: it is missing.
+    fn find(&self, disk: &Identity) -> Option<&str> {
+        let mut all = choose::Disk::all(self).into_iter();
+        all.find(|it| it.block.size > 0 && it.block.ids.contains(&disk.id)).map(|it| it.name)
+    }
+
+    /// The records of the disks that are not being removed.
+    fn in_service(&self) -> impl Iterator<Item = &Record> {
+        self.records.values().filter(|it| !self.removals.contains_key(&it.disk.id))
+    }
+}
+
+impl Desired {
+    /// The command that replaces a disk.
+    fn replace(&self, disk: &Identity) -> String {
+        format!("trilith node {} disk replace {}", self.name, disk.name)
+    }
 }
 
 /// The request for an OSD on one disk, which the disk's unit reads.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent keys of the cluster file")]
 pub struct Request {
     /// A persistent path of the disk.
     pub device: String,
@@ -102,6 +190,36 @@ pub struct Request {
     pub make: bool,
     /// Whether the cluster file permits overwriting the disk.
     pub overwrite: bool,
+    /// Number of OSDs on a blank disk.
+    pub per_disk: u16,
+    /// The bytes for the metadata of a new OSD, if it is on another disk.
+    pub db_size: Option<u64>,
+    /// The paths of the disks for new metadata, and whether each may be overwritten.
+    pub db_disks: BTreeMap<String, bool>,
+    /// Whether new OSDs are encrypted.
+    pub encrypted: bool,
+    /// Whether only the partition that the installation has created may be used.
+    pub on_system_disk: bool,
+    /// Whether a new disk replaces the missing disk of its bay.
+    pub auto_replace: bool,
+}
+
+impl Request {
+    /// Whether a blank disk gets partitions.
+    pub fn needs_partitions(&self) -> bool {
+        self.per_disk > 1 || self.db_size.is_some() || self.encrypted
+    }
+
+    /// The request for one of the disk's partitions for OSDs, counted from 0.
+    #[must_use]
+    pub fn of_part(&self, part: u16) -> Self {
+        Self { marks: osd_uuid::of_part(&self.marks, part), overwrite: false, ..self.clone() }
+    }
+
+    /// Whether both requests can be for the same disk.
+    fn has_disk_of(&self, other: &Self) -> bool {
+        self.marks.is_empty() || self.marks.iter().any(|mark| other.marks.contains(mark))
+    }
 }
 
 /// One change.
@@ -116,6 +234,21 @@ pub enum Step {
         /// The request that the disk's unit reads.
         request: Request,
     },
+    /// Write the record of a disk.
+    Remember(Record),
+    /// Delete the record of the disk with this ID.
+    Forget(String),
+    /// Begin to remove the OSDs of a disk.
+    Remove(Removal),
+    /// Cancel the removal of the disk with this ID, which is in this stage.
+    Keep(String, Stage),
+    /// Switch the light of a bay.
+    Light {
+        /// The kernel's name of the disk.
+        disk: String,
+        /// Whether the light blinks afterwards.
+        on: bool,
+    },
 }
 
 impl Subject for Osds {
@@ -129,57 +262,78 @@ impl Subject for Osds {
 
     fn plan(desired: &Desired, observed: &Observed) -> Plan<Step> {
         let mut plan = Plan::default();
+        records::report(desired, observed, &mut plan);
         let requests = choose::choose(desired, observed, &mut plan.problems);
         let stale = observed.requests.keys().filter(|disk| !requests.contains_key(*disk));
         plan.steps.extend(stale.cloned().map(Step::Withdraw));
         for (disk, request) in requests {
-            plan.problems.extend(trouble(observed, &disk).map(|reason| problem(&disk, reason)));
-            if observed.requests.get(&disk) != Some(&request) {
-                plan.steps.push(Step::Request { disk, request });
+            plan.problems.extend(
+                trouble(desired, observed, &disk, &request)
+                    .into_iter()
+                    .map(|reason| problem(&disk, reason)),
+            );
+            match observed.requests.get(&disk) {
+                Some(old) if *old == request => {
+                    plan.steps.extend(records::keep(observed, &disk, request.auto_replace));
+                }
+                // Another disk has got this name. The unit runs again only after it has been stopped.
+                Some(old) if !old.has_disk_of(&request) => plan.steps.push(Step::Withdraw(disk)),
+                None if observed.units.contains(&disk) => {}
+                Some(_) | None => plan.steps.push(Step::Request { disk, request }),
             }
         }
         plan
     }
 
     fn details(_desired: &Desired, observed: &Observed) -> Details {
-        let outcomes = &observed.outcomes;
-        let osd = |disk: &String| {
-            let number = number(outcomes, disk)?.parse().ok()?;
-            let state = observed.states.get(disk).map(|state| OsdState::from(state.as_str()));
-            Some(values::Osd { number, disk: disk.clone(), state })
-        };
-        let foreign = |(disk, outcome): (&String, &String)| {
-            Some((disk.clone(), outcome.strip_prefix("foreign ")?.to_owned()))
-        };
-        let mut details = Details::of(Values {
-            osds: outcomes.keys().filter_map(osd).collect(),
-            foreign_disks: outcomes.iter().filter_map(foreign).collect(),
-            ..Values::default()
-        });
+        let mut values = Values::default();
+        for disk in observed.outcomes.keys() {
+            let Outcome { osds, foreign, .. } = observed.outcome(disk);
+            values.osds.extend(osds.into_iter().map(|number| {
+                let state =
+                    observed.states.get(&number).map(|state| OsdState::from(state.as_str()));
+                values::Osd { number, disk: disk.clone(), state }
+            }));
+            values.foreign_disks.extend(foreign.map(|reason| (disk.clone(), reason)));
+        }
+        let mut details = Details::of(values);
         details.more.extend(choose::paths(observed));
+        for (id, (_, removal)) in &observed.removals {
+            details.more.extend(
+                observed.replacement(id).map(|text| (removal.record.disk.name.clone(), text)),
+            );
+        }
         details
     }
 }
 
-/// The number of the OSD on a disk, if it carries one.
-pub fn number<'a>(outcomes: &'a BTreeMap<String, String>, disk: &str) -> Option<&'a str> {
-    outcomes.get(disk)?.strip_prefix("osd ")
-}
-
-/// The problem of a disk that matches a rule, if there is one.
-fn trouble(observed: &Observed, disk: &str) -> Option<String> {
-    if let Some(number) = number(&observed.outcomes, disk) {
-        return match (observed.states.get(disk).map(String::as_str), observed.down.get(disk)) {
-            (Some("active"), _) => None,
-            (Some(state), _) => Some(format!("its OSD {number} is {state}")),
-            (None, Some(down)) => Some(down.reason(number)),
-            (None, None) => Some(format!("its OSD {number} does not answer")),
-        };
+/// The problems of a disk that matches a rule.
+fn trouble(desired: &Desired, observed: &Observed, disk: &str, request: &Request) -> Vec<String> {
+    let Outcome { osds, foreign, encrypted, .. } = observed.outcome(disk);
+    if osds.is_empty() && foreign.is_none() {
+        return vec!["its OSD is not up yet".into()];
     }
-    match observed.outcomes.get(disk).and_then(|outcome| outcome.strip_prefix("foreign ")) {
-        Some(reason) => Some(format!("the disk is not changed: {reason}")),
-        None => Some("its OSD is not up yet".into()),
-    }
+    let advice = |words: &str, option: &str| {
+        let text = observed
+            .identity(disk)
+            .map(|it| format!("; {words} ({it}): {}{option}", desired.replace(&it)));
+        text.unwrap_or_default()
+    };
+    let of_osd = |number: &u32| match (
+        observed.states.get(number).map(String::as_str),
+        observed.down.get(number),
+    ) {
+        (Some("active"), _) if request.encrypted && !encrypted.contains(number) => Some(format!(
+            "its OSD {number} is not encrypted{}",
+            advice("erase the disk", " --reuse")
+        )),
+        (Some("active"), _) => None,
+        (Some(state), _) => Some(format!("its OSD {number} is {state}")),
+        (None, Some(down)) => Some(down.reason(*number) + &advice("or replace the disk", "")),
+        (None, None) => Some(format!("its OSD {number} does not answer")),
+    };
+    let foreign = foreign.map(|reason| format!("the disk is not changed: {reason}"));
+    osds.iter().filter_map(of_osd).chain(foreign).collect()
 }
 
 /// The path of the disk, persistent if it has one. So data are not written to another disk that takes over the kernel's
@@ -191,12 +345,15 @@ fn device(name: &str, disk: &Block) -> String {
 impl Rule {
     /// Reads an OSD rule of the cluster file.
     pub fn of(osd: &Osd) -> Self {
-        let unable: Vec<&str> = osd.unsupported().into_iter().map(Unsupported::key).collect();
         Self {
             count: usize::from(osd.count.get()),
             class: osd.class,
             overwrite: osd.overwrite.iter().cloned().collect(),
-            unable: (!unable.is_empty()).then(|| unable.join(", ")),
+            per_disk: osd.per_disk.get(),
+            db: osd.db.as_ref().map(|db| (db.disk.clone(), db.size.bytes())),
+            encrypted: osd.encrypted,
+            on_system_disk: osd.system_size.is_some(),
+            auto_replace: osd.auto_replace,
             disk: osd.disk.clone(),
         }
     }
@@ -213,6 +370,12 @@ impl Rule {
             marks: osd_uuid::marks(desired, disk),
             make,
             overwrite: disk.is_among(&self.overwrite),
+            per_disk: self.per_disk,
+            db_size: self.db.as_ref().map(|(_, size)| *size),
+            db_disks: BTreeMap::new(),
+            encrypted: self.encrypted,
+            on_system_disk: self.on_system_disk,
+            auto_replace: self.auto_replace,
         }
     }
 }
@@ -221,11 +384,34 @@ impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Withdraw(disk) => write!(f, "remove the request for an OSD on {disk}"),
+            Self::Remember(Record { disk, osds, .. }) => {
+                write!(f, "record that {} has OSD {}", disk.name, listed(osds))
+            }
+            Self::Forget(id) => write!(f, "delete the record of {id}"),
+            Self::Remove(Removal { record: Record { disk, osds, .. }, now, reuse, marks: _ }) => {
+                write!(f, "remove {} ({disk}) from Ceph", disk.name)?;
+                let when = if *now {
+                    "as soon as all data is available without it"
+                } else {
+                    "after its data is copied"
+                };
+                if !osds.is_empty() {
+                    write!(f, " with OSD {}, {when}", listed(osds))?;
+                }
+                f.write_str(if *reuse { "; then erase it for new OSDs" } else { "" })
+            }
+            Self::Keep(id, _) => write!(f, "cancel the replacement of {id}"),
+            Self::Light { disk, on } => {
+                write!(f, "switch the light of {disk} {}", if *on { "on" } else { "off" })
+            }
             Self::Request { disk, request } => {
                 match request.class {
                     Some(class) => write!(f, "request an OSD of class {class} on {disk}"),
                     None => write!(f, "request an OSD on {disk}"),
                 }?;
+                if !request.db_disks.is_empty() {
+                    write!(f, ", with metadata on {}", listed(request.db_disks.keys()))?;
+                }
                 if request.overwrite {
                     f.write_str(", overwriting its content")?;
                 }

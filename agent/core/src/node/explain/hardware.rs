@@ -1,9 +1,7 @@
 //! Explains BMC, disks, and the CPUs and memory that are reserved.
 
 use super::{Fact, Section, fact, list, section};
-use crate::config::cluster_file::{
-    Bmc, BmcProtocol, DiskSelector, Node, Osd, Reserve, Unsupported,
-};
+use crate::config::cluster_file::{Bmc, BmcProtocol, DiskSelector, Node, Osd, Reserve};
 
 fn way(bmc: &Bmc) -> &'static str {
     match (bmc.protocol, &bmc.fingerprint) {
@@ -99,22 +97,29 @@ fn rule(disk: &DiskSelector) -> String {
 }
 
 fn osd(osd: &Osd) -> Vec<Fact> {
-    let Osd { disk, count, per_disk, class, db, encrypted, overwrite } = osd;
+    let Osd { disk, count, per_disk, class, db, encrypted, system_size, auto_replace, overwrite } =
+        osd;
     let encrypted = if *encrypted { ", encrypted" } else { "" };
     let total = u32::from(count.get()) * u32::from(per_disk.get());
     let class = class.map_or_else(|| "from the disk type".to_owned(), |class| class.to_string());
     let osds = if total == 1 { "OSD" } else { "OSDs" };
     let disks = if count.get() == 1 { "disk" } else { "disks" };
-    let unsupported = osd.unsupported();
-    let because = if unsupported.is_empty() {
-        format!("{total} {osds} ({count} {disks} × {per_disk}); device class {class}")
-    } else {
-        format!("no OSDs: {}", Unsupported::reason(&unsupported))
-    };
+    let because = format!("{total} {osds} ({count} {disks} × {per_disk}); device class {class}");
     let mut facts = vec![fact("osds", format!("{}{encrypted}", rule(disk)), because)];
     if let Some(db) = db {
-        let because = format!("{} for each OSD; not supported yet", db.size);
+        let because = format!("{} for each OSD", db.size);
         facts.push(fact("osd metadata", rule(&db.disk), because));
+    }
+    facts.extend(
+        system_size
+            .map(|size| fact("system size", size, "the OSD gets the rest of the system disk")),
+    );
+    if *auto_replace {
+        facts.push(fact(
+            "osds replaced",
+            "automatically",
+            "when a new disk is in the bay of a missing one",
+        ));
     }
     if !overwrite.is_empty() {
         let names = list(overwrite.iter().cloned(), "");

@@ -159,19 +159,7 @@ fn pool_facts(config: &Config) -> Vec<Fact> {
         let because = "the device class is on fewer nodes than a pool has copies";
         facts.push(fact("ceph OSDs without a pool", osds(class), because));
     }
-    let missing = osds_not_made(config);
-    if missing > 0 {
-        let because = "counted above, but this release does not support their rules";
-        facts.push(fact("ceph OSDs not made", missing, because));
-    }
     facts
-}
-
-/// The number of OSDs in the cluster file whose rules have unsupported keys.
-fn osds_not_made(config: &Config) -> u64 {
-    let rules = config.nodes.values().flat_map(|node| &node.osds);
-    let rules = rules.filter(|osd| !osd.unsupported().is_empty());
-    rules.map(|osd| u64::from(osd.count.get()) * u64::from(osd.per_disk.get())).sum()
 }
 
 fn postgres_facts(postgres: &Postgres) -> Vec<Fact> {

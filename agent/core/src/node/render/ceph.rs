@@ -268,6 +268,11 @@ fn level(label: &str) -> &str {
     if LEVELS.contains(&label) { label } else { "rack" }
 }
 
+/// Capabilities of `client.bootstrap-osd` on monitors: a node creates and removes its OSDs. The key of any OSD, which the
+/// profile can create, permits these commands as well.
+const MANAGES_OSDS: &str = "profile bootstrap-osd, \
+    allow command 'osd out', allow command 'osd in', allow command 'osd purge-actual'";
+
 /// Capabilities of `client.trilith` on monitors.
 const LOOKS: &str = "allow r, \
     allow command 'osd set-group' with flags=noout, allow command 'osd unset-group' with flags=noout";
@@ -302,7 +307,7 @@ pub(crate) fn capabilities(entity: &str) -> &'static [(&'static str, &'static st
         "client.admin" => {
             &[("mon", "allow *"), ("mgr", "allow *"), ("osd", "allow *"), ("mds", "allow *")]
         }
-        "client.bootstrap-osd" => &[("mon", "profile bootstrap-osd")],
+        "client.bootstrap-osd" => &[("mon", MANAGES_OSDS)],
         "client.libvirt" => {
             &[("mon", "profile rbd"), ("osd", "profile rbd"), ("mgr", "profile rbd")]
         }

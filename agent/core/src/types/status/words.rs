@@ -32,7 +32,10 @@ pub(super) fn more(values: &Values) -> Texts {
         .chain(values.ceph.iter().flat_map(ceph))
         .map(named)
         .collect();
-    texts.extend(values.osds.iter().map(|it| (it.disk.clone(), osd(it))));
+    for it in &values.osds {
+        let on_disk = values.osds.iter().filter(|other| other.disk == it.disk);
+        texts.insert(it.disk.clone(), on_disk.map(osd).collect::<Vec<_>>().join("; "));
+    }
     let foreign = values.foreign_disks.iter();
     texts.extend(foreign.map(|(disk, reason)| (disk.clone(), format!("foreign {reason}"))));
     texts

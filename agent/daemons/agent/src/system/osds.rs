@@ -4,12 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use trilith_core::lifecycle::disks::{Block, Facts};
-use trilith_core::node::ceph::osds::crashes::{self, Down};
+use trilith_core::node::ceph::osds::crashes::DOWN;
+use trilith_core::node::ceph::osds::records::{EXTENSION, RECORDS};
+use trilith_core::node::ceph::osds::removal::{PROGRESS, Stage};
 use trilith_core::node::ceph::osds::{
-    Desired, FOLDER, Observed, Osds, PREFIX, Request, Step, number,
+    Desired, FOLDER, Observed, Osds, PREFIX, Request, Step, UNITS,
 };
 
 use super::admin_socket;
@@ -17,10 +20,12 @@ use super::files::{self, ANYTHING, FileError, Watched};
 use crate::reconcile::{Host, HostError};
 use crate::wake;
 
+mod commands; // commands of operators for a disk
 mod diagnosis; // the disk report for operators
 #[cfg(test)]
 mod tests;
 
+pub(crate) use commands::obey;
 pub(crate) use diagnosis::diagnose;
 
 /// Interval between queries without an event: an OSD that the monitors consider down sends no event to this node.
@@ -35,6 +40,9 @@ struct Places {
     /// udev's database of devices.
     udev: PathBuf,
     requests: PathBuf,
+    records: PathBuf,
+    /// A folder for each disk whose unit is active.
+    units: PathBuf,
     /// The OSDs' admin sockets.
     sockets: PathBuf,
 }
@@ -62,44 +70,50 @@ impl Disks {
             devices: "/dev".into(),
             udev: "/run/udev/data".into(),
             requests: FOLDER.into(),
+            records: RECORDS.into(),
+            units: UNITS.into(),
             sockets: admin_socket::FOLDER.into(),
         };
         Self { places, files: Watched::default(), again: None, requests: 0 }
     }
 
     async fn look(&mut self, desired: &Desired) -> Result<Observed, FileError> {
-        // A node without OSD rules does not need a list of its disks.
+        let mut observed = self.places.results()?;
         let mut paths = vec![self.places.requests.join(ANYTHING)];
-        if !desired.rules.is_empty() {
+        // A node without OSDs does not need a list of its disks.
+        let needs_disks = !(desired.rules.is_empty()
+            && observed.records.is_empty()
+            && observed.removals.is_empty());
+        if needs_disks {
             let links = ["disk/by-id", "disk/by-path"].map(|name| self.places.devices.join(name));
             paths.extend(links.map(|links| links.join(ANYTHING)));
         }
-        let requests = self.places.requests()?;
-        paths.extend(requests.keys().map(|disk| self.places.request_folder(disk).join("state")));
-        let outcomes = self.places.outcomes(&requests)?;
-        let numbers = requests.keys().filter_map(|disk| number(&outcomes, disk));
-        paths.extend(numbers.map(|number| self.places.socket(number)));
+        paths.extend(
+            observed.requests.keys().map(|disk| self.places.request_folder(disk).join("state")),
+        );
+        let numbers: Vec<u32> =
+            observed.outcomes.keys().flat_map(|disk| observed.outcome(disk).osds).collect();
+        paths.extend(numbers.iter().map(|number| self.places.socket(*number)));
         self.files.on(paths)?;
-        let disks = if desired.rules.is_empty() { BTreeMap::new() } else { self.places.disks()? };
-        let states = self.states(&outcomes).await;
-        let down = self.places.down(&outcomes)?;
-        let any = outcomes.keys().any(|disk| number(&outcomes, disk).is_some());
-        self.again = any.then(|| Instant::now() + AGAIN);
-        Ok(Observed { disks, requests, outcomes, states, down })
+        if needs_disks {
+            observed.disks = self.places.disks()?;
+        }
+        observed.states = self.states(numbers).await;
+        self.again = needs_disks.then(|| Instant::now() + AGAIN);
+        Ok(observed)
     }
 
-    /// The states that the OSDs report, by the disk's name.
-    async fn states(&mut self, outcomes: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+    /// The states that the OSDs report.
+    async fn states(&mut self, numbers: Vec<u32>) -> BTreeMap<u32, String> {
         let mut states = BTreeMap::new();
-        for disk in outcomes.keys() {
-            let Some(number) = number(outcomes, disk) else { continue };
+        for number in numbers {
             self.requests = self.requests.saturating_add(1);
             let answer = admin_socket::ask(&self.places.socket(number), "status").await;
             // An OSD without a valid answer has no state.
             if let Ok(json) = answer
                 && let Ok(Status { state }) = serde_json::from_slice(&json)
             {
-                states.insert(disk.clone(), state);
+                states.insert(number, state);
             }
         }
         states
@@ -112,7 +126,7 @@ impl Places {
         self.requests.join(format!("{PREFIX}{disk}"))
     }
 
-    fn socket(&self, number: &str) -> PathBuf {
+    fn socket(&self, number: u32) -> PathBuf {
         self.sockets.join(format!("ceph-osd.{number}.asok"))
     }
 
@@ -128,30 +142,53 @@ impl Places {
         requests.keys().filter_map(outcome).collect()
     }
 
-    /// Why OSDs stay down, by the disk's name.
-    fn down(
-        &self,
-        outcomes: &BTreeMap<String, String>,
-    ) -> Result<BTreeMap<String, Down>, FileError> {
-        let mut all = BTreeMap::new();
-        for disk in outcomes.keys() {
-            let Some(number) = number(outcomes, disk) else { continue };
-            let file = files::read(&self.requests.join(format!("{}{number}", crashes::DOWN)))?;
-            // An unknown format is of another version; the OSD is then reported as not answering.
-            if let Some(down) = file.and_then(|file| serde_yaml::from_str(&file.text).ok()) {
-                all.insert(disk.clone(), down);
+    /// The requests, records and removals, with their results.
+    fn results(&self) -> Result<Observed, FileError> {
+        let requests = self.requests()?;
+        let units = files::list(&self.units)?.into_iter().map(|(name, _)| name).collect();
+        let mut all = Observed {
+            outcomes: self.outcomes(&requests)?,
+            requests,
+            units,
+            ..Observed::default()
+        };
+        for (name, _) in files::list(&self.requests)? {
+            let path = self.requests.join(&name);
+            if let Some(number) =
+                name.strip_prefix(DOWN).and_then(|number| number.parse::<u32>().ok())
+            {
+                all.down.extend(load(&path)?.map(|down| (number, down)));
+            } else if let Some(id) = name.strip_prefix(PROGRESS) {
+                all.progress.extend(text(&path).map(|text| (id.to_owned(), text)));
+            }
+        }
+        for (name, _) in files::list(&self.records)? {
+            let (path, (id, extension)) =
+                (self.records.join(&name), name.rsplit_once('.').unwrap_or_default());
+            if extension == EXTENSION {
+                all.records.extend(load(&path)?.map(|record| (id.to_owned(), record)));
+            }
+            // A disk that is used again also has the file of its first removal, which does not count.
+            let counts = |stage: &Stage| *stage != Stage::Removed || !all.removals.contains_key(id);
+            if let Some(stage) = Stage::of(&name).filter(counts) {
+                // The file may just have been renamed for the next stage.
+                all.removals.insert(id.to_owned(), (stage, load(&path)?.unwrap_or_default()));
             }
         }
         Ok(all)
+    }
+
+    /// Everything except the states of the OSDs.
+    fn overview(&self) -> Result<Observed, FileError> {
+        Ok(Observed { disks: self.disks()?, ..self.results()? })
     }
 
     fn requests(&self) -> Result<BTreeMap<String, Request>, FileError> {
         let mut requests = BTreeMap::new();
         for (folder, _) in files::list(&self.requests)? {
             let Some(disk) = folder.strip_prefix(PREFIX) else { continue };
-            let file = files::read(&self.request_folder(disk).join("request"))?;
             // A request in an unknown format is written again.
-            let request = file.and_then(|file| serde_yaml::from_str(&file.text).ok());
+            let request = load(&self.request_folder(disk).join("request"))?;
             requests.insert(disk.to_owned(), request.unwrap_or_default());
         }
         Ok(requests)
@@ -213,15 +250,41 @@ impl Places {
                 }
             }
             Step::Request { disk, request } => {
-                let path = self.request_folder(disk).join("request");
-                let text = serde_yaml::to_string(request).map_err(|error| FileError::Write {
-                    path: path.clone(),
-                    source: std::io::Error::other(error),
-                })?;
-                files::publish(&path, &text)
+                store(&self.request_folder(disk).join("request"), request)
             }
+            Step::Remember(record) => store(&self.record(&record.disk.id), record),
+            Step::Forget(id) => files::remove(&self.record(id)),
+            Step::Remove(removal) => {
+                store(&self.records.join(Stage::Draining.file(&removal.record.disk.id)), removal)
+            }
+            Step::Keep(id, stage) => {
+                let [from, path] =
+                    [*stage, Stage::Returning].map(|stage| self.records.join(stage.file(id)));
+                let renamed = std::fs::rename(from, &path)
+                    .and_then(|()| std::fs::File::open(&self.records)?.sync_all());
+                renamed.map_err(|source| FileError::Write { path, source })
+            }
+            // Only commands have this step, and they report its result.
+            Step::Light { .. } => Ok(()),
         }
     }
+
+    fn record(&self, id: &str) -> PathBuf {
+        self.records.join(format!("{id}.{EXTENSION}"))
+    }
+}
+
+/// Reads a file with YAML; `None` if it is missing, or in the format of another version.
+fn load<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, FileError> {
+    Ok(files::read(path)?.and_then(|file| serde_yaml::from_str(&file.text).ok()))
+}
+
+fn store(path: &Path, value: &impl Serialize) -> Result<(), FileError> {
+    let text = serde_yaml::to_string(value).map_err(|error| FileError::Write {
+        path: path.into(),
+        source: std::io::Error::other(error),
+    })?;
+    files::publish(path, &text)
 }
 
 /// udev's entry of a device, if there is one.

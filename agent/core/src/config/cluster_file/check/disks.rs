@@ -159,11 +159,16 @@ pub(super) fn osds(
     let base = taken.first().cloned();
     let mut sound = matches!(node.osds, Given::Absent | Given::Is(..));
     for (raw, spot) in items(&node.osds) {
-        let Some(osd) = osd(check, node, raw, spot) else {
+        let Some(osd) = osd(check, node, (raw, spot), system) else {
             sound = false;
             continue;
         };
         let at = raw.disk.at().map_or(spot, |(_, spot)| spot);
+        warn_of_db(check, node, (raw, &osd), &taken);
+        if osd.system_size.is_some() && osds.iter().all(|it: &Osd| it.system_size.is_none()) {
+            osds.push(osd);
+            continue;
+        }
         if let Some((_, owner)) = taken.iter().find(|(disk, _)| same_disk(disk, &osd.disk)) {
             let help = if *owner == OSD_DISK { ONE_RULE } else { ONE_DISK };
             check.tell_on(node, error(at, format!("this rule selects {owner}")).help(help));
@@ -194,13 +199,13 @@ fn overlap(osds: &DiskSelector, (base, owner): &(DiskSelector, &str), at: Spot) 
         let reason = format!(
             "no disk becomes an OSD: each that matches this rule also matches the one for {owner}"
         );
-        let help = format!("exclude these disks there, such as by `max_size`: {ONE_DISK}");
+        let help = format!("exclude these disks there, such as by `max_size`; {ONE_DISK}");
         return Some(error(at, reason).help(help));
     }
     let reason = format!(
         "no disk can become {owner}: each that matches the rule for it also matches this rule"
     );
-    let help = format!("exclude these disks here, such as by `min_size`: {ONE_DISK}");
+    let help = format!("exclude these disks here, such as by `min_size`; {ONE_DISK}");
     covers(osds, base).then(|| warning(at, reason).help(help))
 }
 
@@ -230,11 +235,64 @@ fn with_nvme(rule: &DiskSelector) -> DiskSelector {
     rule
 }
 
-fn osd(check: Check<'_>, node: &MergedNode, raw: &RawOsd, spot: Spot) -> Option<Osd> {
+/// Warns of a rule for metadata that gets no disk, because all of its disks have another use.
+fn warn_of_db(
+    check: Check<'_>,
+    node: &MergedNode,
+    (raw, osd): (&RawOsd, &Osd),
+    taken: &[(DiskSelector, &str)],
+) {
+    let (Some(db), Some((_, spot))) = (&osd.db, raw.db.at()) else { return };
+    if taken.iter().map(|(disk, _)| disk).chain([&osd.disk]).any(|it| covers(it, &db.disk)) {
+        let reason = "no OSD is created: each disk that matches `db` is for the system or for OSDs";
+        check.tell_on(
+            node,
+            warning(spot, reason).help("give the metadata a disk of its own, or remove `db`"),
+        );
+    }
+}
+
+/// The least `system_size`, in bytes: the partitions of an installation, rounded up.
+const LEAST_SYSTEM: u64 = 25 << 30;
+
+/// The disk of a rule with `system_size`.
+fn shared(
+    check: Check<'_>,
+    node: &MergedNode,
+    raw: &RawOsd,
+    system: Option<&DiskSelector>,
+) -> Option<DiskSelector> {
+    let (size, spot) = raw.system_size.at()?;
+    let is_many = |count: &Given<Count>| given_or(count, Count::ONE) != Count::ONE;
+    let own = raw.disk.at().and_then(|(disk, at)| rule(check, node, disk, at));
+    let (reason, help) = if node.system_disk.is_absent() {
+        ("`system_size` needs a system disk", "give the node `system_disk`")
+    } else if own.is_some() && own.as_ref() != system {
+        ("a rule with `system_size` uses the disk of `system_disk`", "remove `disk`")
+    } else if is_many(&raw.count) || is_many(&raw.per_disk) {
+        ("the system disk can have only one OSD", "remove `count` and `per_disk`")
+    } else if size.bytes() < LEAST_SYSTEM {
+        ("the system needs at least 25GiB", "write `system_size: 64GiB`")
+    } else {
+        return system.cloned();
+    };
+    check.tell_on(node, error(spot, reason).help(help));
+    None
+}
+
+fn osd(
+    check: Check<'_>,
+    node: &MergedNode,
+    (raw, spot): (&RawOsd, Spot),
+    system: Option<&DiskSelector>,
+) -> Option<Osd> {
     let help = "write `disk: {kind: nvme, min_size: 900GB}`: which disks";
-    let disk = check.need(&raw.disk, spot, "disk", help);
     let db = db(check, node, &raw.db);
-    let disk = rule(check, node, &disk?, raw.disk.at()?.1)?;
+    let disk = if raw.system_size.is_absent() {
+        rule(check, node, &check.need(&raw.disk, spot, "disk", help)?, raw.disk.at()?.1)?
+    } else {
+        shared(check, node, raw, system)?
+    };
     Some(Osd {
         disk,
         count: given_or(&raw.count, Count::ONE),
@@ -242,6 +300,8 @@ fn osd(check: Check<'_>, node: &MergedNode, raw: &RawOsd, spot: Spot) -> Option<
         class: raw.class.get().copied(),
         db: db.ok()?,
         encrypted: given_or(&raw.encrypted, false),
+        system_size: raw.system_size.get().copied(),
+        auto_replace: given_or(&raw.auto_replace, false),
         overwrite: full_disks(check, node, &raw.overwrite),
     })
 }

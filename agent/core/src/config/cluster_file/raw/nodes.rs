@@ -170,23 +170,29 @@ pub(in crate::config::cluster_file) struct RawDisk {
 /// Disks for Ceph, and how OSDs are created on them.
 #[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-#[schemars(rename = "Osd", extend("required" = ["disk"]))]
+#[schemars(rename = "Osd")]
 pub(in crate::config::cluster_file) struct RawOsd {
-    /// Rule that chooses the disks.
+    /// Rule that chooses the disks. Only a rule with `system_size` needs none. Default: the system disk.
     pub(in crate::config::cluster_file) disk: Given<RawDisk>,
     /// Number of disks that must match the rule. Default: 1.
     pub(in crate::config::cluster_file) count: Given<Count>,
-    /// Number of OSDs on each disk. This release only supports 1. Default: 1.
+    /// Number of OSDs on each disk. Default: 1.
     pub(in crate::config::cluster_file) per_disk: Given<Count>,
     /// CRUSH device class of the OSDs. Default: the kind of the disk.
     pub(in crate::config::cluster_file) class: Given<DiskKind>,
-    /// Faster disk for the metadata of the OSDs. Not supported yet. Default: the disk itself.
+    /// Faster disk for the metadata of the OSDs. Default: the disk itself.
     pub(in crate::config::cluster_file) db: Given<RawOsdDb>,
-    /// Whether the OSDs are encrypted. Not supported yet. Default: false.
+    /// Whether new OSDs are encrypted, with keys that the Ceph monitors store. Default: false.
     #[schemars(with = "YesOrNo")]
     pub(in crate::config::cluster_file) encrypted: Given<bool>,
+    /// Puts the OSD on the system disk: the installation keeps this much for the system, at least 25GiB, and the OSD gets
+    /// the rest. Default: none.
+    pub(in crate::config::cluster_file) system_size: Given<ByteSize>,
+    /// Whether the OSDs of a missing disk are removed from Ceph when a new disk is in its bay. Default: false.
+    #[schemars(with = "YesOrNo")]
+    pub(in crate::config::cluster_file) auto_replace: Given<bool>,
     /// Disks that can be used although they are not blank, by serial number or name in /dev/disk/by-id. **Everything on them
-    /// is destroyed.** An OSD of this cluster is never overwritten: remove it first with `ceph osd purge NUMBER`. Default:
+    /// is destroyed.** An OSD of this cluster is never overwritten: use `trilith node NODE disk replace --reuse`. Default:
     /// none.
     #[serde(deserialize_with = "disks::names")]
     #[schemars(with = "Vec<Text>")]

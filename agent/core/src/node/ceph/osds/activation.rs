@@ -48,8 +48,14 @@ pub struct Content {
 /// An OSD in Ceph's map.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Known {
-    number: u32,
-    uuid: String,
+    /// Its number.
+    pub number: u32,
+    /// Its UUID.
+    pub uuid: String,
+    /// Whether it runs.
+    pub is_up: bool,
+    /// Whether Ceph assigns data to it.
+    pub(super) is_in: bool,
     /// Whether the OSD has never run, and so holds no data.
     is_new: bool,
 }
@@ -177,7 +183,7 @@ fn objection(request: &Request, facts: &Facts, content: &Content, made: &Made) -
         let osds = made.used.iter().map(u32::to_string).collect::<Vec<_>>().join(" ");
         return Some(format!(
             "it carries the OSD {osds} of this cluster, and its label cannot be read; to give up its data and create a new OSD, \
-             run: ceph osd purge {osds}"
+             run: trilith node NODE disk replace DISK --reuse"
         ));
     }
     if made.is_partial || request.overwrite {
@@ -229,11 +235,15 @@ impl Known {
             number: u32,
             uuid: String,
             state: Vec<String>,
+            #[serde(rename = "in", default)]
+            data: u8,
         }
         let map: Map = serde_json::from_value(map)?;
         let known = |osd: Osd| Self {
             number: osd.number,
             uuid: osd.uuid,
+            is_up: osd.state.iter().any(|state| state == "up"),
+            is_in: osd.data == 1,
             is_new: osd.state.iter().any(|state| state == "new"),
         };
         Ok(map.osds.into_iter().map(known).collect())

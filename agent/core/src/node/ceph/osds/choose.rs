@@ -5,24 +5,29 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-use super::{Desired, Observed, Request, Rule, number};
+use super::removal::Stage;
+use super::{Desired, Observed, Request, Rule, device};
 use crate::lifecycle::disks::choose::{Refusal, mismatch, verdict};
 use crate::lifecycle::disks::paths::Physical;
 use crate::lifecycle::disks::{Block, is_virtual};
-use crate::types::problem::{Problem, problem};
+use crate::types::problem::Problem;
 
 /// A physical disk.
-struct Disk<'a> {
+pub(super) struct Disk<'a> {
     /// The kernel's name of the path that is used.
-    name: &'a str,
+    pub(super) name: &'a str,
     /// The properties, with the names of all paths.
-    block: Block,
+    pub(super) block: Block,
     /// The disk as text for people.
     about: String,
+    /// The stage of its removal.
+    stage: Option<Stage>,
+    /// Whether the disk gives its place in `count` to a successor.
+    leaves: bool,
 }
 
 impl<'a> Disk<'a> {
-    fn all(observed: &'a Observed) -> Vec<Self> {
+    pub(super) fn all(observed: &'a Observed) -> Vec<Self> {
         physical(observed).iter().map(|disk| Self::of(disk, observed)).collect()
     }
 
@@ -30,11 +35,14 @@ impl<'a> Disk<'a> {
     /// appears, so that no second unit works on the same disk.
     fn of(disk: &Physical<'a, Block>, observed: &Observed) -> Self {
         let names: Vec<&'a str> = disk.paths().map(|(name, _)| name).collect();
-        let has_osd = |name: &&str| number(&observed.outcomes, name).is_some();
+        let has_osd = |name: &&str| !observed.outcome(name).osds.is_empty();
         let has_request = |name: &&str| observed.requests.contains_key(*name);
         let used = names.iter().copied().find(has_osd);
         let used = used.or_else(|| names.iter().copied().find(has_request));
-        Self { name: used.unwrap_or(disk.name), block: disk.block(), about: disk.describe() }
+        let block = disk.block();
+        let removal = block.ids.iter().find_map(|id| observed.removals.get(id));
+        let (stage, leaves) = (removal.map(|it| it.0), removal.is_some_and(|it| !it.1.reuse));
+        Self { name: used.unwrap_or(disk.name), block, about: disk.describe(), stage, leaves }
     }
 
     /// Why the disk gets no OSD by this rule; `None`: it gets one. `taken`: disks with the number
@@ -51,10 +59,17 @@ impl<'a> Disk<'a> {
         };
         let system = || {
             let is_system = desired.system.as_ref().is_some_and(|rule| rule.fits(&self.block));
-            is_system
+            (is_system && !rule.on_system_disk)
                 .then(|| "the rule for the disk of the system or of /var matches it".to_owned())
         };
-        mismatch(&rule.disk, self.name, &self.block).or_else(earlier).or_else(system)
+        let removed = || {
+            (self.stage == Some(Stage::Removed))
+                .then(|| "its OSDs are removed: take it out".to_owned())
+        };
+        mismatch(&rule.disk, self.name, &self.block)
+            .or_else(earlier)
+            .or_else(system)
+            .or_else(removed)
     }
 }
 
@@ -81,30 +96,47 @@ pub(super) fn choose(
     let (mut requests, mut taken) = (BTreeMap::new(), BTreeMap::new());
     for (number, rule) in desired.rules.iter().enumerate() {
         let object = format!("osds[{number}]");
-        if let Some(unable) = &rule.unable {
-            let reason = format!("this release cannot do that yet: {unable}; remove the option");
-            problems.push(problem(&object, reason));
-            continue;
-        }
         let verdicts: Vec<_> =
             disks.iter().map(|disk| (disk, disk.unfit(desired, rule, &taken))).collect();
         let fitting = verdicts.iter().filter(|(_, unfit)| unfit.is_none());
         let fitting: Vec<&Disk<'_>> = fitting.map(|(disk, _)| *disk).collect();
         let ambiguity = rule.disk.ambiguity(fitting.iter().map(|disk| &disk.block));
-        let make = fitting.len() <= rule.count && ambiguity.is_none();
+        let staying: Vec<_> = fitting.iter().copied().filter(|disk| !disk.leaves).collect();
+        let make = staying.len() <= rule.count && ambiguity.is_none();
+        let counted = if fitting.len() <= rule.count { &fitting } else { &staying };
         let reasons: Vec<String> =
-            miscount(rule.count, &fitting).into_iter().chain(ambiguity).collect();
+            miscount(rule.count, counted).into_iter().chain(ambiguity).collect();
         if !reasons.is_empty() {
             let refusal = Refusal { reason: reasons.join("; "), disks: list(&verdicts) };
             problems.extend(refusal.problems(&object));
         }
         for disk in fitting {
             taken.insert(disk.name, number);
-            let request = rule.request(desired, (disk.name, &disk.block), make);
-            requests.insert(disk.name.to_owned(), request);
+            let mut request =
+                rule.request(desired, (disk.name, &disk.block), make && disk.stage.is_none());
+            request.db_disks = for_metadata(desired, rule, &disks);
+            if disk.stage != Some(Stage::Purging) {
+                requests.insert(disk.name.to_owned(), request);
+            }
         }
     }
     requests
+}
+
+/// The paths of the disks for a rule's metadata, and whether each may be overwritten.
+fn for_metadata(desired: &Desired, rule: &Rule, disks: &[Disk<'_>]) -> BTreeMap<String, bool> {
+    let Some((db, _)) = &rule.db else { return BTreeMap::new() };
+    let fits = |disk: &&Disk<'_>| {
+        let mut others = desired.rules.iter().map(|it| &it.disk).chain(&desired.system);
+        disk.stage.is_none()
+            && mismatch(db, disk.name, &disk.block).is_none()
+            && !others.any(|it| it.fits(&disk.block))
+    };
+    disks
+        .iter()
+        .filter(fits)
+        .map(|it| (device(it.name, &it.block), it.block.is_among(&rule.overwrite)))
+        .collect()
 }
 
 /// Why a rule selects too few or too many disks.

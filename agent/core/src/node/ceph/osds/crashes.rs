@@ -67,11 +67,11 @@ impl Crashes {
 
 impl Down {
     /// The reason, and the commands to continue.
-    pub(super) fn reason(&self, number: &str) -> String {
+    pub(super) fn reason(&self, number: u32) -> String {
         let (Self { crashes, signal }, minutes) = (self, PERIOD / 60);
         format!(
             "its OSD {number} crashed {crashes} times within {minutes} min, the last time by SIG{signal}, and stays down, so \
-             that Ceph makes its copies anew on other disks; replace the disk, or start the OSD again on this node: systemctl \
+             that Ceph makes its copies anew on other disks; start the OSD again on this node: systemctl \
              start ceph-osd@{number}"
         )
     }

@@ -31,6 +31,12 @@ pub struct Label {
     ready: Option<String>,
     /// Written once `ceph-osd --mkfs` has ended.
     trilith_made: Option<String>,
+    /// The UUID of the OSD.
+    #[serde(rename = "osd_uuid")]
+    pub uuid: String,
+    /// Present if the metadata is on another disk.
+    #[serde(rename = "trilith_db")]
+    pub db: Option<String>,
 }
 
 impl Label {
@@ -60,9 +66,7 @@ impl Label {
 pub fn uuids(beginning: &[u8]) -> BTreeSet<String> {
     let labelled = || {
         let text = beginning.strip_prefix(MAGIC)?.get(..37)?;
-        let uuid = std::str::from_utf8(text.strip_suffix(b"\n")?).ok()?;
-        let is_uuid = uuid.chars().all(|c| c == '-' || c.is_ascii_hexdigit());
-        is_uuid.then(|| uuid.to_owned())
+        checked(text.strip_suffix(b"\n")?)
     };
     let in_database = || {
         let root = beginning.get(BLOCK..)?;
@@ -71,6 +75,16 @@ pub fn uuids(beginning: &[u8]) -> BTreeSet<String> {
         has_versions.then(|| text(uuid))
     };
     labelled().into_iter().chain(in_database()).collect()
+}
+
+/// The UUID in the LUKS header at the beginning of a partition, which is that of its OSD.
+pub fn encrypted(beginning: &[u8]) -> Option<String> {
+    checked(beginning.get(168..204).filter(|_| beginning.starts_with(b"LUKS\xba\xbe"))?)
+}
+
+fn checked(uuid: &[u8]) -> Option<String> {
+    let uuid = std::str::from_utf8(uuid).ok()?;
+    uuid.chars().all(|c| c == '-' || c.is_ascii_hexdigit()).then(|| uuid.to_owned())
 }
 
 /// The sixteen bytes of a UUID as text.

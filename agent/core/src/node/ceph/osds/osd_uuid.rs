@@ -18,6 +18,11 @@ pub(super) fn marks(desired: &Desired, disk: &Block) -> Vec<String> {
     names.map(|name| mark(&desired.cluster, desired.node, name)).collect()
 }
 
+/// The marks of one of a disk's partitions for OSDs, counted from 0. The first has those of the disk.
+pub(super) fn of_part(marks: &[String], part: u16) -> Vec<String> {
+    marks.iter().map(|disk| if part == 0 { disk.clone() } else { mark(disk, part, "") }).collect()
+}
+
 /// The length of a mark.
 const LENGTH: usize = 34;
 

@@ -63,7 +63,8 @@ pub enum Step {
 
 /// The command that asks whether Ceph still needs the data of an OSD that is gone. An answer means no, a refusal yes.
 pub fn is_missed(osd: u64) -> Value {
-    json!({"prefix": "osd safe-to-destroy", "ids": [osd.to_string()], "format": "json"})
+    // With `format: json`, Ceph answers in both cases.
+    json!({"prefix": "osd safe-to-destroy", "ids": [osd.to_string()]})
 }
 
 impl Step {

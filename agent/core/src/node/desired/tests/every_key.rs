@@ -1,4 +1,4 @@
-//! Verifies that every key of the cluster file has an effect on a node, unless it is listed as [`Unsupported`]. The test
+//! Verifies that every key of the cluster file has an effect on a node. The test
 //! changes one value of a cluster file at a time, and compares everything that the nodes derive from the file.
 
 use std::collections::BTreeSet;
@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::texts;
 use crate::config::bundle::{Bundle, Edition};
-use crate::config::cluster_file::{self, Config, Match, Node, Unsupported};
+use crate::config::cluster_file::{self, Config, Match, Node};
 use crate::config::secrets::NodeSecrets;
 use crate::config::secrets::certificate::Certificate;
 use crate::config::secrets::needs::Needs;
@@ -112,14 +112,10 @@ fn resolve<'a>(schema: &'a Value, part: &'a Value) -> Type<'a> {
     }
 }
 
-fn is_supported(key: &str) -> bool {
-    Unsupported::ALL.iter().all(|unsupported| unsupported.key() != key)
-}
-
-/// Collects the keys of a type and of all types in it, as `TYPE.KEY`, except unsupported keys and those below them.
+/// Collects the keys of a type and of all types in it, as `TYPE.KEY`.
 fn collect_keys(schema: &Value, (name, definition): Type<'_>, keys: &mut BTreeSet<String>) {
     for (key, part) in definition["properties"].as_object().into_iter().flatten() {
-        if is_supported(key) && keys.insert(format!("{name}.{key}")) {
+        if keys.insert(format!("{name}.{key}")) {
             collect_keys(schema, resolve(schema, part), keys);
         }
     }
@@ -140,11 +136,11 @@ struct Place<'a> {
     value: &'a Value,
 }
 
-/// Collects a value and all values in it, the innermost first, except those of unsupported keys.
+/// Collects a value and all values in it, the innermost first.
 fn collect_places<'a>(schema: &'a Value, place: Place<'a>, all: &mut Vec<Place<'a>>) {
     let (name, definition) = place.kind;
     let entries = place.value.as_object().into_iter().flatten();
-    for (key, value) in entries.filter(|(key, _)| is_supported(key)) {
+    for (key, value) in entries {
         let known = definition["properties"].get(key);
         let own = known.map(|_| format!("{name}.{key}"));
         let inner = Place {
@@ -240,7 +236,7 @@ fn find_effects(schema: &Value, file: &Value, missing: &mut BTreeSet<String>) {
 const READ_BY_OPERATORS: [&str; 1] = ["Update.channel"];
 
 #[test]
-fn every_supported_key_has_an_effect() {
+fn every_key_has_an_effect() {
     let schema = serde_json::to_value(cluster_file::schema()).unwrap();
     let mut missing = BTreeSet::new();
     collect_keys(&schema, resolve(&schema, &schema), &mut missing);
@@ -256,7 +252,7 @@ fn every_supported_key_has_an_effect() {
     }
     assert!(
         missing.is_empty(),
-        "no value of these keys changes anything on a node: {missing:?}. Use them, list them in \
-         `Unsupported`, or show in a sample how they work"
+        "no value of these keys changes anything on a node: {missing:?}. Use them, \
+         or show in a sample how they work"
     );
 }

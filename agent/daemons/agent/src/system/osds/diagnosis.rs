@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use tokio::io::AsyncReadExt as _;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 use tokio::time::timeout;
 use trilith_core::lifecycle::disks::is_virtual;
@@ -23,16 +23,15 @@ const LIMIT: Duration = Duration::from_secs(30);
 pub(crate) async fn diagnose() -> Result<Vec<Disk>, FileError> {
     let Disks { places, .. } = Disks::new();
     let mut health = ask(Path::new(SMART)).await;
-    let outcomes = places.outcomes(&places.requests()?)?;
-    let blocks = places.disks()?;
+    let observed = places.overview()?;
     // Loop devices, RAM disks and devices on top of other disks are listed only if they have an OSD.
-    let real = blocks.into_iter().filter(|(name, block)| {
-        outcomes.contains_key(name) || (block.size > 0 && !is_virtual(name))
+    let real = observed.disks.clone().into_iter().filter(|(name, block)| {
+        observed.usage(name).is_some() || (block.size > 0 && !is_virtual(name))
     });
     let disk = |(name, block): (String, _)| Disk {
         signature: places.signature(&name),
         partitions: places.partitions(&name),
-        osd: outcomes.get(&name).cloned(),
+        osd: observed.usage(&name),
         health: health.remove(&name),
         name,
         block,
@@ -73,11 +72,17 @@ impl Places {
 
 /// The SMART health of the disks; empty if the service does not run or does not answer in time.
 async fn ask(socket: &Path) -> BTreeMap<String, Health> {
+    let text = talk(socket, "").await.unwrap_or_default();
+    text.lines().filter_map(health).filter_map(|(name, health)| Some((name, health?))).collect()
+}
+
+/// Sends a text to a service, and returns its answer; `None` if it does not run or does not answer in time.
+pub(super) async fn talk(socket: &Path, question: &str) -> Option<String> {
     let talk = async {
-        let mut text = String::new();
-        UnixStream::connect(socket).await?.read_to_string(&mut text).await?;
+        let (mut stream, mut text) = (UnixStream::connect(socket).await?, String::new());
+        stream.write_all(question.as_bytes()).await?;
+        stream.read_to_string(&mut text).await?;
         std::io::Result::Ok(text)
     };
-    let text = timeout(LIMIT, talk).await.ok().and_then(Result::ok).unwrap_or_default();
-    text.lines().filter_map(health).filter_map(|(name, health)| Some((name, health?))).collect()
+    timeout(LIMIT, talk).await.ok()?.ok()
 }

@@ -15,6 +15,8 @@ fn disks() -> (TempDir, Disks) {
         devices: place("dev"),
         udev: place("udev"),
         requests: place("osds"),
+        records: place("records"),
+        units: place("units"),
         sockets: place("run"),
     };
     (folder, Disks { places, files: Watched::default(), again: None, requests: 0 })
@@ -41,7 +43,7 @@ async fn reads_the_properties_of_a_disk_from_the_kernel_and_udev() {
     std::fs::create_dir_all(devices.join("disk/by-id")).unwrap();
     symlink("../../sda", devices.join("disk/by-id/ata-1")).unwrap();
     let rules = vec![trilith_core::node::ceph::osds::Rule::default()];
-    let desired = Desired { cluster: "F".into(), node: 1, rules, system: None };
+    let desired = Desired { cluster: "F".into(), node: 1, rules, ..Desired::default() };
     let observed = disks.look(&desired).await.unwrap();
     let expected = Block {
         ids: ["ata-1".to_owned()].into(),

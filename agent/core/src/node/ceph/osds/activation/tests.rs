@@ -77,7 +77,7 @@ prop_compose! {
 
 prop_compose! {
     fn a_map()(osds in vec((uuid(), any::<bool>()), 0..4)) -> Vec<Known> {
-        let known = |(number, (uuid, is_new))| Known { number, uuid, is_new };
+        let known = |(number, (uuid, is_new))| Known { number, uuid, is_new, is_up: false, is_in: true };
         (0..).zip(osds).map(known).collect()
     }
 }

@@ -1,4 +1,4 @@
-# Keys that this release accepts but does not support yet.
+# The metadata of node c gets no disk.
 version: 1
 cluster: {name: lab, domain: lab.example.net}
 coordinators: [1, 2, 3]
@@ -17,4 +17,4 @@ node_defaults:
 nodes:
   - {id: 1, name: a, bmc: {address: 10.9.0.1}}
   - {id: 2, name: b, bmc: {address: 10.9.0.2}}
-  - {id: 3, name: c, bmc: {address: 10.9.0.3}, osds: [{disk: {kind: hdd}, per_disk: 2}]}
+  - {id: 3, name: c, bmc: {address: 10.9.0.3}, osds: [{disk: {kind: ssd}, class: hdd, db: {disk: {kind: ssd}, size: 9GiB}}]}

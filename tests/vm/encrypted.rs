@@ -1,0 +1,159 @@
+//! Tests encrypted OSDs on an installed node: one on the system disk, and one with its metadata on another disk. The
+//! cluster has one node.
+
+use std::time::Instant;
+
+use anyhow::{Result, ensure};
+use serde_yaml::Value;
+use trilith_tests::artifact;
+use trilith_tests::cluster::Cluster;
+use trilith_tests::command::run;
+use trilith_tests::machine::{BOOT, Bus, Disk, Hardware};
+use trilith_tests::network::Network;
+use trilith_tests::node::Node;
+
+use crate::install::{TARGET, size_of_var, wait_installed};
+use crate::sriov::NOTHING;
+
+const DISKS: &str = "
+system_disk: {kind: nvme}
+osds:
+  - {system_size: 27GiB, class: ssd, encrypted: true}
+  - {disk: {transport: sata}, class: ssd, encrypted: true, auto_replace: true, db: {disk: {serial: FAST}, size: 2GiB}}
+ceph: {failure_domain: osd, pool: {size: 2, min_size: 1}}
+";
+
+/// The units that do nothing here, to leave the processor to Ceph.
+const IDLE: [&str; 11] = [
+    "apparmor.service",
+    "frr.service",
+    "libvirtd.service",
+    "patroni.service",
+    "prometheus.service",
+    "trilith-api.service",
+    "trilith-controller.service",
+    "trilith-guard.service",
+    "trilith-keeper.service",
+    "trilith-monitor.service",
+    "zookeeper.service",
+];
+
+/// Sets `$uuid` and `$part` to the UUID and the partition of the OSD on the system disk.
+const OWN: &str = "set -e; part=/dev/nvme0n1p7; uuid=$(cryptsetup luksUUID $part)";
+
+#[test]
+fn encrypted_osds_survive_the_loss_of_a_disk_and_of_the_tpm() -> Result<()> {
+    let (network, begin) = (Network::isolate()?, Instant::now());
+    let say = |what| eprintln!("{what} after {} s", begin.elapsed().as_secs());
+    let cluster = Cluster::sample(&artifact::cluster("../warnings/one-server.yaml"))?;
+    let disks: Value = serde_yaml::from_str(DISKS)?;
+    cluster.edit(|file| {
+        file["ceph"] = disks["ceph"].clone();
+        for key in ["system_disk", "osds"] {
+            file["nodes"][0][key] = disks[key].clone();
+        }
+        file["nodes"][0]["match"]["mac"] = vec!["52:54:00:00:01:00"].into();
+    })?;
+    let mut spec = Node::spec(&network, &cluster, 1)?;
+    spec.disks = vec![
+        Disk::empty("OLD", Bus::Sata, 8),
+        Disk { sector: 4096, ..Disk::empty("FAST", Bus::Virtio, 3) },
+        Disk::empty(TARGET, Bus::Nvme, 35),
+        Disk::medium(cluster.medium(&artifact::image()?)?, Bus::Usb),
+    ];
+    (spec.memory, spec.tpm, spec.drop_ins) = (6144, true, IDLE.map(|it| (it, NOTHING)).into());
+    let mut node = Node::switch_on(Hardware::assemble(spec)?, &cluster, 1)?;
+    wait_installed(&mut node)?;
+    let mut hardware = node.kill();
+    hardware.pull("MEDIUM")?;
+    let node = serving(hardware, &cluster)?;
+    say("both OSDs serve");
+    ensure!((18..=19).contains(&size_of_var(&node)?));
+    eventually(&node, "echo written | timeout 100 rados --pool machines put probe -")?;
+    only_the_lockbox_gets_the_key(&node)?;
+    say("only the lockbox gets the key");
+    another_tpm_needs_the_operator(&node)?;
+    say("the OSDs serve with another TPM");
+    only_the_osd_of_the_system_disk_is_erased(&node, &cluster)?;
+    say("the system disk has a new OSD");
+    eventually(
+        &node,
+        "! ceph pg stat | grep -E 'degraded|undersized|remapped|peering|recover|backfill'",
+    )?;
+    let old = node.ssh("cryptsetup luksUUID /dev/disk/by-id/ata-*OLD-part1")?;
+
+    let mut hardware = node.kill();
+    hardware.spec.disks[0] = Disk::empty("NEW", Bus::Sata, 8);
+    let node = serving(hardware, &cluster)?;
+    let keys = node.ssh("ceph config-key ls && ceph auth ls | grep ^client")?;
+    ensure!(keys.matches("dm-crypt/").count() == 2 && !keys.contains(old.trim()), "{keys}");
+    say("the lost disk is replaced, and its keys are gone");
+    eventually(&node, "timeout 100 rados --pool machines get probe - | grep written")?;
+    Ok(())
+}
+
+fn eventually(node: &Node<'_>, command: &str) -> Result<String> {
+    // The pause leaves the emulated processor to Ceph.
+    node.console().until(command, BOOT, || node.ssh(&format!("{command} || {{ sleep 5; false; }}")))
+}
+
+/// Switches the node on, and waits for its OSDs.
+fn serving(hardware: Hardware, cluster: &Cluster) -> Result<Node<'_>> {
+    let node = Node::switch_on(hardware, cluster, 1)?;
+    node.wait_booted()?;
+    osds_serve(&node).map(|()| node)
+}
+
+fn osds_serve(node: &Node<'_>) -> Result<()> {
+    eprintln!(
+        "{}",
+        eventually(node, "trilithd status --subject osds --wait converged --timeout 60")?
+    );
+    let kinds = node.ssh(
+        "for it in /var/lib/ceph/osd/*/block*; do lsblk --noheadings --output TYPE $it; done",
+    )?;
+    ensure!(kinds.split_whitespace().eq(["crypt"; 3]), "{kinds}");
+    Ok(())
+}
+
+fn only_the_lockbox_gets_the_key(node: &Node<'_>) -> Result<()> {
+    let get = r#"'{"prefix": "config-key get", "key": "dm-crypt/osd/'$uuid'/luks"}' '{"prefix": "config-key dump"}' \
+        '{"prefix": "auth get", "entity": "client.osd-lockbox.'$uuid'"}'"#;
+    for (user, refusals) in [("admin", 0), ("trilith", 3), ("libvirt", 3), ("bootstrap-osd", 3)] {
+        let answers = node.ssh(&format!("{OWN}; /usr/lib/trilith/trilith-rados {user} {get}"))?;
+        ensure!(answers.matches(r#"{"refusal""#).count() == refusals, "{user}");
+    }
+    let found = node.ssh(&format!(
+        "{OWN}; {{ ceph config-key get dm-crypt/osd/$uuid/luks; echo; ceph auth get-key client.osd-lockbox.$uuid; }} | grep . >/run/keys
+         wc -l </run/keys; {{ head -c 1M $part; journalctl --output=cat; }} | grep -acFf /run/keys || true"
+    ))?;
+    ensure!(found.lines().eq(["2", "0"]), "a key is in the header or the journal: {found}");
+    Ok(())
+}
+
+fn another_tpm_needs_the_operator(node: &Node<'_>) -> Result<()> {
+    let close = "set -e; rm /var/lib/ceph/osd/*/ready; systemctl stop 'ceph-osd@*'; udevadm settle
+        for it in /dev/mapper/trilith-osd-*; do cryptsetup close $it; done; systemctl restart --no-block 'trilith-osd@*'";
+    node.ssh(&format!("set -e; tpm2_clear; {close}"))?;
+    eventually(node, "grep 'the TPM cannot open its key' /run/trilith/osds/disk-nvme0n1/state")?;
+    node.ssh("for uuid in $(cat /var/lib/ceph/osd/*/fsid); do ceph auth get-key client.osd-lockbox.$uuid >/run/trilith/osds/lockbox-$uuid; done")?;
+    osds_serve(node)?;
+    node.ssh(&format!("! ls /run/trilith/osds/lockbox-* && {{ {close}; }}"))?;
+    eventually(node, "test $(ls /var/lib/ceph/osd/*/ready | wc -l) = 2")?;
+    osds_serve(node)
+}
+
+fn only_the_osd_of_the_system_disk_is_erased(node: &Node<'_>, cluster: &Cluster) -> Result<()> {
+    let table = "partx --show /dev/nvme0n1 && wipefs /dev/nvme0n1 /dev/nvme0n1p[1-6]";
+    let before = node.ssh(table)?;
+    node.ssh("cat /var/lib/ceph/osd/*/keyring | grep key >/run/keys")?;
+    cluster.make_operator(&["--admin"])?;
+    run(&mut cluster.look("hv1", &["disk", "replace", TARGET, "--reuse", "--now", "--yes"])?)?;
+    eventually(
+        node,
+        "cat /run/trilith/osds/progress-* >&2; cat /var/lib/ceph/osd/*/keyring | grep key | grep -qvFf /run/keys",
+    )?;
+    osds_serve(node)?;
+    ensure!(node.ssh(table)? == before, "the system has changed");
+    Ok(())
+}
