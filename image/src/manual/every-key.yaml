@@ -74,6 +74,7 @@ node_defaults:
       db: {disk: {kind: nvme}, size: 160GiB}
       encrypted: true
       overwrite: [ZL2ABCDE]
+      auto_replace: true
   reserve: {cpus: 6, memory: 65GiB}
   labels: {site: cellar}
   bmc: {user: trilith, secret: bmc}
@@ -99,7 +100,7 @@ nodes:
       storage: {ipv4: {address: 10.0.2.11}}
     system_disk: {serial: S4EVNX0R123456}
     wipe: [S4EVNX0R123456]
-    osds: [{disk: {kind: hdd}}]
+    osds: [{disk: {kind: hdd}}, {system_size: 64GiB, class: hdd}]
     reserve: auto
     runs_vms: false
     labels: {rack: r1}

@@ -125,7 +125,8 @@ pub fn osds(config: &Config, id: NodeId, secrets: &NodeSecrets) -> osds::Desired
     let rules = node.into_iter().flat_map(|node| &node.osds).map(osds::Rule::of).collect();
     let system =
         node.and_then(|node| node.system_disk.as_ref().or(node.var_disk.as_ref())).cloned();
-    osds::Desired { cluster: secrets.ceph.fsid.clone(), node: id.into(), rules, system }
+    let name = node.map(|node| node.name.to_string()).unwrap_or_default();
+    osds::Desired { cluster: secrets.ceph.fsid.clone(), node: id.into(), name, rules, system }
 }
 
 /// Ceph's pools, monitors and the capabilities of its clients, the same for every node: one pool for the disks of VMs,
@@ -141,7 +142,8 @@ pub fn pools(config: &Config, secrets: &NodeSecrets) -> pools::Desired {
         chosen: ceph.pool.class.is_some(),
         erasure: ceph.erasure,
     };
-    let clients = CEPH_EVERYWHERE.into_iter().chain(secrets.vm_entity());
+    let clients =
+        CEPH_EVERYWHERE.into_iter().chain(["client.bootstrap-osd"]).chain(secrets.vm_entity());
     pools::Desired {
         pools: [(pools::MACHINES.to_owned(), pool)].into(),
         clients: clients.map(|client| (client.to_owned(), render::ceph::allowed(client))).collect(),

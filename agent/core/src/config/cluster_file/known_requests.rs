@@ -15,8 +15,7 @@ pub(super) const ROUTES: &str = "\
     `routes: [{to: 10.8.0.0/16, via: 10.0.0.9}]`";
 /// For OSDs on the system disk.
 pub(super) const ONE_DISK: &str = "\
-    a node needs one disk for the system and others for Ceph; with a single disk, add an SSD or a \
-    USB stick of 32 GB for the system, or write `osds: []`";
+    to use one disk for the system and for Ceph, write `osds: [{system_size: 64GiB}]`";
 /// For a routed subnet in each rack.
 pub(super) const RACKS: &str = "\
     for a routed subnet in each rack, write `racks: {r1: {subnet: 10.0.1.0/24, gateway: \
