@@ -60,7 +60,7 @@ pub(super) struct MergedNetwork {
     pub(super) ipv6: OwnAddress,
 }
 
-/// What the entry of a node says about its address of one family.
+/// The address, subnet and gateway of one family in the entry of a node.
 pub(super) type OwnAddress = RawNodeFamily<IpNet, IpAddr>;
 
 impl MergedNode {
