@@ -60,11 +60,36 @@ fn each_layout_survives_the_loss_of_its_disk() -> Result<()> {
         monitor.shell("rbd export machines/data - | sha256sum")?
             == monitor.shell("seq 3000000 | sha256sum")?
     );
-    for name in ["n2", "n3"] {
-        lab.kill(name)?;
-        lab.start(name)?;
-    }
+    moved_disks_keep_their_osds(&lab)?;
     renewed(&lab, &osds, 0).map(drop)
+}
+
+/// Two nodes exchange their disks during a power cut, although their rules have different layouts.
+fn moved_disks_keep_their_osds(lab: &Lab) -> Result<()> {
+    lab.names().into_iter().try_for_each(|name| lab.kill(name))?;
+    let (one, other) = (Bay::of(lab, "n1", 0)?, Bay::of(lab, "n2", 0)?);
+    let flush =
+        || run(Command::new("blockdev").arg("--flushbufs").args([one.device, other.device]));
+    flush()?;
+    let aside = one.file.with_file_name("aside");
+    for extension in ["img", "id"] {
+        for pair in [[&one.file, &aside], [&other.file, &one.file], [&aside, &other.file]] {
+            run(Command::new("cp").args(pair.map(|file| file.with_extension(extension))))?;
+        }
+    }
+    flush()?;
+    start(lab, &lab.names())?;
+    for (node, text) in [("n1", "active; osd"), ("n2", ", active")] {
+        shows(lab, node, text)?;
+    }
+    trilith(lab, "n1 disk replace plain2 --yes")?;
+    trilith(lab, "n2 disk replace split2 --yes")?;
+    for Bay { node, .. } in [one, other] {
+        node.until("the removal has ended", SLOW, || {
+            node.shell("! ls /var/lib/trilith/osds/*ing")
+        })?;
+    }
+    Ok(())
 }
 
 fn wrong_commands_are_refused(lab: &Lab) -> Result<()> {

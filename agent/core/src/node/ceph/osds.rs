@@ -274,7 +274,7 @@ impl Subject for Osds {
             );
             match observed.requests.get(&disk) {
                 Some(old) if *old == request => {
-                    plan.steps.extend(records::keep(observed, &disk, request.auto_replace));
+                    plan.steps.extend(records::keep(observed, &disk, &request));
                 }
                 // Another disk has got this name. The unit runs again only after it has been stopped.
                 Some(old) if !old.has_disk_of(&request) => plan.steps.push(Step::Withdraw(disk)),

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::outcome::{Outcome, listed};
 use super::removal::Removal;
-use super::{Block, Desired, Observed, Step};
+use super::{Block, Desired, Observed, Request, Step};
 use crate::types::problem::problem;
 use crate::types::subject::Plan;
 
@@ -60,8 +60,8 @@ pub struct Record {
     pub db: Vec<Identity>,
 }
 
-/// Plans the record of a disk with a request. `succeeds`: a new disk replaces the missing disks of its bay.
-pub(super) fn keep(observed: &Observed, name: &str, succeeds: bool) -> Vec<Step> {
+/// Plans the record of a disk with a request. With `auto_replace`, a new disk replaces the missing disks of its bay.
+pub(super) fn keep(observed: &Observed, name: &str, request: &Request) -> Vec<Step> {
     let Some(disk) = observed.identity(name).filter(|it| !observed.removals.contains_key(&it.id))
     else {
         return Vec::new();
@@ -75,8 +75,10 @@ pub(super) fn keep(observed: &Observed, name: &str, succeeds: bool) -> Vec<Step>
         return vec![Step::Forget(former.disk.id.clone())];
     }
     let known = observed.records.get(&disk.id);
+    // A disk that brings its OSDs from another node is no successor.
+    let is_made_here = |uuid: &String| request.marks.iter().any(|mark| uuid.starts_with(mark));
     // The record of the successor is written afterwards, so that a power cut does not lose the replacement.
-    if succeeds && known.is_none() && (waits || !uuids.is_empty()) {
+    if request.auto_replace && known.is_none() && (waits || uuids.iter().any(is_made_here)) {
         let is_replaced = |it: &&Record| {
             !it.disk.bays.is_disjoint(&disk.bays) && observed.find(&it.disk).is_none()
         };
