@@ -41,6 +41,13 @@ const IDLE: [&str; 11] = [
 /// Sets `$uuid` and `$part` to the UUID and the partition of the OSD on the system disk.
 const OWN: &str = "set -e; part=/dev/nvme0n1p7; uuid=$(cryptsetup luksUUID $part)";
 
+/// Replaces the pool by one with 4 placement groups. An emulated processor takes too long to recover 128.
+const SMALL_POOL: &str = r#"/usr/lib/trilith/trilith-rados admin \
+    '{"prefix": "config set", "who": "mon", "name": "mon_allow_pool_delete", "value": "true"}' \
+    '{"prefix": "osd pool create", "pool": "small", "pg_num": 4, "autoscale_mode": "off"}' \
+    '{"prefix": "osd pool rm", "pool": "machines", "pool2": "machines", "yes_i_really_really_mean_it": true}' \
+    '{"prefix": "osd pool rename", "srcpool": "small", "destpool": "machines"}' | grep -c answer | grep 4"#;
+
 #[test]
 fn encrypted_osds_survive_the_loss_of_a_disk_and_of_the_tpm() -> Result<()> {
     let (network, begin) = (Network::isolate()?, Instant::now());
@@ -69,6 +76,7 @@ fn encrypted_osds_survive_the_loss_of_a_disk_and_of_the_tpm() -> Result<()> {
     let node = serving(hardware, &cluster)?;
     say("both OSDs serve");
     ensure!((18..=19).contains(&size_of_var(&node)?));
+    eventually(&node, SMALL_POOL)?;
     eventually(&node, "echo written | timeout 100 rados --pool machines put probe -")?;
     only_the_lockbox_gets_the_key(&node)?;
     say("only the lockbox gets the key");
