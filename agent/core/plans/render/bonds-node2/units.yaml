@@ -1,7 +1,7 @@
 ceph-mgr@node2.service:
   reads:
     /etc/ceph/ceph.conf: restart
-    /run/trilith/ceph/mgr.node2.keyring: restart
+    /run/trilith/ceph/mgr.node2.keyring: restart-at-once
     /run/trilith/ceph/monitors.keyring: nothing
   needs:
   - /run/trilith/permits/ceph-mgr
@@ -11,6 +11,7 @@ ceph-mgr@node2.service:
 ceph-mon@node2.service:
   reads:
     /etc/ceph/ceph.conf: restart
+    /run/trilith/ceph/mon.keyring: restart-at-once
   needs:
   - /run/trilith/permits/ceph-mon
   permits:

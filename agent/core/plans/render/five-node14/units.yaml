@@ -1,7 +1,7 @@
 ceph-mgr@elm.service:
   reads:
     /etc/ceph/ceph.conf: restart
-    /run/trilith/ceph/mgr.elm.keyring: restart
+    /run/trilith/ceph/mgr.elm.keyring: restart-at-once
     /run/trilith/ceph/monitors.keyring: nothing
   needs:
   - /run/trilith/permits/ceph-mgr
@@ -11,6 +11,7 @@ ceph-mgr@elm.service:
 ceph-mon@elm.service:
   reads:
     /etc/ceph/ceph.conf: restart
+    /run/trilith/ceph/mon.keyring: restart-at-once
   needs:
   - /run/trilith/permits/ceph-mon
   permits:

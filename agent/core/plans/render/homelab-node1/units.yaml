@@ -1,7 +1,7 @@
 ceph-mgr@hv1.service:
   reads:
     /etc/ceph/ceph.conf: restart
-    /run/trilith/ceph/mgr.hv1.keyring: restart
+    /run/trilith/ceph/mgr.hv1.keyring: restart-at-once
     /run/trilith/ceph/monitors.keyring: nothing
   needs:
   - /run/trilith/permits/ceph-mgr
@@ -11,6 +11,7 @@ ceph-mgr@hv1.service:
 ceph-mon@hv1.service:
   reads:
     /etc/ceph/ceph.conf: restart
+    /run/trilith/ceph/mon.keyring: restart-at-once
   needs:
   - /run/trilith/permits/ceph-mon
   permits:
