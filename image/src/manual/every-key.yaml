@@ -119,6 +119,7 @@ nodes:
     name: hv3
     match: {serial: 7XKQ3N3}
     system_disk: {path: pci-0000:01:00.0-nvme-1, transport: nvme}
+    encrypt_var: false
     labels: {rack: r3}
   - id: 4
     name: hv4

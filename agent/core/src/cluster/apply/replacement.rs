@@ -31,7 +31,7 @@ pub fn obstacle(config: &Config, lost: &BTreeSet<NodeId>, alive: &Alive<'_>) -> 
     })
 }
 
-/// What a node still has to do with its new bundle; `None`: it is ready for the next one. The lost node causes problems in
+/// The remaining work of a node with a new bundle; `None`: it is ready for the next one. The lost node causes problems in
 /// most subjects, so only those count that would make the next step unsafe.
 pub fn unready(status: &NodeStatus, is_coordinator: bool) -> Option<&'static str> {
     let restarts = match status.subjects.get(Services::NAME).map(|it| &it.state) {
