@@ -61,9 +61,7 @@ function navigation() {
 function tasks() {
   const rank = (/** @type {Api["Task"]} */ task) => +(task.state === "running");
   const known = state.loaded ? live.tasks.values() : (watch("/v1/tasks", { limit: 3 }).data?.tasks ?? []);
-  const first = [...known]
-    .sort((one, other) => rank(other) - rank(one) || other.created - one.created)
-    .slice(0, 3);
+  const first = [...known].sort((one, other) => rank(other) - rank(one) || other.created - one.created).slice(0, 3);
   const line = (/** @type {Api["Task"]} */ task) =>
     html`<p>${progress(task.state)} <a href="#/tasks">${task.action}</a> <small>${when(task.created)}</small></p>`;
   return first.length ? html`<footer aria-label="Last tasks">${first.map(line)}</footer>` : nothing;
