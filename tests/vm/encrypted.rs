@@ -92,6 +92,8 @@ fn encrypted_osds_survive_the_loss_of_a_disk_and_of_the_tpm() -> Result<()> {
 
     let mut hardware = node.kill();
     hardware.spec.disks[0] = Disk::empty("NEW", Bus::Sata, 8);
+    // The stored bundle was sealed by the former TPM.
+    hardware.spec.bundle = Some(cluster.bundle(1)?);
     let node = serving(hardware, &cluster)?;
     let keys = node.ssh("ceph config-key ls && ceph auth ls | grep ^client")?;
     ensure!(keys.matches("dm-crypt/").count() == 2 && !keys.contains(old.trim()), "{keys}");

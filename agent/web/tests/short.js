@@ -48,7 +48,7 @@ async function firstView() {
   await checkAccess(fresh, "overview");
   await fresh.keyboard.press("/");
   await fresh.keyboard.type("n2");
-  await fresh.getByRole("option", { name: "n2" }).waitFor();
+  await fresh.getByRole("option", { name: "n2 Node" }).waitFor();
   await fresh.context().close();
   return figures;
 }
