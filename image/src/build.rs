@@ -5,6 +5,7 @@
 mod agent; // compiles the agent against Debian 13's libraries
 mod artifacts; // the files beside the image, and their size budgets
 mod check; // checks libraries, firmware, users and byte code
+mod debian; // the releases of Debian
 mod disk; // root, hash tree, UKI, disk
 mod embedded; // the sources inside this program
 mod firmware; // checks that shipped kernel modules have their firmware
@@ -14,6 +15,7 @@ mod libraries; // finds missing shared libraries
 mod mkosi; // the common mkosi command line
 mod packages; // the package layer
 mod place; // folders and the lock
+mod previous; // Ceph of the previous release of Debian
 mod release; // version, times, seed
 mod sbom; // package list and SPDX
 mod site; // the operator's own additions
@@ -32,6 +34,7 @@ use trilith_core::types::version::Version;
 
 use self::agent::Agent;
 use self::artifacts::Artifacts;
+use self::debian::Debian;
 use self::disk::Parts;
 use self::packages::Packages;
 use self::place::Place;
@@ -56,6 +59,9 @@ pub(crate) struct Options {
     /// Version of the image, such as 2026.11.21-1 [default: date of the last commit, number 0]
     #[arg(long, value_name = "VERSION")]
     version: Option<Version>,
+    /// Release of Debian to build the image from (see docs/major-versions.md)
+    #[arg(long, value_name = "NUMBER", default_value = "13")]
+    debian: Debian,
     /// Debian archive to download from; the security archive must be at URL-security [default: Debian's
     /// own]
     #[arg(long, value_name = "URL")]
@@ -92,7 +98,8 @@ pub(crate) fn make_tools() -> Result<()> {
 pub(crate) fn run(options: Options) -> Result<Exit> {
     let progress = Progress::start();
     let place = Place::find()?;
-    let Options { version, mirror, output, site, programs, point_release, refresh } = options;
+    let Options { version, debian, mirror, output, site, programs, point_release, refresh } =
+        options;
     let release = Release::of(&place.top, version)?;
     let site = site.as_deref().map(Site::open).transpose()?;
     let folder = output.unwrap_or_else(|| place.target.join("image"));
@@ -107,7 +114,7 @@ pub(crate) fn run(options: Options) -> Result<Exit> {
         tools.bind(site.folder(), false);
     }
     let programs = programs.or_else(|| place.programs());
-    let wanted = packages::Wanted { site: site.as_ref(), point_release, refresh };
+    let wanted = packages::Wanted { debian, site: site.as_ref(), point_release, refresh };
     let (agent, packages) = contents(&place, &progress, &tools, programs.as_deref(), &wanted)?;
     check::run(&place, &progress, &tools, &packages, &agent.tree)?;
     let initrd = initrd::make(&place, &progress, &tools, &packages)?;

@@ -7,12 +7,13 @@ use std::process::ExitCode;
 use std::thread;
 
 use anyhow::{Result, anyhow};
-use clap::Parser;
+use clap::{Parser, ValueEnum as _};
 
 mod boot; // power-on to converged, compared with a bare Debian
 mod build; // full build, rebuild, sizes
 mod check; // the check of a cluster file with a thousand nodes
 mod failover; // times from a failure until addresses and VMs are back
+mod growth; // clusters of fifty real and a thousand simulated nodes
 mod idle; // the resources of an idle agent
 mod install; // installation from a stick, compared with the disk's speed and a normal boot
 mod netboot; // network boot to converged, compared with a disk
@@ -37,6 +38,9 @@ struct Options {
     /// The number of measurements for each comparison; the median is printed.
     #[arg(long, default_value_t = 3)]
     rounds: usize,
+    /// The size of the cluster for `fifty` and `simulated`, instead of 50 and 1000.
+    #[arg(long, value_parser = clap::value_parser!(u16).range(4..4000))]
+    nodes: Option<u16>,
 }
 
 /// A group of benchmarks that run together.
@@ -58,6 +62,10 @@ enum Group {
     Quorums,
     /// The agents of a cluster of a thousand nodes.
     Thousand,
+    /// Load, `apply`, power-on and rollout of fifty nodes in containers.
+    Fifty,
+    /// Load and rollout of four nodes in containers among a thousand simulated ones.
+    Simulated,
     /// Time to notice and restart killed services, in a cluster in containers.
     Services,
     /// Upgrade of one node.
@@ -84,52 +92,38 @@ fn main() -> ExitCode {
 }
 
 fn run(options: &Options) -> Result<()> {
-    let wanted = |group| options.groups.is_empty() || options.groups.contains(&group);
+    let wanted = |group: &&Group| options.groups.is_empty() || options.groups.contains(group);
     let mut table = Table::new();
-    if wanted(Group::Sizes) {
-        build::sizes(&mut table)?;
-    }
-    if wanted(Group::Check) {
-        check::thousand_nodes(&mut table, options.rounds)?;
-    }
-    if wanted(Group::Node) {
-        apart(|| node::figures(&mut table, options.rounds))?;
-    }
-    if wanted(Group::Services) {
-        services::figures(&mut table, options.rounds)?;
-    }
-    if wanted(Group::Boot) {
-        apart(|| boot::figures(&mut table, options.rounds))?;
-    }
-    if wanted(Group::Install) {
-        apart(|| install::figures(&mut table, options.rounds))?;
-    }
-    if wanted(Group::Upgrade) {
-        apart(|| upgrade::figures(&mut table, options.rounds))?;
-    }
-    if wanted(Group::Rollout) {
-        rollout::figures(&mut table)?;
-    }
-    if wanted(Group::Netboot) {
-        netboot::figures(&mut table, options.rounds)?;
-    }
-    if wanted(Group::Quorums) {
-        quorums::figures(&mut table, options.rounds)?;
-    }
-    if wanted(Group::Vms) {
-        vms::figures(&mut table, options.rounds)?;
-    }
-    if wanted(Group::Failover) {
-        failover::figures(&mut table, options.rounds)?;
-    }
-    if wanted(Group::Thousand) {
-        thousand::figures(&mut table)?;
-    }
-    if wanted(Group::Build) {
-        build::times(&mut table)?;
+    let mut groups: Vec<&Group> = Group::value_variants().iter().filter(wanted).collect();
+    // That group replaces the image which the others measure.
+    groups.sort_by_key(|group| **group == Group::Build);
+    for group in groups {
+        measure(&mut table, *group, options)?;
     }
     table.finish();
     Ok(())
+}
+
+fn measure(table: &mut Table, group: Group, options: &Options) -> Result<()> {
+    let Options { rounds, nodes, groups: _ } = *options;
+    match group {
+        Group::Sizes => build::sizes(table),
+        Group::Check => check::thousand_nodes(table, rounds),
+        Group::Node => apart(|| node::figures(table, rounds)),
+        Group::Services => services::figures(table, rounds),
+        Group::Boot => apart(|| boot::figures(table, rounds)),
+        Group::Install => apart(|| install::figures(table, rounds)),
+        Group::Upgrade => apart(|| upgrade::figures(table, rounds)),
+        Group::Rollout => rollout::figures(table),
+        Group::Netboot => netboot::figures(table, rounds),
+        Group::Quorums => quorums::figures(table, rounds),
+        Group::Vms => vms::figures(table, rounds),
+        Group::Failover => failover::figures(table, rounds),
+        Group::Thousand => thousand::figures(table),
+        Group::Fifty => growth::real(table, nodes.unwrap_or(50)),
+        Group::Simulated => growth::simulated(table, nodes.unwrap_or(1000)),
+        Group::Build => build::times(table),
+    }
 }
 
 /// Runs a group in a thread of its own, because a group may move its thread into another network namespace.

@@ -28,7 +28,7 @@ const ON: u16 = 3;
 
 /// Runs three coordinators of a thousand nodes, with connections to the first one for the agents of all other nodes.
 pub(crate) fn figures(table: &mut Table) -> Result<()> {
-    let spec = Spec { cluster: cluster()?, nodes: Some(ON.into()), ..Spec::sample()? };
+    let spec = Spec { cluster: cluster(NODES, "", "")?, nodes: Some(ON.into()), ..Spec::sample()? };
     let lab = Lab::tied(&spec)?;
     start(&lab, &lab.names())?;
     zookeeper_serves(&lab, &coordinators(&lab)?)?;
@@ -113,8 +113,9 @@ fn client(bundle: &str) -> Result<Arc<ClientConfig>> {
     Ok(Arc::new(config))
 }
 
-/// The lab's cluster file, with larger subnets and a thousand nodes.
-fn cluster() -> Result<PathBuf> {
+/// The lab's cluster file, with larger subnets and this number of nodes. `settings` are further lines, and `own` further
+/// keys of each coordinator.
+pub(crate) fn cluster(nodes: u16, settings: &str, own: &str) -> Result<PathBuf> {
     let mut text = String::from(
         "version: 1\n\
          cluster: {name: thousand, domain: thousand.example.net}\n\
@@ -127,13 +128,14 @@ fn cluster() -> Result<PathBuf> {
            storage: {same_as: cluster}\n\
          nodes:\n",
     );
-    for id in 1..=NODES {
+    for id in 1..=nodes {
+        let own = if id <= ON { own } else { "" };
         let [high, low] = id.to_be_bytes();
         let mac =
             |nic: u8| format!("{{nic: {{mac: \"52:54:00:{high:02x}:{low:02x}:{nic:02x}\"}}}}");
         writeln!(
             text,
-            "  - {{id: {id}, name: n{id}, links: {{wan: {}, core: {}}}}}",
+            "  - {{id: {id}, name: n{id}, links: {{wan: {}, core: {}}}{own}}}",
             mac(0),
             mac(1)
         )?;
@@ -141,6 +143,7 @@ fn cluster() -> Result<PathBuf> {
     let folder = artifact::target().join("bench");
     fs::create_dir_all(&folder)?;
     let path = folder.join("thousand.yaml");
-    fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))?;
+    fs::write(&path, text + settings)
+        .with_context(|| format!("cannot write {}", path.display()))?;
     Ok(path)
 }

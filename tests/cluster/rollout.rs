@@ -3,6 +3,7 @@
 
 mod aborts; // a rollout that the operator aborts
 mod drain; // VMs leave a node before it restarts
+mod majors; // Debian 14, and new major versions of Postgres and Ceph (ci/majors)
 mod outage; // power cuts of the whole site
 mod quiet; // no alert during normal work (ci/alerts)
 mod rehearsal; // a rehearsed upgrade
@@ -73,7 +74,12 @@ fn clients_may_again_what_an_older_release_did_not_give(node: &Container<'_>) ->
 /// A cluster whose nodes have stand-ins for slots and [`rolling::FIRST`] installed. Its operator has an admin
 /// certificate.
 fn with_slots(trial: &str) -> Result<Lab> {
-    let lab = Lab::tied(&Spec { slots: true, ..Spec::sample()? })?;
+    with_releases(Spec::sample()?, trial)
+}
+
+/// Like [`with_slots`], for a lab whose releases may have roots of their own.
+fn with_releases(spec: Spec, trial: &str) -> Result<Lab> {
+    let lab = Lab::tied(&Spec { slots: true, ..spec })?;
     has_releases(&lab, trial)?;
     for name in lab.names() {
         lab.install(name, &rolling::version(rolling::FIRST)?)?;

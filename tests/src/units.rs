@@ -10,12 +10,13 @@ use crate::artifact;
 const POWERS: [&str; 2] = ["/run/dbus", "/run/systemd/private"];
 
 /// Restricted services that may use these sockets, with what they request from systemd.
-const ALLOWED: [(&str, &str); 5] = [
+const ALLOWED: [(&str, &str); 6] = [
     ("trilithd", "starts and supervises services"),
     ("trilith-boot-installed", "reboots the machine"),
     ("trilith-health-check", "reboots the machine"),
     ("trilith-install", "reboots the machine"),
     ("trilith-update", "reboots the machine"),
+    ("trilith-versions-change", "stops Patroni, and restarts the daemons of Ceph"),
 ];
 
 /// Every service in `overlays/` by name, with its drop-ins appended.

@@ -28,6 +28,8 @@ mkdir -p /var/log/libvirt /run/libvirt
 libvirtd --timeout 1 || libvirtd --timeout 10 || libvirtd --timeout 60
 
 if [[ -d /run/trilith/patroni ]]; then
+    mkdir -p /run/trilith-versions
+    ln -s /usr/lib/postgresql/*/bin /run/trilith-versions/postgresql-bin
     # Patroni also reports that ZooKeeper is missing, which is not a fault of the file.
     said=$(runuser -u postgres -- patroni --ignore-listen-port --validate-config /run/trilith/patroni/patroni.yml 2>&1) ||
         ! grep -v 'is not reachable$' <<< "$said"

@@ -16,7 +16,7 @@ use crate::progress::Progress;
 
 /// The agent's programs and their folders in the image. Only `trilithd` is in the `PATH`; the others are called by
 /// services.
-const PROGRAMS: [(&str, &str); 20] = [
+const PROGRAMS: [(&str, &str); 21] = [
     ("trilithd", "usr/bin"),
     ("trilith-rados", "usr/lib/trilith"),
     ("trilith-rbd", "usr/lib/trilith"),
@@ -27,6 +27,7 @@ const PROGRAMS: [(&str, &str); 20] = [
     ("trilith-boot-entries", "usr/lib/trilith"),
     ("trilith-health-check", "usr/lib/trilith"),
     ("trilith-update", "usr/lib/trilith"),
+    ("trilith-versions", "usr/lib/trilith"),
     ("trilith-drain", "usr/lib/trilith"),
     ("trilith-share", "usr/lib/trilith"),
     ("trilith-controller", "usr/lib/trilith"),
@@ -40,7 +41,7 @@ const PROGRAMS: [(&str, &str); 20] = [
 ];
 
 /// The crates that contain these programs.
-const CRATES: [&str; 19] = [
+const CRATES: [&str; 20] = [
     "trilith-agent",
     "trilith-api",
     "trilith-backup",
@@ -60,6 +61,7 @@ const CRATES: [&str; 19] = [
     "trilith-responder",
     "trilith-tpm",
     "trilith-updater",
+    "trilith-versions",
 ];
 
 /// The agent's programs in the initrd, and their folders there.

@@ -23,15 +23,27 @@ struct Budget {
     what: &'static str,
     ending: &'static str,
     limit: u64,
+    /// The limit for an image that also has the previous versions of Ceph and Postgres.
+    with_previous: u64,
 }
 
 const BUDGETS: &[Budget] = &[
     // Some firmware loads no larger programs, and downloads them slowly.
-    Budget { what: "UKI", ending: "efi", limit: 100 * MIB },
+    Budget { what: "UKI", ending: "efi", limit: 100 * MIB, with_previous: 100 * MIB },
     // A slot has 3 GiB; half of it stays free for years of growth.
-    Budget { what: "root, uncompressed", ending: "root", limit: 1638 * MIB },
+    Budget {
+        what: "root, uncompressed",
+        ending: "root",
+        limit: 1638 * MIB,
+        with_previous: 2560 * MIB,
+    },
     // The disk image with root, hash tree and UKI, as users download it.
-    Budget { what: "compressed download", ending: "raw.zst", limit: 650 * MIB },
+    Budget {
+        what: "compressed download",
+        ending: "raw.zst",
+        limit: 650 * MIB,
+        with_previous: 950 * MIB,
+    },
 ];
 
 /// The files of one build.
@@ -85,17 +97,15 @@ pub(crate) fn complete(
     artifacts: &Artifacts,
 ) -> Result<()> {
     progress.step("package list, SBOM");
-    let status = packages.root.join("var/lib/dpkg/status");
-    let status =
-        fs::read_to_string(&status).with_context(|| format!("cannot read {}", status.display()))?;
-    let list = sbom::package_list(&sbom::packages(&status));
+    let installed = installed(packages)?;
+    let list = sbom::package_list(&installed, packages.debian);
     place::write(&artifacts.path("packages.txt"), &list)?;
     let version = release.version.to_string();
     let inputs = sbom::Inputs {
         name: &artifacts.name,
         version: &version,
         epoch: release.epoch,
-        status: &status,
+        packages: &installed,
         crates: &agent.crates,
         npm: &agent.npm,
     };
@@ -111,6 +121,19 @@ pub(crate) fn complete(
     exec::run(&mut command, &place.log("compress"), &[])?;
     progress.step("checksums");
     check_sums(tools, artifacts)
+}
+
+/// Reads the packages of the image, and those of the previous Ceph in it.
+fn installed(packages: &Packages) -> Result<Vec<sbom::Package>> {
+    let previous = packages.previous.iter().map(|it| (it.debian, &it.root));
+    let mut all = Vec::new();
+    for (debian, root) in [(packages.debian, &packages.root)].into_iter().chain(previous) {
+        let path = root.join("var/lib/dpkg/status");
+        let status =
+            fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+        all.extend(sbom::packages(&status, debian));
+    }
+    Ok(all)
 }
 
 fn check_sums(tools: &Tools, artifacts: &Artifacts) -> Result<()> {
@@ -134,7 +157,8 @@ pub(crate) struct Report {
 pub(crate) fn report(artifacts: &Artifacts, packages: &Packages) -> Result<Report> {
     let mut text = String::from("sizes in MiB, and their budgets:\n");
     let mut within = true;
-    for Budget { what, ending, limit } in BUDGETS {
+    for Budget { what, ending, limit, with_previous } in BUDGETS {
+        let limit = if packages.previous.is_some() { with_previous } else { limit };
         let size = size(&artifacts.path(ending))?;
         let over = if size > *limit { "  OVER BUDGET" } else { "" };
         within &= size <= *limit;

@@ -26,8 +26,8 @@ pub(crate) fn run(
     agent: &Path,
 ) -> Result<()> {
     let key = Key::new("checks 3").text(&packages.key).tree(agent)?;
-    let waivers = [place.overlay("firmware-waivers"), place.overlay("library-waivers")];
-    let key = packages.key_on_top(waivers.iter().try_fold(key, |key, path| key.tree(path))?);
+    let key = key.text(&place.list(packages.debian, "firmware-waivers")?);
+    let key = packages.key_on_top(key.text(&place.list(packages.debian, "library-waivers")?));
     let passed = place.keyed("checked", &key);
     if passed.exists() {
         progress.kept("checks");
@@ -108,7 +108,7 @@ fn missing_firmware(place: &Place, packages: &Packages, modules: &[Module]) -> R
         .flat_map(|module| module.firmware.iter().map(|f| (module.name.clone(), f.clone())))
         .collect();
     let files = files_below(&packages.root.join("usr/lib/firmware"))?;
-    let waivers = fs::read_to_string(place.overlay("firmware-waivers")).unwrap_or_default();
+    let waivers = place.list(packages.debian, "firmware-waivers")?;
     let report = firmware::check(&wanted, &files, &waivers).map_err(anyhow::Error::msg)?;
     let missing = report.missing.iter().map(|m| {
         format!(
@@ -157,7 +157,7 @@ pub(crate) fn files_below(folder: &Path) -> Result<BTreeSet<String>> {
 }
 
 fn missing_libraries(place: &Place, packages: &Packages, agent: &Path) -> Result<Vec<String>> {
-    let waivers = fs::read_to_string(place.overlay("library-waivers")).unwrap_or_default();
+    let waivers = place.list(packages.debian, "library-waivers")?;
     libraries::check(&[&packages.root, agent], &waivers)
 }
 

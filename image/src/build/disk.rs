@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use trilith_core::lifecycle::versions::PREVIOUS;
 
 use super::agent::Agent;
 use super::initrd;
@@ -46,6 +47,10 @@ impl Parts<'_> {
         for overlay in ["rootfs", "both", "repart", "install", "seal"] {
             key = key.tree(&place.overlay(overlay))?;
         }
+        if let Some(previous) = &packages.previous {
+            key = key.tree(&previous.root.join("var/lib/dpkg/status"))?;
+            key = key.tree(&place.overlay(&packages.debian.own("")))?;
+        }
         if let Some(site) = site {
             key = key.tree(site.folder())?;
         }
@@ -64,15 +69,19 @@ pub(crate) fn make(
     let output = place.fresh("image")?;
     let Parts { release, packages, initrd: base, agent, site } = parts;
     let programs = initrd::programs(place, tools, agent)?;
-    let mut command = mkosi::command(place, tools, &place.top);
+    let mut command = mkosi::command(place, tools, packages.debian, &place.top);
     command.arg("--base-tree").arg(&packages.root).arg("--initrd").arg(base);
     command.arg("--initrd").arg(programs);
     command.arg("--extra-tree").arg(&agent.tree);
+    if let Some(previous) = &packages.previous {
+        command.arg("--extra-tree").arg(place.overlay(&packages.debian.own("rootfs")));
+        command.arg(format!("--extra-tree={}/usr:{PREVIOUS}", previous.root.display()));
+    }
     if let Some(site) = site {
         if let Some(rootfs) = site.rootfs() {
             command.arg("--extra-tree").arg(rootfs);
         }
-        for argument in site.kernel_arguments(place, tools)? {
+        for argument in site.kernel_arguments(place, tools, packages.debian)? {
             command.arg(format!("--kernel-command-line={argument}"));
         }
     }

@@ -32,8 +32,12 @@ pub(crate) fn make(
     }
     progress.step("initrd: mkosi (about a minute)");
     let output = place.fresh("initrd")?;
-    let mut command = mkosi::command(place, tools, &place.overlay("initrd"));
+    let mut command = mkosi::command(place, tools, packages.debian, &place.overlay("initrd"));
     command.arg("--skeleton-tree").arg(&packages.skeleton);
+    let more = place.overlay(&packages.debian.own("packages/systemd.conf"));
+    if more.is_file() {
+        command.arg("--include").arg(more);
+    }
     // Use the same package index as the package layer.
     command.args(["--cache-only=metadata", "--output=initrd", "--output-dir"]).arg(&output);
     exec::run(command.args(["--force", "build"]), &place.log("initrd"), mkosi::SHOWN)?;

@@ -1,9 +1,14 @@
 //! The common mkosi command line of package layer, initrd and image.
 
-use std::path::Path;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::place::Place;
+use anyhow::{Context as _, Result};
+
+use super::debian::Debian;
+use super::place::{self, Place};
+use super::sources;
 use super::tools::Tools;
 
 /// Prefixes of the lines of mkosi's output that are shown on the terminal.
@@ -19,12 +24,31 @@ pub(crate) const SHOWN: &[&str] = &[
 ];
 
 /// Returns a mkosi command with the configuration in `folder`. The caller adds settings and, last, the verb.
-pub(crate) fn command(place: &Place, tools: &Tools, folder: &Path) -> Command {
+pub(crate) fn command(place: &Place, tools: &Tools, debian: Debian, folder: &Path) -> Command {
     let mut command = tools.command("mkosi");
-    command.arg("--directory").arg(folder);
-    command.arg("--sandbox-tree").arg(place.kept.join("sandbox"));
-    command.arg("--cache-dir").arg(place.kept.join("cache"));
-    command.arg("--package-cache-dir").arg(place.kept.join("packages"));
+    command.arg("--directory").arg(folder).args(["--release", debian.suite()]);
+    command.arg("--sandbox-tree").arg(kept(place, debian, "sandbox"));
+    command.arg("--cache-dir").arg(kept(place, debian, "cache"));
+    command.arg("--package-cache-dir").arg(kept(place, debian, "packages"));
     command.arg("--workspace-dir").arg(place.kept.join("work"));
     command
+}
+
+/// Writes the apt sources for mkosi, which replace mkosi's default ones.
+pub(crate) fn write_sources(
+    place: &Place,
+    tools: &Tools,
+    debian: Debian,
+    point_release: bool,
+) -> Result<()> {
+    let list = tools.root().join("etc/apt/sources.list");
+    let list =
+        fs::read_to_string(&list).with_context(|| format!("cannot read {}", list.display()))?;
+    let path = kept(place, debian, "sandbox").join("etc/apt/sources.list.d/mkosi.sources");
+    place::write(&path, &sources::deb822(&list, debian, point_release)?)
+}
+
+/// A folder that each release of Debian has for itself.
+fn kept(place: &Place, debian: Debian, name: &str) -> PathBuf {
+    place.kept.join(debian.prefix() + name)
 }

@@ -7,17 +7,22 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 
+use super::debian::Debian;
 use super::key::Key;
 use super::mkosi;
 use super::place::{self, Place};
+use super::previous::{self, Previous};
 use super::site::Site;
-use super::sources;
 use super::tools::Tools;
 use crate::exec;
 use crate::progress::Progress;
 
 /// The package layer.
 pub(crate) struct Packages {
+    /// The release of Debian.
+    pub(crate) debian: Debian,
+    /// Ceph of the previous release, if the image contains that as well.
+    pub(crate) previous: Option<Previous>,
     /// The root folder of the layer.
     pub(crate) root: PathBuf,
     /// Folder with the users and groups that exist before the first package is installed. The initrd gets the same
@@ -31,6 +36,8 @@ pub(crate) struct Packages {
 
 /// The options for the package layer.
 pub(crate) struct Wanted<'a> {
+    /// The release of Debian.
+    pub(crate) debian: Debian,
     /// The operator's own packages.
     pub(crate) site: Option<&'a Site>,
     /// Whether to leave out Debian's updates since its last point release.
@@ -44,7 +51,7 @@ impl Wanted<'_> {
     fn form(&self) -> String {
         let site = if self.site.is_some() { "site-" } else { "" };
         let point_release = if self.point_release { "point-" } else { "" };
-        format!("{site}{point_release}")
+        format!("{}{site}{point_release}", self.debian.prefix())
     }
 }
 
@@ -63,13 +70,16 @@ pub(crate) fn make(
     wanted: &Wanted<'_>,
 ) -> Result<Packages> {
     let mut key = Key::new("packages 2").text(&tools.key).tree(&place.overlay("packages"))?;
+    let debian = wanted.debian;
+    key = key.tree(&place.overlay(&debian.own("packages")))?;
     if let Some(site) = wanted.site {
         key = key.tree(&site.folder().join("mkosi.conf"))?.tree(&site.users())?;
     }
     let form = wanted.form();
     let key = form.clone() + &key.finish();
     let (root, skeleton) = (place.keyed("layer", &key), place.keyed("skeleton", &key));
-    let packages = Packages { root, skeleton, key, form };
+    let previous = previous::make(place, progress, tools, wanted)?;
+    let packages = Packages { debian, previous, root, skeleton, key, form };
     if packages.root.exists() && !wanted.refresh {
         progress.kept("package layer");
         return Ok(packages);
@@ -85,17 +95,18 @@ fn install(
     wanted: &Wanted<'_>,
     packages: &Packages,
 ) -> Result<()> {
-    let Packages { root, skeleton, key, form: _ } = packages;
+    let Packages { debian, previous: _, root, skeleton, key, form: _ } = packages;
     let site = wanted.site;
     progress.step("package layer: JRE and placeholder packages");
     make_skeleton(place, tools, site, skeleton)?;
-    let own = own_packages(place, tools)?;
+    let own = own_packages(place, tools, *debian)?;
     progress.step("package layer: mkosi (about three minutes)");
-    apt_sources(place, tools, wanted.point_release)?;
+    mkosi::write_sources(place, tools, *debian, wanted.point_release)?;
     let output = place.fresh("layer")?;
-    let mut command = mkosi::command(place, tools, &place.overlay("packages"));
+    let mut command = mkosi::command(place, tools, *debian, &place.overlay("packages"));
     command.arg("--skeleton-tree").arg(skeleton).arg("--package-directory").arg(&own);
-    if let Some(config) = site.and_then(Site::config) {
+    let more = Some(place.overlay(&debian.own("packages/mkosi.conf"))).filter(|it| it.is_file());
+    for config in more.into_iter().chain(site.and_then(Site::config)) {
         command.arg("--include").arg(config);
     }
     command.arg("--output-dir").arg(&output).args(["--output=layer", "--force", "build"]);
@@ -105,15 +116,6 @@ fn install(
     place::remove(&output)?;
     place.forget_others("skeleton", key)?;
     place.forget_others("layer", key)
-}
-
-/// Writes the apt sources for mkosi, which replace mkosi's default ones.
-fn apt_sources(place: &Place, tools: &Tools, point_release: bool) -> Result<()> {
-    let list = tools.root().join("etc/apt/sources.list");
-    let list =
-        fs::read_to_string(&list).with_context(|| format!("cannot read {}", list.display()))?;
-    let path = place.kept.join("sandbox/etc/apt/sources.list.d/mkosi.sources");
-    place::write(&path, &sources::deb822(&list, point_release)?)
 }
 
 /// Creates a tree with all users and groups. mkosi copies it into the root before it installs the first package.
@@ -153,10 +155,10 @@ fn copy_files(from: &Path, to: &Path) -> Result<()> {
 }
 
 /// Builds this repository's own packages: ZooKeeper's JRE, and an empty package that provides those that are left out.
-fn own_packages(place: &Place, tools: &Tools) -> Result<PathBuf> {
+fn own_packages(place: &Place, tools: &Tools, debian: Debian) -> Result<PathBuf> {
     let folder = place.fresh("own")?;
     let jre = folder.join("trilith-jre");
-    let modules = read_list(&place.overlay("packages/jre-modules"))?.join(",");
+    let modules = lines(&place.list(debian, "packages/jre-modules")?).join(",");
     let mut command = tools.command("jlink");
     command.arg("--add-modules").arg(&modules);
     command.args(["--strip-debug", "--no-header-files", "--no-man-pages", "--vm=server"]);
@@ -167,7 +169,7 @@ fn own_packages(place: &Place, tools: &Tools) -> Result<PathBuf> {
     symlink("../lib/jvm/trilith/bin/java", jre.join("usr/bin/java"))?;
     let provides = "default-jre, default-jre-headless, java-runtime-headless";
     pack(place, tools, &jre, provides, "Java for ZooKeeper, nothing else")?;
-    let omits = read_list(&place.overlay("packages/omits"))?;
+    let omits = lines(&place.list(debian, "packages/omits")?);
     let omits = omits.iter().map(|line| omit(line)).collect::<Result<Vec<_>>>()?.join(", ");
     pack(place, tools, &folder.join("trilith-omits"), &omits, "Packages that nodes do without")?;
     Ok(folder)
@@ -181,12 +183,10 @@ fn omit(line: &str) -> Result<String> {
     }
 }
 
-/// Reads the lines of a list, without empty lines and comments.
-fn read_list(path: &Path) -> Result<Vec<String>> {
-    let text =
-        fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
+/// The lines of a list, without empty lines and comments.
+fn lines(text: &str) -> Vec<String> {
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
-    Ok(lines.filter(|line| !line.starts_with('#')).map(str::to_owned).collect())
+    lines.filter(|line| !line.starts_with('#')).map(str::to_owned).collect()
 }
 
 /// Builds a Debian package from a tree, beside the tree.

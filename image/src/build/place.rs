@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 
+use super::debian::Debian;
 use super::embedded;
 
 /// The folders of one build, locked for it.
@@ -56,6 +57,18 @@ impl Place {
     /// Returns a path below `overlays/` of the sources.
     pub(crate) fn overlay(&self, name: &str) -> PathBuf {
         self.top.join("overlays").join(name)
+    }
+
+    /// Reads a list below `overlays/`, with the lines that a release of Debian adds to it.
+    ///
+    /// # Errors
+    /// A file exists and cannot be read.
+    pub(crate) fn list(&self, debian: Debian, name: &str) -> Result<String> {
+        let paths = [self.overlay(name), self.overlay(&debian.own(name))];
+        let read = |path: &PathBuf| {
+            fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
+        };
+        paths.iter().filter(|path| path.exists()).map(read).collect()
     }
 
     /// Returns the path of the log file of a build step.

@@ -5,6 +5,8 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use serde_json::{Value, json};
 
+use super::debian::Debian;
+
 /// The inputs of an SBOM. The same inputs give the same bytes.
 pub(crate) struct Inputs<'a> {
     /// Name and version of the image, as in its file names.
@@ -13,8 +15,8 @@ pub(crate) struct Inputs<'a> {
     pub(crate) version: &'a str,
     /// Seconds since 1970-01-01 UTC: `SOURCE_DATE_EPOCH`.
     pub(crate) epoch: u64,
-    /// The text of the image's dpkg status file (`/var/lib/dpkg/status`).
-    pub(crate) status: &'a str,
+    /// The Debian packages in the image.
+    pub(crate) packages: &'a [Package],
     /// The output of `cargo tree --prefix none --edges normal --format '{p}|{l}'` for the agent.
     pub(crate) crates: &'a str,
     /// The text of the web page's `package-lock.json`.
@@ -32,16 +34,18 @@ pub(crate) struct Package {
     pub(crate) arch: String,
     /// Name of the source package. Scanners use it to find security advisories.
     pub(crate) source: String,
+    /// The number of the release of Debian in whose root it is installed.
+    pub(crate) debian: u8,
 }
 
 /// Returns the installed packages in a dpkg status file, sorted by name.
-pub(crate) fn packages(status: &str) -> Vec<Package> {
-    let mut packages: Vec<_> = status.split("\n\n").filter_map(package).collect();
+pub(crate) fn packages(status: &str, debian: Debian) -> Vec<Package> {
+    let mut packages: Vec<_> = status.split("\n\n").filter_map(|it| package(it, debian)).collect();
     packages.sort();
     packages
 }
 
-fn package(paragraph: &str) -> Option<Package> {
+fn package(paragraph: &str, debian: Debian) -> Option<Package> {
     let field = |name: &str| {
         let line = paragraph.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
         line.map(str::trim)
@@ -57,13 +61,18 @@ fn package(paragraph: &str) -> Option<Package> {
         version: field("Version")?.into(),
         arch: field("Architecture")?.into(),
         source: source.into(),
+        debian: debian.number(),
     })
 }
 
-/// Formats the package list: name, version and architecture, one package per line.
-pub(crate) fn package_list(packages: &[Package]) -> String {
+/// Formats the package list: name, version and architecture, one package per line. Those from the root of another
+/// release have names such as `debian13/ceph-mon`.
+pub(crate) fn package_list(packages: &[Package], debian: Debian) -> String {
     let mut list = String::new();
     for package in packages {
+        if package.debian != debian.number() {
+            list.extend(["debian", &package.debian.to_string(), "/"]);
+        }
         list.extend([&package.name, " ", &package.version, " ", &package.arch, "\n"]);
     }
     list
@@ -71,8 +80,8 @@ pub(crate) fn package_list(packages: &[Package]) -> String {
 
 /// Formats the SBOM as SPDX 2.3 JSON (<https://spdx.github.io/spdx-spec/v2.3/>).
 pub(crate) fn spdx(inputs: &Inputs<'_>) -> String {
-    let Inputs { name, version, epoch, status, crates, npm } = inputs;
-    let mut parts: Vec<Value> = packages(status).iter().map(debian_part).collect();
+    let Inputs { name, version, epoch, packages, crates, npm } = inputs;
+    let mut parts: Vec<Value> = packages.iter().map(debian_part).collect();
     let mut crates: Vec<_> = crates.lines().filter_map(crate_part).collect();
     crates.sort_by_key(|part| part["SPDXID"].to_string());
     crates.dedup();
@@ -121,11 +130,17 @@ fn image_part(name: &str, version: &str) -> Value {
 }
 
 fn debian_part(package: &Package) -> Value {
-    let Package { name, version, arch, source } = package;
-    let purl =
-        format!("pkg:deb/debian/{}@{}?arch={arch}&distro=debian-13", purl(name), purl(version));
+    let Package { name, version, arch, source, debian } = package;
+    let purl = format!(
+        "pkg:deb/debian/{}@{}?arch={arch}&distro=debian-{debian}",
+        purl(name),
+        purl(version)
+    );
+    // A package can be in the image twice, from two releases.
+    let kind =
+        if *debian == Debian::Trixie.number() { "deb".into() } else { format!("deb{debian}") };
     json!({
-        "SPDXID": spdx_id("deb", name, arch),
+        "SPDXID": spdx_id(&kind, name, arch),
         "name": name,
         "versionInfo": version,
         "supplier": "Organization: Debian",

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
+use super::debian::Debian;
 use super::mkosi;
 use super::place::Place;
 use super::tools::Tools;
@@ -68,9 +69,14 @@ impl Site {
     ///
     /// # Errors
     /// mkosi does not accept the file.
-    pub(crate) fn kernel_arguments(&self, place: &Place, tools: &Tools) -> Result<Vec<String>> {
+    pub(crate) fn kernel_arguments(
+        &self,
+        place: &Place,
+        tools: &Tools,
+        debian: Debian,
+    ) -> Result<Vec<String>> {
         let Some(config) = self.config() else { return Ok(Vec::new()) };
-        let mut command = mkosi::command(place, tools, &place.overlay("packages"));
+        let mut command = mkosi::command(place, tools, debian, &place.overlay("packages"));
         command.arg("--include").arg(config).args(["--json", "summary"]);
         let text =
             exec::output(&mut command).context("mkosi does not accept the mkosi.conf of --site")?;

@@ -3,8 +3,10 @@
 
 use anyhow::{Result, bail};
 
-/// The Debian release of the image and of the tools tree.
-pub(crate) const RELEASE: &str = "trixie";
+use super::debian::Debian;
+
+/// The Debian release of the tools tree. Programs that are compiled there also run on later releases.
+pub(crate) const RELEASE: &str = Debian::Trixie.suite();
 
 /// Returns the sources for `--mirror URL`, as arguments for mmdebstrap: the release, its updates, and the security
 /// archive. Mirrors have the latter beside the main archive, under the same name with `-security`.
@@ -19,11 +21,12 @@ pub(crate) fn one_line(mirror: &str) -> [String; 3] {
 
 /// Converts the tools tree's sources to sources for mkosi: the same archives with firmware. They leave out the archive
 /// of debug symbols, which mkosi's default sources have and some mirrors lack. With `point_release` they also leave out
-/// the archives of updates since Debian's last point release.
+/// the archives of updates since Debian's last point release. For a later release of Debian, its archive is added, and apt
+/// takes only those packages from the others that it lacks.
 ///
 /// # Errors
 /// A line is not `deb URL SUITE COMPONENT…`, or there is no line.
-pub(crate) fn deb822(list: &str, point_release: bool) -> Result<String> {
+pub(crate) fn deb822(list: &str, debian: Debian, point_release: bool) -> Result<String> {
     let lines =
         list.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     let mut stanzas = Vec::new();
@@ -35,6 +38,8 @@ pub(crate) fn deb822(list: &str, point_release: bool) -> Result<String> {
         if point_release && suite != RELEASE {
             continue;
         }
+        let is_added = suite == RELEASE && debian.suite() != RELEASE;
+        let suite = if is_added { format!("{} {suite}", debian.suite()) } else { suite.to_owned() };
         stanzas.push(format!(
             "Types: deb\nURIs: {url}\nSuites: {suite}\nComponents: main non-free-firmware\n\
              Signed-By: /usr/share/keyrings/debian-archive-keyring.gpg\n"
@@ -52,7 +57,9 @@ mod tests {
 
     #[test]
     fn a_mirror_becomes_sources_with_firmware() {
-        let text = deb822(&one_line("http://mirror.example/debian/").join("\n"), false).unwrap();
+        let text =
+            deb822(&one_line("http://mirror.example/debian/").join("\n"), Debian::Trixie, false)
+                .unwrap();
         let urls: Vec<_> = text.lines().filter_map(|line| line.strip_prefix("URIs: ")).collect();
         assert_eq!(
             urls,
@@ -66,19 +73,35 @@ mod tests {
     }
 
     #[test]
+    fn a_later_release_comes_from_the_same_mirror() {
+        let text = deb822(&one_line("http://a/debian").join("\n"), Debian::Forky, false).unwrap();
+        assert!(text.contains("URIs: http://a/debian\nSuites: forky trixie\n"));
+        assert_eq!(text.matches("forky").count(), 1);
+    }
+
+    #[test]
     fn a_point_release_has_no_updates() {
-        let text = deb822(&one_line("http://mirror.example/debian").join("\n"), true).unwrap();
+        let text =
+            deb822(&one_line("http://mirror.example/debian").join("\n"), Debian::Trixie, true)
+                .unwrap();
         assert!(text.contains("Suites: trixie\n"));
         assert_eq!(text.matches("Suites: ").count(), 1);
-        assert!(deb822("deb http://a/debian-security trixie-security main", true).is_err());
+        assert!(
+            deb822("deb http://a/debian-security trixie-security main", Debian::Trixie, true)
+                .is_err()
+        );
     }
 
     #[test]
     fn options_and_comments_are_skipped_and_invalid_lines_refused() {
-        let text =
-            deb822("# c\n\ndeb [signed-by=/k] http://a/debian trixie main\n", false).unwrap();
+        let text = deb822(
+            "# c\n\ndeb [signed-by=/k] http://a/debian trixie main\n",
+            Debian::Trixie,
+            false,
+        )
+        .unwrap();
         assert!(text.contains("URIs: http://a/debian\nSuites: trixie\n"));
-        assert!(deb822("rpm http://a b c", false).is_err());
-        assert!(deb822("", false).is_err());
+        assert!(deb822("rpm http://a b c", Debian::Trixie, false).is_err());
+        assert!(deb822("", Debian::Trixie, false).is_err());
     }
 }

@@ -29,7 +29,7 @@ use crate::exit::{self, Exit};
 use crate::progress::Progress;
 use crate::remote::node::agent::Refusal;
 use install::NewServers;
-use nodes::{Answer, Present, Way, each};
+use nodes::{Answer, Present, Way, each, then};
 
 /// Interval between two requests to a node that changes. Its connections may end at any time, so it cannot announce when it
 /// is ready.
@@ -268,11 +268,10 @@ impl<'a> Change<'a> {
         for Stage { nodes, why: _, settles } in &self.stages {
             changed.extend(nodes);
             let delay = if nodes.len() > 1 { TOGETHER } else { 0 };
-            let offers = nodes.iter().filter_map(|id| Some((*id, (*id, bundles.remove(id)?))));
-            let results = each(offers, |(id, bundle)| {
-                let offer = Offer { bundle, delay, changed: changed.clone() };
-                self.change(id, &offer, *settles, progress)
-            });
+            let offers = nodes.iter().filter_map(|id| Some((*id, bundles.remove(id)?)));
+            let offers =
+                offers.map(|(id, bundle)| (id, Offer { bundle, delay, changed: changed.clone() }));
+            let results = self.change_all(offers.collect(), *settles, progress);
             if self.has_failed(results) {
                 return Ok(Exit::Failed);
             }
@@ -296,31 +295,47 @@ impl<'a> Change<'a> {
         !failed.is_empty()
     }
 
-    /// Changes one node, and waits until it keeps the change, or until it works as before.
-    fn change(&self, id: NodeId, offer: &Offer, settles: bool, progress: &Progress) -> Result<()> {
-        let name = self.name(id);
-        let say = |what: &str| progress.step(&format!("{name}: {what}"));
-        self.offer(id, offer, &say)?;
-        say("keeps it");
-        if !settles {
-            return Ok(());
-        }
-        if self.is_step {
-            self.settle_before_others(id, &say)
-        } else {
-            self.settle(id, SETTLED, &say)
-        }
+    /// Changes nodes at the same time, and waits until they keep the change, or until they work as before.
+    fn change_all(
+        &self,
+        offers: BTreeMap<NodeId, Offer>,
+        settles: bool,
+        progress: &Progress,
+    ) -> BTreeMap<NodeId, Result<()>> {
+        let say = |id: NodeId, what: &str| progress.step(&format!("{}: {what}", self.name(id)));
+        then(self.offer_all(offers, &say), |id, ()| match (settles, self.is_step) {
+            (false, _) => Ok(()),
+            (true, true) => self.settle_before_others(id, &|what| say(id, what)),
+            (true, false) => self.settle(id, SETTLED, &|what| say(id, what)),
+        })
     }
 
-    /// Sends a node its bundle, and waits until it keeps it.
-    fn offer(&self, id: NodeId, offer: &Offer, say: &dyn Fn(&str)) -> Result<()> {
-        let way = self.ways.get(&id).context("the cluster file does not have this node")?;
-        let answer = way.ask(&self.operator, |agent| agent.say(&offer.path(), offer))?;
-        let offered: Configuration = serde_json::from_slice(&answer)?;
-        say("tries the new configuration");
-        // The node does not announce the change, and a confirmation before it would be refused.
-        sleep(Duration::from_secs(offer.delay) + PERIOD);
-        self.keep(way, &Keep { edition: offered.edition }, say)
+    /// Sends nodes their bundles, and waits until they keep them. All get theirs before the first is waited for: in a network that
+    /// moves, a node reaches only those that have changed as well.
+    fn offer_all(
+        &self,
+        offers: BTreeMap<NodeId, Offer>,
+        say: &(dyn Fn(NodeId, &str) + Sync),
+    ) -> BTreeMap<NodeId, Result<()>> {
+        let offered =
+            each(offers.into_iter().map(|(id, offer)| (id, (id, offer))), |(id, offer)| {
+                let way = self.ways.get(&id).context("the cluster file does not have this node")?;
+                let answer = way.ask(&self.operator, |agent| agent.say(&offer.path(), &offer))?;
+                let offered: Configuration = serde_json::from_slice(&answer)?;
+                say(id, "tries the new configuration");
+                Ok((
+                    way,
+                    offered.edition,
+                    Instant::now() + Duration::from_secs(offer.delay) + PERIOD,
+                ))
+            });
+        then(offered, |id, (way, edition, due)| {
+            // The node does not announce the change, and a confirmation before it would be refused.
+            sleep(due.saturating_duration_since(Instant::now()));
+            self.keep(way, &Keep { edition }, &|what| say(id, what))?;
+            say(id, "keeps it");
+            Ok(())
+        })
     }
 
     /// Confirms the new configuration over a new connection. The node refuses as long as it does not reach the others.
@@ -408,7 +423,7 @@ fn newest(answers: &BTreeMap<NodeId, Answer>) -> Option<Config> {
     });
     // Editions are numbers; a bundle without one is the oldest.
     let edition = |node: &Present| node.configuration.edition.parse::<u64>().unwrap_or(0);
-    Some(present.max_by_key(|node| edition(node))?.config.clone())
+    Some(present.max_by_key(|node| edition(node))?.config.as_ref().clone())
 }
 
 /// What changes on a node that answers.

@@ -182,7 +182,7 @@ fn is_sending(it: &ReplicaView) -> bool {
 }
 
 /// States the consequences, and asks.
-fn agree(yes: bool, consequences: &str) -> Result<()> {
+pub(super) fn agree(yes: bool, consequences: &str) -> Result<()> {
     eprintln!("{consequences}");
     ensure!(yes || confirmed("Is that right?")?, "nothing is changed");
     Ok(())

@@ -1,5 +1,6 @@
 //! `trilith upgrade`: starts, changes and follows a rollout.
 
+mod majors; // upgrades of Ceph and Postgres to another major version
 mod packages; // packages that change between two releases
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,6 +12,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use trilith_core::cluster::rollout::command::{Command, Operator, command};
+use trilith_core::cluster::rollout::majors::Service;
 use trilith_core::cluster::rollout::node_report::Work;
 use trilith_core::cluster::rollout::{Next, Request, RequestState, View, next, order};
 use trilith_core::config::cluster_file::{Config, Node};
@@ -54,6 +56,13 @@ pub(crate) struct Options {
     cluster: ClusterOption,
     #[command(flatten)]
     what: What,
+    /// Upgrade `ceph` or `postgresql` to the newer major version in the running
+    /// release (see docs/major-versions.md).
+    #[arg(long, value_name = "SERVICE", value_parser = majors::service, conflicts_with_all = ["pause", "resume", "releases"])]
+    major: Option<Service>,
+    /// With --major: do not ask before a step that cannot be undone.
+    #[arg(long, requires = "major")]
+    yes: bool,
     /// Try again on nodes where this version has failed.
     #[arg(long, requires = "version")]
     again: bool,
@@ -61,7 +70,8 @@ pub(crate) struct Options {
     /// repeated.
     #[arg(long, value_name = "NODE", value_delimiter = ',', requires = "version")]
     without: Vec<String>,
-    /// With --plan: folder of the releases, to list the packages that change.
+    /// With --plan: folder of the releases, to list the major versions and
+    /// the packages that change.
     #[arg(long, value_name = "DIR", requires = "plan")]
     releases: Option<PathBuf>,
     /// Return at once instead of following the rollout to its end.
@@ -101,6 +111,12 @@ struct What {
     /// End the rollout. Nodes that run the new release keep it.
     #[arg(long)]
     abort: bool,
+    /// With --major postgresql: return to the database from before its upgrade.
+    #[arg(long, requires = "major")]
+    back: bool,
+    /// With --major postgresql: remove the database from before its upgrade.
+    #[arg(long, requires = "major")]
+    confirm: bool,
 }
 
 /// Runs the command.
@@ -121,6 +137,9 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
     let operator = credential(&file, told, (&cluster, &options.access))?;
     let said = said.map(|said| resolved(said, without, &cluster)).transpose()?;
     let mut way = Way { cluster: &cluster, operator, address: options.address, agent: None };
+    if let Some(service) = options.major {
+        return majors::run(&mut way, service, options);
+    }
     if options.what.plan {
         let Some(said) = said else { return Ok(exit::usage("--plan needs a version")) };
         return plan(&way.view()?, &said, options);
@@ -180,7 +199,10 @@ impl Options {
     }
 
     fn change(&self, version: Option<Version>) -> Result<Option<Command>, String> {
-        let What { plan: _ /* changes nothing */, pause, resume, abort } = self.what;
+        let What { pause, resume, abort, .. } = self.what;
+        if self.major.is_some() && version.is_some() {
+            return Err("--major uses the running release: leave out the version".to_owned());
+        }
         let other = [(pause, Command::Pause), (resume, Command::Resume), (abort, Command::Abort)];
         let other = other.into_iter().find(|(given, _)| *given).map(|(_, said)| said);
         match (version, other) {
@@ -235,6 +257,21 @@ impl Way<'_> {
         Agent::connect(&host, &addresses, &self.operator)
     }
 
+    /// Passes the state of the cluster to `show` again and again, until that returns an exit code.
+    fn watch(&mut self, mut show: impl FnMut(&View) -> Result<Option<Exit>>) -> Result<Exit> {
+        let mut failures = 0;
+        loop {
+            match self.view().map(|view| show(&view)) {
+                Ok(Ok(Some(exit))) => return Ok(exit),
+                Ok(Ok(None)) => failures = 0,
+                Err(_) if failures < PATIENCE => failures += 1,
+                Err(error) | Ok(Err(error)) => return Err(error),
+            }
+            // The nodes do not announce changes.
+            std::thread::sleep(PERIOD);
+        }
+    }
+
     /// Returns the state of the cluster and of the rollout.
     fn view(&mut self) -> Result<View> {
         serde_json::from_slice(&self.ask(|agent| agent.get(PATH))?)
@@ -287,7 +324,10 @@ fn plan(view: &View, said: &Command, options: &Options) -> Result<Exit> {
             .collect();
         for from in running {
             text += &packages::changes(folder, from, &request.version)?;
+            text += &packages::majors(&view, folder, from, &request.version)?;
         }
+    } else {
+        exit::note("--releases DIR adds the major versions and the packages that change");
     }
     config::print(&text)?;
     Ok(Exit::Ok)
@@ -304,26 +344,20 @@ fn describe(request: &Request) -> String {
 
 /// Prints changes until the rollout is complete, has failed, or was paused or aborted.
 fn follow(way: &mut Way<'_>) -> Result<Exit> {
-    let (mut shown, mut failures) = (BTreeMap::new(), 0);
-    loop {
-        match way.view() {
-            Ok(view) => {
-                failures = 0;
-                if let Some(exit) = show(&view, &mut shown)? {
-                    return Ok(exit);
-                }
-            }
-            Err(error) if failures >= PATIENCE => return Err(error),
-            Err(_) => failures += 1,
-        }
-        // The nodes do not announce changes.
-        std::thread::sleep(PERIOD);
-    }
+    let (mut shown, mut major) = (BTreeMap::new(), None);
+    let exit = way.watch(|view| {
+        major = view.majors.under_way();
+        if major.is_some() { Ok(Some(Exit::Ok)) } else { show(view, &mut shown) }
+    })?;
+    major.map_or(Ok(exit), |service| majors::follow(way, service))
 }
 
 /// Prints what has changed since the last time. Returns the exit code if the rollout has ended.
 fn show(view: &View, shown: &mut BTreeMap<String, String>) -> Result<Option<Exit>> {
-    let (text, ended) = changes(view, shown);
+    let (mut text, ended) = changes(view, shown);
+    for service in Service::ALL.into_iter().filter(|_| ended.is_some()) {
+        text.extend(majors::summary(view, service).map(|it| format!("{service}: {it}\n")));
+    }
     config::print(&text)?;
     Ok(ended)
 }

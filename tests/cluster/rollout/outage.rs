@@ -64,7 +64,7 @@ fn a_rollout_survives_power_cuts_of_the_site() -> Result<()> {
 
 /// Cuts the power of all nodes at the same moment. Returns the nodes that would now boot a release that has not passed
 /// its health check: at most one.
-fn cut_the_power(lab: &Lab) -> Result<Vec<String>> {
+pub(super) fn cut_the_power(lab: &Lab) -> Result<Vec<String>> {
     let on: Vec<&str> = lab.nodes().filter(Container::is_on).map(|node| node.name()).collect();
     thread::scope(|scope| {
         let cuts: Vec<_> = on.iter().map(|name| scope.spawn(|| lab.kill(name))).collect();
@@ -81,7 +81,7 @@ fn cut_the_power(lab: &Lab) -> Result<Vec<String>> {
 }
 
 /// Starts all nodes that are off. Returns the release of each, in order of the nodes' names.
-fn start_all(lab: &Lab) -> Result<Vec<String>> {
+pub(super) fn start_all(lab: &Lab) -> Result<Vec<String>> {
     let off: Vec<&str> =
         lab.names().into_iter().filter(|name| lab.node(name).is_ok_and(|it| !it.is_on())).collect();
     let start = |name| lab.boot_newest(name).map(|version| version.to_string());

@@ -79,7 +79,10 @@ fn fill(device: &str, state: &State<'_>) -> Result<()> {
 }
 
 /// Writes a file atomically. Only root can read it.
-fn put(path: &Path, text: &str) -> Result<()> {
+///
+/// # Errors
+/// The file or its folder cannot be written.
+pub fn put(path: &Path, text: &str) -> Result<()> {
     let failed = || format!("cannot write {}", path.display());
     let beside = path.with_extension("new");
     let mut options = OpenOptions::new();

@@ -24,11 +24,12 @@ pub struct Cache {
 }
 
 impl Cache {
-    pub(crate) async fn read(
-        client: Client,
-        root: String,
-        watch: Watch,
-    ) -> Result<Self, StoreError> {
+    /// Reads an entry and all entries below it.
+    ///
+    /// # Errors
+    /// The session is over, or ZooKeeper refuses to read an entry.
+    pub async fn read(client: Client, root: String) -> Result<Self, StoreError> {
+        let watch = Watch::new(&client, &root).await?;
         let (entries, outdated) = (BTreeMap::new(), BTreeSet::new());
         let mut cache = Self { client, root, watch, entries, outdated, all_outdated: true };
         cache.update().await?;
@@ -48,6 +49,15 @@ impl Cache {
         self.update().await
     }
 
+    /// Updates the copy with all changes that any session has committed so far. Cancel-safe.
+    ///
+    /// # Errors
+    /// The session has no connection, or ZooKeeper refuses to read an entry.
+    pub async fn sync(&mut self) -> Result<(), StoreError> {
+        self.client.sync(&self.root).await?;
+        self.update().await
+    }
+
     /// Returns an entry; `None`: it does not exist.
     ///
     /// # Errors
@@ -58,14 +68,23 @@ impl Cache {
 
     /// Returns all entries of a folder, by their names. One that cannot be parsed is skipped and logged.
     pub fn all<T: DeserializeOwned>(&self, folder: &str) -> BTreeMap<String, Versioned<T>> {
+        self.below(folder)
+            .filter_map(|(path, name, entry)| Some((name.to_owned(), entry.known(path)?)))
+            .collect()
+    }
+
+    /// The names of all entries of a folder.
+    pub fn names(&self, folder: &str) -> impl Iterator<Item = &str> {
+        self.below(folder).map(|(_, name, _)| name)
+    }
+
+    /// The entries of a folder, with their paths and names.
+    fn below(&self, folder: &str) -> impl Iterator<Item = (&String, &str, &Entry)> {
         let folder = format!("{folder}/");
         let below = self.entries.range(folder.clone()..);
         let below =
-            below.map_while(|(path, entry)| Some((path, path.strip_prefix(&folder)?, entry)));
-        below
-            .filter(|(_, name, _)| !name.contains('/'))
-            .filter_map(|(path, name, entry)| Some((name.to_owned(), entry.known(path)?)))
-            .collect()
+            below.map_while(move |(path, entry)| Some((path, path.strip_prefix(&folder)?, entry)));
+        below.filter(|(_, name, _)| !name.contains('/'))
     }
 
     /// Whether an entry exists.

@@ -24,7 +24,6 @@ mod watch; // events of a tree
 pub use access::{Access, acl};
 pub use cache::Cache;
 pub use entry::Versioned;
-pub use watch::Watch;
 
 /// The time limit for opening a session.
 const CONNECT: Duration = Duration::from_secs(30);
@@ -131,15 +130,9 @@ impl Store {
         Ok(Self { client: session(options).await? })
     }
 
-    /// Watches an entry and all entries below it. They do not need to exist.
-    pub async fn watch(&self, path: &str) -> Result<Watch, StoreError> {
-        Ok(Watch::new(&self.client, path).await?)
-    }
-
     /// Reads an entry and all entries below it, and follows their changes.
     pub async fn cache(&self, path: &str) -> Result<Cache, StoreError> {
-        let watch = self.watch(path).await?;
-        Cache::read(self.client.clone(), path.to_owned(), watch).await
+        Cache::read(self.client.clone(), path.to_owned()).await
     }
 
     /// Waits until this session's server has all changes that others have committed.

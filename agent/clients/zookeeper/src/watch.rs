@@ -1,13 +1,10 @@
 //! Events of a tree.
 
-use futures_util::FutureExt as _;
 use zookeeper_client::{AddWatchMode, Client, Error, EventType, PersistentWatcher, SessionState};
-
-use crate::StoreError;
 
 /// A watch of an entry and all entries below it.
 #[derive(Debug)]
-pub struct Watch {
+pub(crate) struct Watch {
     client: Client,
     path: String,
     watcher: PersistentWatcher,
@@ -32,7 +29,7 @@ impl Watch {
     ///
     /// # Errors
     /// The session has no connection.
-    pub async fn new(client: &Client, path: &str) -> Result<Self, Error> {
+    pub(crate) async fn new(client: &Client, path: &str) -> Result<Self, Error> {
         let watcher = client.watch(path, AddWatchMode::PersistentRecursive).await?;
         let (client, path) = (client.clone(), path.to_owned());
         Ok(Self { client, path, watcher, lost: false, ended: None })
@@ -46,18 +43,6 @@ impl Watch {
             Err(error) => return Err(error),
         }
         Ok(!self.lost)
-    }
-
-    /// Waits until any entry has changed since the last call. Cancel-safe.
-    ///
-    /// # Errors
-    /// The session is over.
-    pub async fn changed(&mut self) -> Result<(), StoreError> {
-        self.next().await?;
-        while let Some(next) = self.next().now_or_never() {
-            next?;
-        }
-        Ok(())
     }
 
     /// Waits for the next change. Cancel-safe: the library's queue holds the events.

@@ -32,6 +32,7 @@ mod decision; // the next step of one node
 pub mod health; // state of the cluster's quorums, data and VMs
 pub mod local; // makes a node's report from its own state
 mod maintenance_window; // the hours in which nodes may restart
+pub mod majors; // upgrades of Ceph and Postgres to another major version
 pub mod monitors; // questions to Ceph's monitors, and their answers
 pub mod node_report; // what a node reports about itself
 mod order; // the order in which nodes restart
@@ -41,7 +42,7 @@ mod safety; // reasons against the restart of a node
 #[cfg(test)]
 mod tests;
 
-pub use decision::{blind, next};
+pub use decision::{blind, needs_ceph, next};
 pub use health::Health;
 pub use maintenance_window::{Hours, hours};
 pub use node_report::{Member, Silence};
@@ -149,6 +150,9 @@ pub struct View {
     /// The state of the services, the data and the VMs.
     #[serde(default)]
     pub health: Health,
+    /// The upgrades of services to other major versions.
+    #[serde(default)]
+    pub majors: majors::Majors,
 }
 
 /// The node that is being upgraded, as seen by a node whose cluster file does not have it. This happens while a node is
@@ -232,6 +236,21 @@ pub enum Step {
 }
 
 impl View {
+    /// This view with the VMs of these nodes, and their targets. Each VM takes a look at all nodes.
+    #[must_use]
+    pub fn with_vms(mut self, nodes: impl IntoIterator<Item = NodeId>) -> Self {
+        let vms = |id| Some((id, placement::vms(&self.nodes, id, self.request.as_ref())?));
+        self.health.vms = nodes.into_iter().filter_map(vms).collect();
+        self
+    }
+
+    /// This view with the VMs of all nodes.
+    #[must_use]
+    pub fn with_all_vms(self) -> Self {
+        let all: Vec<NodeId> = self.nodes.keys().copied().collect();
+        self.with_vms(all)
+    }
+
     /// The entry of a node, if the cluster file has that node.
     fn member(&self, id: NodeId) -> Option<&Member> {
         self.nodes.get(&id)

@@ -18,6 +18,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::lifecycle::versions::Setup;
 use crate::types::names::{RootHash, Sha256};
 use crate::types::version::Version;
 
@@ -227,6 +228,20 @@ impl Manifest {
     /// This release as the base of deltas.
     pub fn base(&self) -> Base {
         Base { version: self.version.clone(), root_hash: self.root_hash.clone() }
+    }
+
+    /// This release with the formats that it writes on a node with this setup. Those of libvirt and QEMU are left out: a node
+    /// keeps no definition of a VM across a restart.
+    #[must_use]
+    pub fn with_setup(mut self, setup: &Setup) -> Self {
+        self.formats.retain(|component, _| !["libvirt", "qemu"].contains(&component.as_str()));
+        let ceph = setup.mon.max(setup.mgr).max(setup.osd);
+        for (component, version) in [("ceph", ceph), ("postgresql", setup.postgresql)] {
+            if let Some(format) = self.formats.get_mut(component) {
+                format.writes = Version::number(version.into());
+            }
+        }
+        self
     }
 
     /// Whether a node that runs this release may be upgraded to `next`.

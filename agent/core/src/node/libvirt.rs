@@ -17,7 +17,7 @@ use crate::node::services::{Capacity, Limits};
 use crate::node::vms::login::{self, Login};
 use crate::types::networks::functions::Counts;
 use crate::types::problem::problem;
-use crate::types::status::hosting::{Hosting, Vm};
+use crate::types::status::hosting::{Hosting, MachineVersion, Vm};
 use crate::types::status::{Details, Values, values};
 use crate::types::subject::{Plan, Subject};
 use crate::types::vms::features::Features;
@@ -120,6 +120,8 @@ pub struct Answer {
     pub libvirt: u32,
     /// Version of QEMU, as `virConnectGetVersion` returns it.
     pub qemu: u32,
+    /// The oldest machine type of that QEMU.
+    pub oldest_machine: Option<MachineVersion>,
     /// Number of VMs that run.
     pub running: usize,
     /// Number of persistent VMs, running or not.
@@ -263,6 +265,7 @@ impl Answer {
             cpus: limits.allowed_cpus.as_ref().map_or(0, BTreeSet::len),
             room: capacity.for_vms(reserve).filter(|_| is_open).unwrap_or(0).saturating_sub(taken),
             qemu: self.qemu,
+            oldest_machine: self.oldest_machine,
             processor: self.processor.clone(),
             features: if is_open { self.features.clone() } else { Features::default() },
             functions: desired.functions.clone(),

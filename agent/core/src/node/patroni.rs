@@ -114,6 +114,9 @@ pub struct Observed {
     /// Whether the permit exists.
     #[serde(default)]
     pub permit: bool,
+    /// Whether Postgres stays stopped while its major version changes.
+    #[serde(default)]
+    pub held: bool,
     /// State of this node's restart lock for Postgres. Whether a restart is due follows from Patroni's answer.
     #[serde(default)]
     pub restart_lock: Seen,
@@ -159,6 +162,11 @@ impl Subject for Patroni {
     fn plan(desired: &Desired, observed: &Observed) -> Plan<Step> {
         let mut plan = Plan::default();
         if !desired.members.contains_key(&desired.node) {
+            return plan;
+        }
+        if observed.held {
+            let reason = "is stopped while its major version changes: see `trilith upgrade`";
+            plan.problems.push(problem("postgres", reason.into()));
             return plan;
         }
         plan.problems = reasons(desired, observed);

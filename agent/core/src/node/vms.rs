@@ -17,6 +17,7 @@ pub mod definition; // the definition of a VM for libvirt
 pub mod functions; // cards with virtual functions (SR-IOV)
 pub mod live; // changes of running VMs
 pub mod login; // the Ceph user of VMs after a replacement of the keys
+pub mod machine_types; // versions of QEMU's virtual hardware
 pub mod orders; // starts and stops the VMs that the controller has ordered
 #[cfg(test)]
 mod tests;
@@ -59,6 +60,7 @@ impl Vm {
             without: None,
             functions: Counts::new(),
             old_key: false,
+            machine: machine_types::of_vm(root),
             stuck: (!reasons.is_empty()).then(|| reasons.join(", and ")),
         })
     }

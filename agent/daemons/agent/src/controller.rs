@@ -14,6 +14,7 @@ use tokio::net::UnixStream;
 use tokio::time::timeout;
 use trilith_core::cluster::drain::relay;
 use trilith_core::cluster::rollout::command::{Command, OperatorCommand};
+use trilith_core::cluster::rollout::majors::command as majors;
 use trilith_core::config::operators::Right;
 use trilith_core::node::render::rollout::settings::{PATH, SOCKET};
 
@@ -25,7 +26,9 @@ const LIMIT: Duration = Duration::from_secs(50);
 
 /// The routes for operators.
 pub(crate) fn for_operators() -> Router {
-    for_readers().route(PATH, post(say))
+    for_readers()
+        .route(PATH, post(say::<Command>))
+        .route(majors::PATH, post(say::<majors::Command>))
 }
 
 /// The routes for the local socket.
@@ -45,7 +48,11 @@ async fn migrate(Extension(client): Extension<Client>, body: String) -> Response
     pass_on(request.header(CONTENT_TYPE, "application/json"), body, Duration::MAX).await
 }
 
-async fn say(Extension(guest): Extension<Client>, Json(command): Json<Command>) -> Response {
+async fn say<C: serde::Serialize>(
+    Extension(guest): Extension<Client>,
+    uri: axum::http::Uri,
+    Json(command): Json<C>,
+) -> Response {
     let operator = match guest {
         Client::Operator(operator) if operator.right == Right::Upgrade => operator,
         Client::Operator(_) | Client::Node(_) => {
@@ -57,7 +64,7 @@ async fn say(Extension(guest): Extension<Client>, Json(command): Json<Command>) 
     // Serializing plain values cannot fail.
     let body =
         serde_json::to_string(&OperatorCommand { command, who: operator.name }).unwrap_or_default();
-    pass_on(Request::post(PATH).header(CONTENT_TYPE, "application/json"), body, LIMIT).await
+    pass_on(Request::post(uri.path()).header(CONTENT_TYPE, "application/json"), body, LIMIT).await
 }
 
 /// Forwards a request and returns the controller's answer unchanged.

@@ -9,6 +9,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 use tokio::time::timeout;
 use trilith_core::cluster::rollout::health::Ceph;
+use trilith_core::cluster::rollout::majors::ceph::Versions;
 use trilith_core::cluster::rollout::monitors::{self, AnswerError};
 use trilith_core::cluster::vms::storage;
 use trilith_core::node::ceph::pools::answer::Reply;
@@ -53,12 +54,16 @@ pub(crate) enum Hosts {
     All,
 }
 
-/// Returns the state of Ceph, and whether the OSDs of the hosts may stop.
+/// Returns the state of Ceph, and whether the OSDs of the hosts may stop; on request also the versions of its daemons.
 pub(crate) async fn look(
     hosts: Hosts,
     names: &BTreeMap<NodeName, NodeId>,
+    with_versions: bool,
 ) -> Result<Ceph, CephError> {
     let (mut ceph, osds) = monitors::read(ask(&monitors::questions()).await?, names)?;
+    if with_versions {
+        ceph.versions = Some(Versions::read(ask(&Versions::questions()).await?, names, &osds)?);
+    }
     let meant = |id: NodeId| hosts == Hosts::All || hosts == Hosts::Only(id);
     let asked: Vec<_> = osds.iter().filter(|(id, own)| meant(**id) && !own.is_empty()).collect();
     if asked.is_empty() {
@@ -74,7 +79,12 @@ pub(crate) async fn look(
 
 /// Sets or clears `noout` for a host.
 pub(crate) async fn noout(host: &NodeName, set: bool) -> Result<(), CephError> {
-    match ask(&[monitors::noout(host, set)]).await?.pop() {
+    accepted(ask(&[monitors::noout(host, set)]).await?)
+}
+
+/// Checks the reply to a single command.
+pub(crate) fn accepted(mut replies: Vec<Reply>) -> Result<(), CephError> {
+    match replies.pop() {
         Some(Reply::Refusal(why)) => Err(CephError::Refused(why)),
         Some(Reply::Answer(_)) => Ok(()),
         None => Err(AnswerError::Missing.into()),

@@ -8,11 +8,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use axum::extract::State;
 use axum::http::StatusCode;
-use axum::routing::get;
+use axum::routing::{get, post};
 use axum::{Json, Router};
 use tokio::net::UnixListener;
 use tokio::sync::{mpsc, oneshot};
 use trilith_core::cluster::rollout::command::{Command, Operator, OperatorCommand};
+use trilith_core::cluster::rollout::majors::{Majors, command as major};
 use trilith_core::cluster::rollout::{Request, View};
 use trilith_core::node::render::rollout::settings::PATH;
 
@@ -22,6 +23,8 @@ pub(crate) enum Order {
     Look(oneshot::Sender<Result<View, String>>),
     /// Change the rollout.
     Say(Command, Operator, oneshot::Sender<Result<Request, CommandError>>),
+    /// Change a major version.
+    Major(OperatorCommand<major::Command>, oneshot::Sender<Result<Majors, CommandError>>),
 }
 
 /// Why a command did not change the rollout.
@@ -49,7 +52,10 @@ pub(crate) fn listen(path: &Path) -> io::Result<UnixListener> {
 
 /// Answers requests until the program stops. `more`: the routes that are not about the rollout.
 pub(crate) async fn serve(listener: UnixListener, orders: Orders, more: Router) -> io::Result<()> {
-    let routes = Router::new().route(PATH, get(give).post(take)).with_state(orders);
+    let routes = Router::new()
+        .route(PATH, get(give).post(take))
+        .route(major::PATH, post(take_major))
+        .with_state(orders);
     axum::serve(listener, routes.merge(more)).await
 }
 
@@ -73,9 +79,23 @@ async fn take(
 ) -> Result<Json<Request>, (StatusCode, String)> {
     let OperatorCommand { command, who } = said;
     let at = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
+    forward(&orders, |answer| Order::Say(command, Operator { who, at }, answer)).await
+}
+
+async fn take_major(
+    State(orders): State<Orders>,
+    Json(said): Json<OperatorCommand<major::Command>>,
+) -> Result<Json<Majors>, (StatusCode, String)> {
+    forward(&orders, |answer| Order::Major(said, answer)).await
+}
+
+/// Hands a command to the main loop, and waits for the changed record.
+async fn forward<T>(
+    orders: &Orders,
+    order: impl FnOnce(oneshot::Sender<Result<T, CommandError>>) -> Order,
+) -> Result<Json<T>, (StatusCode, String)> {
     let (answer, answered) = oneshot::channel();
-    let order = Order::Say(command, Operator { who, at }, answer);
-    orders.send(order).await.map_err(|_| away())?;
+    orders.send(order(answer)).await.map_err(|_| away())?;
     let request = answered.await.map_err(|_| away())?;
     request.map(Json).map_err(|unsaid| match unsaid {
         CommandError::Refused(why) => (StatusCode::CONFLICT, why),

@@ -14,6 +14,7 @@ use trilith_core::cluster::rollout::local::Local;
 use trilith_core::cluster::rollout::node_report::Failed;
 use trilith_core::cluster::vms::placement::load::Ticks;
 use trilith_core::lifecycle::update::{self, STATE};
+use trilith_core::lifecycle::versions::{self, Setup};
 use trilith_core::node::render::rollout::settings::Fetch;
 use trilith_core::types::names::RootHash;
 use trilith_core::types::status::NodeStatus;
@@ -82,6 +83,7 @@ pub(crate) async fn look(trouble: Option<String>) -> Result<Local, HostError> {
         drained: false,
         failed: failed.collect(),
         trouble,
+        versions: parse(versions::STATE)?,
     })
 }
 
@@ -144,6 +146,11 @@ pub(crate) fn withdraw() -> Result<(), HostError> {
 /// Requests that VMs move to other nodes. The request holds until [`stay`] removes it.
 pub(crate) fn drain(request: &drain::Request) -> Result<(), HostError> {
     write(MOVES, &serde_yaml::to_string(request)?)
+}
+
+/// Requests other major versions of Ceph or Postgres.
+pub(crate) fn request_versions(setup: &Setup) -> Result<(), HostError> {
+    write(versions::REQUEST, &serde_yaml::to_string(setup)?)
 }
 
 /// Reads the state of the program that moves VMs.

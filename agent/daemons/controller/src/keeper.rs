@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::sync::Mutex;
+use trilith_core::cluster::rollout::majors::{Majors, Service};
 use trilith_core::cluster::rollout::node_report::NodeReport;
-use trilith_core::cluster::rollout::{
-    Next, NodeUpgrade, Phase, Request, RequestState, Step, blind,
-};
+use trilith_core::cluster::rollout::{Next, NodeUpgrade, Phase, Request, Step, blind};
 use trilith_core::node::render::rollout::settings::{ACCOUNT, Settings, TREE};
 use trilith_core::node::services::owned::rollout::SECRETS;
 use trilith_core::types::names::NodeId;
-use trilith_zookeeper::{Access, Options, Watch, data as bytes};
+use trilith_zookeeper::{Access, Cache, Options, data as bytes};
 use zookeeper_client::{Acl, Acls, Client, CreateMode, Error};
 
 /// The session timeout. After it, the other nodes see this node as silent, and its lock is released.
@@ -29,7 +29,7 @@ pub(crate) enum StoreError {
     #[error("ZooKeeper: {0}")]
     Client(#[from] Error),
     #[error(transparent)]
-    Connect(#[from] trilith_zookeeper::StoreError),
+    Other(trilith_zookeeper::StoreError),
     #[error("cannot parse {path} in ZooKeeper, perhaps because a newer release wrote it: {source}")]
     Form { path: String, source: serde_json::Error },
     #[error(
@@ -45,6 +45,8 @@ pub(crate) struct Store {
     client: Client,
     me: NodeId,
     acl: Vec<Acl>,
+    /// A copy of the tree, from the first look on. Without it, each node would read the reports of all nodes in each round.
+    cache: Mutex<Option<Cache>>,
 }
 
 /// The state of the rollout, with the versions that a change must name.
@@ -52,16 +54,16 @@ pub(crate) struct Store {
 pub(crate) struct Seen {
     pub(crate) request: Option<(Request, i32)>,
     pub(crate) upgrading: Option<(NodeUpgrade, i32)>,
+    pub(crate) majors: Option<(Majors, i32)>,
     pub(crate) lock: Option<NodeId>,
     pub(crate) reports: BTreeMap<NodeId, NodeReport>,
     pub(crate) alive: BTreeSet<NodeId>,
 }
 
 impl Seen {
-    /// Whether the next decision depends on the state of Ceph.
-    pub(crate) fn is_busy(&self) -> bool {
-        let wanted = |(request, _): &(Request, i32)| request.state == RequestState::Running;
-        self.upgrading.is_some() || self.request.as_ref().is_some_and(wanted)
+    /// Whether Ceph is being upgraded to another major version.
+    pub(crate) fn upgrades_ceph(&self) -> bool {
+        self.majors.as_ref().is_some_and(|(it, _)| it.under_way() == Some(Service::Ceph))
     }
 }
 
@@ -74,7 +76,7 @@ impl Store {
         let servers = settings.zookeeper.clone();
         let options = Options { servers, certificates: SECRETS.into(), accounts, session: SESSION };
         let client = trilith_zookeeper::session(&options).await?;
-        let keeper = Self { client, me: settings.node, acl };
+        let keeper = Self { client, me: settings.node, acl, cache: Mutex::new(None) };
         keeper.found().await?;
         // Each node does this while there are two accounts: the last node to get its new bundle may have created
         // entries that only the former account can access.
@@ -150,36 +152,40 @@ impl Store {
         self.client.session_id().0
     }
 
-    /// Watches all changes below the tree.
-    pub(crate) async fn watch(&self) -> Result<Watch, StoreError> {
-        Ok(Watch::new(&self.client, TREE).await?)
+    /// Waits until the state has changed since the last look, or the session is over. Cancel-safe.
+    pub(crate) async fn changed(&self) {
+        match &mut *self.cache.lock().await {
+            // The next look reports the error.
+            Some(cache) => _ = cache.changed().await,
+            None => std::future::pending().await,
+        }
     }
 
     /// Reads the whole state. A report that cannot be parsed is ignored.
     pub(crate) async fn look(&self) -> Result<Seen, StoreError> {
-        // Includes the changes that other servers of the ensemble have committed.
-        self.client.sync(TREE).await?;
-        let mut seen = Seen {
-            request: self.read(&format!("{TREE}/wish")).await?,
-            upgrading: self.read(&format!("{TREE}/turn")).await?,
-            lock: self.holder().await?,
-            alive: self.list("alive").await?,
-            ..Seen::default()
+        let mut kept = self.cache.lock().await;
+        let cache = match &mut *kept {
+            Some(cache) => cache,
+            None => kept.insert(Cache::read(self.client.clone(), TREE.into()).await?),
         };
-        for node in self.list("nodes").await? {
-            match self.read(&report_path(node)).await {
-                Ok(Some((said, _))) => _ = seen.reports.insert(node, said),
-                Ok(None) | Err(StoreError::Form { .. }) => {}
-                Err(error) => return Err(error),
-            }
+        cache.sync().await?;
+        let id = |name: &str| NodeId::try_from(name.parse::<u16>().ok()?).ok();
+        let reports = cache.all::<NodeReport>(&format!("{TREE}/nodes"));
+        let lock = record(cache, "lock")?.map(|(holder, _)| holder);
+        if lock == Some(self.me) && !cache.is_own(&format!("{TREE}/lock")) {
+            return Err(StoreError::Former);
         }
-        Ok(seen)
-    }
-
-    async fn list(&self, folder: &str) -> Result<BTreeSet<NodeId>, StoreError> {
-        let names = self.client.list_children(&format!("{TREE}/{folder}")).await?;
-        let id = |name: &String| NodeId::try_from(name.parse::<u16>().ok()?).ok();
-        Ok(names.iter().filter_map(id).collect())
+        Ok(Seen {
+            request: record(cache, "wish")?,
+            upgrading: record(cache, "turn")?,
+            majors: record(cache, "majors")?,
+            lock,
+            reports: reports
+                .into_iter()
+                .filter_map(|(name, it)| Some((id(&name)?, it.value)))
+                .collect(),
+            alive: cache.names(&format!("{TREE}/alive")).filter_map(id).collect(),
+        })
     }
 
     async fn holder(&self) -> Result<Option<NodeId>, StoreError> {
@@ -192,14 +198,6 @@ impl Store {
         let holder: NodeId = parse(&path, &data)?;
         let former = holder == self.me && stat.ephemeral_owner != self.session();
         if former { Err(StoreError::Former) } else { Ok(Some(holder)) }
-    }
-
-    async fn read<T: DeserializeOwned>(&self, path: &str) -> Result<Option<(T, i32)>, StoreError> {
-        match self.client.get_data(path).await {
-            Ok((data, stat)) => Ok(Some((parse(path, &data)?, stat.version))),
-            Err(Error::NoNode) => Ok(None),
-            Err(error) => Err(error.into()),
-        }
     }
 
     /// Writes the report of this node.
@@ -218,12 +216,26 @@ impl Store {
 
     /// Replaces the request for a rollout, if it is still the one in `seen`.
     pub(crate) async fn request(&self, request: &Request, seen: &Seen) -> Result<(), StoreError> {
-        let path = format!("{TREE}/wish");
-        match &seen.request {
-            None => self.make(&path, request).await,
-            Some((_, version)) => refused(
-                self.client.set_data(&path, &bytes(request), Some(*version)).await.map(|_| ()),
-            ),
+        self.replace("wish", request, seen.request.as_ref()).await
+    }
+
+    /// Replaces the record of the major versions, if it is still the one in `seen`.
+    pub(crate) async fn majors(&self, majors: &Majors, seen: &Seen) -> Result<(), StoreError> {
+        self.replace("majors", majors, seen.majors.as_ref()).await
+    }
+
+    async fn replace<T: Serialize>(
+        &self,
+        name: &str,
+        new: &T,
+        old: Option<&(T, i32)>,
+    ) -> Result<(), StoreError> {
+        let path = format!("{TREE}/{name}");
+        match old {
+            None => self.make(&path, new).await,
+            Some((_, version)) => {
+                refused(self.client.set_data(&path, &bytes(new), Some(*version)).await.map(|_| ()))
+            }
         }
     }
 
@@ -276,6 +288,20 @@ impl Store {
     pub(crate) async fn end(&self, seen: &Seen) -> Result<(), StoreError> {
         let (_, version) = seen.upgrading.as_ref().ok_or(StoreError::Changed)?;
         refused(absent_or(self.client.delete(&format!("{TREE}/turn"), Some(*version)).await))
+    }
+}
+
+/// A record with its version.
+fn record<T: DeserializeOwned>(cache: &Cache, name: &str) -> Result<Option<(T, i32)>, StoreError> {
+    Ok(cache.get(&format!("{TREE}/{name}"))?.map(|it| (it.value, it.version)))
+}
+
+impl From<trilith_zookeeper::StoreError> for StoreError {
+    fn from(error: trilith_zookeeper::StoreError) -> Self {
+        match error {
+            trilith_zookeeper::StoreError::Client(error) => Self::Client(error),
+            error => Self::Other(error),
+        }
     }
 }
 

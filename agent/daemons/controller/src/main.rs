@@ -20,6 +20,7 @@ mod commands; // commands of operators, forwarded by the agent
 mod host; // the state of this node, and requests to its updater
 mod keeper; // the state of the rollout in ZooKeeper
 mod log; // destination of log lines
+mod majors; // upgrades of Ceph and Postgres to another major version
 mod patroni; // switchovers and elections of Patroni
 mod power; // switches servers off and on
 mod program; // starts other programs

@@ -10,6 +10,7 @@ use serde_json::json;
 use tokio::net::TcpStream;
 use tracing::info;
 use trilith_core::cluster::fencing::database::{LEADER, SYNC, obsolete};
+use trilith_core::cluster::rollout::majors::postgres::{IDENTIFIER, OUTDATED};
 use trilith_core::node::render::rollout::settings::{PATRONI, Settings};
 use trilith_core::node::services::owned::rollout::SECRETS;
 use trilith_core::types::names::NodeName;
@@ -25,7 +26,7 @@ const LIMIT: Duration = Duration::from_mins(1);
 /// The timeout of the session for an election. An attempt to connect to the fenced node takes two fifths of it.
 const SESSION: Duration = Duration::from_secs(4);
 
-/// Why the switchover failed.
+/// Why a request to Patroni failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PatroniError {
     #[error("Patroni: {0}")]
@@ -42,12 +43,21 @@ pub(crate) async fn switch(
     from: &NodeName,
     to: &NodeName,
 ) -> Result<(), PatroniError> {
-    let address = address.ok_or(PatroniError::NoAddress)?;
-    let stream = TcpStream::connect(address).await.map_err(HttpError::Connect)?;
-    let stream = tls::connect(address.ip().into(), stream).await.map_err(HttpError::Connect)?;
     let body = json!({ "leader": from, "candidate": to }).to_string();
     let request = Request::post("/switchover").header("host", "cluster");
     let request = request.header("content-type", "application/json").body(Body::from(body))?;
+    ask(address, request).await
+}
+
+/// Fails unless the member on this node has the leader's lock and accepts writes.
+pub(crate) async fn check_leader(address: Option<SocketAddr>) -> Result<(), PatroniError> {
+    ask(address, Request::get("/primary").header("host", "cluster").body(Body::empty())?).await
+}
+
+async fn ask(address: Option<SocketAddr>, request: Request<Body>) -> Result<(), PatroniError> {
+    let address = address.ok_or(PatroniError::NoAddress)?;
+    let stream = TcpStream::connect(address).await.map_err(HttpError::Connect)?;
+    let stream = tls::connect(address.ip().into(), stream).await.map_err(HttpError::Connect)?;
     trilith_http::ask(stream, request, LIMIT).await?;
     Ok(())
 }
@@ -71,6 +81,20 @@ impl Election {
             folder: settings.database.clone(),
             coordinators: coordinators.map(|node| node.name.to_string()).collect(),
         }
+    }
+
+    /// Makes the members accept only the database with this system identifier. None of them may be running.
+    pub(crate) async fn adopt(&self, identifier: &str) -> Result<(), StoreError> {
+        let folder = self.folder.as_ref().ok_or(Error::NoAuth)?;
+        let client = trilith_zookeeper::session_as(&self.options, PATRONI).await?;
+        client.set_data(&format!("{folder}/{IDENTIFIER}"), identifier.as_bytes(), None).await?;
+        for entry in OUTDATED {
+            match client.delete(&format!("{folder}/{entry}"), None).await {
+                Ok(()) | Err(Error::NoNode) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(())
     }
 
     /// Removes the entries that keep the members from electing a leader without this fenced node.

@@ -7,38 +7,39 @@ use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
 use trilith_core::cluster::drain::{self, Move};
-use trilith_core::cluster::rollout::command::{Command, Operator, command};
 use trilith_core::cluster::rollout::health::Ceph;
 use trilith_core::cluster::rollout::local::Local;
 use trilith_core::cluster::rollout::node_report::{AbandonedUpgrade, NodeReport};
 use trilith_core::cluster::rollout::{
-    Health, Hours, Member, Next, NodeUpgrade, Request, Silence, Step, Stranger, View, hours, next,
+    Health, Hours, Member, Next, NodeUpgrade, Silence, Step, Stranger, View, hours, majors,
+    needs_ceph, next,
 };
 use trilith_core::cluster::vms::moves::{Requests, permitted};
 use trilith_core::node::render::rollout::settings::{NodeEntry, SOCKET, Settings};
 use trilith_core::types::names::{NodeId, NodeName};
-use trilith_zookeeper::Watch;
 
 use crate::ceph::{CephError, Hosts};
-use crate::commands::{self, CommandError, Order};
+use crate::commands::{self, Order};
 use crate::host::HostError;
 use crate::keeper::{Seen, Store, StoreError};
 use crate::patroni::PatroniError;
 use crate::{ceph, host, patroni, relay};
 
+mod operators; // answers to operators
+
 /// The longest time between two rounds. The updater and the agent send no notifications of their changes.
 const PERIOD: Duration = Duration::from_secs(3);
-/// The pause before the next connection to ZooKeeper.
-const AGAIN: Duration = Duration::from_secs(2);
+/// The same while Postgres is stopped for its upgrade.
+const HURRY: Duration = Duration::from_millis(500);
 /// The time limit for opening a session.
 const CONNECT: Duration = Duration::from_secs(30);
 
 /// Why a round failed.
 #[derive(Debug, thiserror::Error)]
-enum RoundError {
+pub(crate) enum RoundError {
     #[error(transparent)]
     Keeper(#[from] StoreError),
     #[error(transparent)]
@@ -68,6 +69,8 @@ struct Rounds {
     trouble: Option<String>,
     /// The last step. If the same step is due again, its effect is not visible yet, and the next round waits.
     last: Option<Step>,
+    /// The longest time until the next round.
+    period: Duration,
 }
 
 /// Runs until the program is stopped.
@@ -89,6 +92,7 @@ pub(crate) async fn run(
         logged: String::new(),
         trouble: None,
         last: None,
+        period: PERIOD,
     };
     loop {
         let ended = rounds.session().await;
@@ -114,16 +118,12 @@ impl Rounds {
             Ok(Err(error)) => return error.into(),
             Err(_) => return StoreError::Client(zookeeper_client::Error::Timeout).into(),
         };
-        let mut watcher = match keeper.watch().await {
-            Ok(watcher) => watcher,
-            Err(error) => return error.into(),
-        };
         loop {
             match self.round(&keeper).await {
                 Ok(Pace::AtOnce) => self.trouble = None,
                 Ok(Pace::Calm) => {
                     self.trouble = None;
-                    self.wait(&keeper, &mut watcher).await;
+                    self.wait(&keeper).await;
                 }
                 Err(RoundError::Keeper(StoreError::Client(error))) => {
                     return StoreError::Client(error).into();
@@ -134,7 +134,7 @@ impl Rounds {
                     self.stay();
                     self.trouble = Some(error.to_string());
                     self.tell(error.to_string());
-                    self.wait(&keeper, &mut watcher).await;
+                    self.wait(&keeper).await;
                 }
             }
         }
@@ -145,7 +145,16 @@ impl Rounds {
         self.requests.clone_from(&self.news.borrow_and_update());
         let (seen, ceph) = self.see(keeper).await?;
         let me = self.settings.node;
-        let next = next(me, &self.view(&seen, ceph.clone()));
+        let view = self.view(&seen, ceph.clone());
+        if let Some(step) = majors::next(me, &view) {
+            crate::majors::carry_out(&self.settings, keeper, &seen, step).await?;
+        }
+        self.period = if view.majors.under_way() == Some(majors::Service::Postgresql) {
+            HURRY
+        } else {
+            PERIOD
+        };
+        let next = next(me, &view);
         self.tell(next.to_string());
         if !matches!(next, Next::Do(Step::Move(_))) {
             self.move_as_requested(keeper, &seen).await?;
@@ -191,7 +200,7 @@ impl Rounds {
     /// it.
     async fn see(&mut self, keeper: &Store) -> Result<(Seen, Option<Ceph>), RoundError> {
         let seen = self.look(keeper).await?;
-        if !seen.is_busy() {
+        if !seen.upgrades_ceph() && !needs_ceph(self.settings.node, &self.view(&seen, None)) {
             return Ok((seen, None));
         }
         let ceph = self.ceph(Hosts::Only(self.settings.node), &seen).await;
@@ -250,7 +259,7 @@ impl Rounds {
         Ok(seen)
     }
 
-    /// Puts together the state of the cluster.
+    /// Puts together the state of the cluster, with the VMs of this node.
     fn view(&mut self, seen: &Seen, ceph: Option<Ceph>) -> View {
         let me = self.settings.node;
         let mut nodes = BTreeMap::new();
@@ -265,9 +274,12 @@ impl Rounds {
             let silent = self.silence(id, seen);
             Stranger { name, silent }
         });
-        let health = Health::of(&nodes, ceph, self.settings.commits, request.as_ref());
+        let health = Health::of(&nodes, ceph, self.settings.commits);
         let hours = self.hours();
-        View { request, hours, lock: seen.lock, upgrading, stranger, nodes, health }
+        let majors = seen.majors.as_ref().map(|(it, _)| it.clone()).unwrap_or_default();
+        let view =
+            View { request, hours, lock: seen.lock, upgrading, stranger, nodes, health, majors };
+        view.with_vms([me])
     }
 
     /// The node whose upgrade is in progress, if it is missing from the cluster file, with the name from its own
@@ -298,7 +310,7 @@ impl Rounds {
     }
 
     async fn ceph(&mut self, hosts: Hosts, seen: &Seen) -> Option<Ceph> {
-        match ceph::look(hosts, &self.names(seen)).await {
+        match ceph::look(hosts, &self.names(seen), seen.upgrades_ceph()).await {
             Ok(ceph) => Some(ceph),
             Err(error) => {
                 self.tell(error.to_string());
@@ -361,65 +373,15 @@ impl Rounds {
     }
 
     /// Waits for a change in ZooKeeper, an operator's command, another request to move VMs, or the end of the period.
-    async fn wait(&mut self, keeper: &Store, watcher: &mut Watch) {
+    async fn wait(&mut self, keeper: &Store) {
         tokio::select! {
-            _ = watcher.changed() => {}
+            () = keeper.changed() => {}
             order = self.orders.recv() => if let Some(order) = order {
                 self.obey(keeper, order).await;
             },
             () = changed(&mut self.news) => {}
-            () = sleep(PERIOD) => {}
+            () = sleep(self.period) => {}
         }
-    }
-
-    async fn obey(&mut self, keeper: &Store, order: Order) {
-        // The client may have disconnected.
-        match order {
-            Order::Look(answer) => _ = answer.send(self.show(keeper).await),
-            Order::Say(said, speaker, answer) => {
-                _ = answer.send(self.change(keeper, &said, speaker).await);
-            }
-        }
-    }
-
-    /// Returns the present state for an operator, even if no rollout is requested.
-    async fn show(&mut self, keeper: &Store) -> Result<View, String> {
-        let seen = keeper.look().await.map_err(|error| error.to_string())?;
-        let ceph = self.ceph(Hosts::All, &seen).await;
-        Ok(self.view(&seen, ceph))
-    }
-
-    async fn change(
-        &mut self,
-        keeper: &Store,
-        said: &Command,
-        speaker: Operator,
-    ) -> Result<Request, CommandError> {
-        let away = |error: StoreError| CommandError::Away(error.to_string());
-        let seen = keeper.look().await.map_err(away)?;
-        let who = speaker.who.clone();
-        let judged = command(&self.view(&seen, None), said, speaker);
-        let request = judged.map_err(|refusal| CommandError::Refused(refusal.to_string()))?;
-        keeper.request(&request, &seen).await.map_err(|error| match error {
-            StoreError::Changed => CommandError::Refused(error.to_string()),
-            error => away(error),
-        })?;
-        info!(operator = who, "{who}: {said}");
-        Ok(request)
-    }
-
-    /// Answers operators with the error, until it is time to connect again.
-    async fn excuse(&mut self, why: &str) {
-        let again = Instant::now() + AGAIN;
-        while let Ok(Some(order)) = timeout_at(again, self.orders.recv()).await {
-            match order {
-                Order::Look(answer) => _ = answer.send(Err(why.to_owned())),
-                Order::Say(_, _, answer) => {
-                    _ = answer.send(Err(CommandError::Away(why.to_owned())));
-                }
-            }
-        }
-        sleep_until(again).await;
     }
 
     /// Logs a message, unless it repeats the last one.

@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, bail};
 use trilith_core::lifecycle::release::Manifest;
 use trilith_core::lifecycle::slots::{Layout, Release, Slot};
 use trilith_core::lifecycle::update::{Disk, Observed, Offer, Place as Where, Step};
+use trilith_core::lifecycle::versions;
 use trilith_core::types::names::RootHash;
 use trilith_core::types::version::Version;
 use trilith_disks::block::{self, Device};
@@ -106,6 +107,7 @@ impl Work<'_> {
         let running = session.releases.manifest(&session.source, &here).await?;
         let running =
             running.filter(|manifest| Some(&manifest.root_hash) == self.observed.running.as_ref());
+        let running = running.map(in_use);
         let loader = next.as_ref().map(|next| session.releases.loader(next)).transpose()?;
         let loader = loader.map(|target| target.sha256.clone());
         session.offer = Some(Offer { next, running, loader });
@@ -299,5 +301,14 @@ impl Work<'_> {
     fn offered(&self) -> Result<&Manifest> {
         let Some(offer) = &self.session.offer else { bail!("the source has not been read") };
         offer.running.as_ref().context("the source does not have the running release")
+    }
+}
+
+/// The running release with the major versions that this node uses. Without a record of them, the newest ones count.
+fn in_use(running: Manifest) -> Manifest {
+    let text = std::fs::read_to_string(versions::RECORD).unwrap_or_default();
+    match serde_yaml::from_str(&text) {
+        Ok(setup) => running.with_setup(&setup),
+        Err(_) => running,
     }
 }

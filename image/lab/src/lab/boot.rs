@@ -49,7 +49,7 @@ const PERCENTAGES: &str = "--mon-data-avail-warn=-1 --mon-data-avail-crit=-1";
 const QUICK_JAVA: &str = "[Service]\nEnvironment=JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1\n";
 
 /// The agent's helper programs. They are beside the agent in the build folder, and in the agent's folder on the node.
-const HELPERS: [&str; 12] = [
+const HELPERS: [&str; 13] = [
     "trilith-network",
     "trilith-responder",
     "trilith-keeper",
@@ -62,6 +62,7 @@ const HELPERS: [&str; 12] = [
     "trilith-backup",
     "trilith-replica",
     "trilith-monitor",
+    "trilith-versions",
 ];
 const FOLDER: &str = "usr/lib/trilith";
 

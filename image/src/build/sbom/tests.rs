@@ -32,7 +32,7 @@ fn inputs() -> Inputs<'static> {
         name: "trilith",
         version: "1.2.3",
         epoch: 86_400,
-        status: STATUS,
+        packages: packages(STATUS, Debian::Trixie).leak(),
         crates: CRATES,
         npm: "",
     }
@@ -40,9 +40,9 @@ fn inputs() -> Inputs<'static> {
 
 #[test]
 fn only_installed_packages_are_listed_sorted_by_name() {
-    let packages = packages(STATUS);
+    let packages = packages(STATUS, Debian::Trixie);
     assert_eq!(
-        package_list(&packages),
+        package_list(&packages, Debian::Trixie),
         "bash 5.2.37-2 amd64\nzlib1g 1:1.3.dfsg+really1.3.1-1+b1 amd64\n"
     );
     assert_eq!(packages[1].source, "zlib");
@@ -88,4 +88,10 @@ fn the_libraries_of_the_web_page_are_listed_without_its_tools() {
     let text = spdx(&Inputs { npm, ..inputs() });
     assert!(text.contains("pkg:npm/%40novnc/novnc@") && text.contains("MPL-2.0"));
     assert!(!text.contains("typescript") && !text.contains("trusted-types"));
+}
+
+#[test]
+fn packages_of_the_previous_release_have_a_prefix() {
+    let list = package_list(&packages(STATUS, Debian::Trixie), Debian::Forky);
+    assert!(!list.is_empty() && list.lines().all(|line| line.starts_with("debian13/")), "{list}");
 }

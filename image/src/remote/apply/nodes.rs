@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 
 use anyhow::{Context as _, Result};
@@ -41,7 +41,7 @@ pub(super) struct Present {
     /// Its configuration.
     pub(super) configuration: Configuration,
     /// Its cluster file.
-    pub(super) config: Config,
+    pub(super) config: Arc<Config>,
     /// Its status before the change.
     pub(super) status: NodeStatus,
 }
@@ -90,7 +90,7 @@ impl Way {
     }
 
     /// Reads the configuration and the status of the node.
-    fn look(&self, operator: &Secret) -> Result<Present> {
+    fn look(&self, operator: &Secret, files: &Files) -> Result<Present> {
         let configuration: Configuration = match self.get(operator, PATH) {
             Err(error) if is_unknown(&error) => {
                 return Err(error.context(
@@ -99,11 +99,22 @@ impl Way {
             }
             answer => answer?,
         };
-        let config = load_bundled(&configuration.cluster_file).ok();
+        let config = files.load(&configuration.cluster_file);
         let config =
             config.context("its cluster file is from a newer release: use that `trilith`")?;
         let status = self.get(operator, "/v1/status")?;
         Ok(Present { configuration, config, status })
+    }
+}
+
+/// The cluster files of the nodes, by their text. Each is parsed and kept once, because each has all nodes.
+#[derive(Default)]
+struct Files(Mutex<BTreeMap<String, Option<Arc<Config>>>>);
+
+impl Files {
+    fn load(&self, text: &str) -> Option<Arc<Config>> {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.entry(text.to_owned()).or_insert_with(|| load_bundled(text).ok().map(Arc::new)).clone()
     }
 }
 
@@ -114,7 +125,8 @@ fn is_unknown(error: &anyhow::Error) -> bool {
 
 /// Asks all nodes at the same time.
 pub(super) fn look(ways: &BTreeMap<NodeId, Way>, operator: &Secret) -> BTreeMap<NodeId, Answer> {
-    each(ways.iter().map(|(id, way)| (*id, way)), |way| match way.look(operator) {
+    let files = Files::default();
+    each(ways.iter().map(|(id, way)| (*id, way)), |way| match way.look(operator, &files) {
         Ok(present) => Answer::Present(Box::new(present)),
         Err(error) => Answer::Away(format!("{error:#}")),
     })
@@ -134,6 +146,16 @@ pub(super) fn each<T: Send, R: Send>(
     let run = || while next().is_some_and(|(id, item)| store(id, work(item))) {};
     thread::scope(|scope| (0..workers).for_each(|_| drop(scope.spawn(run))));
     done.into_inner().unwrap_or_default()
+}
+
+/// Like [`each`], with the nodes whose earlier work has succeeded. The others keep their errors.
+pub(super) fn then<T: Send, R: Send>(
+    earlier: BTreeMap<NodeId, Result<T>>,
+    work: impl Fn(NodeId, T) -> Result<R> + Sync,
+) -> BTreeMap<NodeId, Result<R>> {
+    each(earlier.into_iter().map(|(id, result)| (id, (id, result))), |(id, result)| {
+        work(id, result?)
+    })
 }
 
 #[cfg(test)]

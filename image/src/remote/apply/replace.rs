@@ -172,9 +172,9 @@ impl Change<'_> {
         until(progress, "no other change is on trial", || self.is_kept())?;
         let bundles = unlocked.bundles_of(self.cluster, &behind)?;
         unlocked.update_operator_file()?;
-        let sent = each(bundles.into_iter().map(|it| (it.0, it)), |(id, bundle)| {
-            self.offer(id, &Offer { bundle, delay: TOGETHER, changed: BTreeSet::new() }, &|_| ())
-        });
+        let offer =
+            |(id, bundle)| (id, Offer { bundle, delay: TOGETHER, changed: BTreeSet::new() });
+        let sent = self.offer_all(bundles.into_iter().map(offer).collect(), &|_, _| ());
         ensure!(!self.has_failed(sent), "run the command again");
         let begin = Instant::now();
         until(progress, "the services use the new secrets", || {

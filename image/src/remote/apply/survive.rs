@@ -13,7 +13,6 @@ use trilith_core::cluster::fencing::{Availability, NEVER_REPORTED};
 use trilith_core::config::secrets::Secret;
 use trilith_core::types::names::NodeId;
 
-use super::nodes::each;
 use super::{Change, until};
 use crate::cluster::{Access, Cluster, ClusterFile, Unlocked, config, nodes};
 use crate::exit::{self, Exit};
@@ -135,10 +134,10 @@ impl Change<'_> {
         let all: Vec<NodeId> = behind.iter().chain(self.away.keys()).copied().collect();
         let mut bundles: BTreeMap<NodeId, Secret> =
             unlocked.bundles_of(self.cluster, &all)?.into_iter().collect();
-        let offers = behind.iter().filter_map(|id| Some((*id, (*id, bundles.remove(id)?))));
-        let results = each(offers, |(id, bundle)| {
-            self.change(id, &Offer { bundle, delay: 0, changed: BTreeSet::new() }, false, progress)
-        });
+        let offer = |id: &NodeId| {
+            Some((*id, Offer { bundle: bundles.remove(id)?, delay: 0, changed: BTreeSet::new() }))
+        };
+        let results = self.change_all(behind.iter().filter_map(offer).collect(), false, progress);
         ensure!(!self.has_failed(results), "run the command again");
         self.leave(&bundles).iter().for_each(|line| progress.step(line));
         for (_, way) in coordinators() {

@@ -5,12 +5,16 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
+use trilith_core::cluster::rollout::View;
+use trilith_core::cluster::rollout::majors::plan;
 use trilith_core::lifecycle::packages::Packages;
+use trilith_core::lifecycle::release::formats;
 use trilith_core::types::version::Version;
 
 /// Lists the packages that change, those that matter for security first.
 pub(super) fn changes(folder: &Path, from: &Version, to: &Version) -> Result<String> {
-    let (before, after) = (read(folder, from)?, read(folder, to)?);
+    let (before, after) =
+        (read(folder, from, Packages::parse)?, read(folder, to, Packages::parse)?);
     let changes = before.changes(&after);
     let relevant = changes.iter().filter(|change| change.relevant.is_some()).count();
     let mut text = format!(
@@ -23,13 +27,22 @@ pub(super) fn changes(folder: &Path, from: &Version, to: &Version) -> Result<Str
     Ok(text)
 }
 
+/// Describes the major versions that change.
+pub(super) fn majors(view: &View, folder: &Path, from: &Version, to: &Version) -> Result<String> {
+    Ok(plan::release(view, &read(folder, from, formats)?, &read(folder, to, formats)?))
+}
+
 /// Reads the package list of a release, from the output of `trilith build` or from a folder of `trilith release`, where
 /// the file name begins with a digest. The list is only displayed, so its signature is not verified.
-fn read(folder: &Path, version: &Version) -> Result<Packages> {
+fn read<T, E: Into<anyhow::Error>>(
+    folder: &Path,
+    version: &Version,
+    parse: fn(&str) -> Result<T, E>,
+) -> Result<T> {
     let path = find(folder, &format!("{}.packages.txt", version.label()))?;
     let text = fs::read_to_string(&path);
     let text = text.with_context(|| format!("cannot read {}", path.display()))?;
-    Packages::parse(&text).with_context(|| path.display().to_string())
+    parse(&text).map_err(E::into).with_context(|| path.display().to_string())
 }
 
 fn find(folder: &Path, name: &str) -> Result<PathBuf> {

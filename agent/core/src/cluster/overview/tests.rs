@@ -161,6 +161,7 @@ impl Case {
             lock: None,
             upgrading: None,
             stranger: None,
+            majors: crate::cluster::rollout::majors::Majors::default(),
             nodes: (1..=self.nodes).map(member).collect(),
             health: Health::default(),
         })

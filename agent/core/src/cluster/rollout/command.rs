@@ -5,6 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::majors::Service;
 use super::{Request, RequestState, View};
 use crate::types::names::{NodeId, NodeName};
 use crate::types::version::Version;
@@ -35,9 +36,9 @@ pub enum Command {
 /// A command as the agent passes it on to the rollout program.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct OperatorCommand {
+pub struct OperatorCommand<C = Command> {
     /// The command.
-    pub command: Command,
+    pub command: C,
     /// The operator: the subject of the certificate that the agent has checked.
     pub who: String,
 }
@@ -73,6 +74,8 @@ pub enum Refusal {
     Older { node: NodeName, running: Version, version: Version },
     #[error("{version} has failed on {node}: {why}; use --again to try it once more")]
     Failed { node: NodeName, version: Version, why: String },
+    #[error("the upgrade of {0} is under way: wait until it has finished")]
+    Major(Service),
     #[error("the cluster has no node {0}")]
     Unknown(NodeId),
     #[error("node {node} is being upgraded to {version}: wait until it has finished")]
@@ -110,6 +113,9 @@ pub fn command(view: &View, command: &Command, speaker: Operator) -> Result<Requ
 fn may_begin(view: &View, request: &Request) -> Result<(), Refusal> {
     if let Some(id) = request.without.iter().find(|id| !view.nodes.contains_key(id)) {
         return Err(Refusal::Unknown(*id));
+    }
+    if let Some(service) = view.majors.under_way() {
+        return Err(Refusal::Major(service));
     }
     under_way(view, request)?;
     for (_, member) in view.meant(request) {

@@ -35,6 +35,16 @@ pub fn next(me: NodeId, view: &View) -> Next {
     }
 }
 
+/// Whether the decision of this node can depend on the state of Ceph. That is so for two nodes at most, and for none when the
+/// rollout is complete.
+pub fn needs_ceph(me: NodeId, view: &View) -> bool {
+    let is_running = view.request.as_ref().is_some_and(|it| it.state == RequestState::Running);
+    match &view.upgrading {
+        Some(upgrading) => upgrading.node == me || completion::next(me, view, upgrading).is_some(),
+        None => is_running && order::sequence(view).first() == Some(&me),
+    }
+}
+
 /// Decides what a node does that cannot read its own state or does not understand the records in ZooKeeper. It cannot
 /// finish an upgrade, so it releases the lock; the other nodes act in its place once it has not answered for long
 /// enough.

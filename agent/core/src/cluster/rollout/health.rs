@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::majors::ceph::Versions;
 use crate::cluster::drain::Move;
 use crate::types::names::NodeId;
 
@@ -49,6 +50,9 @@ pub struct Ceph {
     pub stop: BTreeMap<NodeId, String>,
     /// Hosts for which `noout` is set.
     pub noout: BTreeSet<NodeId>,
+    /// The versions of the daemons, only during an upgrade of Ceph.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub versions: Option<Versions>,
 }
 
 /// The state of Patroni, from any of its members.

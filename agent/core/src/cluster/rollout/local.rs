@@ -4,7 +4,7 @@ use super::Request;
 use super::node_report::{AbandonedUpgrade, Failed, NodeReport, Work};
 use super::parts::Parts;
 use crate::cluster::drain;
-use crate::lifecycle::update;
+use crate::lifecycle::{update, versions};
 use crate::types::names::{BadValue, NodeName, RootHash};
 use crate::types::problem::Problem;
 use crate::types::status::NodeStatus;
@@ -41,6 +41,8 @@ pub struct Local {
     pub failed: Vec<Failed>,
     /// Why the last step of the rollout program failed; `None`: it did not fail.
     pub trouble: Option<String>,
+    /// The major versions of Ceph and Postgres; `None`: they could not be selected.
+    pub versions: Option<versions::State>,
 }
 
 impl Local {
@@ -90,6 +92,7 @@ impl Local {
             trouble: self.trouble.clone(),
             leads,
             parts,
+            versions: self.versions.clone(),
         })
     }
 }
@@ -164,6 +167,7 @@ mod tests {
             drained: false,
             failed,
             trouble,
+            versions: None,
         }
     }
 

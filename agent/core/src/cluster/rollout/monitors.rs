@@ -74,6 +74,7 @@ pub fn read(
         osds: osds.iter().map(counted).collect(),
         unclean: unclean.map(|it| (it.state_name, it.count)).collect(),
         stop: BTreeMap::new(),
+        versions: None,
         noout: flagged.filter_map(|(host, _)| node(host).copied()).collect(),
     };
     Ok((ceph, osds))
@@ -111,7 +112,7 @@ pub(in crate::cluster) fn is_whole(state: &str) -> bool {
     words.contains("active") && words.iter().all(|word| WHOLE.contains(word))
 }
 
-fn answer<T: for<'de> Deserialize<'de>>(reply: Option<Reply>) -> Result<T, AnswerError> {
+pub(super) fn answer<T: for<'de> Deserialize<'de>>(reply: Option<Reply>) -> Result<T, AnswerError> {
     match reply {
         Some(Reply::Answer(value)) => Ok(serde_json::from_value(value)?),
         Some(Reply::Refusal(why)) => Err(AnswerError::Refused(why)),

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Request;
 use super::parts::Parts;
+use crate::lifecycle::versions;
 use crate::types::names::{NodeName, RootHash};
 use crate::types::version::Version;
 
@@ -90,6 +91,9 @@ pub struct NodeReport {
     /// Its parts of the cluster's services.
     #[serde(default)]
     pub parts: Parts,
+    /// Its major versions of Ceph and Postgres; `None`: an older release does not report them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub versions: Option<versions::State>,
 }
 
 /// The progress of another program: the updater, or the one that drains the node.

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::Health;
 use super::health::{Ceph, Database, Patroni, Server};
 use super::node_report::{Leads, Member};
-use super::{Health, Request, placement};
 use crate::node::libvirt::Libvirt;
 use crate::node::render::rollout::settings::Commits;
 use crate::node::{ceph, patroni, zookeeper};
@@ -124,19 +124,11 @@ fn member(details: &Details) -> Database {
 
 impl Health {
     /// Derives the cluster's health from the reports of all nodes that answer. `ceph` is what the monitors answered
-    /// this node.
-    pub fn of(
-        nodes: &BTreeMap<NodeId, Member>,
-        ceph: Option<Ceph>,
-        commits: Commits,
-        request: Option<&Request>,
-    ) -> Self {
+    /// this node. [`super::View::with_vms`] adds the VMs.
+    pub fn of(nodes: &BTreeMap<NodeId, Member>, ceph: Option<Ceph>, commits: Commits) -> Self {
         let heard = || {
-            let answer = |(id, member): (&NodeId, &Member)| {
-                let report = member.report.clone().filter(|_| member.silent.is_none())?;
-                Some((*id, report.parts))
-            };
-            nodes.iter().filter_map(answer)
+            let answering = nodes.iter().filter(|(_, member)| member.silent.is_none());
+            answering.filter_map(|(id, member)| Some((*id, &member.report.as_ref()?.parts)))
         };
         let quorum: BTreeSet<NodeId> =
             heard().filter(|(_, parts)| parts.monitor).map(|(id, _)| id).collect();
@@ -154,10 +146,7 @@ impl Health {
                 },
             ),
             patroni: (!patroni.members.is_empty()).then_some(patroni),
-            vms: nodes
-                .keys()
-                .filter_map(|id| Some((*id, placement::vms(nodes, *id, request)?)))
-                .collect(),
+            vms: BTreeMap::new(),
         }
     }
 }
@@ -201,7 +190,7 @@ mod tests {
         let nodes = [(id(1), serde_yaml::from_str(member).unwrap())].into();
         let quorum = |told: BTreeSet<NodeId>| {
             let ceph = Ceph { quorum: told, ..Ceph::default() };
-            Health::of(&nodes, Some(ceph), Commits::default(), None).ceph.unwrap().quorum
+            Health::of(&nodes, Some(ceph), Commits::default()).ceph.unwrap().quorum
         };
         assert_eq!(quorum([id(2), id(3)].into()), [id(2), id(3)].into());
         assert_eq!(quorum(BTreeSet::new()), [id(1)].into(), "from the nodes' reports");

@@ -141,6 +141,10 @@ fn keep_compatible(
     if left.is_empty() {
         return Err("every other node has an older QEMU".into());
     }
+    left.retain(|(_, it)| it.hosting.has_machine_type(machine));
+    if left.is_empty() {
+        return Err("no other QEMU has its old machine type: stop and start it".into());
+    }
     left.retain(|(_, it)| !machine.passthrough || own.has_same_processor(it.hosting));
     if left.is_empty() {
         return Err("its CPU is `host-passthrough`, and no other node has this processor".into());

@@ -2,6 +2,7 @@
 
 use super::health::{Ceph, Database, Health, Patroni, Server, Vms};
 use super::{Member, View};
+use crate::lifecycle::versions::Daemon;
 use crate::types::names::NodeId;
 use crate::types::problem::{Problem, problem};
 
@@ -43,6 +44,19 @@ pub(super) fn against(view: &View, me: NodeId) -> Vec<Problem> {
     reasons.extend(restarts(view));
     reasons.extend(unclear(view));
     reasons.extend(own(view, me));
+    reasons
+}
+
+/// All reasons against the restart of Ceph's daemons of one kind on a node.
+pub(super) fn against_daemon(view: &View, daemon: Daemon, node: NodeId) -> Vec<Problem> {
+    let mut reasons = restarts(view);
+    match (&view.health.ceph, daemon) {
+        (None, _) => reasons.extend(ceph(view, node)),
+        (Some(ceph), Daemon::Mon) => reasons.extend(monitors(view, ceph, node)),
+        // No data depends on a manager.
+        (Some(_), Daemon::Mgr) => {}
+        (Some(ceph), Daemon::Osd) => reasons.extend(placement(ceph).or_else(|| stop(ceph, node))),
+    }
     reasons
 }
 

@@ -3,7 +3,6 @@ use std::fmt::Write as _;
 use super::command::{Command, Operator, command};
 use super::*;
 use crate::golden;
-use crate::node::render::rollout::settings::Commits;
 
 mod rollouts; // rollouts with random disturbances
 mod world; // a simulated cluster
@@ -21,18 +20,12 @@ fn golden_answers() {
 /// `plans/placement`: from the VMs on each node, the target node of each VM, or the reason why it cannot move.
 #[test]
 fn golden_places() {
-    #[derive(Deserialize)]
-    struct Case {
-        #[serde(rename = "wish")]
-        request: Option<Request>,
-        nodes: BTreeMap<NodeId, Member>,
-    }
     golden::check_cases("placement", 13, "answers.txt", |read| {
-        let Case { request, nodes } = match serde_yaml::from_str(&read("view.yaml")) {
+        let view: View = match serde_yaml::from_str(&read("view.yaml")) {
             Ok(case) => case,
             Err(error) => return format!("{error}\n"),
         };
-        let health = Health::of(&nodes, None, Commits::default(), request.as_ref());
+        let health = view.with_all_vms().health;
         let mut text = String::new();
         for (id, health::Vms { running, stuck, moves }) in health.vms {
             writeln!(text, "node {id}: {running} running").unwrap();
@@ -53,8 +46,17 @@ fn read_view(text: &str) -> Result<View, serde_yaml::Error> {
 }
 
 fn answers(view: &View) -> String {
+    let without_ceph =
+        View { health: Health { ceph: None, ..view.health.clone() }, ..view.clone() };
     let mut text = String::new();
     for (id, member) in &view.nodes {
+        if !needs_ceph(*id, &without_ceph) {
+            assert_eq!(
+                next(*id, &without_ceph),
+                next(*id, view),
+                "node {id} needs the state of Ceph"
+            );
+        }
         match &member.silent {
             Some(silent) => writeln!(text, "node {id} is silent: {}", silent.why).unwrap(),
             None => writeln!(text, "node {id}: {}", next(*id, view)).unwrap(),

@@ -52,17 +52,15 @@ struct Component {
 }
 
 enum Oldest {
-    /// Only the format of its own version.
+    /// Only the formats of the versions in the release.
     Own,
-    /// The format of this many major versions before.
-    Majors(u64),
     /// This format.
     Fixed(&'static str),
 }
 
 const COMPONENTS: &[Component] = &[
-    // Upgrades skip at most one release, and downgrades are not possible (docs.ceph.com, "General Upgrade Notes").
-    Component { name: "ceph", package: "ceph-mon", numbers: 1, oldest: Oldest::Majors(2) },
+    // A newer Ceph reads older data, but only after all monitors were upgraded, and there is no way back from it.
+    Component { name: "ceph", package: "ceph-mon", numbers: 1, oldest: Oldest::Own },
     // libvirt reads the state and VM definitions of any older version; a newer one may write what an older one refuses.
     Component {
         name: "libvirt",
@@ -112,6 +110,7 @@ fn format(component: &Component, packages: &str) -> Option<Format> {
     // While the data moves from one major version to the next, an image has both.
     let found = packages.lines().filter_map(|line| {
         let (name, version) = line.split_once(' ')?;
+        let name = name.split_once('/').map_or(name, |(_debian, name)| name);
         match package.strip_suffix('-') {
             Some(_) => upstream(name.strip_prefix(package)?, *numbers),
             None => (name == *package).then(|| upstream(version, *numbers))?,
@@ -122,9 +121,6 @@ fn format(component: &Component, packages: &str) -> Option<Format> {
     let (first, last) = (found.first()?.clone(), found.last()?.clone());
     let from = match oldest {
         Oldest::Own => first,
-        Oldest::Majors(count) => {
-            Version::number(first.as_str().parse::<u64>().ok()?.saturating_sub(*count))
-        }
         Oldest::Fixed(format) => format.parse().ok()?,
     };
     Some(Format { reads: Range { from, to: last.clone() }, writes: last })

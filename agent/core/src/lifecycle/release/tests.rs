@@ -79,7 +79,7 @@ fn formats_follow_from_the_packages() {
     let lines: Vec<&str> = text.lines().map(str::trim).collect();
     let text = lines.join(" ").replace(": reads:", ":\n reads:").replace("' ", "'\n");
     for line in [
-        "ceph:\n reads: from: '16'\nto: '18'\nwrites: '18'",
+        "ceph:\n reads: from: '18'\nto: '18'\nwrites: '18'",
         "libvirt:\n reads: from: '0'\nto: '11.3'\nwrites: '11.3'",
         "postgresql:\n reads: from: '17'\nto: '17'\nwrites: '17'",
         "qemu:\n reads: from: '0'\nto: '10.0'\nwrites: '10.0'",
@@ -108,4 +108,24 @@ fn a_package_list_without_a_required_package_is_refused() {
     }
     let odd = PACKAGES.replace("18.2.7+ds", "+ds");
     assert!(formats(&odd).unwrap_err().to_string().contains("no ceph-mon"));
+}
+
+#[test]
+fn the_versions_in_use_decide_which_release_may_come_next() {
+    let sample =
+        Manifest::parse(include_str!("../../../plans/release/a_security_round/next.yaml")).unwrap();
+    let of = |packages: &str| Manifest { formats: formats(packages).unwrap(), ..sample.clone() };
+    let newer = PACKAGES
+        .replace("18.2.7", "20.2.4")
+        .replace("postgresql-17", "postgresql-18")
+        .replace(":10.0", ":11.1");
+    let both = of(&format!("{newer}debian13/ceph-mon 18.2.7 amd64\npostgresql-17 17.1 amd64\n"));
+    let possible = |setup: Setup| {
+        [of(PACKAGES), both.clone(), of(&newer)]
+            .map(|it| both.clone().with_setup(&setup).may_return(&it).is_ok())
+    };
+    assert_eq!(possible(Setup::of(18, 17)), [true, true, false]);
+    assert_eq!(possible(Setup::of(18, 18)), [false, true, false]);
+    assert_eq!(possible(Setup { mon: 20, ..Setup::of(18, 17) }), [false, true, false]);
+    assert_eq!(possible(Setup::of(20, 18)), [false, true, true]);
 }

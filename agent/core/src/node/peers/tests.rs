@@ -104,6 +104,7 @@ fn the_facts_of_a_node_with_1000_vms_fit_into_an_answer_and_into_zookeeper() {
             cpus: 64,
             passthrough: true,
             old_key: true,
+            machine: Some((10, 0)),
             stuck: Some(stuck),
             ..Vm::default()
         };

@@ -1,4 +1,4 @@
-//! Renders the configuration of Patroni 4 with PostgreSQL 17: one leader, elected through ZooKeeper, and replicas on
+//! Renders the configuration of Patroni 4 with Postgres: one leader, elected through ZooKeeper, and replicas on
 //! the other coordinators.
 //!
 //! Postgres and Patroni's REST API accept only TLS, on the cluster network. A connection needs a certificate of the
@@ -21,10 +21,10 @@ use crate::node::services::owned::patroni::{SECRETS, UNIT};
 use crate::node::services::{Checker, Desired, DesiredUnit, File, Owner};
 use crate::node::var_space;
 
-/// Folder of the database, which depends on the major version of Postgres.
-pub const DATA: &str = "/var/lib/postgresql/17/main";
-/// Folder of Postgres' programs (Debian).
-pub const PROGRAMS: &str = "/usr/lib/postgresql/17/bin";
+/// Folder of the database. The folder above it is a link to that of the major version ([`crate::lifecycle::versions`]).
+pub const DATA: &str = "/run/trilith-versions/postgresql-data/main";
+/// Link to the folder of Postgres' programs in that version.
+pub const PROGRAMS: &str = "/run/trilith-versions/postgresql-bin";
 /// Folder of Postgres' Unix socket and Patroni's password file (`RuntimeDirectory=` of the unit).
 pub const RUNTIME: &str = "/run/patroni";
 /// Root of Patroni's tree in ZooKeeper.
@@ -109,7 +109,6 @@ fn file(name: &str) -> String {
 ///
 /// Patroni's API reads its files again only if one of its settings has changed. It notices a new certificate in the
 /// same file only when nothing else has changed, and a new authority never (4.0.7, `Patroni.reload_config`,
-/// `RestApiServer.reload_local_certificate`).
 /// `RestApiServer.reload_local_certificate`).
 fn edition(identity: &Identity) -> String {
     let mut hash = Context::new(&SHA256);

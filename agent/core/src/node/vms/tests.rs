@@ -16,8 +16,17 @@ fn golden_vms() {
 }
 
 fn words(machine: &Vm) -> String {
-    let Vm { name, memory, cpus, passthrough, without: _, functions: _, stuck, old_key: _ } =
-        machine;
+    let Vm {
+        name,
+        memory,
+        cpus,
+        passthrough,
+        without: _,
+        functions: _,
+        stuck,
+        old_key: _,
+        machine: _,
+    } = machine;
     let mut text = format!("{name}: {}, {cpus} CPUs\n", size(*memory));
     if *passthrough {
         writeln!(text, "with the node's own processor").unwrap();

@@ -12,6 +12,9 @@ use crate::types::vms::features::Features;
 /// The memory that QEMU needs in addition to the VM's own, in bytes: tables, caches, video and threads, rounded up.
 const OVERHEAD: u64 = 256 << 20;
 
+/// The version of a machine type of QEMU, such as (10, 0).
+pub type MachineVersion = (u16, u16);
+
 /// The capacity of a node for VMs.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hosting {
@@ -21,6 +24,9 @@ pub struct Hosting {
     pub room: u64,
     /// The version of QEMU, as a number from `virConnectGetVersion`.
     pub qemu: u32,
+    /// The oldest machine type that this QEMU has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub oldest_machine: Option<MachineVersion>,
     /// The node's processor with all its features. Processors with the same text are equal for a VM.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub processor: Option<String>,
@@ -59,6 +65,9 @@ pub struct Vm {
     /// Whether it has a key for Ceph with which VMs no longer start.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub old_key: bool,
+    /// Its machine type.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub machine: Option<MachineVersion>,
 }
 
 /// The number of a VM's CPUs for each CPU of its node, at most. VMs share the CPUs of their node.
@@ -69,6 +78,11 @@ impl Hosting {
     /// the same time, but a small node can still run a usual VM.
     pub fn can_run(&self, cpus: usize) -> bool {
         cpus <= self.cpus.saturating_mul(SHARED)
+    }
+
+    /// Whether this QEMU still has the machine type of a running VM; true if that is unknown.
+    pub fn has_machine_type(&self, vm: &Vm) -> bool {
+        vm.machine.is_none() || self.oldest_machine <= vm.machine
     }
 
     /// The virtual functions that no running VM has.

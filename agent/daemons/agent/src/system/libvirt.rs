@@ -130,6 +130,7 @@ fn look(
         running: machines.len(),
         defined: connect.list_all_domains(sys::VIR_CONNECT_LIST_DOMAINS_PERSISTENT)?.len(),
         vms: machines,
+        oldest_machine: processor.oldest_machine,
         processor: processor.description.clone(),
         features: processor.features.clone(),
         secrets: secrets(connect, &desired.secrets())?,

@@ -16,6 +16,7 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_rustls::client::TlsStream;
+use trilith_core::lifecycle::versions::HOLD;
 use trilith_core::node::patroni::{
     Answer, Behind, Change, Desired, Observed, PERMIT, PORT, Patroni, Server, Step,
 };
@@ -111,7 +112,7 @@ impl Database {
     }
 
     async fn look(&mut self, desired: &Desired) -> Result<Observed, HostError> {
-        self.files.on(self.lock.paths())?;
+        self.files.on(self.lock.paths().into_iter().chain([HOLD.into()]))?;
         let me = desired.node;
         let nodes: Vec<_> = desired.members.keys().copied().filter(|id| *id != me).collect();
         self.keeper = keeps(&self.status.borrow_and_update());
@@ -143,6 +144,7 @@ impl Database {
             disk: absent::disk(),
             keeper,
             permit,
+            held: Path::new(HOLD).exists(),
             restart_lock: lock,
             others,
         })

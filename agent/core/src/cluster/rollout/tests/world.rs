@@ -5,7 +5,6 @@
 use super::super::health::{Ceph, Database, Patroni, Server};
 use super::*;
 use crate::cluster::rollout::node_report::{AbandonedUpgrade, Failed, NodeReport, Silence, Work};
-use crate::node::render::rollout::settings::Commits;
 
 mod updater; // an updater that reads its requests late
 mod vms; // VMs on the nodes
@@ -97,6 +96,7 @@ impl World {
             failed: Vec::new(),
             abandoned: None,
             trouble: None,
+            versions: None,
             leads: BTreeSet::new(),
             parts: parts::Parts::default(),
         };
@@ -157,6 +157,7 @@ impl World {
             lock: self.lock,
             upgrading: self.upgrading.clone(),
             stranger: None,
+            majors: majors::Majors::default(),
             health: self.health(&nodes),
             nodes,
         }
@@ -188,6 +189,7 @@ impl World {
         Health {
             zookeeper: quorum.iter().map(server).collect(),
             ceph: Some(Ceph {
+                versions: None,
                 quorum: quorum.clone(),
                 osds: self.nodes.keys().map(|node| (*node, 1)).collect(),
                 unclean: [("degraded".to_owned(), unclean)].into(),
@@ -200,7 +202,10 @@ impl World {
                 max_lag: 1,
                 members: (1..=COORDINATORS).map(|n| (id(n), database(id(n)))).collect(),
             }),
-            vms: Health::of(nodes, None, Commits::default(), self.request.as_ref()).vms,
+            vms: nodes
+                .keys()
+                .filter_map(|id| Some((*id, placement::vms(nodes, *id, self.request.as_ref())?)))
+                .collect(),
         }
     }
 

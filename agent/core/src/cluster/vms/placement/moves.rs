@@ -161,6 +161,9 @@ fn obstacle((own, vm): (&Hosting, &hosting::Vm), other: &Hosting) -> Option<Stri
     if other.qemu < own.qemu {
         return Some("has an older QEMU".into());
     }
+    if !other.has_machine_type(vm) {
+        return Some("lacks its old machine type, so the VM must be off to move there".into());
+    }
     let missing = own.missing_features(vm, other);
     if !missing.is_empty() {
         return Some(format!("lacks {missing}, so the VM must be off to move there"));

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use trilith_core::node::vms;
 use trilith_core::node::vms::cpu::{self, Cpu};
+use trilith_core::types::status::hosting::MachineVersion;
 use trilith_core::types::vms::features::Features;
 use virt::connect::Connect;
 use virt::sys::VIR_CONNECT_BASELINE_CPU_EXPAND_FEATURES;
@@ -14,6 +15,8 @@ use virt::sys::VIR_CONNECT_BASELINE_CPU_EXPAND_FEATURES;
 pub(super) struct Processor {
     /// The description of the processor.
     pub(super) description: Option<String>,
+    /// The oldest machine type of QEMU, which is in the same answer.
+    pub(super) oldest_machine: Option<MachineVersion>,
     /// The features that VMs can have.
     pub(super) features: Features,
     /// The features of models, by their names.
@@ -24,7 +27,9 @@ impl Processor {
     /// Reads what is still unknown. It stays unknown with a driver that has no processor, such as the test driver.
     pub(super) fn complete(&mut self, connect: &Connect) {
         if self.description.is_none() {
-            self.description = connect.get_capabilities().ok().and_then(|xml| vms::processor(&xml));
+            let xml = connect.get_capabilities().unwrap_or_default();
+            self.description = vms::processor(&xml);
+            self.oldest_machine = vms::machine_types::oldest(&xml);
         }
         if self.features.is_empty() {
             let xml = connect.get_domain_capabilities(None, Some("x86_64"), Some("q35"), None, 0);

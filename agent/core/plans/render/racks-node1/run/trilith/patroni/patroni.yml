@@ -80,9 +80,9 @@
         "username": "postgres"
       }
     },
-    "bin_dir": "/usr/lib/postgresql/17/bin",
+    "bin_dir": "/run/trilith-versions/postgresql-bin",
     "connect_address": "10.41.1.1:5432",
-    "data_dir": "/var/lib/postgresql/17/main",
+    "data_dir": "/run/trilith-versions/postgresql-data/main",
     "listen": "10.41.1.1:5432",
     "parameters": {
       "log_destination": "stderr",

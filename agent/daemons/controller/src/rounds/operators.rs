@@ -1,0 +1,93 @@
+//! Answers the questions and commands of operators, between two rounds.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep_until, timeout_at};
+use tracing::info;
+use trilith_core::cluster::rollout::command::{Command, Operator, OperatorCommand, command};
+use trilith_core::cluster::rollout::majors::{self, Majors};
+use trilith_core::cluster::rollout::{Request, View};
+
+use super::Rounds;
+use crate::ceph::Hosts;
+use crate::commands::{CommandError, Order};
+use crate::keeper::{Store, StoreError};
+
+/// The pause before the next connection to ZooKeeper.
+const AGAIN: Duration = Duration::from_secs(2);
+
+impl Rounds {
+    pub(super) async fn obey(&mut self, keeper: &Store, order: Order) {
+        // The client may have disconnected.
+        match order {
+            Order::Look(answer) => _ = answer.send(self.show(keeper).await),
+            Order::Major(said, answer) => _ = answer.send(self.change_major(keeper, said).await),
+            Order::Say(said, speaker, answer) => {
+                _ = answer.send(self.change(keeper, &said, speaker).await);
+            }
+        }
+    }
+
+    /// Returns the present state for an operator, even if no rollout is requested.
+    async fn show(&mut self, keeper: &Store) -> Result<View, String> {
+        let seen = keeper.look().await.map_err(|error| error.to_string())?;
+        let ceph = self.ceph(Hosts::All, &seen).await;
+        Ok(self.view(&seen, ceph).with_all_vms())
+    }
+
+    async fn change(
+        &mut self,
+        keeper: &Store,
+        said: &Command,
+        speaker: Operator,
+    ) -> Result<Request, CommandError> {
+        let seen = keeper.look().await?;
+        let who = speaker.who.clone();
+        let request = command(&self.view(&seen, None), said, speaker).map_err(refused)?;
+        keeper.request(&request, &seen).await?;
+        info!(operator = who, "{who}: {said}");
+        Ok(request)
+    }
+
+    async fn change_major(
+        &mut self,
+        keeper: &Store,
+        said: OperatorCommand<majors::command::Command>,
+    ) -> Result<Majors, CommandError> {
+        let OperatorCommand { command, who } = said;
+        let seen = keeper.look().await?;
+        let majors = majors::command::command(&self.view(&seen, None), command).map_err(refused)?;
+        keeper.majors(&majors, &seen).await?;
+        info!(operator = who, "{who}: {command}");
+        Ok(majors)
+    }
+
+    /// Answers operators with the error, until it is time to connect again.
+    pub(super) async fn excuse(&mut self, why: &str) {
+        let again = Instant::now() + AGAIN;
+        while let Ok(Some(order)) = timeout_at(again, self.orders.recv()).await {
+            match order {
+                Order::Look(answer) => _ = answer.send(Err(why.to_owned())),
+                Order::Major(_, answer) => _ = answer.send(Err(CommandError::Away(why.to_owned()))),
+                Order::Say(_, _, answer) => {
+                    _ = answer.send(Err(CommandError::Away(why.to_owned())));
+                }
+            }
+        }
+        sleep_until(again).await;
+    }
+}
+
+fn refused(why: impl Display) -> CommandError {
+    CommandError::Refused(why.to_string())
+}
+
+impl From<StoreError> for CommandError {
+    fn from(error: StoreError) -> Self {
+        match error {
+            StoreError::Changed => refused(error),
+            error => Self::Away(error.to_string()),
+        }
+    }
+}

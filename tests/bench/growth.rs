@@ -1,0 +1,123 @@
+//! Measures large clusters: one of containers alone, and one in which most nodes are simulated.
+
+mod load; // processor time, memory and requests of nodes
+mod simulated; // the connections and records of nodes that do not exist
+
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use trilith_tests::api::ask;
+use trilith_tests::command::run;
+use trilith_tests::firmware::{Firmware, upgrade};
+use trilith_tests::lab::{Lab, Spec};
+use trilith_tests::quorums::{coordinators, formed};
+
+use crate::table::Table;
+use crate::thousand::cluster;
+
+/// The installed release, and the next one.
+const FIRST: &str = "2999.1.1-1";
+const SECOND: &str = "2999.2.1-1";
+
+/// Measures a cluster in which every node is a container. Only the coordinators have OSDs.
+pub(crate) fn real(table: &mut Table, nodes: u16) -> Result<()> {
+    let lab = lab(nodes, nodes)?;
+    timed(table, &format!("{nodes} real nodes: first start"), || power_on(&lab))?;
+    load::figures(table, &lab)?;
+    lab.cluster().edit(|file| file["ssh"]["keys"] = Vec::<String>::new().into())?;
+    timed(table, "  apply, a change that interrupts nothing", || {
+        lab.inside(|| run(&mut lab.cluster().apply(&[])?)).map(drop)
+    })?;
+    lab.names().into_iter().try_for_each(|name| lab.kill(name))?;
+    timed(table, "  power-on of the whole site", || power_on(&lab))?;
+    timed(table, "  rollout", || roll_out(&lab, &format!("all nodes run {SECOND}")))?;
+    lab.down()
+}
+
+/// Measures three coordinators and a hypervisor in containers, among simulated nodes.
+pub(crate) fn simulated(table: &mut Table, nodes: u16) -> Result<()> {
+    let lab = lab(nodes, 4)?;
+    power_on(&lab)?;
+    let others = simulated::Nodes::start(&lab, nodes)?;
+    table.add(&format!("{nodes} nodes, of which are simulated"), &(nodes - 4).to_string(), "");
+    load::figures(table, &lab)?;
+    timed(table, "  plan of a rollout", || upgrade(&lab, &[SECOND, "--plan"]).map(drop))?;
+    timed(table, "  rollout, until the first node is done", || {
+        roll_out(&lab, &format!("n4: runs {SECOND}, rests"))
+    })?;
+    timed(table, "  ten starting nodes read the records", || others.read_records(10))?;
+    table.add(
+        "  connections of simulated nodes that have failed",
+        &others.failed().to_string(),
+        "0",
+    );
+    drop(others);
+    lab.down()
+}
+
+/// A lab for the first nodes of a cluster. They are off.
+fn lab(nodes: u16, containers: u16) -> Result<Lab> {
+    // All simulated nodes connect from one address.
+    let settings = format!(
+        "update: {{source: 'https://releases.example.net/', trust: '{}'}}\nzookeeper: {{max_connections: 20000}}\n",
+        "5".repeat(64)
+    );
+    let cluster = cluster(nodes, &settings, ", osds: [{disk: {id: lab-osd0}, class: ssd}]")?;
+    let lab = Lab::tied(&Spec {
+        cluster,
+        nodes: Some(containers.into()),
+        slots: true,
+        ..Spec::sample()?
+    })?;
+    lab.names().into_iter().try_for_each(|name| lab.install(name, &FIRST.parse()?))?;
+    lab.cluster().make_operator(&["--admin"])?;
+    Ok(lab)
+}
+
+/// Starts all containers, and waits until the quorums have formed and each node can take VMs.
+fn power_on(lab: &Lab) -> Result<()> {
+    lab.names().into_iter().try_for_each(|name| lab.boot_newest(name).map(drop))?;
+    let node = lab.node("n1")?;
+    node.until("the quorums have formed", Duration::from_mins(20), || {
+        formed(lab, &coordinators(lab)?)
+    })?;
+    node.until("all nodes are online", Duration::from_mins(10), || {
+        let (_, list) = ask(lab, "n1", "/v1/nodes", &[])?;
+        let nodes = list["nodes"].as_array().with_context(|| list.to_string())?;
+        let online = nodes.iter().filter(|it| it["online"] == true && it["room"].is_u64()).count();
+        ensure!(online == lab.names().len(), "{online} are");
+        Ok(())
+    })
+}
+
+/// Begins a rollout, and starts the nodes that are off until `trilith upgrade` shows this text.
+fn roll_out(lab: &Lab, end: &str) -> Result<()> {
+    upgrade(lab, &[SECOND, "--detach"])?;
+    let (mut firmware, mut progress) = (Firmware::new(lab), Instant::now());
+    loop {
+        for _ in 0..25 {
+            for (name, _) in firmware.start()? {
+                eprintln!("{name} restarts after {} s", progress.elapsed().as_secs());
+                progress = Instant::now();
+            }
+            // Control groups send no event that this could wait for.
+            sleep(Duration::from_millis(200));
+        }
+        let shown = upgrade(lab, &["--detach"]).unwrap_or_else(|error| format!("{error:#}"));
+        if shown.contains(end) {
+            return Ok(());
+        }
+        ensure!(
+            progress.elapsed() < Duration::from_mins(5),
+            "the rollout stands still: {shown:.2000}"
+        );
+    }
+}
+
+fn timed(table: &mut Table, what: &str, work: impl FnOnce() -> Result<()>) -> Result<()> {
+    let begin = Instant::now();
+    work().with_context(|| what.trim().to_owned())?;
+    table.add(what, &format!("{:.1} s", begin.elapsed().as_secs_f64()), "");
+    Ok(())
+}
