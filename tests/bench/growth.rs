@@ -22,6 +22,13 @@ const SECOND: &str = "2999.2.1-1";
 
 /// Measures a cluster in which every node is a container. Only the coordinators have OSDs.
 pub(crate) fn real(table: &mut Table, nodes: u16) -> Result<()> {
+    let instances: u32 =
+        std::fs::read_to_string("/proc/sys/fs/inotify/max_user_instances")?.trim().parse()?;
+    let needed = 64 * u32::from(nodes);
+    ensure!(
+        instances >= needed,
+        "the containers share a limit of this host: run `sysctl fs.inotify.max_user_instances={needed}`"
+    );
     let lab = lab(nodes, nodes)?;
     timed(table, &format!("{nodes} real nodes: first start"), || power_on(&lab))?;
     load::figures(table, &lab)?;
@@ -39,19 +46,17 @@ pub(crate) fn real(table: &mut Table, nodes: u16) -> Result<()> {
 pub(crate) fn simulated(table: &mut Table, nodes: u16) -> Result<()> {
     let lab = lab(nodes, 4)?;
     power_on(&lab)?;
-    let others = simulated::Nodes::start(&lab, nodes)?;
+    let mut others = simulated::Nodes::start(&lab, nodes)?;
     table.add(&format!("{nodes} nodes, of which are simulated"), &(nodes - 4).to_string(), "");
     load::figures(table, &lab)?;
+    others.add_failures(table)?;
     timed(table, "  plan of a rollout", || upgrade(&lab, &[SECOND, "--plan"]).map(drop))?;
     timed(table, "  rollout, until the first node is done", || {
         roll_out(&lab, &format!("n4: runs {SECOND}, rests"))
     })?;
+    others.add_failures(table)?;
     timed(table, "  ten starting nodes read the records", || others.read_records(10))?;
-    table.add(
-        "  connections of simulated nodes that have failed",
-        &others.failed().to_string(),
-        "0",
-    );
+    others.add_failures(table)?;
     drop(others);
     lab.down()
 }

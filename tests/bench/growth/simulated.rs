@@ -1,6 +1,7 @@
 //! Simulates idle hypervisors towards the coordinators. Like a real one, each has its reports and three sessions in ZooKeeper,
 //! reads every record that changes, and renews its lease with every coordinator. They have no BGP, no metrics and no API.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -21,6 +22,7 @@ use trilith_zookeeper::{Options, Store, data, session};
 use zookeeper_client::{Acls, AddWatchMode, Client, CreateMode, Error, EventType};
 
 use super::SECOND;
+use crate::table::Table;
 
 /// The tree that each session of a node follows: for rollouts, for VMs, and for its API.
 const TREES: [&str; 3] = [ROLLOUT, VMS, VMS];
@@ -50,6 +52,8 @@ impl Nodes {
             accounts,
             session: Duration::from_secs(10),
         };
+        // Several providers are linked. This fails only if one is chosen already.
+        let _ = rustls::crypto::ring::default_provider().install_default();
         // The threads of the runtime stay in the lab's network.
         lab.inside(|| {
             let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
@@ -72,9 +76,18 @@ impl Nodes {
         Ok(self.runtime.block_on(all.join_all()).into_iter().collect::<Result<_, _>>()?)
     }
 
-    /// The number of connections that have failed.
-    pub(super) fn failed(&self) -> usize {
-        self.tasks.iter().filter(|task| task.is_finished()).count()
+    /// Adds the connections that have failed since the last call, by their errors.
+    pub(super) fn add_failures(&mut self, table: &mut Table) -> Result<()> {
+        let mut errors: BTreeMap<String, usize> = BTreeMap::new();
+        for task in self.tasks.extract_if(.., |task| task.is_finished()) {
+            let error = self.runtime.block_on(task)?.err().context("a connection has ended")?;
+            *errors.entry(error.to_string()).or_default() += 1;
+        }
+        table.add("    failed connections", &errors.values().sum::<usize>().to_string(), "0");
+        for (error, count) in errors {
+            table.add(&format!("      {error}"), &count.to_string(), "");
+        }
+        Ok(())
     }
 }
 

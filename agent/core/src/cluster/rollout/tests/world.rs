@@ -140,15 +140,8 @@ impl World {
             let silent = Silence { why: "it has no session".into(), seconds: it.silent };
             let name = NodeName::try_from(format!("n{node}")).unwrap();
             let silent = it.is_silent().then_some(silent);
-            (
-                *node,
-                Member {
-                    name,
-                    coordinator: Self::coordinates(*node),
-                    report: Some(report),
-                    silent,
-                },
-            )
+            let coordinator = Self::coordinates(*node);
+            (*node, Member { name, coordinator, report: Some(report), silent })
         };
         let nodes: BTreeMap<NodeId, Member> = self.nodes.iter().map(member).collect();
         View {
@@ -158,16 +151,17 @@ impl World {
             upgrading: self.upgrading.clone(),
             stranger: None,
             majors: majors::Majors::default(),
-            health: self.health(&nodes),
+            health: self.health(),
             nodes,
         }
+        .with_all_vms()
     }
 
     fn up(&self) -> BTreeSet<NodeId> {
         self.nodes.iter().filter(|(_, it)| it.up).map(|(node, _)| *node).collect()
     }
 
-    fn health(&self, nodes: &BTreeMap<NodeId, Member>) -> Health {
+    fn health(&self) -> Health {
         let up = self.up();
         let quorum: BTreeSet<NodeId> =
             up.iter().filter(|node| Self::coordinates(**node)).copied().collect();
@@ -202,10 +196,7 @@ impl World {
                 max_lag: 1,
                 members: (1..=COORDINATORS).map(|n| (id(n), database(id(n)))).collect(),
             }),
-            vms: nodes
-                .keys()
-                .filter_map(|id| Some((*id, placement::vms(nodes, *id, self.request.as_ref())?)))
-                .collect(),
+            vms: BTreeMap::new(),
         }
     }
 
