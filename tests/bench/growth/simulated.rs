@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::{JoinHandle, JoinSet};
@@ -161,6 +161,7 @@ async fn leases(lab: &Lab, last: u16) -> Result<Vec<JoinHandle<Result<()>>>> {
         let name = format!("{}.{}", coordinator.name(), lab.cluster().config().domain);
         for id in 5..=last {
             let stream = TcpStream::connect((address(&coordinator)?, KEEPER)).await?;
+            stream.set_nodelay(true)?;
             let handshake = timeout(
                 Duration::from_secs(20),
                 ends.client.connect(name.clone().try_into()?, stream),
@@ -170,24 +171,27 @@ async fn leases(lab: &Lab, last: u16) -> Result<Vec<JoinHandle<Result<()>>>> {
                 handshake.with_context(|| format!("{name} does not accept node {id}"))??,
             );
             stream.write_all(format!("{peer}\n").as_bytes()).await?;
-            tasks.push(tokio::spawn(renew(stream)));
+            // A keeper allows only a few incomplete connections from one address.
+            renew(&mut stream).await?;
+            tasks.push(tokio::spawn(keep_renewing(stream)));
         }
     }
     Ok(tasks)
 }
 
-async fn renew(
-    mut stream: impl tokio::io::AsyncBufRead + tokio::io::AsyncWrite + Unpin,
-) -> Result<()> {
-    let request = format!("{}\n", json!(Request::Renew { round: 0 }));
+async fn keep_renewing(mut stream: impl AsyncBufRead + AsyncWrite + Unpin) -> Result<()> {
     let mut period = interval(Duration::from_millis(500));
     period.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         period.tick().await;
-        stream.write_all(request.as_bytes()).await?;
-        stream.flush().await?;
-        let answer =
-            timeout(Duration::from_secs(3), stream.read_line(&mut String::new())).await??;
-        ensure!(answer > 0, "the keeper has closed the connection");
+        renew(&mut stream).await?;
     }
+}
+
+async fn renew(stream: &mut (impl AsyncBufRead + AsyncWrite + Unpin)) -> Result<()> {
+    stream.write_all(format!("{}\n", json!(Request::Renew { round: 0 })).as_bytes()).await?;
+    stream.flush().await?;
+    let answer = timeout(Duration::from_secs(3), stream.read_line(&mut String::new())).await??;
+    ensure!(answer > 0, "the keeper has closed the connection");
+    Ok(())
 }

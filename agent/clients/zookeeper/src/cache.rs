@@ -175,15 +175,11 @@ async fn tree(client: &Client, root: &str) -> Result<BTreeMap<String, Entry>, Er
         let found = entry::read(client, &level).await?;
         let found: Vec<_> =
             level.drain(..).zip(found).filter_map(|(path, entry)| Some((path, entry?))).collect();
-        // All requests are sent before the first answer arrives.
         let folders = found.iter().filter(|(_, entry)| entry.children > 0);
-        let lists: Vec<_> = folders.map(|(path, _)| (path, client.list_children(path))).collect();
-        for (path, list) in lists {
-            match list.await {
-                // The entry was removed in the meantime.
-                Err(Error::NoNode) => {}
-                names => level.extend(names?.iter().map(|name| format!("{path}/{name}"))),
-            }
+        let folders: Vec<String> = folders.map(|(path, _)| path.clone()).collect();
+        let lists = entry::ask_all(&folders, |path| client.list_children(path)).await?;
+        for (path, names) in folders.iter().zip(lists) {
+            level.extend(names.iter().flatten().map(|name| format!("{path}/{name}")));
         }
         entries.extend(found);
     }

@@ -73,16 +73,30 @@ impl Entry {
     }
 }
 
-/// Reads entries; `None` for each that does not exist. All requests are sent before the first answer arrives.
+/// The number of requests that are sent before their answers arrive. With 1000 open requests (`globalOutstandingLimit`), a server
+/// stops reading from its clients, whose sessions can then expire.
+const AT_ONCE: usize = 32;
+
+/// Reads entries; `None` for each that does not exist.
 pub(crate) async fn read(client: &Client, paths: &[String]) -> Result<Vec<Option<Entry>>, Error> {
-    let requests: Vec<_> = paths.iter().map(|path| client.get_data(path)).collect();
-    let mut entries = Vec::with_capacity(requests.len());
-    for request in requests {
-        entries.push(match request.await {
-            Ok((data, stat)) => Some(Entry::new(data, &stat)),
-            Err(Error::NoNode) => None,
-            Err(error) => return Err(error),
-        });
+    let answers = ask_all(paths, |path| client.get_data(path)).await?;
+    Ok(answers.into_iter().map(|it| it.map(|(data, stat)| Entry::new(data, &stat))).collect())
+}
+
+/// Sends a request for each path; `None` for each entry that does not exist.
+pub(crate) async fn ask_all<'a, T, F: Future<Output = Result<T, Error>>>(
+    paths: &'a [String],
+    ask: impl Fn(&'a String) -> F,
+) -> Result<Vec<Option<T>>, Error> {
+    let mut answers = Vec::with_capacity(paths.len());
+    for some in paths.chunks(AT_ONCE) {
+        let requests: Vec<F> = some.iter().map(&ask).collect();
+        for request in requests {
+            answers.push(match request.await {
+                Err(Error::NoNode) => None,
+                answer => Some(answer?),
+            });
+        }
     }
-    Ok(entries)
+    Ok(answers)
 }
