@@ -2,13 +2,13 @@
 //! change that separates them from the others, their gateway or the operator. A node that was off
 //! gets the change when it returns.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use serde_yaml::Value;
 use trilith_core::types::status::State;
 use trilith_tests::command::{attempt, run};
-use trilith_tests::lab::{Lab, Spec};
+use trilith_tests::lab::{Container, Lab, Spec};
 use trilith_tests::quorums::{PATIENCE, all_formed, coordinators, start, subject};
 
 use crate::say;
@@ -43,6 +43,15 @@ fn upstream(lab: &Lab, change: impl FnOnce(&mut Value)) -> Result<Value> {
     let before = serde_yaml::from_str(&lab.cluster().text()?)?;
     lab.cluster().edit(|file| change(&mut file["networks"]["upstream"]["ipv4"]))?;
     Ok(before)
+}
+
+/// Waits until a command shows the old value instead of the new one. A node reports that it takes a change back when it begins to.
+fn is_back(node: &Container<'_>, command: &str, [old, new]: [&str; 2]) -> Result<()> {
+    node.until("the change is taken back", Duration::from_secs(20), || {
+        let shown = node.shell(command)?;
+        ensure!(shown.contains(old) && !shown.contains(new), "{shown}");
+        Ok(())
+    })
 }
 
 fn right_values_reach_every_node(lab: &Lab) -> Result<()> {
@@ -86,8 +95,7 @@ fn an_mtu_that_a_switch_does_not_support_is_taken_back(lab: &Lab) -> Result<()> 
     let reason = "n1: it has taken the change back: network cluster: n4 (10.30.1.4) does not \
                   answer packets of 9000 bytes";
     ensure!(!applied && text.contains(reason), "{text}");
-    let mtu = lab.node("n1")?.shell("cat /sys/class/net/eth1/mtu")?;
-    ensure!(mtu.trim() == "8000", "{mtu}");
+    is_back(&lab.node("n1")?, "cat /sys/class/net/eth1/mtu", ["8000", "9000"])?;
     limit("9216")?;
     ensure!(apply(lab, &[])?.0);
     all_formed(lab)
@@ -104,8 +112,7 @@ fn a_wrong_gateway_is_taken_back(lab: &Lab) -> Result<()> {
         "{text}"
     );
     for node in lab.nodes() {
-        let routes = node.shell("ip route show default")?;
-        ensure!(routes.contains(GATEWAY) && !routes.contains(NOBODY), "{}: {routes}", node.name());
+        is_back(&node, "ip route show default", [GATEWAY, NOBODY])?;
     }
     lab.cluster().edit(|file| *file = before)
 }
@@ -122,8 +129,7 @@ fn a_wrong_subnet_is_taken_back(lab: &Lab) -> Result<()> {
     say("a wrong subnet is taken back by all nodes", since);
     ensure!(!applied && text.contains("all nodes change at the same time"), "{text}");
     for node in lab.nodes() {
-        let addresses = node.shell("ip -brief address show eth0")?;
-        ensure!(addresses.contains("10.30.0."), "{}: {addresses}", node.name());
+        is_back(&node, "ip -brief address show eth0", ["10.30.0.", "10.77.0."])?;
     }
     lab.cluster().edit(|file| *file = before)?;
     ensure!(apply(lab, &[])?.0);
