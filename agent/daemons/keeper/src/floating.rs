@@ -31,10 +31,14 @@ pub(crate) struct Wanted {
 /// Follows the changes until the program ends.
 pub(crate) async fn keep(mut wanted: watch::Receiver<Wanted>) {
     let mut announcements;
+    let mut before = BTreeMap::<IpAddr, Link>::new();
     while wanted.changed().await.is_ok() {
         let Wanted { held, links } = wanted.borrow_and_update().clone();
         announcements = JoinSet::new();
-        for (address, link) in links {
+        // An address loses its interface when the subnet there changes.
+        before.retain(|address, old| links.get(address).is_none_or(|link| link.name != old.name));
+        let gone = std::mem::replace(&mut before, links.clone()).into_iter().map(|it| (it, false));
+        for ((address, link), held) in gone.chain(links.into_iter().map(|it| (it, held))) {
             match set(address, &link, held).await {
                 Ok(()) if held => _ = announcements.spawn_local(repeat(address, link)),
                 Ok(()) => {}
