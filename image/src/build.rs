@@ -5,6 +5,7 @@
 mod agent; // compiles the agent against Debian 13's libraries
 mod artifacts; // the files beside the image, and their size budgets
 mod check; // checks libraries, firmware, users and byte code
+mod cross; // additions for arm64
 mod debian; // the releases of Debian
 mod disk; // root, hash tree, UKI, disk
 mod embedded; // the sources inside this program
@@ -30,6 +31,7 @@ use std::path::{Path, PathBuf};
 use std::thread;
 
 use anyhow::{Context, Result, anyhow};
+use trilith_core::types::architecture::Architecture;
 use trilith_core::types::version::Version;
 
 use self::agent::Agent;
@@ -62,6 +64,9 @@ pub(crate) struct Options {
     /// Release of Debian to build the image from (see docs/major-versions.md)
     #[arg(long, value_name = "NUMBER", default_value = "13")]
     debian: Debian,
+    /// Processors of the servers: amd64 or arm64 (see docs/arm64.md)
+    #[arg(long, value_name = "NAME", default_value_t)]
+    architecture: Architecture,
     /// Debian archive to download from; the security archive must be at URL-security [default: Debian's
     /// own]
     #[arg(long, value_name = "URL")]
@@ -90,16 +95,19 @@ pub(crate) struct Options {
 /// # Errors
 /// It cannot be created, or another build runs here.
 pub(crate) fn make_tools() -> Result<()> {
-    let place = Place::find()?;
+    let place = Place::find(Architecture::default())?;
     tools::make(&place, &Progress::start(), None, false).map(drop)
 }
 
 /// Builds the image, unless nothing has changed.
 pub(crate) fn run(options: Options) -> Result<Exit> {
     let progress = Progress::start();
-    let place = Place::find()?;
-    let Options { version, debian, mirror, output, site, programs, point_release, refresh } =
+    let place = Place::find(options.architecture)?;
+    let Options { version, debian, mirror, output, site, programs, point_release, refresh, .. } =
         options;
+    if place.is_cross() {
+        cross::check(&place, debian)?;
+    }
     let release = Release::of(&place.top, version)?;
     let site = site.as_deref().map(Site::open).transpose()?;
     let folder = output.unwrap_or_else(|| place.target.join("image"));

@@ -17,6 +17,7 @@ mod progress; // progress of long work, on standard error
 mod release; // from an image to a signed release
 mod remote; // inspects and upgrades running nodes
 mod terminal; // control-C and hidden input
+mod uefi; // headers of UEFI programs
 
 use std::process::ExitCode;
 

@@ -42,6 +42,11 @@ impl Operator {
         Self::at_hand("operator-for-users", None, images)
     }
 
+    /// Like [`Operator::kept`], for images for arm64.
+    pub fn kept_for_arm64(images: &[&Path]) -> Result<Self> {
+        Self::at_hand("operator-arm64", Some(FAST), images)
+    }
+
     fn at_hand(name: &str, level: Option<&'static str>, images: &[&Path]) -> Result<Self> {
         let folder = artifact::machines()?.join(name);
         // Tests run in parallel: the lock keeps one from replacing releases that another uses.

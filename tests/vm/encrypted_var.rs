@@ -78,12 +78,12 @@ fn a_new_node_is_encrypted_and_a_medium_recovers_it_from_a_lost_tpm() -> Result<
 }
 
 /// A cluster whose first node runs few services.
-fn hypervisor() -> Result<Cluster> {
+pub(crate) fn hypervisor() -> Result<Cluster> {
     let cluster = cluster()?;
     cluster.edit(|file| file["coordinators"] = vec![2].into()).map(|()| cluster)
 }
 
-fn encrypt(cluster: &Cluster) -> Result<()> {
+pub(crate) fn encrypt(cluster: &Cluster) -> Result<()> {
     cluster.edit(|file| file["node_defaults"]["encrypt_var"] = true.into())
 }
 

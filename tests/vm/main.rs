@@ -3,6 +3,7 @@
 //! Most of the time is spent on booting, so each test boots once and checks everything that can be checked in this
 //! boot.
 
+mod arm64; // the image for arm64 (ci/arm64)
 mod bonds; // bonds and VLANs, NICs unplugged and plugged in
 mod bundles; // bundles of other nodes, or changed ones, on a medium
 mod checkers; // checks every generated file with the service that reads it
@@ -19,6 +20,7 @@ mod kept; // /var on a disk of its own, on loop devices
 mod kernel; // unit tests on the image's kernel
 mod loops; // an installation on loop devices, step by step
 mod medium; // `trilith usb` on a real disk
+mod mirror; // a mirrored system disk
 mod nested; // VMs on a node with its own kernel: AppArmor, limits of CPU time, PCI devices
 mod netboot; // nodes that boot from the network
 mod networks; // the networks of VMs, on the image's kernel

@@ -5,6 +5,7 @@ pub mod disks; // disks, and the one that a rule of the cluster file selects
 pub mod efi; // boot entries and signature databases of the firmware
 pub mod health_check; // whether a new release is kept after its first boot
 pub mod install; // installation from a medium onto a disk
+pub mod mirror; // a second system disk
 pub mod netboot; // protocol between a netboot server and its nodes
 pub mod packages; // changes between the packages of two releases
 pub mod release; // manifest of a release, and its downloads

@@ -1,6 +1,7 @@
 //! Types that all other modules of this crate use.
 
 pub mod answers; // size limit for answers of services and agents
+pub mod architecture; // amd64 and arm64
 pub mod backoff; // pauses between tries that grow
 pub mod backups; // targets and schedules of backups
 pub mod machine_marks; // which properties of a machine distinguish it from all others

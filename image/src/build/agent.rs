@@ -8,6 +8,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
+use super::cross;
 use super::place::{self, Place};
 use super::tools::Tools;
 use super::web;
@@ -16,7 +17,7 @@ use crate::progress::Progress;
 
 /// The agent's programs and their folders in the image. Only `trilithd` is in the `PATH`; the others are called by
 /// services.
-const PROGRAMS: [(&str, &str); 21] = [
+const PROGRAMS: [(&str, &str); 22] = [
     ("trilithd", "usr/bin"),
     ("trilith-rados", "usr/lib/trilith"),
     ("trilith-rbd", "usr/lib/trilith"),
@@ -24,6 +25,7 @@ const PROGRAMS: [(&str, &str); 21] = [
     ("trilith-console", "usr/lib/trilith"),
     ("trilith-tpm", "usr/lib/trilith"),
     ("trilith-install", "usr/lib/trilith"),
+    ("trilith-mirror", "usr/lib/trilith"),
     ("trilith-boot-entries", "usr/lib/trilith"),
     ("trilith-health-check", "usr/lib/trilith"),
     ("trilith-update", "usr/lib/trilith"),
@@ -115,12 +117,12 @@ fn compile(place: &Place, progress: &Progress, tools: &mut Tools) -> Result<(Pat
     progress.step("agent: cargo build --release");
     let cargo = Cargo::of_the_host()?;
     cargo.show_in(tools);
-    let target = place.kept.join("agent");
-    let mut command = cargo.command(tools, &place.top, &target);
+    let mut command = cargo.command(place, tools);
     command.args(["build", "--release", "--locked"]).args(packages());
     exec::run(&mut command, &place.log("agent"), &["Compiling", "error", "Finished"])?;
     let crates = list_crates(place, tools, &cargo)?;
-    let folder = target.join("release");
+    let target = if place.is_cross() { cross::TARGET } else { "" };
+    let folder = place.kept.join("agent").join(target).join("release");
     place::write(&folder.join(CRATE_LIST), &crates)?;
     Ok((folder, crates))
 }
@@ -128,7 +130,7 @@ fn compile(place: &Place, progress: &Progress, tools: &mut Tools) -> Result<(Pat
 /// Lists the agent's crates with their licences.
 fn list_crates(place: &Place, tools: &mut Tools, cargo: &Cargo) -> Result<String> {
     cargo.show_in(tools);
-    let mut list = cargo.command(tools, &place.top, &place.kept.join("agent"));
+    let mut list = cargo.command(place, tools);
     list.args(["tree", "--locked", "--prefix", "none"]).args(packages());
     list.args(["--edges", "normal", "--format", "{p}|{l}"]);
     exec::output(&mut list)
@@ -223,7 +225,8 @@ impl Cargo {
 
     /// Returns a command that runs cargo in the tools tree. Paths of this machine are remapped, so that the same
     /// sources give the same bytes in any folder.
-    fn command(&self, tools: &Tools, top: &Path, target: &Path) -> Command {
+    fn command(&self, place: &Place, tools: &Tools) -> Command {
+        let (top, target) = (&*place.top, place.kept.join("agent"));
         let mut command = tools.command("cargo");
         let maps = [(top, "/trilith"), (&*self.home, "/cargo"), (&*self.toolchain, "/rust")];
         let flags: Vec<_> = maps
@@ -233,8 +236,13 @@ impl Cargo {
         // cargo splits the flags at this character, so that paths may contain blanks.
         command.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\u{1f}"));
         command.env("CARGO_HOME", &self.home).env("CARGO_TARGET_DIR", target);
-        let path = format!("{}:/usr/bin:/usr/sbin", self.toolchain.join("bin").display());
-        command.env("PATH", path).env("CARGO_TERM_COLOR", "never");
+        command.env("CARGO_TERM_COLOR", "never");
+        if place.is_cross() {
+            cross::extend_cargo(&mut command);
+        } else {
+            let programs = self.toolchain.join("bin");
+            command.env("PATH", format!("{}:/usr/bin:/usr/sbin", programs.display()));
+        }
         command
     }
 }

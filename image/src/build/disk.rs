@@ -43,7 +43,8 @@ impl Parts<'_> {
             .tree(initrd)?
             .tree(&agent.initrd)?
             .tree(&agent.tree)?
-            .tree(&place.top.join("mkosi.conf"))?;
+            .tree(&place.top.join("mkosi.conf"))?
+            .tree(&place.of_architecture("mkosi.conf"))?;
         for overlay in ["rootfs", "both", "repart", "install", "seal"] {
             key = key.tree(&place.overlay(overlay))?;
         }
@@ -70,6 +71,7 @@ pub(crate) fn make(
     let Parts { release, packages, initrd: base, agent, site } = parts;
     let programs = initrd::programs(place, tools, agent)?;
     let mut command = mkosi::command(place, tools, packages.debian, &place.top);
+    command.arg("--include").arg(place.of_architecture("mkosi.conf"));
     command.arg("--base-tree").arg(&packages.root).arg("--initrd").arg(base);
     command.arg("--initrd").arg(programs);
     command.arg("--extra-tree").arg(&agent.tree);

@@ -12,7 +12,8 @@ use object::read::elf::{Dyn as _, FileHeader as _};
 use super::check::files_below;
 
 /// The default search path of the dynamic linker (ld.so(8) and Debian's `/etc/ld.so.conf.d`).
-const LINKER_PATH: &[&str] = &["usr/lib/x86_64-linux-gnu", "usr/lib", "usr/lib64"];
+const LINKER_PATH: &[&str] =
+    &["usr/lib/x86_64-linux-gnu", "usr/lib/aarch64-linux-gnu", "usr/lib", "usr/lib64"];
 
 /// The dynamic section of an ELF file.
 #[derive(Debug, Default)]

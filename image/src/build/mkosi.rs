@@ -6,6 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result};
 
+use super::cross;
 use super::debian::Debian;
 use super::place::{self, Place};
 use super::sources;
@@ -31,6 +32,11 @@ pub(crate) fn command(place: &Place, tools: &Tools, debian: Debian, folder: &Pat
     command.arg("--cache-dir").arg(kept(place, debian, "cache"));
     command.arg("--package-cache-dir").arg(kept(place, debian, "packages"));
     command.arg("--workspace-dir").arg(place.kept.join("work"));
+    if place.is_cross() {
+        let (name, value) = cross::PROCESSOR;
+        command.arg(format!("--architecture={}", place.architecture));
+        command.arg(format!("--environment={name}={value}"));
+    }
     command
 }
 

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 
+use super::cross;
 use super::debian::Debian;
 use super::key::Key;
 use super::mkosi;
@@ -72,6 +73,7 @@ pub(crate) fn make(
     let mut key = Key::new("packages 2").text(&tools.key).tree(&place.overlay("packages"))?;
     let debian = wanted.debian;
     key = key.tree(&place.overlay(&debian.own("packages")))?;
+    key = key.tree(&place.of_architecture("packages"))?;
     if let Some(site) = wanted.site {
         key = key.tree(&site.folder().join("mkosi.conf"))?.tree(&site.users())?;
     }
@@ -100,11 +102,13 @@ fn install(
     progress.step("package layer: JRE and placeholder packages");
     make_skeleton(place, tools, site, skeleton)?;
     let own = own_packages(place, tools, *debian)?;
-    progress.step("package layer: mkosi (about three minutes)");
+    let minutes = if place.is_cross() { "fifteen" } else { "three" };
+    progress.step(&format!("package layer: mkosi (about {minutes} minutes)"));
     mkosi::write_sources(place, tools, *debian, wanted.point_release)?;
     let output = place.fresh("layer")?;
     let mut command = mkosi::command(place, tools, *debian, &place.overlay("packages"));
     command.arg("--skeleton-tree").arg(skeleton).arg("--package-directory").arg(&own);
+    command.arg("--include").arg(place.of_architecture("packages/mkosi.conf"));
     let more = Some(place.overlay(&debian.own("packages/mkosi.conf"))).filter(|it| it.is_file());
     for config in more.into_iter().chain(site.and_then(Site::config)) {
         command.arg("--include").arg(config);
@@ -162,6 +166,9 @@ fn own_packages(place: &Place, tools: &Tools, debian: Debian) -> Result<PathBuf>
     let mut command = tools.command("jlink");
     command.arg("--add-modules").arg(&modules);
     command.args(["--strip-debug", "--no-header-files", "--no-man-pages", "--vm=server"]);
+    if place.is_cross() {
+        command.args(["--module-path", cross::JAVA_MODULES]);
+    }
     let home = jre.join("usr/lib/jvm/trilith");
     fs::create_dir_all(jre.join("usr/lib/jvm"))?;
     exec::run(command.arg("--output").arg(&home), &place.log("jre"), &[])?;
@@ -195,8 +202,9 @@ fn pack(place: &Place, tools: &Tools, tree: &Path, provides: &str, what: &str) -
         .file_name()
         .and_then(|name| name.to_str())
         .context("the folder of a package has no name")?;
+    let architecture = place.architecture;
     let control = format!(
-        "Package: {name}\nVersion: 1\nArchitecture: amd64\nSection: misc\nPriority: optional\n\
+        "Package: {name}\nVersion: 1\nArchitecture: {architecture}\nSection: misc\nPriority: optional\n\
          Maintainer: Trilith\nProvides: {provides}\nDescription: {what}\n"
     );
     place::write(&tree.join("DEBIAN/control"), &control)?;

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
+use trilith_core::types::architecture::Architecture;
 
 use super::debian::Debian;
 use super::embedded;
@@ -15,8 +16,10 @@ pub(crate) struct Place {
     pub(crate) top: PathBuf,
     /// The folder for all results.
     pub(crate) target: PathBuf,
-    /// The folder for everything that is kept between builds: `target/build`.
+    /// The folder for everything that is kept between builds: `target/build`, or `target/build-arm64`.
     pub(crate) kept: PathBuf,
+    /// The architecture of the image.
+    pub(crate) architecture: Architecture,
     /// The lock is held while a build runs. Two builds at once would write into each other's layers.
     _lock: fs::File,
 }
@@ -26,13 +29,16 @@ impl Place {
     ///
     /// # Errors
     /// There are no sources, or another build runs here.
-    pub(crate) fn find() -> Result<Self> {
+    pub(crate) fn find(architecture: Architecture) -> Result<Self> {
         let repository = repository()?;
         if repository.is_none() {
             embedded::check()?;
         }
         let target = target()?;
-        let kept = target.join("build");
+        let kept = target.join(match architecture {
+            Architecture::Amd64 => "build",
+            Architecture::Arm64 => "build-arm64",
+        });
         fs::create_dir_all(kept.join("log"))
             .with_context(|| format!("cannot create {}", kept.display()))?;
         let lock = fs::File::create(kept.join("lock")).context("cannot create the lock")?;
@@ -40,7 +46,7 @@ impl Place {
             bail!("another `trilith build` is running in {}: wait for its end", target.display());
         }
         let top = repository.clone().unwrap_or_default();
-        let mut place = Self { top, target, kept, _lock: lock };
+        let mut place = Self { top, target, kept, architecture, _lock: lock };
         if repository.is_none() {
             place.top = embedded::unpack(&place)?;
         }
@@ -59,12 +65,23 @@ impl Place {
         self.top.join("overlays").join(name)
     }
 
-    /// Reads a list below `overlays/`, with the lines that a release of Debian adds to it.
+    /// Whether the image is for other processors than that of the host.
+    pub(crate) fn is_cross(&self) -> bool {
+        self.architecture != Architecture::Amd64
+    }
+
+    /// Returns the path of a file that only this architecture uses. It need not exist.
+    pub(crate) fn of_architecture(&self, name: &str) -> PathBuf {
+        self.overlay(&format!("{}/{name}", self.architecture))
+    }
+
+    /// Reads a list below `overlays/`, with the lines that the release of Debian and the architecture add to it.
     ///
     /// # Errors
     /// A file exists and cannot be read.
     pub(crate) fn list(&self, debian: Debian, name: &str) -> Result<String> {
-        let paths = [self.overlay(name), self.overlay(&debian.own(name))];
+        let paths =
+            [self.overlay(name), self.overlay(&debian.own(name)), self.of_architecture(name)];
         let read = |path: &PathBuf| {
             fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
         };

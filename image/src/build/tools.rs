@@ -10,6 +10,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
+use super::cross;
 use super::key::Key;
 use super::place::{self, Place};
 use super::sources;
@@ -86,47 +87,68 @@ pub(crate) fn make(
     mirror: Option<&str>,
     refresh: bool,
 ) -> Result<Tools> {
-    let key = PACKAGES.iter().fold(Key::new("tools 1"), |key, package| key.text(package));
+    let key = packages(place).iter().fold(Key::new("tools 1"), |key, package| key.text(package));
     let key = key.text(mirror.unwrap_or_default()).finish();
     let root = place.keyed("tools", &key);
     if refresh || !root.exists() {
         progress.step("tools tree: mmdebstrap (about a minute)");
         let new = place.fresh("tools")?;
-        debootstrap(&new, mirror, &place.log("tools"))?;
+        debootstrap(place, &new, mirror)?;
         place::remove(&root)?;
         fs::rename(&new, &root).context("cannot put the tools tree in place")?;
         place.forget_others("tools", &key)?;
     } else {
         progress.kept("tools tree");
     }
-    publish(place, &root)?;
+    // `trilith release` can use the tree of any architecture.
+    let link = place.target.join("tools");
+    if !place.is_cross() || !link.exists() {
+        publish(&link, &root)?;
+    }
+    if place.is_cross() {
+        publish(&place.target.join("tools-arm64"), &root)?;
+    }
     // Outside the repository, the results do not lie below the sources.
     let bound = vec![(place.target.clone(), true)];
     Ok(Tools { root, top: place.top.clone(), bound, key })
 }
 
-fn debootstrap(root: &Path, mirror: Option<&str>, log: &Path) -> Result<()> {
+/// The packages of the tree, with the libraries for the architecture of the image.
+fn packages(place: &Place) -> Vec<String> {
+    let more = if place.is_cross() { cross::PACKAGES } else { &[] };
+    let name = |name: &&str| match *name {
+        "libvirt-dev" | "librados-dev" | "librbd-dev" if place.is_cross() => {
+            format!("{name}:{}", place.architecture)
+        }
+        _ => (*name).to_owned(),
+    };
+    PACKAGES.iter().chain(more).map(name).collect()
+}
+
+fn debootstrap(place: &Place, root: &Path, mirror: Option<&str>) -> Result<()> {
     let mut command = Command::new("mmdebstrap");
-    command.args(["--variant=apt", &format!("--include={}", PACKAGES.join(","))]);
+    command.args(["--variant=apt", &format!("--include={}", packages(place).join(","))]);
+    if place.is_cross() {
+        cross::extend_bootstrap(&mut command);
+    }
     command.arg(sources::RELEASE).arg(root);
     if let Some(mirror) = mirror {
         command.args(sources::one_line(mirror));
     }
-    exec::run(&mut command, log, &["I: ", "E: "])
+    exec::run(&mut command, &place.log("tools"), &["I: ", "E: "])
         .context("cannot create the tools tree, which needs root and mmdebstrap")
 }
 
-/// Links `target/tools` to the tree, for tests and for use by hand.
-fn publish(place: &Place, root: &Path) -> Result<()> {
-    let link = place.target.join("tools");
+/// Creates a link to the tree, for tests and for use by hand.
+fn publish(link: &Path, root: &Path) -> Result<()> {
     if link.is_dir() && !link.is_symlink() {
         bail!(
             "{} must be a link to the tools tree, which is created here: remove it",
             link.display()
         );
     }
-    place::remove(&link)?;
-    symlink(root, &link).with_context(|| format!("cannot create {}", link.display()))
+    place::remove(link)?;
+    symlink(root, link).with_context(|| format!("cannot create {}", link.display()))
 }
 
 impl Tools {

@@ -65,6 +65,7 @@ networks:
 
 node_defaults:
   system_disk: {kind: ssd, max_size: 500GB}
+  mirror_disk: {kind: ssd, max_size: 500GB}
   encrypt_var: true
   osds:
     - disk: {kind: hdd, min_size: 16TB}
@@ -119,6 +120,7 @@ nodes:
     name: hv3
     match: {serial: 7XKQ3N3}
     system_disk: {path: pci-0000:01:00.0-nvme-1, transport: nvme}
+    mirror_disk: {path: pci-0000:02:00.0-nvme-1}
     encrypt_var: false
     labels: {rack: r3}
   - id: 4

@@ -19,6 +19,7 @@ use anyhow::{Context as _, Result};
 use clap::{Args, ValueEnum};
 use tokio::signal::unix::{SignalKind, signal};
 use trilith_core::lifecycle::netboot;
+use trilith_core::types::architecture::Architecture;
 use trilith_core::types::version::Version;
 use zeroize::Zeroizing;
 
@@ -77,9 +78,10 @@ pub(crate) struct Options {
     #[arg(long, value_name = "VERSION")]
     version: Option<Version>,
     /// iPXE for UEFI; without this file only HTTP boot works. Debian's iPXE is
-    /// not signed: for Secure Boot, sign it with a key that the firmware has.
-    #[arg(long, value_name = "FILE", default_value = "/usr/lib/ipxe/snponly.efi")]
-    ipxe: PathBuf,
+    /// not signed: for Secure Boot, sign it with a key that the firmware has
+    /// [default: /usr/lib/ipxe/snponly.efi, or ipxe-arm64.efi beside it]
+    #[arg(long, value_name = "FILE")]
+    ipxe: Option<PathBuf>,
     /// TCP port of the HTTP server.
     #[arg(long, value_name = "PORT", default_value_t = netboot::PORT)]
     port: u16,
@@ -155,12 +157,18 @@ async fn serve(options: &Options, lan: &Lan, office: &Arc<Office>) -> Result<()>
     let listener = listener.with_context(|| format!("cannot listen on {url}"))?;
     let folder = tempfile::Builder::new().prefix("trilith-netboot-").tempdir();
     let folder = folder.context("cannot create a temporary folder")?;
-    let ipxe = child::lay_out(folder.path(), &options.ipxe)?;
+    let architecture = crate::uefi::architecture(&office.release.uki)?;
+    let first_stage = options.ipxe.clone().unwrap_or_else(|| match architecture {
+        Architecture::Amd64 => "/usr/lib/ipxe/snponly.efi".into(),
+        Architecture::Arm64 => "/usr/lib/ipxe/ipxe-arm64.efi".into(),
+    });
+    let ipxe = child::lay_out(folder.path(), &first_stage)?;
     if !ipxe {
-        let missing = options.ipxe.display();
+        let missing = first_stage.display();
         exit::note(&format!("there is no {missing} (package ipxe): only HTTP boot works, not PXE"));
     }
-    let plan = Plan { lan, dhcp: &options.dhcp, url: &url, folder: folder.path(), ipxe };
+    let plan =
+        Plan { lan, dhcp: &options.dhcp, url: &url, folder: folder.path(), architecture, ipxe };
     let mut dnsmasq = Child::start(folder.path(), &dnsmasq::config(&plan))?;
     let router = server::router(Arc::clone(office), &url);
     let mut lines = terminal::typed();

@@ -10,12 +10,13 @@ use anyhow::{Context as _, Result, bail};
 use gpt::GptConfig;
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use trilith_core::config::secrets::Secret;
+use trilith_core::types::architecture::Architecture;
 use trilith_core::types::names::RootHash;
 
 use super::keys::Enrollment;
 use crate::build::Tools;
 use crate::cluster::KeyPair;
-use crate::exec;
+use crate::{exec, uefi};
 
 /// The paths at which the programs find a key and its certificate.
 const KEY: &str = "/run/trilith-keys/key.pem";
@@ -24,8 +25,6 @@ const CERTIFICATE: &str = "/run/trilith-keys/certificate.pem";
 /// The sector size of the partition table, in bytes.
 const SECTOR: u64 = 512;
 
-/// The two copies of systemd-boot on the ESP of a disk image.
-const LOADERS: [&str; 2] = ["EFI/systemd/systemd-bootx64.efi", "EFI/BOOT/BOOTX64.EFI"];
 /// The folder of the UKIs on the ESP, as mtools expect it.
 const SYSTEMS: &str = "::/EFI/Linux";
 /// The folder on the ESP with keys that systemd-boot enrolls in setup mode (systemd-boot(7), "Secure Boot").
@@ -116,10 +115,13 @@ impl Bench {
     }
 
     /// Copies the boot loader from the ESP of a disk image.
-    pub(crate) fn loader(&self, disk: &Path) -> Result<PathBuf> {
+    pub(crate) fn loader(&self, disk: &Path, architecture: Architecture) -> Result<PathBuf> {
         let output = self.path("loader");
-        self.run("mcopy", &["-i", &esp(disk)?, &format!("::/{}", LOADERS[0]), text(&output)?])
-            .with_context(|| format!("cannot read the boot loader in {}", disk.display()))?;
+        self.run(
+            "mcopy",
+            &["-i", &esp(disk)?, &format!("::/{}", architecture.loaders()[0]), text(&output)?],
+        )
+        .with_context(|| format!("cannot read the boot loader in {}", disk.display()))?;
         Ok(output)
     }
 
@@ -132,7 +134,7 @@ impl Bench {
         let [system] = systems[..] else {
             bail!("{} has {} UKIs instead of one", disk.display(), systems.len())
         };
-        let loaders = LOADERS.map(|name| (loader, format!("::/{name}")));
+        let loaders = uefi::architecture(uki)?.loaders().map(|name| (loader, format!("::/{name}")));
         for (from, to) in loaders.into_iter().chain([(uki, system.to_owned())]) {
             let from = fs::canonicalize(from)?;
             self.run("mcopy", &["-o", "-i", &esp, text(&from)?, &to])

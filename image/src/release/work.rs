@@ -8,6 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use trilith_core::lifecycle::release::{
     Chunks, Delta, Download, Manifest, Part, Seed, WINDOW, formats,
 };
+use trilith_core::types::architecture::Architecture;
 use trilith_core::types::names::Sha256;
 use trilith_core::types::version::Version;
 use zstd::stream::raw::CParameter;
@@ -86,11 +87,12 @@ struct Making<'a> {
 impl Making<'_> {
     /// Creates all files of the release except the manifest, and returns the manifest.
     fn manifest(&mut self, repository: &Repository, online: &Online) -> Result<Manifest> {
+        let architecture = self.architecture(repository)?;
         let keys = self.options.enrollment(online)?;
         self.progress.step("signatures for firmware");
         self.bench.show(&self.options.build)?;
         let uki = self.bench.sign(&self.source.path("efi"), &online.db, "efi")?;
-        let loader = self.bench.loader(&self.source.path("raw"))?;
+        let loader = self.bench.loader(&self.source.path("raw"), architecture)?;
         let loader = self.bench.sign(&loader, &online.db, "loader")?;
         let disk = self.disk((&loader, &uki), keys.as_ref())?;
         let signature = self.bench.sign_root(&self.source.root_hash, &online.verity)?;
@@ -104,6 +106,7 @@ impl Making<'_> {
         ];
         let mut manifest = Manifest {
             version: self.source.version.clone(),
+            architecture,
             min_from: self.options.min_from.clone(),
             formats: formats(&packages)?,
             root_hash: self.source.root_hash.clone(),
@@ -127,6 +130,19 @@ impl Making<'_> {
             self.seed(&old, repository, &mut manifest.root.chunks)?;
         }
         Ok(manifest)
+    }
+
+    /// Returns the architecture of the build. Nodes take any release of their folder, so all must have the same.
+    fn architecture(&self, repository: &Repository) -> Result<Architecture> {
+        let own = crate::uefi::architecture(&self.source.path("efi"))?;
+        if let Some(version) = repository.releases().into_iter().next_back() {
+            let other = repository.manifest(&version)?.architecture;
+            ensure!(
+                own == other,
+                "this build is for {own}, and release {version} in the folder is for {other}: use one folder for each architecture"
+            );
+        }
+        Ok(own)
     }
 
     /// Returns the earlier releases to create deltas from, newest first.

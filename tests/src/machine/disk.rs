@@ -23,6 +23,8 @@ pub struct Disk {
     /// The position in the boot order, from 0, which the firmware applies at each start. If any disk has a position,
     /// the firmware removes the boot entries of disks without one (OVMF, `PruneBootVariables`).
     pub place: Option<usize>,
+    /// Whether zeros that the VM writes take no space in the file.
+    pub sparse: bool,
 }
 
 /// The bus of a disk.
@@ -74,7 +76,7 @@ impl Disk {
     /// A disk with 512-byte sectors, without a position in the boot order: the firmware boots it if its variables say
     /// so.
     pub fn new(serial: &str, bus: Bus, content: Content) -> Self {
-        Self { serial: serial.into(), bus, content, sector: 512, place: None }
+        Self { serial: serial.into(), bus, content, sector: 512, place: None, sparse: false }
     }
 
     /// The path of the disk's file, which is in the VM's folder if the file belongs to the VM.
@@ -139,6 +141,9 @@ impl Disk {
         let (file, serial) = (self.file(folder).display().to_string(), &self.serial);
         let kind = match &self.content {
             Content::Layer(_) | Content::Over(_) => "format=qcow2,cache=unsafe,discard=unmap",
+            Content::Empty(_) if self.sparse => {
+                "format=raw,cache=unsafe,discard=unmap,detect-zeroes=unmap"
+            }
             Content::Empty(_) | Content::Raw(_) => "format=raw,cache=unsafe,discard=unmap",
             Content::Fixed(_) => "format=raw,readonly=on",
         };

@@ -9,6 +9,7 @@ use anyhow::{Context, Result};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use tempfile::TempDir;
+use trilith_core::types::architecture::Architecture;
 
 use super::{
     Disk, FIRMWARE, Machine, Nic, SECURE_FIRMWARE, UUID, VARIABLES, in_tools_with, nic, tpm,
@@ -32,6 +33,8 @@ const IOMMU: &str = "-machine kernel-irqchip=split -device intel-iommu,intremap=
 pub struct Spec {
     /// The name of the VM and its log, and its hardware serial number.
     pub name: String,
+    /// The architecture. arm64 needs its own tools tree, and has no SATA, TPM, IOMMU, watchdog or Secure Boot here.
+    pub architecture: Architecture,
     /// Disks, sticks and discs. The firmware detects them and remembers them. Unless a boot order is set, it boots
     /// removable ones first, and the network if no disk boots.
     pub disks: Vec<Disk>,
@@ -70,6 +73,7 @@ impl Spec {
     pub fn new(name: &str) -> Self {
         Self {
             name: name.into(),
+            architecture: Architecture::Amd64,
             disks: vec![],
             bundle: None,
             nics: vec![],
@@ -100,9 +104,8 @@ impl Hardware {
     /// Creates a new VM.
     pub fn assemble(spec: Spec) -> Result<Self> {
         let folder = folder(&spec.name)?;
-        fs::copy(artifact::tools()?.join(VARIABLES), folder.path().join("vars.fd"))
-            .context("cannot copy the firmware's variables")?;
         let hardware = Self { spec, folder };
+        hardware.forget()?;
         hardware.make_disks()?;
         Ok(hardware)
     }
@@ -178,7 +181,11 @@ impl Hardware {
     /// Resets the firmware variables to the factory state, as an empty battery does.
     pub fn forget(&self) -> Result<()> {
         let kept = self.folder().join("vars.fd");
-        fs::copy(artifact::tools()?.join(VARIABLES), kept)
+        let new = match self.spec.architecture {
+            Architecture::Amd64 => VARIABLES,
+            Architecture::Arm64 => "usr/share/AAVMF/AAVMF_VARS.fd",
+        };
+        fs::copy(artifact::tools()?.join(new), kept)
             .context("cannot copy the firmware's variables")
             .map(drop)
     }
@@ -213,7 +220,7 @@ impl Hardware {
         let devices =
             "--dev /dev --dev-bind /dev/net/tun /dev/net/tun --dev-bind-try /dev/kvm /dev/kvm";
         let devices: Vec<String> = devices.split(' ').map(String::from).collect();
-        let mut qemu = in_tools_with("qemu-system-x86_64", &folders, &devices)?;
+        let mut qemu = in_tools_with(self.spec.architecture.emulator(), &folders, &devices)?;
         qemu.args(self.arguments()?);
         qemu.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(complaints);
         Ok(qemu)
@@ -223,13 +230,13 @@ impl Hardware {
     fn arguments(&self) -> Result<Vec<String>> {
         let spec = &self.spec;
         let at = |name: &str| self.folder().join(name).display().to_string();
-        let mut arguments: Vec<String> = Accel::find()?.arguments().map(String::from).into();
+        let mut arguments: Vec<String> = processor(spec.architecture)?.map(String::from).into();
         let mut add = |text: &str| arguments.extend(text.split_whitespace().map(String::from));
         add(&format!("-name {} -nodefaults -no-user-config -display none", spec.name));
         add(&format!("-smp {} -m {}", spec.cores, spec.memory));
         add(if spec.iommu { IOMMU } else { "" });
         add("-device virtio-rng-pci -device VGA -serial stdio -device qemu-xhci,id=usb");
-        add(&firmware(spec.secure_boot, &at("vars.fd")));
+        add(&firmware(spec, &at("vars.fd")));
         add(&spec
             .watchdog
             .map(|it| format!("-global ICH9-LPC.enable_tco=off -device {it}"))
@@ -270,10 +277,20 @@ impl Hardware {
     }
 }
 
+/// QEMU's arguments for the processor.
+fn processor(architecture: Architecture) -> Result<[&'static str; 4]> {
+    match architecture {
+        Architecture::Amd64 => Accel::find().map(Accel::arguments),
+        Architecture::Arm64 => Ok(["-accel", "tcg", "-cpu", "neoverse-n1"]),
+    }
+}
+
 /// QEMU's arguments for the firmware. With Secure Boot the variables are in memory that only the firmware can access
 /// (SMM), so that the operating system cannot change them.
-fn firmware(secure_boot: bool, variables: &str) -> String {
-    let (machine, code) = if secure_boot {
+fn firmware(spec: &Spec, variables: &str) -> String {
+    let (machine, code) = if spec.architecture == Architecture::Arm64 {
+        ("virt,gic-version=3,virtualization=on", "/usr/share/AAVMF/AAVMF_CODE.fd")
+    } else if spec.secure_boot {
         ("q35,smm=on -global driver=cfi.pflash01,property=secure,value=on", SECURE_FIRMWARE)
     } else {
         ("q35", FIRMWARE)

@@ -64,6 +64,13 @@ impl Machine {
         self.pull(FREE + slot)
     }
 
+    /// Makes every access to the disk with this serial number fail.
+    pub fn break_disk(&mut self, serial: &str) -> Result<()> {
+        let number = self.hardware().spec.disks.iter().position(|disk| disk.serial == serial);
+        let line = format!("drive_del drive{}", number.context("there is no such disk")?);
+        self.qmp().command("human-monitor-command", &json!({ "command-line": line })).map(drop)
+    }
+
     /// Plugs a virtio disk into a free slot, and creates the disk's file if it does not exist.
     pub fn plug_disk(&mut self, slot: usize, disk: &Disk) -> Result<()> {
         disk.make(self.folder())?;
@@ -71,6 +78,7 @@ impl Machine {
         let file = disk.file(self.folder());
         let node = json!({
             "driver": "raw", "node-name": drive, "discard": "unmap",
+            "detect-zeroes": if disk.sparse { "unmap" } else { "off" },
             "cache": { "no-flush": true },
             "file": { "driver": "file", "filename": file, "cache": { "no-flush": true } },
         });

@@ -8,22 +8,20 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use trilith_core::lifecycle::boot::{self, Boot, FOLDER, Loader, Partition};
+use trilith_core::lifecycle::mirror::MIRROR_TYPE;
 use trilith_core::types::names::RootHash;
 
 use crate::bundles;
 use trilith_disks::block::{Device, Devices, News};
-use trilith_disks::{efi, exec};
+use trilith_disks::{booted, efi, exec};
 
 /// Label of the ISO 9660 file system on an optical boot medium.
 const DISC: &str = "TRILITH";
 
 /// Runs the stage.
 pub fn run() -> Result<()> {
-    let arguments =
-        fs::read_to_string("/proc/cmdline").context("cannot read the kernel command line")?;
     // An external command line replaces that of the UKI when Secure Boot is off. Without a root hash the boot fails.
-    let hash = RootHash::of_command_line(&arguments)
-        .context("the kernel command line has no root hash")?;
+    let hash = booted::root()?;
     let boot = match fs::read_to_string(Path::new(FOLDER).join(boot::FETCHED)) {
         Ok(disk) => find(|partitions, _| Ok(boot::find_fetched(&hash, &disk, partitions)))?,
         Err(_) => find_booted(&hash)?,
@@ -99,6 +97,10 @@ fn tell(boot: &Boot) -> Result<()> {
     }
     if boot.leaves_no_trace() {
         fs::write(folder.join(boot::LIVE), "").with_context(failed)?;
+    }
+    let partitions = Devices::here().partitions()?;
+    if partitions.iter().any(|it| it.disk == boot.disk && it.kind == MIRROR_TYPE) {
+        fs::write(folder.join(boot::MIRRORED), "").with_context(failed)?;
     }
     fs::write(folder.join(boot::FILE), serde_yaml::to_string(boot)?).with_context(failed)
 }

@@ -10,11 +10,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail};
 use nix::mount::{MsFlags, mount};
 use trilith_core::lifecycle::boot::{self, Boot, FOLDER, Partition, VAR_TYPE};
+use trilith_core::lifecycle::mirror::{MIRROR_TYPE, WANTED};
 
-use crate::var_disk;
+use crate::{mirror, var_disk};
 use trilith_disks::block::{Devices, News};
 use trilith_disks::encrypted::{self, Content};
-use trilith_disks::exec;
+use trilith_disks::{booted, exec, raid};
 
 /// Mount point of `/var` before the root becomes `/`.
 const HERE: &str = "/sysroot/var";
@@ -34,20 +35,34 @@ const FLAGS: MsFlags = MsFlags::MS_NOATIME.union(MsFlags::MS_NODEV).union(MsFlag
 /// Runs the stage.
 pub fn run() -> Result<()> {
     let folder = Path::new(FOLDER);
-    let text = fs::read_to_string(folder.join(boot::FILE)).context("stage root has not run")?;
-    let boot: Boot =
-        serde_yaml::from_str(&text).context("cannot parse the result of stage root")?;
+    let boot = booted::record()?;
     if folder.join(boot::LIVE).exists() {
         return live(&boot, folder);
     }
     let var = find(&boot)?;
-    let device = format!("/dev/{}", var.name);
-    if decrypt(&device)? {
-        mount_disk(encrypted::OPEN, Path::new(HERE))?;
-        return tell(&format!("What={}\n", encrypted::OPEN));
+    let partition = format!("/dev/{}", var.name);
+    let here = Path::new(HERE);
+    let mut inner = if var.kind == MIRROR_TYPE {
+        mirror::assemble(&var)?;
+        open(raid::ARRAY)?
+    } else {
+        open(&partition)?
+    };
+    if var.kind != MIRROR_TYPE && here.join(WANTED).exists() {
+        inner = if mirror::convert(&var, inner, here)? {
+            fs::write(folder.join(boot::MIRRORED), "").context("cannot record the mirror")?;
+            open(raid::ARRAY)?
+        } else {
+            open(&partition)?
+        };
     }
-    mount_disk(&device, Path::new(HERE))?;
-    tell(&on_disk(&var.uuid))
+    tell(&if inner == partition { on_disk(&var.uuid) } else { format!("What={inner}\n") })
+}
+
+/// Mounts the `/var` on a partition or an array. Returns the device with the file system.
+fn open(device: &str) -> Result<&str> {
+    let inner = if decrypt(device)? { encrypted::OPEN } else { device };
+    mount_disk(inner, Path::new(HERE)).map(|()| inner)
 }
 
 /// Opens a `/var` that is or should be encrypted. Returns `false` if it has stayed plain: the node boots then.
@@ -118,7 +133,9 @@ fn find(boot: &Boot) -> Result<Partition> {
     let end = Instant::now() + PATIENCE;
     loop {
         let mut all = devices.partitions()?.into_iter();
-        if let Some(var) = all.find(|it| it.disk == boot.disk && it.kind == VAR_TYPE) {
+        if let Some(var) = all
+            .find(|it| it.disk == boot.disk && [VAR_TYPE, MIRROR_TYPE].contains(&it.kind.as_str()))
+        {
             return Ok(var);
         }
         if !news.wait_until(end)? {

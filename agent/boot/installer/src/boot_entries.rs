@@ -1,15 +1,13 @@
 //! Maintains the node's boot entries in the firmware, as [`trilith_core::lifecycle::efi::entries`] plans them.
 
-use std::fs;
-use std::path::Path;
-
 use anyhow::{Context as _, Result};
-use trilith_core::lifecycle::boot::{Boot, FILE, FOLDER, Loader};
+use trilith_core::lifecycle::boot::Loader;
 use trilith_core::lifecycle::efi::Partition;
 use trilith_core::lifecycle::efi::entries::{Desired, Entries};
 use trilith_core::types::subject::Subject as _;
 
 use trilith_disks::block::{Devices, Extent};
+use trilith_disks::booted;
 use trilith_disks::efi::{self, Variables};
 
 /// Repairs the boot entries for the installed disk that was booted: firmware loses them when its settings are cleared,
@@ -18,10 +16,7 @@ use trilith_disks::efi::{self, Variables};
 /// # Errors
 /// The initrd's record of this boot cannot be read, or as for [`ensure`].
 pub fn keep() -> Result<()> {
-    let text = fs::read_to_string(Path::new(FOLDER).join(FILE))
-        .context("cannot read the initrd's record of this boot")?;
-    let boot: Boot =
-        serde_yaml::from_str(&text).context("cannot parse the initrd's record of this boot")?;
+    let boot = booted::record()?;
     match efi::loader() {
         Loader::Partition(esp) if !boot.leaves_no_trace() => ensure(&boot.disk, &esp),
         _ => Ok(()),
@@ -42,6 +37,16 @@ pub fn next(disk: &str, esp: &str) -> Result<()> {
     reach(&Variables::here(), &desired(disk, esp, true)?)
 }
 
+/// Creates or repairs the boot entries of a disk and its mirror.
+pub(crate) fn ensure_both(esp: Partition, mirror: Option<Partition>) -> Result<()> {
+    reach(&Variables::here(), &Desired { esp, mirror, next: false })
+}
+
+/// The ESP with this UUID, as boot entries name it.
+pub(crate) fn esp(disk: &str, uuid: &str) -> Result<Partition> {
+    Ok(desired(disk, uuid, false)?.esp)
+}
+
 /// Whether the firmware has the node's boot entries, before all others. Changes nothing.
 pub fn are_kept(devices: &Devices, disk: &str, esp: &str) -> bool {
     let left = || -> Result<bool> {
@@ -57,7 +62,7 @@ fn desired(disk: &str, esp: &str, next: bool) -> Result<Desired> {
 
 fn wanted(extent: Extent, esp: &str, next: bool) -> Result<Desired> {
     let Extent { number, start, size } = extent;
-    Ok(Desired { esp: Partition { number, start, size, uuid: esp.parse()? }, next })
+    Ok(Desired { esp: Partition { number, start, size, uuid: esp.parse()? }, mirror: None, next })
 }
 
 /// Applies the plan, and checks the result, since some firmware reports success without storing a variable. If it
@@ -79,11 +84,17 @@ pub(crate) fn reach(variables: &Variables, desired: &Desired) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     fn esp(uuid: &str) -> Desired {
         let uuid = uuid.parse().unwrap();
-        Desired { esp: Partition { number: 1, start: 256, size: 0x8_0000, uuid }, next: true }
+        Desired {
+            esp: Partition { number: 1, start: 256, size: 0x8_0000, uuid },
+            mirror: None,
+            next: true,
+        }
     }
 
     /// The variables are plain files in a folder, as the kernel shows them.

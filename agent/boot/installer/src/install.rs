@@ -15,12 +15,12 @@ use crate::boot_entries;
 use trilith_disks::block::{self, Device, Devices, News};
 use trilith_disks::mounted::{Mounted, Way};
 use trilith_disks::state::{self, State};
-use trilith_disks::{encrypted, esp, exec, repart, slot, table};
+use trilith_disks::{encrypted, esp, exec, raid, repart, slot, table};
 
 mod again; // boots the installed disk from a medium without bundles
-mod backoff; // backoff between tries
+pub(crate) mod backoff; // backoff between tries
 mod look; // all disks, and their contents
-mod request; // the agent's request
+pub(crate) mod request; // the agent's request
 mod tell; // progress for agent and journal
 mod told; // how often the firmware was told to boot a disk
 
@@ -123,9 +123,13 @@ impl Work<'_> {
                 let var = self.device(disk, self.system(disk)?.layout.var.number)?;
                 let Request { bundle, text, desired, .. } = self.request;
                 let state = State { bundle, text: Some(text), prepared: &desired.medium };
-                let is_empty = self.system(disk)?.var == Var::Empty;
-                encrypted::prepare(&self.esp(disk)?, &var, bundle, is_empty)?;
-                state::write(&var, &state)
+
+                raid::with(&self.system(disk)?.layout.var, &var, |var| {
+                    // One half of a mirror may look empty while the other has data.
+                    let is_empty = state::read(var, bundle) == Var::Empty;
+                    encrypted::prepare(&self.esp(disk)?, var, bundle, is_empty)?;
+                    state::write(var, &state)
+                })
             }
             Step::WriteKernel(disk) => self.write_kernel(disk),
             Step::Remember(disk) => {

@@ -1,4 +1,5 @@
-//! Installation of a node on a disk, and its boot entries.
+//! Installation of a node on a disk, its mirror, and its boot entries.
 
 pub mod boot_entries; // the node's boot entries in the firmware
 pub mod install; // the installation
+pub mod mirror; // the second system disk

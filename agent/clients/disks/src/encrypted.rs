@@ -38,6 +38,19 @@ pub fn content(device: &str) -> Result<Content> {
     })
 }
 
+/// Whether the encryption of existing data is incomplete. The header then names a requirement (LUKS2 specification, "Config
+/// Object").
+///
+/// # Errors
+/// The device cannot be read.
+pub fn is_under_way(device: &str) -> Result<bool> {
+    let mut header = vec![0; 16 << 10];
+    let read = File::open(device).and_then(|it| it.read_exact_at(&mut header, 0));
+    read.with_context(|| format!("cannot read {device}"))?;
+    Ok(content(device)? != Content::Plain
+        && String::from_utf8_lossy(&header).contains("online-reencrypt"))
+}
+
 /// Seals the key of a `/var` that is or will be encrypted. Encrypts an empty one at once, so that the disk never has the
 /// bundle as plain text.
 ///

@@ -13,16 +13,19 @@ use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use object::read::pe::PeFile64;
 use object::{Object as _, ObjectSection as _, ReadCache};
 use trilith_core::lifecycle::boot::Name;
+use trilith_core::types::architecture::Architecture;
 use trilith_core::types::names::RootHash;
 
 mod loaders; // the boot loader, at both paths
+mod mirror; // the copy on a second disk
 pub(crate) mod systems; // UKIs: staged and active ones, and the changes between them
 
 pub use loaders::{copy_loader, loaders, place_loader, stage_loader, staged_loader};
+pub use mirror::mirror;
 pub use systems::{Op, activate, carry_out, demote, stage, systems};
 
 /// Paths of the boot loader: its own, and the default path, where firmware without boot entries looks.
-pub(crate) const LOADERS: [&str; 2] = ["EFI/systemd/systemd-bootx64.efi", "EFI/BOOT/BOOTX64.EFI"];
+pub(crate) const LOADERS: [&str; 2] = Architecture::NATIVE.loaders();
 /// The settings of the boot loader.
 const SETTINGS: [&str; 2] = ["loader/loader.conf", "loader/entries.srel"];
 /// The Secure Boot keys that the boot loader enrolls in firmware in setup mode, if all of them are there. `db`, which

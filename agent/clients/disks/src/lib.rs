@@ -1,6 +1,7 @@
 //! Disks, partitions and firmware of this machine, and the programs that change them.
 
 pub mod block; // disks and partitions, as udev describes them
+pub mod booted; // the facts about this boot
 pub mod candidate; // a disk that may be used, and its contents
 pub mod efi; // the firmware's variables
 pub mod encrypted; // an encrypted /var
@@ -8,6 +9,7 @@ pub mod esp; // boot loader and UKIs on the node's disk
 pub mod exec; // runs other programs
 pub mod held; // releases in the slots of disks
 pub mod mounted; // a temporary mount of a file system
+pub mod raid; // the array of a mirrored /var
 pub mod repart; // partitions, as definitions ask for them
 pub mod slot; // a release in a slot
 pub mod state; // contents of a new /var

@@ -10,6 +10,7 @@ use trilith_core::config::bundle::Bundle;
 use trilith_core::config::enrollment::Enrollment;
 use trilith_core::lifecycle::disks::Var;
 use trilith_core::lifecycle::install::MEDIUM;
+use trilith_core::lifecycle::mirror;
 
 use crate::encrypted::{self, Content};
 use crate::exec;
@@ -73,6 +74,9 @@ fn fill(device: &str, state: &State<'_>) -> Result<()> {
     if !own("belonging.yaml").exists() {
         let belonging = Enrollment::of(state.bundle).context("a bundle without its node")?;
         put(&own("belonging.yaml"), &belonging.text()?)?;
+    }
+    if state.bundle.config.node(state.bundle.node).is_some_and(|node| node.mirror_disk.is_some()) {
+        put(&var.path().join(mirror::WANTED), "")?;
     }
     put(&var.path().join(MEDIUM), &format!("{}\n", state.prepared))?;
     var.close()

@@ -3,6 +3,7 @@
 //! There are two copies. The one at the end of the disk is changed and synced first, then the one at the beginning, in
 //! one write: whenever the power fails, one of them is valid.
 
+use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::FileExt as _;
@@ -51,6 +52,17 @@ pub fn name(disk: &Device, slot: Slot, release: &Release) -> Result<()> {
     rename(disk, slot, [(label.clone(), data.parse()?), (label.clone(), tree.parse()?)])
 }
 
+/// Changes the type and the label of the `/var` on an installed disk.
+pub(crate) fn mark_var(disk: &Device, kind: &str, label: &str) -> Result<()> {
+    let number = layout(disk)?.context("the disk was not installed")?.var.number;
+    change(&disk.path(), sector(disk), |partitions| {
+        let part = partitions.get_mut(&number).context("a partition is missing")?;
+        (part.name, part.part_type_guid) = (label.into(), kind.parse::<Uuid>()?.into());
+        Ok(())
+    })
+    .with_context(|| format!("cannot write the partition table of {}", disk.name))
+}
+
 fn rename(disk: &Device, slot: Slot, names: [(String, Uuid); 2]) -> Result<()> {
     let path = disk.path();
     let layout = layout(disk)?
@@ -88,14 +100,25 @@ fn part((number, part): (&u32, &gpt::partition::Partition)) -> Part {
 
 /// Changes the labels and UUIDs of partitions, by number.
 fn write(path: &Path, sector: LogicalBlockSize, names: [(u32, (String, Uuid)); 2]) -> Result<()> {
+    change(path, sector, |partitions| {
+        for (number, (label, uuid)) in names {
+            let part = partitions.get_mut(&number).context("a partition is missing")?;
+            (part.name, part.part_guid) = (label, uuid);
+        }
+        Ok(())
+    })
+}
+
+fn change(
+    path: &Path,
+    sector: LogicalBlockSize,
+    edit: impl FnOnce(&mut BTreeMap<u32, gpt::partition::Partition>) -> Result<()>,
+) -> Result<()> {
     let file = OpenOptions::new().read(true).write(true).open(path)?;
     let config = GptConfig::new().writable(true).logical_block_size(sector);
     let mut table = config.open_from_device(Later::new(&file)?)?;
     let mut partitions = table.partitions().clone();
-    for (number, (label, uuid)) in names {
-        let part = partitions.get_mut(&number).context("a partition is missing")?;
-        (part.name, part.part_guid) = (label, uuid);
-    }
+    edit(&mut partitions)?;
     table.update_partitions(partitions)?;
     table.write()?.carry_out()
 }

@@ -4,21 +4,22 @@
 //! systemd-bless-boot does the same on an ESP that is mounted. The ESP of a node is mounted only while something
 //! changes there, so that a power cut rarely finds it open. So this module renames the UKI itself.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
-use trilith_core::lifecycle::boot::{Boot, FILE, FOLDER, Loader, Name};
+use trilith_core::lifecycle::boot::Name;
+use trilith_core::lifecycle::slots::ESP;
 use trilith_core::lifecycle::update::loaders;
 use trilith_core::types::names::RootHash;
 
 use crate::block::Devices;
-use crate::efi;
 use crate::esp::systems::STAGED;
 use crate::esp::{LOADERS, SYSTEMS, copy_loader, files, root_of};
 use crate::mounted::{Mounted, Way};
+use crate::{booted, efi};
 
 /// A UKI on an ESP.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,21 +53,13 @@ pub fn with_esp<T>(work: impl FnOnce(&Path) -> Result<T>) -> Result<T> {
     Ok(done)
 }
 
-/// The device of the ESP that the boot loader was started from.
+/// The device of the ESP on the system disk.
 fn device() -> Result<String> {
-    let text = fs::read_to_string(Path::new(FOLDER).join(FILE))
-        .context("cannot read the initrd's record of this boot")?;
-    let boot: Boot =
-        serde_yaml::from_str(&text).context("cannot parse the initrd's record of this boot")?;
-    let Loader::Partition(uuid) = efi::loader() else {
-        anyhow::bail!("the boot loader does not report the partition that it was started from");
-    };
-    let partition = Devices::here().once_seen(|devices| {
-        let number = devices.extent(&boot.disk, &uuid.to_lowercase())?.number;
-        let partition = devices.named(&boot.disk)?.partition(number);
-        partition.with_context(|| format!("partition {number} of {} is not there", boot.disk))
-    })?;
-    Ok(partition.display().to_string())
+    let disk = booted::record()?.disk;
+    Devices::here().once_seen(|devices| {
+        let esp = devices.partitions()?.into_iter().find(|it| it.disk == disk && it.kind == ESP);
+        Ok(format!("/dev/{}", esp.with_context(|| format!("{disk} has no ESP"))?.name))
+    })
 }
 
 /// Marks a UKI as healthy, by the path from [`counted`]: renames it to its name without a boot counter, durably. If
@@ -141,6 +134,7 @@ pub fn all(esp: &Path) -> Result<Vec<System>> {
 #[cfg(test)]
 mod tests {
     use std::fs;
+
     use std::path::Path;
 
     use super::*;

@@ -2,6 +2,7 @@
 
 use roxmltree::{Document, Node};
 use trilith_core::node::vms::definition::{mac, macs};
+use trilith_core::types::architecture::Architecture;
 use trilith_core::types::names::{BadValue, MacAddr, VmId};
 use trilith_core::types::vms::{CARD_PREFIX, Firmware, Nic, Spec};
 
@@ -208,7 +209,8 @@ impl Devices {
         if child(os, "kernel").is_some() {
             self.obstacles.push("a kernel on the node".into());
         }
-        let arch = attribute(os, "type", "arch").filter(|it| !["x86_64", "i686"].contains(it));
+        let arch = attribute(os, "type", "arch")
+            .filter(|it| it.replace("i686", "x86_64") != Architecture::NATIVE.processor());
         self.obstacles.extend(arch.map(|it| format!("the architecture {it:?}")));
         let mode = attribute(root, "cpu", "mode").filter(|it| *it != "host-model");
         self.left_out.extend(mode.map(|it| format!("the CPU mode {it:?}")));

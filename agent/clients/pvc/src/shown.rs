@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use trilith_core::cluster::vms::api::{ViewState, VmView};
 use trilith_core::node::vms::definition::{escaped, macs};
+use trilith_core::types::architecture::Architecture;
 use trilith_core::types::names::{VmId, VmName};
 use trilith_core::types::vms::{Firmware, Spec, UPSTREAM};
 
@@ -87,12 +88,15 @@ impl Domain {
             "<domain type='kvm'><name>{name}</name><uuid>{id}</uuid><description>{description}</description>\
              <memory unit='MiB'>{memory}</memory><vcpu>{cpus}</vcpu>\
              <cpu mode='host-model'><topology sockets='1' cores='{cpus}' threads='1'/></cpu>\
-             <os{firmware}><type arch='x86_64' machine='q35'>hvm</type></os>\
-             <devices><emulator>/usr/bin/qemu-system-x86_64</emulator>{devices}</devices></domain>",
+             <os{firmware}><type arch='{processor}' machine='{machine}'>hvm</type></os>\
+             <devices><emulator>{emulator}</emulator>{devices}</devices></domain>",
             name = escaped(&self.name),
             id = self.id.as_ref().map_or("", VmId::as_str),
             description = escaped(&self.description),
             memory = self.memory >> 20,
+            processor = Architecture::NATIVE.processor(),
+            machine = Architecture::NATIVE.machine(),
+            emulator = Architecture::NATIVE.emulator(),
             cpus = self.cpus,
             firmware = if self.firmware == Firmware::Uefi { " firmware='efi'" } else { "" },
         )

@@ -5,6 +5,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::lifecycle::mirror::MIRROR_TYPE;
+use crate::types::architecture::Architecture;
 use crate::types::names::RootHash;
 
 mod name; // file names of UKIs, with their boot counters
@@ -25,6 +27,8 @@ pub const FETCHED: &str = "fetched";
 /// File in [`FOLDER`] that exists after a boot from a medium or the network: then no partition of that disk is created,
 /// grown or mounted.
 pub const LIVE: &str = "live";
+/// File in [`FOLDER`] that exists if `/var` is a RAID array: then its partition must not grow.
+pub const MIRRORED: &str = "mirrored";
 /// File in [`FOLDER`] that exists if `/var` is in memory.
 pub const RAM: &str = "ram";
 /// File in [`FOLDER`], after a boot from a medium or the network: where `/var` is and why
@@ -41,8 +45,8 @@ pub const CONFIG_LABEL: &str = "trilith-config";
 /// mistaken for it.
 pub const VAR_TYPE: &str = "c459012a-150e-4d1f-b99d-925b11cffa1e";
 
-/// Partition type of a root file system (UAPI group, Discoverable Partitions Specification; x86-64).
-pub const ROOT_TYPE: &str = "4f68bce3-e8cd-4db1-96e7-fbcaf984b709";
+/// Partition type of a root file system.
+pub const ROOT_TYPE: &str = Architecture::NATIVE.slot_types()[0];
 
 /// A partition as udev describes it. All UUIDs are in lower case.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,7 +81,7 @@ pub enum Loader {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Boot {
-    /// The disk: `sda`.
+    /// The disk: `sda`. If it fails, `trilith-mirror` writes its mirror here.
     pub disk: String,
     /// Partition with the root file system.
     pub data: String,
@@ -103,7 +107,7 @@ impl Boot {
 pub fn lacks_var(disk: &str, partitions: &[Partition]) -> bool {
     let here =
         |kind: &str| partitions.iter().filter(|it| it.disk == disk && it.kind == kind).count();
-    here(ROOT_TYPE) > 1 && here(VAR_TYPE) == 0
+    here(ROOT_TYPE) > 1 && here(VAR_TYPE) + here(MIRROR_TYPE) == 0
 }
 
 /// Finds the disk that was booted among the partitions found so far. Returns `None` if it has not appeared yet, or if

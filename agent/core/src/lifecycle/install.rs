@@ -56,6 +56,8 @@ pub struct Install;
 pub struct Desired {
     /// Rule of the cluster file for the disk.
     pub disk: DiskSelector,
+    /// Rule for its mirror. The node is installed on one of the two disks, and adds the other one itself.
+    pub mirror: Option<DiskSelector>,
     /// Rules for OSD disks, which are never installed on.
     pub osds: Vec<DiskSelector>,
     /// The bytes for the system, if an OSD gets the rest of the disk.
@@ -128,7 +130,7 @@ impl Desired {
 
     fn wanted(&self) -> Wanted<'_> {
         let least = self.system_size.map_or(LEAST, |size| size.saturating_add(LEAST_OSD));
-        Wanted { disk: &self.disk, osds: &self.osds, least }
+        Wanted { disk: &self.disk, mirror: self.mirror.as_ref(), osds: &self.osds, least }
     }
 
     /// Derives the installation from a node's bundle, and from the release and medium that were booted. Returns `None`
@@ -141,6 +143,7 @@ impl Desired {
         let system_size = node.osds.iter().find_map(|osd| Some(osd.system_size?.bytes()));
         Some(Self {
             disk,
+            mirror: node.mirror_disk.clone(),
             osds,
             system_size,
             wipe: node.wipe.iter().cloned().collect(),

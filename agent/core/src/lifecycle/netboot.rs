@@ -5,6 +5,7 @@
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
+use crate::types::architecture::Architecture;
 use crate::types::names::{MacAddr, hex};
 
 pub mod lease; // when a DHCP lease is renewed, and when it ends
@@ -13,9 +14,8 @@ pub mod verity; // check of a root image against its root hash
 /// DHCP vendor class (option 60) of a node in its initrd. The netboot server's DHCP answers it with the server's URL.
 pub const VENDOR_CLASS: &str = "trilith";
 
-/// DHCP client architecture (option 93) that the node sends as well: UEFI HTTP boot on x86-64 (RFC 5970 and IANA's
-/// list). As a proxy, dnsmasq answers only clients that send one.
-pub const ARCHITECTURE: u16 = 16;
+/// DHCP client architecture (option 93) that the node sends as well. As a proxy, dnsmasq answers only clients that send one.
+pub const ARCHITECTURE: u16 = Architecture::NATIVE.http_boot();
 
 /// Default TCP port of the server.
 pub const PORT: u16 = 29812;

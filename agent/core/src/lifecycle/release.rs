@@ -19,6 +19,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::lifecycle::versions::Setup;
+use crate::types::architecture::Architecture;
 use crate::types::names::{RootHash, Sha256};
 use crate::types::version::Version;
 
@@ -35,6 +36,9 @@ pub const WINDOW: u32 = 27;
 pub struct Manifest {
     /// Version of the release.
     pub version: Version,
+    /// The processors that it runs on.
+    #[serde(default)]
+    pub architecture: Architecture,
     /// The oldest version that may be upgraded to this one.
     pub min_from: Version,
     /// Formats of its data in `/var`, by component.

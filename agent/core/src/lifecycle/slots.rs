@@ -3,7 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use crate::lifecycle::boot::{ROOT_TYPE as ROOT, VAR_TYPE};
+use crate::lifecycle::mirror::MIRROR_TYPE;
 use crate::lifecycle::release::Manifest;
+use crate::types::architecture::Architecture;
 use crate::types::names::RootHash;
 use crate::types::version::{self, Version};
 
@@ -17,8 +19,8 @@ pub const LEAST_VAR: u64 = 16 << 30;
 
 /// Partition type of an EFI system partition (UEFI 2.10, 5.3.3).
 pub const ESP: &str = "c12a7328-f81f-11d2-ba4b-00a0c93ec93b";
-/// Partition type of a root's hash tree (UAPI group, Discoverable Partitions Specification; x86-64).
-pub const TREE: &str = "2c7357ed-ebd2-46d9-aec1-23d437ec2bf5";
+/// Partition type of a root's hash tree.
+pub const TREE: &str = Architecture::NATIVE.slot_types()[1];
 
 /// Partition type of the data of an OSD. The label of the partition is the `fsid` of the cluster.
 pub const OSD: &str = "7d1c5a0e-3b86-4f52-9c47-61e0b2a8d3f1";
@@ -89,8 +91,9 @@ impl Layout {
             all => all,
         };
         let [esp, a, a_tree, b, b_tree, var] = parts else { return None };
-        let kinds = [esp, a, a_tree, b, b_tree, var].map(|part| part.kind.as_str());
-        (kinds == [ESP, ROOT, TREE, ROOT, TREE, VAR_TYPE]).then(|| Self {
+        let kinds = [esp, a, a_tree, b, b_tree].map(|part| part.kind.as_str());
+        let has_var = [VAR_TYPE, MIRROR_TYPE].contains(&var.kind.as_str());
+        (kinds == [ESP, ROOT, TREE, ROOT, TREE] && has_var).then(|| Self {
             esp: esp.clone(),
             slots: [(a.clone(), a_tree.clone()), (b.clone(), b_tree.clone())],
             var: var.clone(),

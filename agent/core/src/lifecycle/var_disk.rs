@@ -173,7 +173,7 @@ impl Desired {
 
 impl Rule {
     fn wanted(&self) -> Wanted<'_> {
-        Wanted { disk: &self.disk, osds: &self.osds, least: LEAST }
+        Wanted { disk: &self.disk, mirror: None, osds: &self.osds, least: LEAST }
     }
 
     /// The names in `wipe` that match the disk. They are recorded on the disk, so that `wipe`, which stays in the

@@ -15,6 +15,7 @@ use crate::node::ceph::{self, osds, pools};
 use crate::node::vms::login::Login;
 use crate::node::vms::orders;
 use crate::node::{frr, libvirt, network, patroni, render, services, var_space, zookeeper};
+use crate::types::architecture::Architecture;
 use crate::types::names::{IfName, Mtu, NodeId};
 use crate::types::networks::Site;
 
@@ -125,8 +126,16 @@ pub fn osds(config: &Config, id: NodeId, secrets: &NodeSecrets) -> osds::Desired
     let rules = node.into_iter().flat_map(|node| &node.osds).map(osds::Rule::of).collect();
     let system =
         node.and_then(|node| node.system_disk.as_ref().or(node.var_disk.as_ref())).cloned();
+    let mirror = node.and_then(|node| node.mirror_disk.clone());
     let name = node.map(|node| node.name.to_string()).unwrap_or_default();
-    osds::Desired { cluster: secrets.ceph.fsid.clone(), node: id.into(), name, rules, system }
+    osds::Desired {
+        cluster: secrets.ceph.fsid.clone(),
+        node: id.into(),
+        name,
+        rules,
+        system,
+        mirror,
+    }
 }
 
 /// Ceph's pools, monitors and the capabilities of its clients, the same for every node: one pool for the disks of VMs,
@@ -202,7 +211,13 @@ pub fn vms(config: &Config, id: NodeId, secrets: &NodeSecrets) -> orders::Desire
     });
     let devices = config.node(id).map(|node| node.vm_devices.clone()).unwrap_or_default();
     let user = Login::of(secrets).map(|login| login.user);
-    orders::Desired { secret: secrets.ceph.libvirt_uuid.clone(), user, upstream, devices }
+    orders::Desired {
+        architecture: Architecture::NATIVE,
+        secret: secrets.ceph.libvirt_uuid.clone(),
+        user,
+        upstream,
+        devices,
+    }
 }
 
 /// Whether a full /var on the node affects a coordinator's services.

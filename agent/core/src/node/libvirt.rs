@@ -15,6 +15,7 @@ use crate::config::cluster_file::Reserve;
 use crate::config::secrets::Secret;
 use crate::node::services::{Capacity, Limits};
 use crate::node::vms::login::{self, Login};
+use crate::types::architecture::Architecture;
 use crate::types::networks::functions::Counts;
 use crate::types::problem::problem;
 use crate::types::status::hosting::{Hosting, MachineVersion, Vm};
@@ -281,6 +282,9 @@ impl Observed {
             (Kvm::Works, _) => return None,
             (Kvm::Fails(said), _) => return Some(format!("a test VM does not start under KVM: {said}")),
             (Kvm::Missing(_), Host::Container) => "this node is a container without access to it".into(),
+            (Kvm::Missing(_), _) if Architecture::NATIVE == Architecture::Arm64 => {
+                "the firmware or hypervisor has started the kernel without virtualization (EL2)".into()
+            }
             (Kvm::Missing(Some(flag)), _) => {
                 let module = if flag == "svm" { "kvm_amd" } else { "kvm_intel" };
                 format!(

@@ -10,6 +10,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::lifecycle::mirror;
 use crate::types::names::size;
 use crate::types::problem::problem;
 use crate::types::status::Details;
@@ -20,6 +21,9 @@ mod tests;
 
 /// The file system with all data that a node keeps over a restart.
 pub const FOLDER: &str = "/var";
+
+/// The state of the encryption, which `trilith-var-encryption.service` writes.
+pub const ENCRYPTION: &str = "/run/trilith-var-encryption/state";
 
 /// Maximum share of /var for one purpose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -124,6 +128,8 @@ pub struct Observed {
     pub taken: BTreeMap<String, u64>,
     /// The state of the encryption, as text for people.
     pub encryption: Option<String>,
+    /// The state of the mirror of the system disk.
+    pub mirror: Option<mirror::State>,
 }
 
 /// An entry of a folder in [`CLEANED`].
@@ -176,6 +182,8 @@ impl Subject for Var {
         if observed.is_low() {
             plan.problems.push(problem(FOLDER, trouble(*desired, observed)));
         }
+        let mirror = observed.mirror.iter().filter(|it| it.is_problem);
+        plan.problems.extend(mirror.map(|it| problem("mirror", it.text.clone())));
         plan
     }
 
@@ -183,8 +191,9 @@ impl Subject for Var {
         let free =
             format!("{} % of {}", percent(observed.free, observed.size), size(observed.size));
         let encryption = observed.encryption.clone().map(|it| ("encryption".to_owned(), it));
+        let mirror = observed.mirror.clone().map(|it| ("mirror".to_owned(), it.text));
         Details {
-            more: encryption.into_iter().chain([("free".to_owned(), free)]).collect(),
+            more: encryption.into_iter().chain(mirror).chain([("free".to_owned(), free)]).collect(),
             ..Details::default()
         }
     }

@@ -12,6 +12,7 @@ use crate::types::networks::functions::Counts;
 use crate::types::status::hosting::Vm;
 
 pub mod arrival; // checks the definition of a VM that arrives from another node
+pub mod board; // hardware that depends on the architecture
 pub mod cpu; // CPU models in libvirt's descriptions
 pub mod definition; // the definition of a VM for libvirt
 pub mod functions; // cards with virtual functions (SR-IOV)

@@ -6,17 +6,15 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use trilith_core::lifecycle::boot::{self, Boot};
 use trilith_core::lifecycle::health_check;
 use trilith_core::lifecycle::slots::Layout;
 use trilith_core::lifecycle::update::{Disk, Esp, Observed};
 use trilith_core::node::var_space::FREE;
-use trilith_core::types::names::RootHash;
-use trilith_core::types::status::trial::{FailedList, TrialReport, TrialState};
+use trilith_core::types::status::trial::FailedList;
 use trilith_disks::block::{Device, Devices};
 use trilith_disks::efi::Variables;
 use trilith_disks::mounted::{self, Mounted, Way};
-use trilith_disks::{esp, slot, table};
+use trilith_disks::{booted, esp, slot, table};
 
 use crate::firmware::Lists;
 use crate::memory::{FOLDER, Memory};
@@ -43,18 +41,14 @@ impl Machine {
             None => None,
         };
         let begun = Memory::read(Path::new(FOLDER))?.map(|memory| memory.root_hash);
-        let (running, failed, proven) = (running()?, failed()?, proven());
+        let (running, failed, proven) = (booted::root().ok(), failed()?, booted::is_proven());
         let room = Some(room(Path::new(FOLDER))?);
         Ok(Observed { disk, running, room, begun, failed, proven, ..Observed::default() })
     }
 
     /// Returns the boot disk. `None`: the machine was booted from removable media or the network.
     pub(crate) fn disk(&self) -> Result<Option<Device>> {
-        let told = Path::new(boot::FOLDER).join(boot::FILE);
-        let told = fs::read_to_string(&told)
-            .context("cannot read the initrd's record of the boot disk")?;
-        let boot: Boot = serde_yaml::from_str(&told)
-            .context("cannot parse the initrd's record of the boot disk")?;
+        let boot = booted::record()?;
         if boot.leaves_no_trace() { Ok(None) } else { self.devices.named(&boot.disk).map(Some) }
     }
 
@@ -117,19 +111,6 @@ fn taken(folder: &Path) -> Result<u64> {
         taken += entry.and_then(|entry| entry.metadata())?.blocks() * BLOCK;
     }
     Ok(taken)
-}
-
-fn running() -> Result<Option<RootHash>> {
-    let arguments =
-        fs::read_to_string("/proc/cmdline").context("cannot read the kernel command line")?;
-    Ok(RootHash::of_command_line(&arguments))
-}
-
-/// Whether the running release has passed its health check, or needs none.
-fn proven() -> bool {
-    let text = fs::read_to_string(Path::new(health_check::RUN).join(health_check::STATE))
-        .unwrap_or_default();
-    TrialReport::parse(&text).is_ok_and(|said| !matches!(said.stand, TrialState::Trial { .. }))
 }
 
 /// Reads the releases that have failed their health check.

@@ -195,6 +195,7 @@ impl<'a> Remap<'a> {
             ("bmc", "containers have no management controller"),
             ("outlets", "containers have no power supplies"),
             ("system_disk", "nodes are not installed; a folder replaces the slots"),
+            ("mirror_disk", "nodes are not installed"),
             ("var_disk", "/var is a folder on this machine"),
             ("wipe", "no disk of this machine is erased"),
             ("reserve", "no VMs run here"),

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::str::FromStr;
 
 use trilith_core::lifecycle::netboot::{VENDOR_CLASS, path};
+use trilith_core::types::architecture::Architecture;
 
 use super::lan::Lan;
 
@@ -99,8 +100,21 @@ pub(crate) struct Plan<'a> {
     pub(crate) url: &'a str,
     /// The folder with `tftp/` and the file of leases.
     pub(crate) folder: &'a Path,
+    /// The architecture of the release.
+    pub(crate) architecture: Architecture,
     /// Whether TFTP can send iPXE.
     pub(crate) ipxe: bool,
+}
+
+impl Plan<'_> {
+    /// A line for each client architecture of PXE that can start the release, from its number (RFC 5970) and dnsmasq's name.
+    fn for_each_client(&self, line: impl Fn(u16, &str) -> String) -> String {
+        let clients: &[(u16, &str)] = match self.architecture {
+            Architecture::Amd64 => &[(7, "X86-64_EFI"), (9, "BC_EFI")],
+            Architecture::Arm64 => &[(11, "ARM64_EFI")],
+        };
+        clients.iter().map(|(number, name)| line(*number, name) + "\n").collect()
+    }
 }
 
 /// Returns the text of the configuration file.
@@ -110,16 +124,18 @@ pub(crate) fn config(plan: &Plan<'_>) -> String {
         return text + &boot_urls(plan);
     }
     let url = plan.url;
+    let (architecture, http) = (plan.architecture, plan.architecture.http_boot());
+    let efi =
+        plan.for_each_client(|number, _| format!("dhcp-match=set:efi,option:client-arch,{number}"));
     // Writing to a `String` cannot fail.
     let _ = writeln!(
         text,
         "\n# Tags by client: firmware with PXE or HTTP boot, iPXE that is running, a node in its initrd.\n\
-         # Clients without UEFI on x86-64 get no boot file, because none would work.\n\
+         # Clients without UEFI on {architecture} get no boot file, because none would work.\n\
          dhcp-vendorclass=set:node,{VENDOR_CLASS}\n\
          dhcp-match=set:ipxe,175\n\
-         dhcp-match=set:efi,option:client-arch,7\n\
-         dhcp-match=set:efi,option:client-arch,9\n\
-         dhcp-vendorclass=set:http,HTTPClient:Arch:00016\n\
+         {efi}\
+         dhcp-vendorclass=set:http,HTTPClient:Arch:{http:05}\n\
          dhcp-boot=tag:node,{url}\n\
          dhcp-boot=tag:http,{url}{}\n\
          dhcp-boot=tag:efi,tag:ipxe,{url}{}",
@@ -185,13 +201,17 @@ fn general(plan: &Plan<'_>) -> String {
 const HTTP_CLIENT: &str = "00,HTTPClient";
 
 /// The boot file of each kind of client over IPv6, where all are URLs (RFC 5970).
-fn boot_urls(Plan { lan, url, folder, ipxe, .. }: &Plan<'_>) -> String {
+fn boot_urls(plan: &Plan<'_>) -> String {
+    let Plan { lan, url, folder, ipxe, architecture, .. } = plan;
+    let http = architecture.http_boot();
+    let efi = plan.for_each_client(|number, _| {
+        format!("dhcp-vendorclass=set:efi,enterprise:343,PXEClient:Arch:{number:05}")
+    });
     let mut text = format!(
         "\ndhcp-userclass=set:node,{VENDOR_CLASS}\n\
          dhcp-userclass=set:ipxe,iPXE\n\
-         dhcp-vendorclass=set:efi,enterprise:343,PXEClient:Arch:00007\n\
-         dhcp-vendorclass=set:efi,enterprise:343,PXEClient:Arch:00009\n\
-         dhcp-vendorclass=set:http,enterprise:343,HTTPClient:Arch:00016\n\
+         {efi}\
+         dhcp-vendorclass=set:http,enterprise:343,HTTPClient:Arch:{http:05}\n\
          dhcp-option-force=tag:http,option6:16,{HTTP_CLIENT}\n\
          dhcp-option=tag:node,option6:bootfile-url,{url}\n\
          dhcp-option=tag:http,option6:bootfile-url,{url}{}\n\
@@ -222,12 +242,10 @@ fn first_stage(plan: &Plan<'_>, text: &mut String) {
          dhcp-boot=tag:efi,tag:!ipxe,tag:!http,tag:!node,{FIRST_STAGE}"
     );
     if *plan.dhcp == Dhcp::Proxy {
-        // A proxy sends the name of the boot file in a second exchange, on port 4011. These are dnsmasq's names for the
-        // architectures 7 and 9.
-        for service in ["X86-64_EFI", "BC_EFI"] {
-            let _ =
-                writeln!(text, "pxe-service=tag:efi,tag:!ipxe,{service},\"Trilith\",{FIRST_STAGE}");
-        }
+        // A proxy sends the name of the boot file in a second exchange, on port 4011.
+        *text += &plan.for_each_client(|_, name| {
+            format!("pxe-service=tag:efi,tag:!ipxe,{name},\"Trilith\",{FIRST_STAGE}")
+        });
     }
 }
 

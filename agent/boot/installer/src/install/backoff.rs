@@ -7,12 +7,12 @@ use nix::poll::{PollTimeout, poll};
 use trilith_core::types::backoff::Backoff;
 
 /// The pauses grow from one second to a minute.
-pub(super) fn new() -> Backoff {
+pub(crate) fn new() -> Backoff {
     Backoff::new(Duration::from_secs(1), Duration::from_mins(1))
 }
 
 /// Waits for this time. Device events do not end the pause, because most of them come from the failed try.
-pub(super) fn wait(pause: Duration) -> Result<()> {
+pub(crate) fn wait(pause: Duration) -> Result<()> {
     let timeout = PollTimeout::try_from(pause).context("a pause that is too long")?;
     poll(&mut [], timeout).context("cannot wait")?;
     Ok(())

@@ -5,12 +5,13 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use trilith_core::config::bundle::Bundle;
-use trilith_core::lifecycle::boot::{self, Boot};
+use trilith_core::lifecycle::boot::Boot;
 use trilith_core::lifecycle::install::{Desired, FOLDER, REQUEST};
 use trilith_core::lifecycle::slots::{ESP, Release};
 use trilith_core::types::names::RootHash;
 
 use trilith_disks::block::{Device, Devices};
+use trilith_disks::booted;
 use trilith_disks::table::{self, Table};
 
 /// A request, with everything that the installation needs.
@@ -42,7 +43,7 @@ impl Request {
         })?;
         let bundle =
             Bundle::parse(&text).context("the installation request is not a node bundle")?;
-        let hash = running_root()?;
+        let hash = booted::root()?;
         let Medium { boot, disk, table } = Medium::read(devices)?;
         let label = table.parts.iter().find(|part| part.uuid == hash.data());
         let label =
@@ -64,13 +65,6 @@ impl Request {
     }
 }
 
-/// The hash of the root that this boot uses.
-fn running_root() -> Result<RootHash> {
-    let arguments =
-        fs::read_to_string("/proc/cmdline").context("cannot read the kernel command line")?;
-    RootHash::of_command_line(&arguments).context("the kernel command line has no root hash")
-}
-
 /// The medium that was booted.
 pub(super) struct Medium {
     /// The initrd's record of this boot.
@@ -84,11 +78,7 @@ pub(super) struct Medium {
 impl Medium {
     /// Finds the medium.
     pub(super) fn read(devices: &Devices) -> Result<Self> {
-        let told = Path::new(boot::FOLDER).join(boot::FILE);
-        let told =
-            fs::read_to_string(&told).context("cannot read the initrd's record of this boot")?;
-        let boot: Boot =
-            serde_yaml::from_str(&told).context("cannot parse the initrd's record of this boot")?;
+        let boot = booted::record()?;
         let disk = devices.named(&boot.disk)?;
         let table =
             table::read(&disk)?.with_context(|| format!("{} has no partition table", boot.disk))?;
@@ -97,7 +87,7 @@ impl Medium {
 }
 
 /// The path of the partition with this number.
-pub(super) fn device(disk: &Device, number: u32) -> Result<String> {
+pub(crate) fn device(disk: &Device, number: u32) -> Result<String> {
     let device = disk.partition(number);
     let device =
         device.with_context(|| format!("partition {number} of {} is not there", disk.name))?;

@@ -23,9 +23,11 @@ fn ended(variables: &Path) -> Vec<String> {
         let variables = Variables::of(variables);
         match step {
             Step::BootEntries(_) => {
-                boot_entries::reach(&variables, &Desired { esp, next: false })?;
+                boot_entries::reach(&variables, &Desired { esp, mirror: None, next: false })?;
             }
-            Step::BootNext(_) => boot_entries::reach(&variables, &Desired { esp, next: true })?,
+            Step::BootNext(_) => {
+                boot_entries::reach(&variables, &Desired { esp, mirror: None, next: true })?;
+            }
             _ => {}
         }
         done.borrow_mut().push(step.to_string());

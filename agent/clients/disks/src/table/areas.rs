@@ -1,4 +1,4 @@
-//! Reads and writes partition tables with the positions of their partitions, for the disks of OSDs.
+//! Reads and writes partition tables with the positions of their partitions, for the disks of OSDs and mirrors.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
@@ -7,6 +7,8 @@ use anyhow::{Context as _, Result};
 use gpt::GptConfig;
 use gpt::mbr::ProtectiveMBR;
 use gpt::partition::Partition;
+use trilith_core::lifecycle::boot::ROOT_TYPE;
+use trilith_core::lifecycle::slots::{EMPTY, OSD, TREE};
 use trilith_core::node::ceph::osds::layout::Area;
 use uuid::Uuid;
 
@@ -30,6 +32,19 @@ pub fn read(disk: &Device) -> Result<Vec<Area>> {
             ..it.last_lba.saturating_add(1).saturating_mul(block),
     };
     Ok(table.partitions().iter().filter(|(_, it)| it.is_used()).map(area).collect())
+}
+
+/// Gives a disk the partitions of an installed one, with UUIDs of its own and empty slots.
+pub fn copy_system(from: &Device, to: &Device) -> Result<()> {
+    let mut areas = read(from)?;
+    areas.retain(|area| area.part.kind != OSD);
+    for Area { part, .. } in &mut areas {
+        part.uuid = Uuid::new_v4().to_string();
+        if [ROOT_TYPE, TREE].contains(&part.kind.as_str()) {
+            part.label = EMPTY.into();
+        }
+    }
+    write(to, &areas)
 }
 
 /// Replaces the partition table. The first MiB of each new partition is filled with zeros before.

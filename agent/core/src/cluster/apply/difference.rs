@@ -241,6 +241,13 @@ fn disk_lines(before: &Node, after: &Node) -> Vec<String> {
             "disks that fit now get an OSD; an OSD without a rule runs until the node restarts";
         lines.push(format!("rules for OSDs change: {effect}"));
     }
+    if before.mirror_disk != after.mirror_disk {
+        lines.push(String::from(match (&before.mirror_disk, &after.mirror_disk) {
+            (None, _) => "the system disk is mirrored after the next restart of the node",
+            (_, None) => "a mirror of the system disk stays in use, but is no longer replaced",
+            _ => "mirror_disk takes effect when a disk of the mirror is missing",
+        }));
+    }
     let system = |node: &Node| (node.system_disk.clone(), node.var_disk.clone());
     if system(before) != system(after) {
         lines.push("system_disk and var_disk take effect when the node is installed".to_owned());

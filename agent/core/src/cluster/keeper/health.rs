@@ -2,6 +2,7 @@
 //! addresses on a node that can serve requests.
 
 use super::Millis;
+use crate::node::var_space::FOLDER;
 use crate::types::status::{State, SubjectStatus};
 
 /// The time between two checks.
@@ -24,8 +25,9 @@ impl Check<'_> {
     /// The first thing that is wrong, as text for people. Causes come before their effects.
     pub fn finding(self) -> Option<&'static str> {
         let Some((var, ceph)) = self.subjects else { return Some("its agent does not answer") };
+        let is_full = matches!(&var.state, State::Degraded { problems } if problems.iter().any(|it| it.object == FOLDER));
         let findings = [
-            (matches!(var.state, State::Degraded { .. }), "its /var is almost full"),
+            (is_full, "its /var is almost full"),
             (!self.session, "it has no connection to ZooKeeper"),
             (ceph.details.role.is_none(), "its Ceph monitor is not in the quorum"),
             (!self.api, "its API does not answer"),
@@ -72,13 +74,16 @@ mod tests {
             "steps_applied": 0, "passes": 1, "last_pass_us": 0,
         });
         let plain: SubjectStatus = serde_json::from_value(plain).unwrap();
-        let full =
-            SubjectStatus { state: State::Degraded { problems: Vec::new() }, ..plain.clone() };
+        let [full, one_disk] = [FOLDER, "mirror"].map(|object| {
+            let problems = vec![crate::types::problem::problem(object, String::new())];
+            SubjectStatus { state: State::Degraded { problems }, ..plain.clone() }
+        });
         // A monitor in the quorum reports a problem while another one is missing.
         let mut monitor = full.clone();
         monitor.details.role = Some(ServiceRole::Leader);
         let well = Check { api: true, session: true, subjects: Some((&plain, &monitor)) };
         assert_eq!(well.finding(), None);
+        assert_eq!(Check { subjects: Some((&one_disk, &monitor)), ..well }.finding(), None);
         for (check, word) in [
             (Check { api: false, ..well }, "API"),
             (Check { session: false, ..well }, "ZooKeeper"),

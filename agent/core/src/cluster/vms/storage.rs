@@ -7,10 +7,11 @@ use base64::prelude::BASE64_STANDARD;
 use serde::{Deserialize, Serialize};
 
 use super::Vm;
+use crate::node::vms::board::flash_size;
 use crate::types::names::VmId;
 use crate::types::vms::{Firmware, volumes};
 
-pub use crate::node::vms::definition::variables;
+pub use crate::node::vms::board::variables;
 pub use groups::GroupCommand;
 
 mod groups; // commands for groups of volumes
@@ -123,7 +124,7 @@ pub enum Command {
 }
 
 /// The commands that create the volumes of a VM, except the seed volume, which the API has written. `variables`: the
-/// content of the file [`variables`], which is half a MiB. Repeated commands only create what is missing, and extend disks
+/// content of the file [`variables`], which is less than a MiB. Repeated commands only create what is missing, and extend disks
 /// that are too small.
 pub fn create(vm: &Vm, variables: &[u8]) -> Vec<Command> {
     let disks = vm.spec.disks.iter().enumerate().map(|(number, disk)| {
@@ -137,7 +138,7 @@ pub fn create(vm: &Vm, variables: &[u8]) -> Vec<Command> {
         }
     });
     let volume = volumes::firmware(&vm.id);
-    let size = u64::try_from(variables.len()).unwrap_or(u64::MAX);
+    let size = flash_size(variables);
     let firmware = (vm.spec.firmware == Firmware::Uefi).then(|| match &vm.origin {
         Some(origin) => {
             Command::Copy { from: volumes::firmware(&origin.vm), volume, size, pool: None }

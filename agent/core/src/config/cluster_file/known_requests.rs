@@ -47,8 +47,7 @@ const ONE_LINK: &str = "\
     `bond0: {bond: {mode: active-backup, ports: [nic0, nic1]}}`";
 const CARRIER: &str = "remove it: every bond checks the carriers of its ports 10 times a second";
 const MIRROR: &str = "\
-    choose one disk: the system cannot be mirrored yet; if its disk fails, install the node again \
-    on another one";
+    for a mirrored system, write `system_disk` and a second rule as `mirror_disk`";
 
 /// The advice for a value with a problem, if it is a known request.
 pub(super) fn help(spots: &Spots, spot: Spot) -> Option<String> {
@@ -235,7 +234,7 @@ mod tests {
             ("networks.cluster.ipv4.subnet", LIST, "in each rack"),
             ("nodes[0].address", "10.0.0.5", "follow from the node ID"),
             ("links.ring.bridge.rstp", "true", "stp: true"),
-            ("node_defaults.system_disk", LIST, "cannot be mirrored"),
+            ("node_defaults.system_disk", LIST, "`mirror_disk`"),
             ("nodes[0].system_disk.partition", "1", "for the system"),
             ("networks.upstream.link", LIST, "bond0"),
         ]);

@@ -28,6 +28,7 @@ pub(super) struct MergedNode {
     pub(super) bmc: Given<RawBmc>,
     pub(super) outlets: List<RawOutlet>,
     pub(super) system_disk: Given<RawDisk>,
+    pub(super) mirror_disk: Given<RawDisk>,
     pub(super) var_disk: Given<RawDisk>,
     pub(super) encrypt_var: Given<bool>,
     pub(super) wipe: List<String>,
@@ -92,6 +93,10 @@ pub(super) fn merge(file: &RawFile) -> Vec<MergedNode> {
             bmc: merge_bmc(&node.bmc, &defaults.bmc),
             outlets: node.outlets.clone(),
             system_disk: own_disk(node, &node.system_disk, &defaults.system_disk),
+            mirror_disk: node
+                .mirror_disk
+                .or(&own_disk(node, &node.mirror_disk, &defaults.mirror_disk))
+                .clone(),
             var_disk: own_disk(node, &node.var_disk, &defaults.var_disk),
             encrypt_var: node.encrypt_var.or(&defaults.encrypt_var).clone(),
             wipe: node.wipe.clone(),

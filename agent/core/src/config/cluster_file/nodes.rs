@@ -32,6 +32,9 @@ pub struct Node {
     pub outlets: Vec<Outlet>,
     /// The disk for the installation of the OS. `None`: the node runs diskless.
     pub system_disk: Option<DiskSelector>,
+    /// The disk that mirrors it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mirror_disk: Option<DiskSelector>,
     /// The disk for `/var` of a diskless node. `None`: `/var` is in memory, or on the system disk.
     pub var_disk: Option<DiskSelector>,
     /// Whether `/var` on the system disk is encrypted.

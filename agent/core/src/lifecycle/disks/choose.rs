@@ -15,6 +15,8 @@ const PRETENDERS: [&str; 5] = ["virtual", "ilo", "idrac", "cimc", "lun 00 media"
 pub(crate) struct Wanted<'a> {
     /// Rule of the cluster file for the disk.
     pub(crate) disk: &'a DiskSelector,
+    /// Rule for its mirror, which a disk may match instead.
+    pub(crate) mirror: Option<&'a DiskSelector>,
     /// Rules for OSD disks. A disk that one of them matches is refused.
     pub(crate) osds: &'a [DiskSelector],
     /// Minimum size in bytes.
@@ -36,10 +38,9 @@ pub(crate) fn sole<'a, T>(
     disks: &'a BTreeMap<String, Candidate>,
     content: impl Fn(&'a Candidate) -> Result<T, String>,
 ) -> Result<(&'a str, T), Refusal> {
+    let fitting = fitting(wanted, disks);
     let disks = Physical::all(disks.iter().map(|(name, disk)| (name.as_str(), disk)));
     let verdicts: Vec<_> = disks.iter().map(|disk| (disk, path(wanted, disk))).collect();
-    let fitting: Vec<(&'a str, &'a Candidate)> =
-        verdicts.iter().filter_map(|(_, path)| path.as_ref().ok().copied()).collect();
     let refusal = |reason: String| {
         let line = |(disk, path): &(&Physical<'_, Candidate>, Result<_, String>)| {
             let unfit = path.as_ref().err().map(String::as_str);
@@ -56,10 +57,22 @@ pub(crate) fn sole<'a, T>(
         [..] => {
             let names: Vec<_> = fitting.iter().map(|(name, _)| *name).collect();
             let (count, names) = (names.len(), names.join(", "));
-            let help = "write a rule that only one fits, such as its serial";
+            let help = match wanted.mirror {
+                Some(_) => "write rules that only the two system disks fit, such as their serials",
+                None => "write a rule that only one fits, such as its serial",
+            };
             Err(refusal(format!("{count} disks fit the rule: {names}; {help}")))
         }
     }
+}
+
+/// The disks that are wanted, each by one of its paths.
+pub(crate) fn fitting<'a>(
+    wanted: Wanted<'_>,
+    disks: &'a BTreeMap<String, Candidate>,
+) -> Vec<(&'a str, &'a Candidate)> {
+    let disks = Physical::all(disks.iter().map(|(name, disk)| (name.as_str(), disk)));
+    disks.iter().filter_map(|disk| path(wanted, disk).ok()).collect()
 }
 
 /// The path to use for a disk, or why the disk is not selected. The machine may have been started
@@ -89,8 +102,9 @@ pub(crate) fn verdict(unfit: Option<&str>) -> &str {
 
 /// Why the rule does not select a disk, or why it can never be used, whatever is on it.
 pub(crate) fn unfit(wanted: Wanted<'_>, disk: &Candidate) -> Option<String> {
-    let Wanted { disk: rule, osds, least } = wanted;
+    let Wanted { disk: rule, mirror, osds, least } = wanted;
     let block = &disk.block;
+    let rule = mirror.filter(|it| it.fits(block) && !rule.fits(block)).unwrap_or(rule);
     let meant = rule.names(block) || rule.transport == Some(Transport::Usb);
     let is_removable = disk.removable && !meant;
     let never = disk.booted.then_some("the machine was started from it");

@@ -10,10 +10,14 @@ use serde::{Deserialize, Serialize};
 
 use super::{LoadOption, Node, Partition};
 use crate::lifecycle::boot::TRIES;
+use crate::types::architecture::Architecture;
 use crate::types::subject::{Plan, Subject};
 
 /// Paths of the boot loader on a node's ESP. The boot entries use them alternately.
-pub const LOADERS: [&str; 2] = ["\\EFI\\systemd\\systemd-bootx64.efi", "\\EFI\\BOOT\\BOOTX64.EFI"];
+pub const LOADERS: [&str; 2] = match Architecture::NATIVE {
+    Architecture::Amd64 => ["\\EFI\\systemd\\systemd-bootx64.efi", "\\EFI\\BOOT\\BOOTX64.EFI"],
+    Architecture::Arm64 => ["\\EFI\\systemd\\systemd-bootaa64.efi", "\\EFI\\BOOT\\BOOTAA64.EFI"],
+};
 
 /// Start of the name of the node's own entries; a number follows.
 const NAME: &str = "Trilith ";
@@ -28,6 +32,9 @@ pub struct Entries;
 pub struct Desired {
     /// The partition that they start the boot loader from: the disk's ESP.
     pub esp: Partition,
+    /// The ESP of the disk's mirror, whose entries follow.
+    #[serde(default)]
+    pub mirror: Option<Partition>,
     /// Whether the next boot, and only that, begins with them whatever the boot order is.
     #[serde(default)]
     pub next: bool,
@@ -68,7 +75,7 @@ impl Subject for Entries {
     /// Creates new entries first and removes old ones last: if power fails after any step, the boot order names only
     /// existing entries.
     fn plan(desired: &Desired, observed: &Observed) -> Plan<Step> {
-        let own = assign(&options(&desired.esp), observed);
+        let own = assign(&options(desired), observed);
         let written = own.iter().filter(|(number, option)| !is_there(observed, *number, option));
         let mut steps: Vec<Step> =
             written.map(|(number, option)| Step::Write(*number, option.clone())).collect();
@@ -88,9 +95,11 @@ impl Subject for Entries {
 }
 
 /// The node's own entries as they should be.
-fn options(esp: &Partition) -> Vec<LoadOption> {
-    let numbers = 1..=TRIES + 1;
-    let option = |(number, loader): (u32, &&str)| LoadOption {
+fn options(desired: &Desired) -> Vec<LoadOption> {
+    // The mirror has no release on trial, so it needs one entry for each boot loader.
+    let mirror = desired.mirror.iter().flat_map(|esp| LOADERS.map(|_| esp));
+    let numbers = (1..).zip((0..=TRIES).map(|_| &desired.esp).chain(mirror));
+    let option = |((number, esp), loader): ((u32, &Partition), &&str)| LoadOption {
         active: true,
         description: format!("{NAME}{number}"),
         path: vec![Node::Partition(esp.clone()), Node::File((*loader).to_owned())],

@@ -114,7 +114,7 @@ proptest! {
         wanted in any::<bool>(),
     ) {
         let before = Observed { entries, order, next };
-        let desired = Desired { esp: esp(UUID), next: wanted };
+        let desired = Desired { esp: esp(UUID), mirror: None, next: wanted };
         let mut after = before.clone();
         for step in Entries::plan(&desired, &before).steps {
             apply(&mut after, step);

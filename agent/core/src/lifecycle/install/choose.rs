@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::Desired;
-use crate::lifecycle::disks::choose::{Refusal, blank, help, sole};
+use crate::lifecycle::disks::choose::{Refusal, blank, fitting, help, sole};
 use crate::lifecycle::disks::{Candidate, System, Var};
 
 /// The disk that the node is installed on.
@@ -20,8 +20,27 @@ pub fn choose<'a>(
     desired: &Desired,
     disks: &'a BTreeMap<String, Candidate>,
 ) -> Result<Chosen<'a>, Refusal> {
+    if let (Some(_), &[one, other]) = (&desired.mirror, &fitting(desired.wanted(), disks)[..]) {
+        let (name, disk) = std::cmp::min_by_key(one, other, |(_, disk)| rank(desired, disk));
+        let refusal =
+            |why| Refusal { reason: format!("{name} fits the rule, and {why}"), disks: Vec::new() };
+        return Ok(Chosen { name, system: content(desired, disk).map_err(refusal)? });
+    }
     let (name, system) = sole(desired.wanted(), disks, |disk| content(desired, disk))?;
     Ok(Chosen { name, system })
+}
+
+/// Orders the two disks of a mirror. The node's data comes first. Other data comes before a blank disk, so that it is reported.
+/// Of two blank disks the smaller one is first, because its copy must fit on the other.
+fn rank<'a>(desired: &Desired, disk: &'a Candidate) -> (u8, u64, Option<&'a str>) {
+    let content = match content(desired, disk) {
+        Ok(Some(system)) if system.installed_from.as_ref() == Some(&desired.medium) => 0,
+        Ok(Some(System { var: Var::Ours(_), installed_from: Some(_), .. })) => 1,
+        Err(_) => 2,
+        Ok(Some(_)) => 3,
+        Ok(None) => 4,
+    };
+    (content, disk.block.size, disk.block.label_serial())
 }
 
 /// The installation on the disk; `None`: there is none, and the disk may be partitioned anew. The error says why the

@@ -111,6 +111,7 @@ fn format(component: &Component, packages: &str) -> Option<Format> {
     let found = packages.lines().filter_map(|line| {
         let (name, version) = line.split_once(' ')?;
         let name = name.split_once('/').map_or(name, |(_debian, name)| name);
+        let name = if name == "qemu-system-arm" { "qemu-system-x86" } else { name };
         match package.strip_suffix('-') {
             Some(_) => upstream(name.strip_prefix(package)?, *numbers),
             None => (name == *package).then(|| upstream(version, *numbers))?,

@@ -65,6 +65,9 @@ pub struct Desired {
     /// The system disk, or the disk with /var on a diskless node. It never carries an OSD.
     #[serde(default)]
     pub system: Option<DiskSelector>,
+    /// The rule for the mirror of the system disk, which is excluded as well.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mirror: Option<DiskSelector>,
 }
 
 /// One OSD rule of the cluster file.

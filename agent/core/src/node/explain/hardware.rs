@@ -32,6 +32,11 @@ pub(super) fn hardware(node: &Node) -> Section {
         Some(disk) => fact("system disk", rule(disk), "the one disk that matches the rule"),
         None => fact("system disk", "none", "no rule is given: the node runs diskless"),
     });
+    facts.extend(
+        node.mirror_disk
+            .iter()
+            .map(|disk| fact("mirror disk", rule(disk), "the node keeps running on either disk")),
+    );
     if node.system_disk.is_none() {
         facts.push(match &node.var_disk {
             Some(disk) => fact("disk of /var", rule(disk), "the one disk that matches the rule"),

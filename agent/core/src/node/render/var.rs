@@ -1,7 +1,8 @@
-//! Renders the recovery key for `trilith-var-encryption.service`.
+//! Renders the recovery key for `trilith-var-encryption.service`, and the request for `trilith-mirror.service`.
 
 use super::Facts;
 use crate::config::secrets::services::Entry;
+use crate::lifecycle::mirror;
 use crate::node::services::owned::var::{SECRETS, UNIT};
 use crate::node::services::{Desired, DesiredUnit, File, Owner};
 
@@ -16,6 +17,10 @@ pub fn desired(facts: Facts<'_>) -> Desired {
             .files
             .insert(format!("{SECRETS}/key"), File::secret(key.reveal(), Owner::default()));
         desired.units.insert(UNIT, DesiredUnit::default().restarts_on(format!("{SECRETS}/")));
+    }
+    if let Some(rules) = mirror::Desired::of(facts.node) {
+        let text = serde_yaml::to_string(&rules).unwrap_or_default();
+        desired.files.insert(mirror::REQUEST.into(), File::secret(&text, Owner::default()));
     }
     desired
 }

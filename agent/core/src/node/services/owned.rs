@@ -68,6 +68,7 @@ pub const FOLDERS: &[&str] = &[
     prometheus::SECRETS,
     ssh::SECRETS,
     rollout::SECRETS,
+    var::MIRROR,
     var::SECRETS,
     zookeeper::SECRETS,
 ];
@@ -130,7 +131,7 @@ pub mod ceph {
     pub const AGENT_SECRETS: &str = "/run/trilith/agent";
 }
 
-/// The encryption of `/var`.
+/// The encryption and the mirror of `/var`.
 pub mod var {
     use super::UnitName;
 
@@ -139,6 +140,9 @@ pub mod var {
 
     /// The folder of the key, for root only.
     pub const SECRETS: &str = "/run/trilith/var";
+
+    /// The folder of the request for a mirror.
+    pub const MIRROR: &str = "/run/trilith/mirror";
 }
 
 /// chrony.

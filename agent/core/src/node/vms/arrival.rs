@@ -7,6 +7,7 @@ use roxmltree::{Document, Node};
 
 use super::VmError;
 use crate::node::vm_networks::names;
+use crate::types::architecture::Architecture;
 use crate::types::names::MacAddr;
 
 /// The file that switches the check on. libvirt's hook `qemu.d/arrival` looks for it.
@@ -17,8 +18,13 @@ const SOCKETS: &str = "/run/trilith-vms/";
 /// The folder in which a VM may write the output of its console.
 const LOGS: &str = "/var/log/libvirt/";
 /// The folders with disks, kernels and firmware that a VM may read.
-const FILES: [&str; 4] =
-    ["/var/lib/libvirt/images/", "/usr/share/OVMF/", "/usr/share/qemu/", "/usr/share/seabios/"];
+const FILES: [&str; 5] = [
+    "/var/lib/libvirt/images/",
+    "/usr/share/AAVMF/",
+    "/usr/share/OVMF/",
+    "/usr/share/qemu/",
+    "/usr/share/seabios/",
+];
 
 /// The permitted children of `<domain>`, besides `<metadata>` and the argument of QEMU for the screen.
 const PARTS: &str = "name uuid genid title description maxMemory memory currentMemory memtune blkiotune vcpu vcpus \
@@ -61,7 +67,7 @@ fn is_harmless(element: Node<'_, '_>) -> bool {
     let is_known = match (above, name) {
         ("domain", "seclabel") => element.attribute("type") == Some("dynamic"),
         ("domain", _) => has_word(PARTS, name),
-        ("devices", "emulator") => text == "/usr/bin/qemu-system-x86_64",
+        ("devices", "emulator") => text == Architecture::NATIVE.emulator(),
         ("devices", "disk") => is("type", "file network"),
         ("devices", "interface") => is("type", "bridge direct network") || is_port(element),
         ("devices", "input") => is("type", "mouse keyboard tablet"),

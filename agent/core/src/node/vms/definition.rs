@@ -6,10 +6,12 @@
 use ring::digest::{SHA256, digest};
 use roxmltree::Document;
 
+use super::board::{Board, Uefi};
 use super::child;
 use super::login;
 use super::orders::{Desired, SHARED_LINK, Upstream};
 use crate::node::vm_networks::names;
+use crate::types::architecture::Architecture;
 use crate::types::names::{MacAddr, PciPath, VmId, VmName};
 use crate::types::networks::functions::Sriov;
 use crate::types::vms::features::Features;
@@ -22,20 +24,6 @@ pub(super) const GIVEN: &str = "ua-given-";
 /// The XML namespace of the element that contains the number of a VM's start.
 const NAMESPACE: &str = "https://trilith.dev/vm";
 
-/// The UEFI firmware, without and with Secure Boot.
-const UEFI: &str = "/usr/share/OVMF/OVMF_CODE_4M.fd";
-const SECURE_UEFI: &str = "/usr/share/OVMF/OVMF_CODE_4M.secboot.fd";
-
-/// The file with the initial variables of a VM's firmware. libvirt does not write them into a volume, and the firmware
-/// does not start with an empty one.
-pub fn variables(spec: &Spec) -> &'static str {
-    if spec.secure_boot {
-        "/usr/share/OVMF/OVMF_VARS_4M.ms.fd"
-    } else {
-        "/usr/share/OVMF/OVMF_VARS_4M.fd"
-    }
-}
-
 /// The factor by which the memory can grow while a VM runs. An OS reserves tables for all that it may get.
 const GROWTH: u64 = 4;
 /// The most memory that can be added to a running VM, in bytes. Small processors can address no more than 512 GiB.
@@ -47,13 +35,8 @@ const LEAST_GROWING: u64 = 1 << 30;
 const MOST_GROWING_CPUS: u16 = 64;
 /// The CPU time for one per cent of a CPU, in microseconds of each period of the kernel's scheduler (100 ms).
 pub const QUOTA: u64 = 1000;
-/// The number of PCIe ports for the devices that every VM has, and for four network cards that are added while it runs.
-const PORTS: usize = 8;
 /// The number of the disk in the first slot for volumes, above those of the VM's own disks.
 const FIRST_SLOT: usize = 52;
-
-/// The TPM. libvirt runs swtpm, and its hook copies the state from and to Ceph (`/etc/libvirt/hooks/qemu.d/tpm`).
-const TPM: &str = "\n    <tpm model='tpm-crb'><backend type='emulator' version='2.0'/></tpm>";
 
 /// The name of the CD drive in libvirt, which no disk has.
 const DRIVE: &str = "sdzz";
@@ -81,9 +64,13 @@ pub fn definition(
     Processor { kvm, hidden }: Processor<'_>,
 ) -> Result<String, String> {
     let Order { name, start, spec, attached: _, power: _, control: _, freeze: _ } = order;
+    let (architecture, board) = (desired.architecture, Board::of(desired.architecture));
     let firmware = match spec.firmware {
         Firmware::Uefi => uefi(vm, spec, desired),
-        Firmware::Bios => String::new(),
+        Firmware::Bios if architecture == Architecture::Amd64 => String::new(),
+        Firmware::Bios => {
+            return Err(format!("{architecture} has no BIOS: create the VM with UEFI"));
+        }
     };
     // The screen for the API is an argument of QEMU, because libvirt would require a node's certificate on its socket.
     Ok(format!(
@@ -92,34 +79,37 @@ pub fn definition(
   <uuid>{vm}</uuid>
   <metadata><trilith:vm xmlns:trilith='{NAMESPACE}' start='{start}'/></metadata>{resources}
   <os>
-    <type arch='x86_64' machine='q35'>hvm</type>{firmware}
+    <type arch='{processor}' machine='{machine}'>hvm</type>{firmware}
   </os>
-  <features><acpi/><apic/>{smm}</features>
+  <features>{features}</features>
   <clock offset='utc'/>
   <on_poweroff>destroy</on_poweroff>
   <on_reboot>restart</on_reboot>
   <on_crash>destroy</on_crash>
   <devices>
-    <emulator>/usr/bin/qemu-system-x86_64</emulator>{own}{common}
+    <emulator>{emulator}</emulator>{own}{common}
   </devices>
   <qemu:commandline><qemu:arg value='-vnc'/><qemu:arg value='unix:{screen},id=api'/></qemu:commandline>
 </domain>
 ",
         kind = if kvm { "kvm" } else { "qemu" },
         name = escaped(name.as_str()),
-        resources = resources(spec, hidden),
-        smm = if spec.secure_boot { "<smm state='on'/>" } else { "" },
+        resources = resources(spec, board, Processor { kvm, hidden }),
+        processor = architecture.processor(),
+        machine = architecture.machine(),
+        emulator = architecture.emulator(),
+        features = board.uefi(spec).features,
         own = own_devices(vm, order, desired)?,
-        common = common_devices(vm, name),
+        common = common_devices(vm, name, board),
         screen = screen(vm),
     ))
 }
 
 /// The CPUs and the memory, with room for more. All CPUs are cores of one processor, because Windows uses at most two
 /// processors.
-fn resources(spec: &Spec, hidden: &Features) -> String {
+fn resources(spec: &Spec, board: &Board, Processor { kvm, hidden }: Processor<'_>) -> String {
     let (memory, cpus) = (spec.memory.div_ceil(1024), spec.cpus);
-    let cores = cpus.saturating_mul(4).min(MOST_GROWING_CPUS).max(cpus);
+    let cores = cpus.saturating_mul(board.cpu_growth).min(MOST_GROWING_CPUS).max(cpus);
     let mut lines = vec![
         format!("<memory unit='KiB'>{memory}</memory>"),
         format!("<vcpu current='{cpus}'>{cores}</vcpu>"),
@@ -138,16 +128,18 @@ fn resources(spec: &Spec, hidden: &Features) -> String {
         let quota = u64::from(spec.limits.cpu) * QUOTA;
         lines.push(format!("<cputune><global_quota>{quota}</global_quota></cputune>"));
     }
-    lines.push(format!("<cpu mode='host-model'>{cpu}</cpu>"));
+    let mode = if kvm { board.cpu } else { board.emulated_cpu };
+    lines.push(format!("{mode}{cpu}</cpu>"));
     lines.iter().flat_map(|line| ["\n  ", line]).collect()
 }
 
 /// The devices that depend on the description of a VM, and its PCIe ports.
 fn own_devices(vm: &VmId, order: &Order, desired: &Desired) -> Result<String, String> {
     let Order { spec, attached, .. } = order;
+    let board = Board::of(desired.architecture);
     let mut devices = "\n    <controller type='pci' model='pcie-root'/>".to_owned();
     devices += &"\n    <controller type='pci' model='pcie-root-port'/>"
-        .repeat(PORTS + spec.nics.len() + spec.functions().count() + spec.devices.len());
+        .repeat(board.ports + spec.nics.len() + spec.functions().count() + spec.devices.len());
     for number in 0..spec.disks.len() {
         let boot = if number == 0 { boot(spec, Boot::Disk) } else { String::new() };
         let more = boot + &iotune(spec.limits);
@@ -163,7 +155,10 @@ fn own_devices(vm: &VmId, order: &Order, desired: &Desired) -> Result<String, St
         let address = desired.devices.get(name).and_then(host_device);
         devices += &address.ok_or_else(|| format!("its node has no device {name} for VMs"))?;
     }
-    Ok(devices + if spec.tpm { TPM } else { "" })
+    // libvirt runs swtpm, and its hook copies the state from and to Ceph (`/etc/libvirt/hooks/qemu.d/tpm`).
+    let tpm =
+        format!("\n    <tpm model='{}'><backend type='emulator' version='2.0'/></tpm>", board.tpm);
+    Ok(devices + if spec.tpm { &tpm } else { "" })
 }
 
 /// A PCI device of the node. libvirt takes it from its driver while the VM runs.
@@ -202,15 +197,16 @@ pub(super) fn iotune(Limits { iops, bandwidth, cpu: _ }: Limits) -> String {
     )
 }
 
-/// The CD drive, with or without a medium. It is connected by SATA, for which every installer has a driver.
+/// The CD drive, with or without a medium.
 pub(super) fn drive(spec: &Spec, desired: &Desired) -> String {
+    let (bus, target) = Board::of(desired.architecture).drive;
     let source = spec.iso.as_ref().map(|image| source(&volumes::image(image), desired));
     format!(
         "
     <disk type='{kind}' device='cdrom'>
       <driver name='qemu' type='raw'/>{source}
-      <target dev='{DRIVE}' bus='sata'/>
-      <address type='drive' controller='0' bus='0' target='0' unit='0'/>
+      <target dev='{DRIVE}' bus='{bus}'/>
+      <address type='drive' controller='0' bus='0' target='{target}' unit='0'/>
       <readonly/>{boot}
     </disk>",
         kind = if source.is_some() { "network" } else { "file" },
@@ -224,7 +220,7 @@ pub(super) fn drive(spec: &Spec, desired: &Desired) -> String {
 /// The machine type q35 has a watchdog of its own, which resets the VM if its OS uses it. libvirt's socket of the screen is in
 /// a folder that only root and QEMU can read. The socket of the console keeps its owner, so that it gets the
 /// group of its folder.
-fn common_devices(vm: &VmId, name: &VmName) -> String {
+fn common_devices(vm: &VmId, name: &VmName, Board { video, panic, .. }: &Board) -> String {
     format!(
         "
     <controller type='usb' model='none'/>
@@ -236,10 +232,10 @@ fn common_devices(vm: &VmId, name: &VmName) -> String {
     </serial>
     <channel type='unix'><target type='virtio' name='org.qemu.guest_agent.0'/></channel>
     <graphics type='vnc'><listen type='socket'/></graphics>
-    <video><model type='vga'/></video>
+    {video}
     <rng model='virtio'><backend model='random'>/dev/urandom</backend></rng>
     <memballoon model='virtio'/>
-    <panic model='isa'/>",
+    {panic}",
         console = escaped(&console(vm)),
         name = escaped(name.as_str()),
     )
@@ -275,7 +271,7 @@ pub fn mac(vm: &VmId, card: usize) -> MacAddr {
 /// UEFI, with its variables in a volume of the VM.
 fn uefi(vm: &VmId, spec: &Spec, desired: &Desired) -> String {
     let source = source(&volumes::firmware(vm), desired);
-    let (secure, code) = if spec.secure_boot { (" secure='yes'", SECURE_UEFI) } else { ("", UEFI) };
+    let Uefi { code, secure, .. } = Board::of(desired.architecture).uefi(spec);
     format!(
         "
     <loader readonly='yes'{secure} type='pflash'>{code}</loader>

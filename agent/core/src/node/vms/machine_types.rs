@@ -21,7 +21,9 @@ pub fn oldest(capabilities: &str) -> Option<MachineVersion> {
     let document = Document::parse(capabilities).ok()?;
     let machines = document.descendants().filter(|node| node.has_tag_name("machine"));
     machines
-        .filter_map(|node| node.text().filter(|name| name.starts_with("pc-q35-")))
+        .filter_map(|node| {
+            node.text().filter(|name| name.starts_with("pc-q35-") || name.starts_with("virt-"))
+        })
         .filter_map(version)
         .min()
 }

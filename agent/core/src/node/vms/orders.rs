@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::definition::{Processor, definition};
 use super::live::{self, Action, Hardware, Recent, Running};
+use crate::types::architecture::Architecture;
 use crate::types::names::{IfName, LabelKey, PciPath, VmId, VmName};
 use crate::types::networks::functions::Reservations;
 use crate::types::status::{Details, Values};
@@ -37,6 +38,9 @@ pub struct Vms;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Desired {
+    /// The architecture of the node.
+    #[serde(default, skip_serializing)]
+    pub architecture: Architecture,
     /// UUID of libvirt's secret with Ceph's key for VMs.
     pub secret: String,
     /// The Ceph user of VMs after a replacement of the keys, which has another secret ([`super::login`]).

@@ -222,6 +222,7 @@ impl Host<Libvirt> for Hypervisor {
         // as cancel-safe.
         tokio::select! {
             () = news.notified() => {}
+            () = crate::wake::at(self.prober.again()) => {}
             () = self.files.changed() => {}
         }
     }

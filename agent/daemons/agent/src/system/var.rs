@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use nix::sys::statvfs::statvfs;
 use tokio::time::Instant;
+use trilith_core::lifecycle::mirror;
 use trilith_core::node::var_space::{
-    CLEANED, Desired, Entry, FOLDER, Observed, Remove, Var, WATCHED,
+    CLEANED, Desired, ENCRYPTION, Entry, FOLDER, Observed, Remove, Var, WATCHED,
 };
 
 use super::files::Watched;
@@ -25,9 +26,6 @@ const BLOCK: u64 = 512;
 
 /// The folder with a file `NAME.pid` for each running VM.
 const RUNNING: &str = "/run/libvirt/qemu";
-
-/// The state of the encryption, which `trilith-var-encryption.service` writes.
-const ENCRYPTION: &str = "/run/trilith-var-encryption/state";
 
 /// A failed operation on `/var`.
 #[derive(Debug, thiserror::Error)]
@@ -61,6 +59,9 @@ fn look() -> Result<Observed, VarError> {
         files: about.files(),
         free_files: about.files_available(),
         encryption: fs::read_to_string(ENCRYPTION).ok().map(|it| it.trim().to_owned()),
+        mirror: fs::read_to_string(mirror::STATE)
+            .ok()
+            .and_then(|it| serde_yaml::from_str(&it).ok()),
         ..Observed::default()
     };
     for cleaned in &CLEANED {
@@ -124,7 +125,7 @@ fn remove(path: &Path) -> Result<(), VarError> {
 impl Host<Var> for Space {
     async fn observe(&mut self, _desired: &Desired) -> Result<Observed, HostError> {
         self.again = Some(Instant::now() + AGAIN);
-        self.files.on([ENCRYPTION.into()])?;
+        self.files.on([ENCRYPTION.into(), mirror::STATE.into()])?;
         Ok(look()?)
     }
 

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use trilith_core::cluster::access::Role;
 use trilith_core::cluster::fencing::Availability;
 use trilith_core::cluster::vms::api::{NodeList, NodeView, VmList, VmView};
+use trilith_core::types::architecture::Architecture;
 use trilith_core::types::names::NodeName;
 use trilith_core::types::vms::Power;
 use trilith_pvc::labels::{self, AUTOSTART, LAST_NODE, METHOD};
@@ -63,7 +64,7 @@ fn describe(ask: &Ask, node: &NodeView, state: &Availability) -> Value {
         "coordinator_state": if state.primary.as_ref() == Some(&node.name) { "primary" } else { role },
         "domain_state": drain,
         "health": health, "health_plugins": [], "health_details": details.as_slice(),
-        "kernel": "N/A", "os": "Trilith", "arch": "x86_64", "interfaces": {},
+        "kernel": "N/A", "os": "Trilith", "arch": Architecture::NATIVE.processor(), "interfaces": {},
         "cpu_count": cpus, "load": f64::from(cpus) * f64::from(node.load) / 100.0,
         "domains_count": names.len(), "running_domains": names,
         "vcpu": {"total": cpus, "allocated": running.map(|vm| u64::from(vm.spec.cpus)).sum::<u64>()},

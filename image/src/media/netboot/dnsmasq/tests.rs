@@ -7,7 +7,14 @@ fn lan() -> Lan {
 fn written(dhcp: &str, ipxe: bool) -> String {
     let dhcp = dhcp.parse().unwrap();
     let (lan, folder) = (lan(), Path::new("/tmp/trilith-netboot-1"));
-    config(&Plan { lan: &lan, dhcp: &dhcp, url: "http://10.9.0.1:29812/", folder, ipxe })
+    config(&Plan {
+        lan: &lan,
+        dhcp: &dhcp,
+        url: "http://10.9.0.1:29812/",
+        folder,
+        ipxe,
+        architecture: Architecture::Amd64,
+    })
 }
 
 #[test]
@@ -50,4 +57,17 @@ fn ipv6_needs_a_range_in_a_subnet_of_64_bits() {
     assert!(fits("fd09::1/64", "proxy").unwrap_err().contains("--dhcp FIRST-LAST"));
     assert!(fits("fd09::1/96", "fd09::100-fd09::120").unwrap_err().contains("only in a /64"));
     assert!(fits("fd09::1/64", "10.9.0.1-fd09::120").unwrap_err().contains("not a host address"));
+}
+
+#[test]
+fn a_release_for_arm64_is_offered_only_to_such_servers() {
+    let (lan, architecture) = (lan(), Architecture::Arm64);
+    let (url, folder) = ("http://10.9.0.1/", Path::new("/tmp"));
+    let text =
+        config(&Plan { lan: &lan, dhcp: &Dhcp::Proxy, url, folder, ipxe: true, architecture });
+    for (own, other) in
+        [("arch,11", "arch,7"), ("Arch:00019", "Arch:00016"), ("ARM64_EFI", "BC_EFI")]
+    {
+        assert!(text.contains(own) && !text.contains(other), "{text}");
+    }
 }

@@ -57,6 +57,7 @@ fn release(folder: &Path, version: &str) {
     };
     let manifest = Manifest {
         version: version.parse().unwrap(),
+        architecture: "amd64".parse().unwrap(),
         min_from: "0".parse().unwrap(),
         formats: [].into(),
         root_hash: "00".repeat(32).try_into().unwrap(),

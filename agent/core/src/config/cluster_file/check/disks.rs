@@ -22,6 +22,36 @@ pub(super) fn system_disk(
     }
 }
 
+/// The rule for the mirror of the system disk, if the node has one.
+pub(super) fn mirror_disk(
+    check: Check<'_>,
+    node: &MergedNode,
+    system: Option<&DiskSelector>,
+) -> Result<Option<DiskSelector>, Told> {
+    let (disk, spot) = match &node.mirror_disk {
+        Given::Absent => return Ok(None),
+        Given::Wrong => return Err(Told),
+        Given::Is(raw, spot) => (rule(check, node, raw, *spot).ok_or(Told)?, *spot),
+    };
+    let (reason, help) = if node.system_disk.is_absent() {
+        (
+            "there is no system disk to mirror",
+            "give the node `system_disk`, or remove `mirror_disk`",
+        )
+    } else if system.is_some_and(|system| same_name(system, &disk)) {
+        ("this rule selects the system disk", "name the second disk")
+    } else if items(&node.osds).any(|(osd, _)| !osd.system_size.is_absent()) {
+        (
+            "a system disk with an OSD cannot be mirrored",
+            "remove `mirror_disk`, or the rule with `system_size`",
+        )
+    } else {
+        return Ok(Some(disk));
+    };
+    check.tell_on(node, error(spot, reason).on_key().help(help));
+    Err(Told)
+}
+
 /// The rule for the `/var` disk of a diskless node, if it has one.
 pub(super) fn var_disk(check: Check<'_>, node: &MergedNode) -> Result<Option<DiskSelector>, Told> {
     match &node.var_disk {
@@ -156,13 +186,14 @@ const ONE_RULE: &str = "choose another disk, or write one rule with `count: 2` f
 pub(super) fn osds(
     check: Check<'_>,
     node: &MergedNode,
-    [system, var]: [Option<&DiskSelector>; 2],
+    [system, var, mirror]: [Option<&DiskSelector>; 3],
 ) -> Option<Vec<Osd>> {
     let mut osds = Vec::new();
-    let others = [(system, "the system disk"), (var, "the disk of /var")];
+    let others =
+        [(system, "the system disk"), (var, "the disk of /var"), (mirror, "the mirror disk")];
     let others = others.into_iter().filter_map(|(disk, owner)| Some((disk?.clone(), owner)));
     let mut taken: Vec<(DiskSelector, &str)> = others.collect();
-    let base = taken.first().cloned();
+    let bases = taken.clone();
     let mut sound = matches!(node.osds, Given::Absent | Given::Is(..));
     for (raw, spot) in items(&node.osds) {
         let Some(osd) = osd(check, node, (raw, spot), system) else {
@@ -179,7 +210,7 @@ pub(super) fn osds(
             let help = if *owner == OSD_DISK { ONE_RULE } else { ONE_DISK };
             check.tell_on(node, error(at, format!("this rule selects {owner}")).help(help));
             sound = false;
-        } else if let Some(draft) = base.as_ref().and_then(|base| overlap(&osd.disk, base, at)) {
+        } else if let Some(draft) = bases.iter().find_map(|base| overlap(&osd.disk, base, at)) {
             check.tell_new(draft.seen_on(node.spot, &node.label, check.spots));
         }
         taken.push((osd.disk.clone(), OSD_DISK));
@@ -190,11 +221,16 @@ pub(super) fn osds(
 
 /// Whether two rules certainly select the same disk: they have the same unique criterion, or all criteria are equal.
 fn same_disk(a: &DiskSelector, b: &DiskSelector) -> bool {
+    same_name(a, b) || a == b
+}
+
+/// Whether two rules have the same unique criterion.
+fn same_name(a: &DiskSelector, b: &DiskSelector) -> bool {
     let same_id = a.id.is_some() && a.id == b.id;
     let same_path = a.path.is_some() && a.path == b.path;
     let same_serial = a.serial.is_some() && a.serial == b.serial;
     let same_wwn = a.wwn.is_some() && a.wwn == b.wwn;
-    same_id || same_path || same_serial || same_wwn || a == b
+    same_id || same_path || same_serial || same_wwn
 }
 
 /// The problem of a rule for OSDs if it overlaps the rule for the system disk or the disk of /var

@@ -67,9 +67,11 @@ fn one(
     let networks = networks(check, node, cores, links.as_ref());
     let (bmc, outlets) = (power::bmc(check, node), power::outlets(check, node));
     let system_disk = disks::system_disk(check, node);
+    let mirror_disk = disks::mirror_disk(check, node, system_disk.iter().flatten().next());
     let var_disk = disks::var_disk(check, node);
     let wipe = disks::wipe(check, node);
-    let others = [&system_disk, &var_disk].map(|disk| disk.as_ref().ok().and_then(Option::as_ref));
+    let others = [&system_disk, &var_disk, &mirror_disk]
+        .map(|disk| disk.as_ref().ok().and_then(Option::as_ref));
     let osds = disks::osds(check, node, others);
     let labels = node.labels.iter();
     let labels = labels.filter_map(|(key, value)| Some((key.clone(), value.get()?.clone())));
@@ -86,6 +88,7 @@ fn one(
         bmc: bmc.ok()?,
         outlets: outlets?,
         system_disk: system_disk.ok()?,
+        mirror_disk: mirror_disk.ok()?,
         var_disk: var_disk.ok()?,
         encrypt_var: given_or(&node.encrypt_var, false),
         wipe,

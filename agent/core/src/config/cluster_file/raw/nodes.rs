@@ -30,13 +30,17 @@ pub(in crate::config::cluster_file) struct RawNode {
     /// Switched outlets of all power supplies of the server, for when it has no management controller or that fails.
     /// Default: none.
     pub(in crate::config::cluster_file) outlets: List<RawOutlet>,
-    /// Disk that the OS is installed on. The rule must match exactly one disk. Default: none, the OS runs from memory.
+    /// Disk that the OS is installed on. The rule must match exactly one disk, unless there is a `mirror_disk`.
+    /// Default: none, the OS runs from memory.
     pub(in crate::config::cluster_file) system_disk: Given<RawDisk>,
+    /// Disk that mirrors the system disk. This rule and `system_disk` together must match two disks, and may be equal. Default:
+    /// none.
+    pub(in crate::config::cluster_file) mirror_disk: Given<RawDisk>,
     /// Disk for /var of a node without `system_disk`. Default: none, /var is in memory and lost when the node stops.
     pub(in crate::config::cluster_file) var_disk: Given<RawDisk>,
     /// Whether /var on the system disk is encrypted. It needs a TPM, and cannot be undone. Default: false.
     pub(in crate::config::cluster_file) encrypt_var: Given<bool>,
-    /// Disks that can be used as `system_disk` or `var_disk` although they are not blank, by serial number or name in
+    /// Disks that can be used as `system_disk`, `mirror_disk` or `var_disk` although they are not blank, by serial number or name in
     /// /dev/disk/by-id. **Everything on them is destroyed**, once for each boot medium, and once for a `var_disk`. Default:
     /// none.
     #[serde(deserialize_with = "disks::names")]
@@ -70,6 +74,8 @@ pub(in crate::config::cluster_file) struct RawNodeDefaults {
     pub(in crate::config::cluster_file) bmc: Given<RawBmc>,
     /// Disk that the OS is installed on. `system_disk` or `var_disk` of a node replaces the whole rule. Default: none.
     pub(in crate::config::cluster_file) system_disk: Given<RawDisk>,
+    /// Disk that mirrors the system disk, for nodes without a `system_disk` or `var_disk` of their own. Default: none.
+    pub(in crate::config::cluster_file) mirror_disk: Given<RawDisk>,
     /// Disk for /var of nodes without `system_disk`. `system_disk` or `var_disk` of a node replaces the whole rule. Default:
     /// none.
     pub(in crate::config::cluster_file) var_disk: Given<RawDisk>,

@@ -58,7 +58,8 @@ impl<'a> Disk<'a> {
             Some(format!("the rule osds[{number}] matches it as well"))
         };
         let system = || {
-            let is_system = desired.system.as_ref().is_some_and(|rule| rule.fits(&self.block));
+            let is_system =
+                desired.system.iter().chain(&desired.mirror).any(|rule| rule.fits(&self.block));
             (is_system && !rule.on_system_disk)
                 .then(|| "the rule for the disk of the system or of /var matches it".to_owned())
         };
@@ -127,7 +128,8 @@ pub(super) fn choose(
 fn for_metadata(desired: &Desired, rule: &Rule, disks: &[Disk<'_>]) -> BTreeMap<String, bool> {
     let Some((db, _)) = &rule.db else { return BTreeMap::new() };
     let fits = |disk: &&Disk<'_>| {
-        let mut others = desired.rules.iter().map(|it| &it.disk).chain(&desired.system);
+        let mut others =
+            desired.rules.iter().map(|it| &it.disk).chain(&desired.system).chain(&desired.mirror);
         disk.stage.is_none()
             && mismatch(db, disk.name, &disk.block).is_none()
             && !others.any(|it| it.fits(&disk.block))

@@ -248,7 +248,8 @@ fn every_key_has_an_effect() {
     let coded = DEFAULTS
         .replace("hdd}}", "hdd}, count: 8}")
         .replace("domain: rack", "domain: osd, erasure: {data: 4, parity: 2}");
-    let samples = texts().into_iter().map(|(_, text)| text).chain([coded]);
+    let mirrored = DEFAULTS.replace("var_disk", "system_disk: {kind: ssd}, mirror_disk");
+    let samples = texts().into_iter().map(|(_, text)| text).chain([coded, mirrored]);
     for text in [EVERY_KEY, DEFAULTS].map(str::to_owned).into_iter().chain(samples) {
         find_effects(&schema, &serde_yaml::from_str(&text).unwrap(), &mut missing);
     }

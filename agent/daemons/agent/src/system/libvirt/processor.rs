@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use trilith_core::node::vms;
 use trilith_core::node::vms::cpu::{self, Cpu};
+use trilith_core::types::architecture::Architecture;
 use trilith_core::types::status::hosting::MachineVersion;
 use trilith_core::types::vms::features::Features;
 use virt::connect::Connect;
@@ -31,7 +32,8 @@ impl Processor {
             self.description = vms::processor(&xml);
             self.oldest_machine = vms::machine_types::oldest(&xml);
         }
-        if self.features.is_empty() {
+        // Other architectures have no CPU models.
+        if self.features.is_empty() && Architecture::NATIVE == Architecture::Amd64 {
             let xml = connect.get_domain_capabilities(None, Some("x86_64"), Some("q35"), None, 0);
             let cpu = xml.ok().and_then(|xml| Cpu::of_node(&xml));
             self.features = cpu.and_then(|cpu| self.expand(connect, &cpu)).unwrap_or_default();

@@ -1,6 +1,7 @@
 //! VMs and mirrors in PVC's JSON. The API has no counters of disks and cards, so these are 0.
 
 use serde_json::{Value, json};
+use trilith_core::types::architecture::Architecture;
 use trilith_core::types::vms::Spec;
 use trilith_pvc::domain::Domain;
 use trilith_pvc::imports::{Import, Round};
@@ -90,8 +91,8 @@ fn describe(domain: &Domain, spec: &Spec) -> Value {
         "profile": labels::get(spec, labels::PROFILE), "snapshots": [],
         "memory": spec.memory >> 20, "memory_stats": {},
         "vcpu": spec.cpus, "vcpu_topology": format!("1/{}/1", spec.cpus), "vcpu_stats": {},
-        "type": "hvm", "arch": "x86_64", "machine": "q35", "console": "unix",
-        "emulator": "/usr/bin/qemu-system-x86_64", "features": ["acpi", "apic"],
+        "type": "hvm", "arch": Architecture::NATIVE.processor(), "machine": Architecture::NATIVE.machine(), "console": "unix",
+        "emulator": Architecture::NATIVE.emulator(), "features": ["acpi", "apic"],
         "vnc": {"listen": null, "port": null}, "controllers": [{"type": "scsi", "model": "virtio-scsi"}],
         "networks": cards.collect::<Value>(), "disks": disks.collect::<Value>(), "xml": domain.xml(),
     })

@@ -1,0 +1,4 @@
+disk: {kind: ssd}
+release: {label: trilith_2, data: d2, tree: t2}
+medium: m2
+mirror: {kind: ssd}

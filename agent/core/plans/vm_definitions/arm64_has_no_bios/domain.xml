@@ -1,0 +1,1 @@
+arm64 has no BIOS: create the VM with UEFI
