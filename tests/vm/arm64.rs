@@ -62,7 +62,8 @@ fn a_server_forms_a_cluster_and_runs_a_vm() -> Result<()> {
 
 /// Creates a disk that boots the kernel and the initrd of the image, and returns its path.
 fn linux(cluster: &Cluster) -> Result<String> {
-    let (uki, disk) = (artifact::image()?.with_extension("efi"), cluster.file().with_file_name("linux"));
+    let (uki, disk) =
+        (artifact::image()?.with_extension("efi"), cluster.file().with_file_name("linux"));
     let script = r#"mkfs.vfat -C "$1" 110000 && mmd -i "$1" EFI EFI/BOOT && mcopy -i "$1" "$2" ::EFI/BOOT/BOOTAA64.EFI"#;
     let mut sh = in_tools("sh", &[&uki, disk.parent().context("no folder")?])?;
     run(sh.args(["-c", script, "sh"]).args([&disk, &uki]))?;
