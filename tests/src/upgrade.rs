@@ -8,6 +8,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use serde_yaml::Value;
+use trilith_core::lifecycle::boot::Name;
 use trilith_core::types::version::Version;
 
 pub use trilith_lab::absence::Absence;
@@ -89,8 +90,7 @@ impl fmt::Display for Ended {
 
 /// Whether the boot loader would try a UKI that has not passed its health check.
 fn is_on_trial(system: &str) -> bool {
-    let counter = system.strip_suffix(".efi").and_then(|name| name.rsplit_once('+'));
-    counter.is_some_and(|(_, counter)| !counter.starts_with('0'))
+    Name::of(system).and_then(|name| name.tries).is_some_and(|tries| tries.left > 0)
 }
 
 /// Writes a file on the node atomically.
@@ -221,6 +221,7 @@ mod tests {
         };
         let proven = "trilith_1.0-1.efi";
         assert!(ended("1.0-1", &[proven]).rests_on(&old));
+        assert!(ended("1.0-1", &[proven, "trilith-6.12.1+deb13-arm64-d51d.efi"]).rests_on(&old));
         assert!(ended("1.0-1", &[proven, "trilith_1.0-2+0-3.efi"]).rests_on(&old));
         assert!(!ended("1.0-1", &[proven, "trilith_1.0-2+2-1.efi"]).rests_on(&old));
         assert!(!ended("1.0-2", &[proven, "trilith_1.0-2+0-3.efi"]).rests_on(&new));
