@@ -105,7 +105,7 @@ fn no_node_has_slots(lab: &Lab, node: &Container<'_>) -> Result<()> {
     node.until("every updater reports what is missing", PATIENCE, || {
         let shown = upgrade(lab, &["--detach"])?;
         ensure!(
-            shown.matches("cannot read the initrd's record of the boot disk").count() >= 4,
+            shown.matches("cannot read the initrd's record of this boot").count() >= 4,
             "{shown}"
         );
         Ok(())
