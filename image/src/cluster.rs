@@ -56,6 +56,7 @@ pub(crate) enum Command {
     Operator(operator::Options),
     Rotate(rotate::Options),
     ReplaceNode(replace::Options),
+    ReplaceCephKeys(replace::ceph_keys::Options),
     #[command(flatten)]
     Availability(availability::Command),
     Survive(survive::Options),
@@ -96,6 +97,7 @@ pub(crate) fn run(command: Command) -> anyhow::Result<Exit> {
         Command::Operator(options) => operator::run(&options),
         Command::Rotate(options) => rotate::run(&options),
         Command::ReplaceNode(options) => replace::run(&options),
+        Command::ReplaceCephKeys(options) => replace::ceph_keys::run(&options),
         Command::Availability(command) => availability::run(&command),
         Command::Survive(options) => survive::run(&options),
     }

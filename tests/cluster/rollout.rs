@@ -74,12 +74,11 @@ fn clients_may_again_what_an_older_release_did_not_give(node: &Container<'_>) ->
 /// A cluster whose nodes have stand-ins for slots and [`rolling::FIRST`] installed. Its operator has an admin
 /// certificate.
 fn with_slots(trial: &str) -> Result<Lab> {
-    with_releases(Spec::sample()?, trial)
+    boot_first(Lab::tied(&Spec { slots: true, ..Spec::sample()? })?, trial)
 }
 
-/// Like [`with_slots`], for a lab whose releases may have roots of their own.
-fn with_releases(spec: Spec, trial: &str) -> Result<Lab> {
-    let lab = Lab::tied(&Spec { slots: true, ..spec })?;
+/// Like [`with_slots`], for a lab that exists. Its nodes must be off.
+fn boot_first(lab: Lab, trial: &str) -> Result<Lab> {
     has_releases(&lab, trial)?;
     for name in lab.names() {
         lab.install(name, &rolling::version(rolling::FIRST)?)?;

@@ -249,14 +249,19 @@ impl Cluster {
         Ok(usb)
     }
 
-    /// Signs the changed text of a bundle with the cluster's authority, so that a node refuses the bundle for its
-    /// content and not for its signature.
-    pub fn sign(&self, bundle: &str) -> Result<String> {
+    /// The decrypted secrets file.
+    pub fn secrets(&self) -> Result<Value> {
         let identity = fs::read_to_string(self.at(IDENTITY))?;
         let identity: age::x25519::Identity =
             identity.parse().map_err(|reason| anyhow!("the age identity: {reason}"))?;
         let secrets = age::decrypt(&identity, &fs::read(self.at(SECRETS))?)?;
-        let secrets: Value = serde_yaml::from_slice(&secrets)?;
+        Ok(serde_yaml::from_slice(&secrets)?)
+    }
+
+    /// Signs the changed text of a bundle with the cluster's authority, so that a node refuses the bundle for its
+    /// content and not for its signature.
+    pub fn sign(&self, bundle: &str) -> Result<String> {
+        let secrets = self.secrets()?;
         let key = secrets["authority"]["current"]["key"].as_str().context("no authority")?;
         let signed = bundle.split_once('\n').filter(|(line, _)| line.starts_with("# signature"));
         let body = signed.map_or(bundle, |(_, body)| body);

@@ -216,3 +216,13 @@ pub fn leader(lab: &Lab) -> Result<String> {
 pub fn subject<'a>(status: &'a NodeStatus, name: &str) -> Result<&'a SubjectStatus> {
     status.subjects.get(name).with_context(|| format!("no subject {name}"))
 }
+
+/// A value in the answer of a node's ZooKeeper server to `srvr`. Fails outside of an ensemble.
+pub fn zookeeper_report(node: &Container<'_>, name: &str) -> Result<String> {
+    let ask = "cd /run/trilith/controller; printf srvr | openssl s_client -quiet -cert node.pem -key node.key";
+    let answer = node.shell(&format!("{ask} {}:2281 || true", address(node)?))?;
+    let value = answer.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
+    value
+        .map(str::to_owned)
+        .with_context(|| format!("ZooKeeper on {} answers {answer:?}", node.name()))
+}

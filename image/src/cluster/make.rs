@@ -5,14 +5,13 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use anyhow::anyhow;
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
 use pem_rfc7468::LineEnding;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use ssh_key::private::Ed25519Keypair;
 use time::{Duration, OffsetDateTime};
 use trilith_core::cluster::discover;
 use trilith_core::config::cluster_file::{Config, Node};
+use trilith_core::config::secrets::ceph_key::KeyType;
 use trilith_core::config::secrets::needs::{CertificateNames, ceph_cluster};
 use trilith_core::config::secrets::{Ceph, Postgres, Secret, ZooKeeper};
 use uuid::Uuid;
@@ -85,9 +84,10 @@ pub(crate) fn complete(
     if !authority::serves(&secrets.operator, &people, &CertificateNames::person(OPERATOR), now) {
         secrets.operator = operator(&people, now)?;
     }
+    let kind = secrets.ceph.key_type();
     for entity in ceph_cluster(config) {
         if let Entry::Vacant(key) = secrets.ceph.keys.entry(entity) {
-            key.insert(ceph_key(now)?);
+            key.insert(ceph_key(kind, now)?);
         }
     }
     for node in config.nodes.values() {
@@ -157,17 +157,9 @@ pub(crate) fn password() -> anyhow::Result<Secret> {
     Ok(Secret::from(text))
 }
 
-/// Generates a key in the format of Ceph's tools: type 1 (AES-128), the time of creation in seconds and nanoseconds,
-/// the length and the key, little endian, in base64 (`CryptoKey::encode` in Ceph's `src/auth/Crypto.cc`).
-pub(crate) fn ceph_key(now: OffsetDateTime) -> anyhow::Result<Secret> {
-    let seconds = u32::try_from(now.unix_timestamp()).unwrap_or(u32::MAX);
-    let key = random::<16>()?;
-    let mut bytes = 1_u16.to_le_bytes().to_vec();
-    bytes.extend(seconds.to_le_bytes());
-    bytes.extend(now.nanosecond().to_le_bytes());
-    bytes.extend(16_u16.to_le_bytes());
-    bytes.extend(key);
-    Ok(Secret::from(BASE64_STANDARD.encode(bytes)))
+/// Generates a key for Ceph.
+pub(crate) fn ceph_key(kind: KeyType, now: OffsetDateTime) -> anyhow::Result<Secret> {
+    Ok(kind.key(&random()?, u32::try_from(now.unix_timestamp()).unwrap_or(u32::MAX)))
 }
 
 /// Generates an ed25519 key for SSH. Returns the private key file of OpenSSH and the line with the public key.

@@ -1,5 +1,5 @@
-//! Replaces all secrets that lost servers had, in steps. Each step is followed by new bundles for all other nodes. The
-//! secrets file records the present step, so that an interrupted command continues.
+//! Replaces all secrets that lost servers had, or only Ceph's keys, in steps. Each step is followed by new bundles for all other
+//! nodes. The secrets file records the present step, so that an interrupted command continues.
 
 use std::collections::BTreeSet;
 
@@ -7,6 +7,7 @@ use anyhow::Result;
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use trilith_core::config::cluster_file::Config;
+use trilith_core::config::secrets::ceph_key::KeyType;
 use trilith_core::config::secrets::replacement::VM_ENTITIES;
 use trilith_core::config::secrets::services::Entry;
 use trilith_core::config::secrets::{Postgres, Secret};
@@ -26,7 +27,7 @@ const RECORDS: [(Entry, Entry); 2] =
 /// A replacement that has begun.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Replacement {
-    /// The nodes whose servers are lost.
+    /// The nodes whose servers are lost. Without any, only Ceph's keys are replaced.
     pub(crate) nodes: BTreeSet<NodeId>,
     /// The last step in the secrets file. The nodes may not have it yet.
     pub(crate) step: Step,
@@ -40,24 +41,30 @@ pub(crate) enum Step {
     Passwords,
     Certificates,
     Authority,
+    CephKeys,
+    VmUser,
     Disks,
 }
 
 impl Step {
-    /// All steps in their order.
-    pub(crate) const ALL: [Self; 5] =
+    /// The steps after the loss of servers.
+    const FOR_NODES: [Self; 5] =
         [Self::Firewall, Self::Passwords, Self::Certificates, Self::Authority, Self::Disks];
+    /// The steps for Ceph's keys alone.
+    const FOR_CEPH: [Self; 3] = [Self::CephKeys, Self::VmUser, Self::Disks];
 
     /// The description for people.
-    pub(crate) fn about(self) -> &'static str {
+    fn about(self) -> &'static str {
         match self {
-            Self::Firewall => "step 1 of 5: the firewalls drop packets from the old server",
+            Self::Firewall => "the firewalls drop packets from the old server",
             Self::Passwords => {
-                "step 2 of 5: new keys for Ceph's daemons and tools, new passwords for Postgres and BGP"
+                "new keys for Ceph's daemons and tools, new passwords for Postgres and BGP"
             }
-            Self::Certificates => "step 3 of 5: a new authority signs all certificates",
-            Self::Authority => "step 4 of 5: the old certificates and ZooKeeper passwords end",
-            Self::Disks => "step 5 of 5: the old key for the disks of VMs ends",
+            Self::Certificates => "a new authority signs all certificates",
+            Self::Authority => "the old certificates and ZooKeeper passwords end",
+            Self::CephKeys => "new keys for Ceph's daemons and tools",
+            Self::VmUser => "VMs get a new key for their disks",
+            Self::Disks => "the old key for the disks of VMs ends",
         }
     }
 }
@@ -68,10 +75,12 @@ impl ClusterSecrets {
         serde_json::from_str(self.named.get(&Entry::Replacement.name())?.reveal()).ok()
     }
 
-    /// Takes a step. All other nodes must have the step before it; the first one can follow any other.
+    /// Takes a step. All other nodes must have the step before it; [`Step::Firewall`] can follow any other. New keys of Ceph have
+    /// at least the type `kind`.
     pub(super) fn replace(
         &mut self,
         next: &Replacement,
+        kind: KeyType,
         config: &Config,
         now: OffsetDateTime,
     ) -> Result<()> {
@@ -83,7 +92,7 @@ impl ClusterSecrets {
             }
             Step::Passwords => {
                 self.replace_passwords()?;
-                self.replace_ceph_keys(now)?;
+                self.replace_ceph_keys(kind, now)?;
                 self.authority.last = None;
                 self.authority.next = Some(authority::new(config.name.as_str(), now)?);
             }
@@ -105,6 +114,8 @@ impl ClusterSecrets {
                 self.authority.last = None;
                 self.named.remove(&Entry::FormerAgent.name());
             }
+            Step::CephKeys => self.replace_ceph_keys(kind, now)?,
+            Step::VmUser => self.set(Entry::VmEntity, newest.into()),
             Step::Disks => {
                 self.ceph.keys.retain(|name, _| *name == newest || !is_for_disks(name));
                 self.named.remove(&Entry::Lost.name());
@@ -130,12 +141,13 @@ impl ClusterSecrets {
     }
 
     /// Replaces the keys that no VM uses, and adds the next user for VMs.
-    fn replace_ceph_keys(&mut self, now: OffsetDateTime) -> Result<()> {
+    fn replace_ceph_keys(&mut self, kind: KeyType, now: OffsetDateTime) -> Result<()> {
+        let kind = kind.max(self.ceph.key_type());
         for (_, key) in self.ceph.keys.iter_mut().filter(|(name, _)| !is_for_disks(name)) {
-            *key = make::ceph_key(now)?;
+            *key = make::ceph_key(kind, now)?;
         }
         let next = format!("{VM_ENTITIES}{}", self.ceph.generation() + 1);
-        self.ceph.keys.insert(next, make::ceph_key(now)?);
+        self.ceph.keys.insert(next, make::ceph_key(kind, now)?);
         Ok(())
     }
 
@@ -145,8 +157,20 @@ impl ClusterSecrets {
 }
 
 impl Replacement {
+    /// The present step and all later ones, with their descriptions.
+    pub(crate) fn remaining(&self) -> impl Iterator<Item = (Step, String)> {
+        let all: &[Step] = if self.nodes.is_empty() { &Step::FOR_CEPH } else { &Step::FOR_NODES };
+        let steps = (1..).zip(all).filter(|(_, step)| **step >= self.step);
+        steps.map(|(number, step)| {
+            (*step, format!("step {number} of {}: {}", all.len(), step.about()))
+        })
+    }
+
     /// The message for a command that must wait for the end of this replacement.
     pub(crate) fn unfinished(&self) -> String {
+        if self.nodes.is_empty() {
+            return "Ceph's keys are being replaced: complete `trilith cluster replace-ceph-keys` first".into();
+        }
         let ids: Vec<_> = self.nodes.iter().map(ToString::to_string).collect();
         format!(
             "a server is being replaced: complete `trilith cluster replace-node {}` first",

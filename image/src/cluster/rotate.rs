@@ -171,8 +171,8 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<Exit> {
 fn kept(name: &str) -> String {
     format!(
         "cannot replace the key of {name}: Ceph's monitors store the old one and would refuse nodes with the new one. \
-         Add --not-formed if the cluster has never formed, or if its disks are wiped. After the loss of a server, use \
-         `trilith cluster replace-node`"
+         Add --not-formed if the cluster has never formed, or if its disks are wiped. In a running cluster, use \
+         `trilith cluster replace-ceph-keys`"
     )
 }
 
@@ -217,7 +217,7 @@ fn rotate(
             } = make::password()?;
         }
         Kind::Ceph(entity) => {
-            let key: Secret = make::ceph_key(now)?;
+            let key: Secret = make::ceph_key(secrets.ceph.key_type(), now)?;
             secrets.ceph.keys.insert(entity.clone(), key);
         }
     }

@@ -302,10 +302,10 @@ mod tests {
         let mut secrets =
             make::cluster(&cluster_file::load(HOMELAB).unwrap(), Vec::new(), NOW).unwrap();
         secrets.named.clear();
-        secrets
-            .ceph
-            .keys
-            .insert("mgr.hv1".into(), make::ceph_key(NOW + time::Duration::days(1)).unwrap());
+        secrets.ceph.keys.insert(
+            "mgr.hv1".into(),
+            make::ceph_key(secrets.ceph.key_type(), NOW + time::Duration::days(1)).unwrap(),
+        );
         assert_eq!(owner_after(&mut secrets, 0, &[]), "hv2.home.example.net");
     }
 }

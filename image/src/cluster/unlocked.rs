@@ -8,6 +8,7 @@ use time::Duration;
 use trilith_core::config::cluster_file::Config;
 use trilith_core::config::operators::{self, Right};
 use trilith_core::config::secrets::Secret;
+use trilith_core::config::secrets::ceph_key::KeyType;
 use trilith_core::config::secrets::services::Entry;
 use trilith_core::node::desired;
 use trilith_core::types::names::{NodeId, SecretName};
@@ -109,9 +110,9 @@ impl Unlocked<'_> {
         self.secrets.replacement()
     }
 
-    /// Takes a step of a replacement, without saving it yet.
-    pub(crate) fn replace(&mut self, next: &Replacement) -> anyhow::Result<()> {
-        self.secrets.replace(next, &self.cluster.config, super::now())
+    /// Takes a step of a replacement, without saving it yet. New keys of Ceph have at least the type `kind`.
+    pub(crate) fn replace(&mut self, next: &Replacement, kind: KeyType) -> anyhow::Result<()> {
+        self.secrets.replace(next, kind, &self.cluster.config, super::now())
     }
 
     /// Records that all nodes have the last step.

@@ -9,6 +9,7 @@ pub(crate) mod survive; // a minority of the coordinators continues alone
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
+use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -81,11 +82,18 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
         Err(exit) => return Ok(exit),
     };
     let exit = apply(&cluster, &mut unlocked, *plan)?;
-    if exit == Exit::Ok && !plan && !cluster.config.settings.backups.targets.is_empty() {
-        let (admin, secrets) = (unlocked.admin()?, access.path(options.cluster.path())?);
-        super::backup::store_files(cluster, admin, &secrets)?;
+    if exit == Exit::Ok && !plan {
+        back_up(&cluster, &unlocked, &access.path(options.cluster.path())?)?;
     }
     Ok(exit)
+}
+
+/// Stores the cluster file and the secrets file at this path in the targets of backups, if there are any.
+fn back_up(cluster: &Cluster, unlocked: &Unlocked<'_>, secrets: &Path) -> Result<()> {
+    if cluster.config.settings.backups.targets.is_empty() {
+        return Ok(());
+    }
+    super::backup::store_files(cluster.clone(), unlocked.admin()?, secrets)
 }
 
 fn apply(cluster: &Cluster, unlocked: &mut Unlocked<'_>, plan: bool) -> Result<Exit> {

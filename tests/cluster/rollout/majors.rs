@@ -1,6 +1,9 @@
 //! Upgrades a cluster from Debian 13 to 14, and then its Postgres and its Ceph, with the real packages of both. Clients write
 //! all the time, and the whole site loses its power in the middle of each upgrade.
 
+mod keys; // new keys and new OSDs in both versions of Ceph
+mod zookeeper; // an older major version for the first release
+
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -14,7 +17,7 @@ use trilith_tests::quorums::{PATIENCE, all_formed, ceph, database_leader, sql, w
 
 use super::outage::{cut_the_power, start_all};
 use super::rolling::{FIRST, SECOND, follow, version};
-use super::{refusal, with_releases};
+use super::{boot_first, refusal};
 use crate::machines::virsh;
 use crate::vms;
 
@@ -26,13 +29,16 @@ fn each_major_version_is_crossed_with_a_power_cut() -> Result<()> {
     let next =
         Release { version: version(SECOND)?, root: PathBuf::from(image).with_extension("root") };
     let old = Release { version: version(FIRST)?, root: trilith_tests::artifact::root()? };
-    let lab = with_releases(Spec { releases: vec![old, next], ..Spec::sample()? }, "10m")?;
+    let lab = Lab::tied(&Spec { releases: vec![old, next], slots: true, ..Spec::sample()? })?;
+    zookeeper::use_older(&lab)?;
+    let lab = boot_first(lab, "10m")?;
     api::prepare(&lab)?;
     with_writers(
         &lab,
         &[
-            ("Debian 14, with a power cut", the_release_changes_no_data),
+            ("Debian 14 and ZooKeeper 3.9, with a power cut", the_release_changes_no_data),
             ("one coordinator to Debian 13 and back", a_node_can_fall_back),
+            ("a new OSD in Ceph 18", keys::an_osd_is_created),
             ("a conversion that fails", a_failed_conversion_keeps_the_old_version),
             ("PostgreSQL 18, with a power cut", postgres_is_converted_after_a_power_cut),
         ],
@@ -45,6 +51,7 @@ fn each_major_version_is_crossed_with_a_power_cut() -> Result<()> {
             ("Ceph 20, with a power cut", ceph_is_upgraded_in_order),
         ],
     )?;
+    keys::get_the_new_type(&lab)?;
     lab.down()
 }
 
@@ -109,6 +116,7 @@ fn postgres(lab: &Lab, more: &[&str]) -> Result<String> {
 
 fn the_release_changes_no_data(lab: &Lab) -> Result<()> {
     ensure!(refusal(lab, &POSTGRES)?.contains("already runs the newest"));
+    zookeeper::runs(lab, ["3.8"; 3])?;
     upgrade(lab, &[SECOND, "--detach"])?;
     follow(&mut Firmware::new(lab), "a coordinator restarts", |it, _| it.restarted.len() == 2)?;
     power_cut(lab)?;
@@ -119,6 +127,7 @@ fn the_release_changes_no_data(lab: &Lab) -> Result<()> {
     })?;
     the_rollout_ends_without_losing_a_vm(lab)?;
     postgres_runs(lab, "17.")?;
+    zookeeper::runs(lab, ["3.9"; 3])?;
     ensure!(ceph_versions(lab)? == ["18"; 3]);
     Ok(())
 }
@@ -164,11 +173,12 @@ fn a_node_can_fall_back(lab: &Lab) -> Result<()> {
     upgrade(lab, &["--abort", "--detach"])?;
     let node = lab.node("n2")?;
     let system = format!("/var/lib/trilith-lab/esp/EFI/Linux/trilith_{SECOND}.efi");
-    for (change, expected) in [("rm", FIRST), ("touch", SECOND)] {
+    for (change, expected, major) in [("rm", FIRST, "3.8"), ("touch", SECOND, "3.9")] {
         node.shell(&format!("{change} {system}"))?;
         lab.stop("n2")?;
         ensure!(start_all(lab)? == [expected]);
         all_formed(lab)?;
+        zookeeper::runs(lab, ["3.9", major, "3.9"])?;
         ensure!(node.property("prometheus.service", "NRestarts")? == "0");
     }
     Ok(())

@@ -9,12 +9,17 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 
 /// The credential types whose key depends on a TPM (`CRED_AES256_GCM_BY_…` in systemd's src/shared/creds-util.h): on
-/// the TPM alone, on host and TPM, and both of these with a signed policy.
-const BY_TPM: [u128; 4] = [
+/// the TPM alone, on host and TPM, and both of these with a signed policy. Debian 14 writes the last four, which also name the
+/// storage root key of the TPM.
+const BY_TPM: [u128; 8] = [
     0x0c7c_c07b_1176_4591_9c4b_0bea_08bc_20fe,
     0x93a8_9409_4874_4490_90ca_f2fc_93ca_b553,
     0xfaf7_eb93_41e3_412c_a1a4_36f9_5a29_362f,
     0xaf49_50a8_4913_4eb1_a738_4630_4ff3_0c05,
+    0xd406_2dfb_71ad_4c86_804b_40ef_1180_f1fc,
+    0x1414_2588_18a2_40cd_900b_ce86_2db5_c7b9,
+    0x5e2d_5c76_0372_4eaf_843c_6fb5_f640_98f5,
+    0xafbf_eaac_eb6a_4a37_9541_9d13_5c47_f37b,
 ];
 
 /// The offset of the initialisation vector's size, and the offset of the vector.

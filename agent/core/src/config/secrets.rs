@@ -1,6 +1,7 @@
 //! The secrets that a node bundle contains: only those that its node needs. The secrets of the whole cluster stay in
 //! the secrets file, with the operator.
 
+pub mod ceph_key; // the types and the format of Ceph's keys
 pub mod certificate; // X.509 certificates and their keys
 mod check; // checks the secrets of a bundle
 pub mod needs; // the secrets that a node needs

@@ -89,10 +89,10 @@ impl Lab {
     }
 
     /// Adds or replaces a file in the root of a release, for nodes that boot it later.
-    pub fn change(&self, version: &Version, path: &str, text: &str) -> Result<()> {
+    pub fn change(&self, version: &Version, path: &str, content: impl AsRef<[u8]>) -> Result<()> {
         let path = over_folder(&self.folder, version.as_str()).join(path);
         fs::create_dir_all(path.parent().context("a file in no folder")?)?;
-        fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))
+        fs::write(&path, content).with_context(|| format!("cannot write {}", path.display()))
     }
 
     /// The UKI that a node would boot now, with its boot tries.

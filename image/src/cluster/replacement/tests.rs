@@ -21,7 +21,8 @@ fn bundles(steps: impl IntoIterator<Item = Step>) -> Vec<NodeSecrets> {
     let mut all = vec![secrets.share(&config, node).unwrap()];
     for step in steps {
         let next = Replacement { nodes: [node.id].into(), step };
-        secrets.replace(&next, &config, NOW).unwrap();
+        let kind = if step == Step::CephKeys { KeyType::Aes256k } else { KeyType::Aes };
+        secrets.replace(&next, kind, &config, NOW).unwrap();
         assert_eq!(secrets.replacement(), Some(next));
         all.push(secrets.share(&config, node).unwrap());
     }
@@ -45,7 +46,7 @@ fn texts(name: &str, value: &serde_json::Value) -> Vec<(String, String)> {
 /// This fails for each new kind of secret, until the replacement covers it.
 #[test]
 fn the_new_server_shares_only_the_listed_secrets_with_the_old_one() {
-    let all = bundles([Step::ALL; 2].concat());
+    let all = bundles([Step::FOR_NODES; 2].concat());
     for (old, new) in [(&all[0], &all[5]), (&all[5], &all[10])] {
         let redactor = Redactor::new(old);
         let [known, now] = [old, new].map(|it| texts("", &serde_json::json!(it)));
@@ -66,8 +67,9 @@ fn the_new_server_shares_only_the_listed_secrets_with_the_old_one() {
 
 #[test]
 fn successive_bundles_work_together_even_if_a_second_loss_restarts_the_steps() {
-    for done in 0..=Step::ALL.len() {
-        let all = bundles([&Step::ALL[..done], &Step::ALL].concat());
+    let earlier = [&Step::FOR_NODES[..], &Step::FOR_CEPH].concat();
+    for done in 0..=earlier.len() {
+        let all = bundles([&earlier[..done], &Step::FOR_NODES].concat());
         for (one, other) in all.windows(2).flat_map(|it| [(&it[0], &it[1]), (&it[1], &it[0])]) {
             assert!(trusts(one, other));
             for (used, second) in RECORDS {
@@ -77,4 +79,16 @@ fn successive_bundles_work_together_even_if_a_second_loss_restarts_the_steps() {
             assert_eq!(one.ceph.keys[user], other.ceph.keys[user]);
         }
     }
+}
+
+#[test]
+fn only_the_keys_of_ceph_change_and_later_ones_keep_their_type() {
+    let all = bundles([&Step::FOR_CEPH[..], &Step::FOR_NODES].concat());
+    let types = |it: &NodeSecrets| it.ceph.keys.values().map(KeyType::of).collect::<BTreeSet<_>>();
+    let expected =
+        [KeyType::Aes, KeyType::Aes256k, KeyType::Aes256k].map(|it| BTreeSet::from([Some(it)]));
+    assert_eq!([&all[0], &all[3], &all[8]].map(types), expected);
+    let mut rest = NodeSecrets { ceph: all[0].ceph.clone(), ..all[3].clone() };
+    assert!(rest.named.remove(&Entry::VmEntity.name()).is_some());
+    assert_eq!(rest, all[0]);
 }

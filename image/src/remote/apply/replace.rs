@@ -1,5 +1,6 @@
 //! `trilith cluster replace-node`: replaces all secrets that a stolen or retired server had.
 
+pub(crate) mod ceph_keys; // the same for Ceph's keys alone
 mod report; // what is still valid afterwards
 mod vms; // moves the VMs that have the old key for their disks
 
@@ -10,6 +11,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use trilith_core::cluster::apply::replacement::{obstacle, unready};
 use trilith_core::cluster::apply::{Alive, Configuration, Offer, PATH};
+use trilith_core::config::secrets::ceph_key::KeyType;
 use trilith_core::node::ceph::keys::Keys;
 use trilith_core::node::services::Services;
 use trilith_core::types::names::NodeId;
@@ -17,7 +19,7 @@ use trilith_core::types::status::NodeStatus;
 use trilith_core::types::subject::Subject as _;
 
 use super::nodes::{Way, each};
-use super::{Change, until};
+use super::{Change, back_up, until};
 use crate::cluster::replacement::{Replacement, Step};
 use crate::cluster::{Access, Cluster, ClusterOption, Unlocked, config, nodes};
 use crate::exit::{self, Exit};
@@ -82,11 +84,7 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
     };
     unlocked.end_replacement()?;
     config::print(&remains.text(&cluster.config, &state.nodes))?;
-    if !cluster.config.settings.backups.targets.is_empty() {
-        let (admin, secrets) = (unlocked.admin()?, options.access.path(path)?);
-        crate::remote::backup::store_files(cluster, admin, &secrets)?;
-    }
-    Ok(Exit::Ok)
+    back_up(&cluster, &unlocked, &options.access.path(path)?).map(|()| Exit::Ok)
 }
 
 /// Continues the present replacement. For further nodes, takes the first step, without saving it yet.
@@ -108,7 +106,7 @@ fn begin(
         );
     }
     let first = Replacement { nodes: named | &known, step: Step::Firewall };
-    unlocked.replace(&first).map(|()| first)
+    unlocked.replace(&first, KeyType::Aes).map(|()| first)
 }
 
 /// Gives the nodes the present step and all later ones. Returns the entities of Ceph that still have an old key.
@@ -118,18 +116,18 @@ fn carry_out(
     state: &Replacement,
 ) -> Result<BTreeSet<String>> {
     let (progress, mut old) = (Progress::start(), BTreeSet::new());
-    for step in Step::ALL.into_iter().filter(|step| *step >= state.step) {
+    for (step, about) in state.remaining() {
         if step > state.step {
-            unlocked.replace(&Replacement { nodes: state.nodes.clone(), step })?;
+            unlocked.replace(&Replacement { nodes: state.nodes.clone(), step }, KeyType::Aes)?;
         }
         let change = Change::find(cluster, unlocked)?;
         change.check(&state.nodes)?;
-        progress.step(step.about());
+        progress.step(&about);
         change.deliver(unlocked, &progress)?;
-        if matches!(step, Step::Passwords | Step::Disks) {
+        if matches!(step, Step::Passwords | Step::CephKeys | Step::Disks) {
             old = until(&progress, "Ceph has the new keys", || change.old_keys(unlocked))?;
         }
-        if step == Step::Authority {
+        if matches!(step, Step::Authority | Step::VmUser) {
             change.move_vms(&progress)?;
         }
     }

@@ -9,6 +9,7 @@ use trilith_core::cluster::rollout::View;
 use trilith_core::cluster::rollout::majors::plan;
 use trilith_core::lifecycle::packages::Packages;
 use trilith_core::lifecycle::release::formats;
+use trilith_core::lifecycle::versions::Major;
 use trilith_core::types::version::Version;
 
 /// Lists the packages that change, those that matter for security first.
@@ -29,7 +30,17 @@ pub(super) fn changes(folder: &Path, from: &Version, to: &Version) -> Result<Str
 
 /// Describes the major versions that change.
 pub(super) fn majors(view: &View, folder: &Path, from: &Version, to: &Version) -> Result<String> {
-    Ok(plan::release(view, &read(folder, from, formats)?, &read(folder, to, formats)?))
+    let (old, new) = (read(folder, from, debian)?, read(folder, to, debian)?);
+    let system = if old == new { String::new() } else { plan::debian(old, new) };
+    Ok(system + &plan::release(view, &read(folder, from, formats)?, &read(folder, to, formats)?))
+}
+
+/// The number of the release of Debian that a package list is from.
+fn debian(packages: &str) -> Result<Major> {
+    let version = packages.lines().find_map(|line| line.strip_prefix("base-files "));
+    let number = version
+        .and_then(|it| it.split(|letter: char| !letter.is_ascii_digit()).next()?.parse().ok());
+    number.context("the list has no version of base-files")
 }
 
 /// Reads the package list of a release, from the output of `trilith build` or from a folder of `trilith release`, where

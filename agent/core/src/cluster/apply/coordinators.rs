@@ -220,6 +220,7 @@ mod tests {
             }
             let all = values::Share { of: monitors, all: monitors };
             let ceph = values::Ceph {
+                knows_aes256k: false,
                 health: "HEALTH_OK".into(),
                 checks: [].into(),
                 monitors: all,

@@ -1,10 +1,12 @@
-//! The conditions for the steps of `trilith cluster replace-node`.
+//! The conditions for the steps of `trilith cluster replace-node` and `replace-ceph-keys`.
 
 use std::collections::BTreeSet;
 
 use super::Alive;
 use super::survival::has_quorums;
 use crate::config::cluster_file::Config;
+use crate::config::secrets::ceph_key::KeyType;
+use crate::node::ceph::pools::Pools;
 use crate::node::services::Services;
 use crate::node::services::owned::zookeeper::UNIT;
 use crate::node::zookeeper::ZooKeeper;
@@ -24,11 +26,24 @@ pub fn obstacle(config: &Config, lost: &BTreeSet<NodeId>, alive: &Alive<'_>) -> 
         others.filter(|it| !alive.contains_key(&it.id)).map(|it| it.name.as_str()).collect();
     (!away.is_empty()).then(|| {
         format!(
-            "no answer from {}, and a node that misses the new secrets cannot return: start it, or name it too if \
-             its server is lost",
+            "no answer from {}, and a node that misses the new secrets cannot return: start it, or name it in \
+             `trilith cluster replace-node` if its server is lost",
             away.join(", ")
         )
     })
+}
+
+/// The newest type of keys that Ceph and the agents of these nodes accept.
+///
+/// # Errors
+/// The reason why it is not known now.
+pub fn key_type(alive: &Alive<'_>) -> Result<KeyType, &'static str> {
+    if alive.values().map(|it| &it.version).collect::<BTreeSet<_>>().len() > 1 {
+        return Err("the nodes run different releases: complete `trilith upgrade` first");
+    }
+    let ceph = alive.values().find_map(|it| it.values(Pools::NAME)?.ceph.as_ref());
+    let ceph = ceph.ok_or("no node reports the state of Ceph: see `trilith status`")?;
+    Ok(if ceph.knows_aes256k { KeyType::Aes256k } else { KeyType::Aes })
 }
 
 /// The remaining work of a node with a new bundle; `None`: it is ready for the next one. The lost node causes problems in
@@ -67,6 +82,17 @@ mod tests {
         assert_eq!(why(&[3, 4], &[1, 2]), None);
         assert!(why(&[3], &[1, 2]).unwrap().starts_with("no answer from n4,"));
         assert!(why(&[2, 3], &[1, 4]).unwrap().contains("cluster survive"));
+    }
+
+    #[test]
+    fn the_type_of_new_keys_needs_one_release_and_an_answer_of_ceph() {
+        let [old, new] = ["1", "2"].map(|version| NodeStatus::new(version.into()));
+        assert!(
+            key_type(&[(id(1), &old), (id(2), &new)].into())
+                .unwrap_err()
+                .contains("different releases")
+        );
+        assert!(key_type(&[(id(1), &new)].into()).unwrap_err().contains("state of Ceph"));
     }
 
     #[test]

@@ -79,6 +79,7 @@ impl Case {
         let whole = [("active+clean".to_owned(), 33)].into();
         let all = 2 * u64::from(self.nodes);
         Ceph {
+            knows_aes256k: false,
             health: "HEALTH_OK".into(),
             checks: BTreeMap::new(),
             monitors: Share { of: 3, all: 3 },

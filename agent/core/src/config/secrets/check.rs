@@ -3,9 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
-
+use super::ceph_key::KeyType;
 use super::certificate::{Certificate, CertificateError};
 use super::needs::{CertificateNames, Needs};
 use super::services::Entry;
@@ -146,7 +144,7 @@ impl Checker {
             let entry = format!("ceph.keys.{entity}");
             match keys.get(entity) {
                 None => self.missing(&entry, "this node uses it"),
-                Some(key) if is_ceph_key(key) => {}
+                Some(key) if KeyType::of(key).is_some() => {}
                 Some(_) => self.wrong(&entry, "is not a Ceph key"),
             }
         }
@@ -182,12 +180,4 @@ impl Checker {
             self.wrong("ssh_host_key", "is not an unencrypted OpenSSH ed25519 key");
         }
     }
-}
-
-/// Whether a text is a Ceph key in base64: type 1 (AES-128), two time values, the length 16, and the key, in
-/// little-endian order (`CryptoKey::encode` in Ceph's src/auth/Crypto.cc).
-fn is_ceph_key(key: &Secret) -> bool {
-    BASE64_STANDARD.decode(key.reveal()).is_ok_and(|bytes| {
-        bytes.len() == 28 && bytes.starts_with(&[1, 0]) && bytes[10..12] == [16, 0]
-    })
 }

@@ -1,5 +1,5 @@
-//! The keys in the store of Ceph's monitors, after `trilith cluster replace-node`. Only the coordinator whose monitor is the
-//! leader manages them.
+//! The keys in the store of Ceph's monitors, after `trilith cluster replace-node` or `replace-ceph-keys`. Only the coordinator
+//! whose monitor is the leader manages them.
 //!
 //! Each monitor stores all keys, so a stolen one reveals them all. With a new generation of keys in the node bundle, this
 //! subject first records which keys are old. Then it imports those of the bundle, gives each running OSD a new one, and
@@ -26,6 +26,7 @@ use crate::types::status::{Details, Values};
 use crate::types::subject::{Plan, Subject};
 
 pub mod answer; // answers of the monitors
+pub mod ciphers; // the change to a newer type of keys
 mod step; // one change as a command
 
 pub use step::Step;
@@ -66,6 +67,8 @@ pub struct Cluster {
     pub old: Old,
     /// All OSDs by number.
     pub osds: BTreeMap<u64, Osd>,
+    /// The types of keys and tickets.
+    pub ciphers: ciphers::Ciphers,
 }
 
 /// A user or daemon of Ceph, as `auth export` shows it.
@@ -87,6 +90,9 @@ pub struct Old {
     pub generation: u32,
     /// A short hash of each key.
     pub hashes: BTreeSet<String>,
+    /// Whether the monitors were told to refuse the type `aes`.
+    #[serde(default)]
+    pub is_type_forbidden: bool,
 }
 
 /// An OSD.
@@ -155,11 +161,16 @@ impl Subject for Keys {
 fn changes(desired: &Desired, cluster: &Cluster) -> Vec<Step> {
     if cluster.old.generation != desired.generation {
         let keys = cluster.entities.values().flat_map(|it| it.pending_key.iter().chain([&it.key]));
-        let old = Old { generation: desired.generation, hashes: keys.map(hash).collect() };
+        let old = Old {
+            generation: desired.generation,
+            hashes: keys.map(hash).collect(),
+            is_type_forbidden: false,
+        };
         return vec![Step::Record(old)];
     }
     let mut steps: Vec<_> = obsolete(desired, cluster).into_iter().map(Step::Remove).collect();
     steps.extend(desired.keys.iter().filter_map(|(name, key)| import(cluster, name, key)));
+    steps.extend(ciphers::first(desired, cluster));
     let running = cluster.osds.iter().filter(|(_, it)| it.down.is_none());
     for (osd, _) in running.filter(|(_, it)| !desired.lost.contains(&it.host)) {
         let found = cluster.entities.get(&entity(*osd));
@@ -174,7 +185,7 @@ fn changes(desired: &Desired, cluster: &Cluster) -> Vec<Step> {
             ]),
         }
     }
-    steps
+    if steps.is_empty() { ciphers::last(cluster) } else { steps }
 }
 
 /// The existing entities that nobody needs.
@@ -211,6 +222,6 @@ fn hash(key: &Secret) -> String {
 mod tests {
     #[test]
     fn golden_plans() {
-        crate::golden::check::<super::Keys>("keys", 4);
+        crate::golden::check::<super::Keys>("keys", 8);
     }
 }

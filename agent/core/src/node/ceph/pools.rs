@@ -115,6 +115,8 @@ pub struct Cluster {
     pub classes: BTreeSet<String>,
     /// Capabilities of the existing clients among the desired ones.
     pub clients: BTreeMap<String, Capabilities>,
+    /// Whether all daemons know keys of the type `aes256k`.
+    pub knows_aes256k: bool,
 }
 
 /// State of a replaced OSD in Ceph's map.
@@ -196,6 +198,7 @@ impl Subject for Pools {
             placement_groups: cluster.placement.clone(),
             pools: cluster.pools.keys().cloned().collect(),
             space: space(cluster.space),
+            knows_aes256k: cluster.knows_aes256k,
         };
         Details::of(Values { ceph: Some(ceph), ..Values::default() })
     }

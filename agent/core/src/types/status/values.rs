@@ -306,6 +306,9 @@ pub struct Ceph {
     /// Space on all OSDs; `None`: an older release does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub space: Option<Space>,
+    /// Whether all daemons know keys of the type `aes256k`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub knows_aes256k: bool,
 }
 
 /// Space on all OSDs of a Ceph cluster. Each copy of the data counts.

@@ -16,7 +16,7 @@ use crate::wake;
 
 /// Interval between queries: the monitors send no event when an OSD returns, or when its copies are recreated.
 const AGAIN: Duration = Duration::from_secs(30);
-/// Interval while a server is being replaced. The monitors refuse the new key of the administrator at first.
+/// Interval while a server is being replaced, and after a failure: the monitors refuse a new key of the administrator at first.
 const SOON: Duration = Duration::from_secs(3);
 
 /// The keys in the monitors' store.
@@ -43,8 +43,11 @@ impl Host<Keys> for KeyStore {
             return Ok(None);
         }
         let is_over = desired.lost.is_empty();
-        self.again = Some(Instant::now() + if is_over { AGAIN } else { SOON });
+        self.again = Some(Instant::now() + SOON);
         let mut cluster = answer::cluster(rados::ask(USER, &answer::questions()).await?)?;
+        if is_over {
+            self.again = Some(Instant::now() + AGAIN);
+        }
         // This question waits for a manager, and the managers restart during a replacement.
         let missed = cluster.keyless().filter(|(_, state)| is_over && *state == Replaced::Missed);
         for (osd, _) in missed.collect::<Vec<_>>() {

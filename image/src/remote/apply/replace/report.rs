@@ -8,7 +8,7 @@ use trilith_core::config::secrets::needs::all_named;
 use trilith_core::node::ceph::keys::LOCKBOX;
 use trilith_core::types::names::NodeId;
 
-use crate::cluster::replacement::{Replacement, Step};
+use crate::cluster::replacement::Replacement;
 
 /// The longest life of a key with which Ceph signs tickets. OSDs accept three such keys, and the monitors create one each hour
 /// (`auth_service_ticket_ttl`). Ceph 18 has no command that ends them earlier.
@@ -16,7 +16,7 @@ const TICKETS: Duration = Duration::from_hours(3);
 
 /// The steps that remain, and their effects.
 pub(super) fn plan(config: &Config, state: &Replacement) -> String {
-    let steps = Step::ALL.into_iter().filter(|step| *step >= state.step).map(Step::about);
+    let steps = state.remaining().map(|(_, about)| about);
     let spare = config.spare_coordinators(&state.nodes) > Some(0);
     let pause =
         if spare { "Its clients reconnect" } else { "The API and Postgres pause at each restart" };
@@ -66,11 +66,7 @@ impl Remains {
         let named = all_named(config).into_iter().map(|name| {
             format!("the secret {name}: until you change it at its source, and with `trilith cluster secrets set {name}`")
         });
-        let entities = self.old.iter().filter(|it| !it.starts_with(LOCKBOX)).map(|entity| {
-            let until =
-                if entity.starts_with("osd.") { "this OSD starts again" } else { "you replace it" };
-            format!("Ceph's key of {entity}: until {until}")
-        });
+        let entities = self.old.iter().filter(|it| !it.starts_with(LOCKBOX)).map(|it| old_key(it));
         let fixed = [
             (
                 self.old.iter().any(|it| it.starts_with(LOCKBOX)),
@@ -90,6 +86,16 @@ impl Remains {
             .chain(fixed.iter().filter(|it| it.0).map(|it| it.1.to_owned()))
             .collect()
     }
+}
+
+/// Says until when an entity of Ceph keeps its old key.
+pub(super) fn old_key(entity: &str) -> String {
+    let until = match entity {
+        _ if entity.starts_with("osd.") => "this OSD starts again",
+        _ if entity.starts_with(LOCKBOX) => "this encrypted OSD is created anew",
+        _ => "you replace it",
+    };
+    format!("Ceph's key of {entity}: until {until}")
 }
 
 fn names(config: &Config, nodes: &BTreeSet<NodeId>) -> String {

@@ -13,7 +13,8 @@ use crate::types::version::Version;
 pub type Formats = BTreeMap<String, Format>;
 
 /// A consequence of the upgrade to Ceph 20.
-const OLD_KEYS: &str = "   then:     Ceph reports HEALTH_ERR for the old type of its keys (see docs/major-versions.md)\n";
+const OLD_KEYS: &str =
+    "   then:     Ceph reports HEALTH_ERR until you run `trilith cluster replace-ceph-keys`\n";
 
 /// Describes the upgrade of a service from one version to another.
 pub fn service(view: &View, service: Service, (from, to): (Major, Major)) -> String {
@@ -77,6 +78,16 @@ pub fn release(view: &View, running: &Formats, next: &Formats) -> String {
         Some(format!("after the rollout: {}", service(view, it, (from, to))))
     });
     zookeeper.into_iter().chain(qemu).chain(later).collect()
+}
+
+/// Describes the change from one release of Debian to another.
+pub fn debian(from: Major, to: Major) -> String {
+    let steps = "each node restarts with the new release; Ceph and PostgreSQL keep their versions";
+    let back = "until Ceph or PostgreSQL is upgraded; on a node with a TPM, only until the next `trilith apply`";
+    section(
+        &format!("Debian {from} to {to}, with the rollout"),
+        [steps, "pause for some seconds at each restart", back],
+    )
 }
 
 fn section(title: &str, [steps, writes, back]: [&str; 3]) -> String {

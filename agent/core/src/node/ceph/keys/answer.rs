@@ -33,8 +33,8 @@ struct Bucket {
 
 /// The commands that read the state. The OSDs come before the keys, so that a new OSD never seems to have no key.
 pub fn questions() -> Vec<Value> {
-    let lists =
-        ["osd dump", "osd tree", "auth export"].map(|it| json!({"prefix": it, "format": "json"}));
+    let lists = ["osd dump", "osd tree", "auth export", "mon dump"]
+        .map(|it| json!({"prefix": it, "format": "json"}));
     lists.into_iter().chain([json!({"prefix": "config-key dump", "key": RECORD})]).collect()
 }
 
@@ -47,6 +47,7 @@ pub fn cluster(replies: Vec<Reply>) -> Result<Cluster, ReplyError> {
     let map: Map = answer("osd dump", replies.next())?;
     let tree: Tree = answer("osd tree", replies.next())?;
     let entities: Vec<Named> = answer("auth export", replies.next())?;
+    let ciphers = answer("mon dump", replies.next())?;
     let values: BTreeMap<String, String> = answer("config-key dump", replies.next())?;
     let hosts = tree.nodes.iter().flat_map(|it| it.children.iter().map(|id| (*id, &it.name)));
     let hosts: BTreeMap<i64, &String> = hosts.collect();
@@ -61,5 +62,6 @@ pub fn cluster(replies: Vec<Reply>) -> Result<Cluster, ReplyError> {
         // Without a readable record, all keys are replaced once more.
         old: values.get(RECORD).and_then(|it| serde_json::from_str(it).ok()).unwrap_or_default(),
         osds: osds.collect(),
+        ciphers,
     })
 }

@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde_json::{Value, json};
 
+use super::ciphers::NEW;
 use super::{Old, RECORD, entity};
 use crate::config::secrets::Secret;
 use crate::node::ceph::pools::{self, Capabilities};
@@ -25,6 +26,8 @@ pub enum Step {
         /// Its capabilities.
         may: Capabilities,
     },
+    /// Change this setting of the monitors to the new cipher.
+    Cipher(&'static str),
     /// Let the monitors create a second key for an OSD.
     Propose(u64),
     /// Let the OSD write this key to its disk.
@@ -56,6 +59,9 @@ impl Step {
                 json!({"prefix": "auth import", "has_input": true}),
                 Some(section(entity, key, may).into()),
             ),
+            Self::Cipher(setting) => {
+                (json!({"prefix": "mon set", "name": setting, "value": NEW}), None)
+            }
             Self::Propose(osd) => about("auth get-or-create-pending", &entity(*osd)),
             Self::Store(osd, key) => tell("rotate-stored-key", osd, key),
             Self::Use(osd, key) => tell("rotate-key", osd, key),
@@ -69,13 +75,17 @@ impl Step {
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Record(Old { generation, hashes }) => {
+            Self::Record(Old { is_type_forbidden: true, .. }) => {
+                write!(f, "record that the old type of keys is forbidden")
+            }
+            Self::Record(Old { generation, hashes, .. }) => {
                 write!(f, "record {} keys as older than generation {generation}", hashes.len())
             }
             Self::Remove(entity) => write!(f, "remove the key of {entity}"),
             Self::Import { entity, key: _, may } => {
                 write!(f, "import the new key of {entity}, with the capabilities {may:?}")
             }
+            Self::Cipher(setting) => write!(f, "set {setting} to {NEW}"),
             Self::Propose(osd) => write!(f, "create a new key for OSD {osd}"),
             Self::Store(osd, _) => write!(f, "let OSD {osd} write its new key to its disk"),
             Self::Use(osd, _) => write!(f, "let OSD {osd} use its new key"),

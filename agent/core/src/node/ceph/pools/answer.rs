@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::{Capabilities, Cluster, Desired, Pool, Replaced, Share};
+use crate::node::ceph::keys::ciphers::Ciphers;
 use crate::node::ceph::osds::osd_uuid::of_one_disk;
 
 /// Result of one command. `trilith-rados` prints one as a line of JSON for each command.
@@ -103,6 +104,8 @@ struct Managers {
 pub(in crate::node::ceph) struct Map {
     pub(in crate::node::ceph) osds: Vec<Osd>,
     pools: Vec<Settings>,
+    /// The name of the oldest version that an OSD may have. An upgrade changes it last.
+    require_osd_release: Option<String>,
 }
 
 /// An OSD in `osd dump`. Its states are 0 or 1.
@@ -145,6 +148,8 @@ struct MonitorMap {
     /// The ranks of the monitors in the quorum.
     #[serde(default)]
     quorum: Vec<u64>,
+    #[serde(flatten)]
+    ciphers: Ciphers,
 }
 
 #[derive(Deserialize)]
@@ -174,7 +179,7 @@ pub fn cluster(desired: &Desired, replies: Vec<Reply>) -> Result<Cluster, ReplyE
     let rules: Vec<Rule> = answer("osd crush rule dump", replies.next())?;
     let classes: BTreeSet<String> = answer("osd crush class ls", replies.next())?;
     let map: Map = answer("osd dump", replies.next())?;
-    let MonitorMap { mons, quorum } = answer("mon dump", replies.next())?;
+    let MonitorMap { mons, quorum, ciphers } = answer("mon dump", replies.next())?;
     let rules: BTreeMap<u64, String> =
         rules.into_iter().map(|rule| (rule.rule_id, rule.rule_name)).collect();
     let pools: BTreeMap<_, _> =
@@ -196,6 +201,8 @@ pub fn cluster(desired: &Desired, replies: Vec<Reply>) -> Result<Cluster, ReplyE
         classes,
         clients,
         replaced: replaced(&map.osds),
+        knows_aes256k: ciphers.accepts_new()
+            && map.require_osd_release.is_some_and(|it| it != "reef"),
         monitor_map: mons.into_iter().map(|it| (it.name, quorum.contains(&it.rank))).collect(),
         ..status.into()
     })

@@ -31,5 +31,10 @@ pub(super) fn problems(cluster: &Cluster) -> impl Iterator<Item = Problem> {
     let error = cluster.health == "HEALTH_ERR";
     let told = move |name: &str| error || NEED_A_PERSON.contains(&name);
     let checks = cluster.checks.iter().filter(move |(name, _)| told(name));
-    checks.map(|(name, reason)| problem(name, reason.clone()))
+    checks.map(|(name, reason)| match name.as_str() {
+        "AUTH_INSECURE_SERVICE_TICKETS" if cluster.knows_aes256k => {
+            problem(name, format!("{reason}: run `trilith cluster replace-ceph-keys`"))
+        }
+        _ => problem(name, reason.clone()),
+    })
 }
