@@ -62,9 +62,9 @@ pub(super) fn make(
         loop {
             let number = next.fetch_add(1, Ordering::Relaxed);
             let Some(stretch) = stretches.get(number) else { return Ok(()) };
-            let piece = piece(&old, &new, stretch, level)?;
+            let pieces = pieces_within(PIECE + REFERENCE, (&old, &new), stretch, level)?;
             let mut done = done.lock().map_err(|_| anyhow!("a compression thread has failed"))?;
-            done.insert(number, piece);
+            done.insert(number, pieces);
         }
     };
     let threads = thread::available_parallelism().map_or(1, usize::from);
@@ -79,11 +79,27 @@ pub(super) fn make(
     let mut file = File::create(output)?;
     let mut pieces = Vec::new();
     for number in 0..stretches.len() {
-        let (piece, frame) = done.remove(&number).context("a part of a delta is missing")?;
-        file.write_all(&frame)?;
-        pieces.push(piece);
+        for (piece, frame) in done.remove(&number).context("a part of a delta is missing")? {
+            file.write_all(&frame)?;
+            pieces.push(piece);
+        }
     }
     Ok(pieces)
+}
+
+/// Creates the pieces of a range. For a frame, a node holds both contents and the piece, and also needs memory to compress. If
+/// these three exceed `memory` bytes, as with the modules of a new kernel, the frame is compared in its compressed form.
+fn pieces_within(
+    memory: u64,
+    (old, new): (&Old, &Part),
+    stretch: &Stretch,
+    level: i32,
+) -> Result<Vec<(Piece, Vec<u8>)>> {
+    let (one, frame) = piece(old, new, stretch, level)?;
+    if one.inside.as_ref().is_none_or(|it| it.reads + it.makes + one.size <= memory) {
+        return Ok(vec![(one, frame)]);
+    }
+    stretches::plain(stretch.lies.clone()).map(|it| piece(old, new, &it, level)).collect()
 }
 
 /// Creates one piece, and verifies that it restores its input.

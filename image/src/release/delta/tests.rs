@@ -128,3 +128,19 @@ fn a_frame_of_another_compressor_is_stored_as_plain_bytes() {
     assert_eq!(apply(&old, &pieces, &made_of), new);
     assert!(pieces.iter().all(|it| it.inside.is_none()));
 }
+
+#[test]
+fn a_frame_whose_piece_exceeds_the_memory_of_a_node_stays_compressed() {
+    let [old, new] = [1, 2].map(|byte| {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        zstd::stream::copy_encode(&[byte; 1000][..], &file, 1).unwrap();
+        file
+    });
+    let (old, new) = (Old::read(old.path()).unwrap(), Part::open(new.path()).unwrap());
+    let stretch = Stretch { lies: 0..new.size, frame: Some(0..old.part.size) };
+    for (memory, is_inside) in [(2100, true), (2000, false)] {
+        let pieces = pieces_within(memory, (&old, &new), &stretch, 1).unwrap();
+        let found: Vec<_> = pieces.iter().map(|(it, _)| (it.makes, it.inside.is_some())).collect();
+        assert_eq!(found, [(new.size, is_inside)]);
+    }
+}
