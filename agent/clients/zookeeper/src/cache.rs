@@ -177,10 +177,7 @@ async fn tree(client: &Client, root: &str) -> Result<BTreeMap<String, Entry>, Er
             level.drain(..).zip(found).filter_map(|(path, entry)| Some((path, entry?))).collect();
         let folders = found.iter().filter(|(_, entry)| entry.children > 0);
         let folders: Vec<String> = folders.map(|(path, _)| path.clone()).collect();
-        let lists = entry::ask_all(&folders, |path| client.list_children(path)).await?;
-        for (path, names) in folders.iter().zip(lists) {
-            level.extend(names.iter().flatten().map(|name| format!("{path}/{name}")));
-        }
+        level = entry::below(client, &folders).await?;
         entries.extend(found);
     }
     Ok(entries)

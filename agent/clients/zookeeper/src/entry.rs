@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde::de::DeserializeOwned;
 use tracing::warn;
-use zookeeper_client::{Client, Error, Stat};
+use zookeeper_client::{Client, Error, MultiReadResult, MultiReader, Stat};
 
 use crate::StoreError;
 
@@ -73,29 +73,47 @@ impl Entry {
     }
 }
 
-/// The number of requests that are sent before their answers arrive. With 1000 open requests (`globalOutstandingLimit`), a server
-/// stops reading from its clients, whose sessions can then expire.
-const AT_ONCE: usize = 32;
+/// The number of entries in one request. A session sends one request at a time: with 1000 open ones (`globalOutstandingLimit`), a
+/// server stops reading from its clients, whose sessions can then expire.
+const AT_ONCE: usize = 64;
 
 /// Reads entries; `None` for each that does not exist.
 pub(crate) async fn read(client: &Client, paths: &[String]) -> Result<Vec<Option<Entry>>, Error> {
-    let answers = ask_all(paths, |path| client.get_data(path)).await?;
-    Ok(answers.into_iter().map(|it| it.map(|(data, stat)| Entry::new(data, &stat))).collect())
+    let answers = ask_all(client, paths, MultiReader::add_get_data).await?;
+    let entry = |answer| match answer {
+        MultiReadResult::Data { data, stat } => Some(Entry::new(data, &stat)),
+        _ => None,
+    };
+    Ok(answers.into_iter().map(entry).collect())
 }
 
-/// Sends a request for each path; `None` for each entry that does not exist.
-pub(crate) async fn ask_all<'a, T, F: Future<Output = Result<T, Error>>>(
-    paths: &'a [String],
-    ask: impl Fn(&'a String) -> F,
-) -> Result<Vec<Option<T>>, Error> {
+/// Returns the paths of the entries directly below these folders.
+pub(crate) async fn below(client: &Client, folders: &[String]) -> Result<Vec<String>, Error> {
+    let answers = ask_all(client, folders, MultiReader::add_get_children).await?;
+    let mut paths = Vec::new();
+    for (folder, answer) in folders.iter().zip(answers) {
+        if let MultiReadResult::Children { children } = answer {
+            paths.extend(children.iter().map(|name| format!("{folder}/{name}")));
+        }
+    }
+    Ok(paths)
+}
+
+/// Returns an answer for each path. The only errors among them are for entries that do not exist.
+async fn ask_all<'a>(
+    client: &'a Client,
+    paths: &[String],
+    add: fn(&mut MultiReader<'a>, &str) -> Result<(), Error>,
+) -> Result<Vec<MultiReadResult>, Error> {
     let mut answers = Vec::with_capacity(paths.len());
     for some in paths.chunks(AT_ONCE) {
-        let requests: Vec<F> = some.iter().map(&ask).collect();
-        for request in requests {
-            answers.push(match request.await {
-                Err(Error::NoNode) => None,
-                answer => Some(answer?),
-            });
+        let mut request = client.new_multi_reader();
+        some.iter().try_for_each(|path| add(&mut request, path))?;
+        for answer in request.commit().await? {
+            match answer {
+                MultiReadResult::Error { err } if err != Error::NoNode => return Err(err),
+                answer => answers.push(answer),
+            }
         }
     }
     Ok(answers)
