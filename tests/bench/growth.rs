@@ -32,40 +32,53 @@ pub(crate) fn real(table: &mut Table, nodes: u16) -> Result<()> {
     let lab = lab(nodes, nodes)?;
     timed(table, &format!("{nodes} real nodes: first start"), || power_on(&lab))?;
     load::figures(table, &lab)?;
-    lab.cluster().edit(|file| file["ssh"]["keys"] = Vec::<String>::new().into())?;
-    timed(table, "  apply, a change that interrupts nothing", || {
-        lab.inside(|| run(&mut lab.cluster().apply(&[])?)).map(drop)
-    })?;
+    apply(table, &lab)?;
     lab.names().into_iter().try_for_each(|name| lab.kill(name))?;
     timed(table, "  power-on of the whole site", || power_on(&lab))?;
     timed(table, "  rollout", || roll_out(&lab, &format!("all nodes run {SECOND}")))?;
     lab.down()
 }
 
-/// Measures three coordinators and a hypervisor in containers, among simulated nodes.
+/// Measures three coordinators and two hypervisors in containers, among simulated nodes.
 pub(crate) fn simulated(table: &mut Table, nodes: u16) -> Result<()> {
-    let lab = lab(nodes, 4)?;
+    const LIMIT: Duration = Duration::from_mins(10);
+    let lab = lab(nodes, 5)?;
     power_on(&lab)?;
-    let mut others = simulated::Nodes::start(&lab, nodes)?;
-    table.add(&format!("{nodes} nodes, of which are simulated"), &(nodes - 4).to_string(), "");
-    load::figures(table, &lab)?;
-    others.add_failures(table)?;
+    let mut others = simulated::Nodes::new(&lab, (6..=nodes).collect())?;
+    table.add(&format!("{nodes} nodes, of which are simulated"), &(nodes - 5).to_string(), "");
+    timed(table, "  power-on of these, in groups of 50", || others.switch_on(50, LIMIT))?;
+    others.add_failures(table);
+    others.with_leases(table, &lab, |table| load::figures(table, &lab))?;
+    others.answer_operators(&lab)?;
+    apply(table, &lab)?;
     timed(table, "  plan of a rollout", || upgrade(&lab, &[SECOND, "--plan"]).map(drop))?;
-    timed(table, "  rollout, until the first node is done", || {
-        roll_out(&lab, &format!("n4: runs {SECOND}, rests"))
+    timed(table, "  rollout, until two nodes are done", || {
+        roll_out(&lab, &format!("n5: runs {SECOND}, rests"))
     })?;
-    others.add_failures(table)?;
-    timed(table, "  ten starting nodes read the records", || others.read_records(10))?;
-    others.add_failures(table)?;
+    others.add_failures(table);
+    lab.names().into_iter().try_for_each(|name| lab.kill(name))?;
+    others.switch_off();
+    timed(table, "  power-on of the whole site", || {
+        power_on(&lab)?;
+        others.switch_on(nodes.into(), LIMIT)
+    })?;
+    others.add_failures(table);
     drop(others);
     lab.down()
+}
+
+fn apply(table: &mut Table, lab: &Lab) -> Result<()> {
+    lab.cluster().edit(|file| file["ssh"]["keys"] = Vec::<String>::new().into())?;
+    timed(table, "  apply, a change that interrupts nothing", || {
+        lab.inside(|| run(&mut lab.cluster().apply(&[])?)).map(drop)
+    })
 }
 
 /// A lab for the first nodes of a cluster. They are off.
 fn lab(nodes: u16, containers: u16) -> Result<Lab> {
     // All simulated nodes connect from one address.
     let settings = format!(
-        "update: {{source: 'https://releases.example.net/', trust: '{}'}}\nzookeeper: {{max_connections: 20000}}\n",
+        "update: {{source: 'https://releases.example.net/', trust: '{}'}}\nzookeeper: {{max_connections: 20000, heap: 1GiB}}\n",
         "5".repeat(64)
     );
     let cluster = cluster(nodes, &settings, ", osds: [{disk: {id: lab-osd0}, class: ssd}]")?;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use trilith_tests::lab::{Container, Lab};
-use trilith_tests::quorums::{address, nodes};
+use trilith_tests::quorums::{nodes, zookeeper_report};
 
 use crate::table::Table;
 
@@ -63,12 +63,5 @@ fn units(node: &Container<'_>) -> Result<BTreeMap<String, (f64, f64)>> {
 
 /// The number of requests that all ZooKeeper servers have received.
 fn requests(lab: &Lab) -> Result<f64> {
-    let received = |node: &Container<'_>| {
-        let ask = "cd /run/trilith/controller; printf srvr | openssl s_client -quiet -cert node.pem -key node.key";
-        let answer = node.shell(&format!("{ask} {}:2281 || true", address(node)?))?;
-        let number =
-            answer.lines().find_map(|line| line.strip_prefix("Received: ")?.parse::<f64>().ok());
-        number.with_context(|| format!("ZooKeeper on {} answers {answer:?}", node.name()))
-    };
-    nodes(lab)?.iter().map(received).sum()
+    nodes(lab)?.iter().map(|node| Ok(zookeeper_report(node, "Received")?.parse::<f64>()?)).sum()
 }

@@ -1,0 +1,160 @@
+//! The sessions of simulated nodes in ZooKeeper. Like a real node, each has three, with a [`Cache`] in each. They use the
+//! credentials of node 1.
+
+use std::convert::Infallible;
+use std::fs;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+use trilith_core::cluster::vms::TREE as VMS;
+use trilith_core::node::render::rollout::settings::{ACCOUNT, SETTINGS, Settings, TREE as ROLLOUT};
+use trilith_tests::lab::Lab;
+use trilith_zookeeper::{Cache, Options, data, session};
+use zookeeper_client::{Acls, Client, CreateMode, Error};
+
+use crate::growth::SECOND;
+
+/// The number of VMs in the reports of each node.
+const RUNNING: u16 = 10;
+
+/// The part of a node that has a session.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Part {
+    Rollout,
+    Vms,
+    Api,
+}
+
+/// The state that all sessions share.
+pub(super) struct Sessions {
+    options: Options,
+    /// A copy of the certificates, which stays when node 1 is off.
+    _certificates: TempDir,
+    /// Each session that has read all records and has written its own holds a reference.
+    online: Arc<()>,
+    lost: AtomicUsize,
+}
+
+impl Sessions {
+    /// Writes the reports that these nodes would have left before they were switched off.
+    pub(super) async fn prepare(lab: &Lab, ids: &[u16]) -> Result<Self> {
+        let (folder, copy) =
+            (lab.node("n1")?.root()?.join("run/trilith/controller"), TempDir::new()?);
+        for name in ["authority.pem", "node.key", "node.pem"] {
+            fs::copy(folder.join(name), copy.path().join(name))?;
+        }
+        let settings: Settings = serde_json::from_slice(&fs::read(folder.join(SETTINGS))?)?;
+        let mut accounts = settings.records.context("no accounts")?.logins();
+        accounts.push((ACCOUNT.to_owned(), settings.password));
+        let options = Options {
+            servers: settings.zookeeper,
+            certificates: copy.path().into(),
+            accounts,
+            session: Duration::from_secs(10),
+        };
+        let client = session(&options).await?;
+        for id in ids {
+            leave_reports(&client, *id).await?;
+        }
+        Ok(Self { options, _certificates: copy, online: Arc::default(), lost: AtomicUsize::new(0) })
+    }
+
+    /// Adds the sessions of these nodes to `tasks`, and waits until all in there are online.
+    pub(super) async fn start(
+        self: &Arc<Self>,
+        ids: &[u16],
+        tasks: &mut JoinSet<()>,
+        limit: Duration,
+    ) -> Result<()> {
+        for (id, part) in
+            ids.iter().flat_map(|id| [Part::Rollout, Part::Vms, Part::Api].map(|it| (*id, it)))
+        {
+            tasks.spawn(Arc::clone(self).keep(id, part));
+        }
+        let (begin, online) = (Instant::now(), || Arc::strong_count(&self.online) - 1);
+        while online() < tasks.len() {
+            ensure!(
+                begin.elapsed() < limit,
+                "only {} of {} sessions after {limit:?}",
+                online(),
+                tasks.len()
+            );
+            // A number of references sends no event.
+            sleep(Duration::from_millis(100)).await;
+        }
+        eprintln!("{} nodes are online", tasks.len() / 3);
+        Ok(())
+    }
+
+    /// The number of sessions that have ended since the last call.
+    pub(super) fn take_lost(&self) -> usize {
+        self.lost.swap(0, Ordering::Relaxed)
+    }
+
+    async fn keep(self: Arc<Self>, id: u16, part: Part) {
+        loop {
+            if let Ok(client) = session(&self.options).await {
+                let Err(_) = self.follow(&client, id, part).await;
+                self.lost.fetch_add(1, Ordering::Relaxed);
+            }
+            // A real node pauses as long.
+            sleep(Duration::from_secs(2)).await;
+        }
+    }
+
+    async fn follow(&self, client: &Client, id: u16, part: Part) -> Result<Infallible> {
+        let (tree, mark) = match part {
+            Part::Rollout => (ROLLOUT, Some(format!("{ROLLOUT}/alive/{id}"))),
+            Part::Vms => (VMS, Some(format!("{VMS}/nodes/{id}/alive"))),
+            Part::Api => (VMS, None),
+        };
+        let mut cache = Cache::read(client.clone(), tree.into()).await?;
+        if let Some(mark) = mark {
+            // The report of a real node has the ID of its boot.
+            let report = format!("{tree}/nodes/{id}");
+            client.set_data(&report, &client.get_data(&report).await?.0, None).await?;
+            ensure!(matches!(client.delete(&mark, None).await, Ok(()) | Err(Error::NoNode)));
+            client.create(&mark, b"", &CreateMode::Ephemeral.with_acls(Acls::anyone_all())).await?;
+        }
+        let _online = Arc::clone(&self.online);
+        loop {
+            if part == Part::Rollout {
+                timeout(Duration::from_secs(3), cache.changed()).await.unwrap_or(Ok(()))?;
+                cache.sync().await?;
+            } else {
+                cache.changed().await?;
+            }
+        }
+    }
+}
+
+async fn leave_reports(client: &Client, id: u16) -> Result<()> {
+    let vm = |n: u16| {
+        let vm = json!({"name": format!("vm-{id}-{n}"), "memory": 1 << 28, "cpus": 1, "machine": [10, 0]});
+        (format!("00000000-0000-4000-8000-{id:06}{n:06}"), vm)
+    };
+    let copy = async |tree: &str, hosting: &str| {
+        let mut report: Value =
+            serde_json::from_slice(&client.get_data(&format!("{tree}/nodes/4")).await?.0)?;
+        (report["name"], report["keeper"], report["staged"]) =
+            (format!("n{id}").into(), Value::Null, SECOND.into());
+        report.pointer_mut(hosting).context("node 4 reports no room")?["machines"] =
+            (0..RUNNING).map(vm).collect();
+        anyhow::Ok(data(&report))
+    };
+    let lasting = CreateMode::Persistent.with_acls(Acls::anyone_all());
+    let mut writer = client.new_multi_writer();
+    writer.add_create(
+        &format!("{ROLLOUT}/nodes/{id}"),
+        &copy(ROLLOUT, "/parts/hosting").await?,
+        &lasting,
+    )?;
+    writer.add_set_data(&format!("{VMS}/nodes/{id}"), &copy(VMS, "/hosting").await?, None)?;
+    Ok(writer.commit().await.map(drop)?)
+}
