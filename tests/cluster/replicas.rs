@@ -26,6 +26,7 @@ fn a_vm_moves_between_two_clusters_and_survives_a_split() -> Result<()> {
     for step in [
         only_the_invited_cluster_joins,
         only_changes_are_sent,
+        a_parent_that_ceph_has_left_is_removed,
         a_changed_replica_is_mended,
         a_move_loses_nothing,
         a_split_ends_with_one_running_copy,
@@ -186,6 +187,44 @@ fn the_way_back_needs_no_full_copy([attic, cellar]: &Pair) -> Result<()> {
     Ok(())
 }
 
+/// One removed parent is open while its last clone goes, one keeps its clone, and a person has moved a volume to Ceph's trash.
+fn a_parent_that_ceph_has_left_is_removed([attic, _]: &Pair) -> Result<()> {
+    attic.in_stores(
+        "r, ids = rbd.RBD(), []
+ceph.conf_set('rbd_move_parent_to_trash_on_remove', 'true'); ceph.conf_set('rbd_default_clone_format', '2')
+for name in 'forgotten', 'needed':
+    r.create(io, name, M)
+    with rbd.Image(io, name) as it:
+        it.write(b'content', 0); it.create_snap('s'); r.clone(io, name, 's', io, name + '-clone'); it.remove_snap('s')
+        ids.append(it.id())
+    r.remove(io, name)
+with rbd.Image(io, image_id=ids[0]): r.remove(io, 'forgotten-clone')
+r.create(io, 'by-hand', M); r.trash_move(io, 'by-hand')",
+    )?;
+    let node = attic.node()?;
+    let has = |expected: [bool; 3]| {
+        let trash = node.shell("rbd trash ls --all machines")?;
+        ensure!(
+            ["forgotten", "needed", "by-hand"].map(|it| trash.contains(it)) == expected,
+            "{trash}"
+        );
+        Ok(())
+    };
+    let remove = |volume: &str| {
+        let command = serde_json::to_string(&Command::Remove { volume: volume.into() })?;
+        node.shell(&format!("echo '{command}' | {PROGRAM} libvirt"))
+    };
+    has([true; 3])?;
+    remove("other")?;
+    has([false, true, true])?;
+    attic.in_stores(
+        "with rbd.Image(io, 'needed-clone') as it: assert it.read(0, 7) == b'content'",
+    )?;
+    remove("needed-clone")?;
+    has([false, false, true])?;
+    node.shell("rbd trash purge machines").map(drop)
+}
+
 fn nothing_remains(pair @ [attic, cellar]: &Pair) -> Result<()> {
     refused(&attic.lab, "peer remove cellar", "trilith replica remove a")?;
     cellar.run("vm delete --yes --purge a a-left-2")?;
@@ -193,9 +232,14 @@ fn nothing_remains(pair @ [attic, cellar]: &Pair) -> Result<()> {
     cellar.run("volume delete --yes --purge data data-left-2")?;
     attic.run("replica remove a --yes")?;
     attic.run("peer remove cellar")?;
-    let code = "left = rbd.RBD().list(io) + [it['name'] for it in rbd.RBD().trash_list(io)]
-assert all(it.startswith('image-') for it in left), left";
-    pair.iter().try_for_each(|it| until(|| it.in_stores(code)).map(drop))
+    pair.iter().try_for_each(|site| {
+        until(|| {
+            let left =
+                site.node()?.shell("rbd ls machines && rbd trash ls --all --long machines")?;
+            ensure!(left.lines().all(|it| it.starts_with("image-")), "{left}");
+            Ok(())
+        })
+    })
 }
 
 /// All programs write to Ceph with the same code. Its input pauses, so the write has failed before the last flush begins.

@@ -66,6 +66,18 @@ pub(super) struct Member {
     pub(super) state: c_int,
 }
 
+/// `RBD_TRASH_IMAGE_SOURCE_USER_PARENT`: the volume was removed while it had clones.
+pub(super) const REMOVED_PARENT: c_int = 4;
+
+/// A volume in Ceph's trash (`rbd_trash_image_info_t`). Both texts belong to librbd.
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub(super) struct TrashEntry {
+    pub(super) names: ListEntry,
+    pub(super) source: c_int,
+    pub(super) times: [libc::time_t; 2],
+}
+
 #[link(name = "rados")]
 unsafe extern "C" {
     pub(super) fn rados_set_pool_full_try(pool: rados_ioctx_t);
@@ -94,6 +106,20 @@ unsafe extern "C" {
         options: Options,
     ) -> c_int;
     pub(super) fn rbd_remove(pool: rados_ioctx_t, name: *const c_char) -> c_int;
+    pub(super) fn rbd_trash_list(
+        pool: rados_ioctx_t,
+        list: *mut TrashEntry,
+        count: *mut size_t,
+    ) -> c_int;
+    pub(super) fn rbd_trash_list_cleanup(list: *mut TrashEntry, count: size_t);
+    pub(super) fn rbd_trash_remove(pool: rados_ioctx_t, id: *const c_char, force: bool) -> c_int;
+    pub(super) fn rbd_list_children3(image: Image, list: *mut c_void, count: *mut size_t) -> c_int;
+    pub(super) fn rbd_open_by_id_read_only(
+        pool: rados_ioctx_t,
+        id: *const c_char,
+        image: *mut Image,
+        snapshot: *const c_char,
+    ) -> c_int;
     pub(super) fn rbd_rename(pool: rados_ioctx_t, from: *const c_char, to: *const c_char) -> c_int;
     pub(super) fn rbd_image_options_create(options: *mut Options);
     pub(super) fn rbd_image_options_destroy(options: Options);

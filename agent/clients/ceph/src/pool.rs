@@ -14,6 +14,7 @@ use super::library::{self, Image, ListEntry, Options, bytes, done};
 mod groups; // groups of volumes, and their snapshots
 mod replicas; // locks, metadata and whole objects of a volume
 mod snapshots; // reads snapshots, and lists their differences
+mod trash; // removed volumes that Ceph has kept for their clones
 
 /// The size of the objects of new volumes, as a power of two: 4 MiB, Ceph's default.
 pub const ORDER: u8 = 22;

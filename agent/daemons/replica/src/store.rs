@@ -128,8 +128,11 @@ pub(crate) fn prune(pool: &Pool, store: &str, kept: &[String]) -> Result<()> {
     };
     parallel(&names(pool, store)?, |name| {
         prune(name).with_context(|| format!("cannot remove old data of {name}"))
-    })
-    .map(drop)
+    })?;
+    if kept.is_empty() {
+        pool.remove_unused_parents().context("cannot list Ceph's trash")?;
+    }
+    Ok(())
 }
 
 /// Creates volumes with the content of a seal. Each gets its name last, and no volume that has its name is replaced.

@@ -26,9 +26,9 @@ const AT_ONCE: usize = 8;
 /// Carries out commands until the input ends.
 ///
 /// # Errors
-/// The input cannot be read, or an answer not be written.
+/// The input or Ceph's trash cannot be read, or an answer not be written.
 pub(crate) fn serve(pool: &Pool) -> io::Result<()> {
-    let order = Order::default();
+    let (order, mut has_removed) = (Order::default(), false);
     thread::scope(|scope| {
         let (queue, answers) = sync_channel(AT_ONCE);
         let writer = scope.spawn(move || write(&answers));
@@ -41,6 +41,7 @@ pub(crate) fn serve(pool: &Pool) -> io::Result<()> {
             }
             match serde_json::from_str::<Command>(&line) {
                 Ok(command) => {
+                    has_removed |= matches!(command, Command::Remove { .. });
                     let turn = order.wait(&command);
                     scope.spawn(move || run(pool, &command, turn, &give));
                 }
@@ -51,7 +52,8 @@ pub(crate) fn serve(pool: &Pool) -> io::Result<()> {
         }
         drop(queue);
         writer.join().unwrap_or_else(|_| Err(ErrorKind::Other.into()))
-    })
+    })?;
+    if has_removed { pool.remove_unused_parents() } else { Ok(()) }
 }
 
 /// Carries out one command and sends its answer, which has no reader if the output is closed.
