@@ -60,6 +60,8 @@ impl Request<'_> {
 pub struct Ended {
     /// The running release.
     pub running: String,
+    /// Its root hash.
+    pub root: String,
     /// The UKIs that the boot loader finds.
     pub systems: Vec<String>,
     /// The releases that failed on this node, each with the reason.
@@ -70,8 +72,10 @@ impl Ended {
     /// Whether the node runs this release for good: the next boot would start no other release.
     pub fn rests_on(&self, version: &Version) -> bool {
         let name = format!("{}.efi", version.label());
+        // The installer keeps the name that a UKI has on the medium, which has no version.
+        let is_own = |it: &String| *it == name || it.ends_with(&format!("-{}.efi", self.root));
         self.running == version.as_str()
-            && self.systems.contains(&name)
+            && self.systems.iter().any(is_own)
             && !self.systems.iter().any(|system| is_on_trial(system))
     }
 
@@ -161,6 +165,7 @@ pub fn running(node: &Node<'_>) -> Result<String> {
 pub fn look(node: &Node<'_>) -> Result<Ended> {
     let script = format!(
         "set -e; . /etc/os-release; echo $IMAGE_VERSION; \
+         grep -oP 'roothash=\\K\\w+' /proc/cmdline; \
          ls {ESP}/EFI/Linux > /run/test-systems || true; umount {ESP}; cat /run/test-systems; \
          echo ---; cat {FAILED} 2>/dev/null || true"
     );
@@ -169,11 +174,12 @@ pub fn look(node: &Node<'_>) -> Result<Ended> {
     let (first, failed) = said.split_once("---\n").context("an answer without its end")?;
     let mut lines = first.lines().map(str::to_owned);
     let running = lines.next().context("no version")?;
+    let root = lines.next().context("no root hash")?;
     let failed: Value = serde_yaml::from_str(failed).context("what has failed is no YAML")?;
     let word = |one: &Value, key: &str| one[key].as_str().unwrap_or_default().to_owned();
     let failed = failed.as_sequence().into_iter().flatten();
     let failed = failed.map(|one| (word(one, "version"), word(one, "why"))).collect();
-    Ok(Ended { running, systems: lines.collect(), failed })
+    Ok(Ended { running, root, systems: lines.collect(), failed })
 }
 
 /// The mount point for reading the ESP.
@@ -216,12 +222,15 @@ mod tests {
         let (old, new): (Version, Version) = ("1.0-1".parse().unwrap(), "1.0-2".parse().unwrap());
         let ended = |running: &str, systems: &[&str]| Ended {
             running: running.into(),
+            root: "d51d".into(),
             systems: systems.iter().map(|name| (*name).to_owned()).collect(),
             failed: vec![("1.0-2".into(), "first".into()), ("1.0-2".into(), "last".into())],
         };
         let proven = "trilith_1.0-1.efi";
         assert!(ended("1.0-1", &[proven]).rests_on(&old));
         assert!(ended("1.0-1", &[proven, "trilith-6.12.1+deb13-arm64-d51d.efi"]).rests_on(&old));
+        assert!(ended("1.0-1", &["trilith-6.12.1+deb13-amd64-d51d.efi"]).rests_on(&old));
+        assert!(!ended("1.0-1", &["trilith-6.12.1+deb13-amd64-beef.efi"]).rests_on(&old));
         assert!(ended("1.0-1", &[proven, "trilith_1.0-2+0-3.efi"]).rests_on(&old));
         assert!(!ended("1.0-1", &[proven, "trilith_1.0-2+2-1.efi"]).rests_on(&old));
         assert!(!ended("1.0-2", &[proven, "trilith_1.0-2+0-3.efi"]).rests_on(&new));

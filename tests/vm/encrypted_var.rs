@@ -88,7 +88,7 @@ pub(crate) fn encrypt(cluster: &Cluster) -> Result<()> {
 }
 
 /// Writes a file whose lines all differ.
-fn fill(node: &Node<'_>) -> Result<()> {
+pub(crate) fn fill(node: &Node<'_>) -> Result<()> {
     node.ssh(&format!(
         "cd /var/lib && seq -f '{TEXT} %g' 99999 > data && md5sum data > sum && sync"
     ))
@@ -110,7 +110,7 @@ fn reaches(node: &Node<'_>, state: &str) -> Result<()> {
     })
 }
 
-fn is_whole(node: &Node<'_>) -> Result<()> {
+pub(crate) fn is_whole(node: &Node<'_>) -> Result<()> {
     reaches(node, "complete")?;
     ensure!(node.var()? == "/dev/mapper/trilith-var ext4", "{}", node.var()?);
     node.ssh("sync && echo 1 > /proc/sys/vm/drop_caches && cd /var/lib && md5sum --check sum")?;

@@ -19,6 +19,7 @@ mod install; // installation from a USB stick
 mod kept; // /var on a disk of its own, on loop devices
 mod kernel; // unit tests on the image's kernel
 mod loops; // an installation on loop devices, step by step
+mod majors; // from Debian 13 to 14 and back (ci/majors)
 mod medium; // `trilith usb` on a real disk
 mod mirror; // a mirrored system disk
 mod nested; // VMs on a node with its own kernel: AppArmor, limits of CPU time, PCI devices
