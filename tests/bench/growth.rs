@@ -41,16 +41,18 @@ pub(crate) fn real(table: &mut Table, nodes: u16) -> Result<()> {
 
 /// Measures three coordinators and two hypervisors in containers, among simulated nodes.
 pub(crate) fn simulated(table: &mut Table, nodes: u16) -> Result<()> {
-    const LIMIT: Duration = Duration::from_mins(10);
     let lab = lab(nodes, 5)?;
     power_on(&lab)?;
     let mut others = simulated::Nodes::new(&lab, (6..=nodes).collect())?;
     table.add(&format!("{nodes} nodes, of which are simulated"), &(nodes - 5).to_string(), "");
-    timed(table, "  power-on of these, in groups of 50", || others.switch_on(50, LIMIT))?;
-    others.add_failures(table);
-    others.with_leases(table, &lab, |table| load::figures(table, &lab))?;
     others.answer_operators(&lab)?;
     apply(table, &lab)?;
+    // Two cores are too few for the leases and the sessions of 1000 nodes together.
+    table.add("  with their leases", "", "");
+    others.with_leases(table, &lab, |table| load::figures(table, &lab))?;
+    timed(table, "  with their sessions, which start in order", || others.start())?;
+    others.add_failures(table);
+    load::figures(table, &lab)?;
     timed(table, "  plan of a rollout", || upgrade(&lab, &[SECOND, "--plan"]).map(drop))?;
     timed(table, "  rollout, until two nodes are done", || {
         roll_out(&lab, &format!("n5: runs {SECOND}, rests"))
@@ -58,13 +60,27 @@ pub(crate) fn simulated(table: &mut Table, nodes: u16) -> Result<()> {
     others.add_failures(table);
     lab.names().into_iter().try_for_each(|name| lab.kill(name))?;
     others.switch_off();
-    timed(table, "  power-on of the whole site", || {
-        power_on(&lab)?;
-        others.switch_on(nodes.into(), LIMIT)
-    })?;
-    others.add_failures(table);
-    drop(others);
+    timed(table, "  power-on of the real nodes", || power_on(&lab))?;
+    power_on_ever_more(table, others, nodes);
     lab.down()
+}
+
+/// Switches on a quarter of the nodes at once, then half of them, then all, until that takes too long.
+fn power_on_ever_more(table: &mut Table, mut others: simulated::Nodes, nodes: u16) {
+    const LIMIT: Duration = Duration::from_mins(5);
+    for count in [nodes / 4, nodes / 2, nodes] {
+        let (begin, is_online) = (Instant::now(), others.switch_on(count, LIMIT));
+        let more = if is_online { "" } else { "more than " };
+        let time = format!("{more}{} s", begin.elapsed().as_secs());
+        table.add(&format!("  then of {count} nodes at once"), &time, "");
+        others.add_failures(table);
+        others.switch_off();
+        if !is_online {
+            return;
+        }
+        // The sessions that were not closed expire in this time.
+        sleep(Duration::from_secs(15));
+    }
 }
 
 fn apply(table: &mut Table, lab: &Lab) -> Result<()> {

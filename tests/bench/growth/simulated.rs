@@ -5,9 +5,10 @@ mod leases; // connections to the keepers
 mod sessions; // sessions and records in ZooKeeper
 
 use std::sync::Arc;
+use std::thread::sleep;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 use trilith_tests::lab::Lab;
@@ -37,12 +38,32 @@ impl Nodes {
         })
     }
 
-    /// Starts the nodes in groups of this size, each when all nodes before it are online. Fails if one takes longer than `limit`.
-    pub(super) fn switch_on(&mut self, group: usize, limit: Duration) -> Result<()> {
-        for ids in self.ids.chunks(group) {
-            self.runtime.block_on(self.sessions.start(ids, &mut self.tasks, limit))?;
-        }
+    /// Brings all nodes online, with little work for ZooKeeper.
+    pub(super) fn start(&mut self) -> Result<()> {
+        let _context = self.runtime.enter();
+        self.sessions.start_in_order(&self.ids, &mut self.tasks);
+        ensure!(self.are_online(Duration::from_hours(1)), "the simulated nodes do not start");
         Ok(())
+    }
+
+    /// Switches on all nodes up to this ID at once. Returns whether they are online within `limit`.
+    pub(super) fn switch_on(&mut self, last: u16, limit: Duration) -> bool {
+        let ids: Vec<u16> = self.ids.iter().copied().filter(|id| *id <= last).collect();
+        let _context = self.runtime.enter();
+        self.sessions.start_at_once(&ids, &mut self.tasks);
+        self.are_online(limit)
+    }
+
+    fn are_online(&self, limit: Duration) -> bool {
+        (1..=limit.as_secs()).any(|second| {
+            // The number of sessions sends no event.
+            sleep(Duration::from_secs(1));
+            let (online, all) = (self.sessions.online(), self.tasks.len());
+            if second % 30 == 0 {
+                eprintln!("{online} of {all} sessions are online");
+            }
+            online == all
+        })
     }
 
     pub(super) fn switch_off(&mut self) {

@@ -5,11 +5,12 @@ use std::convert::Infallible;
 use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use tokio::sync::{Barrier, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use trilith_core::cluster::vms::TREE as VMS;
@@ -29,6 +30,41 @@ enum Part {
     Rollout,
     Vms,
     Api,
+}
+
+impl Part {
+    fn tree(self) -> &'static str {
+        if self == Self::Rollout { ROLLOUT } else { VMS }
+    }
+
+    async fn read(self, client: &Client) -> Result<Cache> {
+        Ok(Cache::read(client.clone(), self.tree().into()).await?)
+    }
+
+    /// Writes the node's report, and marks the node as online.
+    async fn appear(self, client: &Client, id: u16) -> Result<()> {
+        let mark = match self {
+            Self::Rollout => format!("{ROLLOUT}/alive/{id}"),
+            Self::Vms => format!("{VMS}/nodes/{id}/alive"),
+            Self::Api => return Ok(()),
+        };
+        // The report of a real node has the ID of its boot.
+        let report = format!("{}/nodes/{id}", self.tree());
+        client.set_data(&report, &client.get_data(&report).await?.0, None).await?;
+        ensure!(matches!(client.delete(&mark, None).await, Ok(()) | Err(Error::NoNode)));
+        client.create(&mark, b"", &CreateMode::Ephemeral.with_acls(Acls::anyone_all())).await?;
+        Ok(())
+    }
+}
+
+fn parts(ids: &[u16]) -> impl Iterator<Item = (u16, Part)> {
+    ids.iter().flat_map(|id| [Part::Rollout, Part::Vms, Part::Api].map(|it| (*id, it)))
+}
+
+/// Lets few sessions work at a time, and none read before all have written.
+struct Order {
+    turns: Semaphore,
+    written: Barrier,
 }
 
 /// The state that all sessions share.
@@ -65,31 +101,27 @@ impl Sessions {
         Ok(Self { options, _certificates: copy, online: Arc::default(), lost: AtomicUsize::new(0) })
     }
 
-    /// Adds the sessions of these nodes to `tasks`, and waits until all in there are online.
-    pub(super) async fn start(
-        self: &Arc<Self>,
-        ids: &[u16],
-        tasks: &mut JoinSet<()>,
-        limit: Duration,
-    ) -> Result<()> {
-        for (id, part) in
-            ids.iter().flat_map(|id| [Part::Rollout, Part::Vms, Part::Api].map(|it| (*id, it)))
-        {
+    /// Adds the sessions of these nodes to `tasks`. Unlike real nodes, all write before the first one reads, which is much faster.
+    pub(super) fn start_in_order(self: &Arc<Self>, ids: &[u16], tasks: &mut JoinSet<()>) {
+        let order = Arc::new(Order {
+            turns: Semaphore::new(16),
+            written: Barrier::new(parts(ids).count()),
+        });
+        for (id, part) in parts(ids) {
+            tasks.spawn(Arc::clone(self).keep_in_order(Arc::clone(&order), id, part));
+        }
+    }
+
+    /// Adds the sessions of these nodes to `tasks`, which all start at once.
+    pub(super) fn start_at_once(self: &Arc<Self>, ids: &[u16], tasks: &mut JoinSet<()>) {
+        for (id, part) in parts(ids) {
             tasks.spawn(Arc::clone(self).keep(id, part));
         }
-        let (begin, online) = (Instant::now(), || Arc::strong_count(&self.online) - 1);
-        while online() < tasks.len() {
-            ensure!(
-                begin.elapsed() < limit,
-                "only {} of {} sessions after {limit:?}",
-                online(),
-                tasks.len()
-            );
-            // A number of references sends no event.
-            sleep(Duration::from_millis(100)).await;
-        }
-        eprintln!("{} nodes are online", tasks.len() / 3);
-        Ok(())
+    }
+
+    /// The number of sessions that are online.
+    pub(super) fn online(&self) -> usize {
+        Arc::strong_count(&self.online) - 1
     }
 
     /// The number of sessions that have ended since the last call.
@@ -97,10 +129,33 @@ impl Sessions {
         self.lost.swap(0, Ordering::Relaxed)
     }
 
+    async fn keep_in_order(self: Arc<Self>, order: Arc<Order>, id: u16, part: Part) {
+        let turn = order.turns.acquire().await;
+        let client = loop {
+            if let Ok(client) = session(&self.options).await
+                && part.appear(&client, id).await.is_ok()
+            {
+                break client;
+            }
+        };
+        drop(turn);
+        if order.written.wait().await.is_leader() {
+            eprintln!("all nodes have written");
+        }
+        let turn = order.turns.acquire().await;
+        let cache = part.read(&client).await;
+        drop((turn, client));
+        if let Ok(cache) = cache {
+            let Err(_) = self.follow(cache, part).await;
+        }
+        self.lost.fetch_add(1, Ordering::Relaxed);
+        self.keep(id, part).await;
+    }
+
     async fn keep(self: Arc<Self>, id: u16, part: Part) {
         loop {
             if let Ok(client) = session(&self.options).await {
-                let Err(_) = self.follow(&client, id, part).await;
+                let Err(_) = self.join(&client, id, part).await;
                 self.lost.fetch_add(1, Ordering::Relaxed);
             }
             // A real node pauses as long.
@@ -108,20 +163,13 @@ impl Sessions {
         }
     }
 
-    async fn follow(&self, client: &Client, id: u16, part: Part) -> Result<Infallible> {
-        let (tree, mark) = match part {
-            Part::Rollout => (ROLLOUT, Some(format!("{ROLLOUT}/alive/{id}"))),
-            Part::Vms => (VMS, Some(format!("{VMS}/nodes/{id}/alive"))),
-            Part::Api => (VMS, None),
-        };
-        let mut cache = Cache::read(client.clone(), tree.into()).await?;
-        if let Some(mark) = mark {
-            // The report of a real node has the ID of its boot.
-            let report = format!("{tree}/nodes/{id}");
-            client.set_data(&report, &client.get_data(&report).await?.0, None).await?;
-            ensure!(matches!(client.delete(&mark, None).await, Ok(()) | Err(Error::NoNode)));
-            client.create(&mark, b"", &CreateMode::Ephemeral.with_acls(Acls::anyone_all())).await?;
-        }
+    async fn join(&self, client: &Client, id: u16, part: Part) -> Result<Infallible> {
+        let cache = part.read(client).await?;
+        part.appear(client, id).await?;
+        self.follow(cache, part).await
+    }
+
+    async fn follow(&self, mut cache: Cache, part: Part) -> Result<Infallible> {
         let _online = Arc::clone(&self.online);
         loop {
             if part == Part::Rollout {
