@@ -29,10 +29,16 @@ fn each_major_version_is_crossed_with_a_power_cut() -> Result<()> {
     let next =
         Release { version: version(SECOND)?, root: PathBuf::from(image).with_extension("root") };
     let old = Release { version: version(FIRST)?, root: trilith_tests::artifact::root()? };
+    let lists = tempfile::TempDir::new()?;
+    for Release { version, root } in [&old, &next] {
+        let name = format!("{}.packages.txt", version.label());
+        std::fs::copy(root.with_extension("packages.txt"), lists.path().join(name))?;
+    }
     let lab = Lab::tied(&Spec { releases: vec![old, next], slots: true, ..Spec::sample()? })?;
     zookeeper::use_older(&lab)?;
     let lab = boot_first(lab, "10m")?;
     api::prepare(&lab)?;
+    the_plan_names_each_major_version(&lab, &lists.path().to_string_lossy())?;
     with_writers(
         &lab,
         &[
@@ -53,6 +59,16 @@ fn each_major_version_is_crossed_with_a_power_cut() -> Result<()> {
     )?;
     keys::get_the_new_type(&lab)?;
     lab.down()
+}
+
+fn the_plan_names_each_major_version(lab: &Lab, lists: &str) -> Result<()> {
+    let plan = upgrade(lab, &[SECOND, "--plan", "--releases", lists])?;
+    let (_, majors) =
+        plan.split_once("Debian 13 to 14").context("the plan does not name Debian")?;
+    println!("{majors}");
+    ensure!(["Ceph 18 to 20", "PostgreSQL 17 to 18"].iter().all(|it| majors.contains(it)));
+    ensure!(["writes:", "way back:"].iter().all(|it| majors.matches(it).count() >= 3));
+    Ok(())
 }
 
 type Stage = (&'static str, fn(&Lab) -> Result<()>);
