@@ -13,9 +13,28 @@ const CLIENT: &str = "--full '[t]rilith-drain between'";
 pub(super) fn a_move_is_safe_from_its_client_and_its_source(lab: &Lab) -> Result<()> {
     trilith(lab, &format!("vm create r1 {LIKE} --on n3 --on n4"))?;
     trilith(lab, "vm move r1 --to n4")?;
+    a_vm_moves_after_libvirt_has_restarted_during_its_start(lab)?;
     a_vm_with_access_to_the_node_is_refused(lab)?;
     a_vm_that_is_stranded_starts_again(lab)?;
     trilith(lab, "vm delete --yes --purge r1").map(drop)
+}
+
+/// The agent gets an error, although libvirt completes the start.
+fn a_vm_moves_after_libvirt_has_restarted_during_its_start(lab: &Lab) -> Result<()> {
+    let node = lab.node("n4")?;
+    trilith(lab, "vm stop --now r1")?;
+    let restart = "until pgrep --full gues[t]=r1; do sleep 0.02; done; systemctl restart libvirtd";
+    node.shell(&format!("systemd-run --unit disturb sh -c '{restart}'"))?;
+    trilith(lab, "vm start r1 --detach")?;
+    node.until("it runs, and libvirt is back", PATIENCE, || {
+        node.shell("! systemctl is-active disturb && trilithd status --subject libvirt --wait converged --timeout 10")?;
+        ensure!(vm(lab, "r1")?.state == ViewState::Running, "it does not run");
+        Ok(())
+    })?;
+    node.until("it has moved", PATIENCE, || trilith(lab, "vm move r1 --to n3"))?;
+    // Only a VM that the controller knows as running can return.
+    trilith(lab, "vm move r1 --to n4")?;
+    node.shell("virsh domstate r1 | grep running").map(drop)
 }
 
 fn a_vm_with_access_to_the_node_is_refused(lab: &Lab) -> Result<()> {

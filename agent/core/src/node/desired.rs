@@ -215,6 +215,7 @@ pub fn vms(config: &Config, id: NodeId, secrets: &NodeSecrets) -> orders::Desire
         architecture: Architecture::NATIVE,
         secret: secrets.ceph.libvirt_uuid.clone(),
         user,
+        key: libvirt(config, id, secrets).secrets().pop(),
         upstream,
         devices,
     }

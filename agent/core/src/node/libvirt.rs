@@ -63,7 +63,7 @@ pub struct Desired {
 }
 
 impl Desired {
-    /// All secrets that libvirt should have.
+    /// All secrets that libvirt should have. VMs start with the last one.
     pub fn secrets(&self) -> Vec<StorageSecret> {
         let second = self
             .login

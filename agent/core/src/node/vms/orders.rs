@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::definition::{Processor, definition};
 use super::live::{self, Action, Hardware, Recent, Running};
+use crate::node::libvirt::StorageSecret;
 use crate::types::architecture::Architecture;
 use crate::types::names::{IfName, LabelKey, PciPath, VmId, VmName};
 use crate::types::networks::functions::Reservations;
@@ -46,6 +47,9 @@ pub struct Desired {
     /// The Ceph user of VMs after a replacement of the keys, which has another secret ([`super::login`]).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
+    /// The secret with which VMs open their disks. The subject `libvirt` defines it.
+    #[serde(skip)]
+    pub key: Option<StorageSecret>,
     /// The link of the upstream network.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub upstream: Option<Upstream>,
@@ -92,6 +96,8 @@ pub struct Observed {
     pub orders: Option<Orders>,
     /// The VMs in libvirt that were started by an order, here or on another node; `None`: libvirt does not answer.
     pub domains: Option<BTreeMap<VmId, Seen>>,
+    /// Whether libvirt is about to get [`Desired::key`]: after each start of its daemon, and when the key changes.
+    pub awaits_key: bool,
     /// The agent's notes.
     pub starts: Starts,
     /// Seconds since the last request to shut down.
@@ -152,7 +158,9 @@ impl Subject for Vms {
     /// Problems of a single VM are in its state, where its users see them, and never problems of the node.
     fn plan(desired: &Desired, observed: &Observed) -> Plan<Step> {
         let Some(domains) = &observed.domains else { return Plan::default() };
-        let arrived = domains.iter().filter(|(vm, seen)| !observed.has_noted(vm, seen.start));
+        let arrived = domains.iter().filter(|(vm, seen)| {
+            !observed.has_noted(vm, seen.start) || observed.runs_despite_error(vm, seen)
+        });
         let mut steps: Vec<Step> =
             arrived.map(|(vm, seen)| Step::Note(vm.clone(), left(seen.start))).collect();
         steps.extend(desired.shared().filter(|_| observed.unnamed).map(Step::NameLink));
@@ -171,6 +179,11 @@ impl Subject for Vms {
             _ if observed.has_noted(vm, order.start) => None,
             _ => Some(start(vm, order, desired, Processor { kvm: observed.kvm, hidden })),
         }));
+        if observed.awaits_key {
+            steps.retain(|it| {
+                !matches!(it, Step::Start { .. } | Step::Change(_, Action::Edit(_), _))
+            });
+        }
         let mut starts = 0;
         steps.retain(|step| {
             starts += usize::from(matches!(step, Step::Start { .. }));
@@ -193,6 +206,13 @@ impl Observed {
     /// Whether this start, or a later one, is noted.
     fn has_noted(&self, vm: &VmId, start: u64) -> bool {
         self.starts.get(vm).is_some_and(|noted| noted.start >= start)
+    }
+
+    /// Whether a start is noted as failed although its VM runs: a daemon that is stopping closes the connection, and completes
+    /// the start. With that note, the controller would take the VM for ended after its next move.
+    fn runs_despite_error(&self, vm: &VmId, seen: &Seen) -> bool {
+        let noted = self.starts.get(vm).filter(|noted| noted.start == seen.start);
+        has_qemu(&seen.state) && noted.is_some_and(|it| matches!(it.state, RunState::Failed { .. }))
     }
 
     /// The states of all VMs. Those that have just arrived are left out until they are noted: the controller may order a

@@ -157,6 +157,12 @@ fn secrets(connect: &Connect, wanted: &[StorageSecret]) -> Result<BTreeMap<Strin
     Ok(secrets)
 }
 
+/// Whether this subject has yet to define a secret, or to set its value.
+pub(super) fn is_pending(connect: &Connect, wanted: &StorageSecret) -> Result<bool, Error> {
+    let all = secrets(connect, std::slice::from_ref(wanted))?;
+    Ok(all.get(&wanted.uuid).is_none_or(|found| found.ours && found.value != Value::Right))
+}
+
 /// The UUID of the agent's own secret, looked up by its usage. Reading the usage of a secret is impossible with `virt`
 /// 0.4.3: its `get_usage_id` frees a string that belongs to libvirt.
 fn own(connect: &Connect, usage: &str) -> Result<Option<String>, Error> {

@@ -23,7 +23,7 @@ use virt::error::{Error, ErrorNumber};
 use virt::sys;
 
 use super::files::{self, FileError, Ids, Staged, Watched};
-use super::libvirt::{CallError, Prober, SOCKET, Worker, address};
+use super::libvirt::{CallError, Prober, SOCKET, Worker, address, is_pending};
 use crate::boot;
 use crate::reconcile::{Host, HostError};
 use crate::wake;
@@ -106,6 +106,7 @@ impl OrderedVms {
         let (domains, hardware) = found.map(|found| (found.states, found.hardware)).unzip();
         let has_orders = orders.as_ref().is_some_and(|orders| !orders.vms.is_empty());
         let kvm = has_orders && self.prober.look().await == Kvm::Works;
+        let awaits_key = has_orders && domains.is_some() && self.awaits_key(desired).await;
         let stops = |vm: &VmId| {
             let order = orders.as_ref().and_then(|orders| orders.vms.get(vm));
             let seen = domains.as_ref().and_then(|domains| domains.get(vm));
@@ -122,6 +123,7 @@ impl OrderedVms {
             boot: boot::id(),
             orders,
             domains,
+            awaits_key,
             starts,
             asked: asked.collect(),
             kvm,
@@ -131,6 +133,18 @@ impl OrderedVms {
             unnamed: desired.shared().map_or(Ok(false), link::is_unnamed)?,
             functions: reservations()?,
         })
+    }
+
+    /// Whether libvirt lacks the key for the disks of VMs, or does not answer.
+    async fn awaits_key(&mut self, desired: &Desired) -> bool {
+        let Some(key) = desired.key.clone() else { return false };
+        // Two lists of secrets, the agent's two secrets, and a value.
+        self.requests = self.requests.saturating_add(5);
+        let awaits = self.worker.call(move |it| is_pending(it, &key)).await.unwrap_or(true);
+        if awaits {
+            self.again = Some(Instant::now() + SOON);
+        }
+        awaits
     }
 
     /// Adds the addresses that guest agents have reported.

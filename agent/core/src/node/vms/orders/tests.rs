@@ -8,7 +8,7 @@ use crate::golden;
 /// `plans/vm_orders`: the steps, then the states behind a `=`.
 #[test]
 fn golden_plans() {
-    golden::check_cases("vm_orders", 13, "steps.txt", |read| {
+    golden::check_cases("vm_orders", 15, "steps.txt", |read| {
         let desired: Desired = serde_yaml::from_str(&read("desired.yaml")).unwrap();
         let observed: Observed = match serde_yaml::from_str(&read("observed.yaml")) {
             Ok(observed) => observed,

@@ -1,0 +1,12 @@
+boot: b1
+orders:
+  boot: b1
+  vms:
+    00000000-0000-4000-8000-000000000001: {name: web1, start: 1, power: on, spec: {memory: 1073741824, firmware: bios}}
+    00000000-0000-4000-8000-000000000002: {name: web2, start: 1, power: on, spec: {memory: 1073741824, firmware: bios}}
+domains:
+  00000000-0000-4000-8000-000000000001: {start: 1, state: running}
+  00000000-0000-4000-8000-000000000002: {start: 1, state: ended, why: unknown}
+starts:
+  00000000-0000-4000-8000-000000000001: {start: 1, state: failed, error: End of file}
+  00000000-0000-4000-8000-000000000002: {start: 1, state: failed, error: End of file}
