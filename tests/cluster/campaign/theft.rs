@@ -1,5 +1,5 @@
 //! Tests `trilith cluster replace-node` while VMs and clients write: for a stolen coordinator, and then for a hypervisor that
-//! still runs.
+//! still runs. In between, it tests `trilith cluster replace-ceph-keys`.
 
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
@@ -44,6 +44,7 @@ fn nothing_of_a_replaced_server_opens_anything_and_no_write_is_lost() -> Result<
         anyhow::Ok((ended(rows)?, ended(tokens)?))
     })?;
     a_new_server_joins(lab)
+        .and_then(|()| the_keys_of_ceph_are_replaced_alone(lab))
         .and_then(|()| a_running_hypervisor_is_shut_out(lab))
         .inspect_err(|_| show(lab))?;
     let (table, list) = (sql(lab, "n1", "select it from kept")?, trilith(lab, "token list")?);
@@ -140,19 +141,38 @@ fn starts_of_osds(node: &Container<'_>) -> Result<Vec<u64>> {
     Ok(osds.iter().filter_map(|it| it["up_from"].as_u64()).collect())
 }
 
+/// `trilith cluster replace-ceph-keys` is interrupted once.
+fn the_keys_of_ceph_are_replaced_alone(lab: &Lab) -> Result<()> {
+    let command = |more: &[&str]| with_secrets(lab, "replace-ceph-keys", more);
+    let keys = || lab.node("n1")?.shell("ceph auth export | grep 'key = '");
+    let before = keys()?;
+    ensure!(lab.inside(|| run(&mut command(&["--plan"])?))?.contains("step 2"));
+    ensure!(keys()? == before, "the plan has changed a key");
+    interrupt(lab, command(&[])?, "step 1")?;
+    is_refused(lab, &mut lab.cluster().apply(&[])?, "replace-ceph-keys")?;
+    ensure!(lab.inside(|| Ok(command(&[])?.status()?))?.success());
+    let kept = keys()?.lines().filter(|key| before.contains(key)).count();
+    ensure!(kept == 0, "{kept} keys are the same");
+    all_formed(lab)
+}
+
+/// Kills a command in the middle of this step.
+fn interrupt(lab: &Lab, mut command: Command, step: &str) -> Result<()> {
+    let mut child = lab.inside(|| Ok(command.stderr(Stdio::piped()).spawn()?))?;
+    let mut lines = BufReader::new(child.stderr.take().context("it has no output")?).lines();
+    let mut lines = lines.by_ref().map_while(Result::ok).inspect(|line| println!("{line}"));
+    ensure!(lines.any(|line| line.contains(step)) && lines.next().is_some());
+    child.kill()?;
+    Ok(child.wait().map(drop)?)
+}
+
 /// The command is interrupted once, and stops once for a VM that cannot move.
 fn a_running_hypervisor_is_shut_out(lab: &Lab) -> Result<()> {
     let node = lab.node("n1")?;
     node.shell(BY_HAND)?;
     // A coordinator has all secrets that the nodes share.
     let loot = Loot::take(lab, "n2")?;
-    let mut first =
-        lab.inside(|| Ok(replace(lab, &["n4", "--force"])?.stderr(Stdio::piped()).spawn()?))?;
-    let mut lines = BufReader::new(first.stderr.take().context("it has no output")?).lines();
-    let mut lines = lines.by_ref().map_while(Result::ok).inspect(|line| println!("{line}"));
-    ensure!(lines.any(|line| line.contains("step 3")) && lines.next().is_some());
-    first.kill()?;
-    first.wait()?;
+    interrupt(lab, replace(lab, &["n4", "--force"])?, "step 3")?;
     is_refused(lab, &mut lab.cluster().apply(&[])?, "replace-node 4")?;
     ensure!(lab.cluster().bundle(4).is_err(), "the old server could get new secrets");
     is_refused(lab, &mut replace(lab, &["n4"])?, "cannot move: by-hand\n")?;
@@ -173,7 +193,12 @@ const BY_HAND: &str = r#"set -e; rbd create machines/by-hand --size 4M
     virsh start --paused by-hand"#;
 
 fn replace(lab: &Lab, words: &[&str]) -> Result<Command> {
-    let mut command = lab.cluster().operate(&[&["cluster", "replace-node"], words].concat())?;
+    with_secrets(lab, "replace-node", words)
+}
+
+/// A subcommand of `trilith cluster` that can read the secrets file.
+fn with_secrets(lab: &Lab, name: &str, words: &[&str]) -> Result<Command> {
+    let mut command = lab.cluster().operate(&[&["cluster", name], words].concat())?;
     command.arg("--identity").arg(lab.cluster().identity());
     Ok(command)
 }
