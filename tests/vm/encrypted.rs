@@ -1,5 +1,4 @@
-//! Tests encrypted OSDs on an installed node: one on the system disk, and one with its metadata on another disk. The
-//! cluster has one node.
+//! Tests encrypted OSDs in a cluster of one node: on the system disk, with metadata on another disk, and with new keys.
 
 use std::time::Instant;
 
@@ -12,6 +11,7 @@ use trilith_tests::machine::{BOOT, Bus, Disk, Hardware};
 use trilith_tests::network::Network;
 use trilith_tests::node::Node;
 
+use crate::discover::LESS_COMPILING;
 use crate::install::{TARGET, size_of_var, wait_installed};
 use crate::sriov::NOTHING;
 
@@ -40,6 +40,10 @@ const IDLE: [&str; 11] = [
 
 /// Sets `$uuid` and `$part` to the UUID and the partition of the OSD on the system disk.
 const OWN: &str = "set -e; part=/dev/nvme0n1p7; uuid=$(cryptsetup luksUUID $part)";
+
+/// Stops all OSDs and closes their devices, so that they start from what their disks have.
+const REOPEN: &str = "set -e; rm /var/lib/ceph/osd/*/ready; systemctl stop 'ceph-osd@*'; udevadm settle
+    for it in /dev/mapper/trilith-osd-*; do cryptsetup close $it; done; systemctl restart --no-block 'trilith-osd@*'";
 
 /// Replaces the pool by one with 4 placement groups. An emulated processor takes too long to recover 128.
 const SMALL_POOL: &str = r#"/usr/lib/trilith/trilith-rados admin \
@@ -102,6 +106,47 @@ fn encrypted_osds_survive_the_loss_of_a_disk_and_of_the_tpm() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn an_encrypted_osd_starts_after_new_keys_for_ceph() -> Result<()> {
+    let network = Network::isolate()?;
+    let cluster = Cluster::sample(&artifact::cluster("../warnings/one-server.yaml"))?;
+    cluster.edit(|file| {
+        file["nodes"][0].as_mapping_mut().map(|node| node.remove("vm_devices"));
+        file["nodes"][0]["osds"][0]["encrypted"] = true.into();
+    })?;
+    let mut spec = Node::spec(&network, &cluster, 1)?;
+    spec.disks = vec![Disk::of(artifact::image()?), Disk::empty("DATA", Bus::Nvme, 20)];
+    (spec.bundle, spec.drop_ins) = (Some(cluster.bundle(1)?), vec![LESS_COMPILING]);
+    spec.drop_ins.extend(["prometheus.service", "trilith-monitor.service"].map(|it| (it, NOTHING)));
+    (spec.memory, spec.tpm) = (8192, true);
+    let node = Node::switch_on(Hardware::assemble(spec)?, &cluster, 1)?;
+    node.wait_booted()?;
+    for it in ["zookeeper", "ceph", "osds", "patroni", "libvirt"] {
+        eventually(
+            &node,
+            &format!("trilithd status --subject {it} --wait converged --timeout 60"),
+        )?;
+    }
+    eventually(&node, "echo written | timeout 100 rados --pool machines put probe -")?;
+    let before = node.ssh("ceph auth get-key osd.0")?;
+
+    cluster.make_operator(&["--admin"])?;
+    let mut replace = cluster.operate(&["cluster", "replace-ceph-keys"])?;
+    replace.arg("--identity").arg(cluster.identity());
+    // On an emulated processor, Ceph sometimes answers too late. The same command then continues.
+    let report = node.console().until("Ceph has new keys", BOOT, || {
+        eprintln!(
+            "{}",
+            node.ssh("trilithd status --subject pools --wait converged --timeout 15 || true")?
+        );
+        run(&mut replace).inspect_err(|error| eprintln!("{error:#}"))
+    })?;
+    ensure!(report.contains("client.osd-lockbox."), "the key that stays is not named: {report}");
+    ensure!(node.ssh("ceph auth get-key osd.0")? != before, "the OSD has its old key");
+    node.ssh(&format!("rm /var/lib/ceph/osd/*/keyring && {{ {REOPEN}; }}"))?;
+    eventually(&node, "timeout 100 rados --pool machines get probe - | grep written").map(drop)
+}
+
 fn eventually(node: &Node<'_>, command: &str) -> Result<String> {
     // The pause leaves the emulated processor to Ceph.
     node.console().until(command, BOOT, || node.ssh(&format!("{command} || {{ sleep 5; false; }}")))
@@ -142,13 +187,11 @@ fn only_the_lockbox_gets_the_key(node: &Node<'_>) -> Result<()> {
 }
 
 fn another_tpm_needs_the_operator(node: &Node<'_>) -> Result<()> {
-    let close = "set -e; rm /var/lib/ceph/osd/*/ready; systemctl stop 'ceph-osd@*'; udevadm settle
-        for it in /dev/mapper/trilith-osd-*; do cryptsetup close $it; done; systemctl restart --no-block 'trilith-osd@*'";
-    node.ssh(&format!("set -e; tpm2_clear; {close}"))?;
+    node.ssh(&format!("set -e; tpm2_clear; {REOPEN}"))?;
     eventually(node, "grep 'the TPM cannot open its key' /run/trilith/osds/disk-nvme0n1/state")?;
     node.ssh("for uuid in $(cat /var/lib/ceph/osd/*/fsid); do ceph auth get-key client.osd-lockbox.$uuid >/run/trilith/osds/lockbox-$uuid; done")?;
     osds_serve(node)?;
-    node.ssh(&format!("! ls /run/trilith/osds/lockbox-* && {{ {close}; }}"))?;
+    node.ssh(&format!("! ls /run/trilith/osds/lockbox-* && {{ {REOPEN}; }}"))?;
     eventually(node, "test $(ls /var/lib/ceph/osd/*/ready | wc -l) = 2")?;
     osds_serve(node)
 }
