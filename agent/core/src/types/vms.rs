@@ -28,8 +28,12 @@ pub const ORDERS: &str = "/run/trilith-controller/vms.json";
 /// Smallest memory of a VM in bytes.
 pub const LEAST_MEMORY: u64 = 1 << 20;
 
+/// Seconds that an OS has for its shutdown, unless its VM has another [`Spec::shutdown_timeout`].
+pub const SHUTDOWN_TIMEOUT: u64 = 90;
+
 /// The description of a VM.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[expect(clippy::struct_excessive_bools, reason = "the settings are independent")]
 pub struct Spec {
     /// Number of CPUs.
     #[serde(default = "one")]
@@ -81,6 +85,15 @@ pub struct Spec {
     /// Whether it starts on another node when its node fails. If not, it runs on while its node is cut off.
     #[serde(default = "yes", skip_serializing_if = "Clone::clone")]
     pub ha: bool,
+    /// Seconds that its OS has for a shutdown before the VM is switched off, 1 to 86400; missing: 90.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shutdown_timeout: Option<u64>,
+    /// Whether a move may slow down its CPUs if it changes its memory faster than the network copies it.
+    #[serde(default = "yes", skip_serializing_if = "Clone::clone")]
+    pub throttle: bool,
+    /// Whether its guest agent freezes the file systems for snapshots, backups and replication.
+    #[serde(default = "yes", skip_serializing_if = "Clone::clone")]
+    pub freeze: bool,
     /// Text for people. Every role can read it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub notes: String,
@@ -106,17 +119,26 @@ impl Spec {
             snapshots: None,
             startup: Startup::default(),
             ha: true,
+            shutdown_timeout: None,
+            throttle: true,
+            freeze: true,
             notes: String::new(),
         }
+    }
+
+    /// Seconds that its OS has for a shutdown.
+    pub fn shutdown_seconds(&self) -> u64 {
+        self.shutdown_timeout.unwrap_or(SHUTDOWN_TIMEOUT)
     }
 
     /// Whether both descriptions give the same definition for libvirt.
     pub fn has_hardware_of(&self, other: &Self) -> bool {
         let Self { labels, placement, snapshots, startup, ha, notes, nics, .. } = other.clone();
+        let Self { shutdown_timeout, throttle, freeze, .. } = *other;
+        let own = Self { shutdown_timeout, throttle, freeze, ..self.clone() };
         self.networks().eq(other.networks())
             && self.functions().eq(other.functions())
-            && Self { nics, labels, placement, snapshots, startup, ha, notes, ..self.clone() }
-                == *other
+            && Self { nics, labels, placement, snapshots, startup, ha, notes, ..own } == *other
     }
 
     /// The network of each card.

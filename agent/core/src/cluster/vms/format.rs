@@ -13,6 +13,7 @@
 //! | 6 | cards in networks of VMs, SSH keys |
 //! | 7 | cards with virtual functions |
 //! | 8 | replication, given Ethernet addresses. Nodes that know it also take and remove the snapshots of backups, and apply the domains, reservations and ACLs of networks |
+//! | 9 | the time for a shutdown, VMs that are never throttled or frozen |
 
 use std::collections::BTreeMap;
 
@@ -21,7 +22,7 @@ use crate::types::names::{NodeId, NodeName};
 use crate::types::vms::{Spec, is_default};
 
 /// The newest format that this release knows.
-pub const NEWEST: u16 = EIGHTH;
+pub const NEWEST: u16 = NINTH;
 /// The format that adds the trash, among others.
 pub const SECOND: u16 = 2;
 /// The format that adds volumes.
@@ -36,6 +37,8 @@ pub const SIXTH: u16 = 6;
 const SEVENTH: u16 = 7;
 /// The format of the nodes that know backups and replication.
 pub const EIGHTH: u16 = 8;
+/// The format that adds the time for a shutdown, among others.
+pub const NINTH: u16 = 9;
 
 /// The lowest format that can hold a record.
 pub fn least(vm: &Vm) -> u16 {
@@ -56,6 +59,9 @@ pub fn least(vm: &Vm) -> u16 {
         snapshots,
         startup,
         ha,
+        shutdown_timeout,
+        throttle,
+        freeze,
         notes,
     } = &vm.spec;
     let second = [
@@ -74,7 +80,8 @@ pub fn least(vm: &Vm) -> u16 {
     ];
     let third = [!vm.attached.is_empty(), *tpm, !devices.is_empty(), limits.cpu > 0];
     let formats = [
-        (EIGHTH, &[vm.replicated.is_some(), nics.iter().any(|nic| nic.mac.is_some())][..]),
+        (NINTH, &[shutdown_timeout.is_some(), !throttle, !freeze][..]),
+        (EIGHTH, &[vm.replicated.is_some(), nics.iter().any(|nic| nic.mac.is_some())]),
         (SEVENTH, &[vm.spec.functions().next().is_some()]),
         (SIXTH, &[vm.spec.has_ports(), !vm.keys.is_empty()]),
         (FIFTH, &[startup.port.is_some()]),
