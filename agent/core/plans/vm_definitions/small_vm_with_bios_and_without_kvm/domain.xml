@@ -13,6 +13,7 @@
   <on_poweroff>destroy</on_poweroff>
   <on_reboot>restart</on_reboot>
   <on_crash>destroy</on_crash>
+  <pm><suspend-to-mem enabled='no'/><suspend-to-disk enabled='no'/></pm>
   <devices>
     <emulator>/usr/bin/qemu-system-x86_64</emulator>
     <controller type='pci' model='pcie-root'/>
@@ -28,12 +29,14 @@
       <driver name='qemu' type='raw' cache='none' discard='unmap'/>
       <source protocol='rbd' name='machines/vm-2f1f7a5e-0d1c-4c56-9a53-5a1d6ab0c0aa-disk0'><auth username='libvirt'><secret type='ceph' uuid='2f1f7a5e-0d1c-4c56-9a53-5a1d6ab0c001'/></auth></source>
       <target dev='sda' bus='scsi'/>
+      <address type='drive' controller='0' target='0' unit='0'/>
       <boot order='1'/>
     </disk>
     <disk type='network' device='disk'>
       <driver name='qemu' type='raw' cache='none' discard='unmap'/>
       <source protocol='rbd' name='machines/vm-2f1f7a5e-0d1c-4c56-9a53-5a1d6ab0c0aa-seed'><auth username='libvirt'><secret type='ceph' uuid='2f1f7a5e-0d1c-4c56-9a53-5a1d6ab0c001'/></auth></source>
       <target dev='sdb' bus='scsi'/>
+      <address type='drive' controller='0' target='17'/>
       <readonly/>
     </disk>
     <disk type='file' device='cdrom'>

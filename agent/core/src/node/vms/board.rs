@@ -21,6 +21,8 @@ pub(super) struct Board {
     pub(super) panic: &'static str,
     /// The model of the TPM.
     pub(super) tpm: &'static str,
+    /// The element that switches the sleep states of ACPI off. A VM in them would not react to a request to shut down.
+    pub(super) sleep: &'static str,
     plain: Uefi,
     secure: Uefi,
 }
@@ -45,6 +47,7 @@ const AMD64: Board = Board {
     video: "<video><model type='vga'/></video>",
     panic: "<panic model='isa'/>",
     tpm: "tpm-crb",
+    sleep: "\n  <pm><suspend-to-mem enabled='no'/><suspend-to-disk enabled='no'/></pm>",
     plain: Uefi {
         code: "/usr/share/OVMF/OVMF_CODE_4M.fd",
         secure: "",
@@ -59,7 +62,7 @@ const AMD64: Board = Board {
     },
 };
 
-/// KVM on arm64 has no CPU models, and QEMU can add no CPUs.
+/// KVM on arm64 has no CPU models, and QEMU can add no CPUs. The machine has no sleep states.
 const ARM64: Board = Board {
     cpu: "<cpu mode='host-passthrough'>",
     emulated_cpu: "<cpu mode='custom'><model>neoverse-n1</model>",
@@ -69,6 +72,7 @@ const ARM64: Board = Board {
     video: "<video><model type='virtio'/></video><input type='keyboard' bus='virtio'/><input type='tablet' bus='virtio'/>",
     panic: "<panic model='pvpanic'/>",
     tpm: "tpm-tis",
+    sleep: "",
     plain: Uefi {
         code: "/usr/share/AAVMF/AAVMF_CODE.fd",
         secure: "",

@@ -10,6 +10,7 @@ use super::board::{Board, Uefi};
 use super::child;
 use super::login;
 use super::orders::{Desired, SHARED_LINK, Upstream};
+use super::scsi;
 use crate::node::vm_networks::names;
 use crate::types::architecture::Architecture;
 use crate::types::names::{MacAddr, PciPath, VmId, VmName};
@@ -85,7 +86,7 @@ pub fn definition(
   <clock offset='utc'/>
   <on_poweroff>destroy</on_poweroff>
   <on_reboot>restart</on_reboot>
-  <on_crash>destroy</on_crash>
+  <on_crash>destroy</on_crash>{sleep}
   <devices>
     <emulator>{emulator}</emulator>{own}{common}
   </devices>
@@ -99,6 +100,7 @@ pub fn definition(
         machine = architecture.machine(),
         emulator = architecture.emulator(),
         features = board.uefi(spec).features,
+        sleep = board.sleep,
         own = own_devices(vm, order, desired)?,
         common = common_devices(vm, name, board),
         screen = screen(vm),
@@ -140,12 +142,14 @@ fn own_devices(vm: &VmId, order: &Order, desired: &Desired) -> Result<String, St
     let mut devices = "\n    <controller type='pci' model='pcie-root'/>".to_owned();
     devices += &"\n    <controller type='pci' model='pcie-root-port'/>"
         .repeat(board.ports + spec.nics.len() + spec.functions().count() + spec.devices.len());
+    devices += scsi::bridge(spec.disks.len());
     for number in 0..spec.disks.len() {
         let boot = if number == 0 { boot(spec, Boot::Disk) } else { String::new() };
-        let more = boot + &iotune(spec.limits);
+        let more = scsi::own(number) + &boot + &iotune(spec.limits);
         devices += &disk(&volumes::disk(vm, number), number, &more, desired);
     }
-    devices += &disk(&volumes::seed(vm), spec.disks.len(), "\n      <readonly/>", desired);
+    let more = scsi::target(scsi::SEED) + "\n      <readonly/>";
+    devices += &disk(&volumes::seed(vm), spec.disks.len(), &more, desired);
     devices.extend(attached.iter().map(|it| volume(it, spec, desired)));
     devices += &drive(spec, desired);
     for (nic, mac) in spec.nics.iter().zip(macs(vm, spec)) {
@@ -297,16 +301,11 @@ pub(super) fn disk(volume: &str, number: usize, more: &str, desired: &Desired) -
 pub(super) fn volume(it: &Attached, spec: &Spec, desired: &Desired) -> String {
     let (number, name) = (FIRST_SLOT + usize::from(it.slot), escaped(it.name.as_str()));
     let mut more =
-        format!("\n      <serial>{name}</serial>{}{}", address(number), iotune(spec.limits));
+        format!("\n      <serial>{name}</serial>{}{}", scsi::target(number), iotune(spec.limits));
     if it.slot == 0 && spec.disks.is_empty() && !spec.boot.is_empty() {
         more += &boot(spec, Boot::Disk);
     }
     disk(&volumes::separate(&it.id), number, &more, desired)
-}
-
-/// The SCSI address of the disk with this number. Without one, libvirt would need a controller for every 7 disks.
-pub(super) fn address(number: usize) -> String {
-    format!("\n      <address type='drive' controller='0' target='{number}'/>")
 }
 
 /// A volume in Ceph, with the key for it.
