@@ -12,30 +12,34 @@ use crate::done;
 
 /// The time limit of a request in seconds. By default, libvirt waits for ever.
 const LIMIT: c_int = 10;
+/// The same for a freeze or a thaw, which run hooks and write caches. Windows alone may take a minute.
+const FREEZE_LIMIT: c_int = 120;
 
-fn limit(vm: &Domain) -> Result<(), Error> {
+fn limit(vm: &Domain, seconds: c_int) -> Result<(), Error> {
     // SAFETY: the VM's object is valid while it is borrowed.
-    done(unsafe { sys::virDomainAgentSetResponseTimeout(vm.as_ptr(), LIMIT, 0) })
+    done(unsafe { sys::virDomainAgentSetResponseTimeout(vm.as_ptr(), seconds, 0) })
 }
 
 /// Makes the OS write all its data to the disks, and hold back further writes.
 pub fn freeze(vm: &Domain) -> Result<(), Error> {
-    limit(vm)?;
+    limit(vm, FREEZE_LIMIT)?;
     // SAFETY: as above; an empty list stands for all file systems.
     done(unsafe { sys::virDomainFSFreeze(vm.as_ptr(), ptr::null_mut(), 0, 0) })
 }
 
-/// Lets the OS write again.
-pub fn thaw(vm: &Domain) -> Result<(), Error> {
-    limit(vm)?;
+/// Lets the OS write again, and returns whether a file system was still frozen. Windows ends a freeze by itself after ten
+/// seconds, and then reports an error.
+pub fn thaw(vm: &Domain) -> Result<bool, Error> {
+    limit(vm, FREEZE_LIMIT)?;
     // SAFETY: as above.
-    done(unsafe { sys::virDomainFSThaw(vm.as_ptr(), ptr::null_mut(), 0, 0) })
+    let count = unsafe { sys::virDomainFSThaw(vm.as_ptr(), ptr::null_mut(), 0, 0) };
+    done(count).map(|()| count > 0)
 }
 
 /// All IP addresses of the OS, each after the Ethernet address of its interface. [`Domain::interface_addresses`] would
 /// crash for an interface without an Ethernet address.
 pub fn addresses(vm: &Domain) -> Result<Vec<(String, String)>, Error> {
-    limit(vm)?;
+    limit(vm, LIMIT)?;
     let (mut list, source) = (ptr::null_mut(), sys::VIR_DOMAIN_INTERFACE_ADDRESSES_SRC_AGENT);
     // SAFETY: as above; `list` is a variable of this function.
     let count = unsafe { sys::virDomainInterfaceAddresses(vm.as_ptr(), &raw mut list, source, 0) };

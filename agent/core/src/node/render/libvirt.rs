@@ -86,6 +86,8 @@ log_outputs = \"3:journald\"
 # Connections to a failed peer are closed after 30 s.
 keepalive_interval = 5
 keepalive_count = 5
+# Each call that waits for the OS of a VM occupies a worker. Workers start on demand.
+max_workers = 512
 ",
     );
     text

@@ -10,9 +10,9 @@ use std::net::IpAddr;
 use roxmltree::{Document, Node};
 use serde::{Deserialize, Serialize};
 
-use super::definition::{self, GIVEN, address, card, disk, drive, escaped, iotune, mac, macs};
+use super::definition::{self, GIVEN, card, disk, drive, escaped, iotune, mac, macs};
 use super::orders::Desired;
-use super::{child, cpus, functions, memory};
+use super::{child, cpus, functions, memory, scsi};
 use crate::types::names::{MacAddr, VmId};
 use crate::types::networks::functions::Reservations;
 use crate::types::vms::live::{Control, Done, Live};
@@ -49,6 +49,10 @@ pub struct Hardware {
     pub memory: u64,
     /// libvirt's name of each disk, by its volume.
     pub disks: BTreeMap<String, String>,
+    /// The number of the disk whose SCSI address the seed has, if an earlier release has started the VM.
+    pub seed: Option<usize>,
+    /// Whether its OS has suspended it to RAM, which is possible if an earlier release has started it.
+    pub asleep: bool,
     /// The volume in the CD drive.
     pub cd: Option<String>,
     /// Whether a command has paused the VM.
@@ -67,6 +71,8 @@ pub enum Recent {
     Freeze,
     /// To thaw them.
     Thaw,
+    /// One of both, without an answer so far. It will store [`Done`], so no other change may begin.
+    Call,
 }
 
 /// One change of a running VM.
@@ -80,9 +86,11 @@ pub enum Action {
     Suspend,
     /// Let the CPUs continue, then store [`Done`].
     Resume,
-    /// Store [`Done`], then freeze the file systems.
+    /// End the sleep of the OS.
+    Wake,
+    /// Store that the file systems may be frozen, freeze them, then store [`Done`] with the result.
     Freeze,
-    /// Thaw the file systems, then store [`Done`].
+    /// Thaw the file systems, then store [`Done`] with the result.
     Thaw,
 }
 
@@ -133,18 +141,19 @@ pub(super) fn next(
     desired: &Desired,
 ) -> Option<(Action, Done)> {
     let done = &vm.live.done;
+    if vm.recent == Some(Recent::Call) {
+        return None;
+    }
+    if vm.hardware.asleep {
+        return Some((Action::Wake, done.clone()));
+    }
+    if let Some(change) = thaw(vm.live, vm.recent, order).filter(|_| !vm.hardware.paused) {
+        return Some(change);
+    }
     let answers = vm.live.agent && !vm.hardware.paused;
     let freeze = order.and_then(|order| order.freeze.clone());
-    let is_over = match vm.recent {
-        None => true,
-        Some(Recent::Freeze) => freeze != done.freeze,
-        Some(Recent::Thaw) => false,
-    };
-    if answers && done.frozen && is_over {
-        return Some((Action::Thaw, Done { frozen: false, ..done.clone() }));
-    }
     if answers && !done.frozen && freeze.is_some() && freeze != done.freeze {
-        return Some((Action::Freeze, Done { frozen: true, freeze, ..done.clone() }));
+        return Some((Action::Freeze, Done { frozen: true, freeze, held: None, ..done.clone() }));
     }
     let order @ Order { control: Control { changes, resets, suspended }, power, .. } = order?;
     // A suspended VM cannot shut down.
@@ -165,13 +174,33 @@ pub(super) fn next(
     Some((action, next))
 }
 
+/// Thaws the file systems after their snapshot, after a failure, or after [`FROZEN`] seconds. Unlike other changes, this is
+/// possible while the VM moves.
+pub(super) fn thaw(
+    live: &Live,
+    recent: Option<Recent>,
+    order: Option<&Order>,
+) -> Option<(Action, Done)> {
+    let done = &live.done;
+    let held = match (recent, order) {
+        (Some(Recent::Call | Recent::Thaw), _) => return None,
+        (Some(Recent::Freeze), Some(order)) if done.held.is_none() && done.freeze.is_some() => {
+            (order.freeze != done.freeze).then_some(true)?
+        }
+        _ => false,
+    };
+    let thawed = || (Action::Thaw, Done { frozen: false, held: Some(held), ..done.clone() });
+    (live.agent && done.frozen).then(thawed)
+}
+
 /// Adds the virtual functions beside the standby cards, once for each QEMU process. So a function that is removed for a move
 /// stays removed. `boot`: the kernel's ID of this boot.
 pub(super) fn plug(vm: Running<'_>, boot: &str, reserved: &Reservations) -> Option<(Action, Done)> {
     let plugged = Some(format!("{boot} {}", vm.hardware.process));
     let device = |mac: &MacAddr| functions::device(*mac, reserved.get(mac)?).map(Edit::Attach);
     let edits: Vec<Edit> = vm.hardware.standby.iter().filter_map(device).collect();
-    let is_due = !edits.is_empty() && !vm.hardware.paused && vm.live.done.plugged != plugged;
+    let is_free = !vm.hardware.paused && vm.recent != Some(Recent::Call);
+    let is_due = !edits.is_empty() && is_free && vm.live.done.plugged != plugged;
     is_due.then(|| (Action::Edit(edits), Done { plugged, ..vm.live.done.clone() }))
 }
 
@@ -206,8 +235,10 @@ fn disks(vm: Running<'_>, spec: &Spec, desired: &Desired) -> Vec<Edit> {
     let edits = spec.disks.iter().enumerate().map(|(number, wanted)| {
         let volume = volumes::disk(vm.id, number);
         present(vm.hardware, &volume, wanted.size, spec.limits).unwrap_or_else(|| {
-            // The seed volume has taken one name.
-            let more = address(number + 1) + &iotune(spec.limits);
+            let is_taken = vm.hardware.seed == Some(number);
+            let address = if is_taken { scsi::target(number + 1) } else { scsi::own(number) };
+            let more = address + &iotune(spec.limits);
+            // The seed volume has taken one of libvirt's names, which the OS does not see.
             Edit::Attach(disk(&volume, number + 1, &more, desired))
         })
     });
@@ -269,7 +300,11 @@ pub fn read(xml: &str) -> Option<(Live, Hardware)> {
         let target = |name| child(device, "target").and_then(|target| target.attribute(name));
         match (device.tag_name().name(), device.attribute("device")) {
             ("disk", Some("cdrom")) => hardware.cd = volume(device),
-            ("disk", _) => hardware.disks.extend(volume(device).zip(target("dev").map(Into::into))),
+            ("disk", _) => {
+                hardware.disks.extend(volume(device).zip(target("dev").map(Into::into)));
+                hardware.seed =
+                    hardware.seed.or(child(device, "readonly").and(scsi::place(device)));
+            }
             ("interface", _) => {
                 let mac = child(device, "mac").and_then(|mac| mac.attribute("address"));
                 hardware.cards.extend(mac.map(str::to_owned));
@@ -320,6 +355,7 @@ impl fmt::Display for Action {
             Self::Reset => "reset",
             Self::Suspend => "suspend",
             Self::Resume => "resume",
+            Self::Wake => "wake",
             Self::Freeze => "freeze the file systems of",
             Self::Thaw => "thaw the file systems of",
         })

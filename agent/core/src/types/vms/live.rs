@@ -30,11 +30,14 @@ pub struct Done {
     /// Why the last change of the hardware has failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
-    /// The last snapshot for which the file systems were frozen.
+    /// The last snapshot for which a request to freeze the file systems has ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub freeze: Option<String>,
     /// Whether the file systems may still be frozen.
     pub frozen: bool,
+    /// Whether they were frozen until that snapshot was complete; missing: this is not known yet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub held: Option<bool>,
     /// The boot of the node and the number of the QEMU process there that has got its virtual functions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub plugged: Option<String>,
@@ -54,6 +57,9 @@ pub struct Live {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<String>)]
     pub addresses: Vec<IpAddr>,
+    /// Whether it should be off, and the request to shut down has reached it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub asked: bool,
     /// The IDs of the attached volumes that QEMU has open.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<String>)]

@@ -3,7 +3,7 @@
 //! It has its own connection to libvirt, because a start takes seconds, and the subject `libvirt` must report meanwhile
 //! whether the daemon answers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use tracing::warn;
 use trilith_core::node::libvirt::Kvm;
 use trilith_core::node::vms::live::{Action, FROZEN, Recent};
-use trilith_core::node::vms::orders::{AGAIN, Desired, Observed, Starts, Step, Vms, left};
+use trilith_core::node::vms::orders::{Desired, Observed, Starts, Step, Vms, left};
 use trilith_core::types::names::VmId;
 use trilith_core::types::networks::functions::{self, Reservations};
 use trilith_core::types::vms::{ORDERS, Orders, Power, RunState, Seen};
@@ -27,9 +27,11 @@ use super::libvirt::{CallError, Prober, SOCKET, Worker, address, is_pending};
 use crate::boot;
 use crate::reconcile::{Host, HostError};
 use crate::wake;
+use calls::Calls;
 use domains::Domains;
 use guests::Guests;
 
+mod calls; // calls that wait for the OS of a VM
 mod domains; // the states of VMs in libvirt
 mod guests; // the addresses of VMs
 mod link; // the name of the upstream link in definitions of VMs
@@ -43,6 +45,10 @@ const LIMIT: Duration = Duration::from_secs(25);
 
 /// Time until the next observation if the daemon does not answer, or for a change that causes no event.
 const SOON: Duration = Duration::from_secs(5);
+
+/// Time after which a request to shut down counts as delivered although its call lasts. The call ends only with the guest
+/// agent, and libvirt presses the power button instead if that agent is silent for five seconds.
+const DELIVERY: Duration = Duration::from_secs(10);
 
 /// A VM that has ended can have a saved state, snapshots and checkpoints, which prevent its removal.
 const EVERYTHING: sys::virDomainUndefineFlagsValues = sys::VIR_DOMAIN_UNDEFINE_MANAGED_SAVE
@@ -58,11 +64,17 @@ pub(crate) struct OrderedVms {
     files: Watched,
     /// The time of the last request to shut down.
     asked: BTreeMap<VmId, Instant>,
+    /// The VMs that such a request has reached.
+    delivered: BTreeSet<VmId>,
+    /// The calls with these requests.
+    shutdowns: Calls,
+    /// The calls that freeze or thaw file systems.
+    freezes: Calls,
     /// The time of the next observation, if no event triggers it earlier.
     again: Option<Instant>,
     /// The number of requests to the daemon.
     requests: u64,
-    /// The last request to each guest agent, with its time.
+    /// The last request to each guest agent, with the time of its end.
     recent: BTreeMap<VmId, (Recent, Instant)>,
     guests: Guests,
 }
@@ -86,6 +98,9 @@ impl OrderedVms {
         let mut worker = Worker::new(address());
         (worker.limit, worker.logs) = (LIMIT, false);
         Self {
+            delivered: BTreeSet::new(),
+            shutdowns: Calls::new(address(), worker.news()),
+            freezes: Calls::new(address(), worker.news()),
             worker,
             prober: Prober::default(),
             files: Watched::default(),
@@ -101,24 +116,17 @@ impl OrderedVms {
         self.files.on([ORDERS.into(), SOCKET.into()])?;
         let orders: Option<Orders> = read(ORDERS)?;
         let starts: Starts = read(STARTS)?.unwrap_or_default();
-        let found = self.domains().await?;
+        let recent = self.follow_freezes();
+        let mut found = self.domains().await?;
+        if let Some(found) = &mut found {
+            self.follow_shutdowns(orders.as_ref(), found);
+        }
         let stranded = found.as_ref().map(|found| found.stranded.clone()).unwrap_or_default();
         let (domains, hardware) = found.map(|found| (found.states, found.hardware)).unzip();
         let has_orders = orders.as_ref().is_some_and(|orders| !orders.vms.is_empty());
         let kvm = has_orders && self.prober.look().await == Kvm::Works;
         let awaits_key = has_orders && domains.is_some() && self.awaits_key(desired).await;
-        let stops = |vm: &VmId| {
-            let order = orders.as_ref().and_then(|orders| orders.vms.get(vm));
-            let seen = domains.as_ref().and_then(|domains| domains.get(vm));
-            order.is_some_and(|order| order.power == Power::Off)
-                && seen.is_some_and(|seen| matches!(seen.state, RunState::Running))
-        };
-        self.asked.retain(|vm, _| stops(vm));
-        if !self.asked.is_empty() {
-            self.again.get_or_insert(Instant::now() + Duration::from_secs(AGAIN));
-        }
         let asked = self.asked.iter().map(|(vm, at)| (vm.clone(), at.elapsed().as_secs()));
-        self.recent.retain(|_, (_, at)| at.elapsed().as_secs() < FROZEN);
         Ok(Observed {
             boot: boot::id(),
             orders,
@@ -129,10 +137,43 @@ impl OrderedVms {
             kvm,
             hardware: hardware.unwrap_or_default(),
             stranded,
-            recent: self.recent.iter().map(|(vm, (recent, _))| (vm.clone(), *recent)).collect(),
+            recent,
             unnamed: desired.shared().map_or(Ok(false), link::is_unnamed)?,
             functions: reservations()?,
         })
+    }
+
+    /// The recent requests to guest agents. To be called before the VMs are read, so that these have the result of each call
+    /// that counts as ended.
+    fn follow_freezes(&mut self) -> BTreeMap<VmId, Recent> {
+        for vm in self.freezes.collect().into_keys() {
+            self.recent.entry(vm).and_modify(|(_, at)| *at = Instant::now());
+        }
+        let lasts = |vm: &VmId| self.freezes.age(vm).is_some();
+        self.recent.retain(|vm, (_, at)| lasts(vm) || at.elapsed().as_secs() < FROZEN);
+        let all = self.recent.iter();
+        all.map(|(vm, (it, _))| (vm.clone(), if lasts(vm) { Recent::Call } else { *it })).collect()
+    }
+
+    /// Marks the VMs that a request to shut down has reached, and forgets the requests that are over.
+    fn follow_shutdowns(&mut self, orders: Option<&Orders>, found: &mut Domains) {
+        self.asked.retain(|vm, _| {
+            let (order, seen) = (orders.and_then(|it| it.vms.get(vm)), found.states.get(vm));
+            order.is_some_and(|order| order.power == Power::Off)
+                && seen.is_some_and(|it| matches!(it.state, RunState::Running | RunState::Paused))
+        });
+        self.delivered.retain(|vm| self.asked.contains_key(vm));
+        let ended = self.shutdowns.collect();
+        for (vm, seen) in found.states.iter_mut().filter(|(vm, _)| self.asked.contains_key(*vm)) {
+            // In libvirt, the call may wait for a move or a freeze.
+            let is_free = found.hardware.contains_key(vm) && self.freezes.age(vm).is_none();
+            if ended.get(vm) == Some(&true) || (is_free && self.shutdowns.age(vm) >= Some(DELIVERY))
+            {
+                self.delivered.insert(vm.clone());
+            }
+            seen.live.asked = self.delivered.contains(vm);
+            self.again = Some(Instant::now() + SOON);
+        }
     }
 
     /// Whether libvirt lacks the key for the disks of VMs, or does not answer.
@@ -150,7 +191,11 @@ impl OrderedVms {
     /// Adds the addresses that guest agents have reported.
     fn add_addresses(&mut self, states: &mut BTreeMap<VmId, Seen>) {
         let running = states.iter().filter(|(_, seen)| seen.state == RunState::Running);
-        let running = running.map(|(vm, _)| vm.clone()).collect();
+        // A guest agent answers no question while it shuts its OS down.
+        let running = running
+            .filter(|(vm, _)| !self.asked.contains_key(*vm))
+            .map(|(vm, _)| vm.clone())
+            .collect();
         let mut addresses = self.guests.of(running);
         for (vm, seen) in states.iter_mut().filter(|(_, seen)| seen.live.agent) {
             seen.live.addresses = addresses.remove(vm).unwrap_or_default();
@@ -193,19 +238,20 @@ impl OrderedVms {
             Step::Abandon(vm) => self.change(vm, abandon).await,
             Step::Shutdown(vm) => {
                 self.asked.insert(vm.clone(), Instant::now());
-                self.change(vm, |domain| domain.shutdown().map(drop)).await
+                Ok(self.shutdowns.begin(vm, step.to_string(), |it| it.shutdown().map(drop))?)
             }
             Step::Cut(vm) => self.change(vm, Domain::destroy).await,
             Step::NameLink(address) => Ok(link::name(*address).await?),
             Step::Change(vm, action, done) => {
+                let (own, done) = (action.clone(), done.clone());
+                let change = move |domain: &Domain| live::change(domain, &own, done);
                 let recent = match action {
-                    Action::Freeze => Some(Recent::Freeze),
-                    Action::Thaw => Some(Recent::Thaw),
-                    Action::Edit(_) | Action::Reset | Action::Suspend | Action::Resume => None,
+                    Action::Freeze => Recent::Freeze,
+                    Action::Thaw => Recent::Thaw,
+                    _ => return self.change(vm, change).await,
                 };
-                self.recent.extend(recent.map(|recent| (vm.clone(), (recent, Instant::now()))));
-                let (action, done) = (action.clone(), done.clone());
-                self.change(vm, move |domain| live::change(domain, &action, done)).await
+                self.recent.insert(vm.clone(), (recent, Instant::now()));
+                Ok(self.freezes.begin(vm, format!("{action} VM {vm}"), change)?)
             }
         }
     }

@@ -2,7 +2,10 @@ use serde_json::json;
 
 use super::super::definition::definition;
 use super::*;
+use crate::node::vms::arrival::objection;
 use crate::node::vms::definition::{Processor, mac};
+use crate::node::vms::orders::{Step, Vms};
+use crate::types::subject::Subject as _;
 use crate::types::vms::Disk;
 use crate::types::vms::features::Features;
 
@@ -139,7 +142,79 @@ fn file_systems_are_thawed_after_the_snapshot_or_after_the_time_limit() {
             case.order.freeze = None;
         }
         assert_eq!([case.step(), case.step()], [Some(Action::Thaw), None]);
+        assert_eq!(case.live.done.held, Some(!is_late));
     }
+}
+
+#[test]
+fn nothing_changes_during_a_freeze_and_a_failed_one_is_thawed_at_once() {
+    let mut case = Case::new();
+    case.order.freeze = Some("monday".into());
+    assert_eq!(case.step(), Some(Action::Freeze));
+    (case.recent, case.order.control.resets) = (Some(Recent::Call), 1);
+    assert_eq!(case.step(), None);
+    (case.recent, case.live.done.held) = (Some(Recent::Freeze), Some(false));
+    assert_eq!(
+        [case.step(), case.step(), case.step()],
+        [Some(Action::Thaw), Some(Action::Reset), None]
+    );
+    assert_eq!(case.live.done.held, Some(false));
+}
+
+#[test]
+fn a_vm_is_thawed_while_it_moves() {
+    let live = json!({"agent": true, "done": {"frozen": true}});
+    let seen = json!({id().as_str(): {"start": 1, "state": "running", "live": live}});
+    let observed = serde_json::from_value(json!({"domains": seen, "starts": seen})).unwrap();
+    let steps = Vms::plan(&Desired::default(), &observed).steps;
+    assert!(matches!(steps[..], [Step::Change(_, Action::Thaw, _)]), "{steps:?}");
+}
+
+#[test]
+fn a_sleeping_vm_is_woken() {
+    let mut case = Case::new();
+    case.hardware.asleep = true;
+    assert_eq!(case.step(), Some(Action::Wake));
+}
+
+/// The definition of a VM with this number of disks.
+fn with_disks(count: usize) -> (Order, String) {
+    let mut order = Case::new().order;
+    order.spec.disks = vec![Disk::new(512); count];
+    let processor = Processor { kvm: true, hidden: &Features::default() };
+    let xml = definition(&id(), &order, &Desired::default(), processor).unwrap();
+    (order, xml)
+}
+
+/// The address and the serial number of the last disk that a running VM gets for an order.
+fn added(xml: &str, order: &Order) -> String {
+    let (live, hardware) = read(xml).unwrap();
+    let vm = Running { id: &id(), live: &live, hardware: &hardware, recent: None };
+    let Some(Edit::Attach(disk)) = disks(vm, &order.spec, &Desired::default()).pop() else {
+        panic!("no disk")
+    };
+    disk.split_once("bus='scsi'/>").unwrap().1.to_owned()
+}
+
+#[test]
+fn an_added_disk_keeps_its_address_and_serial_number_at_the_next_start() {
+    for count in 1..16 {
+        let ((_, before), (order, after)) = (with_disks(count), with_disks(count + 1));
+        let disk = added(&before, &order);
+        assert!(after.contains(&disk) && !before.contains(&disk), "{disk}: {after}");
+        let addresses = after.matches("<address type='drive' controller='0'").count();
+        assert_eq!(addresses, after.matches("<disk ").count(), "{after}");
+        assert_eq!(objection(&after), Ok(None));
+    }
+    assert!(!with_disks(7).1.contains("<serial>"));
+    assert!(with_disks(9).1.contains("<serial>drive-scsi1-0-1<"));
+}
+
+#[test]
+fn an_added_disk_avoids_the_seed_of_a_vm_that_an_earlier_release_has_started() {
+    let old = with_disks(1).1.replace("target='17'", "target='0' unit='1'");
+    assert!(added(&old, &with_disks(2).0).contains("target='2'"));
+    assert!(added(&old, &with_disks(3).0).contains("target='0' unit='2'"));
 }
 
 #[test]

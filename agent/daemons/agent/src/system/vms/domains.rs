@@ -56,7 +56,8 @@ fn read(domain: &Domain, found: &mut Domains) -> Result<(), Error> {
         if seen.state == RunState::Running && has_job(domain) {
             found.moves = true;
         } else if seen.state == RunState::Running {
-            found.hardware.insert(vm.clone(), Hardware { paused, ..hardware });
+            let asleep = state == sys::VIR_DOMAIN_PMSUSPENDED;
+            found.hardware.insert(vm.clone(), Hardware { paused, asleep, ..hardware });
         }
     }
     if (state, reason.cast_unsigned()) == (sys::VIR_DOMAIN_PAUSED, sys::VIR_DOMAIN_PAUSED_MIGRATION)
@@ -68,7 +69,7 @@ fn read(domain: &Domain, found: &mut Domains) -> Result<(), Error> {
     Ok(())
 }
 
-fn has_job(domain: &Domain) -> bool {
+pub(super) fn has_job(domain: &Domain) -> bool {
     domain.get_job_info().is_ok_and(|job| job.r#type.cast_unsigned() != sys::VIR_DOMAIN_JOB_NONE)
 }
 

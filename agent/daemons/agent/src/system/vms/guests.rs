@@ -64,9 +64,9 @@ async fn follow(mut vms: watch::Receiver<BTreeSet<VmId>>, found: watch::Sender<A
         let mut addresses = found.borrow().clone();
         addresses.retain(|vm, _| running.contains(vm));
         for (vm, (due, first)) in times.iter_mut().filter(|(_, (due, _))| *due <= now) {
-            let id = vm.clone();
+            let (id, last) = (vm.clone(), addresses.get(vm).cloned());
             // After an error, the last answer stays.
-            match worker.call(move |connect| ask(connect, &id)).await {
+            match worker.call(move |connect| ask(connect, &id, last)).await {
                 Ok(Some(answer)) => _ = addresses.insert(vm.clone(), answer),
                 Ok(None) => _ = addresses.remove(vm),
                 Err(_) => {}
@@ -86,13 +86,21 @@ async fn follow(mut vms: watch::Receiver<BTreeSet<VmId>>, found: watch::Sender<A
 }
 
 /// The addresses of a VM; `None`: it has no guest agent, about which libvirt would log an error for each question.
-fn ask(connect: &Connect, vm: &VmId) -> Result<Option<Vec<IpAddr>>, Error> {
+fn ask(
+    connect: &Connect,
+    vm: &VmId,
+    last: Option<Vec<IpAddr>>,
+) -> Result<Option<Vec<IpAddr>>, Error> {
     let domain = Domain::lookup_by_uuid_string(connect, vm.as_str())?;
     let details = live::read(&domain.get_xml_desc(0)?);
-    let Some((_, hardware)) =
+    let Some((state, hardware)) =
         details.filter(|(live, _)| live.agent && !live.done.control.suspended)
     else {
         return Ok(None);
     };
+    // A question would wait for the freeze, and shorten its time limit.
+    if state.done.frozen {
+        return Ok(last);
+    }
     Ok(Some(live::addresses(&hardware.cards, &guest::addresses(&domain)?)))
 }

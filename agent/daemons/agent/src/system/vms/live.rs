@@ -1,6 +1,5 @@
 //! Changes running VMs.
 
-use tracing::warn;
 use trilith_core::node::vms::live::{self, Action, Edit, NAMESPACE};
 use trilith_core::types::vms::live::Done;
 use trilith_libvirt::{guest, limits};
@@ -8,28 +7,36 @@ use virt::domain::{Domain, SchedBandwidth, SchedulerInfo};
 use virt::error::Error;
 use virt::sys::{self, VIR_DOMAIN_AFFECT_LIVE as LIVE};
 
-/// Carries out a change, and stores that it is done. A refusal of QEMU or of the VM's OS is no error of the node.
+/// Carries out a change, and stores that it is done. Hardware that QEMU refuses is no error of the node.
 pub(super) fn change(vm: &Domain, action: &Action, done: Done) -> Result<(), Error> {
-    let answered = match action {
+    match action {
         Action::Edit(edits) => {
             let errors: Vec<String> = edits.iter().filter_map(|one| refusal(vm, one)).collect();
-            return store(vm, &Done { error: errors.into_iter().next(), ..done });
+            store(vm, &Done { error: errors.into_iter().next(), ..done })
         }
-        Action::Reset => return store(vm, &done).and_then(|()| vm.reset()).map(drop),
-        Action::Suspend => return store(vm, &done).and_then(|()| vm.suspend()).map(drop),
+        Action::Reset => store(vm, &done).and_then(|()| vm.reset()).map(drop),
+        Action::Suspend => store(vm, &done).and_then(|()| vm.suspend()).map(drop),
         Action::Resume => {
             if vm.get_state()?.0 == sys::VIR_DOMAIN_PAUSED {
                 vm.resume()?;
             }
-            return store(vm, &done);
+            store(vm, &done)
         }
-        Action::Freeze => store(vm, &done).and_then(|()| guest::freeze(vm)),
-        Action::Thaw => guest::thaw(vm).and_then(|()| store(vm, &done)),
-    };
-    if let Err(error) = answered {
-        warn!("cannot {action} VM {}: {:?}", vm.get_name()?, error.message());
+        Action::Wake => vm.pm_wakeup(0).map(drop),
+        Action::Freeze => {
+            // The controller takes the snapshot as soon as its name is stored.
+            store(vm, &Done { freeze: None, ..done.clone() })?;
+            let frozen = guest::freeze(vm);
+            let stored = store_result(vm, &Done { held: frozen.is_err().then_some(false), ..done });
+            frozen.and(stored)
+        }
+        Action::Thaw => {
+            let thawed = guest::thaw(vm);
+            let held = done.held.map(|held| held && matches!(thawed, Ok(true)));
+            let stored = store_result(vm, &Done { frozen: thawed.is_err(), held, ..done });
+            thawed.and(stored)
+        }
     }
-    Ok(())
 }
 
 /// Changes the hardware, and returns the reason if that has failed.
@@ -68,6 +75,12 @@ fn edit(vm: &Domain, edit: &Edit) -> Result<(), Error> {
             limits::disk(vm, name, *iops, *bandwidth)
         }
     }
+}
+
+/// Like [`store`], but does nothing while the VM moves: libvirt would block for half a minute and then refuse. The mark of the
+/// freeze stays, so the next node thaws again, which does no harm.
+fn store_result(vm: &Domain, done: &Done) -> Result<(), Error> {
+    if super::domains::has_job(vm) { Ok(()) } else { store(vm, done) }
 }
 
 fn store(vm: &Domain, done: &Done) -> Result<(), Error> {
