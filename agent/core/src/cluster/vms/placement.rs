@@ -19,6 +19,7 @@ use crate::types::vms::{Placement, Spec};
 pub mod balance; // moves that even out the nodes
 pub mod load; // the use of a node's CPUs in the last hour
 pub mod moves; // new nodes for VMs that leave theirs
+pub mod overhead; // the memory that QEMU needs for large VMs
 pub mod recovery; // new nodes for the VMs of failed ones
 pub mod spare; // memory that stays free for the VMs of one node
 
@@ -72,6 +73,8 @@ struct Candidate<'a> {
     name: &'a NodeName,
     /// Free memory in bytes.
     room: u64,
+    /// The part of it that is left after the whole [`overhead`] of the VMs there.
+    safe: u64,
     /// The virtual functions that are free, and those that the VM needs.
     functions: (Counts, Counts),
     /// Number of VMs there from which the VM should keep apart.
@@ -111,7 +114,7 @@ pub fn room_to_grow(
     // The VM is there already, whatever the rules for its place are.
     let found =
         candidate(&Spec::new(spec.cpus, spec.memory), id, Node { drained: false, ..*node }, vms);
-    found.map(|found| found.room).map_err(|why| format!("{} {why}", node.name))
+    found.map(|found| found.safe).map_err(|why| format!("{} {why}", node.name))
 }
 
 /// Returns a node for each of `count` VMs with the same description. `vms`: all VMs on record.
@@ -124,11 +127,11 @@ pub fn place(
     nodes: &BTreeMap<NodeId, Node<'_>>,
     vms: &BTreeMap<VmId, Vm>,
 ) -> Result<Vec<NodeId>, NoRoom> {
-    let memory = takes(spec);
+    let memory = overhead::whole(spec, 0);
     let (mut candidates, mut refused) = (Vec::new(), BTreeMap::new());
     for (id, node) in nodes {
         match candidate(spec, *id, *node, vms) {
-            Ok(candidate) => candidates.push(candidate),
+            Ok(candidate) => candidates.push(Candidate { room: candidate.safe, ..candidate }),
             Err(why) => _ = refused.insert(node.name.clone(), why),
         }
     }
@@ -188,10 +191,12 @@ fn candidate<'a>(
         None => 0,
         own => here().filter(|vm| group(&vm.spec.placement) == own).count(),
     };
+    let room = room(hosting, here());
     Ok(Candidate {
         node: id,
         name: node.name,
-        room: room(hosting, here()),
+        room,
+        safe: here().map(overhead::extra).fold(room, u64::saturating_sub),
         functions: (free, needed),
         rivals: members(|placement| &placement.spread),
         partners: members(|placement| &placement.together),

@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use super::{Candidate, Node, candidate, takes};
+use super::{Candidate, Node, candidate, overhead, takes};
 use crate::cluster::vms::{Vm, Volumes, moves};
 use crate::types::names::{NodeId, VmId, size};
 use crate::types::status::hosting::{self, Hosting};
@@ -145,8 +145,9 @@ pub(super) fn target<'a>(
             Err(why) => refused.push(format!("{} {why}", node.name)),
         }
     }
+    let whole = overhead::whole(&vm.spec, vm.attached.len());
     let best = match fill {
-        Fill::Evenly => fitting.into_iter().min_by_key(Candidate::rank),
+        Fill::Evenly => fitting.into_iter().min_by_key(|it| (it.safe < whole, it.rank())),
         Fill::Tightly => fitting.into_iter().min_by_key(|found| (found.room, found.node)),
     };
     best.ok_or_else(|| {

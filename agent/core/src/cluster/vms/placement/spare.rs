@@ -6,12 +6,15 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use super::{Node, admit, room, takes};
+use super::{Node, admit, overhead, room, takes};
 use crate::cluster::vms::{Vm, Volumes};
 use crate::types::names::{NodeId, VmId, size};
 
 /// The VMs on record of each node.
 type Guests<'a> = BTreeMap<NodeId, Vec<&'a Vm>>;
+
+/// The bytes with which a VM counts in addition to [`takes`].
+type Extra = fn(&Vm) -> u64;
 
 /// Checks a change. `changed`: the new records, of new VMs or of some in `before`. If the reserve is too small already, a
 /// change is permitted that does not make it worse.
@@ -25,9 +28,13 @@ pub fn check(
 ) -> Result<(), String> {
     let mut after: BTreeMap<&VmId, &Vm> = before.iter().collect();
     after.extend(changed.iter().map(|vm| (&vm.id, vm)));
-    let was = homeless(nodes, before.values());
-    let all = homeless(nodes, after.into_values()).into_iter();
-    let grown = all.filter(|(id, memory)| was.get(id).is_none_or(|was| memory > was));
+    // A drain must find room by its own count, and should leave room for the whole overhead.
+    let counts: [Extra; 2] = [|_| 0, overhead::extra];
+    let grown = counts.into_iter().flat_map(|extra| {
+        let was = homeless(nodes, before.values(), extra);
+        let all = homeless(nodes, after.values().copied(), extra).into_iter();
+        all.filter(move |(id, memory)| was.get(id).is_none_or(|was| memory > was))
+    });
     let worst = grown.max_by_key(|(id, memory)| (*memory, Reverse(*id)));
     let Some((node, memory)) = worst.and_then(|(id, memory)| Some((nodes.get(&id)?, memory)))
     else {
@@ -46,6 +53,14 @@ pub fn reserve<'a>(
     nodes: &BTreeMap<NodeId, Node<'_>>,
     vms: impl Iterator<Item = &'a Vm>,
 ) -> (u64, BTreeMap<NodeId, u64>) {
+    reserve_with(nodes, vms, |_| 0)
+}
+
+fn reserve_with<'a>(
+    nodes: &BTreeMap<NodeId, Node<'_>>,
+    vms: impl Iterator<Item = &'a Vm>,
+    extra: Extra,
+) -> (u64, BTreeMap<NodeId, u64>) {
     let mut guests: Guests<'_> = nodes.keys().map(|id| (*id, Vec::new())).collect();
     for vm in vms.filter(|vm| vm.volumes != Volumes::Deleted) {
         guests.entry(vm.destination()).or_default().push(vm);
@@ -58,10 +73,11 @@ pub fn reserve<'a>(
     let rooms: Vec<(NodeId, Node<'_>, u64)> = nodes
         .iter()
         .filter_map(|(id, node)| Some((*id, *node, room(node.hosting?, own(id)))))
+        .map(|(id, node, room)| (id, node, own(&id).map(extra).fold(room, u64::saturating_sub)))
         .collect();
     let missing = nodes.keys().map(|id| {
         let others = rooms.iter().filter(|(other, ..)| other != id);
-        (*id, unplaced(own(id), others.map(|(_, node, room)| (*node, *room)).collect()))
+        (*id, unplaced(own(id), others.map(|(_, node, room)| (*node, *room)).collect(), extra))
     });
     let free = rooms
         .iter()
@@ -80,16 +96,21 @@ pub fn is_bound(vm: &Vm, nodes: &BTreeMap<NodeId, Node<'_>>) -> bool {
 fn homeless<'a>(
     nodes: &BTreeMap<NodeId, Node<'_>>,
     vms: impl Iterator<Item = &'a Vm>,
+    extra: Extra,
 ) -> BTreeMap<NodeId, u64> {
     let is_away = |node: &Node<'_>| !node.without_vms && (node.drained || node.hosting.is_none());
     let any_away = nodes.values().any(is_away);
-    let (_, mut missing) = reserve(nodes, vms);
+    let (_, mut missing) = reserve_with(nodes, vms, extra);
     missing.retain(|id, _| !any_away || nodes.get(id).is_some_and(is_away));
     missing
 }
 
 /// The memory of the VMs that fit on none of these nodes, in bytes. Each node comes with its free memory.
-fn unplaced<'a>(vms: impl Iterator<Item = &'a Vm>, mut others: Vec<(Node<'_>, u64)>) -> u64 {
+fn unplaced<'a>(
+    vms: impl Iterator<Item = &'a Vm>,
+    mut others: Vec<(Node<'_>, u64)>,
+    extra: Extra,
+) -> u64 {
     let mut missing: u64 = 0;
     for vm in vms {
         let permitted = others.iter_mut().filter(|(node, _)| admit(&vm.spec, *node).is_ok());
@@ -97,7 +118,7 @@ fn unplaced<'a>(vms: impl Iterator<Item = &'a Vm>, mut others: Vec<(Node<'_>, u6
         if rooms.peek().is_none() {
             continue;
         }
-        let memory = takes(&vm.spec);
+        let memory = takes(&vm.spec).saturating_add(extra(vm));
         match rooms.filter(|room| **room >= memory).min() {
             Some(room) => *room -= memory,
             None => missing = missing.saturating_add(memory),

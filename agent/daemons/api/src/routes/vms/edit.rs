@@ -7,6 +7,7 @@ use std::time::Duration;
 use trilith_core::cluster::vms::api::ViewState;
 use trilith_core::cluster::vms::api::check::{self};
 use trilith_core::cluster::vms::format::THIRD;
+use trilith_core::cluster::vms::placement::overhead::growth;
 use trilith_core::cluster::vms::{Vm, Volumes, placement};
 use trilith_core::types::names::{NodeId, VmId, VmName, size};
 use trilith_core::types::vms::{Placement, Spec};
@@ -60,15 +61,15 @@ pub(super) fn describe(
 ) -> Result<(), Failure> {
     let Edited { vm, also } = edited;
     api.check(records, |known| check::change(&vm.spec, spec, known))?;
-    let needs =
-        |spec: &Spec| (spec.cpus, spec.memory, spec.placement.clone(), spec.devices.clone());
+    let has_same_rules = (&vm.spec.placement, &vm.spec.devices) == (&spec.placement, &spec.devices)
+        && vm.spec.functions().eq(spec.functions());
+    // A VM may shrink even on a node that is too full afterwards.
+    let fits = has_same_rules && spec.cpus <= vm.spec.cpus && growth(vm, spec) == 0;
     let differs = !vm.spec.has_hardware_of(spec) || check::needs_stop(&vm.spec, spec).is_some();
     if vm.place.start.is_some() && differs {
         check_running(api, records, vm, spec)?;
         vm.control.changes += 1;
-    } else if vm.place.start.is_none()
-        && (needs(&vm.spec) != needs(spec) || vm.spec.functions().ne(spec.functions()))
-    {
+    } else if vm.place.start.is_none() && !fits {
         vm.place.node = place(api, records, vm, spec)?;
     }
     if (&vm.spec.disks, vm.spec.firmware, vm.spec.tpm) != (&spec.disks, spec.firmware, spec.tpm) {
@@ -95,7 +96,7 @@ fn check_running(api: &Api, records: &Records, vm: &Vm, spec: &Spec) -> Result<(
     let room =
         placement::room_to_grow(vm, spec, &places::nodes(api, records), &places::vms(records));
     let room = room.map_err(|why| Failure::conflict(format!("{name} cannot change now: {why}")))?;
-    if spec.memory.saturating_sub(vm.spec.memory) > room {
+    if growth(vm, spec) > room {
         return Err(Failure::conflict(format!(
             "the node of {name} has only {} of memory free: move it with `trilith vm move {name}`, or stop it",
             size(room)
