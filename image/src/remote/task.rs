@@ -82,6 +82,15 @@ fn find(api: &mut Api, id: &str) -> Result<Task> {
     }
 }
 
+/// Waits for the task of a VM with this action, if one is running. Returns whether there was one; its failure is an error.
+pub(super) fn complete(api: &mut Api, vm: &str, action: &str) -> Result<bool> {
+    let TaskList { tasks } = api.get(&format!("{TASKS}?vm={vm}"))?;
+    let found = tasks.into_iter().find(|it| it.state == TaskState::Running && it.action == action);
+    let Some(task) = found else { return Ok(false) };
+    let items = wait(api, task)?.items;
+    items.iter().find(|it| it.state != TaskState::Done).map_or(Ok(true), |it| bail!(line(it)))
+}
+
 /// Waits for the end of a task, and prints the changes on the way.
 fn wait(api: &mut Api, mut task: Task) -> Result<Task> {
     let progress = Progress::start();

@@ -39,6 +39,7 @@ fn a_cloud_image_boots_grows_and_moves_without_a_lost_write() -> Result<()> {
     login.it_grows_while_it_runs()?;
     login.it_gets_and_loses_a_card_and_a_volume()?;
     login.text_is_typed()?;
+    login.make_freezes_slow()?;
     login.it_moves_while_it_writes()?;
     login.a_snapshot_has_data_that_was_not_written_yet()?;
     let secure = Login::wait(&lab, "secure", login.key)?;
@@ -141,6 +142,14 @@ impl<'a> Login<'a> {
         self.expect("cat /run/typed", text)
     }
 
+    /// Gives the guest agent a hook that takes 20 seconds before each freeze.
+    fn make_freezes_slow(&self) -> Result<()> {
+        self.run(r"printf '#!/bin/sh\n[ $1 = thaw ] || sleep 20\n' | sudo tee /hook")?;
+        self.run("sudo chmod +x /hook && sudo mkdir -p /etc/qemu")?;
+        self.run(r"printf '[general]\nfsfreeze-hook=/hook\n' | sudo tee /etc/qemu/qemu-ga.conf")?;
+        self.run("sudo systemctl restart qemu-guest-agent").map(drop)
+    }
+
     fn it_moves_while_it_writes(&self) -> Result<()> {
         self.run("sudo writer /dev/sdc >/tmp/writes 2>/tmp/errors &")?;
         let (since, nodes) = (Instant::now(), self.lab.names());
@@ -162,7 +171,8 @@ impl<'a> Login<'a> {
 
     fn a_snapshot_has_data_that_was_not_written_yet(&self) -> Result<()> {
         self.run("echo 0 | sudo tee /proc/sys/vm/dirty_writeback_centisecs; echo before >note")?;
-        trilith(self.lab, "vm snapshot web1 first")?;
+        let (since, taken) = (Instant::now(), trilith(self.lab, "vm snapshot web1 first")?);
+        ensure!(taken.contains("frozen") && since.elapsed().as_secs() >= 20, "{taken}");
         self.run("echo after >note; sync")?;
         let since = Instant::now();
         trilith(self.lab, "vm stop web1")?;

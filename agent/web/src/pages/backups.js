@@ -72,6 +72,7 @@ function backups({ name: target, read_only }) {
         ["Schedule", (it) => it.schedule ?? "–"],
         ["Size", (it) => size(it.size), (it) => it.size],
         ["Added", (it) => size(it.added)],
+        ["Freeze", (it) => it.freeze ?? ""],
         ["Verified", (it) => (it.problem ? [badge("damaged"), note(it.problem, "bad")] : when(it.verified))],
         ["", (it) => [button(restore(target, it), !it.name.startsWith("_")), button(remove(target, it), !read_only)]],
       ],

@@ -61,6 +61,7 @@ function copies({ name }) {
       [
         ["Snapshot", (it) => it.name],
         ["Taken", (it) => when(it.created)],
+        ["Freeze", (it) => it.freeze ?? ""],
         ["", (it) => [button(rollBack(name, it.name)), button(deleteSnapshot(name, it.name))]],
       ],
       "No snapshots.",

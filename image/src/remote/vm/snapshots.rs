@@ -8,6 +8,7 @@ use hyper::Method;
 use jiff::Timestamp;
 use serde_json::json;
 use trilith_core::cluster::vms::api::{ViewState, VmView};
+use trilith_core::cluster::vms::snapshots::freezes::Freeze;
 use trilith_core::cluster::vms::snapshots::{NewSnapshot, Snapshot, SnapshotList};
 use trilith_core::node::diagnosis::table;
 use trilith_core::types::names::{BadValue, SnapshotName, VmName};
@@ -16,7 +17,8 @@ use super::follow::{Goal, Outcome, follow};
 use super::{ShowOptions, end, one, path};
 use crate::cluster::config;
 use crate::exit::{self, Exit};
-use crate::remote::api::{Api, time};
+use crate::remote::api::{Api, Refusal, time};
+use crate::remote::task;
 use crate::terminal::confirmed;
 
 /// Take a snapshot of all disks of a VM, also while it runs.
@@ -65,9 +67,21 @@ pub(crate) struct DeleteOptions {
 pub(super) fn take(options: &TakeOptions) -> Result<Exit> {
     with(&options.vm, |api, vm| {
         let name = options.snapshot.clone().map_or_else(now, Ok)?;
-        let snapshot: Snapshot = api.change(&Method::POST, &all(vm), &NewSnapshot { name })?;
+        let action = format!("take snapshot {name} of {vm}");
+        let snapshot =
+            match api.change(&Method::POST, &all(vm), &NewSnapshot { name: name.clone() }) {
+                // A freeze can take longer than the API waits.
+                Err(error) if is_internal(&error) && task::complete(api, vm.as_str(), &action)? => {
+                    find(api, vm, &name)?
+                }
+                answer => answer?,
+            };
         print(&[snapshot], options.vm.json)
     })
+}
+
+fn is_internal(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<Refusal>().is_some_and(|it| it.code.is_server_error())
 }
 
 /// Runs `trilith vm snapshots`.
@@ -151,8 +165,11 @@ fn text(snapshots: &[Snapshot]) -> String {
     if snapshots.is_empty() {
         return "no snapshots\n".to_owned();
     }
-    let head = ["snapshot", "taken", "disks"].map(str::to_owned);
-    let row = |it: &Snapshot| [it.name.to_string(), time(it.created), disks(it).to_string()];
+    let head = ["snapshot", "taken", "disks", "file systems"].map(str::to_owned);
+    let row = |it: &Snapshot| {
+        let freeze = it.freeze.unwrap_or(Freeze::Unknown);
+        [it.name.to_string(), time(it.created), disks(it).to_string(), freeze.to_string()]
+    };
     let rows: Vec<_> = once(head).chain(snapshots.iter().map(row)).collect();
     table::lines(&rows).into_iter().map(|line| line + "\n").collect()
 }
@@ -194,10 +211,15 @@ mod tests {
     #[test]
     fn snapshots_are_listed_and_their_loss_is_described() {
         let volumes = ["disk0", "uefi"].map(str::to_owned).to_vec();
-        let snapshot = Snapshot { name: name("monday").unwrap(), created: 1_795_219_200, volumes };
+        let snapshot = Snapshot {
+            name: name("monday").unwrap(),
+            created: 1_795_219_200,
+            volumes,
+            freeze: Some(Freeze::Failed),
+        };
         let expected = "\
-snapshot  taken                 disks
-monday    2026-11-21T00:00:00Z  1
+snapshot  taken                 disks  file systems
+monday    2026-11-21T00:00:00Z  1      FREEZE FAILED
 ";
         assert_eq!(text(std::slice::from_ref(&snapshot)), expected);
         let mut vm = vm("web1", ViewState::Off);

@@ -10,9 +10,10 @@ use axum::response::{IntoResponse as _, Response};
 use trilith_core::cluster::backups::snapshots::target;
 use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::api::{Problem, VmView};
+use trilith_core::cluster::vms::snapshots::freezes::Freeze;
 use trilith_core::cluster::vms::snapshots::{self, Action, NewSnapshot, Snapshot, SnapshotList};
 use trilith_core::cluster::vms::tasks::{Goal, TaskState};
-use trilith_core::types::names::SnapshotName;
+use trilith_core::types::names::{SnapshotName, VmId};
 
 use super::edit::settled;
 use super::find;
@@ -20,13 +21,16 @@ use crate::api::{Api, Shared, now};
 use crate::call::{Call, Changed, TRIES};
 use crate::failure::Failure;
 use crate::programs;
-use crate::records::ChangeError;
+use crate::records::{ChangeError, Records};
 use crate::request::Path;
 use crate::request::Strict;
 use crate::routes::tasks;
 
 /// The longest wait for the end of an operation. Clients wait a minute for an answer.
 const PATIENCE: Duration = Duration::from_secs(45);
+
+/// The longest wait for the result of a freeze after that.
+const THAW: Duration = Duration::from_secs(10);
 
 /// List the snapshots of a VM.
 #[utoipa::path(
@@ -45,13 +49,16 @@ pub(crate) async fn list(
     // Only coordinators have a key for Ceph.
     api.may_change(&uri)?;
     let records = api.records()?;
-    Ok(Json(SnapshotList { snapshots: known(&find(&records, &name)?.value).await? }))
+    let vm = &find(&records, &name)?.value;
+    let all =
+        known(vm).await?.into_iter().map(|it| Snapshot { freeze: vm.freeze_of(&it.name), ..it });
+    Ok(Json(SnapshotList { snapshots: all.collect() }))
 }
 
 /// Take a snapshot of a VM.
 ///
 /// It has all disks at the same moment, also while the VM runs. If QEMU's guest agent runs in the VM, its file systems
-/// are frozen for that moment.
+/// are frozen for that moment, and `freeze` has the result.
 #[utoipa::path(
     post, path = "/v1/vms/{name}/snapshots", tag = "vms", operation_id = "take_snapshot",
     params(("name" = String, Path, description = "The name of the VM.")),
@@ -72,8 +79,11 @@ pub(crate) async fn take(
             "backups and replicas use names of this form: choose another one",
         ));
     }
-    let (begun, snapshot) = begin(&call, &name, Action::Take, &request.name).await?;
+    let (begun, mut snapshot) = begin(&call, &name, Action::Take, &request.name).await?;
     finish(&call.api, &begun).await?;
+    if let Some(vm) = begun.vms.first() {
+        snapshot.freeze = freeze(&call.api, &vm.id, &snapshot.name, THAW).await;
+    }
     let status = if call.plan { StatusCode::OK } else { StatusCode::CREATED };
     Ok(begun.with_task((status, Json(snapshot)).into_response()))
 }
@@ -123,6 +133,19 @@ pub(crate) async fn roll_back(
         begun.vms = vec![call.api.view(&records, find(&records, &name)?)];
     }
     begun.one()
+}
+
+/// Waits for the state of the file systems in a snapshot that was just taken.
+pub(crate) async fn freeze(
+    api: &Api,
+    vm: &VmId,
+    name: &SnapshotName,
+    limit: Duration,
+) -> Option<Freeze> {
+    let result = |records: &Records| records.vm(vm)?.value.freeze_of(name);
+    let is_final = |records: &Records| result(records) != Some(Freeze::Pending);
+    api.records.wait(limit, |state| state.as_deref().is_ok_and(is_final)).await;
+    result(&*api.records().ok()?)
 }
 
 /// Parses the name of a snapshot in a path.

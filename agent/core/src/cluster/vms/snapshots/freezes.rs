@@ -1,0 +1,199 @@
+//! Frozen file systems: how long a snapshot waits for them, and the result.
+//!
+//! The controller writes the result into the VM's record before the snapshot is taken. A freeze is [`Freeze::Pending`] until the
+//! node reports the thaw, because only then is it certain that it has lasted.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::{Snapshot, freeze};
+use crate::cluster::vms::decision::View;
+use crate::cluster::vms::format::NINTH;
+use crate::cluster::vms::{NodeVms, Vm};
+use crate::types::names::SnapshotName;
+use crate::types::vms::live::Live;
+
+/// Seconds for which a snapshot waits until the node begins the freeze.
+const BEGINS: u64 = 15;
+/// Seconds for which it waits for a freeze that has begun. The node gives up after two minutes.
+const ENDS: u64 = 180;
+/// Maximum of results in a record, which is more than a schedule keeps.
+const MOST: usize = 120;
+
+/// The results for the snapshots of a VM, the oldest first.
+pub type Results = Vec<(SnapshotName, Freeze)>;
+
+/// The state of the file systems in a snapshot or a backup. Unless it is `frozen` or `stopped`, they may be as after a power
+/// failure.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum Freeze {
+    /// The OS had written all its data, and held back further writes.
+    Frozen,
+    /// The VM was off.
+    Stopped,
+    /// The VM has `freeze: false`.
+    Disabled,
+    /// No guest agent was running, or the VM was suspended.
+    NoAgent,
+    /// The freeze has failed, has come too late, or has ended too early.
+    Failed,
+    /// They were frozen, and the node has not reported the thaw yet.
+    Pending,
+    /// A result that this release does not know.
+    #[serde(other)]
+    Unknown,
+}
+
+impl fmt::Display for Freeze {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Frozen => "frozen",
+            Self::Stopped => "VM was off",
+            Self::Disabled => "freeze off",
+            Self::NoAgent => "no agent",
+            Self::Failed => "FREEZE FAILED",
+            Self::Pending | Self::Unknown => "unknown",
+        })
+    }
+}
+
+impl Vm {
+    /// The result for one of its snapshots; `None`: the record has none.
+    pub fn freeze_of(&self, snapshot: &SnapshotName) -> Option<Freeze> {
+        self.freezes.iter().find(|(name, _)| name == snapshot).map(|(_, result)| *result)
+    }
+}
+
+fn report<'a>(vm: &Vm, view: &'a View) -> Option<&'a NodeVms> {
+    view.nodes.get(&vm.place.node)?.report.as_ref()
+}
+
+/// The details of a VM whose guest agent can answer.
+fn with_agent<'a>(vm: &Vm, view: &'a View) -> Option<&'a Live> {
+    let live = &report(vm, view)?.vms.get(&vm.id)?.live;
+    (vm.place.start.is_some() && live.agent && !live.done.control.suspended).then_some(live)
+}
+
+/// Whether the snapshot in the record must still wait for the freeze.
+pub(super) fn is_awaited(vm: &Vm, snapshot: &Snapshot, view: &View) -> bool {
+    let (Some(Live { done, .. }), Some(wanted)) = (with_agent(vm, view), freeze(vm)) else {
+        return false;
+    };
+    let limit = if done.frozen && done.freeze.is_none() { ENDS } else { BEGINS };
+    done.freeze != Some(wanted) && view.now.abs_diff(snapshot.created) < limit
+}
+
+/// The record with the result for a snapshot that is taken now; `None`: it has one, or its node reports none.
+pub(super) fn noted(vm: &Vm, snapshot: &Snapshot, view: &View) -> Option<Vm> {
+    if vm.freeze_of(&snapshot.name).is_some() || report(vm, view)?.format < NINTH {
+        return None;
+    }
+    let result = match with_agent(vm, view).map(|live| &live.done) {
+        _ if vm.place.start.is_none() => Freeze::Stopped,
+        _ if !vm.spec.freeze => Freeze::Disabled,
+        None => Freeze::NoAgent,
+        Some(done) if done.freeze == freeze(vm) && done.held.is_none() => Freeze::Pending,
+        Some(_) => Freeze::Failed,
+    };
+    let mut next = vm.clone();
+    next.freezes.drain(..vm.freezes.len().saturating_sub(MOST - 1));
+    next.freezes.push((snapshot.name.clone(), result));
+    Some(next)
+}
+
+/// The record after a pending freeze has ended; `None`: none has.
+pub(super) fn ended(vm: &Vm, view: &View) -> Option<Vm> {
+    let (at, (name, _)) = vm.freezes.iter().enumerate().find(|(_, it)| it.1 == Freeze::Pending)?;
+    let is_own =
+        |label: Option<&str>| label.and_then(Snapshot::parse).is_some_and(|it| it.name == *name);
+    let done =
+        with_agent(vm, view).map(|live| &live.done).filter(|it| is_own(it.freeze.as_deref()));
+    let result = match done.map(|done| (done.held, done.frozen)) {
+        Some((None, true)) => return None,
+        // `freeze: false` also ends the order, but before the snapshot.
+        Some((Some(true), _)) if vm.spec.freeze => Freeze::Frozen,
+        Some((Some(_), _)) => Freeze::Failed,
+        Some((None, false)) | None => Freeze::Unknown,
+    };
+    let mut next = vm.clone();
+    next.freezes.get_mut(at)?.1 = result;
+    Some(next)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::super::{Action, begun, done, failed, next};
+    use super::*;
+    use crate::cluster::vms::decision::Step;
+    use crate::cluster::vms::decision::tests::{node, started, view, vm};
+    use crate::types::vms::{Power, RunState};
+
+    const LABEL: &str = "monday:1000:disk0";
+
+    fn with(action: Action, vm: &Vm) -> Vm {
+        begun(vm, action, Snapshot::parse(LABEL).unwrap())
+    }
+
+    /// The step at a time. `done` is from the node; null: the VM has no guest agent.
+    fn step(vm: &Vm, done: &Value, now: u64) -> Option<Step> {
+        let (id, mut node) = node(1, "boot1", Some(RunState::Running));
+        let report = node.report.as_mut().unwrap();
+        report.format = NINTH;
+        report.vms.get_mut(&vm.id).unwrap().live =
+            serde_json::from_value(json!({"agent": true, "done": done})).unwrap_or_default();
+        next(vm, &View { now, ..view(vm, [(id, node)]) })
+    }
+
+    fn written(vm: &Vm, done: &Value, now: u64) -> (Vm, Freeze) {
+        let Some(Step::Write(vm)) = step(vm, done, now) else { panic!("no result: {done}") };
+        let result = vm.freezes.last().unwrap().1;
+        (*vm, result)
+    }
+
+    #[test]
+    fn a_slow_freeze_is_awaited_and_counts_only_if_it_has_lasted() {
+        let vm = with(Action::Take, &started(Power::On));
+        assert_eq!(step(&vm, &json!({"frozen": true}), 1100), None);
+        let frozen = json!({"frozen": true, "freeze": LABEL});
+        let (vm, result) = written(&vm, &frozen, 1100);
+        assert_eq!(
+            (result, step(&vm, &frozen, 1100)),
+            (Freeze::Pending, Some(Step::Snapshot(vm.id.clone())))
+        );
+        assert_eq!(step(&done(&vm), &frozen, 1101), None);
+        let result = |held| written(&done(&vm), &json!({"freeze": LABEL, "held": held}), 1102).1;
+        assert_eq!([true, false].map(result), [Freeze::Frozen, Freeze::Failed]);
+    }
+
+    #[test]
+    fn a_snapshot_without_a_freeze_is_taken_and_has_the_reason() {
+        let (running, mut never) = (started(Power::On), started(Power::On));
+        never.spec.freeze = false;
+        assert_eq!(freeze(&with(Action::Take, &never)), None);
+        for (vm, done, now, expected) in [
+            (&vm(Power::Off), Value::Null, 1000, Freeze::Stopped),
+            (&never, json!({}), 1000, Freeze::Disabled),
+            (&running, Value::Null, 1000, Freeze::NoAgent),
+            (&running, json!({"freeze": LABEL, "held": false}), 1000, Freeze::Failed),
+            (&running, json!({}), 1000 + BEGINS, Freeze::Failed),
+            (&running, json!({"frozen": true}), 1000 + ENDS, Freeze::Failed),
+        ] {
+            let (vm, result) = written(&with(Action::Take, vm), &done, now);
+            assert_eq!((result, step(&vm, &done, now)), (expected, Some(Step::Snapshot(vm.id))));
+        }
+    }
+
+    #[test]
+    fn results_are_limited_and_end_with_their_snapshots() {
+        let freezes = (0..MOST).map(|it| (format!("s{it}").try_into().unwrap(), Freeze::Frozen));
+        let full = Vm { freezes: freezes.collect(), ..vm(Power::Off) };
+        let (vm, _) = written(&with(Action::Take, &full), &Value::Null, 1000);
+        let all = [done(&vm), failed(&vm, "full", 1000), done(&with(Action::Delete, &vm))];
+        assert_eq!(all.map(|vm| vm.freezes.len()), [MOST, MOST - 1, MOST - 1]);
+    }
+}
