@@ -19,8 +19,10 @@ use std::collections::BTreeMap;
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use hyper::Method;
-use serde_json::json;
-use trilith_core::cluster::vms::api::{ChangeVm, NodeList, VmList, VmView};
+use serde_json::{Value, json};
+use trilith_core::cluster::vms::api::{
+    About, ChangeVm, NodeList, RestartVm, TIMEOUTS, VmList, VmView,
+};
 use trilith_core::types::names::{LabelKey, LabelValue, VmName};
 use trilith_core::types::vms::Power;
 use url::form_urlencoded;
@@ -47,13 +49,13 @@ pub(crate) enum Command {
     Start(Several),
     /// Shut VMs down.
     ///
-    /// The OS of a VM is asked to shut down. If it has not done so after 90
-    /// seconds, its power is cut.
+    /// The OS of a VM is asked to shut down. If it has not done so in time, its
+    /// power is cut.
     Stop(StopOptions),
     /// Shut VMs down and start them again.
     ///
-    /// The OS of a VM is asked to shut down. If it has not done so after 90
-    /// seconds, its power is cut.
+    /// The OS of a VM is asked to shut down. If it has not done so in time, its
+    /// power is cut.
     Restart(StopOptions),
     /// Press the reset button of VMs. Data that the OS has not written yet are lost.
     Reset(Several),
@@ -133,6 +135,10 @@ pub(crate) struct StopOptions {
     /// not written yet are lost.
     #[arg(long)]
     now: bool,
+    /// Time that the OS has for this shutdown, such as 30s or 1h [default: the
+    /// VM's --shutdown-timeout]
+    #[arg(long, value_name = "TIME", conflicts_with = "now", value_parser = settings::timeout)]
+    timeout: Option<u64>,
 }
 
 /// Runs a command.
@@ -142,15 +148,10 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
         Command::Clone(options) => create::clone(options),
         Command::List(options) => list(options),
         Command::Show(options) => show(options),
-        Command::Start(several) => {
-            several.carry_out(|api, vms| several.switch(api, vms, Power::On))
-        }
-        Command::Stop(StopOptions { several, now }) => {
-            let power = if *now { Power::Cut } else { Power::Off };
-            several.carry_out(|api, vms| several.switch(api, vms, power))
-        }
-        Command::Restart(StopOptions { several, now }) => {
-            several.carry_out(|api, vms| several.restart(api, vms, *now))
+        Command::Start(several) => several.carry_out(|api, vms| several.start(api, vms)),
+        Command::Stop(options) => options.several.carry_out(|api, vms| options.stop(api, vms)),
+        Command::Restart(options) => {
+            options.several.carry_out(|api, vms| options.restart(api, vms))
         }
         Command::Reset(several) => several.control("reset"),
         Command::Suspend(several) => several.control("suspend"),
@@ -211,6 +212,39 @@ fn show(options: &ShowOptions) -> Result<Exit> {
     Ok(Exit::Ok)
 }
 
+impl StopOptions {
+    fn stop(&self, api: &mut Api, vms: Vec<VmView>) -> Result<Exit> {
+        self.check(api)?;
+        let vms = change(api, vms, if self.now { Power::Cut } else { Power::Off }, self.timeout)?;
+        self.several.finish(api, vms, Goal::Off)
+    }
+
+    /// Restarts VMs. With `--now`, their power is off for a moment.
+    fn restart(&self, api: &mut Api, vms: Vec<VmView>) -> Result<Exit> {
+        if self.now {
+            let vms = change(api, vms, Power::Cut, None)?;
+            let Outcome { vms, failed } = follow(api, vms, Goal::Off)?;
+            if !failed.is_empty() {
+                return end(vms, &failed, self.several.json);
+            }
+            return self.several.start(api, vms);
+        }
+        self.check(api)?;
+        let vms = post(api, &vms, "restart", &json!(RestartVm { timeout: self.timeout }))?;
+        self.several.finish(api, vms, Goal::Running)
+    }
+
+    /// Refuses `--timeout` if a node would ignore it.
+    fn check(&self, api: &mut Api) -> Result<()> {
+        if self.timeout.is_some() && !api.get::<About>("/v1")?.can.iter().any(|it| it == TIMEOUTS) {
+            bail!(
+                "--timeout needs a newer release on all nodes: upgrade them, or shut the VM down in its OS"
+            );
+        }
+        Ok(())
+    }
+}
+
 impl Several {
     /// Finds the VMs and does something with them. If one does not exist, nothing happens.
     fn carry_out(&self, work: impl Fn(&mut Api, Vec<VmView>) -> Result<Exit>) -> Result<Exit> {
@@ -238,31 +272,16 @@ impl Several {
         work(&mut api, found)
     }
 
-    /// Switches VMs on or off.
-    fn switch(&self, api: &mut Api, vms: Vec<VmView>, power: Power) -> Result<Exit> {
-        let vms = change(api, vms, power)?;
-        let goal = if power == Power::On { Goal::Running } else { Goal::Off };
-        self.finish(api, vms, goal)
-    }
-
-    /// Restarts VMs. With `now`, their power is off for a moment.
-    fn restart(&self, api: &mut Api, vms: Vec<VmView>, now: bool) -> Result<Exit> {
-        if now {
-            let vms = change(api, vms, Power::Cut)?;
-            let Outcome { vms, failed } = follow(api, vms, Goal::Off)?;
-            if !failed.is_empty() {
-                return end(vms, &failed, self.json);
-            }
-            return self.switch(api, vms, Power::On);
-        }
-        let vms = post(api, &vms, "restart")?;
+    /// Switches VMs on.
+    fn start(&self, api: &mut Api, vms: Vec<VmView>) -> Result<Exit> {
+        let vms = change(api, vms, Power::On, None)?;
         self.finish(api, vms, Goal::Running)
     }
 
     /// Resets, suspends or resumes VMs.
     fn control(&self, verb: &str) -> Result<Exit> {
         self.carry_out(|api, vms| {
-            post(api, &vms, verb).and_then(|vms| self.finish(api, vms, Goal::Changed))
+            post(api, &vms, verb, &json!({})).and_then(|vms| self.finish(api, vms, Goal::Changed))
         })
     }
 
@@ -290,15 +309,19 @@ pub(super) fn started(api: &mut Api, name: &VmName) -> Result<()> {
 }
 
 /// Requests an action for each VM, and returns them with their new states.
-fn post(api: &mut Api, vms: &[VmView], verb: &str) -> Result<Vec<VmView>> {
-    let post =
-        |vm: &VmView| api.change(&Method::POST, &format!("{}/{verb}", path(&vm.name)), &json!({}));
+fn post(api: &mut Api, vms: &[VmView], verb: &str, body: &Value) -> Result<Vec<VmView>> {
+    let post = |vm: &VmView| api.change(&Method::POST, &format!("{}/{verb}", path(&vm.name)), body);
     vms.iter().map(post).collect()
 }
 
 /// Changes the power of VMs, and returns them with their new states.
-fn change(api: &mut Api, vms: Vec<VmView>, power: Power) -> Result<Vec<VmView>> {
-    let change = ChangeVm { power: Some(power), ..ChangeVm::default() };
+fn change(
+    api: &mut Api,
+    vms: Vec<VmView>,
+    power: Power,
+    timeout: Option<u64>,
+) -> Result<Vec<VmView>> {
+    let change = ChangeVm { power: Some(power), timeout, ..ChangeVm::default() };
     vms.into_iter().map(|vm| api.change(&Method::PATCH, &path(&vm.name), &change)).collect()
 }
 

@@ -6,12 +6,13 @@ use std::net::SocketAddr;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, value_parser};
 use trilith_core::cluster::vms::snapshots::schedule;
+use trilith_core::cluster::vms::stops::TIMEOUTS;
 use trilith_core::types::names::{
     BadValue, ByteSize, ImageName, LabelKey, LabelValue, NodeName, Period, VmName,
 };
 use trilith_core::types::vms::startup::{LAST_CLASS, Ready};
 use trilith_core::types::vms::volumes::POOL;
-use trilith_core::types::vms::{Boot, Disk, Schedule, Spec};
+use trilith_core::types::vms::{Boot, Disk, SHUTDOWN_TIMEOUT, Schedule, Spec};
 
 use super::label;
 use crate::cluster::nodes;
@@ -69,8 +70,20 @@ pub(crate) struct Settings {
     together: Option<String>,
     /// Whether the VMs start on another node when theirs fails. Without this,
     /// they run on while their node is cut off [default for new VMs: on]
-    #[arg(long, value_name = "SWITCH", value_parser = PossibleValuesParser::new(["on", "off"]).map(|word| word == "on"))]
+    #[arg(long, value_name = "SWITCH", value_parser = switch())]
     ha: Option<bool>,
+    /// Time that the OS has for a shutdown before the power is cut, such as 10m
+    /// [default for new VMs: 90s]
+    #[arg(long, value_name = "TIME", value_parser = timeout)]
+    shutdown_timeout: Option<u64>,
+    /// Whether a move may slow down a VM that changes its memory faster than the
+    /// network copies it [default for new VMs: on]
+    #[arg(long, value_name = "SWITCH", value_parser = switch())]
+    throttle: Option<bool>,
+    /// Whether the guest agent freezes the file systems for snapshots, backups
+    /// and replication [default for new VMs: on]
+    #[arg(long, value_name = "SWITCH", value_parser = switch())]
+    freeze: Option<bool>,
     /// Class from 0 to 9. Lower ones start first, and get room first after a
     /// failure [default for new VMs: 5]
     #[arg(long, value_name = "CLASS", value_parser = value_parser!(u8).range(0..=i64::from(LAST_CLASS)))]
@@ -109,6 +122,12 @@ impl Settings {
         spec.limits.cpu = self.cpu_limit.unwrap_or(spec.limits.cpu);
         spec.tpm |= self.tpm;
         spec.ha = self.ha.unwrap_or(spec.ha);
+        spec.throttle = self.throttle.unwrap_or(spec.throttle);
+        spec.freeze = self.freeze.unwrap_or(spec.freeze);
+        if let Some(seconds) = self.shutdown_timeout {
+            // Without the setting, older releases can handle the record again.
+            spec.shutdown_timeout = (seconds != SHUTDOWN_TIMEOUT).then_some(seconds);
+        }
         spec.startup.class = self.start_class.unwrap_or(spec.startup.class);
         (spec.startup.ready, spec.startup.port) =
             self.ready.unwrap_or((spec.startup.ready, spec.startup.port));
@@ -175,6 +194,18 @@ fn interval(text: &str) -> Result<u32, String> {
     seconds.ok_or_else(|| "snapshots are at least a minute apart: write 1m".to_owned())
 }
 
+/// Parses the time for a shutdown on the command line, and returns its seconds.
+pub(super) fn timeout(text: &str) -> Result<u64, String> {
+    let period: Period = serde_json::from_value(text.into()).map_err(|error| error.to_string())?;
+    let seconds = Some(period.as_duration().as_secs()).filter(|it| TIMEOUTS.contains(it));
+    seconds.ok_or_else(|| "the time for a shutdown is 1s to 1d".to_owned())
+}
+
+/// Parses `on` or `off` on the command line.
+fn switch() -> impl TypedValueParser<Value = bool> {
+    PossibleValuesParser::new(["on", "off"]).map(|word| word == "on")
+}
+
 /// Parses a boot device on the command line.
 fn boot() -> impl TypedValueParser<Value = Boot> {
     let words = PossibleValuesParser::new(["disk", "cd"]);
@@ -209,6 +240,17 @@ mod tests {
         assert_eq!(disk("1GiB@machines-hdd").unwrap().pool(), "machines-hdd");
         assert!(size("4G").unwrap_err().ends_with("write 4GiB or 4GB"));
         assert_eq!(["0", "1MiB", "1MiB/s"].map(bandwidth), [Ok(0), Ok(1 << 20), Ok(1 << 20)]);
+    }
+
+    #[test]
+    fn the_usual_time_for_a_shutdown_removes_the_setting() {
+        let mut spec = Spec::new(1, 1 << 30);
+        for (text, stored) in [("10m", Some(600)), ("90s", None)] {
+            Settings { shutdown_timeout: timeout(text).ok(), ..Settings::default() }
+                .apply(&mut spec, &[]);
+            assert_eq!(spec.shutdown_timeout, stored);
+        }
+        assert!(timeout("0s").is_err() && timeout("2d").is_err());
     }
 
     #[test]

@@ -94,6 +94,9 @@ pub(crate) fn spec(spec: &Spec) -> Vec<(&'static str, String)> {
         ("snapshots", joined(spec.snapshots.map(schedule))),
         ("start", startup(&spec.startup)),
         ("recovery", joined((!spec.ha).then_some("off: it waits for its node"))),
+        ("shutdown", joined(spec.shutdown_timeout.map(shutdown))),
+        ("throttle", joined((!spec.throttle).then_some("off: moves do not slow it down"))),
+        ("freeze", joined((!spec.freeze).then_some("off: snapshots are as after a power failure"))),
         ("only on", joined(&spec.placement.nodes)),
         ("node labels", labels(&spec.placement.labels)),
         ("spread group", joined(&spec.placement.spread)),
@@ -120,6 +123,10 @@ fn startup(Startup { class, after, ready, port }: &Startup) -> String {
         (!after.is_empty()).then(|| format!("after {}", joined(after))),
     ];
     joined(parts.iter().flatten())
+}
+
+fn shutdown(seconds: u64) -> String {
+    format!("within {}", Period::seconds(seconds.try_into().unwrap_or(u32::MAX)))
 }
 
 fn schedule(Schedule { every, keep }: Schedule) -> String {

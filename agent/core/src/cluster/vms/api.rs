@@ -28,6 +28,8 @@ pub const CONSOLE: &str = "trilith-console";
 pub const SCREEN: &str = "trilith-screen";
 /// The word in [`About::can`] for a cluster whose nodes all know the trash.
 pub const TRASH: &str = "trash";
+/// The word in [`About::can`] for a cluster whose nodes all accept a time for a shutdown.
+pub const TIMEOUTS: &str = "timeouts";
 /// The media type of an error (RFC 9457).
 pub const PROBLEM: &str = "application/problem+json";
 
@@ -43,7 +45,7 @@ pub struct About {
     /// The release that the node runs; missing if it was not booted from an image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub release: Option<String>,
-    /// What the node can do: `vms`, `images`, `consoles`, `screens`, `events`, `tasks`, `templates`; `trash` and `volumes` if
+    /// What the node can do: `vms`, `images`, `consoles`, `screens`, `events`, `tasks`, `templates`; `trash`, `volumes` and `timeouts` if
     /// all nodes know them; and on coordinators `changes`. Other nodes redirect changes to a coordinator.
     pub can: Vec<String>,
 }
@@ -107,6 +109,9 @@ pub struct ChangeVm {
     /// What the VM should do.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub power: Option<Power>,
+    /// With `power: off`, the seconds that the OS has for this shutdown, 1 to 86400; missing: `shutdown_timeout` of the VM.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timeout: Option<u64>,
     /// The new description. Firmware and boot order can change only while the VM is off, and only then can it lose
     /// CPUs or memory.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -115,6 +120,15 @@ pub struct ChangeVm {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub name: Option<VmName>,
+}
+
+/// A request to restart a VM.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct RestartVm {
+    /// The seconds that the OS has for this shutdown, 1 to 86400; missing: `shutdown_timeout` of the VM.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timeout: Option<u64>,
 }
 
 /// A request to move a VM to another node.
@@ -182,6 +196,9 @@ pub struct VmView {
     pub volumes: Vec<VolumeName>,
     /// What it should do.
     pub power: Power,
+    /// While it shuts down, the seconds that its OS has for that in all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeout: Option<u64>,
     /// Its requested move to another node, until that is over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moving: Option<MoveView>,

@@ -13,7 +13,7 @@
 //! | 6 | cards in networks of VMs, SSH keys |
 //! | 7 | cards with virtual functions |
 //! | 8 | replication, given Ethernet addresses. Nodes that know it also take and remove the snapshots of backups, and apply the domains, reservations and ACLs of networks |
-//! | 9 | the time for a shutdown, VMs that are never throttled or frozen |
+//! | 9 | the time for a shutdown, VMs that are never throttled or frozen. Nodes that know it also report the delivery of a request to shut down, and the result of a freeze |
 
 use std::collections::BTreeMap;
 
@@ -89,10 +89,8 @@ pub fn least(vm: &Vm) -> u16 {
         (THIRD, &third),
         (SECOND, &second),
     ];
-    formats
-        .into_iter()
-        .find(|(_, needs)| needs.contains(&true))
-        .map_or(FORMAT, |(format, _)| format)
+    let highest = formats.into_iter().find(|(_, needs)| needs.contains(&true));
+    highest.map_or(FORMAT, |(format, _)| format)
 }
 
 /// The nodes of the cluster file whose last report is from a release that does not know this format.

@@ -5,6 +5,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use trilith_core::cluster::vms::FORMAT;
 use trilith_core::cluster::vms::api::check;
+use trilith_core::cluster::vms::format::NINTH;
 use trilith_core::cluster::vms::templates::{Template, TemplateList, TemplateOptions};
 use trilith_core::types::names::TemplateName;
 use trilith_zookeeper::{Change, Versioned};
@@ -55,6 +56,11 @@ pub(crate) async fn put(
     let template = Template { format: FORMAT, name, options, created: now(), creator };
     call.write(|records| {
         call.api.check(records, |known| check::new(&template.options.spec, known))?;
+        let spec = &template.options.spec;
+        // An older node would answer with the template, but without these settings.
+        if spec.shutdown_timeout.is_some() || !spec.throttle || !spec.freeze {
+            call.api.require(records, NINTH)?;
+        }
         let version = records.templates.get(template.name.as_str()).map(|it| it.version);
         Ok(vec![call.api.put(path("templates", &template.name), &template, version)])
     })

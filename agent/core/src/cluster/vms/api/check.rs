@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{CreateVms, Fault};
-use crate::cluster::vms::Image;
 use crate::cluster::vms::snapshots::schedule;
+use crate::cluster::vms::{Image, stops};
 use crate::types::names::{ImageName, NodeName, VmName, size};
 use crate::types::networks::Records;
 use crate::types::vms::startup::{LAST_CLASS, is_of_a_vm};
@@ -218,6 +218,7 @@ pub fn is_disk_size(bytes: u64) -> bool {
 fn spec(spec: &Spec, present: usize, known: Known<'_>) -> Vec<Fault> {
     let mut faults = settings(spec, known);
     faults.extend(snapshots(spec));
+    faults.extend(stops::fault("/spec/shutdown_timeout", spec.shutdown_timeout));
     let mut wrong = |pointer: String, reason: String| faults.push(Fault::new(pointer, reason));
     if spec.cpus == 0 {
         wrong("/spec/cpus".into(), "a VM has at least one CPU".into());

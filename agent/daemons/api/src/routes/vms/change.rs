@@ -2,9 +2,9 @@
 
 use axum::response::Response;
 use trilith_core::cluster::access::routes::least;
-use trilith_core::cluster::vms::api::{ChangeVm, Problem, VmView};
+use trilith_core::cluster::vms::api::{ChangeVm, Fault, Problem, RestartVm, VmView};
 use trilith_core::cluster::vms::tasks::Goal;
-use trilith_core::cluster::vms::{Vm, Volumes, decision};
+use trilith_core::cluster::vms::{Vm, Volumes, stops};
 use trilith_core::types::vms::Power;
 
 use super::edit::{self, Edited};
@@ -14,7 +14,7 @@ use crate::call::Call;
 use crate::failure::Failure;
 use crate::records::Records;
 use crate::request::Path;
-use crate::request::Strict;
+use crate::request::{Optional, Strict};
 use crate::routes::pools;
 
 /// Change a VM.
@@ -40,6 +40,10 @@ pub(crate) async fn change(
     Strict(change): Strict<ChangeVm>,
 ) -> Result<Response, Failure> {
     let Call { api, client, .. } = &call;
+    check_timeout(change.timeout)?;
+    if change.timeout.is_some() && change.power != Some(Power::Off) {
+        return Err(Failure::wrong(vec![Fault::new("/timeout", "this needs `power: off`")]));
+    }
     if let Some(spec) = &change.spec {
         client.may(least("PATCH", "/v1/vms/{name}#/spec"))?;
         pools::check(&*call.records()?, spec).await?;
@@ -58,6 +62,9 @@ pub(crate) async fn change(
         if let Some(name) = &change.name {
             edit::rename(api, records, &mut next, name)?;
         }
+        if change.power == Some(Power::Off) {
+            next.vm = stops::requested(&next.vm, change.timeout, false);
+        }
         next.vm.power = change.power.unwrap_or(next.vm.power);
         if change.power == Some(Power::On) {
             check_start(api, records, vm)?;
@@ -69,6 +76,10 @@ pub(crate) async fn change(
     };
     let goal = change.power.map_or(Goal::Changed, Goal::of);
     update(&call, (&verbs(&change), goal), &name, apply).await
+}
+
+fn check_timeout(timeout: Option<u64>) -> Result<(), Failure> {
+    stops::fault("/timeout", timeout).map_or(Ok(()), |fault| Err(Failure::wrong(vec![fault])))
 }
 
 /// A change in words, for its task and the log.
@@ -89,11 +100,17 @@ fn verbs(change: &ChangeVm) -> String {
 #[utoipa::path(
     post, path = "/v1/vms/{name}/restart", tag = "vms", operation_id = "restart_vm",
     params(("name" = String, Path, description = "The name of the VM.")),
+    request_body = Option<RestartVm>,
     responses((status = 202, description = "The VM will restart.", body = VmView))
 )]
-pub(crate) async fn restart(call: Call, Path(name): Path<String>) -> Result<Response, Failure> {
+pub(crate) async fn restart(
+    call: Call,
+    Path(name): Path<String>,
+    Optional(RestartVm { timeout }): Optional<RestartVm>,
+) -> Result<Response, Failure> {
+    check_timeout(timeout)?;
     let edit = |records: &Records, vm: &Vm| {
-        check_start(&call.api, records, vm).map(|()| decision::restarted(vm))
+        check_start(&call.api, records, vm).map(|()| stops::requested(vm, timeout, true))
     };
     update(&call, ("restart", Goal::Running), &name, edit).await
 }

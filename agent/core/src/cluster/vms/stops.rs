@@ -1,0 +1,88 @@
+//! The time that an OS has for its shutdown. It counts from the moment at which the request has reached the VM.
+
+use std::ops::RangeInclusive;
+
+use super::Vm;
+use super::api::Fault;
+use super::decision::{Stop, View};
+use super::format::NINTH;
+use crate::types::vms::{Power, RunState};
+
+/// The permitted times for a shutdown, in seconds.
+pub const TIMEOUTS: RangeInclusive<u64> = 1..=86_400;
+
+/// The fault of a time for a shutdown, at this place of a request.
+pub fn fault(pointer: &str, timeout: Option<u64>) -> Option<Fault> {
+    let reason = "the time for a shutdown is 1 to 86400 seconds";
+    timeout.filter(|it| !TIMEOUTS.contains(it)).map(|_| Fault::new(pointer, reason))
+}
+
+/// The record with a request to shut down. Without a `timeout` in seconds, a shutdown that is under way keeps its time, and a
+/// new one gets that of the VM.
+#[must_use]
+pub fn requested(vm: &Vm, timeout: Option<u64>, restart: bool) -> Vm {
+    let mut next = Vm { power: Power::Off, ..vm.clone() };
+    let earlier = next.history.stop.take().filter(|_| vm.power == Power::Off && timeout.is_none());
+    let stop = Stop { restart, ..earlier.unwrap_or_else(|| new(vm, timeout)) };
+    next.history.stop = (restart || vm.place.start.is_some()).then_some(stop);
+    next
+}
+
+/// A request that has not reached the VM yet.
+pub(super) fn new(vm: &Vm, timeout: Option<u64>) -> Stop {
+    Stop { limit: Some(timeout.unwrap_or(vm.spec.shutdown_seconds())), ..Stop::default() }
+}
+
+/// Whether the time of a VM's request runs. Nodes of earlier releases report no delivery, and none is possible to a VM that
+/// QEMU has paused.
+pub(super) fn is_counting(vm: &Vm, view: &View) -> bool {
+    let report = view.nodes.get(&vm.place.node).and_then(|node| node.report.as_ref());
+    let seen = report.and_then(|it| it.vms.get(&vm.id)).filter(|it| it.start == vm.place.starts);
+    vm.power != Power::Off
+        || report.is_some_and(|report| report.format < NINTH)
+        || seen.is_some_and(|seen| seen.live.asked || seen.state == RunState::Paused)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::vms::decision::tests::{node, started, view};
+    use crate::cluster::vms::decision::{Step, next, restarted};
+
+    /// The record after the controller's step at this time.
+    fn after(vm: &Vm, asked: bool, now: u64) -> Vm {
+        let (id, mut node) = node(1, "boot1", Some(RunState::Running));
+        let report = node.report.as_mut().unwrap();
+        (report.format, report.vms.get_mut(&vm.id).unwrap().live.asked) = (NINTH, asked);
+        match next(&View { now, ..view(vm, [(id, node)]) }).pop() {
+            Some(Step::Write(vm)) => *vm,
+            _ => vm.clone(),
+        }
+    }
+
+    #[test]
+    fn the_time_of_the_vm_or_of_the_request_counts_from_the_delivery() {
+        let mut vm = started(Power::On);
+        vm.spec.shutdown_timeout = Some(600);
+        let plain = Vm { power: Power::Off, ..vm.clone() };
+        for (vm, limit) in
+            [(plain, 600), (restarted(&vm), 600), (requested(&vm, Some(5), false), 5)]
+        {
+            let vm = after(&after(&after(&vm, false, 1000), false, 4000), true, 5000);
+            let power = |waited: u64| after(&vm, true, 5000 + waited).power;
+            assert_eq!([limit - 1, limit].map(power), [Power::Off, Power::Cut]);
+        }
+    }
+
+    #[test]
+    fn only_a_new_time_or_a_new_shutdown_begins_the_count_again() {
+        let vm = after(&requested(&started(Power::On), Some(900), true), true, 1000);
+        let stop = |vm: &Vm, timeout| {
+            let stop = requested(vm, timeout, false).history.stop.unwrap();
+            (stop.since, stop.limit, stop.restart)
+        };
+        assert_eq!(stop(&vm, None), (Some(1000), Some(900), false));
+        assert_eq!(stop(&vm, Some(5)), (None, Some(5), false));
+        assert_eq!(stop(&Vm { power: Power::On, ..vm }, None), (None, Some(90), false));
+    }
+}
