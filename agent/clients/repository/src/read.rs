@@ -82,6 +82,7 @@ impl Repository {
             id: id.clone(),
             name: id.series.clone(),
             schedule: None,
+            freeze: None,
             size: 0,
             added: 0,
             verified,
@@ -90,7 +91,8 @@ impl Repository {
         Ok(match intact(self.seal(id))? {
             Ok(Seal { header, parts, added }) => {
                 let (name, size) = (header.name().into(), parts.values().map(|it| it.size).sum());
-                Some(Backup { name, schedule: header.schedule, size, added, ..bare })
+                let freeze = header.vm.and_then(|vm| Some(vm.record.freezes.last()?.1));
+                Some(Backup { name, schedule: header.schedule, freeze, size, added, ..bare })
             }
             Err(Fault::Unsealed) => None,
             Err(fault) => Some(Backup { problem: Some(fault.to_string()), ..bare }),

@@ -10,6 +10,7 @@ use utoipa::ToSchema;
 
 use crate::cluster::access::operators::RevokedOperator;
 use crate::cluster::vms::Vm;
+use crate::cluster::vms::snapshots::freezes::Freeze;
 use crate::cluster::vms::templates::Template;
 use crate::cluster::vms::volume::Volume;
 use crate::types::names::{BackupName, BadValue};
@@ -95,6 +96,9 @@ pub struct Backup {
     /// The schedule that has made it.
     #[schema(value_type = Option<String>)]
     pub schedule: Option<BackupName>,
+    /// The state of the VM's file systems; missing: it is not known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub freeze: Option<Freeze>,
     /// The size of all disks in bytes.
     pub size: u64,
     /// The bytes that it has added to the target.

@@ -44,13 +44,14 @@ pub(super) fn table(all: &[Backup]) -> String {
             schedule,
             size(it.size),
             size(it.added),
+            it.freeze.map_or_else(|| "-".into(), |it| it.to_string()),
             state.unwrap_or_else(|| "-".into()),
         ]
     };
     let mut rows: Vec<_> = all.iter().map(row).collect();
     rows.sort();
     show::list(
-        ["name", "time", "schedule", "size", "added", "verified"],
+        ["name", "time", "schedule", "size", "added", "file systems", "verified"],
         rows.into_iter(),
         "no backups",
     )

@@ -10,12 +10,12 @@ use trilith_core::cluster::vms::snapshots::{Action, Snapshot};
 use trilith_core::types::names::{BackupName, VmId};
 use trilith_core::types::vms::volumes;
 
-use super::groups::{answers, delete, idle, operate, saved};
+use super::groups::{PATIENCE, answers, delete, idle, operate, saved};
 use super::run::{Run, Stop};
 use crate::api::now;
 use crate::failure::Failure;
 use crate::records::Records;
-use crate::routes::vms::snapshots::all as existing;
+use crate::routes::vms::snapshots::{all as existing, freeze};
 
 /// Copies the VMs of a job, also after one has failed, and then the state of the cluster.
 pub(super) async fn all(run: &Run) -> Result<(), Stop> {
@@ -59,7 +59,7 @@ async fn copy(run: &Run, id: &VmId, name: &str) -> Result<(), Stop> {
     let new = new.map_err(|error| Stop::Failed(Failure::internal(error.0)))?;
     let found =
         existing(&vm).await.map_err(Stop::Failed)?.into_iter().find(|it| it.name == new.name);
-    let snapshot = if let Some(found) = found {
+    let mut snapshot = if let Some(found) = found {
         found
     } else {
         answers(&*run.call.records().map_err(Stop::Lost)?, &vm).map_err(Stop::Failed)?;
@@ -73,6 +73,7 @@ async fn copy(run: &Run, id: &VmId, name: &str) -> Result<(), Stop> {
             .await
             .map(|()| new)?
     };
+    snapshot.freeze = freeze(&run.call.api, id, &snapshot.name, PATIENCE).await;
     let saved = saved(vm, &snapshot, &*run.call.records().map_err(Stop::Lost)?);
     let header = Header { created: snapshot.created, vm: Some(saved), ..header(run, id.as_str()) };
     let added: u64 =

@@ -17,7 +17,7 @@ use crate::records::Records;
 use crate::routes::vms::snapshots::all;
 
 /// The longest wait until a VM is ready for a snapshot, and until the controller has taken it.
-const PATIENCE: Duration = Duration::from_mins(5);
+pub(super) const PATIENCE: Duration = Duration::from_mins(5);
 
 /// Refuses a change after another node has taken the work over.
 pub(crate) type Guard<'a> = &'a (dyn Fn(&Records) -> Result<(), Failure> + Sync);
@@ -56,9 +56,10 @@ pub(crate) async fn delete(
     Ok(())
 }
 
-/// The records of a VM, without the disks that it has got since a snapshot.
+/// The records of a VM, without the disks that it has got since a snapshot, and with the result of only its freeze.
 pub(crate) fn saved(mut record: Vm, snapshot: &Snapshot, records: &Records) -> SavedVm {
     record.spec.disks.truncate(snapshot.volumes.iter().filter(|it| it.starts_with("disk")).count());
+    record.freezes = snapshot.freeze.map(|it| (snapshot.name.clone(), it)).into_iter().collect();
     let volume = |part: &String| {
         records.volumes.values().map(|it| &it.value).find(|it| volumes::separate(&it.id) == *part)
     };
