@@ -24,6 +24,7 @@ mod debian; // a VM with a real OS (ci/guests)
 mod failures; // nodes without storage, without VMs, or with the leader of Postgres (ci/guests)
 mod files; // exported disks, and an OVA
 mod ha; // floating addresses, fencing and recovery
+mod hardware; // many disks, and the time for a shutdown (ci/guests)
 mod live; // changes of running VMs
 pub(crate) mod matrix; // each certificate, token and account against each service
 mod moves; // VMs that move while they run, and a drained node

@@ -26,6 +26,7 @@ pub mod placement; // the node for each VM
 pub mod pools; // the space in Ceph
 pub mod seed; // the files with which cloud-init sets up a VM
 pub mod snapshots; // snapshots of VMs
+pub mod stops; // the time for a shutdown
 pub mod storage; // commands to the program that changes volumes
 pub mod tasks; // changes with their progress and results
 pub mod templates; // saved options for new VMs
@@ -97,6 +98,10 @@ pub struct Vm {
     /// The operation with a snapshot that is under way, or the last one if it has failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<snapshots::Operation>,
+    /// The state of the file systems in its snapshots, the oldest first. Releases before format 9 drop it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(value_type = Vec<Vec<String>>)]
+    pub freezes: snapshots::freezes::Results,
     /// When the last scheduled snapshot was due, in seconds since 1970-01-01 UTC; 0: there was none.
     #[serde(default, skip_serializing_if = "is_default")]
     pub scheduled: u64,
@@ -154,6 +159,7 @@ impl Vm {
             creator: String::new(),
             moving: None,
             snapshot: None,
+            freezes: Vec::new(),
             scheduled: 0,
             problem: None,
             history: decision::History::default(),

@@ -20,6 +20,7 @@ pub mod live; // changes of running VMs
 pub mod login; // the Ceph user of VMs after a replacement of the keys
 pub mod machine_types; // versions of QEMU's virtual hardware
 pub mod orders; // starts and stops the VMs that the controller has ordered
+mod scsi; // the addresses of disks
 #[cfg(test)]
 mod tests;
 

@@ -17,7 +17,7 @@ const HELD: u64 = 2;
 const LEARNS: Duration = Duration::from_millis(500);
 /// Time limit for a state that only ends with another attempt of the cluster. After a crash, this takes half a minute.
 const ATTEMPT: Duration = Duration::from_mins(1);
-/// Time limit for any other state. The OS of a VM has 90 seconds to shut down.
+/// Time limit for any other state.
 const STEP: Duration = Duration::from_mins(5);
 /// Time limit for a move, which waits for the moves of other VMs and for upgrades.
 const MOVE: Duration = Duration::from_hours(24);
@@ -89,7 +89,7 @@ fn limit(vm: &VmView, goal: Goal) -> Option<Duration> {
         (Goal::Moved, _) => Some(MOVE),
         // Before a start, the state is still that of the end before.
         (Goal::Running, ViewState::Off | ViewState::Crashed | ViewState::Paused) => Some(ATTEMPT),
-        _ => Some(STEP),
+        _ => Some(STEP + Duration::from_secs(vm.timeout.unwrap_or(0))),
     }
 }
 

@@ -25,7 +25,7 @@ mod queue; // the order of starts
 pub(crate) mod tests;
 
 /// Seconds after which a VM is switched off whose OS does not react to the request to shut down.
-pub const PATIENCE: u64 = 90;
+pub const PATIENCE: u64 = crate::types::vms::SHUTDOWN_TIMEOUT;
 
 /// Seconds without a failure after which earlier failures no longer count. Longer than the longest pause.
 const CALM: u64 = 600;
@@ -67,7 +67,7 @@ impl History {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct Stop {
-    /// Time at which the controller has seen the request, in seconds since 1970-01-01 UTC; `None`: not yet.
+    /// Time at which the request has reached the VM, in seconds since 1970-01-01 UTC; `None`: not yet.
     pub since: Option<u64>,
     /// Seconds until the VM is switched off if its OS does not react; `None`: it is never switched off.
     pub limit: Option<u64>,
@@ -193,9 +193,7 @@ pub fn orders(vms: &BTreeMap<VmId, Vm>, node: NodeId, boot: &str, hidden: Featur
 /// The record with the request to shut the VM down and to start it again.
 #[must_use]
 pub fn restarted(vm: &Vm) -> Vm {
-    let stop = Some(Stop { restart: true, ..Stop::default() });
-    let history = History { stop, ..vm.history.clone() };
-    Vm { power: Power::Off, history, ..vm.clone() }
+    super::stops::requested(vm, None, true)
 }
 
 /// The record after the volumes were created.
@@ -246,7 +244,7 @@ fn decide(vm: &Vm, view: &View, wait: Option<Wait<'_>>) -> Option<Step> {
     match find(vm, view) {
         Found::UnderWay => {
             let grows = vm.volumes == Volumes::Wanted && !pauses(vm, view.now);
-            let next = moves::followed(under_way(vm, view.now), view);
+            let next = moves::followed(under_way(vm, view), view);
             let changed = change(vm, volume::released(next, view));
             changed.or_else(|| grows.then(|| Step::Create(vm.id.clone())))
         }
@@ -355,15 +353,15 @@ fn ask(vm: &Vm, view: &View, explain: bool) -> Step {
 }
 
 /// The record of a VM that runs or is about to.
-fn under_way(vm: &Vm, now: u64) -> Vm {
-    let mut next = vm.clone();
+fn under_way(vm: &Vm, view: &View) -> Vm {
+    let (mut next, now) = (vm.clone(), view.now);
     if vm.volumes == Volumes::Deleted {
         next.power = Power::Cut;
     }
     if next.power == Power::Off {
-        next.history.stop.get_or_insert_default();
+        next.history.stop.get_or_insert_with(|| super::stops::new(vm, None));
     }
-    if let Some(stop) = &mut next.history.stop {
+    if let Some(stop) = next.history.stop.as_mut().filter(|_| super::stops::is_counting(vm, view)) {
         let waited = now.saturating_sub(*stop.since.get_or_insert(now));
         let limit = stop.limit;
         match next.power {

@@ -13,12 +13,10 @@ use super::{Vm, Volumes};
 use crate::types::names::SnapshotName;
 use crate::types::vms::{Firmware, volumes};
 
+pub mod freezes; // frozen file systems
 pub mod schedule; // snapshots at regular times
 
-/// Seconds for which a snapshot waits until the guest agent has frozen the file systems.
-const FREEZES: u64 = 15;
-
-/// A snapshot of a VM. Its name in Ceph contains all fields, so nothing else has to store them.
+/// A snapshot of a VM. Its name in Ceph contains all fields but `freeze`, so nothing else has to store them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Snapshot {
     /// Its name.
@@ -28,6 +26,9 @@ pub struct Snapshot {
     pub created: u64,
     /// The volumes in it: `disk0` is the first disk, `uefi` has the variables of the firmware, and `tpm` is the TPM.
     pub volumes: Vec<String>,
+    /// The state of its file systems, in answers of the API; missing: it is not known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub freeze: Option<freezes::Freeze>,
 }
 
 /// A list of snapshots, the oldest first.
@@ -74,7 +75,7 @@ impl Snapshot {
     pub fn new(vm: &Vm, name: SnapshotName, created: u64) -> Self {
         let mut volumes = parts(vm);
         volumes.retain(|part| vm.spec.firmware == Firmware::Uefi || part != "uefi");
-        Self { name, created, volumes }
+        Self { name, created, volumes, freeze: None }
     }
 
     /// Its name in Ceph.
@@ -88,7 +89,7 @@ impl Snapshot {
         let (created, volumes) = rest.split_once(':')?;
         let name = SnapshotName::try_from(name.to_owned()).ok()?;
         let volumes = volumes.split(',').map(str::to_owned).collect();
-        Some(Self { name, created: created.parse().ok()?, volumes })
+        Some(Self { name, created: created.parse().ok()?, volumes, freeze: None })
     }
 }
 
@@ -141,6 +142,7 @@ pub fn begun(vm: &Vm, action: Action, snapshot: Snapshot) -> Vm {
         // A person does not wait for the end of a pause after earlier failures.
         next.history.failures = 0;
     }
+    next.freezes.retain(|(name, _)| action == Action::Rollback || *name != snapshot.name);
     next.snapshot = Some(Operation { action, snapshot, error: None });
     next
 }
@@ -177,6 +179,7 @@ pub fn failed(vm: &Vm, reason: &str, now: u64) -> Vm {
     let mut next = vm.clone();
     if let Some(operation) = &mut next.snapshot {
         operation.error = Some(reason.to_owned());
+        next.freezes.retain(|(name, _)| *name != operation.snapshot.name);
     }
     next
 }
@@ -184,26 +187,23 @@ pub fn failed(vm: &Vm, reason: &str, now: u64) -> Vm {
 /// The step for a snapshot that is taken or deleted, which can happen while the VM runs. Its node must answer: Ceph would
 /// cut a VM off from its disks that does not let go of them for the moment.
 pub(super) fn next(vm: &Vm, view: &View) -> Option<Step> {
+    if let Some(next) = freezes::ended(vm, view) {
+        return Some(Step::Write(Box::new(next)));
+    }
     let operation = vm.snapshot.as_ref().filter(|operation| operation.error.is_none())?;
     let is_due = operation.action != Action::Rollback && vm.volumes == Volumes::Ready;
-    let waits = view.now.abs_diff(operation.snapshot.created) < FREEZES && will_freeze(vm, view);
+    let waits = freezes::is_awaited(vm, &operation.snapshot, view);
     let can = view.is_alive(vm.place.node) || vm.place.start.is_none();
-    (is_due && can && !waits).then(|| Step::Snapshot(vm.id.clone()))
+    (is_due && can && !waits).then(|| match freezes::noted(vm, &operation.snapshot, view) {
+        Some(next) if operation.action == Action::Take => Step::Write(Box::new(next)),
+        _ => Step::Snapshot(vm.id.clone()),
+    })
 }
 
 /// The name of the snapshot for which the file systems of a VM should be frozen now.
 pub(super) fn freeze(vm: &Vm) -> Option<String> {
     let Operation { action, snapshot, error } = vm.snapshot.as_ref()?;
-    (*action == Action::Take && error.is_none()).then(|| snapshot.label())
-}
-
-/// Whether a VM has a guest agent that has not frozen the file systems for the present snapshot yet.
-fn will_freeze(vm: &Vm, view: &View) -> bool {
-    let report = view.nodes.get(&vm.place.node).and_then(|node| node.report.as_ref());
-    let seen = report.and_then(|report| report.vms.get(&vm.id));
-    let (Some(seen), Some(wanted)) = (seen, freeze(vm)) else { return false };
-    let done = &seen.live.done;
-    seen.live.agent && !done.control.suspended && done.freeze != Some(wanted)
+    (*action == Action::Take && error.is_none() && vm.spec.freeze).then(|| snapshot.label())
 }
 
 /// The volumes that snapshots of a VM can have, without the beginning of their names.

@@ -266,9 +266,14 @@ fn start(vm: &VmId, order: &Order, desired: &Desired, processor: Processor<'_>) 
 
 /// The step that changes a running VM.
 fn change(id: &VmId, seen: &Seen, desired: &Desired, observed: &Observed) -> Option<Step> {
-    let (hardware, recent) = (observed.hardware.get(id)?, observed.recent.get(id).copied());
+    let recent = observed.recent.get(id).copied();
     let order = observed.orders().and_then(|orders| orders.vms.get(id));
     let order = order.filter(|order| order.start == seen.start && order.power != Power::Cut);
+    let Some(hardware) = observed.hardware.get(id) else {
+        let runs = seen.state == RunState::Running;
+        let (action, done) = live::thaw(&seen.live, recent, order).filter(|_| runs)?;
+        return Some(Step::Change(id.clone(), action, done));
+    };
     let vm = Running { id, live: &seen.live, hardware, recent };
     let plug = || live::plug(vm, &observed.boot, &observed.functions);
     live::next(vm, order, desired)

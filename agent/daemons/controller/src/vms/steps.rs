@@ -10,8 +10,8 @@ use trilith_zookeeper::{Cache, Change, Store, StoreError, data};
 
 use super::work::{Job, Task};
 
-/// Maximum of records in one transaction, which ZooKeeper limits to 1 MB. A record has less than 20 KB.
-const MOST: usize = 50;
+/// Maximum of records in one transaction, which ZooKeeper limits to 1 MB. A record has less than 30 KB.
+const MOST: usize = 32;
 
 /// The changes of the entries of one VM, which belong together.
 pub(super) type Changes = Vec<Change>;

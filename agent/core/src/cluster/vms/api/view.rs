@@ -65,6 +65,7 @@ impl VmView {
             spec: record.spec.clone(),
             volumes: record.attached.iter().map(|it| it.name.clone()).collect(),
             power: record.power,
+            timeout: record.history.stop.as_ref().and_then(|it| it.limit).filter(|_| !runs),
             moving: moving(record, nodes),
             created: record.created,
             creator: record.creator.clone(),
