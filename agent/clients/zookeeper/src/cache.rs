@@ -1,26 +1,22 @@
 //! A copy of a tree in memory.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use futures_util::FutureExt as _;
 use serde::de::DeserializeOwned;
-use zookeeper_client::{Client, Error};
+use zookeeper_client::Client;
 
-use crate::entry::{self, Entry, Versioned};
-use crate::watch::{Changed, Watch};
+use crate::entry::{Entry, Versioned};
+use crate::follower::Follower;
+use crate::watch::Watch;
 use crate::{Store, StoreError};
 
-/// A copy of an entry and all entries below it, which follows their changes and reads each changed entry once.
+/// A copy of an entry and all entries below it, which follows their changes and reads each changed entry once. It always
+/// has the state of one moment, also after a cancelled call.
 #[derive(Debug)]
 pub struct Cache {
     client: Client,
     root: String,
-    watch: Watch,
-    entries: BTreeMap<String, Entry>,
-    /// The entries that have changed since they were read.
-    outdated: BTreeSet<String>,
-    /// Whether the whole copy is outdated.
-    all_outdated: bool,
+    copy: Follower<Watch, Entry>,
 }
 
 impl Cache {
@@ -30,8 +26,7 @@ impl Cache {
     /// The session is over, or ZooKeeper refuses to read an entry.
     pub async fn read(client: Client, root: String) -> Result<Self, StoreError> {
         let watch = Watch::new(&client, &root).await?;
-        let (entries, outdated) = (BTreeMap::new(), BTreeSet::new());
-        let mut cache = Self { client, root, watch, entries, outdated, all_outdated: true };
+        let mut cache = Self { client, root, copy: Follower::new(watch) };
         cache.update().await?;
         Ok(cache)
     }
@@ -42,11 +37,24 @@ impl Cache {
     /// # Errors
     /// The session is over, or ZooKeeper refuses to read an entry.
     pub async fn changed(&mut self) -> Result<(), StoreError> {
-        if !self.is_outdated() {
-            let next = self.watch.next().await?;
-            self.note(next);
-        }
-        self.update().await
+        Ok(self.copy.changed().await?)
+    }
+
+    /// Updates the copy with all changes of which this session has been notified. Without a connection, it waits for the
+    /// next one. Cancel-safe.
+    ///
+    /// # Errors
+    /// The session is over, or ZooKeeper refuses to read an entry.
+    pub async fn update(&mut self) -> Result<(), StoreError> {
+        Ok(self.copy.update().await?)
+    }
+
+    /// Whether the connection was interrupted since the last update, so that the copy may be far behind.
+    ///
+    /// # Errors
+    /// The session is over.
+    pub fn has_gap(&mut self) -> Result<bool, StoreError> {
+        Ok(self.copy.has_gap()?)
     }
 
     /// Updates the copy with all changes that any session has committed so far. Cancel-safe.
@@ -63,7 +71,7 @@ impl Cache {
     /// # Errors
     /// It cannot be parsed.
     pub fn get<T: DeserializeOwned>(&self, path: &str) -> Result<Option<Versioned<T>>, StoreError> {
-        self.entries.get(path).map(|entry| entry.parse(path)).transpose()
+        self.copy.entries.get(path).map(|entry| entry.parse(path)).transpose()
     }
 
     /// Returns all entries of a folder, by their names. One that cannot be parsed is skipped and logged.
@@ -81,7 +89,7 @@ impl Cache {
     /// The entries of a folder, with their paths and names.
     fn below(&self, folder: &str) -> impl Iterator<Item = (&String, &str, &Entry)> {
         let folder = format!("{folder}/");
-        let below = self.entries.range(folder.clone()..);
+        let below = self.copy.entries.range(folder.clone()..);
         let below =
             below.map_while(move |(path, entry)| Some((path, path.strip_prefix(&folder)?, entry)));
         below.filter(|(_, name, _)| !name.contains('/'))
@@ -89,96 +97,21 @@ impl Cache {
 
     /// Whether an entry exists.
     pub fn contains(&self, path: &str) -> bool {
-        self.entries.contains_key(path)
+        self.copy.entries.contains_key(path)
     }
 
     /// Whether an entry exists, and ends with this session.
     pub fn is_own(&self, path: &str) -> bool {
-        self.entries.get(path).is_some_and(|entry| entry.session == self.client.session_id().0)
+        self.copy.entries.get(path).is_some_and(|entry| entry.session == self.client.session_id().0)
     }
 
     /// The number of the last transaction that has changed the tree. Copies with the same number are equal.
     pub fn transaction(&self) -> i64 {
-        self.entries.values().map(|entry| entry.changed).max().unwrap_or_default()
+        self.copy.entries.values().map(|entry| entry.changed).max().unwrap_or_default()
     }
 
     /// The session of this copy.
     pub fn store(&self) -> Store {
         Store { client: self.client.clone() }
     }
-
-    fn note(&mut self, changed: Changed) {
-        match changed {
-            Changed::Entry(path) => _ = self.outdated.insert(path),
-            Changed::All => self.all_outdated = true,
-        }
-    }
-
-    fn is_outdated(&self) -> bool {
-        self.all_outdated || !self.outdated.is_empty()
-    }
-
-    /// Reads what is outdated, until nothing has changed in the meantime. ZooKeeper sends an event before any answer that
-    /// is newer than the change.
-    async fn update(&mut self) -> Result<(), StoreError> {
-        loop {
-            while let Some(next) = self.watch.next().now_or_never() {
-                self.note(next?);
-            }
-            if self.watch.lost {
-                let next = self.watch.next().await?;
-                self.note(next);
-            }
-            if !self.is_outdated() {
-                return Ok(());
-            }
-            match self.read_outdated().await {
-                // The session lasts longer than one connection. The next event shows whether it continues.
-                Err(Error::ConnectionLoss) => {
-                    let next = self.watch.next().await?;
-                    self.note(next);
-                }
-                done => done?,
-            }
-        }
-    }
-
-    /// Reads what is outdated. It stays marked as outdated until it is read, so that a cancelled call loses nothing.
-    async fn read_outdated(&mut self) -> Result<(), Error> {
-        if self.all_outdated {
-            self.entries = tree(&self.client, &self.root).await?;
-        } else {
-            // Only its folder has the number of the transaction that has removed an entry.
-            let folders = self.outdated.iter().filter_map(|path| Some(path.rsplit_once('/')?.0));
-            let folders = folders.filter(|folder| folder.starts_with(&self.root));
-            let folders: BTreeSet<String> = folders.map(str::to_owned).collect();
-            let paths: Vec<_> = self.outdated.union(&folders).cloned().collect();
-            let entries = entry::read(&self.client, &paths).await?;
-            for (path, entry) in paths.into_iter().zip(entries) {
-                match entry {
-                    Some(entry) => self.entries.insert(path, entry),
-                    None => self.entries.remove(&path),
-                };
-            }
-        }
-        self.all_outdated = false;
-        self.outdated.clear();
-        Ok(())
-    }
-}
-
-/// Reads an entry and all entries below it, level by level.
-async fn tree(client: &Client, root: &str) -> Result<BTreeMap<String, Entry>, Error> {
-    let mut entries = BTreeMap::new();
-    let mut level = vec![root.to_owned()];
-    while !level.is_empty() {
-        let found = entry::read(client, &level).await?;
-        let found: Vec<_> =
-            level.drain(..).zip(found).filter_map(|(path, entry)| Some((path, entry?))).collect();
-        let folders = found.iter().filter(|(_, entry)| entry.children > 0);
-        let folders: Vec<String> = folders.map(|(path, _)| path.clone()).collect();
-        level = entry::below(client, &folders).await?;
-        entries.extend(found);
-    }
-    Ok(entries)
 }

@@ -4,6 +4,7 @@
 //! follows all changes.
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher as _, RandomState};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -19,7 +20,8 @@ use zookeeper_client::{
 mod access; // access lists
 mod cache; // a copy of a tree
 mod entry; // the content of an entry, with its version
-mod watch; // events of a tree
+mod follower; // updates of a copy
+mod watch; // events and reads of a tree
 
 pub use access::{Access, acl};
 pub use cache::Cache;
@@ -27,6 +29,10 @@ pub use entry::Versioned;
 
 /// The time limit for opening a session.
 const CONNECT: Duration = Duration::from_secs(30);
+/// Maximum [`size`] of a transaction. ZooKeeper closes the connection after one of more than 1 MiB.
+pub const LARGEST: usize = 1_000_000;
+/// The size of one change in a transaction without its data, in bytes: the path and the access list.
+const ENVELOPE: usize = 256;
 
 /// Settings of a session.
 #[derive(Clone)]
@@ -239,6 +245,20 @@ fn refusal(change: Option<&Change>, error: Error) -> StoreError {
         }
         (_, error) => error.into(),
     }
+}
+
+/// The size of a transaction in bytes.
+pub fn size(changes: &[Change]) -> usize {
+    let size = |change: &Change| match change {
+        Change::Create { data, .. } | Change::Replace { data, .. } => ENVELOPE + data.len(),
+        Change::Delete { .. } | Change::Check { .. } => ENVELOPE,
+    };
+    changes.iter().map(size).sum()
+}
+
+/// The pause before a new session: one to three seconds, so that not all clients read their trees at the same time.
+pub fn pause() -> Duration {
+    Duration::from_millis(1000 + RandomState::new().hash_one(0_u8) % 2000)
 }
 
 /// Serializes a plain value, which cannot fail.

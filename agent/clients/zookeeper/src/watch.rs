@@ -1,6 +1,11 @@
-//! Events of a tree.
+//! Events and reads of a tree.
+
+use std::collections::BTreeSet;
 
 use zookeeper_client::{AddWatchMode, Client, Error, EventType, PersistentWatcher, SessionState};
+
+use crate::entry::{self, Entry};
+use crate::follower::{Found, Source};
 
 /// A watch of an entry and all entries below it.
 #[derive(Debug)]
@@ -10,7 +15,9 @@ pub(crate) struct Watch {
     watcher: PersistentWatcher,
     /// Whether the session has a new connection without this watch. The client library (0.11.2) does not send persistent
     /// watches to the new server, so no event would ever arrive again.
-    pub(crate) lost: bool,
+    lost: bool,
+    /// Whether the connection of this watch has ended.
+    is_down: bool,
     /// The error that has ended the session. After it, the client library must not be asked again.
     ended: Option<Error>,
 }
@@ -32,7 +39,7 @@ impl Watch {
     pub(crate) async fn new(client: &Client, path: &str) -> Result<Self, Error> {
         let watcher = client.watch(path, AddWatchMode::PersistentRecursive).await?;
         let (client, path) = (client.clone(), path.to_owned());
-        Ok(Self { client, path, watcher, lost: false, ended: None })
+        Ok(Self { client, path, watcher, lost: false, is_down: false, ended: None })
     }
 
     /// Sets the watch on a new connection. Returns false if that has ended as well: the next event is about the session.
@@ -44,9 +51,28 @@ impl Watch {
         }
         Ok(!self.lost)
     }
+}
 
-    /// Waits for the next change. Cancel-safe: the library's queue holds the events.
-    pub(crate) async fn next(&mut self) -> Result<Changed, Error> {
+impl Source<Entry> for Watch {
+    fn is_interrupted(&self) -> bool {
+        self.lost || self.is_down
+    }
+
+    fn read(
+        &self,
+        paths: Option<BTreeSet<String>>,
+    ) -> impl Future<Output = Result<Found<Entry>, Error>> + Send + 'static {
+        let (client, root) = (self.client.clone(), self.path.clone());
+        async move {
+            let Some(paths) = paths else { return tree(&client, &root).await };
+            let paths = with_folders(&paths, &root);
+            let entries = entry::read(&client, &paths).await?;
+            Ok(paths.into_iter().zip(entries).collect())
+        }
+    }
+
+    /// Cancel-safe: the library's queue holds the events.
+    async fn next(&mut self) -> Result<Changed, Error> {
         loop {
             if let Some(error) = &self.ended {
                 return Err(error.clone());
@@ -60,11 +86,34 @@ impl Watch {
             }
             match event.session_state {
                 SessionState::SyncConnected | SessionState::ConnectedReadOnly => self.lost = true,
-                SessionState::Disconnected => {}
+                SessionState::Disconnected => self.is_down = true,
                 SessionState::AuthFailed => self.ended = Some(Error::AuthFailed),
                 SessionState::Expired => self.ended = Some(Error::SessionExpired),
                 SessionState::Closed => self.ended = Some(Error::ClientClosed),
             }
         }
     }
+}
+
+/// Adds the folders of entries. Only its folder has the number of the transaction that has removed an entry.
+fn with_folders(paths: &BTreeSet<String>, root: &str) -> Vec<String> {
+    let folders = paths.iter().filter_map(|path| Some(path.rsplit_once('/')?.0));
+    let folders = folders.filter(|folder| folder.starts_with(root));
+    paths.union(&folders.map(str::to_owned).collect()).cloned().collect()
+}
+
+/// Reads an entry and all entries below it, level by level.
+async fn tree(client: &Client, root: &str) -> Result<Found<Entry>, Error> {
+    let mut entries = Found::new();
+    let mut level = vec![root.to_owned()];
+    while !level.is_empty() {
+        let found = entry::read(client, &level).await?;
+        let found: Vec<_> =
+            level.drain(..).zip(found).filter_map(|(path, entry)| Some((path, entry?))).collect();
+        let folders = found.iter().filter(|(_, entry)| entry.children > 0);
+        let folders: Vec<String> = folders.map(|(path, _)| path.clone()).collect();
+        level = entry::below(client, &folders).await?;
+        entries.extend(found.into_iter().map(|(path, entry)| (path, Some(entry))));
+    }
+    Ok(entries)
 }
