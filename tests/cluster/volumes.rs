@@ -104,5 +104,5 @@ fn ask(node: &Container<'_>, commands: &[Command]) -> Result<Vec<Reply>> {
     let lines = commands.iter().map(|command| Ok(format!("'{}'", serde_json::to_string(command)?)));
     let lines = lines.collect::<Result<Vec<_>>>()?.join(" ");
     let answers = node.shell(&format!("printf '%s\\n' {lines} | {PROGRAM} libvirt"))?;
-    answers.lines().map(|line| Ok(serde_json::from_str(line)?)).collect()
+    answers.trim_end().lines().map(|line| Ok(serde_json::from_str(line)?)).collect()
 }

@@ -11,6 +11,9 @@ pub(super) type Image = *mut c_void;
 /// Options of a new volume (`rbd_image_options_t`).
 pub(super) type Options = *mut c_void;
 
+/// A function that gets the progress of a call (`librbd_progress_fn_t`).
+pub(super) type Progress = unsafe extern "C" fn(u64, u64, *mut c_void) -> c_int;
+
 /// The clients that have a volume open (`rbd_image_watcher_t`). Only their number is used here.
 pub(super) type Watchers = *mut c_void;
 
@@ -105,14 +108,25 @@ unsafe extern "C" {
         name: *const c_char,
         options: Options,
     ) -> c_int;
-    pub(super) fn rbd_remove(pool: rados_ioctx_t, name: *const c_char) -> c_int;
+    pub(super) fn rbd_remove_with_progress(
+        pool: rados_ioctx_t,
+        name: *const c_char,
+        each: Progress,
+        argument: *mut c_void,
+    ) -> c_int;
     pub(super) fn rbd_trash_list(
         pool: rados_ioctx_t,
         list: *mut TrashEntry,
         count: *mut size_t,
     ) -> c_int;
     pub(super) fn rbd_trash_list_cleanup(list: *mut TrashEntry, count: size_t);
-    pub(super) fn rbd_trash_remove(pool: rados_ioctx_t, id: *const c_char, force: bool) -> c_int;
+    pub(super) fn rbd_trash_remove_with_progress(
+        pool: rados_ioctx_t,
+        id: *const c_char,
+        force: bool,
+        each: Progress,
+        argument: *mut c_void,
+    ) -> c_int;
     pub(super) fn rbd_list_children3(image: Image, list: *mut c_void, count: *mut size_t) -> c_int;
     pub(super) fn rbd_open_by_id_read_only(
         pool: rados_ioctx_t,
@@ -143,7 +157,7 @@ unsafe extern "C" {
     ) -> c_int;
     pub(super) fn rbd_flatten_with_progress(
         image: Image,
-        each: unsafe extern "C" fn(u64, u64, *mut c_void) -> c_int,
+        each: Progress,
         argument: *mut c_void,
     ) -> c_int;
     pub(super) fn rbd_lock_acquire(image: Image, mode: c_int) -> c_int;
@@ -260,10 +274,12 @@ unsafe extern "C" {
         from: *const c_char,
         to: *const c_char,
     ) -> c_int;
-    pub(super) fn rbd_group_snap_rollback(
+    pub(super) fn rbd_group_snap_rollback_with_progress(
         pool: rados_ioctx_t,
         group: *const c_char,
         snapshot: *const c_char,
+        each: Progress,
+        argument: *mut c_void,
     ) -> c_int;
     pub(super) fn rbd_group_snap_list(
         pool: rados_ioctx_t,

@@ -3,6 +3,7 @@
 use std::ffi::{CStr, CString, c_char, c_int};
 use std::io;
 use std::ptr;
+use std::sync::Arc;
 
 use ceph::ceph::{IoCtx, Rados, connect_to_ceph};
 use ceph::rados::{rados_conf_set, rados_ioctx_t};
@@ -10,8 +11,10 @@ use trilith_core::node::services::owned::ceph::CONFIG;
 use trilith_core::types::vms::volumes::POOL;
 
 use super::library::{self, Image, ListEntry, Options, bytes, done};
+pub use meter::Meter;
 
 mod groups; // groups of volumes, and their snapshots
+mod meter; // the progress of long calls
 mod replicas; // locks, metadata and whole objects of a volume
 mod snapshots; // reads snapshots, and lists their differences
 mod trash; // removed volumes that Ceph has kept for their clones
@@ -32,10 +35,19 @@ const NO_ENTRY: ListEntry = ListEntry { id: ptr::null_mut(), name: ptr::null_mut
 
 /// The pool of all volumes. Threads may use it at the same time.
 pub struct Pool {
+    connection: Arc<Connection>,
+    /// The progress of removals and rollbacks.
+    pub meter: Meter,
+}
+
+struct Connection {
     context: IoCtx,
     /// The connection, which ends after the context.
-    _cluster: Rados,
+    cluster: Rados,
 }
+
+// SAFETY: a connection of librados is not bound to the thread that has opened it.
+unsafe impl Send for Connection {}
 
 /// An open volume.
 pub struct Volume<'a> {
@@ -64,10 +76,7 @@ impl Pool {
         let cluster = connect_to_ceph(user, CONFIG)
             .map_err(|error| format!("cannot connect to the monitors: {error}"))?;
         for (key, value) in SETTINGS {
-            // SAFETY: the connection is open as long as `cluster` lives. Both texts end with a zero, and librados copies
-            // them (librados.h, rados_conf_set).
-            let set = unsafe { rados_conf_set(*cluster.inner(), key.as_ptr(), value.as_ptr()) };
-            done(set).map_err(|error| format!("cannot set {key:?}: {error}"))?;
+            set(&cluster, key, value).map_err(|error| format!("cannot set {key:?}: {error}"))?;
         }
         let context = cluster
             .get_rados_ioctx(POOL)
@@ -76,11 +85,17 @@ impl Pool {
         // space fail.
         // SAFETY: the context is open.
         unsafe { library::rados_set_pool_full_try(*context.inner()) };
-        Ok(Self { context, _cluster: cluster })
+        Ok(Self { connection: Arc::new(Connection { context, cluster }), meter: Meter::default() })
+    }
+
+    /// The same connection with a meter of its own.
+    #[must_use]
+    pub fn with_new_meter(&self) -> Self {
+        Self { connection: Arc::clone(&self.connection), meter: Meter::default() }
     }
 
     fn context(&self) -> rados_ioctx_t {
-        *self.context.inner()
+        *self.connection.context.inner()
     }
 
     /// Creates an empty volume. `data`: another pool for its data.
@@ -114,8 +129,11 @@ impl Pool {
     /// Removes a volume. Fails if a client has it open (`ResourceBusy`) or it has snapshots (`DirectoryNotEmpty`).
     pub fn remove(&self, name: &str) -> io::Result<()> {
         let name = CString::new(name)?;
-        // SAFETY: the pool's context is open, and the name ends with a zero and outlives the call.
-        done(unsafe { library::rbd_remove(self.context(), name.as_ptr()) })
+        let (each, meter) = self.meter.callback();
+        // SAFETY: the pool's context is open, the name ends with a zero, and it and the meter outlive the call.
+        done(unsafe {
+            library::rbd_remove_with_progress(self.context(), name.as_ptr(), each, meter)
+        })
     }
 
     /// Renames a volume. Fails if the new name is taken.
@@ -173,6 +191,13 @@ impl Pool {
             Err(error) => Err(error),
         }
     }
+}
+
+/// Changes a setting, for the volumes that are opened from now on.
+fn set(cluster: &Rados, key: &CStr, value: &CStr) -> io::Result<()> {
+    // SAFETY: the connection is open as long as `cluster` lives. Both texts end with a zero, and librados copies them
+    // (librados.h, rados_conf_set).
+    done(unsafe { rados_conf_set(*cluster.inner(), key.as_ptr(), value.as_ptr()) })
 }
 
 /// Copies a text of librbd.

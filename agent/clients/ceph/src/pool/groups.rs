@@ -4,7 +4,7 @@
 use std::ffi::CString;
 use std::{io, ptr};
 
-use super::{Pool, text};
+use super::{Pool, set, text};
 use crate::library::{self, GroupSnapshot, Member, done};
 
 /// An entry that librbd has not filled in.
@@ -98,8 +98,19 @@ impl Pool {
     pub fn roll_back_group(&self, group: &str, snapshot: &str) -> io::Result<()> {
         let (group, snapshot) = (CString::new(group)?, CString::new(snapshot)?);
         let pool = self.context();
-        // SAFETY: the pool's context is open, and both names end with a zero and outlive the call.
-        done(unsafe { library::rbd_group_snap_rollback(pool, group.as_ptr(), snapshot.as_ptr()) })
+        // The VM is off until the end, and the default of 10 objects at a time leaves most OSDs idle.
+        set(&self.connection.cluster, c"rbd_concurrent_management_ops", c"32")?;
+        let (each, meter) = self.meter.callback();
+        // SAFETY: the pool's context is open, both names end with a zero, and they and the meter outlive the call.
+        done(unsafe {
+            library::rbd_group_snap_rollback_with_progress(
+                pool,
+                group.as_ptr(),
+                snapshot.as_ptr(),
+                each,
+                meter,
+            )
+        })
     }
 
     /// The names of all snapshots of a group; none if it does not exist.

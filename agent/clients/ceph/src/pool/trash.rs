@@ -30,8 +30,11 @@ impl Pool {
         if self.has_clones(id)? {
             return Ok(());
         }
-        // SAFETY: the pool's context is open, and the ID ends with a zero and outlives the call.
-        done(unsafe { library::rbd_trash_remove(self.context(), id.as_ptr(), false) })
+        let (each, meter) = self.meter.callback();
+        // SAFETY: the pool's context is open, the ID ends with a zero, and it and the meter outlive the call.
+        done(unsafe {
+            library::rbd_trash_remove_with_progress(self.context(), id.as_ptr(), false, each, meter)
+        })
     }
 
     fn has_clones(&self, id: &CString) -> io::Result<bool> {

@@ -3,9 +3,10 @@
 
 use std::cmp::Ordering;
 use std::io::{self, ErrorKind, Write as _};
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::sync::{Mutex, PoisonError};
+use std::sync::LazyLock;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::thread;
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -18,16 +19,46 @@ use super::pool::{Mode, Pool, Volume};
 use order::{Order, Turn};
 
 mod groups; // groups of volumes
+pub(crate) mod jobs; // lists of commands that do not wait for each other
 mod order; // which commands may run at the same time
 
 /// Maximum of commands that wait for their answer to be written.
 const AT_ONCE: usize = 8;
+/// The time between two signs of progress.
+const PERIOD: Duration = Duration::from_secs(1);
 
-/// Carries out commands until the input ends.
+/// Carries out commands until the input ends. Progress appears as spaces between the answers, which JSON ignores.
 ///
 /// # Errors
 /// The input or Ceph's trash cannot be read, or an answer not be written.
 pub(crate) fn serve(pool: &Pool) -> io::Result<()> {
+    let show = || {
+        if pool.meter.has_moved() {
+            // The next answer fails as well, and reports the error.
+            let _ = io::stdout().write_all(b" ").and_then(|()| io::stdout().flush());
+        }
+    };
+    with_progress(show, || answer_all(pool))
+}
+
+/// Calls `show` regularly until `work` has ended.
+fn with_progress<T>(show: impl Fn() + Send, work: impl FnOnce() -> T) -> T {
+    thread::scope(|scope| {
+        let (_working, ended) = sync_channel::<()>(0);
+        scope.spawn(move || {
+            while ended.recv_timeout(PERIOD) == Err(RecvTimeoutError::Timeout) {
+                show();
+            }
+        });
+        work()
+    })
+}
+
+fn removes(command: &Command) -> bool {
+    matches!(command, Command::Remove { .. } | Command::RemoveAll { .. })
+}
+
+fn answer_all(pool: &Pool) -> io::Result<()> {
     let (order, mut has_removed) = (Order::default(), false);
     thread::scope(|scope| {
         let (queue, answers) = sync_channel(AT_ONCE);
@@ -41,7 +72,7 @@ pub(crate) fn serve(pool: &Pool) -> io::Result<()> {
             }
             match serde_json::from_str::<Command>(&line) {
                 Ok(command) => {
-                    has_removed |= matches!(command, Command::Remove { .. });
+                    has_removed |= removes(&command);
                     let turn = order.wait(&command);
                     scope.spawn(move || run(pool, &command, turn, &give));
                 }
@@ -65,7 +96,7 @@ fn run(pool: &Pool, command: &Command, turn: Turn<'_>, give: &SyncSender<Reply>)
 
 /// Writes the answers in the order of the commands.
 fn write(answers: &Receiver<Receiver<Reply>>) -> io::Result<()> {
-    let mut output = io::stdout().lock();
+    let mut output = io::stdout();
     for answer in answers {
         let Ok(reply) = answer.recv() else { return Err(ErrorKind::BrokenPipe.into()) };
         writeln!(output, "{}", serde_json::to_string(&reply)?)?;
@@ -97,6 +128,11 @@ fn carry_out(pool: &Pool, command: &Command) -> Result<Value, String> {
         }
         Command::Group { name, command } => return groups::carry_out(pool, name, command),
         Command::Remove { volume } => remove(pool, volume).map_err(failed("remove", volume))?,
+        Command::RemoveAll { prefix } => {
+            for volume in list(pool, prefix)? {
+                remove(pool, &volume).map_err(failed("remove", &volume))?;
+            }
+        }
         Command::Snapshot { volume } => {
             snapshot(pool, volume).map_err(failed("make a snapshot of", volume))?;
         }
@@ -107,13 +143,14 @@ fn carry_out(pool: &Pool, command: &Command) -> Result<Value, String> {
             let size = size(pool, volume).map_err(failed("look at", volume))?;
             return Ok(json!(size));
         }
-        Command::List { prefix } => {
-            let names = pool.names().map_err(|error| format!("cannot list volumes: {error}"))?;
-            let names: Vec<_> = names.iter().filter(|name| name.starts_with(prefix)).collect();
-            return Ok(json!(names));
-        }
+        Command::List { prefix } => return list(pool, prefix).map(Value::from),
     }
     Ok(Value::Null)
+}
+
+fn list(pool: &Pool, prefix: &str) -> Result<Vec<String>, String> {
+    let names = pool.names().map_err(|error| format!("cannot list volumes: {error}"))?;
+    Ok(names.into_iter().filter(|name| name.starts_with(prefix)).collect())
 }
 
 /// Adds the action and the volume to an error.
@@ -166,8 +203,8 @@ fn extend(pool: &Pool, name: &str, (now, size): (u64, u64)) -> io::Result<()> {
 /// Clones the present content of a volume. Ceph keeps the data of the removed snapshot as long as the clone needs it.
 fn copy(pool: &Pool, from: &str, name: &str, size: u64, data: Option<&str>) -> io::Result<()> {
     // Copies of the same volume use the same snapshot, which `remove` knows in case of an interruption.
-    static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
-    let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+    static ORIGINS: LazyLock<Order> = LazyLock::new(Order::default);
+    let _turn = ORIGINS.wait(&Command::Snapshot { volume: from.to_owned() });
     if let Some(now) = self::size(pool, name)? {
         return extend(pool, name, (now, size));
     }

@@ -3,6 +3,8 @@
 //! - `trilith-rbd USER` carries out commands from its input, one object of JSON in each line
 //!   ([`trilith_core::cluster::vms::storage::Command`]), and answers each with a line, in the same order
 //!   ([`trilith_core::node::ceph::pools::answer::Reply`]).
+//! - `trilith-rbd USER jobs` carries out lists of commands independently of each other, and reports their progress
+//!   ([`trilith_core::cluster::vms::storage::jobs`]).
 //! - `trilith-rbd USER import VOLUME SIZE` fills a volume from its input. Each second, it prints how many bytes it has
 //!   read.
 //! - `trilith-rbd USER export VOLUME` writes the content of a volume to its output.
@@ -32,6 +34,7 @@ const UNAVAILABLE: u8 = 69;
 /// The task that the arguments name.
 enum Task<'a> {
     Commands,
+    Jobs,
     Import(&'a str, u64),
     Export(&'a str),
     Mirror(&'a str, &'a Path),
@@ -42,7 +45,7 @@ fn main() -> ExitCode {
     let arguments: Vec<String> = env::args().skip(1).collect();
     let Some((user, task)) = parse(&arguments) else {
         complain(
-            "usage: trilith-rbd USER [import VOLUME SIZE | export VOLUME | mirror VOLUME FILE | patch VOLUME SNAPSHOT [BASE]]",
+            "usage: trilith-rbd USER [jobs | import VOLUME SIZE | export VOLUME | mirror VOLUME FILE | patch VOLUME SNAPSHOT [BASE]]",
         );
         return USAGE.into();
     };
@@ -71,6 +74,9 @@ fn run(pool: &Pool, task: &Task<'_>) -> Result<(), String> {
     match *task {
         Task::Commands => commands::serve(pool)
             .map_err(|error| format!("cannot read commands or write answers: {error}")),
+        Task::Jobs => {
+            commands::jobs::serve(pool).map_err(|error| format!("cannot read jobs: {error}"))
+        }
         Task::Import(volume, size) => copy::import(pool, volume, size)
             .map_err(|error| format!("cannot fill {volume}: {error}")),
         Task::Mirror(volume, file) => mirror::run(pool, volume, file)
@@ -88,6 +94,7 @@ fn parse(arguments: &[String]) -> Option<(&str, Task<'_>)> {
     let (user, task) = arguments.split_first()?;
     let task = match task {
         [] => Task::Commands,
+        [word] if word == "jobs" => Task::Jobs,
         [word, volume, size] if word == "import" => Task::Import(volume, size.parse().ok()?),
         [word, volume] if word == "export" => Task::Export(volume),
         [word, volume, file] if word == "mirror" => Task::Mirror(volume, Path::new(file)),

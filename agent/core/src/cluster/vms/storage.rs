@@ -15,6 +15,7 @@ pub use crate::node::vms::board::variables;
 pub use groups::GroupCommand;
 
 mod groups; // commands for groups of volumes
+pub mod jobs; // lists of commands that run independently of each other
 
 /// The program. `trilith-rbd USER` reads commands, and `trilith-rbd USER import VOLUME SIZE` and `trilith-rbd USER
 /// export VOLUME` copy the bytes of a volume. USER is a client of Ceph without `client.`. The pool is always
@@ -94,6 +95,11 @@ pub enum Command {
         /// Its name.
         volume: String,
     },
+    /// Like [`Command::Remove`], for several volumes.
+    RemoveAll {
+        /// The beginning of their names.
+        prefix: String,
+    },
     /// Count the other clients that have a volume open for writing; 0 if it does not exist.
     Watchers {
         /// Its name.
@@ -170,6 +176,12 @@ pub fn watchers(vm: &Vm) -> Vec<Command> {
         .chain(attached)
         .map(|volume| Command::Watchers { volume })
         .collect()
+}
+
+/// The commands that remove the snapshots and then all volumes of a VM, also those that its description no longer has.
+pub fn remove(vm: &Vm) -> Vec<Command> {
+    let group = Command::Group { name: volumes::group(&vm.id), command: GroupCommand::Remove };
+    vec![group, Command::RemoveAll { prefix: volumes::all(&vm.id) }]
 }
 
 /// The VMs that have no other volume than their seed volume, from the names of all volumes. If such a VM has no record,

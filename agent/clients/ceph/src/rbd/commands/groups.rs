@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use trilith_core::cluster::vms::storage::GroupCommand;
 
 use super::{failed, unless};
-use crate::pool::Pool;
+use crate::pool::{ORDER, Pool};
 
 /// The name of a snapshot that is not complete yet, or that is being removed. The next command removes what is left of
 /// it.
@@ -28,6 +28,7 @@ pub(super) fn carry_out(pool: &Pool, group: &str, command: &GroupCommand) -> Res
             // Ceph does not count a rollback among the changes since a snapshot, so the next backup must read everything.
             let done = members.iter().try_for_each(|it| pool.remove_bases(it, |_| true));
             let done = done.and_then(|()| join(pool, group, members));
+            pool.meter.begin(members.iter().filter_map(|it| objects(pool, it, snapshot)).sum());
             let done = done.and_then(|()| pool.roll_back_group(group, snapshot));
             done.map_err(failed("roll back", group))?;
         }
@@ -46,6 +47,11 @@ pub(super) fn carry_out(pool: &Pool, group: &str, command: &GroupCommand) -> Res
         }
     }
     Ok(Value::Null)
+}
+
+/// The number of objects that a volume had room for at a snapshot; `None`: it cannot be read.
+fn objects(pool: &Pool, volume: &str, snapshot: &str) -> Option<u64> {
+    Some(pool.volume_at(volume, snapshot).ok()??.size().ok()?.div_ceil(1 << ORDER))
 }
 
 fn take(pool: &Pool, group: &str, snapshot: &str, members: &[String]) -> io::Result<()> {

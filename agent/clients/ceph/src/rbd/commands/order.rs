@@ -52,7 +52,7 @@ fn volume(command: &Command) -> Option<&str> {
         | Command::Watchers { volume }
         | Command::Snapshot { volume }
         | Command::Size { volume } => Some(volume),
-        Command::Group { name, .. } => Some(name),
+        Command::Group { name, .. } | Command::RemoveAll { prefix: name } => Some(name),
         Command::List { .. } => None,
     }
 }
