@@ -21,6 +21,10 @@ mod tests;
 
 /// The number of VMs in all finished tasks that are kept.
 const KEPT: usize = 1000;
+/// The number of running items with the same VM, goal and creator. More than one, because several clients may wait.
+const EQUAL: usize = 8;
+/// Maximum of running tasks of one operator or token.
+const RUNNING: usize = 2000;
 
 /// A requested change of one or more VMs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -71,7 +75,7 @@ pub struct Item {
 }
 
 /// The state that a VM should reach.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Goal {
     /// It runs.
@@ -240,6 +244,31 @@ fn replaced(goal: Goal, vm: &Vm) -> Option<&'static str> {
         Goal::Off => should_run.then_some("it was started"),
         Goal::Changed | Goal::Controlled | Goal::Snapshot | Goal::Moved => None,
     }
+}
+
+/// Cancels the items that newer tasks have repeated too often. `tasks`: the newest first.
+pub fn without_repetitions(tasks: impl Iterator<Item = Task>) -> impl Iterator<Item = Task> {
+    let mut counts: BTreeMap<_, usize> = BTreeMap::new();
+    tasks.map(move |mut task| {
+        let creator = task.creator.clone();
+        for item in task.open() {
+            let count = counts.entry((item.vm.clone(), item.goal, creator.clone())).or_default();
+            *count += 1;
+            if *count > EQUAL {
+                item.state = TaskState::Cancelled;
+                "newer tasks wait for the same result".clone_into(&mut item.detail);
+            }
+        }
+        task.summed()
+    })
+}
+
+/// Why an operator or token cannot have another task, for people. This also limits tasks while no controller decides.
+pub fn refusal<'a>(tasks: impl Iterator<Item = &'a Task>, creator: &str) -> Option<String> {
+    let own = tasks.filter(|task| task.state == TaskState::Running && task.creator == creator);
+    (own.count() >= RUNNING).then(|| {
+        format!("{creator} has {RUNNING} running tasks: wait for their end, or cancel some (`trilith task list`)")
+    })
 }
 
 /// The finished tasks that are too old to be kept. `tasks`: all tasks, by the numbers of their transactions.

@@ -1,10 +1,11 @@
 //! Stores the results of tasks, and removes old tasks.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use trilith_core::cluster::vms::api::view::Nodes;
 use trilith_core::cluster::vms::decision::View;
-use trilith_core::cluster::vms::tasks::{Task, TaskState, expired};
+use trilith_core::cluster::vms::tasks::{Task, TaskState, expired, without_repetitions};
 use trilith_core::cluster::vms::{FORMAT, NodeVms, TREE};
 use trilith_core::types::names::{NodeId, TaskId};
 use trilith_zookeeper::{Cache, Change, data};
@@ -20,8 +21,11 @@ pub(super) fn changes(cache: &Cache, view: &View) -> Vec<Change> {
     let nodes = Nodes { names: &names, reports: &reports, alive: &alive };
     let path = |id: &TaskId| format!("{TREE}/tasks/{id}");
     let mut changes = Vec::new();
-    for task in tasks.values().filter(|task| task.value.state == TaskState::Running) {
-        let next = task.value.advanced(|vm| view.vms.get(vm), nodes);
+    let mut open: Vec<_> =
+        tasks.values().filter(|it| it.value.state == TaskState::Running).collect();
+    open.sort_by_key(|task| Reverse(task.created));
+    let advanced = open.iter().map(|task| task.value.advanced(|vm| view.vms.get(vm), nodes));
+    for (task, next) in open.iter().zip(without_repetitions(advanced)) {
         // The API derives the steps in between by itself.
         if next.finished() > task.value.finished() {
             let (path, data) = (path(&next.id), data(&next));

@@ -78,3 +78,23 @@ fn the_oldest_finished_tasks_expire_and_running_ones_stay() {
     let all = [&open, &oldest].into_iter().chain(std::iter::repeat_n(&done, KEPT));
     assert_eq!(expired(&(0..).zip(all).collect()), [&oldest.id]);
 }
+
+#[test]
+fn repeated_requests_for_a_waiting_vm_leave_a_bounded_number_of_tasks() {
+    let start = task(Goal::Running, &running());
+    let others = [task(Goal::Moved, &running()), Task { creator: "bob".into(), ..start.clone() }];
+    let all = std::iter::repeat_n(start.clone(), 5000).chain(others.clone());
+    let all: Vec<Task> = without_repetitions(all).collect();
+    assert_eq!((&all[0], &all[5000..]), (&start, &others[..]));
+    let removed = expired(&(0..).zip(all.iter().rev()).collect()).len();
+    assert_eq!(all.len() - removed, KEPT + EQUAL + others.len());
+}
+
+#[test]
+fn too_many_running_tasks_stop_only_their_creator() {
+    let open = task(Goal::Running, &running());
+    let done = Task { state: TaskState::Done, ..open.clone() };
+    let refuses = |task, count, who| refusal(std::iter::repeat_n(task, count), who).is_some();
+    assert!(refuses(&open, RUNNING, "alice") && !refuses(&open, RUNNING - 1, "alice"));
+    assert!(!refuses(&open, RUNNING, "bob") && !refuses(&done, RUNNING, "alice"));
+}
