@@ -1,4 +1,4 @@
-//! Queries to the Ceph monitors through the program `trilith-rados`, and changes of volumes through `trilith-rbd`.
+//! Queries to the Ceph monitors through the program `trilith-rados`.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,7 +11,6 @@ use tokio::time::timeout;
 use trilith_core::cluster::rollout::health::Ceph;
 use trilith_core::cluster::rollout::majors::ceph::Versions;
 use trilith_core::cluster::rollout::monitors::{self, AnswerError};
-use trilith_core::cluster::vms::storage;
 use trilith_core::node::ceph::pools::answer::Reply;
 use trilith_core::types::names::{NodeId, NodeName};
 
@@ -21,8 +20,6 @@ use crate::program::program;
 const PROGRAM: &str = "/usr/lib/trilith/trilith-rados";
 /// The Ceph client name. Every node has its key, which permits read access and the commands in this file.
 const USER: &str = "trilith";
-/// The Ceph client that can change volumes.
-const VOLUMES_USER: &str = "libvirt";
 /// The time limit for an answer. Without a quorum of monitors librados would wait for ever.
 const LIMIT: Duration = Duration::from_secs(20);
 
@@ -31,8 +28,6 @@ const LIMIT: Duration = Duration::from_secs(20);
 pub(crate) enum CephError {
     #[error("cannot start {program}: {source}")]
     Start { program: &'static str, source: io::Error },
-    #[error("cannot read {path}: {source}")]
-    Read { path: &'static str, source: io::Error },
     #[error("Ceph does not answer within {} s", .0.as_secs())]
     Late(Duration),
     #[error("Ceph does not answer: {0}")]
@@ -106,22 +101,6 @@ async fn ask_as(user: &str, commands: &[Value]) -> Result<Vec<Reply>, CephError>
     let mut command = program(PROGRAM);
     command.arg(user).args(arguments);
     run(PROGRAM, &mut command, &[], LIMIT).await
-}
-
-/// Carries out commands for volumes, several of them at the same time. There is one reply for each.
-pub(crate) async fn volumes(
-    commands: Vec<storage::Command>,
-    limit: Duration,
-) -> Result<Vec<Reply>, CephError> {
-    let (mut input, count) = (Vec::new(), commands.len());
-    for command in commands {
-        serde_json::to_writer(&mut input, &command)?;
-        input.push(b'\n');
-    }
-    let mut command = program(storage::PROGRAM);
-    command.arg(VOLUMES_USER);
-    let replies = run(storage::PROGRAM, &mut command, &input, limit).await?;
-    if replies.len() == count { Ok(replies) } else { Err(AnswerError::Missing.into()) }
 }
 
 /// Runs a program with this input, and reads a reply from each line of its output.

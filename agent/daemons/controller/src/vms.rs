@@ -41,11 +41,10 @@ mod tasks; // stores the results of tasks
 mod tree; // folders of the records, and who may change them
 mod volumes; // removes deleted volumes
 mod work; // changes of volumes, which take time
+mod worker; // a process that changes volumes
 
 /// The session timeout. After it, the other nodes see this node as silent, and its lock is released.
 const SESSION: Duration = Duration::from_secs(10);
-/// The pause before the next session.
-const AGAIN: Duration = Duration::from_secs(2);
 /// The longest time between two looks at the records without a change.
 const PERIOD: Duration = Duration::from_secs(30);
 /// The same while VMs of this node move because people have requested it. The program that moves them sends no events.
@@ -77,7 +76,7 @@ pub(crate) async fn run(settings: Settings, requests: watch::Sender<Option<Reque
             session(&settings, &accounts, (&mut agent, &mut leases), (&requests, &mut log)).await;
         leases.lose_session();
         log.tell(&format!("no ZooKeeper session, connecting again: {error}"));
-        sleep(AGAIN).await;
+        sleep(trilith_zookeeper::pause()).await;
     }
 }
 
@@ -112,6 +111,7 @@ async fn session(
             changed
         });
         if let Some(lead) = &mut lead
+            && !cache.has_gap()?
             && let Err(error) = lead.round(&store, &cache, records).await
         {
             log.tell(&error.to_string());
@@ -126,6 +126,8 @@ async fn session(
             () = lead::wait(lead.as_mut()) => {}
             () = sleep(period) => {}
         }
+        // Nothing is decided from an outdated copy, however long the read takes.
+        cache.update().await?;
     }
 }
 

@@ -12,6 +12,7 @@ use tracing::{info, warn};
 use trilith_core::cluster::vms::TREE;
 use trilith_core::cluster::vms::decision::{View, next};
 use trilith_core::cluster::vms::placement::recovery::Recovery;
+use trilith_core::cluster::vms::storage::jobs::Answers;
 use trilith_core::node::render::records::Accounts;
 use trilith_core::node::render::rollout::settings::{NodeEntry, Settings};
 use trilith_core::types::names::{NodeId, VmId};
@@ -23,13 +24,14 @@ use super::fences::Fences;
 use super::stalls::Stalls;
 use super::steps::{self, Changes};
 use super::volumes::Removals;
-use super::work::{Answers, Job, Outcome, Task, Work};
+use super::work::{Job, Task, Work};
+use super::worker::Outcome;
 use super::{Records, tasks, tree};
 use crate::patroni::Election;
 
 /// The longest time between two decisions: some of them depend on the time.
 const PERIOD: Duration = Duration::from_secs(2);
-/// The time for which a coordinator leaves the lock to others after Ceph has not answered there.
+/// The time for which a coordinator leaves the lock to others after Ceph's monitors have not answered there.
 const REST: Duration = Duration::from_secs(5);
 
 /// The decisions of this node, as long as the session lasts.
@@ -47,7 +49,6 @@ pub(super) struct Lead {
     stalls: Stalls,
     bmcs: Bmcs,
     election: Arc<Election>,
-    finished: Vec<Outcome>,
     /// The numbers of clients that have volumes open, for the next decision.
     open: BTreeMap<VmId, u64>,
     /// The VMs whose volumes are open, and when they are looked at again.
@@ -60,7 +61,7 @@ pub(super) struct Lead {
 pub(super) async fn wait(lead: Option<&mut Lead>) {
     let Some(lead) = lead else { return pending().await };
     tokio::select! {
-        outcome = lead.work.next() => lead.finished.push(outcome),
+        () = lead.work.finished() => {}
         () = lead.fences.finished() => {}
         () = lead.stalls.answered() => {}
         () = sleep(PERIOD) => {}
@@ -81,7 +82,6 @@ impl Lead {
             stalls: Stalls::default(),
             bmcs: Bmcs::default(),
             election: Arc::new(Election::new(settings)),
-            finished: Vec::new(),
             open: BTreeMap::new(),
             held: BTreeMap::new(),
             leading: BTreeMap::new(),
@@ -129,11 +129,9 @@ impl Lead {
         self.work.start(jobs);
         steps::write(store, &changes).await?;
         steps::write(store, &self.removals.round(cache, view.now)).await?;
-        // One at a time, because a task can be large.
-        for result in results {
-            steps::write(store, &[vec![result]]).await?;
-        }
-        Ok(())
+        let mut results: Vec<Changes> = results.into_iter().map(|it| vec![it]).collect();
+        results.extend(steps::progress(&self.work.rollbacks(), cache, &self.access));
+        steps::write(store, &results).await
     }
 
     /// Begins the next steps of fences, and returns the changes of their records.
@@ -192,7 +190,6 @@ impl Lead {
     fn stop(&mut self) {
         (self.work, self.removals, self.holds) = (Work::default(), Removals::default(), false);
         (self.fences, self.stalls, self.bmcs) = Default::default();
-        self.finished.clear();
         self.open.clear();
         self.leading.clear();
     }
@@ -207,19 +204,19 @@ impl Lead {
     /// Returns the changes that follow from finished work.
     fn finish(&mut self, cache: &Cache) -> Vec<Changes> {
         let mut changes = Vec::new();
-        for Outcome { jobs, answers, .. } in mem::take(&mut self.finished) {
-            match answers {
-                Ok(answers) => {
-                    let each = jobs.iter().zip(answers);
-                    changes.extend(each.map(|(job, answers)| self.complete(job, answers, cache)));
-                }
-                Err(error) => {
-                    let reason = error.to_string();
-                    warn!("cannot change volumes of VMs: {reason}");
-                    changes.extend(jobs.iter().map(|job| steps::unanswered(job, &reason)));
-                    self.rests = Some(Instant::now() + REST);
-                }
+        for (job, outcome) in self.work.news() {
+            // A rollback with progress shows that this node reaches Ceph, and would begin again on another one.
+            if matches!(outcome, Outcome::Unreachable(_)) && self.work.rollbacks().is_empty() {
+                self.rests = Some(Instant::now() + REST);
             }
+            let Some(job) = steps::renewed(&job, cache) else { continue };
+            changes.push(match outcome {
+                Outcome::Done(answers) => self.complete(&job, answers, cache),
+                Outcome::Delayed(reason) | Outcome::Unreachable(reason) => {
+                    warn!("{}: {reason}", job.vm.name);
+                    steps::unanswered(&job, &reason)
+                }
+            });
         }
         changes.retain(|changes| !changes.is_empty());
         changes

@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use trilith_core::cluster::vms::decision::{self, Step};
+use trilith_core::cluster::vms::storage::jobs::{ROLLBACKS, Rollbacks, STALLED, still_holds};
 use trilith_core::cluster::vms::{TREE, Vm, snapshots};
 use trilith_core::types::names::VmId;
-use trilith_zookeeper::{Cache, Change, Store, StoreError, data};
+use trilith_zookeeper::{Access, Cache, Change, LARGEST, Store, StoreError, data, size};
 
 use super::work::{Job, Task};
 
-/// Maximum of records in one transaction, which ZooKeeper limits to 1 MB. A record has less than 30 KB.
-const MOST: usize = 32;
+/// Maximum of VMs in one transaction. After a conflict, they are written one by one.
+const MOST: usize = 50;
 
 /// The changes of the entries of one VM, which belong together.
 pub(super) type Changes = Vec<Change>;
@@ -47,7 +48,37 @@ pub(super) fn placed(vms: &[Vm], versions: &BTreeMap<VmId, i32>, cache: &Cache) 
     let places = cache.get::<u64>(&path).ok()?.filter(|_| !vms.is_empty())?;
     let (data, version) = (data(&places.value.wrapping_add(1)), places.version);
     let records = vms.iter().take(MOST).filter_map(|vm| Some(replace(vm, *versions.get(&vm.id)?)));
-    Some(records.flatten().chain([Change::Replace { path, data, version }]).collect())
+    let mut changes = batches(&records.collect::<Vec<_>>()).next()?.concat();
+    changes.push(Change::Replace { path, data, version });
+    Some(changes)
+}
+
+/// The job with the present record of its VM; `None`: its result is outdated, and the job is decided again.
+pub(super) fn renewed(job: &Job, cache: &Cache) -> Option<Job> {
+    let now = cache.get::<Vm>(&record(&job.vm.id)).ok()??;
+    still_holds(&job.vm, &now.value).then_some(Job {
+        task: job.task,
+        vm: now.value,
+        version: now.version,
+    })
+}
+
+/// The changes that show the progress of rollbacks.
+pub(super) fn progress(rollbacks: &Rollbacks, cache: &Cache, access: &[Access]) -> Vec<Changes> {
+    let vms = rollbacks.keys().filter_map(|id| cache.get::<Vm>(&record(id)).ok()?);
+    let resumed = vms.filter(|vm| vm.value.problem.as_deref() == Some(STALLED));
+    let resumed = resumed.map(|vm| replace(&Vm { problem: None, ..vm.value }, vm.version));
+    let (path, data) = (ROLLBACKS.to_owned(), data(rollbacks));
+    let entry = match cache.get::<Rollbacks>(ROLLBACKS) {
+        Ok(Some(old)) if old.value != *rollbacks => {
+            Some(vec![Change::Replace { path, data, version: old.version }])
+        }
+        Ok(None) if !rollbacks.is_empty() => {
+            Some(vec![Change::Create { path, data, access: access.to_vec(), ephemeral: true }])
+        }
+        _ => None,
+    };
+    resumed.chain(entry).collect()
 }
 
 /// The changes after a job for volumes has succeeded.
@@ -83,7 +114,7 @@ pub(super) fn failed(job: &Job, reason: &str, now: u64) -> Changes {
     replace(&next, *version)
 }
 
-/// The changes after Ceph has not answered: people see the reason, and the job starts again without a growing pause.
+/// The changes after Ceph has not answered: people see the reason, and the job does not count as failed.
 pub(super) fn unanswered(job: &Job, reason: &str) -> Changes {
     if job.vm.problem.as_deref() == Some(reason) {
         return Vec::new();
@@ -100,7 +131,7 @@ pub(super) fn sum(answers: &[Value]) -> Option<u64> {
 /// Writes changes of several VMs. Those of a VM that somebody else has changed at the same time are left out: they are
 /// decided again.
 pub(super) async fn write(store: &Store, changes: &[Changes]) -> Result<(), StoreError> {
-    for some in changes.chunks(MOST) {
+    for some in batches(changes) {
         match store.change(some.concat()).await {
             Err(StoreError::Changed) => {
                 for one in some {
@@ -111,6 +142,19 @@ pub(super) async fn write(store: &Store, changes: &[Changes]) -> Result<(), Stor
         }
     }
     Ok(())
+}
+
+/// Divides changes into transactions. They fill half of the possible size, so a caller can add to them. Larger changes of
+/// one VM get a transaction of their own.
+fn batches(mut rest: &[Changes]) -> impl Iterator<Item = &[Changes]> {
+    std::iter::from_fn(move || {
+        let mut bytes = 0;
+        let fitting = rest.iter().take(MOST).take_while(|one| {
+            bytes += size(one);
+            bytes <= LARGEST / 2
+        });
+        rest.split_off(..fitting.count().max(1))
+    })
 }
 
 fn unless_changed(done: Result<(), StoreError>) -> Result<(), StoreError> {
@@ -130,6 +174,18 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn large_records_are_divided_into_transactions_that_zookeeper_accepts() {
+        let lengths = |bytes: usize, count| {
+            let one = Change::Replace { path: String::new(), data: vec![0; bytes], version: 0 };
+            batches(&vec![vec![one]; count]).map(<[_]>::len).collect::<Vec<_>>()
+        };
+        assert_eq!(lengths(24_000, 50), [20, 20, 10]);
+        assert_eq!(lengths(100, 60), [50, 10]);
+        assert_eq!(lengths(900_000, 2), [1, 1]);
+        assert!(lengths(1, 0).is_empty());
+    }
 
     #[test]
     fn an_answer_that_is_no_number_does_not_count_as_closed_volumes() {
