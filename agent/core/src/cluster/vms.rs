@@ -50,6 +50,7 @@ pub mod volume; // volumes that are no part of a VM
 /// | `revoked/NAME` | [`RevokedOperator`](super::access::operators::RevokedOperator) | coordinators |
 /// | `nodes/ID` | [`NodeVms`] | this node |
 /// | `nodes/ID/alive` | empty and ephemeral: this node has a session | this node |
+/// | `rollbacks` | ephemeral: [`Rollbacks`](storage::jobs::Rollbacks) | coordinators |
 /// | `places` | a number that changes whenever places are chosen | coordinators |
 /// | `drained` | the IDs of the nodes that are drained | coordinators |
 /// | `fences/ID` | [`Fence`](super::fencing::Fence) | coordinators |

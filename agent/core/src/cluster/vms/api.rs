@@ -202,6 +202,9 @@ pub struct VmView {
     /// Its requested move to another node, until that is over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moving: Option<MoveView>,
+    /// The progress of its return to a snapshot, in percent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollback: Option<u8>,
     /// When it was created, in seconds since 1970-01-01 UTC.
     pub created: u64,
     /// The name of the operator or token that created it.

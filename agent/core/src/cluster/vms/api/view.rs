@@ -67,6 +67,7 @@ impl VmView {
             power: record.power,
             timeout: record.history.stop.as_ref().and_then(|it| it.limit).filter(|_| !runs),
             moving: moving(record, nodes),
+            rollback: None,
             created: record.created,
             creator: record.creator.clone(),
             problem: problem(record, seen, (node, nodes))
@@ -99,7 +100,7 @@ impl VmView {
             }
             Some(MoveView { to, percent: None }) => format!(", will move to {to}"),
             None if self.changing => ", is being changed".to_owned(),
-            None => String::new(),
+            None => self.rollback.map(|it| format!(", rolls back: {it} %")).unwrap_or_default(),
         };
         let problem = self.problem.as_ref().map(|problem| format!(": {problem}"));
         format!("{}{node}{moves}{}", self.state, problem.unwrap_or_default())

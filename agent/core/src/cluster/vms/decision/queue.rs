@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{OPEN, View, pauses};
 use crate::cluster::vms::format::NEWEST;
+use crate::cluster::vms::storage::jobs::STALLED;
 use crate::cluster::vms::{NodeVms, Vm, Volumes};
 use crate::types::names::{NodeId, VmId, VmName};
 use crate::types::vms::startup::Ready;
@@ -52,7 +53,7 @@ impl<'a> Queue<'a> {
                 return Some((&vm.id, Wait::Turn));
             }
             // These may wait for long, and must not keep others from starting.
-            let is_held = vm.problem.as_deref() == Some(OPEN)
+            let is_held = matches!(vm.problem.as_deref(), Some(OPEN | STALLED))
                 || pauses(vm, view.now)
                 || vm.rolls_back()
                 || vm.awaited_peer().is_some();

@@ -121,3 +121,12 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn vms_whose_disks_do_not_answer_keep_no_other_from_starting() {
+    let mut view = site(&[(5, &[][..]); AT_ONCE + 1]);
+    for vm in view.vms.values_mut().take(AT_ONCE) {
+        vm.problem = Some(STALLED.into());
+    }
+    assert_eq!(Queue::of(&view).wait(view.vms.values().last().unwrap()), None);
+}
