@@ -8,6 +8,7 @@ use utoipa::ToSchema;
 use crate::config::operators::Right;
 
 pub mod operators; // people whose certificates are revoked
+pub mod quotas; // limits for each operator and token
 pub mod routes; // the least role for each route
 pub mod tickets; // tickets for the console of one VM
 pub mod tokens; // tokens instead of certificates

@@ -20,6 +20,7 @@ use trilith_zookeeper::Versioned;
 use crate::api::{Api, Shared, now};
 use crate::door::Client;
 use crate::failure::Failure;
+use crate::quotas;
 use crate::records::{self, Records};
 
 /// The result of a change in words, for the log. Routes add it to the extensions of their response.
@@ -130,7 +131,7 @@ pub(crate) async fn check(
     request.extensions_mut().insert(client.clone());
     let response = if least > Some(Role::Viewer) {
         // In a task of its own, so that a change is completed and logged even if the client disconnects.
-        let changed = tokio::spawn(change(client, least, request, next)).await;
+        let changed = tokio::spawn(change(api, client, least, request, next)).await;
         changed.unwrap_or_else(|_| Failure::internal("the request has failed").into_response())
     } else {
         next.run(request).await
@@ -155,7 +156,7 @@ pub(crate) fn identify(api: &Api, client: &Client, request: &Request) -> Result<
     }
     // The holder of a ticket gets one answer, and no lasting connection.
     if identity.ticket.is_none() {
-        client.identified.notify_one();
+        client.identified.admit(&identity.name)?;
     }
     Ok(identity)
 }
@@ -166,8 +167,8 @@ pub(crate) fn by_key(api: &Api, client: &mut Client, key: &str) -> Result<(), Fa
     let reason = "the header `X-Api-Key` has no valid token: `trilith token create` creates one";
     let identity = Identity::of_token(key, &records).ok_or_else(|| refuse(reason))?;
     identity.refusal(&records).map_or(Ok(()), |reason| Err(refuse(reason)))?;
+    client.identified.admit(&identity.name)?;
     client.identity = Some(identity);
-    client.identified.notify_one();
     Ok(())
 }
 
@@ -207,13 +208,22 @@ pub(crate) fn last(mut response: Response) -> Response {
 }
 
 /// Lets a route carry out a change, and logs it with its outcome. The opening of a console counts as a change.
-async fn change(client: Client, least: Option<Role>, request: Request, next: Next) -> Response {
+async fn change(
+    api: Shared,
+    client: Client,
+    least: Option<Role>,
+    request: Request,
+    next: Next,
+) -> Response {
     let what = format!("{} {}", request.method(), request.uri());
     let response = match client.may(least) {
         Ok(()) => next.run(request).await,
         Err(refusal) => refusal.into_response(),
     };
     let (who, from, status) = (client.name(), client.from, response.status());
+    if status == StatusCode::FORBIDDEN && quotas::sums_refusal(&api, &client) {
+        return response;
+    }
     // Another node carries the change out, and logs it.
     if status != StatusCode::TEMPORARY_REDIRECT {
         let outcome = response.extensions().get::<Outcome>();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use axum::http::Uri;
@@ -10,6 +10,7 @@ use axum::http::uri::PathAndQuery;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use serde::Serialize;
 use tokio::sync::watch;
+use trilith_core::cluster::access::quotas::Refusals;
 use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::api::check::Known;
 use trilith_core::cluster::vms::api::events::Log;
@@ -49,6 +50,7 @@ pub(crate) struct Api {
     /// The consoles that are open, by their sockets.
     pub(crate) consoles: Claims<String>,
     pub(crate) tickets: Tickets,
+    pub(crate) refusals: Mutex<Refusals>,
     /// The images and volumes that are being uploaded, by their names in Ceph.
     pub(crate) uploads: Claims<String>,
     /// The disks that are being sent, each by a random ID.
@@ -82,6 +84,7 @@ impl Api {
             events: watch::Sender::default(),
             consoles,
             tickets: Tickets::new(),
+            refusals: Mutex::default(),
             uploads,
             exports: Claims::new(EXPORTS),
             names,
@@ -96,6 +99,8 @@ impl Api {
     /// A VM with its present state.
     pub(crate) fn view(&self, records: &Records, vm: &Versioned<Vm>) -> VmView {
         let mut view = VmView::new(&vm.value, revision(vm), self.nodes(records));
+        view.rollback = records.rollbacks.get(&view.id).copied().filter(|_| vm.value.rolls_back());
+        view.version.extend(view.rollback.map(|percent| percent.to_string()));
         let cards = if view.spec.has_ports() { macs(&view.id, &view.spec) } else { Vec::new() };
         let ports = cards.iter().filter_map(|mac| records.networks.ports.get(mac));
         let given: Vec<IpAddr> = ports.flat_map(|port| port.addresses.iter().copied()).collect();

@@ -15,10 +15,10 @@ use trilith_core::cluster::networks::COUNTER;
 use trilith_core::cluster::networks::ports::check_macs;
 use trilith_core::cluster::vms::api::view::Revision;
 use trilith_core::cluster::vms::api::{VmList, VmView};
-use trilith_core::cluster::vms::tasks::{Goal, Task};
+use trilith_core::cluster::vms::tasks::{self, Goal, Task};
 use trilith_core::cluster::vms::{Vm, format};
 use trilith_core::types::names::{BadValue, TaskId};
-use trilith_zookeeper::{Change, Versioned};
+use trilith_zookeeper::{Change, LARGEST, Versioned, data, size};
 use uuid::Uuid;
 
 use crate::access::{Identity, Outcome};
@@ -33,10 +33,8 @@ use crate::routes::vms::answer;
 pub(crate) const TRIES: usize = 16;
 /// The header with the ID that the task should get.
 pub(crate) const KEY: &str = "Idempotency-Key";
-/// Maximum size of a transaction in bytes. ZooKeeper closes the connection after one of more than 1 MiB.
-const LARGEST: usize = 1_000_000;
-/// The size of one change in a transaction without its data, in bytes: the path and the access list.
-const ENVELOPE: usize = 256;
+/// Maximum size of the record of a new VM in bytes. Later changes add little to it.
+const LARGEST_RECORD: usize = 128 << 10;
 
 /// The request, without its body.
 pub(crate) struct Call {
@@ -177,6 +175,11 @@ impl Call {
         if let Some(reason) = vms.iter().find_map(|new| records.vm(&new.id)?.value.refuses(new)) {
             return Err(Failure::conflict(reason));
         }
+        if let Some(reason) =
+            tasks::refusal(records.tasks.values().map(|it| &it.value), self.client.name())
+        {
+            return Err(Failure::conflict(reason));
+        }
         changes.extend(self.replace(records, &mut vms)?);
         changes.extend(self.connect(records, &vms)?);
         let task = Task::new(self.task.clone(), task, &vms, (self.client.name(), now()));
@@ -218,6 +221,13 @@ impl Call {
             }
             vm.format = least;
             let version = records.vm(&vm.id).map(|vm| vm.version);
+            if version.is_none() && data(vm).len() > LARGEST_RECORD {
+                return Err(Failure::conflict(format!(
+                    "the record of {} would have more than {} KiB: give it fewer SSH keys",
+                    vm.name,
+                    LARGEST_RECORD >> 10
+                )));
+            }
             Ok(self.api.put(path("records", &vm.id), vm, version))
         };
         vms.iter_mut().map(replace).collect()
@@ -267,11 +277,7 @@ impl Call {
 
     /// Carries out a transaction, unless it is only planned. Returns false if the records have changed.
     async fn commit(&self, changes: Vec<Change>) -> Result<bool, Failure> {
-        let size = changes.iter().map(|change| match change {
-            Change::Create { data, .. } | Change::Replace { data, .. } => ENVELOPE + data.len(),
-            Change::Delete { .. } | Change::Check { .. } => ENVELOPE,
-        });
-        if size.sum::<usize>() > LARGEST {
+        if size(&changes) > LARGEST {
             return Err(Failure::conflict(
                 "one change can write 1 MB of records: do this for fewer VMs at a time",
             ));

@@ -14,20 +14,19 @@ use hyper_util::service::TowerToHyperService;
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tracing::{info, warn};
+use trilith_core::cluster::access::quotas::CONNECTIONS;
 use trilith_core::config::operators::who;
 use trilith_core::config::secrets::certificate::Certificate;
 use trilith_http::listen::{AGAIN, HANDSHAKE, HANDSHAKES, Handshakes, IDLE, bind};
 
 use crate::access::Identity;
+use crate::quotas::Admission;
 
-/// Maximum of concurrent connections of identified clients on each address.
-const MOST: usize = 256;
 /// Maximum of concurrent handshakes of one client. A browser opens six connections at once, and further ones for its tabs.
 const EACH: usize = 16;
 /// Maximum of remembered refusals. They are remembered so that each is logged once.
@@ -40,8 +39,8 @@ pub(crate) struct Client {
     pub(crate) from: IpAddr,
     /// `None`: it has neither an operator's certificate nor a valid token.
     pub(crate) identity: Option<Identity>,
-    /// Notified when a request of the connection has a valid token.
-    pub(crate) identified: Arc<Notify>,
+    /// Counts the connection once it has a certificate or a request with a valid token.
+    pub(crate) identified: Arc<Admission>,
 }
 
 impl Client {
@@ -96,16 +95,17 @@ impl Door {
     /// Accepts connections until dropped.
     async fn accept(self: &Arc<Self>, listener: &TcpListener) {
         let (mut checks, mut guests) = (JoinSet::new(), JoinSet::new());
-        let mut handshakes = Handshakes::default();
+        let (mut handshakes, connections) = (Handshakes::default(), Arc::default());
         loop {
             // Cancel-safe: `accept` and `join_next` are documented as cancel-safe.
             tokio::select! {
                 accepted = listener.accept() => match accepted {
                     Ok((stream, from)) => {
-                        if let Some(ended) = handshakes.make_room_within(from, EACH, MOST.max(HANDSHAKES)) {
+                        if let Some(ended) = handshakes.make_room_within(from, EACH, CONNECTIONS.max(HANDSHAKES)) {
                             self.refuse(ended.ip(), "too many unfinished TLS handshakes");
                         }
-                        let check = checks.spawn(Arc::clone(self).check(stream, from.ip()));
+                        let admission = Admission::new(&connections);
+                        let check = checks.spawn(Arc::clone(self).check(stream, from.ip(), admission));
                         handshakes.add(from, check);
                     }
                     // The client disconnected before it was accepted.
@@ -115,21 +115,24 @@ impl Door {
                         sleep(AGAIN).await;
                     }
                 },
-                Some(checked) = checks.join_next() => match checked {
-                    Ok(Some((_, talk))) if guests.len() < MOST => {
+                Some(checked) = checks.join_next() => {
+                    // Otherwise the client has its answer, or its handshake was ended to make room.
+                    if let Ok(Some(talk)) = checked {
                         guests.spawn(talk);
                     }
-                    Ok(Some((from, _))) => self.refuse(from, "too many connections"),
-                    // The client has its answer, or its handshake was ended to make room.
-                    Ok(None) | Err(_) => {}
-                },
+                }
                 Some(_) = guests.join_next() => {}
             }
         }
     }
 
     /// Does the TLS handshake. Returns the connection of an identified client, and answers one request of any other.
-    async fn check(self: Arc<Self>, stream: TcpStream, from: IpAddr) -> Option<(IpAddr, Talk)> {
+    async fn check(
+        self: Arc<Self>,
+        stream: TcpStream,
+        from: IpAddr,
+        admission: Arc<Admission>,
+    ) -> Option<Talk> {
         let handshake = TlsAcceptor::from(Arc::clone(&self.tls)).accept(stream);
         let stream = match timeout(HANDSHAKE, handshake).await {
             Ok(Ok(stream)) => stream,
@@ -144,17 +147,16 @@ impl Door {
         };
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let identity = certificate.and_then(identity);
-        let has_certificate = identity.is_some();
-        let client = Client { from, identity, identified: Arc::default() };
-        let identified = Arc::clone(&client.identified);
+        let is_admitted = identity.as_ref().is_some_and(|it| admission.admit(&it.name).is_ok());
+        let client = Client { from, identity, identified: Arc::clone(&admission) };
         let mut talk: Talk = Box::pin(serve(stream, self.routes.clone(), client));
-        if has_certificate {
-            return Some((from, talk));
+        if is_admitted {
+            return Some(talk);
         }
         // This counts as a handshake, so it has the same timeout.
         tokio::select! {
             () = &mut talk => None,
-            () = identified.notified() => Some((from, talk)),
+            () = admission.granted.notified() => Some(talk),
             () = sleep(HANDSHAKE) => None,
         }
     }

@@ -24,6 +24,7 @@ mod peers; // connections with peer clusters
 mod places; // choices of nodes for VMs
 mod programs; // trilith-rbd and qemu-img
 mod pvc; // PVC's API, as an adapter
+mod quotas; // limits for each operator and token
 mod records; // the records of VMs in ZooKeeper
 mod replicas; // replicates VMs to peers, and from them
 mod request; // strict reading of requests

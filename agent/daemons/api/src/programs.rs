@@ -6,12 +6,13 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use axum::body::Bytes;
-use serde_json::Value;
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::process::{self, Child, ChildStdin, ChildStdout};
+use serde_json::{Deserializer, Value};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::process::{self, Child, ChildStdin};
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
-use trilith_core::cluster::vms::storage::{Command, PROGRAM};
+use trilith_core::cluster::vms::storage::{Command, GroupCommand, PROGRAM};
 use trilith_core::node::ceph::pools::answer::Reply;
 
 /// The Ceph client name that these programs use.
@@ -22,10 +23,15 @@ const QEMU_IMG: &str = "/usr/bin/qemu-img";
 const RADOS: &str = "/usr/lib/trilith/trilith-rados";
 /// Time limit of a question to the monitors.
 const MONITORS: Duration = Duration::from_secs(10);
-/// Time limit of one command for a volume. Without a quorum of monitors, librados would wait for ever.
+/// The longest time without progress of commands for volumes. Without a quorum of monitors, librados would wait for ever.
 const LIMIT: Duration = Duration::from_mins(2);
 /// Maximum length of an error message, in bytes.
 const LONGEST: u64 = 4096;
+
+/// Limits the programs that list snapshots. Every role can start them, and each has dozens of threads.
+static LISTS: Semaphore = Semaphore::const_new(6);
+/// The same for questions to the monitors.
+static QUESTIONS: Semaphore = Semaphore::const_new(4);
 
 /// Why a program did not do its work.
 #[derive(Debug, thiserror::Error)]
@@ -38,6 +44,8 @@ pub(crate) enum ProgramError {
     Failed { program: &'static str, said: String, code: Option<i32> },
     #[error("Ceph does not answer within {} s", .0.as_secs())]
     Late(Duration),
+    #[error("too many other requests are waiting for Ceph: try again later")]
+    Busy,
     #[error("cannot parse the answer of Ceph: {0}")]
     Form(#[from] serde_json::Error),
     #[error("Ceph refuses: {0}")]
@@ -96,12 +104,13 @@ impl Running {
 /// # Errors
 /// One of them is refused, or the program fails. The others may have been carried out.
 pub(crate) async fn volumes(commands: &[Command]) -> Result<Vec<Value>, ProgramError> {
+    let lists =
+        commands.iter().all(|it| matches!(it, Command::Group { command: GroupCommand::List, .. }));
+    let _turn = if lists { Some(turn(&LISTS, LIMIT).await?) } else { None };
     let mut running = Running::start(PROGRAM, &[USER], Stdio::piped())?;
     let (input, output) = (running.child.stdin.take(), running.child.stdout.take());
     let answers = match (input, output) {
-        (Some(input), Some(output)) => {
-            tokio::try_join!(send(commands, input), receive(commands.len(), output))?.1
-        }
+        (Some(input), Some(output)) => tokio::try_join!(send(commands, input), receive(output))?.1,
         _ => Vec::new(),
     };
     running.end().await?;
@@ -110,6 +119,11 @@ pub(crate) async fn volumes(commands: &[Command]) -> Result<Vec<Value>, ProgramE
         return Err(ProgramError::Failed { program: PROGRAM, said, code: None });
     }
     answers.into_iter().map(answer).collect()
+}
+
+/// Waits until another program may start.
+async fn turn(programs: &Semaphore, limit: Duration) -> Result<SemaphorePermit<'_>, ProgramError> {
+    timeout(limit, programs.acquire()).await.ok().and_then(Result::ok).ok_or(ProgramError::Busy)
 }
 
 fn answer(reply: Reply) -> Result<Value, ProgramError> {
@@ -121,6 +135,7 @@ fn answer(reply: Reply) -> Result<Value, ProgramError> {
 
 /// Sends a command in JSON to the monitors, and returns their answer.
 pub(crate) async fn monitors(command: &str) -> Result<Value, ProgramError> {
+    let _turn = turn(&QUESTIONS, MONITORS).await?;
     let text = timeout(MONITORS, output(RADOS, &[USER, command])).await;
     answer(serde_json::from_str(&text.map_err(|_| ProgramError::Late(MONITORS))??)?)
 }
@@ -138,19 +153,16 @@ async fn send(commands: &[Command], mut input: ChildStdin) -> Result<(), Program
     Ok(())
 }
 
-/// Reads this number of answers, or those that the program gives before it ends.
-async fn receive(count: usize, output: ChildStdout) -> Result<Vec<Reply>, ProgramError> {
-    let (mut output, mut answers) = (BufReader::new(output), Vec::new());
-    while answers.len() < count {
-        let mut line = String::new();
-        let read = timeout(LIMIT, output.read_line(&mut line)).await;
+/// Reads the answers until the program ends. During long commands, it writes spaces as long as they make progress.
+async fn receive(mut output: impl AsyncRead + Unpin) -> Result<Vec<Reply>, ProgramError> {
+    let mut text = Vec::new();
+    loop {
+        let read = timeout(LIMIT, output.read_buf(&mut text)).await;
         let read = read.map_err(|_| ProgramError::Late(LIMIT))?;
         if read.map_err(|source| ProgramError::Talk { program: PROGRAM, source })? == 0 {
-            break;
+            return Ok(Deserializer::from_slice(&text).into_iter().collect::<Result<_, _>>()?);
         }
-        answers.push(serde_json::from_str(&line)?);
     }
-    Ok(answers)
 }
 
 /// Writes the content of a volume.
@@ -241,4 +253,32 @@ async fn output(program: &'static str, arguments: &[&str]) -> Result<String, Pro
     }
     running.end().await?;
     Ok(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    async fn work_slowly(mut output: tokio::io::DuplexStream) {
+        for text in [" ", " ", " ", "{\"answer\":1}\n", " "] {
+            tokio::time::sleep(LIMIT / 2).await;
+            output.write_all(text.as_bytes()).await.unwrap();
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_time_without_progress_is_limited() {
+        let (program, output) = tokio::io::duplex(64);
+        tokio::spawn(work_slowly(program));
+        assert_eq!(receive(output).await.unwrap(), [Reply::Answer(1.into())]);
+        let (_silent, output) = tokio::io::duplex(64);
+        assert!(matches!(receive(output).await, Err(ProgramError::Late(_))));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn no_further_program_starts_while_others_list_snapshots() {
+        let _others = LISTS.acquire_many(6).await.unwrap();
+        let list = Command::Group { name: "vm-1".into(), command: GroupCommand::List };
+        assert!(matches!(volumes(&[list]).await, Err(ProgramError::Busy)));
+    }
 }

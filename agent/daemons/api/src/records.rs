@@ -24,6 +24,7 @@ use trilith_core::cluster::keeper::Handover;
 use trilith_core::cluster::networks::FOLDERS;
 use trilith_core::cluster::replicas::Replica;
 use trilith_core::cluster::replicas::peers::Peer;
+use trilith_core::cluster::vms::storage::jobs::{ROLLBACKS, Rollbacks};
 use trilith_core::cluster::vms::tasks::Task;
 use trilith_core::cluster::vms::templates::Template;
 use trilith_core::cluster::vms::volume::Volume;
@@ -43,8 +44,6 @@ mod session; // finds a server that answers
 
 /// The session timeout. This program has no ephemeral entries, so it only limits the time to connect again.
 const SESSION: Duration = Duration::from_secs(20);
-/// The pause before a new session.
-const AGAIN: Duration = Duration::from_secs(2);
 /// Time limit for the copy to follow a transaction.
 const FOLLOWS: Duration = Duration::from_millis(500);
 /// The time for which a transaction waits for ZooKeeper. Then the client should ask another node.
@@ -64,6 +63,7 @@ pub(crate) struct Records {
     pub(crate) trash: BTreeMap<VmId, Versioned<Vm>>,
     /// The tasks, by their IDs.
     pub(crate) tasks: BTreeMap<String, Versioned<Task>>,
+    pub(crate) rollbacks: Rollbacks,
     /// The jobs of backups, by their IDs.
     pub(crate) jobs: BTreeMap<String, Versioned<Job>>,
     /// The peers, by their names.
@@ -220,7 +220,7 @@ impl Follower {
             let Err(error) = self.session(&options).await;
             warn!("{error}");
             drop(self.state.send_replace(Err(error.to_string())));
-            sleep(AGAIN).await;
+            sleep(trilith_zookeeper::pause()).await;
         }
     }
 
@@ -307,6 +307,7 @@ impl Records {
             vms,
             trash,
             tasks: cache.all(&folder("tasks")),
+            rollbacks: cache.get(ROLLBACKS).ok().flatten().map(|it| it.value).unwrap_or_default(),
             jobs: cache.all(&folder("jobs")),
             peers: cache.all(&folder("peers")),
             replicas: cache.all(&folder("replicas")),

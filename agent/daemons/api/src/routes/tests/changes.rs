@@ -1,6 +1,7 @@
 //! The records of these tests cannot change, so a request that tries it fails with status 500.
 
 use trilith_core::cluster::keeper::Status;
+use trilith_core::cluster::vms::snapshots::{Action, Snapshot, begun};
 use trilith_core::cluster::vms::tasks::{Goal, Task};
 
 use super::*;
@@ -117,4 +118,26 @@ async fn a_silent_node_gets_no_vm_although_its_session_lasts() {
         let (code, _, answer) = call(records, "POST /v1/vms?plan=true", ANY, &body).await;
         assert_eq!(code, expected, "{answer}");
     }
+}
+
+#[tokio::test]
+async fn a_vm_shows_the_progress_of_its_rollback() {
+    let mut records = records();
+    for Versioned { value: vm, .. } in records.vms.values_mut() {
+        let snapshot = Snapshot::new(vm, "monday".to_owned().try_into().unwrap(), 7);
+        *vm = begun(vm, Action::Rollback, snapshot);
+        records.rollbacks.insert(vm.id.clone(), 40);
+    }
+    let (_, _, vm) = call(records, "GET /v1/vms/web01", ANY, &Value::Null).await;
+    assert_eq!(vm["rollback"], 40, "{vm}");
+}
+
+#[test]
+fn only_a_new_vm_is_refused_for_the_size_of_its_record() {
+    let call = crate::call::Call::own(&api(1, records()), "alice").unwrap();
+    let mut vm = records().vms.pop_first().unwrap().1.value;
+    vm.creator = "x".repeat(200_000);
+    assert!(call.replace(&records(), &mut [vm.clone()]).is_ok());
+    let refusal = call.replace(&Records::default(), &mut [vm]).err().unwrap();
+    assert!(refusal.to_string().contains("more than 128 KiB"), "{refusal}");
 }
