@@ -36,8 +36,14 @@ const SELECT: &str = r#"
         AND ($6::text IS NULL OR $6 = ANY (objects))
         AND ($7::text IS NULL OR strpos(lower(concat_ws(' ', who, "from", action, objects, outcome)), lower($7)) > 0)
     ORDER BY at DESC, number DESC LIMIT $8"#;
-/// The number of rows is limited too, so that a client in a loop cannot fill /var.
-const PRUNE: &str = "DELETE FROM events WHERE at < greatest($1, (SELECT at FROM events ORDER BY at DESC OFFSET 500000 LIMIT 1))";
+/// The number of rows is limited too, so that a client in a loop cannot fill /var. The clients with the most events lose
+/// their oldest ones, so that it cannot displace those of others either.
+const PRUNE: &str = "
+    DELETE FROM events WHERE ctid = ANY (ARRAY (
+        SELECT ctid FROM events WHERE at < $1
+        UNION ALL (
+            SELECT ctid FROM events WHERE at >= $1
+            ORDER BY row_number() OVER (PARTITION BY who ORDER BY at DESC, number DESC) OFFSET 500000)))";
 
 /// Stores events, except those that are there already.
 pub(crate) async fn store(monitor: &Monitor, entries: &[Entry]) -> Result<()> {
@@ -89,7 +95,7 @@ pub(crate) async fn keep(monitor: &Monitor) {
             stored = all;
         }
         if Instant::now() >= next && query(monitor, PRUNE, &[&oldest(monitor)]).await.is_ok() {
-            next = Instant::now() + Duration::from_hours(1);
+            next = Instant::now() + Duration::from_mins(10);
         }
     }
 }
