@@ -37,6 +37,7 @@ mod relay; // moves by a coordinator
 mod rights; // roles, tokens, revoked operators
 mod schema; // random requests from the OpenAPI document (ci/guests)
 mod snapshots; // snapshots and changes of a VM
+mod stuck; // a disk that does not answer, and clients in a loop (ci/guests)
 mod survive; // a minority of the coordinators continues alone (ci/guests)
 mod switches; // Redfish and PDUs (ci/guests)
 pub(crate) mod tpm; // the state of a TPM in Ceph
