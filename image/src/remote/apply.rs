@@ -4,6 +4,7 @@ mod coordinators; // changes the list of coordinators step by step
 mod install; // installs servers that wait to be found
 mod nodes; // connections to the nodes
 mod pending; // bundles of nodes that do not answer
+mod removed; // nodes that leave the cluster file
 pub(crate) mod replace; // new secrets for those of a lost server
 pub(crate) mod survive; // a minority of the coordinators continues alone
 
@@ -174,7 +175,9 @@ impl<'a> Change<'a> {
             bail!("no node answers:\n  {}", all.join("\n  "));
         };
         let alive: Alive<'_> = present.iter().map(|(id, node)| (*id, &node.status)).collect();
-        let refusals = refusals(&before, after, &alive).iter().map(ToString::to_string).collect();
+        let refusals = refusals(&before, after, &alive).into_iter().map(|it| it.to_string());
+        let refusals =
+            refusals.chain(removed::refusals(&before, cluster, &operator, &alive)).collect();
         let described = describe(&before, after, &alive);
         let differences: BTreeMap<NodeId, Difference> = present
             .iter()

@@ -22,6 +22,7 @@ mod refusals; // changes that would lose a quorum or data
 pub mod replacement; // the conditions for replacing the secrets of a lost server
 mod settled; // whether a node works as well as before
 mod stages; // the order of the nodes
+pub mod stranded; // nodes that VMs depend on
 pub mod survival; // a minority of the coordinators continues alone
 #[cfg(test)]
 mod tests;
