@@ -28,6 +28,7 @@ pub mod seed; // the files with which cloud-init sets up a VM
 pub mod snapshots; // snapshots of VMs
 pub mod stops; // the time for a shutdown
 pub mod storage; // commands to the program that changes volumes
+pub mod targets; // other nodes that may have a QEMU of a VM
 pub mod tasks; // changes with their progress and results
 pub mod templates; // saved options for new VMs
 pub mod volume; // volumes that are no part of a VM
@@ -84,6 +85,9 @@ pub struct Vm {
     pub power: Power,
     /// The node on which it runs or will start.
     pub place: Place,
+    /// The other nodes that may have a QEMU of it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub targets: targets::Targets,
     /// Progress of its volumes.
     pub volumes: Volumes,
     /// The volumes that are attached to it. No other record of a VM has them.
@@ -154,6 +158,7 @@ impl Vm {
             spec,
             power: Power::On,
             place: Place { node, start: None, starts: 0 },
+            targets: targets::Targets::default(),
             volumes: Volumes::Wanted,
             attached: Vec::new(),
             created: 0,
@@ -201,6 +206,13 @@ pub struct Place {
     /// The number of the last start.
     #[serde(default)]
     pub starts: u64,
+}
+
+impl Place {
+    /// Whether the start with this number is over, so that no node may have a QEMU of it.
+    pub fn is_over(&self, start: u64) -> bool {
+        start < self.starts || (start == self.starts && self.start.is_none())
+    }
 }
 
 /// Permission to start a VM once.
@@ -272,6 +284,10 @@ pub struct NodeVms {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schema(value_type = BTreeMap<String, Progress>)]
     pub moving: BTreeMap<VmId, Progress>,
+    /// The VMs that it migrates, or will once these nodes are among their [`targets::Targets`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schema(value_type = BTreeMap<String, u16>)]
+    pub leaving: BTreeMap<VmId, NodeId>,
     /// The starts of VMs on any node whose ports this coordinator has found open.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schema(value_type = BTreeMap<String, u64>)]

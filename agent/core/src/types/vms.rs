@@ -358,6 +358,21 @@ pub struct Orders {
     /// The CPU features of this node that VMs start without, because other nodes lack them.
     #[serde(default, skip_serializing_if = "Features::is_empty")]
     pub hidden: Features,
+    /// The VMs whose state on this node the controller asks for.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub inquiries: BTreeMap<VmId, Inquiry>,
+    /// The starts that are over, and whose QEMU on this node must end.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub outdated: BTreeMap<VmId, u64>,
+}
+
+/// The request to report a VM from a new observation, even if the node does not have it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Inquiry {
+    /// The number of its start.
+    pub start: u64,
+    /// The value for [`Live::answered`].
+    pub number: i64,
 }
 
 /// A VM that a node should run.
@@ -421,6 +436,13 @@ pub enum RunState {
         /// The error.
         error: String,
     },
+}
+
+impl RunState {
+    /// Whether there is a QEMU.
+    pub fn has_qemu(&self) -> bool {
+        matches!(self, Self::Running | Self::Paused)
+    }
 }
 
 /// Why QEMU has ended.

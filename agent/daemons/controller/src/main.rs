@@ -17,6 +17,7 @@ use trilith_core::node::services::owned::rollout::SECRETS;
 
 mod ceph; // queries to the Ceph monitors
 mod commands; // commands of operators, forwarded by the agent
+mod departures; // the moves of VMs from this node that may begin
 mod host; // the state of this node, and requests to its updater
 mod keeper; // the state of the rollout in ZooKeeper
 mod log; // destination of log lines
@@ -48,8 +49,9 @@ fn main() -> ExitCode {
     let work = async {
         // The rollout decides when the moves that people have requested may begin.
         let (sender, requests) = watch::channel(None);
-        tokio::spawn(vms::run(settings.clone(), sender));
-        rounds::run(settings, requests).await
+        let departures = departures::Departures::default();
+        tokio::spawn(vms::run(settings.clone(), sender, departures.clone()));
+        rounds::run(settings, requests, departures).await
     };
     match runtime.map(|runtime| runtime.block_on(work)) {
         Ok(Ok(())) => ExitCode::SUCCESS,

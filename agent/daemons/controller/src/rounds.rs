@@ -23,6 +23,7 @@ use trilith_core::types::names::{NodeId, NodeName};
 
 use crate::ceph::{CephError, Hosts};
 use crate::commands::{self, Order};
+use crate::departures::Departures;
 use crate::host::HostError;
 use crate::keeper::{Seen, Store, StoreError};
 use crate::patroni::PatroniError;
@@ -63,6 +64,7 @@ struct Rounds {
     news: watch::Receiver<Option<Requests>>,
     /// The same, as of the beginning of this round.
     requests: Option<Requests>,
+    departures: Departures,
     /// The last message that was logged.
     logged: String,
     /// The error of the last round.
@@ -77,6 +79,7 @@ struct Rounds {
 pub(crate) async fn run(
     settings: Settings,
     news: watch::Receiver<Option<Requests>>,
+    departures: Departures,
 ) -> io::Result<()> {
     let (give, orders) = mpsc::channel(4);
     let listener = commands::listen(Path::new(SOCKET))?;
@@ -89,6 +92,7 @@ pub(crate) async fn run(
         orders,
         news,
         requests: None,
+        departures,
         logged: String::new(),
         trouble: None,
         last: None,
@@ -105,7 +109,7 @@ pub(crate) async fn run(
 impl Rounds {
     /// Stops moving VMs away: without a session this node does not know whether its upgrade is still in progress.
     fn stay(&mut self) {
-        if let Err(error) = host::stay() {
+        if let Err(error) = self.departures.request(None) {
             self.tell(error.to_string());
         }
     }
@@ -191,9 +195,9 @@ impl Rounds {
             moves = self.requested_moves(&self.look(keeper).await?);
         }
         if moves.is_empty() {
-            return Ok(host::stay()?);
+            return Ok(self.departures.request(None)?);
         }
-        Ok(host::drain(&drain::Request { rollout: None, moves })?)
+        Ok(self.departures.request(Some(drain::Request { rollout: None, moves }))?)
     }
 
     /// Reads everything that the decision depends on. Ceph may take long to answer, so ZooKeeper is read again after
@@ -352,7 +356,8 @@ impl Rounds {
             Step::TakeBackNoout(host) => ceph::noout(&host, false).await?,
             Step::Move(moves) => {
                 if let Some((NodeUpgrade { request, .. }, _)) = &seen.upgrading {
-                    host::drain(&drain::Request { rollout: Some(*request), moves })?;
+                    self.departures
+                        .request(Some(drain::Request { rollout: Some(*request), moves }))?;
                 }
             }
             Step::Withdraw(_) => host::withdraw()?,

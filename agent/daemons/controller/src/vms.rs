@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use tracing::{info, warn};
 use trilith_core::cluster::vms::moves::Requests;
+use trilith_core::cluster::vms::targets::Permits;
 use trilith_core::cluster::vms::{DRAINED, TREE, Vm};
 use trilith_core::node::render::records::Accounts;
 use trilith_core::node::render::rollout::settings::{ACCOUNT, Settings};
@@ -20,6 +21,7 @@ use trilith_core::node::services::owned::rollout::SECRETS;
 use trilith_core::types::names::{NodeId, VmId};
 use trilith_zookeeper::{Cache, Options, Store, StoreError};
 
+use crate::departures::Departures;
 use agent::Agent;
 use lead::Lead;
 use leases::Leases;
@@ -35,6 +37,7 @@ mod leases; // the connection to the keeper
 mod networks; // the records of networks for this node, and its report about them
 mod node; // orders for the agent, and the report of this node
 mod ports; // whether the ports of VMs are open
+mod removed; // nodes that the cluster file no longer has
 mod stalls; // whether Ceph waits for silent nodes
 mod steps; // carries out what was decided
 mod tasks; // stores the results of tasks
@@ -61,9 +64,15 @@ pub(crate) struct Records {
 }
 
 /// Runs until the program is stopped. `requests` gets what people have requested of this node.
-pub(crate) async fn run(settings: Settings, requests: watch::Sender<Option<Requests>>) {
+pub(crate) async fn run(
+    settings: Settings,
+    requests: watch::Sender<Option<Requests>>,
+    departures: Departures,
+) {
     let Some(accounts) = settings.records.clone() else {
         requests.send_replace(Some(Requests::default()));
+        // The rollout writes the request again in each round, and reports an error.
+        let _ = departures.permit(Permits::default());
         warn!(
             "no VMs: the node bundle is from an older release. `trilith apply` gives every node a new one"
         );
@@ -72,8 +81,14 @@ pub(crate) async fn run(settings: Settings, requests: watch::Sender<Option<Reque
     let (mut agent, mut leases) = (Agent::follow(), Leases::follow(&settings));
     let mut log = Log::default();
     loop {
-        let Err(error) =
-            session(&settings, &accounts, (&mut agent, &mut leases), (&requests, &mut log)).await;
+        let Err(error) = session(
+            &settings,
+            &accounts,
+            (&mut agent, &mut leases),
+            (&requests, &mut log),
+            &departures,
+        )
+        .await;
         leases.lose_session();
         log.tell(&format!("no ZooKeeper session, connecting again: {error}"));
         sleep(trilith_zookeeper::pause()).await;
@@ -86,6 +101,7 @@ async fn session(
     accounts: &Accounts,
     (agent, leases): (&mut Agent, &mut Leases),
     (requests, log): (&watch::Sender<Option<Requests>>, &mut Log),
+    departures: &Departures,
 ) -> Result<Infallible, StoreError> {
     let store = Store::connect(&options(settings, accounts)).await?;
     if accounts.writer.is_some() {
@@ -94,7 +110,7 @@ async fn session(
     // A server that lags behind may lack a fence, and the keeper must not forget one.
     store.sync(TREE).await?;
     let mut cache = store.cache(TREE).await?;
-    let mut node = Node::new(settings, accounts);
+    let mut node = Node::new(settings, accounts, departures.clone());
     let mut lead = accounts.writer.as_ref().map(|_| Lead::new(settings, accounts));
     loop {
         let records = Records::of(&cache);
@@ -121,6 +137,7 @@ async fn session(
             changed = cache.changed() => changed?,
             () = agent.changed() => {}
             () = leases.changed() => {}
+            () = departures.changed() => {}
             () = node.ports.opened() => {}
             () = node.networks.changed() => {}
             () = lead::wait(lead.as_mut()) => {}

@@ -1,7 +1,7 @@
 //! Decides what the controller does next for each VM.
 //!
 //! A record permits one start at a time, on one node and in one boot of it. The next start is permitted only after three
-//! things are certain: the last one is over, no node that may have got the VM by a live migration is silent, and no
+//! things are certain: the last one is over, no node has got the VM by a live migration ([`super::targets`]), and no
 //! program has the VM's disks open. Then QEMU never runs twice for a VM. If a node does not answer, its VMs stay as they
 //! are until it is fenced ([`crate::cluster::fencing`]).
 
@@ -12,15 +12,19 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::format::{self, NEWEST};
+use super::targets::{self, Targets};
 use super::{NodeVms, PURGED, Place, Start, Vm, Volumes, moves, snapshots, volume};
+use crate::cluster::fencing::Fence;
 use crate::types::backoff::Backoff;
 use crate::types::names::{NodeId, VmId};
 use crate::types::vms::features::Features;
 use crate::types::vms::live::Control;
-use crate::types::vms::{Ended, Order, Orders, Power, RunState};
+use crate::types::vms::{Ended, Order, Orders, Power};
 use queue::{Queue, Wait};
+use search::{Found, Over, find};
 
 mod queue; // the order of starts
+mod search; // where a VM runs
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -39,6 +43,9 @@ const REPEATED: u32 = 3;
 /// The problem of a VM whose volumes are open although no node runs it.
 const OPEN: &str =
     "it waits because another program has its disks open; after a crash this takes half a minute";
+
+/// The problem of a VM that QEMU has paused because a disk has failed. A client that Ceph has blocked never recovers.
+const DISK_ERROR: &str = "it was restarted because Ceph has refused a read or write: see the VM's log in /var/log/libvirt/qemu on its node";
 
 /// Notes of the controller about a VM.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -86,8 +93,12 @@ impl Default for Stop {
 pub struct View {
     /// The records.
     pub vms: BTreeMap<VmId, Vm>,
-    /// The nodes of the cluster.
+    /// The number of the last change of the records and reports. It only grows.
+    pub transaction: i64,
+    /// The nodes of the cluster, and those that were removed from it.
     pub nodes: BTreeMap<NodeId, NodeView>,
+    /// The nodes that are drained.
+    pub drained: BTreeSet<NodeId>,
     /// The answers to [`Step::Ask`] of the last call of [`next`], and no older ones: the number of clients that have
     /// volumes of the VM open.
     pub open: BTreeMap<VmId, u64>,
@@ -115,6 +126,17 @@ impl View {
             && !started.any(|vm| vm.place.node == node && !vm.spec.ha)
     }
 
+    /// Whether the cluster file has a node.
+    pub(super) fn is_member(&self, node: NodeId) -> bool {
+        self.nodes.get(&node).is_some_and(|node| !node.is_removed)
+    }
+
+    /// Whether any node runs a release that moves VMs without [`Targets`].
+    pub(super) fn has_old_nodes(&self) -> bool {
+        let members = self.nodes.values().filter(|node| !node.is_removed);
+        members.filter_map(|node| node.report.as_ref()).any(|report| report.format < format::NINTH)
+    }
+
     /// Whether a node answers.
     pub(super) fn is_alive(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|node| node.alive)
@@ -123,6 +145,7 @@ impl View {
 
 /// A node as the controller sees it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct NodeView {
     /// The last report of the node.
     pub report: Option<NodeVms>,
@@ -132,12 +155,27 @@ pub struct NodeView {
     pub fenced: Option<String>,
     /// Whether even its VMs with PCI devices are known to have ended.
     pub was_off: bool,
+    /// Whether a person, its BMC or its PDUs have confirmed that it is off, which also ends its VMs without high availability.
+    pub is_confirmed_off: bool,
+    /// Whether the cluster file no longer has it.
+    pub is_removed: bool,
 }
 
 impl NodeView {
+    /// A silent node with this complete fence, if it has one.
+    pub fn with_fence(fence: Option<&Fence>) -> Self {
+        Self {
+            fenced: fence.map(|it| it.boot.clone()),
+            was_off: fence.is_some_and(Fence::has_ended_all),
+            is_confirmed_off: fence.is_some_and(|it| it.power.is_some()),
+            ..Self::default()
+        }
+    }
+
     /// Whether the VM can do no harm any more in this boot of the node.
     fn has_fenced(&self, vm: &Vm, boot: &str) -> bool {
-        (vm.is_protected() || (vm.spec.ha && self.was_off)) && self.fenced.as_deref() == Some(boot)
+        let has_ended = vm.is_protected() || (vm.spec.ha && self.was_off) || self.is_confirmed_off;
+        has_ended && self.fenced.as_deref() == Some(boot)
     }
 }
 
@@ -187,7 +225,8 @@ pub fn orders(vms: &BTreeMap<VmId, Vm>, node: NodeId, boot: &str, hidden: Featur
         let order = Order { name, start, power, spec, attached, control, freeze };
         Some((vm.id.clone(), order))
     };
-    Orders { boot: boot.to_owned(), vms: vms.values().filter_map(order).collect(), hidden }
+    let vms = vms.values().filter_map(order).collect();
+    Orders { boot: boot.to_owned(), vms, hidden, ..Orders::default() }
 }
 
 /// The record with the request to shut the VM down and to start it again.
@@ -215,117 +254,43 @@ fn with_failure(vm: &Vm, reason: Option<String>, now: u64) -> Vm {
     Vm { problem: history.reason.clone(), history, ..vm.clone() }
 }
 
-/// State of the start that a record permits, from the reports of all nodes.
-enum Found<'a> {
-    /// The VM runs, starts or moves.
-    UnderWay,
-    /// The VM runs at another place than in its record.
-    Elsewhere(Place),
-    /// This node may run the VM, and does not answer.
-    Silent(NodeId),
-    /// Only its open volumes show whether the VM runs. It was on a node that has restarted or is fenced, or it has left its node.
-    Unclear { restarted: bool },
-    /// The start is over, and no node can repeat it.
-    Over(Over<'a>),
-}
-
-/// How a start is over.
-#[derive(PartialEq, Eq)]
-enum Over<'a> {
-    /// The record permits no start.
-    Off,
-    /// Its node has restarted, or the VM has ended while it moved.
-    Lost,
-    Ended(Ended),
-    Failed(&'a str),
-}
-
 fn decide(vm: &Vm, view: &View, wait: Option<Wait<'_>>) -> Option<Step> {
     match find(vm, view) {
         Found::UnderWay => {
             let grows = vm.volumes == Volumes::Wanted && !pauses(vm, view.now);
             let next = moves::followed(under_way(vm, view), view);
-            let changed = change(vm, volume::released(next, view));
+            let changed = change(vm, volume::released(targets::followed(next, view), view));
             changed.or_else(|| grows.then(|| Step::Create(vm.id.clone())))
         }
-        Found::Elsewhere(place) => change(vm, Vm { place, moving: None, ..vm.clone() }),
-        Found::Silent(node) => {
-            let name = name(node, view);
-            let problem = format!(
-                "{name} does not answer and may run it: it stays as it is until {name} is back or fenced"
-            );
-            tell(vm, &problem)
+        Found::DiskError => {
+            let next = restarted(&failed(vm, DISK_ERROR, view.now));
+            change(vm, Vm { power: Power::Cut, ..next })
         }
+        Found::Elsewhere(place, targets) => {
+            change(vm, Vm { place, targets, moving: None, ..vm.clone() })
+        }
+        Found::Sought(targets) => change(vm, Vm { targets, ..vm.clone() }),
+        Found::Silent(node) => tell(vm, &silence(node, view)),
         Found::Unclear { restarted } => Some(ask(vm, view, restarted)),
         Found::Over(Over::Off) => off(vm, view, wait),
-        Found::Over(over) => change(vm, ended(vm, &over, view.now)),
-    }
-}
-
-/// Finds out where a VM runs.
-fn find<'a>(vm: &'a Vm, view: &'a View) -> Found<'a> {
-    let (place, own) = (&vm.place, view.nodes.get(&vm.place.node));
-    let alive = own.is_some_and(|node| node.alive);
-    let fenced =
-        own.zip(place.start.as_ref()).is_some_and(|(it, start)| it.has_fenced(vm, &start.boot));
-    let report = own.and_then(|node| node.report.as_ref()).filter(|_| !fenced);
-    let seen = place.start.as_ref().zip(report).and_then(|(start, report)| {
-        let seen = report.vms.get(&vm.id).filter(|seen| seen.start == start.number)?;
-        (report.boot == start.boot).then_some(&seen.state)
-    });
-    match seen {
-        Some(RunState::Running | RunState::Paused) if alive => return Found::UnderWay,
-        Some(RunState::Failed { error }) => return Found::Over(Over::Failed(error)),
-        Some(RunState::Ended { why }) if *why != Ended::Moved => {
-            return Found::Over(Over::Ended(*why));
+        Found::Over(over) => {
+            change(vm, Vm { targets: Targets::default(), ..ended(vm, &over, view.now) })
         }
-        _ => {}
-    }
-    // A VM that moves is paused on its new node until the old one has stopped it.
-    let running = elsewhere(vm, view).filter(|there| *there.state == RunState::Running);
-    if let Some(there) = running.max_by_key(|there| there.alive) {
-        let starts = there.start.number;
-        return Found::Elsewhere(Place { node: there.node, start: Some(there.start), starts });
-    }
-    let Some(start) = &place.start else { return Found::Over(Over::Off) };
-    let restarted = fenced || report.is_some_and(|report| report.boot != start.boot);
-    let left = matches!(seen, Some(RunState::Ended { .. }));
-    if !restarted && !left {
-        return if alive { Found::UnderWay } else { Found::Silent(place.node) };
-    }
-    if let Some(there) = elsewhere(vm, view).find(|there| *there.state == RunState::Paused) {
-        return if there.alive { Found::UnderWay } else { Found::Silent(there.node) };
-    }
-    if left
-        && let Some((node, _)) = view.nodes.iter().find(|(_, it)| !it.alive && it.fenced.is_none())
-    {
-        return Found::Silent(*node);
-    }
-    match view.open.get(&vm.id) {
-        Some(0) => Found::Over(Over::Lost),
-        _ => Found::Unclear { restarted },
     }
 }
 
-/// A VM as a node reports it.
-struct There<'a> {
-    node: NodeId,
-    alive: bool,
-    start: Start,
-    state: &'a RunState,
-}
-
-/// The reports about the last start of a VM, except the one of the place in its record. All earlier starts are over.
-/// There are later ones only after the records were restored from a backup.
-fn elsewhere<'a>(vm: &'a Vm, view: &'a View) -> impl Iterator<Item = There<'a>> {
-    let first = vm.place.starts.saturating_add(u64::from(vm.place.start.is_none()));
-    view.nodes.iter().filter_map(move |(id, node)| {
-        let report = node.report.as_ref().filter(|report| !node.has_fenced(vm, &report.boot))?;
-        let seen = report.vms.get(&vm.id).filter(|seen| seen.start >= first)?;
-        let start = Start { boot: report.boot.clone(), number: seen.start };
-        let own = *id == vm.place.node && vm.place.start.as_ref() == Some(&start);
-        (!own).then_some(There { node: *id, alive: node.alive, start, state: &seen.state })
-    })
+/// The problem of a VM that may run on a node which does not answer.
+fn silence(node: NodeId, view: &View) -> String {
+    let name = name(node, view);
+    if view.is_member(node) {
+        return format!(
+            "{name} does not answer and may run it: it stays as it is until {name} is back or fenced"
+        );
+    }
+    format!(
+        "{name} was removed from the cluster file and may still run it: switch that server off, and run \
+         `trilith cluster confirm-off {name}`"
+    )
 }
 
 /// Replaces the record if something has changed. Its problem is the last failure, unless a person has reset the number
@@ -438,6 +403,10 @@ fn permit(vm: &Vm, view: &View, wait: Option<Wait<'_>>) -> Option<Step> {
     let node = view.nodes.get(&vm.place.node).filter(|node| node.alive);
     let Some(report) = node.and_then(|node| node.report.as_ref()) else {
         let name = name(vm.place.node, view);
+        if !view.is_member(vm.place.node) {
+            let advice = format!("`trilith vm move {}` gives it another node", vm.name);
+            return tell(vm, &format!("{name} was removed from the cluster file: {advice}"));
+        }
         let other =
             view.stuck.get(&vm.id).map(|why| format!(", or another node can have it ({why})"));
         let other = other.unwrap_or_default();

@@ -13,7 +13,7 @@
 //! | 6 | cards in networks of VMs, SSH keys |
 //! | 7 | cards with virtual functions |
 //! | 8 | replication, given Ethernet addresses. Nodes that know it also take and remove the snapshots of backups, and apply the domains, reservations and ACLs of networks |
-//! | 9 | the time for a shutdown, VMs that are never throttled or frozen. Nodes that know it also report the delivery of a request to shut down, and the result of a freeze |
+//! | 9 | the time for a shutdown, VMs that are never throttled or frozen, the targets of migrations. Nodes that know it also report the delivery of a request to shut down, and the result of a freeze |
 
 use std::collections::BTreeMap;
 
@@ -80,7 +80,7 @@ pub fn least(vm: &Vm) -> u16 {
     ];
     let third = [!vm.attached.is_empty(), *tpm, !devices.is_empty(), limits.cpu > 0];
     let formats = [
-        (NINTH, &[shutdown_timeout.is_some(), !throttle, !freeze][..]),
+        (NINTH, &[shutdown_timeout.is_some(), !throttle, !freeze, !is_default(&vm.targets)][..]),
         (EIGHTH, &[vm.replicated.is_some(), nics.iter().any(|nic| nic.mac.is_some())]),
         (SEVENTH, &[vm.spec.functions().next().is_some()]),
         (SIXTH, &[vm.spec.has_ports(), !vm.keys.is_empty()]),

@@ -150,7 +150,7 @@ pub(super) fn followed(mut vm: Vm, view: &View) -> Vm {
     };
     let progress = progress.filter(|progress| progress.number == moving.number);
     let failed = progress.and_then(|progress| progress.failed.clone());
-    if !view.nodes.contains_key(&moving.to) {
+    if !view.is_member(moving.to) {
         moving.failed = Some("the cluster file does not have that node any more".into());
     } else if moving.fallback == Fallback::Stay || !view.is_alive(moving.to) {
         // On a node that does not answer, the VM could not start either.

@@ -288,7 +288,7 @@ pub(super) fn disk(volume: &str, number: usize, more: &str, desired: &Desired) -
     format!(
         "
     <disk type='network' device='disk'>
-      <driver name='qemu' type='raw' cache='none' discard='unmap'/>
+      <driver name='qemu' type='raw' cache='none' discard='unmap' error_policy='stop' rerror_policy='stop'/>
       {source}
       <target dev='{name}' bus='scsi'/>{more}
     </disk>",

@@ -2,8 +2,8 @@
 //!
 //! An order permits one start, by its number. A start whose VM has ended, failed or moved away must never be repeated: the
 //! VM may run on another node by then. libvirt forgets a VM that has moved, so the agent notes each start before it
-//! begins ([`Starts`]). A VM without an order is left alone as long as it runs, because a rollout moves VMs without
-//! orders.
+//! begins ([`Starts`]). A VM that arrives by a migration has no order at first, so a QEMU without one is ended only
+//! if the controller names its start as outdated.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -166,15 +166,19 @@ impl Subject for Vms {
         steps.extend(desired.shared().filter(|_| observed.unnamed).map(Step::NameLink));
         steps.extend(observed.stranded.iter().cloned().map(Step::Abandon));
         steps.extend(domains.iter().filter_map(|(vm, seen)| change(vm, seen, desired, observed)));
-        let Some(Orders { vms: orders, hidden, boot: _ }) = observed.orders() else {
+        let Some(Orders { vms: orders, hidden, outdated, .. }) = observed.orders() else {
             return Plan { steps, ..Plan::default() };
         };
+        let is_outdated = |(vm, seen): &(&VmId, &Seen)| {
+            seen.state.has_qemu() && outdated.get(*vm) == Some(&seen.start)
+        };
+        steps.extend(domains.iter().filter(is_outdated).map(|(vm, _)| Step::Cut(vm.clone())));
         let over = domains.iter().filter(|(vm, seen)| {
-            !has_qemu(&seen.state) && orders.get(*vm).is_none_or(|order| order.start > seen.start)
+            !seen.state.has_qemu() && orders.get(*vm).is_none_or(|order| order.start > seen.start)
         });
         steps.extend(over.map(|(vm, _)| Step::Forget(vm.clone())));
         steps.extend(orders.iter().filter_map(|(vm, order)| match domains.get(vm) {
-            Some(seen) if has_qemu(&seen.state) => stop(vm, order, seen, observed),
+            Some(seen) if seen.state.has_qemu() => stop(vm, order, seen, observed),
             Some(seen) if seen.start >= order.start => None,
             _ if observed.has_noted(vm, order.start) => None,
             _ => Some(start(vm, order, desired, Processor { kvm: observed.kvm, hidden })),
@@ -212,7 +216,7 @@ impl Observed {
     /// the start. With that note, the controller would take the VM for ended after its next move.
     fn runs_despite_error(&self, vm: &VmId, seen: &Seen) -> bool {
         let noted = self.starts.get(vm).filter(|noted| noted.start == seen.start);
-        has_qemu(&seen.state) && noted.is_some_and(|it| matches!(it.state, RunState::Failed { .. }))
+        seen.state.has_qemu() && noted.is_some_and(|it| matches!(it.state, RunState::Failed { .. }))
     }
 
     /// The states of all VMs. Those that have just arrived are left out until they are noted: the controller may order a
@@ -229,7 +233,26 @@ impl Observed {
                 states.insert(vm.clone(), noted.clone());
             }
         }
+        for (vm, inquiry) in self.orders().into_iter().flat_map(|orders| &orders.inquiries) {
+            if self.can_answer(vm, inquiry.start) {
+                let seen = states.entry(vm.clone()).or_insert_with(|| left(inquiry.start));
+                seen.live.answered = Some(inquiry.number);
+            }
+        }
         Some(states)
+    }
+
+    /// Whether the state of a start is settled: the VM has no QEMU here, or it runs, is noted and does not move. The adapter
+    /// reads the orders before it asks libvirt.
+    fn can_answer(&self, vm: &VmId, start: u64) -> bool {
+        match self.domains.as_ref().and_then(|domains| domains.get(vm)) {
+            Some(seen) if seen.state.has_qemu() => {
+                self.has_noted(vm, start) && self.hardware.contains_key(vm)
+            }
+            Some(_) => true,
+            // A start that is ordered and has not begun must not be reported as ended.
+            None => self.orders().is_none_or(|orders| !orders.vms.contains_key(vm)),
+        }
     }
 }
 
@@ -238,15 +261,11 @@ pub fn left(start: u64) -> Seen {
     Seen::new(start, RunState::Ended { why: Ended::Moved })
 }
 
-fn has_qemu(state: &RunState) -> bool {
-    matches!(state, RunState::Running | RunState::Paused)
-}
-
 /// Whether libvirt's state of a VM is newer or more precise than the agent's note. For a failed start, only the note has
 /// the error.
 fn says_more(seen: &Seen, noted: &Seen) -> bool {
     let failed = matches!(noted.state, RunState::Failed { .. });
-    has_qemu(&seen.state) || seen.start > noted.start || (seen.start == noted.start && !failed)
+    seen.state.has_qemu() || seen.start > noted.start || (seen.start == noted.start && !failed)
 }
 
 /// The step that starts a VM, or notes why it does not start.

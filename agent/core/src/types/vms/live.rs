@@ -50,6 +50,12 @@ pub struct Live {
     /// The requests that were carried out.
     #[serde(skip_serializing_if = "is_default")]
     pub done: Done,
+    /// The number of the controller's question that was asked before this observation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub answered: Option<i64>,
+    /// Whether QEMU has paused it because a disk has failed.
+    #[serde(skip_serializing_if = "is_default")]
+    pub disk_error: bool,
     /// Whether QEMU's guest agent runs in it.
     #[serde(skip_serializing_if = "is_default")]
     pub agent: bool,

@@ -78,7 +78,7 @@ pub(crate) async fn hand_over(
 /// Confirm that a node is off.
 ///
 /// The node is fenced, and its VMs start on other nodes, also those with PCI devices. If the node still runs, they may be on the
-/// network twice.
+/// network twice. The node may be one that the cluster file no longer has.
 #[utoipa::path(
     post, path = "/v1/nodes/{name}/confirm-off", tag = "nodes", operation_id = "confirm_off",
     params(("name" = String, Path, description = "The name of the node.")),
@@ -92,7 +92,11 @@ pub(crate) async fn confirm_off(
     Path(name): Path<String>,
 ) -> Result<Json<Availability>, Failure> {
     let api = &call.api;
-    let id = api.node(&name).ok_or_else(|| Failure::missing("node", &name))?;
+    // A node that was removed from the cluster file is known by its last report.
+    let known = api.records()?;
+    let removed = known.nodes.iter().filter(|(id, _)| !api.settings.nodes.contains_key(id));
+    let removed = removed.filter(|(_, it)| it.name.as_str() == name).map(|(id, _)| *id).max();
+    let id = api.node(&name).or(removed).ok_or_else(|| Failure::missing("node", &name))?;
     call.write(|records| {
         let (witness, power) = (Some(call.client.name().to_owned()), Some(now()));
         let Some(old) = records.fences.get(&id.to_string()) else {

@@ -72,8 +72,7 @@ impl<'a> Failures<'a> {
         let view = |id: &NodeId| {
             let fence = self.fences.get(id).map(|it| &it.value).filter(|it| it.storage.is_some());
             let (report, alive) = (self.reports.get(id).cloned(), self.is_alive(*id));
-            let was_off = fence.is_some_and(Fence::has_ended_all);
-            (*id, NodeView { report, alive, fenced: fence.map(|it| it.boot.clone()), was_off })
+            (*id, NodeView { report, alive, ..NodeView::with_fence(fence) })
         };
         self.entries.keys().map(view).collect()
     }

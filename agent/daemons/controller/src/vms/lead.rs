@@ -112,8 +112,10 @@ impl Lead {
         let Records { vms, versions, drained } = records;
         let (nodes, open) = (failures.views(), mem::take(&mut self.open));
         let leading = mem::take(&mut self.leading);
-        let mut view = View { vms, nodes, open, stuck: BTreeMap::new(), leading, now: now() };
-        let Recovery { placed, stuck } = failures.recovery(&view, &drained);
+        let (transaction, stuck) = (cache.transaction(), BTreeMap::new());
+        let mut view = View { vms, transaction, nodes, drained, open, stuck, leading, now: now() };
+        view.nodes.extend(super::removed::views(cache, &self.nodes));
+        let Recovery { placed, stuck } = failures.recovery(&view, &view.drained);
         view.stuck = stuck;
         self.leading = view.next_leading();
         let mut changes = self.fence(&failures, &view);

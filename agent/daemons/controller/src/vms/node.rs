@@ -11,19 +11,21 @@ use trilith_core::cluster::access::operators;
 use trilith_core::cluster::fencing::bmc::Server;
 use trilith_core::cluster::keeper::Status;
 use trilith_core::cluster::vms::moves::{self, Requests};
+use trilith_core::cluster::vms::targets::{self, Permits};
 use trilith_core::cluster::vms::{NodeVms, TREE, decision, format};
 use trilith_core::node::render::records::Accounts;
 use trilith_core::node::render::rollout::settings::Settings;
 use trilith_core::types::names::{NodeId, NodeName};
 use trilith_core::types::networks::catalog;
-use trilith_core::types::vms::ORDERS;
 use trilith_core::types::vms::features::Features;
+use trilith_core::types::vms::{ORDERS, Orders};
 use trilith_zookeeper::{Access, Cache, Change, Store, StoreError, data};
 
 use super::agent::State;
 use super::networks::Networks;
 use super::ports::Ports;
 use super::{Records, tree};
+use crate::departures::Departures;
 use crate::host::{self, HostError};
 
 /// Why the orders or the report could not be written.
@@ -47,13 +49,14 @@ pub(super) struct Node {
     pub(super) requests: Requests,
     pub(super) ports: Ports,
     pub(super) networks: Networks,
+    departures: Departures,
     is_coordinator: bool,
     /// The access list of the entry that marks this node as online.
     access: Vec<Access>,
 }
 
 impl Node {
-    pub(super) fn new(settings: &Settings, accounts: &Accounts) -> Self {
+    pub(super) fn new(settings: &Settings, accounts: &Accounts, departures: Departures) -> Self {
         let id = settings.node;
         let names = settings.nodes.iter().map(|(id, node)| (*id, node.name.clone())).collect();
         let (requests, access) = (Requests::default(), tree::readable(accounts));
@@ -65,6 +68,7 @@ impl Node {
             requests,
             ports,
             networks: Networks::new(),
+            departures,
             is_coordinator,
             access,
         }
@@ -87,6 +91,7 @@ impl Node {
         let features = present.or(all.get(&self.id)).cloned().unwrap_or_default();
         let orders =
             decision::orders(&records.vms, self.id, &boot, features.uncommon(all.values()));
+        let orders = self.secure(orders, cache, records, seen.as_ref())?;
         let (catalog, networks) = self.networks.update(cache, &records.vms);
         host::write(catalog::FILE, &serde_json::to_string(&catalog)?)?;
         host::write(ORDERS, &serde_json::to_string(&orders)?)?;
@@ -105,6 +110,7 @@ impl Node {
                     load,
                     vms,
                     moving,
+                    leaving: self.departures.leaving(&self.names),
                     ready,
                     keeper: Some(keeper),
                     server: self.server.clone(),
@@ -120,6 +126,38 @@ impl Node {
             self.mark(store, cache, reported).await?;
         }
         Ok(())
+    }
+
+    /// Permits the migrations whose targets are recorded, and adds to the orders what keeps a VM from running twice.
+    fn secure(
+        &self,
+        orders: Orders,
+        cache: &Cache,
+        Records { vms, .. }: &Records,
+        seen: Option<&State>,
+    ) -> Result<Orders, HostError> {
+        let permits = (!self.has_old_nodes(cache)).then(|| Permits::of(vms, self.id, &self.names));
+        self.departures.permit(permits.unwrap_or_default())?;
+        // The drain program first shows a move in its state, and then begins it only if the request still has it.
+        let is_quiet = host::moves().is_ok_and(|state| state.doing.is_none());
+        let outdated = seen.map(|seen| targets::outdated(vms, &seen.vms)).unwrap_or_default();
+        Ok(Orders { inquiries: targets::inquiries(vms, self.id, is_quiet), outdated, ..orders })
+    }
+
+    /// Whether any node runs a release that cannot handle records with targets.
+    fn has_old_nodes(&self, cache: &Cache) -> bool {
+        /// The part of [`NodeVms`] that is needed.
+        #[derive(Deserialize)]
+        struct Report {
+            #[serde(default)]
+            format: u16,
+            boot: String,
+        }
+        let report = |id: &NodeId| Some(cache.get::<Report>(&tree::report(*id)).ok()??.value);
+        self.names
+            .keys()
+            .filter_map(report)
+            .any(|it| !it.boot.is_empty() && it.format < format::NINTH)
     }
 
     /// The last known CPU features of all nodes in the cluster file, also of those that are off.

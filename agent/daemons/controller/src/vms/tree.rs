@@ -116,6 +116,7 @@ fn unseen(node: &NodeEntry) -> NodeVms {
         load: 0,
         vms,
         moving,
+        leaving: BTreeMap::new(),
         ready: BTreeMap::new(),
         keeper: None,
         server: Server::default(),

@@ -63,6 +63,7 @@ fn view(vm: &Vm, seen: [Option<(u64, RunState)>; 2]) -> VmView {
                 load: 0,
                 vms,
                 moving,
+                leaving: BTreeMap::new(),
                 ready: BTreeMap::new(),
                 keeper: None,
                 server: crate::cluster::fencing::bmc::Server::default(),

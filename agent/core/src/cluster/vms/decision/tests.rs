@@ -5,7 +5,7 @@ use crate::cluster::drain::Progress;
 use crate::cluster::vms::Origin;
 use crate::cluster::vms::moves::Fallback;
 use crate::cluster::vms::snapshots::{Action, Snapshot};
-use crate::types::vms::{Disk, Firmware, Seen, Spec};
+use crate::types::vms::{Disk, Firmware, RunState, Seen, Spec};
 
 mod world; // the simulated cluster
 
@@ -46,6 +46,7 @@ pub(crate) fn node(number: u16, boot: &str, state: Option<RunState>) -> (NodeId,
         load: 0,
         vms: state.into_iter().map(|state| (vm.clone(), Seen::new(3, state))).collect(),
         moving: BTreeMap::new(),
+        leaving: BTreeMap::new(),
         ready: BTreeMap::new(),
         keeper: None,
         server: crate::cluster::fencing::bmc::Server::default(),
@@ -69,7 +70,7 @@ pub(crate) fn view(vm: &Vm, nodes: impl IntoIterator<Item = (NodeId, NodeView)>)
 }
 
 /// The record that the next step writes.
-fn written(view: &View) -> Vm {
+pub(super) fn written(view: &View) -> Vm {
     match next(view).as_slice() {
         [Step::Write(vm)] => Vm::clone(vm),
         other => panic!("{other:?}"),

@@ -65,6 +65,8 @@ fn read(domain: &Domain, found: &mut Domains) -> Result<(), Error> {
         found.moves = true;
         found.stranded.extend(is_stranded(domain).then(|| vm.clone()));
     }
+    seen.live.disk_error =
+        (state, reason.cast_unsigned()) == (sys::VIR_DOMAIN_PAUSED, sys::VIR_DOMAIN_PAUSED_IOERROR);
     found.states.insert(vm, seen);
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! A simulated cluster of three nodes. The decisions of the controller and the plans of the agents are the real ones.
 //! Nodes restart, VMs crash and move, controllers and agents stop in the middle of their work, and orders and reports
-//! arrive late. People move VMs and drain nodes. As in ZooKeeper, a write fails if the
+//! arrive late. Nodes are cut off, and Ceph forgets their watches. People move VMs and drain nodes. As in ZooKeeper, a write fails if the
 //! record has changed since it was read.
 
 use std::collections::BTreeSet;
@@ -8,6 +8,8 @@ use std::mem::{swap, take};
 
 use super::*;
 use crate::cluster::drain;
+use crate::cluster::vms::targets::Permits;
+use crate::node::vms::live::Hardware;
 use crate::node::vms::orders::{Desired, Observed, Starts, Step as AgentStep, Vms, left};
 use crate::types::subject::Subject as _;
 
@@ -20,6 +22,8 @@ const VMS: u16 = 4;
 #[derive(Debug, Default)]
 struct Node {
     up: bool,
+    /// Whether it reaches neither ZooKeeper nor Ceph.
+    is_cut_off: bool,
     boots: u64,
     orders: Option<Orders>,
     /// The orders before, which a node reads again from a ZooKeeper server that is behind.
@@ -28,6 +32,9 @@ struct Node {
     starts: Starts,
     /// The state of the program that moves VMs.
     drain: drain::State,
+    /// The moves of a rollout, and those that may begin.
+    leaving: BTreeMap<VmId, NodeId>,
+    permits: Option<Permits>,
     report: Option<NodeVms>,
 }
 
@@ -80,6 +87,7 @@ struct World {
     drained: BTreeSet<NodeId>,
     /// Number of requests to move a VM.
     requests: u64,
+    decisions: i64,
 }
 
 impl World {
@@ -101,6 +109,7 @@ impl World {
             moving: None,
             drained: BTreeSet::new(),
             requests: 0,
+            decisions: 0,
         }
     }
 
@@ -131,7 +140,7 @@ impl World {
     }
 
     fn happen(&mut self) {
-        match self.pick(21) {
+        match self.pick(22) {
             0..=3 => self.decide(),
             4..=7 => self.act(),
             8..=10 => {
@@ -144,7 +153,7 @@ impl World {
             }
             13 => self.begin_any_move(),
             14 => self.end_move(),
-            15 => {
+            15 if self.fails(3) || self.nodes.values().any(|node| !node.up) => {
                 let node = self.pick_node();
                 self.restart(node);
             }
@@ -154,6 +163,10 @@ impl World {
                 let node = self.pick_node();
                 self.begin_requested_move(node);
             }
+            20 => {
+                let (node, is_cut_off) = (self.pick_node(), self.fails(3));
+                self.nodes.get_mut(&node).unwrap().is_cut_off = is_cut_off;
+            }
             _ => self.ask_for_something(),
         }
     }
@@ -161,11 +174,14 @@ impl World {
     /// The controller decides from what it sees now.
     fn decide(&mut self) {
         let node = |(id, node): (&NodeId, &Node)| {
-            (*id, NodeView { report: node.report.clone(), alive: node.up, ..NodeView::default() })
+            let alive = node.up && !node.is_cut_off;
+            (*id, NodeView { report: node.report.clone(), alive, ..NodeView::default() })
         };
         let nodes = self.nodes.iter().map(node).collect();
         let (vms, open) = (self.vms.clone(), take(&mut self.open));
-        let view = View { vms, nodes, open, now: self.now, ..View::default() };
+        self.decisions += 1;
+        let (now, transaction) = (self.now, self.decisions);
+        let view = View { vms, nodes, open, now, transaction, ..View::default() };
         let with_record = |step: Step| {
             let vm = match &step {
                 Step::Create(vm) | Step::Ask(vm) | Step::Remove(vm) | Step::Snapshot(vm) => vm,
@@ -191,7 +207,8 @@ impl World {
                 }
                 Step::Create(vm) => _ = self.vms.insert(vm, created(&before)),
                 Step::Ask(vm) => {
-                    let open = self.nodes.values().filter(|node| node.has(&vm, true)).count();
+                    let watches = |node: &&Node| node.has(&vm, true) && !node.is_cut_off;
+                    let open = self.nodes.values().filter(watches).count();
                     self.open.insert(vm, u64::try_from(open).unwrap());
                 }
                 Step::Write(vm) => _ = self.vms.insert(vm.id.clone(), *vm),
@@ -217,8 +234,13 @@ impl World {
         let Some(node) = self.nodes.get_mut(&id).filter(|node| node.up) else { return };
         if behind {
             swap(&mut node.orders, &mut node.older);
-        } else if !late {
-            node.older = node.orders.replace(orders(&self.vms, id, &boot, Features::default()));
+        } else if !late && !node.is_cut_off {
+            let is_quiet = self.moving.as_ref().is_none_or(|(_, from, _)| *from != id);
+            node.permits = Some(Permits::of(&self.vms, id, &requests::names()));
+            node.older = node.orders.replace(Orders {
+                inquiries: targets::inquiries(&self.vms, id, is_quiet),
+                ..orders(&self.vms, id, &boot, Features::default())
+            });
         }
         for step in Vms::plan(&Desired::default(), &node.observed(boot)).steps {
             if self.fails(10) {
@@ -252,15 +274,20 @@ impl World {
 
     fn report(&mut self, id: NodeId) {
         let boot = self.boot(id);
-        let Some(node) = self.nodes.get_mut(&id).filter(|node| node.up) else { return };
-        let details = Vms::details(&Desired::default(), &node.observed(boot.clone()));
+        let Some(node) = self.nodes.get_mut(&id).filter(|node| node.up && !node.is_cut_off) else {
+            return;
+        };
+        let running = node.domains.keys().filter(|vm| node.has(vm, false));
+        let hardware = running.map(|vm| (vm.clone(), Hardware::default())).collect();
+        let observed = Observed { hardware, ..node.observed(boot.clone()) };
+        let details = Vms::details(&Desired::default(), &observed);
         let vms = details.values.and_then(|values| values.vms).unwrap();
         let (name, hosting) = (format!("n{id}").try_into().unwrap(), None);
         let moving = moves::progress(&self.vms, &node.drain);
         let features = Features::default();
         node.report = Some(NodeVms {
             networks: crate::types::networks::catalog::Report::default(),
-            format: 2,
+            format: NEWEST,
             name,
             boot,
             hosting,
@@ -268,18 +295,11 @@ impl World {
             load: 0,
             vms,
             moving,
+            leaving: node.leaving.clone(),
             ready: BTreeMap::new(),
             keeper: None,
             server: crate::cluster::fencing::bmc::Server::default(),
         });
-    }
-
-    /// A rollout moves a VM.
-    fn begin_any_move(&mut self) {
-        let (vm, to) = (self.pick_vm(), self.pick_node());
-        if let Some(vm) = vm.filter(|_| !self.drained.contains(&to)) {
-            self.begin_move(vm, to);
-        }
     }
 
     /// A VM begins to move: it is paused on its new node until its memory is complete.
@@ -291,6 +311,9 @@ impl World {
         let Some((from, start)) = from.map(|(id, node)| (*id, node.domains[&vm].start)) else {
             return;
         };
+        if !self.may_move(&vm, from, to) {
+            return;
+        }
         let arriving = Seen::new(start, RunState::Paused);
         self.nodes.get_mut(&to).unwrap().domains.insert(vm.clone(), arriving);
         self.moving = Some((vm, from, to));
@@ -367,7 +390,8 @@ impl World {
     fn settle(&mut self) {
         self.faults = false;
         self.end_move();
-        self.nodes.values_mut().for_each(|node| node.up = true);
+        self.nodes.values_mut().for_each(|node| (node.up, node.is_cut_off) = (true, false));
+        self.nodes.values_mut().for_each(|node| node.leaving.clear());
         for round in 0..120 {
             self.now += 10;
             // After a move has failed, a person drains the node again.
@@ -390,7 +414,7 @@ impl World {
             let wanted = if vm.power == Power::On { vec![vm.place.node] } else { Vec::new() };
             assert_eq!((&nodes, vm.volumes), (&wanted, Volumes::Ready), "{}: {self:#?}", vm.id);
             let settles = vm.open_move().is_none() && !self.drained.contains(&vm.place.node);
-            assert!(settles, "{}: {self:#?}", vm.id);
+            assert!(settles && vm.targets == Targets::default(), "{}: {self:#?}", vm.id);
         }
     }
 }
@@ -399,7 +423,7 @@ impl World {
 fn no_vm_ever_runs_twice_and_all_run_in_the_end() {
     for seed in 1..=60 {
         let mut world = World::new(seed);
-        for _ in 0..400 {
+        for _ in 0..2000 {
             world.happen();
             world.check();
         }

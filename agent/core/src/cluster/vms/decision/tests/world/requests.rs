@@ -1,4 +1,4 @@
-//! Moves that people request in the simulated cluster, and nodes that they drain.
+//! Moves that people and rollouts request in the simulated cluster, and drained nodes.
 
 use super::*;
 use crate::cluster::drain::{Next, Progress, Request, Seen as Found, next as choose};
@@ -10,7 +10,27 @@ fn name(node: NodeId) -> NodeName {
     format!("n{node}").try_into().unwrap()
 }
 
+pub(super) fn names() -> BTreeMap<NodeId, NodeName> {
+    (1..=NODES).map(id).map(|id| (id, name(id))).collect()
+}
+
 impl World {
+    /// A rollout decides to move a VM, or tries to begin the move that it has decided.
+    pub(super) fn begin_any_move(&mut self) {
+        let (Some(vm), to) = (self.pick_vm(), self.pick_node()) else { return };
+        let Some(node) = self.nodes.values_mut().find(|node| node.has(&vm, false)) else { return };
+        match node.leaving.remove(&vm) {
+            Some(to) if !self.drained.contains(&to) => self.begin_move(vm, to),
+            _ => _ = node.leaving.insert(vm, to),
+        }
+    }
+
+    /// Whether the controller of a node passes a move on, by the records that it has read last.
+    pub(super) fn may_move(&self, vm: &VmId, from: NodeId, to: NodeId) -> bool {
+        let it = serde_yaml::from_str(&format!("{{machine: {vm}, name: a, to: n{to}}}")).unwrap();
+        self.nodes[&from].permits.as_ref().is_some_and(|permits| permits.allow(&it))
+    }
+
     /// A person moves a VM, drains a node, or ends that.
     pub(super) fn ask_for_a_move(&mut self) {
         let (kind, node, vm) = (self.pick(4), self.pick_node(), self.pick_vm());
@@ -43,8 +63,7 @@ impl World {
         let up = self.nodes.iter().filter(|(_, node)| node.up);
         let hostings: BTreeMap<NodeId, Hosting> =
             up.map(|(id, node)| (*id, hosting(node))).collect();
-        let names: BTreeMap<NodeId, NodeName> =
-            self.nodes.keys().map(|id| (*id, name(*id))).collect();
+        let names = names();
         let (labels, devices, networks) = (BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
         let nodes = names.iter().map(|(id, name)| {
             let (hosting, drained) = (hostings.get(id), self.drained.contains(id));
@@ -72,8 +91,7 @@ impl World {
     /// The program that moves the VMs of a node begins with one of them, or finds out that it cannot move.
     pub(super) fn begin_requested_move(&mut self, from: NodeId) {
         let (fails, boot) = (self.fails(4), self.boot(from));
-        let names: BTreeMap<NodeId, NodeName> =
-            self.nodes.keys().map(|id| (*id, name(*id))).collect();
+        let names = names();
         let moves = moves::of_node(&self.vms, (from, &boot), &names);
         let request = Request { rollout: None, moves };
         let Some(node) = self.nodes.get_mut(&from).filter(|node| node.up) else { return };

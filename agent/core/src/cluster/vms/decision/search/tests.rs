@@ -1,0 +1,198 @@
+//! Moves during which nodes fail or cannot report.
+
+use std::collections::BTreeMap;
+
+use super::*;
+use crate::cluster::drain::Move;
+use crate::cluster::vms::decision::tests::{ID, id, node, started, view, written};
+use crate::cluster::vms::decision::{Step, next};
+use crate::cluster::vms::format::{EIGHTH, NEWEST};
+use crate::cluster::vms::moves::requested;
+use crate::cluster::vms::targets::{Permits, inquiries, outdated};
+use crate::types::vms::Seen;
+
+const LEFT: RunState = RunState::Ended { why: Ended::Moved };
+
+/// A VM that runs on n1. n2 answers, and n3 is off.
+struct Site(View);
+
+impl Site {
+    fn new() -> Self {
+        let own = node(1, "boot1", Some(RunState::Running));
+        let mut site =
+            Self(view(&started(Power::On), [own, node(2, "b", None), node(3, "c", None)]));
+        (1..=3).for_each(|number| site.report(number).format = NEWEST);
+        site.node(3).alive = false;
+        site
+    }
+
+    /// The same while a rollout moves the VM to n2.
+    fn moving() -> Self {
+        let mut site = Self::new();
+        let vm = site.vm().id;
+        site.report(1).leaving.insert(vm, id(2));
+        site.settle();
+        site
+    }
+
+    fn node(&mut self, number: u16) -> &mut NodeView {
+        self.0.nodes.get_mut(&id(number)).unwrap()
+    }
+
+    fn report(&mut self, number: u16) -> &mut NodeVms {
+        self.node(number).report.as_mut().unwrap()
+    }
+
+    /// n1 reports a new boot.
+    fn restart(&mut self) {
+        self.report(1).boot = "boot2".into();
+        self.report(1).vms.clear();
+    }
+
+    fn vm(&self) -> Vm {
+        self.0.vms.values().next().unwrap().clone()
+    }
+
+    fn store(&mut self, vm: Vm) {
+        self.0.transaction += 1;
+        self.0.vms.insert(vm.id.clone(), vm);
+    }
+
+    /// A node reports a state of the third start, and answers its open question.
+    fn sees(&mut self, number: u16, state: RunState) {
+        let (vm, mut seen) = (self.vm().id, Seen::new(3, state));
+        seen.live.answered = inquiries(&self.0.vms, id(number), true).get(&vm).map(|it| it.number);
+        self.report(number).vms.insert(vm, seen);
+    }
+
+    /// The record after all steps that are due.
+    fn settle(&mut self) -> Vm {
+        for _ in 0..10 {
+            let Some(Step::Write(vm)) = next(&self.0).pop() else { return self.vm() };
+            self.store(*vm);
+        }
+        panic!("the record keeps changing: {:?}", self.vm());
+    }
+
+    fn may_move(&self) -> bool {
+        let it: Move =
+            serde_yaml::from_str(&format!("{{machine: {ID}, name: a, to: n2}}")).unwrap();
+        Permits::of(&self.0.vms, id(1), &[(id(2), it.to.clone())].into()).allow(&it)
+    }
+}
+
+#[test]
+fn a_migration_begins_only_after_its_target_is_in_the_record() {
+    let mut site = Site::new();
+    site.store(requested(&site.vm(), id(2), 7));
+    assert!(!site.may_move());
+    assert_eq!(site.settle().format, NEWEST);
+    assert!(site.may_move() && Site::moving().may_move());
+    site.sees(1, LEFT);
+    site.sees(2, RunState::Running);
+    let vm = site.settle();
+    assert_eq!((vm.place.node, vm.targets, vm.format), (id(2), Targets::default(), 1));
+}
+
+#[test]
+fn a_move_to_a_silent_node_fails_and_leaves_no_target() {
+    let mut site = Site::new();
+    site.store(requested(&site.vm(), id(3), 7));
+    let vm = site.settle();
+    assert!(vm.targets.nodes.is_empty() && vm.moving.unwrap().failed.is_some());
+}
+
+#[test]
+fn a_vm_without_watchers_waits_for_the_fence_of_its_silent_target() {
+    let restarts: fn(&mut Site) = Site::restart;
+    let crashes: fn(&mut Site) = |site| site.sees(1, RunState::Ended { why: Ended::Crashed });
+    for end in [restarts, crashes, |site| site.sees(1, LEFT)] {
+        let mut site = Site::moving();
+        site.node(2).alive = false;
+        end(&mut site);
+        assert!(!site.settle().place.is_over(3));
+        assert_eq!(site.0.awaited(), [id(2)].into());
+        site.node(2).fenced = Some("b".into());
+        assert!(site.settle().place.is_over(3));
+    }
+}
+
+#[test]
+fn only_a_report_after_the_question_is_a_denial_and_no_other_node_is_fenced() {
+    let mut site = Site::moving();
+    site.sees(2, LEFT);
+    site.sees(1, LEFT);
+    assert!(!site.settle().place.is_over(3) && site.0.awaited().is_empty());
+    site.sees(2, RunState::Paused);
+    assert!(!site.settle().place.is_over(3));
+    site.sees(2, LEFT);
+    assert_eq!(site.settle().place.starts, 4);
+}
+
+#[test]
+fn the_target_of_a_failed_move_is_forgotten_when_the_vm_is_seen_to_stay() {
+    let mut site = Site::moving();
+    site.report(1).leaving.clear();
+    assert!(!site.settle().targets.nodes.is_empty() && !site.may_move());
+    assert!(inquiries(&site.0.vms, id(1), false).is_empty(), "a migration may be under way");
+    site.sees(1, RunState::Running);
+    assert_eq!(site.settle(), started(Power::On));
+}
+
+#[test]
+fn beside_an_older_release_each_silent_node_that_is_not_drained_may_have_the_vm() {
+    let mut site = Site::moving();
+    site.report(2).format = EIGHTH;
+    assert_eq!(site.settle().format, 1);
+    site.restart();
+    assert_eq!(site.0.awaited(), [id(3)].into());
+    site.0.drained.insert(id(3));
+    assert_eq!(site.settle().place.starts, 4);
+}
+
+#[test]
+fn the_record_does_not_alternate_between_two_silent_nodes() {
+    let mut site = Site::moving();
+    site.sees(2, RunState::Running);
+    (site.node(1).alive, site.node(2).alive) = (false, false);
+    assert_eq!(site.settle().targets.nodes, [id(2)].into());
+}
+
+#[test]
+fn a_vm_leaves_a_removed_node_after_a_person_has_confirmed_that_it_is_off() {
+    let (mut site, mut vm) = (Site::new(), started(Power::On));
+    vm.spec.ha = false;
+    site.store(vm);
+    (site.node(1).alive, site.node(1).is_removed) = (false, true);
+    assert!(site.settle().problem.unwrap().contains("`trilith cluster confirm-off n1`"));
+    (site.node(1).fenced, site.node(1).is_confirmed_off) = (Some("boot1".into()), true);
+    assert!(site.settle().problem.unwrap().contains("`trilith vm move web1`"));
+    site.store(requested(&site.vm(), id(2), 7));
+    assert_eq!(site.settle().place.start, Some(Start { boot: "b".into(), number: 4 }));
+}
+
+#[test]
+fn a_vm_that_ceph_has_cut_off_is_restarted_with_the_reason() {
+    let mut site = Site::new();
+    site.sees(1, RunState::Paused);
+    site.report(1).vms.values_mut().for_each(|seen| seen.live.disk_error = true);
+    assert_eq!(written(&site.0).power, Power::Cut);
+    site.settle();
+    site.sees(1, RunState::Ended { why: Ended::Stopped });
+    site.0.now += 5;
+    let vm = site.settle();
+    assert!(vm.place.starts == 4 && vm.problem.unwrap().contains("Ceph has refused"));
+}
+
+#[test]
+fn a_qemu_is_outdated_only_if_the_record_has_ended_its_start() {
+    let mut vm = started(Power::On);
+    let count = |vm: &Vm, start| {
+        let seen = [(vm.id.clone(), Seen::new(start, RunState::Running))].into();
+        assert!(outdated(&BTreeMap::new(), &seen).is_empty());
+        outdated(&view(vm, []).vms, &seen).len()
+    };
+    assert_eq!([2, 3, 4].map(|start| count(&vm, start)), [1, 0, 0]);
+    vm.place.start = None;
+    assert_eq!([2, 3, 4].map(|start| count(&vm, start)), [1, 1, 0]);
+}

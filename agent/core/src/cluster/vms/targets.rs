@@ -1,0 +1,115 @@
+//! The nodes besides its own that may have a QEMU of a VM, because of a live migration.
+//!
+//! 1. A person requests a move, or the VM's node reports that it will move the VM, as in a rollout.
+//! 2. The controller adds the new node to the [`Targets`] in the record. Only then the migration begins ([`Permits`]).
+//! 3. If the VM runs on a target, that node becomes its place.
+//! 4. Otherwise the record gets a [`Question`]. Agents answer it from an observation that is newer than the question. A target
+//!    leaves the record only after such an answer, or after its fence.
+//!
+//! Ceph's list of watchers proves nothing here: it drops a QEMU that is frozen or cut off after 30 s.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::Vm;
+use super::decision::View;
+use super::format::NEWEST;
+use crate::cluster::drain::Move;
+use crate::types::names::{NodeId, NodeName, VmId};
+use crate::types::vms::{Inquiry, RunState, Seen};
+
+/// The other nodes that may have a QEMU of the present start.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Targets {
+    /// The nodes.
+    #[schema(value_type = Vec<u16>)]
+    pub nodes: BTreeSet<NodeId>,
+    /// The open question. No migration begins while there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub question: Option<Question>,
+}
+
+/// A question about the place of a VM, with a number that no earlier one had.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Question {
+    /// To the VM's own node, after a move that has failed or was cancelled: does it still run there?
+    Stayed(i64),
+    /// To the targets, after the VM has disappeared from its own node: has it arrived?
+    Arrived(i64),
+}
+
+/// The migrations that a node may begin.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Permits(BTreeMap<String, Vec<NodeName>>);
+
+impl Permits {
+    /// The permits of a node in a cluster whose nodes all know [`Targets`]. The default permits everything.
+    pub fn of(vms: &BTreeMap<VmId, Vm>, node: NodeId, names: &BTreeMap<NodeId, NodeName>) -> Self {
+        let permit = |vm: &Vm| {
+            let is_open = vm.place.node == node && vm.targets.question.is_none();
+            let targets = vm.targets.nodes.iter().filter(|_| is_open);
+            (vm.id.to_string(), targets.filter_map(|id| names.get(id).cloned()).collect())
+        };
+        Self(vms.values().filter(|vm| vm.format <= NEWEST).map(permit).collect())
+    }
+
+    /// Whether a migration may begin. A VM without a record needs no permit, because nothing starts it again.
+    pub fn allow(&self, it: &Move) -> bool {
+        self.0.get(&it.vm).is_none_or(|targets| targets.contains(&it.to))
+    }
+}
+
+/// The questions for the agent of a node. `is_quiet`: whether this node neither moves a VM nor is about to.
+pub fn inquiries(
+    vms: &BTreeMap<VmId, Vm>,
+    node: NodeId,
+    is_quiet: bool,
+) -> BTreeMap<VmId, Inquiry> {
+    let inquiry = |vm: &Vm| {
+        let (number, is_asked) = match vm.targets.question? {
+            Question::Stayed(number) => (number, vm.place.node == node && is_quiet),
+            Question::Arrived(number) => (number, vm.targets.nodes.contains(&node)),
+        };
+        is_asked.then(|| (vm.id.clone(), Inquiry { start: vm.place.starts, number }))
+    };
+    vms.values().filter_map(inquiry).collect()
+}
+
+/// The starts that are over by their records, but still have a QEMU on a node. A missing record proves nothing.
+pub fn outdated(vms: &BTreeMap<VmId, Vm>, seen: &BTreeMap<VmId, Seen>) -> BTreeMap<VmId, u64> {
+    let over = seen.iter().filter(|(id, seen)| {
+        let vm = vms.get(*id).filter(|vm| vm.format <= NEWEST);
+        seen.state.has_qemu() && vm.is_some_and(|vm| vm.place.is_over(seen.start))
+    });
+    over.map(|(id, seen)| (id.clone(), seen.start)).collect()
+}
+
+/// The record of a VM that has a QEMU on its own node, with the targets that it needs now.
+pub(super) fn followed(mut vm: Vm, view: &View) -> Vm {
+    let report = view.nodes.get(&vm.place.node).and_then(|node| node.report.as_ref());
+    let reported = report.and_then(|report| report.leaving.get(&vm.id)).copied();
+    let wanted = vm.open_move().map(|moving| moving.to).into_iter().chain(reported);
+    let wanted: Vec<NodeId> = wanted.filter(|to| *to != vm.place.node).collect();
+    if wanted.is_empty() && vm.targets.nodes.is_empty() {
+        return vm;
+    }
+    let seen = report.and_then(|report| report.vms.get(&vm.id));
+    let runs = seen.filter(|it| it.start == vm.place.starts && it.state == RunState::Running);
+    let stayed = runs.and_then(|seen| seen.live.answered).map(Question::Stayed);
+    if view.has_old_nodes() || (stayed.is_some() && stayed == vm.targets.question) {
+        vm.targets = Targets::default();
+    } else if !wanted.is_empty() {
+        vm.targets.question = None;
+        // A node that is off could never deny that it has the VM.
+        vm.targets.nodes.extend(wanted.into_iter().filter(|to| view.is_alive(*to)));
+        if let Some(moving) = vm.moving.as_mut().filter(|it| !vm.targets.nodes.contains(&it.to)) {
+            moving.failed.get_or_insert_with(|| "that node does not answer".into());
+        }
+    } else if !matches!(vm.targets.question, Some(Question::Stayed(_))) {
+        vm.targets.question = Some(Question::Stayed(view.transaction));
+    }
+    vm
+}

@@ -1,0 +1,71 @@
+//! Writes the request of the drain program. The rollout chooses the moves, and each begins only after the record of its VM
+//! names the new node ([`trilith_core::cluster::vms::targets`]).
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::Notify;
+use trilith_core::cluster::drain::{Move, Request};
+use trilith_core::cluster::vms::targets::Permits;
+use trilith_core::types::names::{NodeId, NodeName, VmId};
+
+use crate::host::{self, HostError};
+
+/// The moves from this node, shared by the rollout and the part for VMs.
+#[derive(Clone, Default)]
+pub(crate) struct Departures {
+    state: Arc<Mutex<State>>,
+    news: Arc<Notify>,
+}
+
+#[derive(Default)]
+struct State {
+    wanted: Option<Request>,
+    /// `None`: the records were not read yet.
+    permits: Option<Permits>,
+}
+
+impl Departures {
+    /// Replaces the moves that should happen. Without any, a migration that has begun is still completed.
+    pub(crate) fn request(&self, wanted: Option<Request>) -> Result<(), HostError> {
+        let mut state = self.state();
+        if state.wanted != wanted {
+            state.wanted = wanted;
+            self.news.notify_one();
+        }
+        state.write()
+    }
+
+    /// Replaces the moves that may begin.
+    pub(crate) fn permit(&self, permits: Permits) -> Result<(), HostError> {
+        let mut state = self.state();
+        state.permits = Some(permits);
+        state.write()
+    }
+
+    /// The VMs that should move, with their new nodes.
+    pub(crate) fn leaving(&self, names: &BTreeMap<NodeId, NodeName>) -> BTreeMap<VmId, NodeId> {
+        let target = |it: &Move| {
+            let (node, _) = names.iter().find(|(_, name)| **name == it.to)?;
+            Some((VmId::try_from(it.vm.clone()).ok()?, *node))
+        };
+        self.state().wanted.iter().flat_map(|it| &it.moves).filter_map(target).collect()
+    }
+
+    /// Waits until [`Self::leaving`] may have changed. Cancel-safe.
+    pub(crate) async fn changed(&self) {
+        self.news.notified().await;
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    fn write(&self) -> Result<(), HostError> {
+        let Some(mut request) = self.wanted.clone() else { return host::stay() };
+        request.moves.retain(|it| self.permits.as_ref().is_some_and(|permits| permits.allow(it)));
+        host::drain(&request)
+    }
+}
