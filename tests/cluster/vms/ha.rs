@@ -88,7 +88,7 @@ pub(super) fn cut_off(lab: &Lab, node: &str) -> Result<()> {
     lab.cut(Cut { node: node.into(), from: Vec::new(), network: None })
 }
 
-fn is_frozen(node: &Container<'_>, expected: u8) -> Result<()> {
+pub(super) fn is_frozen(node: &Container<'_>, expected: u8) -> Result<()> {
     let events = format!(
         "grep 'frozen {expected}' /sys/fs/cgroup$(sed -n 's/^0:://p' /proc/$(pgrep --oldest qemu-system)/cgroup)/cgroup.events"
     );
