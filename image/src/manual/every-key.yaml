@@ -209,6 +209,8 @@ alerts:
     nms: {snmp: {server: "nms.example.net:162", user: trilith, secret: snmp-traps}}
     siem: {syslog: {address: "siem.example.net:6514", protocol: syslog-tls}}
 
+availability: {fencing: true, fence_after: 90s, boot_time: 20m}
+
 history: {metrics: 90d, metrics_size: 8GiB, events: 180d}
 
 ssh:

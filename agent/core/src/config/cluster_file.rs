@@ -1,6 +1,7 @@
 //! The cluster file, read in three steps: YAML text → raw values → values merged with their defaults → valid
 //! configuration. Only the valid [`Config`] leaves this module.
 
+pub mod availability; // when silent nodes are fenced
 mod check; // merged -> valid: checks all values against each other
 pub mod device_classes; // the pool for the OSDs of each device class
 mod document; // text -> one tree of values with their positions

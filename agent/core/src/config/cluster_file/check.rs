@@ -2,6 +2,7 @@
 //! only a file without errors becomes a [`Config`].
 
 mod addresses; // no two hosts have the same address
+mod availability; // when silent nodes are fenced
 mod backups; // targets and schedules
 mod disks; // disk rules and OSDs
 mod kinds; // the kind of each link
@@ -327,6 +328,7 @@ fn settings(
         update: update.ok()?,
         logging: logging?,
         metrics,
+        availability: availability::policy(check, file),
         alerts: monitoring::alerts(check, file),
         history: monitoring::history(check, file),
         pvc: pvc::values(check, file),

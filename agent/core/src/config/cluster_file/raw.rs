@@ -2,6 +2,7 @@
 //! comments here are the descriptions in the JSON Schema, so they speak to the person who writes YAML.
 
 mod addresses; // subnets and addresses of one family
+mod availability;
 mod backups;
 mod disks; // names and sizes of disks in the forms of other programs
 mod links;
@@ -66,6 +67,8 @@ pub(super) struct RawFile {
     pub(super) nodes: List<RawNode>,
     /// Placement of VMs.
     pub(super) vms: Given<RawVms>,
+    /// Whether and when silent nodes are fenced and restarted.
+    pub(super) availability: Given<availability::RawAvailability>,
     /// Links, numbers and addresses for the networks of VMs, which `trilith network create` makes.
     pub(super) vm_networks: Given<RawVmNetworks>,
     /// Targets and schedules of backups.

@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::availability::Policy;
 use super::monitoring::{Alerts, History};
 use super::{NetworkName, VmNetworks};
 use crate::types::backups::Backups;
@@ -20,6 +21,9 @@ use crate::types::pvc::Pvc;
 pub struct Settings {
     /// The number of nodes whose VMs must have room on the others: 0 or 1.
     pub survive: u8,
+    /// Whether and when silent nodes are fenced.
+    #[serde(skip_serializing_if = "crate::types::vms::is_default")]
+    pub availability: Policy,
     /// The links, numbers and addresses that the networks of VMs may use.
     pub vm_networks: VmNetworks,
     /// Targets and schedules of backups.

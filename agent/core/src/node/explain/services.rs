@@ -80,6 +80,7 @@ pub(super) fn settings(config: &Config) -> Section {
         metrics,
         alerts: _,
         history: _,
+        availability: _,
         pvc: _,
     } = &config.settings;
     let mut facts = vec![

@@ -77,6 +77,7 @@ fn settings(facts: Facts<'_>) -> Settings {
         relays: facts.secrets.libvirt_is_for_coordinators() && !facts.coordinates(),
         patroni: own.map(|address| (address, PORT).into()),
         database: own.map(|_| format!("{NAMESPACE}{}", facts.config.name)),
+        availability: facts.config.settings.availability,
         commits: Commits { synchronous: patroni.synchronous, max_lag: patroni.max_lag.bytes() },
         window: update.and_then(|update| update.window.clone()),
         fetch: update.map(fetch),

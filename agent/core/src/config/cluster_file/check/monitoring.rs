@@ -134,7 +134,12 @@ fn hook(
 }
 
 /// A time within limits, which are in seconds.
-fn period(check: Check<'_>, given: &Given<Period>, limits: [u32; 2], usual: Period) -> Period {
+pub(super) fn period(
+    check: Check<'_>,
+    given: &Given<Period>,
+    limits: [u32; 2],
+    usual: Period,
+) -> Period {
     let [least, most] = limits.map(Period::seconds);
     let fits = |it: &Period| (least.as_duration()..=most.as_duration()).contains(&it.as_duration());
     if let Some((_, spot)) = given.at().filter(|it| !fits(it.0)) {

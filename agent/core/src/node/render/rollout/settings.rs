@@ -6,6 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
+use crate::config::cluster_file::availability::Policy;
 use crate::config::cluster_file::{BmcProtocol, PduAgent, Window};
 use crate::config::secrets::Secret;
 use crate::node::render::records::Accounts;
@@ -59,6 +60,9 @@ pub struct Settings {
     pub database: Option<String>,
     /// Patroni's replication settings.
     pub commits: Commits,
+    /// Whether and when silent nodes are fenced.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub availability: Policy,
     /// Time window in which nodes may restart; `None`: at any time.
     pub window: Option<Window>,
     /// Source of releases; `None`: the controller cannot download releases.
@@ -181,12 +185,13 @@ impl fmt::Debug for Settings {
             patroni,
             database,
             commits,
+            availability,
             window,
             fetch,
         } = self;
         let mut all = f.debug_struct("Settings");
         all.field("node", node).field("nodes", nodes).field("keepers", keepers);
-        all.field("records", records).field("relays", relays);
+        all.field("records", records).field("relays", relays).field("availability", availability);
         all.field("patroni", patroni).field("database", database).field("commits", commits);
         all.field("window", window).field("fetch", fetch).finish_non_exhaustive()
     }
