@@ -6,14 +6,16 @@
 //! ms, and takes 31 ms of processor time; called once in 30 s, by one node, that is 0.1 % of a core. The commands are
 //! no secrets; the key is read from the keyring that `ceph.conf` names.
 //!
-//! Two further fields of a command are for this program. With `has_input`, the standard input is sent with the command, and may
-//! be a secret. With `to_osd`, the OSD with this number gets the command.
+//! Three further fields of a command are for this program. With `has_input`, the standard input is sent with the command, and may
+//! be a secret. With `to_osd`, the OSD with this number gets the command. Neighbours with `together` are sent at the same
+//! time, so that the monitors put them into one change. One after the other, each would take a second.
 
 mod command; // sends one command through librados
 
 use std::env;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
+use std::thread;
 
 use ceph::ceph::{Rados, connect_to_ceph};
 use serde_json::Value;
@@ -42,13 +44,29 @@ fn main() -> ExitCode {
         }
     };
     let mut output = io::stdout().lock();
-    for command in &commands {
-        let reply = serde_json::to_string(&ask(&cluster, command)).unwrap_or_default();
+    let groups = commands.chunk_by(|one, next| one["together"] == true && next["together"] == true);
+    for reply in groups.flat_map(|group| ask_all(&cluster, group)) {
+        let reply = serde_json::to_string(&reply).unwrap_or_default();
         if writeln!(output, "{reply}").is_err() {
             return UNAVAILABLE.into();
         }
     }
     ExitCode::SUCCESS
+}
+
+fn ask_all(cluster: &Rados, commands: &[Value]) -> Vec<Reply> {
+    if let [only] = commands {
+        return vec![ask(cluster, only)];
+    }
+    thread::scope(|scope| {
+        let start =
+            |command| thread::Builder::new().spawn_scoped(scope, move || ask(cluster, command));
+        let threads: Vec<_> = commands.iter().map(start).collect();
+        let replies = threads.into_iter().map(|thread| thread.ok()?.join().ok());
+        replies
+            .map(|it| it.unwrap_or_else(|| Reply::Refusal("cannot run a thread for it".into())))
+            .collect()
+    })
 }
 
 fn ask(cluster: &Rados, command: &Value) -> Reply {
