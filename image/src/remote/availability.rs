@@ -16,7 +16,7 @@ use crate::cluster::nodes;
 use crate::exit::{self, Exit};
 
 pub(super) const STATE: &str = "/v1/availability";
-const HOLD: &str = "/v1/hold";
+pub(super) const HOLD: &str = "/v1/hold";
 
 /// The commands.
 #[derive(Debug, Subcommand)]
@@ -114,7 +114,8 @@ fn holder(state: &Availability) -> &str {
 }
 
 fn text(state: &Availability) -> String {
-    let Availability { hold, silent, fences, unprotected, bmcs, ill, primary: _ } = state;
+    let Availability { hold, silent, fences, unprotected, bmcs, ill, primary: _, fencing_off: _ } =
+        state;
     let names =
         |names: &[NodeName]| names.iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ");
     let hold = hold.as_ref().map(|it| format!("until {}, by {}", time(it.until), it.creator));
@@ -129,7 +130,7 @@ fn text(state: &Availability) -> String {
     };
     show::fields([
         ("primary", holder(state).to_owned()),
-        ("recovery", recovery),
+        ("recovery", state.without_fencing().unwrap_or(recovery)),
         ("ill", reasons(ill)),
         ("power", reasons(bmcs)),
         ("hold", hold.unwrap_or_default()),
@@ -146,6 +147,9 @@ fn progress(fence: &Fence) -> String {
     let step = match (fence.network, fence.storage) {
         (None, _) => "waits for the end of its lease",
         (Some(_), None) => "waits for Ceph's monitors",
+        (Some(_), Some(_)) if fence.restart => {
+            "is off, and waits for its BMC or PDU to switch it on"
+        }
         (Some(_), Some(_)) if fence.power.is_some() => {
             "was off, and is released after its next boot"
         }

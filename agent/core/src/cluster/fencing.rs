@@ -1,33 +1,40 @@
 //! Decides when a node is fenced, so that its VMs can start on other nodes, and when it is released.
 //!
-//! 1. Most coordinators miss the node, and a VM waits for it or for its OSDs. The controller writes a [`Fence`] for the
-//!    node's boot, which is never taken back. A person who confirms that the node is off writes one too.
+//! A fence ends VMs and cannot be taken back. What can be taken back does not wait for it: the VMs of a silent node stand
+//! still, and Ceph stops waiting for its OSDs ([`ceph::down`]).
+//!
+//! 1. Most coordinators miss the node, and a VM waits for it. Its BMC or its PDUs report it as off; or the delay is over
+//!    ([`patience`]) and a VM could start elsewhere ([`super::vms::placement::prospects`]). The controller writes a [`Fence`] for the node's boot. A
+//!    person who confirms that the node is off writes one too.
 //! 2. The coordinators grant this boot no more leases. When most of them report that their last one is over, the VMs are
 //!    off the network ([`super::keeper`]).
 //! 3. Ceph blocks all addresses of the node, and takes its OSDs for dead. Now the VMs cannot write to their disks, and
 //!    [`super::vms::decision`] counts them as ended.
 //! 4. If it led Postgres, the election begins ([`database`]).
-//! 5. If a VM with a device of the node waits, or the node stays silent, its BMC or its PDUs switch it off, and then on
-//!    again. If that fails, such a VM waits for the node's watchdog ([`super::keeper::guard`]).
+//! 5. If a VM with a device of the node waits, or the node stays silent for longer than a boot, its BMC or its PDUs switch it
+//!    off, and then on again. If that fails, such a VM waits for the node's watchdog ([`super::keeper::guard`]).
 //! 6. The node reports another boot. Ceph admits it again, and the record is removed.
 //!
 //! Each step is recorded, and can be repeated by another controller.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 use utoipa::ToSchema;
 
-use super::keeper::Status;
+use super::keeper::{Millis, Status, guard};
 use super::vms::NodeVms;
+use crate::node::render::rollout::settings::NodeEntry;
 use crate::types::names::{NodeId, NodeName};
 use crate::types::vms::is_default;
+use ceph::Storage;
+use patience::Patience;
 
 pub mod bmc; // whether a management controller or an outlet belongs to a node
+pub mod ceph; // the commands for the monitors
 pub mod database; // the entries of Patroni that a fence makes obsolete
+pub mod patience; // for how long nodes have been silent
 #[cfg(test)]
 mod tests;
 
@@ -43,11 +50,9 @@ pub const NEVER_REPORTED: &str = "it has never reported";
 
 /// The longest hold in seconds.
 pub const LONGEST_HOLD: u64 = 7 * 86_400;
-/// The time after which Ceph would admit a fenced node by itself, in seconds: ten years. Ceph's default is one hour.
-const BLOCKED: u32 = 10 * 365 * 86_400;
-/// The seconds after the beginning of a fence in which a silent node is restarted although no VM needs that. Before, it may
-/// return by itself. Later, a person may be working on it.
-const RESTARTS: Range<u64> = 60..600;
+/// The seconds after the boot time in which a fenced node is restarted although no VM needs that. Later, a person may be
+/// working on it.
+const RESTARTS: u64 = 600;
 
 /// The record of a node that is fenced. Times are seconds since 1970-01-01 UTC. No proof depends on them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -61,7 +66,7 @@ pub struct Fence {
     /// The addresses that Ceph blocks.
     #[schema(value_type = Vec<String>)]
     pub addresses: Vec<IpAddr>,
-    /// When most coordinators have missed the node.
+    /// When the fence has begun.
     pub since: u64,
     /// When it was certain that its VMs are off the network.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -87,9 +92,12 @@ pub struct Fence {
     /// Whether only a person has confirmed that it is off, and its BMC or PDUs have yet to make sure.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unchecked: bool,
-    /// Whether a hardware watchdog guards this boot, so that its VMs with PCI devices end without a lease.
+    /// Whether a hardware watchdog guards this boot, so that its VMs with PCI devices end after 10 s without a lease.
     #[serde(default, skip_serializing_if = "is_default")]
     pub watchdog: bool,
+    /// The same for any time, in milliseconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub guard: Option<u64>,
     /// When it was certain that they have ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended: Option<u64>,
@@ -99,6 +107,12 @@ pub struct Fence {
 }
 
 impl Fence {
+    /// The time from [`Self::network`] until a watchdog has ended the VMs with PCI devices; `None`: none will.
+    fn guarded_for(&self) -> Option<Millis> {
+        let patience = self.guard.or(self.watchdog.then_some(guard::SHORTEST))?;
+        Some(patience.saturating_add(guard::CERTAIN))
+    }
+
     /// Whether even the VMs with PCI devices are certain to be silent.
     pub fn has_ended_all(&self) -> bool {
         self.power.or(self.ended).is_some()
@@ -149,6 +163,27 @@ pub struct Availability {
     #[serde(default)]
     #[schema(value_type = BTreeMap<String, String>)]
     pub ill: BTreeMap<NodeName, String>,
+    /// Present if the cluster file of any node turns fencing off: the nodes that have yet to confirm that. VMs need their leases until
+    /// the list is empty.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Vec<String>>)]
+    pub fencing_off: Option<Vec<NodeName>>,
+}
+
+impl Availability {
+    /// [`Self::fencing_off`] as text for people.
+    pub fn without_fencing(&self) -> Option<String> {
+        let names: Vec<&str> = self.fencing_off.as_ref()?.iter().map(NodeName::as_str).collect();
+        Some(if names.is_empty() {
+            "fencing is turned off: VMs need no lease, and do not start elsewhere by themselves"
+                .into()
+        } else {
+            format!(
+                "fencing is turned off, but not on {}: VMs still need their leases",
+                names.join(", ")
+            )
+        })
+    }
 }
 
 /// A node of the cluster file.
@@ -189,16 +224,29 @@ fn majority(nodes: &Nodes<'_>, agrees: impl Fn(&Status) -> bool) -> bool {
     agreeing.count() * 2 > coordinators().count()
 }
 
-/// The protected nodes that most coordinators miss. This is known seconds before their sessions end.
+/// The nodes with a keeper that most coordinators miss. This is known seconds before their sessions end.
+pub fn missed(nodes: &Nodes<'_>) -> BTreeSet<NodeId> {
+    let named = nodes.values().filter_map(Node::keeper).flat_map(|keeper| &keeper.silent);
+    let known = named.filter(|id| nodes.get(id).and_then(Node::keeper).is_some()).copied();
+    known.filter(|id| majority(nodes, |keeper| keeper.silent.contains(id))).collect()
+}
+
+/// The protected ones of them.
 pub fn silent(nodes: &Nodes<'_>) -> BTreeSet<NodeId> {
-    let missed = nodes.values().filter_map(Node::keeper).flat_map(|keeper| &keeper.silent);
-    let protected = missed.filter(|id| nodes.get(id).is_some_and(Node::is_protected)).copied();
-    protected.filter(|id| majority(nodes, |keeper| keeper.silent.contains(id))).collect()
+    missed(nodes).into_iter().filter(|id| nodes.get(id).is_some_and(Node::is_protected)).collect()
+}
+
+/// The nodes of [`Availability::fencing_off`].
+pub fn unconfirmed(nodes: &Nodes<'_>) -> Option<Vec<NodeId>> {
+    let is_off = |node: &Node<'_>| node.keeper().is_some_and(|keeper| keeper.fencing_off);
+    let known = nodes.iter().filter(|(_, node)| node.report.is_some_and(|it| !it.boot.is_empty()));
+    let others = known.filter(|(_, node)| !is_off(node)).map(|(id, _)| *id);
+    nodes.values().any(is_off).then(|| others.collect())
 }
 
 /// The primary; `None`: there is none, or the report of a former one is still there.
 pub fn primary(nodes: &Nodes<'_>) -> Option<NodeId> {
-    let silent = silent(nodes);
+    let silent = missed(nodes);
     let holds = |node: &Node<'_>| node.alive && node.keeper().is_some_and(|keeper| keeper.primary);
     let mut all = nodes.iter().filter(|(id, node)| holds(node) && !silent.contains(id));
     all.next().filter(|_| all.next().is_none()).map(|(id, _)| *id)
@@ -213,14 +261,50 @@ pub struct View<'a> {
     pub addresses: BTreeMap<NodeId, &'a [IpAddr]>,
     /// The records.
     pub fences: &'a BTreeMap<NodeId, Fence>,
-    /// The nodes that a VM waits for; none during a hold.
+    /// The times for which nodes have been silent, and the settings.
+    pub patience: &'a Patience,
+    /// All else.
+    pub facts: &'a Facts,
+}
+
+/// The kinds of devices that switch a server.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Device {
+    /// Its management controller.
+    Bmc,
+    /// The outlets of its power supplies.
+    Outlets,
+}
+
+impl Device {
+    /// The devices of a node, in the order in which they are tried.
+    pub fn all_of(node: &NodeEntry) -> impl Iterator<Item = Self> + use<> {
+        let outlets = (!node.outlets.is_empty()).then_some(Self::Outlets);
+        node.bmc.as_ref().map(|_| Self::Bmc).into_iter().chain(outlets)
+    }
+}
+
+/// What the controller knows about VMs, Ceph and the power of servers.
+#[derive(Debug, Clone, Default)]
+pub struct Facts {
+    /// Whether there is a [`Hold`].
+    pub is_held: bool,
+    /// The nodes that a VM waits for.
     pub awaited: BTreeSet<NodeId>,
-    /// The silent nodes whose OSDs Ceph still waits for, so that the disks of VMs elsewhere hang; none during a hold.
-    pub stalling: BTreeSet<NodeId>,
-    /// The nodes with a BMC or outlets; none during a hold.
+    /// Those of them whose end would help a VM ([`super::vms::placement::prospects`]).
+    pub useful: BTreeSet<NodeId>,
+    /// The nodes with a BMC or outlets.
     pub switchable: BTreeSet<NodeId>,
-    /// The nodes whose lease has been over for [`super::keeper::guard::CERTAIN`], by the controller's own clock.
-    pub overdue: BTreeSet<NodeId>,
+    /// The drained nodes. A person may be working on them.
+    pub drained: BTreeSet<NodeId>,
+    /// The nodes that a device has reported as off after their last boot had reported.
+    pub off: BTreeMap<NodeId, Device>,
+    /// The nodes for which [`Step::SwitchOn`] has failed, longer ago than a session lasts.
+    pub unanswered: BTreeSet<NodeId>,
+    /// The state of Ceph.
+    pub storage: Storage,
+    /// The addresses that Ceph blocks, if they were read after the last change of a fence.
+    pub blocked: Option<BTreeSet<IpAddr>>,
     /// Whether commits of Postgres wait for a replica.
     pub synchronous: bool,
     /// The time, in seconds since 1970-01-01 UTC.
@@ -232,7 +316,7 @@ pub struct View<'a> {
 pub enum Step {
     /// Write the record.
     Write(Fence),
-    /// Send the commands [`block`] and [`dead`] to Ceph, and then set [`Fence::storage`].
+    /// Send the commands [`ceph::block`], [`ceph::down`] and [`ceph::fail_manager`] to Ceph, and then set [`Fence::storage`].
     Block,
     /// Try to remove the entries that [`database::obsolete`] names, and then set [`Fence::database`].
     Elect,
@@ -241,23 +325,63 @@ pub enum Step {
     SwitchOff,
     /// Try to switch the server off, and then clear [`Fence::unchecked`].
     KeepOff,
-    /// Try to switch the server on, and then clear [`Fence::restart`].
+    /// Switch the server on. When it is reported as on, clear [`Fence::restart`].
     SwitchOn,
-    /// Send the commands [`admit`] to Ceph, and then remove the record.
+    /// Send the commands [`ceph::admit`] to Ceph, and then remove the record.
     Release,
 }
 
-/// The next steps.
+impl View<'_> {
+    fn may_act(&self) -> bool {
+        self.patience.policy.fencing && !self.facts.is_held
+    }
+
+    fn may_switch(&self, id: NodeId) -> bool {
+        let Facts { is_held, switchable, drained, .. } = self.facts;
+        !is_held && switchable.contains(&id) && !drained.contains(&id)
+    }
+}
+
+/// The next steps. A new record must be written only if the report of its node has not changed.
 pub fn next(view: &View<'_>) -> BTreeMap<NodeId, Step> {
-    let new = &silent(view.nodes) & &(&view.awaited | &view.stalling);
-    let new = new.into_iter().filter(|id| !view.fences.contains_key(id)).filter_map(|id| {
-        let node = view.nodes.get(&id)?;
-        let (boot, watchdog) = (node.report?.boot.clone(), node.keeper()?.watchdog);
-        let (addresses, since) = (view.addresses.get(&id)?.to_vec(), view.now);
-        Some((id, Step::Write(Fence { boot, addresses, since, watchdog, ..Fence::default() })))
+    let silent = silent(view.nodes);
+    let new = view.nodes.keys().filter(|id| !view.fences.contains_key(id)).filter_map(|id| {
+        let fence =
+            if silent.contains(id) { begin(*id, silent.len() > 1, view) } else { stray(*id, view) };
+        Some((*id, Step::Write(fence?)))
     });
     let open = view.fences.iter().filter_map(|(id, fence)| Some((*id, advance(*id, fence, view)?)));
     new.chain(open).collect()
+}
+
+/// The fence of a silent node, if it is due. `several`: other nodes are silent too.
+fn begin(id: NodeId, several: bool, view: &View<'_>) -> Option<Fence> {
+    let View { facts, patience, .. } = view;
+    let has_disks = match facts.storage {
+        Storage::Unknown => false,
+        // The data needs these nodes back, and a fence would restart them when they return.
+        Storage::Partial => !several || patience.exceeds_boot(id),
+        Storage::Available => true,
+    };
+    let is_due = patience.is_over(id) && has_disks && facts.useful.contains(&id);
+    let off = facts.off.get(&id).filter(|_| facts.awaited.contains(&id));
+    let node = view.nodes.get(&id).filter(|_| view.may_act() && (is_due || off.is_some()))?;
+    let (boot, &Status { watchdog, guard, .. }) = (node.report?.boot.clone(), node.keeper()?);
+    let (addresses, since) = (view.addresses.get(&id)?.to_vec(), facts.now);
+    let (power, outlets) = (off.map(|_| since), off == Some(&Device::Outlets));
+    Some(Fence { boot, addresses, since, power, outlets, watchdog, guard, ..Fence::default() })
+}
+
+/// A fence of no boot for a node that Ceph blocks without a record, as after a late command of a former controller. Its only
+/// step is the release.
+fn stray(id: NodeId, view: &View<'_>) -> Option<Fence> {
+    let (blocked, own) = (view.facts.blocked.as_ref()?, view.addresses.get(&id)?);
+    let answers = view.nodes.get(&id).is_some_and(|node| node.alive && node.report.is_some());
+    (answers && own.iter().any(|it| blocked.contains(it))).then(|| Fence {
+        addresses: own.to_vec(),
+        since: view.facts.now,
+        ..Fence::default()
+    })
 }
 
 fn advance(id: NodeId, fence: &Fence, view: &View<'_>) -> Option<Step> {
@@ -266,16 +390,19 @@ fn advance(id: NodeId, fence: &Fence, view: &View<'_>) -> Option<Step> {
         let mut used = view.addresses.values().copied().flatten();
         return used.any(|it| fence.addresses.contains(it)).then_some(Step::Release);
     };
-    if fence.restart {
-        return Some(Step::SwitchOn);
+    let has_booted = node.report.is_some_and(|report| report.boot != fence.boot);
+    // The new boot may be from just before the power was cut.
+    let is_first = !view.facts.unanswered.contains(&id);
+    if fence.restart && (is_first || !(has_booted && node.alive)) {
+        return (is_first || view.may_switch(id)).then_some(Step::SwitchOn);
     }
-    if node.report.is_some_and(|report| report.boot != fence.boot) {
+    if has_booted {
         return Some(Step::Release);
     }
     if fence.storage.is_some() {
         return after_storage(id, fence, view);
     }
-    if fence.unchecked && view.switchable.contains(&id) {
+    if fence.unchecked && view.may_switch(id) {
         return Some(Step::KeepOff);
     }
     // The API, which writes the fence of a person, does not know the addresses.
@@ -288,60 +415,32 @@ fn advance(id: NodeId, fence: &Fence, view: &View<'_>) -> Option<Step> {
         return Some(Step::Block);
     }
     let is_closed = majority(view.nodes, |keeper| keeper.refused.get(&id) == Some(&fence.boot));
-    is_closed.then(|| Step::Write(Fence { network: Some(view.now), ..fence.clone() }))
+    is_closed.then(|| Step::Write(Fence { network: Some(view.facts.now), ..fence.clone() }))
 }
 
 fn after_storage(id: NodeId, fence: &Fence, view: &View<'_>) -> Option<Step> {
-    if fence.database.is_none() && (view.synchronous || fence.power.is_some()) {
+    let View { facts, patience, .. } = view;
+    let lacks = |blocked: &BTreeSet<IpAddr>| fence.addresses.iter().any(|it| !blocked.contains(it));
+    if facts.blocked.as_ref().is_some_and(lacks) {
+        return Some(Step::Write(Fence { storage: None, ..fence.clone() }));
+    }
+    if fence.database.is_none() && (facts.synchronous || fence.power.is_some()) {
         return Some(Step::Elect);
     }
-    if fence.watchdog && !fence.has_ended_all() && view.overdue.contains(&id) {
-        return Some(Step::Write(Fence { ended: Some(view.now), ..fence.clone() }));
+    if fence.power.is_some() {
+        return None;
     }
-    let hangs = RESTARTS.contains(&view.now.saturating_sub(fence.since))
-        && majority(view.nodes, |keeper| keeper.silent.contains(&id));
-    let is_possible = fence.power.is_none() && view.switchable.contains(&id);
-    (is_possible && (hangs || view.awaited.contains(&id))).then_some(Step::SwitchOff)
-}
-
-/// The commands that shut all Ceph clients of a node out.
-pub fn block(fence: &Fence) -> Vec<Value> {
-    let add = |it| json!({ "prefix": "osd blocklist", "blocklistop": "add", "addr": it, "expire": f64::from(BLOCKED) });
-    fence.addresses.iter().map(written).map(add).collect()
-}
-
-/// The commands that undo [`block`].
-pub fn admit(fence: &Fence) -> Vec<Value> {
-    let remove = |it| json!({ "prefix": "osd blocklist", "blocklistop": "rm", "addr": it });
-    fence.addresses.iter().map(written).map(remove).collect()
-}
-
-/// An address with port and nonce 0, which stands for all clients that have it.
-fn written(address: &IpAddr) -> String {
-    format!("{}/0", std::net::SocketAddr::new(*address, 0))
-}
-
-/// The question for the OSDs of a node. Ceph refuses it if the node has none.
-pub fn osds(node: &NodeName) -> Value {
-    json!({ "prefix": "osd ls-tree", "name": node, "format": "json" })
-}
-
-/// The question for the states of the OSDs of a node. Ceph refuses it if the node has none.
-pub fn osd_states(node: &NodeName) -> Value {
-    json!({ "prefix": "osd tree-from", "bucket": node, "format": "json" })
-}
-
-/// Whether an OSD is up, from the answer to [`osd_states`]. After an orderly shutdown, none is.
-pub fn has_osds_up(states: &Value) -> bool {
-    states["nodes"].as_array().into_iter().flatten().any(|osd| osd["status"] == "up")
-}
-
-/// The commands with which Ceph stops waiting for the daemons of a node, from the answer to [`osds`]. Without them, the
-/// disks of all VMs would hang for half a minute, and a manager that returns would become active while it is blocked.
-pub fn dead(node: &NodeName, osds: &Value) -> [Value; 2] {
-    let ids: Vec<String> = osds.as_array().into_iter().flatten().map(Value::to_string).collect();
-    [
-        json!({ "prefix": "osd down", "ids": ids, "definitely_dead": true }),
-        json!({ "prefix": "mgr fail", "who": node }),
-    ]
+    if let Some(device) = facts.off.get(&id) {
+        let (power, outlets) = (Some(facts.now), *device == Device::Outlets);
+        return Some(Step::Write(Fence { power, outlets, restart: fence.was_on, ..fence.clone() }));
+    }
+    if fence.ended.is_none() && fence.guarded_for().is_some_and(|it| patience.closed_for(id) >= it)
+    {
+        return Some(Step::Write(Fence { ended: Some(facts.now), ..fence.clone() }));
+    }
+    // The time of day can only prevent a restart.
+    let latest = patience.policy.boot_time.as_duration().as_secs() + RESTARTS;
+    let hangs = patience.exceeds_boot(id) && facts.now.saturating_sub(fence.since) < latest;
+    let is_needed = hangs || facts.useful.contains(&id);
+    (is_needed && view.may_act() && view.may_switch(id)).then_some(Step::SwitchOff)
 }

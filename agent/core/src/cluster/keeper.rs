@@ -24,6 +24,7 @@ mod election; // when a coordinator asks for the lease of the primary, and when 
 pub mod filter; // the rules of nftables that end a lease
 pub mod guard; // when VMs with PCI devices end without a lease
 pub mod health; // whether a coordinator is too ill to be the primary
+pub mod promise; // what a node does without a lease, and what it reports about that
 #[cfg(test)]
 mod tests;
 pub mod vote; // the vote of a coordinator for the primary
@@ -64,12 +65,21 @@ impl Lease {
 
     /// The time for which a coordinator is bound, from the arrival of a request. The difference covers the rates of the
     /// clocks, and frames that wait in queues. A later release must raise this everywhere before it raises the other.
-    const fn binds(self) -> Millis {
+    pub(crate) const fn binds(self) -> Millis {
         match self {
             Self::Primary => 1300,
             Self::Node => 5000,
         }
     }
+}
+
+/// One of two separate networks between the keepers. The lease continues without it, but the node is of no use.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Path {
+    /// Without it, the node takes no orders, and the networks of its VMs end at the node.
+    Cluster,
+    /// Ceph's network. Without it, the VMs hang on their disks.
+    Storage,
 }
 
 /// A keeper, as it introduces itself.
@@ -165,6 +175,9 @@ pub struct Orders {
     /// The VMs with PCI devices that a node with a watchdog ends without a lease ([`guard`]).
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub guarded: BTreeSet<VmId>,
+    /// The time without a lease after which they end; `None`: never.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub guard: Option<Millis>,
     /// The last request for another primary.
     pub handover: Option<Handover>,
     /// Why this coordinator should not be the primary, as text for people.
@@ -184,15 +197,25 @@ pub struct Handover {
 /// The state of a keeper, as its node reports it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "they are independent, and older releases skip them"
+)]
 pub struct Status {
     /// Whether the node is the primary.
     pub primary: bool,
     /// Whether the VMs of the node stand still without a lease.
     pub protects: bool,
-    /// Whether a hardware watchdog guards the node ([`guard`]). The controller adds this.
+    /// Whether [`Self::guard`] is [`guard::SHORTEST`], the only time that older releases know. The controller adds this.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub watchdog: bool,
-    /// The nodes that have not asked this coordinator for a lease for longer than it lasts, or have lost Ceph's network.
+    /// [`Orders::guard`]. The controller reports it only if the node has a hardware watchdog.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub guard: Option<Millis>,
+    /// Whether the node's cluster file turns fencing off. The controller adds this.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub fencing_off: bool,
+    /// The nodes that have not asked this coordinator for a lease for longer than it lasts, or have lost a [`Path`].
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub silent: BTreeSet<NodeId>,
     /// The fenced boots that have no lease of this coordinator any more, and will get none.
@@ -260,7 +283,7 @@ impl Keeper {
         let is_replaceable = self.illness().is_some() && !situation.successors.is_empty();
         self.replaceable = is_replaceable.then(|| self.replaceable.unwrap_or(now));
         self.book.note_contact(situation.has_majority, now);
-        self.book.note_storage_contact(&self.me, now);
+        self.book.note_path_contacts(&self.me, now);
         let mut actions = self.election.next(&situation, now);
         if now >= self.renewal {
             self.renewal = now + Lease::Node.period();
@@ -297,9 +320,9 @@ impl Keeper {
         }
     }
 
-    /// Notes that a request of another node has arrived over Ceph's network, if that is not the only one of the keepers.
-    pub fn note_storage(&mut self, from: NodeId, now: Millis) {
-        self.book.note_storage(from, now);
+    /// Notes that a request of another node has arrived over this network.
+    pub fn note_path(&mut self, from: NodeId, path: Path, now: Millis) {
+        self.book.note_path(from, path, now);
     }
 
     /// Counts the answer of a coordinator.
@@ -377,6 +400,8 @@ impl Keeper {
             primary: self.election.holds(),
             protects: self.protected().is_some(),
             watchdog: false,
+            guard: self.orders.as_ref().and_then(|orders| orders.guard),
+            fencing_off: false,
             silent: self.book.silent(now).filter(|_| votes).collect(),
             refused: refused.filter(|_| votes).collect(),
             ill: self.illness().cloned(),

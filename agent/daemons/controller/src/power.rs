@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 use tokio::time::{sleep, timeout};
+pub(crate) use trilith_core::cluster::fencing::Device;
 use trilith_core::cluster::fencing::bmc::Servers;
 use trilith_core::config::cluster_file::BmcProtocol;
 use trilith_core::config::secrets::Secret;
@@ -38,21 +39,8 @@ pub(crate) enum PowerError {
     Failed(String),
     #[error("it is not reported as off within {} s after the command", LIMIT.as_secs())]
     StaysOn,
-}
-
-/// The kinds of devices that switch a server.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Device {
-    Bmc,
-    Outlets,
-}
-
-impl Device {
-    /// The devices of a node, in the order in which they are tried.
-    pub(crate) fn all_of(node: &NodeEntry) -> impl Iterator<Item = Self> + use<> {
-        let outlets = (!node.outlets.is_empty()).then_some(Self::Outlets);
-        node.bmc.as_ref().map(|_| Self::Bmc).into_iter().chain(outlets)
-    }
+    #[error("it is not reported as on within {} s after the command", LIMIT.as_secs())]
+    StaysOff,
 }
 
 /// A device that answers, and belongs to its node.
@@ -87,20 +75,39 @@ impl<'a> Switch<'a> {
     /// Cuts the power, and waits until the device has reported it as off twice in a row.
     pub(crate) async fn switch_off(&self) -> Result<(), PowerError> {
         // Some BMCs refuse this for a server that is off.
-        let _ = self.set(false).await;
-        timeout(LIMIT, self.until_off()).await.map_err(|_| PowerError::StaysOn)
+        let sent = self.set(false).await;
+        timeout(LIMIT, self.until(false))
+            .await
+            .map_err(|_| sent.err().unwrap_or(PowerError::StaysOn))
     }
 
-    async fn until_off(&self) {
+    /// The same for switching it on. A BMC may accept the command and ignore it.
+    pub(crate) async fn switch_on(&self) -> Result<(), PowerError> {
+        let sent = self.set(true).await;
+        // One outlet suffices for the report, but the server should get all.
+        if sent.is_err() && matches!(self, Self::Outlets(_)) {
+            return sent;
+        }
+        timeout(LIMIT, self.until(true))
+            .await
+            .map_err(|_| sent.err().unwrap_or(PowerError::StaysOff))
+    }
+
+    async fn until(&self, on: bool) {
         let mut times = 0;
         while times < 2 {
             sleep(AGAIN).await;
-            times = if matches!(self.is_on().await, Ok(false)) { times + 1 } else { 0 };
+            times = if self.is_on().await.ok() == Some(on) { times + 1 } else { 0 };
         }
     }
 
-    pub(crate) async fn switch_on(&self) -> Result<(), PowerError> {
-        self.set(true).await
+    /// Whether the device reports the server as off twice in a row.
+    pub(crate) async fn is_off(&self) -> Result<bool, PowerError> {
+        if self.is_on().await? {
+            return Ok(false);
+        }
+        sleep(AGAIN).await;
+        Ok(!self.is_on().await?)
     }
 
     async fn set(&self, on: bool) -> Result<(), PowerError> {

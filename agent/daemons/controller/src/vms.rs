@@ -29,6 +29,7 @@ use node::Node;
 
 mod agent; // what the agent sees
 mod bmcs; // checks management controllers and PDUs
+mod evidence; // what BMCs, PDUs and Ceph know about silent and fenced nodes
 mod failures; // the nodes that have failed, and new nodes for their VMs
 mod fences; // shuts failed nodes out of Ceph, switches them off, and admits them again
 mod health; // whether this coordinator can serve requests
@@ -38,7 +39,7 @@ mod networks; // the records of networks for this node, and its report about the
 mod node; // orders for the agent, and the report of this node
 mod ports; // whether the ports of VMs are open
 mod removed; // nodes that the cluster file no longer has
-mod stalls; // whether Ceph waits for silent nodes
+mod stalls; // keeps Ceph and Postgres from waiting for silent nodes
 mod steps; // carries out what was decided
 mod tasks; // stores the results of tasks
 mod tree; // folders of the records, and who may change them

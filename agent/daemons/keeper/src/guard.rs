@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::Result;
 use nix::sys::mman::{MlockAllFlags, mlockall};
 use sd_notify::NotifyState;
-use trilith_core::cluster::keeper::guard::{Guard, MARK, is_real};
+use trilith_core::cluster::keeper::guard::{Guard, MARK, SHORTEST, is_real};
 use trilith_core::node::render::keeper::GUARD;
 use trilith_core::node::services::owned::keeper::SECRETS;
 use trilith_core::types::names::VmId;
@@ -22,6 +22,8 @@ use crate::{freezer, wire};
 pub(crate) const RENEWED: &str = "/run/trilith-keeper/renewed.json";
 /// The VMs that end without a lease.
 pub(crate) const GUARDED: &str = "/run/trilith-keeper/guarded.json";
+/// The time without a lease after which they end; null: never.
+pub(crate) const PATIENCE: &str = "/run/trilith-keeper/patience.json";
 /// The watchdog that systemd uses.
 const WATCHDOG: &str = "/sys/class/watchdog/watchdog0";
 /// The time between two looks.
@@ -48,8 +50,13 @@ pub(crate) fn run() -> Result<()> {
     let mut guard = Guard::default();
     while Path::new(SECRETS).join(GUARD).exists() {
         let vms: BTreeSet<VmId> = wire::load(GUARDED).unwrap_or_default();
-        let must_end =
-            guard.must_end(!vms.is_empty(), wire::load(RENEWED).unwrap_or_default(), now());
+        let patience = wire::load(PATIENCE).unwrap_or(Some(SHORTEST));
+        let must_end = guard.must_end(
+            !vms.is_empty(),
+            patience,
+            wire::load(RENEWED).unwrap_or_default(),
+            now(),
+        );
         if must_end && freezer::kill(&vms)? {
             log("most coordinators grant this node no lease: its VMs with PCI devices end");
         } else {

@@ -11,7 +11,7 @@ use nix::time::{ClockId, clock_gettime};
 use tokio::sync::{broadcast, watch};
 use trilith_core::cluster::keeper::filter::Table;
 use trilith_core::cluster::keeper::{
-    Action, Answer, Keeper, Lease, Millis, Orders, Peer, Request, Status,
+    Action, Answer, Keeper, Lease, Millis, Orders, Path, Peer, Request, Status,
 };
 use trilith_core::node::render::keeper::Settings;
 use trilith_core::types::names::NodeId;
@@ -19,7 +19,7 @@ use trilith_nftables::{Nftables, Sets};
 
 use crate::floating::Wanted;
 use crate::freezer::{Freezer, Order};
-use crate::guard::{GUARDED, RENEWED};
+use crate::guard::{GUARDED, PATIENCE, RENEWED};
 use crate::links::Links;
 use crate::log::log;
 use crate::wire;
@@ -48,6 +48,8 @@ pub(crate) struct Node {
     links: Links,
     /// Whether the guard reads the time of each lease.
     has_guard: bool,
+    /// The network of the requests that do not arrive over Ceph's, if that is known to be the cluster network.
+    other_path: Option<Path>,
     /// The first error. After it nothing is carried out, because an action may depend on the failed one.
     failure: Option<io::Error>,
 }
@@ -73,6 +75,7 @@ impl Node {
         if Freezer::is_frozen() {
             keeper.stay_cut_off();
         }
+        let cluster = settings.voters.get(&settings.node).and_then(|own| own.first());
         let mut node = Self {
             me,
             keeper,
@@ -88,6 +91,7 @@ impl Node {
                 .collect(),
             links: Links::default(),
             has_guard: settings.guard,
+            other_path: settings.storage.filter(|it| Some(it) != cluster).map(|_| Path::Cluster),
             failure: None,
         };
         let links = Links::read(settings)?;
@@ -149,8 +153,8 @@ impl Node {
         request: Request,
         over_storage: bool,
     ) -> Option<Answer> {
-        if over_storage {
-            self.keeper.note_storage(from.node, now());
+        if let Some(path) = over_storage.then_some(Path::Storage).or(self.other_path) {
+            self.keeper.note_path(from.node, path, now());
         }
         let answer = self.vote(from, request);
         let answer = answer.unwrap_or_else(|error| self.failure.replace(error).and(None));
@@ -177,8 +181,9 @@ impl Node {
     /// Takes over the orders of the controller.
     pub(crate) fn obey(&mut self, orders: Orders) {
         let has_cards = self.keeper.protected() == orders.protected.as_ref();
-        let stored =
-            wire::store(ORDERS, &orders).and_then(|()| wire::store(GUARDED, &orders.guarded));
+        let stored = wire::store(PATIENCE, &orders.guard)
+            .and_then(|()| wire::store(ORDERS, &orders))
+            .and_then(|()| wire::store(GUARDED, &orders.guarded));
         let actions = self.keeper.obey(orders, now());
         let cards = if has_cards { Ok(()) } else { self.nftables.run(&self.cards()) };
         self.failure = self.failure.take().or(stored.and(cards).err());

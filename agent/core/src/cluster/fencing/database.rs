@@ -1,7 +1,7 @@
-//! Decides which of Patroni's entries in ZooKeeper a fence makes obsolete, so that the election need not wait for the end
+//! Decides which of Patroni's entries in ZooKeeper the silence of a node makes obsolete, so that the election need not wait for the end
 //! of the old leader's session.
 //!
-//! A fenced node may still run Postgres. With synchronous commits it can confirm none without the replica that becomes
+//! A silent node may still run Postgres. With synchronous commits it can confirm none without the replica that becomes
 //! the next leader. Without them, the entries are removed only when the server is off.
 
 use std::collections::BTreeSet;
@@ -21,7 +21,7 @@ struct Complete {
     sync_standby: Option<String>,
 }
 
-/// Whether an entry with this content is obsolete after the fence of a node. [`SYNC`] is obsolete if none of its members is a
+/// Whether an entry with this content is obsolete without a silent node. [`SYNC`] is obsolete if none of its members is a
 /// coordinator any more, as after `trilith cluster survive`. Then Patroni elects the replica with the most data.
 pub fn obsolete(
     entry: &str,

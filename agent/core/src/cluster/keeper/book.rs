@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Lease, Millis, Peer};
+use super::{Lease, Millis, Path, Peer};
 use crate::types::names::NodeId;
 
 /// The further time that a node gets if most nodes are silent. Then a switch has probably failed, and no node.
@@ -10,8 +10,8 @@ const MANY: Millis = 30_000;
 /// The time that a node gets for its first request. After a power failure, servers take different times to boot.
 const FIRST: Millis = 120_000;
 
-/// The time after which a node that has lost only Ceph's network counts as silent. Its VMs hang on their disks.
-const WITHOUT_STORAGE: Millis = 30_000;
+/// The time after which a node that has lost only one [`Path`] counts as silent.
+const WITHOUT_PATH: Millis = 30_000;
 
 /// The requests of all nodes.
 #[derive(Debug)]
@@ -22,16 +22,16 @@ pub(super) struct Book {
     /// The time since which this coordinator has reached most others; `None`: it does not. Only then a silence says
     /// something about the silent node.
     contact: Option<Millis>,
-    /// This node, and the same time for Ceph's network.
-    storage_contact: Option<(NodeId, Millis)>,
+    /// This node, and the same time for each [`Path`].
+    path_contacts: [Option<(NodeId, Millis)>; 2],
 }
 
 #[derive(Debug, Default)]
 struct Entry {
     /// The time of the last request.
     heard: Option<Millis>,
-    /// The same over Ceph's network.
-    storage: Option<Millis>,
+    /// The same over each [`Path`].
+    paths: [Option<Millis>; 2],
     /// The boot that has got the last lease, and when.
     granted: Option<(String, Millis)>,
     /// Whether the node has another list of coordinators, of which others may be a majority.
@@ -41,29 +41,33 @@ struct Entry {
 impl Book {
     pub(super) fn new(nodes: &[NodeId], now: Millis) -> Self {
         let nodes = nodes.iter().map(|node| (*node, Entry::default())).collect();
-        Self { nodes, start: now, contact: None, storage_contact: None }
+        Self { nodes, start: now, contact: None, path_contacts: [None; 2] }
     }
 
     pub(super) fn note_contact(&mut self, has_majority: bool, now: Millis) {
         self.contact = has_majority.then(|| self.contact.unwrap_or(now));
     }
 
-    pub(super) fn note_storage(&mut self, from: NodeId, now: Millis) {
-        self.nodes.entry(from).or_default().storage = Some(now);
+    pub(super) fn note_path(&mut self, from: NodeId, path: Path, now: Millis) {
+        self.nodes.entry(from).or_default().paths[path as usize] = Some(now);
     }
 
-    pub(super) fn note_storage_contact(&mut self, me: &Peer, now: Millis) {
-        let heard = me.voters.iter().filter_map(|voter| self.nodes.get(voter)?.storage);
-        let others = heard.filter(|at| now < at + Lease::Node.binds() / 2).count();
-        let has_majority = others > 0 && others + 1 >= me.majority();
-        self.storage_contact = has_majority.then(|| self.storage_contact.unwrap_or((me.node, now)));
+    pub(super) fn note_path_contacts(&mut self, me: &Peer, now: Millis) {
+        for (path, contact) in self.path_contacts.iter_mut().enumerate() {
+            let heard = me.voters.iter().filter_map(|voter| self.nodes.get(voter)?.paths[path]);
+            let others = heard.filter(|at| now < at + Lease::Node.binds() / 2).count();
+            let has_majority = others > 0 && others + 1 >= me.majority();
+            *contact = has_majority.then(|| contact.unwrap_or((me.node, now)));
+        }
     }
 
-    /// Whether a node has lost Ceph's network, while this coordinator and most others have it.
-    fn lacks_storage(&self, node: NodeId, entry: &Entry, now: Millis) -> bool {
-        let contact = self.storage_contact.filter(|(me, _)| *me != node && entry.heard.is_some());
-        contact.is_some_and(|(_, since)| {
-            now >= since.max(entry.storage.unwrap_or_default()) + WITHOUT_STORAGE
+    /// Whether a node has lost a network that this coordinator and most others have.
+    fn lacks_path(&self, node: NodeId, entry: &Entry, now: Millis) -> bool {
+        self.path_contacts.iter().zip(entry.paths).any(|(contact, heard)| {
+            let contact = contact.filter(|(me, _)| *me != node && entry.heard.is_some());
+            contact.is_some_and(|(_, since)| {
+                now >= since.max(heard.unwrap_or_default()) + WITHOUT_PATH
+            })
         })
     }
 
@@ -87,7 +91,7 @@ impl Book {
         !entry.disagrees && now >= last.map_or(self.start, |(_, at)| *at) + Lease::Node.binds()
     }
 
-    /// The nodes that have not asked for longer than their lease lasts, or have lost Ceph's network.
+    /// The nodes that have not asked for longer than their lease lasts, or have lost a [`Path`].
     pub(super) fn silent(&self, now: Millis) -> impl Iterator<Item = NodeId> {
         let limit = Lease::Node.binds();
         let silence = move |entry: &Entry| {
@@ -101,7 +105,7 @@ impl Book {
         };
         let nodes = self.nodes.iter();
         nodes
-            .filter(move |(node, it)| is_silent(it) || self.lacks_storage(**node, it, now))
+            .filter(move |(node, it)| is_silent(it) || self.lacks_path(**node, it, now))
             .map(|(node, _)| *node)
     }
 }

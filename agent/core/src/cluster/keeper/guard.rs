@@ -2,25 +2,23 @@
 //!
 //! Each link of this chain is watched by the next, so that the VMs end in a known time whatever hangs:
 //!
-//! | what acts | when | seconds after the last lease, at most |
+//! | what acts | when | seconds after the last lease and [`super::Orders::guard`], at most |
 //! |---|---|---|
-//! | the guard, a process beside the keeper, kills the VMs | there is no lease | 11 |
-//! | systemd resets the node | the guard stops reporting, or the VMs stay | 25 |
-//! | the hardware watchdog resets it | systemd or the kernel hangs | 55 |
-
-use std::time::Duration;
+//! | the guard, a process beside the keeper, kills the VMs | there is no lease | 1 |
+//! | systemd resets the node | the guard stops reporting, or the VMs stay | 15 |
+//! | the hardware watchdog resets it | systemd or the kernel hangs | 45 |
 
 use super::Millis;
 
 /// The file that exists while the guard runs with a hardware watchdog.
 pub const MARK: &str = "/run/trilith-guard/watchdog";
-/// The time without a lease after which the VMs end.
-const PATIENCE: Millis = 10_000;
+/// The shortest time without a lease after which the VMs end.
+pub const SHORTEST: Millis = 10_000;
 /// The longest timeout of a hardware watchdog that counts, in seconds.
 const LONGEST: u32 = 30;
-/// The time after which the VMs are certain to have ended, from the end of the coordinators' last lease. That is 5 s after
-/// the node's request.
-pub const CERTAIN: Duration = Duration::from_secs(55);
+/// The further time after which the VMs are certain to have ended. The controller counts both from the end of the
+/// coordinators' last lease, which is 5 s after the node's request.
+pub const CERTAIN: Millis = 45_000;
 
 /// Whether a watchdog resets a kernel that hangs, from its files in `/sys/class/watchdog`. The kernel's own timer does not.
 pub fn is_real(identity: &str, state: &str, timeout: &str) -> bool {
@@ -37,9 +35,17 @@ pub struct Guard {
 
 impl Guard {
     /// Whether the VMs must end now. `renewed`: the time of the last request for a lease that was granted.
-    pub fn must_end(&mut self, has_vms: bool, renewed: Millis, now: Millis) -> bool {
+    pub fn must_end(
+        &mut self,
+        has_vms: bool,
+        patience: Option<Millis>,
+        renewed: Millis,
+        now: Millis,
+    ) -> bool {
         self.since = has_vms.then(|| self.since.unwrap_or(now));
-        self.since.is_some_and(|since| now >= since.max(renewed) + PATIENCE)
+        self.since
+            .zip(patience)
+            .is_some_and(|(since, patience)| now >= since.max(renewed) + patience)
     }
 }
 
@@ -48,12 +54,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn vms_end_ten_seconds_after_the_last_lease_or_after_they_are_named() {
+    fn vms_end_in_time_after_the_last_lease_or_after_they_are_named() {
         let mut guard = Guard::default();
         let looks = [(false, 0, 50), (true, 0, 51), (true, 0, 61), (true, 60, 69), (true, 60, 70)];
-        let ends = looks
-            .map(|(has_vms, renewed, now)| guard.must_end(has_vms, renewed * 1000, now * 1000));
+        let ends = looks.map(|(has_vms, renewed, now)| {
+            guard.must_end(has_vms, Some(SHORTEST), renewed * 1000, now * 1000)
+        });
         assert_eq!(ends, [false, false, true, false, true]);
+        assert!(!guard.must_end(true, Some(65_000), 60_000, 124_000));
+        assert!(guard.must_end(true, Some(65_000), 60_000, 125_000));
+        assert!(!guard.must_end(true, None, 60_000, 999_000));
     }
 
     #[test]

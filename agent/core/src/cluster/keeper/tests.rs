@@ -25,8 +25,9 @@ struct World {
     sent: Vec<(u16, u16, Message)>,
     /// The directions in which messages are lost.
     cuts: BTreeSet<(u16, u16)>,
-    /// The nodes that have Ceph's network besides the other one.
-    storage: BTreeSet<u16>,
+    /// The nodes that have the network `path` besides the other one.
+    connected: BTreeSet<u16>,
+    path: Path,
     now: Millis,
 }
 
@@ -53,7 +54,8 @@ impl World {
             nodes,
             sent: Vec::new(),
             cuts: BTreeSet::new(),
-            storage: BTreeSet::new(),
+            connected: BTreeSet::new(),
+            path: Path::Storage,
             now: 0,
         };
         world.run(6000);
@@ -100,8 +102,8 @@ impl World {
         let mut actions = Vec::new();
         match message {
             Message::Request(peer, request) => {
-                if from != to && self.storage.is_superset(&[from, to].into()) {
-                    keeper.note_storage(peer.node, now);
+                if from != to && self.connected.is_superset(&[from, to].into()) {
+                    keeper.note_path(peer.node, self.path, now);
                 }
                 let answer = keeper.answer(&peer, request, now);
                 self.sent.extend(answer.map(|answer| (to, from, Message::Answer(answer))));
@@ -288,19 +290,20 @@ fn messages_of_later_releases_are_skipped() {
 }
 
 #[test]
-fn node_without_storage_is_missed_only_while_most_coordinators_have_theirs() {
-    for (storage, lost) in
-        [(&[1, 2, 3][..], &[4][..]), (&[1, 2, 4], &[3]), (&[1, 4], &[]), (&[], &[])]
+fn node_without_one_network_is_missed_only_while_most_coordinators_have_theirs() {
+    let cases = [(&[1, 2, 3][..], &[4][..]), (&[1, 2, 4], &[3]), (&[1, 4], &[]), (&[], &[])];
+    for ((connected, lost), path) in
+        cases.into_iter().flat_map(|it| [(it, Path::Storage), (it, Path::Cluster)])
     {
-        let mut world = World::new(3, 4);
-        world.storage = (1..=4).collect();
+        let mut world = World { path, ..World::new(3, 4) };
+        world.connected = (1..=4).collect();
         world.run(1000);
-        world.storage = storage.iter().copied().collect();
+        world.connected = connected.iter().copied().collect();
         world.run(29_000);
         assert_eq!(world.status(1).silent, [].into());
         world.run(2000);
         assert_eq!(world.status(1).silent, lost.iter().copied().map(id).collect());
-        world.storage = (1..=4).collect();
+        world.connected = (1..=4).collect();
         world.run(1000);
         assert_eq!(world.status(1).silent, [].into());
     }

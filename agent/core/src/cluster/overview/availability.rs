@@ -26,7 +26,12 @@ pub(super) fn problems(answers: &Answers) -> Vec<Attention> {
         );
         Attention { expected: true, ..problem("hold", Urgency::Risk, &[], text, "hold --end") }
     }));
-    if !state.unprotected.is_empty() && can_protect_all(answers) {
+    if let Some(text) = state.without_fencing() {
+        let others = state.fencing_off.as_deref().unwrap_or_default();
+        let urgency = if others.is_empty() { Urgency::Later } else { Urgency::Risk };
+        let problem = problem("fencing", urgency, others, text, "availability");
+        all.push(Attention { expected: others.is_empty(), ..problem });
+    } else if !state.unprotected.is_empty() && can_protect_all(answers) {
         let names: Vec<&str> = state.unprotected.iter().map(NodeName::as_str).collect();
         let text = format!(
             "{} could not be fenced: VMs there would not start elsewhere",

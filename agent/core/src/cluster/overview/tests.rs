@@ -295,6 +295,8 @@ fn problems_of_high_availability_are_listed_before_a_failure() {
     assert_eq!(texts(&answers), expected);
     answers.nodes.get_mut(&node_id(2)).unwrap().answer = Answer::Silent("no answer".into());
     assert_eq!(texts(&answers), [expected[0], expected[2]], "its silence is listed already");
+    answers.availability.as_mut().unwrap().fencing_off = Some(vec![name(2)]);
+    assert!(texts(&answers).concat().contains("fencing is turned off, but not on n2"));
 }
 
 #[test]

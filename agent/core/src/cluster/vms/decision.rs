@@ -118,14 +118,6 @@ impl View {
         vms.filter_map(silent).collect()
     }
 
-    /// Whether a fence of this node would help VMs on other nodes, whose disks may have a copy there, and would end no VM
-    /// without high availability.
-    pub fn gains_from_fence(&self, node: NodeId) -> bool {
-        let mut started = self.vms.values().filter(|vm| vm.place.start.is_some());
-        started.clone().any(|vm| vm.place.node != node)
-            && !started.any(|vm| vm.place.node == node && !vm.spec.ha)
-    }
-
     /// Whether the cluster file has a node.
     pub(super) fn is_member(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|node| !node.is_removed)
@@ -256,6 +248,15 @@ fn with_failure(vm: &Vm, reason: Option<String>, now: u64) -> Vm {
 
 fn decide(vm: &Vm, view: &View, wait: Option<Wait<'_>>) -> Option<Step> {
     match find(vm, view) {
+        Found::Silent(node) if let Some(why) = view.stuck.get(&vm.id) => {
+            let name = name(node, view);
+            tell(
+                vm,
+                &format!(
+                    "{name} does not answer and may run it: it waits for {name}, as no other node can have it ({why})"
+                ),
+            )
+        }
         Found::UnderWay => {
             let grows = vm.volumes == Volumes::Wanted && !pauses(vm, view.now);
             let next = moves::followed(under_way(vm, view), view);

@@ -20,6 +20,7 @@ pub mod balance; // moves that even out the nodes
 pub mod load; // the use of a node's CPUs in the last hour
 pub mod moves; // new nodes for VMs that leave theirs
 pub mod overhead; // the memory that QEMU needs for large VMs
+pub mod prospects; // whether a fence would help a VM
 pub mod recovery; // new nodes for the VMs of failed ones
 pub mod spare; // memory that stays free for the VMs of one node
 

@@ -182,6 +182,8 @@ pub(crate) fn view(api: &Api, records: &Records) -> Availability {
         fences: nodes.keys().filter_map(fence).collect(),
         unprotected: unprotected.filter_map(|(id, _)| name(*id)).collect(),
         bmcs: records.bmcs.iter().filter_map(|(id, why)| Some((name(*id)?, why.clone()))).collect(),
+        fencing_off: fencing::unconfirmed(&nodes)
+            .map(|all| all.into_iter().filter_map(name).collect()),
         ill: nodes
             .iter()
             .filter_map(|(id, it)| Some((name(*id)?, it.illness()?.to_owned())))

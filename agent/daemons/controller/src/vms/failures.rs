@@ -1,28 +1,62 @@
 //! The nodes that have failed, as the coordinator with the lock sees them, and new nodes for their VMs.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
+use tokio::time::Instant;
 use trilith_core::cluster::fencing::bmc::{Server, Servers};
-use trilith_core::cluster::fencing::{self, Fence, HOLD, Hold, Step};
+use trilith_core::cluster::fencing::patience::Patience;
+use trilith_core::cluster::fencing::{self, Facts, Fence, HOLD, Hold, Step};
 use trilith_core::cluster::vms::decision::{NodeView, View};
+use trilith_core::cluster::vms::placement::prospects::Prospects;
 use trilith_core::cluster::vms::placement::recovery::{self, Recovery};
-use trilith_core::cluster::vms::{NodeVms, placement};
+use trilith_core::cluster::vms::{DRAINED, NodeVms, Vm, placement};
+use trilith_core::config::cluster_file::availability::Policy;
 use trilith_core::node::render::rollout::settings::NodeEntry;
-use trilith_core::types::names::{NodeId, NodeName};
+use trilith_core::types::names::NodeId;
 use trilith_core::types::networks::{Named, Network};
-use trilith_zookeeper::{Cache, Versioned};
+use trilith_zookeeper::{Cache, Change, Versioned};
 
 use super::{fences, tree};
 
+/// Whether there is a hold. `now`: seconds since 1970-01-01 UTC.
+pub(super) fn is_held(cache: &Cache, now: u64) -> bool {
+    cache.get::<Hold>(HOLD).ok().flatten().is_some_and(|it| now < it.value.until)
+}
+
+/// [`Patience`] with its clock.
+pub(super) struct Stopwatch {
+    pub(super) patience: Patience,
+    last: Instant,
+}
+
+impl Stopwatch {
+    pub(super) fn new(policy: Policy) -> Self {
+        Self { patience: Patience::new(policy), last: Instant::now() }
+    }
+
+    /// To be called in each round, also without the lock.
+    pub(super) fn look(&mut self, failures: &Failures<'_>) {
+        let passed = self.last.elapsed().as_millis().try_into().unwrap_or_default();
+        self.last += Duration::from_millis(passed);
+        self.patience.look(passed, &failures.missed, &failures.records(), failures.is_held);
+    }
+}
+
 /// All nodes at one moment.
 pub(super) struct Failures<'a> {
-    entries: &'a BTreeMap<NodeId, NodeEntry>,
-    reports: BTreeMap<NodeId, NodeVms>,
+    pub(super) entries: &'a BTreeMap<NodeId, NodeEntry>,
+    pub(super) reports: BTreeMap<NodeId, NodeVms>,
+    /// Their versions.
+    versions: BTreeMap<NodeId, i32>,
+    drained: BTreeSet<NodeId>,
     sessions: BTreeSet<NodeId>,
     pub(super) fences: BTreeMap<NodeId, Versioned<Fence>>,
-    /// The nodes that most coordinators miss, and those that are fenced.
+    /// The nodes that most coordinators miss.
+    pub(super) missed: BTreeSet<NodeId>,
+    /// The protected ones of them, and the nodes that are fenced.
     pub(super) failed: BTreeSet<NodeId>,
-    is_held: bool,
+    pub(super) is_held: bool,
     /// The networks, if a node has failed.
     networks: Named<Network>,
 }
@@ -30,13 +64,17 @@ pub(super) struct Failures<'a> {
 impl<'a> Failures<'a> {
     /// `now`: seconds since 1970-01-01 UTC.
     pub(super) fn read(entries: &'a BTreeMap<NodeId, NodeEntry>, cache: &Cache, now: u64) -> Self {
-        let report =
-            |id: &NodeId| Some((*id, cache.get::<NodeVms>(&tree::report(*id)).ok()??.value));
+        let report = |id: &NodeId| Some((*id, cache.get::<NodeVms>(&tree::report(*id)).ok()??));
         // The entry of a node that has never reported has no boot.
-        let reports = entries.keys().filter_map(report).filter(|(_, it)| !it.boot.is_empty());
+        let reports = entries.keys().filter_map(report).filter(|(_, it)| !it.value.boot.is_empty());
+        let (versions, reports) =
+            reports.map(|(id, it)| ((id, it.version), (id, it.value))).unzip();
         let mut all = Self {
             entries,
-            reports: reports.collect(),
+            reports,
+            versions,
+            drained: cache.get(DRAINED).ok().flatten().map(|it| it.value).unwrap_or_default(),
+            missed: BTreeSet::new(),
             sessions: entries
                 .keys()
                 .copied()
@@ -45,8 +83,9 @@ impl<'a> Failures<'a> {
             fences: fences::all(cache),
             failed: BTreeSet::new(),
             networks: Named::new(),
-            is_held: cache.get::<Hold>(HOLD).ok().flatten().is_some_and(|it| now < it.value.until),
+            is_held: is_held(cache, now),
         };
+        all.missed = fencing::missed(&all.nodes());
         all.failed = fencing::silent(&all.nodes());
         all.failed.extend(all.fences.keys());
         if !all.failed.is_empty() {
@@ -83,34 +122,56 @@ impl<'a> Failures<'a> {
         known.map(|(id, it)| (*id, (it.name.clone(), it.server.clone()))).collect()
     }
 
-    /// The silent nodes that are fenced if Ceph waits for their OSDs.
-    pub(super) fn suspects(&self, vms: &View) -> BTreeMap<NodeId, NodeName> {
-        let open = self.failed.iter().filter(|id| !self.is_held && !self.fences.contains_key(id));
-        let open = open.filter(|id| vms.gains_from_fence(**id) && !vms.awaited().contains(id));
-        open.filter_map(|id| Some((*id, self.entries.get(id)?.name.clone()))).collect()
+    /// The condition that the report of a node is still the same.
+    pub(super) fn unchanged(&self, id: NodeId) -> Option<Change> {
+        Some(Change::Check { path: tree::report(id), version: *self.versions.get(&id)? })
     }
 
-    /// The next steps of fences. The other arguments are those of [`fencing::View`].
-    pub(super) fn steps(
-        &self,
-        vms: &View,
-        [stalling, overdue]: [BTreeSet<NodeId>; 2],
-        synchronous: bool,
-    ) -> BTreeMap<NodeId, Step> {
-        if self.failed.is_empty() {
-            return BTreeMap::new();
+    fn records(&self) -> BTreeMap<NodeId, Fence> {
+        self.fences.iter().map(|(id, it)| (*id, it.value.clone())).collect()
+    }
+
+    fn awaited(&self, vms: &View) -> BTreeSet<NodeId> {
+        if self.failed.is_empty() { BTreeSet::new() } else { &vms.awaited() & &self.failed }
+    }
+
+    fn prospects(&self, awaited: &BTreeSet<NodeId>, vms: &View) -> Prospects {
+        let frees = |vm: &Vm| {
+            let id = &vm.place.node;
+            if vm.is_protected() {
+                // After the fence, only the power is left to cut, which this VM does not need.
+                return !self.fences.contains_key(id);
+            }
+            let keeper = self.reports.get(id).and_then(|it| it.keeper.as_ref());
+            keeper.is_some_and(|it| it.watchdog || it.guard.is_some())
+                || self.entries.get(id).is_some_and(NodeEntry::is_switchable)
+        };
+        Prospects::of(awaited, vms, &self.places(&self.drained), frees)
+    }
+
+    /// The facts that follow from the records.
+    pub(super) fn facts(&self, vms: &View) -> Facts {
+        let switchable = self.entries.iter().filter(|(_, it)| it.is_switchable());
+        let awaited = self.awaited(vms);
+        Facts {
+            is_held: self.is_held,
+            useful: self.prospects(&awaited, vms).useful,
+            awaited,
+            switchable: switchable.map(|(id, _)| *id).collect(),
+            drained: self.drained.clone(),
+            now: vms.now,
+            ..Facts::default()
         }
-        let switchable = self.entries.iter().filter(|(_, it)| it.is_switchable() && !self.is_held);
+    }
+
+    /// The next steps of fences.
+    pub(super) fn steps(&self, facts: &Facts, patience: &Patience) -> BTreeMap<NodeId, Step> {
         fencing::next(&fencing::View {
             nodes: &self.nodes(),
             addresses: self.entries.iter().map(|(id, it)| (*id, it.addresses.as_slice())).collect(),
-            fences: &self.fences.iter().map(|(id, it)| (*id, it.value.clone())).collect(),
-            awaited: if self.is_held { BTreeSet::new() } else { vms.awaited() },
-            switchable: switchable.map(|(id, _)| *id).collect(),
-            stalling,
-            overdue,
-            synchronous,
-            now: vms.now,
+            fences: &self.records(),
+            patience,
+            facts,
         })
     }
 
@@ -119,6 +180,12 @@ impl<'a> Failures<'a> {
         if self.is_held {
             return Recovery::default();
         }
+        let mut recovery = recovery::plan(&self.failed, &self.places(drained), &vms.vms);
+        recovery.stuck.extend(self.prospects(&self.awaited(vms), vms).stuck);
+        recovery
+    }
+
+    fn places(&self, drained: &BTreeSet<NodeId>) -> BTreeMap<NodeId, placement::Node<'_>> {
         let nodes = self.entries.iter().map(|(id, entry)| {
             let NodeEntry { name, labels, devices, without_vms, .. } = entry;
             let report = self.reports.get(id).filter(|_| self.is_alive(*id));
@@ -139,6 +206,6 @@ impl<'a> Failures<'a> {
                 },
             )
         });
-        recovery::plan(&self.failed, &nodes.collect(), &vms.vms)
+        nodes.collect()
     }
 }

@@ -2,40 +2,56 @@
 //! they can take many seconds.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
-use std::fmt::Display;
-use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::Value;
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 use trilith_core::cluster::fencing::bmc::Servers;
-use trilith_core::cluster::fencing::{self, FENCES, Fence, Step};
-use trilith_core::cluster::keeper::guard::CERTAIN;
-use trilith_core::node::ceph::pools::answer::Reply;
+use trilith_core::cluster::fencing::patience::Patience;
+use trilith_core::cluster::fencing::{FENCES, Facts, Fence, Step, ceph};
+use trilith_core::cluster::vms::decision::View;
 use trilith_core::node::render::rollout::settings::NodeEntry;
 use trilith_core::types::names::{NodeId, NodeName};
-use trilith_zookeeper::{Access, Cache, Change, Versioned, data};
+use trilith_zookeeper::{Access, Cache, Change, Store, StoreError, Versioned, data};
 
+use super::evidence::Evidence;
 use super::failures::Failures;
 use super::lead::now;
+use super::stalls;
 use super::steps::Changes;
-use crate::ceph::{CephError, administer};
+use crate::ceph::{CephError, accepted, administer};
 use crate::patroni::Election;
 use crate::power::{Device, PowerError, Switch};
 
 /// The pause after a failure.
 const PAUSE: Duration = Duration::from_secs(1);
-/// The time between two attempts to switch a server off.
+/// The time between two attempts to switch a server.
 const AGAIN: Duration = Duration::from_secs(30);
-/// The number of attempts to switch it on. A BMC may be busy just after it has cut the power.
-const ATTEMPTS: u8 = 3;
+/// The nodes for which commands go to Ceph at the same time. Each takes one process with about twenty threads, and the
+/// unit limits their number.
+static CEPH: Semaphore = Semaphore::const_new(3);
+/// The servers that are switched at the same time.
+static POWER: Semaphore = Semaphore::const_new(8);
 
-/// The error after all devices of a server have failed.
-const NONE: &str = "nothing has switched it off";
+/// Why a step has failed.
+#[derive(Debug, thiserror::Error)]
+enum StepError {
+    #[error(transparent)]
+    Ceph(#[from] CephError),
+    #[error(transparent)]
+    Power(#[from] PowerError),
+    #[error("its record is not confirmed: {0}")]
+    Store(#[from] StoreError),
+    #[error("nothing has switched it off")]
+    NoDevice,
+}
+
+/// The session, the access to Patroni's entries, and the access list of new records.
+type Means<'a> = (&'a Store, &'a Arc<Election>, &'a [Access]);
 
 /// The records, by node.
 pub(super) fn all(cache: &Cache) -> BTreeMap<NodeId, Versioned<Fence>> {
@@ -51,18 +67,17 @@ pub(super) struct Fences {
     busy: BTreeSet<NodeId>,
     /// The results of finished tasks.
     done: Vec<(NodeId, Changes)>,
-    /// When the last attempt to switch a server off has begun, and [`Fence::was_on`] at that time.
-    attempts: BTreeMap<NodeId, (Instant, bool)>,
-    /// When this controller has first seen that the lease of a fenced boot is over.
-    closed: BTreeMap<(NodeId, String), Instant>,
+    /// When the last attempt to switch a server has begun, and its record at that time.
+    attempts: BTreeMap<NodeId, (Instant, Fence)>,
+    evidence: Evidence,
 }
 
 impl Fences {
     /// Waits until a task has finished. Cancel-safe.
     pub(super) async fn finished(&mut self) {
-        match self.tasks.join_next().await {
-            Some(result) => self.done.extend(result.ok()),
-            None => pending().await,
+        tokio::select! {
+            Some(result) = self.tasks.join_next() => self.done.extend(result.ok()),
+            () = self.evidence.answered() => {}
         }
     }
 
@@ -73,91 +88,139 @@ impl Fences {
         done.map(|(_, changes)| changes).filter(|changes| !changes.is_empty()).collect()
     }
 
-    /// The nodes whose lease has been over for so long that a watchdog has acted. Clocks of other nodes do not count.
-    pub(super) fn overdue(&mut self, failures: &Failures<'_>) -> BTreeSet<NodeId> {
-        let closed = failures.fences.iter().filter(|(_, it)| it.value.network.is_some());
-        let closed = closed.map(|(node, it)| (*node, it.value.boot.clone()));
-        let since = |boot| (self.closed.get(&boot).copied().unwrap_or_else(Instant::now), boot);
-        self.closed = closed.map(since).map(|(since, boot)| (boot, since)).collect();
-        let overdue = self.closed.iter().filter(|(_, since)| since.elapsed() >= CERTAIN);
-        overdue.map(|((node, _), _)| *node).collect()
+    /// Begins the next steps, and returns the changes of records that need no task.
+    pub(super) fn round(
+        &mut self,
+        failures: &Failures<'_>,
+        vms: &View,
+        patience: &Patience,
+        means: Means<'_>,
+    ) -> Vec<Changes> {
+        self.attempts
+            .retain(|id, (_, then)| failures.fences.get(id).is_some_and(|it| it.value == *then));
+        let failed =
+            self.attempts.iter().filter(|(_, (at, it))| it.restart && at.elapsed() >= AGAIN);
+        let (unanswered, synchronous) = (failed.map(|(id, _)| *id).collect(), means.1.synchronous);
+        let mut facts = Facts { unanswered, synchronous, ..failures.facts(vms) };
+        self.evidence.complete(&mut facts, failures);
+        let steps = failures.steps(&facts, patience).into_iter();
+        steps.filter_map(|(node, step)| self.begin(node, step, failures, means)).collect()
     }
 
     /// Begins a step. Returns the change of the record, if that is all of it.
-    pub(super) fn begin(
+    fn begin(
         &mut self,
-        (node, entry): (NodeId, Option<&NodeEntry>),
+        node: NodeId,
         step: Step,
         failures: &Failures<'_>,
-        (election, access): (&Arc<Election>, &[Access]),
+        (store, election, access): Means<'_>,
     ) -> Option<Changes> {
         let path = format!("{FENCES}/{node}");
-        let was_on = failures.fences.get(&node).is_some_and(|it| it.value.was_on);
-        let is_early = self
-            .attempts
-            .get(&node)
-            .is_some_and(|(at, before)| at.elapsed() < AGAIN && *before == was_on);
-        match (step, failures.fences.get(&node).cloned(), entry.cloned()) {
-            (Step::Write(fence), None, _) => {
-                warn!("most coordinators miss node {node}: it is fenced");
-                let (data, access) = (data(&fence), access.to_vec());
-                return Some(vec![Change::Create { path, data, access, ephemeral: false }]);
-            }
-            (Step::Write(fence), Some(Versioned { version, .. }), _) => {
+        let Some(Versioned { value: fence, version, .. }) = failures.fences.get(&node).cloned()
+        else {
+            let Step::Write(fence) = step else { return None };
+            warn!("node {node} is fenced: {fence:?}");
+            let create = Change::Create {
+                path,
+                data: data(&fence),
+                access: access.to_vec(),
+                ephemeral: false,
+            };
+            return Some(vec![failures.unchanged(node)?, create]);
+        };
+        let record = Record { store: store.clone(), path, version };
+        let is_early = self.attempts.get(&node).is_some_and(|(at, _)| at.elapsed() < AGAIN);
+        match (step, failures.entries.get(&node).cloned()) {
+            (Step::Write(fence), _) => {
                 info!("the fence of node {node} is now {fence:?}");
-                return Some(vec![Change::Replace { path, data: data(&fence), version }]);
+                return Some(vec![record.replace(&fence)]);
             }
-            (Step::SwitchOff, ..) if is_early => {}
-            (step @ (Step::Block | Step::Release), Some(record), entry)
-                if self.busy.insert(node) =>
+            _ if self.busy.contains(&node) => {}
+            (Step::Block, entry) => self.spawn(node, block(record, fence, entry.map(|it| it.name))),
+            (Step::Release, _) => self.spawn(node, release(record, fence)),
+            (Step::Elect, Some(entry)) => {
+                let election = stalls::elect(Arc::clone(election), entry.name);
+                self.spawn(node, async move {
+                    record.confirm().await?;
+                    election.await;
+                    Ok(record.replace(&Fence { database: Some(now()), ..fence }))
+                });
+            }
+            (step @ (Step::SwitchOff | Step::KeepOff | Step::SwitchOn), Some(entry))
+                if !is_early =>
             {
-                let name = entry.map(|it| it.name);
-                self.tasks.spawn(result(node, in_ceph(step, name, path, record)));
+                self.attempts.insert(node, (Instant::now(), fence.clone()));
+                let server = Server { id: node, entry, all: failures.servers(), record };
+                self.spawn(node, server.switch(step, fence));
             }
-            (Step::Elect, Some(record), Some(entry)) if self.busy.insert(node) => {
-                self.tasks
-                    .spawn(result(node, elect(Arc::clone(election), entry.name, path, record)));
-            }
-            (
-                step @ (Step::SwitchOff | Step::KeepOff | Step::SwitchOn),
-                Some(record),
-                Some(entry),
-            ) if self.busy.insert(node) => {
-                self.attempts.insert(node, (Instant::now(), was_on));
-                let server = Server { id: node, entry, all: failures.servers() };
-                self.tasks.spawn(result(node, server.switch(step, path, record)));
-            }
-            // The node has a task already.
             _ => {}
         }
         None
     }
-}
 
-/// The changes after a task; none after a failure, so that the step is decided again.
-async fn result(
-    node: NodeId,
-    task: impl Future<Output = Result<Change, impl Display>>,
-) -> (NodeId, Changes) {
-    let change = task.await.map_err(|error| error.to_string());
-    if let Err(error) = &change {
-        warn!("cannot fence or release node {node}: {error}");
-        sleep(PAUSE).await;
+    /// Starts a task. After a failure there is no change, so that the step is decided again.
+    fn spawn(
+        &mut self,
+        node: NodeId,
+        task: impl Future<Output = Result<Change, StepError>> + Send + 'static,
+    ) {
+        self.busy.insert(node);
+        self.tasks.spawn(async move {
+            let change = task.await.map_err(|error| error.to_string());
+            if let Err(error) = &change {
+                warn!("cannot fence or release node {node}: {error}");
+                sleep(PAUSE).await;
+            }
+            (node, change.into_iter().collect())
+        });
     }
-    (node, change.into_iter().collect())
 }
 
-/// If this fails, Patroni elects by itself when the session of the leader has ended.
-async fn elect(
-    election: Arc<Election>,
-    name: NodeName,
+/// The version of a fence from which a step follows.
+struct Record {
+    store: Store,
     path: String,
-    Versioned { value: fence, version, .. }: Versioned<Fence>,
-) -> Result<Change, Infallible> {
-    if let Err(error) = election.begin_without(&name).await {
-        warn!("cannot begin the election of Postgres without {name}: {error}");
+    version: i32,
+}
+
+impl Record {
+    /// Fails if the record has changed, as when another controller has taken over. To be called just before each command.
+    async fn confirm(&self) -> Result<(), StoreError> {
+        self.store
+            .change(vec![Change::Check { path: self.path.clone(), version: self.version }])
+            .await
     }
-    Ok(Change::Replace { path, data: data(&Fence { database: Some(now()), ..fence }), version })
+
+    fn replace(self, fence: &Fence) -> Change {
+        Change::Replace { path: self.path, data: data(fence), version: self.version }
+    }
+
+    /// Sends commands to Ceph at the same time. It may refuse the `optional` ones.
+    async fn command(&self, needed: Vec<Value>, optional: Vec<Value>) -> Result<(), StepError> {
+        let (count, mut all) = (needed.len(), [needed, optional].concat());
+        for command in &mut all {
+            command["together"] = true.into();
+        }
+        self.confirm().await?;
+        let mut replies = administer(all).await?.into_iter();
+        Ok((0..count).try_for_each(|_| accepted(replies.next().into_iter().collect()))?)
+    }
+}
+
+async fn block(record: Record, fence: Fence, name: Option<NodeName>) -> Result<Change, StepError> {
+    let _turn = CEPH.acquire().await;
+    let down = stalls::down(name.as_slice()).await?;
+    let daemons = down.into_iter().chain(name.as_ref().map(ceph::fail_manager)).collect();
+    record.command(ceph::block(&fence), daemons).await?;
+    info!("Ceph blocks {:?}", fence.addresses);
+    Ok(record.replace(&Fence { storage: Some(now()), ..fence }))
+}
+
+async fn release(record: Record, fence: Fence) -> Result<Change, StepError> {
+    let _turn = CEPH.acquire().await;
+    record.command(ceph::admit(&fence), Vec::new()).await?;
+    info!("Ceph admits {:?} again", fence.addresses);
+    Ok(Change::Delete { path: record.path, version: record.version })
 }
 
 /// The server of a fenced node.
@@ -165,35 +228,35 @@ struct Server {
     id: NodeId,
     entry: NodeEntry,
     all: Servers,
+    record: Record,
 }
 
 impl Server {
-    async fn switch(
-        self,
-        step: Step,
-        path: String,
-        Versioned { value: mut fence, version, .. }: Versioned<Fence>,
-    ) -> Result<Change, &'static str> {
+    async fn switch(self, step: Step, mut fence: Fence) -> Result<Change, StepError> {
+        let _turn = POWER.acquire().await;
         if step == Step::SwitchOn {
-            self.switch_on(if fence.outlets { Device::Outlets } else { Device::Bmc }).await;
+            let device = if fence.outlets { Device::Outlets } else { Device::Bmc };
+            self.open(device).await?.switch_on().await?;
             fence.restart = false;
         } else if step == Step::KeepOff {
             // A server without power has no BMC either, so the person's confirmation suffices.
             self.first(true).await;
             fence.unchecked = false;
-        } else if !fence.was_on && self.first(false).await.ok_or(NONE)?.1 {
+        } else if !fence.was_on && self.first(false).await.ok_or(StepError::NoDevice)?.1 {
             fence.was_on = true;
         } else {
-            let (device, _) = self.first(true).await.ok_or(NONE)?;
+            let (device, _) = self.first(true).await.ok_or(StepError::NoDevice)?;
             warn!("node {} is switched off ({device:?})", self.id);
             (fence.power, fence.restart) = (Some(now()), fence.was_on);
             fence.outlets = device == Device::Outlets;
         }
-        Ok(Change::Replace { path, data: data(&fence), version })
+        Ok(self.record.replace(&fence))
     }
 
-    async fn open(&self, device: Device) -> Result<Switch<'_>, PowerError> {
-        Switch::open(device, (self.id, &self.entry), &self.all).await
+    async fn open(&self, device: Device) -> Result<Switch<'_>, StepError> {
+        let switch = Switch::open(device, (self.id, &self.entry), &self.all).await?;
+        self.record.confirm().await?;
+        Ok(switch)
     }
 
     /// Asks one device after the other for the power, or cuts it. Returns the device that has succeeded, and whether the server
@@ -208,58 +271,8 @@ impl Server {
         None
     }
 
-    async fn ask(&self, device: Device, cut: bool) -> Result<bool, PowerError> {
+    async fn ask(&self, device: Device, cut: bool) -> Result<bool, StepError> {
         let switch = self.open(device).await?;
-        if cut { switch.switch_off().await.map(|()| false) } else { switch.is_on().await }
+        Ok(if cut { switch.switch_off().await.map(|()| false)? } else { switch.is_on().await? })
     }
-
-    async fn switch_on(&self, device: Device) {
-        for _ in 0..ATTEMPTS {
-            let done = async { self.open(device).await?.switch_on().await };
-            let Err(error) = done.await else { return };
-            warn!("cannot switch node {} on again: {error}", self.id);
-            sleep(PAUSE).await;
-        }
-    }
-}
-
-async fn in_ceph(
-    step: Step,
-    name: Option<NodeName>,
-    path: String,
-    Versioned { value: fence, version, .. }: Versioned<Fence>,
-) -> Result<Change, CephError> {
-    if step == Step::Release {
-        all_succeed(fencing::admit(&fence)).await?;
-        info!("Ceph admits {:?} again", fence.addresses);
-        return Ok(Change::Delete { path, version });
-    }
-    let (blocked, dead) = tokio::join!(all_succeed(fencing::block(&fence)), declare_dead(name));
-    blocked.and(dead)?;
-    info!("Ceph blocks {:?}", fence.addresses);
-    Ok(Change::Replace { path, data: data(&Fence { storage: Some(now()), ..fence }), version })
-}
-
-/// Sends commands at the same time, so that the monitors put them into one change. One after the other, each would take
-/// a second.
-async fn all_succeed(commands: Vec<Value>) -> Result<(), CephError> {
-    let tasks: JoinSet<_> = commands.into_iter().map(|it| administer(vec![it])).collect();
-    for replies in tasks.join_all().await {
-        match replies?.pop() {
-            Some(Reply::Answer(_)) => {}
-            Some(Reply::Refusal(why)) => return Err(CephError::Refused(why)),
-            None => return Err(CephError::Failed("there is no answer".into())),
-        }
-    }
-    Ok(())
-}
-
-/// Refusals are no errors here: the node may have no OSDs, and no manager.
-async fn declare_dead(name: Option<NodeName>) -> Result<(), CephError> {
-    let Some(name) = name else { return Ok(()) };
-    let osds = match administer(vec![fencing::osds(&name)]).await?.pop() {
-        Some(Reply::Answer(osds)) => osds,
-        Some(Reply::Refusal(_)) | None => Value::Null,
-    };
-    administer(fencing::dead(&name, &osds).into()).await.map(drop)
 }

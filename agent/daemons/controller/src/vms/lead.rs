@@ -19,7 +19,7 @@ use trilith_core::types::names::{NodeId, VmId};
 use trilith_zookeeper::{Access, Cache, Change, Store, StoreError, data};
 
 use super::bmcs::Bmcs;
-use super::failures::Failures;
+use super::failures::{Failures, Stopwatch};
 use super::fences::Fences;
 use super::stalls::Stalls;
 use super::steps::{self, Changes};
@@ -45,6 +45,7 @@ pub(super) struct Lead {
     rests: Option<Instant>,
     work: Work,
     removals: Removals,
+    stopwatch: Stopwatch,
     fences: Fences,
     stalls: Stalls,
     bmcs: Bmcs,
@@ -78,6 +79,7 @@ impl Lead {
             rests: None,
             work: Work::default(),
             removals: Removals::default(),
+            stopwatch: Stopwatch::new(settings.availability),
             fences: Fences::default(),
             stalls: Stalls::default(),
             bmcs: Bmcs::default(),
@@ -97,6 +99,7 @@ impl Lead {
     ) -> Result<(), StoreError> {
         let nodes = Arc::clone(&self.nodes);
         let failures = Failures::read(&nodes, cache, now());
+        self.stopwatch.look(&failures);
         if !self.lock(store, cache, &failures.failed).await? {
             return Ok(());
         }
@@ -118,7 +121,7 @@ impl Lead {
         let Recovery { placed, stuck } = failures.recovery(&view, &view.drained);
         view.stuck = stuck;
         self.leading = view.next_leading();
-        let mut changes = self.fence(&failures, &view);
+        let mut changes = self.fence(store, &failures, &view);
         changes.extend(steps::placed(&placed, &versions, cache));
         if !changes.is_empty() {
             return steps::write(store, &changes).await;
@@ -137,13 +140,10 @@ impl Lead {
     }
 
     /// Begins the next steps of fences, and returns the changes of their records.
-    fn fence(&mut self, failures: &Failures<'_>, view: &View) -> Vec<Changes> {
-        let known = [self.stalls.of(failures.suspects(view)), self.fences.overdue(failures)];
-        let steps = failures.steps(view, known, self.election.synchronous);
-        let means = (&self.election, self.access.as_slice());
-        let begin =
-            |(id, step)| self.fences.begin((id, self.nodes.get(&id)), step, failures, means);
-        steps.into_iter().filter_map(begin).collect()
+    fn fence(&mut self, store: &Store, failures: &Failures<'_>, view: &View) -> Vec<Changes> {
+        self.stalls.end(failures, view, &self.election);
+        let means = (store, &self.election, self.access.as_slice());
+        self.fences.round(failures, view, &self.stopwatch.patience, means)
     }
 
     /// Takes the lock if it is free, or its holder has failed: that session would last for seconds more. Returns whether

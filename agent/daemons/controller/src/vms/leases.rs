@@ -8,20 +8,22 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
 use tokio::sync::watch::{self, Receiver, Sender};
 use tokio::time::sleep;
 use trilith_core::cluster::fencing::HANDOVER;
+use trilith_core::cluster::keeper::promise::Promise;
 use trilith_core::cluster::keeper::{Orders, SOCKET, Status, guard};
 use trilith_core::cluster::vms::Vm;
+use trilith_core::config::cluster_file::availability::Policy;
 use trilith_core::node::render::rollout::settings::Settings;
 use trilith_core::node::vms::definition::macs;
 use trilith_core::types::names::{NodeId, VmId};
 use trilith_zookeeper::Cache;
 
-use super::{fences, health, tree};
+use super::lead::now;
+use super::{failures, fences, health, tree};
 
 /// The pause before the next connection.
 const AGAIN: Duration = Duration::from_millis(250);
@@ -31,6 +33,9 @@ type Illness = Receiver<Option<&'static str>>;
 
 /// The keeper.
 pub(super) struct Leases {
+    me: NodeId,
+    nodes: Vec<NodeId>,
+    policy: Policy,
     coordinators: Vec<NodeId>,
     orders: Sender<Option<Orders>>,
     status: Receiver<Status>,
@@ -49,7 +54,15 @@ impl Leases {
         }
         tokio::spawn(follow(to_send, ill, received));
         let coordinators = settings.nodes.iter().filter(|(_, node)| node.coordinator);
-        Self { coordinators: coordinators.map(|(id, _)| *id).collect(), orders, status, session }
+        Self {
+            me: settings.node,
+            nodes: settings.nodes.keys().copied().collect(),
+            policy: settings.availability,
+            coordinators: coordinators.map(|(id, _)| *id).collect(),
+            orders,
+            status,
+            session,
+        }
     }
 
     /// Notes that there is no session in ZooKeeper, until the next call of [`Self::update`].
@@ -62,11 +75,21 @@ impl Leases {
         let cards = |vm: &Vm| macs(&vm.id, &vm.spec).into_iter().collect();
         let protected =
             vms.values().filter(|vm| vm.is_protected()).map(|vm| (vm.id.clone(), cards(vm)));
-        let can_fence = self.can_fence(cache);
+        let (fences, own) = (fences::all(cache), report(cache, self.me).and_then(|it| it.keeper));
+        let promise = Promise {
+            policy: self.policy,
+            is_held: failures::is_held(cache, now()),
+            is_fenced: fences.contains_key(&self.me),
+            recorded: own.as_ref(),
+        };
+        let reports = self.nodes.iter().filter_map(|id| report(cache, *id));
+        let confirmed = reports.map(|it| it.keeper.is_some_and(|keeper| keeper.fencing_off));
+        let can_fence = self.can_fence(cache) && promise.needs_lease(confirmed);
         let guarded = vms.values().filter(|vm| can_fence && vm.spec.ha && !vm.is_protected());
         let orders = Orders {
             guarded: guarded.map(|vm| vm.id.clone()).collect(),
-            fenced: fences::all(cache).into_iter().map(|(id, it)| (id, it.value.boot)).collect(),
+            guard: promise.guard(),
+            fenced: fences.into_iter().map(|(id, it)| (id, it.value.boot)).collect(),
             protected: can_fence.then(|| protected.collect()),
             handover: cache.get(HANDOVER).ok().flatten().map(|it| it.value),
             ill: None,
@@ -75,21 +98,12 @@ impl Leases {
         if self.orders.borrow().as_ref() != Some(&orders) {
             self.orders.send_replace(Some(orders));
         }
-        Status {
-            watchdog: Path::new(guard::MARK).exists(),
-            ..self.status.borrow_and_update().clone()
-        }
+        promise.report(self.status.borrow_and_update().clone(), Path::new(guard::MARK).exists())
     }
 
     /// Whether leases are of use: there are several coordinators, and none runs a release without a keeper.
     fn can_fence(&self, cache: &Cache) -> bool {
-        /// The part of a node's report that is needed.
-        #[derive(Deserialize)]
-        struct Report {
-            keeper: Option<IgnoredAny>,
-        }
-        let report = |id: &NodeId| cache.get::<Report>(&tree::report(*id)).ok().flatten();
-        let has_keeper = |id| report(id).is_some_and(|report| report.value.keeper.is_some());
+        let has_keeper = |id: &NodeId| report(cache, *id).is_some_and(|it| it.keeper.is_some());
         self.coordinators.len() > 1 && self.coordinators.iter().all(has_keeper)
     }
 
@@ -101,12 +115,25 @@ impl Leases {
     }
 }
 
+/// The part of a node's report that is needed.
+#[derive(Deserialize)]
+struct Report {
+    boot: String,
+    keeper: Option<Status>,
+}
+
+/// The report of a node, if it has ever written one.
+fn report(cache: &Cache, id: NodeId) -> Option<Report> {
+    Some(cache.get::<Report>(&tree::report(id)).ok()??.value).filter(|it| !it.boot.is_empty())
+}
+
 async fn follow(mut orders: Receiver<Option<Orders>>, mut ill: Illness, status: Sender<Status>) {
     loop {
         // systemd reports a keeper that does not run.
         let Err(_) = talk(&mut orders, &mut ill, &status).await;
-        // Without the keeper, the kernel still ends the lease of the VMs.
-        let rest = Status { protects: status.borrow().protects, ..Status::default() };
+        // Without the keeper, the kernel still ends the lease of the VMs, and the guard still acts.
+        let Status { protects, guard, .. } = *status.borrow();
+        let rest = Status { protects, guard, ..Status::default() };
         if *status.borrow() != rest {
             status.send_replace(rest);
         }

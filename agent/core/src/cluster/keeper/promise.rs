@@ -1,0 +1,118 @@
+//! What a node does without a lease, and what it reports about that.
+//!
+//! A fence relies on the last report of a silent node. So a node promises more only after its keeper does it, and its keeper
+//! does less only after the smaller promise is on record.
+
+use super::guard::SHORTEST;
+use super::{Millis, Status};
+use crate::cluster::fencing::patience::delay;
+use crate::config::cluster_file::availability::Policy;
+
+/// The facts from which the orders and the report of a node follow.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Promise<'a> {
+    /// The settings in the node's cluster file.
+    pub policy: Policy,
+    /// Whether there is a hold.
+    pub is_held: bool,
+    /// Whether the node has a fence, which may rely on an earlier report.
+    pub is_fenced: bool,
+    /// The node's own report, as it is on record.
+    pub recorded: Option<&'a Status>,
+}
+
+impl Promise<'_> {
+    /// Whether the VMs need a lease. `all`: [`Status::fencing_off`] of each node that has ever reported.
+    pub fn needs_lease(&self, all: impl IntoIterator<Item = bool>) -> bool {
+        let has_withdrawn = !self.policy.fencing && self.recorded.is_some_and(|it| it.fencing_off);
+        self.is_fenced || !has_withdrawn || all.into_iter().any(|is_off| !is_off)
+    }
+
+    /// [`super::Orders::guard`].
+    pub fn guard(&self) -> Option<Millis> {
+        let promised = self.recorded.and_then(|it| it.guard);
+        [self.wanted(), promised, self.is_fenced.then_some(SHORTEST)].into_iter().flatten().min()
+    }
+
+    /// The status for the next report, from that of the keeper.
+    pub fn report(&self, keeper: Status, has_watchdog: bool) -> Status {
+        let both = self.wanted().zip(keeper.guard).filter(|_| has_watchdog);
+        let guard = both.map(|(wanted, present)| wanted.max(present));
+        Status {
+            protects: keeper.protects && self.policy.fencing,
+            fencing_off: !self.policy.fencing,
+            watchdog: guard == Some(SHORTEST),
+            guard,
+            ..keeper
+        }
+    }
+
+    fn wanted(&self) -> Option<Millis> {
+        (self.policy.fencing && !self.is_held).then(|| SHORTEST + delay(self.policy.fence_after))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::names::Period;
+
+    /// The default, the shortest delay, a hold, and no fencing.
+    fn modes() -> [Promise<'static>; 4] {
+        let usual = Promise::default();
+        [
+            usual,
+            Promise { policy: Policy { fence_after: Period::seconds(5), ..usual.policy }, ..usual },
+            Promise { is_held: true, ..usual },
+            Promise { policy: Policy { fencing: false, ..usual.policy }, ..usual },
+        ]
+    }
+
+    /// Lets the keeper obey, or writes the report.
+    fn step(mode: Promise<'_>, obeys: bool, (keeper, record): &mut (Status, Status)) {
+        let promise = Promise { recorded: Some(record), ..mode };
+        if obeys {
+            (keeper.protects, keeper.guard) = (promise.needs_lease([true]), promise.guard());
+        } else {
+            *record = promise.report(keeper.clone(), true);
+        }
+    }
+
+    #[test]
+    fn record_never_promises_more_than_the_keeper_does() {
+        for choices in 0..8_usize.pow(6) {
+            let mut state = Default::default();
+            for choice in (0..6).map(|at| (choices >> (3 * at)) % 8) {
+                step(modes()[choice / 2], choice % 2 == 1, &mut state);
+                let (keeper, record) = &state;
+                assert!(keeper.protects || !record.protects, "{choices:o}");
+                assert!(
+                    keeper.guard.unwrap_or(Millis::MAX) <= record.guard.unwrap_or(Millis::MAX),
+                    "{choices:o}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn each_mode_comes_into_force() {
+        let expected = [(true, Some(65_000)), (true, Some(10_000)), (true, None), (false, None)];
+        let mut state = Default::default();
+        for (mode, expected) in modes().into_iter().zip(expected).cycle().take(5) {
+            for obeys in [true, false, true] {
+                step(mode, obeys, &mut state);
+            }
+            assert_eq!([&state.0, &state.1].map(|it| (it.protects, it.guard)), [expected; 2]);
+            assert_eq!(state.1.watchdog, expected.1 == Some(10_000));
+        }
+    }
+
+    #[test]
+    fn leases_stay_until_all_nodes_agree_and_on_a_fenced_node() {
+        let record = Status { fencing_off: true, ..Status::default() };
+        let off = Promise { recorded: Some(&record), ..modes()[3] };
+        assert!(!off.needs_lease([true, true]) && off.needs_lease([true, false]));
+        let fenced = Promise { is_fenced: true, ..off };
+        assert!(fenced.needs_lease([true]) && fenced.guard() == Some(SHORTEST));
+    }
+}
