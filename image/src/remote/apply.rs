@@ -1,6 +1,7 @@
 //! `trilith apply`: brings a changed cluster file to the running nodes.
 
 mod coordinators; // changes the list of coordinators step by step
+mod hold; // no fence while links change
 mod install; // installs servers that wait to be found
 mod nodes; // connections to the nodes
 mod pending; // bundles of nodes that do not answer
@@ -282,7 +283,8 @@ impl<'a> Change<'a> {
             let offers = nodes.iter().filter_map(|id| Some((*id, bundles.remove(id)?)));
             let offers =
                 offers.map(|(id, bundle)| (id, Offer { bundle, delay, changed: changed.clone() }));
-            let results = self.change_all(offers.collect(), *settles, progress);
+            let results =
+                self.held(nodes, || self.change_all(offers.collect(), *settles, progress));
             if self.has_failed(results) {
                 return Ok(Exit::Failed);
             }
