@@ -1,13 +1,12 @@
-//! Times from a failure until the floating address answers and a VM runs again, in a cluster in containers.
+//! Times from a failure until the floating address answers and a VM runs again, in a cluster in containers with
+//! `fence_after: 5s`.
 
-use std::io::{BufRead as _, BufReader};
-use std::process::Stdio;
 use std::thread;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, anyhow};
-use trilith_tests::api::{COUNTER, cluster, trilith};
-use trilith_tests::failover::{bring_back, is_ready, ready, runs_elsewhere};
+use trilith_tests::api::{COUNTER, trilith};
+use trilith_tests::failover::{Writer, bring_back, is_ready, quick_cluster, ready, runs_elsewhere};
 use trilith_tests::floating::{ADDRESS, during_takeover};
 use trilith_tests::lab::{Container, Cut, Lab};
 use trilith_tests::quorums::{PATIENCE, all_formed, leader};
@@ -16,19 +15,6 @@ use crate::table::{Table, milliseconds, seconds};
 
 /// The number of planned handovers, and of takeovers after a cut. Each takes a few seconds.
 const TAKEOVERS: usize = 100;
-/// Writes to objects on all OSDs until its input ends, and then prints the longest wait in seconds.
-const WRITER: &str = "import os, rados, select, sys, time
-cluster = rados.Rados(conffile='')
-cluster.connect()
-pool, longest = cluster.open_ioctx('machines'), 0
-print(flush=True)
-while not select.select([sys.stdin], [], [], 0.1)[0]:
-    begin = time.monotonic()
-    for write in [pool.aio_write_full(f'stall{it}', b'x') for it in range(16)]:
-        write.wait_for_complete()
-    longest = max(longest, time.monotonic() - begin)
-print(longest, flush=True)
-os._exit(0)  # exit handlers can crash the threads of librados";
 
 /// The effects of a power cut, in seconds.
 struct Outage {
@@ -41,7 +27,7 @@ struct Outage {
 }
 
 pub(crate) fn figures(table: &mut Table, rounds: usize) -> Result<()> {
-    let lab = &cluster()?;
+    let lab = &quick_cluster()?;
     trilith(lab, &format!("vm create one {COUNTER}"))?;
     keeper(table, &ready(lab)?)?;
     let planned: Vec<f64> = (0..TAKEOVERS).map(|_| hand_over(lab)).collect::<Result<_>>()?;
@@ -111,11 +97,7 @@ fn kill(lab: &Lab, node: &str, round: usize) -> Result<Outage> {
     trilith(lab, &format!("vm move one --to {node}"))?;
     let vm = serde_json::from_str(&trilith(lab, "vm show one --json")?)?;
     let other = lab.nodes().find(|it| it.name() != node).context("there is no other node")?;
-    let mut writer = other.command("python3")?;
-    let mut writer =
-        writer.args(["-c", WRITER]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-    let mut lines = BufReader::new(writer.stdout.take().context("it has no output")?).lines();
-    lines.next().context("the writer does not start")??;
+    let writer = Writer::start(&other)?;
     let since = Instant::now();
     lab.kill(node)?;
     let change = || {
@@ -128,9 +110,7 @@ fn kill(lab: &Lab, node: &str, round: usize) -> Result<Outage> {
         let (api, vm) = (scope.spawn(change), runs_elsewhere(lab, &vm, node, since));
         (api.join(), vm)
     });
-    // This closes its input.
-    writer.wait()?;
-    let disks = lines.next().context("the writer has failed")??.parse()?;
+    let disks = writer.longest_wait()?;
     let api = api.map_err(|_| anyhow!("a panic"))??.as_secs_f64();
     Ok(Outage { vm: vm?.as_secs_f64(), api, disks })
 }

@@ -101,7 +101,7 @@ fn ended<T>(thread: ScopedJoinHandle<'_, Result<T>>) -> Result<T> {
 
 /// A cluster for VMs that admits the clients in the lab's own network.
 fn cluster() -> Result<Lab> {
-    let lab = Lab::tied(&Spec { slots: true, ..Spec::sample()? })?;
+    let lab = trilith_tests::failover::quick_lab(Spec { slots: true, ..Spec::sample()? })?;
     for name in lab.names() {
         lab.install(name, &"2026.1.1-0".parse()?)?;
         lab.boot_newest(name)?;

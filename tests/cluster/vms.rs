@@ -29,6 +29,7 @@ mod live; // changes of running VMs
 pub(crate) mod matrix; // each certificate, token and account against each service
 mod moves; // VMs that move while they run, and a drained node
 mod networks; // networks from the command line to a real OS (ci/guests)
+mod patience; // short faults of the network, and power cuts, with default settings (ci/guests)
 mod placement; // reserved memory, and a node without VMs
 mod pools; // erasure coding, and a full pool
 pub(crate) mod power; // the order of starts, and BMCs (ci/guests)
@@ -52,7 +53,7 @@ const SOON: Duration = Duration::from_mins(1);
 
 #[test]
 fn vms_are_created_survive_failures_and_are_deleted() -> Result<()> {
-    let lab = cluster()?;
+    let lab = trilith_tests::failover::quick_cluster()?;
     an_image_is_not_replaced(&lab)?;
     each_node_runs_one_of_a_group(&lab)?;
     power_is_switched(&lab)?;

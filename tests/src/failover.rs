@@ -1,14 +1,70 @@
 //! Failures of nodes in the lab's cluster, and what the cluster does about them.
 
+use std::fs;
+use std::io::{BufRead as _, BufReader, Lines};
+use std::process::{Child, ChildStdout, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use tempfile::NamedTempFile;
 use trilith_core::cluster::fencing::Availability;
 use trilith_core::cluster::vms::api::VmView;
 
-use crate::api::trilith;
-use crate::lab::{Container, Lab};
-use crate::quorums::{PATIENCE, all_formed};
+use crate::api::{prepare, trilith};
+use crate::lab::{Container, Lab, Spec};
+use crate::quorums::{PATIENCE, all_formed, start};
+
+/// The line of a cluster file with the shortest times before a fence and before a restart.
+pub const QUICK: &str = "availability: {fence_after: 5s, boot_time: 1m}\n";
+/// Writes to objects on all OSDs until its input ends, and then prints the longest wait in seconds.
+const WRITER: &str = "import os, rados, select, sys, time
+cluster = rados.Rados(conffile='')
+cluster.connect()
+pool, longest = cluster.open_ioctx('machines'), 0
+print(flush=True)
+while not select.select([sys.stdin], [], [], 0.1)[0]:
+    begin = time.monotonic()
+    for write in [pool.aio_write_full(f'stall{it}', b'x') for it in range(16)]:
+        write.wait_for_complete()
+    longest = max(longest, time.monotonic() - begin)
+print(longest, flush=True)
+os._exit(0)  # exit handlers can crash the threads of librados";
+
+/// A lab whose cluster file also has [`QUICK`].
+pub fn quick_lab(spec: Spec) -> Result<Lab> {
+    let file = NamedTempFile::new()?;
+    fs::write(&file, fs::read_to_string(&spec.cluster)? + QUICK)?;
+    Lab::tied(&Spec { cluster: file.path().to_owned(), ..spec })
+}
+
+/// Like [`crate::api::cluster`], with [`QUICK`].
+pub fn quick_cluster() -> Result<Lab> {
+    let lab = quick_lab(Spec::sample()?)?;
+    start(&lab, &lab.names())?;
+    prepare(&lab).map(|()| lab)
+}
+
+/// A program on a coordinator that keeps writing to all OSDs.
+pub struct Writer(Child, Lines<BufReader<ChildStdout>>);
+
+impl Writer {
+    /// Starts it, and waits until it is connected.
+    pub fn start(node: &Container<'_>) -> Result<Self> {
+        let mut python = node.command("python3")?;
+        let mut writer =
+            python.args(["-c", WRITER]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+        let mut lines = BufReader::new(writer.stdout.take().context("it has no output")?).lines();
+        lines.next().context("the writer does not start")??;
+        Ok(Self(writer, lines))
+    }
+
+    /// Ends it, and returns the longest wait of a write in seconds.
+    pub fn longest_wait(mut self) -> Result<f64> {
+        // This closes its input.
+        self.0.wait()?;
+        Ok(self.1.next().context("the writer has failed")??.parse()?)
+    }
+}
 
 /// The state that `trilith cluster availability` shows.
 pub fn state(lab: &Lab) -> Result<Availability> {

@@ -196,6 +196,8 @@ impl Fault {
             }
             Kind::Hangs(behaviour) => {
                 Power::introduce(lab)?;
+                // A node without VMs is not fenced. The move is refused if the VM is there already, or others fill the node.
+                let _ = trilith(lab, &format!("vm move w{} --to {name}", self.vm));
                 power.set(behaviour)?;
                 return cut(name, Vec::new());
             }

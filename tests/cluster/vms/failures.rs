@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use tempfile::NamedTempFile;
 use trilith_tests::api::prepare;
 use trilith_tests::artifact;
-use trilith_tests::failover::{ready, runs_elsewhere, state};
+use trilith_tests::failover::{QUICK, ready, runs_elsewhere, state};
 use trilith_tests::lab::{Container, Cut, Lab, Spec};
 use trilith_tests::quorums::{PATIENCE, all_formed, database_leader, sql, start};
 
@@ -28,7 +28,7 @@ fn the_cluster_acts_on_partial_failures() -> Result<()> {
         text.replace(&core, &format!("{core}, disks: {{nic: {{mac: \"52:54:00:30:0{id}:02\"}}}}"))
     });
     let file = NamedTempFile::new()?;
-    fs::write(file.path(), sample)?;
+    fs::write(file.path(), sample + QUICK)?;
     let lab = &Lab::tied(&Spec { cluster: file.path().to_owned(), ..Spec::sample()? })?;
     start(lab, &lab.names())?;
     prepare(lab)?;
@@ -36,8 +36,10 @@ fn the_cluster_acts_on_partial_failures() -> Result<()> {
     trilith(lab, &format!("vm create one {LIKE}"))?;
     trilith(lab, "vm move one --to n4")?;
     a_change_passes_a_node_without_zookeeper(lab)?;
-    postgres_elects_after_the_fence_of_a_node_without_vms(lab)?;
-    a_node_without_storage_loses_its_vms(lab)?;
+    postgres_elects_without_a_fence(lab)?;
+    a_node_without_one_network_loses_its_vms(lab, "storage")?;
+    trilith(lab, "vm move one --to n4")?;
+    a_node_without_one_network_loses_its_vms(lab, "cluster")?;
     a_node_without_vms_that_shuts_down_is_not_fenced(lab)
 }
 
@@ -58,7 +60,7 @@ fn a_change_passes_a_node_without_zookeeper(lab: &Lab) -> Result<()> {
     trilith(lab, "cluster hold --end").map(drop)
 }
 
-fn postgres_elects_after_the_fence_of_a_node_without_vms(lab: &Lab) -> Result<()> {
+fn postgres_elects_without_a_fence(lab: &Lab) -> Result<()> {
     let old = database_leader(lab, "n1")?;
     let other =
         lab.nodes().find(|node| node.name() != old.name()).context("there is no other node")?;
@@ -79,16 +81,17 @@ fn postgres_elects_after_the_fence_of_a_node_without_vms(lab: &Lab) -> Result<()
         "Patroni has waited for the end of the session"
     );
     ensure!(sql(lab, other.name(), "select min(it) from kept")?.trim() == "7");
+    ensure!(state(lab)?.fences.is_empty(), "a node without VMs is fenced");
     lab.start(old.name())?;
     all_formed(lab)?;
     ready(lab).map(drop)
 }
 
-fn a_node_without_storage_loses_its_vms(lab: &Lab) -> Result<()> {
+fn a_node_without_one_network_loses_its_vms(lab: &Lab, network: &str) -> Result<()> {
     let (node, old) = (lab.node("n4")?, vm(lab, "one")?);
-    lab.cut(Cut { node: "n4".into(), from: Vec::new(), network: Some("storage".into()) })?;
+    lab.cut(Cut { node: "n4".into(), from: Vec::new(), network: Some(network.into()) })?;
     let time = runs_elsewhere(lab, &old, "n4", Instant::now())?;
-    println!("a node loses its storage: its VM runs elsewhere after {time:?}");
+    println!("a node loses its {network} network: its VM runs elsewhere after {time:?}");
     // A container that restarts stays off.
     lab.node("n1")?
         .until("n4 restarts", PATIENCE, || (!node.is_on()).then_some(()).context("it runs"))?;

@@ -5,10 +5,9 @@ use std::net::TcpListener;
 
 use anyhow::{Context as _, Result, ensure};
 use trilith_core::cluster::vms::api::ViewState;
-use trilith_tests::api::cluster;
 use trilith_tests::bmc::{ADDRESS, Bmc, PASSWORD, USER};
 use trilith_tests::command::run;
-use trilith_tests::failover::{bring_back, ready, state};
+use trilith_tests::failover::{bring_back, quick_cluster, ready, state};
 use trilith_tests::lab::{Container, Lab};
 use trilith_tests::quorums::PATIENCE;
 
@@ -20,7 +19,7 @@ const PORT: &str = "10.30.0.254:5432";
 
 #[test]
 fn vms_start_in_order_and_a_bmc_restarts_its_server() -> Result<()> {
-    let lab = &cluster()?;
+    let lab = &quick_cluster()?;
     a_vm_waits_until_another_is_ready(lab)?;
     let bmc = problems_of_a_bmc_are_known_before_a_failure(lab)?;
     a_node_that_hangs_is_restarted(lab, &bmc)?;
@@ -146,8 +145,12 @@ fn a_node_that_hangs_is_restarted(lab: &Lab, bmc: &Bmc) -> Result<()> {
     ensure!(state(lab)?.fences.values().all(|it| it.storage.is_some() && it.power.is_none()));
     lab.kill("n4")?;
     bmc.report(false)?;
-    sent("001")?;
-    ensure!(trilith(lab, "cluster availability")?.contains("was off"));
+    // It also stays off after the first command.
+    sent("0011")?;
+    bmc.report(true)?;
+    other.until("the server is on again", PATIENCE, || {
+        trilith(lab, "cluster availability")?.contains("was off").then_some(()).context("it is not")
+    })?;
     has_recovered(lab, &web)?;
     lab.heal(&[])?;
     bring_back(lab, "n4")?;

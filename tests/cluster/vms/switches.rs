@@ -2,12 +2,11 @@
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
-use trilith_tests::api::cluster;
 use trilith_tests::bmc::pdu::{self, Pdu};
 use trilith_tests::bmc::redfish::{self, Redfish};
 use trilith_tests::bmc::{self, USER};
 use trilith_tests::command::output;
-use trilith_tests::failover::{ready, state};
+use trilith_tests::failover::{quick_cluster, ready, state};
 use trilith_tests::lab::Lab;
 use trilith_tests::quorums::PATIENCE;
 
@@ -16,7 +15,7 @@ use super::{LIKE, trilith};
 
 #[test]
 fn redfish_and_a_pdu_restart_their_servers() -> Result<()> {
-    let lab = &cluster()?;
+    let lab = &quick_cluster()?;
     give_uuids(lab)?;
     let redfish = Redfish::start(lab, &[uuid("n2"), uuid("n4")])?;
     let wrong = Pdu::start(lab, ["n3 left", "n1 right"])?;

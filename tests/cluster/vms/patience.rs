@@ -1,0 +1,160 @@
+//! Tests faults of the network and power cuts with the default settings, and prints the worst times of `TRILITH_RUNS` runs.
+
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use trilith_core::cluster::vms::api::ViewState;
+use trilith_tests::api::cluster;
+use trilith_tests::bmc::Bmc;
+use trilith_tests::failover::{Writer, bring_back, ready, runs_elsewhere, state};
+use trilith_tests::lab::{Container, Lab};
+use trilith_tests::quorums::{PATIENCE, all_formed};
+
+use super::ha::{cut_off, has_recovered};
+use super::power::{apply, give_uuid, name_bmc, problem_is, set_password, uuid};
+use super::{LIKE, controller_is_online, count, process, trilith, vm, vms};
+
+const ALL: &[&str] = &["n1", "n2", "n3", "n4"];
+/// The nodes without network, the seconds until the first has it again, and those until each next one.
+const FAULTS: [(&[&str], u64, u64); 7] = [
+    (&["n1"], 8, 0),
+    (&["n4"], 20, 0),
+    (&["n4"], 45, 0),
+    (ALL, 8, 0),
+    (ALL, 20, 0),
+    (ALL, 45, 0),
+    (ALL, 45, 10),
+];
+/// The figures, with their limits in seconds.
+const FIGURES: [(&str, f64); 3] = [
+    ("power cut, the BMC says off: the VM runs elsewhere", 15.0),
+    ("power cut without proof: the VM runs elsewhere", 70.0),
+    ("power cut: writes on another node wait", 10.0),
+];
+
+#[test]
+fn a_fence_waits_unless_the_end_is_proven() -> Result<()> {
+    let runs: u32 = std::env::var("TRILITH_RUNS").map_or(Ok(1), |it| it.parse())?;
+    let lab = &cluster()?;
+    let bmc = Bmc::start(lab, &uuid("n4").replace('-', ""))?;
+    name_bmc(lab)?;
+    set_password(lab)?;
+    apply(lab)?;
+    lab.nodes().try_for_each(|node| controller_is_online(&node))?;
+    ready(lab)?;
+    trilith(lab, &format!("vm create c{{1..2}} {LIKE}"))?;
+    place(lab, "c2", "n1")?;
+    let mut worst = [0.0_f64; 3];
+    for _ in 0..runs {
+        let (proven, unproven) = (power_cut(lab, &bmc, true)?, power_cut(lab, &bmc, false)?);
+        ensure!(unproven.0 > 55.0, "the fence has not waited");
+        let now = [proven.0, unproven.0, proven.1.max(unproven.1)];
+        worst = std::array::from_fn(|at| worst[at].max(now[at]));
+        place(lab, "c1", "n4")?;
+        FAULTS.into_iter().try_for_each(|fault| nothing_ends(lab, fault))?;
+    }
+    for ((what, limit), time) in FIGURES.into_iter().zip(worst) {
+        println!("| {what} | {runs} | {time:.1} s | {limit} s |");
+    }
+    ensure!(bmc.commands()?.is_empty(), "the server was switched");
+    without_fencing_a_vm_needs_no_lease(lab)?;
+    a_block_without_a_record_is_removed(lab)?;
+    ensure!(FIGURES.iter().zip(worst).all(|(it, time)| time <= it.1), "too slow: {worst:?}");
+    Ok(())
+}
+
+fn place(lab: &Lab, name: &str, node: &str) -> Result<()> {
+    lab.node(node)?.until(&format!("{name} runs here"), PATIENCE, || {
+        if vm(lab, name)?.node.is_none_or(|it| it.as_str() != node) {
+            trilith(lab, &format!("vm move {name} --to {node}"))?;
+        }
+        process(lab, &vm(lab, name)?).map(drop)
+    })
+}
+
+/// Returns the seconds until the VM runs elsewhere, and the longest wait of a write.
+fn power_cut(lab: &Lab, bmc: &Bmc, is_reported: bool) -> Result<(f64, f64)> {
+    let node = lab.node("n4")?;
+    give_uuid(&node)?;
+    controller_is_online(&node)?;
+    problem_is(lab, "n4", None)?;
+    ready(lab)?;
+    place(lab, "c1", "n4")?;
+    let (old, writer) = (vm(lab, "c1")?, Writer::start(&lab.node("n2")?)?);
+    let since = Instant::now();
+    lab.kill("n4")?;
+    bmc.report(!is_reported)?;
+    let time = runs_elsewhere(lab, &old, "n4", since)?.as_secs_f64();
+    let wait = writer.longest_wait()?;
+    println!(
+        "power cut, with proof: {is_reported}; the VM runs after {time:.1} s, writes wait {wait:.1} s"
+    );
+    has_recovered(lab, &old)?;
+    bmc.report(true)?;
+    bring_back(lab, "n4").map(|()| (time, wait))
+}
+
+fn nothing_ends(lab: &Lab, (nodes, first, next): (&[&str], u64, u64)) -> Result<()> {
+    let all = vms(lab)?;
+    let processes = || all.iter().map(|vm| process(lab, vm)).collect::<Result<Vec<_>>>();
+    let before = processes()?;
+    nodes.iter().try_for_each(|node| cut_off(lab, node))?;
+    for (at, node) in nodes.iter().enumerate() {
+        // These times are the fault.
+        sleep(Duration::from_secs(if at == 0 { first } else { next }));
+        lab.heal(&[node])?;
+    }
+    all_formed(lab)?;
+    ready(lab)?.until("the VMs continue", PATIENCE, || {
+        all.iter().try_for_each(|old| {
+            let now = vm(lab, old.name.as_str())?;
+            ensure!(now.state == ViewState::Running && now.node == old.node, "{now:?}");
+            count(lab, old.name.as_str()).map(drop)
+        })
+    })?;
+    // A container that restarts stays off.
+    ensure!(lab.nodes().filter(Container::is_on).count() == ALL.len(), "a node has restarted");
+    ensure!(processes()? == before, "a QEMU has ended");
+    println!("{nodes:?} without network for {first} s, healed {next} s apart: nothing has ended");
+    Ok(())
+}
+
+fn without_fencing_a_vm_needs_no_lease(lab: &Lab) -> Result<()> {
+    let node = lab.node("n4")?;
+    let turn = |on: bool| {
+        lab.cluster().edit(|file| file["availability"]["fencing"] = on.into())?;
+        apply(lab)
+    };
+    turn(false)?;
+    node.until("all nodes have confirmed it", PATIENCE, || {
+        let shown = trilith(lab, "cluster availability")?;
+        ensure!(shown.contains("VMs need no lease"), "{shown}");
+        node.shell(r#"grep '"protected":null' /run/trilith-keeper/orders.json"#)
+    })?;
+    cut_off(lab, "n4")?;
+    node.until("its session has ended", PATIENCE, || {
+        let (_, list) = trilith_tests::api::ask(lab, "n1", "/v1/nodes", &[])?;
+        (list["nodes"][3]["online"] == false).then_some(()).context("it has not")
+    })?;
+    node.shell("pgrep qemu-system && test ! -e /run/trilith-keeper/frozen")?;
+    lab.heal(&[])?;
+    all_formed(lab)?;
+    turn(true)?;
+    ready(lab)?;
+    ensure!(state(lab)?.fencing_off.is_none());
+    println!("without fencing, the VM of a node that is cut off runs on");
+    Ok(())
+}
+
+/// The command stands in for that of a former controller. No client of Ceph uses this address of n3.
+fn a_block_without_a_record_is_removed(lab: &Lab) -> Result<()> {
+    let node = lab.node("n1")?;
+    node.shell("timeout 60 ceph osd blocklist add 10.30.0.3:0/0")?;
+    node.until("Ceph admits the address again", PATIENCE, || {
+        let list = node.shell("timeout 60 ceph osd blocklist ls")?;
+        ensure!(!list.contains(":0/0 "), "{list}");
+        Ok(())
+    })?;
+    ready(lab).map(drop)
+}
