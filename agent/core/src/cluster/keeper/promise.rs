@@ -1,4 +1,4 @@
-//! What a node does without a lease, and what it reports about that.
+//! Decides the orders of a keeper for a time without a lease, and the report about them.
 //!
 //! A fence relies on the last report of a silent node. So a node promises more only after its keeper does it, and its keeper
 //! does less only after the smaller promise is on record.
