@@ -25,6 +25,8 @@ const RADOS: &str = "/usr/lib/trilith/trilith-rados";
 const MONITORS: Duration = Duration::from_secs(10);
 /// The longest time without progress of commands for volumes. Without a quorum of monitors, librados would wait for ever.
 const LIMIT: Duration = Duration::from_mins(2);
+/// The same for uploads. `qemu-img` reports only each percent of a conversion.
+const UPLOAD: Duration = Duration::from_hours(1);
 /// Maximum length of an error message, in bytes.
 const LONGEST: u64 = 4096;
 
@@ -154,13 +156,24 @@ async fn send(commands: &[Command], mut input: ChildStdin) -> Result<(), Program
 }
 
 /// Reads the answers until the program ends. During long commands, it writes spaces as long as they make progress.
-async fn receive(mut output: impl AsyncRead + Unpin) -> Result<Vec<Reply>, ProgramError> {
+async fn receive(output: impl AsyncRead + Unpin) -> Result<Vec<Reply>, ProgramError> {
+    let text = read_all(PROGRAM, output, LIMIT).await?;
+    let replies: Result<Vec<Reply>, _> = Deserializer::from_slice(&text).into_iter().collect();
+    Ok(replies?)
+}
+
+/// Reads the whole output of a program, which may pause for at most `limit`.
+async fn read_all(
+    program: &'static str,
+    mut output: impl AsyncRead + Unpin,
+    limit: Duration,
+) -> Result<Vec<u8>, ProgramError> {
     let mut text = Vec::new();
     loop {
-        let read = timeout(LIMIT, output.read_buf(&mut text)).await;
-        let read = read.map_err(|_| ProgramError::Late(LIMIT))?;
-        if read.map_err(|source| ProgramError::Talk { program: PROGRAM, source })? == 0 {
-            return Ok(Deserializer::from_slice(&text).into_iter().collect::<Result<_, _>>()?);
+        let read = timeout(limit, output.read_buf(&mut text)).await;
+        let read = read.map_err(|_| ProgramError::Late(limit))?;
+        if read.map_err(|source| ProgramError::Talk { program, source })? == 0 {
+            return Ok(text);
         }
     }
 }
@@ -239,20 +252,24 @@ impl Export {
 
 /// Runs `qemu-img` and returns its output.
 pub(crate) async fn qemu_img(arguments: &[&str]) -> Result<String, ProgramError> {
-    output(QEMU_IMG, arguments).await
+    let mut arguments = arguments.to_vec();
+    if arguments.first() == Some(&"convert") {
+        // Prints the progress.
+        arguments.insert(1, "-p");
+    }
+    output(QEMU_IMG, &arguments).await
 }
 
 /// Runs a program without input, and returns its output.
 async fn output(program: &'static str, arguments: &[&str]) -> Result<String, ProgramError> {
     let mut running = Running::start(program, arguments, Stdio::piped())?;
     drop(running.child.stdin.take());
-    let mut text = String::new();
-    if let Some(mut output) = running.child.stdout.take() {
-        let read = output.read_to_string(&mut text).await;
-        read.map_err(|source| ProgramError::Talk { program, source })?;
-    }
+    let text = match running.child.stdout.take() {
+        Some(output) => read_all(program, output, UPLOAD).await?,
+        None => Vec::new(),
+    };
     running.end().await?;
-    Ok(text)
+    Ok(String::from_utf8_lossy(&text).into_owned())
 }
 
 #[cfg(test)]
