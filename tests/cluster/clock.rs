@@ -9,7 +9,7 @@ use trilith_core::types::status::State;
 use trilith_tests::api::{COUNTER, prepare, trilith};
 use trilith_tests::failover::{is_ready, ready};
 use trilith_tests::lab::{Lab, Spec};
-use trilith_tests::quorums::{leader, sql, start, subject};
+use trilith_tests::quorums::{PATIENCE, leader, sql, start, subject};
 
 use crate::vms::{process, vms};
 
@@ -20,14 +20,36 @@ const LOOK: Duration = Duration::from_mins(1);
 const PERIOD: Duration = Duration::from_secs(2);
 
 #[test]
-fn a_wrong_clock_raises_no_alarm() -> Result<()> {
+fn a_wrong_clock_does_no_harm() -> Result<()> {
     let clocks = vec![("n2".to_owned(), "+600s".to_owned())];
     let lab = Lab::tied(&Spec { clocks, ..Spec::sample()? })?;
     start(&lab, &lab.names())?;
     prepare(&lab)?;
     is_ahead(&lab, 600)?;
     quorums_stay(&lab)?;
-    leases_outlast_steps(&lab)
+    leases_outlast_steps(&lab)?;
+    the_trash_outlasts_a_decider_that_is_ahead(&lab)
+}
+
+/// n2 has booted ten minutes ahead, and the lab does not let it correct its clock.
+fn the_trash_outlasts_a_decider_that_is_ahead(lab: &Lab) -> Result<()> {
+    let node = lab.node("n1")?;
+    node.until("the overview names the clock", PATIENCE, || {
+        node.shell("grep 'confirm the clock of n2' /run/trilith-monitor/overview.json")
+    })?;
+    trilith(lab, &format!("vm create brief {COUNTER} --on n2"))?;
+    trilith(lab, "vm delete --yes --keep 9m one")?;
+    for other in ["n1", "n3"] {
+        // The agent would start a stopped unit again.
+        lab.node(other)?.shell("systemctl kill --signal STOP trilith-controller")?;
+    }
+    trilith(lab, "vm delete --yes --keep 1s brief")?;
+    node.until("n2 has purged the VM whose time is over", PATIENCE, || {
+        let trash = trilith(lab, "vm trash")?;
+        ensure!(!trash.contains("brief"), "{trash}");
+        Ok(())
+    })?;
+    trilith(lab, "vm undelete one").map(drop)
 }
 
 /// Checks that the clock of n2 is about this number of seconds ahead.

@@ -6,7 +6,6 @@ mod dhcp6; // DHCP for IPv6
 pub(crate) mod dns; // names of VMs, and which questions are forwarded
 pub(crate) mod frames; // the Ethernet, IP and UDP headers of DHCP and router advertisements
 pub(crate) mod metadata; // the documents for cloud-init
-pub(crate) mod ntp; // the time
 #[cfg(test)]
 mod tests;
 

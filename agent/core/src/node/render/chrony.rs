@@ -8,6 +8,36 @@ use crate::config::cluster_file::NetworkName;
 use crate::node::services::owned::chrony::{CONFIG, UNIT};
 use crate::node::services::{Checker, Desired, DesiredUnit, File};
 
+/// The difference in seconds up to which clocks agree. It is below `maxchange`, so chrony corrects it.
+pub const TOLERANCE: u64 = 10;
+/// The options of a source that is a coordinator.
+const COORDINATOR: &str = "iburst minpoll 4 maxpoll 7";
+/// The line that only coordinators have.
+const ORPHAN: &str = "local stratum 10 orphan\n";
+
+/// The sources in a rendered `chrony.conf`.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Sources {
+    /// The time servers.
+    pub servers: Vec<String>,
+    /// The other coordinators.
+    pub coordinators: Vec<String>,
+    /// Whether this node is a coordinator.
+    pub coordinates: bool,
+}
+
+impl Sources {
+    /// Reads the text of the file.
+    pub fn of(config: &str) -> Self {
+        let hosts = |options: &str| {
+            let lines = config.lines().filter(|line| line.ends_with(options));
+            lines.filter_map(|line| line.split(' ').nth(1)).map(str::to_owned).collect()
+        };
+        let coordinates = config.contains(ORPHAN);
+        Self { servers: hosts(" iburst"), coordinators: hosts(COORDINATOR), coordinates }
+    }
+}
+
 /// chrony on every node.
 pub fn desired(facts: Facts<'_>) -> Desired {
     let mut desired = Desired::default();
@@ -26,7 +56,7 @@ fn config(facts: Facts<'_>) -> String {
     let kind = if facts.coordinates() { "peer" } else { "server" };
     for (node, address) in facts.coordinators(NetworkName::Cluster) {
         if node.id != facts.node.id {
-            let _ = writeln!(text, "{kind} {address} iburst minpoll 4 maxpoll 7");
+            let _ = writeln!(text, "{kind} {address} {COORDINATOR}");
         }
     }
     if facts.coordinates() {
@@ -41,9 +71,9 @@ fn config(facts: Facts<'_>) -> String {
 /// Settings of a coordinator as a time server.
 ///
 /// Without a better source, one coordinator is the reference for all nodes (`orphan`), always the same while it is
-/// reachable. So all nodes agree on the time even if it is wrong.
+/// reachable.
 fn service(facts: Facts<'_>) -> String {
-    let mut text = "local stratum 10 orphan\n".to_owned();
+    let mut text = ORPHAN.to_owned();
     let subnets =
         facts.config.networks.get(NetworkName::Cluster).into_iter().flat_map(|net| &net.subnets);
     for subnet in subnets {
@@ -52,10 +82,11 @@ fn service(facts: Facts<'_>) -> String {
     text
 }
 
-/// A clock that is wrong by more than a second is stepped at any time: certificates and Ceph's tickets need the correct
-/// time at once, and no component measures durations with this clock.
+/// chrony ignores errors of more than 15 seconds, because a single source can cause them. `trilith-clock.service` corrects
+/// those by a vote.
 const CLOCK: &str = "\
 makestep 1 -1
+maxchange 15 0 -1
 rtcsync
 driftfile /var/lib/chrony/drift
 dumpdir /var/lib/chrony
@@ -63,3 +94,18 @@ leapseclist /usr/share/zoneinfo/leap-seconds.list
 # chronyc works only on this node, through its socket.
 cmdport 0
 ";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_sources_are_read_from_the_rendered_file() {
+        let first = include_str!("../../../plans/render/eight-node1/etc/chrony/chrony.conf");
+        let last = include_str!("../../../plans/render/eight-node8/etc/chrony/chrony.conf");
+        let [first, last] = [first, last].map(Sources::of);
+        assert_eq!(first.servers, ["ntp1.example.net", "ntp2.example.net"]);
+        assert_eq!(first.coordinators, last.coordinators[1..]);
+        assert!(first.coordinates && !last.coordinates);
+    }
+}

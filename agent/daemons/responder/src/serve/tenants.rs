@@ -9,12 +9,12 @@ use socket2::{Domain, Socket, Type};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinSet, spawn_local, yield_now};
 use tokio::time::sleep;
+use trilith_core::cluster::clock::ntp;
 
 use super::datagrams::{Datagrams, Ends};
 use super::limits::{Permit, Purpose};
 use super::{FIRST_PAUSE, Shared, forward, insist, streams};
 use crate::answer::dns::{self, Decision, Query, Transport};
-use crate::answer::ntp;
 
 /// The size of the kernel's buffers for a TCP connection in bytes.
 const BUFFER: usize = 32 * 1024;

@@ -1,4 +1,4 @@
-//! NTP in server mode (RFC 5905), from the clock of the node.
+//! The messages of NTP (RFC 5905), for a client and for a server.
 //!
 //! The stratum, the leap indicator and the dispersion are constants and not measured: an answer claims a synchronised clock even
 //! if the node's chrony has no source, and announces no leap second. The real values are not available, because `adjtimex` needs
@@ -21,8 +21,23 @@ const REFERENCE: [u8; 4] = [127, 127, 1, 1];
 /// The seconds from 1900 to 1970.
 const UNIX_EPOCH: u64 = 2_208_988_800;
 
+/// A request of version 4. The answer repeats `nonce`, which takes the place of the transmit time.
+pub fn request(nonce: u64) -> Vec<u8> {
+    [&[(4 << 3) | CLIENT][..], &[0; 39], &nonce.to_be_bytes()].concat()
+}
+
+/// The time in an answer, in seconds since 1970; `None`: it is for another request, or the server is not synchronised.
+pub fn time(answer: &[u8], nonce: u64) -> Option<i64> {
+    let answer: &[u8; SIZE] = answer.first_chunk()?;
+    let (leap, mode, stratum) = (answer[0] >> 6, answer[0] & 7, answer[1]);
+    let is_valid = leap != 3 && mode == SERVER && (1..16).contains(&stratum);
+    let seconds = i64::from(u32::from_be_bytes(*answer[40..].first_chunk()?));
+    (is_valid && answer[24..32] == nonce.to_be_bytes())
+        .then_some((seconds - UNIX_EPOCH.cast_signed()).rem_euclid(1 << 32))
+}
+
 /// The answer to a client's request; `now` is the time since 1970.
-pub(crate) fn answer(request: &[u8], now: Duration) -> Option<Vec<u8>> {
+pub fn answer(request: &[u8], now: Duration) -> Option<Vec<u8>> {
     let request: &[u8; SIZE] = request.first_chunk()?;
     let (version, mode, poll) = ((request[0] >> 3) & 7, request[0] & 7, request[2]);
     if mode != CLIENT || !(1..=4).contains(&version) {

@@ -1,0 +1,40 @@
+//! The time for decisions ([`trilith_core::cluster::clock`]), as `trilith-clock.service` publishes it.
+
+use nix::time::{ClockId, clock_gettime};
+use trilith_core::cluster::clock::{Clock, Time};
+
+/// The file with the [`Clock`], in memory. It stays valid for the whole boot.
+pub const STATE: &str = "/run/trilith-clock/clock.json";
+
+/// The published clock; `None`: the service has not run yet.
+pub fn published() -> Option<Clock> {
+    serde_json::from_slice(&std::fs::read(STATE).ok()?).ok()
+}
+
+/// The time. Without a published clock, it is that of the system, and no time has certainly passed.
+pub fn time() -> Time {
+    let (uptime, system) = (uptime(), system());
+    let [now, steady] = [system, uptime].map(i64::cast_unsigned);
+    published()
+        .map_or(Time { now, passed: 0, confirmed: now, steady }, |it| it.time(uptime, system))
+}
+
+/// The best known time, in seconds since 1970-01-01 UTC.
+pub fn now() -> u64 {
+    time().now
+}
+
+/// The seconds since the boot, also while the machine was suspended.
+pub fn uptime() -> i64 {
+    seconds(ClockId::CLOCK_BOOTTIME)
+}
+
+/// The system clock, in seconds since 1970-01-01 UTC.
+pub fn system() -> i64 {
+    seconds(ClockId::CLOCK_REALTIME)
+}
+
+fn seconds(clock: ClockId) -> i64 {
+    // Both clocks exist on every Linux.
+    clock_gettime(clock).map_or(0, |time| time.tv_sec())
+}

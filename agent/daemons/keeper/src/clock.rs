@@ -1,0 +1,115 @@
+//! Compares the system clock with chrony's sources, steps it, and publishes the time ([`trilith_core::cluster::clock`]).
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::net::{SocketAddr, ToSocketAddrs as _, UdpSocket};
+use std::path::Path;
+use std::time::Duration;
+use std::{fs, io, thread};
+
+use anyhow::{Context as _, Result};
+use nix::sys::time::TimeSpec;
+use nix::time::{ClockId, clock_settime};
+use sd_notify::NotifyState;
+use tokio::sync::watch;
+use trilith_clock::{STATE, published, system, uptime};
+use trilith_core::cluster::clock::{Clock, Readings, Saved, agree, ntp};
+use trilith_core::config::secrets::certificate::Certificate;
+use trilith_core::node::render::chrony::Sources;
+use trilith_core::node::render::ports::NTP;
+use trilith_core::node::services::owned::{chrony, keeper};
+
+use crate::wire;
+
+/// The file with the [`Saved`] time.
+const SAVED: &str = "/var/lib/trilith-clock/time.json";
+/// The seconds between two writes of it.
+const SAVE: i64 = 600;
+/// The seconds between two requests to a time server, as chrony's shortest interval.
+const POLL: u64 = 64;
+/// The seconds between two votes while the time is not confirmed, and afterwards.
+const PAUSES: (u64, u64) = (1, 10);
+
+/// Runs until the program is stopped. It restarts with chrony, so the sources are read once.
+pub(crate) fn run() -> Result<()> {
+    let config = fs::read_to_string(chrony::CONFIG).context("cannot read chrony's settings")?;
+    let Sources { servers, coordinators, coordinates } = Sources::of(&config);
+    let mut clock = published().unwrap_or_else(|| {
+        let (saved, readings) = (wire::load(SAVED).ok(), local());
+        let clock = Clock::boot(saved, &readings);
+        step(readings.own, clock.base);
+        clock
+    });
+    let publish = |it: &Clock| wire::store(STATE, it).context("cannot publish the time");
+    publish(&clock)?;
+    sd_notify::notify(&[NotifyState::Ready])?;
+    let (servers, mut due) = (follow(servers)?, 0);
+    loop {
+        let coordinators = coordinators.iter().map(|host| base_of(host)).collect();
+        let servers = servers.borrow().clone();
+        let readings = Readings { coordinates, coordinators, servers, ..local() };
+        clock.update(&readings);
+        publish(&clock)?;
+        step(readings.own, clock.base);
+        if let Some(saved) = clock.saved(readings.uptime).filter(|_| readings.uptime >= due) {
+            save(saved).unwrap_or_else(|error| eprintln!("cannot write {SAVED}: {error}"));
+            due = readings.uptime + SAVE;
+        }
+        pause(if clock.is_confirmed { PAUSES.1 } else { PAUSES.0 });
+    }
+}
+
+/// The readings that need no network.
+fn local() -> Readings {
+    let pem = fs::read_to_string(Path::new(keeper::SECRETS).join("node.pem")).unwrap_or_default();
+    let (issued, uptime) = (Certificate::read(&pem).map_or(0, |it| it.not_before), uptime());
+    Readings { uptime, own: system() - uptime, issued, ..Readings::default() }
+}
+
+/// Asks the time servers in a thread, because the search for a name can take long.
+fn follow(servers: Vec<String>) -> io::Result<watch::Receiver<Vec<Option<i64>>>> {
+    let (sender, bases) = watch::channel(vec![None; servers.len()]);
+    thread::Builder::new().spawn(move || {
+        while sender.send(servers.iter().map(|host| base_of(host)).collect()).is_ok() {
+            pause(POLL);
+        }
+    })?;
+    Ok(bases)
+}
+
+fn base_of(host: &str) -> Option<i64> {
+    (host, NTP).to_socket_addrs().ok()?.find_map(ask).map(|time| time - uptime())
+}
+
+fn ask(server: SocketAddr) -> Option<i64> {
+    let socket = UdpSocket::bind(if server.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
+    socket.set_read_timeout(Some(Duration::from_secs(1))).ok()?;
+    socket.connect(server).ok()?;
+    let (nonce, mut answer, begin) = (RandomState::new().hash_one(server), [0; 48], uptime());
+    socket.send(&ntp::request(nonce)).ok()?;
+    let length = socket.recv(&mut answer).ok()?;
+    // An answer is outdated if this process has stood still.
+    ntp::time(&answer[..length], nonce).filter(|_| uptime() - begin <= 2)
+}
+
+/// Steps the system clock from one base to another. A container shares the clock of its host, and leaves it alone.
+fn step(from: i64, to: i64) {
+    if agree(from, to) || Path::new("/run/systemd/container").exists() {
+        return;
+    }
+    match clock_settime(ClockId::CLOCK_REALTIME, TimeSpec::new(to + uptime(), 0)) {
+        Ok(()) => eprintln!("the clock was stepped by {:+} s", to - from),
+        Err(error) => eprintln!("cannot step the clock by {:+} s: {error}", to - from),
+    }
+}
+
+fn save(saved: Saved) -> io::Result<()> {
+    let beside = format!("{SAVED}.new");
+    fs::write(&beside, serde_json::to_vec(&saved)?)?;
+    fs::File::open(&beside)?.sync_all()?;
+    fs::rename(beside, SAVED)
+}
+
+#[expect(clippy::disallowed_methods, reason = "the step of another clock is no event")]
+fn pause(seconds: u64) {
+    thread::sleep(Duration::from_secs(seconds));
+}
