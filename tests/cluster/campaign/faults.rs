@@ -207,6 +207,7 @@ impl Fault {
                 "nft 'table inet deaf {{ chain in {{ type filter hook input priority -1; tcp sport {KEEPER} drop; \
                  tcp dport {KEEPER} drop; }}; }}'"
             )),
+            Kind::Stopped(KEEPER_UNIT) => node.shell("systemctl service-watchdogs no").and_then(|_| signal(&node, "STOP", KEEPER_UNIT)),
             Kind::Stopped(unit) => signal(&node, "STOP", unit),
             Kind::Killed(unit) => signal(&node, "KILL", unit),
             Kind::Handover => trilith(lab, &format!("cluster primary {name}")),

@@ -198,6 +198,7 @@ fn a_port_is_closed_without_the_lease(lab: &Lab) -> Result<()> {
     trilith(lab, "cluster hold --for 10m")?;
     let node = node(lab, &vm(lab, "web1")?)?;
     let answers = || run(lab.outside("ping").args(["-c", "2", "-W", "1", "172.16.0.77"]));
+    node.shell("systemctl service-watchdogs no")?;
     node.shell("systemctl kill --signal STOP trilith-keeper")?;
     node.until("the VM is silent", SOON, || answers().err().context("it answers"))?;
     node.shell("systemctl kill --signal CONT trilith-keeper")?;

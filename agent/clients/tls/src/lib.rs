@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use rustls::client::{Resumption, WantsClientCert};
+use rustls::client::{Resumption, WantsClientCert, WebPkiServerVerifier};
 use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -14,7 +14,10 @@ use rustls::version::TLS13;
 use rustls::{ClientConfig, CommonState, ConfigBuilder, RootCertStore, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
+use undated::Undated;
+
 pub mod unchecked; // a client that accepts any certificate
+mod undated; // checks certificates without their dates
 
 /// Both ends of connections with the certificate of this node.
 #[derive(Clone)]
@@ -31,7 +34,15 @@ impl Ends {
     /// # Errors
     /// A file is missing or invalid.
     pub fn read(folder: &Path) -> io::Result<Self> {
-        read(folder).map_err(|error| unusable(folder, &*error))
+        read(folder, true).map_err(|error| unusable(folder, &*error))
+    }
+
+    /// The same for connections that must outlast a wrong clock and an expired certificate: both ends ignore the dates.
+    ///
+    /// # Errors
+    /// A file is missing or invalid.
+    pub fn undated(folder: &Path) -> io::Result<Self> {
+        read(folder, false).map_err(|error| unusable(folder, &*error))
     }
 }
 
@@ -61,15 +72,21 @@ fn client(folder: &Path) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>,
     Ok(client.with_protocol_versions(&[&TLS13])?.with_root_certificates(roots(folder)?))
 }
 
-fn read(folder: &Path) -> Result<Ends, Box<dyn Error>> {
+fn read(folder: &Path, checks_dates: bool) -> Result<Ends, Box<dyn Error>> {
     let own: Vec<_> =
         CertificateDer::pem_file_iter(folder.join("node.pem"))?.collect::<Result<_, _>>()?;
     let key = PrivateKeyDer::from_pem_file(folder.join("node.key"))?;
     let (roots, provider) = (Arc::new(roots(folder)?), Arc::new(default_provider()));
     let mut client = client(folder)?.with_client_auth_cert(own.clone(), key.clone_key())?;
     client.resumption = Resumption::disabled();
-    let clients =
-        WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider)).build()?;
+    let mut clients =
+        WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))
+            .build()?;
+    if !checks_dates {
+        let servers = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider));
+        client.dangerous().set_certificate_verifier(Arc::new(Undated(servers.build()?)));
+        clients = Arc::new(Undated(clients));
+    }
     let mut server = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])?
         .with_client_cert_verifier(clients)

@@ -4,9 +4,10 @@
 //! A lease ends a second after the last request, so nothing may delay this program: it is locked in memory, has real-time
 //! priority, and its main thread waits for no disk. If it fails, the kernel ends its leases.
 //!
-//! `trilith-keeper guard` is the second process on a node with PCI devices for VMs.
+//! `trilith-keeper guard` is the second process on a node with PCI devices for VMs. `trilith-keeper clock` keeps the time.
 
 mod announce; // the frames that tell neighbours where an address is
+mod clock; // compares and steps the clock, in a process of its own
 mod floating; // adds and removes the floating addresses
 mod freezer; // stops and continues VMs
 mod guard; // ends VMs with PCI devices, in a process of its own
@@ -15,6 +16,7 @@ mod local; // the socket for the controller
 mod log; // messages that never wait for the journal
 mod node; // carries out the decisions
 mod peers; // connections between the keepers
+mod watchdog; // signs of life for systemd
 mod wire; // messages as lines of JSON
 
 use std::cell::RefCell;
@@ -42,8 +44,11 @@ fn main() -> ExitCode {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         LocalSet::new().block_on(&runtime, run())
     };
-    let is_guard = std::env::args().nth(1).is_some_and(|mode| mode == "guard");
-    let ended = if is_guard { guard::run() } else { keep() };
+    let ended = match std::env::args().nth(1).as_deref() {
+        Some("guard") => guard::run(),
+        Some("clock") => clock::run(),
+        _ => keep(),
+    };
     match ended {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -66,6 +71,7 @@ async fn run() -> Result<()> {
     spawn_local(floating::keep(node.borrow().floating.subscribe()));
     peers::start(&settings, &node)?;
     local::start(&node)?;
+    watchdog::start().context("cannot open a socket for systemd's watchdog")?;
     loop {
         // Cancel-safe: all three are documented as such.
         tokio::select! {

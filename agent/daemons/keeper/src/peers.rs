@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use socket2::SockRef;
 use tokio::io::{AsyncBufRead, AsyncWrite, BufReader, split};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::task::spawn_local;
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::task::{JoinSet, spawn_local};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use trilith_core::cluster::keeper::Peer;
 use trilith_core::node::render::keeper::Settings;
@@ -29,9 +29,13 @@ use crate::wire;
 /// The time between two attempts to connect. TCP's own pauses would grow beyond the time of a lease.
 const AGAIN: Duration = Duration::from_millis(250);
 /// The time after which a connection ends whose packets are not acknowledged.
-const UNACKNOWLEDGED: Duration = Duration::from_secs(1);
-/// The time after which a connection without messages ends.
+const UNACKNOWLEDGED: Duration = Duration::from_secs(2);
+/// The time after which a connection without messages ends, and an attempt to connect.
 const IDLE: Duration = Duration::from_secs(3);
+/// The traffic class with DSCP CS6, for network control (RFC 4594).
+const CLASS: u32 = 48 << 2;
+/// `TC_PRIO_INTERACTIVE`, for the queues of this node.
+const PRIORITY: u32 = 6;
 /// The longest message in bytes.
 const LONGEST: u64 = 4096;
 
@@ -47,19 +51,48 @@ struct Peers {
 
 /// Starts the clients, and on a coordinator the servers.
 pub(crate) fn start(settings: &Settings, node: &Shared) -> io::Result<()> {
-    let (node, ends) = (Rc::clone(node), Ends::read(Path::new(SECRETS))?);
+    let (node, ends) = (Rc::clone(node), Ends::undated(Path::new(SECRETS))?);
     let peers =
         Rc::new(Peers { node, ends, names: settings.names.clone(), storage: settings.storage });
     for (voter, addresses) in &settings.voters {
         for address in addresses.iter().map(|ip| SocketAddr::new(*ip, KEEPER)) {
             if *voter == settings.node {
-                spawn_local(Rc::clone(&peers).listen(bind(address)?));
+                let listener = bind(address)?;
+                prefer(&SockRef::from(&listener), address)?;
+                spawn_local(Rc::clone(&peers).listen(listener));
             } else {
                 spawn_local(Rc::clone(&peers).follow(*voter, address));
             }
         }
     }
     Ok(())
+}
+
+/// Marks the packets of a socket, so that queues can send them before bulk traffic.
+fn prefer(socket: &SockRef<'_>, address: SocketAddr) -> io::Result<()> {
+    if address.is_ipv4() { socket.set_tos_v4(CLASS) } else { socket.set_tclass_v6(CLASS) }?;
+    // Setting the class resets the priority.
+    socket.set_priority(PRIORITY)
+}
+
+async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    prefer(&SockRef::from(&socket), address)?;
+    timeout(IDLE, socket.connect(address)).await?
+}
+
+/// Begins attempts until one ends. They overlap, so that a slow path works, and one that returns is used at once.
+async fn first<T: Send + 'static, F>(mut attempt: impl FnMut() -> F) -> io::Result<T>
+where
+    F: Future<Output = io::Result<T>> + Send + 'static,
+{
+    let mut attempts = JoinSet::new();
+    loop {
+        attempts.spawn(attempt());
+        if let Ok(Some(ended)) = timeout(AGAIN, attempts.join_next()).await {
+            return ended?;
+        }
+    }
 }
 
 impl Peers {
@@ -83,7 +116,7 @@ impl Peers {
         address: SocketAddr,
         has_answered: &mut bool,
     ) -> io::Result<Infallible> {
-        let stream = timeout(AGAIN, TcpStream::connect(address)).await??;
+        let stream = first(|| connect(address)).await?;
         stream.set_nodelay(true)?;
         SockRef::from(&stream).set_tcp_user_timeout(Some(UNACKNOWLEDGED))?;
         let name = self.names.get(&voter).cloned().unwrap_or_default();
@@ -123,6 +156,7 @@ impl Peers {
 
     /// Checks that a client is the node that it names, and then answers it in a task of its own.
     async fn admit(self: Rc<Self>, stream: TcpStream) -> io::Result<()> {
+        prefer(&SockRef::from(&stream), stream.local_addr()?)?;
         let over_storage = Some(stream.local_addr()?.ip().to_canonical()) == self.storage;
         let stream = timeout(HANDSHAKE, self.ends.server.accept(stream)).await??;
         let mut stream = BufReader::with_capacity(256, stream);
@@ -148,5 +182,32 @@ impl Peers {
                 timeout(IDLE, wire::write(&mut stream, &answer)).await??;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_slow_attempt_succeeds_while_others_hang() {
+        let mut number = 0;
+        let attempt = || {
+            number += 1;
+            let (own, takes) = (number, if number == 2 { 2 } else { 200 });
+            async move {
+                sleep(AGAIN * takes).await;
+                Ok(own)
+            }
+        };
+        assert_eq!(first(attempt).await.unwrap(), 2);
+    }
+
+    #[tokio::test]
+    async fn a_connection_has_the_class_and_the_priority() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let stream = connect(listener.local_addr().unwrap()).await.unwrap();
+        let socket = SockRef::from(&stream);
+        assert_eq!((socket.tos_v4().unwrap() >> 2, socket.priority().unwrap()), (48, 6));
     }
 }
