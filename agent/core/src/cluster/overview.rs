@@ -23,6 +23,7 @@ use crate::types::subject::Subject as _;
 
 mod attention; // problems that need a person
 mod availability; // problems of high availability
+mod clocks; // wrong clocks, and silent time servers
 mod faults; // faults of nodes, with their symptoms
 mod forecasts; // problems that announce themselves
 mod observations; // the observations of the monitors

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use axum::http::Uri;
 use axum::http::uri::PathAndQuery;
@@ -232,7 +231,7 @@ pub(crate) fn revision(vm: &Versioned<Vm>) -> Revision {
 
 /// The present time, in seconds since 1970-01-01 UTC.
 pub(crate) fn now() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
+    trilith_clock::now()
 }
 
 /// The secret of a new token or ticket.

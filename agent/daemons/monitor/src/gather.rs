@@ -39,7 +39,8 @@ pub(crate) async fn report(monitor: &Monitor) -> Report {
     let state = monitor.state();
     let crashed = state.crashes.iter().filter(|(_, at)| now().abs_diff(**at) < monitor.aftermath());
     let crashed = crashed.map(|(unit, _)| unit.clone()).collect();
-    Report { status, vitals: Some(Vitals { crashed, ..state.vitals.clone() }) }
+    let clock = trilith_clock::published().and_then(|it| it.fault);
+    Report { status, vitals: Some(Vitals { crashed, clock, ..state.vitals.clone() }) }
 }
 
 /// Asks a node. Without its monitor, as in an older release, the agent answers.

@@ -14,7 +14,7 @@ use trilith_core::cluster::overview::Service;
 use trilith_core::node::patroni::Account;
 
 use crate::client::bad;
-use crate::monitor::{Monitor, every, now};
+use crate::monitor::{Monitor, every};
 
 /// The time limit of a statement with its connection.
 const LIMIT: Duration = Duration::from_secs(15);
@@ -101,7 +101,10 @@ pub(crate) async fn keep(monitor: &Monitor) {
 }
 
 fn oldest(monitor: &Monitor) -> i64 {
-    now().saturating_sub(monitor.settings.history.events.as_duration().as_secs()).cast_signed()
+    trilith_clock::time()
+        .passed
+        .saturating_sub(monitor.settings.history.events.as_duration().as_secs())
+        .cast_signed()
 }
 
 /// Runs a statement on the leader of Postgres. Statements are rare, so each has its own connection.

@@ -48,6 +48,8 @@ pub struct Vitals {
     pub crashed: BTreeSet<String>,
     /// The nodes that it has tried on the upstream network, if none of them has answered.
     pub unreached: BTreeSet<NodeId>,
+    /// The problem of its clock.
+    pub clock: Option<crate::cluster::clock::Fault>,
     /// The disks with SMART, by the kernel's name.
     pub disks: BTreeMap<String, DiskWear>,
     /// The sensors near their critical temperature, in degrees Celsius.

@@ -78,6 +78,8 @@ pub enum Cause {
     Space,
     /// The processes of a node wait for memory or disks.
     Pressure,
+    /// Clocks differ, or no time server answers.
+    Clock,
     /// Certificates expire soon.
     Certificate,
     /// The signatures of releases expire soon.
@@ -106,6 +108,7 @@ impl Cause {
             Self::Heat => "the server may slow down or switch off",
             Self::Space => "then no VM can write to its disks",
             Self::Pressure => "VMs and storage are slow",
+            Self::Clock => "with a wrong clock, nodes can refuse certificates and Ceph's tickets",
             Self::Certificate => "then the node drops out of the cluster",
             Self::Signatures => "nodes refuse releases with expired signatures",
             Self::Receiver => "people may miss alerts",

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
 use std::mem;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
@@ -98,7 +98,7 @@ impl Lead {
         records: Records,
     ) -> Result<(), StoreError> {
         let nodes = Arc::clone(&self.nodes);
-        let failures = Failures::read(&nodes, cache, now());
+        let failures = Failures::read(&nodes, cache, trilith_clock::time().confirmed);
         self.stopwatch.look(&failures);
         if !self.lock(store, cache, &failures.failed).await? {
             return Ok(());
@@ -128,12 +128,14 @@ impl Lead {
         }
         let mut results: Vec<Change> = tasks::changes(cache, &view);
         results.extend(self.bmcs.round(&self.nodes, &failures, (cache, &self.access)));
-        let (changes, mut jobs) = steps::sort(next(&view), &view.vms, &versions);
+        let time = trilith_clock::time();
+        let (changes, mut jobs) =
+            steps::sort(time.permit(next(&view), &view), &view.vms, &versions);
         self.held.retain(|_, until| *until > Instant::now());
         jobs.retain(|job| job.task != Task::Count || !self.held.contains_key(&job.vm.id));
         self.work.start(jobs);
         steps::write(store, &changes).await?;
-        steps::write(store, &self.removals.round(cache, view.now)).await?;
+        steps::write(store, &self.removals.round(cache, time.passed)).await?;
         let mut results: Vec<Changes> = results.into_iter().map(|it| vec![it]).collect();
         results.extend(steps::progress(&self.work.rollbacks(), cache, &self.access));
         steps::write(store, &results).await
@@ -249,5 +251,5 @@ fn lock() -> String {
 
 /// The time in seconds since 1970-01-01 UTC.
 pub(super) fn now() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
+    trilith_clock::now()
 }

@@ -59,8 +59,11 @@ fn due(vm: &Vm, view: &View) -> Option<u64> {
 /// the oldest first.
 #[must_use]
 pub fn pruned(vm: Vm, all: &[Snapshot]) -> Vm {
-    let Some(Schedule { keep, every: _ }) = vm.spec.snapshots else { return vm };
-    let own: Vec<&Snapshot> = all.iter().filter(|snapshot| snapshot.is_scheduled()).collect();
+    let Some(Schedule { keep, every }) = vm.spec.snapshots else { return vm };
+    // Snapshots from a clock that was ahead must not displace the newest ones.
+    let end = vm.scheduled + u64::from(every.max(SHORTEST));
+    let counts = |it: &&Snapshot| it.is_scheduled() && (vm.scheduled == 0 || it.created < end);
+    let own: Vec<&Snapshot> = all.iter().filter(counts).collect();
     match own.first().filter(|_| own.len() > usize::from(keep)) {
         Some(oldest) => begun(&vm, Action::Delete, Snapshot::clone(oldest)),
         None => vm,
@@ -140,6 +143,14 @@ mod tests {
             |all: &[Snapshot]| pruned(vm.clone(), all).snapshot.map(|it| it.snapshot.created);
         assert_eq!(deleted(&[own.clone(), auto(3), auto(4)]), None);
         assert_eq!(deleted(&[own, auto(3), auto(4), auto(5)]), Some(3));
+    }
+
+    #[test]
+    fn snapshots_from_the_future_do_not_displace_a_new_one() {
+        let vm = Vm { scheduled: START, ..hourly() };
+        let times = [START, START + 48 * HOUR, START + 49 * HOUR];
+        let all = times.map(|time| Snapshot::new(&vm, name(time).unwrap(), time));
+        assert_eq!(pruned(vm, &all).snapshot, None);
     }
 
     #[test]
