@@ -12,6 +12,7 @@ mod plan; // the description of a lab
 mod power; // start, stop, kill and wipe
 mod slots; // stand-ins for root slots and boot loader
 mod space; // checks the free space for the nodes' data
+mod time_server; // answers NTP at the gateways
 mod units; // unit processes, and what the agent logs about them
 mod wiring; // cables, and network partitions
 

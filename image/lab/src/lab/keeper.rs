@@ -225,6 +225,7 @@ pub fn reap(tied: bool) -> Result<()> {
     let mut child = SigSet::empty();
     child.add(Signal::SIGCHLD);
     child.thread_block()?;
+    super::time_server::start()?;
     say_ready()?;
     let reaper = thread::spawn(move || reap_all(child));
     if tied {
