@@ -19,6 +19,7 @@ use outlets::Outlets;
 use redfish::Redfish;
 
 mod ipmi; // BMCs, with ipmitool
+mod logins; // pauses after a refused login
 mod outlets; // PDUs, with fence-agents
 mod redfish; // BMCs, over HTTPS
 

@@ -10,11 +10,14 @@ use trilith_core::config::cluster_file::PduAgent;
 use trilith_core::node::render::rollout::settings::{NodeEntry, OutletEntry};
 use trilith_core::types::names::Host;
 
-use super::{PowerError, last_line, password, run};
+use super::logins::{password, refused};
+use super::{PowerError, last_line, run};
 use crate::program::program;
 
 /// The exit status of the action `status` for an outlet that is off. Wrong options give the same.
 const OFF: i32 = 2;
+/// The messages of the SNMP tools for a wrong account.
+const REFUSALS: [&str; 2] = ["Authentication failure", "Unknown user name"];
 
 /// All outlets of the server.
 pub(crate) struct Outlets<'a>(&'a [OutletEntry]);
@@ -78,8 +81,11 @@ async fn act(outlet: &OutletEntry, action: &str) -> Result<String, PowerError> {
     if output.status.success() || (action == "status" && output.status.code() == Some(OFF)) {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
-    // The first line has the reason, after the time.
     let errors = String::from_utf8_lossy(&output.stderr);
+    if REFUSALS.iter().any(|it| errors.contains(it)) {
+        return Err(refused(login));
+    }
+    // The first line has the reason, after the time.
     let reason =
         errors.lines().find_map(|line| line.split_once("ERROR: ")).map_or(&*errors, |it| it.1);
     let reason = last_line(reason.as_bytes());

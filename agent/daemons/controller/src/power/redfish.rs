@@ -2,13 +2,12 @@
 //! password.
 
 use std::fmt::Display;
-use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::Body;
-use axum::http::{Method, Request};
+use axum::body::{Body, Bytes};
+use axum::http::{Method, Request, Response, StatusCode, Uri};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use ring::digest::{SHA256, digest};
@@ -20,15 +19,17 @@ use tokio_rustls::client::TlsStream;
 use trilith_core::cluster::fencing::bmc::{self, Server, Servers};
 use trilith_core::node::render::rollout::settings::BmcEntry;
 use trilith_core::types::names::{Host, NodeId, hex};
-use trilith_http::HttpError;
 
-use super::{LIMIT, PowerError, last_line, password};
+use super::logins::{password, refused};
+use super::{LIMIT, PowerError, last_line};
 
 const PORT: u16 = 443;
 /// The time limit for a connection with its handshake.
 const CONNECT: Duration = Duration::from_secs(5);
 /// The most servers behind one BMC, as in an enclosure for blades.
 const MOST: usize = 32;
+/// The most redirects of one request. Older BMCs redirect each path without a final slash.
+const REDIRECTS: usize = 3;
 
 /// One server of the BMC.
 pub(crate) struct Redfish<'a> {
@@ -78,16 +79,51 @@ impl<'a> Redfish<'a> {
 
 /// Reads a path, or sends a command to it. An answer that is no JSON is null.
 async fn ask(bmc: &BmcEntry, path: &str, command: Option<Value>) -> Result<Value, PowerError> {
-    let login = &bmc.login;
-    let account = BASE64_STANDARD.encode(format!("{}:{}", login.user, password(login)?));
-    let stream =
-        timeout(CONNECT, connect(&login.address)).await.map_err(|_| failed("no connection"))?;
-    let stream = stream.map_err(failed)?;
-    check_certificate(bmc, &stream)?;
-    let host = match &login.address {
+    let mut place = (PORT, path.to_owned());
+    for _ in 0..=REDIRECTS {
+        let answer = timeout(LIMIT, send(bmc, &place, command.as_ref())).await;
+        let answer = answer.map_err(|_| failed("no answer in time"))??;
+        match answer.status() {
+            code if code.is_success() => {
+                return Ok(serde_json::from_slice(answer.body()).unwrap_or_default());
+            }
+            StatusCode::UNAUTHORIZED => return Err(refused(&bmc.login)),
+            code => place = redirect(&answer, &host(bmc), place.0).ok_or_else(|| failed(code))?,
+        }
+    }
+    Err(failed("too many redirects"))
+}
+
+/// The port and the path at which a request must be repeated; `None`: there is no redirect to HTTPS on the same host.
+fn redirect<B>(answer: &Response<B>, host: &str, port: u16) -> Option<(u16, String)> {
+    let repeats = matches!(answer.status().as_u16(), 301 | 302 | 307 | 308);
+    let to: Uri =
+        answer.headers().get("location").filter(|_| repeats)?.to_str().ok()?.parse().ok()?;
+    let path = to.path_and_query()?.to_string();
+    let Some(other) = to.host() else { return Some((port, path)) };
+    let is_same = to.scheme_str() == Some("https") && other.eq_ignore_ascii_case(host);
+    is_same.then(|| (to.port_u16().unwrap_or(PORT), path))
+}
+
+/// The BMC as the host of a URL.
+fn host(bmc: &BmcEntry) -> String {
+    match &bmc.login.address {
         Host::Address(IpAddr::V6(address)) => format!("[{address}]"),
         other => other.to_string(),
-    };
+    }
+}
+
+async fn send(
+    bmc: &BmcEntry,
+    (port, path): &(u16, String),
+    command: Option<&Value>,
+) -> Result<Response<Bytes>, PowerError> {
+    let login = &bmc.login;
+    let account = BASE64_STANDARD.encode(format!("{}:{}", login.user, password(login)?));
+    let stream = timeout(CONNECT, connect(&login.address, *port)).await;
+    let stream = stream.map_err(|_| failed("no connection"))??;
+    check_certificate(bmc, &stream)?;
+    let host = if *port == PORT { host(bmc) } else { format!("{}:{port}", host(bmc)) };
     let request =
         Request::builder().method(if command.is_some() { Method::POST } else { Method::GET });
     let request =
@@ -95,18 +131,26 @@ async fn ask(bmc: &BmcEntry, path: &str, command: Option<Value>) -> Result<Value
     let request =
         request.header("accept", "application/json").header("content-type", "application/json");
     let request = request.body(command.map_or_else(Body::empty, |it| it.to_string().into()));
-    match trilith_http::ask(stream, request.map_err(failed)?, LIMIT).await {
-        Ok(answer) => Ok(serde_json::from_slice(&answer).unwrap_or_default()),
-        Err(HttpError::Refused { code, .. }) => Err(failed(code)),
-        Err(error) => Err(failed(error)),
-    }
+    let answer = trilith_http::send(stream, request.map_err(failed)?).await.map_err(failed)?;
+    let (head, body) = answer.into_parts();
+    // Only a success needs its body, and some BMCs cut the others short.
+    let body = if head.status.is_success() {
+        trilith_http::body(body).await.map_err(failed)?
+    } else {
+        Bytes::new()
+    };
+    Ok(Response::from_parts(head, body))
 }
 
-async fn connect(host: &Host) -> io::Result<TlsStream<TcpStream>> {
-    let stream = TcpStream::connect((host.to_string(), PORT)).await?;
-    let client = trilith_tls::unchecked::config().map_err(io::Error::other)?;
-    let name = host.to_string().try_into().map_err(io::Error::other)?;
-    TlsConnector::from(Arc::new(client)).connect(name, stream).await
+async fn connect(host: &Host, port: u16) -> Result<TlsStream<TcpStream>, PowerError> {
+    let stream = TcpStream::connect((host.to_string(), port)).await.map_err(failed)?;
+    let client = trilith_tls::unchecked::config().map_err(failed)?;
+    let name = host.to_string().try_into().map_err(failed)?;
+    TlsConnector::from(Arc::new(client)).connect(name, stream).await.map_err(|error| {
+        PowerError::Failed(format!(
+            "TLS with its BMC fails ({error}): update its firmware and give it a new certificate with at least 2048 bits, or write `protocol: ipmi` below `bmc`"
+        ))
+    })
 }
 
 fn check_certificate(bmc: &BmcEntry, stream: &TlsStream<TcpStream>) -> Result<(), PowerError> {
@@ -128,4 +172,22 @@ fn failed(why: impl Display) -> PowerError {
         "its BMC does not answer or refuses ({}): check address, user, password, and that Redfish is on",
         last_line(why.to_string().as_bytes())
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn redirects_are_followed_only_to_https_on_the_same_host() {
+        let next = |code: u16, to: &str| {
+            let answer = Response::builder().status(code).header("location", to).body(()).unwrap();
+            redirect(&answer, "bmc", PORT)
+        };
+        assert_eq!(next(308, "/redfish/v1/Systems/"), Some((443, "/redfish/v1/Systems/".into())));
+        assert_eq!(next(301, "https://BMC:8443/a/"), Some((8443, "/a/".into())));
+        for (code, to) in [(308, "https://other/a"), (308, "http://bmc/a"), (303, "/a")] {
+            assert_eq!(next(code, to), None, "{to}");
+        }
+    }
 }

@@ -14,7 +14,7 @@ use trilith_zookeeper::{Access, Cache, Change, data};
 use super::failures::Failures;
 use crate::power::{Device, Switch};
 
-/// The pause after a check without problems, and after one with some.
+/// The pause between two checks of all nodes, and between those of the nodes with a problem.
 const PAUSES: (Duration, Duration) = (Duration::from_mins(5), Duration::from_secs(30));
 
 /// The running check. It ends with this value.
@@ -23,6 +23,8 @@ pub(super) struct Bmcs {
     task: JoinSet<Problems>,
     /// The time of the next check; `None`: now.
     due: Option<Instant>,
+    /// The time from which a check includes all nodes.
+    all_due: Option<Instant>,
     /// The result of the last one.
     problems: Option<Problems>,
 }
@@ -36,11 +38,15 @@ impl Bmcs {
         (cache, access): (&Cache, &[Access]),
     ) -> Option<Change> {
         if let Some(Ok(problems)) = self.task.try_join_next() {
-            self.due = Some(Instant::now() + if problems.is_empty() { PAUSES.0 } else { PAUSES.1 });
+            self.due = Some(Instant::now() + PAUSES.1);
             self.problems = Some(problems);
         }
         if self.task.is_empty() && self.due.is_none_or(|due| due <= Instant::now()) {
-            self.task.spawn(check(Arc::clone(nodes), failures.servers()));
+            let only = self.problems.clone().filter(|_| self.all_due > Some(Instant::now()));
+            if only.is_none() {
+                self.all_due = Some(Instant::now() + PAUSES.0);
+            }
+            self.task.spawn(check(Arc::clone(nodes), failures.servers(), only));
         }
         let (problems, path) = (self.problems.as_ref()?, PROBLEMS.to_owned());
         match cache.get::<Problems>(PROBLEMS).ok()? {
@@ -60,9 +66,15 @@ impl Bmcs {
     }
 }
 
-async fn check(nodes: Arc<BTreeMap<NodeId, NodeEntry>>, servers: Servers) -> Problems {
+async fn check(
+    nodes: Arc<BTreeMap<NodeId, NodeEntry>>,
+    servers: Servers,
+    only: Option<Problems>,
+) -> Problems {
     let mut problems = Problems::new();
-    for (id, node) in nodes.iter() {
+    for (id, node) in
+        nodes.iter().filter(|(id, _)| only.as_ref().is_none_or(|it| it.contains_key(id)))
+    {
         let mut reasons = Vec::new();
         for device in Device::all_of(node) {
             let opened = Switch::open(device, (*id, node), &servers).await;
