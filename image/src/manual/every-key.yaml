@@ -16,6 +16,7 @@ dns:
 links:
   nic0:
     nic: {name: enp65s0f0}
+    card: {tso: false, gro: false, fec: rs, firmware_lldp: false}
   nic1:
     nic: {path: "0000:41:00.1"}
   front:

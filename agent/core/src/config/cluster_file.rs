@@ -24,7 +24,7 @@ mod tidy; // checks that hold for every map and list
 mod vm_networks; // VmNetworks, Trunk: valid
 
 pub use document::{NotUtf8, decode};
-pub use links::{BalanceHash, Bond, BondMode, LacpRate, Link, LinkKind, NicChoice};
+pub use links::{BalanceHash, Bond, BondMode, Card, Fec, LacpRate, Link, LinkKind, NicChoice};
 pub use networks::{
     AddressFrom, MtuFrom, Network, NetworkName, Networks, NodeAddress, NodeNetwork,
 };

@@ -18,6 +18,9 @@ pub struct Link {
     pub mtu: Mtu,
     /// The origin of the MTU.
     pub mtu_from: MtuFrom,
+    /// The settings of a NIC.
+    #[serde(skip_serializing_if = "Card::is_empty")]
+    pub card: Card,
 }
 
 impl Link {
@@ -147,4 +150,38 @@ pub enum BalanceHash {
     /// IP addresses and ports. This distributes frames best, but fragments may arrive out of order.
     #[serde(rename = "layer3+4")]
     Layer3And4,
+}
+
+/// The settings of a NIC. `None` stands for the default.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Card {
+    /// TCP segmentation offload.
+    pub tso: Option<bool>,
+    /// Generic receive offload.
+    pub gro: Option<bool>,
+    /// Forward error correction.
+    pub fec: Option<Fec>,
+    /// Whether the firmware handles LLDP.
+    pub firmware_lldp: Option<bool>,
+}
+
+impl Card {
+    /// Whether all settings are the defaults.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// The forward error correction of a link.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Fec {
+    /// The driver chooses.
+    Auto,
+    /// No correction.
+    None,
+    /// Reed-Solomon.
+    Rs,
+    /// BASE-R, also called Fire code.
+    Baser,
 }

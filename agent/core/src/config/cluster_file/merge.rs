@@ -204,15 +204,16 @@ fn is_absent(link: &Given<RawLink>) -> bool {
 /// Merges a link. If the node gives another kind of link than the cluster, the node's entry replaces the default;
 /// within the same kind, they are merged key by key.
 fn merge_link(own: &RawLink, default: &RawLink) -> RawLink {
-    let RawLink { nic, bond, vlan, bridge, mtu, absent } = own;
+    let RawLink { nic, bond, vlan, bridge, mtu, card, absent } = own;
     let mtu = mtu.or(&default.mtu).clone();
     let absent = absent.clone();
     let kindless = nic.is_absent() && bond.is_absent() && vlan.is_absent() && bridge.is_absent();
     if kindless {
-        return RawLink { mtu, absent, ..default.clone() };
+        return RawLink { mtu, card: card.or(&default.card).clone(), absent, ..default.clone() };
     }
     RawLink {
         nic: nic.clone(),
+        card: if nic.is_absent() { card } else { card.or(&default.card) }.clone(),
         bond: merge_bond(bond, &default.bond),
         vlan: merge_vlan(vlan, &default.vlan),
         bridge: merge_bridge(bridge, &default.bridge),

@@ -6,7 +6,9 @@ use crate::config::cluster_file::merge::{MergedLink, MergedNode};
 use crate::config::cluster_file::problem::{Draft, error};
 use crate::config::cluster_file::raw::{List, RawBond, RawBondMode, RawLink, RawNic, RawVlan};
 use crate::config::cluster_file::spots::Spot;
-use crate::config::cluster_file::{BalanceHash, Bond, BondMode, LacpRate, LinkKind, NicChoice};
+use crate::config::cluster_file::{
+    BalanceHash, Bond, BondMode, Card, LacpRate, LinkKind, NicChoice,
+};
 use crate::types::names::{IfName, MacAddr, Mtu};
 
 /// A link that is valid by itself, with positions. Its references to other links are not checked yet.
@@ -17,6 +19,7 @@ pub(super) struct Shape {
     /// The ports or the parent, with the positions of their names.
     pub(super) lower: Vec<(IfName, Spot)>,
     pub(super) mtu: Given<Mtu>,
+    pub(super) card: Card,
 }
 
 /// Checks one link. Returns `None` after reporting an error.
@@ -30,7 +33,7 @@ pub(super) fn shape(
     let checker = Checker { check, node };
     checker.name(name, link.spot);
     let (kind, lower) = checker.kind(name, raw, link.spot)?;
-    Some(Shape { spot: link.spot, kind, lower, mtu: raw.mtu.clone() })
+    Some(Shape { spot: link.spot, kind, lower, mtu: raw.mtu.clone(), card: checker.card(raw) })
 }
 
 /// The kind of a link, and the links that it refers to.
@@ -57,7 +60,7 @@ impl Checker<'_> {
     }
 
     fn kind(&self, name: &IfName, link: &RawLink, spot: Spot) -> Option<Kind> {
-        let RawLink { nic, bond, vlan, bridge, mtu: _, absent: _ } = link;
+        let RawLink { nic, bond, vlan, bridge, mtu: _, card: _, absent: _ } = link;
         let kinds = [!nic.is_absent(), !bond.is_absent(), !vlan.is_absent(), !bridge.is_absent()];
         match kinds.iter().filter(|given| **given).count() {
             0 => self.nothing_said(name, spot),
@@ -80,6 +83,20 @@ impl Checker<'_> {
         let lower = ports(&bridge.get()?.ports);
         let stp = given_or(&bridge.get()?.stp, false);
         Some((LinkKind::Bridge { ports: names(&lower), stp }, lower))
+    }
+
+    fn card(&self, link: &RawLink) -> Card {
+        let Some((card, spot)) = link.card.at() else { return Card::default() };
+        if link.nic.is_absent() {
+            let help = "move it to the links with `nic` below this one";
+            self.tell(error(spot, "`card` has an effect only on a NIC").on_key().help(help));
+        }
+        Card {
+            tso: card.tso.get().copied(),
+            gro: card.gro.get().copied(),
+            fec: card.fec.get().copied(),
+            firmware_lldp: card.firmware_lldp.get().copied(),
+        }
     }
 
     fn nothing_said(&self, name: &IfName, spot: Spot) {
@@ -158,7 +175,7 @@ impl Checker<'_> {
     fn mode(&self, mode: RawBondMode, bond: &RawBond, ports: &[(IfName, Spot)]) -> BondMode {
         let RawBond { mode: _, ports: _, lacp_rate, hash_policy, primary } = bond;
         let hash = hash_policy.get().copied().unwrap_or(BalanceHash::Layer2);
-        let rate = lacp_rate.get().copied().unwrap_or(LacpRate::Slow);
+        let rate = lacp_rate.get().copied().unwrap_or(LacpRate::Fast);
         let mode = match mode {
             RawBondMode::Lacp => BondMode::Lacp { rate, hash },
             RawBondMode::ActiveBackup => BondMode::ActiveBackup { primary: primary.get().cloned() },

@@ -18,7 +18,10 @@ pub(super) fn resolve(links: &NodeLinks<'_>) -> Option<BTreeMap<IfName, Link>> {
         for (lower, _) in &shape.lower {
             sound &= mtus.fits(name, shape, lower);
         }
-        resolved.insert((*name).clone(), Link { kind: shape.kind.clone(), mtu, mtu_from });
+        resolved.insert(
+            (*name).clone(),
+            Link { kind: shape.kind.clone(), mtu, mtu_from, card: shape.card },
+        );
     }
     sound.then_some(resolved)
 }

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use super::List;
 use super::schemas::YesOrNo;
 use crate::config::cluster_file::given::Given;
-use crate::config::cluster_file::{BalanceHash, LacpRate};
+use crate::config::cluster_file::{BalanceHash, Fec, LacpRate};
 use crate::types::names::{DriverName, IfName, MacAddr, Mtu, PciPath, VlanId};
 
 /// A network link: exactly one of `nic`, `bond`, `vlan` and `bridge`.
@@ -25,6 +25,8 @@ pub(in crate::config::cluster_file) struct RawLink {
     /// MTU in bytes. Default: the MTU of the bond or bridge that the link is a port of, or of the parent of a VLAN, else
     /// 1500.
     pub(in crate::config::cluster_file) mtu: Given<Mtu>,
+    /// Settings of the network card. Only for a NIC.
+    pub(in crate::config::cluster_file) card: Given<RawCard>,
     /// `true` if this node does not have the link of this name. Only in the `links` of a node. Default: false.
     #[schemars(with = "YesOrNo")]
     pub(in crate::config::cluster_file) absent: Given<bool>,
@@ -45,6 +47,24 @@ pub(in crate::config::cluster_file) struct RawNic {
     pub(in crate::config::cluster_file) driver: Given<DriverName>,
 }
 
+/// Settings of a network card. Those of a node replace those of the cluster as a whole.
+#[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[schemars(rename = "Card")]
+pub(in crate::config::cluster_file) struct RawCard {
+    /// Whether the card splits large TCP packets. Default: false for the driver e1000e, else as the driver chooses.
+    #[schemars(with = "YesOrNo")]
+    pub(in crate::config::cluster_file) tso: Given<bool>,
+    /// Whether received packets are merged. Default: true.
+    #[schemars(with = "YesOrNo")]
+    pub(in crate::config::cluster_file) gro: Given<bool>,
+    /// Forward error correction, which must match the switch port. Default: auto.
+    pub(in crate::config::cluster_file) fec: Given<Fec>,
+    /// Whether the card's firmware handles LLDP. Only for the drivers i40e and ice. Default: as the firmware chooses.
+    #[schemars(with = "YesOrNo")]
+    pub(in crate::config::cluster_file) firmware_lldp: Given<bool>,
+}
+
 /// Combines several NICs into one link.
 #[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
@@ -55,7 +75,7 @@ pub(in crate::config::cluster_file) struct RawBond {
     pub(in crate::config::cluster_file) mode: Given<RawBondMode>,
     /// Names of the NIC links in the bond. Required here or in the `links` of the cluster.
     pub(in crate::config::cluster_file) ports: List<IfName>,
-    /// Rate at which the switch sends LACP packets. Only for 802.3ad. Default: slow.
+    /// Rate at which the switch sends LACP packets. Only for 802.3ad. Default: fast.
     pub(in crate::config::cluster_file) lacp_rate: Given<LacpRate>,
     /// Header fields that choose the port of a packet. Only for 802.3ad and balance-xor. Default: layer2.
     pub(in crate::config::cluster_file) hash_policy: Given<BalanceHash>,
