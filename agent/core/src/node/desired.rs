@@ -65,14 +65,20 @@ const LINK_SYSCTLS: [(&str, &str); 9] = [
     ("ipv6/router_solicitation_delay", "0"),
 ];
 
+/// The up delay of active-backup in milliseconds: a switch that boots, or a port with STP, has carrier long before it
+/// forwards. LACP notices that itself. With balance-xor, the switch sends to the port whatever the bond does.
+const UP_DELAY: u32 = 60_000;
+
 /// Desired network of the node; `None` if the cluster has no such node.
 pub fn network(config: &Config, id: NodeId) -> Option<network::Desired> {
     let node = config.node(id)?;
     let links =
         node.links.iter().map(|(name, link)| (name.clone(), desired_link(node, name, link)));
+    let cards = node.links.iter().filter(|(_, link)| !link.card.is_empty());
     Some(network::Desired {
         links: links.chain(ring_bridges(node)).collect(),
         routes: subnet_routes(node).chain(router_routes(config, node)).collect(),
+        cards: cards.map(|(name, link)| (name.clone(), link.card)).collect(),
         sysctls: texts(&HOST_SYSCTLS),
         link_sysctls: texts(&LINK_SYSCTLS),
     })
@@ -231,7 +237,7 @@ fn texts(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
 }
 
 fn desired_link(node: &Node, name: &IfName, link: &Link) -> network::Link {
-    let Link { kind, mtu, mtu_from: _ /* for people */ } = link;
+    let Link { kind, mtu, card: _, mtu_from: _ /* for people */ } = link;
     let ring = node.networks.iter().flat_map(|net| &net.ring).find(|it| it.nic == *name);
     network::Link {
         kind: match kind {
@@ -293,7 +299,9 @@ fn desired_bond(bond: &Bond) -> network::Bond {
             xmit_hash_policy: policy(*hash),
             ..plain
         },
-        BondMode::ActiveBackup { primary } => network::Bond { primary: primary.clone(), ..plain },
+        BondMode::ActiveBackup { primary } => {
+            network::Bond { primary: primary.clone(), up_delay: UP_DELAY, ..plain }
+        }
         BondMode::BalanceXor { hash } => network::Bond {
             mode: network::BondMode::BalanceXor,
             xmit_hash_policy: policy(*hash),

@@ -10,6 +10,7 @@
 
 mod addresses; // adding, removing and probing addresses
 mod bond; // changes of a bond, and the changes that need it down
+mod cards; // offloads and other settings of NICs
 mod choose; // the host's NIC for each logical name
 mod desired; // desired state
 mod links; // creating, stacking, sizing and removing links
@@ -24,6 +25,7 @@ mod view; // desired and observed state combined
 #[cfg(test)]
 pub(crate) mod world; // a simulated kernel for the property tests
 
+pub use cards::{CardSetting, SetCards};
 pub use desired::{
     Bond, BondMode, Desired, Kind, LacpRate, Link, NicSelector, Route, XmitHashPolicy,
 };
@@ -63,6 +65,7 @@ impl Subject for Network {
         addresses::remove(&view, &mut plan.steps);
         links::remove(&view, &mut plan);
         sysctls::host(&view, &mut plan.steps);
+        cards::set(&view, &mut plan.steps);
         links::shrink(&view, &mut plan.steps);
         links::build(&view, &mut plan);
         addresses::add(&view, &mut plan);

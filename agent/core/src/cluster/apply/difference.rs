@@ -180,6 +180,8 @@ fn network_lines(before: &network::Desired, after: &network::Desired) -> Vec<Str
     let (old, new) = (routes(before), routes(after));
     lines.extend(old.difference(&new).map(|route| format!("route {route} is removed")));
     lines.extend(new.difference(&old).map(|route| format!("route {route} is added")));
+    let cards = after.links.keys().filter(|it| before.cards.get(*it) != after.cards.get(*it));
+    lines.extend(cards.map(|name| format!("{name}: the settings of the card change")));
     if (&before.sysctls, &before.link_sysctls) != (&after.sysctls, &after.link_sysctls) {
         lines.push("kernel parameters of the network change".to_owned());
     }

@@ -45,7 +45,7 @@ fn bond_facts(name: &IfName, bond: &Bond) -> Vec<Fact> {
     facts.push(fact("mode", mode, "given"));
     match &bond.mode {
         BondMode::Lacp { rate, hash } => {
-            facts.push(setting("lacp rate", &word(rate), &word(&LacpRate::Slow)));
+            facts.push(setting("lacp rate", &word(rate), &word(&LacpRate::Fast)));
             facts.push(setting("hash policy", &word(hash), &word(&BalanceHash::Layer2)));
         }
         BondMode::ActiveBackup { primary } => {

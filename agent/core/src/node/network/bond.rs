@@ -46,6 +46,7 @@ fn as_created(want: &Bond) -> ObservedBond {
     ObservedBond {
         mode: Some(want.mode),
         miimon: want.miimon,
+        up_delay: want.up_delay,
         lacp_rate: Some(want.lacp_rate),
         xmit_hash_policy: Some(want.xmit_hash_policy),
         primary: None,
@@ -79,13 +80,14 @@ fn enter(view: &View, logical: &IfName, kernel: &IfName, emptied: bool, steps: &
 /// A parameter counts only in the modes that use it: the kernel refuses `lacp_rate` outside of 802.3ad and
 /// `primary` outside of active-backup (`unsuppmodes` in `drivers/net/bonding/bond_options.c`).
 fn differences(want: &Bond, seen: &ObservedBond, primary: Option<&IfName>) -> Vec<BondOption> {
-    let Bond { mode, miimon, lacp_rate, xmit_hash_policy, primary: _ /* by kernel name */ } = want;
+    let Bond { mode, miimon, up_delay, lacp_rate, xmit_hash_policy, primary: _ } = want;
     let lacp = *mode == BondMode::Lacp;
     let hashes = lacp || *mode == BondMode::BalanceXor;
     let prefers = *mode == BondMode::ActiveBackup;
     let options = [
         (seen.mode != Some(*mode)).then_some(BondOption::Mode(*mode)),
         (seen.miimon != *miimon).then_some(BondOption::Miimon(*miimon)),
+        (seen.up_delay != *up_delay).then_some(BondOption::UpDelay(*up_delay)),
         (lacp && seen.lacp_rate != Some(*lacp_rate)).then_some(BondOption::LacpRate(*lacp_rate)),
         (hashes && seen.xmit_hash_policy != Some(*xmit_hash_policy))
             .then_some(BondOption::XmitHashPolicy(*xmit_hash_policy)),
@@ -99,7 +101,10 @@ fn differences(want: &Bond, seen: &ObservedBond, primary: Option<&IfName>) -> Ve
 fn needs_down(option: &BondOption) -> bool {
     match option {
         BondOption::Mode(_) | BondOption::LacpRate(_) => true,
-        BondOption::Miimon(_) | BondOption::XmitHashPolicy(_) | BondOption::Primary(_) => false,
+        BondOption::Miimon(_)
+        | BondOption::UpDelay(_)
+        | BondOption::XmitHashPolicy(_)
+        | BondOption::Primary(_) => false,
     }
 }
 

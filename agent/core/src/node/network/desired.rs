@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
+use crate::config::cluster_file::Card;
 use crate::types::names::{IfName, MacAddr, Mtu, VlanId};
 
 /// Desired network of the node.
@@ -16,6 +17,9 @@ pub struct Desired {
     /// Links by logical name. For a NIC, the kernel's name may differ; for other links it is the same.
     #[serde(default)]
     pub links: BTreeMap<IfName, Link>,
+    /// Settings of NICs, by logical name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub cards: BTreeMap<IfName, Card>,
     /// Routes of the main table, the default gateways among them.
     #[serde(default)]
     pub routes: Vec<Route>,
@@ -113,6 +117,9 @@ pub struct Bond {
     /// Interval at which the ports' carriers are checked, in milliseconds; with 0, a dead port would never be noticed.
     #[serde(default = "default_miimon")]
     pub miimon: u32,
+    /// Milliseconds for which a port must have carrier before it is used, unless no other port works.
+    #[serde(default)]
+    pub up_delay: u32,
     /// Interval at which the partner sends its LACP state; only for 802.3ad.
     #[serde(default)]
     pub lacp_rate: LacpRate,
@@ -130,6 +137,7 @@ impl Bond {
         Self {
             mode,
             miimon: default_miimon(),
+            up_delay: 0,
             lacp_rate: LacpRate::default(),
             xmit_hash_policy: XmitHashPolicy::default(),
             primary: None,

@@ -32,6 +32,9 @@ pub struct Observed {
     /// The NICs that the names in the cluster file have meant before.
     #[serde(default, skip_serializing)]
     pub known: KnownNics,
+    /// The settings that NICs have got during this boot.
+    #[serde(default, skip_serializing)]
+    pub cards: super::SetCards,
 }
 
 /// A link.
@@ -128,6 +131,9 @@ pub struct ObservedBond {
     /// Interval at which the ports' carriers are checked, in milliseconds.
     #[serde(default)]
     pub miimon: u32,
+    /// Milliseconds for which a port must have carrier before it is used, unless no other port works.
+    #[serde(default)]
+    pub up_delay: u32,
     /// Interval at which the LACP partner sends its state.
     #[serde(default)]
     pub lacp_rate: Option<LacpRate>,

@@ -52,6 +52,8 @@ pub enum Step {
         /// The MTU in bytes.
         mtu: u32,
     },
+    /// Change a setting of a NIC.
+    SetCard(super::CardSetting),
     /// Switch the spanning tree of a bridge on, with the parameters in [`stp`], or off.
     SetStp {
         /// The bridge.
@@ -135,6 +137,8 @@ pub enum BondOption {
     Mode(BondMode),
     /// The interval of carrier checks in milliseconds.
     Miimon(u32),
+    /// The up delay in milliseconds. It changes at any time.
+    UpDelay(u32),
     /// The LACP rate. It changes only while the bond is down.
     LacpRate(LacpRate),
     /// The hash policy. It changes at any time.
@@ -173,6 +177,7 @@ impl fmt::Display for Step {
             Self::SetUp(name) => write!(f, "set {name} up"),
             Self::SetDown(name) => write!(f, "set {name} down"),
             Self::SetMtu { link, mtu } => write!(f, "set MTU of {link} to {mtu}"),
+            Self::SetCard(it) => write!(f, "set {} of {} to {}", it.name, it.link, it.value),
             Self::SetStp { link, on } => {
                 write!(f, "switch the spanning tree of {link} {}", if *on { "on" } else { "off" })
             }
@@ -214,6 +219,7 @@ impl fmt::Display for BondOption {
         match self {
             Self::Mode(mode) => write!(f, "mode {mode}"),
             Self::Miimon(millis) => write!(f, "miimon {millis}"),
+            Self::UpDelay(millis) => write!(f, "up delay {millis} ms"),
             Self::LacpRate(rate) => write!(f, "LACP rate {rate}"),
             Self::XmitHashPolicy(policy) => write!(f, "hash policy {policy}"),
             Self::Primary(Some(port)) => write!(f, "primary {port}"),

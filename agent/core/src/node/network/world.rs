@@ -94,6 +94,7 @@ impl World {
             routes: self.routes.clone(),
             probes: self.probes.clone(),
             known: BTreeMap::new(),
+            cards: BTreeMap::new(),
             sysctls: BTreeMap::new(),
         };
         for link in &mut observed.links {
@@ -161,6 +162,7 @@ impl World {
             Step::SetUp(name) => self.set_up(name),
             Step::SetDown(name) => self.set_down(name),
             Step::SetMtu { link, mtu } => self.set_mtu(link, *mtu),
+            Step::SetCard(setting) => self.link(&setting.link).map(drop),
             Step::SetStp { link, on } => self.link(link).map(|link| link.stp = *on),
             Step::SetAlternativeName { .. } => Err("no NIC is renamed here".into()),
             Step::SetBond { link, options } => {
@@ -195,6 +197,7 @@ impl World {
             NewLink::Bond(bond) => ObservedKind::Bond(ObservedBond {
                 mode: Some(bond.mode),
                 miimon: bond.miimon,
+                up_delay: bond.up_delay,
                 lacp_rate: Some(bond.lacp_rate),
                 xmit_hash_policy: Some(bond.xmit_hash_policy),
                 primary: None,
@@ -310,6 +313,7 @@ impl World {
             }
             BondOption::LacpRate(rate) => bond.lacp_rate = Some(*rate),
             BondOption::Miimon(millis) => bond.miimon = *millis,
+            BondOption::UpDelay(millis) => bond.up_delay = *millis,
             BondOption::XmitHashPolicy(policy) => bond.xmit_hash_policy = Some(*policy),
             BondOption::Primary(_) if bond.mode != Some(BondMode::ActiveBackup) => {
                 return Err(format!("{name} has no primary in this mode"));

@@ -1,9 +1,10 @@
 //! The adapter for the network: rtnetlink for links, addresses and routes, `/proc/sys` for kernel parameters, and a
-//! packet socket for ARP. One file has the NICs that were chosen by name. It starts no program.
+//! packet socket for ARP. One file has the NICs that were chosen by name. `ethtool` changes the settings of NICs.
 
 mod apply; // converts a step into a message to the kernel
 mod arp; // checks by ARP whether an IPv4 address is in use (RFC 5227)
 mod bond; // converts a bond's parameters
+mod cards; // the settings of NICs
 mod connection; // sends requests and reads the answers
 mod device; // a NIC's PCI address and driver, from `/sys`
 mod events; // the kernel's change events
@@ -121,6 +122,7 @@ impl Netlink {
         self.listen(desired)?;
         let mut observed = observe::observe(self.connection()?).await?;
         observed.known = known::read();
+        observed.cards = cards::read();
         if self.stores {
             known::update(desired, &observed);
         }
@@ -175,7 +177,10 @@ impl Host<Network> for Netlink {
     }
 
     async fn apply(&mut self, step: &Step) -> Result<(), HostError> {
-        Ok(self.carry_out(step).await?)
+        match step {
+            Step::SetCard(setting) => cards::set(setting).await,
+            _ => Ok(self.carry_out(step).await?),
+        }
     }
 
     async fn changed(&mut self) {

@@ -27,10 +27,10 @@ use super::{NetlinkError, bond};
 /// default of 0 would leave no room for a route with a smaller MTU before it.
 const SUBNET_METRIC: u32 = 256;
 
-/// Carries out a step. Parameters and probes do not use netlink and are ignored here.
+/// Carries out a step. Parameters, settings of cards and probes do not use netlink and are ignored here.
 pub(super) async fn apply(connection: &Connection, step: &Step) -> Result<(), NetlinkError> {
     match step {
-        Step::SetSysctl { .. } | Step::Probe(_) => Ok(()),
+        Step::SetSysctl { .. } | Step::SetCard(_) | Step::Probe(_) => Ok(()),
         Step::CreateLink { name, kind, mtu } => create(connection, name, kind, *mtu).await,
         Step::SetBond { link, options } => set_bond(connection, link, options).await,
         Step::SetStp { link, on } => set_stp(connection, link, *on).await,

@@ -12,6 +12,7 @@ pub(super) fn observed(infos: &[InfoBond], names: &Names) -> ObservedBond {
     let mut bond = ObservedBond {
         mode: None,
         miimon: 0,
+        up_delay: 0,
         lacp_rate: None,
         xmit_hash_policy: None,
         primary: None,
@@ -20,6 +21,7 @@ pub(super) fn observed(infos: &[InfoBond], names: &Names) -> ObservedBond {
         match info {
             InfoBond::Mode(mode) => bond.mode = our_mode(*mode),
             InfoBond::MiiMon(millis) => bond.miimon = *millis,
+            InfoBond::UpDelay(millis) => bond.up_delay = *millis,
             InfoBond::AdLacpRate(rate) => bond.lacp_rate = our_rate(*rate),
             InfoBond::XmitHashPolicy(policy) => bond.xmit_hash_policy = our_policy(*policy),
             InfoBond::Primary(index) => bond.primary = names.get(index).cloned(),
@@ -34,11 +36,16 @@ pub(super) fn new(bond: &Bond) -> Vec<InfoBond> {
     let Bond {
         mode,
         miimon,
+        up_delay,
         lacp_rate,
         xmit_hash_policy,
         primary: _, /* set once it is a port */
     } = bond;
-    let mut infos = vec![InfoBond::Mode(kernel_mode(*mode)), InfoBond::MiiMon(*miimon)];
+    let mut infos = vec![
+        InfoBond::Mode(kernel_mode(*mode)),
+        InfoBond::MiiMon(*miimon),
+        InfoBond::UpDelay(*up_delay),
+    ];
     match mode {
         BondMode::Lacp => {
             infos.push(InfoBond::AdLacpRate(kernel_rate(*lacp_rate)));
@@ -57,6 +64,7 @@ pub(super) fn option(option: &BondOption, primary: u32) -> InfoBond {
     match option {
         BondOption::Mode(mode) => InfoBond::Mode(kernel_mode(*mode)),
         BondOption::Miimon(millis) => InfoBond::MiiMon(*millis),
+        BondOption::UpDelay(millis) => InfoBond::UpDelay(*millis),
         BondOption::LacpRate(rate) => InfoBond::AdLacpRate(kernel_rate(*rate)),
         BondOption::XmitHashPolicy(policy) => InfoBond::XmitHashPolicy(kernel_policy(*policy)),
         BondOption::Primary(_) => InfoBond::Primary(primary),

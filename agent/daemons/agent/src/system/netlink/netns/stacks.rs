@@ -112,7 +112,7 @@ fn bond_parameters_change_in_place() {
             "mode: balance-xor, xmit_hash_policy: layer2+3",
             LACP,
             "mode: '802.3ad', lacp_rate: slow",
-            "mode: active-backup, primary: p2",
+            "mode: active-backup, primary: p2, up_delay: 60000",
             "mode: active-backup, primary: p1, miimon: 50",
             "mode: active-backup",
             "mode: balance-xor",
