@@ -232,6 +232,9 @@ pub struct BundleStatus {
     /// The edition of the bundle in force ([`crate::config::bundle::Edition`]).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub edition: Option<String>,
+    /// The [fingerprint](crate::config::bundle::edition::fingerprint) of its cluster file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster_file: Option<String>,
     /// Whether the node tries this bundle, and returns to the one before unless it is kept.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub on_trial: bool,

@@ -6,9 +6,10 @@
 use std::cmp::Reverse;
 use std::fmt;
 
+use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
-use crate::types::names::BadValue;
+use crate::types::names::{BadValue, hex};
 
 /// The edition of a bundle.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -70,6 +71,11 @@ impl From<Edition> for String {
     fn from(edition: Edition) -> Self {
         edition.to_string()
     }
+}
+
+/// The fingerprint of a cluster file, which shows whether bundles of different editions have the same one.
+pub fn fingerprint(cluster_file: &str) -> String {
+    format!("{:.16}", hex(digest(&SHA256, cluster_file.as_bytes()).as_ref()))
 }
 
 /// The bundle that one source has for the node.

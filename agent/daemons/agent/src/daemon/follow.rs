@@ -14,7 +14,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::sleep;
 use tracing::{info, warn};
 use trilith_core::cluster::apply::{Configuration, TakenBack};
-use trilith_core::config::bundle::Edition;
+use trilith_core::config::bundle::edition::{Edition, fingerprint};
 use trilith_core::config::enrollment::Enrollment;
 use trilith_core::config::secrets::Secret;
 use trilith_core::config::secrets::certificate::{Certificate, warning};
@@ -355,9 +355,18 @@ impl Follower {
         let source = self.current.as_ref().map(|current| current.source.display().to_string());
         let problems = self.problems.iter().chain(&self.unkept).cloned().collect();
         let edition = self.current.as_ref().map(|current| current.edition.to_string());
+        let cluster_file =
+            self.current.as_ref().map(|it| fingerprint(&it.configuration.cluster_file));
         let on_trial = self.on_trial.is_some();
-        let bundle =
-            BundleStatus { source, problems, warnings, certificate_ends, edition, on_trial };
+        let bundle = BundleStatus {
+            source,
+            problems,
+            warnings,
+            certificate_ends,
+            edition,
+            cluster_file,
+            on_trial,
+        };
         self.report.set_bundle(identity, bundle);
         self.sources.changes.in_force.send_replace(self.configuration());
     }
