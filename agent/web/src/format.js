@@ -29,7 +29,8 @@ export const count = (amount, noun) => `${amount} ${noun}${amount === 1 ? "" : "
 export const labels = (vm) => Object.entries(vm.spec.labels ?? {}).map((pair) => pair.join("="));
 
 /** The words by which a search finds a VM. @param {Vm} vm */
-export const keywords = (vm) => [vm.name, vm.state, vm.node, ...(vm.addresses ?? []), ...labels(vm)].join(" ");
+export const keywords = (vm) =>
+  [vm.name, vm.unknown ? "unknown" : vm.state, vm.node, ...(vm.addresses ?? []), ...labels(vm)].join(" ");
 
 /** Whether a text contains all words of a search. @param {string} text @param {string} search */
 export const matches = (text, search) =>

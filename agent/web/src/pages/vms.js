@@ -11,8 +11,8 @@ const selected = new Set();
 addEventListener("hashchange", () => selected.clear());
 
 /** @param {Vm} vm */
-export const vmState = ({ state, moving, problem }) =>
-  html`${badge(state)}
+export const vmState = ({ state, unknown, moving, problem }) =>
+  html`${unknown ? badge("unknown", "warn") : badge(state)}
   ${moving ? html`${badge("moving")} to ${moving.to} ${moving.percent ? `(${moving.percent} %)` : ""}` : nothing}
   ${problem ? badge("problem", "warn") : nothing}`;
 

@@ -17,7 +17,7 @@ pub(super) fn list(vms: &[VmView]) -> String {
     let row = |vm: &VmView| {
         [
             vm.name.to_string(),
-            vm.state.to_string(),
+            vm.shown_state(),
             node(vm),
             vm.spec.cpus.to_string(),
             size(vm.spec.memory),
@@ -39,7 +39,7 @@ pub(super) fn drained(nodes: &[NodeView]) -> String {
 
 /// Formats the new nodes of VMs as a table.
 pub(super) fn destinations(vms: &[VmView]) -> String {
-    let row = |vm: &VmView| [vm.name.to_string(), vm.state.to_string(), joined(destination(vm))];
+    let row = |vm: &VmView| [vm.name.to_string(), vm.shown_state(), joined(destination(vm))];
     show::list(["name", "state", "new node"], vms.iter().map(row), "no VMs to move")
 }
 
@@ -52,7 +52,7 @@ pub(super) fn destination(vm: &VmView) -> Option<&NodeName> {
 pub(super) fn full(vm: &VmView) -> String {
     let first = [
         ("name", vm.name.to_string()),
-        ("state", vm.state.to_string()),
+        ("state", vm.shown_state()),
         ("problem", joined(&vm.problem)),
         ("node", node(vm)),
         ("addresses", joined(&vm.addresses)),
@@ -145,7 +145,7 @@ pub(super) fn progress(vm: &VmView) -> String {
 /// Describes what is lost when a VM is deleted.
 pub(super) fn loss(vm: &VmView) -> String {
     let disks = if vm.spec.disks.is_empty() { "no disks".to_owned() } else { disks(&vm.spec) };
-    format!("{} ({}): {disks}", vm.name, vm.state)
+    format!("{} ({}): {disks}", vm.name, vm.shown_state())
 }
 
 /// The sizes and images of all disks.

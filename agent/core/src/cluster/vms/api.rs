@@ -184,6 +184,9 @@ pub struct VmView {
     pub name: VmName,
     /// Its state.
     pub state: ViewState,
+    /// Whether its node does not answer, so that `state` is only the last known one.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unknown: bool,
     /// The node on which it runs or will start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
