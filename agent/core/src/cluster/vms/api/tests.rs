@@ -106,6 +106,17 @@ fn state_of_a_vm_follows_from_its_record_and_the_last_start() {
 }
 
 #[test]
+fn a_vm_on_a_silent_or_fenced_node_is_not_shown_as_running() {
+    use crate::cluster::vms::decision::tests::{node, started};
+    let reports = [(id(1), node(1, "boot1", Some(RunState::Running)).1.report.unwrap())].into();
+    let nodes = Nodes { names: &BTreeMap::new(), reports: &reports, alive: &BTreeSet::new() };
+    let mut vm = started(Power::On);
+    assert_eq!(VmView::new(&vm, REVISION, nodes).shown_state(), "unknown");
+    vm.place.start = None;
+    assert_eq!(VmView::new(&vm, REVISION, nodes).shown_state(), "starting");
+}
+
+#[test]
 fn a_moved_vm_is_shown_on_the_node_that_runs_it() {
     let moved = Some((2, RunState::Ended { why: Ended::Moved }));
     let shown = view(&vm(), [moved, Some((2, RunState::Running))]);

@@ -61,6 +61,9 @@ impl VmView {
             id: record.id.clone(),
             name: record.name.clone(),
             state,
+            unknown: record.place.start.is_some()
+                && !nodes.alive.contains(&node)
+                && state != ViewState::Deleting,
             node: nodes.names.get(&node).cloned(),
             spec: record.spec.clone(),
             volumes: record.attached.iter().map(|it| it.name.clone()).collect(),
@@ -86,6 +89,11 @@ impl VmView {
         view
     }
 
+    /// The state for people. `unknown` is no [`ViewState`], because released clients refuse new states.
+    pub fn shown_state(&self) -> String {
+        if self.unknown { "unknown".into() } else { self.state.to_string() }
+    }
+
     /// The node, unless the VM is off: then it may start on another one.
     pub fn present_node(&self) -> Option<&NodeName> {
         self.node.as_ref().filter(|_| !matches!(self.state, ViewState::Off | ViewState::Deleting))
@@ -103,7 +111,7 @@ impl VmView {
             None => self.rollback.map(|it| format!(", rolls back: {it} %")).unwrap_or_default(),
         };
         let problem = self.problem.as_ref().map(|problem| format!(": {problem}"));
-        format!("{}{node}{moves}{}", self.state, problem.unwrap_or_default())
+        format!("{}{node}{moves}{}", self.shown_state(), problem.unwrap_or_default())
     }
 }
 
@@ -123,15 +131,18 @@ pub fn refused_change(record: &Vm, nodes: Nodes<'_>) -> Option<String> {
 
 /// The node of the VM, and its state there. While a VM moves, its record still names the former node.
 fn place<'a>(record: &Vm, nodes: Nodes<'a>) -> (NodeId, Option<&'a RunState>) {
+    // The last report of a silent node counts only while the record permits that start.
+    let counts = |id: &NodeId| nodes.alive.contains(id) || record.place.start.is_some();
     let seen = |wanted: &RunState| {
-        nodes.reports.iter().find_map(|(id, node)| {
+        let all = nodes.reports.iter().filter(|(id, _)| counts(id)).filter_map(|(id, node)| {
             let state = on(&record.id, node, record.place.starts)?;
             (state == wanted).then_some((*id, Some(state)))
-        })
+        });
+        all.min_by_key(|(id, _)| !nodes.alive.contains(id))
     };
     // A VM that moves is paused on its new node until it is complete there.
     let runs = seen(&RunState::Running).or_else(|| seen(&RunState::Paused));
-    let own = nodes.reports.get(&record.place.node);
+    let own = nodes.reports.get(&record.place.node).filter(|_| counts(&record.place.node));
     let own = own.and_then(|node| on(&record.id, node, record.place.starts));
     runs.unwrap_or((record.place.node, own))
 }
@@ -190,7 +201,7 @@ fn problem(
     }
     // A VM that is off needs no node.
     let uses = record.place.start.is_some() && !nodes.alive.contains(&node);
-    uses.then(|| format!("{} does not answer: this is the last known state", name(node, nodes)))
+    uses.then(|| format!("{} does not answer, and may still run it", name(node, nodes)))
 }
 
 /// The name of a node, or its ID if the cluster file does not have it.
