@@ -45,6 +45,7 @@ pub mod volume; // volumes that are no part of a VM
 /// | `templates/NAME` | [`Template`](templates::Template) | coordinators |
 /// | `tasks/ID` | [`Task`](tasks::Task) | coordinators |
 /// | `jobs/ID` | [`Job`](super::backups::jobs::Job) | coordinators |
+/// | `target-NAME` | [`Inventory`](super::backups::inventory::Inventory) | coordinators |
 /// | `peers/NAME` | [`Peer`](super::replicas::peers::Peer) | coordinators |
 /// | `replicas/ID` | [`Replica`](super::replicas::Replica) | coordinators |
 /// | `tokens/NAME` | [`Token`](super::access::tokens::Token) | coordinators |

@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 use trilith_core::cluster::access::operators::RevokedOperator;
 use trilith_core::cluster::access::tokens::Token;
+use trilith_core::cluster::backups::inventory::Inventory;
 use trilith_core::cluster::backups::jobs::{Job, JobView};
 use trilith_core::cluster::fencing::bmc::{PROBLEMS, Problems};
 use trilith_core::cluster::fencing::{FENCES, Fence, HANDOVER, HOLD, Hold};
@@ -41,6 +42,7 @@ use crate::api::Listed;
 use session::Session;
 
 mod session; // finds a server that answers
+mod unreadable; // entries that cannot be parsed
 
 /// The session timeout. This program has no ephemeral entries, so it only limits the time to connect again.
 const SESSION: Duration = Duration::from_secs(20);
@@ -66,6 +68,12 @@ pub(crate) struct Records {
     pub(crate) rollbacks: Rollbacks,
     /// The jobs of backups, by their IDs.
     pub(crate) jobs: BTreeMap<String, Versioned<Job>>,
+    /// The targets of backups, by their names.
+    pub(crate) inventories: BTreeMap<String, Versioned<Inventory>>,
+    /// The paths of the entries that cannot be parsed.
+    pub(crate) unreadable: BTreeSet<String>,
+    /// Whether a controller has the lock.
+    pub(crate) has_controller: bool,
     /// The peers, by their names.
     pub(crate) peers: BTreeMap<String, Versioned<Peer>>,
     /// The replicated VMs, by their IDs.
@@ -309,6 +317,9 @@ impl Records {
             tasks: cache.all(&folder("tasks")),
             rollbacks: cache.get(ROLLBACKS).ok().flatten().map(|it| it.value).unwrap_or_default(),
             jobs: cache.all(&folder("jobs")),
+            inventories: unreadable::inventories(cache),
+            unreadable: BTreeSet::new(),
+            has_controller: cache.contains(&folder("lock")),
             peers: cache.all(&folder("peers")),
             replicas: cache.all(&folder("replicas")),
             volumes: cache.all(&folder("volumes")),
@@ -328,6 +339,7 @@ impl Records {
             hold: cache.get(HOLD).ok().flatten(),
             handover: cache.get(HANDOVER).ok().flatten(),
         }
+        .checked(cache)
     }
 
     /// A VM, also one in the trash.
