@@ -20,6 +20,7 @@ use crate::records::{Records, State, path};
 
 mod copy; // backups of VMs and of the cluster's state
 pub(crate) mod groups; // snapshots of whole VMs
+mod inventory; // lists the targets
 pub(crate) mod restore; // restores
 mod run; // a job on this node
 pub(crate) mod worker; // requests to trilith-backup
@@ -34,6 +35,7 @@ pub(crate) fn start(api: &Shared) {
     }
     tokio::spawn(keep_schedules(Arc::clone(api)));
     for target in api.settings.backups.targets.keys() {
+        tokio::spawn(inventory::watch(Arc::clone(api), target.clone()));
         for queue in [Queue::Write, Queue::Restore, Queue::Verify] {
             tokio::spawn(serve(Arc::clone(api), target.clone(), queue));
         }

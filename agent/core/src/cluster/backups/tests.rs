@@ -175,3 +175,50 @@ fn a_failed_schedule_is_a_problem_until_it_succeeds() {
     next.finish(NOW);
     assert!(problems(&next, NOW + 2 * DAY).is_empty());
 }
+
+/// The loss on record after each listing. A listing has the newest backup of one VM, and comes ten seconds after the last.
+fn losses(listings: &[&str], jobs: &[&Job], has_vm: bool) -> Vec<bool> {
+    let mut it = inventory::Inventory::of(&settings().targets[&name("nas")], None);
+    let follow = |(id, now): (&&str, u64)| {
+        let backup = json!({"id": id, "name": "web1", "size": 1, "added": 1});
+        let list: Option<Backup> = serde_json::from_value(backup).ok();
+        let known: Vec<&Job> = jobs.iter().copied().filter(|it| it.view.created < now).collect();
+        it.follow(list.as_slice(), &known, |_| has_vm, now);
+        assert_eq!(inventory::compare(&name("nas"), Some(&it)).is_some(), it.loss().is_some());
+        it.loss().is_some()
+    };
+    listings.iter().zip((10..).step_by(10)).map(follow).collect()
+}
+
+#[test]
+fn backups_that_disappear_are_a_problem_until_the_next_one() {
+    for lost in ["", "a.1.1.i", "a.1.15.k"] {
+        for mended in ["a.2.5.j", "a.1.35.l"] {
+            assert_eq!(
+                losses(&["a.2.5.j", lost, lost, mended], &[], true),
+                [false, true, true, false]
+            );
+        }
+    }
+    let next = done(Work::Backup([].into()), 25);
+    assert_eq!(losses(&["a.2.5.j", "", ""], &[&next], true), [false, true, true]);
+    assert_eq!(losses(&["a.2.5.j", "", ""], &[&next], false), [false, true, false]);
+}
+
+#[test]
+fn retention_and_deletion_by_people_are_no_loss() {
+    let delete = done(Work::Delete("a.3.25.k".to_owned().try_into().unwrap()), 35);
+    assert_eq!(losses(&["", "a.2.15.j", "a.3.25.k", ""], &[&delete], true), [false; 4]);
+}
+
+#[test]
+fn a_silent_target_and_a_schedule_without_jobs_are_differences() {
+    let mut it = inventory::Inventory::of(&settings().targets[&name("nas")], None);
+    it.fail("cannot mount");
+    assert!([None, Some(&it)].iter().all(|it| inventory::compare(&name("nas"), *it).is_some()));
+    let last = done(Work::Schedule(name("nightly")), NOW);
+    assert_eq!(
+        [NOW, NOW + DAY].map(|now| inventory::overdue(&settings(), &[&last], now).len()),
+        [0, 1]
+    );
+}

@@ -10,7 +10,7 @@ use trilith_core::cluster::backups::jobs::{Job, Work};
 use trilith_core::cluster::backups::orders::{Order, Progress, Reply};
 
 use super::worker::{self, Worker};
-use super::{copy, put, restore};
+use super::{copy, inventory, put, restore};
 use crate::api::{Shared, now};
 use crate::call::Call;
 use crate::failure::Failure;
@@ -74,7 +74,14 @@ pub(super) async fn run(api: &Shared, job: Job) -> Result<(), Failure> {
         .await;
     info!("job {} runs: {} ({})", view.id, view.action, view.target);
     let done = match &job.work {
-        Work::Schedule(_) | Work::Backup(_) => copy::all(&run).await,
+        Work::Schedule(_) | Work::Backup(_) => {
+            let copied = copy::all(&run).await;
+            if copied.is_ok() {
+                // The new backups are on record before the job ends. A failure is stored in the same record.
+                let _ = inventory::update(&run.call, &view.target).await;
+            }
+            copied
+        }
         Work::Delete(id) => run.order("deleting", &Order::Delete(id.clone())).await,
         Work::Verify => verify(&run).await,
         // Its last transaction ends the job.
@@ -98,6 +105,11 @@ async fn verify(run: &Run) -> Result<(), Stop> {
         let reason =
             format!("backup {} of {name} is damaged: {}", id.number, problem.unwrap_or_default());
         run.fail(&reason).await.map_err(Stop::Lost)?;
+    }
+    if let Some(loss) =
+        inventory::update(&run.call, &run.job.view.target).await.map_err(Stop::Failed)?
+    {
+        run.fail(&loss).await.map_err(Stop::Lost)?;
     }
     Ok(())
 }

@@ -1,0 +1,141 @@
+//! The backups that a target must have, in `/trilith/vms/target-NAME`. Without this record, an emptied target would look
+//! like a new one.
+//!
+//! It has the newest backup of each series. The retention never deletes that one, so only a person's job may remove it.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::jobs::{Job, Work};
+use super::{Backup, BackupId};
+use crate::cluster::history::line;
+use crate::cluster::overview::Cause;
+use crate::cluster::overview::differences::Difference;
+use crate::cluster::vms::FORMAT;
+use crate::cluster::vms::tasks::TaskState;
+use crate::types::backups::{Backups, Target};
+use crate::types::names::BackupName;
+
+/// The beginning of the name of the entry.
+pub const PREFIX: &str = "target-";
+/// The seconds that the first listing of a target may take.
+const FIRST: u64 = 60;
+
+/// The record of a target.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Inventory {
+    /// The format of the record.
+    pub format: u16,
+    /// The address of the target. Another address begins with an empty inventory.
+    location: String,
+    series: BTreeMap<String, Newest>,
+    /// Why the last listing has failed.
+    problem: Option<String>,
+}
+
+/// The newest backup of a series.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct Newest {
+    id: BackupId,
+    name: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    damage: Option<String>,
+    /// When it was first missed, in seconds since 1970-01-01 UTC.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    missed: Option<u64>,
+}
+
+impl Inventory {
+    /// The record that applies to a target. Another cluster deletes its own backups without notice.
+    pub fn of(target: &Target, stored: Option<&Self>) -> Self {
+        let location = target.location.to_string();
+        let stored = stored.filter(|it| it.location == location && target.from.is_none());
+        let series = stored.map(|it| it.series.clone()).unwrap_or_default();
+        Self { format: FORMAT, location, series, problem: None }
+    }
+
+    /// Notes that the target cannot be listed.
+    pub fn fail(&mut self, reason: &str) {
+        self.problem = Some(line(reason));
+    }
+
+    /// Follows a list with the newest backup of each series. `jobs`: those of the target. `has_vm`: whether the VM of a
+    /// series still exists.
+    ///
+    /// A loss stays on record until a backup begins after it: one of the same VM, or any if the VM is gone.
+    pub fn follow(
+        &mut self,
+        list: &[Backup],
+        jobs: &[&Job],
+        has_vm: impl Fn(&str) -> bool,
+        now: u64,
+    ) {
+        let found = list.iter().cloned().map(|Backup { id, name, problem, .. }| {
+            (id.series.clone(), Newest { id, name, damage: problem, missed: None })
+        });
+        for (series, old) in std::mem::replace(&mut self.series, found.collect()) {
+            let missed = old.missed.unwrap_or(now).min(now);
+            // The numbers on an emptied target begin again.
+            let is_followed = self.series.get(&series).is_some_and(|Newest { id, .. }| {
+                *id == old.id
+                    || id.number > old.id.number
+                    || (old.missed.is_some() && id.created >= missed)
+            });
+            let ends = |job: &&Job| match &job.work {
+                Work::Delete(id) => *id == old.id,
+                Work::Schedule(_) | Work::Backup(_) => {
+                    job.view.state == TaskState::Done
+                        && job.view.created >= missed
+                        && !has_vm(&series)
+                }
+                Work::Restore(..) | Work::Verify => false,
+            };
+            if !is_followed && !jobs.iter().any(ends) {
+                self.series.insert(series, Newest { missed: Some(missed), damage: None, ..old });
+            }
+        }
+    }
+
+    /// Describes the backups that have disappeared.
+    pub fn loss(&self) -> Option<String> {
+        let mut lost = self.series.values().filter(|it| it.missed.is_some());
+        let first = &lost.next()?.name;
+        let more = Some(lost.count()).filter(|it| *it > 0).map(|it| format!(" and {it} more"));
+        Some(format!(
+            "backups of {first}{} have disappeared from the target: bring them back, or run `trilith backup create`",
+            more.unwrap_or_default()
+        ))
+    }
+}
+
+/// Compares a target with its record.
+pub fn compare(name: &BackupName, inventory: Option<&Inventory>) -> Option<Difference> {
+    let new = |text: &str| {
+        let (text, command) =
+            (format!("backups on {name}: {text}"), format!("backup list --target {name}"));
+        Difference::new(&format!("target {name}"), Cause::Backups, &text, &command)
+    };
+    let Some(it) = inventory.filter(|it| it.format <= FORMAT) else {
+        return Some(new("the state of the target is unknown").lasting("unknown", FIRST));
+    };
+    let damage = |it: &Newest| {
+        Some(format!("the newest backup of {} is damaged: {}", it.name, it.damage.as_ref()?))
+    };
+    let certain = it.loss().or_else(|| it.series.values().find_map(damage));
+    certain.map(|text| new(&text)).or_else(|| Some(new(it.problem.as_ref()?).lasting("silent", 0)))
+}
+
+/// The schedules that are due and have no job, whatever keeps them. Each may miss one period.
+pub fn overdue(settings: &Backups, jobs: &[&Job], now: u64) -> Vec<Difference> {
+    let late = settings.schedules.iter().filter(|(name, schedule)| {
+        let mut own = jobs.iter().filter(|it| it.work == Work::Schedule((*name).clone()));
+        !own.any(|it| it.is_open() || it.view.created >= schedule.due(now))
+    });
+    late.map(|(name, it)| {
+        let text = format!("backups on {}: `schedule {name}` does not begin", it.to);
+        Difference::new(&format!("schedule {name}"), Cause::Backups, &text, "backup jobs")
+            .lasting("", it.every)
+    })
+    .collect()
+}

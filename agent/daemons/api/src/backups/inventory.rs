@@ -1,0 +1,72 @@
+//! Lists the targets, and keeps their [`Inventory`].
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use trilith_core::cluster::backups::Backup;
+use trilith_core::cluster::backups::inventory::{Inventory, PREFIX};
+use trilith_core::cluster::backups::jobs::{self, AUTOMATIC};
+use trilith_core::cluster::backups::orders::Order;
+use trilith_core::cluster::vms::{FORMAT, TREE};
+use trilith_core::types::backups::Location;
+use trilith_core::types::names::BackupName;
+
+use super::{PERIOD, alive, jobs_of, worker};
+use crate::api::{Shared, now};
+use crate::call::Call;
+use crate::failure::Failure;
+use crate::records::Records;
+
+/// The shortest time between two listings of a target without jobs.
+const PAUSE: Duration = Duration::from_mins(1);
+/// The same for S3, where each request may cost money.
+const S3_PAUSE: Duration = Duration::from_mins(15);
+/// A pause is at least so many times as long as the last listing.
+const REST: u32 = 30;
+
+/// Lists a target regularly and after each job, while this node runs its jobs.
+pub(super) async fn watch(api: Shared, name: BackupName) {
+    let Some(target) = api.settings.backups.targets.get(&name) else { return };
+    let pause = if matches!(target.location, Location::S3 { .. }) { S3_PAUSE } else { PAUSE };
+    let (mut next, mut known) = (Instant::now(), None);
+    loop {
+        // Jobs that end within this time share one listing.
+        sleep(PERIOD).await;
+        let (Ok(records), Ok(call)) = (api.records(), Call::own(&api, AUTOMATIC)) else { continue };
+        let last = jobs_of(&records, &name).iter().filter_map(|it| it.view.finished).max();
+        let is_own = jobs::runner(target, None, &alive(&api, &records)) == Some(api.settings.node);
+        let begin = Instant::now();
+        if is_own && (begin >= next || last != known) {
+            let listed = update(&call, &name).await;
+            let pause = listed.map_or(PAUSE / 2, |_| pause.max(begin.elapsed() * REST));
+            (next, known) = (Instant::now() + pause, last);
+        }
+    }
+}
+
+/// Lists a target and stores the result, also a failure. Returns the [loss](Inventory::loss).
+pub(super) async fn update(call: &Call, name: &BackupName) -> Result<Option<String>, Failure> {
+    let Some(target) = call.api.settings.backups.targets.get(name) else { return Ok(None) };
+    let version = |records: &Records| records.inventories.get(name.as_str()).map(|it| it.version);
+    loop {
+        let before = version(&*call.records()?);
+        let list = worker::ask::<Vec<Backup>>(name, &Order::List(Vec::new())).await;
+        let records = call.records()?;
+        // Another listing was stored meanwhile, and may be newer than this one.
+        if version(&records) != before {
+            continue;
+        }
+        let stored = records.inventories.get(name.as_str()).map(|it| &it.value);
+        let mut new = Inventory::of(target, stored);
+        let has_vm = |series: &str| records.vms.keys().any(|id| id.as_str() == series);
+        match &list {
+            Ok(list) => new.follow(list, &jobs_of(&records, name), has_vm, now()),
+            Err(error) => new.fail(&error.to_string()),
+        }
+        if stored.is_none_or(|it| *it != new && it.format <= FORMAT) {
+            let put = || call.api.put(format!("{TREE}/{PREFIX}{name}"), &new, before);
+            call.write(|it| Ok(Vec::from_iter((version(it) == before).then(put)))).await?;
+        }
+        return list.map(|_| new.loss());
+    }
+}
