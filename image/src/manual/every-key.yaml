@@ -204,9 +204,9 @@ alerts:
   heartbeat: {secret: heartbeat-url, every: 10m}
   receivers:
     ops:
-      mail: {server: "mail.example.net:587", encryption: starttls, secret: smtp, from: cloud@example.net, to: [ops@example.net]}
+      mail: {server: "mail.example.net:587", encryption: starttls, secret: smtp, oauth: "https://login.example.net/token", from: cloud@example.net, to: [ops@example.net]}
     pager: {webhook: {secret: pager-url}, urgency: outage}
-    tickets: {webhook: {url: "https://tickets.example.net/hook"}}
+    tickets: {webhook: {url: "https://tickets.example.net/hook", format: json, token: tickets}}
     nms: {snmp: {server: "nms.example.net:162", user: trilith, secret: snmp-traps}}
     siem: {syslog: {address: "siem.example.net:6514", protocol: syslog-tls}}
 

@@ -42,8 +42,8 @@ pub struct Receiver {
 pub enum Destination {
     /// Mail.
     Mail(Mail),
-    /// A POST request with JSON.
-    Webhook(Hook),
+    /// A POST request.
+    Webhook(Webhook),
     /// SNMP traps.
     Snmp(Snmp),
     /// Syslog messages.
@@ -59,6 +59,9 @@ pub struct Mail {
     pub encryption: MailEncryption,
     /// The secret with `USER:PASSWORD`.
     pub secret: Option<SecretName>,
+    /// The URL that gives a token for XOAUTH2. The secret then has the ID and the secret of a client.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub oauth: Option<HttpUrl>,
     /// The sender.
     pub from: MailAddress,
     /// The recipients, at least one.
@@ -75,6 +78,38 @@ pub enum MailEncryption {
     Tls,
     /// No encryption.
     None,
+}
+
+/// A receiver of POST requests.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Webhook {
+    /// Its URL.
+    #[serde(flatten)]
+    pub hook: Hook,
+    /// The format of the body; `None`: it follows from the URL.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub format: Option<HookFormat>,
+    /// The secret for the header `Authorization`, or the routing key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub token: Option<SecretName>,
+}
+
+/// The format of the body of a webhook.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum HookFormat {
+    /// All fields as JSON, also for Slack and Mattermost.
+    Json,
+    /// An Adaptive Card for a workflow of Microsoft Teams.
+    Teams,
+    /// A message for Discord.
+    Discord,
+    /// Plain text, as for ntfy.
+    Text,
+    /// Alerts for `/api/v2/alerts` of Alertmanager.
+    Alertmanager,
+    /// Events for `/v2/enqueue`, with `token` as the routing key.
+    Pagerduty,
 }
 
 /// A URL that the cluster calls.
@@ -140,13 +175,22 @@ impl Alerts {
     /// The names of all secrets.
     pub fn secrets(&self) -> impl Iterator<Item = &SecretName> {
         let receivers = self.receivers.values().filter_map(|it| it.destination.secret());
-        receivers.chain(self.heartbeat.as_ref().map(|it| &it.secret))
+        let tokens = self.receivers.values().filter_map(|it| match &it.destination {
+            Destination::Webhook(webhook) => webhook.token.as_ref(),
+            Destination::Mail(_) | Destination::Snmp(_) | Destination::Syslog(..) => None,
+        });
+        receivers.chain(tokens).chain(self.heartbeat.as_ref().map(|it| &it.secret))
     }
 
     /// Why this text cannot be the secret with this name; `None`: it can.
     pub fn unfit(&self, name: &SecretName, text: &str) -> Option<&'static str> {
-        let heartbeat =
-            self.heartbeat.as_ref().map(|it| Destination::Webhook(Hook::Secret(it.secret.clone())));
+        let heartbeat = self.heartbeat.as_ref().map(|it| {
+            Destination::Webhook(Webhook {
+                hook: Hook::Secret(it.secret.clone()),
+                format: None,
+                token: None,
+            })
+        });
         let all = self.receivers.values().map(|it| &it.destination).chain(&heartbeat);
         all.filter(|it| it.secret() == Some(name)).find_map(|it| it.unfit(text))
     }
@@ -156,7 +200,7 @@ impl Destination {
     fn secret(&self) -> Option<&SecretName> {
         match self {
             Self::Mail(mail) => mail.secret.as_ref(),
-            Self::Webhook(hook) => hook.secret(),
+            Self::Webhook(webhook) => webhook.hook.secret(),
             Self::Snmp(snmp) => Some(&snmp.secret),
             Self::Syslog(..) => None,
         }

@@ -19,7 +19,7 @@ mod vm_networks;
 pub(super) use addresses::{Address, AddressV4, AddressV6, Prefix, SubnetV4, SubnetV6};
 pub(super) use backups::{RawBackups, RawSchedule, RawTarget};
 pub(super) use links::{RawBond, RawBondMode, RawBridge, RawLink, RawNic, RawVlan};
-pub(super) use monitoring::{RawAlerts, RawHistory, RawMail, RawReceiver};
+pub(super) use monitoring::{RawAlerts, RawHistory, RawHook, RawMail, RawReceiver};
 pub(super) use networks::{RawFamily, RawNetwork, RawNetworks, RawRoute};
 pub(super) use nodes::{
     RawBmc, RawDisk, RawMatch, RawNode, RawNodeDefaults, RawNodeFamily, RawNodeNetwork, RawOsd,

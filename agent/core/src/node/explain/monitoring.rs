@@ -19,7 +19,7 @@ pub(super) fn monitoring(config: &Config) -> Section {
     facts.extend(receivers.iter().map(|(name, it)| {
         let value = match &it.destination {
             Destination::Mail(mail) => format!("{} through {}", list(&mail.to, ""), mail.server),
-            Destination::Webhook(hook) => hook.to_string(),
+            Destination::Webhook(webhook) => webhook.hook.to_string(),
             Destination::Snmp(Snmp { server, user: None, .. }) => format!("{server} by SNMP 2c"),
             Destination::Snmp(Snmp { server, user: Some(user), .. }) => {
                 format!("{server} by SNMP 3, user {user}, engine ID {}", snmp_engine(&config.name))

@@ -4,12 +4,13 @@ use super::{Check, given_or, items};
 use crate::config::cluster_file::LogProtocol;
 use crate::config::cluster_file::given::{Given, Table};
 use crate::config::cluster_file::monitoring::{
-    Alerts, Destination, Heartbeat, History, Hook, Mail, MailEncryption, Receiver, Snmp,
+    Alerts, Destination, Heartbeat, History, Hook, HookFormat, Mail, MailEncryption, Receiver,
+    Snmp, Webhook,
 };
 use crate::config::cluster_file::problem::error;
-use crate::config::cluster_file::raw::{RawFile, RawMail, RawReceiver};
+use crate::config::cluster_file::raw::{RawFile, RawHook, RawMail, RawReceiver};
 use crate::config::cluster_file::spots::Spot;
-use crate::types::names::{ByteSize, HttpUrl, Period, SecretName};
+use crate::types::names::{ByteSize, Period};
 use crate::types::problem::Urgency;
 
 const DAY: u32 = 86_400;
@@ -63,10 +64,7 @@ fn destination(check: Check<'_>, raw: &RawReceiver, spot: Spot) -> Option<Destin
         raw.syslog.is_absent(),
     ] {
         [false, true, true, true] => mail(check, raw.mail.at()?).map(Destination::Mail),
-        [true, false, true, true] => {
-            let (raw, spot) = raw.webhook.at()?;
-            hook(check, &raw.url, &raw.secret, spot).map(Destination::Webhook)
-        }
+        [true, false, true, true] => webhook(check, raw.webhook.at()?).map(Destination::Webhook),
         [true, true, false, true] => {
             let (raw, spot) = raw.snmp.at()?;
             let server =
@@ -108,6 +106,12 @@ fn mail(check: Check<'_>, (raw, spot): (&RawMail, Spot)) -> Option<Mail> {
                 .help("remove `encryption` or `secret`"),
         );
     }
+    if let Some((url, spot)) = raw.oauth.at()
+        && (raw.secret.is_absent() || !url.as_str().starts_with("https://"))
+    {
+        let help = "write `oauth: https://…` and `secret: NAME`";
+        check.tell(error(spot, "a token needs HTTPS and the secret of a client").help(help));
+    }
     let server = server?;
     let usual = if server.port == 465 { MailEncryption::Tls } else { MailEncryption::Starttls };
     let to = items(&raw.to).map(|(address, _)| address.clone()).collect();
@@ -115,22 +119,24 @@ fn mail(check: Check<'_>, (raw, spot): (&RawMail, Spot)) -> Option<Mail> {
         server,
         encryption: given_or(&raw.encryption, usual),
         secret: raw.secret.get().cloned(),
+        oauth: raw.oauth.get().cloned(),
         from: from?,
         to,
     })
 }
 
-fn hook(
-    check: Check<'_>,
-    url: &Given<HttpUrl>,
-    secret: &Given<SecretName>,
-    spot: Spot,
-) -> Option<Hook> {
+fn webhook(check: Check<'_>, (raw, spot): (&RawHook, Spot)) -> Option<Webhook> {
+    let RawHook { url, secret, format, token } = raw;
+    if format.get() == Some(&HookFormat::Pagerduty) && token.is_absent() {
+        check.tell(error(spot, "this format needs a routing key").help("write `token: NAME`"));
+    }
     if url.is_absent() == secret.is_absent() {
         let help = "write `secret: NAME` for a URL with a key in it, otherwise `url: https://…`";
         check.tell(error(spot, "this needs exactly one of `url` and `secret`").help(help));
     }
-    url.get().cloned().map(Hook::Url).or_else(|| secret.get().cloned().map(Hook::Secret))
+    let hook =
+        url.get().cloned().map(Hook::Url).or_else(|| secret.get().cloned().map(Hook::Secret))?;
+    Some(Webhook { hook, format: format.get().copied(), token: token.get().cloned() })
 }
 
 /// A time within limits, which are in seconds.

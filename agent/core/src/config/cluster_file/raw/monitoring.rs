@@ -5,7 +5,7 @@ use serde::Deserialize;
 
 use super::{List, RawLogRemote};
 use crate::config::cluster_file::given::{Given, Table};
-use crate::config::cluster_file::monitoring::MailEncryption;
+use crate::config::cluster_file::monitoring::{HookFormat, MailEncryption};
 use crate::types::names::{
     ByteSize, Endpoint, HttpUrl, MailAddress, Period, ReceiverName, SecretName, SnmpUser,
 };
@@ -33,7 +33,7 @@ pub(in crate::config::cluster_file) struct RawAlerts {
 pub(in crate::config::cluster_file) struct RawReceiver {
     /// Mail through an SMTP server. Default: none.
     pub(in crate::config::cluster_file) mail: Given<RawMail>,
-    /// A POST request with JSON. Default: none.
+    /// A POST request. Default: none.
     pub(in crate::config::cluster_file) webhook: Given<RawHook>,
     /// SNMP traps. Default: none.
     pub(in crate::config::cluster_file) snmp: Given<RawSnmp>,
@@ -54,6 +54,8 @@ pub(in crate::config::cluster_file) struct RawMail {
     pub(in crate::config::cluster_file) encryption: Given<MailEncryption>,
     /// Name of the secret with `USER:PASSWORD`, which `trilith cluster secrets set` stores. Default: none.
     pub(in crate::config::cluster_file) secret: Given<SecretName>,
+    /// URL that gives tokens for Microsoft 365. The secret is then `CLIENT_ID:CLIENT_SECRET`. Default: none.
+    pub(in crate::config::cluster_file) oauth: Given<HttpUrl>,
     /// Address of the sender.
     pub(in crate::config::cluster_file) from: Given<MailAddress>,
     /// Addresses of the recipients.
@@ -69,6 +71,10 @@ pub(in crate::config::cluster_file) struct RawHook {
     pub(in crate::config::cluster_file) url: Given<HttpUrl>,
     /// Name of the secret with the whole URL. Default: none.
     pub(in crate::config::cluster_file) secret: Given<SecretName>,
+    /// Format of the body. Default: that of a well-known service at this URL, otherwise `json`.
+    pub(in crate::config::cluster_file) format: Given<HookFormat>,
+    /// Name of the secret with a bearer token, a whole `Authorization` value, or the routing key. Default: none.
+    pub(in crate::config::cluster_file) token: Given<SecretName>,
 }
 
 /// A receiver of SNMP traps.
