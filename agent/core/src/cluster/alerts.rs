@@ -17,6 +17,7 @@ pub mod election; // which coordinator leads
 pub mod messages; // the messages that are due
 #[cfg(test)]
 mod tests;
+pub mod webhooks; // the formats of services
 
 const DAY: u64 = 86_400;
 /// The most alerts that are kept after their end.
@@ -122,6 +123,12 @@ impl Ledger {
             }
         }
         self.forget(now);
+    }
+
+    /// The IDs of the open alerts.
+    pub fn raised(&self) -> BTreeSet<&str> {
+        let open = self.alerts.iter().filter(|it| it.raised.is_some() && it.ended.is_none());
+        open.map(|it| it.problem.id.as_str()).collect()
     }
 
     /// When each of these problems began, by its ID.
@@ -240,8 +247,14 @@ fn is_unknown(problem: &Attention, overview: &Overview) -> bool {
     nodes.any(|it| problem.nodes.contains(it))
         || faults()
             .any(|it| is(&[Cause::Quorum, Cause::Data]) || it.related.contains(&problem.text))
-        || (is(&[Cause::Vm, Cause::Availability, Cause::Backups, Cause::Replicas])
-            && overview.vms.is_none())
+        || (is(&[
+            Cause::Records,
+            Cause::Vm,
+            Cause::Networks,
+            Cause::Availability,
+            Cause::Backups,
+            Cause::Replicas,
+        ]) && overview.vms.is_none())
         || (is(&[Cause::Data]) && overview.storage.is_none())
         || (is(&[Cause::Space])
             && overview.capacity.as_ref().is_none_or(|it| it.storage.total <= 0.0))

@@ -117,7 +117,7 @@ impl Monitor {
 }
 
 /// Sends requests until one succeeds. The error is that of the first.
-pub(crate) async fn first<T: DeserializeOwned>(requests: Vec<RequestBuilder>) -> Result<T> {
+async fn first<T: DeserializeOwned>(requests: Vec<RequestBuilder>) -> Result<T> {
     let mut failure = None;
     for request in requests {
         match json(request).await {
@@ -139,7 +139,7 @@ pub(crate) fn outside(redirects: Policy) -> Result<Client> {
         .build()?)
 }
 
-pub(crate) fn with_json(request: RequestBuilder, body: &impl Serialize) -> RequestBuilder {
+fn with_json(request: RequestBuilder, body: &impl Serialize) -> RequestBuilder {
     // Serializing plain values cannot fail.
     request
         .header(CONTENT_TYPE, "application/json")

@@ -5,22 +5,25 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow};
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
+use reqwest::header::{AUTHORIZATION, CONTENT_TYPE};
 use reqwest::redirect::Policy;
 use reqwest::{RequestBuilder, Url};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 use trilith_core::cluster::alerts::api::{Deliveries, Delivery};
 use trilith_core::cluster::alerts::messages::Message;
+use trilith_core::cluster::alerts::webhooks::recognise;
 use trilith_core::cluster::history::line;
 use trilith_core::config::cluster_file::LogProtocol;
-use trilith_core::config::cluster_file::monitoring::{Destination, Hook, Mail};
+use trilith_core::config::cluster_file::monitoring::{
+    Destination, Hook, HookFormat, Mail, Webhook,
+};
 use trilith_core::types::names::{ReceiverName, SecretName};
 
-use crate::client::{Refused, SLOW, first, outside, text, with_json};
+use crate::client::{Refused, SLOW, json, outside, text};
 use crate::lead;
 use crate::monitor::{Monitor, every, now};
 
@@ -32,6 +35,11 @@ mod syslog; // RFC 5424
 const LIMIT: Duration = Duration::from_secs(15);
 /// The pause after a failure.
 const AGAIN: Duration = Duration::from_secs(15);
+/// The pause after a refused login. Many servers lock an account after a few of them.
+const AFTER_DENIAL: Duration = Duration::from_mins(20);
+
+/// The result of a message that was sent: why some of its recipients have not got it.
+pub(crate) type Sent = Option<String>;
 
 /// Something to send.
 #[derive(Serialize, Deserialize)]
@@ -59,7 +67,7 @@ async fn serve(monitor: &Monitor, name: &ReceiverName) {
         if monitor.state().undelivered.insert(name.to_string(), reason.clone()).is_none() {
             warn!("cannot send alerts to {name}: {reason}");
         }
-        timer.reset_after(AGAIN);
+        timer.reset_after(if mail::is_denied(&error) { AFTER_DENIAL } else { AGAIN });
     }
 }
 
@@ -78,13 +86,25 @@ async fn deliver(monitor: &Monitor, name: &ReceiverName) -> Result<()> {
     else {
         return Ok(());
     };
-    relay(monitor, &Order::Message(name.clone(), Message::new(&overview, notices.clone()))).await?;
+    let error =
+        relay(monitor, &Order::Message(name.clone(), Message::new(&overview, notices.clone())))
+            .await?;
+    note(monitor, vec![Delivery { receiver: name.to_string(), error }]);
     monitor.state().copied.ledger.delivered(name, &notices, now());
     lead::share(monitor).await;
     for notice in notices {
         info!("sent to {name}: {notice}");
     }
     Ok(())
+}
+
+/// Keeps the results of messages for the overview, until the next message to the same receiver.
+pub(crate) fn note(monitor: &Monitor, results: Vec<Delivery>) {
+    let missed = &mut monitor.state().missed;
+    for Delivery { receiver, error } in results {
+        missed.remove(&receiver);
+        missed.extend(error.map(|it| (receiver, line(&it))));
+    }
 }
 
 /// Checks that a receiver accepts connections, if it uses TCP.
@@ -94,7 +114,7 @@ async fn knock(monitor: &Monitor, name: &ReceiverName) -> Result<()> {
         Destination::Mail(Mail { server, .. }) | Destination::Syslog(server, _) => {
             server.to_string()
         }
-        Destination::Webhook(hook) => {
+        Destination::Webhook(Webhook { hook, .. }) => {
             let url = Url::parse(url(monitor, hook)?)?;
             format!(
                 "{}:{}",
@@ -131,7 +151,7 @@ async fn heartbeat(monitor: &Monitor) {
             let result = relay(monitor, &Order::Heartbeat)
                 .await
                 .inspect_err(|it| warn!("cannot send the heartbeat: {it:#}"));
-            next = Instant::now() + result.map_or(AGAIN, |()| heartbeat.every.as_duration());
+            next = Instant::now() + result.map_or(AGAIN, |_| heartbeat.every.as_duration());
         }
     }
 }
@@ -140,53 +160,84 @@ async fn heartbeat(monitor: &Monitor) {
 pub(crate) async fn test(monitor: &Monitor) -> Result<Deliveries> {
     let message = &Message::test(&monitor.overview()?, now());
     let tests = monitor.settings.alerts.receivers.keys().map(|name| async move {
-        let error = send(monitor, &Order::Message(name.clone(), message.clone())).await.err();
-        Delivery { receiver: name.to_string(), error: error.map(|it| line(&format!("{it:#}"))) }
+        let sent = send(monitor, &Order::Message(name.clone(), message.clone())).await;
+        let error = sent.unwrap_or_else(|it| Some(format!("{it:#}")));
+        Delivery { receiver: name.to_string(), error: error.as_deref().map(line) }
     });
-    Ok(Deliveries { results: join_all(tests).await })
+    let results = join_all(tests).await;
+    // Any coordinator may lead later. One that does not answer learns the state from its next message.
+    let copies: Vec<_> = monitor
+        .coordinators()
+        .into_iter()
+        .map(|id| monitor.post(id, "/tested", &results).send())
+        .collect();
+    join_all(copies).await;
+    Ok(Deliveries { results })
 }
 
 /// Lets the first coordinator send that can. Those without the upstream network come last, because UDP reports no failure.
-async fn relay(monitor: &Monitor, order: &Order) -> Result<()> {
+async fn relay(monitor: &Monitor, order: &Order) -> Result<Sent> {
     let mut all = monitor.coordinators();
     all.retain(|id| !monitor.is_away(*id));
     all.sort_by_key(|id| {
         monitor.state().copied.observed.vitals.get(id).is_none_or(|it| !it.unreached.is_empty())
     });
-    first(all.into_iter().map(|id| monitor.post(id, "/send", order).timeout(SLOW)).collect()).await
+    let mut failure = None;
+    for id in all {
+        match json(monitor.post(id, "/send?recipients", order).timeout(SLOW)).await {
+            Err(error) if !mail::is_denied(&error) => failure = failure.or(Some(error)),
+            result => return result,
+        }
+    }
+    Err(failure.unwrap_or_else(|| anyhow!("no coordinator answers")))
 }
 
 /// Sends from this node.
-pub(crate) async fn send(monitor: &Monitor, order: &Order) -> Result<()> {
+pub(crate) async fn send(monitor: &Monitor, order: &Order) -> Result<Sent> {
     timeout(LIMIT, Box::pin(transmit(monitor, order)))
         .await
         .map_err(|_| anyhow!("no answer within {} s", LIMIT.as_secs()))?
 }
 
-async fn transmit(monitor: &Monitor, order: &Order) -> Result<()> {
+async fn transmit(monitor: &Monitor, order: &Order) -> Result<Sent> {
     let alerts = &monitor.settings.alerts;
     let Order::Message(name, message) = order else {
         let name =
             &alerts.heartbeat.as_ref().context("this node's bundle has no heartbeat")?.secret;
-        return call(outside(Policy::default())?.get(secret(monitor, name)?)).await;
+        return call(outside(Policy::default())?.get(secret(monitor, name)?)).await.map(|()| None);
     };
     match destination(monitor, name)? {
         Destination::Mail(to) => {
             let account = to.secret.as_ref().map(|name| secret(monitor, name)).transpose()?;
-            mail::send(to, account, &monitor.own.host, message).await
+            return mail::send(to, account, &monitor.own.host, message).await;
         }
-        Destination::Webhook(hook) => {
-            let mut body = json!(message);
-            // Chat services show this field.
-            body["text"] = message.text().into();
-            // A redirect would drop the body, and still look like a success.
-            call(with_json(outside(Policy::none())?.post(url(monitor, hook)?), &body)).await
-        }
-        Destination::Snmp(to) => snmp::send(to, secret(monitor, &to.secret)?, message).await,
+        Destination::Webhook(to) => post(monitor, to, message).await?,
+        Destination::Snmp(to) => snmp::send(to, secret(monitor, &to.secret)?, message).await?,
         Destination::Syslog(address, protocol) => {
-            syslog::send(address, *protocol, &monitor.own.host, message).await
+            syslog::send(address, *protocol, &monitor.own.host, message).await?;
         }
     }
+    Ok(None)
+}
+
+async fn post(monitor: &Monitor, to: &Webhook, message: &Message) -> Result<()> {
+    let url = Url::parse(url(monitor, &to.hook)?)?;
+    let format =
+        to.format.unwrap_or_else(|| recognise(url.host_str().unwrap_or_default(), url.path()));
+    let token = to.token.as_ref().map(|name| secret(monitor, name)).transpose()?;
+    let kind =
+        if format == HookFormat::Text { "text/plain; charset=utf-8" } else { "application/json" };
+    // A redirect would drop the body, and still look like a success.
+    let client = outside(Policy::none())?;
+    let requests = message.bodies(format, token, now()).into_iter().map(|body| {
+        let request = client.post(url.clone()).header(CONTENT_TYPE, kind).body(body);
+        call(match token.filter(|_| format != HookFormat::Pagerduty) {
+            Some(whole) if whole.contains(' ') => request.header(AUTHORIZATION, whole),
+            Some(token) => request.bearer_auth(token),
+            None => request,
+        })
+    });
+    try_join_all(requests).await.map(drop)
 }
 
 /// Sends a request. The text of a refusal is dropped, because it may repeat the secret URL.

@@ -52,7 +52,8 @@ pub(crate) fn for_coordinators() -> Routes {
         .route("/ledger", post(absorb))
         .route("/command", post(obey))
         .route("/recorded", get(recorded))
-        .route("/send", post(async |it: Own, Json(order)| reply(notify::send(&it, &order).await)))
+        .route("/send", post(send))
+        .route("/tested", post(async |it: Own, Json(results)| notify::note(&it, results)))
         .route("/journal", post(async |it: Own, Json(search)| reply(logs::own(&it, &search).await)))
         .route("/prometheus", get(prometheus))
         .layer(DefaultBodyLimit::max(LONGEST))
@@ -102,6 +103,15 @@ async fn obey(monitor: Own, Json(order): Json<Order>) -> Response {
         lead::share(&monitor).await;
     }
     reply(result)
+}
+
+/// Sends for the leader. An older release asks without a query, and takes any answer but `null` for a failure.
+async fn send(
+    monitor: Own,
+    RawQuery(query): RawQuery,
+    Json(order): Json<notify::Order>,
+) -> Response {
+    reply(notify::send(&monitor, &order).await.map(|sent| query.and(sent)))
 }
 
 /// Takes a change of the ledger from the leader.
