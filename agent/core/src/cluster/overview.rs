@@ -24,6 +24,7 @@ use crate::types::subject::Subject as _;
 mod attention; // problems that need a person
 mod availability; // problems of high availability
 mod clocks; // wrong clocks, and silent time servers
+pub mod differences; // records compared with observations
 mod faults; // faults of nodes, with their symptoms
 mod forecasts; // problems that announce themselves
 mod observations; // the observations of the monitors
@@ -123,9 +124,7 @@ pub struct Overview {
     pub storage: Option<Storage>,
     /// The last rollout that is not complete.
     pub rollout: Rollout,
-    /// Nodes whose bundle has an older edition than that of another node. This is no problem by
-    /// itself: bundles that were made one after the other have different editions, even with the
-    /// same content.
+    /// Nodes whose bundle has an older cluster file than that of another node.
     #[schema(value_type = Vec<String>)]
     pub older_bundles: Vec<NodeName>,
 }
@@ -372,14 +371,21 @@ impl Answers {
         all
     }
 
-    /// The nodes whose bundle has an older edition than that of another node.
+    /// The nodes whose bundle is older than the newest one, and not known to have the same cluster file. Bundles that were
+    /// made one after the other have different editions.
     fn older_bundles(&self) -> Vec<NodeName> {
         let edition = |asked: &Asked| match &asked.answer {
             Answer::Status { edition, .. } => *edition,
             Answer::Silent(_) => None,
         };
-        let newest = self.nodes.values().filter_map(edition).max();
-        let older = |asked: &&Asked| edition(asked).is_some_and(|own| Some(own) < newest);
+        let file = |asked: &Asked| asked.status()?.bundle.cluster_file.clone();
+        let Some(newest) = self.nodes.values().max_by_key(|it| edition(it)) else {
+            return Vec::new();
+        };
+        let older = |asked: &&Asked| {
+            edition(asked).is_some_and(|own| Some(own) < edition(newest))
+                && file(asked).is_none_or(|own| Some(own) != file(newest))
+        };
         self.nodes.values().filter(older).map(|asked| asked.name.clone()).collect()
     }
 }

@@ -9,9 +9,11 @@ use axum::http::header::{CONTENT_TYPE, HOST};
 use axum::http::request::Builder;
 use serde::Serialize;
 use tokio::net::UnixStream;
+use tokio::sync::watch;
 use tokio::time::sleep;
 use trilith_core::cluster::backups::jobs;
 use trilith_core::cluster::history::Entry;
+use trilith_core::cluster::overview::differences::Expected;
 use trilith_core::cluster::overview::{Recorded, Workload};
 use trilith_core::cluster::vms::Vm;
 use trilith_core::node::render::monitor::SOCKET;
@@ -22,6 +24,9 @@ use crate::failure::Failure;
 use crate::places;
 use crate::records::Records;
 use crate::routes::availability;
+use differences::Missing;
+
+mod differences; // compares each kind of record
 
 /// The time limit of an answer. The monitor's own limits are shorter.
 const LIMIT: Duration = Duration::from_secs(25);
@@ -55,16 +60,17 @@ async fn ask(request: Builder, body: Vec<u8>) -> Result<Bytes, Failure> {
 
 /// Runs until the program ends. Errors are not logged: the monitor reports its own absence and that of Postgres.
 pub(crate) async fn feed(api: Shared) {
+    let missing = watch::Sender::new(Ok(BTreeSet::new()));
     let summaries = async {
         loop {
-            let _ = post("/recorded", &api.records().ok().map(|records| recorded(&api, &records)))
-                .await;
+            let summary = api.records().ok().map(|it| recorded(&api, &it, &missing.borrow()));
+            let _ = post("/recorded", &summary).await;
             // Ages change without any change of the records.
             sleep(PERIOD).await;
         }
     };
     if api.is_coordinator() {
-        tokio::join!(summaries, archive(&api));
+        tokio::join!(summaries, archive(&api), differences::watch_volumes(&api, &missing));
     }
 }
 
@@ -86,7 +92,7 @@ async fn archive(api: &Api) {
     }
 }
 
-fn recorded(api: &Api, records: &Records) -> Recorded {
+fn recorded(api: &Api, records: &Records, missing: &Missing) -> Recorded {
     let backups = &api.settings.backups;
     let has_copy = |vm: &Vm| {
         records.replicas.contains_key(vm.id.as_str())
@@ -98,7 +104,11 @@ fn recorded(api: &Api, records: &Records) -> Recorded {
         .map(|it| (&it.value, api.view(records, it), has_copy(&it.value)))
         .collect();
     let volumes = records.volumes.values().map(|it| it.value.size).sum();
+    let expected = records.all_vms().into_iter().map(|it| (it.id.to_string(), Expected::of(it)));
     Recorded {
+        transaction: records.transaction,
+        differences: differences::all(api, records, missing),
+        expected: Some(expected.collect()),
         availability: availability::view(api, records),
         backups: jobs::problems(backups, &records.job_views(), now()),
         replicas: crate::routes::replicas::all(records)

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tracing::info;
 use trilith_core::cluster::overview::{
-    Answer, Answers, Asked, Observations, Recorded, RolloutState, Vitals,
+    Answer, Answers, Asked, Observations, Recorded, RolloutState, Vitals, differences,
 };
 use trilith_core::config::bundle::Edition;
 use trilith_core::node::render::ports::PEERS;
@@ -19,7 +19,7 @@ use trilith_core::node::render::rollout::settings::PATH;
 use trilith_core::types::names::{NodeId, Source};
 use trilith_core::types::status::NodeStatus;
 
-use crate::client::{SLOW, first, json, outside};
+use crate::client::{SLOW, json, outside};
 use crate::lead::ROUND;
 use crate::monitor::{Monitor, every, now};
 
@@ -55,8 +55,8 @@ async fn ask(monitor: &Monitor, id: NodeId) -> Report {
     Report { status: status.map_err(|error| format!("{error:#}")), vitals: None }
 }
 
-/// Asks all nodes.
-pub(crate) async fn answers(monitor: &Monitor) -> Answers {
+/// Asks all nodes. Also returns the summary of each coordinator that has one.
+pub(crate) async fn answers(monitor: &Monitor) -> (Answers, BTreeMap<NodeId, Recorded>) {
     let all = &monitor.settings.nodes;
     let reports = join_all(all.keys().map(|id| ask(monitor, *id))).await;
     let (mut nodes, mut observed) = (BTreeMap::new(), Observations::default());
@@ -70,17 +70,21 @@ pub(crate) async fn answers(monitor: &Monitor) -> Answers {
         nodes.insert(*id, Asked { name: node.name.clone(), coordinator: node.coordinator, answer });
     }
     let present = monitor.coordinators().into_iter().filter(|id| observed.vitals.contains_key(id));
-    let recorded =
-        first::<Recorded>(present.map(|id| monitor.get(id, "/recorded")).collect()).await;
-    let (availability, backups, replicas, workload) = recorded
+    let summary = |id| async move { Some((id, json(monitor.get(id, "/recorded")).await.ok()?)) };
+    let summaries: BTreeMap<_, _> =
+        join_all(present.map(summary)).await.into_iter().flatten().collect();
+    let (availability, backups, replicas, workload) = differences::newest(&summaries)
+        .cloned()
         .map(|it| (Some(it.availability), it.backups, it.replicas, Some(it.workload)))
         .unwrap_or_default();
     let mut state = monitor.state();
     forget_returned(&mut state.leaving, &observed);
-    let (leaving, undelivered) =
-        (state.leaving.keys().copied().collect(), state.undelivered.clone());
+    let (leaving, undelivered) = (
+        state.leaving.keys().copied().collect(),
+        state.missed.clone().into_iter().chain(state.undelivered.clone()).collect(),
+    );
     let fenced = state.leaving.iter().filter(|(_, it)| it.1).map(|(id, _)| *id).collect();
-    Answers {
+    let answers = Answers {
         cluster: monitor.settings.cluster.clone(),
         now: now(),
         nodes,
@@ -91,7 +95,8 @@ pub(crate) async fn answers(monitor: &Monitor) -> Answers {
         observed: Observations { leaving, fenced, workload, undelivered, ..observed },
         is_inside: true,
         options: String::new(),
-    }
+    };
+    (answers, summaries)
 }
 
 /// Forgets the shutdowns of nodes that are back or overdue. An observation may be some rounds older than the shutdown.

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use futures_util::future::join_all;
 use tracing::{debug, info};
 use trilith_core::cluster::alerts::election::{Choice, Standing, choose};
-use trilith_core::cluster::overview::{Observations, overview};
+use trilith_core::cluster::overview::{Observations, differences, overview};
 use trilith_core::node::render::monitor::OVERVIEW;
 use trilith_core::types::names::NodeId;
 
@@ -119,12 +119,18 @@ pub(crate) async fn share(monitor: &Monitor) {
 
 /// Makes the overview, and updates the alerts.
 async fn judge(monitor: &Monitor) {
-    let mut answers = gather::answers(monitor).await;
+    let (mut answers, summaries) = gather::answers(monitor).await;
     let state = &mut *monitor.state();
     let ledger = &mut state.copied.ledger;
     answers.observed.storage_full =
         answers.observed.space().and_then(|it| ledger.growth.forecast(it, now()));
     answers.observed.signatures_end = ledger.signatures_end;
+    let passed = state.timed.replace(Instant::now()).map(|it| it.elapsed()).unwrap_or_default();
+    // After a longer gap, nothing shows that a difference has lasted.
+    let millis = u64::try_from(passed.as_millis()).unwrap_or(u64::MAX).min(2 * ROUND * 1000);
+    let found = differences::find(&answers, &summaries);
+    answers.observed.differences =
+        state.copied.timers.advance(found, (millis, monitor.wait()), &ledger.raised());
     let mut overview = overview(&answers);
     ledger.update(&overview, now(), monitor.wait(), state.has_majority);
     let since = ledger.since(&overview.attention);
@@ -142,8 +148,8 @@ async fn store(monitor: &Monitor) {
     loop {
         timer.tick().await;
         if monitor.state().copied.ledger != stored {
-            let copied =
-                Copied { observed: Observations::default(), ..monitor.state().copied.clone() };
+            let Copied { version, ledger, .. } = monitor.state().copied.clone();
+            let copied = Copied { version, ledger, ..Copied::default() };
             files::store(files::LEDGER, &copied).await;
             stored = copied.ledger;
         }

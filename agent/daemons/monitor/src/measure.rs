@@ -17,6 +17,7 @@ use samples::{Rates, Samples};
 
 mod ceph; // pools and OSDs
 mod disks; // SMART
+mod guests; // QEMUs and their ports
 mod host; // CPUs, memory, pressure, links and disks
 mod samples; // the text format of Prometheus
 mod sensors; // temperatures, fans and power
@@ -42,6 +43,13 @@ pub(crate) async fn run(monitor: &Monitor) {
             let (all, hot) = spawn_blocking(|| sensors::measure(Path::new("/"))).await?;
             monitor.state().vitals.hot = hot;
             Ok(all)
+        }),
+        source(monitor, "the QEMUs", PERIOD / 2, async || {
+            let root = Path::new("/");
+            let found = spawn_blocking(|| (guests::qemus(root), Some(guests::ports(root)))).await?;
+            let vitals = &mut monitor.state().vitals;
+            (vitals.qemus, vitals.ports) = found;
+            Ok(Samples::default())
         }),
         source(monitor, "the VMs", PERIOD, async || vms::measure(monitor, &mut uses).await),
         source(monitor, "Ceph", 2 * PERIOD, async || ceph::measure(monitor).await),

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 use trilith_core::cluster::alerts::Ledger;
 use trilith_core::cluster::alerts::election::Standing;
+use trilith_core::cluster::overview::differences::Timers;
 use trilith_core::cluster::overview::{Observations, Overview, Recorded, Vitals};
 use trilith_core::cluster::rollout::View;
 use trilith_core::node::render::monitor::{Node, Settings};
@@ -47,15 +48,19 @@ pub(crate) struct State {
     pub(crate) leader: Option<NodeId>,
     /// Whether most coordinators have answered in the last election.
     pub(crate) has_majority: bool,
+    /// When the timers were last advanced on this node.
+    pub(crate) timed: Option<Instant>,
     /// The rollout, on the leader.
     pub(crate) view: Option<View>,
     /// When each node has announced its shutdown, and whether it is fenced.
     pub(crate) leaving: BTreeMap<NodeId, (Instant, bool)>,
     /// The last error of each receiver, on the leader.
     pub(crate) undelivered: BTreeMap<String, String>,
+    /// The recipients that have not got the last message to each receiver, or the error of its last test.
+    pub(crate) missed: BTreeMap<String, String>,
 }
 
-/// The state that coordinators copy from the leader. Without the observations, it is also stored.
+/// The state that coordinators copy from the leader. Without observations and timers, it is also stored.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Copied {
@@ -63,6 +68,7 @@ pub(crate) struct Copied {
     pub(crate) version: u64,
     pub(crate) ledger: Ledger,
     pub(crate) observed: Observations,
+    pub(crate) timers: Timers,
 }
 
 /// A value that counts only for [`STALE`].

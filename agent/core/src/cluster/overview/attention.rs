@@ -6,7 +6,7 @@ use super::progress::RolloutState;
 use super::services::{DataState, Quorum, QuorumState, Storage};
 use super::{
     Answers, Asked, Attention, Cause, Observations, Overview, Reported, Service, Urgency,
-    availability, faults, forecasts, workload,
+    availability, differences, faults, forecasts, workload,
 };
 use crate::config::secrets::certificate;
 use crate::node::ceph::Ceph;
@@ -52,6 +52,7 @@ pub(super) fn all(answers: &Answers, overview: &Overview) -> Vec<Attention> {
     all.extend(certificates(answers));
     all.extend(super::clocks::problems(answers));
     all.extend(forecasts::problems(answers));
+    differences::add(answers, &mut all);
     let mut all = faults::fold(answers, faults::problems(answers, overview), all);
     for problem in &mut all {
         problem.since = answers.observed.since.get(&problem.id).copied();

@@ -206,7 +206,8 @@ pub(super) fn fold(
 }
 
 fn absorb(fault: &mut Attention, symptoms: Vec<Attention>) {
-    let vms = symptoms.iter().filter(|it| it.cause == Cause::Vm).count();
+    let vms =
+        symptoms.iter().filter(|it| it.cause == Cause::Vm && it.urgency == Urgency::Outage).count();
     let is_known = fault.urgency == Urgency::Outage;
     let outages = symptoms
         .iter()
@@ -232,7 +233,7 @@ fn explains(answers: &Answers, nodes: &[NodeName], problem: &Attention) -> bool 
         (Cause::Subject, Some(Frr::NAME)) => is_there || coordinates,
         // A full disk is a cause, and the health checks of Ceph are about the whole cluster.
         (Cause::Subject, Some(Var::NAME | Pools::NAME)) => false,
-        (Cause::Subject | Cause::Vm | Cause::Availability, _) => is_there,
+        (Cause::Subject | Cause::Vm | Cause::Networks | Cause::Availability, _) => is_there,
         _ => false,
     }
 }

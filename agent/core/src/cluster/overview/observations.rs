@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::Workload;
+use super::differences::{Difference, Expected};
+use super::{Attention, Workload};
 use crate::cluster::fencing::Availability;
 use crate::node::diagnosis::disks::Health;
-use crate::types::names::NodeId;
+use crate::types::names::{MacAddr, NodeId};
 
 /// The observations of all monitors. Times are seconds since 1970-01-01 UTC.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -24,6 +25,8 @@ pub struct Observations {
     pub fenced: BTreeSet<NodeId>,
     /// The VMs on record; `None`: the records cannot be read.
     pub workload: Option<Workload>,
+    /// The [differences](super::differences) that are problems. The help of each is a command without `trilith`.
+    pub differences: Vec<Attention>,
     /// When Ceph will be full.
     pub storage_full: Option<u64>,
     /// When the first signature of the published releases expires.
@@ -42,7 +45,7 @@ pub struct Vitals {
     pub starting: bool,
     /// Whether it has just booted without a shutdown before.
     pub unclean: bool,
-    /// The units whose process is stopped or blocked in the kernel.
+    /// The units whose process is stopped, frozen, or blocked in the kernel.
     pub hung: BTreeSet<String>,
     /// The units that have just crashed.
     pub crashed: BTreeSet<String>,
@@ -60,6 +63,10 @@ pub struct Vitals {
     pub cpu: Option<f64>,
     /// Its running VMs, by name.
     pub vms: BTreeMap<String, VmUse>,
+    /// Whether each of its QEMUs is frozen or stopped, by the ID of the VM.
+    pub qemus: BTreeMap<String, bool>,
+    /// The cards of VMs that are connected to a bridge; `None`: they were not measured.
+    pub ports: Option<BTreeSet<MacAddr>>,
     /// The space for VMs in Ceph, from the node with the leading Ceph monitor.
     pub space: Option<PoolSpace>,
 }
@@ -110,6 +117,12 @@ pub struct Recorded {
     pub replicas: Vec<String>,
     /// The VMs.
     pub workload: Workload,
+    /// The number of the last change of the records.
+    pub transaction: i64,
+    /// The differences that the records show.
+    pub differences: Vec<Difference>,
+    /// The QEMU of each VM, by its ID; `None`: an older release does not report them.
+    pub expected: Option<BTreeMap<String, Expected>>,
 }
 
 impl Observations {

@@ -54,8 +54,12 @@ pub enum Cause {
     Quorum,
     /// Data in Ceph is unavailable, or OSDs are down.
     Data,
-    /// A VM that should run does not.
+    /// A record cannot be read, or a QEMU or a volume does not match it.
+    Records,
+    /// A VM is not in the state that it should have.
     Vm,
+    /// A node cannot set up the networks of VMs.
+    Networks,
     /// A rollout has stopped or cannot continue by itself.
     Rollout,
     /// Nodes refuse a release.
@@ -98,6 +102,8 @@ impl Cause {
             Self::Silent | Self::Node | Self::Subject => "the node does not do all of its work",
             Self::Quorum => "VMs cannot be changed or recovered",
             Self::Data => "some data lacks copies",
+            Self::Records => "the cluster cannot manage this object",
+            Self::Networks => "VMs may have no network",
             Self::Vm => "its services are unavailable",
             Self::Rollout | Self::Release => "nodes stay on their present releases",
             Self::Bundle => "the node may not follow the cluster file",

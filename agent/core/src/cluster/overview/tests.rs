@@ -192,12 +192,17 @@ impl Case {
 
 /// The overview of a [`Case`] in YAML.
 pub(in crate::cluster) fn sample(case: &str) -> Overview {
+    overview(&answers(case))
+}
+
+/// The answers of a [`Case`] in YAML.
+pub(super) fn answers(case: &str) -> Answers {
     let case: Case = serde_yaml::from_str(case).unwrap();
-    overview(&case.answers(case.view()))
+    case.answers(case.view())
 }
 
 /// Reads YAML with enums as maps, which is their form in the nodes' answers.
-fn read_view(text: &str) -> View {
+pub(super) fn read_view(text: &str) -> View {
     let text = serde_yaml::Deserializer::from_str(text);
     serde_yaml::with::singleton_map_recursive::deserialize(text).unwrap()
 }
@@ -220,6 +225,16 @@ fn golden_overviews() {
         assert!(listed || screen.lines().count() <= 24, "higher than a terminal:\n{screen}");
         screen
     });
+}
+
+#[test]
+fn a_bundle_with_the_newest_cluster_file_is_not_older() {
+    let mut answers = answers("{nodes: 3, editions: {1: '1', 2: '2'}}");
+    for (asked, file) in answers.nodes.values_mut().zip(["old", "new", "new"]) {
+        let Answer::Status { status, .. } = &mut asked.answer else { panic!("silent") };
+        status.bundle.cluster_file = Some(crate::config::bundle::edition::fingerprint(file));
+    }
+    assert_eq!(overview(&answers).older_bundles, [name(1)]);
 }
 
 #[test]

@@ -114,7 +114,7 @@ impl Workload {
         let cpus = hosts.map(|it| it.cpus as u64).sum();
         let mut all = Self { without_room, free_memory, cpus, disks: volumes, ..Self::default() };
         for (vm, view, has_copy) in vms {
-            *all.states.entry(view.state.to_string()).or_default() += 1;
+            *all.states.entry(view.shown_state()).or_default() += 1;
             *all.memory.entry(vm.destination()).or_default() += vm.spec.memory;
             all.promised_cpus += u64::from(vm.spec.cpus);
             all.disks += vm.spec.disks.iter().map(|disk| disk.size).sum::<u64>();

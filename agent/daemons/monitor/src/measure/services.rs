@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use trilith_core::node::services::owned::UNITS;
 
+use super::guests::is_frozen;
 use super::samples::{Samples, entries, field, read};
 
 /// The daemons besides the single units of the agent.
@@ -18,7 +19,7 @@ pub(crate) fn name(unit: &str) -> Option<&str> {
         .then_some(name)
 }
 
-/// Returns the daemons whose main process is stopped, or blocked in the kernel without any progress since the last call.
+/// Returns the daemons whose main process is stopped, frozen, or blocked in the kernel without any progress since the last call.
 /// `blocked`: the ID and the CPU time of each blocked process.
 pub(super) fn measure(
     root: &Path,
@@ -34,7 +35,7 @@ pub(super) fn measure(
             &labels,
             time.map(|it| it / 1e6),
         );
-
+        hung.extend(is_frozen(&group).then(|| unit.clone()));
         for id in read(group.join("cgroup.procs")).lines() {
             let memory = field(&read(root.join(format!("proc/{id}/status"))), "RssAnon")
                 .map(|it| it * 1024.0);

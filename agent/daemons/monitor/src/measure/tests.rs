@@ -82,3 +82,19 @@ fn defects_count_for_a_week_after_they_have_grown() {
         [false, true, true, false]
     );
 }
+
+#[test]
+fn stopped_and_frozen_qemus_and_connected_ports_are_found() {
+    for (state, frozen, is_halted) in [("S", 0, false), ("T", 0, true), ("S", 1, true)] {
+        let root = tree(&[
+            ("proc/7/stat", &format!("7 (qemu-system-x86) {state} 1 7 7")),
+            ("proc/7/cmdline", "qemu\0-uuid\0a\0"),
+            ("proc/7/cgroup", "0::/machine.slice/a\n"),
+            ("sys/fs/cgroup/machine.slice/a/cgroup.events", &format!("frozen {frozen}\n")),
+            ("sys/class/net/tr-520000000001/master/mtu", "1500\n"),
+            ("sys/class/net/tr-520000000002/operstate", "up\n"),
+        ]);
+        assert_eq!(json!(guests::qemus(root.path())), json!({ "a": is_halted }));
+        assert_eq!(json!(guests::ports(root.path())), json!(["52:00:00:00:00:01"]));
+    }
+}

@@ -1,0 +1,154 @@
+//! Differences between the records and the observed state.
+//!
+//! The comparisons name the states that are right, and everything else is a [`Difference`], whatever its cause. Normal work
+//! causes differences too, so most become a problem only after `alerts.wait` without progress. The API compares the
+//! [`records`] with each other. The leading monitor compares them with the answers of the nodes, and measures the time.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::{Answers, Attention, Cause, Recorded, Urgency};
+use crate::cluster::history::line;
+use crate::types::names::{NodeId, NodeName};
+
+mod nodes; // nodes and services whose state is unknown or unsettled
+mod processes; // the QEMUs and ports on the nodes
+pub mod records; // VMs, volumes and ports on record
+#[cfg(test)]
+mod tests;
+
+pub use processes::Expected;
+
+/// Something that is unknown, unreadable, or not as its record requires.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Difference {
+    /// The problem that it becomes. Its help is a command without `trilith`.
+    problem: Attention,
+    /// Its kind among the differences of the same object. Each kind has its own timer.
+    kind: String,
+    /// The seconds that it may last beyond the wait; `None`: it is a problem at once.
+    patience: Option<u64>,
+    /// The remaining work, in any unit. Each new minimum restarts the timer.
+    left: u64,
+    /// Whether it is normal while a rollout upgrades a node.
+    awaits_rollout: bool,
+}
+
+impl Difference {
+    /// A risk that is a problem at once. `name` gives its ID, and `trilith COMMAND` shows more.
+    pub fn new(name: &str, cause: Cause, text: &str, command: &str) -> Self {
+        let problem = Attention::new(name, Urgency::Risk, cause, line(text), command.into());
+        Self { problem, kind: String::new(), patience: None, left: 0, awaits_rollout: false }
+    }
+
+    /// The same, but a problem only after the wait and so many further seconds.
+    #[must_use]
+    pub fn lasting(self, kind: &str, seconds: u64) -> Self {
+        Self { kind: kind.into(), patience: Some(seconds), ..self }
+    }
+
+    /// The same on these nodes.
+    #[must_use]
+    pub fn on<'a>(self, nodes: impl IntoIterator<Item = &'a NodeName>) -> Self {
+        Self { problem: self.problem.on(nodes), ..self }
+    }
+
+    /// The same with this urgency and consequence.
+    #[must_use]
+    pub fn so(self, urgency: Urgency, consequence: &str) -> Self {
+        Self { problem: Attention { urgency, ..self.problem.so(consequence) }, ..self }
+    }
+
+    /// A difference of a VM. `text` continues its name.
+    fn of_vm(name: &str, text: &str) -> Self {
+        let (text, command) = (format!("the VM {name} {text}"), format!("vm show {name}"));
+        Self::new(&format!("vm {name}"), Cause::Vm, &text, &command)
+            .so(Urgency::Risk, "the VM may not be as its record requires")
+    }
+
+    fn outage(self) -> Self {
+        self.so(Urgency::Outage, "its services are unavailable")
+    }
+
+    fn key(&self) -> String {
+        let nodes: Vec<&str> = self.problem.nodes.iter().map(NodeName::as_str).collect();
+        format!("{} {} {}", self.problem.id, self.kind, nodes.join(","))
+    }
+}
+
+/// The summary with the newest records. The API of a coordinator that is cut off keeps old ones.
+pub fn newest(summaries: &BTreeMap<NodeId, Recorded>) -> Option<&Recorded> {
+    summaries.values().max_by_key(|it| it.transaction)
+}
+
+/// All present differences. `summaries`: those of the coordinators that have one.
+pub fn find(answers: &Answers, summaries: &BTreeMap<NodeId, Recorded>) -> Vec<Difference> {
+    let mut all = Vec::new();
+    if let Some(recorded) = newest(summaries) {
+        all.extend(recorded.expected.iter().flat_map(|it| processes::compare(answers, it)));
+        all.extend_from_slice(&recorded.differences);
+    }
+    all.extend(nodes::compare(answers, summaries));
+    let is_upgrading = answers.view.as_ref().is_some_and(|it| it.upgrading.is_some());
+    // The overview shows the absence of these nodes itself.
+    let absent = answers.nodes.iter().filter(|(id, _)| !answers.is_up(**id));
+    let absent: BTreeSet<&NodeName> = absent.map(|(_, it)| &it.name).collect();
+    all.retain(|it| !(it.awaits_rollout && is_upgrading));
+    all.retain(|Difference { problem, .. }| {
+        problem.cause != Cause::Subject || !problem.nodes.iter().any(|it| absent.contains(it))
+    });
+    all
+}
+
+/// For each difference, the milliseconds without progress and the least remaining work. They depend on no wall clock, so
+/// another coordinator can continue them.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Timers(BTreeMap<String, (u64, u64)>);
+
+impl Timers {
+    /// Advances the timers by `millis`, and returns the differences that are problems now. `wait` is in seconds. `raised`:
+    /// the IDs of the open alerts, which must not end because a restart has lost the timers.
+    pub fn advance(
+        &mut self,
+        differences: Vec<Difference>,
+        (millis, wait): (u64, u64),
+        raised: &BTreeSet<&str>,
+    ) -> Vec<Attention> {
+        let (before, mut problems) = (std::mem::take(&mut self.0), Vec::new());
+        let known: BTreeSet<&str> = before.keys().filter_map(|key| key.split(' ').next()).collect();
+        let lost = raised - &known;
+        for it in differences {
+            let key = it.key();
+            let limit = it.patience.map_or(0, |it| it.saturating_add(wait).saturating_mul(1000));
+            let timer = match before.get(&key) {
+                Some((age, least)) if *least <= it.left => (age.saturating_add(millis), *least),
+                None if lost.contains(it.problem.id.as_str()) => (limit, it.left),
+                Some(_) | None => (0, it.left),
+            };
+            self.0.insert(key, timer);
+            problems.extend((timer.0 >= limit).then_some(it.problem));
+        }
+        problems
+    }
+}
+
+/// Adds the lasting differences to the other problems. Each VM keeps only its most urgent problem.
+pub(super) fn add(answers: &Answers, all: &mut Vec<Attention>) {
+    let lasting = answers.observed.differences.iter();
+    all.extend(lasting.map(|it| Attention { help: answers.command(&it.help), ..it.clone() }));
+    all.sort_by_key(|it| it.urgency);
+    let mut seen = BTreeSet::new();
+    all.retain(|it| it.cause != Cause::Vm || seen.insert(it.id.clone()));
+    if !all.iter().any(|it| it.id == "quorum") {
+        all.extend(nodes::uncompared(answers));
+    }
+}
+
+impl Answers {
+    /// Whether a node answers, and neither restarts nor has just booted.
+    fn is_up(&self, id: NodeId) -> bool {
+        let starts = self.observed.vitals.get(&id).is_some_and(|it| it.starting);
+        !(self.is_away(id) || self.restarts(id) || starts)
+    }
+}

@@ -1,0 +1,135 @@
+//! Nodes and services whose state is unknown, or does not settle.
+
+use std::collections::BTreeMap;
+
+use super::Difference;
+use crate::cluster::overview::{
+    Answers, Asked, Attention, Cause, DataState, Overview, QuorumState, Recorded, RolloutState,
+    Urgency, overview,
+};
+use crate::node::vms::orders::Vms;
+use crate::types::names::NodeId;
+use crate::types::subject::Subject as _;
+
+/// The seconds for which one step of an agent may take, such as the creation of an OSD.
+const STEP: u64 = 600;
+/// The seconds in which Ceph must restore the copies of at least one placement group.
+const RECOVERY: u64 = 3600;
+/// The seconds in which a service restarts, or its state is read again.
+const RESTART: u64 = 60;
+
+pub(super) fn compare(
+    answers: &Answers,
+    summaries: &BTreeMap<NodeId, Recorded>,
+) -> Vec<Difference> {
+    let mut all: Vec<Difference> =
+        answers.nodes.iter().flat_map(|(id, asked)| errors(answers, *id, asked)).collect();
+    // The rest are symptoms of almost any problem, so they count only if no cause is known.
+    let known = overview(answers);
+    let may_explain = |it: &Attention| it.cause <= Cause::Data || it.cause == Cause::Subject;
+    if known.attention.iter().any(may_explain) || !answers.nodes.keys().all(|id| answers.is_up(*id))
+    {
+        return all;
+    }
+    for (id, asked) in &answers.nodes {
+        all.extend(unsettled(asked));
+        if asked.coordinator
+            && answers.observed.vitals.contains_key(id)
+            && !summaries.contains_key(id)
+        {
+            let text = "its API does not read the records";
+            all.push(of_node(asked, "api", text, "logs --unit trilith-api").lasting("", 0));
+        }
+    }
+    all.extend(services(&known));
+    all
+}
+
+/// The problem of a cluster whose records were not compared with anything. The first release had no records.
+pub(super) fn uncompared(answers: &Answers) -> Option<Attention> {
+    let has_records =
+        |it: &&Asked| it.status().is_some_and(|it| it.subjects.contains_key(Vms::NAME));
+    let node = answers.nodes.values().filter(|it| it.coordinator).find(has_records)?;
+    let text = "the state of the VMs is unknown: no coordinator reports their records".into();
+    let help = answers.command(&format!("node {} logs --unit trilith-api", node.name));
+    let problem = Attention::new("summary", Urgency::Risk, Cause::Quorum, text, help);
+    let problem = problem.so("problems of VMs, networks and backups go unnoticed");
+    answers.observed.workload.is_none().then_some(problem)
+}
+
+fn of_node(Asked { name, .. }: &Asked, id: &str, text: &str, view: &str) -> Difference {
+    let (text, command) = (format!("{name}: {text}"), format!("node {name} {view}"));
+    Difference::new(id, Cause::Subject, &text, &command).on([name])
+}
+
+/// The errors of a node that no subject reports. Its programs try again by themselves.
+fn errors(answers: &Answers, id: NodeId, asked: &Asked) -> Vec<Difference> {
+    let report = answers.view.as_ref().and_then(|it| it.nodes.get(&id)?.report.as_ref());
+    let all = [
+        (
+            "update",
+            "its update fails",
+            asked.status().and_then(|it| it.update.as_ref()?.failed.as_ref()),
+        ),
+        ("update", "its rollout fails", report.and_then(|it| it.trouble.as_ref())),
+        (
+            "update",
+            "its change of versions fails",
+            report.and_then(|it| it.versions.as_ref()?.failed.as_ref()),
+        ),
+        (
+            "primary",
+            "it cannot be the primary",
+            answers.availability.as_ref().and_then(|it| it.ill.get(&asked.name)),
+        ),
+    ];
+    let difference = |(name, what, why): (&str, &str, Option<&String>)| {
+        Some(of_node(asked, name, &format!("{what}: {}", why?), "status").lasting(what, 0))
+    };
+    all.into_iter().filter_map(difference).collect()
+}
+
+/// The subjects that wait or work. Each step is progress.
+fn unsettled(asked: &Asked) -> impl Iterator<Item = Difference> {
+    let subjects = asked.status().into_iter().flat_map(|it| &it.subjects);
+    subjects.filter(|(_, it)| !it.state.is_settled()).map(move |(name, it)| {
+        let text = format!("{name} makes no progress");
+        let difference = of_node(asked, "unsettled", &text, "status").lasting(name, STEP);
+        Difference { left: u64::from(u32::MAX).saturating_sub(it.steps_applied), ..difference }
+    })
+}
+
+/// The lines of the overview below its nodes that do not have their best state.
+fn services(overview: &Overview) -> Vec<Difference> {
+    let Some(node) = overview.nodes.iter().find(|it| it.coordinator) else { return Vec::new() };
+    let command = format!("node {} status", node.name);
+    let new = |id, text: &str, seconds| {
+        Difference::new(id, Cause::Data, text, &command).lasting("", seconds)
+    };
+    let unknown = |id, text: &str, seconds| {
+        new(id, text, seconds).so(Urgency::Risk, "its problems go unnoticed")
+    };
+    let mut all = Vec::new();
+    for quorum in overview.quorums.iter().filter(|it| it.state != QuorumState::Whole) {
+        all.extend(quorum.missing().map(|name| {
+            let (title, command) = (quorum.service.title(), format!("node {name} status"));
+            let text = format!("{name}: {title} does not serve");
+            Difference::new("members", Cause::Subject, &text, &command)
+                .on([name])
+                .lasting(title, RESTART)
+        }));
+    }
+    match &overview.storage {
+        None => all.push(unknown("storage", "no node reports the state of Ceph", 0)),
+        Some(it) if it.data == DataState::Whole => {}
+        Some(it) => {
+            let text =
+                format!("Ceph does not restore the copies of {} placement groups", it.groups);
+            all.push(Difference { left: it.groups, ..new("copies", &text, RECOVERY) });
+        }
+    }
+    if overview.rollout.state == RolloutState::Unknown {
+        all.push(unknown("rollout state", "no coordinator reports the rollout", RESTART));
+    }
+    all
+}

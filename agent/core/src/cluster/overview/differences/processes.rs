@@ -1,0 +1,165 @@
+//! Compares the records of VMs with the QEMUs and ports that agents and monitors see. These observations do not pass
+//! through the controllers, so they also show their mistakes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::Difference;
+use crate::cluster::overview::attention::list;
+use crate::cluster::overview::{Answers, Cause, Urgency};
+use crate::cluster::vms::{Vm, Volumes};
+use crate::node::libvirt::Libvirt;
+use crate::node::vms::definition::macs;
+use crate::node::vms::orders::Vms;
+use crate::types::names::{MacAddr, NodeId, NodeName, VmName};
+use crate::types::subject::Subject as _;
+use crate::types::vms::{Power, RunState, Seen, UPSTREAM};
+
+/// The QEMU that the record of a VM permits.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Expected {
+    name: VmName,
+    /// The node and the number of the start; `None`: no QEMU may exist.
+    start: Option<(NodeId, u64)>,
+    /// The node to which it moves.
+    to: Option<NodeId>,
+    /// Whether the QEMU must exist.
+    is_on: bool,
+    /// The cards that must be connected to a bridge.
+    ports: BTreeSet<MacAddr>,
+}
+
+impl Expected {
+    /// Derives it from the record.
+    pub fn of(vm: &Vm) -> Self {
+        let cards = vm.spec.nics.iter().zip(macs(&vm.id, &vm.spec));
+        let cards = cards.filter(|(nic, _)| nic.network != UPSTREAM && nic.sriov.is_none());
+        Self {
+            name: vm.name.clone(),
+            start: vm.place.start.as_ref().map(|it| (vm.place.node, it.number)),
+            to: vm.open_move().map(|it| it.to),
+            is_on: vm.power == Power::On && vm.volumes != Volumes::Deleted,
+            ports: cards.map(|(_, mac)| mac).collect(),
+        }
+    }
+}
+
+/// A QEMU on a node.
+struct Process<'a> {
+    node: NodeId,
+    host: &'a NodeName,
+    /// The agent's report; `None`: the agent does not know it as a VM of the cluster.
+    seen: Option<&'a Seen>,
+}
+
+impl Process<'_> {
+    fn runs(&self) -> bool {
+        self.seen.is_some_and(|it| it.state == RunState::Running)
+    }
+}
+
+/// `expected` has all records, by the IDs of their VMs.
+pub(super) fn compare(answers: &Answers, expected: &BTreeMap<String, Expected>) -> Vec<Difference> {
+    let (mut found, mut all) = (processes(answers), Vec::new());
+    for (id, vm) in expected {
+        let own = found.remove(id.as_str()).unwrap_or_default();
+        all.extend(surplus(answers, vm, &own));
+        all.extend(lacking(answers, (id, vm), &own));
+    }
+    // A VM that a person has created with virsh needs no record.
+    for (id, own) in found {
+        all.extend(own.iter().filter(|it| it.seen.is_some()).map(|Process { host, .. }| {
+            let text = format!("the VM {id} runs on {host} without a readable record");
+            Difference::new(
+                &format!("qemu {id}"),
+                Cause::Records,
+                &text,
+                &format!("node {host} status"),
+            )
+            .on([*host])
+            .lasting("", 0)
+        }));
+    }
+    all
+}
+
+/// The QEMUs that an agent, libvirt or a monitor sees, by the IDs of their VMs.
+fn processes(answers: &Answers) -> BTreeMap<&str, Vec<Process<'_>>> {
+    let mut all: BTreeMap<&str, Vec<Process<'_>>> = BTreeMap::new();
+    for (node, asked) in &answers.nodes {
+        let hosting =
+            asked.status().and_then(|it| it.subjects.get(Libvirt::NAME)?.details.hosting.as_ref());
+        let measured = answers.observed.vitals.get(node).into_iter().flat_map(|it| it.qemus.keys());
+        let ids = hosting.into_iter().flat_map(|it| it.vms.keys()).chain(measured);
+        let mut own: BTreeMap<&str, Option<&Seen>> = ids.map(|id| (id.as_str(), None)).collect();
+        let seen = asked.status().and_then(|it| it.values(Vms::NAME)?.vms.as_ref());
+        let seen = seen
+            .into_iter()
+            .flatten()
+            .filter(|(_, it)| matches!(it.state, RunState::Running | RunState::Paused));
+        own.extend(seen.map(|(id, it)| (id.as_str(), Some(it))));
+        for (id, seen) in own {
+            all.entry(id).or_default().push(Process { node: *node, host: &asked.name, seen });
+        }
+    }
+    all
+}
+
+/// The QEMUs that the record does not permit. While a VM moves, one more waits on its new node.
+fn surplus(answers: &Answers, vm: &Expected, all: &[Process<'_>]) -> Option<Difference> {
+    let upgrading = answers.view.as_ref().and_then(|it| Some(it.upgrading.as_ref()?.node));
+    let is_permitted = |it: &Process<'_>| {
+        vm.start.is_some_and(|(node, number)| {
+            let arrives = !it.runs() && (vm.to == Some(it.node) || upgrading == Some(node));
+            (it.node == node || arrives) && it.seen.is_none_or(|seen| seen.start == number)
+        })
+    };
+    let stray = all.iter().find(|it| !is_permitted(it))?;
+    let (name, hosts) = (&vm.name, all.iter().map(|it| it.host.as_str()).collect::<Vec<_>>());
+    let (urgency, text) = match all.iter().filter(|it| it.runs()).count() {
+        0 | 1 => {
+            (Urgency::Risk, format!("has a QEMU on {} that its record does not permit", stray.host))
+        }
+        _ => (Urgency::Outage, format!("runs more than once: on {}", list(&hosts))),
+    };
+    let (text, command) = (format!("the VM {name} {text}"), format!("vm show {name}"));
+    let difference = Difference::new(&format!("qemu {name}"), Cause::Records, &text, &command);
+    Some(
+        difference
+            .so(urgency, "two QEMUs can destroy the data on its disks")
+            .on([stray.host])
+            .lasting("", 0),
+    )
+}
+
+/// Why a VM that should run does no work on its node.
+fn lacking(
+    answers: &Answers,
+    (id, vm): (&str, &Expected),
+    all: &[Process<'_>],
+) -> Option<Difference> {
+    let (node, _) = vm.start.filter(|_| vm.is_on)?;
+    let (asked, vitals) = (answers.nodes.get(&node)?, answers.observed.vitals.get(&node));
+    let host = &asked.name;
+    let new = |text: String| Difference::of_vm(vm.name.as_str(), &text).on([host]).outage();
+    if answers.is_away(node) {
+        return all.is_empty().then(|| new(format!("is on {host}, which does not answer")));
+    }
+    if all.is_empty() {
+        return asked.status().map(|_| new(format!("has no QEMU on {host}")).lasting("absent", 0));
+    }
+    if vitals?.qemus.get(id) == Some(&true) {
+        return Some(
+            new(format!("stands still: its QEMU on {host} is frozen or stopped"))
+                .lasting("halted", 0),
+        );
+    }
+    // A VM that has refused a change may lack a card until its restart.
+    all.iter().find(|it| it.node == node)?.seen.filter(|it| it.live.done.error.is_none())?;
+    let port = vm.ports.difference(vitals?.ports.as_ref()?).next()?;
+    Some(
+        new(format!("has no network: its port {port} is not connected on {host}"))
+            .lasting("port", 0),
+    )
+}

@@ -1,0 +1,274 @@
+//! Compares the records of VMs, volumes, ports and replicas with the reports of the nodes, and with the volumes in Ceph.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Difference;
+use crate::cluster::overview::{Cause, Urgency};
+use crate::cluster::replicas::api::{PeerView, ReplicaState, ReplicaView};
+use crate::cluster::vms::api::view::Nodes;
+use crate::cluster::vms::api::{ViewState, VmView};
+use crate::cluster::vms::decision::PATIENCE;
+use crate::cluster::vms::format::NEWEST;
+use crate::cluster::vms::snapshots::Action;
+use crate::cluster::vms::volume::{Volume, VolumeState};
+use crate::cluster::vms::{FORMAT, Image, Vm, Volumes};
+use crate::node::vms::definition::macs;
+use crate::types::networks;
+use crate::types::vms::{Firmware, Power, UPSTREAM, volumes};
+
+/// The bytes per second at which Ceph at least removes a volume, or returns it to a snapshot. It reports no progress.
+const RATE: u64 = 64 << 20;
+/// The same for the upload of a volume.
+const UPLOAD: u64 = 1 << 20;
+/// The seconds for a tenth of a move, and for a shutdown without a limit.
+const HOUR: u64 = 3600;
+/// The seconds for which one class of VMs delays the starts of the next one.
+const CLASS: u64 = 60;
+
+/// The work that VMs wait for. While it shrinks, a VM in its queue is not stuck.
+#[derive(Default)]
+struct Queues {
+    states: BTreeMap<ViewState, u64>,
+    /// The per cents that all moves still have to copy.
+    moves: u64,
+    /// Whether any move has begun.
+    is_copying: bool,
+}
+
+/// Compares VMs, also those in the trash. `now`: the time in seconds since 1970-01-01 UTC.
+pub fn vms(all: &[(&Vm, VmView)], nodes: Nodes<'_>, now: u64) -> Vec<Difference> {
+    let rests = |vm: &Vm| vm.is_in_trash() && vm.kept_until > Some(now);
+    let all = || all.iter().filter(|(vm, _)| !rests(vm));
+    let mut queues = Queues::default();
+    for (_, view) in all() {
+        *queues.states.entry(view.state).or_default() += 1;
+        if let Some(moving) = &view.moving {
+            queues.moves += 101_u64.saturating_sub(moving.percent.unwrap_or_default());
+            queues.is_copying |= moving.percent.is_some();
+        }
+    }
+    let compare = |(vm, view): &(&Vm, VmView)| {
+        let found = [
+            unmanaged(vm, nodes),
+            state(vm, view, &queues),
+            request(vm, view, nodes, &queues),
+            stated(vm, view),
+        ];
+        found.map(|it| Some(it?.on(&view.node)))
+    };
+    all().flat_map(compare).flatten().collect()
+}
+
+/// Why no controller can act on a VM.
+fn unmanaged(vm: &Vm, nodes: Nodes<'_>) -> Option<Difference> {
+    let text = if vm.format > NEWEST {
+        format!("has a record in format {}, which needs a newer release", vm.format)
+    } else if vm.place.start.is_some() && !nodes.names.contains_key(&vm.place.node) {
+        format!("is on node {}, which is not in the cluster file", vm.place.node)
+    } else {
+        return None;
+    };
+    Some(Difference::of_vm(vm.name.as_str(), &text))
+}
+
+/// The seconds that Ceph may need for the disks of a VM.
+fn disk_time(vm: &Vm) -> u64 {
+    vm.spec.disks.iter().map(|it| it.size / RATE).sum()
+}
+
+/// Any state but the requested one.
+fn state(vm: &Vm, view: &VmView, queues: &Queues) -> Option<Difference> {
+    let wanted = match (vm.volumes, vm.power) {
+        (Volumes::Deleted, _) => None,
+        (_, Power::On) if vm.control.suspended => Some(ViewState::Paused),
+        (_, Power::On) => Some(ViewState::Running),
+        (_, Power::Off | Power::Cut) => Some(ViewState::Off),
+    };
+    if wanted == Some(view.state) && !view.unknown {
+        return None;
+    }
+    let is_started = vm.place.start.is_some();
+    let seconds = match view.state {
+        _ if view.unknown => 0,
+        ViewState::Stopping if vm.power == Power::Off => {
+            vm.history.stop.as_ref().map_or(PATIENCE, |it| it.limit.unwrap_or(HOUR))
+        }
+        ViewState::Deleting if !is_started => disk_time(vm),
+        ViewState::Preparing if vm.rolls_back() => disk_time(vm),
+        ViewState::Starting if !is_started => CLASS,
+        _ => 0,
+    };
+    let (shown, goal) = (view.shown_state(), wanted.map_or("gone".into(), |it| it.to_string()));
+    let why = view.problem.as_ref().map(|it| format!(": {it}")).unwrap_or_default();
+    let text = format!("should be {goal}, but its state stays `{shown}`{why}");
+    let it =
+        Difference::of_vm(vm.name.as_str(), &text).lasting(&format!("{shown} {seconds}"), seconds);
+    let left = queues.states.get(&view.state).copied().filter(|_| !is_started).unwrap_or_default();
+    let it = Difference { left, ..it };
+    Some(if wanted == Some(ViewState::Running) && !view.unknown { it.outage() } else { it })
+}
+
+/// A request that is not carried out yet.
+fn request(vm: &Vm, view: &VmView, nodes: Nodes<'_>, queues: &Queues) -> Option<Difference> {
+    let new =
+        |text: &str, seconds| Difference::of_vm(vm.name.as_str(), text).lasting(text, seconds);
+    let seen = nodes.reports.get(&vm.place.node).and_then(|it| it.vms.get(&vm.id));
+    if view.state == ViewState::Running && seen.is_some_and(|it| it.live.done.frozen) {
+        return Some(new("cannot write: its file systems stay frozen", 0).outage());
+    }
+    // Other requests wait for a shutdown or a move.
+    if view.state == ViewState::Stopping {
+        return None;
+    }
+    if vm.open_move().is_some() {
+        let it = if queues.is_copying {
+            new("makes no progress in its move", HOUR)
+        } else {
+            new("does not begin its move", 0)
+        };
+        return Some(Difference { left: queues.moves, awaits_rollout: true, ..it });
+    }
+    let it = if let Some(it) = vm.snapshot.as_ref().filter(|it| it.error.is_none()) {
+        let seconds = if it.action == Action::Take { 0 } else { disk_time(vm) };
+        new(&format!("still waits for its snapshot {}", it.snapshot.name), seconds)
+    } else if view.changing || (vm.volumes == Volumes::Wanted && vm.place.start.is_some()) {
+        new("has not got its last change", 0)
+    } else if vm.is_off() && vm.history.stop.as_ref().is_some_and(|it| it.restart) {
+        new("stays off in its restart", 0).outage()
+    } else {
+        return None;
+    };
+    Some(Difference { awaits_rollout: true, ..it })
+}
+
+/// The problem that `trilith vm list` prints, whatever it is.
+fn stated(vm: &Vm, view: &VmView) -> Option<Difference> {
+    let text = format!("has a problem: {}", view.problem.as_ref()?);
+    let it = Difference::of_vm(vm.name.as_str(), &text).lasting("problem", 0);
+    let is_refusal = view.needs_restart || vm.moving.as_ref().is_some_and(|it| it.failed.is_some());
+    Some(if is_refusal { it.so(Urgency::Later, "the VM stays as it was") } else { it })
+}
+
+/// The nodes of the cluster file that do not report their VMs, or cannot set up their networks.
+pub fn nodes(nodes: Nodes<'_>) -> Vec<Difference> {
+    let mut all = Vec::new();
+    for (id, name) in nodes.names {
+        // The entry of a node that has never reported has no boot.
+        let report = nodes.reports.get(id).filter(|it| !it.boot.is_empty());
+        let Some(present) = report.filter(|_| nodes.alive.contains(id)) else {
+            let text = format!("{name} does not report its VMs");
+            let command = format!("node {name} logs --unit trilith-controller");
+            let it = Difference::new("reports", Cause::Subject, &text, &command)
+                .on([name])
+                .lasting("", 0);
+            all.push(Difference { awaits_rollout: report.is_none(), ..it });
+            continue;
+        };
+        all.extend(present.networks.problems.iter().map(|why| {
+            Difference::new(
+                "networks",
+                Cause::Networks,
+                &format!("{name}: networks of VMs: {why}"),
+                "network list",
+            )
+            .on([name])
+        }));
+    }
+    all
+}
+
+/// The first card of a VM without the record of its port or its network.
+pub fn ports(vm: &Vm, records: &networks::Records) -> Option<Difference> {
+    let cards = vm.spec.nics.iter().zip(macs(&vm.id, &vm.spec));
+    let mut cards =
+        cards.filter(|(nic, _)| nic.network != UPSTREAM && vm.volumes != Volumes::Deleted);
+    let (nic, _) = cards.find(|(_, mac)| {
+        !records
+            .ports
+            .get(mac)
+            .is_some_and(|it| it.vm == vm.id && records.networks.contains_key(&it.network))
+    })?;
+    let text = format!("has no port in the network {}", nic.network);
+    Some(Difference::of_vm(vm.name.as_str(), &text).lasting("no port", 0))
+}
+
+/// A volume that is neither ready nor resting in the trash.
+pub fn volume(volume: &Volume, now: u64) -> Option<Difference> {
+    let view = volume.view(None);
+    let (text, seconds) = match (&view.problem, view.state) {
+        _ if volume.format > FORMAT => ("has a record that needs a newer release".into(), 0),
+        (Some(why), _) => (format!("has a problem: {why}"), 0),
+        (None, VolumeState::Ready) => return None,
+        (None, VolumeState::Trash) if view.kept_until > Some(now) => return None,
+        (None, VolumeState::Incomplete) => ("stays incomplete".into(), view.size / UPLOAD),
+        (None, VolumeState::Trash | VolumeState::Deleting) => {
+            ("is not removed".into(), view.size / RATE)
+        }
+    };
+    let (id, text) = (format!("volume {}", view.name), format!("the volume {} {text}", view.name));
+    Some(
+        Difference::new(&id, Cause::Records, &text, "volume list")
+            .lasting(&view.state.to_string(), seconds),
+    )
+}
+
+/// The volumes that Ceph must have, each with the kind and the name of its owner.
+pub fn needed<'a>(
+    vms: impl Iterator<Item = &'a Vm>,
+    separate: impl Iterator<Item = &'a Volume>,
+    images: impl Iterator<Item = &'a Image>,
+) -> BTreeMap<String, (&'static str, &'a str)> {
+    let mut all = BTreeMap::new();
+    for vm in vms.filter(|it| it.volumes == Volumes::Ready && !it.rolls_back()) {
+        let disks = (0..vm.spec.disks.len()).map(|number| volumes::disk(&vm.id, number));
+        let firmware = (vm.spec.firmware == Firmware::Uefi).then(|| volumes::firmware(&vm.id));
+        let names = disks.chain(firmware).chain(vm.spec.tpm.then(|| volumes::tpm(&vm.id)));
+        all.extend(names.map(|it| (it, ("VM", vm.name.as_str()))));
+    }
+    let separate = separate.filter(|it| it.complete && it.kept_until.is_none());
+    all.extend(separate.map(|it| (volumes::separate(&it.id), ("volume", it.name.as_str()))));
+    all.extend(images.map(|it| (volumes::image(&it.name), ("image", it.name.as_str()))));
+    all
+}
+
+/// The volumes that are still [`needed`], and were `missing` in the last list of Ceph.
+pub fn lost(
+    needed: &BTreeMap<String, (&str, &str)>,
+    missing: &BTreeSet<String>,
+) -> Vec<Difference> {
+    let difference = |volume: &String| {
+        let (kind, name) = needed.get(volume)?;
+        let text = format!("the {kind} {name} has lost data: Ceph has no volume {volume}");
+        let it = Difference::new("volumes", Cause::Records, &text, "backup list");
+        Some(it.so(Urgency::Outage, "it cannot be used until it is restored").lasting(volume, 0))
+    };
+    missing.iter().filter_map(difference).collect()
+}
+
+/// A peer that does not answer.
+pub fn peer(PeerView { name, problem, paired, .. }: &PeerView) -> Option<Difference> {
+    let text =
+        format!("the peer {name} does not answer: {}", problem.as_ref().filter(|_| *paired)?);
+    Some(
+        Difference::new(&format!("peer {name}"), Cause::Replicas, &text, "peer list")
+            .lasting("", 0),
+    )
+}
+
+/// A replica whose steps fail, or whose change of roles does not end. The overview has its alert already.
+pub fn replica(it: &ReplicaView) -> Option<Difference> {
+    let (text, seconds) = match (&it.problem, it.state) {
+        _ if it.alert.is_some() => return None,
+        (Some(why), _) => (format!("has a problem: {why}"), 0),
+        (None, ReplicaState::Source | ReplicaState::Sending | ReplicaState::Standby) => {
+            return None;
+        }
+        (None, state) => (format!("stays `{state}`"), HOUR),
+    };
+    let text = format!("the replica of {} {text}", it.name);
+    let kind = format!("{} {seconds} {}", it.id, if seconds > 0 { it.progress.done } else { 0 });
+    Some(
+        Difference::new("replication", Cause::Replicas, &text, "replica list")
+            .lasting(&kind, seconds),
+    )
+}

@@ -1,0 +1,172 @@
+//! Passes every kind of record to its comparison ([`trilith_core::cluster::overview::differences`]).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tokio::sync::watch::Sender;
+use tokio::time::{sleep, timeout};
+use trilith_core::cluster::backups::inventory;
+use trilith_core::cluster::overview::differences::{Difference, records as compare};
+use trilith_core::cluster::overview::{Cause, Urgency};
+use trilith_core::cluster::vms::storage::Command;
+
+use crate::api::{Api, now};
+use crate::programs;
+use crate::records::Records;
+
+/// The time between two lists of the volumes in Ceph, and the time limit of each.
+const PERIOD: Duration = Duration::from_mins(1);
+
+/// The volumes that Ceph lacks, or the reason why they are unknown.
+pub(super) type Missing = Result<BTreeSet<String>, String>;
+
+/// All differences that the records show.
+pub(super) fn all(api: &Api, records: &Records, missing: &Missing) -> Vec<Difference> {
+    // This pattern has no `..`, so a new kind of record does not compile until it has its place here.
+    let Records {
+        vms,
+        trash,
+        volumes,
+        networks,
+        unreadable,
+        has_controller,
+        // The functions below compare these.
+        nodes: _,
+        alive: _,
+        images: _,
+        jobs: _,
+        inventories: _,
+        peers: _,
+        replicas: _,
+        // The summary has these as the state of high availability.
+        fences: _,
+        bmcs: _,
+        hold: _,
+        handover: _,
+        // These require no state beyond that of the VMs.
+        transaction: _,
+        tasks: _,
+        templates: _,
+        imports: _,
+        pvc: _,
+        tokens: _,
+        revoked: _,
+        places: _,
+        drained: _,
+        versions: _,
+        listed: _,
+    } = records;
+    let views = vms.values().chain(trash.values()).map(|it| (&it.value, api.view(records, it)));
+    let mut all = compare::vms(&views.collect::<Vec<_>>(), api.nodes(records), now());
+    all.extend(compare::nodes(api.nodes(records)));
+    all.extend(vms.values().filter_map(|it| compare::ports(&it.value, networks)));
+    all.extend(volumes.values().filter_map(|it| compare::volume(&it.value, now())));
+    all.extend([stored(records, missing), backups(api, records), replication(records)].concat());
+    all.extend(unreadable.iter().map(|path| {
+        let text = format!("the record {path} is damaged, or from a newer release");
+        Difference::new("records", Cause::Records, &text, "logs --unit trilith-api")
+    }));
+    if !has_controller {
+        let (text, command) = ("no controller manages the VMs", "logs --unit trilith-controller");
+        all.push(Difference::new("controller", Cause::Quorum, text, command).lasting("", 0));
+    }
+    all
+}
+
+fn stored(records: &Records, missing: &Missing) -> Vec<Difference> {
+    match missing {
+        Ok(missing) => compare::lost(&needed(records), missing),
+        Err(why) => {
+            let text = format!("the volumes in Ceph cannot be listed: {why}");
+            let it = Difference::new("volume list", Cause::Data, &text, "logs --unit trilith-api");
+            vec![it.so(Urgency::Risk, "disks may be unavailable").lasting("", 2 * PERIOD.as_secs())]
+        }
+    }
+}
+
+fn backups(api: &Api, records: &Records) -> Vec<Difference> {
+    let settings = &api.settings.backups;
+    let targets = settings.targets.keys().filter_map(|name| {
+        inventory::compare(name, records.inventories.get(name.as_str()).map(|it| &it.value))
+    });
+    let jobs: Vec<_> = records.jobs.values().map(|it| &it.value).collect();
+    let late = inventory::overdue(settings, &jobs, now());
+    // A cluster without VMs gets no scheduled backups.
+    targets.chain(late.into_iter().filter(|_| !records.vms.is_empty())).collect()
+}
+
+fn replication(records: &Records) -> Vec<Difference> {
+    let peers = records.peers.values().filter_map(|it| compare::peer(&it.value.view()));
+    let replicas = crate::routes::replicas::all(records).replicas;
+    peers.chain(replicas.iter().filter_map(compare::replica)).collect()
+}
+
+fn needed(records: &Records) -> BTreeMap<String, (&'static str, &str)> {
+    compare::needed(
+        records.vms.values().map(|it| &it.value),
+        records.volumes.values().map(|it| &it.value),
+        records.images.values().map(|it| &it.value),
+    )
+}
+
+/// Looks for missing volumes until the program ends.
+pub(super) async fn watch_volumes(api: &Api, missing: &Sender<Missing>) {
+    loop {
+        // Ceph reports no changes.
+        sleep(PERIOD).await;
+        // The records are older than the list, so they have no volume that is created after it.
+        let Ok(records) = api.records() else { continue };
+        drop(missing.send_replace(absent(needed(&records).into_keys().collect()).await));
+    }
+}
+
+async fn absent(needed: BTreeSet<String>) -> Missing {
+    if needed.is_empty() {
+        return Ok(needed);
+    }
+    let answers =
+        timeout(PERIOD, programs::volumes(&[Command::List { prefix: String::new() }])).await;
+    let answer = answers.map_err(|_| "no answer in time")?.map_err(|it| it.to_string())?.pop();
+    let present: BTreeSet<String> =
+        serde_json::from_value(answer.unwrap_or_default()).map_err(|it| it.to_string())?;
+    Ok(&needed - &present)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::Value;
+
+    /// The fields of answers that reach the overview.
+    const COMPARED: [&str; 9] = [
+        "Backup.problem",
+        "BackupJob.problems",
+        "Delivery.error",
+        "NetworkList.problems",
+        "PeerView.problem",
+        "ReplicaView.alert",
+        "ReplicaView.problem",
+        "VmView.problem",
+        "VolumeView.problem",
+    ];
+    /// The fields that are about one request, and not about the state of the cluster.
+    const OTHERS: [&str; 5] = [
+        "HistoryEntry.failed",
+        "NewSilence.alert",
+        "Problem.problems",
+        "ReplicaView.refusal",
+        "Silence.alert",
+    ];
+
+    #[test]
+    fn each_field_for_problems_in_the_api_has_a_comparison() {
+        let document: Value = serde_json::from_str(include_str!("../../openapi.json")).unwrap();
+        let words = "problem problems error errors failed alert refusal warning warnings";
+        for (name, schema) in document["components"]["schemas"].as_object().unwrap() {
+            for word in words.split(' ').filter(|it| !schema["properties"][*it].is_null()) {
+                let field = format!("{name}.{word}");
+                let is_known = COMPARED.iter().chain(&OTHERS).any(|it| *it == field);
+                assert!(is_known, "make {field} a difference, and list it here");
+            }
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! Finds the QEMUs and their ports in the kernel. libvirt shows a frozen QEMU as running.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use trilith_core::node::vm_networks::names;
+use trilith_core::types::names::MacAddr;
+
+use super::samples::{entries, read};
+
+/// Whether each QEMU is stopped or frozen, by the ID of its VM. Reading a command line can wait for its process.
+pub(super) fn qemus(root: &Path) -> BTreeMap<String, bool> {
+    let qemu = |(_, folder): (String, PathBuf)| {
+        let stat = Some(read(folder.join("stat"))).filter(|it| it.contains(" (qemu-system"))?;
+        let line = read(folder.join("cmdline"));
+        let id = line.split('\0').skip_while(|word| *word != "-uuid").nth(1)?;
+        let groups = read(folder.join("cgroup"));
+        let group = groups.lines().find_map(|line| line.strip_prefix("0::/"));
+        let is_stopped = stat.rsplit_once(") ").is_some_and(|it| it.1.starts_with(['T', 't']));
+        Some((
+            id.to_owned(),
+            is_stopped || group.is_some_and(|it| is_frozen(&root.join("sys/fs/cgroup").join(it))),
+        ))
+    };
+    entries(root.join("proc")).into_iter().filter_map(qemu).collect()
+}
+
+/// Whether a control group is frozen, also by one above it.
+pub(super) fn is_frozen(group: &Path) -> bool {
+    read(group.join("cgroup.events")).lines().any(|line| line == "frozen 1")
+}
+
+/// The cards whose interface is up and in a bridge.
+pub(super) fn ports(root: &Path) -> BTreeSet<MacAddr> {
+    let port = |(name, link): (String, PathBuf)| {
+        names::mac(&name)
+            .filter(|_| link.join("master").exists() && read(link.join("operstate")) != "down")
+    };
+    entries(root.join("sys/class/net")).into_iter().filter_map(port).collect()
+}
