@@ -43,6 +43,7 @@ mod survive; // a minority of the coordinators continues alone (ci/guests)
 mod switches; // Redfish and PDUs (ci/guests)
 pub(crate) mod tpm; // the state of a TPM in Ceph
 mod twice; // moves during which nodes fail, and removed nodes (ci/guests)
+mod truth; // the status while the cluster differs from its records (ci/guests)
 mod volumes; // volumes that are no part of a VM
 
 /// The programs that manage VMs on a node. None of them is QEMU.

@@ -1,0 +1,125 @@
+//! Tests that the status shows each difference between the records and the cluster, and ends with it.
+
+use std::fs;
+use std::time::Instant;
+
+use anyhow::{Result, ensure};
+use tempfile::NamedTempFile;
+use trilith_core::cluster::overview::{Cause, Overview};
+use trilith_tests::api::prepare;
+use trilith_tests::artifact;
+use trilith_tests::command::{output, run};
+use trilith_tests::lab::{Lab, Spec};
+use trilith_tests::quorums::{PATIENCE, start, within};
+
+use super::{LIKE, process, refused, trilith, vm};
+use crate::monitoring::alerts;
+use crate::say;
+
+const DISK: &str = "/dev/disk/by-label/backups";
+
+#[test]
+fn all_is_well_only_while_the_cluster_matches_its_records() -> Result<()> {
+    let sample = fs::read_to_string(artifact::cluster("lab.yaml"))?;
+    let more = format!(
+        "alerts: {{wait: 10s}}\nbackups:\n  targets:\n    usb: {{disk: {DISK}, node: 3}}\n"
+    );
+    let file = NamedTempFile::new()?;
+    fs::write(file.path(), sample + &more)?;
+    let lab = &Lab::tied(&Spec { cluster: file.path().to_owned(), ..Spec::sample()? })?;
+    start(lab, &lab.names())?;
+    prepare(lab)?;
+    let node = lab.node("n3")?;
+    node.until("the disk is formatted", PATIENCE, || {
+        node.shell(&format!("mkfs.ext4 -q -L backups {DISK} 3G"))
+    })?;
+    trilith(lab, &format!("vm create one {LIKE} --on n4"))?;
+    trilith(lab, "backup create one")?;
+    for (name, step) in [
+        ("a new cluster", a_new_cluster_is_well as fn(&Lab) -> Result<()>),
+        ("networks that fail", a_node_that_cannot_set_up_networks_is_an_alert),
+        ("an emptied target", an_emptied_target_fails_its_verification),
+        ("a stopped QEMU", a_stopped_qemu_is_a_problem),
+        ("a dead node", the_vm_of_a_dead_node_is_not_running),
+    ] {
+        let since = Instant::now();
+        step(lab)?;
+        say(name, since);
+    }
+    Ok(())
+}
+
+/// The result of `trilith status`, without the pressure that other tests cause on the host.
+fn status(lab: &Lab) -> Result<Overview> {
+    let shown = lab.inside(|| output(&mut lab.cluster().operate(&["status", "--json"])?))?;
+    let mut overview: Overview = serde_json::from_slice(&shown.stdout)?;
+    overview.attention.retain(|it| it.cause != Cause::Pressure);
+    Ok(overview)
+}
+
+fn is_well(lab: &Lab) -> Result<()> {
+    within(PATIENCE, || {
+        let all = status(lab)?.attention;
+        ensure!(all.is_empty(), "{all:#?}");
+        Ok(())
+    })
+}
+
+fn shows(lab: &Lab, text: &str) -> Result<()> {
+    within(PATIENCE, || {
+        let all = format!("{:#?}", status(lab)?.attention);
+        ensure!(all.contains(text), "the status lacks {text:?}: {all}");
+        Ok(())
+    })
+}
+
+fn a_new_cluster_is_well(lab: &Lab) -> Result<()> {
+    is_well(lab)?;
+    let older = status(lab)?.older_bundles;
+    ensure!(older.is_empty(), "{older:?} have older bundles");
+    Ok(())
+}
+
+/// Whether rules fail depends on the host's kernel. The file for the responder is the next step of the same pass, and a
+/// folder in the place of its draft makes that fail on any host.
+fn a_node_that_cannot_set_up_networks_is_an_alert(lab: &Lab) -> Result<()> {
+    let (node, file) = (lab.node("n4")?, trilith_core::node::vm_networks::answers::FILE);
+    node.shell(&format!("mkdir {file}.new && systemctl restart trilith-network"))?;
+    shows(lab, "n4: networks of VMs: cannot")?;
+    within(PATIENCE, || {
+        let all = format!("{:?}", alerts(lab)?.alerts);
+        ensure!(all.contains("networks of VMs"), "{all}");
+        Ok(())
+    })?;
+    node.shell(&format!("rmdir {file}.new && systemctl restart trilith-network"))?;
+    is_well(lab)
+}
+
+fn an_emptied_target_fails_its_verification(lab: &Lab) -> Result<()> {
+    let line = format!("mount {DISK} /mnt; rm -r /mnt/lab/*");
+    run(lab.node("n3")?.command("unshare")?.args(["--mount", "sh", "-ec", &line]))?;
+    refused(lab, "backup verify", "have disappeared")?;
+    shows(lab, "backups on usb: backups of one")?;
+    trilith(lab, "backup create")?;
+    trilith(lab, "backup verify")?;
+    is_well(lab)
+}
+
+fn a_stopped_qemu_is_a_problem(lab: &Lab) -> Result<()> {
+    let (node, qemu) = (lab.node("n4")?, process(lab, &vm(lab, "one")?)?);
+    node.shell(&format!("kill -STOP {qemu}"))?;
+    shows(lab, "the VM one stands still")?;
+    node.shell(&format!("kill -CONT {qemu}"))?;
+    is_well(lab)
+}
+
+fn the_vm_of_a_dead_node_is_not_running(lab: &Lab) -> Result<()> {
+    lab.kill("n4")?;
+    within(PATIENCE, || {
+        let list = trilith(lab, "vm list")?;
+        let state = list.lines().nth(1).and_then(|row| row.split_whitespace().nth(1));
+        ensure!(matches!(state, Some("unknown" | "starting")), "{list}");
+        Ok(())
+    })?;
+    shows(lab, "1 VM cannot run")
+}
