@@ -49,9 +49,14 @@ impl Record {
 
 /// Assembles a disk image of 1 MiB with the boot sector. An hour of records takes 9 MiB.
 pub fn disk() -> Result<Vec<u8>> {
+    assemble(include_str!("journal.s"))
+}
+
+/// Assembles a disk image of 1 MiB with any boot sector.
+pub fn assemble(source: &str) -> Result<Vec<u8>> {
     let folder = tempfile::tempdir()?;
-    fs::write(folder.path().join("journal.s"), include_str!("journal.s"))?;
-    let line = "as --32 -o object journal.s && ld -m elf_i386 -Ttext 0x7c00 --oformat binary -o sector object";
+    fs::write(folder.path().join("sector.s"), source)?;
+    let line = "as --32 -o object sector.s && ld -m elf_i386 -Ttext 0x7c00 --oformat binary -o sector object";
     run(Command::new("sh").args(["-c", line]).current_dir(folder.path()))?;
     let mut disk = fs::read(folder.path().join("sector"))?;
     disk.resize(1 << 20, 0);

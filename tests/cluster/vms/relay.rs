@@ -11,7 +11,9 @@ use super::{LIKE, process, refused, trilith, vm};
 const CLIENT: &str = "--full '[t]rilith-drain between'";
 
 pub(super) fn a_move_is_safe_from_its_client_and_its_source(lab: &Lab) -> Result<()> {
-    trilith(lab, &format!("vm create r1 {LIKE} --on n3 --on n4"))?;
+    // Parallel connections would copy less memory at once, in spite of a speed limit.
+    let like = LIKE.replace("16MiB", "512MiB");
+    trilith(lab, &format!("vm create r1 {like} --on n3 --on n4"))?;
     trilith(lab, "vm move r1 --to n4")?;
     a_vm_moves_after_libvirt_has_restarted_during_its_start(lab)?;
     a_vm_with_access_to_the_node_is_refused(lab)?;

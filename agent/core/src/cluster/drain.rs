@@ -15,7 +15,9 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::types::names::NodeName;
+use crate::types::vms::is_default;
 
+pub mod convergence; // brings the migration of a busy VM to an end
 pub mod relay; // live migration by a coordinator
 
 /// The request, in YAML. It lies in the runtime directory of the rollout's unit: systemd removes it when `trilith-controller`
@@ -23,6 +25,27 @@ pub mod relay; // live migration by a coordinator
 pub const REQUEST: &str = "/run/trilith-controller/drain.yaml";
 /// The state of the drain, in YAML.
 pub const STATE: &str = "/run/trilith-drain/state.yaml";
+/// The [`Orders`], in YAML. Like the request, the file is missing while `trilith-controller` restarts.
+pub const ORDERS: &str = "/run/trilith-controller/moves.yaml";
+
+/// The orders for migrations that have begun. The [`Request`] only says which ones may begin: it also disappears for a
+/// rollout, and without ZooKeeper. `trilith-controller` adds a move here before it adds it to the request.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Orders {
+    /// The highest speed of a migration, in MiB per second; `None`: no limit.
+    pub bandwidth: Option<u64>,
+    /// All moves from this node that the records of VMs ask for.
+    pub requested: Vec<Move>,
+}
+
+impl Orders {
+    /// Whether a person has taken this move back. A repeated request for the same node lets the migration continue.
+    pub fn cancels(&self, it: &Move) -> bool {
+        it.number.is_some()
+            && !self.requested.iter().any(|open| open.vm == it.vm && open.to == it.to)
+    }
+}
 
 /// The request to move VMs off this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,6 +73,9 @@ pub struct Move {
     /// The number of a person's request; `None`: the move is part of a rollout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub number: Option<u64>,
+    /// Whether the CPUs of the VM must keep their speed, even if the move fails because of it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub steady: bool,
 }
 
 /// The progress of the drain program.
@@ -136,19 +162,13 @@ pub fn next<'a>(request: &'a Request, state: &State, seen: &BTreeMap<String, See
         .unwrap_or(Next::Rest)
 }
 
-/// The time limit for moving a VM with this much memory, in seconds: 10 minutes, and the time to copy the memory at 16
-/// MiB/s. Without a limit, a VM that changes its memory faster than the network copies it would move forever.
-pub fn limit(memory: u64) -> u64 {
-    600 + memory / (16 << 20)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn moves(name: &str) -> Move {
         let to = "n5".to_owned().try_into().unwrap();
-        Move { vm: format!("u-{name}"), name: name.into(), to, number: None }
+        Move { vm: format!("u-{name}"), name: name.into(), to, number: None, steady: false }
     }
 
     #[test]
@@ -225,7 +245,14 @@ mod tests {
     }
 
     #[test]
-    fn time_limit_grows_with_the_memory_of_a_vm() {
-        assert_eq!((limit(0), limit(16 << 30)), (600, 600 + 1024));
+    fn only_a_move_that_the_records_no_longer_ask_for_is_cancelled() {
+        let numbered = |name, number| Move { number: Some(number), ..moves(name) };
+        let orders = Orders { bandwidth: None, requested: vec![numbered("a", 8)] };
+        assert!(orders.cancels(&numbered("b", 8)));
+        assert!(
+            orders.cancels(&Move { to: "n6".to_owned().try_into().unwrap(), ..numbered("a", 7) })
+        );
+        assert!(!orders.cancels(&numbered("a", 7)), "the request was repeated");
+        assert!(!orders.cancels(&moves("b")), "a rollout moves it");
     }
 }

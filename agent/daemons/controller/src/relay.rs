@@ -98,10 +98,10 @@ async fn migrate(
     Json(task.await.unwrap_or_else(|error| Outcome::Interrupted(error.to_string())))
 }
 
-async fn run(from: &NodeName, Migration { vm, to }: &Migration) -> Outcome {
+async fn run(from: &NodeName, Migration { vm, to, steady }: &Migration) -> Outcome {
     info!("moving VM {vm} from {from} to {to}");
     let arguments = ["between", vm.as_str(), from.as_str(), to.as_str()];
-    match program(PROGRAM).args(arguments).output().await {
+    match program(PROGRAM).args(arguments).args(steady.then_some("steady")).output().await {
         Ok(output) if output.status.success() => Outcome::Moved,
         Ok(output) if output.status.code().is_some() => {
             Outcome::Failed(String::from_utf8_lossy(&output.stderr).trim().to_owned())

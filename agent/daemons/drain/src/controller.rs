@@ -15,7 +15,8 @@ pub(crate) fn migrate(it: &Move) -> Outcome {
 }
 
 fn ask(it: &Move) -> Result<Outcome> {
-    let migration = Migration { vm: it.vm.clone().try_into()?, to: it.to.clone() };
+    let migration =
+        Migration { vm: it.vm.clone().try_into()?, to: it.to.clone(), steady: it.steady };
     let request = Request::post(PATH).header("host", "trilith");
     let request = request.header("content-type", "application/json");
     let request = request.body(serde_json::to_string(&migration)?)?;

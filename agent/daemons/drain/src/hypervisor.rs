@@ -4,26 +4,26 @@
 //! coordinator is the client of both ([`trilith_core::cluster::drain::relay`]). A migration continues if this program
 //! ends.
 //!
-//! Two libvirt features are not used: auto-converge, because it slows the VM down, and post-copy, because a
-//! network fault during it would lose the VM. A VM whose memory changes faster than the network can copy it stays on
-//! this node after a time limit, and the failure is reported.
+//! Post-copy is not used, because a network fault during it would lose the VM.
 
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use trilith_core::cluster::drain::relay::Outcome;
-use trilith_core::cluster::drain::{Move, Seen, limit};
+use trilith_core::cluster::drain::{Move, Seen};
 use trilith_core::node::services::owned::ceph::LOGIN;
 use trilith_core::node::services::owned::libvirt::SECRETS;
 use trilith_core::node::vms::login::Login;
 use trilith_core::node::vms::{definition, without_profile};
+use trilith_libvirt::job::Job;
 use trilith_libvirt::{News, Session, abort_job, is_stranded, turn_events};
 use virt::connect::Connect;
 use virt::domain::{Domain, MigrateParameters};
 use virt::error::{Error, ErrorNumber};
 use virt::sys;
 
+use crate::pilot::Pilot;
 use crate::{controller, functions};
 
 /// The socket of libvirtd on this node. Without it, libvirt would first look for the sockets of the modular daemons.
@@ -32,6 +32,11 @@ const HERE: &str = "qemu+unix:///system?socket=/run/libvirt/libvirt-sock";
 const KEEP_ALIVE: (i32, u32) = (5, 3);
 /// How often the progress of a migration is read. libvirt sends no events for it.
 const LOOK: Duration = Duration::from_secs(1);
+/// The connections for the memory, each with its own thread for TLS. The main connection must not carry the memory: two
+/// threads use it, and QEMU 10.0 can crash when TLS 1.3 changes its key after about 64 GB.
+const CONNECTIONS: i32 = 4;
+/// The steps in which QEMU slows down a VM that writes too fast, in percent.
+const THROTTLE: i32 = 20;
 
 /// Why a stranded VM does not move.
 const STRANDED: &str = "an earlier move was interrupted at its end. If the VM runs on the other node, end it here with \
@@ -46,20 +51,12 @@ pub(crate) struct Away(String);
 pub(crate) enum MoveError {
     /// libvirt refused the migration, for this reason.
     Refused(String),
+    /// A person has taken the request back.
+    Cancelled,
     /// The VM has stopped in the meantime.
     Ended,
     /// The result is unknown, because the connection to libvirtd or to the coordinator ended.
     Lost(Away),
-}
-
-/// The job that libvirt runs on a VM, whether this program started it or not.
-pub(crate) struct Job {
-    /// The progress.
-    pub(crate) percent: u64,
-    /// The time since its start.
-    pub(crate) seconds: u64,
-    /// Whether it takes longer than a migration may.
-    pub(crate) is_late: bool,
 }
 
 /// A connection to libvirtd.
@@ -109,14 +106,18 @@ impl Hypervisor {
         }
     }
 
-    /// Returns the job that libvirt runs on a VM.
-    pub(crate) fn job(&self, uuid: &str) -> Option<Job> {
-        let domain = self.domain(uuid).ok()??;
-        let job = domain.get_job_info().ok()?;
-        let memory = domain.get_info().ok()?.max_mem.saturating_mul(1024);
-        let seconds = job.time_elapsed.unwrap_or_default() / 1000;
-        let percent = percent(&domain).unwrap_or_default();
-        Some(Job { percent, seconds, is_late: seconds > limit(memory) })
+    /// Follows a job that this process has not started, until it ends or is given up. A migration is steered like an own
+    /// one. Other jobs, such as a dump, are never aborted.
+    pub(crate) fn adopt(&self, it: &Move, mut progress: impl FnMut(u64)) -> Option<MoveError> {
+        let domain = self.domain(&it.vm).ok()??;
+        let mut pilot = Pilot::new(&domain, it);
+        while let Some(job) =
+            pilot.steer().filter(|job| job.is_departure || pilot.verdict.is_none())
+        {
+            progress(percent(job));
+            self.wait(LOOK);
+        }
+        pilot.verdict.take().filter(|_| self.look(&it.vm).ok() != Some(Seen::Away))
     }
 
     /// Migrates a VM, and calls `progress` with the percentage. In any case the VM then runs on exactly one of the two
@@ -151,24 +152,16 @@ impl Hypervisor {
         to: &Move,
         mut progress: impl FnMut(u64),
     ) -> Result<(), MoveError> {
-        let memory =
-            domain.get_info().map_err(|error| self.refused(&error))?.max_mem.saturating_mul(1024);
-        let end = Instant::now() + Duration::from_secs(limit(memory));
+        let mut pilot = Pilot::new(domain, to);
         let (tell, told) = mpsc::channel();
         let moved = thread::scope(|scope| {
             scope.spawn(move || tell.send(migrate(domain, to)));
-            follow(domain, &told, end, &mut progress)
+            follow(&mut pilot, &told, &mut progress)
         });
         match moved {
             Some(Ok(Outcome::Moved)) => Ok(()),
             _ if self.look(&to.vm).ok() == Some(Seen::Away) => Err(MoveError::Ended),
-            _ if Instant::now() >= end => {
-                let why = format!(
-                    "not done after {} s: its memory changes faster than it is copied",
-                    limit(memory)
-                );
-                Err(MoveError::Refused(why))
-            }
+            _ if let Some(verdict) = pilot.verdict.take() => Err(verdict),
             Some(Ok(Outcome::Failed(why))) => Err(self.judge(why)),
             Some(Err(error)) => Err(self.judge(error.message().to_owned())),
             Some(Ok(Outcome::Interrupted(why))) => {
@@ -196,8 +189,12 @@ impl Hypervisor {
 fn migrate(domain: &Domain, it: &Move) -> Result<Outcome, Error> {
     match controller::migrate(it) {
         Outcome::Direct => {
-            let flags = flags(domain)? | sys::VIR_MIGRATE_PEER2PEER;
-            domain.migrate_to_uri3(Some(&uri(it.to.as_str())), parameters(domain)?, flags)?;
+            let flags = flags(domain, it.steady)? | sys::VIR_MIGRATE_PEER2PEER;
+            domain.migrate_to_uri3(
+                Some(&uri(it.to.as_str())),
+                parameters(domain, it.steady)?,
+                flags,
+            )?;
             Ok(Outcome::Moved)
         }
         outcome => Ok(outcome),
@@ -206,7 +203,7 @@ fn migrate(domain: &Domain, it: &Move) -> Result<Outcome, Error> {
 
 /// Migrates a VM between two nodes, as a client of both. If this program ends before, the VM stays where it is; only in the
 /// last moment it is left stranded ([`is_stranded`]).
-pub(crate) fn between(vm: &str, from: &str, to: &str) -> anyhow::Result<()> {
+pub(crate) fn between(vm: &str, from: &str, to: &str, steady: bool) -> anyhow::Result<()> {
     turn_events().map_err(anyhow::Error::msg)?;
     let open = |node| {
         let connect = Connect::open(Some(&uri(node)))?;
@@ -215,7 +212,7 @@ pub(crate) fn between(vm: &str, from: &str, to: &str) -> anyhow::Result<()> {
     let migrate = || {
         let (old, new) = (open(from)?, open(to)?);
         let domain = Domain::lookup_by_uuid_string(&old, vm)?;
-        domain.migrate3(&new, parameters(&domain)?, flags(&domain)?).map(drop)
+        domain.migrate3(&new, parameters(&domain, steady)?, flags(&domain, steady)?).map(drop)
     };
     migrate().map_err(|error: Error| anyhow::Error::msg(error.message().to_owned()))
 }
@@ -224,30 +221,32 @@ fn uri(node: &str) -> String {
     format!("qemu+tls://{node}/system?pkipath={SECRETS}")
 }
 
-fn parameters(domain: &Domain) -> Result<MigrateParameters, Error> {
+fn parameters(domain: &Domain, steady: bool) -> Result<MigrateParameters, Error> {
     let xml = domain.get_xml_desc(sys::VIR_DOMAIN_XML_MIGRATABLE | sys::VIR_DOMAIN_XML_SECURE)?;
     // Without this file, the keys for Ceph were never replaced.
     let login = std::fs::read(LOGIN).ok().and_then(|it| serde_json::from_slice::<Login>(&it).ok());
     let xml = login.and_then(|login| login.switch(&xml)).unwrap_or(xml);
-    Ok(MigrateParameters { dest_xml: without_profile(&xml), ..MigrateParameters::default() })
+    Ok(MigrateParameters {
+        dest_xml: without_profile(&xml),
+        parallel_connections: Some(CONNECTIONS),
+        auto_converge_increment: (!steady).then_some(THROTTLE),
+        ..MigrateParameters::default()
+    })
 }
 
-/// Waits for the end of a migration. At the time limit it aborts the migration, which leaves the VM on this node.
+/// Steers a migration until it ends.
 fn follow(
-    domain: &Domain,
+    pilot: &mut Pilot<'_>,
     told: &Receiver<Result<Outcome, Error>>,
-    end: Instant,
     progress: &mut impl FnMut(u64),
 ) -> Option<Result<Outcome, Error>> {
     loop {
         match told.recv_timeout(LOOK) {
             Ok(result) => return Some(result),
             Err(RecvTimeoutError::Disconnected) => return None,
-            // The migration may have just ended: then there is nothing to abort.
-            Err(RecvTimeoutError::Timeout) if Instant::now() >= end => _ = abort_job(domain),
             Err(RecvTimeoutError::Timeout) => {
-                if let Some(percent) = percent(domain) {
-                    progress(percent);
+                if let Some(job) = pilot.steer() {
+                    progress(percent(job));
                 }
             }
         }
@@ -255,8 +254,13 @@ fn follow(
 }
 
 /// The migration flags. A persistent VM becomes persistent on the other node, and its definition is removed here.
-fn flags(domain: &Domain) -> Result<u32, Error> {
-    let always = sys::VIR_MIGRATE_LIVE | sys::VIR_MIGRATE_TLS | sys::VIR_MIGRATE_ABORT_ON_ERROR;
+fn flags(domain: &Domain, steady: bool) -> Result<u32, Error> {
+    let pace = if steady { 0 } else { sys::VIR_MIGRATE_AUTO_CONVERGE };
+    let always = pace
+        | sys::VIR_MIGRATE_LIVE
+        | sys::VIR_MIGRATE_PARALLEL
+        | sys::VIR_MIGRATE_TLS
+        | sys::VIR_MIGRATE_ABORT_ON_ERROR;
     let lasting = sys::VIR_MIGRATE_PERSIST_DEST | sys::VIR_MIGRATE_UNDEFINE_SOURCE;
     Ok(if domain.is_persistent()? { always | lasting } else { always })
 }
@@ -272,10 +276,8 @@ fn seen(domain: &Domain) -> Result<Seen, Error> {
 }
 
 /// The progress of the job that libvirt runs on a VM.
-fn percent(domain: &Domain) -> Option<u64> {
-    let job = domain.get_job_info().ok()?;
-    let (total, remaining) = (job.data_total?, job.data_remaining?);
-    (total.saturating_sub(remaining) * 100).checked_div(total)
+fn percent(Job { total, remaining, .. }: Job) -> u64 {
+    (total.saturating_sub(remaining) * 100).checked_div(total).unwrap_or_default()
 }
 
 /// Whether the VM does not exist or no longer runs.

@@ -8,12 +8,14 @@
 //!
 //! Two other parts of a migration are commands of this program:
 //!
-//! - `between UUID FROM TO` migrates a VM of another node. The controller of a coordinator runs it.
+//! - `between UUID FROM TO [steady]` migrates a VM of another node; with `steady`, without slowing it down.
+//!   The controller of a coordinator runs it.
 //! - `admit` checks the definition of an arriving VM, which is on standard input. libvirt's hook runs it.
 
 mod controller; // asks the controller for a migration by a coordinator
 mod functions; // takes virtual functions from a VM for its move
 mod hypervisor; // live migration of VMs by libvirt
+mod pilot; // speed, pause and abort of a migration
 mod run; // main loop: look up the VMs, migrate the next one
 mod tell; // reports the progress
 
@@ -27,9 +29,10 @@ fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let done = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         [] => run::run(),
-        ["between", vm, from, to] => hypervisor::between(vm, from, to),
+        ["between", vm, from, to] => hypervisor::between(vm, from, to, false),
+        ["between", vm, from, to, "steady"] => hypervisor::between(vm, from, to, true),
         ["admit"] => admit(),
-        _ => Err(anyhow!("usage: trilith-drain [between UUID FROM TO | admit]")),
+        _ => Err(anyhow!("usage: trilith-drain [between UUID FROM TO [steady] | admit]")),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,

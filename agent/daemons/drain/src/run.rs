@@ -66,17 +66,12 @@ fn pass(
     match next(request, teller.state(), &seen) {
         Next::Rest => Ok(teller.doing(request, None).map(|()| Pace::Calm)),
         Next::Wait(it) => {
-            // The job may have just ended.
-            let Some(job) = hypervisor.job(&it.vm) else { return Ok(Ok(Pace::Calm)) };
-            // This program does not abort jobs that it did not start, such as a backup or an earlier migration.
-            let told = if job.is_late {
-                let (seconds, percent) = (job.seconds, job.percent);
-                let why = format!("after {seconds} s, libvirt's job on it is at {percent} %");
-                teller.failed(request, it, &why)
-            } else {
-                let words = format!("waiting for libvirt's job on {}: {} %", it.name, job.percent);
-                teller.doing(request, Some(words))
-            };
+            let mut told = Ok(());
+            let verdict =
+                hypervisor.adopt(it, |percent| told = teller.moving(request, it, percent));
+            if let Some(MoveError::Refused(why)) = verdict {
+                told = teller.failed(request, it, &why);
+            }
             Ok(told.map(|()| Pace::Calm))
         }
         Next::Go(it) => go(hypervisor, request, it, teller),
@@ -114,6 +109,10 @@ fn go(
         }
         Err(MoveError::Refused(why)) => {
             Ok(told.and_then(|()| teller.failed(request, it, &why)).map(|()| Pace::Calm))
+        }
+        Err(MoveError::Cancelled) => {
+            eprintln!("the move of {} to {} is cancelled", it.name, it.to);
+            Ok(told.map(|()| Pace::Calm))
         }
         Err(MoveError::Ended) => {
             eprintln!("{} no longer runs here; it was moving to {}", it.name, it.to);

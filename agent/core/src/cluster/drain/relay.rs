@@ -21,6 +21,9 @@ pub struct Migration {
     pub vm: VmId,
     /// Its new node.
     pub to: NodeName,
+    /// [`super::Move::steady`]. Coordinators of earlier releases skip it, and slow no VM down.
+    #[serde(default)]
+    pub steady: bool,
 }
 
 /// The result of a [`Migration`].

@@ -90,7 +90,13 @@ fn assign(own: &Hosting, mut places: BTreeMap<NodeId, Place<'_>>, prefer: bool) 
                     functions::take(&mut place.functions, &machine.functions);
                 }
                 let (name, to) = (machine.name.clone(), place.name.clone());
-                machines.moves.push(Move { vm: uuid.clone(), name, to, number: None });
+                machines.moves.push(Move {
+                    vm: uuid.clone(),
+                    name,
+                    to,
+                    number: None,
+                    steady: false,
+                });
             }
             Err(why) => _ = machines.stuck.insert(machine.name.clone(), why),
         }

@@ -29,7 +29,7 @@ fn golden_places() {
         let mut text = String::new();
         for (id, health::Vms { running, stuck, moves }) in health.vms {
             writeln!(text, "node {id}: {running} running").unwrap();
-            for Move { vm: machine, name, to, number: _ } in moves {
+            for Move { vm: machine, name, to, .. } in moves {
                 writeln!(text, "  {name} ({machine}) to {to}").unwrap();
             }
             for (name, why) in stuck {
