@@ -133,7 +133,7 @@ nodes:
     encrypt_var: false
     labels: {rack: r4}
 
-vms: {survive: 1}
+vms: {survive: 1, move_bandwidth: 500MiB}
 
 pvc:
   clients: [192.0.2.0/24]

@@ -319,6 +319,7 @@ fn settings(
     let metrics = services::metrics(check, file);
     Some(Settings {
         survive: services::survive(check, file, nodes),
+        move_bandwidth: services::move_bandwidth(check, file),
         backups: backups::values(check, file),
         vm_networks: vm_networks::values(check, file),
         ceph: ceph?,

@@ -24,6 +24,9 @@ pub struct Settings {
     /// Whether and when silent nodes are fenced.
     #[serde(skip_serializing_if = "crate::types::vms::is_default")]
     pub availability: Policy,
+    /// The data that a node sends in a second to move a VM; `None`: no limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub move_bandwidth: Option<ByteSize>,
     /// The links, numbers and addresses that the networks of VMs may use.
     pub vm_networks: VmNetworks,
     /// Targets and schedules of backups.

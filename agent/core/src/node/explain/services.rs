@@ -71,6 +71,7 @@ pub(super) fn settings(config: &Config) -> Section {
         backups: _,
         vm_networks: _, /* has its own section */
         survive,
+        move_bandwidth,
         ceph,
         postgres,
         zookeeper,
@@ -98,6 +99,7 @@ pub(super) fn settings(config: &Config) -> Section {
         },
     ];
     facts.push(setting("vms survive", survive, &0));
+    facts.extend(move_bandwidth.map(|size| fact("vms move bandwidth", size, "given")));
     facts.extend(ceph_facts(ceph));
     facts.extend(pool_facts(config));
     facts.extend(postgres_facts(postgres));

@@ -74,6 +74,7 @@ fn settings(facts: Facts<'_>) -> Settings {
         password: facts.secrets.zookeeper.agent.reveal().to_owned(),
         former: facts.secrets.further(Entry::FormerAgent).map(|it| it.reveal().to_owned()),
         records: Accounts::of(facts),
+        move_bandwidth: facts.config.settings.move_bandwidth.map(|size| size.bytes() >> 20),
         relays: facts.secrets.libvirt_is_for_coordinators() && !facts.coordinates(),
         patroni: own.map(|address| (address, PORT).into()),
         database: own.map(|_| format!("{NAMESPACE}{}", facts.config.name)),

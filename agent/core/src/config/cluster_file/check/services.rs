@@ -42,6 +42,16 @@ pub(super) fn survive(check: Check<'_>, file: &RawFile, nodes: &[MergedNode]) ->
     *count
 }
 
+/// The speed limit of moves.
+pub(super) fn move_bandwidth(check: Check<'_>, file: &RawFile) -> Option<ByteSize> {
+    let (size, spot) = file.vms.get()?.move_bandwidth.at()?;
+    if *size < ByteSize::mib(10) {
+        let help = "write at least `10MiB`, or remove the key for no limit";
+        check.tell(error(spot, "this is too slow to move a VM").help(help));
+    }
+    Some(*size)
+}
+
 /// The settings of Ceph.
 pub(super) fn ceph(check: Check<'_>, file: &RawFile, nodes: &[MergedNode]) -> Option<Ceph> {
     if matches!(file.ceph, Given::Wrong) {

@@ -21,6 +21,8 @@ pub(in crate::config::cluster_file) struct RawVms {
     /// could not be drained afterwards. Default: 0.
     #[schemars(with = "Number", extend("maximum" = 1))]
     pub(in crate::config::cluster_file) survive: Given<u8>,
+    /// Data that a node sends in a second to move a running VM, such as `500MiB`. Default: no limit.
+    pub(in crate::config::cluster_file) move_bandwidth: Given<ByteSize>,
 }
 
 /// Ceph: networks, copies of data and memory.

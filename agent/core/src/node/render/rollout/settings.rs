@@ -53,6 +53,9 @@ pub struct Settings {
     /// Whether this node needs a coordinator to migrate its VMs.
     #[serde(default, skip_serializing_if = "is_default")]
     pub relays: bool,
+    /// The highest speed of a migration, in MiB per second; `None`: no limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub move_bandwidth: Option<u64>,
     /// Patroni's REST API on this node; `None` on a node without Patroni.
     pub patroni: Option<SocketAddr>,
     /// Patroni's folder in ZooKeeper; `None` on a node without Patroni.
@@ -182,6 +185,7 @@ impl fmt::Debug for Settings {
             former: _,   /* as well */
             records,
             relays,
+            move_bandwidth,
             patroni,
             database,
             commits,
@@ -192,6 +196,7 @@ impl fmt::Debug for Settings {
         let mut all = f.debug_struct("Settings");
         all.field("node", node).field("nodes", nodes).field("keepers", keepers);
         all.field("records", records).field("relays", relays).field("availability", availability);
+        all.field("move_bandwidth", move_bandwidth);
         all.field("patroni", patroni).field("database", database).field("commits", commits);
         all.field("window", window).field("fetch", fetch).finish_non_exhaustive()
     }

@@ -1,0 +1,13 @@
+# A speed limit must let moves end.
+version: 1
+cluster: {name: lab, domain: lab.example.net}
+coordinators: [1]
+links: {lan: {nic: {driver: virtio_net}}}
+networks:
+  upstream: {link: lan, ipv4: {subnet: 10.0.0.0/24}}
+  cluster: {same_as: upstream}
+  storage: {same_as: upstream}
+nodes:
+  - {id: 1, name: a}
+  - {id: 2, name: b}
+vms: {move_bandwidth: 1MiB}
