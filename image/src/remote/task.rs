@@ -24,7 +24,7 @@ pub(crate) enum Command {
     Show(One),
     /// Wait for the end of a task. The exit code is 0 if it is done.
     Wait(One),
-    /// Cancel the starts and moves of a task that have not begun.
+    /// Cancel the moves of a task, and its starts that have not begun.
     Cancel(One),
 }
 

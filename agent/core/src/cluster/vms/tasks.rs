@@ -162,8 +162,8 @@ impl Task {
         next.summed()
     }
 
-    /// Cancels the items that have not begun: VMs that wait for their start stay off, and those that wait for their move
-    /// stay on their nodes. Returns the task and the new records of these VMs.
+    /// Cancels moves, and starts that have not begun: the VMs stay on their nodes, or off. A node aborts a migration
+    /// without a request. Returns the task and the new records of these VMs.
     pub fn cancelled<'a>(
         &self,
         find: impl Fn(&VmId) -> Option<&'a Vm>,
@@ -172,10 +172,9 @@ impl Task {
         let (mut next, mut vms) = (self.advanced(&find, nodes), Vec::new());
         for item in next.open() {
             let Some(vm) = find(&item.vm) else { continue };
-            let moving = VmView::new(vm, Revision::default(), nodes).moving;
             if item.goal == Goal::Running && vm.place.start.is_none() && vm.power == Power::On {
                 vms.push(Vm { power: Power::Off, ..vm.clone() });
-            } else if item.goal == Goal::Moved && moving.is_some_and(|it| it.percent.is_none()) {
+            } else if item.goal == Goal::Moved && vm.open_move().is_some() {
                 vms.push(moves::requested(vm, vm.place.node, 0));
             } else {
                 continue;

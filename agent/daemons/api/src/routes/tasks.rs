@@ -90,8 +90,8 @@ pub(super) async fn finished(api: &Api, id: &str, patience: Duration) -> Result<
 
 /// Cancel a task.
 ///
-/// VMs that wait for their start stay off, and those that wait for their move stay on their nodes. Work that has begun is
-/// completed.
+/// VMs that wait for their start stay off, and those that move stay on their nodes, unless the copy ends within the
+/// next second. Other work that has begun is completed.
 #[utoipa::path(
     delete, path = "/v1/tasks/{id}", tag = "tasks", operation_id = "cancel_task",
     params(("id" = String, Path, description = "The ID of the task.")),

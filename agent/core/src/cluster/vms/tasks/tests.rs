@@ -58,7 +58,19 @@ fn a_result_stays_when_the_vm_changes_again() {
 }
 
 #[test]
-fn only_starts_and_moves_that_have_not_begun_are_cancelled() {
+fn a_move_is_cancelled_during_its_copy() {
+    let vm = moves::requested(&running(), id(2), 1);
+    let (_, vms) = with_nodes(|nodes| {
+        let mut reports = nodes.reports.clone();
+        reports.get_mut(&id(1)).unwrap().moving =
+            serde_json::from_value(json!({ID: {"number": 1, "percent": 40}})).unwrap();
+        task(Goal::Moved, &vm).cancelled(|_| Some(&vm), Nodes { reports: &reports, ..nodes })
+    });
+    assert_eq!(vms, [running()]);
+}
+
+#[test]
+fn only_moves_and_waiting_starts_are_cancelled() {
     let cancel = |goal, vm: Vm| {
         let (task, vms) = with_nodes(|nodes| task(goal, &vm).cancelled(|_| Some(&vm), nodes));
         (task.state, vms)
