@@ -3,10 +3,12 @@
 mod coordinators; // changes the list of coordinators step by step
 mod hold; // no fence while links change
 mod install; // installs servers that wait to be found
+mod keepers; // protects the quorum of the keepers
 mod nodes; // connections to the nodes
 mod pending; // bundles of nodes that do not answer
 mod removed; // nodes that leave the cluster file
 pub(crate) mod replace; // new secrets for those of a lost server
+mod settle; // waits until a changed node works again
 pub(crate) mod survive; // a minority of the coordinators continues alone
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +27,6 @@ use trilith_core::cluster::apply::{
 use trilith_core::config::cluster_file::{Config, Node};
 use trilith_core::config::secrets::Secret;
 use trilith_core::types::names::NodeId;
-use trilith_core::types::status::NodeStatus;
 
 use crate::cluster::{Access, Cluster, ClusterFile, Unlocked, config};
 use crate::exit::{self, Exit};
@@ -39,7 +40,7 @@ use nodes::{Answer, Present, Way, each, then};
 const PERIOD: Duration = Duration::from_secs(1);
 /// Time in which a node must keep or take back a new configuration.
 const DECIDED: Duration = Duration::from_secs(90);
-/// Time in which the services of a node must work again.
+/// Time in which one more service of a node must work again.
 const SETTLED: Duration = Duration::from_mins(10);
 /// The delay of a change that several nodes make at the same time, in seconds.
 const TOGETHER: u64 = 5;
@@ -68,13 +69,16 @@ pub(crate) struct Options {
     /// Show what will change, and change nothing.
     #[arg(long)]
     plan: bool,
+    /// Change a coordinator even if all VMs could stand still meanwhile.
+    #[arg(long)]
+    ignore_keepers: bool,
     #[command(flatten)]
     access: Access,
 }
 
 /// Runs the command.
 pub(crate) fn run(options: &Options) -> Result<Exit> {
-    let Options { cluster, plan, access } = options;
+    let Options { cluster, plan, access, ignore_keepers: _ } = options;
     let cluster = match Cluster::read(cluster.path())? {
         Ok(cluster) => cluster,
         Err(exit) => return Ok(exit),
@@ -83,7 +87,7 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
         Ok(unlocked) => unlocked,
         Err(exit) => return Ok(exit),
     };
-    let exit = apply(&cluster, &mut unlocked, *plan)?;
+    let exit = apply(&cluster, &mut unlocked, options)?;
     if exit == Exit::Ok && !plan {
         back_up(&cluster, &unlocked, &access.path(options.cluster.path())?)?;
     }
@@ -98,7 +102,7 @@ fn back_up(cluster: &Cluster, unlocked: &Unlocked<'_>, secrets: &Path) -> Result
     super::backup::store_files(cluster.clone(), unlocked.admin()?, secrets)
 }
 
-fn apply(cluster: &Cluster, unlocked: &mut Unlocked<'_>, plan: bool) -> Result<Exit> {
+fn apply(cluster: &Cluster, unlocked: &mut Unlocked<'_>, options: &Options) -> Result<Exit> {
     if let Some(replacement) = unlocked.replacement() {
         bail!(replacement.unfinished());
     }
@@ -117,7 +121,7 @@ fn apply(cluster: &Cluster, unlocked: &mut Unlocked<'_>, plan: bool) -> Result<E
             return Ok(Exit::Failed);
         }
     }
-    if plan {
+    if options.plan {
         return Ok(Exit::Ok);
     }
     if !new.install(unlocked)? {
@@ -127,7 +131,8 @@ fn apply(cluster: &Cluster, unlocked: &mut Unlocked<'_>, plan: bool) -> Result<E
     let Some(change) = change else { return Ok(Exit::Ok) };
     let progress = Progress::start();
     if change.steps.is_empty() {
-        return change.carry_out(unlocked, &progress);
+        let spares_keepers = !options.ignore_keepers;
+        return Change { spares_keepers, ..change }.carry_out(unlocked, &progress);
     }
     if !coordinators::carry_out(cluster, &change.steps, unlocked, &progress)? {
         return Ok(Exit::Failed);
@@ -155,6 +160,8 @@ struct Change<'a> {
     described: Vec<String>,
     /// Whether this is one step of a change of the coordinators.
     is_step: bool,
+    /// Whether coordinators wait for the other keepers. The replacement of a lost coordinator cannot.
+    spares_keepers: bool,
 }
 
 impl<'a> Change<'a> {
@@ -206,6 +213,7 @@ impl<'a> Change<'a> {
             steps,
             described,
             is_step: false,
+            spares_keepers: false,
         })
     }
 
@@ -278,6 +286,7 @@ impl<'a> Change<'a> {
         let unchanged = self.present.keys().filter(|id| !self.differences.contains_key(id));
         let mut changed: BTreeSet<NodeId> = unchanged.copied().collect();
         for Stage { nodes, why: _, settles } in &self.stages {
+            self.spare_keepers(nodes, progress)?;
             changed.extend(nodes);
             let delay = if nodes.len() > 1 { TOGETHER } else { 0 };
             let offers = nodes.iter().filter_map(|id| Some((*id, bundles.remove(id)?)));
@@ -369,31 +378,6 @@ impl<'a> Change<'a> {
             }
             if begin.elapsed() > DECIDED {
                 return Err(error);
-            }
-            sleep(PERIOD);
-        }
-    }
-
-    /// Waits until everything on the node works that worked before.
-    fn settle(&self, id: NodeId, limit: Duration, say: &dyn Fn(&str)) -> Result<()> {
-        let way = self.ways.get(&id).context("the cluster file does not have this node")?;
-        let before = self.present.get(&id).context("the node did not answer")?;
-        let (begin, mut shown) = (Instant::now(), String::new());
-        loop {
-            let waits = match way.get::<NodeStatus>(&self.operator, "/v1/status") {
-                Ok(now) => self.missing(id, &before.status, &now),
-                Err(error) => vec![format!("{error:#}")],
-            };
-            let Some(first) = waits.first() else {
-                say("works");
-                return Ok(());
-            };
-            if begin.elapsed() > limit {
-                bail!("does not work as before: {}", waits.join("; "));
-            }
-            if *first != shown && begin.elapsed() > PERIOD * 5 {
-                say(first);
-                shown.clone_from(first);
             }
             sleep(PERIOD);
         }

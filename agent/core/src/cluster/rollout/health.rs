@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::majors::ceph::Versions;
 use crate::cluster::drain::Move;
+use crate::cluster::keepers::Keepers;
 use crate::types::names::NodeId;
 
 /// The state of all services. A service that does not answer is `None`.
@@ -18,6 +19,9 @@ pub struct Health {
     pub ceph: Option<Ceph>,
     /// Patroni.
     pub patroni: Option<Patroni>,
+    /// The keepers, and open fences.
+    #[serde(skip_serializing_if = "crate::types::vms::is_default")]
+    pub keepers: Keepers,
     /// The VMs on each node whose libvirt answers.
     #[serde(rename = "machines")]
     pub vms: BTreeMap<NodeId, Vms>,

@@ -146,7 +146,7 @@ impl Health {
                 },
             ),
             patroni: (!patroni.members.is_empty()).then_some(patroni),
-            vms: BTreeMap::new(),
+            ..Self::default()
         }
     }
 }

@@ -13,7 +13,7 @@ fn own(view: &View, me: NodeId) -> Vec<Problem> {
     if !coordinates(view, me) {
         return Vec::new();
     }
-    let Health { zookeeper, ceph, patroni, vms: _ } = &view.health;
+    let Health { zookeeper, ceph, patroni, keepers: _, vms: _ } = &view.health;
     let database = patroni.as_ref().and_then(|patroni| patroni.members.get(&me));
     let away = matches!(database, None | Some(Database::Away));
     // If Ceph does not answer, nothing is known about the monitor.
@@ -40,6 +40,8 @@ pub(super) fn against(view: &View, me: NodeId) -> Vec<Problem> {
     reasons.extend(zookeeper(view, me));
     reasons.extend(ceph(view, me));
     reasons.extend(patroni(view, me));
+    let name = |id| view.member(id).map_or_else(|| format!("node {id}"), |it| it.name.to_string());
+    reasons.extend(view.health.keepers.against(me, name));
     reasons.extend(machines(view, me));
     reasons.extend(restarts(view));
     reasons.extend(unclear(view));

@@ -181,6 +181,7 @@ impl World {
             (*node, why.to_owned())
         });
         Health {
+            keepers: crate::cluster::keepers::Keepers::default(),
             zookeeper: quorum.iter().map(server).collect(),
             ceph: Some(Ceph {
                 versions: None,

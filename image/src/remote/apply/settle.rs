@@ -1,0 +1,41 @@
+//! Waits until a changed node works again.
+
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, bail};
+use trilith_core::types::names::NodeId;
+use trilith_core::types::status::NodeStatus;
+
+use super::{Change, PERIOD};
+
+impl Change<'_> {
+    /// Waits until everything on the node works that worked before. The limit begins again whenever less is missing.
+    pub(super) fn settle(&self, id: NodeId, limit: Duration, say: &dyn Fn(&str)) -> Result<()> {
+        let way = self.ways.get(&id).context("the cluster file does not have this node")?;
+        let before = self.present.get(&id).context("the node did not answer")?;
+        let (mut begin, mut shown, mut fewest) = (Instant::now(), String::new(), usize::MAX);
+        loop {
+            let now = way.get::<NodeStatus>(&self.operator, "/v1/status");
+            let waits = now.map(|now| self.missing(id, &before.status, &now));
+            if let Ok(waits) = &waits
+                && waits.len() < fewest
+            {
+                (begin, fewest) = (Instant::now(), waits.len());
+            }
+            let waits = waits.unwrap_or_else(|error| vec![format!("{error:#}")]);
+            let Some(first) = waits.first() else {
+                say("works");
+                return Ok(());
+            };
+            if begin.elapsed() > limit {
+                bail!("does not work as before: {}", waits.join("; "));
+            }
+            if *first != shown && begin.elapsed() > PERIOD * 5 {
+                say(first);
+                shown.clone_from(first);
+            }
+            sleep(PERIOD);
+        }
+    }
+}
