@@ -17,6 +17,7 @@ use trilith_tests::quorums::PATIENCE;
 use crate::say;
 
 mod api; // tasks, events, repeated and concurrent requests
+mod busy; // moves of a VM that writes its memory all the time (ci/guests)
 mod chaos; // random commands while daemons are killed (ci/guests)
 mod copies; // clones, templates and the trash
 mod cpus; // nodes with different CPUs

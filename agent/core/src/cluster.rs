@@ -10,6 +10,7 @@ pub mod drain; // moves of running VMs to other nodes
 pub mod fencing; // shuts a failed node out, so that its VMs can start elsewhere
 pub mod history; // past events, logs and graphs
 pub mod keeper; // leases: which coordinator is the primary, and which nodes may run VMs
+pub mod keepers; // the keepers of the coordinators as a quorum
 pub mod networks; // networks of VMs, their ports and their security groups
 pub mod overview; // the whole cluster on one screen, from the answers of all nodes
 pub mod replicas; // replication of VMs to a peer cluster

@@ -16,6 +16,7 @@ use virt::sys;
 use zeroize::{Zeroize as _, Zeroizing};
 
 pub mod guest; // the guest agent in a VM
+pub mod job; // the progress of a migration
 pub mod limits; // limits of a running VM
 
 /// An event from libvirt.

@@ -148,6 +148,11 @@ pub(crate) fn drain(request: &drain::Request) -> Result<(), HostError> {
     write(MOVES, &serde_yaml::to_string(request)?)
 }
 
+/// Writes the orders for the migrations that have begun.
+pub(crate) fn steer(bandwidth: Option<u64>, requested: Vec<drain::Move>) -> Result<(), HostError> {
+    write(drain::ORDERS, &serde_yaml::to_string(&drain::Orders { bandwidth, requested })?)
+}
+
 /// Requests other major versions of Ceph or Postgres.
 pub(crate) fn request_versions(setup: &Setup) -> Result<(), HostError> {
     write(versions::REQUEST, &serde_yaml::to_string(setup)?)

@@ -278,7 +278,8 @@ impl Rounds {
             let silent = self.silence(id, seen);
             Stranger { name, silent }
         });
-        let health = Health::of(&nodes, ceph, self.settings.commits);
+        let keepers = crate::vms::keepers::last(&self.settings, self.news.borrow().as_ref());
+        let health = Health { keepers, ..Health::of(&nodes, ceph, self.settings.commits) };
         let hours = self.hours();
         let majors = seen.majors.as_ref().map(|(it, _)| it.clone()).unwrap_or_default();
         let view =

@@ -33,6 +33,7 @@ mod evidence; // what BMCs, PDUs and Ceph know about silent and fenced nodes
 mod failures; // the nodes that have failed, and new nodes for their VMs
 mod fences; // shuts failed nodes out of Ceph, switches them off, and admits them again
 mod health; // whether this coordinator can serve requests
+pub(crate) mod keepers; // the state of keepers and fences, for the rollout
 mod lead; // decisions for all VMs, on the coordinator with the lock
 mod leases; // the connection to the keeper
 mod networks; // the records of networks for this node, and its report about them
@@ -120,6 +121,7 @@ async fn session(
         if let Err(error) = node.update(&store, &cache, &records, (agent.state(), keeper)).await {
             log.tell(&error.to_string());
         }
+        node.requests.keepers = keepers::read(settings, &cache);
         let period = if node.requests.moves.is_empty() { PERIOD } else { MOVES };
         requests.send_if_modified(|last| {
             let now = Some(node.requests.clone());

@@ -22,6 +22,7 @@ use super::decision::{self, View};
 use super::format::NEWEST;
 use super::{Vm, Volumes};
 use crate::cluster::drain::{Move, Progress, State};
+use crate::cluster::keepers::Keepers;
 use crate::cluster::rollout::NodeUpgrade;
 use crate::types::names::{NodeId, NodeName, VmId};
 use crate::types::vms::{Power, is_default};
@@ -60,6 +61,8 @@ pub struct Requests {
     pub drained: bool,
     /// The VMs that should leave it, in this order.
     pub moves: Vec<Move>,
+    /// The keepers and fences, which the rollout needs from the same records.
+    pub keepers: Keepers,
 }
 
 impl Vm {
@@ -110,7 +113,7 @@ pub fn of_node(
     let request = |vm: &Vm| {
         let Moving { to, number, .. } = vm.open_move()?;
         let (id, name, to) = (vm.id.to_string(), vm.name.to_string(), names.get(to)?.clone());
-        Some(Move { vm: id, name, to, number: Some(*number) })
+        Some(Move { vm: id, name, to, number: Some(*number), steady: false })
     };
     let mut moves: Vec<Move> = vms.values().filter(runs).filter_map(request).collect();
     moves.sort_by(|one, other| (one.number, &one.name).cmp(&(other.number, &other.name)));
@@ -208,8 +211,13 @@ mod tests {
     #[test]
     fn rollout_has_priority_over_requested_moves() {
         let name = |name: &str| NodeName::try_from(name.to_owned()).unwrap();
-        let to =
-            |node| Move { vm: "u".into(), name: "web1".into(), to: name(node), number: Some(7) };
+        let to = |node| Move {
+            vm: "u".into(),
+            name: "web1".into(),
+            to: name(node),
+            number: Some(7),
+            steady: false,
+        };
         let upgrade = |phase| NodeUpgrade {
             node: id(2),
             request: 1,

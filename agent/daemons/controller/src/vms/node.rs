@@ -53,6 +53,8 @@ pub(super) struct Node {
     is_coordinator: bool,
     /// The access list of the entry that marks this node as online.
     access: Vec<Access>,
+    /// [`Settings::move_bandwidth`].
+    bandwidth: Option<u64>,
 }
 
 impl Node {
@@ -71,6 +73,7 @@ impl Node {
             departures,
             is_coordinator,
             access,
+            bandwidth: settings.move_bandwidth,
         }
     }
 
@@ -85,7 +88,8 @@ impl Node {
     ) -> Result<(), NodeError> {
         let boot = host::boot()?;
         let moves = moves::of_node(&records.vms, (self.id, &boot), &self.names);
-        self.requests = Requests { drained: records.drained.contains(&self.id), moves };
+        host::steer(self.bandwidth, moves.clone())?;
+        (self.requests.drained, self.requests.moves) = (records.drained.contains(&self.id), moves);
         let all = self.features(cache);
         let present = seen.as_ref().and_then(|seen| Some(&seen.hosting.as_ref()?.features));
         let features = present.or(all.get(&self.id)).cloned().unwrap_or_default();
