@@ -20,6 +20,7 @@ use hyper::{Method, Request, Response, StatusCode};
 use jiff::Timestamp;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
@@ -44,8 +45,10 @@ const CONNECT: Duration = Duration::from_secs(3);
 const HEAD_START: Duration = Duration::from_millis(500);
 /// Timeout of an answer.
 const ANSWER: Duration = Duration::from_mins(1);
-/// Timeout of the answer to a file: the cluster converts it before it answers.
-const CONVERTED: Duration = Duration::from_hours(6);
+/// The answer to a file has no timeout: sending and converting a large disk can take days.
+const CONVERTED: Duration = Duration::MAX;
+/// The longest time in which a node takes no data, or its kernel does not answer.
+const SILENCE: Duration = Duration::from_mins(5);
 
 /// The options of every command that uses the API.
 #[derive(Debug, Args)]
@@ -363,6 +366,7 @@ where
     B::Data: Send,
     B::Error: Into<Box<dyn Error + Send + Sync>>,
 {
+    limit_silence(stream.get_ref().0)?;
     let is_question = request.method().is_safe();
     let sent = timeout(limit, trilith_http::send(stream, request)).await;
     let sent = sent.context("there was no answer in time").and_then(|sent| sent.map_err(broken));
@@ -384,6 +388,13 @@ where
         return Ok(Reply::Unable(refusal.text));
     }
     Err(refusal.into())
+}
+
+/// Lets the kernel end a connection after [`SILENCE`].
+fn limit_silence(stream: &TcpStream) -> io::Result<()> {
+    let (socket, pause) = (SockRef::from(stream), Duration::from_secs(5));
+    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(pause).with_interval(pause))?;
+    socket.set_tcp_user_timeout(Some(SILENCE))
 }
 
 /// Describes the end of a connection before the answer. With TLS 1.3, a node refuses a client certificate only after

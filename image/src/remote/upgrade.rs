@@ -30,8 +30,8 @@ use crate::release::channel;
 
 /// Interval between two requests for the state of the rollout.
 const PERIOD: Duration = Duration::from_secs(2);
-/// Number of failed requests in a row before giving up. Coordinators restart one after the other.
-const PATIENCE: u32 = 60;
+/// Number of failed requests in a row before giving up. A single coordinator can take half an hour to restart.
+const PATIENCE: u32 = 900;
 /// The word for the newest release in the cluster's channel, in place of a version.
 const LATEST: &str = "latest";
 

@@ -12,7 +12,7 @@ use tokio_rustls::TlsConnector;
 use trilith_http::browser::REPEATABLE;
 use trilith_http::listen::{HANDSHAKES_EACH, probe};
 
-use super::{ANSWER, Api, CONVERTED, Door, Refusal, broken, dial, doors};
+use super::{ANSWER, Api, CONVERTED, Door, Refusal, broken, dial, doors, limit_silence};
 
 /// The connections with the nodes.
 pub(crate) struct Proxy {
@@ -56,6 +56,10 @@ impl Proxy {
             };
             drop(turn);
             probe(&stream.get_ref().0.into())?;
+            if copy.is_none() {
+                // A node takes no data while Ceph waits for an OSD.
+                limit_silence(stream.get_ref().0)?;
+            }
             stream.get_ref().0.set_nodelay(true)?;
             parts.headers.insert(HOST, node.host.parse()?);
             let limit = if parts.method.is_safe() { ANSWER } else { CONVERTED };

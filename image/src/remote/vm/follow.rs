@@ -19,8 +19,8 @@ const LEARNS: Duration = Duration::from_millis(500);
 const ATTEMPT: Duration = Duration::from_mins(1);
 /// Time limit for any other state.
 const STEP: Duration = Duration::from_mins(5);
-/// Time limit for a move, which waits for the moves of other VMs and for upgrades.
-const MOVE: Duration = Duration::from_hours(24);
+/// Moves and work on disks have no time limit. The cluster reports a problem if they make no progress.
+const WORK: Duration = Duration::MAX;
 
 /// The state that a command waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,7 +50,13 @@ pub(super) fn follow(api: &mut Api, vms: Vec<VmView>, goal: Goal) -> Result<Outc
     let mut waiting: VecDeque<_> = vms.into_iter().map(|vm| (vm, Instant::now())).collect();
     while let Some((vm, since)) = waiting.pop_front() {
         match limit(&vm, goal) {
-            None => outcome.vms.push(vm),
+            None => {
+                // The others may have waited for this one, as in the queue of starts.
+                for (_, since) in waiting.iter_mut().filter(|(it, _)| it.problem.is_none()) {
+                    *since = Instant::now();
+                }
+                outcome.vms.push(vm);
+            }
             Some(limit) if since.elapsed() > limit => {
                 let state = text::progress(&vm);
                 outcome.failed.push(format!("{state}; `trilith vm show {}` shows more", vm.name));
@@ -86,7 +92,7 @@ fn limit(vm: &VmView, goal: Goal) -> Option<Duration> {
         (Goal::Moved, _) if vm.moving.is_none() => None,
         (Goal::Changed, state) if !vm.changing && state != ViewState::Preparing => None,
         _ if vm.problem.is_some() => Some(ATTEMPT),
-        (Goal::Moved, _) => Some(MOVE),
+        (Goal::Moved, _) | (_, ViewState::Preparing | ViewState::Deleting) => Some(WORK),
         // Before a start, the state is still that of the end before.
         (Goal::Running, ViewState::Off | ViewState::Crashed | ViewState::Paused) => Some(ATTEMPT),
         _ => Some(STEP + Duration::from_secs(vm.timeout.unwrap_or(0))),
@@ -132,6 +138,8 @@ mod tests {
         assert_eq!(super::limit(&moving, Goal::Moved), None);
         let to = NodeName::try_from("n2".to_owned()).unwrap();
         moving.moving = Some(MoveView { to, percent: None });
-        assert_eq!(super::limit(&moving, Goal::Moved), Some(MOVE));
+        assert_eq!(super::limit(&moving, Goal::Moved), Some(WORK));
+        assert_eq!(limit(Goal::Changed, ViewState::Preparing), Some(WORK));
+        assert_eq!(limit(Goal::Gone, ViewState::Deleting), Some(WORK));
     }
 }
