@@ -12,7 +12,7 @@ use super::pool::{Mode, ORDER, Pool};
 
 /// The length of one read or write in bytes: an object of the volume.
 const PIECE: usize = 1 << ORDER;
-/// The number of writes that run while the next piece is read.
+/// The number of reads or writes that run at the same time.
 const AT_ONCE: usize = 6;
 /// The time between two messages about the progress.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -49,8 +49,8 @@ pub(crate) fn import(pool: &Pool, name: &str, size: u64) -> io::Result<()> {
     writeln!(output, "{at}")
 }
 
-fn result(write: ScopedJoinHandle<'_, io::Result<()>>) -> io::Result<()> {
-    write.join().unwrap_or_else(|_| Err(io::Error::other("a thread has panicked")))
+fn result<T>(work: ScopedJoinHandle<'_, io::Result<T>>) -> io::Result<T> {
+    work.join().unwrap_or_else(|_| Err(io::Error::other("a thread has panicked")))
 }
 
 /// Writes the content of a volume to the output.
@@ -60,12 +60,18 @@ pub(crate) fn export(pool: &Pool, name: &str) -> io::Result<()> {
     let size = volume.size()?;
     // `Stdout` would search the data for line ends.
     let mut output = File::from(io::stdout().as_fd().try_clone_to_owned()?);
-    let (mut piece, mut at) = (vec![0; PIECE], 0);
-    while at < size {
-        let length = volume.read(at, &mut piece)?;
-        let data = piece.get(..length).filter(|data| !data.is_empty());
-        output.write_all(data.ok_or(io::ErrorKind::UnexpectedEof)?)?;
-        at += u64::try_from(length).unwrap_or(u64::MAX);
-    }
-    Ok(())
+    let read = &|at: u64| {
+        let mut piece = vec![0; usize::try_from(size - at).map_or(PIECE, |rest| rest.min(PIECE))];
+        let is_whole = volume.read(at, &mut piece)? == piece.len();
+        if is_whole { Ok(piece) } else { Err(io::Error::from(io::ErrorKind::UnexpectedEof)) }
+    };
+    thread::scope(|scope| {
+        let mut rest = (0..size).step_by(PIECE).map(|at| scope.spawn(move || read(at)));
+        let mut reads: VecDeque<_> = rest.by_ref().take(AT_ONCE).collect();
+        while let Some(first) = reads.pop_front() {
+            output.write_all(&result(first)?)?;
+            reads.extend(rest.next());
+        }
+        Ok(())
+    })
 }
