@@ -4,6 +4,8 @@ counts as down. Addresses and keys are in /mnt."""
 import json, os, socket, ssl, sys, threading, time
 
 SOON, AGAIN = 0.9, 0.1
+# The members of ZooKeeper that have accepted a connection, by second.
+RUNNING = {}
 
 
 def tell(**what):
@@ -45,6 +47,7 @@ def zookeeper(address):
     def ask():
         # A server outside the quorum closes the connection.
         with socket.create_connection((address, 2281), timeout=SOON) as plain:
+            RUNNING.setdefault(int(time.time()), set()).add(address)
             with context.wrap_socket(plain) as stream:
                 stream.sendall(b"srvr")
                 text = b""
@@ -109,7 +112,7 @@ def main():
 
     def say(second):
         modes = {name: it.answers.pop(second) for name, it in keepers.items() if second in it.answers}
-        tell(zookeeper={"second": second, "serve": len(modes),
+        tell(zookeeper={"second": second, "serve": len(modes), "run": len(RUNNING.pop(second, ())),
             "leader": next((name for name, mode in modes.items() if mode == "leader"), None)})
         rows = {name: it.answers.pop(second) for name, it in databases.items() if second in it.answers}
         leads = [(name, row) for name, row in rows.items() if not row[0]]

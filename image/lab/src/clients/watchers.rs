@@ -45,6 +45,9 @@ pub struct ZooKeeper {
     pub second: u64,
     /// The number of members that served.
     pub serve: usize,
+    /// The number of members that accepted a connection, as they also do during an election.
+    #[serde(default)]
+    pub run: usize,
     /// The leader.
     pub leader: Option<String>,
 }

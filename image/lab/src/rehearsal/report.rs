@@ -97,7 +97,10 @@ impl Summary {
         let lost = self.quorums().map(|(what, seconds)| format!("{what} {seconds} s")).join(", ");
         let _ = writeln!(text, "restarted, in this order: {restarts}");
         let _ = writeln!(text, "without a quorum: {lost}");
-        let Lost { elections, longest_election, .. } = self.lost;
+        let Lost { elections, longest_election, zookeeper_elections, .. } = self.lost;
+        if zookeeper_elections > 0 {
+            let _ = writeln!(text, "ZooKeeper elected for {zookeeper_elections} s");
+        }
         if elections > 0 {
             let _ = writeln!(
                 text,
@@ -169,7 +172,12 @@ mod tests {
             seconds: 251,
             stopped: None,
             restarts: vec![Restart { node: "hv2".into(), away: 14.23, times: 1 }],
-            lost: Lost { elections: 12, longest_election: 7, ..Lost::default() },
+            lost: Lost {
+                elections: 12,
+                longest_election: 7,
+                zookeeper_elections: 1,
+                ..Lost::default()
+            },
             writers: vec![Written { report, silent: 1 }],
             waited: Some(37),
         }
@@ -180,6 +188,7 @@ mod tests {
         let expected = "\
 restarted, in this order: hv2 (14.2 s away)
 without a quorum: ZooKeeper 0 s, Ceph 0 s, Postgres 0 s
+ZooKeeper elected for 1 s
 Ceph's monitors elected for 12 s, 7 s at once
 writes      through  errors  lost  median pause  worst pause seconds without a write
 zookeeper      2510       2     0        0.10 s       1.61 s                       1

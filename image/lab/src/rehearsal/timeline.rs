@@ -26,6 +26,9 @@ pub const LEGEND: [&str; 4] = [
 /// (`mon_lease_ack_timeout_factor` × `mon_lease`), 5 for the election (`mon_election_timeout`), and the same again if
 /// another election interrupts it.
 const ELECTION: usize = 30;
+/// The longest normal election of ZooKeeper, in seconds. Its leader cannot hand over, so each rollout has one. The others
+/// notice a silent leader after 3 s (`syncLimit`), and try to reach the new one for 2 s.
+const ZOOKEEPER_ELECTION: usize = 5;
 
 /// All observations, by second since 1970-01-01 UTC.
 #[derive(Debug)]
@@ -55,8 +58,10 @@ pub struct Second {
 /// election may take.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 pub struct Lost {
-    /// ZooKeeper. Its members answer only while they have a quorum.
+    /// ZooKeeper, without normal elections. Its members answer only while they have a quorum.
     pub zookeeper: usize,
+    /// The number of seconds of normal elections of ZooKeeper: most members ran, and soon served again.
+    pub zookeeper_elections: usize,
     /// Postgres.
     pub postgres: usize,
     /// Ceph's monitors. They answer only while they have a quorum.
@@ -130,15 +135,23 @@ impl Timeline {
 
     /// The lost quorums from the beginning of the rollout until the second `end`, which is not included.
     pub fn lost(&self, end: u64) -> Lost {
-        let mut lost = Lost::default();
+        let (mut lost, mut leaderless) = (Lost::default(), Vec::new());
         for second in self.begin..end {
             let (_, seen) = self.at(second);
             let [zookeeper, postgres, _] = seen.writers.map(|tick| wrote(tick.as_ref()));
-            let serve = seen.zookeeper.map_or(0, |it| it.serve);
+            let (serve, run) = seen.zookeeper.map_or((0, 0), |it| (it.serve, it.run));
             let answer = seen.postgres.map_or(0, |it| it.answer);
-            let gone = |wrote: bool, there: usize| usize::from(!wrote && there * 2 <= self.members);
-            lost.zookeeper += gone(zookeeper, serve);
-            lost.postgres += gone(postgres, answer);
+            let gone = |wrote: bool, there: usize| !wrote && there * 2 <= self.members;
+            leaderless.push(gone(zookeeper, serve).then_some(run));
+            lost.postgres += usize::from(gone(postgres, answer));
+        }
+        for gap in leaderless.split(Option::is_none) {
+            let has_majority = gap.iter().flatten().all(|run| run * 2 > self.members);
+            if has_majority && gap.len() <= ZOOKEEPER_ELECTION {
+                lost.zookeeper_elections += gap.len();
+            } else {
+                lost.zookeeper += gap.len();
+            }
         }
         let monitors = (self.begin..end).map(|second| self.has_monitors(second));
         for without in runs(monitors) {
@@ -229,7 +242,7 @@ mod tests {
 
     fn zookeeper(second: u64, serve: usize) -> Look {
         let leader = (serve > 1).then(|| "n2".to_owned());
-        Look::ZooKeeper(ZooKeeper { second, serve, leader })
+        Look::ZooKeeper(ZooKeeper { second, serve, run: serve, leader })
     }
 
     fn postgres(second: u64, answer: usize) -> Look {
@@ -300,6 +313,25 @@ mod tests {
             let expected = Lost { zookeeper: lost, ..Lost::default() };
             assert_eq!(timeline.lost(101), expected, "{written} written, {serve} serve");
             assert_eq!(timeline.without_a_write(101), [usize::from(written == 0), 0, 0]);
+        }
+    }
+
+    #[test]
+    fn an_election_of_zookeeper_is_short_and_has_a_running_majority() {
+        for (length, run, expected) in
+            [(1, 2, (0, 1)), (5, 2, (0, 5)), (6, 3, (6, 0)), (1, 1, (1, 0))]
+        {
+            let mut timeline = Timeline::new(3, 0);
+            (0..10).for_each(|second| timeline.look(zookeeper(second, 3)));
+            for second in 1..=length {
+                timeline.look(Look::ZooKeeper(ZooKeeper { second, serve: 0, run, leader: None }));
+            }
+            let lost = timeline.lost(10);
+            assert_eq!(
+                (lost.zookeeper, lost.zookeeper_elections),
+                expected,
+                "{length} s, {run} run"
+            );
         }
     }
 
