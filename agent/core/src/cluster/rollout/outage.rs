@@ -1,0 +1,59 @@
+//! Reasons against a shutdown that an operator requests. Unlike a rollout, it may end VMs and meet data that lacks copies.
+
+use std::collections::BTreeSet;
+
+use super::{View, safety};
+use crate::types::names::{NodeId, NodeName};
+use crate::types::problem::{Problem, problem};
+
+/// Why the rest of the cluster may stand still without this node. `stopping`: the other nodes that are shutting down, whose
+/// services still count in the view.
+pub fn against(view: &View, me: NodeId, stopping: &BTreeSet<NodeName>) -> Vec<Problem> {
+    let mut reasons = safety::restarts(view);
+    reasons.extend(stopping.iter().map(|it| problem(it.as_str(), "it is shutting down".into())));
+    if view.upgrading.is_some() {
+        reasons.push(problem("upgrade", "it is restarting a node".into()));
+    }
+    if view.nodes.iter().all(|(id, node)| *id == me || !node.coordinator) {
+        reasons.push(problem("coordinators", "this node is the only one".into()));
+    }
+    reasons.extend(safety::zookeeper(view, me));
+    let Some(ceph) = &view.health.ceph else {
+        reasons.push(problem("Ceph", "its monitors do not answer".into()));
+        return reasons;
+    };
+    reasons.extend(safety::monitors(view, ceph, me));
+    if ceph.osds.get(&me).is_some_and(|count| *count > 0) {
+        reasons.extend(safety::stop(ceph, me));
+    }
+    reasons
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_is_needed_for_a_quorum_or_for_data() {
+        let view = "
+            nodes:
+              1: {name: n1, coordinator: true}
+              2: {name: n2, coordinator: true}
+              3: {name: n3, coordinator: true}
+              4: {name: n4, coordinator: false}
+              5: {name: n5, coordinator: false}
+            health:
+              zookeeper: {1: leader, 2: follower}
+              ceph: {quorum: [1, 2], osds: {4: 1}, stop: {4: unsafe}}";
+        let view: View = serde_yaml::from_str(view).unwrap();
+        let objects = |me: u16, stopping: Option<&str>| {
+            let stopping = stopping.into_iter().map(|it| it.to_owned().try_into().unwrap());
+            let reasons = against(&view, me.try_into().unwrap(), &stopping.collect());
+            reasons.into_iter().map(|it| it.object).collect::<Vec<_>>()
+        };
+        assert_eq!(objects(1, None), ["ZooKeeper", "Ceph's monitors"]);
+        assert_eq!(objects(4, None), ["Ceph"]);
+        assert!(objects(3, None).is_empty() && objects(5, None).is_empty());
+        assert_eq!(objects(5, Some("n2")), ["n2"]);
+    }
+}

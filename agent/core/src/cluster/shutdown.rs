@@ -1,0 +1,210 @@
+//! The orderly end of a node. `trilith-shutdown.service` stops before everything that VMs need, in three steps:
+//!
+//! 1. The node reports that it is [`Stopping`], and gets no more VMs. Those that can move are moved ([`moves`]).
+//! 2. The others shut down together. This needs neither the controller nor a quorum. Their records still say that they
+//!    should run, so they start on other nodes, or when this one is back.
+//! 3. If other nodes shut down as well, it waits for their VMs, which may need its OSDs and its votes ([`wait`]).
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::vms::decision::NodeView;
+use super::vms::format::NEWEST;
+use super::vms::moves::requested;
+use super::vms::{NodeVms, Vm, Volumes, placement};
+use crate::types::names::{NodeId, NodeName, VmId};
+use crate::types::vms::{Ended, Orders, Power, RunState, SHUTDOWN_TIMEOUT, Seen};
+
+pub mod noout; // keeps Ceph from copying the data of a node that will be back
+#[cfg(test)]
+mod tests;
+pub mod wait; // how long a node that shuts down waits for the cluster
+
+/// The unit that ends the VMs of a node.
+pub const UNIT: &str = "trilith-shutdown.service";
+/// The file that exists once a node that shuts down has begun to move its VMs.
+pub const MOVING: &str = "/run/trilith-drain/moving";
+/// The file that exists once it moves no more VMs, and ends the others.
+pub const ENDING: &str = "/run/trilith-drain/ending";
+/// The path of an operator's [`Command`], on the agent and the controller. The answer, also to GET, is the ID of the boot.
+pub const PATH: &str = "/v1/shutdown";
+/// The path of the [`Answer`] on the controller's socket.
+pub const ADVICE: &str = "/v1/shutdown/advice";
+
+/// An operator's request to shut a node down.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Command {
+    /// The last step of the shutdown.
+    pub action: Action,
+    /// Whether it may cost a quorum.
+    pub force: bool,
+}
+
+/// The last step of a server that shuts down.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Action {
+    /// It boots again.
+    Reboot,
+    /// It stays off.
+    Poweroff,
+}
+
+impl fmt::Display for Action {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Reboot => "reboot",
+            Self::Poweroff => "poweroff",
+        })
+    }
+}
+
+/// Part of the report of a node, from the beginning of its shutdown until its next boot.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Stopping {
+    /// The highest number that a request for a move had when the shutdown began. A VM with a later request has had its try.
+    /// `None`: the node moves no more VMs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub moves_after: Option<u64>,
+}
+
+impl Stopping {
+    /// Changes the orders of the node: no VM starts, and those that must shut down are neither suspended nor frozen.
+    pub fn restrict(self, orders: &mut Orders, seen: &BTreeMap<VmId, Seen>) {
+        for (id, order) in &mut orders.vms {
+            if order.power == Power::On && seen.get(id).is_none_or(|it| it.start < order.start) {
+                order.power = Power::Off;
+            }
+            if self.moves_after.is_none() {
+                (order.control.suspended, order.freeze) = (false, None);
+            }
+        }
+    }
+
+    /// Reports the VMs that were asked to shut down as stopped by the node. Otherwise they would stay off.
+    pub fn explain(self, seen: &mut BTreeMap<VmId, Seen>) {
+        for it in seen.values_mut().filter(|_| self.moves_after.is_none()) {
+            if it.state == (RunState::Ended { why: Ended::Shutdown }) {
+                it.state = RunState::Ended { why: Ended::Stopped };
+            }
+        }
+    }
+}
+
+/// The cluster at one moment.
+#[derive(Debug, Clone, Copy)]
+pub struct Cluster<'a> {
+    /// The records.
+    pub vms: &'a BTreeMap<VmId, Vm>,
+    /// The nodes with their reports.
+    pub nodes: &'a BTreeMap<NodeId, NodeView>,
+    /// Their capacity. Those that shut down count as drained.
+    pub places: &'a BTreeMap<NodeId, placement::Node<'a>>,
+}
+
+impl NodeView {
+    /// Its shutdown, if that has begun or is complete.
+    pub fn stopping(&self) -> Option<Stopping> {
+        self.report.as_ref()?.stopping
+    }
+
+    /// Whether it answers and does not shut down.
+    pub fn stays(&self) -> bool {
+        self.alive && self.stopping().is_none()
+    }
+}
+
+/// The records of the VMs that can leave nodes which shut down, with requests of this number. They must be written
+/// together.
+pub fn moves(cluster: Cluster<'_>, number: u64) -> Vec<Vm> {
+    let is_due = |vm: &&Vm| {
+        let node = cluster.nodes.get(&vm.place.node).filter(|node| node.alive);
+        let Some(after) = node.and_then(|node| node.stopping()?.moves_after) else { return false };
+        runs_on(vm) && vm.moving.as_ref().is_none_or(|it| it.failed.is_some() && it.number <= after)
+    };
+    let mut due: Vec<&Vm> = cluster.vms.values().filter(is_due).collect();
+    if due.is_empty() {
+        return Vec::new();
+    }
+    due.sort_by_key(|vm| (vm.spec.startup.class, Reverse(vm.spec.memory), &vm.name));
+    let mut vms = cluster.vms.clone();
+    let place = |vm: &Vm| {
+        let to = placement::moves::one(vm, None, cluster.places, &vms).ok()?;
+        let next = requested(vm, to, number);
+        vms.insert(vm.id.clone(), next.clone());
+        Some(next)
+    };
+    due.into_iter().filter_map(place).collect()
+}
+
+/// Whether a VM was started and should keep running.
+fn runs_on(vm: &Vm) -> bool {
+    let is_wanted = vm.power == Power::On && vm.volumes != Volumes::Deleted;
+    is_wanted && vm.place.start.is_some() && vm.format <= NEWEST
+}
+
+/// What the controller of a node knows.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Answer {
+    /// Whether any VM of the cluster ran when it last read the records.
+    pub has_vms: bool,
+    /// `None`: it cannot reach ZooKeeper, or its report is not stored yet.
+    pub advice: Option<Advice>,
+}
+
+/// What a node that shuts down should wait for.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Advice {
+    /// The number of its VMs that move away or are about to.
+    pub moving: usize,
+    /// Whether a record says that it may run a VM. If it fell silent now, it could be fenced.
+    pub is_awaited: bool,
+    /// The other nodes that are shutting down.
+    pub stopping: BTreeSet<NodeName>,
+    /// Those of them that still have VMs: with their number, and the progress of their moves in per cent.
+    pub busy: BTreeMap<NodeName, (usize, u64)>,
+    /// The longest time that a VM has for its shutdown, in seconds.
+    pub longest: u64,
+    /// Whether another node has shut down before it, and nodes with VMs may follow.
+    pub more_may_follow: bool,
+}
+
+/// The advice for a node.
+pub fn advise(me: NodeId, cluster: Cluster<'_>) -> Advice {
+    let Cluster { vms, nodes, places: _ } = cluster;
+    let planned = moves(cluster, 0);
+    let leaves = |vm: &&Vm| {
+        let target = vm.open_move().and_then(|it| nodes.get(&it.to));
+        vm.place.node == me && runs_on(vm) && target.is_some_and(NodeView::stays)
+    };
+    let others = || nodes.iter().filter(|(id, _)| **id != me).map(|(_, node)| node);
+    let reports = others().filter(|node| node.alive).filter_map(|node| node.report.as_ref());
+    let (stopping, staying): (Vec<_>, Vec<_>) = reports.partition(|it| it.stopping.is_some());
+    let busy = stopping
+        .iter()
+        .filter(|it| running(it) > 0)
+        .map(|it| (it.name.clone(), (running(it), it.moving.values().map(|it| it.percent).sum())));
+    Advice {
+        moving: vms.values().chain(&planned).filter(leaves).count(),
+        is_awaited: vms.values().any(|vm| {
+            vm.place.start.is_some() && (vm.place.node == me || vm.targets.nodes.contains(&me))
+        }),
+        stopping: stopping.iter().map(|it| it.name.clone()).collect(),
+        busy: busy.collect(),
+        longest: vms.values().map(|vm| vm.spec.shutdown_seconds()).fold(SHUTDOWN_TIMEOUT, u64::max),
+        more_may_follow: others().any(|node| node.stopping().is_some())
+            && staying.iter().any(|it| running(it) > 0),
+    }
+}
+
+/// The number of VMs on a node, with or without a record.
+fn running(report: &NodeVms) -> usize {
+    let runs = |it: &&Seen| it.state.has_qemu();
+    let ordered = report.vms.values().filter(runs).count();
+    report.hosting.as_ref().map_or(ordered, |hosting| hosting.vms.len().max(ordered))
+}

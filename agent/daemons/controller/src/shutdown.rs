@@ -1,0 +1,109 @@
+//! The routes for the shutdown of this node ([`trilith_core::cluster::shutdown`]): the command of an operator, and advice for
+//! the program that ends the VMs.
+
+use std::fmt::Display;
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::routing::get;
+use axum::{Json, Router};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::time::timeout;
+use tracing::info;
+use trilith_core::cluster::rollout::command::OperatorCommand;
+use trilith_core::cluster::rollout::outage;
+use trilith_core::cluster::shutdown::{ADVICE, Action, Advice, Answer, Command, PATH};
+use trilith_core::node::render::rollout::settings::Settings;
+use trilith_core::types::names::NodeId;
+
+use crate::commands::Order;
+use crate::host;
+
+/// The time that the part for VMs has for its advice.
+const PROMPT: Duration = Duration::from_secs(2);
+/// The time limit for reading the state of the cluster. The agent waits longer.
+const LOOK: Duration = Duration::from_secs(45);
+
+/// Wakes the part for VMs.
+static ASKED: Notify = Notify::const_new();
+/// Its last answer. Each open question has a receiver.
+static ANSWER: LazyLock<watch::Sender<Answer>> = LazyLock::new(watch::Sender::default);
+
+type Failure = (StatusCode, String);
+
+#[derive(Clone)]
+struct Node {
+    id: NodeId,
+    /// Whether the cluster has no other node, which could suffer.
+    is_alone: bool,
+    orders: mpsc::Sender<Order>,
+}
+
+/// The routes on the controller's socket.
+pub(crate) fn routes(settings: &Settings, orders: mpsc::Sender<Order>) -> Router {
+    Router::new()
+        .route(PATH, get(|| async { boot() }).post(obey))
+        .route(ADVICE, get(|| async { Json(ask().await) }))
+        .with_state(Node { id: settings.node, is_alone: settings.nodes.len() == 1, orders })
+}
+
+/// Waits for a question. Cancel-safe.
+pub(crate) async fn asked() {
+    ASKED.notified().await;
+}
+
+/// Answers the open questions. Without any, no advice is computed.
+pub(crate) fn answer(has_vms: bool, advice: impl FnOnce() -> Option<Advice>) {
+    let advice = if ANSWER.is_closed() { None } else { advice() };
+    ANSWER.send_replace(Answer { has_vms, advice });
+}
+
+async fn ask() -> Answer {
+    ANSWER.send_modify(|answer| answer.advice = None);
+    let mut answers = ANSWER.subscribe();
+    ASKED.notify_one();
+    // After the time limit, the answer has no advice.
+    drop(timeout(PROMPT, answers.wait_for(|answer| answer.advice.is_some())).await);
+    answers.borrow().clone()
+}
+
+async fn obey(
+    State(node): State<Node>,
+    Json(said): Json<OperatorCommand<Command>>,
+) -> Result<Json<String>, Failure> {
+    let OperatorCommand { command: Command { action, force }, who } = said;
+    if !force && !node.is_alone {
+        let unknown = || vec!["ZooKeeper: it does not answer this node".to_owned()];
+        let reasons = timeout(LOOK, objections(&node)).await.ok().flatten().unwrap_or_else(unknown);
+        if !reasons.is_empty() {
+            return Err((StatusCode::CONFLICT, reasons.join("\n")));
+        }
+    }
+    info!(operator = who, "{who}: {action}{}", if force { " --force" } else { "" });
+    // `trilith-power@.path` waits for these files.
+    let request = match action {
+        Action::Reboot => "/run/trilith-controller/reboot",
+        Action::Poweroff => "/run/trilith-controller/poweroff",
+    };
+    host::write(request, "").map_err(failed)?;
+    boot()
+}
+
+/// The reasons against a shutdown; `None`: the state of the cluster is unknown.
+async fn objections(node: &Node) -> Option<Vec<String>> {
+    let (answer, answered) = oneshot::channel();
+    node.orders.send(Order::Look(answer)).await.ok()?;
+    let view = answered.await.ok()?.ok()?;
+    let stopping = ask().await.advice?.stopping;
+    Some(outage::against(&view, node.id, &stopping).iter().map(ToString::to_string).collect())
+}
+
+fn boot() -> Result<Json<String>, Failure> {
+    host::boot().map(Json).map_err(failed)
+}
+
+fn failed(error: impl Display) -> Failure {
+    (StatusCode::INTERNAL_SERVER_ERROR, error.to_string())
+}

@@ -1,0 +1,70 @@
+//! Nodes that shut down ([`trilith_core::cluster::shutdown`]): the state of this one, and new nodes for the VMs of all.
+
+use std::path::Path;
+
+use trilith_core::cluster::shutdown::{self, Cluster, ENDING, MOVING, Stopping};
+use trilith_core::cluster::vms::decision::{NodeView, View};
+use trilith_core::cluster::vms::moves::Requests;
+use trilith_core::cluster::vms::{NodeVms, TREE, Vm};
+use trilith_core::node::render::rollout::settings::Settings;
+use trilith_core::types::names::NodeId;
+use trilith_core::types::vms::Orders;
+use trilith_zookeeper::Cache;
+
+use super::agent::State;
+use super::failures::Failures;
+use super::{Records, lead, tree};
+
+/// Returns the shutdown of this node if it has begun, and adapts to it what the node does and reports.
+pub(super) fn apply(
+    me: NodeId,
+    cache: &Cache,
+    requests: &mut Requests,
+    orders: &mut Orders,
+    seen: Option<&mut State>,
+) -> Option<Stopping> {
+    let stopping = own(me, cache)?;
+    requests.drained = true;
+    if stopping.moves_after.is_none() {
+        requests.moves.clear();
+    }
+    if let Some(seen) = seen {
+        stopping.restrict(orders, &seen.vms);
+        stopping.explain(&mut seen.vms);
+    }
+    Some(stopping)
+}
+
+fn own(me: NodeId, cache: &Cache) -> Option<Stopping> {
+    if Path::new(ENDING).exists() {
+        return Some(Stopping { moves_after: None });
+    }
+    Path::new(MOVING).exists().then(|| {
+        let report = cache.get::<NodeVms>(&tree::report(me)).ok().flatten();
+        let reported = report.and_then(|report| report.value.stopping?.moves_after);
+        Stopping { moves_after: reported.or_else(|| Some(last_number(cache))) }
+    })
+}
+
+/// Answers questions about the shutdown of this node. There is advice only once the cache has its report: then of two nodes
+/// that shut down at the same time, at least one knows of the other.
+pub(super) fn advise(settings: &Settings, cache: &Cache, Records { vms, drained, .. }: &Records) {
+    crate::shutdown::answer(vms.values().any(|vm| vm.place.start.is_some()), || {
+        let failures = Failures::read(&settings.nodes, cache, lead::now());
+        let (me, nodes, places) = (settings.node, &failures.views(), &failures.places(drained));
+        let is_reported = nodes.get(&me).and_then(NodeView::stopping) == own(me, cache);
+        is_reported.then(|| shutdown::advise(me, Cluster { vms, nodes, places }))
+    });
+}
+
+/// The records with the requests to move VMs off the nodes that shut down.
+pub(super) fn moves(failures: &Failures<'_>, view: &View, cache: &Cache) -> Vec<Vm> {
+    let places = &failures.places(&view.drained);
+    let cluster = Cluster { vms: &view.vms, nodes: &view.nodes, places };
+    shutdown::moves(cluster, last_number(cache).wrapping_add(1))
+}
+
+/// The highest number of a request to move a VM.
+fn last_number(cache: &Cache) -> u64 {
+    cache.get(&format!("{TREE}/places")).ok().flatten().map_or(0, |places| places.value)
+}
