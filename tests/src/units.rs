@@ -115,3 +115,17 @@ fn a_device_of_a_module_is_named_by_its_number_unless_the_unit_waits_for_it() {
         }
     }
 }
+
+#[test]
+fn the_services_that_vms_need_stop_after_them() {
+    let mut all = BTreeMap::new();
+    services(&artifact::repository().join("overlays"), &mut all);
+    let (unit, after) = ("trilith-shutdown.service", values(&all["trilith-shutdown"], "After"));
+    assert!(values(&all["libvirtd"], "Wants").contains(&unit));
+    let needed = "libvirtd ceph-osd@ ceph-mon@ zookeeper frr trilithd trilith-controller trilith-keeper \
+                  trilith-network trilith-responder trilith-vm-tpm@";
+    for name in needed.split_whitespace() {
+        let is_named = after.contains(&format!("{name}.service").as_str());
+        assert!(is_named || values(&all[name], "Before").contains(&unit), "{name}");
+    }
+}
