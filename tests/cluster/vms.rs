@@ -31,6 +31,7 @@ pub(crate) mod matrix; // each certificate, token and account against each servi
 mod moves; // VMs that move while they run, and a drained node
 mod networks; // networks from the command line to a real OS (ci/guests)
 mod patience; // short faults of the network, and power cuts, with default settings (ci/guests)
+mod orderly; // nodes that shut down with VMs (ci/guests)
 mod placement; // reserved memory, and a node without VMs
 mod pools; // erasure coding, and a full pool
 pub(crate) mod power; // the order of starts, and BMCs (ci/guests)

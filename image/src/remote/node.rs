@@ -3,6 +3,7 @@
 pub(crate) mod agent; // the connection to a node's agent
 mod disk; // replaces a disk
 mod drain; // moves all VMs off a node
+mod power; // restarts a node, or switches it off
 mod support; // creates the support bundle
 
 use std::net::IpAddr;
@@ -11,6 +12,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
+use trilith_core::cluster::shutdown::Action;
 use trilith_core::config::cluster_file::DiskSelector;
 use trilith_core::config::operators;
 use trilith_core::config::secrets::Secret;
@@ -24,13 +26,13 @@ use crate::cluster::{Access, Cluster, config, nodes, operator};
 use crate::exit::{self, Exit};
 use agent::Agent;
 
-/// Inspect a node, replace a disk, or move its VMs away.
+/// Inspect or restart a node, replace a disk, or move its VMs away.
 ///
 /// The command uses the certificate of `trilith cluster operator`, or the
 /// read-only one in the secrets file. `drain` and `undrain` use the API of any
 /// node and need a certificate for changes. All others connect to the agent of
-/// the node over the upstream network. Of these, only `disk` changes
-/// something, and needs an admin certificate.
+/// the node over the upstream network. Of these, only `disk`, `reboot` and
+/// `poweroff` change something, and need an admin certificate.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     /// ID or name of the node.
@@ -83,6 +85,14 @@ enum Question {
     ///
     /// VMs that have moved away stay where they are.
     Undrain,
+    /// Move or shut down the VMs of the node, and restart it.
+    ///
+    /// VMs that cannot move start again on another node, or when this one is
+    /// back. The command refuses if the cluster would lose a quorum or access
+    /// to data.
+    Reboot(power::Options),
+    /// Like `reboot`, but the server stays off.
+    Poweroff(power::Options),
 }
 
 #[derive(Debug, Args)]
@@ -147,14 +157,16 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
         Agent::connect(&host, &addresses, &operator)
             .with_context(|| format!("cannot connect to node {}", found.name))
     };
-    let mut agent = connect()?;
-    if let Question::SupportBundle { output } = question {
-        let path = support::write(&mut agent, &cluster, found.name.as_str(), output.as_deref())?;
-        eprintln!("wrote {}", path.display());
-    } else if let Question::Disk(action) = question {
-        disk::run(&mut agent, connect, found.name.as_str(), action)?;
-    } else {
-        show(&mut agent, question)?;
+    let name = found.name.as_str();
+    match question {
+        Question::SupportBundle { output } => {
+            let path = support::write(&mut connect()?, &cluster, name, output.as_deref())?;
+            eprintln!("wrote {}", path.display());
+        }
+        Question::Disk(action) => disk::run(&mut connect()?, connect, name, action)?,
+        Question::Reboot(options) => power::run(connect, name, Action::Reboot, options)?,
+        Question::Poweroff(options) => power::run(connect, name, Action::Poweroff, options)?,
+        _ => show(&mut connect()?, question)?,
     }
     Ok(Exit::Ok)
 }
@@ -200,6 +212,8 @@ fn show(agent: &mut Agent, question: &Question) -> Result<()> {
         Question::SupportBundle { .. }
         | Question::Disk(_)
         | Question::Drain(_)
+        | Question::Reboot(_)
+        | Question::Poweroff(_)
         | Question::Undrain => Ok(()),
     }
 }

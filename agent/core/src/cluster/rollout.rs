@@ -36,6 +36,7 @@ pub mod majors; // upgrades of Ceph and Postgres to another major version
 pub mod monitors; // questions to Ceph's monitors, and their answers
 pub mod node_report; // what a node reports about itself
 mod order; // the order in which nodes restart
+pub mod outage; // reasons against a shutdown that an operator requests
 pub mod parts; // a node's part in each service, and the cluster's health from all parts
 mod placement; // the target node of each VM
 mod safety; // reasons against the restart of a node

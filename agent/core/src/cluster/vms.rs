@@ -55,6 +55,7 @@ pub mod volume; // volumes that are no part of a VM
 /// | `rollbacks` | ephemeral: [`Rollbacks`](storage::jobs::Rollbacks) | coordinators |
 /// | `places` | a number that changes whenever places are chosen | coordinators |
 /// | `drained` | the IDs of the nodes that are drained | coordinators |
+/// | `absences` | [`Absences`](super::shutdown::noout::Absences) | coordinators |
 /// | `fences/ID` | [`Fence`](super::fencing::Fence) | coordinators |
 /// | `bmcs` | [`Problems`](super::fencing::bmc::Problems) | coordinators |
 /// | `hold` | [`Hold`](super::fencing::Hold) | coordinators |
@@ -293,6 +294,10 @@ pub struct NodeVms {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schema(value_type = BTreeMap<String, u64>)]
     pub ready: BTreeMap<VmId, u64>,
+    /// Its shutdown, if that has begun.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    pub stopping: Option<super::shutdown::Stopping>,
     /// The state of its keeper; `None`: its release has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]

@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use trilith_core::cluster::drain::relay;
 use trilith_core::cluster::rollout::command::{Command, OperatorCommand};
 use trilith_core::cluster::rollout::majors::command as majors;
+use trilith_core::cluster::shutdown;
 use trilith_core::config::operators::Right;
 use trilith_core::node::render::rollout::settings::{PATH, SOCKET};
 
@@ -26,7 +27,9 @@ const LIMIT: Duration = Duration::from_secs(50);
 
 /// The routes for operators.
 pub(crate) fn for_operators() -> Router {
+    let boot = || pass_on(Request::get(shutdown::PATH), String::new(), LIMIT);
     for_readers()
+        .route(shutdown::PATH, get(boot).post(say::<shutdown::Command>))
         .route(PATH, post(say::<Command>))
         .route(majors::PATH, post(say::<majors::Command>))
 }

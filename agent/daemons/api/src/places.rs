@@ -31,6 +31,7 @@ pub(crate) fn nodes<'a>(api: &'a Api, records: &'a Records) -> BTreeMap<NodeId, 
             records.nodes.get(id).filter(|_| records.alive.contains(id) && !silent.contains(id));
         let hosting = report.and_then(|report| report.hosting.as_ref());
         let (drained, load) = (records.is_drained(*id), report.map_or(0, |report| report.load));
+        let drained = drained || report.is_some_and(|report| report.stopping.is_some());
         let NodeEntry { name, labels, devices, without_vms, .. } = node;
         let (networks, without_vms) = (&records.networks.networks, *without_vms);
         (*id, Node { name, labels, devices, networks, hosting, drained, without_vms, load })

@@ -27,6 +27,7 @@ mod power; // switches servers off and on
 mod program; // starts other programs
 mod relay; // live migration by a coordinator
 mod rounds; // main loop of the rollout: read the state, decide, take one step
+mod shutdown; // requests for the shutdown of this node
 mod tls; // connections with the certificate of this node
 mod vms; // this node's part in running VMs, and the decisions for all of them
 

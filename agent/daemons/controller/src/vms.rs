@@ -27,6 +27,7 @@ use lead::Lead;
 use leases::Leases;
 use node::Node;
 
+mod absences; // `noout` for nodes that are away on purpose
 mod agent; // what the agent sees
 mod bmcs; // checks management controllers and PDUs
 mod evidence; // what BMCs, PDUs and Ceph know about silent and fenced nodes
@@ -42,6 +43,7 @@ mod ports; // whether the ports of VMs are open
 mod removed; // nodes that the cluster file no longer has
 mod stalls; // keeps Ceph and Postgres from waiting for silent nodes
 mod steps; // carries out what was decided
+mod stopping; // nodes that shut down
 mod tasks; // stores the results of tasks
 mod tree; // folders of the records, and who may change them
 mod volumes; // removes deleted volumes
@@ -122,6 +124,7 @@ async fn session(
             log.tell(&error.to_string());
         }
         node.requests.keepers = keepers::read(settings, &cache);
+        stopping::advise(settings, &cache, &records);
         let period = if node.requests.moves.is_empty() { PERIOD } else { MOVES };
         requests.send_if_modified(|last| {
             let now = Some(node.requests.clone());
@@ -141,6 +144,7 @@ async fn session(
             () = agent.changed() => {}
             () = leases.changed() => {}
             () = departures.changed() => {}
+            () = crate::shutdown::asked() => {}
             () = node.ports.opened() => {}
             () = node.networks.changed() => {}
             () = lead::wait(lead.as_mut()) => {}

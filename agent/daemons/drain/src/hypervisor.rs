@@ -27,7 +27,7 @@ use crate::pilot::Pilot;
 use crate::{controller, functions};
 
 /// The socket of libvirtd on this node. Without it, libvirt would first look for the sockets of the modular daemons.
-const HERE: &str = "qemu+unix:///system?socket=/run/libvirt/libvirt-sock";
+pub(crate) const HERE: &str = "qemu+unix:///system?socket=/run/libvirt/libvirt-sock";
 /// Seconds between two keep-alives on an idle connection, and how many may remain unanswered.
 const KEEP_ALIVE: (i32, u32) = (5, 3);
 /// How often the progress of a migration is read. libvirt sends no events for it.

@@ -17,6 +17,7 @@ mod functions; // takes virtual functions from a VM for its move
 mod hypervisor; // live migration of VMs by libvirt
 mod pilot; // speed, pause and abort of a migration
 mod run; // main loop: look up the VMs, migrate the next one
+mod shutdown; // `leave` and `end`: the VMs of a node that shuts down
 mod tell; // reports the progress
 
 use std::io::{read_to_string, stdin};
@@ -32,7 +33,9 @@ fn main() -> ExitCode {
         ["between", vm, from, to] => hypervisor::between(vm, from, to, false),
         ["between", vm, from, to, "steady"] => hypervisor::between(vm, from, to, true),
         ["admit"] => admit(),
-        _ => Err(anyhow!("usage: trilith-drain [between UUID FROM TO [steady] | admit]")),
+        ["leave"] => shutdown::leave(),
+        ["end"] => shutdown::end(),
+        _ => Err(anyhow!("usage: trilith-drain [between UUID FROM TO [steady] | admit | leave | end]")),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,

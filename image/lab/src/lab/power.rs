@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use trilith_core::cluster::shutdown::UNIT;
 
 use super::keeper::remove_group;
 use super::{CONSOLE, Lab, VAR};
@@ -16,6 +17,8 @@ use crate::command::{output, run};
 
 /// The time limit for an orderly shutdown. A node that takes longer hangs.
 const ORDERLY: Duration = Duration::from_secs(100);
+/// The time between two looks at a shutdown. libvirt can delay its beginning by five seconds.
+const LOOK: Duration = Duration::from_secs(10);
 /// The time limit for killed processes to vanish.
 const KILLED: Duration = Duration::from_secs(20);
 
@@ -34,6 +37,12 @@ impl Lab {
     /// Shuts a node down in an orderly way.
     pub fn stop(&self, name: &str) -> Result<()> {
         self.node(name)?.shell("systemctl poweroff --no-block")?;
+        // The time for its VMs does not count.
+        let has_vms = || {
+            let state = self.node(name).and_then(|node| node.property(UNIT, "ActiveState"));
+            state.is_ok_and(|state| state == "deactivating")
+        };
+        while !self.emptied(name, LOOK)? && has_vms() {}
         if !self.emptied(name, ORDERLY)? {
             bail!(
                 "{name} hangs in its shutdown: `ci/lab logs {name}` shows where, `ci/lab kill {name}` ends it"

@@ -97,7 +97,7 @@ fn sound(view: &View, me: NodeId) -> Option<Problem> {
 
 /// Parts of services that restart now. Coordinators restart them one at a time by the restart lock, which does not know
 /// of the rollout: together with the restart of a whole node, two parts would be away at once.
-fn restarts(view: &View) -> Vec<Problem> {
+pub(super) fn restarts(view: &View) -> Vec<Problem> {
     let answers = view.nodes.values().filter(|member| member.silent.is_none());
     let each = |member: &Member| {
         let restarts = member.report.as_ref().map(|report| report.parts.restarts.clone());
@@ -133,7 +133,7 @@ fn unclear(view: &View) -> Vec<Problem> {
     answers.flat_map(each).collect()
 }
 
-fn zookeeper(view: &View, me: NodeId) -> Option<Problem> {
+pub(super) fn zookeeper(view: &View, me: NodeId) -> Option<Problem> {
     let servers = &view.health.zookeeper;
     if !servers.values().any(|server| *server == Server::Leader) {
         return Some(problem("ZooKeeper", "no server reports that it leads".into()));
@@ -172,7 +172,7 @@ fn ceph(view: &View, me: NodeId) -> Vec<Problem> {
     reasons
 }
 
-fn monitors(view: &View, ceph: &Ceph, me: NodeId) -> Option<Problem> {
+pub(super) fn monitors(view: &View, ceph: &Ceph, me: NodeId) -> Option<Problem> {
     if !has_peers(view, me) {
         return None;
     }
@@ -190,7 +190,7 @@ fn placement(ceph: &Ceph) -> Option<Problem> {
     (!words.is_empty()).then(|| problem("Ceph", reason))
 }
 
-fn stop(ceph: &Ceph, me: NodeId) -> Option<Problem> {
+pub(super) fn stop(ceph: &Ceph, me: NodeId) -> Option<Problem> {
     let reason = match ceph.stop.get(&me).map(String::as_str) {
         Some("") => return None,
         Some(why) => format!("its OSDs may not stop: {why}"),

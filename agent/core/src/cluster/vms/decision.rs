@@ -401,7 +401,7 @@ fn off(vm: &Vm, view: &View, wait: Option<Wait<'_>>) -> Option<Step> {
 
 /// The next step for a VM that should start now.
 fn permit(vm: &Vm, view: &View, wait: Option<Wait<'_>>) -> Option<Step> {
-    let node = view.nodes.get(&vm.place.node).filter(|node| node.alive);
+    let node = view.nodes.get(&vm.place.node).filter(|node| node.stays());
     let Some(report) = node.and_then(|node| node.report.as_ref()) else {
         let name = name(vm.place.node, view);
         if !view.is_member(vm.place.node) {
@@ -411,7 +411,9 @@ fn permit(vm: &Vm, view: &View, wait: Option<Wait<'_>>) -> Option<Step> {
         let other =
             view.stuck.get(&vm.id).map(|why| format!(", or another node can have it ({why})"));
         let other = other.unwrap_or_default();
-        return tell(vm, &format!("{name} does not answer: it starts when {name} is back{other}"));
+        let stopping = view.nodes.get(&vm.place.node).and_then(NodeView::stopping);
+        let state = if stopping.is_some() { "was shut down" } else { "does not answer" };
+        return tell(vm, &format!("{name} {state}: it starts when {name} is back{other}"));
     };
     if let Some(peer) = vm.awaited_peer() {
         return tell(

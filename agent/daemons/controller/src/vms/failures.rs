@@ -88,7 +88,7 @@ impl<'a> Failures<'a> {
         all.missed = fencing::missed(&all.nodes());
         all.failed = fencing::silent(&all.nodes());
         all.failed.extend(all.fences.keys());
-        if !all.failed.is_empty() {
+        if !all.failed.is_empty() || all.stopping().next().is_some() {
             all.networks = super::networks::records(cache).networks;
         }
         all
@@ -186,11 +186,26 @@ impl<'a> Failures<'a> {
     }
 
     fn places(&self, drained: &BTreeSet<NodeId>) -> BTreeMap<NodeId, placement::Node<'_>> {
+        let gone = self.failed.iter().copied().chain(self.stopping()).collect();
+        recovery::plan(&gone, &self.places(drained), &vms.vms)
+    }
+
+    /// The nodes that shut down or have done so.
+    fn stopping(&self) -> impl Iterator<Item = NodeId> {
+        self.reports.iter().filter(|(_, it)| it.stopping.is_some()).map(|(id, _)| *id)
+    }
+
+    /// The capacity of the nodes.
+    pub(super) fn places(
+        &self,
+        drained: &BTreeSet<NodeId>,
+    ) -> BTreeMap<NodeId, placement::Node<'_>> {
         let nodes = self.entries.iter().map(|(id, entry)| {
             let NodeEntry { name, labels, devices, without_vms, .. } = entry;
             let report = self.reports.get(id).filter(|_| self.is_alive(*id));
             let (hosting, load) = report.map_or((None, 0), |it| (it.hosting.as_ref(), it.load));
             let (drained, without_vms) = (drained.contains(id), *without_vms);
+            let drained = drained || report.is_some_and(|it| it.stopping.is_some());
             let networks = &self.networks;
             (
                 *id,

@@ -18,6 +18,7 @@ use trilith_core::node::render::rollout::settings::{NodeEntry, Settings};
 use trilith_core::types::names::{NodeId, VmId};
 use trilith_zookeeper::{Access, Cache, Change, Store, StoreError, data};
 
+use super::absences::Flags;
 use super::bmcs::Bmcs;
 use super::failures::{Failures, Stopwatch};
 use super::fences::Fences;
@@ -26,7 +27,7 @@ use super::steps::{self, Changes};
 use super::volumes::Removals;
 use super::work::{Job, Task, Work};
 use super::worker::Outcome;
-use super::{Records, tasks, tree};
+use super::{Records, stopping, tasks, tree};
 use crate::patroni::Election;
 
 /// The longest time between two decisions: some of them depend on the time.
@@ -49,6 +50,7 @@ pub(super) struct Lead {
     fences: Fences,
     stalls: Stalls,
     bmcs: Bmcs,
+    flags: Flags,
     election: Arc<Election>,
     /// The numbers of clients that have volumes open, for the next decision.
     open: BTreeMap<VmId, u64>,
@@ -83,6 +85,7 @@ impl Lead {
             fences: Fences::default(),
             stalls: Stalls::default(),
             bmcs: Bmcs::default(),
+            flags: Flags::default(),
             election: Arc::new(Election::new(settings)),
             open: BTreeMap::new(),
             held: BTreeMap::new(),
@@ -119,6 +122,8 @@ impl Lead {
         let mut view = View { vms, transaction, nodes, drained, open, stuck, leading, now: now() };
         view.nodes.extend(super::removed::views(cache, &self.nodes));
         let Recovery { placed, stuck } = failures.recovery(&view, &view.drained);
+        let placed =
+            if placed.is_empty() { stopping::moves(&failures, &view, cache) } else { placed };
         view.stuck = stuck;
         self.leading = view.next_leading();
         let mut changes = self.fence(store, &failures, &view);
@@ -128,6 +133,7 @@ impl Lead {
         }
         let mut results: Vec<Change> = tasks::changes(cache, &view);
         results.extend(self.bmcs.round(&self.nodes, &failures, (cache, &self.access)));
+        results.extend(self.flags.round(&self.nodes, &view, (cache, &self.access)));
         let time = trilith_clock::time();
         let (changes, mut jobs) =
             steps::sort(time.permit(next(&view), &view), &view.vms, &versions);
@@ -194,6 +200,7 @@ impl Lead {
     fn stop(&mut self) {
         (self.work, self.removals, self.holds) = (Work::default(), Removals::default(), false);
         (self.fences, self.stalls, self.bmcs) = Default::default();
+        self.flags = Flags::default();
         self.open.clear();
         self.leading.clear();
     }

@@ -24,7 +24,7 @@ use trilith_zookeeper::{Access, Cache, Change, Store, StoreError, data};
 use super::agent::State;
 use super::networks::Networks;
 use super::ports::Ports;
-use super::{Records, tree};
+use super::{Records, stopping, tree};
 use crate::departures::Departures;
 use crate::host::{self, HostError};
 
@@ -84,7 +84,7 @@ impl Node {
         store: &Store,
         cache: &Cache,
         records: &Records,
-        (seen, keeper): (Option<State>, Status),
+        (mut seen, keeper): (Option<State>, Status),
     ) -> Result<(), NodeError> {
         let boot = host::boot()?;
         let moves = moves::of_node(&records.vms, (self.id, &boot), &self.names);
@@ -95,7 +95,9 @@ impl Node {
         let features = present.or(all.get(&self.id)).cloned().unwrap_or_default();
         let orders =
             decision::orders(&records.vms, self.id, &boot, features.uncommon(all.values()));
-        let orders = self.secure(orders, cache, records, seen.as_ref())?;
+        let mut orders = self.secure(orders, cache, records, seen.as_ref())?;
+        let stopping =
+            stopping::apply(self.id, cache, &mut self.requests, &mut orders, seen.as_mut());
         let (catalog, networks) = self.networks.update(cache, &records.vms);
         host::write(catalog::FILE, &serde_json::to_string(&catalog)?)?;
         host::write(ORDERS, &serde_json::to_string(&orders)?)?;
@@ -116,6 +118,7 @@ impl Node {
                     moving,
                     leaving: self.departures.leaving(&self.names),
                     ready,
+                    stopping,
                     keeper: Some(keeper),
                     server: self.server.clone(),
                     networks,

@@ -120,6 +120,7 @@ fn unseen(node: &NodeEntry) -> NodeVms {
         ready: BTreeMap::new(),
         keeper: None,
         server: Server::default(),
+        stopping: None,
         networks: Report::default(),
     }
 }

@@ -67,6 +67,7 @@ fn view(vm: &Vm, seen: [Option<(u64, RunState)>; 2]) -> VmView {
                 ready: BTreeMap::new(),
                 keeper: None,
                 server: crate::cluster::fencing::bmc::Server::default(),
+                stopping: None,
             },
         )
     };

@@ -50,6 +50,7 @@ pub(crate) fn node(number: u16, boot: &str, state: Option<RunState>) -> (NodeId,
         ready: BTreeMap::new(),
         keeper: None,
         server: crate::cluster::fencing::bmc::Server::default(),
+        stopping: None,
     };
     (id(number), NodeView { report: Some(report), alive: true, ..NodeView::default() })
 }

@@ -299,6 +299,7 @@ impl World {
             ready: BTreeMap::new(),
             keeper: None,
             server: crate::cluster::fencing::bmc::Server::default(),
+            stopping: None,
         });
     }
 
