@@ -30,8 +30,8 @@ mod live; // changes of running VMs
 pub(crate) mod matrix; // each certificate, token and account against each service
 mod moves; // VMs that move while they run, and a drained node
 mod networks; // networks from the command line to a real OS (ci/guests)
-mod patience; // short faults of the network, and power cuts, with default settings (ci/guests)
 mod orderly; // nodes that shut down with VMs (ci/guests)
+mod patience; // short faults of the network, and power cuts, with default settings (ci/guests)
 mod placement; // reserved memory, and a node without VMs
 mod pools; // erasure coding, and a full pool
 pub(crate) mod power; // the order of starts, and BMCs (ci/guests)
@@ -44,8 +44,8 @@ mod stuck; // a disk that does not answer, and clients in a loop (ci/guests)
 mod survive; // a minority of the coordinators continues alone (ci/guests)
 mod switches; // Redfish and PDUs (ci/guests)
 pub(crate) mod tpm; // the state of a TPM in Ceph
-mod twice; // moves during which nodes fail, and removed nodes (ci/guests)
 mod truth; // the status while the cluster differs from its records (ci/guests)
+mod twice; // moves during which nodes fail, and removed nodes (ci/guests)
 mod volumes; // volumes that are no part of a VM
 
 /// The programs that manage VMs on a node. None of them is QEMU.

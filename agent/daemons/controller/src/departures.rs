@@ -1,7 +1,7 @@
 //! Writes the request of the drain program. The rollout chooses the moves, and each begins only after the record of its VM
 //! names the new node ([`trilith_core::cluster::vms::targets`]).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
@@ -23,6 +23,7 @@ struct State {
     wanted: Option<Request>,
     /// `None`: the records were not read yet.
     permits: Option<Permits>,
+    steady: BTreeSet<String>,
 }
 
 impl Departures {
@@ -36,10 +37,14 @@ impl Departures {
         state.write()
     }
 
-    /// Replaces the moves that may begin.
-    pub(crate) fn permit(&self, permits: Permits) -> Result<(), HostError> {
+    /// Replaces the moves that may begin, and the VMs that must not be slowed down for them.
+    pub(crate) fn permit(
+        &self,
+        permits: Permits,
+        steady: BTreeSet<String>,
+    ) -> Result<(), HostError> {
         let mut state = self.state();
-        state.permits = Some(permits);
+        (state.permits, state.steady) = (Some(permits), steady);
         state.write()
     }
 
@@ -66,6 +71,9 @@ impl State {
     fn write(&self) -> Result<(), HostError> {
         let Some(mut request) = self.wanted.clone() else { return host::stay() };
         request.moves.retain(|it| self.permits.as_ref().is_some_and(|permits| permits.allow(it)));
+        for it in &mut request.moves {
+            it.steady = self.steady.contains(&it.vm);
+        }
         host::drain(&request)
     }
 }

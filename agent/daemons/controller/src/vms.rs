@@ -76,7 +76,7 @@ pub(crate) async fn run(
     let Some(accounts) = settings.records.clone() else {
         requests.send_replace(Some(Requests::default()));
         // The rollout writes the request again in each round, and reports an error.
-        let _ = departures.permit(Permits::default());
+        let _ = departures.permit(Permits::default(), BTreeSet::new());
         warn!(
             "no VMs: the node bundle is from an older release. `trilith apply` gives every node a new one"
         );

@@ -35,7 +35,9 @@ fn main() -> ExitCode {
         ["admit"] => admit(),
         ["leave"] => shutdown::leave(),
         ["end"] => shutdown::end(),
-        _ => Err(anyhow!("usage: trilith-drain [between UUID FROM TO [steady] | admit | leave | end]")),
+        _ => Err(anyhow!(
+            "usage: trilith-drain [between UUID FROM TO [steady] | admit | leave | end]"
+        )),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,

@@ -18,6 +18,8 @@ pub fn against(view: &View, me: NodeId, stopping: &BTreeSet<NodeName>) -> Vec<Pr
         reasons.push(problem("coordinators", "this node is the only one".into()));
     }
     reasons.extend(safety::zookeeper(view, me));
+    let name = |id| view.member(id).map_or_else(|| format!("node {id}"), |it| it.name.to_string());
+    reasons.extend(view.health.keepers.against(me, name));
     let Some(ceph) = &view.health.ceph else {
         reasons.push(problem("Ceph", "its monitors do not answer".into()));
         return reasons;

@@ -212,6 +212,7 @@ pub fn orders(vms: &BTreeMap<VmId, Vm>, node: NodeId, boot: &str, hidden: Featur
         // New disks must exist before the VM gets them.
         let changes = if vm.volumes == Volumes::Ready { vm.control.changes } else { 0 };
         let (control, freeze) = (Control { changes, ..vm.control }, snapshots::freeze(vm));
+        let freeze = freeze.filter(|_| vm.targets.nodes.is_empty());
         let attached = vm.attached.iter().filter(|it| !it.leaving).cloned().collect();
         let (start, power) = (start.number, vm.power);
         let order = Order { name, start, power, spec, attached, control, freeze };

@@ -13,9 +13,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::Vm;
 use super::decision::View;
 use super::format::NEWEST;
+use super::{Vm, snapshots};
 use crate::cluster::drain::Move;
 use crate::types::names::{NodeId, NodeName, VmId};
 use crate::types::vms::{Inquiry, RunState, Seen};
@@ -93,7 +93,8 @@ pub(super) fn followed(mut vm: Vm, view: &View) -> Vm {
     let reported = report.and_then(|report| report.leaving.get(&vm.id)).copied();
     let wanted = vm.open_move().map(|moving| moving.to).into_iter().chain(reported);
     let wanted: Vec<NodeId> = wanted.filter(|to| *to != vm.place.node).collect();
-    if wanted.is_empty() && vm.targets.nodes.is_empty() {
+    // A migration waits for a snapshot, so that it takes no frozen file systems along.
+    if vm.targets.nodes.is_empty() && (wanted.is_empty() || snapshots::freeze(&vm).is_some()) {
         return vm;
     }
     let seen = report.and_then(|report| report.vms.get(&vm.id));

@@ -46,6 +46,7 @@ pub(super) fn all(api: &Api, records: &Records, missing: &Missing) -> Vec<Differ
         // These require no state beyond that of the VMs.
         transaction: _,
         tasks: _,
+        rollbacks: _,
         templates: _,
         imports: _,
         pvc: _,

@@ -158,7 +158,7 @@ impl<'a> Failures<'a> {
             useful: self.prospects(&awaited, vms).useful,
             awaited,
             switchable: switchable.map(|(id, _)| *id).collect(),
-            drained: self.drained.clone(),
+            drained: self.drained.iter().copied().chain(self.stopping()).collect(),
             now: vms.now,
             ..Facts::default()
         }
@@ -180,14 +180,10 @@ impl<'a> Failures<'a> {
         if self.is_held {
             return Recovery::default();
         }
-        let mut recovery = recovery::plan(&self.failed, &self.places(drained), &vms.vms);
+        let gone = self.failed.iter().copied().chain(self.stopping()).collect();
+        let mut recovery = recovery::plan(&gone, &self.places(drained), &vms.vms);
         recovery.stuck.extend(self.prospects(&self.awaited(vms), vms).stuck);
         recovery
-    }
-
-    fn places(&self, drained: &BTreeSet<NodeId>) -> BTreeMap<NodeId, placement::Node<'_>> {
-        let gone = self.failed.iter().copied().chain(self.stopping()).collect();
-        recovery::plan(&gone, &self.places(drained), &vms.vms)
     }
 
     /// The nodes that shut down or have done so.

@@ -22,7 +22,6 @@ use trilith_core::node::vms::definition::macs;
 use trilith_core::types::names::{NodeId, VmId};
 use trilith_zookeeper::Cache;
 
-use super::lead::now;
 use super::{failures, fences, health, tree};
 
 /// The pause before the next connection.
@@ -78,7 +77,7 @@ impl Leases {
         let (fences, own) = (fences::all(cache), report(cache, self.me).and_then(|it| it.keeper));
         let promise = Promise {
             policy: self.policy,
-            is_held: failures::is_held(cache, now()),
+            is_held: failures::is_held(cache, trilith_clock::time().confirmed),
             is_fenced: fences.contains_key(&self.me),
             recorded: own.as_ref(),
         };

@@ -88,7 +88,6 @@ impl Node {
     ) -> Result<(), NodeError> {
         let boot = host::boot()?;
         let moves = moves::of_node(&records.vms, (self.id, &boot), &self.names);
-        host::steer(self.bandwidth, moves.clone())?;
         (self.requests.drained, self.requests.moves) = (records.drained.contains(&self.id), moves);
         let all = self.features(cache);
         let present = seen.as_ref().and_then(|seen| Some(&seen.hosting.as_ref()?.features));
@@ -98,6 +97,7 @@ impl Node {
         let mut orders = self.secure(orders, cache, records, seen.as_ref())?;
         let stopping =
             stopping::apply(self.id, cache, &mut self.requests, &mut orders, seen.as_mut());
+        host::steer(self.bandwidth, self.requests.moves.clone())?;
         let (catalog, networks) = self.networks.update(cache, &records.vms);
         host::write(catalog::FILE, &serde_json::to_string(&catalog)?)?;
         host::write(ORDERS, &serde_json::to_string(&orders)?)?;
@@ -144,7 +144,8 @@ impl Node {
         seen: Option<&State>,
     ) -> Result<Orders, HostError> {
         let permits = (!self.has_old_nodes(cache)).then(|| Permits::of(vms, self.id, &self.names));
-        self.departures.permit(permits.unwrap_or_default())?;
+        let steady = vms.values().filter(|vm| !vm.spec.throttle).map(|vm| vm.id.to_string());
+        self.departures.permit(permits.unwrap_or_default(), steady.collect())?;
         // The drain program first shows a move in its state, and then begins it only if the request still has it.
         let is_quiet = host::moves().is_ok_and(|state| state.doing.is_none());
         let outdated = seen.map(|seen| targets::outdated(vms, &seen.vms)).unwrap_or_default();

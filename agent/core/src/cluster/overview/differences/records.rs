@@ -7,7 +7,6 @@ use crate::cluster::overview::{Cause, Urgency};
 use crate::cluster::replicas::api::{PeerView, ReplicaState, ReplicaView};
 use crate::cluster::vms::api::view::Nodes;
 use crate::cluster::vms::api::{ViewState, VmView};
-use crate::cluster::vms::decision::PATIENCE;
 use crate::cluster::vms::format::NEWEST;
 use crate::cluster::vms::snapshots::Action;
 use crate::cluster::vms::volume::{Volume, VolumeState};
@@ -90,9 +89,11 @@ fn state(vm: &Vm, view: &VmView, queues: &Queues) -> Option<Difference> {
     let is_started = vm.place.start.is_some();
     let seconds = match view.state {
         _ if view.unknown => 0,
-        ViewState::Stopping if vm.power == Power::Off => {
-            vm.history.stop.as_ref().map_or(PATIENCE, |it| it.limit.unwrap_or(HOUR))
-        }
+        ViewState::Stopping if vm.power == Power::Off => vm
+            .history
+            .stop
+            .as_ref()
+            .map_or(vm.spec.shutdown_seconds(), |it| it.limit.unwrap_or(HOUR)),
         ViewState::Deleting if !is_started => disk_time(vm),
         ViewState::Preparing if vm.rolls_back() => disk_time(vm),
         ViewState::Starting if !is_started => CLASS,
@@ -104,6 +105,7 @@ fn state(vm: &Vm, view: &VmView, queues: &Queues) -> Option<Difference> {
     let it =
         Difference::of_vm(vm.name.as_str(), &text).lasting(&format!("{shown} {seconds}"), seconds);
     let left = queues.states.get(&view.state).copied().filter(|_| !is_started).unwrap_or_default();
+    let left = view.rollback.map_or(left, |percent| 100_u64.saturating_sub(percent.into()));
     let it = Difference { left, ..it };
     Some(if wanted == Some(ViewState::Running) && !view.unknown { it.outage() } else { it })
 }

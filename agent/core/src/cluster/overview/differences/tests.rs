@@ -138,7 +138,7 @@ fn a_difference_is_a_problem_after_the_wait() {
 fn a_certain_difference_is_a_problem_at_once() {
     let cases: [Case; 4] = [
         ("n1: networks of VMs: no rules", |it| {
-            it.report().networks.problems = vec!["no rules".into()]
+            it.report().networks.problems = vec!["no rules".into()];
         }),
         ("needs a newer release", |it| it.vm.format = u16::MAX),
         ("node 5, which is not in the cluster file", |it| it.vm.place.node = id(5)),
@@ -229,7 +229,7 @@ fn unknown_and_unsettled_services_are_problems() {
         ("no node reports the state of Ceph", |it| _ = it.status(1).subjects.remove("pools")),
         ("no coordinator reports the rollout", |it| it.answers.view = None),
         ("n2: frr makes no progress", |it| {
-            it.status(2).subjects.get_mut("frr").unwrap().state = State::Running
+            it.status(2).subjects.get_mut("frr").unwrap().state = State::Running;
         }),
     ];
     for (text, fault) in cases {

@@ -181,7 +181,7 @@ impl World {
         let (vms, open) = (self.vms.clone(), take(&mut self.open));
         self.decisions += 1;
         let (now, transaction) = (self.now, self.decisions);
-        let view = View { vms, nodes, open, now, transaction, ..View::default() };
+        let view = View { vms, transaction, nodes, open, now, ..View::default() };
         let with_record = |step: Step| {
             let vm = match &step {
                 Step::Create(vm) | Step::Ask(vm) | Step::Remove(vm) | Step::Snapshot(vm) => vm,
