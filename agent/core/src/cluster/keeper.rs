@@ -178,6 +178,9 @@ pub struct Orders {
     /// The time without a lease after which they end; `None`: never.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub guard: Option<Millis>,
+    /// The VMs that continue when the lease returns ([`super::vms::targets::confirmed`]); `None`: all.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub confirmed: Option<BTreeSet<VmId>>,
     /// The last request for another primary.
     pub handover: Option<Handover>,
     /// Why this coordinator should not be the primary, as text for people.
@@ -372,6 +375,13 @@ impl Keeper {
     /// The VMs that need the lease of this node.
     pub fn protected(&self) -> Option<&BTreeMap<VmId, Vec<MacAddr>>> {
         self.orders.as_ref()?.protected.as_ref()
+    }
+
+    /// The VMs that stay frozen although the lease is back, because they may have started elsewhere.
+    pub fn unconfirmed(&self) -> BTreeSet<VmId> {
+        let confirmed = self.orders.as_ref().and_then(|orders| orders.confirmed.as_ref());
+        let all = self.protected().into_iter().flat_map(BTreeMap::keys);
+        all.filter(|vm| confirmed.is_some_and(|it| !it.contains(*vm))).cloned().collect()
     }
 
     /// Whether the lease of this node has ended, so that its VMs must stand still.

@@ -118,9 +118,10 @@ async fn session(
     let mut lead = accounts.writer.as_ref().map(|_| Lead::new(settings, accounts));
     loop {
         let records = Records::of(&cache);
-        let keeper = leases.update(&cache, &records.vms);
+        let seen = agent.state();
+        let keeper = leases.update(&cache, &records.vms, seen.as_ref());
         // An error that ends the session appears again below.
-        if let Err(error) = node.update(&store, &cache, &records, (agent.state(), keeper)).await {
+        if let Err(error) = node.update(&store, &cache, &records, (seen, keeper)).await {
             log.tell(&error.to_string());
         }
         node.requests.keepers = keepers::read(settings, &cache);

@@ -24,7 +24,10 @@ const AGAIN: Duration = Duration::from_secs(1);
 /// What should happen to the VMs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Order {
-    Run,
+    /// No VM is frozen.
+    Idle,
+    /// The frozen VMs continue, except these.
+    Run(BTreeSet<VmId>),
     /// These VMs stand still.
     Freeze(BTreeSet<VmId>),
     /// These VMs end, and the node restarts.
@@ -52,7 +55,7 @@ impl Freezer {
         }
     }
 
-    /// Whether an earlier process has left VMs frozen.
+    /// Whether VMs may be frozen, also by an earlier process.
     pub(crate) fn is_frozen() -> bool {
         Path::new(FROZEN).exists()
     }
@@ -60,26 +63,37 @@ impl Freezer {
 
 fn work(orders: &Receiver<Order>) {
     let Ok(mut order) = orders.recv() else { return };
+    let mut is_new = true;
     loop {
-        if let Err(error) = carry_out(&order) {
+        if let Err(error) = carry_out(&order, is_new) {
             log(format!("cannot stop or continue VMs: {error}"));
         }
         match orders.recv_timeout(AGAIN) {
-            Ok(next) => order = next,
-            Err(RecvTimeoutError::Timeout) => {}
+            Ok(next) => (order, is_new) = (next, true),
+            Err(RecvTimeoutError::Timeout) => is_new = false,
             Err(RecvTimeoutError::Disconnected) => return,
         }
     }
 }
 
-fn carry_out(order: &Order) -> io::Result<()> {
+fn carry_out(order: &Order, is_new: bool) -> io::Result<()> {
     let frozen = fs::read_to_string(FROZEN).ok();
     let mut groups: BTreeSet<String> =
         frozen.iter().flat_map(|it| it.lines()).map(Into::into).collect();
     match order {
-        Order::Run if frozen.is_none() => Ok(()),
-        Order::Run => {
-            write(&groups, "cgroup.freeze", "0")?;
+        Order::Idle => Ok(()),
+        Order::Run(_) if frozen.is_none() => Ok(()),
+        Order::Run(except) => {
+            let held = &find(except)? & &groups;
+            write(&(&groups - &held), "cgroup.freeze", "0")?;
+            if !held.is_empty() {
+                if is_new {
+                    log(
+                        "VMs that have just arrived stand still until the controller confirms them",
+                    );
+                }
+                return Ok(());
+            }
             log("the lease of this node is back: its VMs continue");
             fs::remove_file(FROZEN)
         }

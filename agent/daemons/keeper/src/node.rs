@@ -142,7 +142,8 @@ impl Node {
         Ok(match (self.keeper.is_fenced(), self.keeper.is_cut_off(now())) {
             (true, _) => Order::End(vms()),
             (false, true) => Order::Freeze(vms()),
-            (false, false) => Order::Run,
+            (false, false) if Freezer::is_frozen() => Order::Run(self.keeper.unconfirmed()),
+            (false, false) => Order::Idle,
         })
     }
 

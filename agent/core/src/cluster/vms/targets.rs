@@ -87,6 +87,22 @@ pub fn outdated(vms: &BTreeMap<VmId, Vm>, seen: &BTreeMap<VmId, Seen>) -> BTreeM
     over.map(|(id, seen)| (id.clone(), seen.start)).collect()
 }
 
+/// The VMs that may continue on a node when its lease returns. The controller knows that they may be there, so it would have
+/// fenced the node before another start. `seen`: the states in the node's report.
+pub fn confirmed(
+    vms: &BTreeMap<VmId, Vm>,
+    node: NodeId,
+    seen: Option<&BTreeMap<VmId, Seen>>,
+) -> BTreeSet<VmId> {
+    let is_known = |vm: &&Vm| match seen.and_then(|it| it.get(&vm.id)) {
+        Some(seen) if seen.state.has_qemu() => !vm.place.is_over(seen.start),
+        _ => {
+            vm.place.start.is_some() && (vm.place.node == node || vm.targets.nodes.contains(&node))
+        }
+    };
+    vms.values().filter(is_known).map(|vm| vm.id.clone()).collect()
+}
+
 /// The record of a VM that has a QEMU on its own node, with the targets that it needs now.
 pub(super) fn followed(mut vm: Vm, view: &View) -> Vm {
     let report = view.nodes.get(&vm.place.node).and_then(|node| node.report.as_ref());

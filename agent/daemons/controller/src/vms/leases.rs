@@ -15,13 +15,14 @@ use tokio::time::sleep;
 use trilith_core::cluster::fencing::HANDOVER;
 use trilith_core::cluster::keeper::promise::Promise;
 use trilith_core::cluster::keeper::{Orders, SOCKET, Status, guard};
-use trilith_core::cluster::vms::Vm;
+use trilith_core::cluster::vms::{Vm, targets};
 use trilith_core::config::cluster_file::availability::Policy;
 use trilith_core::node::render::rollout::settings::Settings;
 use trilith_core::node::vms::definition::macs;
 use trilith_core::types::names::{NodeId, VmId};
 use trilith_zookeeper::Cache;
 
+use super::agent::State;
 use super::{failures, fences, health, tree};
 
 /// The pause before the next connection.
@@ -70,7 +71,12 @@ impl Leases {
     }
 
     /// Sends the orders, if they have changed, and returns the last status.
-    pub(super) fn update(&mut self, cache: &Cache, vms: &BTreeMap<VmId, Vm>) -> Status {
+    pub(super) fn update(
+        &mut self,
+        cache: &Cache,
+        vms: &BTreeMap<VmId, Vm>,
+        seen: Option<&State>,
+    ) -> Status {
         let cards = |vm: &Vm| macs(&vm.id, &vm.spec).into_iter().collect();
         let protected =
             vms.values().filter(|vm| vm.is_protected()).map(|vm| (vm.id.clone(), cards(vm)));
@@ -90,6 +96,7 @@ impl Leases {
             guard: promise.guard(),
             fenced: fences.into_iter().map(|(id, it)| (id, it.value.boot)).collect(),
             protected: can_fence.then(|| protected.collect()),
+            confirmed: Some(targets::confirmed(vms, self.me, seen.map(|it| &it.vms))),
             handover: cache.get(HANDOVER).ok().flatten().map(|it| it.value),
             ill: None,
         };

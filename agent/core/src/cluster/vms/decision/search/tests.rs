@@ -8,7 +8,7 @@ use crate::cluster::vms::decision::tests::{ID, id, node, started, view, written}
 use crate::cluster::vms::decision::{Step, next};
 use crate::cluster::vms::format::{EIGHTH, NEWEST};
 use crate::cluster::vms::moves::requested;
-use crate::cluster::vms::targets::{Permits, inquiries, outdated};
+use crate::cluster::vms::targets::{Permits, confirmed, inquiries, outdated};
 use crate::types::vms::Seen;
 
 const LEFT: RunState = RunState::Ended { why: Ended::Moved };
@@ -195,4 +195,12 @@ fn a_qemu_is_outdated_only_if_the_record_has_ended_its_start() {
     assert_eq!([2, 3, 4].map(|start| count(&vm, start)), [1, 0, 0]);
     vm.place.start = None;
     assert_eq!([2, 3, 4].map(|start| count(&vm, start)), [1, 1, 0]);
+}
+
+#[test]
+fn a_frozen_qemu_continues_only_if_the_records_know_it() {
+    let site = Site::moving();
+    assert_eq!([1, 2, 3].map(|node| confirmed(&site.0.vms, id(node), None).len()), [1, 1, 0]);
+    let old = [(site.vm().id, Seen::new(2, RunState::Running))].into();
+    assert!(confirmed(&site.0.vms, id(1), Some(&old)).is_empty());
 }
