@@ -221,6 +221,10 @@ pub struct Status {
     /// The nodes that have not asked this coordinator for a lease for longer than it lasts, or have lost a [`Path`].
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub silent: BTreeSet<NodeId>,
+    /// The nodes that this coordinator has not heard over Ceph's network for the length of a lease.
+    /// Ceph will soon drop the watches of their VMs.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub late: BTreeSet<NodeId>,
     /// The fenced boots that have no lease of this coordinator any more, and will get none.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub refused: BTreeMap<NodeId, String>,
@@ -413,6 +417,7 @@ impl Keeper {
             guard: self.orders.as_ref().and_then(|orders| orders.guard),
             fencing_off: false,
             silent: self.book.silent(now).filter(|_| votes).collect(),
+            late: self.book.late(now).filter(|_| votes).collect(),
             refused: refused.filter(|_| votes).collect(),
             ill: self.illness().cloned(),
         }

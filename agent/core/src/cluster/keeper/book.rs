@@ -91,6 +91,17 @@ impl Book {
         !entry.disagrees && now >= last.map_or(self.start, |(_, at)| *at) + Lease::Node.binds()
     }
 
+    /// The nodes whose requests have stopped, at least over Ceph's network, while those of most coordinators arrive.
+    pub(super) fn late(&self, now: Millis) -> impl Iterator<Item = NodeId> {
+        let has_storage = self.path_contacts[Path::Storage as usize].is_some();
+        let is_late = move |entry: &Entry| {
+            let storage = entry.paths[Path::Storage as usize].filter(|_| has_storage);
+            storage.or(entry.heard).is_some_and(|at| now >= at + Lease::Node.binds())
+        };
+        let late = self.nodes.iter().filter(move |(_, it)| self.contact.is_some() && is_late(it));
+        late.map(|(node, _)| *node)
+    }
+
     /// The nodes that have not asked for longer than their lease lasts, or have lost a [`Path`].
     pub(super) fn silent(&self, now: Millis) -> impl Iterator<Item = NodeId> {
         let limit = Lease::Node.binds();

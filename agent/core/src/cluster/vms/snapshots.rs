@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 use super::decision::{self, Step, View};
 use super::storage::{Command, GroupCommand};
 use super::{Vm, Volumes};
-use crate::types::names::SnapshotName;
+use crate::types::names::{NodeId, SnapshotName};
 use crate::types::vms::{Firmware, volumes};
 
 pub mod freezes; // frozen file systems
@@ -184,8 +184,7 @@ pub fn failed(vm: &Vm, reason: &str, now: u64) -> Vm {
     next
 }
 
-/// The step for a snapshot that is taken or deleted, which can happen while the VM runs. Its node must answer: Ceph would
-/// cut a VM off from its disks that does not let go of them for the moment.
+/// The step for a snapshot that is taken or deleted, which can happen while the VM runs.
 pub(super) fn next(vm: &Vm, view: &View) -> Option<Step> {
     if let Some(next) = freezes::ended(vm, view) {
         return Some(Step::Write(Box::new(next)));
@@ -193,11 +192,24 @@ pub(super) fn next(vm: &Vm, view: &View) -> Option<Step> {
     let operation = vm.snapshot.as_ref().filter(|operation| operation.error.is_none())?;
     let is_due = operation.action != Action::Rollback && vm.volumes == Volumes::Ready;
     let waits = freezes::is_awaited(vm, &operation.snapshot, view);
-    let can = view.is_alive(vm.place.node) || vm.place.start.is_none();
-    (is_due && can && !waits).then(|| match freezes::noted(vm, &operation.snapshot, view) {
-        Some(next) if operation.action == Action::Take => Step::Write(Box::new(next)),
-        _ => Step::Snapshot(vm.id.clone()),
+    (is_due && is_safe(vm, view) && !waits).then(|| {
+        match freezes::noted(vm, &operation.snapshot, view) {
+            Some(next) if operation.action == Action::Take => Step::Write(Box::new(next)),
+            _ => Step::Snapshot(vm.id.clone()),
+        }
     })
+}
+
+/// Whether a snapshot may be taken or deleted now. If not, one that is under way must be aborted: librbd asks QEMU for the
+/// lock of each disk, and blocks a QEMU for good whose watch has expired, 30 s after its last contact.
+pub fn is_safe(vm: &Vm, view: &View) -> bool {
+    let has_contact = |id: &NodeId| {
+        let others = view.nodes.values().filter(|node| node.alive);
+        let keepers = others.filter_map(|node| node.report.as_ref()?.keeper.as_ref());
+        // If only one coordinator misses the node, the fault may be its own.
+        view.is_alive(*id) && keepers.filter(|keeper| keeper.late.contains(id)).count() < 2
+    };
+    vm.place.start.is_none() || vm.targets.nodes.iter().chain([&vm.place.node]).all(has_contact)
 }
 
 /// The name of the snapshot for which the file systems of a VM should be frozen now.

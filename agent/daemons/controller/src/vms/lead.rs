@@ -125,6 +125,7 @@ impl Lead {
         let placed =
             if placed.is_empty() { stopping::moves(&failures, &view, cache) } else { placed };
         view.stuck = stuck;
+        self.work.protect(&view);
         self.leading = view.next_leading();
         let mut changes = self.fence(store, &failures, &view);
         changes.extend(steps::placed(&placed, &versions, cache));

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use trilith_core::cluster::vms::decision::View;
 use trilith_core::cluster::vms::storage::jobs::{Request, Rollbacks};
 use trilith_core::cluster::vms::storage::{self, Command};
 use trilith_core::cluster::vms::{Vm, Volumes, snapshots};
@@ -115,6 +116,16 @@ impl Work {
                 Ok(commands) => worker.start(job, Request { key, commands }, patience),
                 Err(reason) => worker.refuse(job, reason),
             }
+        }
+    }
+
+    /// Interrupts the snapshots if one of them could cut its VM off from its disks. The others are repeated.
+    pub(super) fn protect(&mut self, view: &View) {
+        let worker = &mut self.0[Lane::Snapshot as usize];
+        let is_safe =
+            |job: &Job| view.vms.get(&job.vm.id).is_none_or(|vm| snapshots::is_safe(vm, view));
+        if !worker.jobs.running().all(|(job, _)| is_safe(job)) {
+            worker.interrupt();
         }
     }
 

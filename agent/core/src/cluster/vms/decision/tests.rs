@@ -279,6 +279,13 @@ fn a_snapshot_is_taken_while_the_vm_runs_and_its_node_answers() {
     let (first, there) = node(1, "boot1", Some(RunState::Running));
     let step = [Step::Snapshot(taken.id.clone())];
     assert_eq!(next(&view(&taken, [(first, there.clone())])), step);
+    let misses = |number| {
+        let (id, mut node) = node(number, "b", None);
+        node.report.as_mut().unwrap().keeper = serde_yaml::from_str("late: [1]").unwrap();
+        (id, node)
+    };
+    let without_storage = view(&taken, [(first, there.clone()), misses(2), misses(3)]);
+    assert!(next(&without_storage).is_empty() && !snapshots::is_safe(&taken, &without_storage));
     let silent = view(&taken, [(first, NodeView { alive: false, ..there })]);
     assert!(!next(&silent).contains(&step[0]));
 }
