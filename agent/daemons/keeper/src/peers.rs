@@ -189,16 +189,18 @@ impl Peers {
 mod tests {
     use super::*;
 
+    /// The second attempt is slow, and all others hang.
+    async fn numbered(number: u32) -> io::Result<u32> {
+        sleep(AGAIN * if number == 2 { 2 } else { 200 }).await;
+        Ok(number)
+    }
+
     #[tokio::test]
     async fn a_slow_attempt_succeeds_while_others_hang() {
         let mut number = 0;
         let attempt = || {
             number += 1;
-            let (own, takes) = (number, if number == 2 { 2 } else { 200 });
-            async move {
-                sleep(AGAIN * takes).await;
-                Ok(own)
-            }
+            numbered(number)
         };
         assert_eq!(first(attempt).await.unwrap(), 2);
     }
