@@ -73,6 +73,10 @@ pub(crate) fn check_path(id: &BackupId) -> String {
     format!("checks/{}/{id}", id.series)
 }
 
+pub(crate) fn freeze_path(id: &BackupId) -> String {
+    format!("freezes/{}/{id}", id.series)
+}
+
 /// The paths of all pieces in an index.
 pub(crate) fn pieces<'a>(part: &'a str, index: &'a Index) -> impl Iterator<Item = String> + 'a {
     index.iter().flat_map(move |(block, links)| {

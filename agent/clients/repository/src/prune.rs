@@ -32,7 +32,7 @@ impl Repository {
     /// Deletes backups of one series. It is no error if they are gone.
     pub fn delete(&self, ids: &[&BackupId]) -> Result<()> {
         let Some(BackupId { series, number, .. }) = ids.iter().max() else { return Ok(()) };
-        for path in [format::seal_path, format::check_path] {
+        for path in [format::seal_path, format::check_path, format::freeze_path] {
             self.remove(ids.iter().map(|id| path(id)))?;
         }
         let (mut unused, left) = (self.files(&format!("data/{series}"))?, self.ids(Some(series))?);

@@ -91,7 +91,7 @@ impl Repository {
         Ok(match intact(self.seal(id))? {
             Ok(Seal { header, parts, added }) => {
                 let (name, size) = (header.name().into(), parts.values().map(|it| it.size).sum());
-                let freeze = header.vm.and_then(|vm| Some(vm.record.freezes.last()?.1));
+                let freeze = intact(self.load(&format::freeze_path(id)))?.ok();
                 Some(Backup { name, schedule: header.schedule, freeze, size, added, ..bare })
             }
             Err(Fault::Unsealed) => None,

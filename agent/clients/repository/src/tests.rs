@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use fastrand::Rng;
 use tempfile::TempDir;
 use trilith_core::cluster::backups::{BackupId, Header};
+use trilith_core::cluster::vms::snapshots::freezes::Freeze;
 use trilith_core::types::backups::Keep;
 
 use super::*;
@@ -306,4 +307,17 @@ fn a_request_to_a_busy_s3_store_is_repeated_and_a_page_of_a_proxy_is_no_empty_li
     });
     assert_eq!(store.get("file").unwrap(), b"<html/>");
     assert!(store.list("seals").unwrap_err().to_string().contains("no valid list"));
+}
+
+#[test]
+fn the_result_of_a_freeze_is_listed_and_deleted_with_its_backup() {
+    let site = Site::new();
+    let (repository, first) = (&site.repository, site.back_up(&Disk::default(), 1).unwrap());
+    let round = repository.begin(Header { created: 2, job: "2".into(), ..first.header }).unwrap();
+    round.note(Freeze::Failed).unwrap();
+    round.seal().unwrap();
+    let all = repository.list(&["vm".into()]).unwrap();
+    assert_eq!([all[0].freeze, all[1].freeze], [None, Some(Freeze::Failed)]);
+    repository.delete(&[&all[1].id]).unwrap();
+    assert!(repository.files("freezes").unwrap().is_empty());
 }

@@ -8,6 +8,7 @@ use std::io::{self, Read};
 
 use anyhow::{Context as _, Result, bail};
 use trilith_core::cluster::backups::{BackupId, Header};
+use trilith_core::cluster::vms::snapshots::freezes::Freeze;
 
 use crate::format::{
     self, BLOCK, Index, Link, PAGE, Part, Seal, difference, is_empty, padded, weight,
@@ -136,6 +137,11 @@ impl Round<'_> {
         }
         self.seal.parts.insert(name.into(), part);
         Ok(())
+    }
+
+    /// Stores the state of the VM's file systems, for lists.
+    pub fn note(&self, freeze: Freeze) -> Result<()> {
+        self.repository.save(&format::freeze_path(&self.id), &freeze).map(drop)
     }
 
     /// Checks that the store has all new files and the parent, and makes the backup valid.

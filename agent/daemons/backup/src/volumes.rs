@@ -100,6 +100,9 @@ pub(crate) fn copy(
         round.copy(SEED, &Frozen { size: volume.size()?, volume, base: None, next: None })?;
         // A snapshot that was deleted meanwhile, with its VM, has given zeros.
         snapshot.volumes.iter().try_for_each(|part| frozen(part).map(drop))?;
+        if let Some(freeze) = snapshot.freeze {
+            round.note(freeze)?;
+        }
         round.seal()?
     };
     let _changing = CHANGING.lock();

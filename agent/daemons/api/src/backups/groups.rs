@@ -56,10 +56,9 @@ pub(crate) async fn delete(
     Ok(())
 }
 
-/// The records of a VM, without the disks that it has got since a snapshot, and with the result of only its freeze.
+/// The records of a VM, without the disks that it has got since a snapshot.
 pub(crate) fn saved(mut record: Vm, snapshot: &Snapshot, records: &Records) -> SavedVm {
     record.spec.disks.truncate(snapshot.volumes.iter().filter(|it| it.starts_with("disk")).count());
-    record.freezes = snapshot.freeze.map(|it| (snapshot.name.clone(), it)).into_iter().collect();
     let volume = |part: &String| {
         records.volumes.values().map(|it| &it.value).find(|it| volumes::separate(&it.id) == *part)
     };
