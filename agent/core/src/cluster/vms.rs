@@ -39,6 +39,7 @@ pub mod volume; // volumes that are no part of a VM
 /// |---|---|---|
 /// | `records/ID` | [`Vm`] | coordinators |
 /// | `names/NAME` | the ID of the VM with this name | coordinators |
+/// | `freezes/ID` | [`Results`](snapshots::freezes::Results) | coordinators |
 /// | `images/NAME` | [`Image`] | coordinators |
 /// | `volumes/NAME` | [`Volume`](volume::Volume) | coordinators |
 /// | `imports/NAME` | a VM that arrives from PVC (`trilith_pvc::imports::Import`) | coordinators |
@@ -105,9 +106,8 @@ pub struct Vm {
     /// The operation with a snapshot that is under way, or the last one if it has failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<snapshots::Operation>,
-    /// The state of the file systems in its snapshots, the oldest first. Releases before format 9 drop it.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schema(value_type = Vec<Vec<String>>)]
+    /// The state of the file systems in its snapshots. It has an entry of its own, which the controller adds for its decisions.
+    #[serde(skip)]
     pub freezes: snapshots::freezes::Results,
     /// When the last scheduled snapshot was due, in seconds since 1970-01-01 UTC; 0: there was none.
     #[serde(default, skip_serializing_if = "is_default")]

@@ -25,6 +25,7 @@ use trilith_core::cluster::keeper::Handover;
 use trilith_core::cluster::networks::FOLDERS;
 use trilith_core::cluster::replicas::Replica;
 use trilith_core::cluster::replicas::peers::Peer;
+use trilith_core::cluster::vms::snapshots::freezes;
 use trilith_core::cluster::vms::storage::jobs::{ROLLBACKS, Rollbacks};
 use trilith_core::cluster::vms::tasks::Task;
 use trilith_core::cluster::vms::templates::Template;
@@ -66,6 +67,8 @@ pub(crate) struct Records {
     /// The tasks, by their IDs.
     pub(crate) tasks: BTreeMap<String, Versioned<Task>>,
     pub(crate) rollbacks: Rollbacks,
+    /// The results of freezes, by the IDs of the VMs.
+    pub(crate) freezes: BTreeMap<String, Versioned<freezes::Results>>,
     /// The jobs of backups, by their IDs.
     pub(crate) jobs: BTreeMap<String, Versioned<Job>>,
     /// The targets of backups, by their names.
@@ -316,6 +319,7 @@ impl Records {
             trash,
             tasks: cache.all(&folder("tasks")),
             rollbacks: cache.get(ROLLBACKS).ok().flatten().map(|it| it.value).unwrap_or_default(),
+            freezes: cache.all(freezes::FOLDER),
             jobs: cache.all(&folder("jobs")),
             inventories: unreadable::inventories(cache),
             unreadable: BTreeSet::new(),

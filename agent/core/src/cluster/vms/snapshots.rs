@@ -142,7 +142,6 @@ pub fn begun(vm: &Vm, action: Action, snapshot: Snapshot) -> Vm {
         // A person does not wait for the end of a pause after earlier failures.
         next.history.failures = 0;
     }
-    next.freezes.retain(|(name, _)| action == Action::Rollback || *name != snapshot.name);
     next.snapshot = Some(Operation { action, snapshot, error: None });
     next
 }
@@ -179,14 +178,13 @@ pub fn failed(vm: &Vm, reason: &str, now: u64) -> Vm {
     let mut next = vm.clone();
     if let Some(operation) = &mut next.snapshot {
         operation.error = Some(reason.to_owned());
-        next.freezes.retain(|(name, _)| *name != operation.snapshot.name);
     }
     next
 }
 
 /// The step for a snapshot that is taken or deleted, which can happen while the VM runs.
 pub(super) fn next(vm: &Vm, view: &View) -> Option<Step> {
-    if let Some(next) = freezes::ended(vm, view) {
+    if let Some(next) = freezes::dropped(vm).or_else(|| freezes::ended(vm, view)) {
         return Some(Step::Write(Box::new(next)));
     }
     let operation = vm.snapshot.as_ref().filter(|operation| operation.error.is_none())?;

@@ -73,7 +73,7 @@ async fn copy(run: &Run, id: &VmId, name: &str) -> Result<(), Stop> {
             .await
             .map(|()| new)?
     };
-    snapshot.freeze = freeze(&run.call.api, id, &snapshot.name, PATIENCE).await;
+    snapshot.freeze = freeze(&run.call.api, id, &snapshot, PATIENCE).await;
     let saved = saved(vm, &snapshot, &*run.call.records().map_err(Stop::Lost)?);
     let header = Header { created: snapshot.created, vm: Some(saved), ..header(run, id.as_str()) };
     let added: u64 =

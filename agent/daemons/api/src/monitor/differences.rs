@@ -47,6 +47,7 @@ pub(super) fn all(api: &Api, records: &Records, missing: &Missing) -> Vec<Differ
         transaction: _,
         tasks: _,
         rollbacks: _,
+        freezes: _,
         templates: _,
         imports: _,
         pvc: _,

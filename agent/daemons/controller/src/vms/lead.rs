@@ -27,7 +27,7 @@ use super::steps::{self, Changes};
 use super::volumes::Removals;
 use super::work::{Job, Task, Work};
 use super::worker::Outcome;
-use super::{Records, stopping, tasks, tree};
+use super::{Records, freezes, stopping, tasks, tree};
 use crate::patroni::Election;
 
 /// The longest time between two decisions: some of them depend on the time.
@@ -117,7 +117,7 @@ impl Lead {
         }
         let Records { vms, versions, drained } = records;
         let (nodes, open) = (failures.views(), mem::take(&mut self.open));
-        let leading = mem::take(&mut self.leading);
+        let (vms, leading) = (freezes::added(vms, cache), mem::take(&mut self.leading));
         let (transaction, stuck) = (cache.transaction(), BTreeMap::new());
         let mut view = View { vms, transaction, nodes, drained, open, stuck, leading, now: now() };
         view.nodes.extend(super::removed::views(cache, &self.nodes));
@@ -132,12 +132,12 @@ impl Lead {
         if !changes.is_empty() {
             return steps::write(store, &changes).await;
         }
-        let mut results: Vec<Change> = tasks::changes(cache, &view);
+        let mut results = [tasks::changes(cache, &view), freezes::removals(cache)].concat();
         results.extend(self.bmcs.round(&self.nodes, &failures, (cache, &self.access)));
         results.extend(self.flags.round(&self.nodes, &view, (cache, &self.access)));
         let time = trilith_clock::time();
-        let (changes, mut jobs) =
-            steps::sort(time.permit(next(&view), &view), &view.vms, &versions);
+        let due = time.permit(next(&view), &view);
+        let (changes, mut jobs) = steps::sort(due, &view.vms, &versions, (cache, &self.access));
         self.held.retain(|_, until| *until > Instant::now());
         jobs.retain(|job| job.task != Task::Count || !self.held.contains_key(&job.vm.id));
         self.work.start(jobs);

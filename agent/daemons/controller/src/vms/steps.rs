@@ -22,16 +22,22 @@ pub(super) fn sort(
     steps: Vec<Step>,
     vms: &BTreeMap<VmId, Vm>,
     versions: &BTreeMap<VmId, i32>,
+    (cache, access): (&Cache, &[Access]),
 ) -> (Vec<Changes>, Vec<Job>) {
     let (mut changes, mut jobs) = (Vec::new(), Vec::new());
     let mut job = |task, id: &VmId| {
-        let known = vms.get(id).zip(versions.get(id));
-        jobs.extend(known.map(|(vm, version)| Job { task, vm: vm.clone(), version: *version }));
+        // A job is compared with the stored record.
+        let stored = vms.get(id).map(|vm| Vm { freezes: Vec::new(), ..vm.clone() });
+        let known = stored.zip(versions.get(id));
+        jobs.extend(known.map(|(vm, version)| Job { task, vm, version: *version }));
     };
     for step in steps {
         match step {
             Step::Write(vm) => {
-                changes.extend(versions.get(&vm.id).map(|version| replace(&vm, *version)));
+                let Some(version) = versions.get(&vm.id) else { continue };
+                let mut both = replace(&vm, *version);
+                both.extend(super::freezes::change(&vm, cache, access));
+                changes.push(both);
             }
             Step::Create(id) => job(Task::Create, &id),
             Step::Ask(id) => job(Task::Count, &id),

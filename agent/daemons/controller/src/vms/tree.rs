@@ -14,11 +14,12 @@ use trilith_core::types::vms::features::Features;
 use trilith_zookeeper::{Access, Change, Store, StoreError, data};
 
 /// The folders below [`TREE`].
-const FOLDERS: [&str; 15] = [
+const FOLDERS: [&str; 16] = [
     "peers",
     "replicas",
     "jobs",
     "fences",
+    "freezes",
     "records",
     "names",
     "images",

@@ -1,6 +1,6 @@
 //! Frozen file systems: how long a snapshot waits for them, and the result.
 //!
-//! The controller writes the result into the VM's record before the snapshot is taken. A freeze is [`Freeze::Pending`] until the
+//! The controller writes the result into [`FOLDER`] before the snapshot is taken. A freeze is [`Freeze::Pending`] until the
 //! node reports the thaw, because only then is it certain that it has lasted.
 
 use std::fmt;
@@ -8,7 +8,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{Snapshot, freeze};
+use super::{Action, Snapshot, freeze};
 use crate::cluster::vms::decision::View;
 use crate::cluster::vms::format::NINTH;
 use crate::cluster::vms::{NodeVms, Vm};
@@ -19,11 +19,16 @@ use crate::types::vms::live::Live;
 const BEGINS: u64 = 15;
 /// Seconds for which it waits for a freeze that has begun. The node gives up after two minutes.
 const ENDS: u64 = 180;
-/// Maximum of results in a record, which is more than a schedule keeps.
+/// Maximum of results for a VM, which is more than a schedule keeps.
 const MOST: usize = 120;
 
-/// The results for the snapshots of a VM, the oldest first.
-pub type Results = Vec<(SnapshotName, Freeze)>;
+/// The folder with the [`Results`] of each VM, by its ID. They are not in its record, so that older releases can handle a VM
+/// with snapshots.
+pub const FOLDER: &str = "/trilith/vms/freezes";
+
+/// The name, time and result of the snapshots of a VM, the oldest first. The time tells a snapshot from another one that an
+/// older release has taken under the same name.
+pub type Results = Vec<(SnapshotName, u64, Freeze)>;
 
 /// The state of the file systems in a snapshot or a backup. Unless it is `frozen` or `stopped`, they may be as after a power
 /// failure.
@@ -60,10 +65,12 @@ impl fmt::Display for Freeze {
     }
 }
 
-impl Vm {
-    /// The result for one of its snapshots; `None`: the record has none.
-    pub fn freeze_of(&self, snapshot: &SnapshotName) -> Option<Freeze> {
-        self.freezes.iter().find(|(name, _)| name == snapshot).map(|(_, result)| *result)
+impl Snapshot {
+    /// Its result among those of its VM.
+    pub fn freeze_in(&self, results: &[(SnapshotName, u64, Freeze)]) -> Option<Freeze> {
+        let own =
+            results.iter().find(|(name, time, _)| (name, *time) == (&self.name, self.created));
+        own.map(|(.., result)| *result)
     }
 }
 
@@ -88,7 +95,7 @@ pub(super) fn is_awaited(vm: &Vm, snapshot: &Snapshot, view: &View) -> bool {
 
 /// The record with the result for a snapshot that is taken now; `None`: it has one, or its node reports none.
 pub(super) fn noted(vm: &Vm, snapshot: &Snapshot, view: &View) -> Option<Vm> {
-    if vm.freeze_of(&snapshot.name).is_some() || report(vm, view)?.format < NINTH {
+    if snapshot.freeze_in(&vm.freezes).is_some() || report(vm, view)?.format < NINTH {
         return None;
     }
     let result = match with_agent(vm, view).map(|live| &live.done) {
@@ -100,13 +107,22 @@ pub(super) fn noted(vm: &Vm, snapshot: &Snapshot, view: &View) -> Option<Vm> {
     };
     let mut next = vm.clone();
     next.freezes.drain(..vm.freezes.len().saturating_sub(MOST - 1));
-    next.freezes.push((snapshot.name.clone(), result));
+    next.freezes.push((snapshot.name.clone(), snapshot.created, result));
     Some(next)
+}
+
+/// The record without the result of a snapshot that is deleted or has failed; `None`: it has none.
+pub(super) fn dropped(vm: &Vm) -> Option<Vm> {
+    let gone =
+        vm.snapshot.as_ref().filter(|it| it.action == Action::Delete || it.error.is_some())?;
+    let mut next = vm.clone();
+    next.freezes.retain(|(name, ..)| *name != gone.snapshot.name);
+    (next.freezes != vm.freezes).then_some(next)
 }
 
 /// The record after a pending freeze has ended; `None`: none has.
 pub(super) fn ended(vm: &Vm, view: &View) -> Option<Vm> {
-    let (at, (name, _)) = vm.freezes.iter().enumerate().find(|(_, it)| it.1 == Freeze::Pending)?;
+    let (at, (name, ..)) = vm.freezes.iter().enumerate().find(|(_, it)| it.2 == Freeze::Pending)?;
     let is_own =
         |label: Option<&str>| label.and_then(Snapshot::parse).is_some_and(|it| it.name == *name);
     let done =
@@ -119,7 +135,7 @@ pub(super) fn ended(vm: &Vm, view: &View) -> Option<Vm> {
         Some((None, false)) | None => Freeze::Unknown,
     };
     let mut next = vm.clone();
-    next.freezes.get_mut(at)?.1 = result;
+    next.freezes.get_mut(at)?.2 = result;
     Some(next)
 }
 
@@ -127,7 +143,7 @@ pub(super) fn ended(vm: &Vm, view: &View) -> Option<Vm> {
 mod tests {
     use serde_json::{Value, json};
 
-    use super::super::{Action, begun, done, failed, next};
+    use super::super::{begun, done, failed, next};
     use super::*;
     use crate::cluster::vms::decision::Step;
     use crate::cluster::vms::decision::tests::{node, started, view, vm};
@@ -151,7 +167,7 @@ mod tests {
 
     fn written(vm: &Vm, done: &Value, now: u64) -> (Vm, Freeze) {
         let Some(Step::Write(vm)) = step(vm, done, now) else { panic!("no result: {done}") };
-        let result = vm.freezes.last().unwrap().1;
+        let result = vm.freezes.last().unwrap().2;
         (*vm, result)
     }
 
@@ -190,10 +206,21 @@ mod tests {
 
     #[test]
     fn results_are_limited_and_end_with_their_snapshots() {
-        let freezes = (0..MOST).map(|it| (format!("s{it}").try_into().unwrap(), Freeze::Frozen));
+        let freezes = (0..MOST).map(|it| (format!("s{it}").try_into().unwrap(), 1, Freeze::Frozen));
         let full = Vm { freezes: freezes.collect(), ..vm(Power::Off) };
         let (vm, _) = written(&with(Action::Take, &full), &Value::Null, 1000);
-        let all = [done(&vm), failed(&vm, "full", 1000), done(&with(Action::Delete, &vm))];
-        assert_eq!(all.map(|vm| vm.freezes.len()), [MOST, MOST - 1, MOST - 1]);
+        assert_eq!(vm.freezes.len(), MOST);
+        for gone in [failed(&vm, "full", 1000), with(Action::Delete, &vm)] {
+            assert_eq!(written(&gone, &Value::Null, 1000).0.freezes.len(), MOST - 1);
+        }
+    }
+
+    #[test]
+    fn a_result_is_not_in_the_record_and_fits_no_later_snapshot_of_its_name() {
+        let before = with(Action::Take, &vm(Power::Off));
+        let (after, _) = written(&before, &Value::Null, 1000);
+        assert_eq!(json!(after), json!(before));
+        let result = |label| Snapshot::parse(label).unwrap().freeze_in(&after.freezes);
+        assert_eq!([LABEL, "monday:2000:disk0"].map(result), [Some(Freeze::Stopped), None]);
     }
 }

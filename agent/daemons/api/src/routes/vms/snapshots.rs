@@ -50,8 +50,10 @@ pub(crate) async fn list(
     api.may_change(&uri)?;
     let records = api.records()?;
     let vm = &find(&records, &name)?.value;
-    let all =
-        known(vm).await?.into_iter().map(|it| Snapshot { freeze: vm.freeze_of(&it.name), ..it });
+    let all = known(vm)
+        .await?
+        .into_iter()
+        .map(|it| Snapshot { freeze: freeze_of(&records, &vm.id, &it), ..it });
     Ok(Json(SnapshotList { snapshots: all.collect() }))
 }
 
@@ -82,7 +84,7 @@ pub(crate) async fn take(
     let (begun, mut snapshot) = begin(&call, &name, Action::Take, &request.name).await?;
     finish(&call.api, &begun).await?;
     if let Some(vm) = begun.vms.first() {
-        snapshot.freeze = freeze(&call.api, &vm.id, &snapshot.name, THAW).await;
+        snapshot.freeze = freeze(&call.api, &vm.id, &snapshot, THAW).await;
     }
     let status = if call.plan { StatusCode::OK } else { StatusCode::CREATED };
     Ok(begun.with_task((status, Json(snapshot)).into_response()))
@@ -139,13 +141,17 @@ pub(crate) async fn roll_back(
 pub(crate) async fn freeze(
     api: &Api,
     vm: &VmId,
-    name: &SnapshotName,
+    snapshot: &Snapshot,
     limit: Duration,
 ) -> Option<Freeze> {
-    let result = |records: &Records| records.vm(vm)?.value.freeze_of(name);
+    let result = |records: &Records| freeze_of(records, vm, snapshot);
     let is_final = |records: &Records| result(records) != Some(Freeze::Pending);
     api.records.wait(limit, |state| state.as_deref().is_ok_and(is_final)).await;
     result(&*api.records().ok()?)
+}
+
+fn freeze_of(records: &Records, vm: &VmId, snapshot: &Snapshot) -> Option<Freeze> {
+    snapshot.freeze_in(&records.freezes.get(vm.as_str())?.value)
 }
 
 /// Parses the name of a snapshot in a path.
