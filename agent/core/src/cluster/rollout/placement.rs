@@ -2,8 +2,10 @@
 //!
 //! The method is best fit: the largest VM comes first, and each VM goes to the node with the least free memory that is
 //! enough for it, which keeps large gaps for large VMs. Nodes that already run the new release are preferred, because a
-//! VM there does not have to move again in this rollout. If some VM finds no node in this way, the preference is
-//! dropped. The result depends on the nodes' reports alone, so every node computes the same.
+//! VM there does not have to move again in this rollout. Room for the whole [`overhead`] of QEMU counts even more. If some
+//! VM finds no node in this way, the preferences are dropped.
+//!
+//! The result depends on the nodes' reports alone, so every node computes the same.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -11,6 +13,7 @@ use std::collections::BTreeMap;
 use super::health::Vms;
 use super::{Member, Request};
 use crate::cluster::drain::Move;
+use crate::cluster::vms::placement::overhead;
 use crate::types::names::{NodeId, NodeName, size};
 use crate::types::networks::functions::{self, Counts};
 use crate::types::status::hosting::{Hosting, Vm};
@@ -24,8 +27,19 @@ struct Place<'a> {
     done: bool,
     /// The memory that is still free for VMs, in bytes.
     room: u64,
+    /// The part of it that is left after the whole [`overhead`] of the VMs there.
+    safe: u64,
     /// The virtual functions that are still free.
     functions: Counts,
+}
+
+/// The nodes that come first.
+#[derive(Clone, Copy)]
+struct Prefer {
+    /// Those with room for the whole [`overhead`].
+    safe: bool,
+    /// Those that already run the new release.
+    done: bool,
 }
 
 /// The VMs of a node and their target nodes. `None`: libvirt does not answer there.
@@ -38,12 +52,20 @@ pub(super) fn vms(
     let parts = &own?.report.as_ref()?.parts;
     let Some(hosting) = &parts.hosting else { return parts.vms.map(untold) };
     let places = places(nodes, from, request);
-    let first = assign(hosting, places.clone(), true);
+    Some(best_plan(hosting, &places))
+}
+
+/// The plan with the most preferences among those that leave the fewest VMs behind.
+fn best_plan(own: &Hosting, places: &BTreeMap<NodeId, Place<'_>>) -> Vms {
+    let plan = |(safe, done)| assign(own, places.clone(), Prefer { safe, done });
+    let first = plan((true, true));
     if first.stuck.is_empty() {
-        return Some(first);
+        return first;
     }
-    let other = assign(hosting, places, false);
-    Some(if other.stuck.len() < first.stuck.len() { other } else { first })
+    let others = [(true, false), (false, true), (false, false)].map(plan);
+    others
+        .into_iter()
+        .fold(first, |best, it| if it.stuck.len() < best.stuck.len() { it } else { best })
 }
 
 /// The VMs of a node whose older release reports only their number: none of them can be moved automatically.
@@ -63,11 +85,13 @@ fn places<'a>(
     let place = |(id, member): (&NodeId, &'a Member)| {
         let hosting = member.report.as_ref()?.parts.hosting.as_ref()?;
         let done = request.is_some_and(|request| member.has(&request.version));
+        let extras = hosting.vms.values().map(|vm| overhead::reported(vm) - vm.takes());
         let place = Place {
             name: &member.name,
             hosting,
             done,
             room: hosting.room,
+            safe: extras.fold(hosting.room, u64::saturating_sub),
             functions: hosting.free_functions(),
         };
         (*id != from && !left_out(id) && member.is_sound()).then_some((*id, place))
@@ -75,8 +99,8 @@ fn places<'a>(
     nodes.iter().filter_map(place).collect()
 }
 
-/// Assigns each VM to a node. `prefer`: nodes that already run the new release come first, as long as they have room.
-fn assign(own: &Hosting, mut places: BTreeMap<NodeId, Place<'_>>, prefer: bool) -> Vms {
+/// Assigns each VM to a node.
+fn assign(own: &Hosting, mut places: BTreeMap<NodeId, Place<'_>>, prefer: Prefer) -> Vms {
     let mut all: Vec<(&String, &Vm)> = own.vms.iter().collect();
     all.sort_by_key(|(uuid, machine)| (Reverse(machine.memory), &machine.name, *uuid));
     let running = u32::try_from(all.len()).unwrap_or(u32::MAX);
@@ -87,6 +111,7 @@ fn assign(own: &Hosting, mut places: BTreeMap<NodeId, Place<'_>>, prefer: bool) 
                 let Some(place) = places.get_mut(&id) else { continue };
                 place.room = place.room.saturating_sub(takes);
                 if takes > 0 {
+                    place.safe = place.safe.saturating_sub(overhead::reported(machine));
                     functions::take(&mut place.functions, &machine.functions);
                 }
                 let (name, to) = (machine.name.clone(), place.name.clone());
@@ -112,7 +137,7 @@ fn choose(
     (uuid, machine): (&String, &Vm),
     own: &Hosting,
     places: &BTreeMap<NodeId, Place<'_>>,
-    prefer: bool,
+    prefer: Prefer,
 ) -> Result<(NodeId, u64), String> {
     if let Some(why) = &machine.stuck {
         return Err(why.clone());
@@ -133,7 +158,10 @@ fn choose(
     let takes = machine.takes();
     let most = left.iter().max_by_key(|(id, it)| (it.room, *id)).copied();
     left.retain(|(_, it)| it.room >= takes);
-    let best = left.iter().min_by_key(|(id, it)| (prefer && !it.done, it.room, *id));
+    let wanted = if prefer.safe { overhead::reported(machine) } else { 0 };
+    let best = left
+        .iter()
+        .min_by_key(|(id, it)| (it.safe < wanted, prefer.done && !it.done, it.room, *id));
     best.map(|(id, _)| (*id, takes)).ok_or_else(|| no_room(takes, most.map(|(_, it)| it)))
 }
 
@@ -176,4 +204,31 @@ fn no_room(takes: u64, most: Option<&Place<'_>>) -> String {
         size(takes),
         most.unwrap_or_default()
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::vms::decision::tests::id;
+
+    /// The targets of VMs of these sizes among two nodes with this room, all in GiB.
+    fn targets(sizes: &[u64], rooms: [u64; 2]) -> Vec<String> {
+        let vm = |gib: &u64| (gib.to_string(), Vm { memory: gib << 30, ..Vm::default() });
+        let own = Hosting { vms: sizes.iter().map(vm).collect(), ..Hosting::default() };
+        let names = ["n1", "n2"].map(|name| NodeName::try_from(name.to_owned()).unwrap());
+        let hosting = &Hosting::default();
+        let place = |at: usize| {
+            let (name, room) = (&names[at], rooms[at] << 30);
+            Place { name, hosting, done: at == 0, room, safe: room, functions: Counts::default() }
+        };
+        let plan = best_plan(&own, &[(id(1), place(0)), (id(2), place(1))].into());
+        plan.moves.iter().map(|it| it.to.to_string()).collect()
+    }
+
+    #[test]
+    fn room_for_the_whole_overhead_is_preferred_but_not_required() {
+        assert_eq!(targets(&[1024], [1025, 1030]), ["n2"]);
+        assert_eq!(targets(&[1024], [1025, 1]), ["n1"]);
+        assert_eq!(targets(&[1024, 601, 600], [1025, 1210]), ["n1", "n2", "n2"]);
+    }
 }

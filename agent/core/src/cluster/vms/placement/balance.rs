@@ -8,7 +8,7 @@ use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
 
 use super::moves::{Fill, target};
-use super::{Node, candidate, takes};
+use super::{Node, candidate, overhead, takes};
 use crate::cluster::vms::{Vm, Volumes, moves};
 use crate::types::names::{NodeId, VmId};
 use crate::types::vms::Power;
@@ -62,7 +62,7 @@ fn better(
         Ordering::Equal => !best.busy && best.room >= own.room + freed + 2 * takes(&vm.spec),
         Ordering::Greater => false,
     };
-    is_better.then_some(best.node)
+    (is_better && best.safe >= overhead::whole(&vm.spec, vm.attached.len())).then_some(best.node)
 }
 
 #[cfg(test)]

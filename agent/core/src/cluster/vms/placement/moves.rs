@@ -26,6 +26,8 @@ pub struct Moves {
 pub(super) enum Fill {
     /// Nodes with much free memory first.
     Evenly,
+    /// Like `Tightly`, but nodes without room for the whole [`overhead`] last.
+    Safely,
     /// Nodes with little free memory first.
     Tightly,
 }
@@ -40,8 +42,8 @@ pub fn drain(from: NodeId, nodes: &BTreeMap<NodeId, Node<'_>>, vms: &BTreeMap<Vm
     if even.stuck.is_empty() {
         return even;
     }
-    let tight = assign(from, &nodes, vms, Fill::Tightly);
-    if tight.stuck.len() < even.stuck.len() { tight } else { even }
+    let [safe, tight] = [Fill::Safely, Fill::Tightly].map(|fill| assign(from, &nodes, vms, fill));
+    [even, safe, tight].into_iter().min_by_key(|it| it.stuck.len()).unwrap_or_default()
 }
 
 /// Chooses the new node for one VM: `to`, or the best one.
@@ -148,6 +150,7 @@ pub(super) fn target<'a>(
     let whole = overhead::whole(&vm.spec, vm.attached.len());
     let best = match fill {
         Fill::Evenly => fitting.into_iter().min_by_key(|it| (it.safe < whole, it.rank())),
+        Fill::Safely => fitting.into_iter().min_by_key(|it| (it.safe < whole, it.room, it.node)),
         Fill::Tightly => fitting.into_iter().min_by_key(|found| (found.room, found.node)),
     };
     best.ok_or_else(|| {

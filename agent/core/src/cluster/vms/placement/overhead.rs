@@ -5,6 +5,7 @@
 
 use super::takes;
 use crate::cluster::vms::Vm;
+use crate::types::status::hosting;
 use crate::types::vms::Spec;
 
 /// Bytes for QEMU itself, with the firmware, the screen and the seed.
@@ -18,9 +19,17 @@ const PAGE_TABLES: u64 = 512;
 
 /// All memory that a VM with this number of attached volumes needs on its node, in bytes.
 pub fn whole(spec: &Spec, volumes: usize) -> u64 {
-    let disks = (spec.disks.len() + volumes) as u64;
-    let qemu = BASE + spec.memory / PAGE_TABLES + CPU * u64::from(spec.cpus) + DISK * disks;
-    spec.memory.saturating_add(qemu).max(takes(spec))
+    sum(spec.memory, spec.cpus.into(), spec.disks.len() + volumes).max(takes(spec))
+}
+
+/// Like [`whole`], for a VM in the report of a node. Reports do not list disks, so it counts one.
+pub fn reported(vm: &hosting::Vm) -> u64 {
+    sum(vm.memory, vm.cpus, 1).max(vm.takes())
+}
+
+fn sum(memory: u64, cpus: usize, disks: usize) -> u64 {
+    let qemu = BASE + memory / PAGE_TABLES + DISK * disks as u64;
+    memory.saturating_add(qemu).saturating_add(CPU.saturating_mul(cpus as u64))
 }
 
 /// The bytes that a VM needs in addition with a new description.
@@ -37,10 +46,10 @@ pub(super) fn extra(vm: &Vm) -> u64 {
 mod tests {
     use std::collections::BTreeMap;
 
-    use super::super::moves::drain;
     use super::super::moves::tests::running;
+    use super::super::moves::{Fill, drain, target};
     use super::super::tests::{Cluster, GIB, spec};
-    use super::super::{place, room_to_grow, spare};
+    use super::super::{balance, place, room_to_grow, spare};
     use super::*;
     use crate::cluster::vms::decision::tests::id;
     use crate::types::vms::Disk;
@@ -54,6 +63,28 @@ mod tests {
         assert!(fits(&spec(300, false)) && !fits(&spec(512, false)));
         assert!(!fits(&Spec { cpus: 32, ..spec(300, false) }));
         assert!(!fits(&Spec { disks: vec![Disk::new(GIB); 16], ..spec(300, false) }));
+    }
+
+    #[test]
+    fn a_tight_drain_leaves_room_for_the_overhead_if_it_can() {
+        let mut cluster = Cluster::new(&[0, 1025, 1030, 2100]);
+        let vms = running(&mut cluster, &[1024]);
+        let to =
+            |fill| target(vms.values().next().unwrap(), &cluster.nodes(), &vms, fill).unwrap().node;
+        assert_eq!([Fill::Safely, Fill::Tightly].map(to), [id(3), id(2)]);
+    }
+
+    #[test]
+    fn balancing_overfills_no_node_for_the_sake_of_a_group() {
+        let moves = |room| {
+            let mut cluster = Cluster::new(&[9, room]);
+            let mut vms = running(&mut cluster, &[1024, 1024]);
+            for vm in vms.values_mut() {
+                vm.spec.placement.spread = Some("db".into());
+            }
+            balance::moves(&cluster.nodes(), &vms).len()
+        };
+        assert_eq!([1025, 1030].map(moves), [0, 1]);
     }
 
     #[test]
