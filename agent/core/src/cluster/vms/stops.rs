@@ -11,6 +11,30 @@ use crate::types::vms::{Power, RunState};
 /// The permitted times for a shutdown, in seconds.
 pub const TIMEOUTS: RangeInclusive<u64> = 1..=86_400;
 
+/// The number of failed requests after which the time runs without a delivery.
+const TRIES: u8 = 4;
+
+/// A node's attempts to bring a request to a VM.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Delivery {
+    has_arrived: bool,
+    failures: u8,
+}
+
+impl Delivery {
+    /// Notes whether an attempt has succeeded; `None`: none has ended. A failure counts only if the VM `is_free` of moves and
+    /// freezes, which pass.
+    pub fn follow(&mut self, success: Option<bool>, is_free: bool) {
+        self.has_arrived |= success == Some(true);
+        self.failures = self.failures.saturating_add((is_free && success == Some(false)).into());
+    }
+
+    /// Whether the request has arrived, or will not arrive.
+    pub fn is_over(self) -> bool {
+        self.has_arrived || self.failures >= TRIES
+    }
+}
+
 /// The fault of a time for a shutdown, at this place of a request.
 pub fn fault(pointer: &str, timeout: Option<u64>) -> Option<Fault> {
     let reason = "the time for a shutdown is 1 to 86400 seconds";
@@ -72,6 +96,22 @@ mod tests {
             let power = |waited: u64| after(&vm, true, 5000 + waited).power;
             assert_eq!([limit - 1, limit].map(power), [Power::Off, Power::Cut]);
         }
+    }
+
+    #[test]
+    fn a_request_that_always_fails_does_not_keep_a_vm_running() {
+        let attempts = |success, is_free| {
+            let mut delivery = Delivery::default();
+            (1..100).find(|_| {
+                delivery.follow(success, is_free);
+                delivery.is_over()
+            })
+        };
+        assert_eq!(
+            [attempts(Some(true), false), attempts(Some(false), true)],
+            [Some(1), Some(TRIES)]
+        );
+        assert_eq!([attempts(Some(false), false), attempts(None, true)], [None, None]);
     }
 
     #[test]

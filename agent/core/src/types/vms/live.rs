@@ -63,7 +63,7 @@ pub struct Live {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<String>)]
     pub addresses: Vec<IpAddr>,
-    /// Whether it should be off, and the request to shut down has reached it.
+    /// Whether it should be off, and the request to shut down has reached it or keeps failing.
     #[serde(skip_serializing_if = "is_default")]
     pub asked: bool,
     /// The IDs of the attached volumes that QEMU has open.

@@ -3,7 +3,7 @@
 //! It has its own connection to libvirt, because a start takes seconds, and the subject `libvirt` must report meanwhile
 //! whether the daemon answers.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +11,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 use tracing::warn;
+use trilith_core::cluster::vms::stops::Delivery;
 use trilith_core::node::libvirt::Kvm;
 use trilith_core::node::vms::live::{Action, FROZEN, Recent};
 use trilith_core::node::vms::orders::{Desired, Observed, Starts, Step, Vms, left};
@@ -64,8 +65,8 @@ pub(crate) struct OrderedVms {
     files: Watched,
     /// The time of the last request to shut down.
     asked: BTreeMap<VmId, Instant>,
-    /// The VMs that such a request has reached.
-    delivered: BTreeSet<VmId>,
+    /// What has become of these requests.
+    delivered: BTreeMap<VmId, Delivery>,
     /// The calls with these requests.
     shutdowns: Calls,
     /// The calls that freeze or thaw file systems.
@@ -98,7 +99,7 @@ impl OrderedVms {
         let mut worker = Worker::new(address());
         (worker.limit, worker.logs) = (LIMIT, false);
         Self {
-            delivered: BTreeSet::new(),
+            delivered: BTreeMap::new(),
             shutdowns: Calls::new(address(), worker.news()),
             freezes: Calls::new(address(), worker.news()),
             worker,
@@ -162,16 +163,15 @@ impl OrderedVms {
             order.is_some_and(|order| order.power == Power::Off)
                 && seen.is_some_and(|it| matches!(it.state, RunState::Running | RunState::Paused))
         });
-        self.delivered.retain(|vm| self.asked.contains_key(vm));
+        self.delivered.retain(|vm, _| self.asked.contains_key(vm));
         let ended = self.shutdowns.collect();
         for (vm, seen) in found.states.iter_mut().filter(|(vm, _)| self.asked.contains_key(*vm)) {
             // In libvirt, the call may wait for a move or a freeze.
             let is_free = found.hardware.contains_key(vm) && self.freezes.age(vm).is_none();
-            if ended.get(vm) == Some(&true) || (is_free && self.shutdowns.age(vm) >= Some(DELIVERY))
-            {
-                self.delivered.insert(vm.clone());
-            }
-            seen.live.asked = self.delivered.contains(vm);
+            let lasts = is_free && self.shutdowns.age(vm) >= Some(DELIVERY);
+            let delivery = self.delivered.entry(vm.clone()).or_default();
+            delivery.follow(ended.get(vm).copied().or(lasts.then_some(true)), is_free);
+            seen.live.asked = delivery.is_over();
             self.again = Some(Instant::now() + SOON);
         }
     }
