@@ -20,9 +20,10 @@ fn vms_keep_their_disks_and_get_their_time_for_a_shutdown() -> Result<()> {
     let shown = trilith(lab, "vm show one")?;
     ensure!(["within 10s", "throttle", "freeze"].iter().all(|it| shown.contains(it)), "{shown}");
     nine_disks_have_one_controller_and_keep_their_addresses(lab)?;
-    idle_disks_need_less_memory_than_is_counted(lab)?;
+    // The other steps do not depend on this result.
+    let memory = idle_disks_need_less_memory_than_is_counted(lab);
     the_power_is_cut_after_the_time_of_the_vm_or_of_the_command(lab)?;
-    snapshots_show_why_nothing_was_frozen(lab)
+    snapshots_show_why_nothing_was_frozen(lab).and(memory)
 }
 
 /// The lines of the elements with this path in libvirt's description of the VM `many`.
@@ -60,7 +61,9 @@ fn idle_disks_need_less_memory_than_is_counted(lab: &Lab) -> Result<()> {
     };
     let (one, nine) = (kib("one")?, kib("many")?);
     println!("QEMU has {one} KiB with one disk, and {nine} KiB with nine");
-    ensure!(nine.saturating_sub(one) << 10 < 8 * DISK);
+    let (each, counted) = (nine.saturating_sub(one) / 8, DISK >> 10);
+    println!("an idle disk needs {each} KiB, and counts as {counted} KiB");
+    ensure!(each < counted, "a disk needs more memory than is counted");
     Ok(())
 }
 
@@ -77,6 +80,7 @@ fn the_power_is_cut_after_the_time_of_the_vm_or_of_the_command(lab: &Lab) -> Res
         Ok(())
     };
     takes("vm restart one --timeout 20s", 20)?;
+    trilith(lab, "vm suspend one")?;
     takes("vm stop one", 10)?;
     let patient = vm(lab, "many")?;
     ensure!((patient.state, patient.timeout) == (ViewState::Stopping, Some(3600)), "{patient:?}");
