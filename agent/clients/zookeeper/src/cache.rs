@@ -1,6 +1,7 @@
 //! A copy of a tree in memory.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use zookeeper_client::Client;
@@ -10,8 +11,8 @@ use crate::follower::Follower;
 use crate::watch::Watch;
 use crate::{Store, StoreError};
 
-/// A copy of an entry and all entries below it, which follows their changes and reads each changed entry once. It always
-/// has the state of one moment, also after a cancelled call.
+/// A copy of an entry and all entries below it, which follows their changes and reads each changed entry once. It
+/// has the state of one moment, also after a cancelled call; [`Self::catch_up`] is the exception.
 #[derive(Debug)]
 pub struct Cache {
     client: Client,
@@ -45,8 +46,23 @@ impl Cache {
     ///
     /// # Errors
     /// The session is over, or ZooKeeper refuses to read an entry.
-    pub async fn update(&mut self) -> Result<(), StoreError> {
+    async fn update(&mut self) -> Result<(), StoreError> {
         Ok(self.copy.update().await?)
+    }
+
+    /// Updates the copy with all changes of which this session has been notified, also if the tree never rests. After
+    /// `patience`, it takes the state at the beginning of its last read: entries that [are changing](Self::is_changing) may
+    /// be newer than the others, or lack their part of the last transaction. Waits for a connection. Cancel-safe.
+    ///
+    /// # Errors
+    /// The session is over, or ZooKeeper refuses to read an entry.
+    pub async fn catch_up(&mut self, patience: Duration) -> Result<(), StoreError> {
+        Ok(self.copy.catch_up(patience).await?)
+    }
+
+    /// Whether an entry is known to have changed since the last read began.
+    pub fn is_changing(&self, path: &str) -> bool {
+        self.copy.is_changing(path)
     }
 
     /// Whether the connection was interrupted since the last update, so that the copy may be far behind.

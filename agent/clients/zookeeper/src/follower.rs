@@ -5,9 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
+use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 use zookeeper_client::Error;
 
 use crate::watch::Changed;
@@ -62,8 +64,18 @@ impl<S: Source<E>, E: Send + 'static> Follower<S, E> {
 
     /// Updates the copy with all changes whose events have arrived. Cancel-safe.
     pub(crate) async fn update(&mut self) -> Result<(), Error> {
+        self.catch_up(Duration::MAX).await
+    }
+
+    /// The same, but after `patience` it no longer waits for a read without changes. Cancel-safe.
+    pub(crate) async fn catch_up(&mut self, patience: Duration) -> Result<(), Error> {
+        let (since, mut has_started) = (Instant::now(), false);
         loop {
-            match self.reading.join_next().await {
+            let read = self.reading.join_next().await;
+            // A read from before this call may lack changes that the caller has made.
+            let is_enough =
+                has_started && matches!(read, Some(Ok(Ok(_)))) && since.elapsed() >= patience;
+            match read {
                 Some(Ok(Ok(found))) => self.stage(found),
                 // The session lasts longer than one connection. The next event shows whether it continues.
                 Some(Ok(Err(Error::ConnectionLoss))) => self.note_next().await?,
@@ -74,7 +86,8 @@ impl<S: Source<E>, E: Send + 'static> Follower<S, E> {
             self.note_arrived()?;
             if self.source.is_interrupted() {
                 self.note_next().await?;
-            } else if self.is_outdated() {
+            } else if self.outdated.is_none() || (self.is_outdated() && !is_enough) {
+                has_started = true;
                 self.reading.spawn(self.source.read(self.outdated.clone()));
             } else {
                 break;
@@ -95,6 +108,11 @@ impl<S: Source<E>, E: Send + 'static> Follower<S, E> {
             self.note_arrived()?;
         }
         Ok(self.source.is_interrupted() || self.outdated.is_none())
+    }
+
+    /// Whether an entry is known to have changed since the last read began.
+    pub(crate) fn is_changing(&self, path: &str) -> bool {
+        self.outdated.as_ref().is_none_or(|paths| paths.contains(path))
     }
 
     fn is_outdated(&self) -> bool {

@@ -57,12 +57,14 @@ const SESSION: Duration = Duration::from_secs(10);
 const PERIOD: Duration = Duration::from_secs(30);
 /// The same while VMs of this node move because people have requested it. The program that moves them sends no events.
 const MOVES: Duration = Duration::from_secs(2);
+/// The longest wait for a read of the records during which none of them changes.
+const QUIET: Duration = Duration::from_secs(1);
 
 /// The records of all VMs.
 #[derive(Debug, Default)]
 pub(crate) struct Records {
     pub(crate) vms: BTreeMap<VmId, Vm>,
-    /// The versions that a change must name.
+    /// The versions that a change must name. A record that may be newer than the reports has none, and gets no step.
     pub(crate) versions: BTreeMap<VmId, i32>,
     /// The nodes that are drained.
     pub(crate) drained: BTreeSet<NodeId>,
@@ -153,7 +155,7 @@ async fn session(
             () = sleep(period) => {}
         }
         // Nothing is decided from an outdated copy, however long the read takes.
-        cache.update().await?;
+        cache.catch_up(QUIET).await?;
     }
 }
 
@@ -173,7 +175,9 @@ impl Records {
     fn of(cache: &Cache) -> Self {
         let mut records = Self::default();
         for vm in cache.all::<Vm>(&format!("{TREE}/records")).into_values() {
-            records.versions.insert(vm.value.id.clone(), vm.version);
+            if !cache.is_changing(&format!("{TREE}/records/{}", vm.value.id)) {
+                records.versions.insert(vm.value.id.clone(), vm.version);
+            }
             records.vms.insert(vm.value.id.clone(), vm.value);
         }
         let drained = cache.get::<BTreeSet<NodeId>>(DRAINED).ok().flatten();

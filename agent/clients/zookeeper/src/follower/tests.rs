@@ -1,5 +1,4 @@
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::{sleep, timeout};
@@ -85,4 +84,20 @@ async fn a_copy_without_a_connection_is_never_up_to_date() {
     copy.source.is_down = true;
     assert!(copy.has_gap().unwrap());
     assert!(timeout(Duration::from_mins(1), copy.update()).await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn steady_writes_do_not_keep_a_change_from_the_copy() {
+    let mut copy = Follower::sample().await;
+    let events = copy.source.events.0.clone();
+    tokio::spawn(async move {
+        while events.send(Changed::Entry("report".into())).is_ok() {
+            sleep(Duration::from_secs(1)).await;
+        }
+    });
+    assert_eq!(copy.after(62).await, [1, 1]);
+    copy.write("record", 2);
+    timeout(Duration::from_secs(11), copy.catch_up(Duration::ZERO)).await.unwrap().unwrap();
+    assert_eq!(copy.entries["record"], 2);
+    assert!(copy.is_changing("report") && !copy.is_changing("record"));
 }
