@@ -30,6 +30,8 @@ pub(crate) enum CephError {
     Start { program: &'static str, source: io::Error },
     #[error("Ceph does not answer within {} s", .0.as_secs())]
     Late(Duration),
+    #[error("it was interrupted while the state of the nodes was unknown; the cluster tries again")]
+    Unconfirmed,
     #[error("Ceph does not answer: {0}")]
     Failed(String),
     #[error("cannot parse an answer of Ceph: {0}")]

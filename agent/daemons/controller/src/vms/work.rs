@@ -10,6 +10,10 @@ use trilith_core::cluster::vms::{Vm, Volumes, snapshots};
 
 use super::worker::{Outcome, Worker};
 
+/// The time for which snapshots continue without [`Work::protect`], as while ZooKeeper does not answer. See
+/// [`snapshots::is_safe`] for the limit.
+const UNPROTECTED: Duration = Duration::from_secs(10);
+
 /// What to do with the volumes of a VM.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Task {
@@ -96,7 +100,9 @@ pub(super) struct Work([Worker<Job>; 4]);
 impl Default for Work {
     fn default() -> Self {
         // Each job is a thread. To create a VM, it also holds the variables of the firmware: 1 MB.
-        Self([16, 8, 8, 8].map(Worker::new))
+        let mut work = Self([16, 8, 8, 8].map(Worker::new));
+        work.0[Lane::Snapshot as usize].lease = Some(UNPROTECTED);
+        work
     }
 }
 
@@ -124,7 +130,9 @@ impl Work {
         let worker = &mut self.0[Lane::Snapshot as usize];
         let is_safe =
             |job: &Job| view.vms.get(&job.vm.id).is_none_or(|vm| snapshots::is_safe(vm, view));
-        if !worker.jobs.running().all(|(job, _)| is_safe(job)) {
+        if worker.jobs.running().all(|(job, _)| is_safe(job)) {
+            worker.confirm();
+        } else {
             worker.interrupt();
         }
     }

@@ -8,8 +8,9 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use trilith_core::cluster::vms::storage::PROGRAM;
 use trilith_core::cluster::vms::storage::jobs::{Answers, Jobs, Message, Request, STALLED};
 
@@ -37,6 +38,8 @@ pub(super) enum Outcome {
 /// The jobs with their process, which ends with this value.
 pub(super) struct Worker<T> {
     pub(super) jobs: Jobs<T>,
+    /// The time without [`Self::confirm`] after which the process ends, whatever the caller waits for.
+    pub(super) lease: Option<Duration>,
     /// The program and its arguments.
     command: (&'static str, [&'static str; 2]),
     process: Option<Process>,
@@ -52,6 +55,7 @@ struct Process {
     events: UnboundedReceiver<Event>,
     /// Its start, until it has reached the monitors.
     connects: Option<Instant>,
+    confirmations: watch::Sender<()>,
     _task: JoinSet<()>,
 }
 
@@ -59,7 +63,7 @@ impl<T: Clone> Worker<T> {
     /// A worker for this number of jobs at the same time.
     pub(super) fn new(slots: usize) -> Self {
         let (jobs, command) = (Jobs::new(slots), (PROGRAM, [USER, "jobs"]));
-        Self { jobs, command, process: None, news: Vec::new(), clock: Instant::now() }
+        Self { jobs, lease: None, command, process: None, news: Vec::new(), clock: Instant::now() }
     }
 
     /// Whether a job can start now.
@@ -70,9 +74,16 @@ impl<T: Clone> Worker<T> {
     /// Starts a job, which may be interrupted after `patience` without progress.
     pub(super) fn start(&mut self, job: T, request: Request, patience: Duration) {
         self.jobs.start(request.key.clone(), job, patience, self.clock.elapsed());
-        let process = self.process.get_or_insert_with(|| Process::start(self.command));
+        let process = self.process.get_or_insert_with(|| Process::start(self.command, self.lease));
         // If the process has ended, its last event interrupts this job too.
         let _ = process.requests.send(request);
+    }
+
+    /// Renews the lease of the process.
+    pub(super) fn confirm(&self) {
+        if let Some(process) = &self.process {
+            process.confirmations.send_replace(());
+        }
     }
 
     /// Reports a job that cannot start.
@@ -140,19 +151,32 @@ impl<T: Clone> Worker<T> {
 }
 
 impl Process {
-    fn start((path, arguments): (&'static str, [&'static str; 2])) -> Self {
+    fn start(
+        (path, arguments): (&'static str, [&'static str; 2]),
+        lease: Option<Duration>,
+    ) -> Self {
+        let (confirmations, confirmed) = watch::channel(());
         let ((requests, input), (output, events)) = (unbounded_channel(), unbounded_channel());
         let mut task = JoinSet::new();
         task.spawn(async move {
-            let error = match talk(program(path).args(arguments), input, &output).await {
-                Ok(said) => CephError::Failed(said),
-                Err(source) => CephError::Start { program: path, source },
+            let mut command = program(path);
+            let unstarted = |source| CephError::Start { program: path, source };
+            // Cancelling the talk kills the process.
+            let error = tokio::select! {
+                said = talk(command.args(arguments), input, &output) => said.map_or_else(unstarted, CephError::Failed),
+                () = expired(lease, confirmed) => CephError::Unconfirmed,
             };
             // The receiver ends together with this task.
             let _ = output.send(Err(error));
         });
-        Self { requests, events, connects: Some(Instant::now()), _task: task }
+        Self { requests, events, connects: Some(Instant::now()), confirmations, _task: task }
     }
+}
+
+/// Waits until there was no confirmation for the length of the lease.
+async fn expired(lease: Option<Duration>, mut confirmed: watch::Receiver<()>) {
+    let Some(lease) = lease else { return pending().await };
+    while matches!(timeout(lease, confirmed.changed()).await, Ok(Ok(()))) {}
 }
 
 /// Passes requests and messages on. If the program ends by itself, this returns the reason.
@@ -220,6 +244,19 @@ mod tests {
         let expected =
             [('b', Outcome::Done(Ok(vec![0.into()]))), ('a', Outcome::Delayed(STALLED.into()))];
         assert_eq!(news(script).await, expected);
+    }
+
+    #[tokio::test]
+    async fn a_process_ends_with_its_lease() {
+        let (command, lease) =
+            (("/bin/sh", ["-c", "read a; read b"]), Some(Duration::from_millis(50)));
+        let mut worker = Worker { lease, command, ..Worker::new(2) };
+        worker.start('a', Request { key: "a".into(), commands: Vec::new() }, CONNECT);
+        timeout(CONNECT, worker.finished()).await.unwrap();
+        assert_eq!(
+            worker.news(),
+            [('a', Outcome::Unreachable(CephError::Unconfirmed.to_string()))]
+        );
     }
 
     #[tokio::test]
