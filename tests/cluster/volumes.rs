@@ -67,11 +67,39 @@ pub(crate) fn a_disk_outlives_its_image(node: &Container<'_>) -> Result<()> {
     node.shell(&format!("{PROGRAM} libvirt export {VOLUME} > {DATA}.disk"))?;
     node.shell(&format!("cmp --bytes={LENGTH} {DATA} {DATA}.disk && rm {DATA} {DATA}.disk"))?;
 
+    a_repeated_rollback_leaves_no_newer_object(node)?;
     remove_with_snapshots(node, &volume)?;
     let trash = node.shell("timeout 60 rbd --id libvirt trash ls --all machines")?;
     ensure!(trash.trim().is_empty(), "Ceph keeps an image that no disk needs: {trash}");
     say("a disk was cloned from an image and removed after it", begin);
     Ok(())
+}
+
+/// Begins with the state after an interruption: the disk has an object that its object map lacks.
+fn a_repeated_rollback_leaves_no_newer_object(node: &Container<'_>) -> Result<()> {
+    let run = |command| -> Result<()> {
+        let answers = ask(node, &[Command::Group { name: "vm-test".into(), command }])?;
+        ensure!(answers == [Reply::Answer(Value::Null)], "{answers:?}");
+        Ok(())
+    };
+    let (snapshot, members) = ("sunday".to_owned(), vec![VOLUME.to_owned()]);
+    let rbd = "timeout 60 rbd --id libvirt --pool machines";
+    let rados = "timeout 60 rados --id libvirt --pool machines";
+    let info: Value =
+        serde_json::from_str(&node.shell(&format!("{rbd} info --format json {VOLUME}"))?)?;
+    let id = info["id"].as_str().context("the disk has no ID")?;
+    let (map, object) =
+        (format!("rbd_object_map.{id} {DATA}"), format!("rbd_data.{id}.0000000000000003"));
+    run(GroupCommand::Take { snapshot: snapshot.clone(), members: members.clone() })?;
+    node.shell(&format!(
+        "{rados} get {map} && {rbd} bench --io-type write --io-size 4M --io-total 16M --io-threads 1 {VOLUME} \
+         && {rados} put {map} && rm {DATA} && {rados} stat {object} \
+         && {rbd} image-meta set {VOLUME} trilith.rollback begun"
+    ))?;
+    run(GroupCommand::Rollback { snapshot, members })?;
+    let found = node.shell(&format!("{rados} stat {object} 2>&1 || true"))?;
+    ensure!(found.contains("No such file"), "{found}");
+    run(GroupCommand::Remove)
 }
 
 /// Takes snapshots of the disk, which refer to the image as well, and removes all of them with the disk.

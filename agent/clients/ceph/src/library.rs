@@ -160,6 +160,11 @@ unsafe extern "C" {
         each: Progress,
         argument: *mut c_void,
     ) -> c_int;
+    pub(super) fn rbd_rebuild_object_map(
+        image: Image,
+        each: Progress,
+        argument: *mut c_void,
+    ) -> c_int;
     pub(super) fn rbd_lock_acquire(image: Image, mode: c_int) -> c_int;
     pub(super) fn rbd_metadata_get(
         image: Image,

@@ -44,6 +44,14 @@ impl Volume<'_> {
         if code == -libc::EINVAL { Ok(()) } else { done(code) }
     }
 
+    /// Looks up each object, and enters those that exist in the object map. It is no error if there is no map.
+    pub fn rebuild_object_map(&self) -> io::Result<()> {
+        let (each, meter) = self.pool.meter.callback();
+        // SAFETY: the volume is open, and the meter outlives the call.
+        let code = unsafe { library::rbd_rebuild_object_map(self.image, each, meter) };
+        if code == -libc::EINVAL { Ok(()) } else { done(code) }
+    }
+
     /// Reads an entry of the metadata with less than 256 bytes. A missing one is empty.
     pub fn metadata(&self, key: &str) -> io::Result<String> {
         let (key, mut value) = (CString::new(key)?, [0; 256]);

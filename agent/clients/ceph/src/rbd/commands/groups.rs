@@ -9,11 +9,13 @@ use serde_json::{Value, json};
 use trilith_core::cluster::vms::storage::GroupCommand;
 
 use super::{failed, unless};
-use crate::pool::{ORDER, Pool};
+use crate::pool::{Mode, ORDER, Pool};
 
 /// The name of a snapshot that is not complete yet, or that is being removed. The next command removes what is left of
 /// it.
 const UNFINISHED: &str = "unfinished";
+/// The key in the metadata of a volume that has a value from the beginning of a rollback until its end.
+const ROLLING_BACK: &str = "trilith.rollback";
 
 /// Carries out one command and returns its answer.
 pub(super) fn carry_out(pool: &Pool, group: &str, command: &GroupCommand) -> Result<Value, String> {
@@ -25,12 +27,7 @@ pub(super) fn carry_out(pool: &Pool, group: &str, command: &GroupCommand) -> Res
             taken.and(left).map_err(failed("take a snapshot of", group))?;
         }
         GroupCommand::Rollback { snapshot, members } => {
-            // Ceph does not count a rollback among the changes since a snapshot, so the next backup must read everything.
-            let done = members.iter().try_for_each(|it| pool.remove_bases(it, |_| true));
-            let done = done.and_then(|()| join(pool, group, members));
-            pool.meter.begin(members.iter().filter_map(|it| objects(pool, it, snapshot)).sum());
-            let done = done.and_then(|()| pool.roll_back_group(group, snapshot));
-            done.map_err(failed("roll back", group))?;
+            roll_back(pool, group, snapshot, members).map_err(failed("roll back", group))?;
         }
         GroupCommand::Drop { snapshot } => {
             remove(pool, group, snapshot).map_err(failed("remove a snapshot of", group))?;
@@ -47,6 +44,31 @@ pub(super) fn carry_out(pool: &Pool, group: &str, command: &GroupCommand) -> Res
         }
     }
     Ok(Value::Null)
+}
+
+/// librbd restores the object map first, and skips objects that neither the volume's nor the snapshot's map has. After an
+/// interruption, it would so keep the objects that were created since the snapshot, unless the map is rebuilt.
+fn roll_back(pool: &Pool, group: &str, snapshot: &str, members: &[String]) -> io::Result<()> {
+    // Ceph does not count a rollback among the changes since a snapshot, so the next backup must read everything.
+    members.iter().try_for_each(|it| pool.remove_bases(it, |_| true))?;
+    join(pool, group, members)?;
+    // Until the rollback itself begins, progress shows as 0 %.
+    pool.meter.begin(u64::MAX);
+    for name in members {
+        let volume = pool.volume(name, Mode::Write)?.ok_or(ErrorKind::NotFound)?;
+        if volume.metadata(ROLLING_BACK)?.is_empty() {
+            volume.set_metadata(ROLLING_BACK, "begun")?;
+        } else {
+            volume.rebuild_object_map()?;
+        }
+    }
+    pool.meter.begin(members.iter().filter_map(|it| objects(pool, it, snapshot)).sum());
+    pool.roll_back_group(group, snapshot)?;
+    for name in members {
+        let volume = pool.volume(name, Mode::Write)?.ok_or(ErrorKind::NotFound)?;
+        volume.set_metadata(ROLLING_BACK, "")?;
+    }
+    Ok(())
 }
 
 /// The number of objects that a volume had room for at a snapshot; `None`: it cannot be read.
