@@ -25,7 +25,8 @@ const RADOS: &str = "/usr/lib/trilith/trilith-rados";
 const MONITORS: Duration = Duration::from_secs(10);
 /// The longest time without progress of commands for volumes. Without a quorum of monitors, librados would wait for ever.
 const LIMIT: Duration = Duration::from_mins(2);
-/// The same for uploads. `qemu-img` reports only each percent of a conversion.
+/// The same for uploads. `qemu-img` reports only each percent of a conversion, and nothing during a check, which reads
+/// only the tables of an image.
 const UPLOAD: Duration = Duration::from_hours(1);
 /// Maximum length of an error message, in bytes.
 const LONGEST: u64 = 4096;
@@ -182,6 +183,8 @@ async fn read_all(
 pub(crate) struct Import {
     running: Running,
     input: ChildStdin,
+    /// Whether the program has not taken some bytes in time.
+    is_late: bool,
 }
 
 impl Import {
@@ -205,19 +208,25 @@ impl Import {
             let source = io::ErrorKind::BrokenPipe.into();
             return Err(ProgramError::Talk { program: PROGRAM, source });
         };
-        Ok(Self { running, input })
+        Ok(Self { running, input, is_late: false })
     }
 
-    /// Writes the next bytes. If the program has ended, [`Self::end`] returns the reason.
+    /// Writes the next bytes. After an error, [`Self::end`] returns the reason.
     pub(crate) async fn write(&mut self, data: &Bytes) -> io::Result<()> {
-        self.input.write_all(data).await
+        let written = timeout(UPLOAD, self.input.write_all(data)).await;
+        self.is_late |= written.is_err();
+        written?
     }
 
     /// Waits until all bytes are stored.
     pub(crate) async fn end(self) -> Result<(), ProgramError> {
-        let Self { running, input } = self;
+        let Self { running, input, is_late } = self;
+        if is_late {
+            // The program would take the end of its input for the end of the file.
+            return Err(ProgramError::Late(UPLOAD));
+        }
         drop(input);
-        running.end().await
+        timeout(UPLOAD, running.end()).await.map_err(|_| ProgramError::Late(UPLOAD))?
     }
 }
 
@@ -290,6 +299,17 @@ mod tests {
         assert_eq!(receive(output).await.unwrap(), [Reply::Answer(1.into())]);
         let (_silent, output) = tokio::io::duplex(64);
         assert!(matches!(receive(output).await, Err(ProgramError::Late(_))));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_import_ends_if_its_program_is_stuck() {
+        for (length, fits) in [(0, true), (4 << 20, false)] {
+            let mut running = Running::start("/bin/sleep", &["60"], Stdio::null()).unwrap();
+            let input = running.child.stdin.take().unwrap();
+            let mut import = Import { running, input, is_late: false };
+            assert_eq!(import.write(&Bytes::from(vec![0_u8; length])).await.is_ok(), fits);
+            assert!(matches!(import.end().await, Err(ProgramError::Late(_))));
+        }
     }
 
     #[tokio::test(start_paused = true)]
