@@ -38,6 +38,7 @@ fn block(lab: &Lab, disk: &str) -> Result<()> {
     let copy = format!("rbd cp {disk} stuck/base");
     let pool = "ceph osd pool create stuck 1 1 --autoscale-mode=off";
     ceph(lab, &[pool, "rbd pool init stuck", &copy, "rbd snap create stuck/base@it"])?;
+    node.until("VMs may use the pool", PATIENCE, || ceph(lab, &["rbd --id libvirt ls stuck"]))?;
     node.until("the disk is closed", PATIENCE, || ceph(lab, &[&format!("rbd rm {disk}")]))?;
     let clone = format!("rbd clone --rbd-default-clone-format 2 stuck/base@it {disk}");
     ceph(lab, &[&clone, "ceph osd pool set stuck size 10", "ceph osd pool set stuck min_size 10"])?;
