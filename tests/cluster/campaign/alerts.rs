@@ -47,7 +47,7 @@ fn each_fault_is_one_alert_with_its_cause_and_its_end() -> Result<()> {
 fn causes(kind: Kind) -> Vec<String> {
     let words: &[&str] = match kind {
         Kind::Handover | Kind::Move => &[],
-        // The others fence such a node, and it restarts.
+        // The alert is the same whether the node is fenced or, without VMs, only silent.
         Kind::KeeperDeaf => &["lost the lease"],
         Kind::Stopped(unit) | Kind::Killed(unit) => &[unit.trim_end_matches('*')],
         Kind::LosesUpstream => &["lost the upstream network"],

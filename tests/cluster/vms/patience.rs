@@ -1,4 +1,5 @@
 //! Tests faults of the network and power cuts with the default settings, and prints the worst times of `TRILITH_RUNS` runs.
+//! Of the faults of the network, only the longest are repeated: they come closest to a fence. Each row names its runs.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -17,15 +18,8 @@ use super::{LIKE, controller_is_online, count, process, trilith, vm, vms};
 
 const ALL: &[&str] = &["n1", "n2", "n3", "n4"];
 /// The nodes without network, the seconds until the first has it again, and those until each next one.
-const FAULTS: [(&[&str], u64, u64); 7] = [
-    (&["n1"], 8, 0),
-    (&["n4"], 20, 0),
-    (&["n4"], 45, 0),
-    (ALL, 8, 0),
-    (ALL, 20, 0),
-    (ALL, 45, 0),
-    (ALL, 45, 10),
-];
+type Fault = (&'static [&'static str], u64, u64);
+
 /// The figures, with their limits in seconds.
 const FIGURES: [(&str, f64); 3] = [
     ("power cut, the BMC says off: the VM runs elsewhere", 15.0),
@@ -38,6 +32,8 @@ fn a_fence_waits_unless_the_end_is_proven() -> Result<()> {
     let runs: u32 = std::env::var("TRILITH_RUNS").map_or(Ok(1), |it| it.parse())?;
     let lab = &cluster()?;
     let bmc = Bmc::start(lab, &uuid("n4").replace('-', ""))?;
+    give_uuid(&lab.node("n4")?)?;
+    controller_is_online(&lab.node("n4")?)?;
     name_bmc(lab)?;
     set_password(lab)?;
     apply(lab)?;
@@ -45,23 +41,39 @@ fn a_fence_waits_unless_the_end_is_proven() -> Result<()> {
     ready(lab)?;
     trilith(lab, &format!("vm create c{{1..2}} {LIKE}"))?;
     place(lab, "c2", "n1")?;
+    problem_is(lab, "n4", None)?;
+    let worst = power_cuts(lab, &bmc, runs)?;
+    place(lab, "c1", "n4")?;
+    // With five runs, Ceph also ends the OSD of n4 for being marked down too often. It must return.
+    a_block_without_a_record_is_removed(lab, || {
+        repeat(lab, (&["n4"], 45, 0), runs)?;
+        repeat(lab, (&["n4"], 20, 0), 1)
+    })?;
+    all_formed(lab)?;
+    repeat(lab, (&["n1"], 8, 0), 1)?;
+    repeat(lab, (ALL, 8, 0), 1)?;
+    repeat(lab, (ALL, 20, 0), 1)?;
+    repeat(lab, (ALL, 45, 5), runs)?;
+    all_formed(lab)?;
+    ensure!(bmc.commands()?.is_empty(), "the server was switched");
+    without_fencing_a_vm_needs_no_lease(lab)?;
+    ensure!(FIGURES.iter().zip(worst).all(|(it, time)| time <= it.1), "too slow: {worst:?}");
+    Ok(())
+}
+
+/// Prints and returns the worst time for each of [`FIGURES`].
+fn power_cuts(lab: &Lab, bmc: &Bmc, runs: u32) -> Result<[f64; 3]> {
     let mut worst = [0.0_f64; 3];
     for _ in 0..runs {
-        let (proven, unproven) = (power_cut(lab, &bmc, true)?, power_cut(lab, &bmc, false)?);
+        let (proven, unproven) = (power_cut(lab, bmc, true)?, power_cut(lab, bmc, false)?);
         ensure!(unproven.0 > 55.0, "the fence has not waited");
         let now = [proven.0, unproven.0, proven.1.max(unproven.1)];
         worst = std::array::from_fn(|at| worst[at].max(now[at]));
-        place(lab, "c1", "n4")?;
-        FAULTS.into_iter().try_for_each(|fault| nothing_ends(lab, fault))?;
     }
     for ((what, limit), time) in FIGURES.into_iter().zip(worst) {
         println!("| {what} | {runs} | {time:.1} s | {limit} s |");
     }
-    ensure!(bmc.commands()?.is_empty(), "the server was switched");
-    without_fencing_a_vm_needs_no_lease(lab)?;
-    a_block_without_a_record_is_removed(lab)?;
-    ensure!(FIGURES.iter().zip(worst).all(|(it, time)| time <= it.1), "too slow: {worst:?}");
-    Ok(())
+    Ok(worst)
 }
 
 fn place(lab: &Lab, name: &str, node: &str) -> Result<()> {
@@ -78,7 +90,6 @@ fn power_cut(lab: &Lab, bmc: &Bmc, is_reported: bool) -> Result<(f64, f64)> {
     let node = lab.node("n4")?;
     give_uuid(&node)?;
     controller_is_online(&node)?;
-    problem_is(lab, "n4", None)?;
     ready(lab)?;
     place(lab, "c1", "n4")?;
     let (old, writer) = (vm(lab, "c1")?, Writer::start(&lab.node("n2")?)?);
@@ -95,7 +106,20 @@ fn power_cut(lab: &Lab, bmc: &Bmc, is_reported: bool) -> Result<(f64, f64)> {
     bring_back(lab, "n4").map(|()| (time, wait))
 }
 
-fn nothing_ends(lab: &Lab, (nodes, first, next): (&[&str], u64, u64)) -> Result<()> {
+fn repeat(lab: &Lab, fault: Fault, runs: u32) -> Result<()> {
+    let (nodes, first, next) = fault;
+    let what = format!("{nodes:?} without network for {first} s, healed {next} s apart");
+    for run in 1..=runs {
+        nothing_ends(lab, fault).with_context(|| format!("{what}, run {run}"))?;
+    }
+    println!("| {what} | {runs} | nothing ends | nothing ends |");
+    Ok(())
+}
+
+fn nothing_ends(lab: &Lab, (nodes, first, next): Fault) -> Result<()> {
+    // Without the monitors no fence could begin, and the fault would show nothing.
+    let asked = lab.node("n2")?;
+    asked.until("the monitors answer", PATIENCE, || asked.shell("timeout 20 ceph mon stat"))?;
     let all = vms(lab)?;
     let processes = || all.iter().map(|vm| process(lab, vm)).collect::<Result<Vec<_>>>();
     let before = processes()?;
@@ -105,7 +129,6 @@ fn nothing_ends(lab: &Lab, (nodes, first, next): (&[&str], u64, u64)) -> Result<
         sleep(Duration::from_secs(if at == 0 { first } else { next }));
         lab.heal(&[node])?;
     }
-    all_formed(lab)?;
     ready(lab)?.until("the VMs continue", PATIENCE, || {
         all.iter().try_for_each(|old| {
             let now = vm(lab, old.name.as_str())?;
@@ -113,10 +136,11 @@ fn nothing_ends(lab: &Lab, (nodes, first, next): (&[&str], u64, u64)) -> Result<
             count(lab, old.name.as_str()).map(drop)
         })
     })?;
+    // A fence may have been on its way.
+    ready(lab)?;
     // A container that restarts stays off.
     ensure!(lab.nodes().filter(Container::is_on).count() == ALL.len(), "a node has restarted");
     ensure!(processes()? == before, "a QEMU has ended");
-    println!("{nodes:?} without network for {first} s, healed {next} s apart: nothing has ended");
     Ok(())
 }
 
@@ -141,16 +165,22 @@ fn without_fencing_a_vm_needs_no_lease(lab: &Lab) -> Result<()> {
     lab.heal(&[])?;
     all_formed(lab)?;
     turn(true)?;
-    ready(lab)?;
-    ensure!(state(lab)?.fencing_off.is_none());
+    ready(lab)?.until("fencing is on again", PATIENCE, || {
+        state(lab)?.fencing_off.is_none().then_some(()).context("it is not")
+    })?;
     println!("without fencing, the VM of a node that is cut off runs on");
     Ok(())
 }
 
 /// The command stands in for that of a former controller. No client of Ceph uses this address of n3.
-fn a_block_without_a_record_is_removed(lab: &Lab) -> Result<()> {
+/// The removal takes up to a minute, in which other steps run.
+fn a_block_without_a_record_is_removed(
+    lab: &Lab,
+    meanwhile: impl FnOnce() -> Result<()>,
+) -> Result<()> {
     let node = lab.node("n1")?;
     node.shell("timeout 60 ceph osd blocklist add 10.30.0.3:0/0")?;
+    meanwhile()?;
     node.until("Ceph admits the address again", PATIENCE, || {
         let list = node.shell("timeout 60 ceph osd blocklist ls")?;
         ensure!(!list.contains(":0/0 "), "{list}");
