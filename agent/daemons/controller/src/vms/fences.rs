@@ -136,8 +136,10 @@ impl Fences {
                 return Some(vec![record.replace(&fence)]);
             }
             _ if self.busy.contains(&node) => {}
-            (Step::Block, entry) => self.spawn(node, block(record, fence, entry.map(|it| it.name))),
-            (Step::Release, _) => self.spawn(node, release(record, fence)),
+            (Step::Block, entry) => {
+                self.in_ceph(node, block(record, fence, entry.map(|it| it.name)));
+            }
+            (Step::Release, _) => self.in_ceph(node, release(record, fence)),
             (Step::Elect, Some(entry)) => {
                 let election = stalls::elect(Arc::clone(election), entry.name);
                 self.spawn(node, async move {
@@ -156,6 +158,18 @@ impl Fences {
             _ => {}
         }
         None
+    }
+
+    /// Starts a task that waits for its turn at [`CEPH`].
+    fn in_ceph(
+        &mut self,
+        node: NodeId,
+        task: impl Future<Output = Result<Change, StepError>> + Send + 'static,
+    ) {
+        self.spawn(node, async move {
+            let _turn = CEPH.acquire().await;
+            task.await
+        });
     }
 
     /// Starts a task. After a failure there is no change, so that the step is decided again.
@@ -208,7 +222,6 @@ impl Record {
 }
 
 async fn block(record: Record, fence: Fence, name: Option<NodeName>) -> Result<Change, StepError> {
-    let _turn = CEPH.acquire().await;
     let down = stalls::down(name.as_slice()).await?;
     let daemons = down.into_iter().chain(name.as_ref().map(ceph::fail_manager)).collect();
     record.command(ceph::block(&fence), daemons).await?;
@@ -217,7 +230,6 @@ async fn block(record: Record, fence: Fence, name: Option<NodeName>) -> Result<C
 }
 
 async fn release(record: Record, fence: Fence) -> Result<Change, StepError> {
-    let _turn = CEPH.acquire().await;
     record.command(ceph::admit(&fence), Vec::new()).await?;
     info!("Ceph admits {:?} again", fence.addresses);
     Ok(Change::Delete { path: record.path, version: record.version })
@@ -274,5 +286,40 @@ impl Server {
     async fn ask(&self, device: Device, cut: bool) -> Result<bool, StepError> {
         let switch = self.open(device).await?;
         Ok(if cut { switch.switch_off().await.map(|()| false)? } else { switch.is_on().await? })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use super::*;
+
+    static RUNNING: AtomicUsize = AtomicUsize::new(0);
+    static MOST: AtomicUsize = AtomicUsize::new(0);
+
+    /// Stands in for the process that sends the commands.
+    async fn process(fails: bool) -> Result<Change, StepError> {
+        MOST.fetch_max(RUNNING.fetch_add(1, Ordering::Relaxed) + 1, Ordering::Relaxed);
+        tokio::task::yield_now().await;
+        RUNNING.fetch_sub(1, Ordering::Relaxed);
+        if fails {
+            return Err(CephError::Late(PAUSE).into());
+        }
+        Ok(Change::Delete { path: String::new(), version: 0 })
+    }
+
+    #[tokio::test]
+    async fn fences_of_a_rack_take_three_processes_and_pass_those_that_fail() {
+        let mut fences = Fences::default();
+        for number in 1..=20_u16 {
+            fences.in_ceph(NodeId::try_from(number).unwrap(), process(number <= 3));
+        }
+        let mut changes = 0;
+        while !fences.busy.is_empty() {
+            fences.finished().await;
+            changes += fences.results().len();
+        }
+        assert_eq!((changes, MOST.load(Ordering::Relaxed)), (17, 3));
     }
 }
