@@ -49,8 +49,10 @@ pub fn osds(node: &NodeName) -> Value {
 /// shutdown. Without it, the disks of all VMs would hang for half a minute.
 ///
 /// It needs no fence. An OSD that still runs can complete no write, and joins again when it learns of the command. Until
-/// then it may answer reads with old data, but only to a client that has not seen the new map, and so has not written
-/// since. A disk gets another writer only after a fence.
+/// its read lease ends, 16 s after its last contact, it may answer reads with old data: `definitely_dead` skips the wait
+/// for that. Only a client without the new map asks it, which is never the one that has written the newer data.
+///
+/// An OSD that is marked down six times in ten minutes exits. That counts as no crash, and its unit starts it again.
 pub fn down(answers: &[Value]) -> Option<Value> {
     let all = answers.iter().filter_map(|it| it["nodes"].as_array()).flatten();
     let ids: Vec<String> =
