@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::fencing::{self, Availability, Fence, Nodes};
 use crate::config::cluster_file::Config;
-use crate::types::names::NodeId;
+use crate::types::names::{NodeId, NodeName};
 use crate::types::problem::{Problem, problem};
 
 /// The state of keepers and fences.
@@ -34,9 +34,7 @@ impl Keepers {
 
     /// The state from an answer of the API.
     pub fn shown(state: &Availability, config: &Config) -> Self {
-        let works = config.coordinator_nodes().map(|node| {
-            (node.id, !state.silent.contains(&node.name) && !state.unprotected.contains(&node.name))
-        });
+        let works = config.coordinator_nodes().map(|node| (node.id, grants(state, &node.name)));
         let fences = config
             .nodes
             .values()
@@ -80,6 +78,12 @@ impl Keepers {
     }
 }
 
+/// Whether a coordinator grants leases. One whose cluster file turns fencing off is unprotected, but still grants them.
+fn grants(state: &Availability, name: &NodeName) -> bool {
+    let is_off = state.fencing_off.as_ref().is_some_and(|others| !others.contains(name));
+    !state.silent.contains(name) && (is_off || !state.unprotected.contains(name))
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
@@ -109,6 +113,14 @@ mod tests {
         assert_eq!(waiting([&misses, &well, &misses], None), [1, 3], "it hangs");
         assert_eq!(waiting([&well, &well, &idle], None), [1, 2], "it has no orders yet");
         assert!(waiting([&idle, &idle, &Value::Null], None).is_empty(), "no leases are used");
+    }
+
+    #[test]
+    fn coordinator_that_has_turned_fencing_off_does_not_hold_up_the_next() {
+        let names = ["n1", "n2"].map(|it| NodeName::try_from(it.to_owned()).unwrap());
+        let (unprotected, fencing_off) = (names.to_vec(), Some(names[1..].to_vec()));
+        let state = Availability { unprotected, fencing_off, ..Availability::default() };
+        assert_eq!(names.map(|it| grants(&state, &it)), [true, false]);
     }
 
     #[test]
