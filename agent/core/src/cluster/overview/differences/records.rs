@@ -9,8 +9,10 @@ use crate::cluster::vms::api::view::Nodes;
 use crate::cluster::vms::api::{ViewState, VmView};
 use crate::cluster::vms::format::NEWEST;
 use crate::cluster::vms::snapshots::Action;
+use crate::cluster::vms::snapshots::freezes::Freeze;
+use crate::cluster::vms::targets::Question;
 use crate::cluster::vms::volume::{Volume, VolumeState};
-use crate::cluster::vms::{FORMAT, Image, Vm, Volumes};
+use crate::cluster::vms::{FORMAT, Image, NodeVms, Vm, Volumes};
 use crate::node::vms::definition::macs;
 use crate::types::networks;
 use crate::types::vms::{Firmware, Power, UPSTREAM, volumes};
@@ -23,6 +25,8 @@ const UPLOAD: u64 = 1 << 20;
 const HOUR: u64 = 3600;
 /// The seconds for which one class of VMs delays the starts of the next one.
 const CLASS: u64 = 60;
+/// The seconds in which a node shuts down after its VMs.
+const END: u64 = 120;
 
 /// The work that VMs wait for. While it shrinks, a VM in its queue is not stuck.
 #[derive(Default)]
@@ -52,6 +56,8 @@ pub fn vms(all: &[(&Vm, VmView)], nodes: Nodes<'_>, now: u64) -> Vec<Difference>
             state(vm, view, &queues),
             request(vm, view, nodes, &queues),
             stated(vm, view),
+            unconfirmed(vm, nodes),
+            unfrozen(vm),
         ];
         found.map(|it| Some(it?.on(&view.node)))
     };
@@ -151,9 +157,52 @@ fn stated(vm: &Vm, view: &VmView) -> Option<Difference> {
     Some(if is_refusal { it.so(Urgency::Later, "the VM stays as it was") } else { it })
 }
 
-/// The nodes of the cluster file that do not report their VMs, or cannot set up their networks.
+/// Targets that stay on record after a move. The VM then gets no freeze, and waits for these nodes after a failure.
+fn unconfirmed(vm: &Vm, nodes: Nodes<'_>) -> Option<Difference> {
+    // Its own node answers only after its last migration.
+    let is_busy = nodes.reports.get(&vm.place.node).is_some_and(migrates);
+    let is_sought = matches!(vm.targets.question, Some(Question::Arrived(_)));
+    let id =
+        vm.targets.nodes.first().filter(|_| is_sought || !(is_busy || vm.open_move().is_some()))?;
+    let other = nodes.names.get(id).map_or_else(|| format!("node {id}"), ToString::to_string);
+    let text = format!("may be on {other}: no node confirms the result of its last move");
+    Some(Difference::of_vm(vm.name.as_str(), &text).lasting("targets", 0))
+}
+
+fn migrates(report: &NodeVms) -> bool {
+    !report.leaving.is_empty()
+}
+
+/// A failed freeze for the newest snapshot.
+fn unfrozen(vm: &Vm) -> Option<Difference> {
+    let is_wanted = vm.spec.freeze && vm.volumes != Volumes::Deleted;
+    let (name, _) = vm.freezes.last().filter(|it| is_wanted && it.1 == Freeze::Failed)?;
+    let text = format!("could not freeze its file systems for its newest snapshot {name}");
+    let it = Difference::of_vm(vm.name.as_str(), &text).lasting("freeze", 0);
+    Some(it.so(Urgency::Later, "that snapshot may be as after a power failure"))
+}
+
+/// The nodes that shut down and still answer. They wait for each other's VMs, and moves have their own limits.
+fn stopping(nodes: Nodes<'_>) -> Vec<Difference> {
+    let alive = nodes.reports.iter().filter(|(id, _)| nodes.alive.contains(id));
+    let all: Vec<&NodeVms> = alive.map(|it| it.1).filter(|it| it.stopping.is_some()).collect();
+    if all.iter().copied().any(migrates) {
+        return Vec::new();
+    }
+    let states = all.iter().flat_map(|it| it.vms.values());
+    let left = states.filter(|it| it.state.has_qemu()).count() as u64;
+    let difference = |NodeVms { name, .. }: &NodeVms| {
+        let text = format!("{name} does not complete its shutdown");
+        let command = format!("node {name} logs --unit trilith-shutdown");
+        let it = Difference::new("shutdown", Cause::Subject, &text, &command).on([name]);
+        Difference { left, ..it.lasting("", if left > 0 { HOUR } else { END }) }
+    };
+    all.into_iter().map(difference).collect()
+}
+
+/// The nodes of the cluster file that do not report their VMs, cannot set up their networks, or hang in their shutdown.
 pub fn nodes(nodes: Nodes<'_>) -> Vec<Difference> {
-    let mut all = Vec::new();
+    let mut all = stopping(nodes);
     for (id, name) in nodes.names {
         // The entry of a node that has never reported has no boot.
         let report = nodes.reports.get(id).filter(|it| !it.boot.is_empty());

@@ -4,11 +4,14 @@ use super::*;
 use crate::cluster::drain::Progress;
 use crate::cluster::overview::tests::answers;
 use crate::cluster::overview::{Answer, Vitals, overview};
+use crate::cluster::shutdown::Stopping;
 use crate::cluster::vms::api::VmView;
 use crate::cluster::vms::api::view::{Nodes, Revision};
 use crate::cluster::vms::decision::Stop;
 use crate::cluster::vms::decision::tests::{ID, id, node, started};
 use crate::cluster::vms::moves::requested;
+use crate::cluster::vms::snapshots::freezes::Freeze;
+use crate::cluster::vms::targets::{Question, Targets};
 use crate::cluster::vms::{NodeVms, Vm, Volumes};
 use crate::node::vms::definition::macs;
 use crate::types::status::{Details, NodeStatus, State, SubjectStatus, Values};
@@ -264,4 +267,36 @@ fn a_volume_must_be_complete_and_in_ceph() {
     let needed = records::needed(vm.iter(), [].iter(), [].iter());
     let lost = records::lost(&needed, &[format!("vm-{ID}-disk0"), "image-deleted".into()].into());
     assert!(lost.len() == 1 && lost[0].problem.text.starts_with("the VM web1 has lost data"));
+}
+
+#[test]
+fn a_node_must_confirm_a_place_after_its_last_migration() {
+    let mut it = Cluster::new();
+    it.vm.targets = Targets { nodes: [id(2)].into(), question: Some(Question::Stayed(1)) };
+    it.report().leaving = [(it.vm.id.clone(), id(3))].into();
+    it.shows(7200, WELL);
+    it.report().leaving.clear();
+    it.shows(WAIT - 1, WELL);
+    it.shows(1, "may be on n2");
+}
+
+#[test]
+fn a_failed_freeze_is_a_problem_until_the_next_snapshot() {
+    let mut it = Cluster::new();
+    for (result, text) in [(Freeze::Failed, "could not freeze"), (Freeze::Frozen, WELL)] {
+        it.vm.freezes.push(("before".to_owned().try_into().unwrap(), result));
+        it.shows(WAIT, text);
+    }
+}
+
+#[test]
+fn a_node_must_end_soon_after_the_vms_that_it_waits_for() {
+    let mut it = Cluster::new();
+    for number in [1, 4] {
+        it.reports.get_mut(&id(number)).unwrap().stopping = Some(Stopping::default());
+    }
+    it.shows(1800, WELL);
+    it.report().stopping = None;
+    it.shows(WAIT, WELL);
+    it.shows(120, "n4 does not complete its shutdown");
 }
