@@ -17,7 +17,7 @@ use crate::node::vms::definition::macs;
 use crate::types::networks;
 use crate::types::vms::{Firmware, Power, UPSTREAM, volumes};
 
-/// The bytes per second at which Ceph at least removes a volume, or returns it to a snapshot. It reports no progress.
+/// The bytes per second at which Ceph at least removes a volume. A rollback has the same time for each per cent.
 const RATE: u64 = 64 << 20;
 /// The same for the upload of a volume.
 const UPLOAD: u64 = 1 << 20;
@@ -108,10 +108,10 @@ fn state(vm: &Vm, view: &VmView, queues: &Queues) -> Option<Difference> {
     let (shown, goal) = (view.shown_state(), wanted.map_or("gone".into(), |it| it.to_string()));
     let why = view.problem.as_ref().map(|it| format!(": {it}")).unwrap_or_default();
     let text = format!("should be {goal}, but its state stays `{shown}`{why}");
-    let it =
-        Difference::of_vm(vm.name.as_str(), &text).lasting(&format!("{shown} {seconds}"), seconds);
+    // Each per cent of a rollback has its own timer.
+    let kind = format!("{shown} {seconds} {:?}", view.rollback);
+    let it = Difference::of_vm(vm.name.as_str(), &text).lasting(&kind, seconds);
     let left = queues.states.get(&view.state).copied().filter(|_| !is_started).unwrap_or_default();
-    let left = view.rollback.map_or(left, |percent| 100_u64.saturating_sub(percent.into()));
     let it = Difference { left, ..it };
     Some(if wanted == Some(ViewState::Running) && !view.unknown { it.outage() } else { it })
 }
@@ -124,8 +124,8 @@ fn request(vm: &Vm, view: &VmView, nodes: Nodes<'_>, queues: &Queues) -> Option<
     if view.state == ViewState::Running && seen.is_some_and(|it| it.live.done.frozen) {
         return Some(new("cannot write: its file systems stay frozen", 0).outage());
     }
-    // Other requests wait for a shutdown or a move.
-    if view.state == ViewState::Stopping {
+    // Other requests wait for a shutdown, a rollback or a move.
+    if view.state == ViewState::Stopping || view.rollback.is_some() {
         return None;
     }
     if vm.open_move().is_some() {

@@ -24,6 +24,7 @@ const WAIT: u64 = 60;
 struct Cluster {
     vm: Vm,
     has_record: bool,
+    rollback: Option<u8>,
     reports: BTreeMap<NodeId, NodeVms>,
     alive: BTreeSet<NodeId>,
     summaries: Vec<u16>,
@@ -36,6 +37,7 @@ impl Cluster {
         let mut it = Self {
             vm: started(Power::On),
             has_record: true,
+            rollback: None,
             reports: BTreeMap::new(),
             alive: (1..=4).map(id).collect(),
             summaries: vec![1, 2, 3],
@@ -82,6 +84,7 @@ impl Cluster {
         let names = self.answers.nodes.iter().map(|(id, it)| (*id, it.name.clone())).collect();
         let nodes = Nodes { names: &names, reports: &self.reports, alive: &self.alive };
         let view = VmView::new(&self.vm, Revision::default(), nodes);
+        let view = VmView { rollback: self.rollback, ..view };
         let vms = Vec::from_iter(self.has_record.then_some((&self.vm, view)));
         let recorded = Recorded {
             differences: [records::vms(&vms, nodes, 100), records::nodes(nodes)].concat(),
@@ -299,4 +302,16 @@ fn a_node_must_end_soon_after_the_vms_that_it_waits_for() {
     it.report().stopping = None;
     it.shows(WAIT, WELL);
     it.shows(120, "n4 does not complete its shutdown");
+}
+
+#[test]
+fn a_vm_may_be_preparing_while_its_rollback_makes_progress() {
+    let mut it = Cluster::new();
+    it.has(1, None);
+    (it.vm.volumes, it.vm.place.start) = (Volumes::Wanted, None);
+    for percent in [None, Some(0), Some(1), Some(2)] {
+        it.rollback = percent;
+        it.shows(WAIT - 1, WELL);
+    }
+    it.shows(1, "stays `preparing`");
 }
