@@ -69,11 +69,15 @@ impl Message {
             let spacing = if line.starts_with(' ') { "None" } else { "Default" };
             json!({"type": "TextBlock", "text": line.trim(), "wrap": true, "spacing": spacing})
         });
-        let card = json!({"type": "AdaptiveCard", "version": "1.2", "body": lines.take(100).collect::<Value>()});
+        let card = json!({
+            "$schema": "http://adaptivecards.io/schemas/adaptive-card.json",
+            "type": "AdaptiveCard",
+            "version": "1.2",
+            "body": lines.take(100).collect::<Value>(),
+        });
         let mut body = self.plain();
         body["type"] = "message".into();
-        body["attachments"] =
-            json!([{"contentType": "application/vnd.microsoft.card.adaptive", "content": card}]);
+        body["attachments"] = json!([{"contentType": "application/vnd.microsoft.card.adaptive", "contentUrl": null, "content": card}]);
         body
     }
 
@@ -159,6 +163,7 @@ mod tests {
         let card = &teams["attachments"][0]["content"];
         assert!(teams["type"] == "message" && card["type"] == "AdaptiveCard");
         assert_eq!(card["body"][0]["text"], "[attic] 1 problem: n4 does not answer");
+        assert!(card["$schema"].is_string() && teams["attachments"][0].get("contentUrl").is_some());
         assert!(card.to_string().len() < 28_000);
         let discord = body("discord.com", "/api/webhooks/1/x", Event::New);
         assert!(discord["content"].as_str().unwrap().len() <= 2000);
