@@ -96,8 +96,14 @@ fn a_node_that_cannot_set_up_networks_is_an_alert(lab: &Lab) -> Result<()> {
 }
 
 fn an_emptied_target_fails_its_verification(lab: &Lab) -> Result<()> {
-    let line = format!("mount {DISK} /mnt; rm -r /mnt/lab/*");
-    run(lab.node("n3")?.command("unshare")?.args(["--mount", "sh", "-ec", &line]))?;
+    let remove = |files: &str| {
+        let line = format!("mount {DISK} /mnt; rm -r /mnt/lab/{files}");
+        run(lab.node("n3")?.command("unshare")?.args(["--mount", "sh", "-ec", &line]))
+    };
+    trilith(lab, "backup create one")?;
+    remove("seals/*/*.1.*")?;
+    refused(lab, "backup verify", "1 of 2 backups")?;
+    remove("*")?;
     refused(lab, "backup verify", "have disappeared")?;
     shows(lab, "backups on usb: backups of one")?;
     trilith(lab, "backup create")?;

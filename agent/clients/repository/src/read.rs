@@ -51,16 +51,25 @@ impl Repository {
                 && ([STATE, FILES].contains(&it.as_str()) || VmId::try_from((*it).clone()).is_ok())
         };
         let mut ids = self.ids(wanted.first().filter(is_series).map(String::as_str))?;
-        let series: Vec<&[BackupId]> =
-            ids.chunk_by(|one, other| one.series == other.series).collect();
-        let mut newest: Vec<Backup> =
-            parallel(&series, |ids| self.newest(ids))?.into_iter().flatten().collect();
+        let mut newest = self.newest_of_each(&ids)?;
         if wanted.is_empty() {
             return Ok(newest);
         }
         newest.retain(|it| wanted.contains(&it.name) || wanted.contains(&it.id.series));
         ids.retain(|id| newest.iter().any(|it| it.id.series == id.series));
         Ok(parallel(&ids, |id| self.describe(id))?.into_iter().flatten().collect())
+    }
+
+    /// The newest backup of each series, and the number of all backups. [`FILES`] changes without jobs, and does not count.
+    pub fn survey(&self) -> Result<(Vec<Backup>, usize)> {
+        let ids = self.ids(None)?;
+        Ok((self.newest_of_each(&ids)?, ids.iter().filter(|id| id.series != FILES).count()))
+    }
+
+    fn newest_of_each(&self, ids: &[BackupId]) -> Result<Vec<Backup>> {
+        let series: Vec<&[BackupId]> =
+            ids.chunk_by(|one, other| one.series == other.series).collect();
+        Ok(parallel(&series, |ids| self.newest(ids))?.into_iter().flatten().collect())
     }
 
     /// The newest backup of a series. If its seal is damaged, it gets the name from an older one.

@@ -71,8 +71,10 @@ fn run(line: &str, meter: Meter) -> Result<Value> {
     );
     let has_dump = matches!(&order, Order::Store(header, _) if header.series == STATE);
     let dump = has_dump.then(|| Dump::start(access.postgres)).transpose()?;
-    let is_question =
-        matches!(order, Order::List(_) | Order::Describe(_) | Order::State(_) | Order::Restore(..));
+    let is_question = matches!(
+        order,
+        Order::List(_) | Order::Survey | Order::Describe(_) | Order::State(_) | Order::Restore(..)
+    );
     anyhow::ensure!(
         is_question || access.target.from.is_none(),
         "the backups of another cluster are only read"
@@ -80,6 +82,7 @@ fn run(line: &str, meter: Meter) -> Result<Value> {
     let repository = target::open(&access, meter)?;
     Ok(match order {
         Order::List(wanted) => json!(repository.list(&wanted)?),
+        Order::Survey => json!(repository.survey()?),
         Order::Describe(id) => {
             let seal = repository.seal(&id)?;
             json!((

@@ -2,12 +2,13 @@
 //! like a new one.
 //!
 //! It has the newest backup of each series. The retention never deletes that one, so only a person's job may remove it.
+//! Older backups are only counted: their number must not fall without a job.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::jobs::{Job, Work};
+use super::jobs::{Job, Queue, Work};
 use super::{Backup, BackupId};
 use crate::cluster::history::line;
 use crate::cluster::overview::Cause;
@@ -30,8 +31,27 @@ pub struct Inventory {
     /// The address of the target. Another address begins with an empty inventory.
     location: String,
     series: BTreeMap<String, Newest>,
+    #[serde(default)]
+    count: Count,
     /// Why the last listing has failed.
     problem: Option<String>,
+}
+
+/// The number of all backups since the last job that may have deleted some.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Count {
+    /// The [`writers`] that it includes.
+    jobs: BTreeSet<String>,
+    most: usize,
+    found: usize,
+}
+
+/// The IDs of the jobs that may have added or deleted backups; `None`: one is open. `complete`: an open job whose work is done.
+pub fn writers(jobs: &[&Job], complete: Option<&str>) -> Option<BTreeSet<String>> {
+    let id = |it: &&Job| {
+        (!it.is_open() || complete == Some(it.view.id.as_str())).then(|| it.view.id.clone())
+    };
+    jobs.iter().filter(|it| it.work.queue() == Queue::Write).map(id).collect()
 }
 
 /// The newest backup of a series.
@@ -52,7 +72,15 @@ impl Inventory {
         let location = target.location.to_string();
         let stored = stored.filter(|it| it.location == location && target.from.is_none());
         let series = stored.map(|it| it.series.clone()).unwrap_or_default();
-        Self { format: FORMAT, location, series, problem: None }
+        let count = stored.map(|it| it.count.clone()).unwrap_or_default();
+        Self { format: FORMAT, location, series, count, problem: None }
+    }
+
+    /// Notes the number of all backups. `jobs`: the [`writers`], which must be the same before and after the listing.
+    pub fn count(&mut self, found: usize, jobs: BTreeSet<String>) {
+        let most =
+            if jobs.is_subset(&self.count.jobs) { self.count.most.max(found) } else { found };
+        self.count = Count { jobs, most, found };
     }
 
     /// Notes that the target cannot be listed.
@@ -100,11 +128,15 @@ impl Inventory {
     /// Describes the backups that have disappeared.
     pub fn loss(&self) -> Option<String> {
         let mut lost = self.series.values().filter(|it| it.missed.is_some());
-        let first = &lost.next()?.name;
-        let more = Some(lost.count()).filter(|it| *it > 0).map(|it| format!(" and {it} more"));
+        let Count { most, found, .. } = self.count;
+        let which = match (lost.next(), lost.count()) {
+            (Some(first), 0) => format!("backups of {}", first.name),
+            (Some(first), more) => format!("backups of {} and {more} more", first.name),
+            (None, _) if found < most => format!("{} of {most} backups", most - found),
+            (None, _) => return None,
+        };
         Some(format!(
-            "backups of {first}{} have disappeared from the target: bring them back, or run `trilith backup create`",
-            more.unwrap_or_default()
+            "{which} have disappeared from the target: bring them back, or run `trilith backup create`"
         ))
     }
 }

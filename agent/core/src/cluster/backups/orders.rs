@@ -23,6 +23,8 @@ pub type Request = (BackupName, Order);
 pub enum Order {
     /// Lists the backups of the series with these IDs or names; without any, the newest one of each series.
     List(Vec<String>),
+    /// Returns the newest backup of each series, and the number of all backups that jobs have made.
+    Survey,
     /// Returns the [`Header`] of a backup, and the size of each part in bytes.
     Describe(BackupId),
     /// Returns the [`State`](super::State) in a backup.

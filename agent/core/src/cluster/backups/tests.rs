@@ -222,3 +222,23 @@ fn a_silent_target_and_a_schedule_without_jobs_are_differences() {
         [0, 1]
     );
 }
+
+#[test]
+fn the_number_of_backups_may_fall_only_with_a_job() {
+    let mut it = inventory::Inventory::of(&settings().targets[&name("nas")], None);
+    let [first, second] = [1, 2].map(|at| done(Work::Schedule(name("nightly")), at));
+    let (verify, open) = (job(Work::Verify, 3), job(Work::Backup([].into()), 4));
+    let mut has_loss = |found: usize, jobs: &[&Job]| {
+        it.count(found, inventory::writers(jobs, None).unwrap());
+        it.loss().is_some()
+    };
+    assert!(!has_loss(9, &[&first]));
+    assert!(!has_loss(7, &[&first, &second]));
+    assert!(has_loss(5, &[&first, &second]));
+    assert!(has_loss(5, &[&second, &verify]));
+    assert!(!has_loss(7, &[&second]));
+    assert_eq!(
+        [None, Some("4")].map(|id| inventory::writers(&[&open], id).is_some()),
+        [false, true]
+    );
+}

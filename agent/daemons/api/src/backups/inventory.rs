@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use trilith_core::cluster::backups::Backup;
-use trilith_core::cluster::backups::inventory::{Inventory, PREFIX};
+use trilith_core::cluster::backups::inventory::{Inventory, PREFIX, writers};
 use trilith_core::cluster::backups::jobs::{self, AUTOMATIC};
 use trilith_core::cluster::backups::orders::Order;
 use trilith_core::cluster::vms::{FORMAT, TREE};
@@ -37,20 +37,25 @@ pub(super) async fn watch(api: Shared, name: BackupName) {
         let is_own = jobs::runner(target, None, &alive(&api, &records)) == Some(api.settings.node);
         let begin = Instant::now();
         if is_own && (begin >= next || last != known) {
-            let listed = update(&call, &name).await;
+            let listed = update(&call, &name, None).await;
             let pause = listed.map_or(PAUSE / 2, |_| pause.max(begin.elapsed() * REST));
             (next, known) = (Instant::now() + pause, last);
         }
     }
 }
 
-/// Lists a target and stores the result, also a failure. Returns the [loss](Inventory::loss).
-pub(super) async fn update(call: &Call, name: &BackupName) -> Result<Option<String>, Failure> {
+/// Lists a target and stores the result, also a failure. Returns the [loss](Inventory::loss). `complete`: see [`writers`].
+pub(super) async fn update(
+    call: &Call,
+    name: &BackupName,
+    complete: Option<&str>,
+) -> Result<Option<String>, Failure> {
     let Some(target) = call.api.settings.backups.targets.get(name) else { return Ok(None) };
     let version = |records: &Records| records.inventories.get(name.as_str()).map(|it| it.version);
     loop {
         let before = version(&*call.records()?);
-        let list = worker::ask::<Vec<Backup>>(name, &Order::List(Vec::new())).await;
+        let earlier = writers(&jobs_of(&*call.records()?, name), complete);
+        let list = worker::ask::<(Vec<Backup>, usize)>(name, &Order::Survey).await;
         let records = call.records()?;
         // Another listing was stored meanwhile, and may be newer than this one.
         if version(&records) != before {
@@ -60,8 +65,13 @@ pub(super) async fn update(call: &Call, name: &BackupName) -> Result<Option<Stri
         let mut new = Inventory::of(target, stored);
         let has_vm = |series: &str| records.vms.keys().any(|id| id.as_str() == series);
         match &list {
-            Ok(list) => new.follow(list, &jobs_of(&records, name), has_vm, now()),
+            Ok((list, _)) => new.follow(list, &jobs_of(&records, name), has_vm, now()),
             Err(error) => new.fail(&error.to_string()),
+        }
+        let calm =
+            writers(&jobs_of(&records, name), complete).filter(|it| earlier.as_ref() == Some(it));
+        if let (Ok((_, found)), Some(ids)) = (&list, calm) {
+            new.count(*found, ids);
         }
         if stored.is_none_or(|it| *it != new && it.format <= FORMAT) {
             let put = || call.api.put(format!("{TREE}/{PREFIX}{name}"), &new, before);

@@ -78,7 +78,7 @@ pub(super) async fn run(api: &Shared, job: Job) -> Result<(), Failure> {
             let copied = copy::all(&run).await;
             if copied.is_ok() {
                 // The new backups are on record before the job ends. A failure is stored in the same record.
-                let _ = inventory::update(&run.call, &view.target).await;
+                let _ = inventory::update(&run.call, &view.target, Some(view.id.as_str())).await;
             }
             copied
         }
@@ -107,7 +107,7 @@ async fn verify(run: &Run) -> Result<(), Stop> {
         run.fail(&reason).await.map_err(Stop::Lost)?;
     }
     if let Some(loss) =
-        inventory::update(&run.call, &run.job.view.target).await.map_err(Stop::Failed)?
+        inventory::update(&run.call, &run.job.view.target, None).await.map_err(Stop::Failed)?
     {
         run.fail(&loss).await.map_err(Stop::Lost)?;
     }
