@@ -11,9 +11,10 @@ use serde::{Deserialize, Serialize};
 use super::jobs::{Job, Queue, Work};
 use super::{Backup, BackupId};
 use crate::cluster::history::line;
-use crate::cluster::overview::Cause;
 use crate::cluster::overview::differences::Difference;
+use crate::cluster::overview::{Cause, Urgency};
 use crate::cluster::vms::FORMAT;
+use crate::cluster::vms::snapshots::freezes::Freeze;
 use crate::cluster::vms::tasks::TaskState;
 use crate::types::backups::{Backups, Target};
 use crate::types::names::BackupName;
@@ -61,6 +62,9 @@ struct Newest {
     name: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     damage: Option<String>,
+    /// Whether its freeze has failed, and its VM still exists.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    unfrozen: bool,
     /// When it was first missed, in seconds since 1970-01-01 UTC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     missed: Option<u64>,
@@ -99,8 +103,9 @@ impl Inventory {
         has_vm: impl Fn(&str) -> bool,
         now: u64,
     ) {
-        let found = list.iter().cloned().map(|Backup { id, name, problem, .. }| {
-            (id.series.clone(), Newest { id, name, damage: problem, missed: None })
+        let found = list.iter().cloned().map(|Backup { id, name, problem, freeze, .. }| {
+            let unfrozen = freeze == Some(Freeze::Failed) && has_vm(&id.series);
+            (id.series.clone(), Newest { id, name, damage: problem, unfrozen, missed: None })
         });
         for (series, old) in std::mem::replace(&mut self.series, found.collect()) {
             let missed = old.missed.unwrap_or(now).min(now);
@@ -155,7 +160,12 @@ pub fn compare(name: &BackupName, inventory: Option<&Inventory>) -> Option<Diffe
         Some(format!("the newest backup of {} is damaged: {}", it.name, it.damage.as_ref()?))
     };
     let certain = it.loss().or_else(|| it.series.values().find_map(damage));
-    certain.map(|text| new(&text)).or_else(|| Some(new(it.problem.as_ref()?).lasting("silent", 0)))
+    let silent = it.problem.as_ref().map(|why| new(why).lasting("silent", 0));
+    let unfrozen = it.series.values().find(|it| it.unfrozen).map(|it| {
+        new(&format!("the freeze for the newest backup of {} has failed", it.name))
+            .so(Urgency::Later, "that backup may be as after a power failure")
+    });
+    certain.map(|text| new(&text)).or(silent).or(unfrozen)
 }
 
 /// The schedules that are due and have no job, whatever keeps them. Each may miss one period.

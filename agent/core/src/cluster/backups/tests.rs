@@ -242,3 +242,16 @@ fn the_number_of_backups_may_fall_only_with_a_job() {
         [false, true]
     );
 }
+
+#[test]
+fn a_failed_freeze_is_a_difference_while_its_vm_exists() {
+    let mut it = inventory::Inventory::of(&settings().targets[&name("nas")], None);
+    for (freeze, has_vm, differs) in
+        [("failed", true, true), ("failed", false, false), ("no-agent", true, false)]
+    {
+        let backup =
+            json!({"id": "a.1.1.i", "name": "web1", "size": 1, "added": 1, "freeze": freeze});
+        it.follow(&[serde_json::from_value(backup).unwrap()], &[], |_| has_vm, NOW);
+        assert_eq!(inventory::compare(&name("nas"), Some(&it)).is_some(), differs);
+    }
+}
