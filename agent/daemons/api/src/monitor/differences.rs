@@ -8,6 +8,7 @@ use tokio::time::{sleep, timeout};
 use trilith_core::cluster::backups::inventory;
 use trilith_core::cluster::overview::differences::{Difference, records as compare};
 use trilith_core::cluster::overview::{Cause, Urgency};
+use trilith_core::cluster::vms::format::NINTH;
 use trilith_core::cluster::vms::storage::Command;
 
 use crate::api::{Api, now};
@@ -88,8 +89,11 @@ fn stored(records: &Records, missing: &Missing) -> Vec<Difference> {
 
 fn backups(api: &Api, records: &Records) -> Vec<Difference> {
     let settings = &api.settings.backups;
+    // A coordinator with an earlier release lists no targets.
+    let is_listed = api.require(records, NINTH).is_ok();
     let targets = settings.targets.keys().filter_map(|name| {
-        inventory::compare(name, records.inventories.get(name.as_str()).map(|it| &it.value))
+        let stored = records.inventories.get(name.as_str()).map(|it| &it.value);
+        inventory::compare(name, stored).filter(|_| stored.is_some() || is_listed)
     });
     let jobs: Vec<_> = records.jobs.values().map(|it| &it.value).collect();
     let late = inventory::overdue(settings, &jobs, now());
