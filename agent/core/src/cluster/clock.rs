@@ -23,6 +23,8 @@ const PROBATION: i64 = 86_400;
 const FOLLOW: i64 = 300;
 /// The time after which missing answers are a problem.
 const SILENCE: i64 = 600;
+/// The time after the start of the service in which links and routes may still be coming up.
+const START: i64 = 120;
 
 /// The bases of all clocks at one moment. `None` stands for a source that does not answer.
 #[derive(Debug, Clone, Default)]
@@ -108,6 +110,12 @@ pub struct Time {
 /// Whether two clocks are so close that chrony corrects the rest.
 pub fn agree(one: i64, other: i64) -> bool {
     one.abs_diff(other) <= TOLERANCE
+}
+
+/// The pause before the next requests to the time servers, after their last answers. `age`: the running time of the service.
+pub fn poll(servers: &[Option<i64>], age: i64) -> u64 {
+    // The long pause is chrony's shortest interval.
+    if age < START && servers.iter().all(Option::is_none) { 4 } else { 64 }
 }
 
 fn support(base: i64, all: &[i64]) -> usize {
@@ -227,6 +235,11 @@ impl Clock {
                 *certain = Saved { passed: certain.passed + gap.length.min(length), gap: None };
             }
         }
+    }
+
+    /// The pause before the next readings. `age`: the running time of the service.
+    pub fn pause(&self, age: i64) -> u64 {
+        if self.is_confirmed && (self.met.is_some() || age >= START) { 10 } else { 1 }
     }
 
     /// The value to store for the next boot.

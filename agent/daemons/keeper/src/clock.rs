@@ -12,7 +12,7 @@ use nix::time::{ClockId, clock_settime};
 use sd_notify::NotifyState;
 use tokio::sync::watch;
 use trilith_clock::{STATE, published, system, uptime};
-use trilith_core::cluster::clock::{Clock, Readings, Saved, agree, ntp};
+use trilith_core::cluster::clock::{Clock, Readings, Saved, agree, ntp, poll};
 use trilith_core::config::secrets::certificate::Certificate;
 use trilith_core::node::render::chrony::Sources;
 use trilith_core::node::render::ports::NTP;
@@ -24,10 +24,6 @@ use crate::wire;
 const SAVED: &str = "/var/lib/trilith-clock/time.json";
 /// The seconds between two writes of it.
 const SAVE: i64 = 600;
-/// The seconds between two requests to a time server, as chrony's shortest interval.
-const POLL: u64 = 64;
-/// The seconds between two votes while the time is not confirmed, and afterwards.
-const PAUSES: (u64, u64) = (1, 10);
 
 /// Runs until the program is stopped. It restarts with chrony, so the sources are read once.
 pub(crate) fn run() -> Result<()> {
@@ -42,7 +38,7 @@ pub(crate) fn run() -> Result<()> {
     let publish = |it: &Clock| wire::store(STATE, it).context("cannot publish the time");
     publish(&clock)?;
     sd_notify::notify(&[NotifyState::Ready])?;
-    let (servers, mut due) = (follow(servers)?, 0);
+    let (servers, begin, mut due) = (follow(servers)?, uptime(), 0);
     loop {
         let coordinators = coordinators.iter().map(|host| base_of(host)).collect();
         let servers = servers.borrow().clone();
@@ -54,7 +50,7 @@ pub(crate) fn run() -> Result<()> {
             save(saved).unwrap_or_else(|error| eprintln!("cannot write {SAVED}: {error}"));
             due = readings.uptime + SAVE;
         }
-        pause(if clock.is_confirmed { PAUSES.1 } else { PAUSES.0 });
+        pause(clock.pause(readings.uptime - begin));
     }
 }
 
@@ -69,8 +65,10 @@ fn local() -> Readings {
 fn follow(servers: Vec<String>) -> io::Result<watch::Receiver<Vec<Option<i64>>>> {
     let (sender, bases) = watch::channel(vec![None; servers.len()]);
     thread::Builder::new().spawn(move || {
+        let begin = uptime();
         while sender.send(servers.iter().map(|host| base_of(host)).collect()).is_ok() {
-            pause(POLL);
+            let seconds = poll(&sender.borrow(), uptime() - begin);
+            pause(seconds);
         }
     })?;
     Ok(bases)

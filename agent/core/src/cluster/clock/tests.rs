@@ -97,6 +97,23 @@ fn one_time_server_steps_the_clocks_only_once() {
 }
 
 #[test]
+fn new_nodes_with_wrong_clocks_soon_follow_a_server_that_answers_late() {
+    for errors in [&[-50 * DAY][..], &[4000 * DAY], &[-50 * DAY; 3], &[DAY, -DAY, 8 * 3600]] {
+        let boot =
+            |it: &i64| Clock::boot(None, &Readings { own: RIGHT + it, ..Readings::default() });
+        let clocks = errors.iter().map(boot).collect();
+        let mut site = Site { clocks, off: 0, servers: vec![None], uptime: 0 };
+        site.run(30);
+        let pauses = |site: &Site, age| (poll(&site.servers, age), site.clocks[0].pause(age));
+        assert_eq!([pauses(&site, 30), pauses(&site, START)], [(4, 1), (64, 10)]);
+        site.servers = vec![Some(0)];
+        assert_eq!(site.run(20), vec![0; errors.len()]);
+        assert_eq!((pauses(&site, 50), site.clocks[0].fault), ((64, 10), None));
+        assert_eq!(site.run(2 * FOLLOW), vec![0; errors.len()]);
+    }
+}
+
+#[test]
 fn silent_time_servers_are_a_problem_after_ten_minutes() {
     for (servers, fault) in
         [(vec![None], Some(Fault::NoServer)), (vec![None, Some(0)], None), (vec![], None)]
