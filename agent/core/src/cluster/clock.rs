@@ -25,6 +25,8 @@ const FOLLOW: i64 = 300;
 const SILENCE: i64 = 600;
 /// The time after the start of the service in which links and routes may still be coming up.
 const START: i64 = 120;
+/// The time between two writes of the saved time.
+const SAVE: i64 = 600;
 
 /// The bases of all clocks at one moment. `None` stands for a source that does not answer.
 #[derive(Debug, Clone, Default)]
@@ -125,6 +127,15 @@ fn support(base: i64, all: &[i64]) -> usize {
 /// The base that most of `total` clocks have.
 fn shared(all: &[i64], total: usize) -> Option<i64> {
     all.iter().copied().find(|it| support(*it, all) > total / 2)
+}
+
+impl Saved {
+    /// Whether to write it over the stored value. After a step back, that one would set the next boot ahead again.
+    pub fn replaces(self, stored: Option<Self>) -> bool {
+        stored.is_none_or(|old| {
+            !agree(self.passed, old.passed) && !(0..SAVE).contains(&(self.passed - old.passed))
+        })
+    }
 }
 
 impl Readings {

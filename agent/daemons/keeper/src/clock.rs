@@ -22,8 +22,6 @@ use crate::wire;
 
 /// The file with the [`Saved`] time.
 const SAVED: &str = "/var/lib/trilith-clock/time.json";
-/// The seconds between two writes of it.
-const SAVE: i64 = 600;
 
 /// Runs until the program is stopped. It restarts with chrony, so the sources are read once.
 pub(crate) fn run() -> Result<()> {
@@ -38,7 +36,7 @@ pub(crate) fn run() -> Result<()> {
     let publish = |it: &Clock| wire::store(STATE, it).context("cannot publish the time");
     publish(&clock)?;
     sd_notify::notify(&[NotifyState::Ready])?;
-    let (servers, begin, mut due) = (follow(servers)?, uptime(), 0);
+    let (servers, begin, mut stored) = (follow(servers)?, uptime(), None);
     loop {
         let coordinators = coordinators.iter().map(|host| base_of(host)).collect();
         let servers = servers.borrow().clone();
@@ -46,9 +44,9 @@ pub(crate) fn run() -> Result<()> {
         clock.update(&readings);
         publish(&clock)?;
         step(readings.own, clock.base);
-        if let Some(saved) = clock.saved(readings.uptime).filter(|_| readings.uptime >= due) {
+        if let Some(saved) = clock.saved(readings.uptime).filter(|it| it.replaces(stored)) {
             save(saved).unwrap_or_else(|error| eprintln!("cannot write {SAVED}: {error}"));
-            due = readings.uptime + SAVE;
+            stored = Some(saved);
         }
         pause(clock.pause(readings.uptime - begin));
     }

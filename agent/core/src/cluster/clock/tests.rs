@@ -140,6 +140,14 @@ fn a_long_gap_counts_after_a_day_of_running_also_across_boots() {
 }
 
 #[test]
+fn the_time_is_saved_every_ten_minutes_and_after_a_step_back() {
+    let is_saved =
+        |change: i64| Saved { passed: SAVED.passed + change, gap: None }.replaces(Some(SAVED));
+    assert_eq!([-60, -1, SAVE - 1, SAVE].map(is_saved), [true, false, false, true]);
+    assert!(SAVED.replaces(None));
+}
+
+#[test]
 fn a_step_of_the_system_clock_does_not_reach_decisions() {
     let clock = &Site::boot(&[0]).clocks[0];
     let error = |system| clock.time(0, RIGHT + system).now.cast_signed() - RIGHT;
