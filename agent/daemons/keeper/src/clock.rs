@@ -38,7 +38,7 @@ pub(crate) fn run() -> Result<()> {
     sd_notify::notify(&[NotifyState::Ready])?;
     let (servers, begin, mut stored) = (follow(servers)?, uptime(), None);
     loop {
-        let coordinators = coordinators.iter().map(|host| base_of(host)).collect();
+        let coordinators = coordinators.iter().map(|host| base_of(host, ntp::clock)).collect();
         let servers = servers.borrow().clone();
         let readings = Readings { coordinates, coordinators, servers, ..local() };
         clock.update(&readings);
@@ -64,7 +64,7 @@ fn follow(servers: Vec<String>) -> io::Result<watch::Receiver<Vec<Option<i64>>>>
     let (sender, bases) = watch::channel(vec![None; servers.len()]);
     thread::Builder::new().spawn(move || {
         let begin = uptime();
-        while sender.send(servers.iter().map(|host| base_of(host)).collect()).is_ok() {
+        while sender.send(servers.iter().map(|host| base_of(host, ntp::time)).collect()).is_ok() {
             let seconds = poll(&sender.borrow(), uptime() - begin);
             pause(seconds);
         }
@@ -72,11 +72,14 @@ fn follow(servers: Vec<String>) -> io::Result<watch::Receiver<Vec<Option<i64>>>>
     Ok(bases)
 }
 
-fn base_of(host: &str) -> Option<i64> {
-    (host, NTP).to_socket_addrs().ok()?.find_map(ask).map(|time| time - uptime())
+/// Reads the time from the answer to a nonce.
+type Reader = fn(&[u8], u64) -> Option<i64>;
+
+fn base_of(host: &str, read: Reader) -> Option<i64> {
+    (host, NTP).to_socket_addrs().ok()?.find_map(|it| ask(it, read)).map(|time| time - uptime())
 }
 
-fn ask(server: SocketAddr) -> Option<i64> {
+fn ask(server: SocketAddr, read: Reader) -> Option<i64> {
     let socket = UdpSocket::bind(if server.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
     socket.set_read_timeout(Some(Duration::from_secs(1))).ok()?;
     socket.connect(server).ok()?;
@@ -84,7 +87,7 @@ fn ask(server: SocketAddr) -> Option<i64> {
     socket.send(&ntp::request(nonce)).ok()?;
     let length = socket.recv(&mut answer).ok()?;
     // An answer is outdated if this process has stood still.
-    ntp::time(&answer[..length], nonce).filter(|_| uptime() - begin <= 2)
+    read(&answer[..length], nonce).filter(|_| uptime() - begin <= 2)
 }
 
 /// Steps the system clock from one base to another. A container shares the clock of its host, and leaves it alone.

@@ -26,14 +26,21 @@ pub fn request(nonce: u64) -> Vec<u8> {
     [&[(4 << 3) | CLIENT][..], &[0; 39], &nonce.to_be_bytes()].concat()
 }
 
-/// The time in an answer, in seconds since 1970; `None`: it is for another request, or the server is not synchronised.
-pub fn time(answer: &[u8], nonce: u64) -> Option<i64> {
+/// The server's clock in an answer, in seconds since 1970; `None`: it is for another request.
+///
+/// This is the vote of a coordinator, whose chrony may report for minutes after its start that it is not synchronised.
+pub fn clock(answer: &[u8], nonce: u64) -> Option<i64> {
     let answer: &[u8; SIZE] = answer.first_chunk()?;
-    let (leap, mode, stratum) = (answer[0] >> 6, answer[0] & 7, answer[1]);
-    let is_valid = leap != 3 && mode == SERVER && (1..16).contains(&stratum);
+    let mode = answer[0] & 7;
     let seconds = i64::from(u32::from_be_bytes(*answer[40..].first_chunk()?));
-    (is_valid && answer[24..32] == nonce.to_be_bytes())
+    (mode == SERVER && seconds != 0 && answer[24..32] == nonce.to_be_bytes())
         .then_some((seconds - UNIX_EPOCH.cast_signed()).rem_euclid(1 << 32))
+}
+
+/// The same, but only from a server that is synchronised.
+pub fn time(answer: &[u8], nonce: u64) -> Option<i64> {
+    let (leap, stratum) = (*answer.first()? >> 6, *answer.get(1)?);
+    clock(answer, nonce).filter(|_| leap != 3 && (1..16).contains(&stratum))
 }
 
 /// The answer to a client's request; `now` is the time since 1970.

@@ -177,6 +177,8 @@ fn only_a_synchronised_answer_to_the_own_request_gives_a_time() {
         let answer = ntp::answer(&request, Duration::from_secs(time.cast_unsigned())).unwrap();
         assert_eq!((ntp::time(&answer, 7), ntp::time(&answer, 8)), (Some(time), None));
         assert_eq!(ntp::time(&answer[..47], 7), None);
+        let unsynchronised = [&[0xe4, 0], &answer[2..]].concat();
+        assert_eq!(ntp::clock(&unsynchronised, 7), Some(time), "a coordinator still votes");
         for start in [[0xe4, 2], [0x24, 0], [0x23, 2]] {
             assert_eq!(ntp::time(&[&start, &answer[2..]].concat(), 7), None);
         }
