@@ -27,8 +27,17 @@ fn a_wrong_clock_does_no_harm() -> Result<()> {
     prepare(&lab)?;
     is_ahead(&lab, 600)?;
     quorums_stay(&lab)?;
+    the_clock_of_the_host_is_out_of_reach(&lab)?;
     leases_outlast_steps(&lab)?;
     the_trash_outlasts_a_decider_that_is_ahead(&lab)
+}
+
+/// n2 is outvoted, but it tries no step, and has no right to one.
+fn the_clock_of_the_host_is_out_of_reach(lab: &Lab) -> Result<()> {
+    let node = lab.node("n2")?;
+    let pid = node.main_pid("trilith-clock.service")?;
+    node.shell(&format!("grep -x 'CapBnd:.0*' /proc/{pid}/status"))?;
+    node.shell("! journalctl --unit trilith-clock --grep 'was stepped|cannot step'").map(drop)
 }
 
 /// n2 has booted ten minutes ahead, and the lab does not let it correct its clock.
