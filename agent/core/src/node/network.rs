@@ -65,7 +65,7 @@ impl Subject for Network {
         addresses::remove(&view, &mut plan.steps);
         links::remove(&view, &mut plan);
         sysctls::host(&view, &mut plan.steps);
-        cards::set(&view, &mut plan.steps);
+        cards::set(&view, &mut plan);
         links::shrink(&view, &mut plan.steps);
         links::build(&view, &mut plan);
         addresses::add(&view, &mut plan);

@@ -9,8 +9,10 @@ use super::step::Step;
 use super::view::View;
 use crate::config::cluster_file::{Card, Fec};
 use crate::types::names::IfName;
+use crate::types::problem::Problem;
+use crate::types::subject::Plan;
 
-/// The values that were set, by the index of the link and the name of the setting.
+/// The values that were set or [refused](CardSetting::refusal), by the index of the link and the name of the setting.
 pub type SetCards = BTreeMap<u32, BTreeMap<String, String>>;
 
 /// One setting, as in `ethtool OPTION LINK NAME VALUE`.
@@ -28,17 +30,36 @@ pub struct CardSetting {
     pub value: &'static str,
 }
 
+impl CardSetting {
+    /// The entry in [`SetCards`] after a failure.
+    pub fn refusal(&self) -> String {
+        format!("refused {}", self.value)
+    }
+
+    fn problem(&self) -> Problem {
+        let Self { option, link, name, value, index: _ } = self;
+        let reason = format!(
+            "`ethtool {option} {link} {name} {value}` has failed; correct `card` in the cluster file"
+        );
+        Problem { object: link.to_string(), reason }
+    }
+}
+
 /// Makes the desired settings, and takes back those that are no longer desired.
-pub(super) fn set(view: &View, steps: &mut Vec<Step>) {
+///
+/// A refused setting is a problem and no step, because all services wait until the network has no steps left.
+pub(super) fn set(view: &View, plan: &mut Plan<Step>) {
     for logical in view.desired.links.keys() {
         let Some(seen) = view.seen(logical) else { continue };
         let card = view.desired.cards.get(logical).copied().unwrap_or_default();
         for (option, name, wanted, default) in settings(card, seen.driver.as_deref()) {
             let made = view.observed.cards.get(&seen.index).and_then(|it| it.get(name));
-            let value = wanted.unwrap_or(default);
-            if made.map_or(wanted.is_some(), |made| made != value) {
-                let (link, index) = (seen.name.clone(), seen.index);
-                steps.push(Step::SetCard(CardSetting { option, link, index, name, value }));
+            let (link, value) = (seen.name.clone(), wanted.unwrap_or(default));
+            let setting = CardSetting { option, link, index: seen.index, name, value };
+            if made == Some(&setting.refusal()) {
+                plan.problems.extend(wanted.map(|_| setting.problem()));
+            } else if made.map_or(wanted.is_some(), |made| made != value) {
+                plan.steps.push(Step::SetCard(setting));
             }
         }
     }
@@ -67,4 +88,28 @@ fn settings(Card { tso, gro, fec, firmware_lldp }: Card, driver: Option<&str>) -
         ("--set-fec", "encoding", fec, "auto"),
         ("--set-priv-flags", flag, is_set.map(word), "off"),
     ]
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::node::network::{Desired, Network, Observed};
+    use crate::types::subject::Subject as _;
+
+    #[test]
+    fn a_refused_setting_lets_the_network_settle() {
+        let count = |card: &str, made: &str| {
+            let links = "links: {p1: {kind: !nic {name: eth1}}}";
+            let desired: Desired =
+                serde_yaml::from_str(&format!("{links}\ncards:\n  p1: {card}")).unwrap();
+            let links =
+                "links: [{name: eth1, index: 1, kind: nic, up: true, carrier: true, group: 29810}]";
+            let mut observed: Observed = serde_yaml::from_str(links).unwrap();
+            observed.cards.entry(1).or_default().insert("encoding".into(), made.into());
+            let plan = Network::plan(&desired, &observed);
+            (plan.steps.len(), plan.problems.len())
+        };
+        assert_eq!(count("{fec: rs}", "refused rs"), (0, 1));
+        assert_eq!(count("{fec: baser}", "refused rs"), (1, 0));
+        assert_eq!(count("{}", "refused auto"), (0, 0));
+    }
 }

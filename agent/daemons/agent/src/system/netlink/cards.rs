@@ -18,10 +18,12 @@ pub(super) fn read() -> SetCards {
 
 pub(super) async fn set(setting: &CardSetting) -> Result<(), HostError> {
     let CardSetting { option, ref link, index, name, value } = *setting;
-    exec::run("ethtool", &[option, link.as_str(), name, value]).await?;
+    let result = exec::run("ethtool", &[option, link.as_str(), name, value]).await;
+    let made = if result.is_ok() { value.into() } else { setting.refusal() };
     let mut all = read();
-    all.entry(index).or_default().insert(name.into(), value.into());
+    all.entry(index).or_default().insert(name.into(), made);
     // Serializing plain values cannot fail.
     let text = serde_json::to_string(&all).unwrap_or_default();
-    Ok(Staged::new(Path::new(RECORD), &text, 0o600, Ids::us()).and_then(Staged::replace)?)
+    Staged::new(Path::new(RECORD), &text, 0o600, Ids::us()).and_then(Staged::replace)?;
+    Ok(result.map(drop)?)
 }
