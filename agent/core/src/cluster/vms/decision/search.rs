@@ -6,7 +6,7 @@ use super::{NodeView, View};
 use crate::cluster::vms::targets::{Question, Targets};
 use crate::cluster::vms::{NodeVms, Place, Start, Vm};
 use crate::types::names::NodeId;
-use crate::types::vms::{Ended, Power, RunState};
+use crate::types::vms::{Ended, Power, RunState, Seen};
 
 #[cfg(test)]
 mod tests;
@@ -80,8 +80,10 @@ pub(super) fn find<'a>(vm: &'a Vm, view: &'a View) -> Found<'a> {
 /// The new place of a VM that another node reports as running. A VM that moves is paused there until the old node has
 /// stopped it. `is_gone`: whether it is certain that its own node has no QEMU of it.
 fn moved(vm: &Vm, view: &View, is_gone: bool) -> Option<Found<'static>> {
+    // Only a VM that has run can have an error of a disk.
+    let running = elsewhere(vm, view)
+        .filter(|it| it.seen.state == RunState::Running || it.seen.live.disk_error);
     // The last report of a silent node may be older than a move from there.
-    let running = elsewhere(vm, view).filter(|it| *it.state == RunState::Running);
     let there = running.filter(|it| it.alive || is_gone).max_by_key(|it| it.alive)?;
     let mut nodes = vm.targets.nodes.clone();
     nodes.extend((!is_gone).then_some(vm.place.node));
@@ -93,7 +95,7 @@ fn moved(vm: &Vm, view: &View, is_gone: bool) -> Option<Found<'static>> {
 /// The nodes that may have got a VM which is not on its own node any more. `is_lost`: that node has not seen its end.
 fn suspects(vm: &Vm, view: &View, is_lost: bool, restarted: bool) -> BTreeSet<NodeId> {
     let mut nodes = vm.targets.nodes.clone();
-    let paused = elsewhere(vm, view).filter(|it| is_lost && *it.state == RunState::Paused);
+    let paused = elsewhere(vm, view).filter(|it| is_lost && it.seen.state == RunState::Paused);
     nodes.extend(paused.map(|there| there.node));
     let others = view.nodes.keys().filter(|id| **id != vm.place.node && view.is_member(**id));
     if view.has_old_nodes() {
@@ -140,7 +142,7 @@ struct There<'a> {
     node: NodeId,
     alive: bool,
     start: Start,
-    state: &'a RunState,
+    seen: &'a Seen,
 }
 
 /// The reports about the last start of a VM, except the one of the place in its record. All earlier starts are over.
@@ -151,7 +153,7 @@ fn elsewhere<'a>(vm: &'a Vm, view: &'a View) -> impl Iterator<Item = There<'a>> 
         let seen = report.vms.get(&vm.id).filter(|seen| !vm.place.is_over(seen.start))?;
         let start = Start { boot: report.boot.clone(), number: seen.start };
         let own = *id == vm.place.node && vm.place.start.as_ref() == Some(&start);
-        (!own).then_some(There { node: *id, alive: node.alive, start, state: &seen.state })
+        (!own).then_some(There { node: *id, alive: node.alive, start, seen })
     })
 }
 

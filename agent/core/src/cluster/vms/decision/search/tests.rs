@@ -204,3 +204,13 @@ fn a_frozen_qemu_continues_only_if_the_records_know_it() {
     let old = [(site.vm().id, Seen::new(2, RunState::Running))].into();
     assert!(confirmed(&site.0.vms, id(1), Some(&old)).is_empty());
 }
+
+#[test]
+fn a_vm_whose_disk_fails_on_its_arrival_is_restarted_there() {
+    let mut site = Site::moving();
+    site.sees(1, LEFT);
+    site.sees(2, RunState::Paused);
+    site.report(2).vms.values_mut().for_each(|seen| seen.live.disk_error = true);
+    let vm = site.settle();
+    assert_eq!((vm.place.node, vm.power), (id(2), Power::Cut));
+}
