@@ -259,7 +259,8 @@ fn decide(vm: &Vm, view: &View, wait: Option<Wait<'_>>) -> Option<Step> {
             )
         }
         Found::UnderWay => {
-            let grows = vm.volumes == Volumes::Wanted && !pauses(vm, view.now);
+            let is_due = vm.volumes == Volumes::Wanted && !pauses(vm, view.now);
+            let grows = is_due && snapshots::is_safe(vm, view);
             let next = moves::followed(under_way(vm, view), view);
             let changed = change(vm, volume::released(targets::followed(next, view), view));
             changed.or_else(|| grows.then(|| Step::Create(vm.id.clone())))

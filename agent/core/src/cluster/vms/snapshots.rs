@@ -198,8 +198,8 @@ pub(super) fn next(vm: &Vm, view: &View) -> Option<Step> {
     })
 }
 
-/// Whether a snapshot may be taken or deleted now. If not, one that is under way must be aborted: librbd asks QEMU for the
-/// lock of each disk, and blocks a QEMU for good whose watch has expired, 30 s after its last contact.
+/// Whether a snapshot may be taken or deleted now, or a disk extended. If not, such work must be aborted: librbd asks QEMU for
+/// the lock of each disk, and blocks a QEMU for good whose watch has expired, 30 s after its last contact.
 pub fn is_safe(vm: &Vm, view: &View) -> bool {
     let has_contact = |id: &NodeId| {
         let others = view.nodes.values().filter(|node| node.alive);

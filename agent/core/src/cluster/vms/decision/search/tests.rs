@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::*;
 use crate::cluster::drain::Move;
+use crate::cluster::vms::Volumes;
 use crate::cluster::vms::decision::tests::{ID, id, node, started, view, written};
 use crate::cluster::vms::decision::{Step, next};
 use crate::cluster::vms::format::{EIGHTH, NEWEST};
@@ -213,4 +214,13 @@ fn a_vm_whose_disk_fails_on_its_arrival_is_restarted_there() {
     site.report(2).vms.values_mut().for_each(|seen| seen.live.disk_error = true);
     let vm = site.settle();
     assert_eq!((vm.place.node, vm.power), (id(2), Power::Cut));
+}
+
+#[test]
+fn a_disk_grows_only_while_each_node_that_may_have_its_lock_answers() {
+    let mut site = Site::moving();
+    site.store(Vm { volumes: Volumes::Wanted, ..site.vm() });
+    assert_eq!(next(&site.0), [Step::Create(site.vm().id)]);
+    site.node(2).alive = false;
+    assert_eq!(next(&site.0), []);
 }
