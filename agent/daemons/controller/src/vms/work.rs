@@ -125,15 +125,19 @@ impl Work {
         }
     }
 
-    /// Interrupts the snapshots if one of them could cut its VM off from its disks. The others are repeated.
+    /// Interrupts each process with a job that could cut its VM off from its disks. The other jobs are repeated.
     pub(super) fn protect(&mut self, view: &View) {
-        let worker = &mut self.0[Lane::Snapshot as usize];
-        let is_safe =
-            |job: &Job| view.vms.get(&job.vm.id).is_none_or(|vm| snapshots::is_safe(vm, view));
-        if worker.jobs.running().all(|(job, _)| is_safe(job)) {
-            worker.confirm();
-        } else {
-            worker.interrupt();
+        let is_safe = |job: &Job| {
+            let vm = view.vms.get(&job.vm.id);
+            job.task == Task::Count || vm.is_none_or(|vm| snapshots::is_safe(vm, view))
+        };
+        for lane in [Lane::Quick, Lane::Snapshot] {
+            let worker = &mut self.0[lane as usize];
+            if worker.jobs.running().all(|(job, _)| is_safe(job)) {
+                worker.confirm();
+} else {
+worker.interrupt();
+            }
         }
     }
 
