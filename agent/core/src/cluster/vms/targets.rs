@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::decision::View;
-use super::format::NEWEST;
+use super::format::{self, NEWEST};
 use super::{Vm, snapshots};
 use crate::cluster::drain::Move;
 use crate::types::names::{NodeId, NodeName, VmId};
@@ -39,6 +39,16 @@ pub enum Question {
     Stayed(i64),
     /// To the targets, after the VM has disappeared from its own node: has it arrived?
     Arrived(i64),
+}
+
+impl Vm {
+    /// Removes the targets from a copy for a backup or a replica, so that older releases can use it.
+    pub fn forget_targets(&mut self) {
+        self.targets = Targets::default();
+        if self.format <= NEWEST {
+            self.format = format::least(self);
+        }
+    }
 }
 
 /// The migrations that a node may begin.

@@ -224,3 +224,10 @@ fn a_disk_grows_only_while_each_node_that_may_have_its_lock_answers() {
     site.node(2).alive = false;
     assert_eq!(next(&site.0), []);
 }
+
+#[test]
+fn a_move_does_not_raise_the_format_of_a_copy() {
+    let mut vm = Site::moving().vm();
+    vm.forget_targets();
+    assert_eq!(vm, started(Power::On));
+}
