@@ -59,6 +59,7 @@ pub(crate) async fn delete(
 /// The records of a VM, without the disks that it has got since a snapshot.
 pub(crate) fn saved(mut record: Vm, snapshot: &Snapshot, records: &Records) -> SavedVm {
     record.spec.disks.truncate(snapshot.volumes.iter().filter(|it| it.starts_with("disk")).count());
+    record.forget_targets();
     let volume = |part: &String| {
         records.volumes.values().map(|it| &it.value).find(|it| volumes::separate(&it.id) == *part)
     };
