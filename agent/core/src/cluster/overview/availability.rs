@@ -29,7 +29,7 @@ pub(super) fn problems(answers: &Answers) -> Vec<Attention> {
     if let Some(text) = state.without_fencing() {
         let others = state.fencing_off.as_deref().unwrap_or_default();
         let urgency = if others.is_empty() { Urgency::Later } else { Urgency::Risk };
-        let problem = problem("fencing", urgency, others, text, "availability");
+        let problem = problem("fencing", urgency, &[], text, "availability");
         all.push(Attention { expected: others.is_empty(), ..problem });
     } else if !state.unprotected.is_empty() && can_protect_all(answers) {
         let names: Vec<&str> = state.unprotected.iter().map(NodeName::as_str).collect();
