@@ -206,7 +206,7 @@ alerts:
     ops:
       mail: {server: "mail.example.net:587", encryption: starttls, secret: smtp, oauth: "https://login.example.net/token", from: cloud@example.net, to: [ops@example.net]}
     pager: {webhook: {secret: pager-url}, urgency: outage}
-    tickets: {webhook: {url: "https://tickets.example.net/hook", format: json, token: tickets}}
+    tickets: {webhook: {url: "https://tickets.example.net/hook", format: json, auth_secret: tickets}}
     nms: {snmp: {server: "nms.example.net:162", user: trilith, secret: snmp-traps}}
     siem: {syslog: {address: "siem.example.net:6514", protocol: syslog-tls}}
 

@@ -108,7 +108,7 @@ pub enum HookFormat {
     Text,
     /// Alerts for `/api/v2/alerts` of Alertmanager.
     Alertmanager,
-    /// Events for `/v2/enqueue`, with `token` as the routing key.
+    /// Events for `/v2/enqueue`, with `auth_secret` as the routing key.
     Pagerduty,
 }
 

@@ -111,7 +111,7 @@ fn refuse_secret(spot: Spot, spots: &mut Spots, problems: &mut Problems) {
     let by_text = holds_secret
         .then(|| error(spot, "this is a secret, and secrets must not be in the cluster file"));
     // A name in another spelling is no secret. The reader reports it.
-    let not_a_name = spots.key(spot) == Some("secret")
+    let not_a_name = matches!(spots.key(spot), Some("secret" | "auth_secret"))
         && SecretName::try_from(text.to_owned()).is_err()
         && known_requests::secret_name(text).is_none();
     let by_name = not_a_name.then(|| {

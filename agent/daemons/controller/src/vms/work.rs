@@ -135,8 +135,8 @@ impl Work {
             let worker = &mut self.0[lane as usize];
             if worker.jobs.running().all(|(job, _)| is_safe(job)) {
                 worker.confirm();
-} else {
-worker.interrupt();
+            } else {
+                worker.interrupt();
             }
         }
     }

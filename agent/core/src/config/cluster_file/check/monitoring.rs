@@ -126,9 +126,10 @@ fn mail(check: Check<'_>, (raw, spot): (&RawMail, Spot)) -> Option<Mail> {
 }
 
 fn webhook(check: Check<'_>, (raw, spot): (&RawHook, Spot)) -> Option<Webhook> {
-    let RawHook { url, secret, format, token } = raw;
+    let RawHook { url, secret, format, auth_secret: token } = raw;
     if format.get() == Some(&HookFormat::Pagerduty) && token.is_absent() {
-        check.tell(error(spot, "this format needs a routing key").help("write `token: NAME`"));
+        check
+            .tell(error(spot, "this format needs a routing key").help("write `auth_secret: NAME`"));
     }
     if url.is_absent() == secret.is_absent() {
         let help = "write `secret: NAME` for a URL with a key in it, otherwise `url: https://…`";

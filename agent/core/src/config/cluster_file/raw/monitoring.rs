@@ -74,7 +74,7 @@ pub(in crate::config::cluster_file) struct RawHook {
     /// Format of the body. Default: that of a well-known service at this URL, otherwise `json`.
     pub(in crate::config::cluster_file) format: Given<HookFormat>,
     /// Name of the secret with a bearer token, a whole `Authorization` value, or the routing key. Default: none.
-    pub(in crate::config::cluster_file) token: Given<SecretName>,
+    pub(in crate::config::cluster_file) auth_secret: Given<SecretName>,
 }
 
 /// A receiver of SNMP traps.
