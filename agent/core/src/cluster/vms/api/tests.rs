@@ -118,6 +118,25 @@ fn a_vm_on_a_silent_or_fenced_node_is_not_shown_as_running() {
 }
 
 #[test]
+fn the_last_report_of_a_former_node_is_ignored() {
+    use crate::cluster::vms::decision::tests::{node, started};
+    let report = |at, state| (id(at), node(at, "boot1", Some(state)).1.report.unwrap());
+    let reports = [report(1, RunState::Paused), report(2, RunState::Running)].into();
+    let nodes = Nodes { names: &BTreeMap::new(), reports: &reports, alive: &[id(1)].into() };
+    let shown = VmView::new(&started(Power::On), REVISION, nodes);
+    assert_eq!((shown.state, shown.unknown), (ViewState::Paused, false));
+}
+
+#[test]
+fn a_vm_that_has_left_for_a_node_without_libvirt_is_not_shown_as_running() {
+    let mut vm = vm();
+    vm.targets.nodes.insert(id(2));
+    assert!(!view(&vm, [Some((2, RunState::Running)), None]).unknown);
+    let shown = view(&vm, [Some((2, RunState::Ended { why: Ended::Moved })), None]);
+    assert!(shown.unknown && shown.problem.unwrap().contains("restart hv2"));
+}
+
+#[test]
 fn a_moved_vm_is_shown_on_the_node_that_runs_it() {
     let moved = Some((2, RunState::Ended { why: Ended::Moved }));
     let shown = view(&vm(), [moved, Some((2, RunState::Running))]);

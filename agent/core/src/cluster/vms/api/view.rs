@@ -62,7 +62,7 @@ impl VmView {
             name: record.name.clone(),
             state,
             unknown: record.place.start.is_some()
-                && !nodes.alive.contains(&node)
+                && (!nodes.alive.contains(&node) || mute_target(record, seen, nodes).is_some())
                 && state != ViewState::Deleting,
             node: nodes.names.get(&node).cloned(),
             spec: record.spec.clone(),
@@ -131,20 +131,31 @@ pub fn refused_change(record: &Vm, nodes: Nodes<'_>) -> Option<String> {
 
 /// The node of the VM, and its state there. While a VM moves, its record still names the former node.
 fn place<'a>(record: &Vm, nodes: Nodes<'a>) -> (NodeId, Option<&'a RunState>) {
-    // The last report of a silent node counts only while the record permits that start.
-    let counts = |id: &NodeId| nodes.alive.contains(id) || record.place.start.is_some();
+    // The last report of a silent node counts only while the record permits that start there.
+    let is_named = |id: &NodeId| *id == record.place.node || record.targets.nodes.contains(id);
+    let counts =
+        |id: &NodeId| nodes.alive.contains(id) || (record.place.start.is_some() && is_named(id));
     let seen = |wanted: &RunState| {
         let all = nodes.reports.iter().filter(|(id, _)| counts(id)).filter_map(|(id, node)| {
             let state = on(&record.id, node, record.place.starts)?;
             (state == wanted).then_some((*id, Some(state)))
         });
-        all.min_by_key(|(id, _)| !nodes.alive.contains(id))
+        all.min_by_key(|(id, _)| (!nodes.alive.contains(id), *id != record.place.node))
     };
     // A VM that moves is paused on its new node until it is complete there.
     let runs = seen(&RunState::Running).or_else(|| seen(&RunState::Paused));
     let own = nodes.reports.get(&record.place.node).filter(|_| counts(&record.place.node));
     let own = own.and_then(|node| on(&record.id, node, record.place.starts));
     runs.unwrap_or((record.place.node, own))
+}
+
+/// A target that cannot say whether it has a VM which no node reports as running.
+fn mute_target(record: &Vm, seen: Option<&RunState>, nodes: Nodes<'_>) -> Option<NodeId> {
+    let answers = |id: &NodeId| {
+        nodes.alive.contains(id) && nodes.reports.get(id).is_some_and(|it| it.hosting.is_some())
+    };
+    let is_missed = seen != Some(&RunState::Running);
+    record.targets.nodes.iter().copied().find(|id| is_missed && !answers(id))
 }
 
 /// The state of the VM on a node. Reports about earlier starts are outdated.
@@ -195,6 +206,12 @@ fn problem(
     }
     if let Some(RunState::Failed { error }) = seen {
         return Some(error.clone());
+    }
+    if let Some(target) = mute_target(record, seen, nodes) {
+        let target = name(target, nodes);
+        return Some(format!(
+            "it may have moved to {target}, where libvirt does not answer: if that lasts, restart {target}"
+        ));
     }
     if let Some(Moving { to, failed: Some(why), .. }) = &record.moving {
         return Some(format!("it could not be moved to {}: {why}", name(*to, nodes)));
