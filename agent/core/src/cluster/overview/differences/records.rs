@@ -69,7 +69,11 @@ fn unmanaged(vm: &Vm, nodes: Nodes<'_>) -> Option<Difference> {
     let text = if vm.format > NEWEST {
         format!("has a record in format {}, which needs a newer release", vm.format)
     } else if vm.place.start.is_some() && !nodes.names.contains_key(&vm.place.node) {
-        format!("is on node {}, which is not in the cluster file", vm.place.node)
+        let advice = nodes.reports.get(&vm.place.node).map(|it| {
+            format!(": switch it off, and run `trilith cluster confirm-off {}`", it.name)
+        });
+        let advice = advice.unwrap_or_default();
+        format!("is on node {}, which is not in the cluster file{advice}", vm.place.node)
     } else {
         return None;
     };
