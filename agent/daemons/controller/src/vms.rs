@@ -55,7 +55,7 @@ mod worker; // a process that changes volumes
 const SESSION: Duration = Duration::from_secs(10);
 /// The longest time between two looks at the records without a change.
 const PERIOD: Duration = Duration::from_secs(30);
-/// The same while VMs of this node move because people have requested it. The program that moves them sends no events.
+/// The same while VMs of this node move. The program that moves them sends no events.
 const MOVES: Duration = Duration::from_secs(2);
 /// The longest wait for a read of the records during which none of them changes.
 const QUIET: Duration = Duration::from_secs(1);
@@ -129,7 +129,7 @@ async fn session(
         }
         node.requests.keepers = keepers::read(settings, &cache);
         stopping::advise(settings, &cache, &records);
-        let period = if node.requests.moves.is_empty() { PERIOD } else { MOVES };
+        let period = if node.is_moving(&records) { MOVES } else { PERIOD };
         requests.send_if_modified(|last| {
             let now = Some(node.requests.clone());
             let changed = *last != now;

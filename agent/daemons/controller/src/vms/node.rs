@@ -135,6 +135,12 @@ impl Node {
         Ok(())
     }
 
+    /// Whether a VM should leave this node, or the end of its migration has yet to be confirmed.
+    pub(super) fn is_moving(&self, records: &Records) -> bool {
+        let mut own = records.vms.values().filter(|vm| vm.place.node == self.id);
+        !self.requests.moves.is_empty() || own.any(|vm| vm.targets.question.is_some())
+    }
+
     /// Permits the migrations whose targets are recorded, and adds to the orders what keeps a VM from running twice.
     fn secure(
         &self,
