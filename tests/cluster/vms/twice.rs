@@ -1,7 +1,7 @@
 //! Tests that a VM has one QEMU while the nodes of its move fail, and that no node takes it along when it leaves.
 
 use std::fs;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use tempfile::NamedTempFile;
@@ -16,6 +16,9 @@ use super::ha::{cut_off, is_frozen};
 use super::{LIKE, SOON, controller_is_online, count, process, processes, trilith, vm};
 use crate::apply::apply;
 use crate::say;
+
+/// The time in which the firmware reads the disk after a reset.
+const BOOT: Duration = Duration::from_secs(10);
 
 /// A fifth node, and fences that would come at once.
 const MORE: &str = r#"  - id: 5
@@ -136,8 +139,11 @@ fn a_vm_that_ceph_blocks_restarts_and_its_old_start_is_ended(lab: &Lab) -> Resul
     let client = format!("rbd status machines/vm-{}-disk0 | grep -oP 'watcher=\\K\\S+'", one.id);
     let client = first.until("it watches its disk", SOON, || first.shell(&client))?;
     first.shell(&format!("ceph osd blocklist add '{}'", client.trim()))?;
-    // The firmware reads the disk again.
-    lab.node("n5")?.shell("virsh reset one")?;
+    // The firmware reads the disk again. Its OSD may not know of the block at the first time.
+    first.until("a read has failed", PATIENCE, || {
+        lab.node("n5")?.shell("virsh reset one || true")?;
+        first.until("it has a problem", BOOT, || vm(lab, "one")?.problem.context("it has none"))
+    })?;
     has_problem(lab, "one", "Ceph has refused")?;
     let after = runs_on(lab, "one", "n5")?;
     ensure!(after != before, "it has not restarted");
@@ -171,6 +177,7 @@ fn a_node_is_removed_only_without_vms(lab: &Lab) -> Result<()> {
     has_problem(lab, "two", "`trilith cluster confirm-off n5`")?;
     lab.node("n1")?.until("the status shows it", PATIENCE, || {
         let status = trilith(lab, "status").unwrap_or_else(|error| format!("{error:#}"));
+        let status = status.split_whitespace().collect::<Vec<_>>().join(" ");
         ensure!(status.contains("confirm-off n5") && !status.contains("All well"), "{status}");
         Ok(())
     })?;
