@@ -84,6 +84,13 @@ pub(crate) async fn resize(
     let records = call.records()?;
     let volume = Volume { size, ..ready(&records, &name)?.value.clone() };
     resized(&call, &records, &volume)?;
+    // Ceph would cut a VM off from its disks that does not let go of them.
+    let is_silent = |vm: &&Vm| vm.place.start.is_some() && !records.alive.contains(&vm.place.node);
+    if let Some(Vm { name: vm, .. }) = user(&records, &volume).filter(is_silent) {
+        return Err(Failure::conflict(format!(
+            "{name} cannot grow while the node of {vm} does not answer: try again when {vm} runs or is off"
+        )));
+    }
     let view = volume.view(user(&records, &volume));
     if call.plan {
         return Ok(Json(view));
