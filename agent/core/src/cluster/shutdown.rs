@@ -6,7 +6,7 @@
 //! 3. If other nodes shut down as well, it waits for their VMs, which may need its OSDs and its votes ([`wait`]).
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -164,9 +164,7 @@ pub struct Advice {
     pub moving: usize,
     /// Whether a record says that it may run a VM. If it fell silent now, it could be fenced.
     pub is_awaited: bool,
-    /// The other nodes that are shutting down.
-    pub stopping: BTreeSet<NodeName>,
-    /// Those of them that still have VMs: with their number, and the progress of their moves in per cent.
+    /// The other nodes that are shutting down and still have VMs: with their number, and the progress of their moves in per cent.
     pub busy: BTreeMap<NodeName, (usize, u64)>,
     /// The longest time that a VM has for its shutdown, in seconds.
     pub longest: u64,
@@ -194,7 +192,6 @@ pub fn advise(me: NodeId, cluster: Cluster<'_>) -> Advice {
         is_awaited: vms.values().any(|vm| {
             vm.place.start.is_some() && (vm.place.node == me || vm.targets.nodes.contains(&me))
         }),
-        stopping: stopping.iter().map(|it| it.name.clone()).collect(),
         busy: busy.collect(),
         longest: vms.values().map(|vm| vm.spec.shutdown_seconds()).fold(SHUTDOWN_TIMEOUT, u64::max),
         more_may_follow: others().any(|node| node.stopping().is_some())

@@ -12,6 +12,7 @@ use trilith_core::cluster::drain::{self, REQUEST as MOVES};
 use trilith_core::cluster::fencing::bmc::Server;
 use trilith_core::cluster::rollout::local::Local;
 use trilith_core::cluster::rollout::node_report::Failed;
+use trilith_core::cluster::shutdown::{ENDING, MOVING};
 use trilith_core::cluster::vms::placement::load::Ticks;
 use trilith_core::lifecycle::update::{self, STATE};
 use trilith_core::lifecycle::versions::{self, Setup};
@@ -81,6 +82,9 @@ pub(crate) async fn look(trouble: Option<String>) -> Result<Local, HostError> {
         mover: parse(drain::STATE)?,
         will_move: false,
         drained: false,
+        shutdown: [(ENDING, "prepares"), (MOVING, "moves VMs")]
+            .into_iter()
+            .find_map(|(mark, step)| Path::new(mark).exists().then_some(step)),
         failed: failed.collect(),
         trouble,
         versions: parse(versions::STATE)?,

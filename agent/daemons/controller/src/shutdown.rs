@@ -96,8 +96,7 @@ async fn objections(node: &Node) -> Option<Vec<String>> {
     let (answer, answered) = oneshot::channel();
     node.orders.send(Order::Look(answer)).await.ok()?;
     let view = answered.await.ok()?.ok()?;
-    let stopping = ask().await.advice?.stopping;
-    Some(outage::against(&view, node.id, &stopping).iter().map(ToString::to_string).collect())
+    Some(outage::against(&view, node.id).iter().map(ToString::to_string).collect())
 }
 
 fn boot() -> Result<Json<String>, Failure> {

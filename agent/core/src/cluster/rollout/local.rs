@@ -37,6 +37,8 @@ pub struct Local {
     pub will_move: bool,
     /// Whether a person has drained this node, so that it gets no VMs.
     pub drained: bool,
+    /// The step of its shutdown, such as `moves VMs`; `None`: it does not shut down.
+    pub shutdown: Option<&'static str>,
     /// Releases that failed here, from the records of the health check.
     pub failed: Vec<Failed>,
     /// Why the last step of the rollout program failed; `None`: it did not fail.
@@ -61,6 +63,8 @@ impl Local {
         if let Some(hosting) = parts.hosting.as_mut().filter(|_| self.drained) {
             hosting.room = 0;
         }
+        // Its services still count in all quorums. Nodes of every release wait for an entry in this list.
+        parts.restarts.extend(self.shutdown.map(|step| ("for its shutdown".into(), step.into())));
         let updater = self.updater.clone().unwrap_or_default();
         let activated = updater.trial.is_some();
         let node = self.status.node.as_ref();
@@ -142,7 +146,7 @@ fn work(updater: &State, request: &Request) -> Work {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::rollout::RequestState;
+    use crate::cluster::rollout::{RequestState, View, outage, safety};
     use crate::types::status::hosting::Hosting;
     use crate::types::status::trial::{Spent, Verdict};
     use crate::types::status::{Details, SubjectStatus};
@@ -165,6 +169,7 @@ mod tests {
             mover,
             will_move: false,
             drained: false,
+            shutdown: None,
             failed,
             trouble,
             versions: None,
@@ -266,6 +271,20 @@ mod tests {
         assert_eq!(moving(1, Some("db1: 3 %"), None), Work::Busy("db1: 3 %".into()));
         assert_eq!(moving(1, None, Some("no")), Work::Refused("no".into()));
         assert_eq!(moving(2, None, Some("no")), Work::Idle);
+    }
+
+    #[test]
+    fn a_node_that_shuts_down_is_a_reason_against_the_restart_of_another() {
+        let mut view: View = serde_yaml::from_str(
+            "nodes: {1: {name: n1, coordinator: true}}\nhealth: {zookeeper: {}}",
+        )
+        .unwrap();
+        let node = Local { shutdown: Some("moves VMs"), ..local(false, false, "") };
+        view.nodes.values_mut().next().unwrap().report = node.report(None, None).ok();
+        let me = 2_u16.try_into().unwrap();
+        for reasons in [safety::against(&view, me), outage::against(&view, me)] {
+            assert!(reasons.iter().any(|it| it.to_string() == "n1: moves VMs for its shutdown"));
+        }
     }
 
     #[test]

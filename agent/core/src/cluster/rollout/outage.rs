@@ -1,16 +1,12 @@
 //! Reasons against a shutdown that an operator requests. Unlike a rollout, it may end VMs and meet data that lacks copies.
 
-use std::collections::BTreeSet;
-
 use super::{View, safety};
-use crate::types::names::{NodeId, NodeName};
+use crate::types::names::NodeId;
 use crate::types::problem::{Problem, problem};
 
-/// Why the rest of the cluster may stand still without this node. `stopping`: the other nodes that are shutting down, whose
-/// services still count in the view.
-pub fn against(view: &View, me: NodeId, stopping: &BTreeSet<NodeName>) -> Vec<Problem> {
+/// Why the rest of the cluster may stand still without this node.
+pub fn against(view: &View, me: NodeId) -> Vec<Problem> {
     let mut reasons = safety::restarts(view);
-    reasons.extend(stopping.iter().map(|it| problem(it.as_str(), "it is shutting down".into())));
     if view.upgrading.is_some() {
         reasons.push(problem("upgrade", "it is restarting a node".into()));
     }
@@ -48,14 +44,12 @@ mod tests {
               zookeeper: {1: leader, 2: follower}
               ceph: {quorum: [1, 2], osds: {4: 1}, stop: {4: unsafe}}";
         let view: View = serde_yaml::from_str(view).unwrap();
-        let objects = |me: u16, stopping: Option<&str>| {
-            let stopping = stopping.into_iter().map(|it| it.to_owned().try_into().unwrap());
-            let reasons = against(&view, me.try_into().unwrap(), &stopping.collect());
+        let objects = |me: u16| {
+            let reasons = against(&view, me.try_into().unwrap());
             reasons.into_iter().map(|it| it.object).collect::<Vec<_>>()
         };
-        assert_eq!(objects(1, None), ["ZooKeeper", "Ceph's monitors"]);
-        assert_eq!(objects(4, None), ["Ceph"]);
-        assert!(objects(3, None).is_empty() && objects(5, None).is_empty());
-        assert_eq!(objects(5, Some("n2")), ["n2"]);
+        assert_eq!(objects(1), ["ZooKeeper", "Ceph's monitors"]);
+        assert_eq!(objects(4), ["Ceph"]);
+        assert!(objects(3).is_empty() && objects(5).is_empty());
     }
 }

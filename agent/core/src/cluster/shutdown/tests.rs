@@ -1,3 +1,5 @@
+use std::collections::BTreeSet;
+
 use super::wait::{IDLE, MOMENT, SILENCE, STALLED, Wait};
 use super::*;
 use crate::cluster::vms::decision::tests::{id, node, started, view};
