@@ -168,12 +168,12 @@ pub struct Advice {
     pub busy: BTreeMap<NodeName, (usize, u64)>,
     /// The longest time that a VM has for its shutdown, in seconds.
     pub longest: u64,
-    /// Whether another node has shut down before it, and nodes with VMs may follow.
+    /// Whether nodes with VMs may be about to shut down as well.
     pub more_may_follow: bool,
 }
 
-/// The advice for a node.
-pub fn advise(me: NodeId, cluster: Cluster<'_>) -> Advice {
+/// The advice for a node. `is_upgraded`: it restarts into a new release, which is no sign that the whole site stops.
+pub fn advise(me: NodeId, is_upgraded: bool, cluster: Cluster<'_>) -> Advice {
     let Cluster { vms, nodes, places: _ } = cluster;
     let planned = moves(cluster, 0);
     let leaves = |vm: &&Vm| {
@@ -194,7 +194,7 @@ pub fn advise(me: NodeId, cluster: Cluster<'_>) -> Advice {
         }),
         busy: busy.collect(),
         longest: vms.values().map(|vm| vm.spec.shutdown_seconds()).fold(SHUTDOWN_TIMEOUT, u64::max),
-        more_may_follow: others().any(|node| node.stopping().is_some())
+        more_may_follow: (!is_upgraded || !stopping.is_empty())
             && staying.iter().any(|it| running(it) > 0),
     }
 }

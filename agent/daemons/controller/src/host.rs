@@ -91,6 +91,11 @@ pub(crate) async fn look(trouble: Option<String>) -> Result<Local, HostError> {
     })
 }
 
+/// Whether the updater was asked to restart this node into another release.
+pub(crate) fn activates() -> bool {
+    present().ok().flatten().is_some_and(|request| request.activate)
+}
+
 /// Reads the kernel's ID of this boot.
 pub(crate) fn boot() -> Result<String, HostError> {
     Ok(read(BOOT)?.unwrap_or_default().trim().to_owned())

@@ -22,7 +22,7 @@ fn site(vm: &Vm, stopping: [Option<Stopping>; 3]) -> View {
 }
 
 /// The new requests, and the advice for a node.
-fn decide(view: &View, me: u16) -> (Vec<Vm>, Advice) {
+fn decide(view: &View, me: u16, is_upgraded: bool) -> (Vec<Vm>, Advice) {
     let hosting = Hosting { cpus: 8, room: 8 << 30, ..Hosting::default() };
     let (labels, devices, networks) = (&BTreeMap::new(), &BTreeSet::new(), &Named::new());
     let places = view.nodes.iter().map(|(id, it)| {
@@ -43,7 +43,7 @@ fn decide(view: &View, me: u16) -> (Vec<Vm>, Advice) {
         )
     });
     let cluster = Cluster { vms: &view.vms, nodes: &view.nodes, places: &places.collect() };
-    (moves(cluster, 8), advise(id(me), cluster))
+    (moves(cluster, 8), advise(id(me), is_upgraded, cluster))
 }
 
 fn answer(advice: Option<Advice>) -> Answer {
@@ -53,7 +53,7 @@ fn answer(advice: Option<Advice>) -> Answer {
 #[test]
 fn a_vm_gets_one_try_to_move_to_a_node_that_stays() {
     let look = |vm: &Vm, third| {
-        let (mut planned, advice) = decide(&site(vm, [Some(MOVES), Some(ENDS), third]), 1);
+        let (mut planned, advice) = decide(&site(vm, [Some(MOVES), Some(ENDS), third]), 1, false);
         (planned.pop(), advice.moving)
     };
     let (Some(mut vm), 1) = look(&started(Power::On), None) else { panic!("it does not move") };
@@ -69,7 +69,7 @@ fn a_vm_gets_one_try_to_move_to_a_node_that_stays() {
 
 #[test]
 fn a_vm_that_was_asked_to_shut_down_does_not_move() {
-    assert_eq!(decide(&site(&started(Power::On), [Some(ENDS), None, None]), 1).0, []);
+    assert_eq!(decide(&site(&started(Power::On), [Some(ENDS), None, None]), 1, false).0, []);
 }
 
 /// The record of the only VM when the controller has no more steps.
@@ -110,17 +110,20 @@ fn no_vm_starts_and_a_suspended_one_continues_for_its_shutdown() {
 }
 
 #[test]
-fn a_node_without_vms_waits_only_if_others_shut_down_as_well() {
+fn a_node_without_vms_waits_for_others_that_may_shut_down_as_well() {
     let end = |answer: Answer| {
         let mut wait = Wait::default();
         (0..10_000).find(|now| wait.for_cluster(&answer, *now).is_none()).unwrap()
     };
     let mut vm = started(Power::On);
     vm.spec.shutdown_timeout = Some(3000);
-    let third = |one, two| end(answer(Some(decide(&site(&vm, [one, two, Some(ENDS)]), 3).1)));
-    assert_eq!(third(None, None), 0);
-    assert_eq!(third(None, Some(ENDS)), MOMENT);
-    assert_eq!(third(Some(ENDS), None), 3000 + STALLED);
+    let third = |one, two, is_upgraded| {
+        end(answer(Some(decide(&site(&vm, [one, two, Some(ENDS)]), 3, is_upgraded).1)))
+    };
+    assert_eq!(third(None, None, false), MOMENT, "it is the first of all");
+    assert_eq!(third(None, None, true), 0);
+    assert_eq!(third(None, Some(ENDS), true), MOMENT);
+    assert_eq!(third(Some(ENDS), None, false), 3000 + STALLED);
     assert_eq!((end(answer(None)), end(Answer::default())), (SILENCE, 0));
 }
 

@@ -11,8 +11,9 @@ pub(super) const SILENCE: u64 = 20;
 pub(super) const IDLE: u64 = 30;
 /// The time for which a move may show no progress.
 pub(super) const STALLED: u64 = 600;
-/// The time for the last changes of records, and for the other nodes of a site to begin their shutdown.
-pub(super) const MOMENT: u64 = 15;
+/// The time for the last changes of records, and for the other nodes of a site to begin their shutdown. libvirt can delay
+/// that by five seconds.
+pub(super) const MOMENT: u64 = 20;
 
 /// The memory of one wait.
 #[derive(Debug, Default)]

@@ -14,6 +14,7 @@ use trilith_zookeeper::Cache;
 use super::agent::State;
 use super::failures::Failures;
 use super::{Records, lead, tree};
+use crate::host;
 
 /// Returns the shutdown of this node if it has begun, and adapts to it what the node does and reports.
 pub(super) fn apply(
@@ -53,7 +54,7 @@ pub(super) fn advise(settings: &Settings, cache: &Cache, Records { vms, drained,
         let failures = Failures::read(&settings.nodes, cache, lead::now());
         let (me, nodes, places) = (settings.node, &failures.views(), &failures.places(drained));
         let is_reported = nodes.get(&me).and_then(NodeView::stopping) == own(me, cache);
-        is_reported.then(|| shutdown::advise(me, Cluster { vms, nodes, places }))
+        is_reported.then(|| shutdown::advise(me, host::activates(), Cluster { vms, nodes, places }))
     });
 }
 
