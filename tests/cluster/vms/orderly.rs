@@ -1,10 +1,10 @@
 //! Tests the orderly end of one node and of all nodes, with a Debian VM that cannot move.
 
-use std::process::Command;
-use std::thread;
+use std::io::{BufRead as _, BufReader, read_to_string};
+use std::process::{Child, ChildStderr, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, ensure};
 use trilith_core::cluster::vms::api::ViewState;
 use trilith_tests::artifact;
 use trilith_tests::command::run;
@@ -48,42 +48,77 @@ fn vms_move_or_shut_down_before_their_node_and_run_again() -> Result<()> {
     }
     let login = Login::wait(lab, "fixed", key)?;
     login.run(MARK)?;
-    a_node_is_switched_off_from_the_desk(lab)?;
-    the_cluster_waits_for_it_and_keeps_its_quorum(lab)?;
-    all_run_again(lab, &["n3"], &login, "1")?;
+    a_node_restarts_from_the_desk(lab)?;
+    lab.node("n1")?.until("Debian has booted", SLOW, || login.run("true"))?;
+    login.expect("cat /var/ends", "orderly")?;
+    println!("Debian has logged its shutdown, and runs again");
+    trilith(lab, "vm stop --now fixed")?;
     has_noout(lab, false)?;
-    login.run(MARK)?;
     all_nodes_shut_down_at_once(lab)?;
-    all_run_again(lab, &lab.names(), &login, "2")
+    run_again(lab, &lab.names(), &["deaf", "free"])
+}
+
+/// `trilith node n3 reboot` and its messages. It ends with this value.
+struct Reboot(Child, BufReader<ChildStderr>);
+
+impl Reboot {
+    /// Fails unless the node accepts the command.
+    fn start(lab: &Lab) -> Result<Self> {
+        let mut command = lab.cluster().operate(&["node", "n3", "reboot"])?;
+        let mut child = lab.inside(|| Ok(command.stderr(Stdio::piped()).spawn()?))?;
+        let messages = BufReader::new(child.stderr.take().context("it has no output")?);
+        let (mut reboot, mut said) = (Self(child, messages), String::new());
+        while !said.ends_with("n3 shuts down\n") {
+            ensure!(reboot.1.read_line(&mut said)? > 0, "{said}");
+        }
+        Ok(reboot)
+    }
+}
+
+impl Drop for Reboot {
+    fn drop(&mut self) {
+        let _ = self.0.kill().and_then(|()| self.0.wait());
+    }
 }
 
 fn is_on(lab: &Lab, name: &str, node: &str) -> Result<bool> {
     Ok(vm(lab, name)?.node.context("it has no node")?.as_str() == node)
 }
 
-fn a_node_is_switched_off_from_the_desk(lab: &Lab) -> Result<()> {
-    let (since, first, node) = (Instant::now(), lab.node("n1")?, lab.node("n3")?);
+fn a_node_restarts_from_the_desk(lab: &Lab) -> Result<()> {
+    let (since, first) = (Instant::now(), lab.node("n1")?);
     // Ceph objects while placement groups are still being created.
-    let progress = first.until("n3 accepts the command", PATIENCE, || {
-        let mut command = lab.cluster().operate(&["node", "n3", "poweroff"])?;
-        let output = lab.inside(|| Ok(command.output()?))?;
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        ensure!(output.status.success(), "{said}");
-        Ok(said)
-    })?;
-    println!("{progress}");
-    for line in
-        ["moved free to", "asking fixed to shut down within 300 s", "deaf has not shut down"]
-    {
-        ensure!(progress.contains(line), "{line:?} is missing");
-    }
-    ensure!(!progress.contains("fixed has not") && !progress.contains("asking free"));
-    first.until("n3 is off", PATIENCE, || (!node.is_on()).then_some(()).context("it runs"))?;
+    let mut reboot = first.until("n3 accepts the command", PATIENCE, || Reboot::start(lab))?;
+    // A container that restarts stays off.
+    goes_off(lab, "n3")?;
     say("a node with three VMs is off", since);
     first.until("free runs on another node", PATIENCE, || {
         ensure!(!is_on(lab, "free", "n3")?);
-        process(lab, &vm(lab, "free")?).map(drop)
-    })
+        process(lab, &vm(lab, "free")?)
+    })?;
+    the_cluster_waits_for_it_and_keeps_its_quorum(lab)?;
+    ensure!(reboot.0.try_wait()?.is_none(), "the command has not waited for n3");
+    run_again(lab, &["n3"], &["fixed", "deaf", "free"])?;
+    let status =
+        first.until("the command ends", PATIENCE, || reboot.0.try_wait()?.context("it runs"))?;
+    let progress = read_to_string(&mut reboot.1)?;
+    println!("{progress}");
+    for line in
+        ["moving free to", "asking fixed to shut down within 300 s", "deaf has not", "n3 is back"]
+    {
+        ensure!(progress.contains(line), "{line:?} is missing");
+    }
+    ensure!(
+        status.success()
+            && !progress.contains("fixed has not")
+            && !progress.contains("free has not")
+    );
+    Ok(())
+}
+
+fn goes_off(lab: &Lab, name: &str) -> Result<()> {
+    let node = lab.node(name)?;
+    node.until("it is off", SLOW, || (!node.is_on()).then_some(()).context("it runs"))
 }
 
 fn the_cluster_waits_for_it_and_keeps_its_quorum(lab: &Lab) -> Result<()> {
@@ -109,38 +144,44 @@ fn has_noout(lab: &Lab, expected: bool) -> Result<()> {
     })
 }
 
-/// Starts nodes. `ends`: the number of shutdowns that the guest has logged by then.
-fn all_run_again(lab: &Lab, nodes: &[&str], login: &Login<'_>, ends: &str) -> Result<()> {
+/// Starts nodes, and waits for VMs.
+fn run_again(lab: &Lab, nodes: &[&str], vms: &[&str]) -> Result<()> {
     let (since, first) = (Instant::now(), lab.node("n1")?);
     start(lab, nodes)?;
     all_formed(lab)?;
     ready(lab)?;
-    for name in ["fixed", "deaf", "free"] {
+    for name in vms {
         first.until(&format!("{name} runs"), PATIENCE, || {
             let vm = vm(lab, name)?;
             ensure!(vm.state == ViewState::Running, "{vm:?}");
             process(lab, &vm)
         })?;
     }
-    first.until("Debian has booted", SLOW, || login.run("cat /run/cloud-init/result.json"))?;
-    login.expect("grep --count orderly /var/ends", ends)?;
-    say("all VMs run again, and Debian has logged its shutdown", since);
+    say("the VMs run again", since);
     Ok(())
 }
 
-/// Debian can write its last line only if nodes without VMs wait for it.
 fn all_nodes_shut_down_at_once(lab: &Lab) -> Result<()> {
-    let (since, node) = (Instant::now(), lab.node("n3")?);
-    node.shell(STRANGER)?;
-    thread::scope(|scope| {
-        let stop = |name| scope.spawn(move || lab.stop(name));
-        let stops = ["n3", "n1", "n2", "n4"].map(stop);
-        let asked = "journalctl --boot --unit trilith-shutdown --grep 'asking stranger'";
-        node.until("the VM without a record is asked", PATIENCE, || node.shell(asked))?;
-        // This only saves its 90 seconds, and the node may be off before the command returns.
-        let _ = node.shell("virsh destroy stranger");
-        stops.into_iter().try_for_each(|it| it.join().map_err(|_| anyhow!("a panic"))?)
-    })?;
+    let (since, last) = (Instant::now(), lab.node("n3")?);
+    let logs = |name: &str, text: &str| {
+        let node = lab.node(name)?;
+        let find = format!("journalctl --boot --unit trilith-shutdown --grep '{text}'");
+        node.until(text, PATIENCE, || node.shell(&find))
+    };
+    last.shell(STRANGER)?;
+    trilith(lab, "node n1 poweroff --force --detach")?;
+    logs("n1", "waiting for further nodes")?;
+    for name in ["n3", "n2", "n4"] {
+        lab.node(name)?.shell("systemctl poweroff --no-block")?;
+    }
+    logs("n3", "asking stranger")?;
+    for name in ["n1", "n2"] {
+        logs(name, "waiting for the VMs of other nodes.*n3")?;
+    }
+    lab.node("n1")?.shell("timeout 60 rados --pool machines put last /etc/os-release")?;
+    // This only saves its 90 seconds, and the node may be off before the command returns.
+    let _ = last.shell("virsh destroy stranger");
+    lab.names().into_iter().try_for_each(|name| goes_off(lab, name))?;
     say("all nodes are off", since);
     Ok(())
 }
