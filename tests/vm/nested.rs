@@ -35,7 +35,7 @@ fn a_vm_is_confined_and_limited_and_has_a_device_of_its_node() -> Result<()> {
     spec.disks = vec![Disk::of(artifact::image()?), Disk::empty("DATA", Bus::Nvme, 20)];
     (spec.bundle, spec.drop_ins) = (Some(cluster.bundle(1)?), vec![LESS_COMPILING]);
     (spec.memory, spec.cores, spec.iommu) = (8192, 2, true);
-    let node = Node::switch_on(Hardware::assemble(spec)?, &cluster, 1)?;
+    let mut node = Node::switch_on(Hardware::assemble(spec)?, &cluster, 1)?;
     node.wait_booted()?;
     cluster.make_operator(&["--admin"])?;
     let trilith = |line: &str| run(&mut cluster.operate(&line.split(' ').collect::<Vec<_>>())?);
@@ -72,7 +72,18 @@ fn a_vm_is_confined_and_limited_and_has_a_device_of_its_node() -> Result<()> {
     for line in USUAL {
         trilith(line)?;
     }
-    it_reads_no_file_of_another_vm(&node)
+    it_reads_no_file_of_another_vm(&node)?;
+    the_power_button_gives_a_vm_its_time(&mut node)
+}
+
+/// Unlike in a container, QEMU has a scope of its own, which systemd must not stop first. This VM ignores the request.
+fn the_power_button_gives_a_vm_its_time(node: &mut Node<'_>) -> Result<()> {
+    node.machine().qmp().command("system_powerdown", &serde_json::json!({}))?;
+    let asked = "journalctl --boot --unit trilith-shutdown --grep 'asking two'";
+    node.console().until("the VM is asked to shut down", SLOW, || node.ssh(asked))?;
+    let state = node.ssh("systemctl is-active 'machine-*two.scope'")?;
+    ensure!(state.trim() == "active", "{state}");
+    Ok(())
 }
 
 /// QEMU may not open a file that its user owns. Nothing else was denied to a VM.
