@@ -1,5 +1,4 @@
 //! Tests faults of the network and power cuts with the default settings, and prints the worst times of `TRILITH_RUNS` runs.
-//! Of the faults of the network, only the longest are repeated: they come closest to a fence. Each row names its runs.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -27,10 +26,12 @@ const FIGURES: [(&str, f64); 3] = [
     ("power cut: writes on another node wait", 10.0),
 ];
 
-#[test]
-fn a_fence_waits_unless_the_end_is_proven() -> Result<()> {
-    let runs: u32 = std::env::var("TRILITH_RUNS").map_or(Ok(1), |it| it.parse())?;
-    let lab = &cluster()?;
+fn runs() -> Result<u32> {
+    Ok(std::env::var("TRILITH_RUNS").map_or(Ok(1), |it| it.parse())?)
+}
+
+/// Gives n4 a BMC, and creates two VMs.
+fn prepare(lab: &Lab) -> Result<Bmc> {
     let bmc = Bmc::start(lab, &uuid("n4").replace('-', ""))?;
     give_uuid(&lab.node("n4")?)?;
     controller_is_online(&lab.node("n4")?)?;
@@ -42,23 +43,34 @@ fn a_fence_waits_unless_the_end_is_proven() -> Result<()> {
     trilith(lab, &format!("vm create c{{1..2}} {LIKE}"))?;
     place(lab, "c2", "n1")?;
     problem_is(lab, "n4", None)?;
-    let worst = power_cuts(lab, &bmc, runs)?;
-    place(lab, "c1", "n4")?;
-    // With five runs, Ceph also ends the OSD of n4 for being marked down too often. It must return.
-    a_block_without_a_record_is_removed(lab, || {
-        repeat(lab, (&["n4"], 45, 0), runs)?;
-        repeat(lab, (&["n4"], 20, 0), 1)
-    })?;
-    all_formed(lab)?;
-    repeat(lab, (&["n1"], 8, 0), 1)?;
-    repeat(lab, (ALL, 8, 0), 1)?;
-    repeat(lab, (ALL, 20, 0), 1)?;
-    repeat(lab, (ALL, 45, 5), runs)?;
-    all_formed(lab)?;
-    ensure!(bmc.commands()?.is_empty(), "the server was switched");
-    without_fencing_a_vm_needs_no_lease(lab)?;
+    Ok(bmc)
+}
+
+#[test]
+fn a_fence_waits_unless_the_end_is_proven() -> Result<()> {
+    let lab = &cluster()?;
+    let worst = power_cuts(lab, &prepare(lab)?, runs()?)?;
     ensure!(FIGURES.iter().zip(worst).all(|(it, time)| time <= it.1), "too slow: {worst:?}");
     Ok(())
+}
+
+#[test]
+fn short_faults_of_the_network_end_nothing() -> Result<()> {
+    let (lab, runs) = (&cluster()?, runs()?);
+    let bmc = prepare(lab)?;
+    place(lab, "c1", "n4")?;
+    repeat(lab, (ALL, 45, 5), runs)?;
+    for (node, seconds) in [(&["n4"], 45), (&["n1"], 20), (&["n4"], 8)] {
+        // With five runs, Ceph also ends OSDs for being marked down too often. They must return.
+        all_formed(lab)?;
+        a_block_without_a_record_is_removed(lab, || {
+            repeat(lab, (ALL, seconds, 0), runs)?;
+            repeat(lab, (node, seconds, 0), runs)
+        })?;
+    }
+    all_formed(lab)?;
+    ensure!(bmc.commands()?.is_empty(), "the server was switched");
+    without_fencing_a_vm_needs_no_lease(lab)
 }
 
 /// Prints and returns the worst time for each of [`FIGURES`].
