@@ -19,7 +19,9 @@ use tokio::time::{Instant, timeout_at};
 use tokio_rustls::TlsConnector;
 use trilith_core::cluster::backups::api::JobList;
 use trilith_core::cluster::backups::jobs;
-use trilith_core::cluster::overview::{Answer, Answers, Asked, Overview, overview, text};
+use trilith_core::cluster::overview::{
+    Answer, Answers, Asked, Attention, Overview, overview, text,
+};
 use trilith_core::cluster::replicas::api::ReplicaList;
 use trilith_core::cluster::rollout::View;
 use trilith_core::cluster::vms::api::PORT;
@@ -83,7 +85,8 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
         let overview = overview(&runtime.block_on(ask(path, &cluster.config, &tls))?);
         config::print(&shown(&overview, options)?)?;
         if !options.watch {
-            return Ok(if overview.attention.is_empty() { Exit::Ok } else { Exit::Failed });
+            let is_well = overview.attention.iter().all(Attention::is_chosen);
+            return Ok(if is_well { Exit::Ok } else { Exit::Failed });
         }
         std::thread::sleep(PERIOD);
     }

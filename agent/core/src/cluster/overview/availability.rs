@@ -46,6 +46,13 @@ pub(super) fn problems(answers: &Answers) -> Vec<Attention> {
     all
 }
 
+impl Attention {
+    /// Whether it only shows a lasting choice of the operator, which is no failure for a script: fencing is turned off.
+    pub fn is_chosen(&self) -> bool {
+        self.expected && self.urgency == Urgency::Later && self.id == "fencing"
+    }
+}
+
 /// Whether there are several coordinators, and all nodes answer and run one release. Otherwise the reason is known.
 fn can_protect_all(answers: &Answers) -> bool {
     let nodes = || answers.nodes.values();

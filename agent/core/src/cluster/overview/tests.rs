@@ -312,6 +312,9 @@ fn problems_of_high_availability_are_listed_before_a_failure() {
     assert_eq!(texts(&answers), [expected[0], expected[2]], "its silence is listed already");
     answers.availability.as_mut().unwrap().fencing_off = Some(vec![name(2)]);
     assert!(texts(&answers).concat().contains("fencing is turned off, but not on n2"));
+    assert!(!overview(&answers).attention.iter().any(Attention::is_chosen));
+    answers.availability.as_mut().unwrap().fencing_off = Some(Vec::new());
+    assert!(overview(&answers).attention.iter().any(Attention::is_chosen));
 }
 
 #[test]
