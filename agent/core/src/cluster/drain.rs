@@ -78,6 +78,18 @@ pub struct Move {
     pub steady: bool,
 }
 
+impl Move {
+    /// The text for [`State::doing`]. A shutdown takes only a new text for progress, and the percentages return in each
+    /// round of a busy VM. So the text also has the bytes that were sent.
+    pub fn doing(&self, percent: u64, sent: u64) -> String {
+        let text = format!("moving {} to {}: {percent} %", self.name, self.to);
+        match sent >> 30 {
+            0 => text,
+            sent => format!("{text}, {sent} GiB sent"),
+        }
+    }
+}
+
 /// The progress of the drain program.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -254,5 +266,11 @@ mod tests {
         );
         assert!(!orders.cancels(&numbered("a", 7)), "the request was repeated");
         assert!(!orders.cancels(&moves("b")), "a rollout moves it");
+    }
+
+    #[test]
+    fn later_rounds_of_a_busy_vm_have_new_texts() {
+        assert_eq!(moves("a").doing(40, 1 << 20), "moving a to n5: 40 %");
+        assert_eq!(moves("a").doing(40, 3 << 30), "moving a to n5: 40 %, 3 GiB sent");
     }
 }

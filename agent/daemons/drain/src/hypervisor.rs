@@ -108,21 +108,21 @@ impl Hypervisor {
 
     /// Follows a job that this process has not started, until it ends or is given up. A migration is steered like an own
     /// one. Other jobs, such as a dump, are never aborted.
-    pub(crate) fn adopt(&self, it: &Move, mut progress: impl FnMut(u64)) -> Option<MoveError> {
+    pub(crate) fn adopt(&self, it: &Move, mut progress: impl FnMut(u64, u64)) -> Option<MoveError> {
         let domain = self.domain(&it.vm).ok()??;
         let mut pilot = Pilot::new(&domain, it);
         while let Some(job) =
             pilot.steer().filter(|job| job.is_departure || pilot.verdict.is_none())
         {
-            progress(percent(job));
+            progress(percent(job), job.sent);
             self.wait(LOOK);
         }
         pilot.verdict.take().filter(|_| self.look(&it.vm).ok() != Some(Seen::Away))
     }
 
-    /// Migrates a VM, and calls `progress` with the percentage. In any case the VM then runs on exactly one of the two
-    /// nodes.
-    pub(crate) fn go(&self, to: &Move, progress: impl FnMut(u64)) -> Result<(), MoveError> {
+    /// Migrates a VM, and calls `progress` with the percentage and the bytes sent. In any case the VM then runs on exactly
+    /// one of the two nodes.
+    pub(crate) fn go(&self, to: &Move, progress: impl FnMut(u64, u64)) -> Result<(), MoveError> {
         let refused = |error| self.refused(&error);
         let domain = self.domain(&to.vm).map_err(refused)?.ok_or(MoveError::Ended)?;
         if is_stranded(&domain) {
@@ -150,7 +150,7 @@ impl Hypervisor {
         &self,
         domain: &Domain,
         to: &Move,
-        mut progress: impl FnMut(u64),
+        mut progress: impl FnMut(u64, u64),
     ) -> Result<(), MoveError> {
         let mut pilot = Pilot::new(domain, to);
         let (tell, told) = mpsc::channel();
@@ -238,7 +238,7 @@ fn parameters(domain: &Domain, steady: bool) -> Result<MigrateParameters, Error>
 fn follow(
     pilot: &mut Pilot<'_>,
     told: &Receiver<Result<Outcome, Error>>,
-    progress: &mut impl FnMut(u64),
+    progress: &mut impl FnMut(u64, u64),
 ) -> Option<Result<Outcome, Error>> {
     loop {
         match told.recv_timeout(LOOK) {
@@ -246,7 +246,7 @@ fn follow(
             Err(RecvTimeoutError::Disconnected) => return None,
             Err(RecvTimeoutError::Timeout) => {
                 if let Some(job) = pilot.steer() {
-                    progress(percent(job));
+                    progress(percent(job), job.sent);
                 }
             }
         }

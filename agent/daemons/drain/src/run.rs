@@ -67,8 +67,8 @@ fn pass(
         Next::Rest => Ok(teller.doing(request, None).map(|()| Pace::Calm)),
         Next::Wait(it) => {
             let mut told = Ok(());
-            let verdict =
-                hypervisor.adopt(it, |percent| told = teller.moving(request, it, percent));
+            let verdict = hypervisor
+                .adopt(it, |percent, sent| told = teller.moving(request, it, percent, sent));
             if let Some(MoveError::Refused(why)) = verdict {
                 told = teller.failed(request, it, &why);
             }
@@ -85,7 +85,7 @@ fn go(
     teller: &mut ProgressReporter,
 ) -> Result<Result<Pace>, Away> {
     let (begin, mut logged) = (Instant::now(), 0);
-    let mut told = teller.moving(request, it, 0);
+    let mut told = teller.moving(request, it, 0, 0);
     // `trilith-controller` removes a request before another node restarts, and waits for the move that it sees in the
     // state. If it has not seen this one, the request is gone by now.
     let is_wanted = read_request().map(|now| now.is_some_and(|now| now.moves.contains(it)));
@@ -93,13 +93,13 @@ fn go(
         return Ok(is_wanted.map(|_| Pace::AtOnce));
     }
     eprintln!("moving {} to {}", it.name, it.to);
-    let moved = hypervisor.go(it, |percent| {
+    let moved = hypervisor.go(it, |percent, sent| {
         if percent / 10 > logged {
             logged = percent / 10;
             eprintln!("moving {} to {}: {percent} %", it.name, it.to);
         }
         if told.is_ok() {
-            told = teller.moving(request, it, percent);
+            told = teller.moving(request, it, percent, sent);
         }
     });
     match moved {

@@ -42,8 +42,14 @@ impl ProgressReporter {
     }
 
     /// Reports how much of a VM is copied.
-    pub(crate) fn moving(&mut self, request: &Request, it: &Move, percent: u64) -> Result<()> {
-        let doing = Some(format!("moving {} to {}: {percent} %", it.name, it.to));
+    pub(crate) fn moving(
+        &mut self,
+        request: &Request,
+        it: &Move,
+        percent: u64,
+        sent: u64,
+    ) -> Result<()> {
+        let doing = Some(it.doing(percent, sent));
         let number = it.number.unwrap_or_default();
         let progress = Progress { number, percent: percent / 10 * 10, failed: None };
         let (rollout, moves) = (request.rollout, self.moves(request, Some((it, progress))));
