@@ -19,7 +19,7 @@ use crate::cluster::{Cluster, Unlocked};
 use crate::exit::{self, Exit};
 use crate::progress::Progress;
 
-/// Time in which all coordinators must work with a new list. A new one copies the whole database before.
+/// Time without progress until all coordinators work with a new list. A new one copies the whole database before.
 const JOINED: Duration = Duration::from_mins(30);
 /// Time for the coordinators that stay, before the one that leaves stops its services. If its ZooKeeper server has
 /// become the leader in the meantime, they work again only after that.

@@ -1,22 +1,31 @@
 //! Waits until a changed node works again.
 
+use std::collections::BTreeSet;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
+use trilith_core::cluster::apply::coordinators::copied;
 use trilith_core::types::names::NodeId;
 use trilith_core::types::status::NodeStatus;
 
 use super::{Change, PERIOD};
 
 impl Change<'_> {
-    /// Waits until everything on the node works that worked before. The limit begins again whenever less is missing.
+    /// Waits until everything on the node works that worked before. The limit begins again whenever less is missing,
+    /// or more of the database is copied.
     pub(super) fn settle(&self, id: NodeId, limit: Duration, say: &dyn Fn(&str)) -> Result<()> {
         let way = self.ways.get(&id).context("the cluster file does not have this node")?;
         let before = self.present.get(&id).context("the node did not answer")?;
         let (mut begin, mut shown, mut fewest) = (Instant::now(), String::new(), usize::MAX);
+        let mut signs = BTreeSet::new();
         loop {
             let now = way.get::<NodeStatus>(&self.operator, "/v1/status");
+            if let Ok(Some(sign)) = now.as_ref().map(copied)
+                && signs.insert(sign.clone())
+            {
+                begin = Instant::now();
+            }
             let waits = now.map(|now| self.missing(id, &before.status, &now));
             if let Ok(waits) = &waits
                 && waits.len() < fewest

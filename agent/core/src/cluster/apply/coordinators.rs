@@ -15,9 +15,10 @@ use crate::config::cluster_file::{Config, load_bundled};
 use crate::node::ceph::Ceph;
 use crate::node::ceph::pools::Pools;
 use crate::node::patroni::Patroni;
+use crate::node::var_space::Var;
 use crate::node::zookeeper::ZooKeeper;
 use crate::types::names::NodeId;
-use crate::types::status::NodeStatus;
+use crate::types::status::{MemberState, NodeStatus};
 use crate::types::subject::Subject as _;
 
 /// The IDs of all coordinators of a cluster file.
@@ -124,6 +125,15 @@ pub fn unfinished(status: &NodeStatus, list: &Coordinators) -> Option<String> {
     waits.then(|| "Ceph has not removed the monitor of the former coordinator yet".to_owned())
 }
 
+/// A sign of progress while this node copies the database: a text that changes with each percent of `/var`. Patroni
+/// reports no amount. A copy that begins again repeats the texts.
+pub fn copied(status: &NodeStatus) -> Option<&String> {
+    // Of other members, a node knows only the role.
+    let copying = MemberState::from("creating replica");
+    status.values(Patroni::NAME).filter(|it| it.members.values().any(|state| *state == copying))?;
+    status.subjects.get(Var::NAME)?.details.more.get("free")
+}
+
 /// The text of a cluster file with another list of coordinators, and its content. `None`: the key `coordinators` does
 /// not begin a line of the file.
 pub fn with_coordinators(text: &str, list: &Coordinators) -> Option<(String, Config)> {
@@ -137,6 +147,7 @@ pub fn with_coordinators(text: &str, list: &Coordinators) -> Option<(String, Con
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::node::var_space::{Desired, Observed};
     use crate::types::status::{Details, ServiceRole, SubjectStatus, Values, values};
 
     fn list(ids: &[u16]) -> Coordinators {
@@ -244,5 +255,24 @@ mod tests {
         assert_eq!(reason, "Postgres does not work yet");
         assert!(unfinished(&status(&[1], 2, ""), &list(&[1])).is_some(), "two monitors");
         assert_eq!(unfinished(&status(&[1], 1, ""), &list(&[1])), None);
+    }
+
+    #[test]
+    fn a_growing_copy_of_the_database_is_progress() {
+        let sign = |state: &str, free| {
+            let members = [("n4".to_owned(), MemberState::from(state))].into();
+            let space = Observed { size: 100, free, ..Observed::default() };
+            let mut status = NodeStatus::new("1".into());
+            for (name, details) in [
+                (Patroni::NAME, Details::of(Values { members, ..Values::default() })),
+                (Var::NAME, Var::details(&Desired::default(), &space)),
+            ] {
+                let subject = SubjectStatus { details, ..SubjectStatus::waiting("", 0) };
+                status.subjects.insert(name.to_owned(), subject);
+            }
+            copied(&status).cloned()
+        };
+        assert_ne!(sign("creating replica", 80), sign("creating replica", 79));
+        assert_eq!(sign("stopped", 79), None);
     }
 }
