@@ -94,6 +94,11 @@ impl Snapshot {
 }
 
 impl Vm {
+    /// The operation that takes or deletes a snapshot, until it is done or has failed. Those of all VMs share one queue.
+    pub fn queued_snapshot(&self) -> Option<&Operation> {
+        self.snapshot.as_ref().filter(|it| it.error.is_none() && it.action != Action::Rollback)
+    }
+
     /// Whether its disks are about to return to a snapshot. Until then, it must not start.
     pub fn rolls_back(&self) -> bool {
         self.snapshot.as_ref().is_some_and(|operation| operation.action == Action::Rollback)
@@ -283,5 +288,15 @@ mod tests {
     fn a_vm_that_runs_keeps_its_disks() {
         let refusal = refusal(&vm(Power::On), Action::Rollback).unwrap();
         assert!(refusal.contains("`trilith vm stop web1`"), "{refusal}");
+    }
+
+    #[test]
+    fn failed_operations_and_rollbacks_are_not_in_the_queue() {
+        let vm = vm(Power::Off);
+        let with = |action| begun(&vm, action, Snapshot::new(&vm, name("monday"), 7));
+        assert!(with(Action::Take).queued_snapshot().is_some());
+        assert!(with(Action::Delete).queued_snapshot().is_some());
+        assert_eq!(with(Action::Rollback).queued_snapshot(), None);
+        assert_eq!(failed(&with(Action::Take), "the pool is full", 9).queued_snapshot(), None);
     }
 }

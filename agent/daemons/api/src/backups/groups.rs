@@ -4,7 +4,9 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
 use trilith_core::cluster::backups::{SavedVm, snapshots};
-use trilith_core::cluster::vms::snapshots::{Action, Snapshot, begun, commands, refusal};
+use trilith_core::cluster::vms::snapshots::{
+    Action, Operation, Snapshot, begun, commands, refusal,
+};
 use trilith_core::cluster::vms::{PURGED, Vm, Volumes};
 use trilith_core::types::names::VmId;
 use trilith_core::types::vms::volumes;
@@ -16,8 +18,11 @@ use crate::programs;
 use crate::records::Records;
 use crate::routes::vms::snapshots::all;
 
-/// The longest wait until a VM is ready for a snapshot, and until the controller has taken it.
+/// The longest wait until a VM is ready for a snapshot. A rollback or a move can take hours, and other VMs wait.
 pub(super) const PATIENCE: Duration = Duration::from_mins(5);
+/// The longest time in which no snapshot in the queue ends. The controller gives one three minutes for its freeze, and ten in
+/// Ceph.
+const STALLED: Duration = Duration::from_mins(15);
 
 /// Refuses a change after another node has taken the work over.
 pub(crate) type Guard<'a> = &'a (dyn Fn(&Records) -> Result<(), Failure> + Sync);
@@ -78,7 +83,29 @@ pub(crate) async fn idle(call: &Call, id: &VmId, is_calm: fn(&Vm) -> bool) -> Re
     };
     let is_over = |records: &Records| records.vms.get(id).is_none_or(|it| is_ready(&it.value));
     call.api.records.wait(PATIENCE, |state| state.as_deref().is_ok_and(is_over)).await;
+    follow_queue(call, id).await.map_err(Stop::Lost)?;
     ready(&*call.records().map_err(Stop::Lost)?, id).cloned().map_err(Stop::Failed)
+}
+
+/// Waits for the snapshot that a VM has in the queue, as long as others end that are in the queue now.
+async fn follow_queue(call: &Call, id: &VmId) -> Result<(), Failure> {
+    let queued =
+        |records: &Records, id: &VmId| records.vms.get(id)?.value.queued_snapshot().cloned();
+    let mut open: Vec<_> = {
+        let records = call.records()?;
+        records.vms.keys().filter_map(|id| Some((id.clone(), queued(&records, id)?))).collect()
+    };
+    let stays =
+        |records: &Records, (id, it): &(VmId, Operation)| queued(records, id).as_ref() == Some(it);
+    let mut before = usize::MAX;
+    while open.len() < before && open.iter().any(|(vm, _)| vm == id) {
+        before = open.len();
+        let advances = |records: &Records| !open.iter().all(|it| stays(records, it));
+        call.api.records.wait(STALLED, |state| state.as_deref().is_ok_and(advances)).await;
+        let records = call.records()?;
+        open.retain(|it| stays(&records, it));
+    }
+    Ok(())
 }
 
 fn ready<'a>(records: &'a Records, id: &VmId) -> Result<&'a Vm, Failure> {
