@@ -7,6 +7,7 @@ mod majors; // Debian 14, and new major versions of Postgres and Ceph (ci/majors
 mod outage; // power cuts of the whole site
 mod quiet; // no alert during normal work (ci/alerts)
 mod rehearsal; // a rehearsed upgrade
+mod released; // from an earlier release, with running VMs (ci/released)
 mod rolling; // rollouts over a whole cluster
 mod trials; // releases that fail their health check
 
