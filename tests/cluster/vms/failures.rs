@@ -35,12 +35,37 @@ fn the_cluster_acts_on_partial_failures() -> Result<()> {
     ready(lab)?;
     trilith(lab, &format!("vm create one {LIKE}"))?;
     trilith(lab, "vm move one --to n4")?;
+    vms_migrate_from_a_node_without_upstream(lab)?;
     a_change_passes_a_node_without_zookeeper(lab)?;
     postgres_elects_without_a_fence(lab)?;
     a_node_without_one_network_loses_its_vms(lab, "storage")?;
     trilith(lab, "vm move one --to n4")?;
     a_node_without_one_network_loses_its_vms(lab, "cluster")?;
     a_node_without_vms_that_shuts_down_is_not_fenced(lab)
+}
+
+fn vms_migrate_from_a_node_without_upstream(lab: &Lab) -> Result<()> {
+    trilith(lab, &format!("vm create card {} --stopped", LIKE.replace("none", "upstream")))?;
+    trilith(lab, "vm move card --to n4")?;
+    trilith(lab, "vm start card")?;
+    let (first, old) = (lab.node("n1")?, vm(lab, "card")?);
+    lab.cut(Cut { node: "n4".into(), from: Vec::new(), network: Some("upstream".into()) })?;
+    let since = Instant::now();
+    first.until("the VM has left n4", 4 * SOON, || {
+        let now = vm(lab, "card")?;
+        ensure!(now.node != old.node && now.moving.is_none(), "{now:?}");
+        Ok(())
+    })?;
+    say("a node loses upstream: its VM runs elsewhere", since);
+    lab.node(vm(lab, "card")?.node.context("the VM has no node")?.as_str())?
+        .shell(&format!("pgrep --full '[-]uuid {} .*-incoming'", old.id))
+        .context("the VM was not migrated")?;
+    ensure!(state(lab)?.fences.is_empty() && lab.node("n4")?.is_on(), "n4 is fenced");
+    ensure!(trilith(lab, "vm move card --to n4").is_err(), "n4 gets VMs without upstream");
+    ensure!(vm(lab, "one")?.node == old.node, "a VM without a network card has moved");
+    lab.heal(&[])?;
+    first.until("n4 gets VMs again", SOON, || trilith(lab, "vm move card --to n4"))?;
+    trilith(lab, "vm delete --yes --purge card").map(drop)
 }
 
 /// `trilith` asks n1 first.

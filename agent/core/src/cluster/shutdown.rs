@@ -122,9 +122,19 @@ impl NodeView {
 /// The records of the VMs that can leave nodes which shut down, with requests of this number. They must be written
 /// together.
 pub fn moves(cluster: Cluster<'_>, number: u64) -> Vec<Vm> {
+    moves_of(cluster, number, |vm| {
+        cluster.nodes.get(&vm.place.node).filter(|node| node.alive)?.stopping()?.moves_after
+    })
+}
+
+/// The same for any reason. For a VM that should leave, `since` returns the last number before that reason arose.
+pub(super) fn moves_of(
+    cluster: Cluster<'_>,
+    number: u64,
+    since: impl Fn(&Vm) -> Option<u64>,
+) -> Vec<Vm> {
     let is_due = |vm: &&Vm| {
-        let node = cluster.nodes.get(&vm.place.node).filter(|node| node.alive);
-        let Some(after) = node.and_then(|node| node.stopping()?.moves_after) else { return false };
+        let Some(after) = since(vm) else { return false };
         runs_on(vm) && vm.moving.as_ref().is_none_or(|it| it.failed.is_some() && it.number <= after)
     };
     let mut due: Vec<&Vm> = cluster.vms.values().filter(is_due).collect();

@@ -298,6 +298,10 @@ pub struct NodeVms {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
     pub stopping: Option<super::shutdown::Stopping>,
+    /// Whether it has the upstream network.
+    #[serde(default, skip_serializing_if = "crate::types::vms::is_default")]
+    #[schema(value_type = Object)]
+    pub upstream: super::upstream::Upstream,
     /// The state of its keeper; `None`: its release has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use trilith_core::cluster::fencing;
 use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::placement::{Node, spare};
+use trilith_core::cluster::{fencing, upstream};
 use trilith_core::node::render::api::settings::NodeEntry;
 use trilith_core::types::names::{NodeId, VmId};
 use trilith_zookeeper::Change;
@@ -26,12 +26,15 @@ pub(crate) fn keepers<'a>(api: &Api, records: &'a Records) -> fencing::Nodes<'a>
 /// The nodes with their capacity. A silent node has none, although its session may last.
 pub(crate) fn nodes<'a>(api: &'a Api, records: &'a Records) -> BTreeMap<NodeId, Node<'a>> {
     let silent = fencing::silent(&keepers(api, records));
+    let is_live = |id: &NodeId| records.alive.contains(id) && !silent.contains(id);
+    let avoided = upstream::avoided(records.nodes.iter().filter(|(id, _)| is_live(id)));
     let nodes = api.settings.nodes.iter().map(|(id, node)| {
-        let report =
-            records.nodes.get(id).filter(|_| records.alive.contains(id) && !silent.contains(id));
+        let report = records.nodes.get(id).filter(|_| is_live(id));
         let hosting = report.and_then(|report| report.hosting.as_ref());
         let (drained, load) = (records.is_drained(*id), report.map_or(0, |report| report.load));
-        let drained = drained || report.is_some_and(|report| report.stopping.is_some());
+        let drained = drained
+            || avoided.contains(id)
+            || report.is_some_and(|report| report.stopping.is_some());
         let NodeEntry { name, labels, devices, without_vms, .. } = node;
         let (networks, without_vms) = (&records.networks.networks, *without_vms);
         (*id, Node { name, labels, devices, networks, hosting, drained, without_vms, load })

@@ -12,6 +12,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tracing::{info, warn};
+use trilith_core::cluster::upstream::Contact;
 use trilith_core::cluster::vms::moves::Requests;
 use trilith_core::cluster::vms::targets::Permits;
 use trilith_core::cluster::vms::{DRAINED, TREE, Vm};
@@ -34,6 +35,7 @@ mod evidence; // what BMCs, PDUs and Ceph know about silent and fenced nodes
 mod failures; // the nodes that have failed, and new nodes for their VMs
 mod fences; // shuts failed nodes out of Ceph, switches them off, and admits them again
 mod freezes; // the results of freezes, beside the records
+mod gateway; // whether this node has the upstream network
 mod health; // whether this coordinator can serve requests
 pub(crate) mod keepers; // the state of keepers and fences, for the rollout
 mod lead; // decisions for all VMs, on the coordinator with the lock
@@ -86,12 +88,13 @@ pub(crate) async fn run(
         return;
     };
     let (mut agent, mut leases) = (Agent::follow(), Leases::follow(&settings));
+    let mut contact = gateway::follow(&settings);
     let mut log = Log::default();
     loop {
         let Err(error) = session(
             &settings,
             &accounts,
-            (&mut agent, &mut leases),
+            (&mut agent, &mut leases, &mut contact),
             (&requests, &mut log),
             &departures,
         )
@@ -106,7 +109,7 @@ pub(crate) async fn run(
 async fn session(
     settings: &Settings,
     accounts: &Accounts,
-    (agent, leases): (&mut Agent, &mut Leases),
+    (agent, leases, contact): (&mut Agent, &mut Leases, &mut watch::Receiver<Contact>),
     (requests, log): (&watch::Sender<Option<Requests>>, &mut Log),
     departures: &Departures,
 ) -> Result<Infallible, StoreError> {
@@ -123,6 +126,7 @@ async fn session(
         let records = Records::of(&cache);
         let seen = agent.state();
         let keeper = leases.update(&cache, &records.vms, seen.as_ref());
+        node.upstream = gateway::report(*contact.borrow_and_update(), settings.node, &cache);
         // An error that ends the session appears again below.
         if let Err(error) = node.update(&store, &cache, &records, (seen, keeper)).await {
             log.tell(&error.to_string());
@@ -147,6 +151,7 @@ async fn session(
             changed = cache.changed() => changed?,
             () = agent.changed() => {}
             () = leases.changed() => {}
+            Ok(()) = contact.changed() => {}
             () = departures.changed() => {}
             () = crate::shutdown::asked() => {}
             () = node.ports.opened() => {}

@@ -1,6 +1,8 @@
 //! Renders the settings of the rollout controller, with the password of the agents' account in ZooKeeper, and its copy
 //! of the node's certificate.
 
+use std::net::IpAddr;
+
 use super::patroni::NAMESPACE;
 use super::records::Accounts;
 use super::tls::{self, Names};
@@ -79,11 +81,18 @@ fn settings(facts: Facts<'_>) -> Settings {
         patroni: own.map(|address| (address, PORT).into()),
         database: own.map(|_| format!("{NAMESPACE}{}", facts.config.name)),
         availability: facts.config.settings.availability,
+        gateway: gateway(facts.node),
         commits: Commits { synchronous: patroni.synchronous, max_lag: patroni.max_lag.bytes() },
         window: update.and_then(|update| update.window.clone()),
         fetch: update.map(fetch),
         domain: facts.config.domain.clone(),
     }
+}
+
+/// That of IPv4 if there is one. A link-local one of IPv6 cannot be probed by its address alone.
+fn gateway(node: &Node) -> Option<IpAddr> {
+    let all = node.network(NetworkName::Upstream)?.addresses.iter().filter_map(|it| it.gateway);
+    all.filter(|it| !matches!(it, IpAddr::V6(v6) if v6.is_unicast_link_local())).min()
 }
 
 fn bmc(facts: Facts<'_>, Bmc { address, user, secret, protocol, fingerprint }: Bmc) -> BmcEntry {

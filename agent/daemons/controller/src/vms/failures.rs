@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use trilith_core::cluster::fencing::bmc::{Server, Servers};
 use trilith_core::cluster::fencing::patience::Patience;
 use trilith_core::cluster::fencing::{self, Facts, Fence, HOLD, Hold, Step};
+use trilith_core::cluster::upstream;
 use trilith_core::cluster::vms::decision::{NodeView, View};
 use trilith_core::cluster::vms::placement::prospects::Prospects;
 use trilith_core::cluster::vms::placement::recovery::{self, Recovery};
@@ -88,7 +89,7 @@ impl<'a> Failures<'a> {
         all.missed = fencing::missed(&all.nodes());
         all.failed = fencing::silent(&all.nodes());
         all.failed.extend(all.fences.keys());
-        if !all.failed.is_empty() || all.stopping().next().is_some() {
+        if !all.failed.is_empty() || all.stopping().next().is_some() || !all.avoided().is_empty() {
             all.networks = super::networks::records(cache).networks;
         }
         all
@@ -191,11 +192,17 @@ impl<'a> Failures<'a> {
         self.reports.iter().filter(|(_, it)| it.stopping.is_some()).map(|(id, _)| *id)
     }
 
+    /// The nodes that get no VMs because they have lost the upstream network.
+    fn avoided(&self) -> BTreeSet<NodeId> {
+        upstream::avoided(self.reports.iter().filter(|(id, _)| self.is_alive(**id)))
+    }
+
     /// The capacity of the nodes.
     pub(super) fn places(
         &self,
         drained: &BTreeSet<NodeId>,
     ) -> BTreeMap<NodeId, placement::Node<'_>> {
+        let drained = drained | &self.avoided();
         let nodes = self.entries.iter().map(|(id, entry)| {
             let NodeEntry { name, labels, devices, without_vms, .. } = entry;
             let report = self.reports.get(id).filter(|_| self.is_alive(*id));

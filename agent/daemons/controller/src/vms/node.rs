@@ -10,6 +10,7 @@ use tracing::info;
 use trilith_core::cluster::access::operators;
 use trilith_core::cluster::fencing::bmc::Server;
 use trilith_core::cluster::keeper::Status;
+use trilith_core::cluster::upstream::Upstream;
 use trilith_core::cluster::vms::moves::{self, Requests};
 use trilith_core::cluster::vms::targets::{self, Permits};
 use trilith_core::cluster::vms::{NodeVms, TREE, decision, format};
@@ -49,6 +50,7 @@ pub(super) struct Node {
     pub(super) requests: Requests,
     pub(super) ports: Ports,
     pub(super) networks: Networks,
+    pub(super) upstream: Upstream,
     departures: Departures,
     is_coordinator: bool,
     /// The access list of the entry that marks this node as online.
@@ -70,6 +72,7 @@ impl Node {
             requests,
             ports,
             networks: Networks::new(),
+            upstream: Upstream::default(),
             departures,
             is_coordinator,
             access,
@@ -119,6 +122,7 @@ impl Node {
                     leaving: self.departures.leaving(&self.names),
                     ready,
                     stopping,
+                    upstream: self.upstream,
                     keeper: Some(keeper),
                     server: self.server.clone(),
                     networks,

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use trilith_core::cluster::shutdown::{self, Cluster, ENDING, MOVING, Stopping};
+use trilith_core::cluster::upstream;
 use trilith_core::cluster::vms::decision::{NodeView, View};
 use trilith_core::cluster::vms::moves::Requests;
 use trilith_core::cluster::vms::{NodeVms, TREE, Vm};
@@ -58,14 +59,16 @@ pub(super) fn advise(settings: &Settings, cache: &Cache, Records { vms, drained,
     });
 }
 
-/// The records with the requests to move VMs off the nodes that shut down.
+/// The records with the requests to move VMs off the nodes that shut down, or else off those without upstream.
 pub(super) fn moves(failures: &Failures<'_>, view: &View, cache: &Cache) -> Vec<Vm> {
     let places = &failures.places(&view.drained);
     let cluster = Cluster { vms: &view.vms, nodes: &view.nodes, places };
-    shutdown::moves(cluster, last_number(cache).wrapping_add(1))
+    let number = last_number(cache).wrapping_add(1);
+    let urgent = shutdown::moves(cluster, number);
+    if urgent.is_empty() { upstream::moves(cluster, failures.is_held, number) } else { urgent }
 }
 
 /// The highest number of a request to move a VM.
-fn last_number(cache: &Cache) -> u64 {
+pub(super) fn last_number(cache: &Cache) -> u64 {
     cache.get(&format!("{TREE}/places")).ok().flatten().map_or(0, |places| places.value)
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use trilith_core::cluster::fencing::bmc::Server;
 use trilith_core::cluster::networks;
+use trilith_core::cluster::upstream::Upstream;
 use trilith_core::cluster::vms::{NodeVms, TREE};
 use trilith_core::node::render::records::{Accounts, READER, WRITER};
 use trilith_core::node::render::rollout::settings::{ACCOUNT, NodeEntry, Settings};
@@ -122,6 +123,7 @@ fn unseen(node: &NodeEntry) -> NodeVms {
         keeper: None,
         server: Server::default(),
         stopping: None,
+        upstream: Upstream::default(),
         networks: Report::default(),
     }
 }

@@ -68,6 +68,7 @@ fn view(vm: &Vm, seen: [Option<(u64, RunState)>; 2]) -> VmView {
                 keeper: None,
                 server: crate::cluster::fencing::bmc::Server::default(),
                 stopping: None,
+                upstream: crate::cluster::upstream::Upstream::default(),
             },
         )
     };

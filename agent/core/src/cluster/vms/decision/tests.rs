@@ -51,6 +51,7 @@ pub(crate) fn node(number: u16, boot: &str, state: Option<RunState>) -> (NodeId,
         keeper: None,
         server: crate::cluster::fencing::bmc::Server::default(),
         stopping: None,
+        upstream: crate::cluster::upstream::Upstream::default(),
     };
     (id(number), NodeView { report: Some(report), alive: true, ..NodeView::default() })
 }

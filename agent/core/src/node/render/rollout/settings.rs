@@ -66,6 +66,9 @@ pub struct Settings {
     /// Whether and when silent nodes are fenced.
     #[serde(default, skip_serializing_if = "is_default")]
     pub availability: Policy,
+    /// The gateway by which this node notices a loss of the upstream network.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gateway: Option<IpAddr>,
     /// Time window in which nodes may restart; `None`: at any time.
     pub window: Option<Window>,
     /// Source of releases; `None`: the controller cannot download releases.
@@ -190,13 +193,14 @@ impl fmt::Debug for Settings {
             database,
             commits,
             availability,
+            gateway,
             window,
             fetch,
         } = self;
         let mut all = f.debug_struct("Settings");
         all.field("node", node).field("nodes", nodes).field("keepers", keepers);
         all.field("records", records).field("relays", relays).field("availability", availability);
-        all.field("move_bandwidth", move_bandwidth);
+        all.field("move_bandwidth", move_bandwidth).field("gateway", gateway);
         all.field("patroni", patroni).field("database", database).field("commits", commits);
         all.field("window", window).field("fetch", fetch).finish_non_exhaustive()
     }

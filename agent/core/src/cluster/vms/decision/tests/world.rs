@@ -300,6 +300,7 @@ impl World {
             keeper: None,
             server: crate::cluster::fencing::bmc::Server::default(),
             stopping: None,
+            upstream: crate::cluster::upstream::Upstream::default(),
         });
     }
 
