@@ -8,6 +8,7 @@ use tokio::time::{sleep, timeout};
 use trilith_core::cluster::backups::inventory;
 use trilith_core::cluster::overview::differences::{Difference, records as compare};
 use trilith_core::cluster::overview::{Cause, Urgency};
+use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::format::NINTH;
 use trilith_core::cluster::vms::storage::Command;
 
@@ -26,12 +27,13 @@ pub(super) fn all(api: &Api, records: &Records, missing: &Missing) -> Vec<Differ
     // This pattern has no `..`, so a new kind of record does not compile until it has its place here.
     let Records {
         vms,
-        trash,
         volumes,
         networks,
         unreadable,
         has_controller,
         // The functions below compare these.
+        freezes: _,
+        trash: _,
         nodes: _,
         alive: _,
         images: _,
@@ -48,7 +50,6 @@ pub(super) fn all(api: &Api, records: &Records, missing: &Missing) -> Vec<Differ
         transaction: _,
         tasks: _,
         rollbacks: _,
-        freezes: _,
         templates: _,
         imports: _,
         pvc: _,
@@ -59,8 +60,7 @@ pub(super) fn all(api: &Api, records: &Records, missing: &Missing) -> Vec<Differ
         versions: _,
         listed: _,
     } = records;
-    let views = vms.values().chain(trash.values()).map(|it| (&it.value, api.view(records, it)));
-    let mut all = compare::vms(&views.collect::<Vec<_>>(), api.nodes(records), now());
+    let mut all = of_vms(api, records);
     all.extend(compare::nodes(api.nodes(records)));
     all.extend(vms.values().filter_map(|it| compare::ports(&it.value, networks)));
     all.extend(volumes.values().filter_map(|it| compare::volume(&it.value, now())));
@@ -74,6 +74,18 @@ pub(super) fn all(api: &Api, records: &Records, missing: &Missing) -> Vec<Differ
         all.push(Difference::new("controller", Cause::Quorum, text, command).lasting("", 0));
     }
     all
+}
+
+fn of_vms(api: &Api, records: &Records) -> Vec<Difference> {
+    let Records { vms, trash, freezes, .. } = records;
+    let complete = |it: &Vm| {
+        let freezes = freezes.get(it.id.as_str()).map(|it| it.value.clone()).unwrap_or_default();
+        Vm { freezes, ..it.clone() }
+    };
+    let stored = || vms.values().chain(trash.values());
+    let completed: Vec<Vm> = stored().map(|it| complete(&it.value)).collect();
+    let views = completed.iter().zip(stored().map(|it| api.view(records, it)));
+    compare::vms(&views.collect::<Vec<_>>(), api.nodes(records), now())
 }
 
 fn stored(records: &Records, missing: &Missing) -> Vec<Difference> {

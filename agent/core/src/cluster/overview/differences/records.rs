@@ -180,7 +180,7 @@ fn migrates(report: &NodeVms) -> bool {
 /// A failed freeze for the newest snapshot.
 fn unfrozen(vm: &Vm) -> Option<Difference> {
     let is_wanted = vm.spec.freeze && vm.volumes != Volumes::Deleted;
-    let (name, _) = vm.freezes.last().filter(|it| is_wanted && it.1 == Freeze::Failed)?;
+    let (name, ..) = vm.freezes.last().filter(|it| is_wanted && it.2 == Freeze::Failed)?;
     let text = format!("could not freeze its file systems for its newest snapshot {name}");
     let it = Difference::of_vm(vm.name.as_str(), &text).lasting("freeze", 0);
     Some(it.so(Urgency::Later, "that snapshot may be as after a power failure"))

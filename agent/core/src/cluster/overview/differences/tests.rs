@@ -287,7 +287,7 @@ fn a_node_must_confirm_a_place_after_its_last_migration() {
 fn a_failed_freeze_is_a_problem_until_the_next_snapshot() {
     let mut it = Cluster::new();
     for (result, text) in [(Freeze::Failed, "could not freeze"), (Freeze::Frozen, WELL)] {
-        it.vm.freezes.push(("before".to_owned().try_into().unwrap(), result));
+        it.vm.freezes.push(("before".to_owned().try_into().unwrap(), 1, result));
         it.shows(WAIT, text);
     }
 }
