@@ -1,7 +1,7 @@
 //! Tests faults of the network and power cuts with the default settings, and prints the worst times of `TRILITH_RUNS` runs.
 
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, ensure};
 use trilith_core::cluster::vms::api::ViewState;
@@ -55,22 +55,27 @@ fn a_fence_waits_unless_the_end_is_proven() -> Result<()> {
 }
 
 #[test]
+fn long_faults_of_the_network_end_nothing() -> Result<()> {
+    survives(&cluster()?, &[(ALL, 45, 5), (ALL, 45, 0), (&["n4"], 45, 0)])
+}
+
+#[test]
 fn short_faults_of_the_network_end_nothing() -> Result<()> {
-    let (lab, runs) = (&cluster()?, runs()?);
-    let bmc = prepare(lab)?;
+    let lab = &cluster()?;
+    survives(lab, &[(ALL, 20, 0), (&["n1"], 20, 0), (ALL, 8, 0), (&["n4"], 8, 0)])?;
+    without_fencing_a_vm_needs_no_lease(lab)
+}
+
+fn survives(lab: &Lab, faults: &[Fault]) -> Result<()> {
+    let (bmc, runs) = (prepare(lab)?, runs()?);
     place(lab, "c1", "n4")?;
-    repeat(lab, (ALL, 45, 5), runs)?;
-    for (node, seconds) in [(&["n4"], 45), (&["n1"], 20), (&["n4"], 8)] {
-        // With five runs, Ceph also ends OSDs for being marked down too often. They must return.
-        all_formed(lab)?;
-        a_block_without_a_record_is_removed(lab, || {
-            repeat(lab, (ALL, seconds, 0), runs)?;
-            repeat(lab, (node, seconds, 0), runs)
-        })?;
-    }
+    a_block_without_a_record_is_removed(lab, || {
+        faults.iter().try_for_each(|it| repeat(lab, *it, runs))
+    })?;
+    // With five runs, Ceph also ends OSDs for being marked down too often. They must return.
     all_formed(lab)?;
     ensure!(bmc.commands()?.is_empty(), "the server was switched");
-    without_fencing_a_vm_needs_no_lease(lab)
+    Ok(())
 }
 
 /// Prints and returns the worst time for each of [`FIGURES`].
@@ -141,6 +146,10 @@ fn nothing_ends(lab: &Lab, (nodes, first, next): Fault) -> Result<()> {
         sleep(Duration::from_secs(if at == 0 { first } else { next }));
         lab.heal(&[node])?;
     }
+    // Until its session ends, an API answers from the records as they were before the fault. A change needs ZooKeeper.
+    asked.until("the cluster takes changes", PATIENCE, || {
+        trilith(lab, &format!("token create t{} --role viewer", UNIX_EPOCH.elapsed()?.as_millis()))
+    })?;
     ready(lab)?.until("the VMs continue", PATIENCE, || {
         all.iter().try_for_each(|old| {
             let now = vm(lab, old.name.as_str())?;
