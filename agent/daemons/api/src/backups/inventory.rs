@@ -68,9 +68,9 @@ pub(super) async fn update(
             Ok((list, _)) => new.follow(list, &jobs_of(&records, name), has_vm, now()),
             Err(error) => new.fail(&error.to_string()),
         }
-        let calm =
+        let unchanged =
             writers(&jobs_of(&records, name), complete).filter(|it| earlier.as_ref() == Some(it));
-        if let (Ok((_, found)), Some(ids)) = (&list, calm) {
+        if let (Ok((_, found)), Some(ids)) = (&list, unchanged) {
             new.count(*found, ids);
         }
         if stored.is_none_or(|it| *it != new && it.format <= FORMAT) {
