@@ -17,8 +17,8 @@ mod tests;
 /// The shortest silence that is a loss. A kernel trusts the last answer of a neighbour for up to 45 s, so only after this
 /// time have all nodes noticed a failure of the gateway itself.
 const SHORTEST: Duration = Duration::from_secs(50);
-/// The time for which a gateway must answer to count as working. By then, all nodes have noticed its return.
-const STEADY: Duration = Duration::from_secs(15);
+/// The time for which a gateway must answer to count as working. By then, a switch has brought back all its ports.
+const STEADY: Duration = Duration::from_mins(1);
 
 /// Part of the report of a node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
