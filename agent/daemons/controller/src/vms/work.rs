@@ -101,6 +101,7 @@ impl Default for Work {
     fn default() -> Self {
         // Each job is a thread. To create a VM, it also holds the variables of the firmware: 1 MB.
         let mut work = Self([16, 8, 8, 8].map(Worker::new));
+        work.0[Lane::Quick as usize].lease = Some(UNPROTECTED);
         work.0[Lane::Snapshot as usize].lease = Some(UNPROTECTED);
         work
     }
