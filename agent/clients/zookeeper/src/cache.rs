@@ -41,6 +41,14 @@ impl Cache {
         Ok(self.copy.changed().await?)
     }
 
+    /// Waits until the copy lacks a change, and reads nothing. Cancel-safe.
+    ///
+    /// # Errors
+    /// The session is over.
+    pub async fn outdated(&mut self) -> Result<(), StoreError> {
+        Ok(self.copy.outdated().await?)
+    }
+
     /// Updates the copy with all changes of which this session has been notified. Without a connection, it waits for the
     /// next one. Cancel-safe.
     ///

@@ -56,10 +56,13 @@ impl<S: Source<E>, E: Send + 'static> Follower<S, E> {
 
     /// Waits for a change, and updates the copy. Cancel-safe.
     pub(crate) async fn changed(&mut self) -> Result<(), Error> {
-        if !self.is_outdated() {
-            self.note_next().await?;
-        }
+        self.outdated().await?;
         self.update().await
+    }
+
+    /// Waits for a change. Cancel-safe.
+    pub(crate) async fn outdated(&mut self) -> Result<(), Error> {
+        if self.is_outdated() { Ok(()) } else { self.note_next().await }
     }
 
     /// Updates the copy with all changes whose events have arrived. Cancel-safe.

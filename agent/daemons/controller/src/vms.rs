@@ -146,9 +146,9 @@ async fn session(
         {
             log.tell(&error.to_string());
         }
-        // Cancel-safe: `Cache::changed` is documented as such, and the others only wait for values that stay.
+        // Cancel-safe: `Cache::outdated` is documented as such, and the others only wait for values that stay.
         tokio::select! {
-            changed = cache.changed() => changed?,
+            changed = cache.outdated() => changed?,
             () = agent.changed() => {}
             () = leases.changed() => {}
             Ok(()) = contact.changed() => {}

@@ -51,7 +51,8 @@ pub(super) fn sort(
 /// One transaction that gives VMs new nodes, as many as it can hold. It fails if others have chosen nodes meanwhile.
 pub(super) fn placed(vms: &[Vm], versions: &BTreeMap<VmId, i32>, cache: &Cache) -> Option<Changes> {
     let path = format!("{TREE}/places");
-    let places = cache.get::<u64>(&path).ok()?.filter(|_| !vms.is_empty())?;
+    let places =
+        cache.get::<u64>(&path).ok()?.filter(|_| !vms.is_empty() && !cache.is_changing(&path))?;
     let (data, version) = (data(&places.value.wrapping_add(1)), places.version);
     let records = vms.iter().take(MOST).filter_map(|vm| Some(replace(vm, *versions.get(&vm.id)?)));
     let mut changes = batches(&records.collect::<Vec<_>>()).next()?.concat();
