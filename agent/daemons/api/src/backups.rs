@@ -25,6 +25,9 @@ pub(crate) mod restore; // restores
 mod run; // a job on this node
 pub(crate) mod worker; // requests to trilith-backup
 
+#[cfg(test)]
+mod tests;
+
 /// The time between two looks at the schedules, and before a job continues after the loss of ZooKeeper.
 const PERIOD: Duration = Duration::from_secs(5);
 

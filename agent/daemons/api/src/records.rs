@@ -190,6 +190,13 @@ impl Handle {
         Self { state, orders: mpsc::channel(1).0 }
     }
 
+    /// Records that a test can replace.
+    #[cfg(test)]
+    pub(crate) fn changing(records: Records) -> (watch::Sender<State>, Self) {
+        let (sender, state) = watch::channel(Ok(Arc::new(records)));
+        (sender, Self { state, orders: mpsc::channel(1).0 })
+    }
+
     /// The records or the reason why there are none.
     pub(crate) fn state(&self) -> State {
         self.state.borrow().clone()

@@ -99,6 +99,7 @@ fn run(line: &str, meter: Meter) -> Result<Value> {
         Order::Copy(header, snapshot) => {
             json!(volumes::copy(&repository, &name, *header, &snapshot)?)
         }
+        Order::Forget(names, kept) => json!(volumes::forget(&name, &names, &kept)?),
         Order::Store(header, files) => json!(store(&repository, *header, &files, dump)?),
         Order::Prune(series, schedule, keep) => {
             json!(repository.prune(&series, schedule.as_ref(), keep)?)

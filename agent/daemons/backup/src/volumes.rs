@@ -105,9 +105,14 @@ pub(crate) fn copy(
         }
         round.seal()?
     };
-    let _changing = CHANGING.lock();
-    parallel(&snapshot.volumes, |part| keep_base(&pool, &volumes::part(&vm, part), target, own))?;
     Ok(seal.added)
+}
+
+/// Removes the bases of earlier backups. Unlike a copy, this needs the locks of the volumes.
+pub(crate) fn forget(target: &BackupName, names: &[String], kept: &str) -> Result<()> {
+    let pool = pool()?;
+    let _changing = CHANGING.lock();
+    parallel(names, |name| keep_base(&pool, name, target, kept)).map(drop)
 }
 
 /// Writes parts of a backup into new volumes, or into those of an interrupted try. All are open from the beginning, so no

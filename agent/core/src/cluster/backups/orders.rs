@@ -33,6 +33,8 @@ pub enum Order {
     Prepare(String, Vec<String>, String),
     /// Copies the snapshot of a VM. Returns the added bytes.
     Copy(Box<Header>, Snapshot),
+    /// Removes the base snapshots for this target from these volumes, except for one.
+    Forget(Vec<String>, String),
     /// Stores files, each in base64. The series of the state also gets a dump of Postgres. Returns the added bytes, and
     /// the reason why the dump has failed.
     Store(Box<Header>, BTreeMap<String, String>),

@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 
 use super::decision::{self, Step, View};
 use super::storage::{Command, GroupCommand};
-use super::{Vm, Volumes};
+use super::{NodeVms, Vm, Volumes};
 use crate::types::names::{NodeId, SnapshotName};
 use crate::types::vms::{Firmware, volumes};
 
@@ -206,13 +206,19 @@ pub(super) fn next(vm: &Vm, view: &View) -> Option<Step> {
 /// Whether a snapshot may be taken or deleted now, or a disk extended. If not, such work must be aborted: librbd asks QEMU for
 /// the lock of each disk, and blocks a QEMU for good whose watch has expired, 30 s after its last contact.
 pub fn is_safe(vm: &Vm, view: &View) -> bool {
-    let has_contact = |id: &NodeId| {
-        let others = view.nodes.values().filter(|node| node.alive);
-        let keepers = others.filter_map(|node| node.report.as_ref()?.keeper.as_ref());
+    let alive = view.nodes.values().filter(|node| node.alive);
+    let reports: Vec<_> = alive.filter_map(|node| node.report.as_ref()).collect();
+    has_contact(vm, |id| view.is_alive(id), &reports)
+}
+
+/// The same as [`is_safe`], from the reports of the nodes that are alive.
+pub fn has_contact(vm: &Vm, is_alive: impl Fn(NodeId) -> bool, reports: &[&NodeVms]) -> bool {
+    let answers = |id: &NodeId| {
+        let keepers = reports.iter().filter_map(|report| report.keeper.as_ref());
         // If only one coordinator misses the node, the fault may be its own.
-        view.is_alive(*id) && keepers.filter(|keeper| keeper.late.contains(id)).count() < 2
+        is_alive(*id) && keepers.filter(|keeper| keeper.late.contains(id)).count() < 2
     };
-    vm.place.start.is_none() || vm.targets.nodes.iter().chain([&vm.place.node]).all(has_contact)
+    vm.place.start.is_none() || vm.targets.nodes.iter().chain([&vm.place.node]).all(answers)
 }
 
 /// The name of the snapshot for which the file systems of a VM should be frozen now.

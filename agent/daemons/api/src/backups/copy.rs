@@ -10,7 +10,7 @@ use trilith_core::cluster::vms::snapshots::{Action, Snapshot};
 use trilith_core::types::names::{BackupName, VmId};
 use trilith_core::types::vms::volumes;
 
-use super::groups::{PATIENCE, answers, delete, idle, operate, saved};
+use super::groups::{PATIENCE, answers, delete, idle, operate, protected, saved};
 use super::run::{Run, Stop};
 use crate::api::now;
 use crate::failure::Failure;
@@ -65,7 +65,8 @@ async fn copy(run: &Run, id: &VmId, name: &str) -> Result<(), Stop> {
         answers(&*run.call.records().map_err(Stop::Lost)?, &vm).map_err(Stop::Failed)?;
         let names = new.volumes.iter().map(|part| volumes::part(id, part)).collect();
         let prepare = Order::Prepare(id.to_string(), names, job.id.clone());
-        if run.order(&format!("{name}: taking a snapshot"), &prepare).await? {
+        let detail = format!("{name}: taking a snapshot");
+        if protected(&run.call.api.records, id, run.order::<bool>(&detail, &prepare)).await?? {
             return Ok(());
         }
         let new = Snapshot { created: now(), ..new };
@@ -76,9 +77,14 @@ async fn copy(run: &Run, id: &VmId, name: &str) -> Result<(), Stop> {
     snapshot.freeze = freeze(&run.call.api, id, &snapshot, PATIENCE).await;
     let saved = saved(vm, &snapshot, &*run.call.records().map_err(Stop::Lost)?);
     let header = Header { created: snapshot.created, vm: Some(saved), ..header(run, id.as_str()) };
+    let names = snapshot.volumes.iter().map(|part| volumes::part(id, part)).collect();
+    let forget = Order::Forget(names, snapshot.name.to_string());
     let added: u64 =
         run.order(&format!("{name}: copying"), &Order::Copy(header.into(), snapshot)).await?;
-    run.update(|job| job.view.added += added).await.map_err(Stop::Lost)
+    run.update(|job| job.view.added += added).await.map_err(Stop::Lost)?;
+    let detail = format!("{name}: deleting old snapshots");
+    // The backup is complete. After an abort, the next one removes these snapshots.
+    protected(&run.call.api.records, id, run.order(&detail, &forget)).await.unwrap_or(Ok(()))
 }
 
 async fn state(run: &Run) -> Result<(), Stop> {

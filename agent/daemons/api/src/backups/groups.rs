@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use trilith_core::cluster::backups::{SavedVm, snapshots};
 use trilith_core::cluster::vms::snapshots::{
-    Action, Operation, Snapshot, begun, commands, refusal,
+    Action, Operation, Snapshot, begun, commands, has_contact, refusal,
 };
 use trilith_core::cluster::vms::{PURGED, Vm, Volumes};
 use trilith_core::types::names::VmId;
@@ -15,7 +15,7 @@ use super::run::Stop;
 use crate::call::Call;
 use crate::failure::Failure;
 use crate::programs;
-use crate::records::Records;
+use crate::records::{Handle, Records};
 use crate::routes::vms::snapshots::all;
 
 /// The longest wait until a VM is ready for a snapshot. A rollback or a move can take hours, and other VMs wait.
@@ -27,10 +27,32 @@ const STALLED: Duration = Duration::from_mins(15);
 /// Refuses a change after another node has taken the work over.
 pub(crate) type Guard<'a> = &'a (dyn Fn(&Records) -> Result<(), Failure> + Sync);
 
-/// Refuses a snapshot while the node of a VM is silent. Ceph would cut a VM off from its disks that does not let go of them.
+/// Refuses a snapshot while the node of a VM is silent, or has lost Ceph's network. Ceph would cut a VM off from its disks
+/// that does not let go of them.
 pub(crate) fn answers(records: &Records, vm: &Vm) -> Result<(), Failure> {
-    let is_silent = vm.place.start.is_some() && !records.alive.contains(&vm.place.node);
-    if is_silent { Err(Failure::conflict("its node does not answer")) } else { Ok(()) }
+    let reports: Vec<_> = records.alive.iter().filter_map(|id| records.nodes.get(id)).collect();
+    has_contact(vm, |id| records.alive.contains(&id), &reports).then_some(()).ok_or_else(silent)
+}
+
+fn silent() -> Failure {
+    Failure::conflict("the node of the VM does not answer")
+}
+
+/// Carries out work that needs the locks of a VM's volumes, and aborts it as soon as [`answers`] would refuse it.
+/// Dropping `work` must end its process.
+pub(crate) async fn protected<T>(
+    records: &Handle,
+    id: &VmId,
+    work: impl Future<Output = T>,
+) -> Result<T, Stop> {
+    let is_safe = |it: &Records| it.vm(id).is_none_or(|vm| answers(it, &vm.value).is_ok());
+    tokio::select! {
+        biased;
+        () = records.wait(Duration::MAX, |state| !state.as_deref().is_ok_and(is_safe)) => {}
+        done = work => return Ok(done),
+    }
+    records.state().map_err(|reason| Stop::Lost(Failure::away(reason)))?;
+    Err(Stop::Failed(silent()))
 }
 
 /// Deletes all snapshots that a VM has for a target.

@@ -22,7 +22,7 @@ pub(super) async fn former_store(task: &Task<'_>) -> Result<(), Failure> {
     else {
         return Ok(());
     };
-    worker::order::<()>(Order::Flatten(volumes(task)?, store.clone())).await?;
+    worker::change::<()>(task, Order::Flatten(volumes(task)?, store.clone())).await?;
     task.edit(|_, it| {
         it.replica.former_stores.retain(|it| it != store);
         Ok(())
@@ -36,7 +36,7 @@ pub(super) async fn all(task: &Task<'_>) -> Result<(), Failure> {
     groups::delete(call, id, REPLICA, &|it| task.present(it).map(drop)).await?;
     let former = replica.seals.iter().filter(|it| it.is_own).flat_map(|it| it.vm.volume_names());
     let names: BTreeSet<String> = former.chain(volumes(task)?).collect();
-    worker::order::<()>(Order::Forget(Vec::from_iter(names), None)).await?;
+    worker::change::<()>(task, Order::Forget(Vec::from_iter(names), None)).await?;
     for store in [&replica.store].into_iter().chain(replica.former_stores.iter().rev()) {
         worker::order::<()>(Order::Prune(store.clone(), Vec::new())).await?;
     }

@@ -76,7 +76,7 @@ async fn begin(task: &Task<'_>) -> Result<Round, Failure> {
     if replica.problem.is_some() && !is_last {
         forget(task, &seal, replica.seals.last()).await?;
     }
-    seal.sizes = worker::order(Order::Snapshot(seal.clone().into(), is_last)).await?;
+    seal.sizes = worker::change(task, Order::Snapshot(seal.clone().into(), is_last)).await?;
     let rests = vm.is_off() && call.records()?.vms.get(&vm.id).is_some_and(|it| it.value == vm);
     let group = Some(Snapshot { created: now(), ..group })
         .filter(|it| !rests && !is_last && !it.volumes.is_empty());
@@ -159,5 +159,6 @@ async fn forget(task: &Task<'_>, new: &Seal, kept: Option<&Seal>) -> Result<(), 
     )?;
     let names: BTreeSet<String> =
         task.replica.seals.iter().chain([new]).flat_map(|it| it.vm.volume_names()).collect();
-    worker::order(Order::Forget(Vec::from_iter(names), kept.map(|it| it.name.clone()))).await
+    let order = Order::Forget(Vec::from_iter(names), kept.map(|it| it.name.clone()));
+    worker::change(task, order).await
 }

@@ -13,6 +13,8 @@ use tokio::sync::{Semaphore, watch};
 use trilith_core::cluster::backups::orders::{Progress, Reply};
 use trilith_core::cluster::replicas::orders::{FOR_PEER, Order, SOCKET};
 
+use super::Task;
+use crate::backups::groups::protected;
 use crate::failure::Failure;
 use crate::peers::link::broken;
 
@@ -25,6 +27,14 @@ static ORDERS: Semaphore = Semaphore::const_new(16);
 pub(super) async fn order<T: DeserializeOwned>(order: Order) -> Result<T, Failure> {
     let _permit = ORDERS.acquire().await;
     relay(order, tokio::io::empty(), &watch::Sender::default()).await
+}
+
+/// The same for an order that needs the locks of the VM's volumes. It is aborted if the node of the VM is cut off.
+pub(super) async fn change<T: DeserializeOwned>(
+    task: &Task<'_>,
+    change: Order,
+) -> Result<T, Failure> {
+    protected(&task.call.api.records, &task.replica.terms.id, order(change)).await?
 }
 
 /// Carries out an order, and connects it with a peer. An error is a refusal only if a volume or a snapshot is missing.

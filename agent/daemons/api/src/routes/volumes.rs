@@ -24,6 +24,7 @@ use utoipa_axum::routes;
 
 use super::vms::stays;
 use crate::api::{Api, Shared};
+use crate::backups::groups;
 use crate::call::Call;
 use crate::door::Client;
 use crate::failure::Failure;
@@ -85,7 +86,7 @@ pub(crate) async fn resize(
     let volume = Volume { size, ..ready(&records, &name)?.value.clone() };
     resized(&call, &records, &volume)?;
     // Ceph would cut a VM off from its disks that does not let go of them.
-    let is_silent = |vm: &&Vm| vm.place.start.is_some() && !records.alive.contains(&vm.place.node);
+    let is_silent = |vm: &&Vm| groups::answers(&records, vm).is_err();
     if let Some(Vm { name: vm, .. }) = user(&records, &volume).filter(is_silent) {
         return Err(Failure::conflict(format!(
             "{name} cannot grow while the node of {vm} does not answer: try again when {vm} runs or is off"
@@ -95,9 +96,16 @@ pub(crate) async fn resize(
     if call.plan {
         return Ok(Json(view));
     }
+    let vm = user(&records, &volume).map(|vm| vm.id.clone());
     Call::finish(async move {
-        let extend = Command::Extend { volume: volumes::separate(&volume.id), size };
-        programs::volumes(&[extend]).await.map_err(|error| Failure::internal(error.to_string()))?;
+        let extend = [Command::Extend { volume: volumes::separate(&volume.id), size }];
+        let done = match &vm {
+            Some(vm) => {
+                groups::protected(&call.api.records, vm, programs::volumes(&extend)).await?
+            }
+            None => programs::volumes(&extend).await,
+        };
+        done.map_err(|error| Failure::internal(error.to_string()))?;
         call.write(|records| resized(&call, records, &volume)).await.map(|()| Json(view))
     })
     .await

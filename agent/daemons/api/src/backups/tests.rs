@@ -1,0 +1,54 @@
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use serde_json::{Value, json};
+use trilith_core::cluster::vms::Vm;
+use trilith_core::types::names::{NodeId, VmId};
+use trilith_zookeeper::Versioned;
+
+use super::groups::protected;
+use super::run::Stop;
+use crate::records::{Handle, Records};
+
+fn id() -> VmId {
+    "0d0d7e3e-6b0e-4d7b-9b43-8c2e54f8a9c2".to_owned().try_into().unwrap()
+}
+
+/// Three nodes and a VM that runs on the third one. `keeper` is the state of all keepers.
+fn records(keeper: &Value) -> Records {
+    let node = json!({"name": "hv", "boot": "b", "vms": {}, "keeper": keeper});
+    let value: Vm = serde_json::from_value(json!({
+        "format": 1,
+        "id": id(),
+        "name": "web01",
+        "spec": {"memory": 1 << 30},
+        "power": "on",
+        "place": {"node": 3, "start": {"boot": "b", "number": 1}},
+        "volumes": "ready",
+        "created": 7,
+        "creator": "admin",
+    }))
+    .unwrap();
+    let all = [1, 2, 3].map(|id: u16| NodeId::try_from(id).unwrap());
+    Records {
+        vms: [(id(), Versioned { value, version: 3, created: 16 })].into(),
+        nodes: all.map(|id| (id, serde_json::from_value(node.clone()).unwrap())).into(),
+        alive: all.into(),
+        ..Records::default()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn work_on_volumes_is_aborted_when_the_node_of_their_vm_is_cut_off() {
+    let (id, (sender, handle)) = (id(), Handle::changing(records(&json!({}))));
+    let slow = tokio::time::sleep(Duration::from_hours(5));
+    assert!(protected(&handle, &id, slow).await.is_ok());
+    let mut work = Box::pin(protected(&handle, &id, pending::<()>()));
+    assert!(work.as_mut().now_or_never().is_none());
+    sender.send(Ok(Arc::new(records(&json!({"late": [3]}))))).unwrap();
+    assert!(matches!(work.now_or_never(), Some(Err(Stop::Failed(_)))));
+    sender.send(Err("no quorum".into())).unwrap();
+    assert!(matches!(protected(&handle, &id, async {}).await, Err(Stop::Lost(_))));
+}
