@@ -65,7 +65,7 @@ pub struct Vitals {
     pub vms: BTreeMap<String, VmUse>,
     /// Whether each of its QEMUs is frozen or stopped, by the ID of the VM.
     pub qemus: BTreeMap<String, bool>,
-    /// The cards of VMs that are connected to a bridge; `None`: they were not measured.
+    /// The cards of VMs that are connected to a bridge or to the upstream link; `None`: they were not measured.
     pub ports: Option<BTreeSet<MacAddr>>,
     /// The space for VMs in Ceph, from the node with the leading Ceph monitor.
     pub space: Option<PoolSpace>,

@@ -5,8 +5,14 @@ use std::path::{Path, PathBuf};
 
 use trilith_core::node::vm_networks::names;
 use trilith_core::types::names::MacAddr;
+use trilith_core::types::vms::CARD_PREFIX;
 
 use super::samples::{entries, read};
+
+/// The beginning of libvirt's names for interfaces that share the upstream link.
+const SHARED: &str = "macvtap";
+/// The same for interfaces in the upstream bridge.
+const BRIDGED: &str = "vnet";
 
 /// Whether each QEMU is stopped or frozen, by the ID of its VM. Reading a command line can wait for its process.
 pub(super) fn qemus(root: &Path) -> BTreeMap<String, bool> {
@@ -30,11 +36,22 @@ pub(super) fn is_frozen(group: &Path) -> bool {
     read(group.join("cgroup.events")).lines().any(|line| line == "frozen 1")
 }
 
-/// The cards whose interface is up and in a bridge.
+/// The cards whose interface is up, and in a bridge or on the upstream link.
 pub(super) fn ports(root: &Path) -> BTreeSet<MacAddr> {
     let port = |(name, link): (String, PathBuf)| {
-        names::mac(&name)
-            .filter(|_| link.join("master").exists() && read(link.join("operstate")) != "down")
+        let mac = names::mac(&name).or_else(|| upstream(&name, &link))?;
+        let is_connected = name.starts_with(SHARED) || link.join("master").exists();
+        (is_connected && read(link.join("operstate")) != "down").then_some(mac)
     };
     entries(root.join("sys/class/net")).into_iter().filter_map(port).collect()
+}
+
+/// The card of an interface in the upstream network. libvirt gives a tap the card's address with another first byte.
+fn upstream(name: &str, link: &Path) -> Option<MacAddr> {
+    if !name.starts_with(SHARED) && !name.starts_with(BRIDGED) {
+        return None;
+    }
+    let MacAddr(mut bytes) = MacAddr::try_from(read(link.join("address"))).ok()?;
+    bytes[0] = CARD_PREFIX;
+    Some(MacAddr(bytes))
 }

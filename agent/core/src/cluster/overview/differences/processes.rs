@@ -14,7 +14,7 @@ use crate::node::vms::definition::macs;
 use crate::node::vms::orders::Vms;
 use crate::types::names::{MacAddr, NodeId, NodeName, VmName};
 use crate::types::subject::Subject as _;
-use crate::types::vms::{Power, RunState, Seen, UPSTREAM};
+use crate::types::vms::{Power, RunState, Seen};
 
 /// The QEMU that the record of a VM permits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,7 +26,7 @@ pub struct Expected {
     to: Option<NodeId>,
     /// Whether the QEMU must exist.
     is_on: bool,
-    /// The cards that must be connected to a bridge.
+    /// The cards that must be connected to a bridge, or to the upstream link.
     ports: BTreeSet<MacAddr>,
 }
 
@@ -34,7 +34,7 @@ impl Expected {
     /// Derives it from the record.
     pub fn of(vm: &Vm) -> Self {
         let cards = vm.spec.nics.iter().zip(macs(&vm.id, &vm.spec));
-        let cards = cards.filter(|(nic, _)| nic.network != UPSTREAM && nic.sriov.is_none());
+        let cards = cards.filter(|(nic, _)| nic.sriov.is_none());
         Self {
             name: vm.name.clone(),
             start: vm.place.start.as_ref().map(|it| (vm.place.node, it.number)),
@@ -155,8 +155,10 @@ fn lacking(
                 .lasting("halted", 0),
         );
     }
-    // A VM that has refused a change may lack a card until its restart.
-    all.iter().find(|it| it.node == node)?.seen.filter(|it| it.live.done.error.is_none())?;
+    // libvirt sets the macvtap interfaces of a paused VM down. A VM that has refused a change may lack a card until its
+    // restart.
+    let seen = all.iter().find(|it| it.node == node && it.runs())?.seen;
+    seen.filter(|it| it.live.done.error.is_none() && !it.live.done.control.suspended)?;
     let port = vm.ports.difference(vitals?.ports.as_ref()?).next()?;
     Some(
         new(format!("has no network: its port {port} is not connected on {host}"))

@@ -15,7 +15,7 @@ use crate::cluster::vms::targets::{Question, Targets};
 use crate::cluster::vms::{NodeVms, Vm, Volumes};
 use crate::node::vms::definition::macs;
 use crate::types::status::{Details, NodeStatus, State, SubjectStatus, Values};
-use crate::types::vms::{Nic, Power, RunState};
+use crate::types::vms::{Nic, Power, RunState, UPSTREAM};
 
 const WELL: &str = "All well";
 const WAIT: u64 = 60;
@@ -166,6 +166,18 @@ fn a_port_needs_its_record_and_its_bridge() {
     it.vitals(1).ports = Some(BTreeSet::new());
     it.shows(WAIT, "is not connected on n1");
     assert!(records::ports(&it.vm, &crate::types::networks::Records::default()).is_some());
+}
+
+#[test]
+fn an_upstream_card_needs_its_interface_unless_the_vm_is_suspended() {
+    let mut it = Cluster::new();
+    it.vm.spec.nics = vec![Nic::new(UPSTREAM)];
+    it.vitals(1).ports = Some(BTreeSet::new());
+    it.shows(WAIT, "is not connected on n1");
+    it.vm.control.suspended = true;
+    it.has(1, Some(RunState::Paused));
+    it.report().vms.get_mut(&started(Power::On).id).unwrap().live.done.control.suspended = true;
+    it.shows(WAIT, WELL);
 }
 
 #[test]
