@@ -17,7 +17,7 @@ use samples::{Rates, Samples};
 
 mod ceph; // pools and OSDs
 mod disks; // SMART
-mod guests; // QEMUs and their ports
+mod guests; // QEMUs, their ports and their moves
 mod host; // CPUs, memory, pressure, links and disks
 mod samples; // the text format of Prometheus
 mod sensors; // temperatures, fans and power
@@ -49,6 +49,7 @@ pub(crate) async fn run(monitor: &Monitor) {
             let found = spawn_blocking(|| (guests::qemus(root), Some(guests::ports(root)))).await?;
             let vitals = &mut monitor.state().vitals;
             (vitals.qemus, vitals.ports) = found;
+            vitals.drain_reported = guests::drain_reported(root);
             Ok(Samples::default())
         }),
         source(monitor, "the VMs", PERIOD, async || vms::measure(monitor, &mut uses).await),

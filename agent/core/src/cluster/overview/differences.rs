@@ -33,13 +33,17 @@ pub struct Difference {
     left: u64,
     /// Whether it is normal while a rollout upgrades a node.
     awaits_rollout: bool,
+    /// The nodes whose moves it waits for. Each report of their drain programs restarts the timer.
+    #[serde(default)]
+    drains: BTreeSet<NodeId>,
 }
 
 impl Difference {
     /// A risk that is a problem at once. `name` gives its ID, and `trilith COMMAND` shows more.
     pub fn new(name: &str, cause: Cause, text: &str, command: &str) -> Self {
         let problem = Attention::new(name, Urgency::Risk, cause, line(text), command.into());
-        Self { problem, kind: String::new(), patience: None, left: 0, awaits_rollout: false }
+        let (kind, drains) = (String::new(), BTreeSet::new());
+        Self { problem, kind, patience: None, left: 0, awaits_rollout: false, drains }
     }
 
     /// The same, but a problem only after the wait and so many further seconds.
@@ -90,6 +94,12 @@ pub fn find(answers: &Answers, summaries: &BTreeMap<NodeId, Recorded>) -> Vec<Di
         all.extend_from_slice(&recorded.differences);
     }
     all.extend(nodes::compare(answers, summaries));
+    for it in &mut all {
+        let vitals = it.drains.iter().filter_map(|id| answers.observed.vitals.get(id));
+        if let Some(at) = vitals.filter_map(|node| node.drain_reported).max() {
+            it.kind = format!("{} {at}", it.kind);
+        }
+    }
     let is_upgrading = answers.view.as_ref().is_some_and(|it| it.upgrading.is_some());
     // The overview shows the absence of these nodes itself.
     let absent = answers.nodes.iter().filter(|(id, _)| !answers.is_up(**id));

@@ -1,8 +1,10 @@
 //! Finds the QEMUs and their ports in the kernel. libvirt shows a frozen QEMU as running.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use trilith_core::cluster::drain::STATE;
 use trilith_core::node::vm_networks::names;
 use trilith_core::types::names::MacAddr;
 use trilith_core::types::vms::CARD_PREFIX;
@@ -54,4 +56,10 @@ fn upstream(name: &str, link: &Path) -> Option<MacAddr> {
     let MacAddr(mut bytes) = MacAddr::try_from(read(link.join("address"))).ok()?;
     bytes[0] = CARD_PREFIX;
     Some(MacAddr(bytes))
+}
+
+/// When the drain program has last replaced its state file. Only root may read the file, but its folder shows the time.
+pub(super) fn drain_reported(root: &Path) -> Option<i64> {
+    let file = root.join(STATE.trim_start_matches('/'));
+    Some(file.parent()?.metadata().ok()?.mtime())
 }

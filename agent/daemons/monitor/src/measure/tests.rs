@@ -114,3 +114,10 @@ fn upstream_cards_are_found_by_their_addresses() {
     let found = json!(guests::ports(root.path()));
     assert_eq!(found, json!(["52:00:00:00:00:01", "52:00:00:00:00:03"]));
 }
+
+#[test]
+fn the_folder_of_the_drain_program_shows_its_last_report() {
+    assert_eq!(guests::drain_reported(tree(&[]).path()), None);
+    let root = tree(&[("run/trilith-drain/state.yaml", "{}")]);
+    assert!(guests::drain_reported(root.path()).is_some());
+}

@@ -14,6 +14,7 @@ use crate::cluster::vms::targets::Question;
 use crate::cluster::vms::volume::{Volume, VolumeState};
 use crate::cluster::vms::{FORMAT, Image, NodeVms, Vm, Volumes};
 use crate::node::vms::definition::macs;
+use crate::types::names::NodeId;
 use crate::types::networks;
 use crate::types::vms::{Firmware, Power, UPSTREAM, volumes};
 
@@ -21,7 +22,7 @@ use crate::types::vms::{Firmware, Power, UPSTREAM, volumes};
 const RATE: u64 = 64 << 20;
 /// The same for the upload of a volume.
 const UPLOAD: u64 = 1 << 20;
-/// The seconds for a tenth of a move, and for a shutdown without a limit.
+/// The seconds for the next progress of a move, and for a shutdown without a limit.
 const HOUR: u64 = 3600;
 /// The seconds for which one class of VMs delays the starts of the next one.
 const CLASS: u64 = 60;
@@ -34,8 +35,8 @@ struct Queues {
     states: BTreeMap<ViewState, u64>,
     /// The per cents that all moves still have to copy.
     moves: u64,
-    /// Whether any move has begun.
-    is_copying: bool,
+    /// The nodes on which a move has begun.
+    copying: BTreeSet<NodeId>,
 }
 
 /// Compares VMs, also those in the trash. `now`: the time in seconds since 1970-01-01 UTC.
@@ -43,11 +44,11 @@ pub fn vms(all: &[(&Vm, VmView)], nodes: Nodes<'_>, now: u64) -> Vec<Difference>
     let rests = |vm: &Vm| vm.is_in_trash() && vm.kept_until > Some(now);
     let all = || all.iter().filter(|(vm, _)| !rests(vm));
     let mut queues = Queues::default();
-    for (_, view) in all() {
+    for (vm, view) in all() {
         *queues.states.entry(view.state).or_default() += 1;
         if let Some(moving) = &view.moving {
             queues.moves += 101_u64.saturating_sub(moving.percent.unwrap_or_default());
-            queues.is_copying |= moving.percent.is_some();
+            queues.copying.extend(moving.percent.map(|_| vm.place.node));
         }
     }
     let compare = |(vm, view): &(&Vm, VmView)| {
@@ -133,12 +134,15 @@ fn request(vm: &Vm, view: &VmView, nodes: Nodes<'_>, queues: &Queues) -> Option<
         return None;
     }
     if vm.open_move().is_some() {
-        let it = if queues.is_copying {
-            new("makes no progress in its move", HOUR)
-        } else {
+        let it = if queues.copying.is_empty() {
             new("does not begin its move", 0)
+        } else {
+            new("makes no progress in its move", HOUR)
         };
-        return Some(Difference { left: queues.moves, awaits_rollout: true, ..it });
+        // The per cents of a busy VM repeat in each round, so they cannot show all progress.
+        let mut drains = queues.copying.clone();
+        drains.retain(|id| *id == vm.place.node || !queues.copying.contains(&vm.place.node));
+        return Some(Difference { left: queues.moves, awaits_rollout: true, drains, ..it });
     }
     let it = if let Some(it) = vm.snapshot.as_ref().filter(|it| it.error.is_none()) {
         let seconds = if it.action == Action::Take { 0 } else { disk_time(vm) };

@@ -205,6 +205,21 @@ fn a_move_is_well_while_it_makes_progress() {
 }
 
 #[test]
+fn a_move_that_converges_for_hours_is_well_while_its_node_sends_data() {
+    let mut it = Cluster::new();
+    it.vm = requested(&it.vm, id(2), 1);
+    it.has(2, Some(RunState::Paused));
+    it.report().moving =
+        [(it.vm.id.clone(), Progress { number: 1, percent: 90, ..Progress::default() })].into();
+    for at in 1..10 {
+        it.vitals(1).drain_reported = Some(at);
+        it.shows(3000, WELL);
+    }
+    it.vitals(3).drain_reported = Some(10);
+    it.shows(3000, "makes no progress in its move");
+}
+
+#[test]
 fn a_rollout_may_move_vms_and_restart_their_node() {
     let mut it = Cluster::new();
     let view = include_str!("../../../../plans/rollout/it_restarts/view.yaml");
