@@ -37,6 +37,7 @@ pub(crate) async fn run(monitor: &Monitor) {
             let (mut all, vitals) = (Samples::default(), &mut monitor.state().vitals);
             host::measure(Path::new("/"), &mut all, &mut cpu, vitals);
             vitals.hung = services::measure(Path::new("/"), &mut all, &mut blocked);
+            vitals.stopped = services::stopped(Path::new("/"));
             Ok(all)
         }),
         source(monitor, "the sensors", 3 * PERIOD, async || {

@@ -47,6 +47,8 @@ pub struct Vitals {
     pub unclean: bool,
     /// The units whose process is stopped, frozen, or blocked in the kernel.
     pub hung: BTreeSet<String>,
+    /// The units that should run and do not, besides those that the agent reports.
+    pub stopped: BTreeSet<String>,
     /// The units that have just crashed.
     pub crashed: BTreeSet<String>,
     /// The nodes that it has tried on the upstream network, if none of them has answered.

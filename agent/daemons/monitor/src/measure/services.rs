@@ -11,6 +11,8 @@ use super::samples::{Samples, entries, field, read};
 /// The daemons besides the single units of the agent.
 const FURTHER: [&str; 6] =
     ["trilithd", "trilith-responder", "virtlogd", "ceph-mon", "ceph-mgr", "ceph-osd"];
+/// Units, each with a daemon that it starts.
+const WANTED: [(&str, &str); 1] = [("trilith-network", "trilith-responder")];
 
 /// The name of a unit without its type; `None`: it is none of the node's daemons.
 pub(crate) fn name(unit: &str) -> Option<&str> {
@@ -56,6 +58,14 @@ pub(super) fn measure(
         }
     }
     hung
+}
+
+/// The daemons that do not run, although the unit that starts them does. The agent only watches its own units.
+pub(super) fn stopped(root: &Path) -> BTreeSet<String> {
+    let all = groups(&root.join("sys/fs/cgroup"));
+    let runs = |unit: &str| all.iter().any(|(name, _)| name == unit);
+    let lacking = WANTED.into_iter().filter(|(by, unit)| runs(by) && !runs(unit));
+    lacking.map(|(_, unit)| unit.to_owned()).collect()
 }
 
 fn groups(folder: &Path) -> Vec<(String, PathBuf)> {

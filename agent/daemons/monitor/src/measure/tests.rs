@@ -121,3 +121,13 @@ fn the_folder_of_the_drain_program_shows_its_last_report() {
     let root = tree(&[("run/trilith-drain/state.yaml", "{}")]);
     assert!(guests::drain_reported(root.path()).is_some());
 }
+
+#[test]
+fn the_responder_must_run_beside_the_network_daemon() {
+    let network = ("sys/fs/cgroup/system.slice/trilith-network.service/cgroup.procs", "7\n");
+    let responder = ("sys/fs/cgroup/system.slice/trilith-responder.service/cgroup.procs", "8\n");
+    let stopped = |files: &[(&str, &str)]| json!(services::stopped(tree(files).path()));
+    assert_eq!(stopped(&[network]), json!(["trilith-responder"]));
+    assert_eq!(stopped(&[network, responder]), json!([]));
+    assert_eq!(stopped(&[]), json!([]));
+}

@@ -62,7 +62,7 @@ fn of_node(Asked { name, .. }: &Asked, id: &str, text: &str, view: &str) -> Diff
     Difference::new(id, Cause::Subject, &text, &command).on([name])
 }
 
-/// The errors of a node that no subject reports. Its programs try again by themselves.
+/// The errors of a node that no subject reports.
 fn errors(answers: &Answers, id: NodeId, asked: &Asked) -> Vec<Difference> {
     let report = answers.view.as_ref().and_then(|it| it.nodes.get(&id)?.report.as_ref());
     let all = [
@@ -86,7 +86,12 @@ fn errors(answers: &Answers, id: NodeId, asked: &Asked) -> Vec<Difference> {
     let difference = |(name, what, why): (&str, &str, Option<&String>)| {
         Some(of_node(asked, name, &format!("{what}: {}", why?), "status").lasting(what, 0))
     };
-    all.into_iter().filter_map(difference).collect()
+    let stopped = answers.observed.vitals.get(&id).into_iter().flat_map(|it| &it.stopped);
+    let stopped = stopped.map(|unit| {
+        let (text, view) = (format!("{unit} does not run"), format!("logs --unit {unit}"));
+        of_node(asked, "stopped", &text, &view).lasting(unit, 0)
+    });
+    all.into_iter().filter_map(difference).chain(stopped).collect()
 }
 
 /// The subjects that wait or work. Each step is progress.

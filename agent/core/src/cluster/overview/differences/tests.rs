@@ -274,6 +274,14 @@ fn unknown_and_unsettled_services_are_problems() {
 }
 
 #[test]
+fn a_stopped_daemon_is_a_problem() {
+    let mut it = Cluster::new();
+    it.vitals(4).stopped = ["trilith-responder".to_owned()].into();
+    it.shows(WAIT - 1, WELL);
+    it.shows(1, "n4: trilith-responder does not run");
+}
+
+#[test]
 fn an_open_alert_outlasts_the_loss_of_the_timers() {
     let found = vec![Difference::of_vm("web1", "is stuck").lasting("", 600)];
     assert_eq!(Timers::default().advance(found, (0, WAIT), &["vm-web1"].into()).len(), 1);
