@@ -1,6 +1,6 @@
 //! Nodes and services whose state is unknown, or does not settle.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Difference;
 use crate::cluster::overview::{
@@ -33,6 +33,7 @@ pub(super) fn compare(
     }
     for (id, asked) in &answers.nodes {
         all.extend(unsettled(asked));
+        all.extend(unreached(asked));
         if asked.coordinator
             && answers.observed.vitals.contains_key(id)
             && !summaries.contains_key(id)
@@ -42,6 +43,7 @@ pub(super) fn compare(
         }
     }
     all.extend(services(&known));
+    all.extend(without_primary(answers));
     all
 }
 
@@ -102,6 +104,25 @@ fn unsettled(asked: &Asked) -> impl Iterator<Item = Difference> {
         let difference = of_node(asked, "unsettled", &text, "status").lasting(name, STEP);
         Difference { left: u64::from(u32::MAX).saturating_sub(it.steps_applied), ..difference }
     })
+}
+
+/// The coordinators that a node cannot reach, although the leading monitor reaches both.
+fn unreached(asked: &Asked) -> impl Iterator<Item = Difference> {
+    let peers = asked.status().into_iter().flat_map(|it| &it.peers);
+    peers.filter_map(move |(name, it)| {
+        let text = format!("it cannot reach {name}: {}", it.silent.as_ref()?);
+        Some(of_node(asked, "unreached", &text, "net").lasting(name, 0))
+    })
+}
+
+/// A cluster without a primary. The first release has no keepers, so all nodes must run the same one.
+fn without_primary(answers: &Answers) -> Option<Difference> {
+    let releases: BTreeSet<&String> =
+        answers.nodes.values().filter_map(Asked::status).map(|it| &it.version).collect();
+    answers.availability.as_ref().filter(|it| it.primary.is_none() && releases.len() == 1)?;
+    let text = "no single coordinator is the primary";
+    let it = Difference::new("no primary", Cause::Quorum, text, "cluster availability");
+    Some(it.so(Urgency::Risk, "the floating addresses may not answer").lasting("", 0))
 }
 
 /// The lines of the overview below its nodes that do not have their best state.

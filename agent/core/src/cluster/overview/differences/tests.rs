@@ -2,6 +2,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::cluster::drain::Progress;
+use crate::cluster::fencing::Availability;
 use crate::cluster::overview::tests::answers;
 use crate::cluster::overview::{Answer, Vitals, overview};
 use crate::cluster::shutdown::Stopping;
@@ -14,7 +15,7 @@ use crate::cluster::vms::snapshots::freezes::Freeze;
 use crate::cluster::vms::targets::{Question, Targets};
 use crate::cluster::vms::{NodeVms, Vm, Volumes};
 use crate::node::vms::definition::macs;
-use crate::types::status::{Details, NodeStatus, State, SubjectStatus, Values};
+use crate::types::status::{Details, NodeStatus, PeerStatus, State, SubjectStatus, Values};
 use crate::types::vms::{Nic, Power, RunState, UPSTREAM};
 
 const WELL: &str = "All well";
@@ -279,6 +280,26 @@ fn a_stopped_daemon_is_a_problem() {
     it.vitals(4).stopped = ["trilith-responder".to_owned()].into();
     it.shows(WAIT - 1, WELL);
     it.shows(1, "n4: trilith-responder does not run");
+}
+
+#[test]
+fn a_fault_between_two_nodes_that_answer_is_a_problem() {
+    let mut it = Cluster::new();
+    let peer = PeerStatus { silent: Some("no route".into()), since: 0 };
+    it.status(4).peers.insert("n2".into(), peer);
+    it.shows(WAIT - 1, WELL);
+    it.shows(1, "n4: it cannot reach n2: no route");
+}
+
+#[test]
+fn a_cluster_needs_a_primary() {
+    let mut it = Cluster::new();
+    let primary = Some(it.answers.nodes[&id(1)].name.clone());
+    it.answers.availability = Some(Availability { primary, ..Availability::default() });
+    it.shows(86_400, WELL);
+    it.answers.availability = Some(Availability::default());
+    it.shows(WAIT - 1, WELL);
+    it.shows(1, "no single coordinator is the primary");
 }
 
 #[test]
