@@ -18,6 +18,7 @@ use crate::call::Call;
 use crate::failure::Failure;
 use crate::records::{Records, State, path};
 
+mod busy; // VMs that roll back or move
 mod copy; // backups of VMs and of the cluster's state
 pub(crate) mod groups; // snapshots of whole VMs
 mod inventory; // lists the targets

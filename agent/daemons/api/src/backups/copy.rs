@@ -2,14 +2,15 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::json;
-use trilith_core::cluster::backups::jobs::Work;
-use trilith_core::cluster::backups::orders::Order;
+use trilith_core::cluster::backups::jobs::{Work, has_data};
+use trilith_core::cluster::backups::orders::{Order, Progress};
 use trilith_core::cluster::backups::{Header, RECORDS, STATE, State, snapshots};
 use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::snapshots::{Action, Snapshot};
 use trilith_core::types::names::{BackupName, VmId};
 use trilith_core::types::vms::volumes;
 
+use super::busy::{self, is_busy};
 use super::groups::{PATIENCE, answers, delete, idle, operate, protected, saved};
 use super::run::{Run, Stop};
 use crate::api::now;
@@ -17,21 +18,34 @@ use crate::failure::Failure;
 use crate::records::Records;
 use crate::routes::vms::snapshots::{all as existing, freeze};
 
-/// Copies the VMs of a job, also after one has failed, and then the state of the cluster.
+/// Copies the VMs of a job, also after one has failed, and then the state of the cluster. VMs that are busy, or whose node
+/// does not answer, come last.
 pub(super) async fn all(run: &Run) -> Result<(), Stop> {
-    let mut job = run.job.clone();
+    let (mut job, mut postponed) = (run.job.clone(), Vec::new());
+    let must_wait = |id: &VmId| {
+        run.call.records().is_ok_and(|it| {
+            is_busy(&it, id) || it.vms.get(id).is_some_and(|vm| answers(&it, &vm.value).is_err())
+        })
+    };
     loop {
         let records = run.call.records().map_err(Stop::Lost)?;
         let next =
             job.next_vm(&run.call.api.settings.backups, records.vms.values().map(|it| &it.value));
         let Some(vm) = next.cloned() else { break };
-        match one(run, &vm).await {
-            Err(Stop::Failed(error)) => {
-                run.fail(&format!("{}: {error}", vm.name)).await.map_err(Stop::Lost)?;
-            }
-            done => done?,
+        let done = if must_wait(&vm.id) { None } else { Some(one(run, &vm).await) };
+        match done {
+            None => postponed.push(vm.id.clone()),
+            Some(Err(Stop::Failed(_))) if must_wait(&vm.id) => postponed.push(vm.id.clone()),
+            Some(done) => note(run, &vm, done).await?,
         }
         job.after = Some(vm.id);
+        // A node that takes the job over must begin before the first postponed VM.
+        if postponed.is_empty() {
+            run.update(|it| it.after.clone_from(&job.after)).await.map_err(Stop::Lost)?;
+        }
+    }
+    if !postponed.is_empty() {
+        catch_up(run, postponed).await?;
         run.update(|it| it.after.clone_from(&job.after)).await.map_err(Stop::Lost)?;
     }
     if matches!(&job.work, Work::Backup(ids) if !ids.is_empty()) {
@@ -39,6 +53,33 @@ pub(super) async fn all(run: &Run) -> Result<(), Stop> {
     } else {
         state(run).await
     }
+}
+
+/// Copies each postponed VM as soon as it is no longer busy. Those that make no progress are tried as they are.
+async fn catch_up(run: &Run, mut left: Vec<VmId>) -> Result<(), Stop> {
+    let goes_on = |records: &Records| run.present(records).is_ok_and(|job| !job.is_cancelled);
+    while !left.is_empty() {
+        run.report("waiting for VMs that roll back or move", Progress::default()).await?;
+        let advances = busy::wait(&run.call.api.records, &left, goes_on).await;
+        for id in std::mem::take(&mut left) {
+            run.check()?;
+            let records = run.call.records().map_err(Stop::Lost)?;
+            let vm = records.vms.get(&id).map(|it| &it.value).filter(|vm| has_data(vm));
+            if advances && is_busy(&records, &id) {
+                left.push(id);
+            } else if let Some(vm) = vm {
+                let done = one(run, vm).await;
+                note(run, vm, done).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Records the failure of a VM, after which the job continues.
+async fn note(run: &Run, vm: &Vm, done: Result<(), Stop>) -> Result<(), Stop> {
+    let Err(Stop::Failed(error)) = done else { return done };
+    run.fail(&format!("{}: {error}", vm.name)).await.map_err(Stop::Lost)
 }
 
 /// Copies a VM, and deletes its snapshots for this target, also those of failed jobs.

@@ -18,7 +18,7 @@ use crate::programs;
 use crate::records::{Handle, Records};
 use crate::routes::vms::snapshots::all;
 
-/// The longest wait until a VM is ready for a snapshot. A rollback or a move can take hours, and other VMs wait.
+/// The longest wait until a VM is ready for a snapshot. Backups postpone a VM whose rollback or move takes longer.
 pub(super) const PATIENCE: Duration = Duration::from_mins(5);
 /// The longest time in which no snapshot in the queue ends. The controller gives one three minutes for its freeze, and ten in
 /// Ceph.

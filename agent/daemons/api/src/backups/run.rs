@@ -148,7 +148,8 @@ impl Run {
         self.update(|job| job.fail(reason)).await
     }
 
-    async fn report(&self, detail: &str, progress: Progress) -> Result<(), Stop> {
+    /// Shows the present step in the record.
+    pub(super) async fn report(&self, detail: &str, progress: Progress) -> Result<(), Stop> {
         self.update(|job| (job.view.detail, job.view.progress) = (detail.into(), progress))
             .await
             .map_err(Stop::Lost)

@@ -5,9 +5,11 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use serde_json::{Value, json};
 use trilith_core::cluster::vms::Vm;
+use trilith_core::cluster::vms::snapshots::{Action, Snapshot, begun};
 use trilith_core::types::names::{NodeId, VmId};
 use trilith_zookeeper::Versioned;
 
+use super::busy;
 use super::groups::protected;
 use super::run::Stop;
 use crate::records::{Handle, Records};
@@ -51,4 +53,33 @@ async fn work_on_volumes_is_aborted_when_the_node_of_their_vm_is_cut_off() {
     assert!(matches!(work.now_or_never(), Some(Err(Stop::Failed(_)))));
     sender.send(Err("no quorum".into())).unwrap();
     assert!(matches!(protected(&handle, &id, async {}).await, Err(Stop::Lost(_))));
+}
+
+fn rolling_back(percent: u8) -> Records {
+    let mut records = Records { rollbacks: [(id(), percent)].into(), ..records(&json!({})) };
+    let vm = &mut records.vms.get_mut(&id()).unwrap().value;
+    let snapshot = Snapshot::new(vm, "monday".to_owned().try_into().unwrap(), 7);
+    *vm = begun(vm, Action::Rollback, snapshot);
+    records
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_waits_for_a_rollback_as_long_as_it_makes_progress() {
+    for (percents, ends) in [([1, 2, 3, 4, 5, 6], true), ([1, 0, 1, 0, 1, 0], false)] {
+        let (ids, (sender, handle)) = ([id()], Handle::changing(rolling_back(0)));
+        let roll_back = async {
+            for next in percents.map(rolling_back).into_iter().chain([records(&json!({}))]) {
+                tokio::time::sleep(Duration::from_mins(40)).await;
+                sender.send(Ok(Arc::new(next))).unwrap();
+            }
+        };
+        let (has_ended, ()) = tokio::join!(busy::wait(&handle, &ids, |_| true), roll_back);
+        assert_eq!(has_ended, ends);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cancelled_backup_stops_waiting_for_a_rollback() {
+    let (_sender, handle) = Handle::changing(rolling_back(0));
+    assert_eq!(busy::wait(&handle, &[id()], |_| false).now_or_never(), Some(true));
 }
