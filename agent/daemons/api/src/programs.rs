@@ -25,9 +25,11 @@ const RADOS: &str = "/usr/lib/trilith/trilith-rados";
 const MONITORS: Duration = Duration::from_secs(10);
 /// The longest time without progress of commands for volumes. Without a quorum of monitors, librados would wait for ever.
 const LIMIT: Duration = Duration::from_mins(2);
-/// The same for uploads. `qemu-img` reports only each percent of a conversion, and nothing during a check, which reads
-/// only the tables of an image.
+/// The same for uploads. `qemu-img` reports only each percent of a conversion, and nothing during a check, so its
+/// reads count as progress too.
 const UPLOAD: Duration = Duration::from_hours(1);
+/// The bytes that a program without output must read within its time limit. An idle connection to Ceph receives fewer.
+const LEAST: u64 = 4 << 20;
 /// Maximum length of an error message, in bytes.
 const LONGEST: u64 = 4096;
 
@@ -158,25 +160,35 @@ async fn send(commands: &[Command], mut input: ChildStdin) -> Result<(), Program
 
 /// Reads the answers until the program ends. During long commands, it writes spaces as long as they make progress.
 async fn receive(output: impl AsyncRead + Unpin) -> Result<Vec<Reply>, ProgramError> {
-    let text = read_all(PROGRAM, output, LIMIT).await?;
+    let text = read_all(PROGRAM, output, LIMIT, || 0).await?;
     let replies: Result<Vec<Reply>, _> = Deserializer::from_slice(&text).into_iter().collect();
     Ok(replies?)
 }
 
-/// Reads the whole output of a program, which may pause for at most `limit`.
+/// Reads the whole output of a program, which may pause for at most `limit`, unless its count of `received` bytes grows.
 async fn read_all(
     program: &'static str,
     mut output: impl AsyncRead + Unpin,
     limit: Duration,
+    received: impl Fn() -> u64,
 ) -> Result<Vec<u8>, ProgramError> {
-    let mut text = Vec::new();
+    let (mut text, mut before) = (Vec::new(), 0);
     loop {
         let read = timeout(limit, output.read_buf(&mut text)).await;
-        let read = read.map_err(|_| ProgramError::Late(limit))?;
-        if read.map_err(|source| ProgramError::Talk { program, source })? == 0 {
-            return Ok(text);
+        let now = received();
+        match read {
+            Ok(Ok(0)) => return Ok(text),
+            Ok(Err(source)) => return Err(ProgramError::Talk { program, source }),
+            Err(_) if now < before + LEAST => return Err(ProgramError::Late(limit)),
+            _ => before = now,
         }
     }
+}
+
+/// The bytes that a process has read from files and sockets.
+fn bytes_read(process: u32) -> Option<u64> {
+    let counters = std::fs::read_to_string(format!("/proc/{process}/io")).ok()?;
+    counters.lines().find_map(|line| line.strip_prefix("rchar: "))?.parse().ok()
 }
 
 /// Writes the content of a volume.
@@ -273,8 +285,10 @@ pub(crate) async fn qemu_img(arguments: &[&str]) -> Result<String, ProgramError>
 async fn output(program: &'static str, arguments: &[&str]) -> Result<String, ProgramError> {
     let mut running = Running::start(program, arguments, Stdio::piped())?;
     drop(running.child.stdin.take());
+    let process = running.child.id();
+    let received = move || process.and_then(bytes_read).unwrap_or_default();
     let text = match running.child.stdout.take() {
-        Some(output) => read_all(program, output, UPLOAD).await?,
+        Some(output) => read_all(program, output, UPLOAD, received).await?,
         None => Vec::new(),
     };
     running.end().await?;
@@ -299,6 +313,20 @@ mod tests {
         assert_eq!(receive(output).await.unwrap(), [Reply::Answer(1.into())]);
         let (_silent, output) = tokio::io::duplex(64);
         assert!(matches!(receive(output).await, Err(ProgramError::Late(_))));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_program_without_output_continues_while_it_reads() {
+        for (per_second, ends) in [(1 << 20, true), (100, false)] {
+            let ((program, output), begin) = (tokio::io::duplex(64), tokio::time::Instant::now());
+            tokio::spawn(async move {
+                tokio::time::sleep(UPLOAD * 5).await;
+                drop(program);
+            });
+            let received = || begin.elapsed().as_secs() * per_second;
+            assert_eq!(read_all(QEMU_IMG, output, UPLOAD, received).await.is_ok(), ends);
+        }
+        assert!(bytes_read(std::process::id()).is_some());
     }
 
     #[tokio::test(start_paused = true)]
