@@ -14,12 +14,12 @@ use trilith_pvc::names;
 
 use super::{Answer, Ask, Route, instead, message, pools, receive, route, snapshots, vms};
 use crate::failure::Failure;
-use crate::records::State;
+use crate::records::{Handle, Records, State};
 
 /// The size of the objects of a volume, as a power of two.
 const ORDER: u8 = 22;
-/// The longest wait until the name of a deleted volume is free.
-const REMOVED: Duration = Duration::from_mins(10);
+/// The time between two checks that the removal of a volume still makes progress.
+const PERIOD: Duration = Duration::from_mins(10);
 
 pub(super) fn routes() -> Vec<Route> {
     // After its first changed blocks, a sending cluster repeats their arguments in every request.
@@ -225,16 +225,63 @@ pub(super) async fn purge(ask: &Ask, name: &VolumeName) -> Result<(), Failure> {
     for (_, it) in snapshots.unwrap_or_default() {
         ask.send("DELETE", &format!("/v1/volumes/{}", it.name), Value::Null).await?;
     }
+    removed(&ask.api().records, name.as_str()).await
+}
+
+/// Waits for the removal of a volume. The controller records a problem if it fails or makes no progress.
+async fn removed(records: &Handle, name: &str) -> Result<(), Failure> {
     let is_gone = |state: &State| {
         state.as_ref().is_ok_and(|it| {
-            it.volumes.get(name.as_str()).is_none_or(|it| it.value.state() != VolumeState::Deleting)
+            it.volumes.get(name).is_none_or(|it| it.value.state() != VolumeState::Deleting)
         })
     };
-    ask.api().records.wait(REMOVED, is_gone).await;
-    let late = || {
-        Failure::conflict(format!(
-            "the volume {name} is not removed yet: see `trilith volume list`"
-        ))
+    let advances = |it: &Records| {
+        it.has_controller && it.volumes.get(name).is_some_and(|it| it.value.problem.is_none())
     };
-    is_gone(&ask.api().records.state()).then_some(()).ok_or_else(late)
+    loop {
+        records.wait(PERIOD, is_gone).await;
+        let state = records.state();
+        if is_gone(&state) {
+            return Ok(());
+        }
+        if !state.as_deref().is_ok_and(advances) {
+            return Err(Failure::conflict(format!(
+                "the volume {name} is not removed yet: see `trilith volume list`"
+            )));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use trilith_core::cluster::vms::PURGED;
+    use trilith_zookeeper::Versioned;
+
+    use super::*;
+
+    fn removing(problem: Option<&str>) -> Records {
+        let value: Volume = serde_json::from_value(json!({
+            "format": 1, "id": "0d0d7e3e-6b0e-4d7b-9b43-8c2e54f8a9c2", "name": "data",
+            "size": 1 << 30, "pool": "machines", "complete": true, "created": 7, "creator": "admin",
+            "kept_until": PURGED, "problem": problem,
+        }))
+        .unwrap();
+        let volumes = [("data".to_owned(), Versioned { value, version: 1, created: 1 })].into();
+        Records { volumes, has_controller: true, ..Records::default() }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_removal_is_awaited_as_long_as_it_has_no_problem() {
+        for problem in [None, Some("Ceph does not answer")] {
+            let (sender, records) = Handle::changing(removing(problem));
+            let remove = async {
+                tokio::time::sleep(Duration::from_hours(5)).await;
+                sender.send(Ok(Arc::default())).unwrap();
+            };
+            let (done, ()) = tokio::join!(removed(&records, "data"), remove);
+            assert_eq!(done.is_ok(), problem.is_none());
+        }
+    }
 }
