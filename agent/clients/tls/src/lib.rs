@@ -16,6 +16,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use undated::Undated;
 
+mod signatures; // checks the signatures of handshakes
 pub mod unchecked; // a client that accepts any certificate
 mod undated; // checks certificates without their dates
 
