@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow, ensure};
 use clap::Args;
 use hyper::StatusCode;
+use trilith_core::cluster::rollout::GONE;
 use trilith_core::cluster::shutdown::{Action, Command, PATH, UNIT};
 use trilith_core::node::diagnosis::journal::Line;
 
@@ -12,8 +13,8 @@ use super::agent::{Agent, Refusal};
 
 /// The time between two tries to connect.
 const AGAIN: Duration = Duration::from_secs(1);
-/// The time for which a server may be silent while it restarts.
-const BOOT: Duration = Duration::from_mins(30);
+/// The time for which a server may be silent while it restarts, as in a rollout. A firmware update takes half an hour.
+const BOOT: Duration = Duration::from_secs(GONE);
 
 #[derive(Debug, Args)]
 pub(super) struct Options {
@@ -58,12 +59,18 @@ pub(super) fn run(
                 return Ok(());
             }
         }
-        let minutes = BOOT.as_secs() / 60;
-        ensure!(heard.elapsed() < BOOT, "no news of {node} for {minutes} minutes: see its console");
+        may_return(node, heard.elapsed())?;
         // No event reports that a node is back.
         std::thread::sleep(AGAIN);
     }
     eprintln!("{node} is back");
+    Ok(())
+}
+
+/// Fails if a node has been silent for longer than any restart takes.
+fn may_return(node: &str, silence: Duration) -> Result<()> {
+    let minutes = BOOT.as_secs() / 60;
+    ensure!(silence < BOOT, "no news of {node} for {minutes} minutes: see its console");
     Ok(())
 }
 
@@ -95,5 +102,16 @@ fn explained(error: anyhow::Error, node: &str, action: Action) -> anyhow::Error 
             anyhow!("{node} cannot take the command ({why}): run `{action}` there")
         }
         _ => error,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reboot_is_followed_through_a_firmware_update_and_a_slow_boot() {
+        assert!(may_return("hv2", Duration::from_mins(30 + 10)).is_ok());
+        assert!(may_return("hv2", Duration::from_hours(2)).is_err());
     }
 }
