@@ -109,8 +109,9 @@ fn backups(api: &Api, records: &Records) -> Vec<Difference> {
     });
     let jobs: Vec<_> = records.jobs.values().map(|it| &it.value).collect();
     let late = inventory::overdue(settings, &jobs, now());
+    let stuck = settings.targets.keys().flat_map(|name| compare::jobs(name, &jobs));
     // A cluster without VMs gets no scheduled backups.
-    targets.chain(late.into_iter().filter(|_| !records.vms.is_empty())).collect()
+    targets.chain(stuck).chain(late.into_iter().filter(|_| !records.vms.is_empty())).collect()
 }
 
 fn replication(records: &Records) -> Vec<Difference> {

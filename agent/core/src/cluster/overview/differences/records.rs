@@ -1,8 +1,10 @@
-//! Compares the records of VMs, volumes, ports and replicas with the reports of the nodes, and with the volumes in Ceph.
+//! Compares the records of VMs, volumes, ports, jobs and replicas with the reports of the nodes, and with the volumes in Ceph.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Difference;
+use crate::cluster::backups::jobs::{Job, Queue, first};
+use crate::cluster::backups::orders::Progress;
 use crate::cluster::overview::{Cause, Urgency};
 use crate::cluster::replicas::api::{PeerView, ReplicaState, ReplicaView};
 use crate::cluster::vms::api::view::Nodes;
@@ -14,7 +16,8 @@ use crate::cluster::vms::targets::Question;
 use crate::cluster::vms::volume::{Volume, VolumeState};
 use crate::cluster::vms::{FORMAT, Image, NodeVms, Vm, Volumes};
 use crate::node::vms::definition::macs;
-use crate::types::names::NodeId;
+use crate::types::backups::DAY;
+use crate::types::names::{BackupName, NodeId};
 use crate::types::networks;
 use crate::types::vms::{Firmware, Power, UPSTREAM, volumes};
 
@@ -302,6 +305,22 @@ pub fn lost(
         Some(it.so(Urgency::Outage, "it cannot be used until it is restored").lasting(volume, 0))
     };
     missing.iter().filter_map(difference).collect()
+}
+
+/// The jobs that the queues of a target run now, of all `jobs`. They are problems if they make no progress.
+pub fn jobs(target: &BackupName, jobs: &[&Job]) -> Vec<Difference> {
+    let own: Vec<&Job> = jobs.iter().copied().filter(|it| it.view.target == *target).collect();
+    let difference = |queue: Queue| {
+        let Job { view, node, .. } = first(queue, &own)?;
+        // Some steps count no bytes, such as the wait for a VM that moves.
+        let is_uncounted = node.is_some() && view.progress == Progress::default();
+        let text =
+            format!("backups on {target}: `{}` makes no progress: {}", view.action, view.detail);
+        let kind = format!("{} {} {}", view.id, view.progress.done, view.detail);
+        let it = Difference::new(&format!("jobs {target}"), Cause::Backups, &text, "backup jobs");
+        Some(it.lasting(&kind, if is_uncounted { DAY } else { HOUR }))
+    };
+    [Queue::Write, Queue::Restore, Queue::Verify].into_iter().filter_map(difference).collect()
 }
 
 /// A peer that does not answer.

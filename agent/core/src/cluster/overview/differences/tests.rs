@@ -1,6 +1,7 @@
 use serde_json::{Value, json};
 
 use super::*;
+use crate::cluster::backups::jobs::{Job, Work};
 use crate::cluster::drain::Progress;
 use crate::cluster::fencing::Availability;
 use crate::cluster::overview::tests::answers;
@@ -15,6 +16,7 @@ use crate::cluster::vms::snapshots::freezes::Freeze;
 use crate::cluster::vms::targets::{Question, Targets};
 use crate::cluster::vms::{NodeVms, Vm, Volumes};
 use crate::node::vms::definition::macs;
+use crate::types::names::BackupName;
 use crate::types::status::{Details, NodeStatus, PeerStatus, State, SubjectStatus, Values};
 use crate::types::vms::{Nic, Power, RunState, UPSTREAM};
 
@@ -370,4 +372,25 @@ fn a_vm_may_be_preparing_while_its_rollback_makes_progress() {
         it.shows(WAIT - 1, WELL);
     }
     it.shows(1, "stays `preparing`");
+}
+
+#[test]
+fn a_job_of_a_person_is_a_problem_after_an_hour_without_progress() {
+    let target = BackupName::try_from("usb".to_owned()).unwrap();
+    let mut job = Job::new("1".into(), target.clone(), ("verify".into(), Work::Verify), ("me", 0));
+    let mut timers = Timers::default();
+    let mut problems = |job: &Job, seconds: u64| {
+        let found = records::jobs(&target, &[job]);
+        timers.advance(found.clone(), (0, WAIT), &BTreeSet::new());
+        timers.advance(found, (seconds * 1000, WAIT), &BTreeSet::new()).len()
+    };
+    assert_eq!(problems(&job, 3600 + WAIT), 1, "no node begins it");
+    job.node = Some(id(1));
+    for done in 1..10 {
+        job.view.progress.done = done;
+        assert_eq!(problems(&job, 3600), 0);
+    }
+    assert_eq!(problems(&job, WAIT), 1);
+    job.finish(1);
+    assert_eq!(problems(&job, 86_400), 0);
 }
