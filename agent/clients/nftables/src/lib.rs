@@ -20,6 +20,7 @@ pub struct Nftables {
     context: Context,
     run: unsafe extern "C" fn(Context, *const c_char) -> c_int,
     errors: unsafe extern "C" fn(Context) -> *const c_char,
+    output: unsafe extern "C" fn(Context) -> *const c_char,
 }
 
 impl Nftables {
@@ -28,7 +29,7 @@ impl Nftables {
         // SAFETY: loading this library runs no code that needs conditions to hold.
         let library = unsafe { Library::new("libnftables.so.1") }.map_err(io::Error::other)?;
         let library = Box::leak(Box::new(library));
-        // SAFETY: for all four functions, the types are those in libnftables.h.
+        // SAFETY: for all these functions, the types are those in libnftables.h.
         let new: unsafe extern "C" fn(u32) -> Context =
             unsafe { function(library, "nft_ctx_new") }?;
         // SAFETY: as above.
@@ -38,13 +39,34 @@ impl Nftables {
         let run = unsafe { function(library, "nft_run_cmd_from_buffer") }?;
         // SAFETY: as above.
         let errors = unsafe { function(library, "nft_ctx_get_error_buffer") }?;
+        // SAFETY: as above.
+        let keep: unsafe extern "C" fn(Context) -> c_int =
+            unsafe { function(library, "nft_ctx_buffer_output") }?;
+        // SAFETY: as above.
+        let output = unsafe { function(library, "nft_ctx_get_output_buffer") }?;
         // SAFETY: 0 is the only valid argument.
         let context = unsafe { new(0) };
         // SAFETY: the context is valid unless it is null.
         if context.is_null() || unsafe { buffer(context) } != 0 {
             return Err(io::ErrorKind::OutOfMemory.into());
         }
-        Ok(Self { context, run, errors })
+        // SAFETY: the context is valid.
+        if unsafe { keep(context) } != 0 {
+            return Err(io::ErrorKind::OutOfMemory.into());
+        }
+        Ok(Self { context, run, errors, output })
+    }
+
+    /// Lists a chain, given as `FAMILY TABLE NAME`. Fails if it does not exist.
+    pub fn list(&mut self, chain: &str) -> io::Result<String> {
+        self.run(&format!("list chain {chain}"))?;
+        // SAFETY: the context is valid and borrowed exclusively.
+        let text = unsafe { (self.output)(self.context) };
+        if text.is_null() {
+            return Err(io::Error::other("nftables lists nothing"));
+        }
+        // SAFETY: the text ends with a null byte, and is valid until the next call.
+        Ok(unsafe { CStr::from_ptr(text) }.to_string_lossy().into_owned())
     }
 
     /// Runs commands in one transaction. The error has the message of nftables.

@@ -12,7 +12,7 @@ use trilith_core::node::render::networks::Settings;
 use trilith_core::node::vm_networks::announcements::Announcements;
 use trilith_core::node::vm_networks::answers::{self, Answers};
 use trilith_core::node::vm_networks::kernel::Step;
-use trilith_core::node::vm_networks::ruleset::Ruleset;
+use trilith_core::node::vm_networks::ruleset::{FIREWALL, Ruleset, has_rules};
 use trilith_core::node::vm_networks::{Arrival, Check, Scope, names};
 use trilith_core::types::names::{MacAddr, NetName};
 use trilith_core::types::networks::catalog::{self, Catalog};
@@ -27,6 +27,8 @@ use crate::{files, functions};
 pub(crate) const KEPT: &str = "/run/trilith-network/networks.json";
 /// The longest time between two passes. Nothing reports the removal of a table of nftables.
 const PERIOD: Duration = Duration::from_secs(10);
+/// The time between two looks for flushed rules. Each reads the sets of the tables.
+const AUDIT: Duration = Duration::from_secs(30);
 /// The shortest time from a pass with problems to the next one, which the changes of the first would trigger at once.
 const AFTER_FAILURE: Duration = Duration::from_millis(250);
 /// Maximum of problems in the report, and of steps of one pass in the log.
@@ -63,6 +65,10 @@ struct Host {
     ruleset: Option<Ruleset>,
     /// When the tables were last known to exist.
     probed: Instant,
+    /// When the rules were last listed.
+    audited: Instant,
+    /// Whether the node's firewall had rules then.
+    has_firewall: bool,
     answers: Option<Answers>,
     announcements: Announcements,
     /// The moment from which [`Self::announcements`] counts the time.
@@ -83,6 +89,8 @@ pub(crate) fn start(settings: Settings, outcomes: watch::Sender<Outcome>) -> Res
             nftables,
             ruleset: None,
             probed: Instant::now(),
+            audited: Instant::now(),
+            has_firewall: true,
             answers: None,
             announcements: Announcements::default(),
             started: Instant::now(),
@@ -135,6 +143,7 @@ impl Passes {
         let mut observed =
             self.host.kernel.observe().context("cannot read the links and routes")?;
         let mut problems = functions::provide(&self.settings, &observed);
+        problems.extend(self.host.audit());
         let Some(catalog) = &self.catalog else {
             return Ok(Outcome { problems, ..Outcome::default() });
         };
@@ -158,6 +167,25 @@ impl Passes {
 }
 
 impl Host {
+    /// Looks for flushed rules. Own tables are then replaced. The firewall is the agent's, so its loss is only a problem.
+    fn audit(&mut self) -> Option<String> {
+        if self.audited.elapsed() >= AUDIT {
+            self.audited = Instant::now();
+            let samples = self.ruleset.as_ref().map(Ruleset::samples).unwrap_or_default();
+            self.has_firewall = self.is_filled(FIREWALL);
+            if !samples.iter().all(|chain| self.is_filled(chain)) {
+                eprintln!("loading all rules again: a table has lost them");
+                self.ruleset = None;
+            }
+        }
+        let problem = "the node's firewall has no rules: run `systemctl reload nftables` there";
+        (!self.has_firewall).then(|| problem.to_owned())
+    }
+
+    fn is_filled(&mut self, chain: &str) -> bool {
+        self.nftables.list(chain).is_ok_and(|it| has_rules(&it))
+    }
+
     fn set_rules(&mut self, new: Ruleset) -> io::Result<()> {
         let old = self.ruleset.take();
         let mut commands = new.commands(old.as_ref());

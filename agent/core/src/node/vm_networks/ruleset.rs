@@ -11,6 +11,8 @@ use super::{Scope, names};
 
 /// The tables, each with its family.
 const TABLES: [&str; 2] = ["bridge trilith-networks", "inet trilith-networks"];
+/// The chain of the node's firewall that drops incoming packets, with its table.
+pub const FIREWALL: &str = "inet trilith input";
 
 /// The tables for the networks of VMs. An empty table does not exist.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -185,6 +187,20 @@ impl Ruleset {
             .flat_map(|(name, _)| ["add chain ", name, " probe\ndelete chain ", name, " probe\n"])
             .collect()
     }
+
+    /// One chain of each table that must have rules, with its table. [`Self::probe`] succeeds for a flushed table.
+    pub fn samples(&self) -> Vec<String> {
+        let sample = |(name, table): (&&str, &Table)| {
+            let (chain, _) = table.chains.iter().find(|(_, it)| !it.rules.is_empty())?;
+            Some(format!("{name} {chain}"))
+        };
+        TABLES.iter().zip(&self.0).filter_map(sample).collect()
+    }
+}
+
+/// Whether the output of `list chain` has a rule.
+pub fn has_rules(listing: &str) -> bool {
+    listing.lines().any(|line| line.starts_with("\t\t") && !line.starts_with("\t\ttype "))
 }
 
 impl Scope<'_> {
@@ -199,5 +215,21 @@ impl Scope<'_> {
         let filter = (is_connected || !self.networks.is_empty()).then(|| self.filter());
         let router = (!self.tenants.is_empty()).then(|| self.router());
         Ruleset([filter.unwrap_or_default(), router.unwrap_or_default()])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flushed_table_has_a_sample_without_rules() {
+        let mut table = Table::default();
+        table.hook("empty", "filter hook input priority 0");
+        table.rules("guard", "drop");
+        assert_eq!(Ruleset([table, Table::default()]).samples(), ["bridge trilith-networks guard"]);
+        let head = "table inet t {\n\tchain c {\n\t\ttype filter hook input priority filter;\n";
+        assert!(has_rules(&format!("{head}\t\tdrop\n\t}}\n}}\n")));
+        assert!(!has_rules(&format!("{head}\t}}\n}}\n")));
     }
 }
