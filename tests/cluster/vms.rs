@@ -17,6 +17,7 @@ use trilith_tests::quorums::PATIENCE;
 use crate::say;
 
 mod api; // tasks, events, repeated and concurrent requests
+mod boots; // boots without ZooKeeper, and two restarts at once (ci/guests)
 mod busy; // moves of a VM that writes its memory all the time (ci/guests)
 mod chaos; // random commands while daemons are killed (ci/guests)
 mod copies; // clones, templates and the trash
@@ -86,6 +87,11 @@ fn vms_are_created_survive_failures_and_are_deleted() -> Result<()> {
     placement::memory_is_reserved_and_a_node_takes_no_vms(&lab)?;
     pools::a_disk_is_erasure_coded(&lab)?;
     nothing_remains_of_deleted_vms(&lab)
+}
+
+/// How often the tests for figures repeat their event.
+fn runs() -> Result<u32> {
+    Ok(std::env::var("TRILITH_RUNS").map_or(Ok(1), |it| it.parse())?)
 }
 
 /// Runs a command that must fail with a message that contains this text.
