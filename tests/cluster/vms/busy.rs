@@ -12,7 +12,7 @@ use trilith_tests::lab::{Container, Lab, Spec};
 use trilith_tests::quorums::{PATIENCE, start};
 use trilith_tests::{artifact, journal};
 
-use super::{LIKE, SOON, controller_is_online, count, process, trilith, vm};
+use super::{LIKE, SOON, controller_is_online, count, process, runs, trilith, vm};
 use crate::say;
 
 /// Counts the established connections to the ports 49152 to 49215, which libvirt uses for migrations.
@@ -29,11 +29,16 @@ fn the_move_of_a_busy_vm_ends_or_is_cancelled() -> Result<()> {
     add_image(lab, "busy", &journal::assemble(include_str!("busy.s"))?)?;
     let like = LIKE.replace("counter", "busy").replace("16MiB", "128MiB");
     trilith(lab, &format!("vm create busy {like} --stopped"))?;
-    trilith(lab, "vm move busy --to n3")?;
-    trilith(lab, "vm start busy")?;
-    rests_on(lab, "n3")?;
-    a_cancel_aborts_the_copy(lab, "n3", "n4")?;
-    the_move_ends_although_its_programs_restart(lab)?;
+    for run in 0..runs()? {
+        trilith(lab, "vm stop --now busy")?;
+        trilith(lab, "vm move busy --to n3")?;
+        trilith(lab, "vm start busy")?;
+        rests_on(lab, "n3")?;
+        if run == 0 {
+            a_cancel_aborts_the_copy(lab, "n3", "n4")?;
+        }
+        the_move_ends_although_its_programs_restart(lab)?;
+    }
     // n4 needs a coordinator for its moves.
     a_cancel_aborts_the_copy(lab, "n4", "n3")
 }

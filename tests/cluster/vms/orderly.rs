@@ -14,7 +14,7 @@ use trilith_tests::program::Program;
 use trilith_tests::quorums::{PATIENCE, all_formed, start};
 
 use super::debian::Login;
-use super::{LIKE, cluster, process, refused, trilith, vm};
+use super::{LIKE, cluster, process, refused, runs, trilith, vm};
 use crate::say;
 
 /// The longest time for a boot or a shutdown of Debian without KVM.
@@ -43,15 +43,17 @@ fn vms_move_or_shut_down_before_their_node_and_run_again() -> Result<()> {
     // The hook for a TPM stops a unit, which must not wait for the end of the shutdown.
     trilith(lab, &format!("vm create deaf {LIKE} --shutdown-timeout 2s --on n3 --tpm"))?;
     trilith(lab, &format!("vm create free {LIKE} --shutdown-timeout 2s"))?;
-    if !is_on(lab, "free", "n3")? {
-        trilith(lab, "vm move free --to n3")?;
-    }
     let login = Login::wait(lab, "fixed", key)?;
-    login.run(MARK)?;
-    a_node_restarts_from_the_desk(lab)?;
-    lab.node("n1")?.until("Debian has booted", SLOW, || login.run("true"))?;
-    login.expect("cat /var/ends", "orderly")?;
-    println!("Debian has logged its shutdown, and runs again");
+    for run in 1..=runs()? {
+        if !is_on(lab, "free", "n3")? {
+            trilith(lab, "vm move free --to n3")?;
+        }
+        login.run(MARK)?;
+        a_node_restarts_from_the_desk(lab)?;
+        lab.node("n1")?.until("Debian has booted", SLOW, || login.run("true"))?;
+        login.expect("grep --count orderly /var/ends", &run.to_string())?;
+        println!("Debian has logged its shutdown, and runs again");
+    }
     trilith(lab, "vm stop --now fixed")?;
     has_noout(lab, false)?;
     all_nodes_shut_down_at_once(lab)?;

@@ -13,7 +13,7 @@ use trilith_tests::quorums::{PATIENCE, all_formed};
 
 use super::ha::{cut_off, has_recovered};
 use super::power::{apply, give_uuid, name_bmc, problem_is, set_password, uuid};
-use super::{LIKE, controller_is_online, count, process, trilith, vm, vms};
+use super::{LIKE, controller_is_online, count, process, runs, trilith, vm, vms};
 
 const ALL: &[&str] = &["n1", "n2", "n3", "n4"];
 /// The nodes without network, the seconds until the first has it again, and those until each next one.
@@ -25,10 +25,6 @@ const FIGURES: [(&str, f64); 3] = [
     ("power cut without proof: the VM runs elsewhere", 70.0),
     ("power cut: writes on another node wait", 10.0),
 ];
-
-fn runs() -> Result<u32> {
-    Ok(std::env::var("TRILITH_RUNS").map_or(Ok(1), |it| it.parse())?)
-}
 
 /// Gives n4 a BMC, and creates two VMs.
 fn prepare(lab: &Lab) -> Result<Bmc> {
@@ -51,6 +47,21 @@ fn a_fence_waits_unless_the_end_is_proven() -> Result<()> {
     let lab = &cluster()?;
     let worst = power_cuts(lab, &prepare(lab)?, runs()?)?;
     ensure!(FIGURES.iter().zip(worst).all(|(it, time)| time <= it.1), "too slow: {worst:?}");
+    Ok(())
+}
+
+/// n1 leads Ceph's monitors, which must elect another leader before they can mark its OSDs down.
+#[test]
+fn disks_continue_soon_after_the_power_cut_of_a_coordinator() -> Result<()> {
+    let lab = &cluster()?;
+    trilith(lab, &format!("vm create c1 {LIKE}"))?;
+    let mut worst = (0.0_f64, 0.0_f64);
+    for _ in 0..runs()? {
+        let (time, wait) = power_cut(lab, "n1", || Ok(()))?;
+        worst = (worst.0.max(time), worst.1.max(wait));
+        bring_back(lab, "n1")?;
+    }
+    ensure!(worst.0 <= FIGURES[1].1 && worst.1 <= FIGURES[2].1, "too slow: {worst:?}");
     Ok(())
 }
 
@@ -82,7 +93,7 @@ fn survives(lab: &Lab, faults: &[Fault]) -> Result<()> {
 fn power_cuts(lab: &Lab, bmc: &Bmc, runs: u32) -> Result<[f64; 3]> {
     let mut worst = [0.0_f64; 3];
     for _ in 0..runs {
-        let (proven, unproven) = (power_cut(lab, bmc, true)?, power_cut(lab, bmc, false)?);
+        let (proven, unproven) = (with_bmc(lab, bmc, true)?, with_bmc(lab, bmc, false)?);
         ensure!(unproven.0 > 55.0, "the fence has not waited");
         let now = [proven.0, unproven.0, proven.1.max(unproven.1)];
         worst = std::array::from_fn(|at| worst[at].max(now[at]));
@@ -102,25 +113,28 @@ fn place(lab: &Lab, name: &str, node: &str) -> Result<()> {
     })
 }
 
-/// Returns the seconds until the VM runs elsewhere, and the longest wait of a write.
-fn power_cut(lab: &Lab, bmc: &Bmc, is_reported: bool) -> Result<(f64, f64)> {
+/// A [`power_cut`] of n4, which its BMC may report.
+fn with_bmc(lab: &Lab, bmc: &Bmc, is_reported: bool) -> Result<(f64, f64)> {
     let node = lab.node("n4")?;
     give_uuid(&node)?;
     controller_is_online(&node)?;
+    let times = power_cut(lab, "n4", || bmc.report(!is_reported))?;
+    bmc.report(true)?;
+    bring_back(lab, "n4").map(|()| times)
+}
+
+/// Returns the seconds until the VM runs elsewhere, and the longest wait of a write.
+fn power_cut(lab: &Lab, node: &str, then: impl FnOnce() -> Result<()>) -> Result<(f64, f64)> {
     ready(lab)?;
-    place(lab, "c1", "n4")?;
+    place(lab, "c1", node)?;
     let (old, writer) = (vm(lab, "c1")?, Writer::start(&lab.node("n2")?)?);
     let since = Instant::now();
-    lab.kill("n4")?;
-    bmc.report(!is_reported)?;
-    let time = runs_elsewhere(lab, &old, "n4", since)?.as_secs_f64();
+    lab.kill(node)?;
+    then()?;
+    let time = runs_elsewhere(lab, &old, node, since)?.as_secs_f64();
     let wait = writer.longest_wait()?;
-    println!(
-        "power cut, with proof: {is_reported}; the VM runs after {time:.1} s, writes wait {wait:.1} s"
-    );
-    has_recovered(lab, &old)?;
-    bmc.report(true)?;
-    bring_back(lab, "n4").map(|()| (time, wait))
+    println!("power cut of {node}: the VM runs after {time:.1} s, writes wait {wait:.1} s");
+    has_recovered(lab, &old).map(|()| (time, wait))
 }
 
 fn repeat(lab: &Lab, fault: Fault, runs: u32) -> Result<()> {
