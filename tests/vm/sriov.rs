@@ -11,6 +11,7 @@ use serde_json::json;
 use trilith_core::cluster::drain::{REQUEST, STATE};
 use trilith_core::cluster::vms::Vm;
 use trilith_core::config::cluster_file;
+use trilith_core::node::vms::arrival;
 use trilith_core::node::vms::definition::{Processor, definition};
 use trilith_core::node::vms::orders::Desired;
 use trilith_core::types::networks::catalog::{self, Catalog};
@@ -138,6 +139,7 @@ fn prepare(node: &Node<'_>, records: &str) -> Result<()> {
     run(node.ssh_command()?.stdin(kernel).arg(format!("mkdir -p {FILES}; tar -x -C {FILES}")))?;
     has_none(node)?;
     node.console().until("libvirt answers", SLOW, || node.ssh("virsh domcapabilities"))?;
+    write(node, arrival::KNOWN, &json!([ID]).to_string())?;
     write(node, catalog::FILE, records)
 }
 

@@ -21,10 +21,11 @@ mod shutdown; // `leave` and `end`: the VMs of a node that shuts down
 mod tell; // reports the progress
 
 use std::io::{read_to_string, stdin};
+use std::path::Path;
 use std::process::ExitCode;
 
-use anyhow::{Result, anyhow, bail};
-use trilith_core::node::vms::arrival::objection;
+use anyhow::{Result, anyhow, bail, ensure};
+use trilith_core::node::vms::arrival::{KNOWN, SWITCH, is_unknown, objection};
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -49,6 +50,16 @@ fn main() -> ExitCode {
 }
 
 fn admit() -> Result<()> {
-    let Some(part) = objection(&read_to_string(stdin())?)? else { return Ok(()) };
-    bail!("the new node refuses a VM with access to its files or devices; remove this part: {part}")
+    let definition = read_to_string(stdin())?;
+    if let Some(part) = objection(&definition)?.filter(|_| Path::new(SWITCH).exists()) {
+        bail!(
+            "the new node refuses a VM with access to its files or devices; remove this part: {part}"
+        );
+    }
+    let known = std::fs::read(KNOWN).ok().and_then(|it| serde_json::from_slice(&it).ok());
+    ensure!(
+        !is_unknown(&definition, &known.unwrap_or_default()),
+        "the new node has not read the record of this VM; try again when `trilith status` shows that node as online"
+    );
+    Ok(())
 }

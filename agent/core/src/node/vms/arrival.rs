@@ -3,15 +3,20 @@
 //! The old node supplies the definition, and libvirt applies it as root. Without this check, an attacker on one node could
 //! take over each node that gets a VM from it. The check knows what is harmless, and refuses everything else.
 
+use std::collections::BTreeSet;
+
 use roxmltree::{Document, Node};
 
-use super::VmError;
+use super::{VmError, definition};
 use crate::node::vm_networks::names;
 use crate::types::architecture::Architecture;
-use crate::types::names::MacAddr;
+use crate::types::names::{MacAddr, VmId};
 
-/// The file that switches the check on. libvirt's hook `qemu.d/arrival` looks for it.
+/// The file that switches the check for an [`objection`] on.
 pub const SWITCH: &str = "/run/trilith/libvirt/check-arrivals";
+/// The IDs of the VMs that may arrive, in JSON. The controller writes them after it has reported the boot of this node and
+/// has named the VMs to the keeper. Before that, a fence would not stop them: it names the boot that is on record.
+pub const KNOWN: &str = "/run/trilith-controller/known.json";
 
 /// The folder of the sockets of consoles and screens.
 const SOCKETS: &str = "/run/trilith-vms/";
@@ -45,6 +50,15 @@ pub fn objection(xml: &str) -> Result<Option<String>, VmError> {
     let mut checked = parts.filter(|part| !part.has_tag_name("metadata") && !is_screen(*part));
     let refused = checked.find_map(|part| part.descendants().find(|it| !is_harmless(*it)));
     Ok(refused.and_then(|it| xml.get(it.range())?.lines().next().map(str::to_owned)))
+}
+
+/// Whether a definition is that of a VM which the cluster has started, and which is not among the [`KNOWN`] ones.
+pub fn is_unknown(xml: &str, known: &BTreeSet<VmId>) -> bool {
+    let id = || {
+        let document = Document::parse(xml).ok()?;
+        VmId::try_from(super::child(document.root_element(), "uuid")?.text()?.to_owned()).ok()
+    };
+    definition::start(xml).is_some() && id().is_none_or(|id| !known.contains(&id))
 }
 
 /// Whether this is the argument of QEMU with which [`super::definition`] adds the screen for the API.
@@ -151,6 +165,16 @@ mod tests {
     #[test]
     fn vms_of_the_cluster_are_accepted() {
         assert_eq!(objection(&ordered()), Ok(None));
+    }
+
+    #[test]
+    fn vm_of_the_cluster_arrives_only_where_its_record_is_known() {
+        let known = |last: char| {
+            [format!("00000000-0000-4000-8000-00000000000{last}").try_into().unwrap()].into()
+        };
+        assert!(is_unknown(&ordered(), &BTreeSet::new()) && is_unknown(&ordered(), &known('2')));
+        assert!(!is_unknown(&ordered(), &known('1')));
+        assert!(!is_unknown("<domain><name>by-hand</name></domain>", &BTreeSet::new()));
     }
 
     #[test]

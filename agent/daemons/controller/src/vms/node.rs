@@ -16,6 +16,7 @@ use trilith_core::cluster::vms::targets::{self, Permits};
 use trilith_core::cluster::vms::{NodeVms, TREE, decision, format};
 use trilith_core::node::render::records::Accounts;
 use trilith_core::node::render::rollout::settings::Settings;
+use trilith_core::node::vms::arrival;
 use trilith_core::types::names::{NodeId, NodeName};
 use trilith_core::types::networks::catalog;
 use trilith_core::types::vms::features::Features;
@@ -131,6 +132,7 @@ impl Node {
             }
             _ => false,
         };
+        reported.then(|| admit(records)).transpose()?;
         // The node is marked as online only after its report, so that the report is never older than the mark.
         // Only the records tell whether the mark exists: the result of a change is unknown if the connection ends during it.
         if reported != cache.is_own(&tree::alive(self.id)) {
@@ -225,6 +227,12 @@ impl Node {
         info!("this node is {} for VMs", if online { "online" } else { "offline" });
         Ok(())
     }
+}
+
+/// Lets the VMs in the records arrive on this node.
+fn admit(records: &Records) -> Result<(), NodeError> {
+    let known: Vec<_> = records.vms.keys().collect();
+    Ok(host::write(arrival::KNOWN, &serde_json::to_string(&known)?)?)
 }
 
 /// The names of all people whose certificates are revoked, also if a newer release has written their records.
