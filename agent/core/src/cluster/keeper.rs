@@ -31,6 +31,12 @@ pub mod vote; // the vote of a coordinator for the primary
 
 /// The socket on which the controller sends [`Orders`] and reads the [`Status`], each as a line of JSON.
 pub const SOCKET: &str = "/run/trilith-keeper/keeper.sock";
+/// The controller's copy of [`Orders::fenced`] on the disk, in JSON. With it, a coordinator grants leases after a boot without
+/// ZooKeeper. It has every fence that the node has reported in [`Status::refused`].
+pub const STORED_FENCES: &str = "/var/lib/trilith-controller/fences.json";
+
+/// The fenced boot of each node that has one.
+pub type Fenced = BTreeMap<NodeId, String>;
 
 /// A time in milliseconds since the boot of this machine, or a duration in milliseconds.
 pub type Millis = u64;
@@ -167,8 +173,8 @@ pub enum Action {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Orders {
-    /// The fenced boot of each node that has one.
-    pub fenced: BTreeMap<NodeId, String>,
+    /// The fences.
+    pub fenced: Fenced,
     /// The VMs that stand still without a lease, with the addresses of their network cards; `None`: this node cannot be
     /// fenced, and its VMs need no lease.
     pub protected: Option<BTreeMap<VmId, Vec<MacAddr>>>,
@@ -233,6 +239,15 @@ pub struct Status {
     pub ill: Option<String>,
 }
 
+impl Status {
+    /// The status without the refusals that a boot would forget, because they are not in [`STORED_FENCES`] yet.
+    #[must_use]
+    pub fn lasting(mut self, stored: &Fenced) -> Self {
+        self.refused.retain(|node, boot| stored.get(node) == Some(boot));
+        self
+    }
+}
+
 /// The keeper of one node.
 #[derive(Debug)]
 pub struct Keeper {
@@ -241,6 +256,8 @@ pub struct Keeper {
     pub fit: bool,
     /// `None`: the controller has not read the records in this boot yet.
     orders: Option<Orders>,
+    /// The fences from before this boot, which count until then. Without them, no lease is granted.
+    pub stored: Option<Fenced>,
     election: Election,
     book: Book,
     /// The lease of this node.
@@ -274,6 +291,7 @@ impl Keeper {
             me,
             fit: false,
             orders: None,
+            stored: None,
             claim: Claim::default(),
             renewal: now,
             grace: now,
@@ -309,7 +327,8 @@ impl Keeper {
         }
         match request {
             Request::Renew { round } => {
-                let boot = self.orders.as_ref().map(|orders| orders.fenced.get(&from.node));
+                let fences = self.orders.as_ref().map(|it| &it.fenced).or(self.stored.as_ref());
+                let boot = fences.map(|fences| fences.get(&from.node));
                 let fenced = boot.flatten() == Some(&from.boot);
                 let granted = boot.is_some() && !fenced;
                 self.book.note_request(from, (granted, agrees), now);

@@ -47,6 +47,7 @@ mod removed; // nodes that the cluster file no longer has
 mod stalls; // keeps Ceph and Postgres from waiting for silent nodes
 mod steps; // carries out what was decided
 mod stopping; // nodes that shut down
+mod stored; // the fences on the disk, for the keeper of the next boot
 mod tasks; // stores the results of tasks
 mod tree; // folders of the records, and who may change them
 mod volumes; // removes deleted volumes

@@ -11,7 +11,7 @@ use nix::time::{ClockId, clock_gettime};
 use tokio::sync::{broadcast, watch};
 use trilith_core::cluster::keeper::filter::Table;
 use trilith_core::cluster::keeper::{
-    Action, Answer, Keeper, Lease, Millis, Orders, Path, Peer, Request, Status,
+    Action, Answer, Keeper, Lease, Millis, Orders, Path, Peer, Request, STORED_FENCES, Status,
 };
 use trilith_core::node::render::keeper::Settings;
 use trilith_core::types::names::NodeId;
@@ -71,6 +71,9 @@ impl Node {
         let mut keeper = Keeper::new(me.clone(), &nodes, wire::load(VOTE).ok(), now());
         if let Ok(orders) = wire::load(ORDERS) {
             keeper.obey(orders, now());
+        } else {
+            // Only the first process of a boot may wait for the disk.
+            keeper.stored = wire::load(STORED_FENCES).ok();
         }
         if Freezer::is_frozen() {
             keeper.stay_cut_off();

@@ -283,6 +283,28 @@ fn coordinator_grants_no_lease_before_it_knows_the_fences() {
 }
 
 #[test]
+fn coordinator_that_has_booted_without_zookeeper_keeps_its_stored_fences() {
+    let mut keeper = Keeper::new(peer(1, 3), &[], None, 0);
+    keeper.stored = Some([(id(4), "b4".into())].into());
+    let grants = |keeper: &mut Keeper| {
+        [4, 5]
+            .map(|node| keeper.answer(&peer(node, 3), Request::Renew { round: 7 }, 10))
+            .map(|answer| matches!(answer, Some(Answer::Lease { granted: true, .. })))
+    };
+    assert_eq!(grants(&mut keeper), [false, true]);
+    keeper.obey(Orders { fenced: [(id(5), "b5".into())].into(), ..protecting() }, 10);
+    assert_eq!(grants(&mut keeper), [true, false], "the records replace them");
+}
+
+#[test]
+fn refusal_is_reported_only_after_its_fence_is_stored() {
+    let fence = |boot: &str| Fenced::from([(id(4), boot.to_owned())]);
+    let status = Status { refused: fence("new"), ..Status::default() };
+    assert_eq!(status.clone().lasting(&fence("old")), Status::default());
+    assert_eq!(status.clone().lasting(&fence("new")), status);
+}
+
+#[test]
 fn messages_of_later_releases_are_skipped() {
     assert_eq!(serde_json::from_str::<Request>(r#"{"type":"a","b":1}"#).unwrap(), Request::Unknown);
     let vote = serde_json::from_str::<Answer>(r#"{"type":"vote","round":3,"b":1}"#).unwrap();

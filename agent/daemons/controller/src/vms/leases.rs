@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::future::pending;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
@@ -14,7 +13,7 @@ use tokio::sync::watch::{self, Receiver, Sender};
 use tokio::time::sleep;
 use trilith_core::cluster::fencing::HANDOVER;
 use trilith_core::cluster::keeper::promise::Promise;
-use trilith_core::cluster::keeper::{Orders, SOCKET, Status, guard};
+use trilith_core::cluster::keeper::{Orders, SOCKET, STORED_FENCES, Status, guard};
 use trilith_core::cluster::vms::{Vm, targets};
 use trilith_core::config::cluster_file::availability::Policy;
 use trilith_core::node::render::rollout::settings::Settings;
@@ -23,6 +22,7 @@ use trilith_core::types::names::{NodeId, VmId};
 use trilith_zookeeper::Cache;
 
 use super::agent::State;
+use super::stored::StoredFences;
 use super::{failures, fences, health, tree};
 
 /// The pause before the next connection.
@@ -39,6 +39,7 @@ pub(super) struct Leases {
     coordinators: Vec<NodeId>,
     orders: Sender<Option<Orders>>,
     status: Receiver<Status>,
+    stored: StoredFences,
     /// Whether there is a session in ZooKeeper.
     session: Sender<bool>,
 }
@@ -61,6 +62,7 @@ impl Leases {
             coordinators: coordinators.map(|(id, _)| *id).collect(),
             orders,
             status,
+            stored: StoredFences::follow(STORED_FENCES.into()),
             session,
         }
     }
@@ -101,10 +103,12 @@ impl Leases {
             ill: None,
         };
         self.session.send_replace(true);
+        let status =
+            self.status.borrow_and_update().clone().lasting(&self.stored.update(&orders.fenced));
         if self.orders.borrow().as_ref() != Some(&orders) {
             self.orders.send_replace(Some(orders));
         }
-        promise.report(self.status.borrow_and_update().clone(), Path::new(guard::MARK).exists())
+        promise.report(status, Path::new(guard::MARK).exists())
     }
 
     /// Whether leases are of use: there are several coordinators, and none runs a release without a keeper.
@@ -115,8 +119,9 @@ impl Leases {
 
     /// Waits until the status has changed since the last call of [`Self::update`]. Cancel-safe.
     pub(super) async fn changed(&mut self) {
-        if self.status.changed().await.is_err() {
-            pending::<()>().await;
+        tokio::select! {
+            Ok(()) = self.status.changed() => {}
+            () = self.stored.changed() => {}
         }
     }
 }
