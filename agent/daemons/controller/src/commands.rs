@@ -15,12 +15,16 @@ use tokio::sync::{mpsc, oneshot};
 use trilith_core::cluster::rollout::command::{Command, Operator, OperatorCommand};
 use trilith_core::cluster::rollout::majors::{Majors, command as major};
 use trilith_core::cluster::rollout::{Request, View};
+use trilith_core::cluster::shutdown::Action;
 use trilith_core::node::render::rollout::settings::PATH;
+use trilith_core::types::problem::Problem;
 
 /// A request on the socket, with the channel for its answer.
 pub(crate) enum Order {
     /// Show the state of the cluster.
     Look(oneshot::Sender<Result<View, String>>),
+    /// Shut this node down, unless there are reasons against it. These are the answer.
+    Shutdown(Action, oneshot::Sender<Result<Vec<Problem>, String>>),
     /// Change the rollout.
     Say(Command, Operator, oneshot::Sender<Result<Request, CommandError>>),
     /// Change a major version.

@@ -12,7 +12,8 @@ use trilith_core::cluster::drain::{self, REQUEST as MOVES};
 use trilith_core::cluster::fencing::bmc::Server;
 use trilith_core::cluster::rollout::local::Local;
 use trilith_core::cluster::rollout::node_report::Failed;
-use trilith_core::cluster::shutdown::{ENDING, MOVING};
+use trilith_core::cluster::rollout::outage::INTENT;
+use trilith_core::cluster::shutdown::{Action, ENDING, MOVING};
 use trilith_core::cluster::vms::placement::load::Ticks;
 use trilith_core::lifecycle::update::{self, STATE};
 use trilith_core::lifecycle::versions::{self, Setup};
@@ -36,6 +37,9 @@ const FAILED: &str = "/var/lib/trilith-gate/failed.yaml";
 /// Exists if the boot loader counted this boot as a try (Boot Loader Interface).
 const COUNTED: &str =
     "/sys/firmware/efi/efivars/LoaderBootCountPath-4a67b082-0a4c-41cf-b6c7-440b29bb8c4f";
+/// The requests for a shutdown, for which `trilith-power@.path` waits.
+const REBOOT: &str = "/run/trilith-controller/reboot";
+const POWEROFF: &str = "/run/trilith-controller/poweroff";
 /// The kernel's ID of this boot.
 const BOOT: &str = "/proc/sys/kernel/random/boot_id";
 /// The time limit for the agent's answer.
@@ -62,8 +66,8 @@ pub(crate) enum HostError {
     NoSource,
 }
 
-/// Reads the state of this node. `trouble` is the error of the last round.
-pub(crate) async fn look(trouble: Option<String>) -> Result<Local, HostError> {
+/// Reads the state of this node. `trouble` is the error of the last round. `will_stop`: a shutdown is about to be requested.
+pub(crate) async fn look(trouble: Option<String>, will_stop: bool) -> Result<Local, HostError> {
     let boot = boot()?;
     let command_line = read("/proc/cmdline")?.unwrap_or_default();
     let failed: FailedList = parse(FAILED)?.unwrap_or_default();
@@ -82,13 +86,26 @@ pub(crate) async fn look(trouble: Option<String>) -> Result<Local, HostError> {
         mover: parse(drain::STATE)?,
         will_move: false,
         drained: false,
-        shutdown: [(ENDING, "prepares"), (MOVING, "moves VMs")]
-            .into_iter()
-            .find_map(|(mark, step)| Path::new(mark).exists().then_some(step)),
+        shutdown: shutdown().or(will_stop.then_some(INTENT)),
         failed: failed.collect(),
         trouble,
         versions: parse(versions::STATE)?,
     })
+}
+
+/// The step of this node's shutdown, if one was requested.
+fn shutdown() -> Option<&'static str> {
+    [(ENDING, "prepares"), (MOVING, "moves VMs"), (REBOOT, "prepares"), (POWEROFF, "prepares")]
+        .into_iter()
+        .find_map(|(mark, step)| Path::new(mark).exists().then_some(step))
+}
+
+/// Requests the shutdown of this node.
+pub(crate) fn shut_down(action: Action) -> Result<(), HostError> {
+    match action {
+        Action::Reboot => write(REBOOT, ""),
+        Action::Poweroff => write(POWEROFF, ""),
+    }
 }
 
 /// Whether the updater was asked to restart this node into another release.

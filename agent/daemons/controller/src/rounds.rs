@@ -73,6 +73,8 @@ struct Rounds {
     last: Option<Step>,
     /// The longest time until the next round.
     period: Duration,
+    /// Whether an operator's request for a shutdown is being checked.
+    will_stop: bool,
 }
 
 /// Runs until the program is stopped.
@@ -98,6 +100,7 @@ pub(crate) async fn run(
         trouble: None,
         last: None,
         period: PERIOD,
+        will_stop: false,
     };
     loop {
         let ended = rounds.session().await;
@@ -248,7 +251,7 @@ impl Rounds {
             will_move: !self.requested_moves(&seen).is_empty(),
             // Until the records are read, no VM may come here.
             drained: self.requests.as_ref().is_none_or(|it| it.drained),
-            ..host::look(self.trouble.clone()).await?
+            ..host::look(self.trouble.clone(), self.will_stop).await?
         };
         let before = seen.reports.get(&me);
         let request = seen.request.as_ref().map(|(request, _)| request);

@@ -13,10 +13,8 @@ use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::timeout;
 use tracing::info;
 use trilith_core::cluster::rollout::command::OperatorCommand;
-use trilith_core::cluster::rollout::outage;
 use trilith_core::cluster::shutdown::{ADVICE, Action, Advice, Answer, Command, PATH};
 use trilith_core::node::render::rollout::settings::Settings;
-use trilith_core::types::names::NodeId;
 
 use crate::commands::Order;
 use crate::host;
@@ -35,7 +33,6 @@ type Failure = (StatusCode, String);
 
 #[derive(Clone)]
 struct Node {
-    id: NodeId,
     /// Whether the cluster has no other node, which could suffer.
     is_alone: bool,
     orders: mpsc::Sender<Order>,
@@ -46,7 +43,7 @@ pub(crate) fn routes(settings: &Settings, orders: mpsc::Sender<Order>) -> Router
     Router::new()
         .route(PATH, get(|| async { boot() }).post(obey))
         .route(ADVICE, get(|| async { Json(ask().await) }))
-        .with_state(Node { id: settings.node, is_alone: settings.nodes.len() == 1, orders })
+        .with_state(Node { is_alone: settings.nodes.len() == 1, orders })
 }
 
 /// Waits for a question. Cancel-safe.
@@ -74,29 +71,25 @@ async fn obey(
     Json(said): Json<OperatorCommand<Command>>,
 ) -> Result<Json<String>, Failure> {
     let OperatorCommand { command: Command { action, force }, who } = said;
-    if !force && !node.is_alone {
+    if force || node.is_alone {
+        host::shut_down(action).map_err(failed)?;
+    } else {
         let unknown = || vec!["ZooKeeper: it does not answer this node".to_owned()];
-        let reasons = timeout(LOOK, objections(&node)).await.ok().flatten().unwrap_or_else(unknown);
+        let reasons = timeout(LOOK, attempt(&node, action)).await.ok().flatten();
+        let reasons = reasons.unwrap_or_else(unknown);
         if !reasons.is_empty() {
             return Err((StatusCode::CONFLICT, reasons.join("\n")));
         }
     }
     info!(operator = who, "{who}: {action}{}", if force { " --force" } else { "" });
-    // `trilith-power@.path` waits for these files.
-    let request = match action {
-        Action::Reboot => "/run/trilith-controller/reboot",
-        Action::Poweroff => "/run/trilith-controller/poweroff",
-    };
-    host::write(request, "").map_err(failed)?;
     boot()
 }
 
-/// The reasons against a shutdown; `None`: the state of the cluster is unknown.
-async fn objections(node: &Node) -> Option<Vec<String>> {
+/// Begins the shutdown, or returns the reasons against it; `None`: the state of the cluster is unknown.
+async fn attempt(node: &Node, action: Action) -> Option<Vec<String>> {
     let (answer, answered) = oneshot::channel();
-    node.orders.send(Order::Look(answer)).await.ok()?;
-    let view = answered.await.ok()?.ok()?;
-    Some(outage::against(&view, node.id).iter().map(ToString::to_string).collect())
+    node.orders.send(Order::Shutdown(action, answer)).await.ok()?;
+    Some(answered.await.ok()?.ok()?.iter().map(ToString::to_string).collect())
 }
 
 fn boot() -> Result<Json<String>, Failure> {

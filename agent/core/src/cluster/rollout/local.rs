@@ -64,7 +64,9 @@ impl Local {
             hosting.room = 0;
         }
         // Its services still count in all quorums. Nodes of every release wait for an entry in this list.
-        parts.restarts.extend(self.shutdown.map(|step| ("for its shutdown".into(), step.into())));
+        parts
+            .restarts
+            .extend(self.shutdown.map(|step| (super::outage::SHUTDOWN.into(), step.into())));
         let updater = self.updater.clone().unwrap_or_default();
         let activated = updater.trial.is_some();
         let node = self.status.node.as_ref();
@@ -285,6 +287,10 @@ mod tests {
         for reasons in [safety::against(&view, me), outage::against(&view, me)] {
             assert!(reasons.iter().any(|it| it.to_string() == "n1: moves VMs for its shutdown"));
         }
+        let node = Local { shutdown: Some(outage::INTENT), ..node };
+        view.nodes.values_mut().next().unwrap().report = node.report(None, None).ok();
+        let objects = |id| outage::against(&view, id).iter().any(|it| it.object == "n1");
+        assert!(objects(me) && !objects(1_u16.try_into().unwrap()), "only others wait for it");
     }
 
     #[test]

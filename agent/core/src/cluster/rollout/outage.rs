@@ -4,9 +4,16 @@ use super::{View, safety};
 use crate::types::names::NodeId;
 use crate::types::problem::{Problem, problem};
 
+/// The name under which a shutdown is among the restarts in the report of a node.
+pub(super) const SHUTDOWN: &str = "for its shutdown";
+/// The step of a shutdown that a node reports before it looks for reasons against it.
+pub const INTENT: &str = "checks the cluster";
+
 /// Why the rest of the cluster may stand still without this node.
 pub fn against(view: &View, me: NodeId) -> Vec<Problem> {
     let mut reasons = safety::restarts(view);
+    let own = view.member(me).map(|it| problem(it.name.as_str(), format!("{INTENT} {SHUTDOWN}")));
+    reasons.retain(|it| Some(it) != own.as_ref());
     if view.upgrading.is_some() {
         reasons.push(problem("upgrade", "it is restarting a node".into()));
     }

@@ -7,11 +7,14 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use tracing::info;
 use trilith_core::cluster::rollout::command::{Command, Operator, OperatorCommand, command};
 use trilith_core::cluster::rollout::majors::{self, Majors};
-use trilith_core::cluster::rollout::{Request, View};
+use trilith_core::cluster::rollout::{Request, View, outage};
+use trilith_core::cluster::shutdown::Action;
+use trilith_core::types::problem::Problem;
 
 use super::Rounds;
 use crate::ceph::Hosts;
 use crate::commands::{CommandError, Order};
+use crate::host;
 use crate::keeper::{Store, StoreError};
 
 /// The pause before the next connection to ZooKeeper.
@@ -22,6 +25,10 @@ impl Rounds {
         // The client may have disconnected.
         match order {
             Order::Look(answer) => _ = answer.send(self.show(keeper).await),
+            Order::Shutdown(action, answer) => {
+                let reasons = self.shut_down(keeper, action, || !answer.is_closed()).await;
+                _ = answer.send(reasons);
+            }
             Order::Major(said, answer) => _ = answer.send(self.change_major(keeper, said).await),
             Order::Say(said, speaker, answer) => {
                 _ = answer.send(self.change(keeper, &said, speaker).await);
@@ -34,6 +41,27 @@ impl Rounds {
         let seen = keeper.look().await.map_err(|error| error.to_string())?;
         let ceph = self.ceph(Hosts::All, &seen).await;
         Ok(self.view(&seen, ceph).with_all_vms())
+    }
+
+    /// Begins the shutdown of this node, or returns the reasons against it. The intent is in the node's report before the state
+    /// is read: then of two nodes that are asked at the same time, at least one knows of the other.
+    async fn shut_down(
+        &mut self,
+        keeper: &Store,
+        action: Action,
+        is_awaited: impl Fn() -> bool,
+    ) -> Result<Vec<Problem>, String> {
+        self.will_stop = true;
+        let reported = self.look(keeper).await;
+        // The next round withdraws the intent, unless the shutdown has begun.
+        self.will_stop = false;
+        reported.map_err(|error| error.to_string())?;
+        let reasons = outage::against(&self.show(keeper).await?, self.settings.node);
+        // After its time limit, the operator has got a refusal.
+        if reasons.is_empty() && is_awaited() {
+            host::shut_down(action).map_err(|error| error.to_string())?;
+        }
+        Ok(reasons)
     }
 
     async fn change(
@@ -69,6 +97,7 @@ impl Rounds {
         while let Ok(Some(order)) = timeout_at(again, self.orders.recv()).await {
             match order {
                 Order::Look(answer) => _ = answer.send(Err(why.to_owned())),
+                Order::Shutdown(_, answer) => _ = answer.send(Err(why.to_owned())),
                 Order::Major(_, answer) => _ = answer.send(Err(CommandError::Away(why.to_owned()))),
                 Order::Say(_, _, answer) => {
                     _ = answer.send(Err(CommandError::Away(why.to_owned())));
