@@ -109,9 +109,9 @@ fn suspects(vm: &Vm, view: &View, is_lost: bool, restarted: bool) -> BTreeSet<No
     nodes
 }
 
-/// Whether a node is neither fenced nor drained.
+/// Whether a node has not reported its shutdown. A drain proves nothing: it may be later than the move.
 fn may_host(view: &View, id: NodeId) -> bool {
-    view.nodes.get(&id).is_some_and(|node| node.fenced.is_none()) && !view.drained.contains(&id)
+    view.nodes.get(&id).is_some_and(|node| node.stopping().is_none())
 }
 
 /// What a VM waits for until each of these nodes has denied that it has the VM, or is fenced.

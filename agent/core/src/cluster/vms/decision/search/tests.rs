@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::*;
 use crate::cluster::drain::Move;
+use crate::cluster::shutdown::Stopping;
 use crate::cluster::vms::Volumes;
 use crate::cluster::vms::decision::tests::{ID, id, node, started, view, written};
 use crate::cluster::vms::decision::{Step, next};
@@ -141,14 +142,29 @@ fn the_target_of_a_failed_move_is_forgotten_when_the_vm_is_seen_to_stay() {
 }
 
 #[test]
-fn beside_an_older_release_each_silent_node_that_is_not_drained_may_have_the_vm() {
+fn beside_an_older_release_each_silent_node_that_has_not_shut_down_may_have_the_vm() {
     let mut site = Site::moving();
     site.report(2).format = EIGHTH;
     assert_eq!(site.settle().format, 1);
     site.restart();
     assert_eq!(site.0.awaited(), [id(3)].into());
     site.0.drained.insert(id(3));
+    assert_eq!(site.settle().place.starts, 3, "a person has drained it after its failure");
+    site.report(3).stopping = Some(Stopping::default());
     assert_eq!(site.settle().place.starts, 4);
+}
+
+#[test]
+fn beside_an_older_release_a_fence_ends_only_the_vms_that_need_a_lease() {
+    for (ha, starts) in [(true, 4), (false, 3)] {
+        let (mut site, mut vm) = (Site::new(), started(Power::On));
+        vm.spec.ha = ha;
+        site.store(vm);
+        site.report(2).format = EIGHTH;
+        site.node(3).fenced = Some("c".into());
+        site.restart();
+        assert_eq!(site.settle().place.starts, starts);
+    }
 }
 
 #[test]
