@@ -68,6 +68,14 @@ impl Patience {
         }
     }
 
+    /// Begins the delay of all other nodes again. A VM that moves beside an older release waits for each silent node for a
+    /// moment, which is no reason to fence one that has been away for hours.
+    pub fn count_only(&mut self, awaited: &BTreeSet<NodeId>) {
+        for (_, silence) in self.silences.iter_mut().filter(|(id, _)| !awaited.contains(id)) {
+            silence.expected = self.now;
+        }
+    }
+
     /// Whether a node may be fenced without proof.
     pub(super) fn is_over(&self, id: NodeId) -> bool {
         self.silences

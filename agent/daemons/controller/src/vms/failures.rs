@@ -9,6 +9,7 @@ use trilith_core::cluster::fencing::patience::Patience;
 use trilith_core::cluster::fencing::{self, Facts, Fence, HOLD, Hold, Step};
 use trilith_core::cluster::upstream;
 use trilith_core::cluster::vms::decision::{NodeView, View};
+use trilith_core::cluster::vms::format::NINTH;
 use trilith_core::cluster::vms::placement::prospects::Prospects;
 use trilith_core::cluster::vms::placement::recovery::{self, Recovery};
 use trilith_core::cluster::vms::{DRAINED, NodeVms, Vm, placement};
@@ -89,7 +90,8 @@ impl<'a> Failures<'a> {
         all.missed = fencing::missed(&all.nodes());
         all.failed = fencing::silent(&all.nodes());
         all.failed.extend(all.fences.keys());
-        if !all.failed.is_empty() || all.stopping().next().is_some() || !all.avoided().is_empty() {
+        let is_left = all.stopping().chain(all.unusable()).next().is_some();
+        if !all.failed.is_empty() || is_left || !all.avoided().is_empty() {
             all.networks = super::networks::records(cache).networks;
         }
         all
@@ -105,6 +107,13 @@ impl<'a> Failures<'a> {
 
     fn is_alive(&self, id: NodeId) -> bool {
         self.sessions.contains(&id) && !self.failed.contains(&id)
+    }
+
+    /// The nodes that must not keep the lock. The session of one that has failed would last for seconds more. One with an
+    /// older release would fence without patience, and take missing watchers for proof.
+    pub(super) fn unfit(&self, me: NodeId) -> BTreeSet<NodeId> {
+        let older = self.reports.iter().filter(|(id, it)| **id != me && it.format < NINTH);
+        older.map(|(id, _)| id).chain(&self.failed).copied().collect()
     }
 
     /// The nodes, for the decisions about VMs.
@@ -132,7 +141,8 @@ impl<'a> Failures<'a> {
         self.fences.iter().map(|(id, it)| (*id, it.value.clone())).collect()
     }
 
-    fn awaited(&self, vms: &View) -> BTreeSet<NodeId> {
+    /// The failed nodes that a VM waits for.
+    pub(super) fn awaited(&self, vms: &View) -> BTreeSet<NodeId> {
         if self.failed.is_empty() { BTreeSet::new() } else { &vms.awaited() & &self.failed }
     }
 
@@ -147,7 +157,8 @@ impl<'a> Failures<'a> {
             keeper.is_some_and(|it| it.watchdog || it.guard.is_some())
                 || self.entries.get(id).is_some_and(NodeEntry::is_switchable)
         };
-        Prospects::of(awaited, vms, &self.places(&self.drained), frees)
+        let fenced = self.fences.keys().copied().collect();
+        Prospects::of(awaited, &fenced, vms, &self.places(&self.drained), frees)
     }
 
     /// The facts that follow from the records.
@@ -181,7 +192,8 @@ impl<'a> Failures<'a> {
         if self.is_held {
             return Recovery::default();
         }
-        let gone = self.failed.iter().copied().chain(self.stopping()).collect();
+        let gone =
+            self.failed.iter().copied().chain(self.stopping()).chain(self.unusable()).collect();
         let mut recovery = recovery::plan(&gone, &self.places(drained), &vms.vms);
         recovery.stuck.extend(self.prospects(&self.awaited(vms), vms).stuck);
         recovery
@@ -190,6 +202,12 @@ impl<'a> Failures<'a> {
     /// The nodes that shut down or have done so.
     fn stopping(&self) -> impl Iterator<Item = NodeId> {
         self.reports.iter().filter(|(_, it)| it.stopping.is_some()).map(|(id, _)| *id)
+    }
+
+    /// The nodes that are offline, and whose libvirt has not answered before.
+    fn unusable(&self) -> impl Iterator<Item = NodeId> {
+        let offline = self.reports.iter().filter(|(id, _)| !self.sessions.contains(id));
+        offline.filter(|(_, it)| it.is_unusable()).map(|(id, _)| *id)
     }
 
     /// The nodes that get no VMs because they have lost the upstream network.

@@ -103,7 +103,7 @@ impl Lead {
         let nodes = Arc::clone(&self.nodes);
         let failures = Failures::read(&nodes, cache, trilith_clock::time().confirmed);
         self.stopwatch.look(&failures);
-        if !self.lock(store, cache, &failures.failed).await? {
+        if !self.lock(store, cache, &failures.unfit(self.me)).await? {
             return Ok(());
         }
         let changes = [self.finish(cache), self.fences.results()].concat();
@@ -151,28 +151,28 @@ impl Lead {
     /// Begins the next steps of fences, and returns the changes of their records.
     fn fence(&mut self, store: &Store, failures: &Failures<'_>, view: &View) -> Vec<Changes> {
         self.stalls.end(failures, view, &self.election);
+        self.stopwatch.patience.count_only(&failures.awaited(view));
         let means = (store, &self.election, self.access.as_slice());
         self.fences.round(failures, view, &self.stopwatch.patience, means)
     }
 
-    /// Takes the lock if it is free, or its holder has failed: that session would last for seconds more. Returns whether
-    /// this node can decide now.
+    /// Takes the lock if it is free, or its holder is unfit. Returns whether this node can decide now.
     async fn lock(
         &mut self,
         store: &Store,
         cache: &Cache,
-        failed: &BTreeSet<NodeId>,
+        unfit: &BTreeSet<NodeId>,
     ) -> Result<bool, StoreError> {
         let path = lock();
         let holder = cache.get::<NodeId>(&path)?;
         let other = holder.as_ref().map(|it| it.value).filter(|it| *it != self.me);
-        if self.holds && other.is_some_and(|other| !failed.contains(&other)) {
+        if self.holds && other.is_some_and(|other| !unfit.contains(&other)) {
             self.stop();
         }
         if self.holds || self.is_resting() {
             return Ok(self.holds);
         }
-        if failed.contains(&self.me) || other.is_some_and(|other| !failed.contains(&other)) {
+        if unfit.contains(&self.me) || other.is_some_and(|other| !unfit.contains(&other)) {
             return Ok(false);
         }
         // A lock of this node belongs to an earlier session, which is over.
