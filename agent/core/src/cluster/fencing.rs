@@ -11,7 +11,7 @@
 //! 3. Ceph blocks all addresses of the node, and takes its OSDs for dead. Now the VMs cannot write to their disks, and
 //!    [`super::vms::decision`] counts them as ended.
 //! 4. If it led Postgres, the election begins ([`database`]).
-//! 5. If a VM with a device of the node waits, or the node stays silent for longer than a boot, its BMC or its PDUs switch it
+//! 5. If a VM with a device of the node waits, or the node is on and silent for longer than a boot, its BMC or its PDUs switch it
 //!    off, and then on again. If that fails, such a VM waits for the node's watchdog ([`super::keeper::guard`]).
 //! 6. The node reports another boot. Ceph admits it again, and the record is removed.
 //!
@@ -19,6 +19,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -299,6 +300,8 @@ pub struct Facts {
     pub drained: BTreeSet<NodeId>,
     /// The nodes that a device has reported as off after their last boot had reported.
     pub off: BTreeMap<NodeId, Device>,
+    /// The time for which a device has reported a silent node as on, without a break.
+    pub on: BTreeMap<NodeId, Duration>,
     /// The nodes for which [`Step::SwitchOn`] has failed, longer ago than a session lasts.
     pub unanswered: BTreeSet<NodeId>,
     /// The state of Ceph.
@@ -438,9 +441,11 @@ fn after_storage(id: NodeId, fence: &Fence, view: &View<'_>) -> Option<Step> {
     {
         return Some(Step::Write(Fence { ended: Some(facts.now), ..fence.clone() }));
     }
+    let boot_time = patience.policy.boot_time.as_duration();
+    // After a power failure that has included the BMC, the boot begins when the power returns.
+    let is_late = patience.exceeds_boot(id) && facts.on.get(&id).is_some_and(|it| *it >= boot_time);
     // The time of day can only prevent a restart.
-    let latest = patience.policy.boot_time.as_duration().as_secs() + RESTARTS;
-    let hangs = patience.exceeds_boot(id) && facts.now.saturating_sub(fence.since) < latest;
+    let hangs = is_late && facts.now.saturating_sub(fence.since) < boot_time.as_secs() + RESTARTS;
     let is_needed = hangs || facts.useful.contains(&id);
     (is_needed && view.may_act() && view.may_switch(id)).then_some(Step::SwitchOff)
 }

@@ -332,6 +332,7 @@ impl Keeper {
                 let fenced = boot.flatten() == Some(&from.boot);
                 let granted = boot.is_some() && !fenced;
                 self.book.note_request(from, (granted, agrees), now);
+                self.book.note_fence(from.node, fenced, now);
                 Some(Answer::Lease { round, granted, fenced, fit: self.is_fit() })
             }
             Request::Ask { round } => {

@@ -164,6 +164,16 @@ fn short_silences_are_no_reason_for_a_fence_and_do_not_add_up() {
 }
 
 #[test]
+fn delay_of_a_node_that_is_long_gone_begins_when_a_vm_waits_for_it() {
+    let mut cluster = Cluster::missing();
+    cluster.wait(3600);
+    cluster.patience.count_only(&BTreeSet::new());
+    assert_eq!(cluster.wait(54), None);
+    cluster.patience.count_only(&[id(4)].into());
+    assert!(matches!(cluster.wait(1), Some(Step::Write(_))));
+}
+
+#[test]
 fn server_that_is_off_is_fenced_at_once_and_stays_off() {
     let mut cluster = Cluster::missing();
     cluster.facts.off.insert(id(4), Device::Bmc);
@@ -197,11 +207,22 @@ fn server_is_switched_off_only_for_a_vm_or_after_its_boot_time_and_never_if_drai
     cluster.miss(&[]);
     cluster.wait(1);
     cluster.miss(&[4]);
+    cluster.facts.on.insert(id(4), Duration::from_mins(15));
     assert_eq!(cluster.wait(894), None);
     assert_eq!(cluster.wait(1), Some(Step::SwitchOff));
     cluster.facts.now += 1500;
     assert_eq!(cluster.next(), None, "a person may be working on it");
     (cluster.facts.useful, cluster.facts.drained) = ([id(4)].into(), [id(4)].into());
+    assert_eq!(cluster.next(), None);
+}
+
+#[test]
+fn server_whose_power_has_just_returned_gets_its_boot_time() {
+    let mut cluster = Cluster::blocked();
+    cluster.facts.switchable.insert(id(4));
+    cluster.facts.useful.clear();
+    assert_eq!(cluster.wait(900), None, "its BMC has no power either");
+    cluster.facts.on.insert(id(4), Duration::from_mins(3));
     assert_eq!(cluster.next(), None);
 }
 

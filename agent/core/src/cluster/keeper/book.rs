@@ -36,6 +36,8 @@ struct Entry {
     granted: Option<(String, Millis)>,
     /// Whether the node has another list of coordinators, of which others may be a majority.
     disagrees: bool,
+    /// Whether the last answer has told it that it is fenced.
+    is_told: bool,
 }
 
 impl Book {
@@ -82,6 +84,16 @@ impl Book {
         if granted {
             entry.granted = Some((from.boot.clone(), now));
         }
+    }
+
+    /// Notes whether a node has learnt of its fence. It restarts then, so its silence begins again, also if it has lost a
+    /// [`Path`]: its server must get the whole time for a boot.
+    pub(super) fn note_fence(&mut self, node: NodeId, is_told: bool, now: Millis) {
+        let entry = self.nodes.entry(node).or_default();
+        if is_told && !entry.is_told {
+            entry.paths = [Some(now); 2];
+        }
+        entry.is_told = is_told;
     }
 
     /// Whether the last lease for this boot of a node is over.

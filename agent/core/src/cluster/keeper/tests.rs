@@ -330,3 +330,16 @@ fn node_without_one_network_is_missed_only_while_most_coordinators_have_theirs()
         assert_eq!(world.status(1).silent, [].into());
     }
 }
+
+#[test]
+fn silence_of_a_node_without_one_network_begins_again_when_it_learns_of_its_fence() {
+    let mut world = World::new(3, 4);
+    world.connected = (1..=3).collect();
+    world.run(32_000);
+    assert_eq!(world.status(1).silent, [id(4)].into());
+    world.order(&Orders { fenced: [(id(4), "b4".into())].into(), ..protecting() });
+    world.run(1000);
+    assert_eq!(world.status(1).silent, [].into());
+    world.run(31_000);
+    assert_eq!(world.status(1).silent, [id(4)].into(), "it has not restarted");
+}

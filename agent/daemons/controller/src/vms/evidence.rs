@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use tokio::sync::Semaphore;
+use tokio::sync::watch::{self, Receiver, Sender};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep};
 use tracing::info;
@@ -39,7 +40,8 @@ type Boot = (NodeId, String);
 pub(super) struct Evidence {
     /// A task for each device of a silent server, which ends when that is off.
     watchers: JoinSet<(Boot, Device)>,
-    watched: BTreeMap<Boot, Vec<AbortHandle>>,
+    /// The tasks of each server, each with the time for which its device has reported the server as on.
+    watched: BTreeMap<Boot, Vec<(AbortHandle, Receiver<Duration>)>>,
     off: BTreeMap<Boot, Device>,
     storage: Question<Storage>,
     /// The versions of the fences, and the blocklist since their last change.
@@ -51,6 +53,11 @@ impl Evidence {
     pub(super) fn complete(&mut self, facts: &mut Facts, failures: &Failures<'_>) {
         self.watch(facts, failures);
         facts.off = self.off.iter().map(|((id, _), device)| (*id, *device)).collect();
+        facts.on = (self.watched.iter())
+            .filter_map(|((id, _), tasks)| {
+                Some((*id, tasks.iter().map(|it| *it.1.borrow()).max()?))
+            })
+            .collect();
         if !facts.is_held && facts.useful.iter().any(|id| !failures.fences.contains_key(id)) {
             self.storage.repeat(STORAGE, Storage::question(), |it| Some(Storage::read(it)));
         }
@@ -66,25 +73,23 @@ impl Evidence {
     }
 
     fn watch(&mut self, facts: &Facts, failures: &Failures<'_>) {
-        let matters = |id: &&NodeId| match failures.fences.get(id).map(|it| &it.value) {
-            Some(fence) if fence.power.is_some() => false,
-            fence => facts.awaited.contains(id) || fence.is_some_and(|it| it.was_on),
+        let matters = |id: &&NodeId| match failures.fences.get(id) {
+            Some(fence) => fence.value.power.is_none(),
+            None => facts.awaited.contains(id),
         };
         let silent = failures.missed.intersection(&facts.switchable).filter(matters);
         let boots: BTreeSet<Boot> =
             silent.filter_map(|id| Some((*id, failures.reports.get(id)?.boot.clone()))).collect();
         self.off.retain(|boot, _| boots.contains(boot));
         let over = self.watched.extract_if(.., |boot, _| !boots.contains(boot));
-        over.flat_map(|(_, tasks)| tasks).for_each(|task| task.abort());
+        over.flat_map(|(_, tasks)| tasks).for_each(|(task, _)| task.abort());
         for boot in boots {
             let Some(entry) = failures.entries.get(&boot.0) else { continue };
             let start = |device| {
-                self.watchers.spawn(until_off(
-                    boot.clone(),
-                    device,
-                    entry.clone(),
-                    failures.servers(),
-                ))
+                let (sender, on) = watch::channel(Duration::ZERO);
+                let task =
+                    until_off(boot.clone(), device, entry.clone(), failures.servers(), sender);
+                (self.watchers.spawn(task), on)
             };
             self.watched
                 .entry(boot.clone())
@@ -103,14 +108,23 @@ impl Evidence {
 }
 
 /// Errors are not logged: [`super::bmcs`] reports them.
-async fn until_off(boot: Boot, device: Device, entry: NodeEntry, all: Servers) -> (Boot, Device) {
-    let mut pauses = Backoff::new(POWER.0, POWER.1);
+async fn until_off(
+    boot: Boot,
+    device: Device,
+    entry: NodeEntry,
+    all: Servers,
+    on: Sender<Duration>,
+) -> (Boot, Device) {
+    let (mut pauses, mut since) = (Backoff::new(POWER.0, POWER.1), None);
     loop {
         let is_off = async {
             let _turn = TURNS.acquire().await;
             Switch::open(device, (boot.0, &entry), &all).await?.is_off().await
         };
-        if matches!(is_off.await, Ok(true)) {
+        let is_off = is_off.await.ok();
+        since = (is_off == Some(false)).then(|| since.unwrap_or_else(Instant::now));
+        on.send_replace(since.map_or(Duration::ZERO, |it| it.elapsed()));
+        if is_off == Some(true) {
             info!("{} is reported as off ({device:?})", entry.name);
             return (boot, device);
         }
