@@ -25,10 +25,12 @@ pub struct Keepers {
 impl Keepers {
     /// The state from the reports of the coordinators, and from the records of fences.
     pub fn of(coordinators: &Nodes<'_>, fences: &BTreeMap<NodeId, Fence>) -> Self {
-        let silent = fencing::silent(coordinators);
-        let works = coordinators
-            .iter()
-            .map(|(id, node)| (*id, node.alive && node.is_protected() && !silent.contains(id)));
+        let missed = fencing::missed(coordinators);
+        let works = coordinators.iter().map(|(id, node)| {
+            // Until all nodes have turned fencing off, their VMs still need leases.
+            let grants = node.keeper().is_some_and(|it| it.protects || it.fencing_off);
+            (*id, node.alive && grants && !missed.contains(id))
+        });
         Self::new(works, fences)
     }
 
@@ -113,6 +115,8 @@ mod tests {
         assert_eq!(waiting([&misses, &well, &misses], None), [1, 3], "it hangs");
         assert_eq!(waiting([&well, &well, &idle], None), [1, 2], "it has no orders yet");
         assert!(waiting([&idle, &idle, &Value::Null], None).is_empty(), "no leases are used");
+        let off = json!({"fencing_off": true});
+        assert_eq!(waiting([&off, &off, &idle], None), [1, 2], "others may still need them");
     }
 
     #[test]
