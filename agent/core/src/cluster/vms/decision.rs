@@ -330,8 +330,10 @@ fn under_way(vm: &Vm, view: &View) -> Vm {
         next.history.stop.get_or_insert_with(|| super::stops::new(vm, None));
     }
     if let Some(stop) = next.history.stop.as_mut().filter(|_| super::stops::is_counting(vm, view)) {
-        let waited = now.saturating_sub(*stop.since.get_or_insert(now));
-        let limit = stop.limit;
+        // After a step back of the clock, the time begins again.
+        let since = stop.since.map_or(now, |since| since.min(now));
+        stop.since = Some(since);
+        let (waited, limit) = (now.saturating_sub(since), stop.limit);
         match next.power {
             Power::Off if limit.is_some_and(|limit| waited >= limit) => next.power = Power::Cut,
             // The VM should run again, and its OS has not reacted to the earlier request.
@@ -339,7 +341,7 @@ fn under_way(vm: &Vm, view: &View) -> Vm {
             _ => {}
         }
     }
-    if next.history.failures > 0 && now >= next.history.failed.saturating_add(CALM) {
+    if next.history.failures > 0 && now.abs_diff(next.history.failed) >= CALM {
         next.history = History { stop: next.history.stop, ..History::default() };
     }
     next
@@ -455,10 +457,10 @@ fn is_being_cloned(vm: &Vm, view: &View) -> bool {
     })
 }
 
-/// Whether the pause after a failure still lasts.
+/// Whether the pause after a failure still lasts. A failure far in the future is from before a step back of the clock.
 fn pauses(vm: &Vm, now: u64) -> bool {
     let History { failures, failed, .. } = vm.history;
-    failures > 0 && now < failed.saturating_add(pause(failures))
+    failures > 0 && now.abs_diff(failed) < pause(failures)
 }
 
 /// Seconds between a failure and the next try.

@@ -76,7 +76,8 @@ impl View {
         let since = |vm: &&Vm| {
             let begins = Some(vm.spec.startup.class) == first && leads(vm, &coming, self);
             let since = self.leading.get(&vm.id).copied().or(begins.then_some(self.now))?;
-            Some((vm.id.clone(), since))
+            // After a step back of the clock, the time begins again.
+            Some((vm.id.clone(), since.min(self.now)))
         };
         coming.values().filter_map(since).collect()
     }

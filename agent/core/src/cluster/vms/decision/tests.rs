@@ -125,6 +125,17 @@ fn a_vm_that_does_not_shut_down_is_switched_off_after_its_limit() {
 }
 
 #[test]
+fn a_step_back_of_the_clock_suspends_neither_a_shutdown_nor_a_start() {
+    let nodes = || [node(1, "boot1", Some(RunState::Running))];
+    let mut stops = started(Power::Off);
+    stops.history.stop = Some(Stop { since: Some(900_000), ..Stop::default() });
+    let later = View { now: 1000 + PATIENCE, ..view(&written(&view(&stops, nodes())), nodes()) };
+    assert_eq!(written(&later).power, Power::Cut);
+    let crashed = failed(&vm(Power::On), "crashed", 900_000);
+    assert!(written(&view(&crashed, [node(1, "boot1", None)])).place.start.is_some());
+}
+
+#[test]
 fn a_vm_that_shuts_down_by_itself_stays_off() {
     let nodes = || [node(1, "boot1", Some(over(Ended::Shutdown)))];
     let vm = written(&view(&started(Power::On), nodes()));
