@@ -25,6 +25,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::{Result, anyhow, bail, ensure};
+use trilith_core::cluster::shutdown::{ENDING, MOVING};
 use trilith_core::node::vms::arrival::{KNOWN, SWITCH, is_unknown, objection};
 
 fn main() -> ExitCode {
@@ -51,6 +52,10 @@ fn main() -> ExitCode {
 
 fn admit() -> Result<()> {
     let definition = read_to_string(stdin())?;
+    ensure!(
+        ![MOVING, ENDING].iter().any(|mark| Path::new(mark).exists()),
+        "the new node shuts down; choose another node"
+    );
     if let Some(part) = objection(&definition)?.filter(|_| Path::new(SWITCH).exists()) {
         bail!(
             "the new node refuses a VM with access to its files or devices; remove this part: {part}"

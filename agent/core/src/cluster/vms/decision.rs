@@ -133,6 +133,11 @@ impl View {
     pub(super) fn is_alive(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|node| node.alive)
     }
+
+    /// Whether a node answers and does not shut down.
+    pub(super) fn stays(&self, node: NodeId) -> bool {
+        self.nodes.get(&node).is_some_and(NodeView::stays)
+    }
 }
 
 /// A node as the controller sees it.

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::decision::{self, View};
+use super::decision::{self, NodeView, View};
 use super::format::NEWEST;
 use super::{Vm, Volumes};
 use crate::cluster::drain::{Move, Progress, State};
@@ -155,6 +155,8 @@ pub(super) fn followed(mut vm: Vm, view: &View) -> Vm {
     let failed = progress.and_then(|progress| progress.failed.clone());
     if !view.is_member(moving.to) {
         moving.failed = Some("the cluster file does not have that node any more".into());
+    } else if view.nodes.get(&moving.to).and_then(NodeView::stopping).is_some() {
+        moving.failed = Some("that node shuts down".into());
     } else if moving.fallback == Fallback::Stay || !view.is_alive(moving.to) {
         // On a node that does not answer, the VM could not start either.
         moving.failed = failed;
@@ -165,11 +167,11 @@ pub(super) fn followed(mut vm: Vm, view: &View) -> Vm {
     vm
 }
 
-/// Ends the request for a VM that is off: its next start is on the new node, if that one answers.
+/// Ends the request for a VM that is off: its next start is on the new node, if that one answers and does not shut down.
 pub(super) fn settle(vm: &mut Vm, view: &View) {
     let target = vm.open_move().map(|moving| moving.to);
     vm.moving = None;
-    if let Some(to) = target.filter(|to| view.is_alive(*to)) {
+    if let Some(to) = target.filter(|to| view.stays(*to)) {
         vm.place.node = to;
     }
 }

@@ -130,8 +130,8 @@ pub(super) fn followed(mut vm: Vm, view: &View) -> Vm {
         vm.targets = Targets::default();
     } else if !wanted.is_empty() {
         vm.targets.question = None;
-        // A node that is off could never deny that it has the VM.
-        vm.targets.nodes.extend(wanted.into_iter().filter(|to| view.is_alive(*to)));
+        // A node that is off could never deny that it has the VM, and one that shuts down would end it.
+        vm.targets.nodes.extend(wanted.into_iter().filter(|to| view.stays(*to)));
         if let Some(moving) = vm.moving.as_mut().filter(|it| !vm.targets.nodes.contains(&it.to)) {
             moving.failed.get_or_insert_with(|| "that node does not answer".into());
         }
