@@ -1,6 +1,7 @@
 //! The two commands of `trilith-shutdown.service` ([`trilith_core::cluster::shutdown`]). They are separate processes, so
 //! that no move begins after a VM was asked to shut down: on another node, it would stay off.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
@@ -63,11 +64,7 @@ pub(crate) fn end() -> Result<()> {
     let marked = fs::write(ENDING, "");
     // The question makes the controller look at the mark.
     let told = thread::Builder::new().spawn(answer);
-    let orders =
-        fs::read(ORDERS).ok().and_then(|text| serde_json::from_slice::<Orders>(&text).ok());
-    let orders = orders.into_iter().flat_map(|orders| orders.vms);
-    let limits = orders.map(|(id, order)| (id.to_string(), order.spec.shutdown_seconds()));
-    let ended = Guests::HERE.shut_down(&limits.collect(), is_fenced);
+    let ended = Guests::HERE.shut_down(limits, is_fenced);
     let rested = ProgressReporter::read().and_then(|mut teller| teller.rest());
     let (begin, mut wait, mut last) = (Instant::now(), Wait::default(), String::new());
     while !is_fenced()
@@ -79,9 +76,19 @@ pub(crate) fn end() -> Result<()> {
         }
         pause(PERIOD);
     }
+    // A VM that was admitted just before the mark may have had no QEMU at the last look.
+    let ended = ended.and_then(|()| Guests::HERE.shut_down(limits, is_fenced));
     eprintln!("stopping the services of this node");
     marked.and(told)?;
     ended.and(rested)
+}
+
+/// The seconds that the VMs of this node have for their shutdown, by their UUIDs.
+fn limits() -> BTreeMap<String, u64> {
+    let orders =
+        fs::read(ORDERS).ok().and_then(|text| serde_json::from_slice::<Orders>(&text).ok());
+    let orders = orders.into_iter().flat_map(|orders| orders.vms);
+    orders.map(|(id, order)| (id.to_string(), order.spec.shutdown_seconds())).collect()
 }
 
 fn is_fenced() -> bool {

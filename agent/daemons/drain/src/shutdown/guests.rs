@@ -4,7 +4,7 @@
 //! main thread only keeps the time.
 
 use std::collections::BTreeMap;
-use std::sync::mpsc;
+use std::sync::{Arc, OnceLock, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -31,7 +31,10 @@ pub(super) struct Guests(&'static str);
 /// A VM that was asked to shut down.
 struct Asked {
     name: String,
+    /// The beginning of its time: the first attempt to ask it, and then the delivery.
     since: Instant,
+    /// The moment at which the first request has reached it.
+    delivered: Arc<OnceLock<Instant>>,
     /// The seconds that it has.
     limit: u64,
     is_cut: bool,
@@ -56,23 +59,25 @@ impl Guests {
     /// Returns when no VM is left, or waiting `is_futile`. `limits`: the seconds that VMs have, by their UUIDs.
     pub(super) fn shut_down(
         self,
-        limits: &BTreeMap<String, u64>,
+        limits: impl Fn() -> BTreeMap<String, u64>,
         is_futile: impl Fn() -> bool,
     ) -> Result<()> {
         let mut asked: BTreeMap<String, Asked> = BTreeMap::new();
         while !is_futile() {
-            let mut running = self.running()?;
+            let (mut running, limits) = (self.running()?, limits());
             for (_, vm) in asked.extract_if(.., |id, _| running.remove(id).is_none()) {
                 eprintln!("{} is off after {} s", vm.name, vm.since.elapsed().as_secs());
             }
             for (id, name) in running {
                 let limit = limits.get(&id).copied().unwrap_or(SHUTDOWN_TIMEOUT);
                 eprintln!("asking {name} to shut down within {limit} s");
-                asked.insert(
-                    id.clone(),
-                    Asked { name, since: Instant::now(), limit, is_cut: false },
-                );
-                self.change(id, keep_asking)?;
+                let vm = Asked::new(name, limit, Instant::now());
+                let delivered = Arc::clone(&vm.delivered);
+                asked.insert(id.clone(), vm);
+                self.change(id, move |domain| keep_asking(domain, &delivered))?;
+            }
+            for (id, vm) in &mut asked {
+                vm.follow(limits.get(id).copied());
             }
             if asked.is_empty() {
                 break;
@@ -90,7 +95,11 @@ impl Guests {
     }
 
     /// Begins a change of a VM. The list of VMs shows its result.
-    fn change(self, id: String, change: fn(&Domain) -> Result<(), Error>) -> Result<()> {
+    fn change(
+        self,
+        id: String,
+        change: impl FnOnce(&Domain) -> Result<(), Error> + Send + 'static,
+    ) -> Result<()> {
         let work = move || self.call(|it| change(&Domain::lookup_by_uuid_string(it, &id)?));
         thread::Builder::new().spawn(work).map(drop).context("cannot start a thread for a VM")
     }
@@ -105,6 +114,18 @@ impl Guests {
 }
 
 impl Asked {
+    fn new(name: String, limit: u64, since: Instant) -> Self {
+        Self { name, since, delivered: Arc::default(), limit, is_cut: false }
+    }
+
+    /// Updates its time. A VM that is still arriving gets the request late, and its `limit` only with its record.
+    fn follow(&mut self, limit: Option<u64>) {
+        if !self.is_cut {
+            self.since = self.delivered.get().copied().unwrap_or(self.since);
+            self.limit = limit.unwrap_or(self.limit);
+        }
+    }
+
     /// Whether its time has been over for this number of seconds.
     fn is_late(&self, seconds: u64) -> bool {
         self.since.elapsed().as_secs() >= self.limit.saturating_add(seconds)
@@ -113,12 +134,15 @@ impl Asked {
 
 /// Asks a VM again and again, because one that is booting does not react. The power button comes first: a request through
 /// the guest agent occupies one of libvirt's few workers until the VM is off.
-fn keep_asking(vm: &Domain) -> Result<(), Error> {
+fn keep_asking(vm: &Domain, delivered: &OnceLock<Instant>) -> Result<(), Error> {
     let ways = [sys::VIR_DOMAIN_SHUTDOWN_ACPI_POWER_BTN, sys::VIR_DOMAIN_SHUTDOWN_DEFAULT];
     let mut last = String::new();
     for way in ways.into_iter().cycle() {
         match ask(vm, way) {
-            Ok(true) => pause(Duration::from_secs(AGAIN)),
+            Ok(true) => {
+                delivered.get_or_init(Instant::now);
+                pause(Duration::from_secs(AGAIN));
+            }
             _ if !vm.is_active()? => break,
             Err(error) if error.message() != last => {
                 error.message().clone_into(&mut last);
@@ -143,4 +167,23 @@ fn ask(vm: &Domain, way: sys::virDomainShutdownFlagValues) -> Result<bool, Error
         _ => {}
     }
     vm.shutdown_flags(way).map(|_| true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_vm_that_arrives_gets_its_own_time_from_the_delivery() {
+        let listed = Instant::now();
+        let delivered = listed + Duration::from_secs(85);
+        let mut vm = Asked::new("web1".into(), SHUTDOWN_TIMEOUT, listed);
+        vm.follow(None);
+        assert_eq!((vm.since, vm.limit), (listed, SHUTDOWN_TIMEOUT), "it may never be reached");
+        vm.delivered.set(delivered).unwrap();
+        for limit in [Some(600), None] {
+            vm.follow(limit);
+            assert_eq!((vm.since, vm.limit), (delivered, 600));
+        }
+    }
 }
