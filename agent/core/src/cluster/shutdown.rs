@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::vms::decision::NodeView;
 use super::vms::format::NEWEST;
-use super::vms::moves::requested;
+use super::vms::moves::{Moving, requested};
 use super::vms::{NodeVms, Vm, Volumes, placement};
 use crate::types::names::{NodeId, NodeName, VmId};
 use crate::types::vms::{Ended, Orders, Power, RunState, SHUTDOWN_TIMEOUT, Seen};
@@ -133,9 +133,12 @@ pub(super) fn moves_of(
     number: u64,
     since: impl Fn(&Vm) -> Option<u64>,
 ) -> Vec<Vm> {
+    let stays = |node: NodeId| cluster.nodes.get(&node).is_some_and(NodeView::stays);
     let is_due = |vm: &&Vm| {
         let Some(after) = since(vm) else { return false };
-        runs_on(vm) && vm.moving.as_ref().is_none_or(|it| it.failed.is_some() && it.number <= after)
+        // A request whose target is gone or shuts down does not count as a try.
+        let is_void = |it: &Moving| !stays(it.to) || (it.failed.is_some() && it.number <= after);
+        runs_on(vm) && vm.moving.as_ref().is_none_or(is_void)
     };
     let mut due: Vec<&Vm> = cluster.vms.values().filter(is_due).collect();
     if due.is_empty() {
@@ -144,7 +147,8 @@ pub(super) fn moves_of(
     due.sort_by_key(|vm| (vm.spec.startup.class, Reverse(vm.spec.memory), &vm.name));
     let mut vms = cluster.vms.clone();
     let place = |vm: &Vm| {
-        let to = placement::moves::one(vm, None, cluster.places, &vms).ok()?;
+        let to =
+            placement::moves::one(vm, None, cluster.places, &vms).ok().filter(|to| stays(*to))?;
         let next = requested(vm, to, number);
         vms.insert(vm.id.clone(), next.clone());
         Some(next)
@@ -176,6 +180,9 @@ pub struct Advice {
     pub is_awaited: bool,
     /// The other nodes that are shutting down and still have VMs: with their number, and the progress of their moves in per cent.
     pub busy: BTreeMap<NodeName, (usize, u64)>,
+    /// Whether one of these nodes is copying a VM. The per cents of a busy VM repeat, so they cannot show all progress.
+    #[serde(default)]
+    pub others_copy: bool,
     /// The longest time that a VM has for its shutdown, in seconds.
     pub longest: u64,
     /// Whether nodes with VMs may be about to shut down as well.
@@ -203,10 +210,17 @@ pub fn advise(me: NodeId, is_upgraded: bool, cluster: Cluster<'_>) -> Advice {
             vm.place.start.is_some() && (vm.place.node == me || vm.targets.nodes.contains(&me))
         }),
         busy: busy.collect(),
+        others_copy: stopping.iter().copied().any(copies),
         longest: vms.values().map(|vm| vm.spec.shutdown_seconds()).fold(SHUTDOWN_TIMEOUT, u64::max),
         more_may_follow: (!is_upgraded || !stopping.is_empty())
             && staying.iter().any(|it| running(it) > 0),
     }
+}
+
+/// Whether a node that shuts down is moving a VM away. That node ends its moves itself if they make no progress.
+fn copies(report: &NodeVms) -> bool {
+    report.stopping.is_some_and(|it| it.moves_after.is_some())
+        && report.moving.values().any(|it| it.failed.is_none())
 }
 
 /// The number of VMs on a node, with or without a record.

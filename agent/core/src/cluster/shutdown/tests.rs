@@ -2,6 +2,7 @@ use std::collections::BTreeSet;
 
 use super::wait::{IDLE, MOMENT, SILENCE, STALLED, Wait};
 use super::*;
+use crate::cluster::drain::Progress;
 use crate::cluster::vms::decision::tests::{id, node, started, view};
 use crate::cluster::vms::decision::{self, Step, View};
 use crate::types::networks::Named;
@@ -78,6 +79,39 @@ fn settled(view: &mut View) -> Vm {
         view.vms.insert(vm.id.clone(), *vm);
     }
     view.vms.values().next().unwrap().clone()
+}
+
+#[test]
+fn a_move_to_a_node_that_shuts_down_fails() {
+    let vm = requested(&started(Power::On), id(2), 7);
+    let failure = |target| settled(&mut site(&vm, [None, target, None])).moving.unwrap().failed;
+    assert_eq!(failure(None), None);
+    for stopping in [MOVES, ENDS] {
+        assert_eq!(failure(Some(stopping)).as_deref(), Some("that node shuts down"));
+    }
+}
+
+#[test]
+fn a_vm_gets_another_target_if_its_first_one_shuts_down() {
+    let mut vm = requested(&started(Power::On), id(2), 8);
+    for failed in [None, Some("refused".to_owned())] {
+        vm.moving.as_mut().unwrap().failed = failed;
+        let (planned, advice) = decide(&site(&vm, [Some(MOVES), Some(ENDS), None]), 1, false);
+        assert_eq!((planned[0].destination(), advice.moving), (id(3), 1));
+    }
+}
+
+#[test]
+fn a_node_waits_for_the_move_of_another_as_long_as_that_one_does() {
+    let end = |first| {
+        let vm = requested(&started(Power::On), id(2), 8);
+        let mut view = site(&vm, [Some(first), None, Some(ENDS)]);
+        let report = view.nodes.get_mut(&id(1)).unwrap().report.as_mut().unwrap();
+        report.moving.insert(vm.id, Progress { number: 8, percent: 90, failed: None });
+        let (answer, mut wait) = (answer(Some(decide(&view, 3, false).1)), Wait::default());
+        (0..10_000).find(|now| wait.for_cluster(&answer, *now).is_none())
+    };
+    assert_eq!((end(MOVES), end(ENDS)), (None, Some(SHUTDOWN_TIMEOUT + STALLED)));
 }
 
 #[test]

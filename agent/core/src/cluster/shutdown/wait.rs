@@ -52,6 +52,9 @@ impl Wait {
             return waits.then(|| "an answer of the cluster".into());
         };
         self.heard = now;
+        if advice.others_copy {
+            self.advanced = now;
+        }
         if !advice.busy.is_empty() {
             let stalled = self.stalled(format!("{:?}", advice.busy), now);
             let names: Vec<String> = advice.busy.keys().map(ToString::to_string).collect();
