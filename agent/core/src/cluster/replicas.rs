@@ -255,9 +255,9 @@ impl Replica {
         Some(self.source()?.moving?.stage)
     }
 
-    /// Whether the time of a copy is over.
-    pub fn ends(&self, copy: &Copy, now: u64) -> bool {
-        self.role == Role::Removing || copy.until.is_some_and(|until| until <= now)
+    /// Whether the time of a copy is over. `passed`: a time that has certainly passed.
+    pub fn ends(&self, copy: &Copy, passed: u64) -> bool {
+        self.role == Role::Removing || copy.until.is_some_and(|until| until <= passed)
     }
 
     /// Whether a copy still needs its seal.

@@ -13,7 +13,7 @@ use trilith_core::types::backoff::Backoff;
 use trilith_core::types::names::VmId;
 use trilith_zookeeper::Change;
 
-use crate::api::{Api, now};
+use crate::api::Api;
 use crate::backups::new_id;
 use crate::call::Call;
 use crate::failure::Failure;
@@ -142,7 +142,10 @@ pub(crate) fn due(api: &Api, records: &Records, id: &str) -> [Option<Step>; 3] {
         .get(id)
         .map(|it| &it.value)
         .filter(|it| peers::is_own(api, records, &it.peer));
-    own.map_or([None; 3], |it| next(it, records.vm(&it.terms.id).map(|vm| &vm.value), now()))
+    own.map_or([None; 3], |it| {
+        let (vm, time) = (records.vm(&it.terms.id).map(|vm| &vm.value), trilith_clock::time());
+        next(it, vm, time.now, time.passed)
+    })
 }
 
 /// Carries out the steps at one position, as long as there are any. A step ends early when the replica gets another role.

@@ -37,15 +37,16 @@ pub enum Step {
     Flatten,
 }
 
-/// The steps that are due. They can run at the same time, but only one at each position.
-pub fn next(replica: &Replica, vm: Option<&Vm>, now: u64) -> [Option<Step>; 3] {
+/// The steps that are due. They can run at the same time, but only one at each position. `passed`: a time that has
+/// certainly passed.
+pub fn next(replica: &Replica, vm: Option<&Vm>, now: u64, passed: u64) -> [Option<Step>; 3] {
     if replica.format > FORMAT {
         return [None; 3];
     }
     let copy = replica
         .copies
         .iter()
-        .position(|it| replica.ends(it, now) || !it.exists && replica.role != Role::Demoting);
+        .position(|it| replica.ends(it, passed) || !it.exists && replica.role != Role::Demoting);
     let flattens = !replica.former_stores.is_empty()
         && !replica.is_cloning()
         && replica.source().is_some_and(|it| it.moving.is_none())

@@ -66,7 +66,7 @@ impl Site {
     /// Takes the next step. The answer of the peer may be lost.
     fn step(&mut self, other: &mut Self, is_answered: bool, now: u64) {
         let Self(replica, own) = self;
-        match next(replica, Some(own), now)[0] {
+        match next(replica, Some(own), now, now)[0] {
             Some(Step::Send) if other.0.accepts(&peer().name, &replica.terms).is_ok() => {
                 let new = Round { seal: seal(now), group: None, check: Check::default() };
                 let open =
@@ -144,9 +144,19 @@ proptest! {
 }
 
 #[test]
+fn a_drill_ends_only_when_its_time_has_certainly_passed() {
+    let plan = Restore { vm: None, volumes: Vec::new(), parts: Vec::new() };
+    let until = Some(NOW + DAY);
+    let drill = Copy { store: String::new(), seal: String::new(), plan, exists: true, until };
+    let it = Replica { copies: vec![drill], ..replica(Role::Standby) };
+    assert_eq!(next(&it, None, 2 * NOW, NOW), [None; 3]);
+    assert_eq!(next(&it, None, NOW + DAY, NOW + DAY)[1], Some(Step::Copy(0)));
+}
+
+#[test]
 fn a_standby_never_acts_by_itself_and_alerts_at_twice_its_interval() {
     let it = replica(Role::Standby);
-    assert_eq!(next(&it, None, 2 * NOW), [None; 3]);
+    assert_eq!(next(&it, None, 2 * NOW, 2 * NOW), [None; 3]);
     assert_eq!(it.view(Some(&peer()), NOW + 1800).alert, None);
     let late = it.view(Some(&Peer { problem: Some("timed out".into()), ..peer() }), NOW + 1801);
     assert_eq!(

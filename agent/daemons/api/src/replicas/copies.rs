@@ -154,8 +154,12 @@ pub(super) async fn promote(task: &Task<'_>) -> Result<(), Failure> {
 /// Creates the copy at a position, or deletes it when its time is over.
 pub(super) async fn advance(task: &Task<'_>, at: usize) -> Result<(), Failure> {
     let Some(copy) = task.replica.copies.get(at) else { return Ok(()) };
-    if task.replica.ends(copy, now()) {
+    if task.replica.ends(copy, trilith_clock::time().passed) {
         return delete(task, copy).await;
+    }
+    // The clock has stepped back since this step was due.
+    if copy.exists {
+        return Ok(());
     }
     tokio::try_join!(clone(copy, false), write_seed(&copy.plan))?;
     create(task, ("create", copy), |replica, _| {
