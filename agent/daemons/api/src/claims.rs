@@ -32,6 +32,11 @@ impl<K: Ord + Clone> Claims<K> {
         Self { most, used: Arc::default() }
     }
 
+    /// The things in use.
+    pub(crate) fn keys(&self) -> Vec<K> {
+        self.used.lock().unwrap_or_else(PoisonError::into_inner).keys().cloned().collect()
+    }
+
     /// Begins to use a thing.
     pub(crate) fn claim(&self, key: &K, user: &str) -> Result<Claim<K>, Busy> {
         let mut all = self.used.lock().unwrap_or_else(PoisonError::into_inner);

@@ -109,6 +109,7 @@ fn recorded(api: &Api, records: &Records, missing: &Missing) -> Recorded {
         transaction: records.transaction,
         differences: differences::all(api, records, missing),
         expected: Some(expected.collect()),
+        uploads: api.uploads.keys(),
         availability: availability::view(api, records),
         backups: jobs::problems(backups, &records.job_views(), now()),
         replicas: crate::routes::replicas::all(records)

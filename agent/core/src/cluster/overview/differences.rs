@@ -36,6 +36,9 @@ pub struct Difference {
     /// The nodes whose moves it waits for. Each report of their drain programs restarts the timer.
     #[serde(default)]
     drains: BTreeSet<NodeId>,
+    /// The volume in Ceph during whose upload it is normal. An upload fails by itself if it makes no progress.
+    #[serde(default)]
+    upload: Option<String>,
 }
 
 impl Difference {
@@ -43,7 +46,7 @@ impl Difference {
     pub fn new(name: &str, cause: Cause, text: &str, command: &str) -> Self {
         let problem = Attention::new(name, Urgency::Risk, cause, line(text), command.into());
         let (kind, drains) = (String::new(), BTreeSet::new());
-        Self { problem, kind, patience: None, left: 0, awaits_rollout: false, drains }
+        Self { problem, kind, patience: None, left: 0, awaits_rollout: false, drains, upload: None }
     }
 
     /// The same, but a problem only after the wait and so many further seconds.
@@ -105,6 +108,8 @@ pub fn find(answers: &Answers, summaries: &BTreeMap<NodeId, Recorded>) -> Vec<Di
     let absent = answers.nodes.iter().filter(|(id, _)| !answers.is_up(**id));
     let absent: BTreeSet<&NodeName> = absent.map(|(_, it)| &it.name).collect();
     all.retain(|it| !(it.awaits_rollout && is_upgrading));
+    let is_uploaded = |volume: &String| summaries.values().any(|it| it.uploads.contains(volume));
+    all.retain(|it| !it.upload.as_ref().is_some_and(is_uploaded));
     all.retain(|Difference { problem, .. }| {
         problem.cause != Cause::Subject || !problem.nodes.iter().any(|it| absent.contains(it))
     });

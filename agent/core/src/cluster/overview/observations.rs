@@ -127,6 +127,8 @@ pub struct Recorded {
     pub differences: Vec<Difference>,
     /// The QEMU of each VM, by its ID; `None`: an older release does not report them.
     pub expected: Option<BTreeMap<String, Expected>>,
+    /// The volumes that this API is receiving, by their names in Ceph.
+    pub uploads: Vec<String>,
 }
 
 impl Observations {

@@ -7,6 +7,8 @@ use crate::cluster::overview::{
     Answers, Asked, Attention, Cause, DataState, Overview, QuorumState, Recorded, RolloutState,
     Urgency, overview,
 };
+use crate::cluster::rollout::node_report::Work;
+use crate::cluster::rollout::{Hours, Member};
 use crate::node::vms::orders::Vms;
 use crate::types::names::NodeId;
 use crate::types::subject::Subject as _;
@@ -17,6 +19,8 @@ const STEP: u64 = 600;
 const RECOVERY: u64 = 3600;
 /// The seconds in which a service restarts, or its state is read again.
 const RESTART: u64 = 60;
+/// The seconds in which a rollout must make progress. A restart with a firmware update takes half of them.
+const ROLLOUT: u64 = 3600;
 
 pub(super) fn compare(
     answers: &Answers,
@@ -24,8 +28,9 @@ pub(super) fn compare(
 ) -> Vec<Difference> {
     let mut all: Vec<Difference> =
         answers.nodes.iter().flat_map(|(id, asked)| errors(answers, *id, asked)).collect();
-    // The rest are symptoms of almost any problem, so they count only if no cause is known.
     let known = overview(answers);
+    all.extend(stalled_rollout(answers, &known));
+    // The rest are symptoms of almost any problem, so they count only if no cause is known.
     let may_explain = |it: &Attention| it.cause <= Cause::Data || it.cause == Cause::Subject;
     if known.attention.iter().any(may_explain) || !answers.nodes.keys().all(|id| answers.is_up(*id))
     {
@@ -123,6 +128,32 @@ fn without_primary(answers: &Answers) -> Option<Difference> {
     let text = "no single coordinator is the primary";
     let it = Difference::new("no primary", Cause::Quorum, text, "cluster availability");
     Some(it.so(Urgency::Risk, "the floating addresses may not answer").lasting("", 0))
+}
+
+/// A rollout that may continue. Its progress is a download, a move, the recovery of Ceph, or the next node.
+fn stalled_rollout(answers: &Answers, overview: &Overview) -> Option<Difference> {
+    let (view, rollout) = (answers.view.as_ref()?, &overview.rollout);
+    let may_continue = view.hours == Hours::Open || view.upgrading.is_some();
+    if rollout.state != RolloutState::Running || !may_continue {
+        return None;
+    }
+    let why = match (&rollout.upgrading, rollout.reasons.first()) {
+        (Some(node), _) => format!(" on {node}"),
+        (None, Some(reason)) => format!(": {reason}"),
+        (None, None) => String::new(),
+    };
+    let text = format!("the upgrade to {} makes no progress{why}", rollout.version.as_ref()?);
+    let downloads: Vec<&str> = view.nodes.values().filter_map(download).collect();
+    let kind = format!("{} {:?} {downloads:?}", rollout.done.of, rollout.upgrading);
+    let it = Difference::new("rollout", Cause::Rollout, &text, "upgrade").lasting(&kind, ROLLOUT);
+    let left = overview.storage.as_ref().map_or(0, |it| it.groups);
+    Some(Difference { left, drains: view.upgrading.iter().map(|it| it.node).collect(), ..it })
+}
+
+/// The progress of a node's download. Texts without a percentage also change with each failed attempt.
+fn download(member: &Member) -> Option<&str> {
+    let Work::Busy(text) = &member.report.as_ref()?.work else { return None };
+    text.ends_with('%').then_some(text.as_str())
 }
 
 /// The lines of the overview below its nodes that do not have their best state.

@@ -23,8 +23,6 @@ use crate::types::vms::{Firmware, Power, UPSTREAM, volumes};
 
 /// The bytes per second at which Ceph at least removes a volume. A rollback has the same time for each per cent.
 const RATE: u64 = 64 << 20;
-/// The same for the upload of a volume.
-const UPLOAD: u64 = 1 << 20;
 /// The seconds for the next progress of a move, and for a shutdown without a limit.
 const HOUR: u64 = 3600;
 /// The seconds for which one class of VMs delays the starts of the next one.
@@ -157,7 +155,10 @@ fn request(vm: &Vm, view: &VmView, nodes: Nodes<'_>, queues: &Queues) -> Option<
     } else {
         return None;
     };
-    Some(Difference { awaits_rollout: true, ..it })
+    // These requests wait for a rollout only while it moves the VM.
+    let leaves =
+        nodes.reports.get(&vm.place.node).is_some_and(|it| it.leaving.contains_key(&vm.id));
+    Some(Difference { awaits_rollout: leaves || !vm.targets.nodes.is_empty(), ..it })
 }
 
 /// The problem that `trilith vm list` prints, whatever it is.
@@ -262,16 +263,15 @@ pub fn volume(volume: &Volume, now: u64) -> Option<Difference> {
         (Some(why), _) => (format!("has a problem: {why}"), 0),
         (None, VolumeState::Ready) => return None,
         (None, VolumeState::Trash) if view.kept_until > Some(now) => return None,
-        (None, VolumeState::Incomplete) => ("stays incomplete".into(), view.size / UPLOAD),
+        (None, VolumeState::Incomplete) => ("stays incomplete".into(), view.size / RATE),
         (None, VolumeState::Trash | VolumeState::Deleting) => {
             ("is not removed".into(), view.size / RATE)
         }
     };
     let (id, text) = (format!("volume {}", view.name), format!("the volume {} {text}", view.name));
-    Some(
-        Difference::new(&id, Cause::Records, &text, "volume list")
-            .lasting(&view.state.to_string(), seconds),
-    )
+    let it = Difference::new(&id, Cause::Records, &text, "volume list");
+    let upload = (view.state == VolumeState::Incomplete).then(|| volumes::separate(&volume.id));
+    Some(Difference { upload, ..it.lasting(&view.state.to_string(), seconds) })
 }
 
 /// The volumes that Ceph must have, each with the kind and the name of its owner.
