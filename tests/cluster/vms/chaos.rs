@@ -156,11 +156,10 @@ fn nodes_run_their_vms(lab: &Lab, all: &[VmView]) -> Result<()> {
         for vm in all.iter().filter(|vm| expected.contains_key(vm.name.as_str())) {
             let serials = format!("virsh dumpxml {} --xpath '//disk/serial/text()'", vm.name);
             let serials = node.shell(&serials)?;
-            let wanted = vm.volumes.iter().map(VolumeName::as_str).collect();
-            ensure!(
-                serials.split_whitespace().collect::<BTreeSet<_>>() == wanted,
-                "{serials}: {vm:?}"
-            );
+            let wanted: BTreeSet<_> = vm.volumes.iter().map(VolumeName::as_str).collect();
+            // From the eighth on, the VM's own disks have serial numbers too.
+            let volumes = serials.split_whitespace().filter(|it| !it.starts_with("drive-scsi"));
+            ensure!(volumes.collect::<BTreeSet<_>>() == wanted, "{serials}: {vm:?}");
         }
     }
     Ok(())
