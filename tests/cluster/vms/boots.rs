@@ -1,13 +1,14 @@
-//! Tests nodes that boot and cannot reach ZooKeeper, and two nodes that are asked to restart at once.
+//! Tests nodes that boot without ZooKeeper or libvirt, and two nodes that are asked to restart at once.
 
 use std::thread::{self, sleep};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use trilith_tests::failover::ready;
+use trilith_tests::failover::{ready, state};
 use trilith_tests::lab::{Container, Lab};
 use trilith_tests::quorums::PATIENCE;
 
+use super::ha::has_recovered;
 use super::{LIKE, SOON, cluster, controller_is_online, count, process, trilith, vm};
 
 const COORDINATORS: [&str; 3] = ["n1", "n2", "n3"];
@@ -99,6 +100,21 @@ fn a_keeper_that_hangs_is_replaced(node: &Container<'_>) -> Result<()> {
     node.until("the watchdog has ended it", SOON, || node.shell(&format!("! kill -0 {keeper}")))?;
     node.until("another one runs", SOON, || node.shell("systemctl is-active trilith-keeper"))
         .map(drop)
+}
+
+#[test]
+fn a_vm_leaves_a_node_that_is_back_without_libvirt() -> Result<()> {
+    let lab = &with_vm("n4")?;
+    let one = vm(lab, "one")?;
+    // libvirtd cannot start while a file has the place of this folder.
+    let folder = "/var/lib/libvirt/qemu";
+    lab.node("n4")?.shell(&format!("mv {folder} {folder}.away && touch {folder} && sync"))?;
+    lab.kill("n4")?;
+    lab.start("n4")?;
+    has_recovered(lab, &one)?;
+    ensure!(lab.node("n4")?.shell("timeout 10 virsh list").is_err(), "libvirt answers");
+    ensure!(state(lab)?.fences.is_empty(), "{:?}", state(lab)?);
+    Ok(())
 }
 
 #[test]

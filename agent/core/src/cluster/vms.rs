@@ -314,3 +314,32 @@ pub struct NodeVms {
     #[serde(default, skip_serializing_if = "is_default")]
     pub networks: crate::types::networks::catalog::Report,
 }
+
+impl NodeVms {
+    /// The report that replaces this one in a later boot in which libvirt has never answered. Such a node has no VM of the
+    /// cluster: none starts or arrives before the boot is on record. `None`: this report is from that boot, or the node has
+    /// never reported.
+    pub fn without_libvirt(self, boot: String) -> Option<Self> {
+        let fencing_off = self.keeper.as_ref().is_some_and(|it| it.fencing_off);
+        (self.boot != boot && !self.boot.is_empty()).then(|| Self {
+            format: format::NEWEST,
+            boot,
+            hosting: None,
+            load: 0,
+            vms: BTreeMap::new(),
+            moving: BTreeMap::new(),
+            leaving: BTreeMap::new(),
+            ready: BTreeMap::new(),
+            stopping: None,
+            upstream: super::upstream::Upstream::default(),
+            keeper: Some(super::keeper::Status { fencing_off, ..super::keeper::Status::default() }),
+            networks: crate::types::networks::catalog::Report::default(),
+            ..self
+        })
+    }
+
+    /// Whether the node has no VMs, and can start none.
+    pub fn is_unusable(&self) -> bool {
+        self.hosting.is_none() && self.vms.is_empty()
+    }
+}

@@ -68,6 +68,11 @@ impl Agent {
         Some(State { hosting, vms: self.known.clone()?, load })
     }
 
+    /// The time since the start of this program.
+    pub(super) fn age(&self) -> Duration {
+        self.begin.elapsed()
+    }
+
     /// Waits until the state has changed since the last call of [`Self::state`]. Cancel-safe.
     pub(super) async fn changed(&mut self) {
         let changed = tokio::select! {

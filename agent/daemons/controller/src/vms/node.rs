@@ -141,6 +141,16 @@ impl Node {
         Ok(())
     }
 
+    /// Reports the boot of a node whose agent or libvirt has never answered, so that its VMs start elsewhere. The node stays
+    /// offline.
+    pub(super) async fn report_boot(&self, store: &Store, cache: &Cache) -> Result<(), NodeError> {
+        let (last, boot) = (cache.get::<NodeVms>(&tree::report(self.id))?, host::boot()?);
+        if let Some(report) = last.and_then(|last| last.value.without_libvirt(boot)) {
+            self.report(store, cache, &report).await?;
+        }
+        Ok(())
+    }
+
     /// Whether a VM should leave this node, or the end of its migration has yet to be confirmed.
     pub(super) fn is_moving(&self, records: &Records) -> bool {
         let mut own = records.vms.values().filter(|vm| vm.place.node == self.id);
