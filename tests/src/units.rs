@@ -116,6 +116,21 @@ fn a_device_of_a_module_is_named_by_its_number_unless_the_unit_waits_for_it() {
     }
 }
 
+/// systemd ignores `DeviceAllow=` for a class that `/proc/devices` does not list, such as `block-nvme`.
+#[test]
+fn classes_of_devices_have_the_names_of_the_kernel() {
+    let mut all = BTreeMap::new();
+    services(&artifact::repository().join("overlays"), &mut all);
+    let known = ["block-*", "block-blkext", "block-sd", "block-virtblk", "char-nvme"];
+    for (name, unit) in &all {
+        for class in values(unit, "DeviceAllow") {
+            let is_class = class.starts_with("block-") || class.starts_with("char-");
+            assert!(!is_class || known.contains(&class), "{name}: is {class} in /proc/devices?");
+        }
+    }
+    assert!(values(&all["trilith-smart@"], "DeviceAllow").contains(&"block-blkext"));
+}
+
 #[test]
 fn the_services_that_vms_need_stop_after_them() {
     let mut all = BTreeMap::new();

@@ -90,7 +90,11 @@ fn on_node(answers: &Answers, node: &NodeName, vitals: &Vitals) -> Vec<Attention
     };
     let disks = vitals.disks.iter().filter_map(|(name, disk)| {
         let (urgency, sign) = wear(disk)?;
-        let help = answers.command(&format!("node {node} disk replace {}", disk.serial));
+        let help = if disk.health.is_silent() {
+            format!("run `smartctl -a /dev/{name}` on {node} to see why")
+        } else {
+            answers.command(&format!("node {node} disk replace {}", disk.serial))
+        };
         let text = format!("the disk {name} with the serial number {} {sign}", disk.serial);
         Some(problem(&format!("disk {}", disk.serial), urgency, Cause::Disk, text, help))
     });
@@ -123,6 +127,9 @@ fn on_node(answers: &Answers, node: &NodeName, vitals: &Vitals) -> Vec<Attention
 fn wear(DiskWear { health, has_new_defects, serial: _ }: &DiskWear) -> Option<(Urgency, String)> {
     if health.passed == Some(false) {
         return Some((Urgency::Risk, "fails its own health check".into()));
+    }
+    if health.is_silent() {
+        return Some((Urgency::Later, "gives no health data".into()));
     }
     let defects = has_new_defects.then(|| format!("has new defects, {} in all", health.defects));
     let worn = health

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::table;
-use crate::config::cluster_file::DiskSelector;
+use crate::config::cluster_file::{DiskSelector, Transport};
 use crate::lifecycle::disks::choose::{mismatch, verdict};
 use crate::lifecycle::disks::paths::Physical;
 use crate::lifecycle::disks::{Block, size};
@@ -24,7 +24,8 @@ pub struct Disk {
     pub partitions: Vec<Partition>,
     /// Result of the request for an OSD on the disk: `osd 3`, or why there is none.
     pub osd: Option<String>,
-    /// SMART health; `None` if the disk does not report it or could not be queried.
+    /// SMART health. Without data it is [silent](Health::is_silent) if the disk [should have some](has_smart), else
+    /// `None`.
     pub health: Option<Health>,
 }
 
@@ -58,35 +59,105 @@ pub struct Health {
     pub celsius: Option<i64>,
     /// Hours for which the disk has been powered on.
     pub hours: Option<u64>,
-    /// Percentage of the disk's life that is used up, as its maker estimates it (NVMe).
+    /// Percentage of the disk's life that is used up, as its maker estimates it.
     pub used: Option<u64>,
     /// Number of defects, which grows on a disk that wears out: reallocated, pending and uncorrectable sectors (ATA 5,
     /// 197, 198), media errors (NVMe), grown defects (SCSI).
     pub defects: u64,
+    /// Whether the disk is in standby. It was not woken, so the other values are unknown.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_asleep: bool,
+}
+
+impl Health {
+    /// Whether the disk has given no data.
+    pub fn is_silent(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// Parts of the models of virtual disks and of RAID volumes that appear as NVMe, SATA or SAS disks, in lower case.
+const EMULATED: [&str; 13] = [
+    "amazon",
+    "bhyve",
+    "boss",
+    "logical",
+    "marvell",
+    "msft",
+    "nvme_card",
+    "qemu",
+    "raid",
+    "thinksystem m.2",
+    "vbox",
+    "virtual",
+    "vmware",
+];
+
+/// Whether a disk should give SMART data. Virtual disks, volumes of RAID controllers and USB bridges often have none.
+pub fn has_smart(block: &Block) -> bool {
+    let model = block.model.as_deref().unwrap_or_default().to_lowercase();
+    matches!(block.transport, Some(Transport::Nvme | Transport::Sata | Transport::Sas))
+        && !EMULATED.iter().any(|part| model.contains(part))
+}
+
+/// Attributes of SATA SSDs whose normalised value is the remaining life in per cent. Makers use the same numbers and
+/// names for other values, so both must match.
+const LIFE_LEFT: [(u64, &str); 3] = [
+    (177, "Wear_Leveling_Count"),
+    (202, "Percent_Lifetime_Remain"),
+    (233, "Media_Wearout_Indicator"),
+];
+
+/// The elements of the array at `path`; none if there is no array.
+fn list<'a>(value: &'a Value, path: &str) -> std::slice::Iter<'a, Value> {
+    value.pointer(path).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default().iter()
+}
+
+/// The used part of a SATA SSD's life in per cent: from the standard device statistics, else from its maker's attribute.
+fn ata_used(said: &Value) -> Option<u64> {
+    let standard = list(said, "/ata_device_statistics/pages")
+        .flat_map(|page| list(page, "/table"))
+        .find(|one| one["name"] == "Percentage Used Endurance Indicator")
+        .and_then(|one| one["value"].as_u64());
+    // smartctl guesses the names of attributes for a model that is not in its database.
+    let is_known = said["in_smartctl_database"].as_bool() == Some(true);
+    let is_life = |one: &&Value| {
+        is_known && LIFE_LEFT.iter().any(|(id, name)| one["id"] == *id && one["name"] == *name)
+    };
+    standard.or_else(|| {
+        let left = list(said, "/ata_smart_attributes/table").find(is_life)?["value"].as_u64()?;
+        100_u64.checked_sub(left)
+    })
 }
 
 /// Attributes of ATA disks that count defects.
 const DEFECTS: [u64; 3] = [5, 197, 198];
 
-/// Parses the output of `smartctl --json --info --health --attributes`: the disk's kernel name, and its health if the
+/// Parses the output of `smartctl --json --info --health --attributes --log=ssd`: the disk's kernel name, and its health if the
 /// output has any.
 pub fn health(json: &str) -> Option<(String, Option<Health>)> {
     let said: Value = serde_json::from_str(json).ok()?;
-    let name = said.pointer("/device/name")?.as_str()?.strip_prefix("/dev/")?.to_owned();
+    // smartctl does not open a disk that the kernel has suspended, and then names it only among its arguments.
+    let name = said.pointer("/device/name").or_else(|| list(&said, "/smartctl/argv").next_back());
+    let name = name?.as_str()?.strip_prefix("/dev/")?.to_owned();
     let number = |path: &str| said.pointer(path).and_then(Value::as_u64);
-    let attributes = said.pointer("/ata_smart_attributes/table").and_then(Value::as_array);
     let bad = |one: &&Value| one["id"].as_u64().is_some_and(|id| DEFECTS.contains(&id));
-    let ata = attributes.into_iter().flatten().filter(bad);
+    let ata = list(&said, "/ata_smart_attributes/table").filter(bad);
     let ata: u64 = ata.filter_map(|one| one.pointer("/raw/value")?.as_u64()).sum();
     let media = number("/nvme_smart_health_information_log/media_errors").unwrap_or_default();
     let health = Health {
         passed: said.pointer("/smart_status/passed").and_then(Value::as_bool),
         celsius: said.pointer("/temperature/current").and_then(Value::as_i64),
         hours: number("/power_on_time/hours"),
-        used: number("/nvme_smart_health_information_log/percentage_used"),
+        used: number("/nvme_smart_health_information_log/percentage_used")
+            .or_else(|| number("/scsi_percentage_used_endurance_indicator"))
+            .or_else(|| ata_used(&said)),
         defects: ata + media + number("/scsi_grown_defect_list").unwrap_or_default(),
+        is_asleep: list(&said, "/smartctl/messages")
+            .filter_map(|message| message["string"].as_str())
+            .any(|text| text.contains("Device is in ") && text.contains(" mode, exit(")),
     };
-    Some((name, (health != Health::default()).then_some(health)))
+    Some((name, (!health.is_silent()).then_some(health)))
 }
 
 /// Formats the report: for each disk one line, one with its other names, and one for each
@@ -215,6 +286,7 @@ fn summary(health: &Health) -> String {
     let verdict = match health.passed {
         Some(true) => "healthy",
         Some(false) => "FAILING",
+        None if health.is_asleep => "in standby",
         None => "health unknown",
     };
     let defects = (health.defects > 0).then(|| format!("{} defects", health.defects));

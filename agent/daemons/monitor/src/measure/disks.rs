@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use trilith_core::cluster::overview::{DiskWear, float};
-use trilith_core::node::diagnosis::disks::Disk;
+use trilith_core::node::diagnosis::disks::{Disk, Health};
 
 use super::samples::Samples;
 use crate::client::{SLOW, json};
@@ -35,34 +35,14 @@ pub(super) fn compare(
 ) -> (Samples, BTreeMap<String, DiskWear>) {
     let (mut all, mut wear) = (Samples::default(), BTreeMap::new());
     for Disk { name, block, health, .. } in disks {
-        let Some(health) = health else { continue };
+        let Some(health) = health.filter(|it| !it.is_asleep) else { continue };
         let serial = block.label_serial().map_or_else(|| name.clone(), Into::into);
-        let labels = [("disk", name.as_str()), ("serial", &serial)];
-        all.add(
-            ("disk_healthy", "1 if a disk passes its own health check."),
-            &labels,
-            health.passed.map(f64::from),
-        );
-        all.add(
-            ("disk_defects", "Defective sectors and media errors."),
-            &labels,
-            float(health.defects),
-        );
-        all.add(
-            ("disk_wear_ratio", "The used part of a disk's life."),
-            &labels,
-            health.used.map(|it| float(it) / 100.0),
-        );
-        all.add(
-            ("disk_age_seconds", "Time for which a disk had power."),
-            &labels,
-            health.hours.map(|it| float(it) * 3600.0),
-        );
-        all.add(
-            ("disk_celsius", "Temperature of a disk."),
-            &labels,
-            health.celsius.and_then(|it| i32::try_from(it).ok()).map(f64::from),
-        );
+        // Its defects are unknown. Counted as 0, old ones would seem new when the disk answers.
+        if health.is_silent() {
+            wear.insert(name, DiskWear { serial, health, has_new_defects: false });
+            continue;
+        }
+        add(&mut all, &[("disk", name.as_str()), ("serial", &serial)], &health);
         let known = defects.entry(serial.clone()).or_insert((health.defects, None));
         if health.defects > known.0 {
             *known = (health.defects, Some(now));
@@ -73,4 +53,28 @@ pub(super) fn compare(
         );
     }
     (all, wear)
+}
+
+fn add(all: &mut Samples, labels: &[(&str, &str)], health: &Health) {
+    all.add(
+        ("disk_healthy", "1 if a disk passes its own health check."),
+        labels,
+        health.passed.map(f64::from),
+    );
+    all.add(("disk_defects", "Defective sectors and media errors."), labels, float(health.defects));
+    all.add(
+        ("disk_wear_ratio", "The used part of a disk's life."),
+        labels,
+        health.used.map(|it| float(it) / 100.0),
+    );
+    all.add(
+        ("disk_age_seconds", "Time for which a disk had power."),
+        labels,
+        health.hours.map(|it| float(it) * 3600.0),
+    );
+    all.add(
+        ("disk_celsius", "Temperature of a disk."),
+        labels,
+        health.celsius.and_then(|it| i32::try_from(it).ok()).map(f64::from),
+    );
 }

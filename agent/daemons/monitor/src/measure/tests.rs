@@ -84,6 +84,19 @@ fn defects_count_for_a_week_after_they_have_grown() {
 }
 
 #[test]
+fn only_silent_disks_are_reported_and_their_defects_stay_unknown() {
+    let mut known = disks::Defects::new();
+    let all = json!([
+        { "name": "sda", "health": {} },
+        { "name": "sdb", "health": { "is_asleep": true } },
+        { "name": "vda" },
+    ]);
+    let (_, wear) = disks::compare(serde_json::from_value(all).unwrap(), &mut known, 0);
+    assert!(wear.len() == 1 && wear["sda"].health.is_silent(), "{wear:?}");
+    assert!(known.is_empty());
+}
+
+#[test]
 fn stopped_and_frozen_qemus_and_connected_ports_are_found() {
     for (state, frozen, is_halted) in [("S", 0, false), ("T", 0, true), ("S", 1, true)] {
         let root = tree(&[

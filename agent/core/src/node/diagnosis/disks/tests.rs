@@ -1,5 +1,5 @@
 use super::*;
-use crate::config::cluster_file::{DiskKind, Transport};
+use crate::config::cluster_file::DiskKind;
 
 const NVME: &str = r#"{"device":{"name":"/dev/nvme0n1","type":"nvme"},"smart_status":{"passed":true},
   "temperature":{"current":38},"power_on_time":{"hours":9120},
@@ -24,6 +24,53 @@ fn disk_health_is_parsed_from_smartctl_json() {
     assert_eq!((ata.passed, ata.celsius, ata.defects), (Some(false), Some(51), 15));
     assert_eq!(health(VIRTIO), None);
     assert_eq!(health("smartctl: no"), None);
+}
+
+#[test]
+fn wear_of_sata_and_sas_disks_is_parsed() {
+    let used =
+        |rest: &str| named(&format!(r#"{{"device":{{"name":"/dev/sda"}},{rest}}}"#)).health?.used;
+    assert_eq!(used(r#""scsi_percentage_used_endurance_indicator":12"#), Some(12));
+    let attribute = |is_known: bool, id: u8, name: &str| {
+        format!(
+            r#""in_smartctl_database":{is_known},
+            "ata_smart_attributes":{{"table":[{{"id":{id},"name":"{name}","value":7}}]}}"#
+        )
+    };
+    let samsung = attribute(true, 177, "Wear_Leveling_Count");
+    assert_eq!(used(&samsung), Some(93));
+    assert_eq!(used(&attribute(false, 177, "Wear_Leveling_Count")), None);
+    assert_eq!(used(&attribute(true, 230, "Media_Wearout_Indicator")), None);
+    let statistics = r#""ata_device_statistics":{"pages":[{"number":7,"table":[
+        {"offset":8,"name":"Percentage Used Endurance Indicator","value":91}]}]}"#;
+    assert_eq!(used(&format!("{samsung},{statistics}")), Some(91));
+}
+
+#[test]
+fn a_disk_in_standby_is_not_silent() {
+    let json = r#"{"smartctl":{"argv":["smartctl","/dev/sdb"],
+        "messages":[{"string":"Device is in STANDBY (OS) mode, exit(0)"}]}}"#;
+    let disk = named(json);
+    assert_eq!(disk.name, "sdb");
+    assert_eq!(summary(&disk.health.unwrap()), "in standby");
+}
+
+#[test]
+fn only_physical_disks_should_give_smart_data() {
+    for (transport, model, expected) in [
+        (Some(Transport::Nvme), "SAMSUNG MZQL2960HCJR-00A07", true),
+        (Some(Transport::Sas), "ST4000NM0025", true),
+        (Some(Transport::Sas), "LOGICAL VOLUME", false),
+        (Some(Transport::Sata), "VBOX HARDDISK", false),
+        (Some(Transport::Nvme), "VMware Virtual NVMe Disk", false),
+        (Some(Transport::Scsi), "PERC H730P Mini", false),
+        (Some(Transport::Usb), "Ultra Fit", false),
+        (Some(Transport::Virtio), "", false),
+        (None, "", false),
+    ] {
+        let block = Block { model: Some(model.into()), transport, ..Block::default() };
+        assert_eq!(has_smart(&block), expected, "{model}");
+    }
 }
 
 /// A SAS disk with two paths. Its names below `/dev/disk/by-id` lead to one of them.

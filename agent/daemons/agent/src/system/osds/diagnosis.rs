@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 use tokio::time::timeout;
-use trilith_core::lifecycle::disks::is_virtual;
-use trilith_core::node::diagnosis::disks::{Disk, Health, Partition, health};
+use trilith_core::lifecycle::disks::{Block, is_virtual};
+use trilith_core::node::diagnosis::disks::{Disk, Health, Partition, has_smart, health};
 
 use super::{Disks, FileError, Places, Udev, files, text};
 
@@ -32,11 +32,16 @@ pub(crate) async fn diagnose() -> Result<Vec<Disk>, FileError> {
         signature: places.signature(&name),
         partitions: places.partitions(&name),
         osd: observed.usage(&name),
-        health: health.remove(&name),
+        health: health.remove(&name).or_else(|| is_expected(&name, &block).then(Health::default)),
         name,
         block,
     };
     Ok(real.map(disk).collect())
+}
+
+/// Whether missing SMART data is a fault. A container sees the disks of its host in `/sys`, but has no devices for them.
+fn is_expected(name: &str, block: &Block) -> bool {
+    has_smart(block) && Path::new("/dev").join(name).exists()
 }
 
 impl Places {
