@@ -95,6 +95,9 @@ pub struct Capacity {
     /// The CPUs of each core with several threads, by the core's lowest CPU. Any other CPU is a core of its own.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub cores: BTreeMap<u16, BTreeSet<u16>>,
+    /// The CPUs of the efficiency cores of a hybrid processor.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub efficient: BTreeSet<u16>,
     /// Bytes of memory; 0 if unknown.
     pub memory: u64,
     /// Number of activated OSDs.
@@ -126,20 +129,25 @@ impl Capacity {
     }
 
     /// The CPUs that VMs may use. Whole cores are reserved: a VM's thread on the second CPU of a core would take half
-    /// of that core. The cores with the lowest numbers are reserved, since kernel work and processes without CPU
-    /// affinity tend to run there. On a host that is too small for the reserve, VMs get half of the CPUs.
+    /// of that core. Efficiency cores are reserved first, so that VMs keep the fast ones. Otherwise the lowest numbers
+    /// come first, since kernel work and processes without CPU affinity tend to run there.
+    /// On a host that is too small for the reserve, VMs get half of the CPUs.
     fn shared_cpus(&self, reserve: Reserve) -> BTreeSet<u16> {
         let all = self.cpus.len();
         let wanted = reserve.cpus_on(all);
         let mut reserved = BTreeSet::new();
-        for core in self.by_core() {
+        let mut cores: Vec<_> = self.by_core().collect();
+        cores.sort_by_key(|core| core.is_disjoint(&self.efficient));
+        for core in cores {
             if reserved.len() >= wanted {
                 break;
             }
             reserved.extend(core);
         }
         if reserved.len() >= all {
-            reserved = self.cpus.iter().take(all / 2).copied().collect();
+            let slow = self.cpus.intersection(&self.efficient);
+            let fast = self.cpus.difference(&self.efficient);
+            reserved = slow.chain(fast).take(all / 2).copied().collect();
         }
         self.cpus.difference(&reserved).copied().collect()
     }
@@ -152,5 +160,28 @@ impl Capacity {
             cores.entry(first.map_or(*cpu, |(first, _)| *first)).or_default().insert(*cpu);
         }
         cores.into_values()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn efficiency_cores_are_reserved_first() {
+        // An i5-1235U: two fast cores with two threads each, and eight efficiency cores.
+        let capacity = Capacity {
+            cpus: (0..12).collect(),
+            cores: [(0, [0, 1].into()), (2, [2, 3].into())].into(),
+            efficient: (4..12).collect(),
+            ..Capacity::default()
+        };
+        let shared = |cpus| {
+            let reserve = Reserve { cpus: Some(cpus), ..Reserve::default() };
+            capacity.shared_cpus(reserve).into_iter().collect::<Vec<_>>()
+        };
+        assert_eq!(shared(4), [0, 1, 2, 3, 8, 9, 10, 11]);
+        assert_eq!(shared(9), [2, 3]);
+        assert_eq!(shared(12), [0, 1, 2, 3, 10, 11]);
     }
 }

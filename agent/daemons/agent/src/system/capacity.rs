@@ -15,6 +15,8 @@ pub(crate) fn look() -> Capacity {
     Capacity {
         cores,
         cpus,
+        // Only Intel's hybrid processors have this file.
+        efficient: parse_cpus(&text("/sys/devices/cpu_atom/cpus")),
         memory: memory(),
         osds: osds(),
         used: parse_used(&text("/sys/fs/cgroup/machine.slice/memory.stat")),
