@@ -21,6 +21,7 @@ mod kernel; // unit tests on the image's kernel
 mod loops; // an installation on loop devices, step by step
 mod majors; // from Debian 13 to 14 and back (ci/majors)
 mod medium; // `trilith usb` on a real disk
+mod mini_pc; // no serial port, a failing NVMe disk, the sizes of the kernel's tables
 mod mirror; // a mirrored system disk
 mod nested; // VMs on a node with its own kernel: AppArmor, limits of CPU time, PCI devices
 mod netboot; // nodes that boot from the network

@@ -64,6 +64,10 @@ pub struct Spec {
     pub slots: usize,
     /// Settings for the firmware (QEMU's `fw_cfg`): name and value.
     pub firmware: Vec<(&'static str, &'static str)>,
+    /// Whether the VM has a serial port. Without one, its console stays empty.
+    pub has_serial_port: bool,
+    /// Properties for all devices of a kind (QEMU's `-global`), such as `nvme.smart_critical_warning=4`.
+    pub globals: Vec<&'static str>,
     /// Drop-ins for systemd's units, passed as credentials through SMBIOS: unit and text.
     pub drop_ins: Vec<(&'static str, &'static str)>,
 }
@@ -87,6 +91,8 @@ impl Spec {
             log: None,
             slots: 0,
             firmware: vec![],
+            has_serial_port: true,
+            globals: vec![],
             drop_ins: vec![],
         }
     }
@@ -235,7 +241,9 @@ impl Hardware {
         add(&format!("-name {} -nodefaults -no-user-config -display none", spec.name));
         add(&format!("-smp {} -m {}", spec.cores, spec.memory));
         add(if spec.iommu { IOMMU } else { "" });
-        add("-device virtio-rng-pci -device VGA -serial stdio -device qemu-xhci,id=usb");
+        add("-device virtio-rng-pci -device VGA -device qemu-xhci,id=usb");
+        add(if spec.has_serial_port { "-serial stdio" } else { "-serial none" });
+        add(&spec.globals.iter().flat_map(|it| ["-global ", *it, " "]).collect::<String>());
         add(&firmware(spec, &at("vars.fd")));
         add(&spec
             .watchdog
