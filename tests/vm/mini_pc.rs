@@ -15,7 +15,7 @@ fn a_node_without_a_serial_port_is_quiet_and_reports_its_failing_disk() -> Resul
     let mut spec = Node::spec(&network, &cluster, 1)?;
     spec.disks = vec![Disk::of(artifact::image()?), Disk::empty("WORN", Bus::Nvme, 1)];
     spec.bundle = Some(cluster.bundle(1)?);
-    spec.has_serial_port = false;
+    spec.serial_port = "none";
     spec.globals = vec!["nvme.smart_critical_warning=4"];
     let node = Node::switch_on(Hardware::assemble(spec)?, &cluster, 1)?;
     node.console().until("the boot has ended", BOOT, || {

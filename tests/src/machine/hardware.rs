@@ -64,8 +64,8 @@ pub struct Spec {
     pub slots: usize,
     /// Settings for the firmware (QEMU's `fw_cfg`): name and value.
     pub firmware: Vec<(&'static str, &'static str)>,
-    /// Whether the VM has a serial port. Without one, its console stays empty.
-    pub has_serial_port: bool,
+    /// The serial port (QEMU's `-serial`): `stdio`, or `none`, with which the console stays empty.
+    pub serial_port: &'static str,
     /// Properties for all devices of a kind (QEMU's `-global`), such as `nvme.smart_critical_warning=4`.
     pub globals: Vec<&'static str>,
     /// Drop-ins for systemd's units, passed as credentials through SMBIOS: unit and text.
@@ -91,7 +91,7 @@ impl Spec {
             log: None,
             slots: 0,
             firmware: vec![],
-            has_serial_port: true,
+            serial_port: "stdio",
             globals: vec![],
             drop_ins: vec![],
         }
@@ -242,7 +242,7 @@ impl Hardware {
         add(&format!("-smp {} -m {}", spec.cores, spec.memory));
         add(if spec.iommu { IOMMU } else { "" });
         add("-device virtio-rng-pci -device VGA -device qemu-xhci,id=usb");
-        add(if spec.has_serial_port { "-serial stdio" } else { "-serial none" });
+        add(&format!("-serial {}", spec.serial_port));
         add(&spec.globals.iter().flat_map(|it| ["-global ", *it, " "]).collect::<String>());
         add(&firmware(spec, &at("vars.fd")));
         add(&spec
