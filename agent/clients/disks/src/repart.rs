@@ -6,11 +6,12 @@ use anyhow::{Context as _, Result};
 use trilith_core::lifecycle::slots::OSD;
 
 use crate::block::Device;
-use crate::exec;
+use crate::{erase, exec};
 
-/// Partitions a disk anew by the definitions in this folder. systemd-repart creates the file systems first, and then
-/// writes the partition table.
+/// Erases a disk, and partitions it by the definitions in this folder. systemd-repart creates the file systems first, and
+/// then writes the partition table.
 pub fn divide(disk: &Device, definitions: &str) -> Result<()> {
+    erase::all(disk)?;
     repart(disk, definitions, &["--empty=force", "--seed=random"])
 }
 

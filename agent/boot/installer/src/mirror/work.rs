@@ -8,7 +8,7 @@ use trilith_core::lifecycle::mirror::{Observed, State, Step};
 use trilith_core::lifecycle::slots::{Layout, Part, Release, Slot};
 use trilith_disks::block::{self, Device, Devices};
 use trilith_disks::table::{self, areas};
-use trilith_disks::{booted, esp, exec, raid, slot, state, trial};
+use trilith_disks::{booted, erase, esp, exec, raid, slot, state, trial};
 
 use super::{report, root};
 use crate::boot_entries;
@@ -71,8 +71,7 @@ impl Half<'_> {
 }
 
 fn partition(primary: &Device, disk: &Device) -> Result<()> {
-    // wipefs refuses a disk that is in use.
-    exec::run("wipefs", &["--quiet", "--all", &format!("/dev/{}", disk.name)])?;
+    erase::all(disk)?;
     block::settle()?;
     areas::copy_system(primary, disk)?;
     block::settle()?;
