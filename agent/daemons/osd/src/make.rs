@@ -1,14 +1,13 @@
 //! Creates an OSD on a disk.
 
-use std::fs::{self, OpenOptions};
-use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _, symlink};
+use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use nix::libc;
 use nix::unistd::{User, chown};
 use trilith_core::node::ceph::osds::activation::Making;
-use trilith_core::node::ceph::osds::label::BEGINNING;
+use trilith_disks::block::Device;
 use trilith_disks::exec;
 
 use crate::activate::Place;
@@ -18,13 +17,9 @@ use crate::{ceph, partitions};
 /// Ceph's user and group.
 pub(crate) const CEPH: &str = "ceph";
 
-/// Erases all signatures and the beginning of a disk. Both steps fail if any part of the disk is mounted, mapped or in
-/// an array.
+/// Erases a disk or a partition. Fails before the first write if any part of it is mounted, mapped or in an array.
 pub(crate) fn erase(device: &str) -> Result<()> {
-    exec::run("wipefs", &["--all", "--quiet", device])?;
-    let disk = OpenOptions::new().write(true).custom_flags(libc::O_EXCL).open(device);
-    disk.and_then(|disk| disk.write_all_at(&[0; BEGINNING], 0).and_then(|()| disk.sync_all()))
-        .with_context(|| format!("cannot write to {device}"))
+    trilith_disks::erase::all(&Device::at(Path::new(device))?)
 }
 
 /// A random UUID.

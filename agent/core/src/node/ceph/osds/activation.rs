@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use super::Request;
 use super::label::Label;
+use crate::lifecycle::mirror::MIRROR_TYPE;
 
 #[cfg(test)]
 mod tests;
@@ -41,8 +42,47 @@ pub struct Content {
     pub begins_blank: bool,
     /// The UUIDs of OSDs in the beginning of the disk.
     pub uuids: BTreeSet<String>,
-    /// Current users of the disk: partitions, mappings and mount points.
+    /// Current users of the disk and its partitions: mount points, and holders such as mappings and arrays.
     pub users: Vec<String>,
+    /// Its partitions.
+    pub partitions: Vec<Partition>,
+}
+
+/// A partition of a disk.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Partition {
+    /// The partition type.
+    pub kind: String,
+    /// The label in the partition table.
+    pub label: String,
+    /// The UUIDs of OSDs in the beginning of the partition.
+    pub uuids: BTreeSet<String>,
+}
+
+impl Content {
+    /// Whether there is no trace of data.
+    pub(super) fn is_blank(&self) -> bool {
+        self.begins_blank && self.signatures.is_empty() && self.partitions.is_empty()
+    }
+
+    /// Why the partitions must stay, even if `overwrite` names the disk. A `/var` does not show its cluster from outside, so
+    /// each one counts.
+    pub(super) fn protection(&self, cluster: &str, map: &[Known]) -> Option<&'static str> {
+        let is_osd = |it: &Partition| {
+            it.label == cluster || map.iter().any(|osd| it.uuids.contains(&osd.uuid))
+        };
+        let is_var = |it: &Partition| {
+            it.kind == MIRROR_TYPE
+                || ["trilith-var", "trilith-kept-var"].contains(&it.label.as_str())
+        };
+        if self.partitions.iter().any(is_osd) {
+            return Some("it has an OSD of this cluster, or the metadata of one");
+        }
+        self.partitions.iter().any(is_var).then_some(
+            "it has the /var of a node; if no node needs it, erase its partition table with `wipefs --all`",
+        )
+    }
 }
 
 /// An OSD in Ceph's map.
@@ -152,13 +192,16 @@ fn refusal(request: &Request, label: Option<&Label>, content: &Content) -> Optio
     {
         return Some(format!("the disk has an OSD of the cluster {owner}"));
     }
-    (!content.signatures.is_empty() && content.uuids.is_empty())
-        .then(|| format!("it is not blank: {}", content.signatures.join(" ")))
+    if !content.signatures.is_empty() && content.uuids.is_empty() {
+        return Some(format!("it is not blank: {}", content.signatures.join(" ")));
+    }
+    // An interrupted creation of an OSD on the whole disk leaves no partitions.
+    (!content.partitions.is_empty()).then(|| "it is not blank: it has partitions".into())
 }
 
 /// Creates an OSD, unless that could destroy data.
 fn make(request: &Request, facts: &Facts, content: &Content, made: &Made) -> Decision {
-    let is_blank = content.begins_blank && content.signatures.is_empty() && facts.label.is_none();
+    let is_blank = content.is_blank() && facts.label.is_none();
     let reason = if is_blank { None } else { objection(request, facts, content, made) };
     let reason = reason.or_else(|| {
         let users = content.users.join(" ");
@@ -185,6 +228,10 @@ fn objection(request: &Request, facts: &Facts, content: &Content, made: &Made) -
             "it carries the OSD {osds} of this cluster, and its label cannot be read; to give up its data and create a new OSD, \
              run: trilith node NODE disk replace DISK --reuse"
         ));
+    }
+    let map = facts.map.as_deref().unwrap_or_default();
+    if let Some(reason) = content.protection(&request.cluster, map) {
+        return Some(reason.into());
     }
     if made.is_partial || request.overwrite {
         return None;

@@ -137,15 +137,19 @@ impl Fast {
 
     /// Why a disk that is not yet for metadata must not be erased.
     fn objection(&self, cluster: &str, map: &[Known]) -> Option<String> {
-        let Content { read_only, signatures, begins_blank, uuids, users } = &self.content;
+        let Content { read_only, uuids, users, .. } = &self.content;
         let has_osd = map.iter().any(|osd| uuids.contains(&osd.uuid))
             || self.areas.iter().any(|it| it.part.label == cluster);
-        let is_blank = *begins_blank && signatures.is_empty();
+        let protection = self.content.protection(cluster, map);
         let reasons = [
             (*read_only, "it is read-only"),
             (has_osd, "it has an OSD of this cluster"),
-            (!is_blank && !self.overwrite, "it is not blank, and not named in `overwrite`"),
-            (!users.is_empty(), "it has partitions or is in use"),
+            (protection.is_some(), protection.unwrap_or_default()),
+            (
+                !self.content.is_blank() && !self.overwrite,
+                "it is not blank, and not named in `overwrite`",
+            ),
+            (!users.is_empty(), "it is in use"),
         ];
         reasons.into_iter().find(|(is, _)| *is).map(|(_, reason)| reason.into())
     }
@@ -156,6 +160,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::node::ceph::osds::activation::Partition;
 
     fn blank(gib: u64) -> Fast {
         Fast {
@@ -177,6 +182,17 @@ mod tests {
         assert!(disk.room(&request(1), "a", &[]).unwrap().erase);
         disk.areas = divide("F", disk.size, &["b".into()]).unwrap();
         assert!(disk.room(&request(1), "a", &[]).unwrap_err().contains("an OSD"));
+    }
+
+    #[test]
+    fn metadata_overwrites_foreign_partitions_but_no_var() {
+        let with = |label: &str| {
+            let mut disk = Fast { overwrite: true, ..blank(9) };
+            disk.content.partitions.push(Partition { label: label.into(), ..Partition::default() });
+            disk.room(&request(1), "a", &[])
+        };
+        assert!(with("zfs-1").unwrap().erase);
+        assert!(with("trilith-var").unwrap_err().contains("/var"));
     }
 
     #[test]

@@ -22,6 +22,28 @@ fn golden_decisions() {
     });
 }
 
+#[test]
+fn partitions_are_erased_only_on_request_and_never_those_of_the_cluster() {
+    let uuid = format!("{MARK}00");
+    let known = Known { number: 3, uuid: uuid.clone(), is_up: false, is_in: false, is_new: true };
+    let erases = |overwrite, partition| {
+        let request = Request { cluster: OWN.into(), make: true, overwrite, ..Request::default() };
+        // The trace of an interrupted creation, which alone would permit the erasure.
+        let uuids = [uuid.clone()].into();
+        let content = Content { uuids, partitions: vec![partition], ..Content::default() };
+        let facts = Facts { label: None, content: Some(content), map: Some(vec![known.clone()]) };
+        matches!(decide(&request, &facts), Decision::Make(Making { erase: true, .. }))
+    };
+    let labelled = |label: &str| Partition { label: label.into(), ..Partition::default() };
+    assert!(erases(true, labelled(OTHER)));
+    assert!(!erases(false, labelled(OTHER)));
+    for label in [OWN, "trilith-var", "trilith-kept-var"] {
+        assert!(!erases(true, labelled(label)), "{label}");
+    }
+    assert!(!erases(true, Partition { kind: MIRROR_TYPE.into(), ..Partition::default() }));
+    assert!(!erases(true, Partition { uuids: [uuid.clone()].into(), ..Partition::default() }));
+}
+
 const OWN: &str = "6b1e1c5e-7c31-4c4f-9f0a-0d5a3c7d9a11";
 const OTHER: &str = "0f8b2a7e-1111-4222-8333-444455556666";
 const MARK: &str = "90204252-85a7-8f98-8de3-0642dcdf89";
@@ -60,7 +82,7 @@ prop_compose! {
         uuids in btree_set(uuid(), 0..3),
         users in vec(Just("sda1".to_owned()), 0..2),
     ) -> Content {
-        Content { read_only, signatures, begins_blank, uuids, users }
+        Content { read_only, signatures, begins_blank, uuids, users, partitions: Vec::new() }
     }
 }
 
