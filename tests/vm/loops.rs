@@ -16,6 +16,8 @@ use trilith_tests::command::{run, sh};
 use trilith_tests::loops::{self, Loop};
 use trilith_tests::machine::{in_tools, in_tools_with};
 
+mod used; // disks that other systems have used
+
 /// The longest wait for a state of the installation.
 const LIMIT: Duration = Duration::from_secs(100);
 
@@ -62,7 +64,7 @@ impl Bench {
         for (disk, serial) in [(&self.medium, "MEDIUM"), (&self.disk, "DISK1")] {
             disk.tell(&self.at("run"), serial)?;
         }
-        put("run/trilith/install/bundle.yaml", &bundle(&self.folder)?)
+        put("run/trilith/install/bundle.yaml", &bundle_with(&self.folder, None)?)
     }
 
     /// Starts `trilith-install` with the tools tree as its root. It sees no disk of the host except the test's own.
@@ -192,13 +194,19 @@ fn release(folder: &Path) -> Result<String> {
     Ok(hash.context("no root hash")?.to_owned())
 }
 
-/// The bundle of a node with the system disk `DISK1`.
-fn bundle(folder: &TempDir) -> Result<String> {
+/// The bundle of a node with the system disk `DISK1`, and this disk in `wipe`.
+fn bundle_with(folder: &TempDir, wipe: Option<&str>) -> Result<String> {
     let text = fs::read_to_string(artifact::cluster("homelab.yaml"))?;
     let rule = "system_disk: {kind: ssd, min_size: 100GB, max_size: 300GB}";
     ensure!(text.contains(rule), "homelab.yaml has another rule");
     let path = folder.path().join("cluster.yaml");
-    fs::write(&path, text.replace(rule, "system_disk: {serial: DISK1}"))?;
+    let mut text = text.replace(rule, "system_disk: {serial: DISK1}");
+    if let Some(disk) = wipe {
+        let mut file: serde_yaml::Value = serde_yaml::from_str(&text)?;
+        file["nodes"][1]["wipe"] = vec![disk].into();
+        text = serde_yaml::to_string(&file)?;
+    }
+    fs::write(&path, text)?;
     Cluster::sample(&path)?.bundle(2)
 }
 

@@ -57,6 +57,8 @@ const PACKAGES: &[&str] = &[
     "fdisk",
     "iproute2",
     "iputils-ping",
+    "lvm2",
+    "ntfs-3g",
     "openssl",
     "ovmf",
     "qemu-system-x86",
