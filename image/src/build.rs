@@ -24,6 +24,7 @@ mod sizes; // the largest packages in the root
 mod sources; // Debian archives
 mod space; // checks the free disk space
 mod tools; // the tools tree
+mod uki; // checks the kernel modules in the finished UKI
 mod web; // the web page and its libraries
 
 use std::fs;

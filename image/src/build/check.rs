@@ -49,17 +49,22 @@ pub(crate) fn run(
 
 /// The fields of a kernel module that `modinfo` prints.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Module {
+pub(super) struct Module {
     /// Name of the module, with underscores as the kernel writes it.
-    name: String,
+    pub(super) name: String,
     /// The firmware files that the module may request.
-    firmware: Vec<String>,
+    pub(super) firmware: Vec<String>,
     /// The modules whose symbols this module uses.
-    depends: Vec<String>,
+    pub(super) depends: Vec<String>,
+    /// Names or aliases of the modules that are loaded with this one, or that it loads itself.
+    pub(super) soft: Vec<String>,
+    /// Its other names, with underscores.
+    pub(super) aliases: Vec<String>,
 }
 
 impl Module {
-    fn all(tools: &Tools, packages: &Packages) -> Result<Vec<Self>> {
+    /// All modules of the package layer.
+    pub(super) fn all(tools: &Tools, packages: &Packages) -> Result<Vec<Self>> {
         let mut command = tools.command("modinfo");
         command.arg("-0").args(kernel_modules(&packages.root)?);
         Ok(parse_modinfo(&exec::output(&mut command)?))
@@ -68,7 +73,7 @@ impl Module {
 
 /// Parses the output of `modinfo -0` for many modules. Fields end in NUL. Each module begins with its file name, the
 /// only field with a colon instead of an equals sign.
-fn parse_modinfo(text: &str) -> Vec<Module> {
+pub(super) fn parse_modinfo(text: &str) -> Vec<Module> {
     let mut modules: Vec<Module> = Vec::new();
     for (key, value) in text.split('\0').filter_map(|field| field.split_once([':', '='])) {
         if key == "filename" {
@@ -82,6 +87,11 @@ fn parse_modinfo(text: &str) -> Vec<Module> {
             "depends" => module.depends.extend(
                 value.split(',').filter(|name| !name.is_empty()).map(|name| name.replace('-', "_")),
             ),
+            "softdep" | "weakdep" => {
+                let names = value.split_whitespace().filter(|word| !word.ends_with(':'));
+                module.soft.extend(names.map(|name| name.replace('-', "_")));
+            }
+            "alias" => module.aliases.push(value.replace('-', "_")),
             _ => {}
         }
     }

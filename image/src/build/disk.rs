@@ -16,6 +16,7 @@ use super::place::{self, Place};
 use super::release::{Release, SEED};
 use super::site::Site;
 use super::tools::Tools;
+use super::uki;
 use crate::exec;
 use crate::progress::Progress;
 
@@ -45,7 +46,7 @@ impl Parts<'_> {
             .tree(&agent.tree)?
             .tree(&place.top.join("mkosi.conf"))?
             .tree(&place.of_architecture("mkosi.conf"))?;
-        for overlay in ["rootfs", "both", "repart", "install", "seal"] {
+        for overlay in ["rootfs", "both", "repart", "install", "seal", "drivers"] {
             key = key.tree(&place.overlay(overlay))?;
         }
         if let Some(previous) = &packages.previous {
@@ -74,6 +75,11 @@ pub(crate) fn make(
     command.arg("--include").arg(place.of_architecture("mkosi.conf"));
     command.arg("--base-tree").arg(&packages.root).arg("--initrd").arg(base);
     command.arg("--initrd").arg(programs);
+    let drivers = initrd::drivers(place, tools, packages, *site)?;
+    for archive in ["disks.cpio.zst", "cards.cpio.zst"] {
+        command.arg("--initrd").arg(drivers.join(archive));
+    }
+    command.arg("--extra-tree").arg(drivers.join("rootfs"));
     command.arg("--extra-tree").arg(&agent.tree);
     if let Some(previous) = &packages.previous {
         command.arg("--extra-tree").arg(place.overlay(&packages.debian.own("rootfs")));
@@ -93,6 +99,8 @@ pub(crate) fn make(
     // All packages are in the cache: this step downloads nothing.
     command.args(["--cache-only=always", "--output-dir"]).arg(&output).args(["--force", "build"]);
     exec::run(&mut command, &place.log("image"), mkosi::SHOWN)?;
+    place::remove(&drivers)?;
+    uki::check(tools, packages, &output.join(format!("{}.efi", release.name())))?;
     Ok(output)
 }
 

@@ -76,7 +76,7 @@ fn parse_waivers(text: &str) -> Result<Vec<Waiver<'_>>, String> {
 
 /// Whether the image has a firmware file. The kernel loads files uncompressed or compressed
 /// (`CONFIG_FW_LOADER_COMPRESS`). A module may name a pattern instead of a file.
-fn is_present(firmware: &str, files: &BTreeSet<String>) -> bool {
+pub(super) fn is_present(firmware: &str, files: &BTreeSet<String>) -> bool {
     let forms = ["", ".zst", ".xz"].map(|ending| format!("{firmware}{ending}"));
     if firmware.contains('*') {
         return files.iter().any(|file| forms.iter().any(|form| matches(form, file)));

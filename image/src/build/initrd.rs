@@ -1,4 +1,4 @@
-//! Builds the initrd without kernel modules, which mkosi adds to the UKI as a separate archive.
+//! Builds the archives of the initrd: its system, the agent's programs, and the kernel modules.
 
 use std::fs;
 use std::path::PathBuf;
@@ -10,6 +10,7 @@ use super::key::Key;
 use super::mkosi;
 use super::packages::Packages;
 use super::place::{self, Place};
+use super::site::Site;
 use super::tools::Tools;
 use crate::exec;
 use crate::progress::Progress;
@@ -57,4 +58,19 @@ pub(crate) fn programs(place: &Place, tools: &Tools, agent: &Agent) -> Result<Pa
     command.args(["-euc", script, "sh"]).arg(&agent.initrd).arg(&archive);
     exec::run(&mut command, &place.log("initrd-programs"), &[])?;
     Ok(archive)
+}
+
+/// Packs the kernel modules of the initrd. Returns the folder with the output of `overlays/drivers`.
+pub(crate) fn drivers(
+    place: &Place,
+    tools: &Tools,
+    packages: &Packages,
+    site: Option<&Site>,
+) -> Result<PathBuf> {
+    let output = place.fresh("drivers")?;
+    let mut command = tools.command("bash");
+    command.arg(place.overlay("drivers")).arg(&packages.root).arg(&output);
+    command.args(site.and_then(Site::rootfs));
+    exec::run(&mut command, &place.log("drivers"), &[])?;
+    Ok(output)
 }
