@@ -67,6 +67,11 @@ impl Device {
         self.disk().is_none() && !made_up
     }
 
+    /// The kernel modules that drive the disk and the buses on the way to it.
+    pub fn modules(&self) -> Vec<String> {
+        crate::drivers::on_the_way(&self.folder)
+    }
+
     /// The properties of the disk.
     pub fn about(&self) -> Block {
         let names = |folder: &str| {

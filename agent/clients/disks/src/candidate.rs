@@ -26,6 +26,7 @@ pub fn about(device: &Device, booted: bool) -> Candidate {
         optical: device.name.starts_with("sr"),
         removable: is("removable"),
         read_only: is("ro"),
+        late_driver: crate::drivers::late(device.modules()),
         signatures: seen.into_iter().flatten().map(str::to_owned).collect(),
         ..Candidate::default()
     }

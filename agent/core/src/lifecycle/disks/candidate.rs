@@ -27,6 +27,9 @@ pub struct Candidate {
     pub removable: bool,
     /// Whether the disk is read-only.
     pub read_only: bool,
+    /// A kernel module on the way to the disk that the initrd does not have.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub late_driver: Option<String>,
     /// Signatures on the disk and its partitions: `gpt`, `ext4`, `ceph_bluestore`; `data` stands for unknown bytes.
     pub signatures: BTreeSet<String>,
     /// The installation on the disk, if it has the partitions of one.

@@ -116,7 +116,16 @@ pub(crate) fn unfit(wanted: Wanted<'_>, disk: &Candidate) -> Option<String> {
     let osd = || osd().map(|number| format!("the rule osds[{number}] matches it as well"));
     let small =
         || (block.size < least).then(|| format!("it is smaller than the required {least} bytes"));
-    never.map(str::to_owned).or_else(|| rule.mismatch(block)).or_else(osd).or_else(small)
+    let late = || {
+        let driver = disk.late_driver.as_ref()?;
+        Some(format!("a node cannot boot from it: the initrd lacks the driver {driver}"))
+    };
+    never
+        .map(str::to_owned)
+        .or_else(|| rule.mismatch(block))
+        .or_else(osd)
+        .or_else(small)
+        .or_else(late)
 }
 
 /// Why a rule does not match a disk, whatever the disk is for; `None`: it matches. `name`: the
