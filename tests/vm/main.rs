@@ -10,6 +10,7 @@ mod checkers; // checks every generated file with the service that reads it
 mod cuts; // power cuts during an installation
 mod disc; // an installation disc that stays in its drive
 mod discover; // new servers become a cluster
+mod drivers; // a node with a SAS adapter, a USB network card and the watchdog of a BMC
 mod encrypted; // encrypted OSDs, one of them on the system disk
 mod encrypted_var; // /var with LUKS and a TPM
 mod faults; // the fault matrix of upgrades

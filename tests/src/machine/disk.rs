@@ -36,6 +36,8 @@ pub enum Bus {
     Nvme,
     /// AHCI: `sda`.
     Sata,
+    /// An LSI SAS1068 adapter of its own, which the firmware has no driver for: `sda`.
+    Sas,
     /// A USB stick, which reports itself as removable.
     Usb,
     /// An optical drive on AHCI; the content is the disc.
@@ -154,6 +156,9 @@ impl Disk {
             Bus::Nvme => format!("nvme,{sizes}"),
             // One disk per port; there are six ports.
             Bus::Sata => format!("ide-hd,bus=ide.{number}"),
+            Bus::Sas => {
+                format!("mptsas1068,id=sas{number} -device scsi-hd,bus=sas{number}.0,{sizes}")
+            }
             Bus::Usb => format!("usb-storage,bus=usb.0,removable=on,{sizes}"),
             Bus::Optical => format!("ide-cd,bus=ide.{number}"),
         };

@@ -68,6 +68,8 @@ pub struct Spec {
     pub serial_port: &'static str,
     /// Properties for all devices of a kind (QEMU's `-global`), such as `nvme.smart_critical_warning=4`.
     pub globals: Vec<&'static str>,
+    /// One more argument for the kernel. It has no effect with Secure Boot or an IOMMU.
+    pub kernel_argument: Option<&'static str>,
     /// Drop-ins for systemd's units, passed as credentials through SMBIOS: unit and text.
     pub drop_ins: Vec<(&'static str, &'static str)>,
 }
@@ -93,6 +95,7 @@ impl Spec {
             firmware: vec![],
             serial_port: "stdio",
             globals: vec![],
+            kernel_argument: None,
             drop_ins: vec![],
         }
     }
@@ -260,9 +263,11 @@ impl Hardware {
         }
         add(&format!("-smbios type=1,serial={} -uuid {UUID}", spec.name));
         add(&format!("-qmp unix:{},server=on,wait=off", at("qmp")));
-        if let Ok(more) = env::var("TRILITH_KERNEL_ARGUMENTS") {
-            // More kernel arguments for debugging, such as `systemd.journald.forward_to_console`.
-            let text = format!("io.systemd.stub.kernel-cmdline-extra={more}");
+        // The variable is for debugging, with arguments such as `systemd.journald.forward_to_console`.
+        let more = env::var("TRILITH_KERNEL_ARGUMENTS").ok();
+        let more = more.as_deref().into_iter().chain(spec.kernel_argument).collect::<Vec<_>>();
+        if !more.is_empty() {
+            let text = format!("io.systemd.stub.kernel-cmdline-extra={}", more.join(" "));
             fs::write(self.folder().join("cmdline"), text)?;
             add(&format!("-smbios type=11,path={}", at("cmdline")));
         }

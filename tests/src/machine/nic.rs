@@ -22,6 +22,8 @@ pub enum Place {
     Slot,
     /// In a slot of its own, as an Intel 82576 with seven virtual functions instead of a virtio NIC.
     Sriov,
+    /// On a USB port, as a CDC Ethernet adapter instead of a virtio NIC.
+    Usb,
     /// On the bus with this number, as this function of device 0: `0000:3b:00.1`.
     Path {
         /// The bus.
@@ -54,6 +56,13 @@ pub(super) fn arguments(nics: &[Nic]) -> String {
             Place::Slot | Place::Sriov => {
                 add(&super::slot(number));
                 format!("slot{number}")
+            }
+            Place::Usb => {
+                let mac = &nic.mac;
+                add(&format!(
+                    "-device usb-net,id=nic{number},netdev=net{number},mac={mac},bus=usb.0"
+                ));
+                continue;
             }
             Place::Path { bus, function } => {
                 if buses.insert(bus) {
