@@ -327,8 +327,8 @@ impl Keeper {
         }
         match request {
             Request::Renew { round } => {
-                let fences = self.orders.as_ref().map(|it| &it.fenced).or(self.stored.as_ref());
-                let boot = fences.map(|fences| fences.get(&from.node));
+                let known = self.orders.as_ref().map(|it| &it.fenced).or(self.stored.as_ref());
+                let boot = known.map(|known| known.get(&from.node));
                 let fenced = boot.flatten() == Some(&from.boot);
                 let granted = boot.is_some() && !fenced;
                 self.book.note_request(from, (granted, agrees), now);

@@ -140,12 +140,8 @@ async fn session(
         node.requests.keepers = keepers::read(settings, &cache);
         stopping::advise(settings, &cache, &records);
         let period = if node.is_moving(&records) { MOVES } else { PERIOD };
-        requests.send_if_modified(|last| {
-            let now = Some(node.requests.clone());
-            let changed = *last != now;
-            *last = now;
-            changed
-        });
+        let now = Some(node.requests.clone());
+        requests.send_if_modified(|last| std::mem::replace(last, now) != *last);
         if let Some(lead) = &mut lead
             && !cache.has_gap()?
             && let Err(error) = lead.round(&store, &cache, records).await
