@@ -317,12 +317,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_program_without_output_continues_while_it_reads() {
+        use futures_util::FutureExt as _;
         for (per_second, ends) in [(1 << 20, true), (100, false)] {
             let ((program, output), begin) = (tokio::io::duplex(64), tokio::time::Instant::now());
-            tokio::spawn(async move {
-                tokio::time::sleep(UPLOAD * 5).await;
-                drop(program);
-            });
+            tokio::spawn(tokio::time::sleep(UPLOAD * 5).map(|()| drop(program)));
             let received = || begin.elapsed().as_secs() * per_second;
             assert_eq!(read_all(QEMU_IMG, output, UPLOAD, received).await.is_ok(), ends);
         }

@@ -63,16 +63,18 @@ fn rolling_back(percent: u8) -> Records {
     records
 }
 
+async fn roll_back_slowly(percents: [u8; 6], publish: impl Fn(Records)) {
+    for next in percents.map(rolling_back).into_iter().chain([records(&json!({}))]) {
+        tokio::time::sleep(Duration::from_mins(40)).await;
+        publish(next);
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_backup_waits_for_a_rollback_as_long_as_it_makes_progress() {
     for (percents, ends) in [([1, 2, 3, 4, 5, 6], true), ([1, 0, 1, 0, 1, 0], false)] {
         let (ids, (sender, handle)) = ([id()], Handle::changing(rolling_back(0)));
-        let roll_back = async {
-            for next in percents.map(rolling_back).into_iter().chain([records(&json!({}))]) {
-                tokio::time::sleep(Duration::from_mins(40)).await;
-                sender.send(Ok(Arc::new(next))).unwrap();
-            }
-        };
+        let roll_back = roll_back_slowly(percents, |next| sender.send(Ok(Arc::new(next))).unwrap());
         let (has_ended, ()) = tokio::join!(busy::wait(&handle, &ids, |_| true), roll_back);
         assert_eq!(has_ended, ends);
     }

@@ -274,12 +274,11 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_removal_is_awaited_as_long_as_it_has_no_problem() {
+        use futures_util::FutureExt as _;
         for problem in [None, Some("Ceph does not answer")] {
             let (sender, records) = Handle::changing(removing(problem));
-            let remove = async {
-                tokio::time::sleep(Duration::from_hours(5)).await;
-                sender.send(Ok(Arc::default())).unwrap();
-            };
+            let later = tokio::time::sleep(Duration::from_hours(5));
+            let remove = later.map(|()| sender.send(Ok(Arc::default())).unwrap());
             let (done, ()) = tokio::join!(removed(&records, "data"), remove);
             assert_eq!(done.is_ok(), problem.is_none());
         }
