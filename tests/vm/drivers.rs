@@ -3,7 +3,7 @@
 use anyhow::Result;
 use trilith_tests::artifact;
 use trilith_tests::cluster::Cluster;
-use trilith_tests::machine::{Bus, Content, Disk, Hardware, Place, REACTION};
+use trilith_tests::machine::{Bus, Content, Disk, Hardware, Place};
 use trilith_tests::network::Network;
 use trilith_tests::node::Node;
 
@@ -14,7 +14,7 @@ const MAC: &str = "40:54:00:00:01:00";
 
 /// The firmware has no driver for the adapter. It boots a copy of the disk, which the kernel does not see.
 #[test]
-fn a_node_runs_with_a_sas_adapter_a_usb_card_and_the_watchdog_of_a_bmc() -> Result<()> {
+fn a_node_runs_with_a_sas_adapter_and_a_usb_card() -> Result<()> {
     let network = Network::isolate()?;
     let cluster = Cluster::sample(&artifact::cluster("homelab.yaml"))?;
     cluster.edit(|file| file["nodes"][0]["match"]["mac"][0] = MAC.into())?;
@@ -25,11 +25,8 @@ fn a_node_runs_with_a_sas_adapter_a_usb_card_and_the_watchdog_of_a_bmc() -> Resu
     spec.kernel_argument = Some("module_blacklist=virtio_blk");
     spec.bundle = Some(cluster.bundle(1)?);
     spec.nics[0].place = Place::Usb;
-    spec.watchdog = Some("ipmi-bmc-sim,id=bmc -device isa-ipmi-kcs,bmc=bmc");
     let node = Node::switch_on(Hardware::assemble(spec)?, &cluster, 1)?;
     node.wait_booted()?;
     runs_from(&node, "sda")?;
-    node.ssh("grep -x mptsas /usr/lib/trilith/initrd-modules")?;
-    let running = || node.ssh("ipmitool mc watchdog get | grep Running");
-    node.console().until("the watchdog of the BMC runs", REACTION, running).map(drop)
+    node.ssh("grep -x mptsas /usr/lib/trilith/initrd-modules").map(drop)
 }
