@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
 use tokio::time::timeout;
-use trilith_core::lifecycle::disks::{Block, is_virtual};
+use trilith_core::lifecycle::disks::is_virtual;
 use trilith_core::node::diagnosis::disks::{Disk, Health, Partition, has_smart, health};
 
 use super::{Disks, FileError, Places, Udev, files, text};
@@ -32,16 +32,11 @@ pub(crate) async fn diagnose() -> Result<Vec<Disk>, FileError> {
         signature: places.signature(&name),
         partitions: places.partitions(&name),
         osd: observed.usage(&name),
-        health: health.remove(&name).or_else(|| is_expected(&name, &block).then(Health::default)),
+        health: health.remove(&name).and_then(|it| it.or(has_smart(&block).then(Health::default))),
         name,
         block,
     };
     Ok(real.map(disk).collect())
-}
-
-/// Whether missing SMART data is a fault. A container sees the disks of its host in `/sys`, but has no devices for them.
-fn is_expected(name: &str, block: &Block) -> bool {
-    has_smart(block) && Path::new("/dev").join(name).exists()
 }
 
 impl Places {
@@ -75,10 +70,18 @@ impl Places {
     }
 }
 
-/// The SMART health of the disks; empty if the service does not run or does not answer in time.
-async fn ask(socket: &Path) -> BTreeMap<String, Health> {
-    let text = talk(socket, "").await.unwrap_or_default();
-    text.lines().filter_map(health).filter_map(|(name, health)| Some((name, health?))).collect()
+/// The disks that were asked for their SMART health, with their answers. A disk that hangs leaves out itself and the later ones.
+async fn ask(socket: &Path) -> BTreeMap<String, Option<Health>> {
+    let mut all = BTreeMap::new();
+    let read = async {
+        let mut lines = BufReader::new(UnixStream::connect(socket).await?).lines();
+        while let Some(line) = lines.next_line().await? {
+            all.extend(health(&line));
+        }
+        std::io::Result::Ok(())
+    };
+    drop(timeout(LIMIT, read).await);
+    all
 }
 
 /// Sends a text to a service, and returns its answer; `None` if it does not run or does not answer in time.
