@@ -52,7 +52,7 @@ pub struct Content {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Partition {
-    /// The partition type.
+    /// The partition type; empty if only the kernel has the partition.
     pub kind: String,
     /// The label in the partition table.
     pub label: String,
@@ -78,6 +78,11 @@ impl Content {
         };
         if self.partitions.iter().any(is_osd) {
             return Some("it has an OSD of this cluster, or the metadata of one");
+        }
+        if self.partitions.iter().any(|it| it.kind.is_empty()) {
+            return Some(
+                "its partition table cannot be read, or lacks partitions that the kernel has; if nobody needs them, run `wipefs --all` on it",
+            );
         }
         self.partitions.iter().any(is_var).then_some(
             "it has the /var of a node; if no node needs it, erase its partition table with `wipefs --all`",

@@ -188,7 +188,8 @@ mod tests {
     fn metadata_overwrites_foreign_partitions_but_no_var() {
         let with = |label: &str| {
             let mut disk = Fast { overwrite: true, ..blank(9) };
-            disk.content.partitions.push(Partition { label: label.into(), ..Partition::default() });
+            let (kind, label) = ("0x83".into(), label.into());
+            disk.content.partitions.push(Partition { kind, label, ..Partition::default() });
             disk.room(&request(1), "a", &[])
         };
         assert!(with("zfs-1").unwrap().erase);

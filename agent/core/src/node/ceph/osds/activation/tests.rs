@@ -34,14 +34,19 @@ fn partitions_are_erased_only_on_request_and_never_those_of_the_cluster() {
         let facts = Facts { label: None, content: Some(content), map: Some(vec![known.clone()]) };
         matches!(decide(&request, &facts), Decision::Make(Making { erase: true, .. }))
     };
-    let labelled = |label: &str| Partition { label: label.into(), ..Partition::default() };
+    let labelled = |label: &str| Partition {
+        kind: "0x83".into(),
+        label: label.into(),
+        ..Partition::default()
+    };
     assert!(erases(true, labelled(OTHER)));
     assert!(!erases(false, labelled(OTHER)));
     for label in [OWN, "trilith-var", "trilith-kept-var"] {
         assert!(!erases(true, labelled(label)), "{label}");
     }
     assert!(!erases(true, Partition { kind: MIRROR_TYPE.into(), ..Partition::default() }));
-    assert!(!erases(true, Partition { uuids: [uuid.clone()].into(), ..Partition::default() }));
+    assert!(!erases(true, Partition { uuids: [uuid.clone()].into(), ..labelled(OTHER) }));
+    assert!(!erases(true, Partition::default()), "its content is unknown");
 }
 
 const OWN: &str = "6b1e1c5e-7c31-4c4f-9f0a-0d5a3c7d9a11";
