@@ -50,6 +50,7 @@ pub(crate) async fn run(monitor: &Monitor) {
             let found = spawn_blocking(|| (guests::qemus(root), Some(guests::ports(root)))).await?;
             let vitals = &mut monitor.state().vitals;
             (vitals.qemus, vitals.ports) = found;
+            vitals.has_upstream_ports = true;
             vitals.drain_reported = guests::drain_reported(root);
             Ok(Samples::default())
         }),

@@ -69,6 +69,8 @@ pub struct Vitals {
     pub qemus: BTreeMap<String, bool>,
     /// The cards of VMs that are connected to a bridge or to the upstream link; `None`: they were not measured.
     pub ports: Option<BTreeSet<MacAddr>>,
+    /// Whether [`Self::ports`] includes the upstream link. Earlier releases leave it out.
+    pub has_upstream_ports: bool,
     /// When its drain program has last reported, by its own clock. During a move it does so for each GiB and each per cent.
     pub drain_reported: Option<i64>,
     /// The space for VMs in Ceph, from the node with the leading Ceph monitor.

@@ -14,7 +14,7 @@ use crate::node::vms::definition::macs;
 use crate::node::vms::orders::Vms;
 use crate::types::names::{MacAddr, NodeId, NodeName, VmName};
 use crate::types::subject::Subject as _;
-use crate::types::vms::{Power, RunState, Seen};
+use crate::types::vms::{Power, RunState, Seen, UPSTREAM};
 
 /// The QEMU that the record of a VM permits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,21 +26,26 @@ pub struct Expected {
     to: Option<NodeId>,
     /// Whether the QEMU must exist.
     is_on: bool,
-    /// The cards that must be connected to a bridge, or to the upstream link.
+    /// The cards that must be connected to a bridge.
     ports: BTreeSet<MacAddr>,
+    /// The cards that must be connected to the upstream link.
+    #[serde(default)]
+    upstream: BTreeSet<MacAddr>,
 }
 
 impl Expected {
     /// Derives it from the record.
     pub fn of(vm: &Vm) -> Self {
         let cards = vm.spec.nics.iter().zip(macs(&vm.id, &vm.spec));
-        let cards = cards.filter(|(nic, _)| nic.sriov.is_none());
+        let (upstream, ports): (Vec<_>, Vec<_>) =
+            cards.filter(|(nic, _)| nic.sriov.is_none()).partition(|it| it.0.network == UPSTREAM);
         Self {
             name: vm.name.clone(),
             start: vm.place.start.as_ref().map(|it| (vm.place.node, it.number)),
             to: vm.open_move().map(|it| it.to),
             is_on: vm.power == Power::On && vm.volumes != Volumes::Deleted,
-            ports: cards.map(|(_, mac)| mac).collect(),
+            ports: ports.into_iter().map(|(_, mac)| mac).collect(),
+            upstream: upstream.into_iter().map(|(_, mac)| mac).collect(),
         }
     }
 }
@@ -159,7 +164,9 @@ fn lacking(
     // restart.
     let seen = all.iter().find(|it| it.node == node && it.runs())?.seen;
     seen.filter(|it| it.live.done.error.is_none() && !it.live.done.control.suspended)?;
-    let port = vm.ports.difference(vitals?.ports.as_ref()?).next()?;
+    let (found, has_upstream) = (vitals?.ports.as_ref()?, vitals?.has_upstream_ports);
+    let upstream = vm.upstream.iter().filter(|_| has_upstream);
+    let port = vm.ports.iter().chain(upstream).find(|it| !found.contains(it))?;
     Some(
         new(format!("has no network: its port {port} is not connected on {host}"))
             .lasting("port", 0),

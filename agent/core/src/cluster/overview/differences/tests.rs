@@ -178,6 +178,8 @@ fn an_upstream_card_needs_its_interface_unless_the_vm_is_suspended() {
     let mut it = Cluster::new();
     it.vm.spec.nics = vec![Nic::new(UPSTREAM)];
     it.vitals(1).ports = Some(BTreeSet::new());
+    it.shows(WAIT, WELL);
+    it.vitals(1).has_upstream_ports = true;
     it.shows(WAIT, "is not connected on n1");
     it.vm.control.suspended = true;
     it.has(1, Some(RunState::Paused));
