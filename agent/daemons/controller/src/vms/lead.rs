@@ -42,6 +42,8 @@ pub(super) struct Lead {
     access: Vec<Access>,
     /// Whether this session holds the lock.
     holds: bool,
+    /// The lock that this session has replaced, by its creation. The copy of the records may still have it.
+    replaced: Option<i64>,
     /// When this node may take the lock again.
     rests: Option<Instant>,
     work: Work,
@@ -78,6 +80,7 @@ impl Lead {
             nodes: Arc::new(settings.nodes.clone()),
             access: tree::access(accounts),
             holds: false,
+            replaced: None,
             rests: None,
             work: Work::default(),
             removals: Removals::default(),
@@ -166,7 +169,8 @@ impl Lead {
         let path = lock();
         let holder = cache.get::<NodeId>(&path)?;
         let other = holder.as_ref().map(|it| it.value).filter(|it| *it != self.me);
-        if self.holds && other.is_some_and(|other| !unfit.contains(&other)) {
+        let created = holder.as_ref().map(|it| it.created);
+        if self.holds && other.is_some() && created != self.replaced {
             self.stop();
         }
         if self.holds || self.is_resting() {
@@ -182,7 +186,7 @@ impl Lead {
         match store.change(former.into_iter().chain([take]).collect()).await {
             Ok(()) => {
                 info!("this node decides for all VMs");
-                self.holds = true;
+                (self.holds, self.replaced) = (true, created);
                 // Then the copy has all changes of the former holder before it has the new lock.
                 store.sync(TREE).await?;
             }
