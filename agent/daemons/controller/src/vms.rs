@@ -128,7 +128,8 @@ async fn session(
         let seen = agent.state();
         let keeper = leases.update(&cache, &records.vms, seen.as_ref());
         node.upstream = gateway::report(*contact.borrow_and_update(), settings.node, &cache);
-        let is_mute = seen.is_none() && agent.age() >= settings.availability.fence_after.as_duration();
+        let is_mute =
+            seen.is_none() && agent.age() >= settings.availability.fence_after.as_duration();
         let mut updated = node.update(&store, &cache, &records, (seen, keeper)).await;
         if is_mute {
             updated = updated.and(node.report_boot(&store, &cache).await);

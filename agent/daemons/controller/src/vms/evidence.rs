@@ -117,11 +117,15 @@ async fn until_off(
 ) -> (Boot, Device) {
     let (mut pauses, mut since) = (Backoff::new(POWER.0, POWER.1), None);
     loop {
-        let is_off = async {
+        let ask = || async {
             let _turn = TURNS.acquire().await;
             Switch::open(device, (boot.0, &entry), &all).await?.is_off().await
         };
-        let is_off = is_off.await.ok();
+        let mut is_off = ask().await.ok();
+        // One lost answer is no sign of a power failure.
+        if is_off.is_none() && since.is_some() {
+            is_off = ask().await.ok();
+        }
         since = (is_off == Some(false)).then(|| since.unwrap_or_else(Instant::now));
         on.send_replace(since.map_or(Duration::ZERO, |it| it.elapsed()));
         if is_off == Some(true) {

@@ -101,7 +101,8 @@ fn suspects(vm: &Vm, view: &View, is_lost: bool, restarted: bool) -> BTreeSet<No
     if view.has_old_nodes() {
         // Older releases record no targets, so a rollout may have moved it to any node.
         nodes.extend(vm.open_move().map(|moving| moving.to));
-        nodes.extend(others.filter(|id| is_lost && may_host(view, **id)));
+        let may_have_moved = is_lost && vm.spec.devices.is_empty();
+        nodes.extend(others.filter(|id| may_have_moved && may_host(view, **id)));
     } else if is_lost && !restarted && nodes.is_empty() {
         // A person has moved it with `virsh`.
         nodes.extend(others.filter(|id| view.is_alive(**id)));

@@ -39,7 +39,8 @@ impl Prospects {
             let is_there = |vm: &Vm| vm.place.node == *id && vm.place.start.is_some();
             let mut others = view.clone();
             others.vms.retain(|_, vm| vm.place.node != *id);
-            // A VM may have moved there.
+            // A VM may have moved there. A guess is no reason to cut the power of a fenced node.
+            others.vms.retain(|_, vm| !fenced.contains(id) || vm.targets.nodes.contains(id));
             let is_target = others.awaited().contains(id);
             let plan = reserve(&mut vms, &[*id].into(), nodes, &frees);
             // After the fence only the power is left to cut, which is too much for a VM that should be off.

@@ -168,6 +168,16 @@ fn beside_an_older_release_a_fence_ends_only_the_vms_that_need_a_lease() {
 }
 
 #[test]
+fn beside_an_older_release_a_vm_with_a_device_of_its_node_waits_for_no_other() {
+    let (mut site, mut vm) = (Site::new(), started(Power::On));
+    vm.spec.devices = serde_yaml::from_str("[gpu]").unwrap();
+    site.store(vm);
+    site.report(3).format = EIGHTH;
+    site.restart();
+    assert_eq!(site.settle().place.starts, 4);
+}
+
+#[test]
 fn the_record_does_not_alternate_between_two_silent_nodes() {
     let mut site = Site::moving();
     site.sees(2, RunState::Running);
