@@ -1,6 +1,6 @@
 //! Tests bonds and VLANs, including NICs that are unplugged and plugged in again.
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use trilith_core::types::status::State;
 use trilith_tests::artifact;
 use trilith_tests::cluster::Cluster;
@@ -12,17 +12,14 @@ use trilith_tests::node::Node;
 fn bonds_and_vlans_converge_and_heal() -> Result<()> {
     let network = Network::isolate()?;
     let cluster = Cluster::sample(&artifact::cluster("bonds.yaml"))?;
-    cluster.edit(|file| file["nodes"][0]["links"]["port0"]["card"]["tso"] = false.into())?;
     let mut node = Node::boot(&network, &cluster, 1)?;
     node.wait_booted()?;
     node.ping_all()?;
-    only_one_card_has_tso(&node)?;
 
     // Each port of the bond is tested, so one of them is the active port.
     for port in [0, 1] {
         a_pulled_nic_is_named_and_taken_back(&mut node, port)?;
     }
-    only_one_card_has_tso(&node)?;
     for port in [0, 1] {
         node.machine().set_cable(port, false)?;
         everything_answers(&node)?;
@@ -30,14 +27,6 @@ fn bonds_and_vlans_converge_and_heal() -> Result<()> {
         node.wait_converged()?;
         everything_answers(&node)?;
     }
-    Ok(())
-}
-
-fn only_one_card_has_tso(node: &Node<'_>) -> Result<()> {
-    let found = node
-        .ssh("for port in $(cat /sys/class/net/bond0/bonding/slaves); do ethtool -k $port; done")?;
-    let count = |state| found.matches(&format!("tcp-segmentation-offload: {state}")).count();
-    ensure!((count("on"), count("off")) == (1, 1), "{found}");
     Ok(())
 }
 

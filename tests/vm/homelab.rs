@@ -38,20 +38,7 @@ fn a_node_recovers_from_kill_reload_and_corruption() -> Result<()> {
     an_esp_is_written_on_fat(&node)?;
     a_changed_bundle_is_taken_up(&node, &cluster)?;
     the_console_shows_the_node(&mut node)?;
-    a_clock_behind_the_saved_time_is_stepped(&node)?;
     a_corrupted_block_reboots_the_machine(&mut node)
-}
-
-/// The service starts as after a boot with a dead battery. Containers cannot show this, because they share the host's clock.
-fn a_clock_behind_the_saved_time_is_stepped(node: &Node<'_>) -> Result<()> {
-    let now = || Ok::<u64, anyhow::Error>(node.ssh("date +%s")?.trim().parse()?);
-    let saved = now()? + 86_400;
-    node.ssh(&format!(
-        "systemctl stop trilith-clock && rm /run/trilith-clock/clock.json && \
-         echo '{{\"passed\":{saved}}}' >/var/lib/trilith-clock/time.json && systemctl start trilith-clock"
-    ))?;
-    ensure!(now()? >= saved, "{}", node.ssh("journalctl --unit trilith-clock")?);
-    Ok(())
 }
 
 fn nothing_has_failed(node: &Node<'_>) -> Result<()> {

@@ -11,6 +11,9 @@ use trilith_tests::machine::{BOOT, Bus, Disk, Hardware, REACTION};
 use trilith_tests::network::Network;
 use trilith_tests::node::Node;
 
+use crate::clock::a_clock_behind_the_saved_time_is_stepped;
+use crate::nested::the_power_button_gives_a_vm_its_time;
+
 /// The serial number of the disk that the cluster file selects.
 pub(crate) const TARGET: &str = "TARGET";
 /// The size of a disk that is large enough for an installation, in GiB.
@@ -29,6 +32,7 @@ pub(crate) fn cluster() -> Result<Cluster> {
 fn a_stick_installs_only_the_selected_disk() -> Result<()> {
     let network = Network::isolate()?;
     let cluster = cluster()?;
+    cluster.edit(|file| file["nodes"][0]["links"]["lan"]["card"]["gro"] = false.into())?;
     let mut target = Disk::empty(TARGET, Bus::Nvme, SIZE);
     target.sector = 4096;
     let mut spec = Node::spec(&network, &cluster, 1)?;
@@ -53,7 +57,7 @@ fn a_stick_installs_only_the_selected_disk() -> Result<()> {
     hardware.pull("MEDIUM")?;
     hardware.spec.disks.push(Disk::of(artifact::image()?));
     let start = Instant::now();
-    let node = Node::switch_on(hardware, &cluster, 1)?;
+    let mut node = Node::switch_on(hardware, &cluster, 1)?;
     node.wait_booted()?;
     eprintln!("without the stick: converged {:.0} s after power-on", start.elapsed().as_secs_f64());
     runs_from(&node, "nvme0n1")?;
@@ -65,7 +69,21 @@ fn a_stick_installs_only_the_selected_disk() -> Result<()> {
     )?;
     the_firmware_starts_it_four_times(&node)?;
     eprintln!("removed boot entries are restored");
-    node.ping_all()
+    node.ping_all()?;
+    what_containers_cannot_show_works(&mut node)
+}
+
+/// Checks the settings of a card, a step of the clock and the power button. They share this boot, which takes minutes.
+fn what_containers_cannot_show_works(node: &mut Node<'_>) -> Result<()> {
+    let features = node
+        .ssh("for it in /sys/class/net/*/device; do ethtool -k $(basename $(dirname $it)); done")?;
+    ensure!(features.contains("generic-receive-offload: off"), "{features}");
+    a_clock_behind_the_saved_time_is_stepped(node)?;
+    // The node has no quorum, so this VM has no record.
+    let definition = "<domain type='qemu'><name>two</name><memory unit='MiB'>16</memory><os><type>hvm</type></os></domain>";
+    let create = format!("echo \"{definition}\" >/run/two.xml && virsh create /run/two.xml");
+    node.console().until("a VM runs", REACTION, || node.ssh(&create))?;
+    the_power_button_gives_a_vm_its_time(node)
 }
 
 /// Waits until the installation is complete and the VM reboots.

@@ -7,6 +7,7 @@ mod arm64; // the image for arm64 (ci/arm64)
 mod bonds; // bonds and VLANs, NICs unplugged and plugged in
 mod bundles; // bundles of other nodes, or changed ones, on a medium
 mod checkers; // checks every generated file with the service that reads it
+mod clock; // a step of the clock
 mod cuts; // power cuts during an installation
 mod disc; // an installation disc that stays in its drive
 mod discover; // new servers become a cluster

@@ -77,7 +77,7 @@ fn a_vm_is_confined_and_limited_and_has_a_device_of_its_node() -> Result<()> {
 }
 
 /// Unlike in a container, QEMU has a scope of its own, which systemd must not stop first. This VM ignores the request.
-fn the_power_button_gives_a_vm_its_time(node: &mut Node<'_>) -> Result<()> {
+pub(crate) fn the_power_button_gives_a_vm_its_time(node: &mut Node<'_>) -> Result<()> {
     node.machine().qmp().command("system_powerdown", &serde_json::json!({}))?;
     let asked = "journalctl --boot --unit trilith-shutdown --grep 'asking two'";
     node.console().until("the VM is asked to shut down", SLOW, || node.ssh(asked))?;
