@@ -18,7 +18,7 @@ pub struct Disk {
     pub bus: Bus,
     /// The content when the VM is switched on for the first time.
     pub content: Content,
-    /// The logical sector size in bytes, 512 or 4096. SATA and optical drives have their own.
+    /// The logical sector size in bytes, 512 or 4096. SATA disks, SD cards and optical drives have their own.
     pub sector: u32,
     /// The position in the boot order, from 0, which the firmware applies at each start. If any disk has a position,
     /// the firmware removes the boot entries of disks without one (OVMF, `PruneBootVariables`).
@@ -38,6 +38,11 @@ pub enum Bus {
     Sata,
     /// An LSI SAS1068 adapter of its own, which the firmware has no driver for: `sda`.
     Sas,
+    /// A `MegaRAID` SAS 1078 controller of its own, which the firmware has no driver for: `sda`.
+    Megaraid,
+    /// An SD card on a controller of its own, which the firmware has no driver for: `mmcblk0`. Its size must be a power
+    /// of two, and it reports QEMU's serial number instead of its own.
+    Sd,
     /// A USB stick, which reports itself as removable.
     Usb,
     /// An optical drive on AHCI; the content is the disc.
@@ -159,13 +164,18 @@ impl Disk {
             Bus::Sas => {
                 format!("mptsas1068,id=sas{number} -device scsi-hd,bus=sas{number}.0,{sizes}")
             }
+            Bus::Megaraid => {
+                format!("megasas,id=raid{number} -device scsi-hd,bus=raid{number}.0,{sizes}")
+            }
+            Bus::Sd => "sdhci-pci,sd-spec-version=3 -device sd-card".to_owned(),
             Bus::Usb => format!("usb-storage,bus=usb.0,removable=on,{sizes}"),
             Bus::Optical => format!("ide-cd,bus=ide.{number}"),
         };
+        let serial = if self.bus == Bus::Sd { String::new() } else { format!(",serial={serial}") };
         let place = self.place.map(|it| format!(",bootindex={it}")).unwrap_or_default();
         format!(
             "-drive if=none,id=drive{number}{media},{kind},file={file} \
-             -device {device},id=disk{number},drive=drive{number},serial={serial}{place}"
+             -device {device},id=disk{number},drive=drive{number}{serial}{place}"
         )
     }
 }

@@ -38,6 +38,8 @@ pub struct Spec {
     /// Disks, sticks and discs. The firmware detects them and remembers them. Unless a boot order is set, it boots
     /// removable ones first, and the network if no disk boots.
     pub disks: Vec<Disk>,
+    /// A UKI that the firmware starts instead of a boot loader (QEMU's `-kernel`), for disks that it has no driver for.
+    pub uki: Option<PathBuf>,
     /// The node bundle, passed as a systemd credential through SMBIOS.
     pub bundle: Option<String>,
     /// NICs, in the order of their slots.
@@ -64,7 +66,8 @@ pub struct Spec {
     pub slots: usize,
     /// Settings for the firmware (QEMU's `fw_cfg`): name and value.
     pub firmware: Vec<(&'static str, &'static str)>,
-    /// The serial port (QEMU's `-serial`): `stdio`, or `none`, with which the console stays empty.
+    /// The serial ports (QEMU's `-serial`), separated by blanks: `stdio`, `null stdio` for a console on the second
+    /// port, or `none`, with which the console stays empty.
     pub serial_port: &'static str,
     /// Properties for all devices of a kind (QEMU's `-global`), such as `nvme.smart_critical_warning=4`.
     pub globals: Vec<&'static str>,
@@ -81,6 +84,7 @@ impl Spec {
             name: name.into(),
             architecture: Architecture::Amd64,
             disks: vec![],
+            uki: None,
             bundle: None,
             nics: vec![],
             memory: 2048,
@@ -224,6 +228,7 @@ impl Hardware {
         for disk in &self.spec.disks {
             folders.extend(disk.outside()?.filter(|outside| !folders.contains(outside)));
         }
+        folders.extend(self.spec.uki.as_deref().and_then(Path::parent));
         let complaints = File::create(self.folder().join("stderr"))?;
         // QEMU prefers /dev/tapINDEX to the tap that it is given. That file can belong to a VM in another namespace.
         let devices =
@@ -245,7 +250,8 @@ impl Hardware {
         add(&format!("-smp {} -m {}", spec.cores, spec.memory));
         add(if spec.iommu { IOMMU } else { "" });
         add("-device virtio-rng-pci -device VGA -device qemu-xhci,id=usb");
-        add(&format!("-serial {}", spec.serial_port));
+        add(&spec.serial_port.split(' ').flat_map(|it| ["-serial ", it, " "]).collect::<String>());
+        add(&spec.uki.as_ref().map(|it| format!("-kernel {}", it.display())).unwrap_or_default());
         add(&spec.globals.iter().flat_map(|it| ["-global ", *it, " "]).collect::<String>());
         add(&firmware(spec, &at("vars.fd")));
         add(&spec
