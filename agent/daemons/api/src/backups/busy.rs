@@ -20,15 +20,17 @@ pub(super) fn is_busy(records: &Records, id: &VmId) -> bool {
     })
 }
 
-/// The percentages of the rollback and of the move of a VM.
-fn progress(records: &Records, id: &VmId) -> (Option<u8>, Option<u64>) {
-    let node = records.vms.get(id).and_then(|vm| records.nodes.get(&vm.value.place.node));
-    let moved = node.and_then(|node| node.moving.get(id)).map(|it| it.percent);
-    (records.rollbacks.get(id).copied(), moved)
+/// Whether a VM should move, and its node is copying it or a VM before it. The per cents of a busy VM repeat in each
+/// round, so they cannot show progress. The node itself ends a move that makes none.
+fn move_advances(records: &Records, id: &VmId) -> bool {
+    let vm = records.vms.get(id).map(|it| &it.value).filter(|vm| vm.open_move().is_some());
+    let node = vm.map(|vm| vm.place.node).filter(|node| records.alive.contains(node));
+    let report = node.and_then(|node| records.nodes.get(&node));
+    report.is_some_and(|report| report.moving.values().any(|it| it.failed.is_none()))
 }
 
 /// Waits until one of these VMs is no longer busy, or `goes_on` is false. Returns false if none of them makes progress.
-/// Work that begins again and again does not count as progress.
+/// A rollback that begins again and again does not count as progress.
 pub(super) async fn wait(
     records: &Handle,
     ids: &[VmId],
@@ -36,20 +38,23 @@ pub(super) async fn wait(
 ) -> bool {
     let is_over = |it: &Records| !goes_on(it) || !ids.iter().all(|id| is_busy(it, id));
     let signs = |it: &Records| -> BTreeSet<_> {
-        ids.iter().map(|id| (id.clone(), progress(it, id))).collect()
+        ids.iter().map(|id| (id.clone(), it.rollbacks.get(id).copied())).collect()
     };
-    let (mut seen, mut end) = (BTreeSet::new(), Instant::now() + STALLED);
+    let moves = |it: &Records| ids.iter().any(|id| move_advances(it, id));
+    let (mut seen, mut moved, mut end) = (BTreeSet::new(), false, Instant::now() + STALLED);
     while Instant::now() < end {
-        let has_news = |it: &Records| is_over(it) || !signs(it).is_subset(&seen);
+        let has_news =
+            |it: &Records| is_over(it) || moves(it) != moved || !signs(it).is_subset(&seen);
         records.wait(end - Instant::now(), |state| state.as_deref().is_ok_and(has_news)).await;
         let Ok(now) = records.state() else { continue };
         if is_over(&now) {
             return true;
         }
-        if !signs(&now).is_subset(&seen) {
+        if moved || moves(&now) || !signs(&now).is_subset(&seen) {
             seen.extend(signs(&now));
             end = Instant::now() + STALLED;
         }
+        moved = moves(&now);
     }
     false
 }

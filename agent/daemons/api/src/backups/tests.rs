@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use serde_json::{Value, json};
+use trilith_core::cluster::drain::Progress;
 use trilith_core::cluster::vms::Vm;
+use trilith_core::cluster::vms::moves::requested;
 use trilith_core::cluster::vms::snapshots::{Action, Snapshot, begun};
 use trilith_core::types::names::{NodeId, VmId};
 use trilith_zookeeper::Versioned;
@@ -63,20 +65,50 @@ fn rolling_back(percent: u8) -> Records {
     records
 }
 
-async fn roll_back_slowly(percents: [u8; 6], publish: impl Fn(Records)) {
-    for next in percents.map(rolling_back).into_iter().chain([records(&json!({}))]) {
-        tokio::time::sleep(Duration::from_mins(40)).await;
-        publish(next);
-    }
+/// Whether a backup waits until the VM is calm, which it is after these states. Each lasts for 40 minutes.
+async fn waits_through(mut states: Vec<Records>) -> bool {
+    let (ids, (sender, handle)) = ([id()], Handle::changing(states.remove(0)));
+    let change = async {
+        for next in states.into_iter().chain([records(&json!({}))]) {
+            tokio::time::sleep(Duration::from_mins(40)).await;
+            sender.send(Ok(Arc::new(next))).unwrap();
+        }
+    };
+    tokio::join!(busy::wait(&handle, &ids, |_| true), Box::pin(change)).0
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_backup_waits_for_a_rollback_as_long_as_it_makes_progress() {
     for (percents, ends) in [([1, 2, 3, 4, 5, 6], true), ([1, 0, 1, 0, 1, 0], false)] {
-        let (ids, (sender, handle)) = ([id()], Handle::changing(rolling_back(0)));
-        let roll_back = roll_back_slowly(percents, |next| sender.send(Ok(Arc::new(next))).unwrap());
-        let (has_ended, ()) = tokio::join!(busy::wait(&handle, &ids, |_| true), roll_back);
-        assert_eq!(has_ended, ends);
+        let states = [0].into_iter().chain(percents).map(rolling_back).collect();
+        assert_eq!(waits_through(states).await, ends);
+    }
+}
+
+/// The VM should move. Its node reports 90 % for the move of `copied`, as in each later round of a busy VM.
+fn moving(copied: Option<VmId>, is_alive: bool) -> Records {
+    let mut records = records(&json!({}));
+    let [to, from] = [1, 3].map(|id: u16| NodeId::try_from(id).unwrap());
+    let vm = &mut records.vms.get_mut(&id()).unwrap().value;
+    *vm = requested(vm, to, 7);
+    let progress = Progress { number: 7, percent: 90, failed: None };
+    records.nodes.get_mut(&from).unwrap().moving.extend(copied.map(|id| (id, progress)));
+    records.alive.retain(|id| is_alive || *id != from);
+    records
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_waits_for_a_move_as_long_as_a_live_node_copies() {
+    let other: VmId = "1d0d7e3e-6b0e-4d7b-9b43-8c2e54f8a9c2".to_owned().try_into().unwrap();
+    for (case, copied, alive, ends) in [
+        ("the percentage repeats", Some(id()), 7, true),
+        ("another VM moves first", Some(other), 7, true),
+        ("no move begins", None, 7, false),
+        ("the node falls silent", Some(id()), 3, false),
+        ("it is silent for less than an hour", Some(id()), 6, true),
+    ] {
+        let states = (0..7).map(|step| moving(copied.clone(), step < alive)).collect();
+        assert_eq!(waits_through(states).await, ends, "{case}");
     }
 }
 
