@@ -197,6 +197,23 @@ impl Handle {
         (sender, Self { state, orders: mpsc::channel(1).0 })
     }
 
+    /// Like [`Self::changing`], but each transaction succeeds without any effect. The test receives its changes.
+    #[cfg(test)]
+    pub(crate) fn recording(
+        records: Records,
+    ) -> (watch::Sender<State>, Self, mpsc::UnboundedReceiver<Change>) {
+        let (sender, state) = watch::channel(Ok(Arc::new(records)));
+        let (orders, mut received) = mpsc::channel::<Order>(1);
+        let (log, written) = mpsc::unbounded_channel();
+        tokio::spawn(async move {
+            while let Some(Order { changes, done, .. }) = received.recv().await {
+                let _ = changes.into_iter().try_for_each(|change| log.send(change).ok());
+                let _ = done.send(Ok(()));
+            }
+        });
+        (sender, Self { state, orders }, written)
+    }
+
     /// The records or the reason why there are none.
     pub(crate) fn state(&self) -> State {
         self.state.borrow().clone()

@@ -67,9 +67,13 @@ pub(crate) fn prepare(
 
 /// Removes all other bases that a volume has for a target.
 fn keep_base(pool: &Pool, name: &str, target: &BackupName, kept: &str) -> Result<()> {
-    let removed =
-        pool.remove_bases(name, |it| snapshots::target(it) == Some(target.as_str()) && it != kept);
+    let removed = pool.remove_bases(name, |it| is_outdated(it, target, kept));
     removed.with_context(|| format!("cannot remove the snapshots of earlier backups from {name}"))
+}
+
+/// Whether a snapshot is a base for this target, and not the one to keep.
+fn is_outdated(snapshot: &str, target: &BackupName, kept: &str) -> bool {
+    snapshots::target(snapshot) == Some(target.as_str()) && snapshot != kept
 }
 
 /// Copies the snapshot of a VM, and returns the added bytes.
@@ -179,5 +183,24 @@ impl Source for Frozen<'_> {
 
     fn read_base(&self, block: u64) -> Option<Vec<u8>> {
         self.base.as_ref()?.1.object(block).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_earlier_bases_of_the_same_target_are_forgotten() {
+        let [usb, other] = ["usb", "usb2"].map(|it| BackupName::try_from(it.to_owned()).unwrap());
+        let base = |target: &BackupName, job: &str| snapshots::name(target, job, "0d0d7e3e-6b0e");
+        let (old, new) = (base(&usb, "1111111111111111"), base(&usb, "2222222222222222"));
+        assert!(is_outdated(&old, &usb, &new));
+        let foreign = base(&other, "1111111111111111");
+        for stays in
+            [new.as_str(), foreign.as_str(), "replica.1111111111111111", "backup.usb.monday"]
+        {
+            assert!(!is_outdated(stays, &usb, &new), "{stays}");
+        }
     }
 }

@@ -4,16 +4,19 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use serde_json::{Value, json};
+use trilith_core::cluster::backups::jobs::{Job, Work};
 use trilith_core::cluster::drain::Progress;
 use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::moves::requested;
 use trilith_core::cluster::vms::snapshots::{Action, Snapshot, begun};
 use trilith_core::types::names::{NodeId, VmId};
-use trilith_zookeeper::Versioned;
+use trilith_zookeeper::{Change, Versioned};
 
-use super::busy;
 use super::groups::protected;
-use super::run::Stop;
+use super::run::{Run, Stop};
+use super::{busy, copy};
+use crate::api::Api;
+use crate::call::Call;
 use crate::records::{Handle, Records};
 
 fn id() -> VmId {
@@ -27,7 +30,7 @@ fn records(keeper: &Value) -> Records {
         "format": 1,
         "id": id(),
         "name": "web01",
-        "spec": {"memory": 1 << 30},
+        "spec": {"memory": 1 << 30, "disks": [{"size": 1 << 30}]},
         "power": "on",
         "place": {"node": 3, "start": {"boot": "b", "number": 1}},
         "volumes": "ready",
@@ -116,4 +119,61 @@ async fn a_backup_waits_for_a_move_as_long_as_a_live_node_copies() {
 async fn a_cancelled_backup_stops_waiting_for_a_rollback() {
     let (_sender, handle) = Handle::changing(rolling_back(0));
     assert_eq!(busy::wait(&handle, &[id()], |_| false).now_or_never(), Some(true));
+}
+
+/// A backup of the VM that the first node has begun.
+fn job() -> Job {
+    let (target, work) = ("usb".to_owned().try_into().unwrap(), Work::Backup([id()].into()));
+    let job = Job::new("1".into(), target, ("back up web01".into(), work), ("admin", 0));
+    Job { node: Some(NodeId::try_from(1_u16).unwrap()), ..job }
+}
+
+fn with_job(records: Records, value: Job) -> Records {
+    Records {
+        jobs: [("1".to_owned(), Versioned { value, version: 0, created: 17 })].into(),
+        ..records
+    }
+}
+
+/// Runs [`job`] with records that are replaced after 50 minutes. Returns its result, and each position that it has stored.
+async fn back_up(before: Records, after: Records) -> (Result<(), Stop>, Vec<Option<VmId>>) {
+    let (sender, handle, mut written) = Handle::recording(with_job(before, job()));
+    let nodes = json!({"1": {"name": "hv1", "coordinator": true, "addresses": ["10.0.0.1"]}});
+    let settings = json!({"cluster": "attic", "node": 1, "nodes": nodes, "zookeeper": []});
+    let api = Api::new(serde_json::from_value(settings).unwrap(), None, handle);
+    let run = Run { call: Call::own(&api, "admin").unwrap(), job: job() };
+    let after = Arc::new(after);
+    let change = async {
+        tokio::time::sleep(Duration::from_mins(50)).await;
+        sender.send(Ok(after)).unwrap();
+    };
+    let (done, ()) = tokio::join!(Box::pin(copy::all(&run)), change);
+    let mut positions = Vec::new();
+    while let Ok(Change::Replace { data, .. }) = written.try_recv() {
+        let job: Job = serde_json::from_slice(&data).unwrap();
+        assert_eq!(job.view.failures, 0, "{:?}", job.view.problems);
+        positions.push(job.after);
+    }
+    (done, positions)
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_position_of_a_job_stays_before_a_postponed_vm() {
+    for before in [rolling_back(0), moving(Some(id()), true)] {
+        let deleted = with_job(Records::default(), job());
+        let (done, positions) = Box::pin(back_up(before, deleted)).await;
+        assert!(done.is_ok());
+        assert_eq!(positions, [None, Some(id())]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_is_cancelled_or_taken_over_leaves_its_postponed_vm_unfinished() {
+    let cancelled = with_job(rolling_back(0), Job { is_cancelled: true, ..job() });
+    let (done, positions) = Box::pin(back_up(rolling_back(0), cancelled)).await;
+    assert!(matches!((done, &positions[..]), (Err(Stop::Cancelled), [None])));
+    let node = Some(NodeId::try_from(2_u16).unwrap());
+    let taken = with_job(rolling_back(0), Job { node, ..job() });
+    let (done, positions) = Box::pin(back_up(rolling_back(0), taken)).await;
+    assert!(matches!((done, &positions[..]), (Err(Stop::Lost(_)), [None])));
 }
