@@ -34,7 +34,7 @@ fn main() -> ExitCode {
         [] => run::run(),
         ["between", vm, from, to] => hypervisor::between(vm, from, to, false),
         ["between", vm, from, to, "steady"] => hypervisor::between(vm, from, to, true),
-        ["admit"] => admit(),
+        ["admit"] => admit_input(),
         ["leave"] => shutdown::leave(),
         ["end"] => shutdown::end(),
         _ => Err(anyhow!(
@@ -50,21 +50,37 @@ fn main() -> ExitCode {
     }
 }
 
-fn admit() -> Result<()> {
-    let definition = read_to_string(stdin())?;
-    ensure!(
-        ![MOVING, ENDING].iter().any(|mark| Path::new(mark).exists()),
-        "the new node shuts down; choose another node"
-    );
-    if let Some(part) = objection(&definition)?.filter(|_| Path::new(SWITCH).exists()) {
+fn admit_input() -> Result<()> {
+    admit(&read_to_string(stdin())?, |path| Path::new(path).exists())
+}
+
+/// Refuses a VM that must not arrive. `exists` tells whether the node has a file.
+fn admit(definition: &str, exists: impl Fn(&str) -> bool) -> Result<()> {
+    ensure!(!exists(MOVING) && !exists(ENDING), "the new node shuts down; choose another node");
+    if let Some(part) = objection(definition)?.filter(|_| exists(SWITCH)) {
         bail!(
             "the new node refuses a VM with access to its files or devices; remove this part: {part}"
         );
     }
     let known = std::fs::read(KNOWN).ok().and_then(|it| serde_json::from_slice(&it).ok());
     ensure!(
-        !is_unknown(&definition, &known.unwrap_or_default()),
+        !is_unknown(definition, &known.unwrap_or_default()),
         "the new node has not read the record of this VM; try again when `trilith status` shows that node as online"
     );
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_vm_arrives_during_any_step_of_a_shutdown() {
+        let definition = "<domain><name>web1</name></domain>";
+        admit(definition, |path| path == SWITCH).unwrap();
+        for mark in [MOVING, ENDING] {
+            let refusal = admit(definition, |path| path == mark).unwrap_err();
+            assert!(refusal.to_string().contains("shuts down"), "{mark}: {refusal}");
+        }
+    }
 }
