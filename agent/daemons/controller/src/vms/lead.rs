@@ -16,7 +16,7 @@ use trilith_core::cluster::vms::storage::jobs::Answers;
 use trilith_core::node::render::records::Accounts;
 use trilith_core::node::render::rollout::settings::{NodeEntry, Settings};
 use trilith_core::types::names::{NodeId, VmId};
-use trilith_zookeeper::{Access, Cache, Change, Store, StoreError, data};
+use trilith_zookeeper::{Access, Cache, Change, Store, StoreError, Versioned, data};
 
 use super::absences::Flags;
 use super::bmcs::Bmcs;
@@ -170,7 +170,7 @@ impl Lead {
         let holder = cache.get::<NodeId>(&path)?;
         let other = holder.as_ref().map(|it| it.value).filter(|it| *it != self.me);
         let created = holder.as_ref().map(|it| it.created);
-        if self.holds && other.is_some() && created != self.replaced {
+        if self.holds && is_taken(holder.as_ref(), self.me, self.replaced) {
             self.stop();
         }
         if self.holds || self.is_resting() {
@@ -256,6 +256,11 @@ impl Lead {
     }
 }
 
+/// Whether another node has taken the lock from this one. An older release does so although it is unfit.
+fn is_taken(holder: Option<&Versioned<NodeId>>, me: NodeId, replaced: Option<i64>) -> bool {
+    holder.is_some_and(|it| it.value != me && Some(it.created) != replaced)
+}
+
 /// The path of the lock.
 fn lock() -> String {
     format!("{TREE}/lock")
@@ -264,4 +269,20 @@ fn lock() -> String {
 /// The time in seconds since 1970-01-01 UTC.
 pub(super) fn now() -> u64 {
     trilith_clock::now()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lock_that_its_former_holder_takes_back_is_lost() {
+        let [me, old] = [1, 2].map(|id: u16| NodeId::try_from(id).unwrap());
+        let by = |value, created| Versioned { value, version: 0, created };
+        assert!(!is_taken(Some(&by(old, 10)), me, Some(10)), "the copy is behind");
+        assert!(!is_taken(Some(&by(me, 11)), me, Some(10)));
+        assert!(is_taken(Some(&by(old, 12)), me, Some(10)));
+        assert!(is_taken(Some(&by(old, 12)), me, None), "the lock was free before");
+        assert!(!is_taken(None, me, None), "the copy lacks the new lock");
+    }
 }
