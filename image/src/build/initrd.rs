@@ -74,3 +74,44 @@ pub(crate) fn drivers(
     exec::run(&mut command, &place.log("drivers"), &[])?;
     Ok(output)
 }
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use crate::golden::repository;
+
+    /// Runs the script `$0` on a layer with two drivers, and prints the archive of disks. The programs of the tools tree
+    /// are replaced: no module has dependencies, and an archive is a list of files with their contents.
+    const PACK: &str = r#"
+        put() { mkdir -p "$(dirname "$1")"; echo "${1%%/*}" > "$1"; }
+        kernel=usr/lib/modules/6/kernel
+        put layer/$kernel/drivers/ata/ahci.ko
+        put layer/$kernel/drivers/net/ethernet/igb.ko
+        put site/$kernel/drivers/ata/ahci.ko
+        put site/etc/modprobe.d/a.conf
+        put site/usr/lib/modprobe.d/b.conf
+        put site/etc/motd
+        mkdir bin output
+        ln -s /bin/true bin/modinfo
+        cpio() { xargs grep --directories=skip --with-filename ''; }
+        zstd() { cat; }
+        export -f cpio zstd
+        PATH=$PWD/bin:$PATH bash "$0" "$PWD/layer" "$PWD/output" "$PWD/site"
+        cat output/disks.cpio.zst"#;
+
+    #[test]
+    fn the_initrd_has_the_modules_of_a_site_and_their_settings() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut command = Command::new("bash");
+        command.args(["-euc", PACK]).arg(repository("overlays/drivers")).current_dir(folder.path());
+        let output = command.output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let expected = [
+            "etc/modprobe.d/a.conf:site",
+            "usr/lib/modprobe.d/b.conf:site",
+            "usr/lib/modules/6/kernel/drivers/ata/ahci.ko:site",
+        ];
+        assert_eq!(String::from_utf8_lossy(&output.stdout).lines().collect::<Vec<_>>(), expected);
+    }
+}
