@@ -207,11 +207,19 @@ pub fn overview(answers: &Answers) -> Overview {
     };
     overview.attention = attention::all(answers, &overview);
     overview.resilience = resilience::resilience(answers, &overview);
-    overview.headline = headline(&overview);
+    overview.headline = headline(&overview, running_vms(answers));
     overview
 }
 
-fn headline(Overview { attention, nodes, vms, .. }: &Overview) -> String {
+/// The number of different VMs that the nodes run. One that moves is on two nodes.
+fn running_vms(answers: &Answers) -> usize {
+    let libvirt = answers.nodes.values().filter_map(|it| it.status()?.subjects.get(Libvirt::NAME));
+    let hosts = libvirt.filter_map(|it| it.details.hosting.as_ref());
+    hosts.flat_map(|it| it.vms.keys()).collect::<BTreeSet<_>>().len()
+}
+
+/// `seen`: the number of [`running_vms`].
+fn headline(Overview { attention, nodes, vms, .. }: &Overview, seen: usize) -> String {
     let running = || nodes.iter().filter_map(|node| node.vms).map(|it| it as usize).sum();
     let restarting = match nodes.iter().filter(|node| node.state == NodeState::Restarting).count() {
         0 => String::new(),
@@ -219,7 +227,8 @@ fn headline(Overview { attention, nodes, vms, .. }: &Overview) -> String {
     };
     match attention.as_slice() {
         [] => {
-            let vms = vms.as_ref().map_or_else(running, |it| it.total);
+            // The summary of the records is some seconds older than the answers of the nodes.
+            let vms = vms.as_ref().map_or_else(running, |it| it.total.max(seen));
             format!(
                 "All well: {}{restarting}, {}",
                 counted(nodes.len(), "node"),

@@ -238,6 +238,21 @@ fn a_bundle_with_the_newest_cluster_file_is_not_older() {
 }
 
 #[test]
+fn headline_counts_a_running_vm_that_the_summary_of_the_records_lacks() {
+    let mut answers = answers("nodes: 3");
+    // The VM moves, so two nodes have it.
+    for asked in answers.nodes.values_mut().take(2) {
+        let Answer::Status { status, .. } = &mut asked.answer else { panic!("silent") };
+        let details = &mut status.subjects.get_mut(Libvirt::NAME).unwrap().details;
+        let vm = crate::types::status::hosting::Vm::default();
+        details.hosting.as_mut().unwrap().vms.insert("new".into(), vm);
+    }
+    assert_eq!(overview(&answers).headline, "All well: 3 nodes, 12 VMs");
+    answers.observed.workload = Some(Workload::default());
+    assert_eq!(overview(&answers).headline, "All well: 3 nodes, 1 VM");
+}
+
+#[test]
 fn suggested_commands_have_the_given_options() {
     let problem = Problem { object: "sdc".into(), reason: "its OSD 3 does not answer".into() };
     let problems = [("osds".to_owned(), vec![problem])].into();
