@@ -88,6 +88,7 @@ mod tests {
         kernel=usr/lib/modules/6/kernel
         put layer/$kernel/drivers/ata/ahci.ko
         put layer/$kernel/drivers/net/ethernet/igb.ko
+        put layer/usr/lib/modules/6/modules.dep
         put site/$kernel/drivers/ata/ahci.ko
         put site/etc/modprobe.d/a.conf
         put site/usr/lib/modprobe.d/b.conf
@@ -111,6 +112,7 @@ mod tests {
             "etc/modprobe.d/a.conf:site",
             "usr/lib/modprobe.d/b.conf:site",
             "usr/lib/modules/6/kernel/drivers/ata/ahci.ko:site",
+            "usr/lib/modules/6/modules.dep:layer",
         ];
         assert_eq!(String::from_utf8_lossy(&output.stdout).lines().collect::<Vec<_>>(), expected);
     }
