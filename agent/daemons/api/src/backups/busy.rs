@@ -41,20 +41,20 @@ pub(super) async fn wait(
         ids.iter().map(|id| (id.clone(), it.rollbacks.get(id).copied())).collect()
     };
     let moves = |it: &Records| ids.iter().any(|id| move_advances(it, id));
-    let (mut seen, mut moved, mut end) = (BTreeSet::new(), false, Instant::now() + STALLED);
+    let (mut seen, mut was_moving, mut end) = (BTreeSet::new(), false, Instant::now() + STALLED);
     while Instant::now() < end {
         let has_news =
-            |it: &Records| is_over(it) || moves(it) != moved || !signs(it).is_subset(&seen);
+            |it: &Records| is_over(it) || moves(it) != was_moving || !signs(it).is_subset(&seen);
         records.wait(end - Instant::now(), |state| state.as_deref().is_ok_and(has_news)).await;
         let Ok(now) = records.state() else { continue };
         if is_over(&now) {
             return true;
         }
-        if moved || moves(&now) || !signs(&now).is_subset(&seen) {
+        if was_moving || moves(&now) || !signs(&now).is_subset(&seen) {
             seen.extend(signs(&now));
             end = Instant::now() + STALLED;
         }
-        moved = moves(&now);
+        was_moving = moves(&now);
     }
     false
 }
