@@ -109,7 +109,7 @@ fn apply(cluster: &Cluster, unlocked: &mut Unlocked<'_>, options: &Options) -> R
     let change = Change::find(cluster, unlocked);
     let running = change.iter().flat_map(|change| change.present.keys().copied()).collect();
     let new = NewServers::find(&cluster.config, &running, &unlocked.admin()?)?;
-    config::print(&new.text())?;
+    config::print(&new.text(&cluster.config))?;
     let change = match change {
         // The first nodes of a cluster.
         Err(_) if !new.is_empty() => None,

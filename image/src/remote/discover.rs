@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use trilith_core::cluster::discover::{PORT, propose, table};
+use trilith_core::cluster::discover::{PORT, leftovers, propose, table};
 
 use super::node::credential;
 use crate::cluster::{Access, Cluster, ClusterFile, config, file};
@@ -73,7 +73,9 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
             file.display()
         )
     })?;
-    config::print(&(table(&found, &proposal.names).join("\n") + "\n"))?;
+    let mut lines = table(&found, &proposal.names);
+    lines.extend(leftovers::found(&found, &proposal.names));
+    config::print(&(lines.join("\n") + "\n"))?;
     if proposal.added == 0 {
         eprintln!("{} has all of them: `trilith apply` installs them", file.display());
         return Ok(Exit::Ok);

@@ -8,7 +8,6 @@ use nix::unistd;
 use trilith_core::lifecycle::disks::{System, Var};
 use trilith_core::lifecycle::install::{FOLDER, Install, Observed, Step};
 use trilith_core::lifecycle::slots::Slot;
-use trilith_core::types::problem::Problem;
 use trilith_core::types::subject::{Plan, Subject as _};
 
 use crate::boot_entries;
@@ -46,10 +45,7 @@ pub fn run() -> Result<()> {
             // systemd ends this process when the machine goes down.
             Ok(Outcome::Rebooting) => unistd::pause(),
             Ok(Outcome::GoneOn) => backoff.reset(),
-            Ok(Outcome::Refused(problems)) => {
-                teller.refused(&problems)?;
-                news.wait()?;
-            }
+            Ok(Outcome::Refused) => news.wait()?,
             Err(error) => {
                 let pause = backoff.next_pause();
                 teller.failed(&error, pause)?;
@@ -66,7 +62,7 @@ enum Outcome {
     /// All steps are done, and the disks must be observed again.
     GoneOn,
     /// Nothing can be installed until something changes.
-    Refused(Vec<Problem>),
+    Refused,
 }
 
 /// Runs one pass.
@@ -76,7 +72,8 @@ fn pass(devices: &Devices, teller: &ProgressReporter) -> Result<Outcome> {
     let observed = look::observe(devices, &request)?;
     let Plan { steps, problems } = Install::plan(&request.desired, &observed);
     if !problems.is_empty() {
-        return Ok(Outcome::Refused(problems));
+        teller.refused(&problems, &request.text)?;
+        return Ok(Outcome::Refused);
     }
     let work = Work { devices, request: &request, observed: &observed, teller };
     carry_out(&steps, |step| work.apply(step))?;

@@ -7,7 +7,7 @@
 //! address, and requests none. Its certificate is only valid for servers and has no name of a node,
 //! so no service of the cluster accepts it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv6Addr;
 
 use serde::{Deserialize, Serialize};
@@ -23,6 +23,7 @@ use crate::types::machine_marks::is_example_mac;
 use crate::types::names::{EndorsementKey, IfName, MacAddr};
 
 mod disks; // the disk rules of a new node
+pub mod leftovers; // data of other systems on the disks
 mod links; // the NICs of a new node
 mod proposal; // the cluster file with a node for each server
 pub(crate) mod sections; // the top-level keys of a cluster file, as text
@@ -48,7 +49,7 @@ pub const ANSWER: &[u8] = b"trilith server 1";
 /// Path of the API: `GET` returns the [`Server`].
 pub const SERVER: &str = "/v1/server";
 /// Path of the API: `POST` takes the text of a node bundle as a JSON string, with an admin
-/// certificate.
+/// certificate. The answer is the node's status; that of older images is empty.
 pub const BUNDLE: &str = "/v1/server/bundle";
 
 /// Name of the file on the boot medium with the key of such a server.
@@ -74,6 +75,11 @@ pub struct Server {
     pub cards: Vec<Card>,
     /// Its disks.
     pub disks: Vec<Disk>,
+    /// The disks that a node cannot boot from, by the kernel's name, each with the driver that the initrd lacks. Older
+    /// images report none.
+    pub late_drivers: BTreeMap<String, String>,
+    /// Whether it accepts another node bundle after a refused installation. Older images do not.
+    pub takes_corrections: bool,
 }
 
 /// A network card.

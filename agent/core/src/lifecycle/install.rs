@@ -22,6 +22,7 @@ use crate::types::problem::problem;
 use crate::types::subject::{OnFailure, Plan, Subject};
 
 mod choose; // selection of the disk
+pub mod progress; // the meaning of the installer's reports
 #[cfg(test)]
 mod tests;
 

@@ -1,5 +1,5 @@
 //! Lets `trilith discover` find this server, if it was booted from a medium for that and has no
-//! node bundle yet. [`trilith_core::cluster::discover`] explains the protocol.
+//! node bundle yet, or one whose installation is refused. [`trilith_core::cluster::discover`] explains the protocol.
 
 use std::io;
 use std::net::{Ipv6Addr, SocketAddr};
@@ -10,6 +10,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tracing::{info, warn};
 use trilith_core::cluster::discover::{ANSWER, PORT, QUESTION, set_up};
+use trilith_core::lifecycle::install::progress::accepts_bundle;
 use trilith_core::node::network::{Desired, Network};
 
 use crate::error::chain;
@@ -31,10 +32,11 @@ const GOODBYE: Duration = Duration::from_secs(5);
 /// The set of open ports in the rules of the image (`/etc/nftables.conf`).
 const SET: [&str; 3] = ["inet", "trilith", "discover"];
 
-/// Waits to be found until the server has a bundle. On any other server, this does nothing.
+/// Waits to be found until the server runs with a bundle, or its installation writes. On any other
+/// server, this does nothing.
 pub(crate) async fn run(report: Report, inbox: Option<Inbox>) -> anyhow::Result<()> {
     let mut status = report.subscribe();
-    let is_new = status.borrow().bundle.source.is_none();
+    let is_new = accepts_bundle(&status.borrow());
     if let (true, Some(identity), Some(inbox)) = (is_new, bundle::discover_key(), inbox) {
         info!("waiting to be found by `trilith discover`");
         let (mut seeking, mut serving) = (JoinSet::new(), JoinSet::new());
@@ -43,7 +45,7 @@ pub(crate) async fn run(report: Report, inbox: Option<Inbox>) -> anyhow::Result<
         let routes = api::routes(&report, inbox);
         serving.spawn_local(peers::serve_operators(identity, PORT, routes));
         open_port().await;
-        status.wait_for(|status| status.bundle.source.is_some()).await?;
+        status.wait_for(|status| !accepts_bundle(status)).await?;
         drop(seeking);
         close_port().await;
         // The operator's connection stays open and shows the progress of an installation, which

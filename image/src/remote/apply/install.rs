@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
-use trilith_core::cluster::discover::{BUNDLE, Found, HOST, table};
+use anyhow::{Result, bail, ensure};
+use trilith_core::cluster::discover::{BUNDLE, Found, HOST, leftovers, table};
 use trilith_core::config::cluster_file::Config;
 use trilith_core::config::secrets::Secret;
 use trilith_core::lifecycle::install::REFUSED;
+use trilith_core::lifecycle::install::progress::is_complete;
 use trilith_core::types::names::NodeId;
 use trilith_core::types::status::NodeStatus;
 
@@ -19,8 +20,11 @@ use crate::progress::Progress;
 use crate::remote::discover::search::{address, search};
 use crate::remote::node::agent::Agent;
 
-/// Interval between two requests for the status, which a server without a node bundle does not announce.
-const PERIOD: Duration = Duration::from_secs(1);
+/// The shortest interval between two requests for the status, which a server without a node bundle does not announce. The
+/// server restarts soon after it has reported the end of its installation.
+const SHORTEST: Duration = Duration::from_millis(50);
+/// The longest interval, for a server that answers slowly.
+const LONGEST: Duration = Duration::from_secs(1);
 /// The time in which a server must accept its bundle.
 const ACCEPTED: Duration = Duration::from_secs(30);
 
@@ -76,11 +80,17 @@ impl NewServers {
     }
 
     /// The plan as text.
-    pub(super) fn text(&self) -> String {
+    pub(super) fn text(&self, config: &Config) -> String {
         if self.is_empty() {
             return String::new();
         }
-        format!("new servers:\n{}\n", table(&self.found, &self.names).join("\n"))
+        let mut lines = table(&self.found, &self.names);
+        for (found, node) in
+            self.found.iter().zip(self.ids.iter().filter_map(|id| config.node(*id)))
+        {
+            lines.extend(leftovers::planned(&found.server, node));
+        }
+        format!("new servers:\n{}\n", lines.join("\n"))
     }
 
     /// Sends all servers their bundles, and waits for the end of the installation. Returns whether
@@ -123,21 +133,25 @@ fn report(found: &Found, nodes: usize) {
     });
 }
 
-/// Installs one server. The connection stays open: the server accepts no other one afterwards.
+/// Installs one server. The connection stays open: the server accepts no other one once it writes to its disk.
 fn install(found: &Found, bundle: &Secret, operator: &Secret, say: &dyn Fn(&str)) -> Result<()> {
     let mut agent = Agent::connect_to(HOST, &[address(found)?], operator)?;
-    agent.say(BUNDLE, bundle)?;
+    // A server with an older image does not answer with its status.
+    let mut first = Some(agent.say(BUNDLE, bundle)?).filter(|answer| !answer.is_empty());
     say("has its node bundle");
     let (begin, mut shown) = (Instant::now(), String::new());
     loop {
-        sleep(PERIOD);
-        let Ok(answer) = agent.get("/v1/status") else {
+        let asked = Instant::now();
+        let Some(answer) = first.take().or_else(|| agent.get("/v1/status").ok()) else {
+            lost(&shown)?;
             say("restarts");
             return Ok(());
         };
         let status: NodeStatus = serde_json::from_slice(&answer)?;
         match status.installation {
-            Some(text) if text.starts_with(REFUSED) => bail!(text),
+            Some(text) if text.starts_with(REFUSED) => {
+                bail!("{text}\n{}", remedy(found.server.takes_corrections))
+            }
             Some(text) if text != shown => {
                 say(&text);
                 shown = text;
@@ -153,5 +167,40 @@ fn install(found: &Found, bundle: &Secret, operator: &Secret, say: &dyn Fn(&str)
             }
             Some(_) | None => {}
         }
+        sleep((asked.elapsed() * 10).clamp(SHORTEST, LONGEST));
+    }
+}
+
+/// Fails unless the last report before the end of the connection shows a complete installation.
+fn lost(last: &str) -> Result<()> {
+    ensure!(
+        is_complete(last),
+        "the connection was lost before the server reported the end of its installation (last report: {}); it may \
+         continue by itself: see its console or `trilith status`, and repeat this command if it waits to be found",
+        if last.is_empty() { "none" } else { last }
+    );
+    Ok(())
+}
+
+/// What to do after a refused installation.
+fn remedy(takes_corrections: bool) -> &'static str {
+    if takes_corrections {
+        "correct the cluster file and repeat this command: the server waits"
+    } else {
+        "correct the cluster file, reset the server and repeat this command: its image accepts only one bundle in a boot"
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lost_connection_is_a_success_only_after_the_installation() {
+        for last in ["", "installing on sda (1 TB): copying the release: 40 %"] {
+            let error = lost(last).unwrap_err().to_string();
+            assert!(error.contains("the connection was lost") && error.contains(last), "{error}");
+        }
+        lost("installing on sda (1 TB): installed; the machine boots from it now").unwrap();
     }
 }

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Error, Result};
+use trilith_core::lifecycle::install::progress::{ENTRIES, INSTALLED, INSTALLING, mark};
 use trilith_core::lifecycle::install::{Observed, REFUSED, STATE, Step};
 use trilith_core::types::problem::Problem;
 
@@ -23,13 +24,13 @@ impl ProgressReporter {
 
     /// Reports the present step.
     pub(super) fn doing(&self, subject: &str, words: &str) -> Result<()> {
-        self.say(&format!("installing on {subject}: {words}\n"))
+        self.say(&format!("{INSTALLING}{subject}: {words}\n"))
     }
 
-    /// Reports why nothing is installed.
-    pub(super) fn refused(&self, problems: &[Problem]) -> Result<()> {
+    /// Reports why nothing is installed for the request with this text.
+    pub(super) fn refused(&self, problems: &[Problem], request: &str) -> Result<()> {
         let lines = problems.iter().map(|problem| format!("  {problem}\n"));
-        self.say(&format!("{REFUSED}{}", lines.collect::<String>()))
+        self.say(&format!("{REFUSED}{}{}", lines.collect::<String>(), mark(request)))
     }
 
     /// Reports a failed try.
@@ -63,8 +64,8 @@ pub(super) fn doing(step: &Step) -> Option<(&str, &'static str)> {
         Step::VerifySlot(disk, _) => Some((disk, "reading the release back")),
         Step::WriteState(disk) => Some((disk, "writing the node's identity")),
         Step::WriteKernel(disk) => Some((disk, "writing loader and kernel")),
-        Step::BootEntries(disk) => Some((disk, "creating boot entries")),
-        Step::BootNext(disk) => Some((disk, "installed; the machine boots from it now")),
+        Step::BootEntries(disk) => Some((disk, ENTRIES)),
+        Step::BootNext(disk) => Some((disk, INSTALLED)),
         Step::EmptySlot(..)
         | Step::NameSlot(..)
         | Step::Remember(_)

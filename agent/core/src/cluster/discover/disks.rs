@@ -1,7 +1,8 @@
 //! Proposes the disk rules of a node: the OS on its smallest flash disk, and Ceph on all others.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use super::leftovers::kinds;
 use crate::config::cluster_file::{DiskKind, DiskSelector, Transport};
 use crate::lifecycle::boot::CONFIG_LABEL;
 use crate::lifecycle::disks::choose::mismatch;
@@ -39,10 +40,11 @@ impl<'a> Disks<'a> {
         if all.is_empty() { "none".to_owned() } else { all.join(", ") }
     }
 
-    /// The lines for the node, without indentation.
-    pub(super) fn rules(&self) -> Vec<String> {
+    /// The lines for the node, without indentation. The OS gets none of the disks in `late`, which the initrd cannot open.
+    pub(super) fn rules(&self, late: &BTreeMap<String, String>) -> Vec<String> {
         let usable = self.usable();
-        let system = usable.iter().copied().min_by_key(|disk| {
+        let bootable = usable.iter().copied().filter(|disk| !late.contains_key(disk.name));
+        let system = bootable.min_by_key(|disk| {
             let block = &disk.disk.block;
             (block.kind.is_none_or(|kind| kind == DiskKind::Hdd), block.size)
         });
@@ -101,21 +103,24 @@ impl<'a> Disks<'a> {
 
 /// Whether a node can use a disk: it is neither virtual nor on USB, not the boot medium, and large
 /// enough.
-fn is_usable(disk: &Disk) -> bool {
-    let Disk { name, block, partitions, .. } = disk;
-    let is_medium = partitions.iter().any(|part| part.label.as_deref() == Some(CONFIG_LABEL));
+pub(super) fn is_usable(disk: &Disk) -> bool {
+    let Disk { name, block, .. } = disk;
     let is_fixed = block.transport != Some(Transport::Usb) && !name.starts_with("sr");
-    block.size >= LEAST && is_fixed && !is_virtual(name) && !is_medium
+    block.size >= LEAST && is_fixed && !is_virtual(name) && !is_medium(disk)
+}
+
+/// Whether a disk is a boot medium.
+pub(super) fn is_medium(disk: &Disk) -> bool {
+    disk.partitions.iter().any(|part| part.label.as_deref() == Some(CONFIG_LABEL))
 }
 
 /// A comment for disks that hold data, and are therefore left alone until `key` names them.
 fn not_blank(disks: &[&Physical<'_, Disk>], key: &str) -> Option<String> {
-    let full = disks.iter().filter(|disk| {
-        let mut paths = disk.paths();
-        paths.any(|(_, path)| path.signature.is_some() || !path.partitions.is_empty())
-    });
+    let full = disks.iter().filter(|disk| !kinds(disk).is_empty());
+    let all: BTreeSet<String> = disks.iter().flat_map(|disk| kinds(disk).into_keys()).collect();
+    let all = all.into_iter().collect::<Vec<_>>().join(", ");
     let serials = full.filter_map(|disk| disk.disk.block.label_serial().map(quoted));
     let serials = serials.collect::<Vec<_>>().join(", ");
     (!serials.is_empty())
-        .then(|| format!("# It holds data. To erase it, add `{key}: [{serials}]`."))
+        .then(|| format!("# It holds data ({all}). To erase it, add `{key}: [{serials}]`."))
 }

@@ -96,7 +96,12 @@ fn entry(head: &str, links: &[&IfName], found: &Found, all: &[Found]) -> Vec<Str
     text.push(format!("  match: {{{}}}", marks(found, all)));
     text.push("  links:".to_owned());
     text.extend(links::lines(links, found).into_iter().map(|line| format!("    {line}")));
-    text.extend(Disks::new(&server.disks).rules().into_iter().map(|line| format!("  {line}")));
+    text.extend(
+        Disks::new(&server.disks)
+            .rules(&server.late_drivers)
+            .into_iter()
+            .map(|line| format!("  {line}")),
+    );
     text
 }
 

@@ -5,7 +5,7 @@
 use std::path::Path;
 
 use trilith_core::config::secrets::Secret;
-use trilith_core::lifecycle::install::{FOLDER, REQUEST, STATE};
+use trilith_core::lifecycle::install::{FOLDER, REQUEST, STATE, progress};
 
 use crate::bundle::{Assignment, in_memory};
 use crate::system::files::{self, FileError, Ids, Staged, Watched};
@@ -31,10 +31,13 @@ impl Installation {
         Staged::new(&folder.join(REQUEST), bundle.reveal(), 0o600, Ids::us())?.replace()
     }
 
-    /// The state that the installer reports.
+    /// The state that the installer reports for the present request.
     pub(super) fn text() -> String {
-        let said = files::read(Path::new(STATE)).ok().flatten();
-        said.map_or_else(|| BEGUN.into(), |found| found.text.trim_end().to_owned())
+        let read = |path: &Path| files::read(path).ok().flatten().map(|found| found.text);
+        let request = read(&Path::new(FOLDER).join(REQUEST)).unwrap_or_default();
+        let said = read(Path::new(STATE));
+        let said = said.as_deref().and_then(|said| progress::current(said, &request));
+        said.unwrap_or(BEGUN).trim_end().to_owned()
     }
 
     /// Resolves when the installer's state may have changed; never before the request. Cancel-safe, as

@@ -1,5 +1,6 @@
 //! Describes this server for `trilith discover`.
 
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::net::IpAddr;
 
@@ -7,6 +8,8 @@ use axum::Json;
 use axum::http::StatusCode;
 use trilith_core::cluster::discover::{Card, Server};
 use trilith_core::node::network::{Desired, Network, ObservedAddress, ObservedKind, ObservedLink};
+use trilith_disks::block::{Device, Devices};
+use trilith_disks::candidate;
 
 use crate::configuration::Refusal;
 use crate::error::chain;
@@ -27,7 +30,19 @@ pub(super) async fn describe() -> Result<Json<Server>, Refusal> {
         cpus: capacity::look().cpus.len(),
         cards: nics.map(|nic| card(nic, &seen.addresses)).collect(),
         disks,
+        late_drivers: late_drivers(),
+        takes_corrections: true,
     }))
+}
+
+/// The disks that the initrd cannot open, each with the driver that it lacks.
+fn late_drivers() -> BTreeMap<String, String> {
+    let disks = Devices::here().all().unwrap_or_default().into_iter().filter(Device::is_disk);
+    let late = |disk: Device| {
+        let driver = candidate::about(&disk, false).late_driver?;
+        Some((disk.name, driver))
+    };
+    disks.filter_map(late).collect()
 }
 
 fn card(nic: &ObservedLink, addresses: &[ObservedAddress]) -> Card {
