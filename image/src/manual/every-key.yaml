@@ -68,6 +68,7 @@ node_defaults:
   system_disk: {kind: ssd, max_size: 500GB}
   mirror_disk: {kind: ssd, max_size: 500GB}
   encrypt_var: true
+  network_boot_first: true
   osds:
     - disk: {kind: hdd, min_size: 16TB}
       count: 8
@@ -123,6 +124,7 @@ nodes:
     system_disk: {path: pci-0000:01:00.0-nvme-1, transport: nvme}
     mirror_disk: {path: pci-0000:02:00.0-nvme-1}
     encrypt_var: false
+    network_boot_first: false
     labels: {rack: r3}
   - id: 4
     name: hv4

@@ -1,9 +1,11 @@
 //! Maintains the node's boot entries in the firmware, as [`trilith_core::lifecycle::efi::entries`] plans them.
 
+use std::path::Path;
+
 use anyhow::{Context as _, Result};
 use trilith_core::lifecycle::boot::Loader;
 use trilith_core::lifecycle::efi::Partition;
-use trilith_core::lifecycle::efi::entries::{Desired, Entries};
+use trilith_core::lifecycle::efi::entries::{Desired, Entries, NETWORK_FIRST};
 use trilith_core::types::subject::Subject as _;
 
 use trilith_disks::block::{Devices, Extent};
@@ -18,28 +20,38 @@ use trilith_disks::efi::{self, Variables};
 pub fn keep() -> Result<()> {
     let boot = booted::record()?;
     match efi::loader() {
-        Loader::Partition(esp) if !boot.leaves_no_trace() => ensure(&boot.disk, &esp),
+        Loader::Partition(esp) if !boot.leaves_no_trace() => {
+            ensure(&boot.disk, &esp, is_network_first())
+        }
         _ => Ok(()),
     }
 }
 
+/// Whether the running node has `network_boot_first`.
+fn is_network_first() -> bool {
+    Path::new("/var/lib/trilith").join(NETWORK_FIRST).exists()
+}
+
 /// Creates or repairs the node's boot entries, before all others. They start the boot loader on the ESP with this UUID,
-/// on this disk (kernel name).
+/// on this disk (kernel name). `network_first`: network entries in front of them stay there.
 ///
 /// # Errors
 /// There is no such partition, the firmware is not UEFI, or it refuses the entries.
-pub fn ensure(disk: &str, esp: &str) -> Result<()> {
-    reach(&Variables::here(), &desired(disk, esp, false)?)
+pub fn ensure(disk: &str, esp: &str, network_first: bool) -> Result<()> {
+    reach(&Variables::here(), &Desired { network_first, ..desired(disk, esp, false)? })
 }
 
 /// Does the same, and makes the next boot begin with these entries, whatever the boot order is by then.
-pub fn next(disk: &str, esp: &str) -> Result<()> {
-    reach(&Variables::here(), &desired(disk, esp, true)?)
+pub fn next(disk: &str, esp: &str, network_first: bool) -> Result<()> {
+    reach(&Variables::here(), &Desired { network_first, ..desired(disk, esp, true)? })
 }
 
 /// Creates or repairs the boot entries of a disk and its mirror.
 pub(crate) fn ensure_both(esp: Partition, mirror: Option<Partition>) -> Result<()> {
-    reach(&Variables::here(), &Desired { esp, mirror, next: false })
+    reach(
+        &Variables::here(),
+        &Desired { esp, mirror, next: false, network_first: is_network_first() },
+    )
 }
 
 /// The ESP with this UUID, as boot entries name it.
@@ -47,10 +59,11 @@ pub(crate) fn esp(disk: &str, uuid: &str) -> Result<Partition> {
     Ok(desired(disk, uuid, false)?.esp)
 }
 
-/// Whether the firmware has the node's boot entries, before all others. Changes nothing.
+/// Whether the firmware has the node's boot entries, before all others but those of the network. Changes nothing.
 pub fn are_kept(devices: &Devices, disk: &str, esp: &str) -> bool {
     let left = || -> Result<bool> {
         let desired = wanted(devices.extent(disk, &esp.to_lowercase())?, esp, false)?;
+        let desired = Desired { network_first: true, ..desired };
         Ok(Entries::plan(&desired, &Variables::here().entries()?).steps.is_empty())
     };
     left().unwrap_or(false)
@@ -62,7 +75,8 @@ fn desired(disk: &str, esp: &str, next: bool) -> Result<Desired> {
 
 fn wanted(extent: Extent, esp: &str, next: bool) -> Result<Desired> {
     let Extent { number, start, size } = extent;
-    Ok(Desired { esp: Partition { number, start, size, uuid: esp.parse()? }, mirror: None, next })
+    let esp = Partition { number, start, size, uuid: esp.parse()? };
+    Ok(Desired { esp, mirror: None, next, network_first: false })
 }
 
 /// Applies the plan, and checks the result, since some firmware reports success without storing a variable. If it
@@ -94,6 +108,7 @@ mod tests {
             esp: Partition { number: 1, start: 256, size: 0x8_0000, uuid },
             mirror: None,
             next: true,
+            network_first: false,
         }
     }
 

@@ -104,6 +104,7 @@ impl Work<'_> {
         if let Some((disk, words)) = tell::doing(step) {
             self.teller.doing(&tell::subject(disk, self.observed), words)?;
         }
+        let network_first = self.request.desired.network_first;
         match step {
             Step::Partition(disk) => self.partition(&self.disk(disk)?),
             Step::EmptySlot(disk, slot) => {
@@ -134,11 +135,9 @@ impl Work<'_> {
                 esp::remember(esp.path(), &self.request.desired.medium)?;
                 esp.close()
             }
-            Step::BootEntries(disk) => {
-                boot_entries::ensure(disk, &self.system(disk)?.layout.esp.uuid)
-            }
+            Step::BootEntries(disk) => boot_entries::ensure(disk, self.uuid(disk)?, network_first),
             Step::Count(disk) => self.count(disk),
-            Step::BootNext(disk) => boot_entries::next(disk, &self.system(disk)?.layout.esp.uuid),
+            Step::BootNext(disk) => boot_entries::next(disk, self.uuid(disk)?, network_first),
             Step::Reboot => exec::run("systemctl", &["reboot"]),
         }
     }
@@ -170,6 +169,11 @@ impl Work<'_> {
 
     fn esp(&self, disk: &str) -> Result<String> {
         self.device(disk, self.system(disk)?.layout.esp.number)
+    }
+
+    /// The UUID of the ESP.
+    fn uuid(&self, disk: &str) -> Result<&str> {
+        Ok(&self.system(disk)?.layout.esp.uuid)
     }
 
     /// Counts one more request to the firmware to boot the disk.

@@ -9,6 +9,7 @@ use anyhow::{Context as _, Result};
 use trilith_core::config::bundle::Bundle;
 use trilith_core::config::enrollment::Enrollment;
 use trilith_core::lifecycle::disks::Var;
+use trilith_core::lifecycle::efi::entries::NETWORK_FIRST;
 use trilith_core::lifecycle::install::MEDIUM;
 use trilith_core::lifecycle::mirror;
 
@@ -75,7 +76,11 @@ fn fill(device: &str, state: &State<'_>) -> Result<()> {
         let belonging = Enrollment::of(state.bundle).context("a bundle without its node")?;
         put(&own("belonging.yaml"), &belonging.text()?)?;
     }
-    if state.bundle.config.node(state.bundle.node).is_some_and(|node| node.mirror_disk.is_some()) {
+    let node = state.bundle.config.node(state.bundle.node);
+    if node.is_some_and(|node| node.network_boot_first) {
+        put(&own(NETWORK_FIRST), "")?;
+    }
+    if node.is_some_and(|node| node.mirror_disk.is_some()) {
         put(&var.path().join(mirror::WANTED), "")?;
     }
     put(&var.path().join(MEDIUM), &format!("{}\n", state.prepared))?;

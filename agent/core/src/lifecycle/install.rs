@@ -65,6 +65,8 @@ pub struct Desired {
     pub system_size: Option<u64>,
     /// Disks that may be erased, by serial number or by-id name.
     pub wipe: BTreeSet<String>,
+    /// Whether the firmware's network entries stay in front of the node's.
+    pub network_first: bool,
     /// The release to install.
     pub release: Release,
     /// The medium that was booted: the UUID of its partition table.
@@ -148,6 +150,7 @@ impl Desired {
             osds,
             system_size,
             wipe: node.wipe.iter().cloned().collect(),
+            network_first: node.network_boot_first,
             release,
             medium,
         })

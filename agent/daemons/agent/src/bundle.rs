@@ -65,6 +65,8 @@ pub(crate) struct Assignment {
     pub(crate) installs: bool,
     /// Whether the node has a separate disk for `/var`.
     pub(crate) keeps_var: bool,
+    /// Whether the firmware's network entries stay in front of the node's.
+    pub(crate) network_boot_first: bool,
     /// Removes the node's secrets from texts that people read.
     pub(crate) redactor: Arc<Redactor>,
     pub(crate) peers: Membership,
@@ -147,6 +149,7 @@ fn assign(bundle: &Bundle) -> Option<Assignment> {
         identity,
         installs: about.system_disk.is_some(),
         keeps_var: about.var_disk.is_some(),
+        network_boot_first: about.network_boot_first,
         redactor: Arc::new(Redactor::new(secrets)),
         peers: Membership::new(circle, secrets),
         reach: reach::targets(config, *id),

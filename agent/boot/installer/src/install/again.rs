@@ -67,9 +67,10 @@ impl Installed {
             return Ok(());
         }
         eprintln!("this node is installed on {disk}: the machine boots from it now");
-        refused(boot_entries::ensure(disk, uuid));
+        // Without a bundle, `network_boot_first` is unknown. The node corrects the order when it has booted.
+        refused(boot_entries::ensure(disk, uuid, true));
         told::count(esp, var)?;
-        refused(boot_entries::next(disk, uuid));
+        refused(boot_entries::next(disk, uuid, true));
         exec::run("systemctl", &["reboot"])
     }
 }

@@ -23,10 +23,16 @@ fn ended(variables: &Path) -> Vec<String> {
         let variables = Variables::of(variables);
         match step {
             Step::BootEntries(_) => {
-                boot_entries::reach(&variables, &Desired { esp, mirror: None, next: false })?;
+                boot_entries::reach(
+                    &variables,
+                    &Desired { esp, mirror: None, next: false, network_first: false },
+                )?;
             }
             Step::BootNext(_) => {
-                boot_entries::reach(&variables, &Desired { esp, mirror: None, next: true })?;
+                boot_entries::reach(
+                    &variables,
+                    &Desired { esp, mirror: None, next: true, network_first: false },
+                )?;
             }
             _ => {}
         }

@@ -250,6 +250,9 @@ fn disk_lines(before: &Node, after: &Node) -> Vec<String> {
             _ => "mirror_disk takes effect when a disk of the mirror is missing",
         }));
     }
+    if before.network_boot_first != after.network_boot_first {
+        lines.push("network_boot_first takes effect at the next restart of the node".to_owned());
+    }
     let system = |node: &Node| (node.system_disk.clone(), node.var_disk.clone());
     if system(before) != system(after) {
         lines.push("system_disk and var_disk take effect when the node is installed".to_owned());

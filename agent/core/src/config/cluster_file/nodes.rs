@@ -39,6 +39,8 @@ pub struct Node {
     pub var_disk: Option<DiskSelector>,
     /// Whether `/var` on the system disk is encrypted.
     pub encrypt_var: bool,
+    /// Whether the firmware's network entries stay in front of the node's boot entries.
+    pub network_boot_first: bool,
     /// Disks that may become the system disk or the disk for `/var` although they are not empty, by serial number or
     /// name below `/dev/disk/by-id`.
     pub wipe: Vec<String>,

@@ -2,6 +2,8 @@
 //! disk. If the firmware refuses to start a UKI, the boot loader exits, and the firmware goes on to the next entry.
 //! Each time the boot loader counts one try less for the failed UKI, until it selects the old one. So there is one
 //! entry more than there are tries. The entries have different names, since some firmware removes apparent duplicates.
+//!
+//! With `network_boot_first` they follow the firmware's network entries: providers start their rescue systems by PXE.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -18,6 +20,10 @@ pub const LOADERS: [&str; 2] = match Architecture::NATIVE {
     Architecture::Amd64 => ["\\EFI\\systemd\\systemd-bootx64.efi", "\\EFI\\BOOT\\BOOTX64.EFI"],
     Architecture::Arm64 => ["\\EFI\\systemd\\systemd-bootaa64.efi", "\\EFI\\BOOT\\BOOTAA64.EFI"],
 };
+
+/// A file in the agent's folder that exists if the node has `network_boot_first`. The entries are repaired before the
+/// agent has read the bundle.
+pub const NETWORK_FIRST: &str = "network-boot-first";
 
 /// Start of the name of the node's own entries; a number follows.
 const NAME: &str = "Trilith ";
@@ -38,6 +44,9 @@ pub struct Desired {
     /// Whether the next boot, and only that, begins with them whatever the boot order is.
     #[serde(default)]
     pub next: bool,
+    /// Whether the network entries in front of them stay there.
+    #[serde(default)]
+    pub network_first: bool,
 }
 
 /// The boot entries and boot order in the firmware.
@@ -83,7 +92,9 @@ impl Subject for Entries {
         let numbers: Vec<u16> = own.iter().map(|(number, _)| *number).collect();
         let stale: Vec<u16> =
             own_numbers(observed).filter(|number| !numbers.contains(number)).collect();
-        let order = order(&numbers, &stale, &observed.order);
+        let mut front = if desired.network_first { network_entries(observed) } else { Vec::new() };
+        front.extend(&numbers);
+        let order = order(&front, &stale, &observed.order);
         if order != observed.order {
             steps.push(Step::Order(order));
         }
@@ -168,10 +179,19 @@ fn own_numbers(observed: &Observed) -> impl Iterator<Item = u16> {
         .map(|(number, _)| *number)
 }
 
-/// The new boot order: the node's own entries, then the others in their present order, without duplicates.
-fn order(own: &[u16], stale: &[u16], now: &[u16]) -> Vec<u16> {
-    let mut order = own.to_vec();
-    for number in now {
+/// The network entries that the boot order has before the first entry of a node. Those behind it stay there, because each
+/// one that gets no answer delays the boot.
+fn network_entries(observed: &Observed) -> Vec<u16> {
+    let known = |number: &u16| Some((*number, observed.entries.get(number)?.as_ref()?));
+    let front = observed.order.iter().filter_map(known).take_while(|(_, option)| !is_own(option));
+    let network = front.filter(|(_, option)| option.path.iter().any(Node::is_network));
+    network.map(|(number, _)| number).collect()
+}
+
+/// The new boot order: the entries of `front`, then the others in their present order, without duplicates.
+fn order(front: &[u16], stale: &[u16], now: &[u16]) -> Vec<u16> {
+    let mut order = Vec::new();
+    for number in front.iter().chain(now) {
         if !order.contains(number) && !stale.contains(number) {
             order.push(*number);
         }

@@ -104,6 +104,25 @@ fn any_option() -> impl Strategy<Value = Option<LoadOption>> {
     ]
 }
 
+#[test]
+fn network_entries_stay_in_front_only_on_request() {
+    let entry = |path| Some(LoadOption { active: true, description: "other".into(), path });
+    let pxe = || entry(vec![Node::Other { kind: 3, subtype: 11, data: vec![0; 33] }]);
+    let entries = BTreeMap::from([(0, entry(vec![Node::Optical])), (1, pxe()), (2, pxe())]);
+    let mut now = Observed { entries, order: vec![0, 1, 1], next: None };
+    let boot = |now: &mut Observed, network_first| {
+        let desired = Desired { esp: esp(UUID), mirror: None, next: false, network_first };
+        for step in Entries::plan(&desired, now).steps {
+            apply(now, step);
+        }
+        now.order.clone()
+    };
+    assert_eq!(boot(&mut now, true), [1, 3, 4, 5, 6, 0]);
+    now.order.push(2);
+    assert_eq!(boot(&mut now, true), [1, 3, 4, 5, 6, 0, 2]);
+    assert_eq!(boot(&mut now, false), [3, 4, 5, 6, 1, 0, 2]);
+}
+
 proptest! {
     /// A second plan on the result of the first has no steps, and entries of other systems stay unchanged.
     #[test]
@@ -114,7 +133,7 @@ proptest! {
         wanted in any::<bool>(),
     ) {
         let before = Observed { entries, order, next };
-        let desired = Desired { esp: esp(UUID), mirror: None, next: wanted };
+        let desired = Desired { esp: esp(UUID), mirror: None, next: wanted, network_first: false };
         let mut after = before.clone();
         for step in Entries::plan(&desired, &before).steps {
             apply(&mut after, step);

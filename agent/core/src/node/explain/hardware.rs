@@ -44,6 +44,7 @@ pub(super) fn hardware(node: &Node) -> Section {
         });
     }
     facts.extend(node.encrypt_var.then(|| fact("/var", "encrypted", "the TPM opens it")));
+    facts.extend(node.network_boot_first.then(|| fact("boot order", "network first", "given")));
     if !node.wipe.is_empty() {
         let names = list(node.wipe.iter().cloned(), "");
         let disk = if node.system_disk.is_some() { "system disk" } else { "disk of /var" };
@@ -54,9 +55,7 @@ pub(super) fn hardware(node: &Node) -> Section {
         facts.push(fact("osds", "none", "no rule is given"));
     }
     facts.extend(reserved(&node.reserve));
-    if !node.runs_vms {
-        facts.push(fact("VMs", "none", "runs_vms is false"));
-    }
+    facts.extend((!node.runs_vms).then(|| fact("VMs", "none", "runs_vms is false")));
     let devices = node.vm_devices.iter();
     facts.extend(devices.map(|(name, path)| fact(format!("device {name} for VMs"), path, "given")));
     let labels = node.labels.iter().map(|(key, value)| format!("{key}={value}"));

@@ -245,6 +245,7 @@ impl Follower {
             keeps_var,
         });
         self.problems = problems;
+        self.record_boot_order(assignment.network_boot_first);
         if Installation::is_due(&assignment) {
             self.install();
         } else {
@@ -252,6 +253,16 @@ impl Follower {
             self.forwards.iter().for_each(|forward| forward(&assignment));
         }
         self.tell();
+    }
+
+    /// Stores `network_boot_first` for the next boot.
+    fn record_boot_order(&mut self, network_first: bool) {
+        if let Err(error) = self.sources.memory.set_network_first(network_first) {
+            let reason = chain(&error).to_string();
+            let problem = Problem { object: "network_boot_first".into(), reason };
+            warn_of(std::slice::from_ref(&problem));
+            self.problems.push(problem);
+        }
     }
 
     /// Requests the installation on the system disk. No subject receives a desired state meanwhile.

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use trilith_core::config::bundle::Edition;
 use trilith_core::config::credential;
+use trilith_core::lifecycle::efi::entries::NETWORK_FIRST;
 
 use super::credentials::{CredentialError, Credentials};
 use super::files::{self, FileError, Ids, Staged};
@@ -79,6 +80,16 @@ impl Memory {
     /// Stores this machine's enrollment.
     pub(crate) fn join(&self, belonging: &str) -> Result<(), MemoryError> {
         Ok(Staged::new(&self.belonging, belonging, 0o600, Ids::us())?.replace()?)
+    }
+
+    /// Records `network_boot_first` for the programs that maintain the boot entries.
+    pub(crate) fn set_network_first(&self, is_first: bool) -> Result<(), FileError> {
+        let path = self.belonging.with_file_name(NETWORK_FIRST);
+        match (is_first, files::read(&path)?.is_some()) {
+            (true, false) => Staged::new(&path, "", 0o600, Ids::us())?.replace(),
+            (false, true) => files::remove(&path),
+            (true, true) | (false, false) => Ok(()),
+        }
     }
 
     /// The path of the file in which an operator accepts an older bundle, by its edition.

@@ -91,6 +91,7 @@ fn one(
         mirror_disk: mirror_disk.ok()?,
         var_disk: var_disk.ok()?,
         encrypt_var: given_or(&node.encrypt_var, false),
+        network_boot_first: given_or(&node.network_boot_first, false),
         wipe,
         osds,
         reserve,

@@ -40,6 +40,9 @@ pub(in crate::config::cluster_file) struct RawNode {
     pub(in crate::config::cluster_file) var_disk: Given<RawDisk>,
     /// Whether /var on the system disk is encrypted. It needs a TPM, and cannot be undone. Default: false.
     pub(in crate::config::cluster_file) encrypt_var: Given<bool>,
+    /// Whether the firmware's network entries stay in front of the system disk in the boot order, as the rescue system of a
+    /// rented server needs it. Default: false.
+    pub(in crate::config::cluster_file) network_boot_first: Given<bool>,
     /// Disks that can be used as `system_disk`, `mirror_disk` or `var_disk` although they are not blank, by serial number or name in
     /// /dev/disk/by-id. **Everything on them is destroyed**, once for each boot medium, and once for a `var_disk`. Default:
     /// none.
@@ -81,6 +84,9 @@ pub(in crate::config::cluster_file) struct RawNodeDefaults {
     pub(in crate::config::cluster_file) var_disk: Given<RawDisk>,
     /// Whether /var on the system disk is encrypted. It needs a TPM, and cannot be undone. Default: false.
     pub(in crate::config::cluster_file) encrypt_var: Given<bool>,
+    /// Whether the firmware's network entries stay in front of the system disk in the boot order, as the rescue system of a
+    /// rented server needs it. Default: false.
+    pub(in crate::config::cluster_file) network_boot_first: Given<bool>,
     /// Disks for Ceph. The list of a node replaces the whole list. Default: none.
     pub(in crate::config::cluster_file) osds: List<RawOsd>,
     /// CPUs and memory that VMs cannot use: `auto`, or numbers, which a node overrides one by one. Default: auto, which is
