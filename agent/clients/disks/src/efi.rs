@@ -25,8 +25,8 @@ pub fn loader() -> Loader {
     let read = |name: &str| Variables::here().read(name, LOADER).ok().flatten();
     match read("LoaderDevicePartUUID").as_deref().and_then(text) {
         Some(uuid) => Loader::Partition(uuid),
-        // systemd-boot and systemd-stub both set this variable: the kernel may have been started without a boot loader.
-        None if read("LoaderFirmwareInfo").is_some() => Loader::NoPartition,
+        // Only systemd-boot sets this variable, so a UKI that a hypervisor starts directly does not wait for a disc.
+        None if read("LoaderInfo").is_some() => Loader::NoPartition,
         None => Loader::Silent,
     }
 }
