@@ -11,6 +11,7 @@ mod disk; // root, hash tree, UKI, disk
 mod embedded; // the sources inside this program
 mod firmware; // checks that shipped kernel modules have their firmware
 mod initrd; // the initrd
+mod kernel; // the stable kernel, or that of the backports
 mod key; // digests of inputs
 mod libraries; // finds missing shared libraries
 mod mkosi; // the common mkosi command line
@@ -39,6 +40,7 @@ use self::agent::Agent;
 use self::artifacts::Artifacts;
 use self::debian::Debian;
 use self::disk::Parts;
+use self::kernel::Kernel;
 use self::packages::Packages;
 use self::place::Place;
 use self::release::Release;
@@ -65,6 +67,9 @@ pub(crate) struct Options {
     /// Release of Debian to build the image from (see docs/major-versions.md)
     #[arg(long, value_name = "NUMBER", default_value = "13")]
     debian: Debian,
+    /// Archive of the kernel and its firmware (see docs/customize.md)
+    #[arg(long, value_name = "NAME", default_value = "stable")]
+    kernel: Kernel,
     /// Processors of the servers: amd64 or arm64 (see docs/arm64.md)
     #[arg(long, value_name = "NAME", default_value_t)]
     architecture: Architecture,
@@ -102,6 +107,8 @@ pub(crate) fn make_tools() -> Result<()> {
 
 /// Builds the image, unless nothing has changed.
 pub(crate) fn run(options: Options) -> Result<Exit> {
+    let kernel = options.kernel;
+    kernel.check(options.debian, options.point_release)?;
     let progress = Progress::start();
     let place = Place::find(options.architecture)?;
     let Options { version, debian, mirror, output, site, programs, point_release, refresh, .. } =
@@ -123,7 +130,7 @@ pub(crate) fn run(options: Options) -> Result<Exit> {
         tools.bind(site.folder(), false);
     }
     let programs = programs.or_else(|| place.programs());
-    let wanted = packages::Wanted { debian, site: site.as_ref(), point_release, refresh };
+    let wanted = packages::Wanted { debian, kernel, site: site.as_ref(), point_release, refresh };
     let (agent, packages) = contents(&place, &progress, &tools, programs.as_deref(), &wanted)?;
     check::run(&place, &progress, &tools, &packages, &agent.tree)?;
     let initrd = initrd::make(&place, &progress, &tools, &packages)?;

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 
 use super::firmware;
+use super::kernel::Kernel;
 use super::key::Key;
 use super::libraries;
 use super::packages::Packages;
@@ -26,7 +27,7 @@ pub(crate) fn run(
     agent: &Path,
 ) -> Result<()> {
     let key = Key::new("checks 3").text(&packages.key).tree(agent)?;
-    let key = key.text(&place.list(packages.debian, "firmware-waivers")?);
+    let key = key.text(&firmware_waivers(place, packages)?);
     let key = packages.key_on_top(key.text(&place.list(packages.debian, "library-waivers")?));
     let passed = place.keyed("checked", &key);
     if passed.exists() {
@@ -112,13 +113,22 @@ fn broken_modules(modules: &[Module]) -> Vec<String> {
     .collect()
 }
 
+/// The waivers for the kernel of this layer.
+fn firmware_waivers(place: &Place, packages: &Packages) -> Result<String> {
+    let mut waivers = place.list(packages.debian, "firmware-waivers")?;
+    if packages.kernel == Kernel::Backports {
+        waivers.push_str(&place.list(packages.debian, "backports/firmware-waivers")?);
+    }
+    Ok(waivers)
+}
+
 fn missing_firmware(place: &Place, packages: &Packages, modules: &[Module]) -> Result<Vec<String>> {
     let wanted: Vec<_> = modules
         .iter()
         .flat_map(|module| module.firmware.iter().map(|f| (module.name.clone(), f.clone())))
         .collect();
     let files = files_below(&packages.root.join("usr/lib/firmware"))?;
-    let waivers = place.list(packages.debian, "firmware-waivers")?;
+    let waivers = firmware_waivers(place, packages)?;
     let report = firmware::check(&wanted, &files, &waivers).map_err(anyhow::Error::msg)?;
     let missing = report.missing.iter().map(|m| {
         format!(
@@ -128,7 +138,9 @@ fn missing_firmware(place: &Place, packages: &Packages, modules: &[Module]) -> R
             m.modules.join(", ")
         )
     });
-    let unused = report.unused_waivers.iter().map(|line| {
+    // The kernel of the backports has lost some drivers that the other one still needs a waiver for.
+    let unused = report.unused_waivers.iter().filter(|_| packages.kernel == Kernel::Stable);
+    let unused = unused.map(|line| {
         format!("overlays/firmware-waivers: remove this line, which is no longer needed: {line}")
     });
     Ok(missing.chain(unused).collect())

@@ -8,6 +8,7 @@ use anyhow::{Context as _, Result};
 
 use super::cross;
 use super::debian::Debian;
+use super::kernel::Kernel;
 use super::place::{self, Place};
 use super::sources;
 use super::tools::Tools;
@@ -45,12 +46,16 @@ pub(crate) fn write_sources(
     place: &Place,
     tools: &Tools,
     debian: Debian,
+    kernel: Kernel,
     point_release: bool,
 ) -> Result<()> {
     let list = tools.root().join("etc/apt/sources.list");
     let list =
         fs::read_to_string(&list).with_context(|| format!("cannot read {}", list.display()))?;
-    let path = kept(place, debian, "sandbox").join("etc/apt/sources.list.d/mkosi.sources");
+    let list = if kernel == Kernel::Backports { sources::with_backports(&list) } else { list };
+    let apt = kept(place, debian, "sandbox").join("etc/apt");
+    place::write(&apt.join("preferences.d/kernel.pref"), &kernel.preferences(place.architecture))?;
+    let path = apt.join("sources.list.d/mkosi.sources");
     place::write(&path, &sources::deb822(&list, debian, point_release)?)
 }
 

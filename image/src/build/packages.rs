@@ -9,6 +9,7 @@ use anyhow::{Context, Result, bail};
 
 use super::cross;
 use super::debian::Debian;
+use super::kernel::Kernel;
 use super::key::Key;
 use super::mkosi;
 use super::place::{self, Place};
@@ -22,6 +23,8 @@ use crate::progress::Progress;
 pub(crate) struct Packages {
     /// The release of Debian.
     pub(crate) debian: Debian,
+    /// The archive of the kernel.
+    pub(crate) kernel: Kernel,
     /// Ceph of the previous release, if the image contains that as well.
     pub(crate) previous: Option<Previous>,
     /// The root folder of the layer.
@@ -39,6 +42,8 @@ pub(crate) struct Packages {
 pub(crate) struct Wanted<'a> {
     /// The release of Debian.
     pub(crate) debian: Debian,
+    /// The archive of the kernel.
+    pub(crate) kernel: Kernel,
     /// The operator's own packages.
     pub(crate) site: Option<&'a Site>,
     /// Whether to leave out Debian's updates since its last point release.
@@ -52,7 +57,8 @@ impl Wanted<'_> {
     fn form(&self) -> String {
         let site = if self.site.is_some() { "site-" } else { "" };
         let point_release = if self.point_release { "point-" } else { "" };
-        format!("{}{site}{point_release}", self.debian.prefix())
+        let kernel = if self.kernel == Kernel::Backports { "backports-" } else { "" };
+        format!("{}{site}{point_release}{kernel}", self.debian.prefix())
     }
 }
 
@@ -77,11 +83,15 @@ pub(crate) fn make(
     if let Some(site) = wanted.site {
         key = key.tree(&site.folder().join("mkosi.conf"))?.tree(&site.users())?;
     }
+    let kernel = wanted.kernel;
+    if kernel == Kernel::Backports {
+        key = key.text(&kernel.preferences(place.architecture));
+    }
     let form = wanted.form();
     let key = form.clone() + &key.finish();
     let (root, skeleton) = (place.keyed("layer", &key), place.keyed("skeleton", &key));
     let previous = previous::make(place, progress, tools, wanted)?;
-    let packages = Packages { debian, previous, root, skeleton, key, form };
+    let packages = Packages { debian, kernel, previous, root, skeleton, key, form };
     if packages.root.exists() && !wanted.refresh {
         progress.kept("package layer");
         return Ok(packages);
@@ -97,14 +107,14 @@ fn install(
     wanted: &Wanted<'_>,
     packages: &Packages,
 ) -> Result<()> {
-    let Packages { debian, previous: _, root, skeleton, key, form: _ } = packages;
+    let Packages { debian, kernel, previous: _, root, skeleton, key, form: _ } = packages;
     let site = wanted.site;
     progress.step("package layer: JRE and placeholder packages");
     make_skeleton(place, tools, site, skeleton)?;
     let own = own_packages(place, tools, *debian)?;
     let minutes = if place.is_cross() { "fifteen" } else { "three" };
     progress.step(&format!("package layer: mkosi (about {minutes} minutes)"));
-    mkosi::write_sources(place, tools, *debian, wanted.point_release)?;
+    mkosi::write_sources(place, tools, *debian, *kernel, wanted.point_release)?;
     let output = place.fresh("layer")?;
     let mut command = mkosi::command(place, tools, *debian, &place.overlay("packages"));
     command.arg("--skeleton-tree").arg(skeleton).arg("--package-directory").arg(&own);

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result};
 
 use super::debian::Debian;
+use super::kernel::Kernel;
 use super::key::Key;
 use super::mkosi;
 use super::packages::Wanted;
@@ -40,7 +41,7 @@ pub(crate) fn make(
         return Ok(Some(Previous { debian, root }));
     }
     progress.step(&format!("Ceph of Debian {}: mkosi (about two minutes)", debian.number()));
-    mkosi::write_sources(place, tools, debian, false)?;
+    mkosi::write_sources(place, tools, debian, Kernel::Stable, false)?;
     let output = place.fresh("previous")?;
     let mut command = mkosi::command(place, tools, debian, &folder);
     command.arg("--output-dir").arg(&output).args(["--output=root", "--force", "build"]);

@@ -19,6 +19,14 @@ pub(crate) fn one_line(mirror: &str) -> [String; 3] {
     ]
 }
 
+/// Adds Debian's backports to the tools tree's sources. They are in the same archive as the release.
+pub(crate) fn with_backports(list: &str) -> String {
+    let (release, backports) = (format!(" {RELEASE} "), format!(" {RELEASE}-backports "));
+    let lines = list.lines().filter(|line| line.contains(&release));
+    let added: Vec<_> = lines.map(|line| line.replace(&release, &backports)).collect();
+    format!("{list}\n{}", added.join("\n"))
+}
+
 /// Converts the tools tree's sources to sources for mkosi: the same archives with firmware. They leave out the archive
 /// of debug symbols, which mkosi's default sources have and some mirrors lack. With `point_release` they also leave out
 /// the archives of updates since Debian's last point release. For a later release of Debian, its archive is added, and apt
@@ -77,6 +85,14 @@ mod tests {
         let text = deb822(&one_line("http://a/debian").join("\n"), Debian::Forky, false).unwrap();
         assert!(text.contains("URIs: http://a/debian\nSuites: forky trixie\n"));
         assert_eq!(text.matches("forky").count(), 1);
+    }
+
+    #[test]
+    fn backports_come_from_the_same_mirror() {
+        let list = with_backports(&one_line("http://a/debian").join("\n"));
+        let text = deb822(&list, Debian::Trixie, false).unwrap();
+        assert!(text.contains("URIs: http://a/debian\nSuites: trixie-backports\n"));
+        assert_eq!(text.matches("Suites: ").count(), 4);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::fmt;
 /// Packages that matter for security: attackers can reach them from outside the node or from inside a VM. Each entry is
 /// a source package, as CVEs name it, with the prefixes of its binary packages.
 const RELEVANT: &[(&str, &[&str])] = &[
-    ("kernel", &["linux-image-", "linux-base"]),
+    ("kernel", &["linux-image-", "linux-base", "linux-binary-", "linux-modules-"]),
     ("openssl", &["openssl", "libssl3"]),
     ("openssh", &["openssh-"]),
     ("qemu", &["qemu-"]),

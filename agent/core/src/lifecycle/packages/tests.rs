@@ -115,6 +115,7 @@ fn a_malformed_line_is_refused() {
 fn package_names_decide_what_matters_for_security() {
     for (name, what) in [
         ("linux-image-amd64", Some("kernel")),
+        ("linux-modules-7.3.8+deb13-amd64", Some("kernel")),
         ("qemu-system-x86", Some("qemu")),
         ("libvirt0", Some("libvirt")),
         ("ceph-osd", Some("ceph")),
