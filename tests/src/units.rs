@@ -121,7 +121,15 @@ fn a_device_of_a_module_is_named_by_its_number_unless_the_unit_waits_for_it() {
 fn classes_of_devices_have_the_names_of_the_kernel() {
     let mut all = BTreeMap::new();
     services(&artifact::repository().join("overlays"), &mut all);
-    let known = ["block-*", "block-blkext", "block-sd", "block-virtblk", "char-nvme"];
+    let known = [
+        "block-*",
+        "block-blkext",
+        "block-sd",
+        "block-virtblk",
+        "char-megaraid_sas_ioctl",
+        "char-nvme",
+        "char-sg",
+    ];
     for (name, unit) in &all {
         for class in values(unit, "DeviceAllow") {
             let is_class = class.starts_with("block-") || class.starts_with("char-");

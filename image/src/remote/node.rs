@@ -16,7 +16,9 @@ use trilith_core::cluster::shutdown::Action;
 use trilith_core::config::cluster_file::DiskSelector;
 use trilith_core::config::operators;
 use trilith_core::config::secrets::Secret;
+use trilith_core::node::diagnosis::PARTS;
 use trilith_core::node::diagnosis::disks::{self, Disk, TriedRule};
+use trilith_core::node::diagnosis::hardware::{self, Component};
 use trilith_core::node::diagnosis::journal::Line;
 use trilith_core::node::diagnosis::net::Net;
 use trilith_core::types::status::{NodeStatus, text};
@@ -71,6 +73,12 @@ enum Question {
     },
     /// Show disks, their names, their content and their health.
     Disks(DisksOptions),
+    /// Show the health of memory, disks, power supplies, fans and sensors.
+    Hardware {
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
     /// Replace a disk of Ceph, or find its bay.
     #[command(subcommand)]
     Disk(disk::Action),
@@ -207,6 +215,14 @@ fn show(agent: &mut Agent, question: &Question) -> Result<()> {
                 Some(rule) => print(*json, &disks::try_rule(rule, &disks), TriedRule::lines),
                 None => print(*json, &disks, |disks| disks::lines(disks)),
             }
+        }
+        Question::Hardware { json } => {
+            let answer = agent.get(&format!("{PARTS}/{}", hardware::PART));
+            let answer = answer.context("cannot read the report, which earlier releases lack")?;
+            let all: Vec<Component> = serde_json::from_slice(&answer).ok().context(
+                "the node's monitor has not measured the hardware: try again in a moment",
+            )?;
+            print(*json, &all, |all| hardware::lines(all))
         }
         Question::Logs(options) => logs(agent, options),
         Question::SupportBundle { .. }

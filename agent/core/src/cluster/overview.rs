@@ -13,6 +13,7 @@ use crate::cluster::history::line;
 use crate::cluster::rollout::View;
 use crate::config::bundle::Edition;
 use crate::node::ceph::osds::Osds;
+use crate::node::diagnosis::hardware::Component;
 use crate::node::frr;
 use crate::node::libvirt::Libvirt;
 use crate::types::names::{ClusterName, NodeId, NodeName};
@@ -167,6 +168,9 @@ pub struct Node {
     /// The time at which its certificate expires, in seconds since 1970-01-01 UTC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_ends: Option<u64>,
+    /// Its components that are not healthy, and the number of the healthy ones of each kind.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hardware: Vec<Component>,
 }
 
 /// The state of a node, from the best to the worst.
@@ -255,13 +259,15 @@ fn node(answers: &Answers, id: NodeId, asked: &Asked) -> Node {
     let libvirt = status.and_then(|status| status.subjects.get(Libvirt::NAME));
     let osds = status.and_then(|status| status.values(Osds::NAME)).map_or(&[][..], |it| &it.osds);
     let serving = osds.iter().filter(|osd| osd.state == Some(OsdState::Active)).count();
+    let vitals = answers.observed.vitals.get(&id);
     Node {
         promised_memory: answers
             .observed
             .workload
             .as_ref()
             .map(|it| it.memory.get(&id).copied().unwrap_or_default()),
-        cpu: answers.observed.vitals.get(&id).and_then(|it| it.cpu),
+        cpu: vitals.and_then(|it| it.cpu),
+        hardware: vitals.map(|it| it.hardware.clone()).unwrap_or_default(),
         osds: (!osds.is_empty()).then_some(Share { of: serving as u64, all: osds.len() as u64 }),
         id,
         name: asked.name.clone(),

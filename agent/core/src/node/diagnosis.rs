@@ -2,6 +2,7 @@
 //! collects them, and the operator's tool and the status screen show them.
 
 pub mod disks; // disks with their content and health
+pub mod hardware; // the health of memory, disks, power supplies and fans
 pub mod journal; // lines of the journal
 pub mod net; // links, addresses, routes, routing sessions
 pub mod table; // columns of text

@@ -1,7 +1,7 @@
 //! The read-only API for troubleshooting: status, journal, network, disks, and the parts of a support bundle. Served to
 //! operators over the network and on the local socket, with the same routes.
 //!
-//! - `GET /v1/status`, `/v1/net`, `/v1/disks`: JSON.
+//! - `GET /v1/status`, `/v1/net`, `/v1/disks`, `/v1/raid`: JSON.
 //! - `/v1/status/news`: the status as a line of JSON, and a new line after each change.
 //! - `/v1/logs?unit=U&lines=N&priority=P&boot=B&follow=true`: a line of JSON for each message
 //!   ([`trilith_core::node::diagnosis::journal::Line`]); endless with `follow`. With `since` or `pattern`, the newest comes first.
@@ -27,6 +27,7 @@ use tokio::time::sleep;
 use trilith_core::config::secrets::redact::Redactor;
 use trilith_core::node::diagnosis::PARTS;
 use trilith_core::node::diagnosis::disks::Disk;
+use trilith_core::node::diagnosis::hardware::raid;
 use trilith_core::node::diagnosis::journal::{FIELDS, Line, MOST};
 use trilith_core::node::diagnosis::net::Net;
 use trilith_core::node::network::{Desired, Network};
@@ -102,6 +103,7 @@ pub(crate) fn routes(
         .route("/v1/logs", get(give_logs))
         .route("/v1/net", get(give_net))
         .route("/v1/disks", get(give_disks))
+        .route(raid::PATH, get(give_raid))
         .route(PARTS, get(|| async { Json(support::names()) }))
         .route(&format!("{PARTS}/{{name}}"), get(give_part))
         .with_state(Sources { status, redactor })
@@ -173,6 +175,11 @@ async fn give_net() -> Result<Json<Net>, Failure> {
 async fn give_disks() -> Result<Json<Vec<Disk>>, Failure> {
     let disks = osds::diagnose().await;
     disks.map(Json).map_err(|error| Failure::Failed(chain(&error).to_string()))
+}
+
+async fn give_raid() -> Result<Json<Vec<Disk>>, Failure> {
+    let members = osds::raid_members().await;
+    members.map(Json).ok_or_else(|| Failure::Failed("the RAID controllers do not answer".into()))
 }
 
 async fn give_part(

@@ -13,6 +13,10 @@ pub(crate) const LEDGER: &str = "/var/lib/trilith-monitor/ledger.json";
 pub(crate) const CURSOR: &str = "/var/lib/trilith-monitor/cursor.json";
 /// The number of defects of each disk.
 pub(crate) const DEFECTS: &str = "/var/lib/trilith-monitor/defects.json";
+/// The known events of the BMC, and the recent errors of the memory.
+pub(crate) const FAULTS: &str = "/var/lib/trilith-monitor/faults.json";
+/// The number of disks behind RAID controllers.
+pub(crate) const MEMBERS: &str = "/var/lib/trilith-monitor/members.json";
 /// Exists from the start of the monitor to its orderly end.
 pub(crate) const RUNNING: &str = "/var/lib/trilith-monitor/running";
 /// The first start of the monitor in this boot.

@@ -18,6 +18,7 @@ use samples::{Rates, Samples};
 mod ceph; // pools and OSDs
 mod disks; // SMART
 mod guests; // QEMUs, their ports and their moves
+mod hardware; // ECC errors, and the sensors and events of the BMC
 mod host; // CPUs, memory, pressure, links and disks
 mod samples; // the text format of Prometheus
 mod sensors; // temperatures, fans and power
@@ -32,6 +33,7 @@ const PERIOD: u64 = 10;
 /// Runs until the program ends.
 pub(crate) async fn run(monitor: &Monitor) {
     let (mut cpu, mut blocked, mut uses) = (Rates::default(), BTreeSet::new(), Rates::default());
+    let mut faults = files::load(files::FAULTS).unwrap_or_default();
     tokio::join!(
         source(monitor, "the node", PERIOD / 2, async || {
             let (mut all, vitals) = (Samples::default(), &mut monitor.state().vitals);
@@ -57,6 +59,9 @@ pub(crate) async fn run(monitor: &Monitor) {
         source(monitor, "the VMs", PERIOD, async || vms::measure(monitor, &mut uses).await),
         source(monitor, "Ceph", 2 * PERIOD, async || ceph::measure(monitor).await),
         source(monitor, "the disks", 60 * PERIOD, async || disks::measure(monitor).await),
+        source(monitor, "the hardware", PERIOD, async || {
+            Ok(hardware::measure(monitor, &mut faults).await)
+        }),
         source(monitor, "the upstream network", PERIOD, async || Ok(upstream(monitor).await)),
         source(monitor, "the cluster", PERIOD / 2, async || {
             files::write(METRICS, text(monitor)).await;

@@ -13,6 +13,7 @@ use trilith_core::cluster::alerts::election::Standing;
 use trilith_core::cluster::overview::differences::Timers;
 use trilith_core::cluster::overview::{Observations, Overview, Recorded, Vitals};
 use trilith_core::cluster::rollout::View;
+use trilith_core::node::diagnosis::hardware::Component;
 use trilith_core::node::render::monitor::{Node, Settings};
 use trilith_core::node::services::owned::monitor::SECRETS;
 use trilith_core::types::names::NodeId;
@@ -38,6 +39,8 @@ pub(crate) struct Monitor {
 #[derive(Default)]
 pub(crate) struct State {
     pub(crate) vitals: Vitals,
+    /// The volumes and the faults of RAID controllers.
+    pub(crate) raid: Vec<Component>,
     /// The last crash of each unit, in seconds since 1970-01-01 UTC.
     pub(crate) crashes: BTreeMap<String, u64>,
     /// The metrics of each source, as text.

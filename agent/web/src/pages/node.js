@@ -1,4 +1,4 @@
-// One node: state, actions, graphs, VMs, history.
+// One node: state, actions, graphs, VMs, hardware, history.
 import { silence } from "../actions/alerts.js";
 import { drain } from "../actions/vms.js";
 import { change } from "../api.js";
@@ -45,6 +45,17 @@ const details = (node, judged, isPrimary) =>
     ]}
   </div>`;
 
+/** @type {Record<string, string>} */
+const TONES = { failed: "bad", warning: "warn", healthy: "good" };
+
+/** @type {Column<NonNullable<Overview["nodes"][number]["hardware"]>[number]>[]} */
+const HARDWARE = [
+  ["Condition", (it) => badge(it.condition, TONES[it.condition])],
+  ["Kind", (it) => it.kind],
+  ["Component", (it) => it.name],
+  ["Details", (it) => it.detail],
+];
+
 /** @param {string} name */
 export default function page(name) {
   const [node, overview, availability] = [
@@ -85,6 +96,7 @@ export default function page(name) {
       "VMs",
       table("VMs", vms, [["Name", (vm) => link("vms", vm.name), (vm) => vm.name], ...COLUMNS], "This node has no VMs."),
     ),
+    card("Hardware", table("Hardware", judged?.hardware ?? [], HARDWARE, "No component reports its health.")),
     lastChanges(name),
   ];
 }

@@ -1,10 +1,12 @@
-//! Problems that announce themselves: storage that fills up, worn disks, heat, overload, and signatures that expire.
+//! Problems that announce themselves: storage that fills up, worn disks, failing components, heat, overload, and signatures that expire.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 use super::{Answers, Attention, Cause, DiskWear, PoolSpace, Urgency, Vitals, counted};
+use crate::node::diagnosis::disks::summary;
+use crate::node::diagnosis::hardware::{Component, Condition, DISK, raid};
 use crate::types::names::NodeName;
 
 const DAY: u64 = 86_400;
@@ -92,6 +94,8 @@ fn on_node(answers: &Answers, node: &NodeName, vitals: &Vitals) -> Vec<Attention
         let (urgency, sign) = wear(disk)?;
         let help = if disk.health.is_silent() {
             format!("run `smartctl -a /dev/{name}` on {node} to see why")
+        } else if raid::is_member(name) {
+            "replace the disk, and let its RAID controller rebuild the volume".into()
         } else {
             answers.command(&format!("node {node} disk replace {}", disk.serial))
         };
@@ -120,7 +124,37 @@ fn on_node(answers: &Answers, node: &NodeName, vitals: &Vitals) -> Vec<Attention
                 answers.command("vm balance --plan"),
             )
         });
-    disks.chain(hot).chain(stalled).collect()
+    disks.chain(components(answers, node, vitals)).chain(hot).chain(stalled).collect()
+}
+
+/// The problems of a node's components. They share an ID, because one fault shows in several sensors and in the event log.
+fn components(answers: &Answers, node: &NodeName, vitals: &Vitals) -> Vec<Attention> {
+    let problem = |Component { kind, name, condition, detail }: &Component| {
+        let urgency = if *condition == Condition::Failed { Urgency::Risk } else { Urgency::Later };
+        let text = format!("{node}: {kind} {name}: {detail}");
+        let help = answers.command(&format!("node {node} hardware"));
+        Attention::new(&format!("{node} hardware"), urgency, Cause::Hardware, text, help).on([node])
+    };
+    vitals
+        .hardware
+        .iter()
+        .filter(|it| it.condition.is_bad() && it.kind != DISK)
+        .map(problem)
+        .collect()
+}
+
+impl DiskWear {
+    /// The disk with this name as a component of its server.
+    pub fn component(&self, name: &str) -> Component {
+        let condition = match wear(self) {
+            _ if self.health.is_silent() => Condition::Unknown,
+            Some((Urgency::Later, _)) => Condition::Warning,
+            Some(_) => Condition::Failed,
+            None => Condition::Healthy,
+        };
+        let detail = format!("serial {}, {}", self.serial, summary(&self.health));
+        Component::new(DISK, name, condition, &detail)
+    }
 }
 
 /// The strongest sign that a disk will fail.

@@ -9,6 +9,7 @@ use super::differences::{Difference, Expected};
 use super::{Attention, Workload};
 use crate::cluster::fencing::Availability;
 use crate::node::diagnosis::disks::Health;
+use crate::node::diagnosis::hardware::Component;
 use crate::types::names::{MacAddr, NodeId};
 
 /// The observations of all monitors. Times are seconds since 1970-01-01 UTC.
@@ -59,6 +60,8 @@ pub struct Vitals {
     pub disks: BTreeMap<String, DiskWear>,
     /// The sensors near their critical temperature, in degrees Celsius.
     pub hot: BTreeMap<String, f64>,
+    /// Its components, [condensed](crate::node::diagnosis::hardware::condensed).
+    pub hardware: Vec<Component>,
     /// For `io` and `memory`: the part of the last five minutes in which all processes waited for it, in per cent.
     pub stalled: BTreeMap<String, f64>,
     /// The use of its CPUs, in per cent.

@@ -78,6 +78,8 @@ pub enum Cause {
     Disk,
     /// A server is too hot.
     Heat,
+    /// Memory, a power supply, a fan or another component of a server fails.
+    Hardware,
     /// Ceph will be full soon.
     Space,
     /// The processes of a node wait for memory or disks.
@@ -112,6 +114,7 @@ impl Cause {
             Self::Replicas => "the loss of a site would cost more data than planned",
             Self::Disk => "the disk may fail soon",
             Self::Heat => "the server may slow down or switch off",
+            Self::Hardware => "the server may fail",
             Self::Space => "then no VM can write to its disks",
             Self::Pressure => "VMs and storage are slow",
             Self::Clock => "with a wrong clock, nodes can refuse certificates and Ceph's tickets",

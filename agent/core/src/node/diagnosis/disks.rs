@@ -282,7 +282,8 @@ fn rows(disk: &Physical<'_, Disk>) -> Vec<[String; 6]> {
     rows
 }
 
-fn summary(health: &Health) -> String {
+/// Formats the health of a disk for people.
+pub fn summary(health: &Health) -> String {
     let verdict = match health.passed {
         Some(true) => "healthy",
         Some(false) => "FAILING",

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use trilith_core::cluster::overview::{DiskWear, float};
 use trilith_core::node::diagnosis::disks::{Disk, Health};
+use trilith_core::node::diagnosis::hardware::{Component, Condition, DISK, raid};
 
 use super::samples::Samples;
 use crate::client::{SLOW, json};
-use crate::files::{self, DEFECTS};
+use crate::files::{self, DEFECTS, MEMBERS};
 use crate::monitor::{Monitor, now};
 
 const WEEK: u64 = 7 * 86_400;
@@ -16,8 +17,19 @@ const WEEK: u64 = 7 * 86_400;
 /// For each serial number: the highest number of defects, and when it has grown, in seconds since 1970-01-01 UTC.
 pub(super) type Defects = BTreeMap<String, (u64, Option<u64>)>;
 
+/// The usual number of disks behind RAID controllers, and since when some are missing.
+pub(super) type Members = (usize, Option<u64>);
+
 pub(super) async fn measure(monitor: &Monitor) -> Result<Samples> {
-    let disks: Vec<Disk> = json(monitor.agent("/v1/disks").timeout(SLOW * 3)).await?;
+    let mut disks: Vec<Disk> = json(monitor.agent("/v1/disks").timeout(SLOW * 3)).await?;
+    let members = json(monitor.agent(raid::PATH).timeout(SLOW * 3)).await.ok();
+    let stored: Members = files::load(MEMBERS).unwrap_or_default();
+    let mut most = stored;
+    let controllers = add_members(&mut disks, members, &mut most, now());
+    monitor.state().raid = controllers;
+    if most != stored {
+        files::store(MEMBERS, &most).await;
+    }
     let before: Defects = files::load(DEFECTS).unwrap_or_default();
     let mut defects = before.clone();
     let (all, wear) = compare(disks, &mut defects, now());
@@ -26,6 +38,47 @@ pub(super) async fn measure(monitor: &Monitor) -> Result<Samples> {
         files::store(DEFECTS, &defects).await;
     }
     Ok(all)
+}
+
+/// Adds the disks behind RAID controllers to `disks`, and returns the volumes and the faults of the controllers.
+/// `members` is `None` if the controllers have not answered.
+pub(super) fn add_members(
+    disks: &mut Vec<Disk>,
+    members: Option<Vec<Disk>>,
+    most: &mut Members,
+    now: u64,
+) -> Vec<Component> {
+    let volume = |it: &Disk| {
+        let detail = "a RAID volume, whose redundancy only its controller shows";
+        Component::new(DISK, &it.name, Condition::Unknown, detail)
+    };
+    let mut all: Vec<Component> =
+        disks.iter().filter(|it| raid::is_volume(&it.block)).map(volume).collect();
+    let Some(mut members) = members else {
+        let condition = if most.0 > 0 { Condition::Warning } else { Condition::Unknown };
+        all.extend(
+            (most.0 > 0 || !all.is_empty())
+                .then(|| Component::new("RAID", "controller", condition, "does not answer")),
+        );
+        return all;
+    };
+    // A controller also lists the disks that it passes through.
+    members.retain(|member| {
+        let serial = member.block.label_serial();
+        serial.is_none() || disks.iter().all(|it| it.block.label_serial() != serial)
+    });
+    // A controller drops a dead disk from its list.
+    let count = members.iter().filter(|it| it.block.label_serial().is_some()).count();
+    let since = most.1.unwrap_or(now);
+    if count < most.0 && now < since + WEEK {
+        most.1 = Some(since);
+        let detail = format!("only {count} of its {} disks answer", most.0);
+        all.push(Component::new("RAID", "controller", Condition::Failed, &detail));
+    } else {
+        *most = (count, None);
+    }
+    disks.append(&mut members);
+    all
 }
 
 pub(super) fn compare(

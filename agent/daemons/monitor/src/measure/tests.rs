@@ -5,7 +5,7 @@ use tempfile::TempDir;
 
 use super::*;
 
-fn tree(files: &[(&str, &str)]) -> TempDir {
+pub(super) fn tree(files: &[(&str, &str)]) -> TempDir {
     let root = TempDir::new().unwrap();
     for (path, text) in files {
         let path = root.path().join(path);
@@ -94,6 +94,23 @@ fn only_silent_disks_are_reported_and_their_defects_stay_unknown() {
     let (_, wear) = disks::compare(serde_json::from_value(all).unwrap(), &mut known, 0);
     assert!(wear.len() == 1 && wear["sda"].health.is_silent(), "{wear:?}");
     assert!(known.is_empty());
+}
+
+#[test]
+fn a_disk_that_leaves_its_raid_controller_is_missed_for_a_week() {
+    let mut most = disks::Members::default();
+    let mut check = |serials: &[&str], day: u64| {
+        let direct = json!([{ "name": "sda", "serial": "JBOD" }]);
+        let mut all = serde_json::from_value(direct).unwrap();
+        let members: Vec<_> = serials.iter().map(|it| json!({ "serial": it })).collect();
+        let members = serde_json::from_value(json!(members)).unwrap();
+        (disks::add_members(&mut all, members, &mut most, day * 86_400).len(), all.len())
+    };
+    assert_eq!([check(&["A", "B", "JBOD"], 0), check(&["A"], 1)], [(0, 3), (1, 2)]);
+    assert_eq!(
+        [check(&["A", "C"], 2), check(&["A"], 3), check(&["A"], 10)],
+        [(0, 3), (1, 2), (0, 2)]
+    );
 }
 
 #[test]

@@ -9,6 +9,7 @@ use tokio::net::UnixStream;
 use tokio::time::timeout;
 use trilith_core::lifecycle::disks::is_virtual;
 use trilith_core::node::diagnosis::disks::{Disk, Health, Partition, has_smart, health};
+use trilith_core::node::diagnosis::hardware::raid;
 
 use super::{Disks, FileError, Places, Udev, files, text};
 
@@ -18,6 +19,17 @@ const SMART: &str = "/run/trilith-smart.sock";
 /// Timeout for all SMART data: a disk takes a fraction of a second, a sleeping or broken one longer, and there may be
 /// dozens.
 const LIMIT: Duration = Duration::from_secs(30);
+
+/// The socket of the service for the disks behind RAID controllers (`trilith-raid.socket`), and its timeout.
+const RAID: (&str, Duration) = ("/run/trilith-raid.sock", Duration::from_secs(55));
+
+/// Reads the disks behind RAID controllers; `None`: the answer is missing or incomplete.
+pub(crate) async fn raid_members() -> Option<Vec<Disk>> {
+    let mut text = String::new();
+    let read = async { UnixStream::connect(RAID.0).await?.read_to_string(&mut text).await };
+    timeout(RAID.1, read).await.ok()?.ok()?;
+    raid::members(&text)
+}
 
 /// Reads all disks of the node.
 pub(crate) async fn diagnose() -> Result<Vec<Disk>, FileError> {
