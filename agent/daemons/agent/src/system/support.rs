@@ -1,6 +1,8 @@
 //! The parts of a support bundle besides status, journal, network and disks: the output of programs, and files. Files
 //! whose purpose is to hold secrets are excluded, and the caller removes secrets from the rest.
 
+use trilith_core::node::diagnosis::hardware;
+
 /// The source of a part.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Source {
@@ -12,10 +14,23 @@ pub(crate) enum Source {
 
 use Source::{File, Program};
 
+/// The script that prints the parts about the hardware.
+const REPORT: &str = "/usr/lib/trilith/hardware-report";
+
 /// All parts, by their file name in the support bundle.
-const PARTS: [(&str, Source); 27] = [
+const PARTS: [(&str, Source); 37] = [
     ("journal.txt", Program("journalctl", &journal(["--boot=0", "--lines=20000"]))),
     ("journal-before.txt", Program("journalctl", &journal(["--boot=-1", "--lines=5000"]))),
+    ("kernel.txt", Program("journalctl", &kernel("--boot=0"))),
+    ("kernel-before.txt", Program("journalctl", &kernel("--boot=-1"))),
+    ("pstore.txt", Program(REPORT, &["pstore"])),
+    (hardware::PART, File(hardware::FILE)),
+    ("dmi.txt", Program(REPORT, &["dmi"])),
+    ("pci.txt", Program(REPORT, &["pci"])),
+    ("cards.txt", Program(REPORT, &["cards"])),
+    ("bonds.txt", Program(REPORT, &["bonds"])),
+    ("ecc.txt", Program(REPORT, &["ecc"])),
+    ("bmc.txt", Program(REPORT, &["bmc"])),
     ("boots.txt", Program("journalctl", &["--list-boots", "--no-pager"])),
     ("units.txt", Program("systemctl", &["list-units", "--all", "--plain", "--no-pager"])),
     ("failed.txt", Program("systemctl", &["status", "--failed", "--lines=50", "--no-pager"])),
@@ -48,6 +63,10 @@ const PARTS: [(&str, Source); 27] = [
 
 const fn journal(more: [&'static str; 2]) -> [&'static str; 5] {
     ["--output=short-iso-precise", "--no-pager", "--quiet", more[0], more[1]]
+}
+
+const fn kernel(boot: &'static str) -> [&'static str; 6] {
+    ["--output=short-iso-precise", "--no-pager", "--quiet", "--dmesg", boot, "--lines=50000"]
 }
 
 /// The names of all parts.
