@@ -11,10 +11,11 @@ mod clock; // a step of the clock
 mod cuts; // power cuts during an installation
 mod disc; // an installation disc that stays in its drive
 mod discover; // new servers become a cluster
-mod drivers; // a node with a SAS adapter, a USB network card and the watchdog of a BMC
+mod drivers; // a node with a SAS adapter and a USB network card
 mod encrypted; // encrypted OSDs, one of them on the system disk
 mod encrypted_var; // /var with LUKS and a TPM
 mod faults; // the fault matrix of upgrades
+mod hardware; // alerts for a failing disk and an event of the BMC, and a panic in the support bundle
 mod harness; // the harness of the VM tests
 mod homelab; // one node of the example cluster
 mod install; // installation from a USB stick

@@ -1,0 +1,147 @@
+//! Tests the reports about failing hardware, in a cluster of one node with a worn NVMe disk and QEMU's BMC.
+
+use std::fs;
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use serde_json::Value;
+use serde_yaml::from_str as yaml;
+use tempfile::TempDir;
+use trilith_core::cluster::alerts::Ledger;
+use trilith_core::cluster::overview::Cause;
+use trilith_tests::artifact;
+use trilith_tests::cluster::Cluster;
+use trilith_tests::command::run;
+use trilith_tests::machine::{BOOT, Bus, Disk, Hardware, REACTION};
+use trilith_tests::network::Network;
+use trilith_tests::node::Node;
+
+/// "Add SEL Entry": the power supply with the sensor 2 has failed.
+const EVENT: &str = "ipmitool raw 0x0a 0x44 0 0 2 0 0 0 0 0x20 0 4 8 2 0x6f 1 0xff 0xff";
+/// "Add SDR" and "Set Sensor Reading": the only sensor of the BMC is also the thermometer `Inlet`, at 42 °C.
+const THERMOMETER: &str = "ipmitool raw 0x0a 0x24 0 0 0x51 1 48 0x20 0 0 7 1 0x63 0x40 1 1 0 0 0 0 0 0 0 1 0 0 1 0 0 0 0 0 \
+    0 0 0 0 255 0 0 0 0 0 0 0 0 0 0 0 0 0xc5 0x49 0x6e 0x6c 0x65 0x74 && ipmitool raw 4 0x30 0 1 42";
+
+#[test]
+fn failing_hardware_raises_alerts_and_a_panic_reaches_the_support_bundle() -> Result<()> {
+    let network = Network::isolate()?;
+    let folder = TempDir::new()?;
+    let cluster = cluster_of_one(&folder)?;
+    let mut spec = Node::spec(&network, &cluster, 1)?;
+    spec.disks = vec![Disk::of(artifact::image()?), Disk::empty("WORN", Bus::Nvme, 1)];
+    spec.bundle = Some(cluster.bundle(1)?);
+    spec.memory = 3072;
+    spec.globals = vec!["nvme.smart_critical_warning=4"];
+    spec.watchdog = Some("ipmi-bmc-sim,id=bmc -device isa-ipmi-kcs,bmc=bmc");
+    spec.kernel_argument = Some("trilith.bmc_watchdog");
+    let mut node = Node::switch_on(Hardware::assemble(spec)?, &cluster, 1)?;
+    node.wait_booted()?;
+    let results = [
+        report("an event is added after the first reading", add_event(&node)),
+        report("the metrics have the sensors", sensors(&node, &cluster)),
+        report("the disk raises one alert", one_alert(&node, Cause::Disk, "WORN")),
+        report("the event raises one alert", one_alert(&node, Cause::Hardware, "Failure detected")),
+        report("the BMC's watchdog runs", watchdog(&node)),
+        report("the bundle has the panic", crash(&mut node, &cluster, &folder)),
+    ];
+    ensure!(results.iter().all(|passed| *passed), "a scenario has failed");
+    Ok(())
+}
+
+fn report(name: &str, result: Result<()>) -> bool {
+    let Err(error) = result else {
+        eprintln!("passed: {name}");
+        return true;
+    };
+    eprintln!("FAILED: {name}: {error:#}");
+    false
+}
+
+fn cluster_of_one(folder: &TempDir) -> Result<Cluster> {
+    let mut file: serde_yaml::Value =
+        yaml(&fs::read_to_string(artifact::cluster("homelab.yaml"))?)?;
+    file["coordinators"] = yaml("[1]")?;
+    file["nodes"] = vec![file["nodes"][0].clone()].into();
+    file["node_defaults"]["osds"] = yaml("[]")?;
+    file["alerts"] = yaml("{wait: 10s}")?;
+    let path = folder.path().join("one.yaml");
+    fs::write(&path, serde_yaml::to_string(&file)?)?;
+    let cluster = Cluster::sample(&path)?;
+    cluster.make_operator(&[])?;
+    Ok(cluster)
+}
+
+fn add_event(node: &Node<'_>) -> Result<()> {
+    node.console().until("the monitor has read the event log", BOOT, || {
+        node.ssh("cat /run/trilith-bmc/errors >&2; grep ^trilith_bmc_new_events /run/trilith-monitor/metrics")
+    })?;
+    node.ssh(EVENT).map(drop)
+}
+
+fn sensors(node: &Node<'_>, cluster: &Cluster) -> Result<()> {
+    node.ssh(THERMOMETER)?;
+    node.console().until("the thermometer is measured", REACTION, || {
+        let read = node
+            .ssh("cd /run; cat trilith-bmc/{sensors,errors}; grep _bmc_ trilith-monitor/metrics")?;
+        ensure!(
+            read.contains(r#"trilith_bmc_celsius{node="hv1",sensor="Inlet (00h)"} 42"#),
+            "{read}"
+        );
+        let shown = run(&mut cluster.look("1", &["hardware"])?)?;
+        ensure!(shown.contains("42 degrees C"), "{shown}");
+        eprintln!("{shown}");
+        Ok(())
+    })
+}
+
+fn one_alert(node: &Node<'_>, cause: Cause, text: &str) -> Result<()> {
+    node.console().until("the alert is raised", BOOT, || {
+        let stored: Value =
+            serde_json::from_str(&node.ssh("cat /var/lib/trilith-monitor/ledger.json")?)?;
+        let ledger: Ledger = serde_json::from_value(stored["ledger"].clone())?;
+        let own =
+            ledger.alerts.iter().filter(|it| it.raised.is_some() && it.problem.cause == cause);
+        let texts: Vec<&str> = own.map(|it| it.problem.text.as_str()).collect();
+        ensure!(matches!(texts[..], [one] if one.contains(text)), "{ledger:#?}");
+        eprintln!("alert: {texts:?}");
+        Ok(())
+    })
+}
+
+fn watchdog(node: &Node<'_>) -> Result<()> {
+    node.console().until("the timer runs", REACTION, || {
+        node.ssh("ipmitool mc watchdog get | grep Running")
+    })?;
+    node.ssh("grep -x 3600 /sys/module/ipmi_watchdog/parameters/panic_wdt_timeout")?;
+    node.ssh("systemctl show --property=RebootWatchdogUSec | grep =1h").map(drop)
+}
+
+fn crash(node: &mut Node<'_>, cluster: &Cluster, folder: &TempDir) -> Result<()> {
+    let mark = node.console().mark();
+    node.ssh("systemd-run --on-active=3 sh -c 'sync; echo c > /proc/sysrq-trigger'")?;
+    node.machine().wait_reset(BOOT)?;
+    node.wait_booted_after(mark)?;
+    let path = folder.path().join("bundle.tar.zst").display().to_string();
+    let expected = [
+        ("pstore.txt", "sysrq_handle_crash"),
+        ("kernel.txt", "Linux version"),
+        ("dmi.txt", "System Information"),
+        ("pci.txt", "Non-Volatile memory controller"),
+        ("cards.txt", "driver: virtio_net"),
+        ("bmc.txt", "Failure detected"),
+        ("hardware.json", "WORN"),
+    ];
+    node.console().until("the bundle is complete", BOOT, || {
+        run(&mut cluster.look("1", &["support-bundle", "--output", &path])?)?;
+        let tar = folder.path().join("bundle.tar");
+        fs::write(&tar, zstd::decode_all(fs::read(&path)?.as_slice())?)?;
+        fs::remove_file(&path)?;
+        for (name, text) in expected {
+            let mut unpack = Command::new("tar");
+            let part =
+                run(unpack.arg("-xOf").arg(&tar).args(["--wildcards", &format!("*/{name}")]))?;
+            ensure!(part.contains(text), "{name} lacks {text:?}: {part:.2000}");
+        }
+        Ok(())
+    })
+}
