@@ -42,5 +42,6 @@ mod unknown; // a server without a bundle
 mod updates; // staging a release in the free slot, on loop devices
 mod upgrade; // upgrades between releases, and refused ones
 mod usb; // nodes that boot from a medium without installation
+mod used; // a server with used disks is refused, and installed by a second `apply`
 mod vlans; // a network that moves to another VLAN
 mod watchdog; // VMs with PCI devices end without a lease, whatever hangs

@@ -1,5 +1,5 @@
-//! Tests the installer and `trilith-osd` on disks that other systems have used. LVM, LUKS, NTFS and ext4 come from the real
-//! tools. The signatures of mdraid, ZFS and Ceph are written by the test: their tools need drivers or a cluster.
+//! Tests the installer and `trilith-osd` on disks that other systems have used. LVM, LUKS, NTFS, ext4, ZFS and Ceph come from
+//! the real tools. The signature of mdraid is written by the test, because mdadm needs a driver: [`crate::used`] has a real array.
 
 use std::fs::{self, File};
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _, PermissionsExt as _};
@@ -13,10 +13,12 @@ use tempfile::TempDir;
 use trilith_core::node::ceph::osds::layout::METADATA;
 use trilith_tests::artifact;
 use trilith_tests::command::{attempt, run, sh};
+use trilith_tests::installed::make_osd;
 use trilith_tests::loops::{self, Loop};
 use trilith_tests::machine::in_tools;
 
 use super::{Bench, END, bundle_with};
+use crate::used::volume_group;
 
 const MIB: u64 = 1 << 20;
 /// The size of each old partition. They follow each other from [`FIRST`] on.
@@ -28,6 +30,10 @@ const CLUSTER: &str = "6b1e1c5e-7c31-4c4f-9f0a-0d5a3c7d9a11";
 const KNOWN: &str = "90204252-85a7-8f98-8de3-0642dcdf8900";
 /// The UUID of an OSD of another cluster.
 const FOREIGN: &str = "11111111-85a7-8f98-8de3-0642dcdf8900";
+
+/// A pool of 64 MiB from zfs-fuse 0.7.0: `zpool create -m none rpool FILE`, `zpool export rpool`, `xz FILE`. It is stored,
+/// because that program needs a daemon and FUSE.
+const POOL: &str = "tests/vm/loops/zfs-pool.xz";
 
 /// Runs a script in the tools tree.
 fn script(text: &str) -> Result<String> {
@@ -44,8 +50,8 @@ fn osd_label(uuid: &str) -> Vec<u8> {
     format!("bluestore block device\n{uuid}\n").into_bytes()
 }
 
-/// Gives a disk a table with LVM, LUKS, NTFS, mdraid, ZFS and an OSD with this UUID, each in a partition.
-fn use_up(disk: &Loop, osd: &str) -> Result<()> {
+/// Gives a disk a table with LVM, LUKS, NTFS, mdraid, ZFS and an OSD of another cluster, each in a partition.
+fn use_up(disk: &Loop) -> Result<()> {
     let line = |index: u64| format!("{}MiB,{}MiB", (FIRST + index * EACH) / MIB, EACH / MIB);
     let lines = (0..6).map(line).collect::<Vec<_>>().join("\n");
     script(&format!("echo '{lines}' | sfdisk -q --label gpt {}", disk.path().display()))?;
@@ -60,18 +66,15 @@ fn use_up(disk: &Loop, osd: &str) -> Result<()> {
     ))?;
     // The superblock of version 0.90, behind the file system of the array.
     put(Path::new(&raid), EACH - (64 << 10), &0xa92b_4efc_u32.to_le_bytes())?;
-    // An uberblock in each of the four labels.
-    for label in [0, 256 << 10, EACH - (512 << 10), EACH - (256 << 10)] {
-        put(Path::new(&zfs), label + (128 << 10), &0x00ba_b10c_u64.to_le_bytes())?;
-    }
-    put(Path::new(&ceph), 0, &osd_label(osd))
-}
-
-/// The command that creates a group of LVM on a device. LVM sees no other device.
-fn volume_group(device: &str) -> String {
-    format!(
-        "vgcreate -q --devices {device} --driverloaded n --config 'backup {{backup=0 archive=0}}' old {device}"
-    )
+    let pool = File::open(artifact::repository().join(POOL))?;
+    let pool = in_tools("xz", &[])?.args(["--decompress", "--stdout"]).stdin(pool).output()?;
+    ensure!(pool.status.success(), "cannot unpack {POOL}");
+    put(Path::new(&zfs), 0, &pool.stdout)?;
+    let folder = tempfile::Builder::new().prefix("osd").tempdir_in(artifact::target())?;
+    let osd = folder.path().join("osd");
+    File::create(&osd)?.set_len(EACH)?;
+    make_osd(&osd)?;
+    put(Path::new(&ceph), 0, &fs::read(osd)?)
 }
 
 /// Checks that both ends of all old partitions are blank.
@@ -98,10 +101,11 @@ fn hold(partition: &str) -> Result<File> {
 #[test]
 fn a_system_disk_is_erased_once_it_is_named_and_free() -> Result<()> {
     let bench = Bench::new(512)?;
-    use_up(&bench.disk, FOREIGN)?;
+    use_up(&bench.disk)?;
     let before = written(&bench.disk, &bench.at("disk"))?;
     bench.install()?.wait("it holds data that is not from this node")?;
-    for kind in ["LVM2_member", "crypto_LUKS", "ntfs", "linux_raid_member", "ceph_bluestore"] {
+    let kinds = "LVM2_member crypto_LUKS ntfs linux_raid_member zfs_member ceph_bluestore";
+    for kind in kinds.split(' ') {
         ensure!(bench.said().contains(kind), "no {kind} in: {}", bench.said());
     }
     let bundle = bundle_with(&bench.folder, Some("DISK1"))?;
@@ -194,8 +198,8 @@ fn is_taken(disk: &Loop, said: &str) -> Result<()> {
 #[test]
 fn disks_for_data_and_metadata_are_erased_once_they_are_named_and_free() -> Result<()> {
     let node = Node::new()?;
-    use_up(&node.data, FOREIGN)?;
-    use_up(&node.fast, FOREIGN)?;
+    use_up(&node.data)?;
+    use_up(&node.fast)?;
     let before = written(&node.fast, &node.at("fast"))?;
     node.refuses(false, "it is not blank")?;
     let held = hold(&node.data.partition(1))?;
@@ -229,7 +233,8 @@ fn partitions_of_the_cluster_are_never_overwritten() -> Result<()> {
     let sfdisk = |what: &str, value: &str| {
         script(&format!("sfdisk -q --part-{what} {} 6 {value}", node.data.path().display()))
     };
-    use_up(&node.data, KNOWN)?;
+    use_up(&node.data)?;
+    put(Path::new(&node.data.partition(6)), 0, &osd_label(KNOWN))?;
     node.refuses(true, "it has an OSD of this cluster")?;
     put(Path::new(&node.data.partition(6)), 0, &osd_label(FOREIGN))?;
     sfdisk("label", "trilith-var")?;
