@@ -129,6 +129,7 @@ fn classes_of_devices_have_the_names_of_the_kernel() {
         "char-megaraid_sas_ioctl",
         "char-nvme",
         "char-sg",
+        "char-ttyS",
     ];
     for (name, unit) in &all {
         for class in values(unit, "DeviceAllow") {
