@@ -53,6 +53,7 @@ pub(crate) use self::disk::root_hash;
 pub(crate) use self::key::hex;
 pub(crate) use self::place::target;
 pub(crate) use self::tools::Tools;
+pub(crate) use self::uki::CheckUki;
 
 /// Build the image of a release: disk image, UKI, package list, SBOM.
 ///

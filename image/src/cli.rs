@@ -75,6 +75,8 @@ enum Command {
     Rehearse(rehearse::Options),
     #[command(hide = true)]
     Completions(completions::Options),
+    #[command(hide = true)]
+    CheckUki(build::CheckUki),
 }
 
 /// Text below the list of commands.
@@ -106,6 +108,7 @@ pub(crate) fn run(args: Args) -> anyhow::Result<Exit> {
         Command::Apply(options) => apply::run(&options),
         Command::Backup(command) => backup::run(&command),
         Command::Build(options) => build::run(options),
+        Command::CheckUki(options) => options.run(),
         Command::Config(command) => config::run(command),
         Command::Completions(options) => completions::run(&options),
         Command::Cluster(command) => cluster::run(command),

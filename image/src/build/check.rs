@@ -35,7 +35,7 @@ pub(crate) fn run(
         return Ok(());
     }
     progress.step("checks: firmware, libraries, users, byte code");
-    let modules = Module::all(tools, packages)?;
+    let modules = Module::all(tools, &packages.root)?;
     let mut faults = missing_firmware(place, packages, &modules)?;
     faults.extend(broken_modules(&modules));
     faults.extend(missing_libraries(place, packages, agent)?);
@@ -65,9 +65,9 @@ pub(super) struct Module {
 
 impl Module {
     /// All modules of the package layer.
-    pub(super) fn all(tools: &Tools, packages: &Packages) -> Result<Vec<Self>> {
+    pub(super) fn all(tools: &Tools, layer: &Path) -> Result<Vec<Self>> {
         let mut command = tools.command("modinfo");
-        command.arg("-0").args(kernel_modules(&packages.root)?);
+        command.arg("-0").args(kernel_modules(layer)?);
         Ok(parse_modinfo(&exec::output(&mut command)?))
     }
 }

@@ -100,7 +100,7 @@ pub(crate) fn make(
     command.args(["--cache-only=always", "--output-dir"]).arg(&output).args(["--force", "build"]);
     exec::run(&mut command, &place.log("image"), mkosi::SHOWN)?;
     place::remove(&drivers)?;
-    uki::check(tools, packages, &output.join(format!("{}.efi", release.name())))?;
+    uki::check(tools, &packages.root, &output.join(format!("{}.efi", release.name())))?;
     Ok(output)
 }
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use object::read::pe::PeFile64;
@@ -12,23 +12,50 @@ use zstd::zstd_safe::find_frame_compressed_size;
 
 use super::check::{Module, files_below};
 use super::firmware::is_present;
-use super::packages::Packages;
 use super::tools::Tools;
+use crate::exit::Exit;
 
 /// The first bytes of an entry in a cpio archive (the kernel's `early-userspace/buffer-format.rst`).
 const MAGIC: &[u8] = b"070701";
 /// The size of an entry's header: the magic, and 13 numbers of eight hexadecimal digits.
 const HEADER: usize = 110;
 
+/// Check the drivers in a UKI, as a build does.
+#[derive(Debug, clap::Args)]
+pub(crate) struct CheckUki {
+    /// UKI of a build
+    #[arg(value_name = "FILE")]
+    uki: PathBuf,
+    /// Package layer that the UKI was made from
+    #[arg(long, value_name = "DIR")]
+    layer: PathBuf,
+    /// Tools tree [default: target/tools]
+    #[arg(long, value_name = "DIR")]
+    tools: Option<PathBuf>,
+}
+
+impl CheckUki {
+    /// Runs the check without a build.
+    ///
+    /// # Errors
+    /// As for [`check`], or the layer or the tools tree is missing.
+    pub(crate) fn run(&self) -> Result<Exit> {
+        let layer = self.layer.canonicalize();
+        let layer = layer.with_context(|| format!("cannot read {}", self.layer.display()))?;
+        let tools = Tools::existing(self.tools.as_deref(), &layer)?;
+        check(&tools, &layer, &self.uki).map(|()| Exit::Ok)
+    }
+}
+
 /// Compares the initrd in a UKI with the package layer that it was made from.
 ///
 /// # Errors
 /// The UKI cannot be read, or a module in it lacks something that the layer has.
-pub(super) fn check(tools: &Tools, packages: &Packages, uki: &Path) -> Result<()> {
+pub(super) fn check(tools: &Tools, layer: &Path, uki: &Path) -> Result<()> {
     let files =
         files(uki).with_context(|| format!("cannot read the initrd in {}", uki.display()))?;
-    let firmware = files_below(&packages.root.join("usr/lib/firmware"))?;
-    let faults = faults(&Module::all(tools, packages)?, &firmware, &files);
+    let firmware = files_below(&layer.join("usr/lib/firmware"))?;
+    let faults = faults(&Module::all(tools, layer)?, &firmware, &files);
     ensure!(
         faults.is_empty(),
         "the initrd in the UKI is not complete; correct overlays/drivers:\n  {}",

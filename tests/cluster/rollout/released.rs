@@ -1,6 +1,7 @@
 //! Tests a rollout from an earlier release, `TRILITH_OLD_IMAGE`, while VMs run.
 
 use std::path::PathBuf;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
@@ -48,6 +49,29 @@ fn vms_of_an_earlier_release_run_on_through_a_rollout() -> Result<()> {
         ensure!(fences.is_empty(), "{fences:#?}");
     }
     all_stays_well(lab)
+}
+
+/// Such a release has mkosi's own selection of drivers, which loses soft dependencies.
+#[test]
+fn the_check_of_the_uki_refuses_a_release_without_a_list_of_drivers() -> Result<()> {
+    let image = std::env::var_os("TRILITH_OLD_IMAGE").context("`ci/released` runs this test")?;
+    let image = PathBuf::from(image).canonicalize()?;
+    let target = image.ancestors().nth(2).context("the image is not in target/image")?;
+    if target.with_file_name("overlays").join("drivers").exists() {
+        println!("this release has passed the check in its own build");
+        return Ok(());
+    }
+    let mut kept = target.join("build").read_dir()?.flatten();
+    let layer = kept.find(|entry| entry.file_name().to_string_lossy().starts_with("layer-"));
+    let mut check = Command::new(artifact::program("trilith")?);
+    check.arg("check-uki").arg(image.with_extension("efi"));
+    check.arg("--layer").arg(layer.context("the release has no package layer")?.path());
+    let result = output(check.arg("--tools").arg(artifact::tools()?))?;
+    let text = String::from_utf8_lossy(&result.stderr);
+    println!("{text}");
+    ensure!(!result.status.success(), "the check accepts the UKI");
+    ensure!(text.contains("r8169 lacks its soft dependency realtek"), "the check misses realtek");
+    Ok(())
 }
 
 /// Waits until each VM counts in exactly one QEMU. Returns the numbers of their starts, which a live migration keeps.
