@@ -18,6 +18,7 @@ use crate::qmp::Qmp;
 mod disk; // the disks of a VM
 mod hardware; // the state of a VM that is off
 mod live; // changes to a running VM
+mod monitor; // finds text on the screen of a VM
 mod nic; // the NICs of a VM
 mod tpm; // the TPM of a VM
 

@@ -11,7 +11,7 @@ mod clock; // a step of the clock
 mod cuts; // power cuts during an installation
 mod disc; // an installation disc that stays in its drive
 mod discover; // new servers become a cluster
-mod drivers; // a node with a SAS adapter and a USB network card
+mod drivers; // installations with other disks, cards and consoles
 mod encrypted; // encrypted OSDs, one of them on the system disk
 mod encrypted_var; // /var with LUKS and a TPM
 mod faults; // the fault matrix of upgrades

@@ -41,7 +41,7 @@ pub enum Bus {
     /// A `MegaRAID` SAS 1078 controller of its own, which the firmware has no driver for: `sda`.
     Megaraid,
     /// An SD card on a controller of its own, which the firmware has no driver for: `mmcblk0`. Its size must be a power
-    /// of two, and it reports QEMU's serial number instead of its own.
+    /// of two, and it reports QEMU's serial number instead of its own. QEMU writes every sector that is discarded.
     Sd,
     /// A USB stick, which reports itself as removable.
     Usb,
@@ -162,7 +162,9 @@ impl Disk {
             // One disk per port; there are six ports.
             Bus::Sata => format!("ide-hd,bus=ide.{number}"),
             Bus::Sas => {
-                format!("mptsas1068,id=sas{number} -device scsi-hd,bus=sas{number}.0,{sizes}")
+                // The WWN is the disk's SAS address. Linux ignores a disk without one.
+                let disk = format!("scsi-hd,bus=sas{number}.0,wwn=0x5000c500000001{number:02x}");
+                format!("mptsas1068,id=sas{number} -device {disk},{sizes}")
             }
             Bus::Megaraid => {
                 format!("megasas,id=raid{number} -device scsi-hd,bus=raid{number}.0,{sizes}")

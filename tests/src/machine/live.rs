@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
 use super::hardware::FREE;
-use super::{Disk, Machine, Nic, REACTION};
+use super::{Bus, Disk, Machine, Nic, REACTION};
 
 impl Machine {
     /// Unplugs a NIC from its slot, and waits until the guest system has released it.
@@ -71,7 +71,7 @@ impl Machine {
         self.qmp().command("human-monitor-command", &json!({ "command-line": line })).map(drop)
     }
 
-    /// Plugs a virtio disk into a free slot, and creates the disk's file if it does not exist.
+    /// Plugs a virtio or NVMe disk into a free slot, and creates the disk's file if it does not exist.
     pub fn plug_disk(&mut self, slot: usize, disk: &Disk) -> Result<()> {
         disk.make(self.folder())?;
         let drive = format!("drive{}", FREE + slot);
@@ -83,8 +83,9 @@ impl Machine {
             "file": { "driver": "file", "filename": file, "cache": { "no-flush": true } },
         });
         self.qmp().command("blockdev-add", &node)?;
+        let driver = if disk.bus == Bus::Nvme { "nvme" } else { "virtio-blk-pci" };
         let device = json!({
-            "driver": "virtio-blk-pci", "id": format!("disk{}", FREE + slot), "drive": drive,
+            "driver": driver, "id": format!("disk{}", FREE + slot), "drive": drive,
             "serial": disk.serial, "bus": format!("slot{}", FREE + slot),
             "logical_block_size": disk.sector, "physical_block_size": disk.sector,
         });
