@@ -36,7 +36,7 @@ use trilith_core::types::names::{NodeId, SecretName};
 use crate::exit::{self, Exit};
 use crate::output::write_private;
 use crate::remote::apply::{replace, survive};
-use crate::remote::availability;
+use crate::remote::{availability, selftest};
 use store::ClusterSecrets;
 use vault::Vault;
 
@@ -46,7 +46,7 @@ pub(crate) use make::random;
 pub(crate) use store::KeyPair;
 pub(crate) use unlocked::Unlocked;
 
-/// Create a cluster and its secrets, and control its high availability.
+/// Create and test a cluster, and control its secrets and high availability.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     Init(init::Options),
@@ -60,6 +60,7 @@ pub(crate) enum Command {
     #[command(flatten)]
     Availability(availability::Command),
     Survive(survive::Options),
+    Test(selftest::Options),
 }
 
 /// Write the node bundle of one node.
@@ -100,6 +101,7 @@ pub(crate) fn run(command: Command) -> anyhow::Result<Exit> {
         Command::ReplaceCephKeys(options) => replace::ceph_keys::run(&options),
         Command::Availability(command) => availability::run(&command),
         Command::Survive(options) => survive::run(&options),
+        Command::Test(options) => selftest::run(&options),
     }
 }
 

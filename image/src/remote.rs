@@ -18,6 +18,7 @@ pub(crate) mod pool; // the space for the disks of VMs
 pub(crate) mod pvc; // VMs and backups from PVC
 pub(crate) mod rehearse; // rehearses an upgrade in containers on this machine
 pub(crate) mod replica; // copies of VMs in a peer cluster
+pub(crate) mod selftest; // tests the servers and a VM
 mod show; // answers of the API as text or JSON
 pub(crate) mod status; // shows the whole cluster
 pub(crate) mod task; // changes of VMs with their results

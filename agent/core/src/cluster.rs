@@ -15,6 +15,7 @@ pub mod networks; // networks of VMs, their ports and their security groups
 pub mod overview; // the whole cluster on one screen, from the answers of all nodes
 pub mod replicas; // replication of VMs to a peer cluster
 pub mod rollout; // a release going over the whole cluster, one node at a time
+pub mod selftest; // the checks of `trilith cluster test`
 pub mod shutdown; // the orderly end of a node
 pub mod upstream; // nodes that have lost only the upstream network
 pub mod vms; // VMs as objects of the cluster

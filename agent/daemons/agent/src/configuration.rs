@@ -128,6 +128,11 @@ async fn survive(Json(names): Json<Vec<NodeName>>) -> Result<(), Refusal> {
 }
 
 impl Access {
+    /// The configuration in force; `None`: the node has no bundle.
+    pub(crate) fn in_force(&self) -> Option<Configuration> {
+        self.in_force.borrow().clone()
+    }
+
     async fn send(
         &self,
         change: Change,

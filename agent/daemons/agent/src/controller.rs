@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use trilith_core::cluster::drain::relay;
 use trilith_core::cluster::rollout::command::{Command, OperatorCommand};
 use trilith_core::cluster::rollout::majors::command as majors;
+use trilith_core::cluster::selftest::probes::POWER;
 use trilith_core::cluster::shutdown;
 use trilith_core::config::operators::Right;
 use trilith_core::node::render::rollout::settings::{PATH, SOCKET};
@@ -42,6 +43,11 @@ pub(crate) fn for_readers() -> Router {
 /// The routes for the other nodes.
 pub(crate) fn for_nodes() -> Router {
     Router::new().route(relay::PATH, post(migrate))
+}
+
+/// Lets the controller log in to the BMC and the outlets of a node. The route must admit only admins.
+pub(crate) async fn check_power(body: String) -> Response {
+    pass_on(Request::post(POWER).header(CONTENT_TYPE, "application/json"), body, LIMIT).await
 }
 
 /// A node can have only its own VMs migrated. The time limit is that of the node.

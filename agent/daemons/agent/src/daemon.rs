@@ -126,7 +126,7 @@ async fn run_here(options: Options) -> anyhow::Result<Exit> {
     let diagnosis = diagnosis::routes(report.subscribe(), report.redactor());
     let more = diagnosis.merge(share::local(talk.dialer())).merge(controller::for_readers());
     let mut served = routes(&report);
-    served.operators = served.operators.merge(configuration::routes(configuration.clone()));
+    served.operators = served.operators.merge(for_admins(&report, &configuration));
     let pending = configuration::pending::routes(configuration.clone(), pending);
     served.nodes = served.nodes.merge(pending);
     tasks.spawn_local(configuration::pending::follow(configuration, talk.views()));
@@ -162,6 +162,12 @@ pub(crate) fn routes(report: &Report) -> Routes {
         nodes: share::routes(report.subscribe()).merge(controller::for_nodes()),
         metrics: api::metrics_route(report.subscribe()),
     }
+}
+
+/// The routes for operators that need the configuration in force.
+fn for_admins(report: &Report, access: &configuration::Access) -> axum::Router {
+    let tests = crate::selftest::routes(report.subscribe(), access.clone());
+    configuration::routes(access.clone()).merge(tests)
 }
 
 /// Starts the loops and collects their handles.

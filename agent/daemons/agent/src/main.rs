@@ -19,6 +19,7 @@ mod exit; // exit codes
 mod peers; // the API between nodes and for operators
 mod reconcile; // the reconcile loop, the same for every subject
 mod report; // the node's status, on the console, in the journal and for systemd
+mod selftest; // the API for `trilith cluster test`
 mod share; // copies releases between nodes
 mod system; // adapters: the only code that reads or changes the host
 mod wake; // cancel-safe wait helpers for `select!` arms

@@ -20,6 +20,7 @@ pub(crate) mod pools; // the state of the Ceph cluster, and its pools
 mod rados; // commands to Ceph's monitors
 pub(crate) mod reach; // which other machines answer on the core networks
 mod restart_lock; // the files of the restart lock
+pub(crate) mod selftest; // hardware and disks, for `trilith cluster test`
 pub(crate) mod support; // the parts of a support bundle
 pub(crate) mod systemd; // units over D-Bus, and the files that they read
 pub(crate) mod var; // free space in `/var`

@@ -85,7 +85,7 @@ pub(crate) async fn run(
 ) -> io::Result<()> {
     let (give, orders) = mpsc::channel(4);
     let listener = commands::listen(Path::new(SOCKET))?;
-    let more = crate::shutdown::routes(&settings, give.clone());
+    let more = crate::shutdown::routes(&settings, give.clone()).merge(crate::vms::bmcs::routes());
     tokio::spawn(commands::serve(listener, give, more.merge(relay::routes(settings.clone()))));
     let names = settings.nodes.iter().map(|(id, seat)| (seat.name.clone(), *id)).collect();
     let mut rounds = Rounds {

@@ -8,6 +8,7 @@ use utoipa::ToSchema;
 use super::BackupId;
 use super::orders::Progress;
 use super::restore::Restore;
+use crate::cluster::selftest::guest;
 use crate::cluster::vms::tasks::TaskState;
 use crate::cluster::vms::{Vm, Volumes};
 use crate::types::backups::{Backups, DAY, Target};
@@ -177,7 +178,9 @@ impl Job {
     ) -> Option<&'a Vm> {
         let is_wanted = |vm: &&Vm| match &self.work {
             Work::Schedule(name) => {
-                settings.schedules.get(name).is_some_and(|it| it.includes(&vm.spec.labels))
+                // The VM of a test may be deleted in the middle of its backup, which would fail the schedule.
+                guest::run_of(vm.name.as_str(), &vm.spec).is_none()
+                    && settings.schedules.get(name).is_some_and(|it| it.includes(&vm.spec.labels))
             }
             Work::Backup(ids) => ids.is_empty() || ids.contains(&vm.id),
             Work::Delete(_) | Work::Restore(..) | Work::Verify => false,

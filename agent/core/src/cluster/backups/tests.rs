@@ -144,6 +144,18 @@ fn a_schedule_takes_each_vm_with_its_labels_and_a_disk_once() {
 }
 
 #[test]
+fn a_schedule_leaves_the_vm_of_a_cluster_test_out() {
+    let (mut vm, job) = (Sample::full().vms.remove(0), job(Work::Schedule(name("nightly")), NOW));
+    vm.spec.disks.push(Disk::new(512));
+    vm.spec.labels.clone_from(&settings().schedules["nightly"].labels);
+    vm.name = "trilith-test-0123abcd".to_owned().try_into().unwrap();
+    assert!(job.next_vm(&settings(), [&vm].into_iter()).is_some(), "the name alone is no proof");
+    let (key, value) = ("trilith-test".to_owned(), "0123abcd".to_owned());
+    vm.spec.labels.insert(key.try_into().unwrap(), value.try_into().unwrap());
+    assert_eq!(job.next_vm(&settings(), [&vm].into_iter()), None);
+}
+
+#[test]
 fn a_job_keeps_its_place_in_the_queue_and_its_node_until_that_fails() {
     let [one, two, three] = [1, 2, 3].map(|id| NodeId::try_from(id).unwrap());
     let (begun, targets) = (Job { node: Some(two), ..job(Work::Verify, 9) }, settings().targets);

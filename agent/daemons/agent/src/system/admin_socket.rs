@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 use tokio::time::timeout;
@@ -27,15 +28,19 @@ pub(super) enum SocketError {
 
 /// Sends a command without arguments.
 pub(super) async fn ask(path: &Path, command: &str) -> Result<Vec<u8>, SocketError> {
-    match timeout(LIMIT, talk(path, command)).await {
+    send(path, &json!({ "prefix": command, "format": "json" })).await
+}
+
+/// Sends a command with its arguments.
+pub(super) async fn send(path: &Path, question: &Value) -> Result<Vec<u8>, SocketError> {
+    match timeout(LIMIT, talk(path, question)).await {
         Ok(answer) => answer.map_err(|source| SocketError::Talk { path: path.into(), source }),
         Err(_) => Err(SocketError::Slow { path: path.into() }),
     }
 }
 
-async fn talk(path: &Path, command: &str) -> io::Result<Vec<u8>> {
+async fn talk(path: &Path, question: &Value) -> io::Result<Vec<u8>> {
     let mut stream = UnixStream::connect(path).await?;
-    let question = serde_json::json!({ "prefix": command, "format": "json" });
     stream.write_all(format!("{question}\0").as_bytes()).await?;
     let length = usize::try_from(stream.read_u32().await?).unwrap_or(usize::MAX);
     if length > LONGEST {

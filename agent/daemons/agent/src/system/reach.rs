@@ -7,12 +7,13 @@ mod echo; // ICMP echo requests of a given size
 mod netns;
 
 use std::collections::BTreeSet;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::time::Duration;
 
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
+use trilith_core::cluster::selftest::probes::{Link, Route};
 use trilith_core::node::peers::PORT;
 use trilith_core::node::reach::{self, Contact, Target};
 use trilith_core::types::problem::Problem;
@@ -68,6 +69,27 @@ pub(crate) async fn too_large(targets: &[Target]) -> Vec<Problem> {
         problems.extend(tried.ok().flatten());
     }
     problems
+}
+
+/// Measures loss and MTU on all routes at once, and then the throughput on one after the other.
+pub(crate) async fn measure(routes: &[Route]) -> io::Result<Vec<Link>> {
+    let mut tries = JoinSet::new();
+    for route in routes.iter().copied() {
+        tries.spawn(async move {
+            // This also resolves the address, before the packets that count.
+            let is_there = echo::answers(route.address, SMALL).await.unwrap_or(false);
+            let lost = if is_there { echo::lost(route.address).await } else { Ok(echo::COUNTED) };
+            (route, lost, echo::answers(route.address, route.mtu).await.unwrap_or(false))
+        });
+    }
+    let mut links = Vec::new();
+    for (route, lost, passes_mtu) in tries.join_all().await {
+        let Route { network, peer, address, mtu, is_loaded } = route;
+        let speed = if is_loaded && passes_mtu { echo::throughput(address, mtu).await? } else { 0 };
+        let (sent, speed) = (echo::COUNTED, is_loaded.then_some(speed));
+        links.push(Link { network, peer, mtu, passes_mtu, sent, lost: lost?, speed });
+    }
+    Ok(links)
 }
 
 /// Whether an error means that no machine has the address, or that this node has no way to it.

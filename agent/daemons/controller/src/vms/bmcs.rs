@@ -1,12 +1,16 @@
 //! Checks BMCs and PDUs while all is well, so that people know before a failure which node cannot be switched off.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
+use axum::http::StatusCode;
+use axum::routing::post;
+use axum::{Json, Router};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use trilith_core::cluster::fencing::bmc::{PROBLEMS, Problems, Servers};
+use trilith_core::cluster::selftest::probes::{POWER, Power};
 use trilith_core::node::render::rollout::settings::NodeEntry;
 use trilith_core::types::names::NodeId;
 use trilith_zookeeper::{Access, Cache, Change, data};
@@ -16,6 +20,12 @@ use crate::power::{Device, Switch};
 
 /// The pause between two checks of all nodes, and between those of the nodes with a problem.
 const PAUSES: (Duration, Duration) = (Duration::from_mins(5), Duration::from_secs(30));
+
+/// The nodes, and the servers that they have reported.
+type Known = (Arc<BTreeMap<NodeId, NodeEntry>>, Servers);
+
+/// The inputs of the last check, as long as this coordinator makes the checks.
+static KNOWN: Mutex<Weak<Known>> = Mutex::new(Weak::new());
 
 /// The running check. It ends with this value.
 #[derive(Default)]
@@ -27,6 +37,8 @@ pub(super) struct Bmcs {
     all_due: Option<Instant>,
     /// The result of the last one.
     problems: Option<Problems>,
+    /// The value of [`KNOWN`].
+    known: Option<Arc<Known>>,
 }
 
 impl Bmcs {
@@ -46,6 +58,8 @@ impl Bmcs {
             if only.is_none() {
                 self.all_due = Some(Instant::now() + PAUSES.0);
             }
+            let known = self.known.insert(Arc::new((Arc::clone(nodes), failures.servers())));
+            *KNOWN.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(known);
             self.task.spawn(check(Arc::clone(nodes), failures.servers(), only));
         }
         let (problems, path) = (self.problems.as_ref()?, PROBLEMS.to_owned());
@@ -64,6 +78,24 @@ impl Bmcs {
             }),
         }
     }
+}
+
+/// The routes on the controller's socket.
+pub(crate) fn routes() -> Router {
+    Router::new().route(POWER, post(check_now))
+}
+
+/// Checks one node for `trilith cluster test`. Only the coordinator that makes the regular checks answers, so that both share
+/// the pauses after a refused login.
+async fn check_now(Json(id): Json<NodeId>) -> Result<Json<Power>, (StatusCode, &'static str)> {
+    let known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner).upgrade();
+    let known = known.ok_or((StatusCode::SERVICE_UNAVAILABLE, "another coordinator fences"))?;
+    let (nodes, servers) = Arc::unwrap_or_clone(known);
+    if nodes.get(&id).is_none_or(|node| node.bmc.is_none() && node.outlets.is_empty()) {
+        return Ok(Json(Power::Unknown));
+    }
+    let mut problems = check(nodes, servers, Some([(id, String::new())].into())).await;
+    Ok(Json(problems.remove(&id).map_or(Power::Works, Power::Fails)))
 }
 
 async fn check(

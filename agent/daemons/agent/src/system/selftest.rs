@@ -1,0 +1,147 @@
+//! Looks at the hardware and measures the disks for `trilith cluster test`.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use nix::fcntl::OFlag;
+use serde::Deserialize;
+use serde_json::json;
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
+use trilith_core::cluster::keeper::guard;
+use trilith_core::cluster::selftest::probes::{Host, WORST_OSD, Writes};
+use trilith_core::types::architecture::Architecture;
+
+use super::admin_socket::{self, SocketError};
+use crate::error::chain;
+
+/// The agent's folder in `/var`.
+const VAR: &str = "/var/lib/trilith";
+/// The file that exists if `/var` is in memory.
+const IN_MEMORY: &str = "/run/trilith-boot/ram";
+/// The size of a write in bytes.
+const BLOCK: usize = 4096;
+/// The number of writes to each disk, at most.
+const WRITES: usize = 31;
+/// The time after which no further write begins.
+const ENOUGH: Duration = Duration::from_secs(3);
+/// The time after which a write to `/var` counts as hung.
+const HUNG: Duration = Duration::from_secs(15);
+/// The pause in which an OSD removes the object of a write.
+const REST: Duration = Duration::from_millis(20);
+
+/// The answer of an OSD to `bench`.
+#[derive(Deserialize)]
+struct Bench {
+    elapsed_sec: f64,
+}
+
+/// Describes the node. `kvm` is the result of the agent's own test.
+pub(crate) async fn host(kvm: Option<bool>) -> Host {
+    let var = if Path::new(IN_MEMORY).exists() { None } else { Some(var(VAR.into()).await) };
+    let clock = trilith_clock::published().unwrap_or_default();
+    let watchdog = |name: &str| read(&Path::new("/sys/class/watchdog/watchdog0").join(name));
+    let functions = |card: &PathBuf| read(&card.join("device/sriov_numvfs")).trim().parse::<u32>();
+    let number = |socket: &PathBuf| -> Option<u32> {
+        socket.file_name()?.to_str()?.strip_prefix("ceph-osd.")?.strip_suffix(".asok")?.parse().ok()
+    };
+    Host {
+        is_container: Path::new("/run/systemd/container").exists(),
+        has_bios: Architecture::NATIVE == Architecture::Amd64,
+        kvm,
+        has_iommu: !list("/sys/kernel/iommu_groups").is_empty(),
+        has_functions: list("/sys/class/net").iter().any(|it| functions(it).is_ok_and(|n| n > 0)),
+        has_watchdog: guard::is_real(
+            &watchdog("identity"),
+            &watchdog("state"),
+            &watchdog("timeout"),
+        ),
+        is_clock_confirmed: clock.is_confirmed,
+        clock: clock.fault,
+        var,
+        osds: list(admin_socket::FOLDER).iter().filter_map(number).collect(),
+    }
+}
+
+fn read(path: &Path) -> String {
+    fs::read_to_string(path).unwrap_or_default()
+}
+
+fn list(folder: &str) -> Vec<PathBuf> {
+    fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()).collect()
+}
+
+fn micros(time: Duration) -> u64 {
+    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
+}
+
+/// Measures a folder in another thread, so that a disk that hangs does not stop the agent.
+async fn var(folder: PathBuf) -> Writes {
+    let Ok(ended) = timeout(HUNG, spawn_blocking(move || append(&folder))).await else {
+        return Writes { times: vec![micros(HUNG)], error: None };
+    };
+    match ended.unwrap_or_else(|error| Err(io::Error::other(error))) {
+        Ok(times) => Writes { times, error: None },
+        Err(error) => Writes { times: Vec::new(), error: Some(error.to_string()) },
+    }
+}
+
+/// Appends to a file as a log of transactions does. The file has no name, so it also disappears if the agent is killed.
+fn append(folder: &Path) -> io::Result<Vec<u64>> {
+    let file = File::options().write(true).custom_flags(OFlag::O_TMPFILE.bits()).open(folder)?;
+    let (begin, mut times) = (Instant::now(), Vec::new());
+    while times.len() < WRITES && begin.elapsed() < ENOUGH {
+        let start = Instant::now();
+        file.write_all_at(&[0x5a; BLOCK], (times.len() * BLOCK) as u64)?;
+        file.sync_data()?;
+        times.push(micros(start.elapsed()));
+    }
+    Ok(times)
+}
+
+/// Lets an OSD write single blocks to its own store. It times each until the commit, and removes the object itself.
+pub(crate) async fn osd(number: u32) -> Writes {
+    let socket = Path::new(admin_socket::FOLDER).join(format!("ceph-osd.{number}.asok"));
+    let command = json!({ "prefix": "bench", "count": BLOCK, "size": BLOCK, "format": "json" });
+    let (begin, mut writes) = (Instant::now(), Writes::default());
+    while writes.times.len() < WRITES && begin.elapsed() < ENOUGH && writes.error.is_none() {
+        match admin_socket::send(&socket, &command).await.map(|answer| elapsed(&answer)) {
+            Ok(Ok(time)) => writes.times.push(time),
+            Ok(Err(answer)) => writes.error = Some(format!("the OSD answers: {answer}")),
+            Err(SocketError::Slow { .. }) => writes.times.push(WORST_OSD),
+            Err(error @ SocketError::Talk { .. }) => writes.error = Some(chain(&error).to_string()),
+        }
+        sleep(REST).await;
+    }
+    writes
+}
+
+/// The microseconds in an answer to `bench`, or else the beginning of its text.
+fn elapsed(answer: &[u8]) -> Result<u64, String> {
+    let bench = serde_json::from_slice::<Bench>(answer).ok();
+    let time = bench.and_then(|it| Duration::try_from_secs_f64(it.elapsed_sec).ok());
+    time.map(micros).ok_or_else(|| String::from_utf8_lossy(answer).chars().take(200).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn writes_leave_no_file_and_report_their_error() {
+        let folder = tempfile::tempdir().unwrap();
+        let writes = var(folder.path().to_owned()).await;
+        assert!(!writes.times.is_empty() && writes.error.is_none(), "{writes:?}");
+        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+        assert!(var(folder.path().join("missing")).await.error.is_some());
+    }
+
+    #[test]
+    fn the_time_of_an_osd_is_read_in_microseconds() {
+        assert_eq!(elapsed(br#"{"bytes_written": 4096, "elapsed_sec": 0.25}"#), Ok(250_000));
+        assert_eq!(elapsed(b"ERROR: (22)"), Err("ERROR: (22)".to_owned()));
+    }
+}

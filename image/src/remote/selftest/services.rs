@@ -1,0 +1,122 @@
+//! Tests what the cluster needs from outside: BMCs and outlets, receivers of alerts, and targets for backups.
+
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use hyper::{Method, StatusCode};
+use trilith_core::cluster::alerts::api::Deliveries;
+use trilith_core::cluster::backups::api::BackupList;
+use trilith_core::cluster::selftest::probes::{POWER, Power};
+use trilith_core::cluster::selftest::{Check, Fault, Line, Outcome, Reason, guest};
+use trilith_core::config::cluster_file::Node;
+
+use super::nodes::{ask, status};
+use super::report::Report;
+use super::{AGAIN, is_interrupted};
+use crate::remote::api::{Api, is_missing};
+
+/// The time in which the coordinators choose one that fences.
+const ELECTION: Duration = Duration::from_secs(30);
+
+/// A target for backups.
+pub(super) struct Target {
+    /// Its position among all, from 1.
+    pub(super) number: u32,
+    pub(super) name: String,
+    /// Why the VM cannot be backed up there.
+    pub(super) obstacle: Option<Reason>,
+}
+
+/// Lets the cluster log in to the BMC and the outlets of each node. It sends no command for the power.
+pub(super) fn power(api: &Api, report: &mut Report) {
+    report.step("BMCs and outlets");
+    let deadline = Instant::now() + ELECTION;
+    for node in api.config().nodes.values() {
+        let (outcome, detail) = loop {
+            match login(api, node) {
+                Err(Reason::NotYet) if Instant::now() < deadline => sleep(AGAIN),
+                Err(reason) => break (Outcome::NotTested(reason), String::new()),
+                Ok(Power::Works) => break (Outcome::Passed, String::new()),
+                Ok(Power::Unknown) => {
+                    break (Outcome::NotTested(Reason::NotApplied), String::new());
+                }
+                Ok(Power::Fails(why)) => break (Outcome::Failed(Fault::NoPowerControl), why),
+            }
+        };
+        report.explain(Line::new(Check::Bmc, outcome).on(node.id), &detail);
+    }
+}
+
+/// Asks the coordinators in turn, because only one of them can answer.
+fn login(api: &Api, node: &Node) -> Result<Power, Reason> {
+    if node.bmc.is_none() && node.outlets.is_empty() {
+        return Err(Reason::NotConfigured);
+    }
+    let mut reason = Reason::NotYet;
+    for coordinator in api.config().coordinator_nodes() {
+        if is_interrupted() {
+            return Err(Reason::Interrupted);
+        }
+        match ask(api, coordinator, POWER, &node.id) {
+            Ok(power) => return Ok(power),
+            Err(error) if status(&error) == Some(StatusCode::NOT_FOUND) => {
+                reason = Reason::OldRelease
+            }
+            Err(_) => {}
+        }
+    }
+    Err(reason)
+}
+
+/// Sends a test message to each receiver.
+pub(super) fn receivers(api: &mut Api, report: &mut Report) {
+    let names: Vec<String> =
+        api.config().settings.alerts.receivers.keys().map(ToString::to_string).collect();
+    if names.is_empty() || is_interrupted() {
+        let reason = if names.is_empty() { Reason::NotConfigured } else { Reason::Interrupted };
+        report.skip(Check::Receiver, reason);
+        return;
+    }
+    report.step("alert receivers");
+    let answer = api.change::<Deliveries>(&Method::POST, "/v1/alerts/test", &());
+    for (number, name) in (1..).zip(&names) {
+        let found = answer.as_ref().map(|all| all.results.iter().find(|it| it.receiver == *name));
+        let (outcome, detail) = match found.map(|it| it.map(|delivery| delivery.error.clone())) {
+            Ok(Some(None)) => (Outcome::Passed, String::new()),
+            Ok(Some(Some(why))) => (Outcome::Failed(Fault::Undelivered), why),
+            Ok(None) => (Outcome::NotTested(Reason::NotApplied), String::new()),
+            Err(error) if is_missing(error) => {
+                (Outcome::NotTested(Reason::OldRelease), String::new())
+            }
+            Err(error) => (Outcome::Failed(Fault::RequestFails), format!("{error:#}")),
+        };
+        report
+            .explain(Line { number: Some(number), ..Line::new(Check::Receiver, outcome) }, &detail);
+    }
+}
+
+/// Lists each target.
+pub(super) fn targets(api: &mut Api, report: &mut Report) -> Vec<Target> {
+    let all = api.config().settings.backups.targets.clone();
+    if all.is_empty() {
+        report.skip(Check::Target, Reason::NotConfigured);
+    }
+    let mut targets = Vec::new();
+    for (number, (name, target)) in (1..).zip(all) {
+        report.step(&format!("backup target {name}"));
+        let path = format!("/v1/targets/{name}/backups?name={}", guest::LABEL);
+        let (outcome, detail) = match (!is_interrupted()).then(|| api.get::<BackupList>(&path)) {
+            None => (Outcome::NotTested(Reason::Interrupted), String::new()),
+            Some(Ok(_)) => (Outcome::Passed, String::new()),
+            Some(Err(error)) if is_missing(&error) => {
+                (Outcome::NotTested(Reason::NotApplied), String::new())
+            }
+            Some(Err(error)) => (Outcome::Failed(Fault::TargetFails), format!("{error:#}")),
+        };
+        report.explain(Line { number: Some(number), ..Line::new(Check::Target, outcome) }, &detail);
+        let unlisted = (outcome != Outcome::Passed).then_some(Reason::Depends);
+        let obstacle = target.from.is_some().then_some(Reason::ReadOnly).or(unlisted);
+        targets.push(Target { number, name: name.to_string(), obstacle });
+    }
+    targets
+}
