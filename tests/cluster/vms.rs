@@ -40,6 +40,7 @@ mod pvc; // PVC's API, mirrors and backups (ci/pvc)
 mod relay; // moves by a coordinator
 mod rights; // roles, tokens, revoked operators
 mod schema; // random requests from the OpenAPI document (ci/guests)
+mod selftest; // `trilith cluster test` (ci/guests)
 mod snapshots; // snapshots and changes of a VM
 mod stuck; // a disk that does not answer, and clients in a loop (ci/guests)
 mod survive; // a minority of the coordinators continues alone (ci/guests)
