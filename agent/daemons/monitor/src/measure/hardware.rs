@@ -112,6 +112,11 @@ fn worst_module(controller: &Path, file: &str) -> String {
     worst.map(|(_, label)| format!(", most in {label}")).unwrap_or_default()
 }
 
+/// Reads an output of ipmitool. The names of sensors need not be UTF-8.
+fn output(path: &Path) -> Option<String> {
+    Some(String::from_utf8_lossy(&std::fs::read(path).ok()?).into_owned())
+}
+
 /// The sensors of the BMC; none on a server without one.
 fn sensors(root: &Path, all: &mut Samples, now: u64) -> Vec<Component> {
     let folder = root.join("run/trilith-bmc");
@@ -127,7 +132,11 @@ fn sensors(root: &Path, all: &mut Samples, now: u64) -> Vec<Component> {
         return vec![Component::new("BMC", "ipmi0", Condition::Warning, detail)];
     }
     let mut found = Vec::new();
-    for bmc::Sensor { component, value } in bmc::sensors(&read(folder.join("sensors"))) {
+    if folder.join("unread").exists() {
+        found.push(Component::new("BMC", "event log", Condition::Unknown, "cannot be read"));
+    }
+    let text = output(&folder.join("sensors")).unwrap_or_default();
+    for bmc::Sensor { component, value } in bmc::sensors(&text) {
         let labels = [("sensor", component.name.as_str())];
         let metric = ("bmc_sensor_healthy", "1 if a sensor of the BMC reports no fault.");
         all.add(metric, &labels, f64::from(!component.condition.is_bad()));
@@ -142,8 +151,8 @@ fn sensors(root: &Path, all: &mut Samples, now: u64) -> Vec<Component> {
 /// The faults that the BMC has logged in the last day, the newest first, and each of them once.
 fn events(root: &Path, all: &mut Samples, faults: &mut Faults, now: u64) -> Vec<Component> {
     let folder = root.join("run/trilith-bmc");
-    let Ok(text) = std::fs::read(folder.join("events")) else { return Vec::new() };
-    let logged = bmc::events(&String::from_utf8_lossy(&text));
+    let Some(text) = output(&folder.join("events")) else { return Vec::new() };
+    let logged = bmc::events(&text);
     let time = faults.events.is_some().then_some(now);
     let known = faults.events.get_or_insert_default();
     // An event that one reading lacks must not be new in the next one.

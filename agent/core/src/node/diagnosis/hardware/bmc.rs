@@ -31,15 +31,20 @@ const FAILURES: [&str; 24] = [
 ];
 
 /// The same for those that announce a failure.
-const WARNINGS: [&str; 7] = [
+const WARNINGS: [&str; 9] = [
     "config error",
     "configuration error",
     "ecc logging limit reached",
+    "memory error logging disabled",
     "non-critical going",
     "predictive failure",
     "redundancy degraded",
-    "to non-critical from ok",
+    "to degraded",
+    "to non-critical",
 ];
+
+/// The entity of the BIOS. Its sensors only name events, and Dell's have arbitrary states.
+const BIOS: &str = "34";
 
 /// A sensor that has a reading.
 #[derive(Debug, Clone, PartialEq)]
@@ -62,10 +67,11 @@ pub struct Event {
 fn condition(state: &str) -> Condition {
     let state = state.trim().to_lowercase();
     let has = |parts: &[&str]| parts.iter().any(|part| state.contains(part));
-    // `Failed` and `Low` are the states of batteries.
-    if state == "failed" || has(&FAILURES) {
+    // `Failed` and `Low` are the states of batteries. A vendor's details can follow in brackets.
+    let name = state.split(" (").next();
+    if name == Some("failed") || has(&FAILURES) {
         Condition::Failed
-    } else if state == "low" || (has(&WARNINGS) && !state.ends_with("deasserted")) {
+    } else if name == Some("low") || (has(&WARNINGS) && !state.ends_with("deasserted")) {
         Condition::Warning
     } else {
         Condition::Healthy
@@ -83,7 +89,9 @@ pub fn sensors(text: &str) -> Vec<Sensor> {
 
 fn sensor(line: &str) -> Option<Sensor> {
     let [name, number, status, entity, reading] = columns(line)[..] else { return None };
+    let entity = entity.split('.').next()?;
     let state = match status {
+        "ok" if entity == BIOS => return None,
         "ok" => reading.split(',').map(condition).min()?,
         "nc" | "lnc" | "unc" => Condition::Warning,
         "cr" | "lcr" | "ucr" | "nr" | "lnr" | "unr" => Condition::Failed,
@@ -92,7 +100,7 @@ fn sensor(line: &str) -> Option<Sensor> {
     let value = reading.split(',').next()?.split_once(' ');
     let value = value.and_then(|(value, unit)| Some((value.parse::<f64>().ok()?, unit.to_owned())));
     // The entities are those of IPMI 2.0, table 43-13.
-    let kind = match (value.as_ref().map(|it| it.1.as_str()), entity.split('.').next()?) {
+    let kind = match (value.as_ref().map(|it| it.1.as_str()), entity) {
         (Some("degrees C"), _) => "temperature",
         (Some("RPM"), _) | (_, "29" | "30") => "fan",
         (Some("Watts" | "Volts" | "Amps"), _) | (_, "10" | "19" | "20" | "21") => "power",

@@ -10,6 +10,7 @@ PS2              | 63h | ok  | 10.2 | Presence detected, Power Supply AC lost
 Disk 0           | 70h | ok  | 26.1 | Predictive Failure Deasserted
 DIMM A           | 71h | ok  | 32.1 | Correctable ECC
 Watchdog         | 00h | ok  | 35.1 |
+ECC Corr Err     | 01h | ok  | 34.6 | Presence Detected, Configuration Error
 no sensor
 ";
 
@@ -38,9 +39,11 @@ fn only_asserted_faults_are_events() {
    2 |  Pre-Init  |0000016314| Power Supply PS1 | Failure detected | Deasserted
    3 |  Pre-Init  |0000016314| Temperature Inlet | Upper Critical going high | Asserted | Reading 90 > Threshold 80 degrees C
    4 | 12/01/26 | 10:00:00 UTC | Event Logging Disabled SEL | Log area reset/cleared | Asserted
-   5 | OEM record df | 040000";
+   5 | OEM record df | 040000
+   6 | 12/01/26 | 10:00:01 UTC | Battery CMOS | Failed () | Asserted
+   7 | 12/01/26 | 10:00:02 UTC | Memory #0x87 | Correctable ECC () | Asserted";
     let names: Vec<String> = bmc::events(log).into_iter().map(|it| it.component.name).collect();
-    assert_eq!(names, ["Power Supply PS1", "Temperature Inlet"]);
+    assert_eq!(names, ["Power Supply PS1", "Temperature Inlet", "Battery CMOS"]);
     assert!(bmc::is_full("Entries          : 512\nFree Space       : 0 bytes \n"));
     assert!(!bmc::is_full("Free Space       : 160 bytes \n"));
 }

@@ -57,3 +57,13 @@ fn a_silent_bmc_is_a_problem_and_a_missing_one_is_not() {
     );
     assert_eq!(sensors(root.path(), &mut all, now() + 2 * SILENT)[0].condition, Condition::Warning);
 }
+
+#[test]
+fn an_unreadable_log_is_unknown_and_a_name_in_latin_1_hides_no_sensor() {
+    let root = tree(&[("run/trilith-bmc/unread", "")]);
+    let line = b"Inlet \xb0C | 01h | ucr |  7.1 | 60 degrees C\n";
+    std::fs::write(root.path().join("run/trilith-bmc/sensors"), line).unwrap();
+    let found = sensors(root.path(), &mut Samples::default(), now());
+    let conditions: Vec<Condition> = found.iter().map(|it| it.condition).collect();
+    assert_eq!(conditions, [Condition::Unknown, Condition::Failed]);
+}
