@@ -18,9 +18,17 @@ use trilith_tests::node::Node;
 
 /// "Add SEL Entry": the power supply with the sensor 2 has failed.
 const EVENT: &str = "ipmitool raw 0x0a 0x44 0 0 2 0 0 0 0 0x20 0 4 8 2 0x6f 1 0xff 0xff";
-/// "Add SDR" and "Set Sensor Reading": the only sensor of the BMC is also the thermometer `Inlet`, at 42 °C.
-const THERMOMETER: &str = "ipmitool raw 0x0a 0x24 0 0 0x51 1 48 0x20 0 0 7 1 0x63 0x40 1 1 0 0 0 0 0 0 0 1 0 0 1 0 0 0 0 0 \
-    0 0 0 0 255 0 0 0 0 0 0 0 0 0 0 0 0 0xc5 0x49 0x6e 0x6c 0x65 0x74 && ipmitool raw 4 0x30 0 1 42";
+/// "Set Sensor Reading": the sensor 0 measures 42.
+const READING: &str = "ipmitool raw 4 0x30 0 1 42";
+
+/// The records that describe the sensor 0 (IPMI 2.0, section 43). QEMU creates sensors only from compact records, which
+/// have no unit, so a full record adds the thermometer `Inlet`. They are a file, because QEMU's "Add SDR" is defective.
+fn sensor_records() -> Vec<u8> {
+    let compact: &[u8] = &[0, 0, 0x51, 2, 35, 0x20, 0, 0, 0x23, 1, 0x63, 0, 0x23, 0x6f, 0x0f, 1];
+    let full: &[u8] = &[0, 0, 0x51, 1, 48, 0x20, 0, 0, 7, 1, 0x63, 0x40, 1, 1];
+    let celsius: &[u8] = &[0, 1, 0, 0, 1];
+    [compact, &[0; 15], b"\xc8Watchdog", full, &[0; 6], celsius, &[0; 22], b"\xc5Inlet"].concat()
+}
 
 #[test]
 fn failing_hardware_raises_alerts_and_a_panic_reaches_the_support_bundle() -> Result<()> {
@@ -33,7 +41,9 @@ fn failing_hardware_raises_alerts_and_a_panic_reaches_the_support_bundle() -> Re
     spec.memory = 3072;
     spec.globals = vec!["nvme.smart_critical_warning=4"];
     spec.watchdog = Some("ipmi-bmc-sim,id=bmc -device isa-ipmi-kcs,bmc=bmc");
-    spec.kernel_argument = Some("trilith.bmc_watchdog");
+    spec.bmc_sensors = Some(sensor_records());
+    // The driver of the chipset registers a watchdog even if QEMU has switched the timer off.
+    spec.kernel_argument = Some("trilith.bmc_watchdog module_blacklist=iTCO_wdt");
     let mut node = Node::switch_on(Hardware::assemble(spec)?, &cluster, 1)?;
     node.wait_booted()?;
     let results = [
@@ -79,7 +89,7 @@ fn add_event(node: &Node<'_>) -> Result<()> {
 }
 
 fn sensors(node: &Node<'_>, cluster: &Cluster) -> Result<()> {
-    node.ssh(THERMOMETER)?;
+    node.ssh(READING)?;
     node.console().until("the thermometer is measured", REACTION, || {
         let read = node
             .ssh("cd /run; cat trilith-bmc/{sensors,errors}; grep _bmc_ trilith-monitor/metrics")?;
@@ -117,10 +127,11 @@ fn watchdog(node: &Node<'_>) -> Result<()> {
 }
 
 fn crash(node: &mut Node<'_>, cluster: &Cluster, folder: &TempDir) -> Result<()> {
-    let mark = node.console().mark();
-    node.ssh("systemd-run --on-active=3 sh -c 'sync; echo c > /proc/sysrq-trigger'")?;
+    // The connection may break before the command returns.
+    let _cut = node.ssh("systemd-run --on-active=3 sh -c 'sync; echo c > /proc/sysrq-trigger'");
     node.machine().wait_reset(BOOT)?;
-    node.wait_booted_after(mark)?;
+    // A panic after the mark would end the wait.
+    node.wait_booted_after(node.console().mark())?;
     let path = folder.path().join("bundle.tar.zst").display().to_string();
     let expected = [
         ("pstore.txt", "sysrq_handle_crash"),
@@ -141,6 +152,7 @@ fn crash(node: &mut Node<'_>, cluster: &Cluster, folder: &TempDir) -> Result<()>
             let part =
                 run(unpack.arg("-xOf").arg(&tar).args(["--wildcards", &format!("*/{name}")]))?;
             ensure!(part.contains(text), "{name} lacks {text:?}: {part:.2000}");
+            ensure!(!part.contains("io.systemd.credential"), "{name} has the node bundle");
         }
         Ok(())
     })

@@ -55,6 +55,8 @@ pub struct Spec {
     pub iommu: bool,
     /// The watchdog: QEMU's name of a device, or `None` for that of the chipset.
     pub watchdog: Option<&'static str>,
+    /// The sensor data records of an `ipmi-bmc-sim`; `None` for those of QEMU.
+    pub bmc_sensors: Option<Vec<u8>>,
     /// Whether the firmware supports Secure Boot. It is in setup mode until keys are enrolled, and enforces Secure Boot
     /// afterwards.
     pub secure_boot: bool,
@@ -92,6 +94,7 @@ impl Spec {
             tpm: false,
             iommu: false,
             watchdog: None,
+            bmc_sensors: None,
             secure_boot: false,
             clock: None,
             log: None,
@@ -236,6 +239,11 @@ impl Hardware {
         let devices: Vec<String> = devices.split(' ').map(String::from).collect();
         let mut qemu = in_tools_with(self.spec.architecture.emulator(), &folders, &devices)?;
         qemu.args(self.arguments()?);
+        if let Some(records) = &self.spec.bmc_sensors {
+            let file = self.folder().join("sdr");
+            fs::write(&file, records)?;
+            qemu.args(["-global", &format!("ipmi-bmc-sim.sdrfile={}", file.display())]);
+        }
         qemu.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(complaints);
         Ok(qemu)
     }
