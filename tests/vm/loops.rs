@@ -248,7 +248,8 @@ fn cut_and_installed(sector: u32) -> Result<()> {
     Ok(())
 }
 
-/// A disk with foreign data is not changed until the cluster file lists it under `wipe`.
+/// A disk with foreign data is not changed until the cluster file lists it under `wipe`. The refused installer ends when
+/// its request is withdrawn.
 #[test]
 fn a_foreign_disk_is_left_alone() -> Result<()> {
     let bench = Bench::new(512)?;
@@ -258,8 +259,16 @@ fn a_foreign_disk_is_left_alone() -> Result<()> {
     sh("sync")?;
     let written = || Ok::<_, anyhow::Error>(fs::metadata(bench.at("disk"))?.modified()?);
     let before = written()?;
-    bench.install()?.wait("it holds data that is not from this node: ext4")?;
+    let mut installing = bench.install()?;
+    installing.wait("it holds data that is not from this node: ext4")?;
     ensure!(bench.said().contains("give the node `wipe: [\"DISK1\"]`"), "{}", bench.said());
+    fs::remove_file(bench.at("run/trilith/install/bundle.yaml"))?;
+    let begin = Instant::now();
+    while installing.child.try_wait()?.is_none() {
+        ensure!(begin.elapsed() < LIMIT, "the installer still runs: {}", bench.said());
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    ensure!(installing.child.wait()?.success(), "the installer has failed");
     ensure!(written()? == before, "the disk was changed");
     Ok(())
 }

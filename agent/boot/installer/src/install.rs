@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use nix::unistd;
 use trilith_core::lifecycle::disks::{System, Var};
 use trilith_core::lifecycle::install::{FOLDER, Install, Observed, Step};
@@ -30,8 +30,8 @@ use tell::ProgressReporter;
 /// Partition definitions for an installed disk: `overlays/install`, as the image has them.
 const DEFINITIONS: &str = "/usr/lib/trilith/install";
 
-/// Installs the node, with as many tries as that takes. Returns only with an error, since the machine reboots at the
-/// end.
+/// Installs the node, with as many tries as that takes. The machine reboots at the end, so this returns only with
+/// an error, or if the request is withdrawn.
 ///
 /// # Errors
 /// The kernel's device events cannot be followed. Other errors are reported, and the installation is tried again.
@@ -40,7 +40,7 @@ pub fn run() -> Result<()> {
     let news = News::listen(&devices)?.and(Path::new(FOLDER))?;
     let teller = ProgressReporter::new()?;
     let mut backoff = backoff::new();
-    loop {
+    while Request::exists() {
         match pass(&devices, &teller) {
             // systemd ends this process when the machine goes down.
             Ok(Outcome::Rebooting) => unistd::pause(),
@@ -53,6 +53,8 @@ pub fn run() -> Result<()> {
             }
         }
     }
+    eprintln!("there is no request for an installation");
+    Ok(())
 }
 
 /// The result of a pass.
@@ -101,6 +103,8 @@ struct Work<'a> {
 
 impl Work<'_> {
     fn apply(&self, step: &Step) -> Result<()> {
+        // A bundle that has arrived during the pass may name another disk, or no longer have this one in `wipe`.
+        ensure!(self.request.is_current(), "the node bundle has changed");
         if let Some((disk, words)) = tell::doing(step) {
             self.teller.doing(&tell::subject(disk, self.observed), words)?;
         }

@@ -35,6 +35,16 @@ pub(super) struct Request {
 }
 
 impl Request {
+    /// Whether there is a request. The agent removes it if a later bundle has no system disk.
+    pub(super) fn exists() -> bool {
+        Path::new(FOLDER).join(REQUEST).exists()
+    }
+
+    /// Whether the agent has neither replaced nor removed this request.
+    pub(super) fn is_current(&self) -> bool {
+        fs::read_to_string(Path::new(FOLDER).join(REQUEST)).is_ok_and(|text| text == self.text)
+    }
+
     /// Reads the request.
     pub(super) fn read(devices: &Devices) -> Result<Self> {
         let path = Path::new(FOLDER).join(REQUEST);

@@ -249,7 +249,7 @@ impl Follower {
         if Installation::is_due(&assignment) {
             self.install();
         } else {
-            self.report.set_installation(None);
+            self.withdraw();
             self.forwards.iter().for_each(|forward| forward(&assignment));
         }
         self.tell();
@@ -275,6 +275,17 @@ impl Follower {
             self.problems.push(problem);
         }
         self.report.set_installation(Some(Installation::text()));
+    }
+
+    /// Ends the installation that an earlier bundle has requested, if any.
+    fn withdraw(&mut self) {
+        if let Err(error) = self.installation.withdraw() {
+            let reason = format!("cannot withdraw the request: {}", chain(&error));
+            let problem = Problem { object: "installation".into(), reason };
+            warn_of(std::slice::from_ref(&problem));
+            self.problems.push(problem);
+        }
+        self.report.set_installation(None);
     }
 
     /// Stores the cluster and node this machine is enrolled as. Returns the problem if that fails.

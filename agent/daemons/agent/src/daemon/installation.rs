@@ -31,6 +31,13 @@ impl Installation {
         Staged::new(&folder.join(REQUEST), bundle.reveal(), 0o600, Ids::us())?.replace()
     }
 
+    /// Withdraws the request of an earlier bundle. Otherwise a refused installer would use the next disk that matches
+    /// the former rule, and restart the running node.
+    pub(super) fn withdraw(&mut self) -> Result<(), FileError> {
+        self.0 = Watched::default();
+        if in_memory() { files::remove(&Path::new(FOLDER).join(REQUEST)) } else { Ok(()) }
+    }
+
     /// The state that the installer reports for the present request.
     pub(super) fn text() -> String {
         let read = |path: &Path| files::read(path).ok().flatten().map(|found| found.text);
