@@ -7,6 +7,7 @@ use std::time::SystemTime;
 
 use anyhow::{Result, ensure};
 use trilith_core::lifecycle::efi::entries::NETWORK_FIRST;
+use trilith_core::lifecycle::install::progress::INSTALLED;
 use trilith_tests::artifact;
 use trilith_tests::cluster::Cluster;
 use trilith_tests::command::{attempt, run};
@@ -141,7 +142,7 @@ fn refused(cluster: &Cluster, disk: &Path, before: SystemTime) -> Result<()> {
 fn installed(cluster: &Cluster) -> Result<()> {
     let (is_done, text) = apply(cluster, &[])?;
     ensure!(is_done, "the command has failed");
-    has(&text, &["hv1: restarts"])
+    has(&text, &[INSTALLED, "hv1: restarts"])
 }
 
 /// The firmware has no driver for the controller, so it gets the UKI from QEMU.

@@ -2,11 +2,12 @@
 //! [`trilith_core::lifecycle::install`] plans the steps; this module runs them.
 
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use nix::unistd;
 use trilith_core::lifecycle::disks::{System, Var};
-use trilith_core::lifecycle::install::{FOLDER, Install, Observed, Step};
+use trilith_core::lifecycle::install::{FOLDER, FOLLOWED, Install, Observed, Step};
 use trilith_core::lifecycle::slots::Slot;
 use trilith_core::types::subject::{Plan, Subject as _};
 
@@ -30,6 +31,9 @@ use tell::ProgressReporter;
 /// Partition definitions for an installed disk: `overlays/install`, as the image has them.
 const DEFINITIONS: &str = "/usr/lib/trilith/install";
 
+/// The longest delay of the reboot for an operator who follows the installation. The command may have been ended.
+const LAST_REPORT: Duration = Duration::from_secs(30);
+
 /// Installs the node, with as many tries as that takes. The machine reboots at the end, so this returns only with
 /// an error, or if the request is withdrawn.
 ///
@@ -41,7 +45,7 @@ pub fn run() -> Result<()> {
     let teller = ProgressReporter::new()?;
     let mut backoff = backoff::new();
     while Request::exists() {
-        match pass(&devices, &teller) {
+        match pass(&devices, &teller, &news) {
             // systemd ends this process when the machine goes down.
             Ok(Outcome::Rebooting) => unistd::pause(),
             Ok(Outcome::GoneOn) => backoff.reset(),
@@ -68,7 +72,7 @@ enum Outcome {
 }
 
 /// Runs one pass.
-fn pass(devices: &Devices, teller: &ProgressReporter) -> Result<Outcome> {
+fn pass(devices: &Devices, teller: &ProgressReporter, news: &News) -> Result<Outcome> {
     block::settle()?;
     let request = Request::read(devices)?;
     let observed = look::observe(devices, &request)?;
@@ -77,7 +81,7 @@ fn pass(devices: &Devices, teller: &ProgressReporter) -> Result<Outcome> {
         teller.refused(&problems, &request.text)?;
         return Ok(Outcome::Refused);
     }
-    let work = Work { devices, request: &request, observed: &observed, teller };
+    let work = Work { devices, request: &request, observed: &observed, teller, news };
     carry_out(&steps, |step| work.apply(step))?;
     Ok(if steps.last() == Some(&Step::Reboot) { Outcome::Rebooting } else { Outcome::GoneOn })
 }
@@ -99,6 +103,7 @@ struct Work<'a> {
     request: &'a Request,
     observed: &'a Observed,
     teller: &'a ProgressReporter,
+    news: &'a News,
 }
 
 impl Work<'_> {
@@ -142,8 +147,17 @@ impl Work<'_> {
             Step::BootEntries(disk) => boot_entries::ensure(disk, self.uuid(disk)?, network_first),
             Step::Count(disk) => self.count(disk),
             Step::BootNext(disk) => boot_entries::next(disk, self.uuid(disk)?, network_first),
-            Step::Reboot => exec::run("systemctl", &["reboot"]),
+            Step::Reboot => self.reboot(),
         }
+    }
+
+    /// Reboots once the operator has read the last report: otherwise a reboot looks like a broken connection.
+    fn reboot(&self) -> Result<()> {
+        let (followed, end) = (Path::new(FOLDER).join(FOLLOWED), Instant::now() + LAST_REPORT);
+        while followed.exists() && Instant::now() < end {
+            self.news.wait_until(end)?;
+        }
+        exec::run("systemctl", &["reboot"])
     }
 
     fn partition(&self, disk: &Device) -> Result<()> {

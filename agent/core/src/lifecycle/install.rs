@@ -32,6 +32,9 @@ pub use choose::{Chosen, choose};
 pub const FOLDER: &str = "/run/trilith/install";
 /// The node's bundle in [`FOLDER`].
 pub const REQUEST: &str = "bundle.yaml";
+/// An empty file in [`FOLDER`] that exists until the operator who has sent the bundle has read the installer's last
+/// report. It delays the reboot.
+pub const FOLLOWED: &str = "followed";
 /// File with the installer's progress, as lines for people.
 pub const STATE: &str = "/run/trilith-install/state";
 /// The beginning of [`STATE`] if nothing can be installed. The reasons follow.

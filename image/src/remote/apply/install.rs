@@ -20,8 +20,8 @@ use crate::progress::Progress;
 use crate::remote::discover::search::{address, search};
 use crate::remote::node::agent::Agent;
 
-/// The shortest interval between two requests for the status, which a server without a node bundle does not announce. The
-/// server restarts soon after it has reported the end of its installation.
+/// The shortest interval between two requests for the status, which a server without a node bundle does not announce. A
+/// server with an older image restarts without waiting until its last report is read.
 const SHORTEST: Duration = Duration::from_millis(50);
 /// The longest interval, for a server that answers slowly.
 const LONGEST: Duration = Duration::from_secs(1);
