@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 use std::time::SystemTime;
 
 use anyhow::{Result, ensure};
@@ -20,11 +21,12 @@ use trilith_tests::node::Node;
 use crate::install::{SIZE, TARGET, cluster, runs_from};
 
 /// Creates an array on two partitions and stops it: the host may have no driver for that. Then udev sees all disks anew,
-/// as in a boot. The last line counts the volumes and arrays that use the old partitions.
+/// as in a boot. The last command counts the volumes and arrays that use the old partitions.
 const ARRAY: (&str, &str) = (
     "trilith-boot-installed.service",
     "[Service]\nTimeoutStartSec=infinity\nStandardError=journal+console\nExecStartPre=+/bin/sh -ec '\
-     udevadm wait /dev/disk/by-partlabel/old2 /dev/disk/by-partlabel/old3; \
+     trap \"echo the script has ended >/dev/ttyS0\" EXIT; \
+     udevadm wait --timeout=300 /dev/disk/by-partlabel/old2 /dev/disk/by-partlabel/old3; \
      cd /dev/disk; modprobe raid1; \
      mdadm --create /dev/md9 --run --assume-clean --bitmap=none --homehost=old --metadata=1.2 --level=1 --raid-devices=2 \
      /dev/disk/by-partlabel/old2 /dev/disk/by-partlabel/old3; \
@@ -32,8 +34,7 @@ const ARRAY: (&str, &str) = (
      udevadm trigger --action=add --subsystem-match=block --settle; \
      udevadm settle --timeout=600; \
      echo old partitions have $$(for it in by-partlabel/old*; do \
-     ls /sys/class/block/$$(basename $$(readlink $$it))/holders; done | wc -l) holders >/dev/ttyS0; \
-     echo the array is made >/dev/ttyS0'\n",
+     ls /sys/class/block/$$(basename $$(readlink $$it))/holders; done | wc -l) holders >/dev/ttyS0'\n",
 );
 
 /// The commands that create a group of LVM with a volume on a device. LVM sees no other device.
@@ -67,9 +68,9 @@ fn a_refused_server_is_installed_by_a_second_apply() -> Result<()> {
 
     let mut node = Node::switch_on(hardware, &cluster, 1)?;
     node.console().wait("waiting to be found by `trilith discover`", BOOT)?;
-    node.console().wait("the array is made", REACTION)?;
+    node.console().wait("the script has ended", REACTION)?;
     let before = written(&disk)?;
-    let mut failed = Vec::new();
+    let mut failed: Vec<&str> = Vec::new();
     let mut report = |what: &'static str, result: Result<()>| {
         eprintln!("{what}: {result:?}");
         failed.extend(result.is_err().then_some(what));
@@ -114,11 +115,14 @@ fn discover(cluster: &Cluster, server: &Machine) -> Result<()> {
     has(&text, &["holds LVM (sd", "mdraid (sd", "holds Ceph"])
 }
 
-/// Runs `trilith apply` until its search finds the server, which a slow one may miss.
+/// Runs `trilith apply` until its search finds the server, which a slow one may miss. The command itself waits without
+/// a limit for an installer that fails again and again.
 fn apply(cluster: &Cluster, words: &[&str]) -> Result<(bool, String)> {
     let mut tries = 0;
     loop {
-        let (is_done, text) = attempt(&mut cluster.apply(words)?)?;
+        let (apply, mut limited) = (cluster.apply(words)?, Command::new("timeout"));
+        limited.arg((BOOT * 2).as_secs().to_string()).arg(apply.get_program());
+        let (is_done, text) = attempt(limited.args(apply.get_args()))?;
         eprintln!("{text}");
         tries += 1;
         if text.contains("new servers:") || tries == 5 {
