@@ -7,14 +7,14 @@ use anyhow::{Context as _, Result, ensure};
 use trilith_tests::artifact;
 use trilith_tests::cluster::Cluster;
 use trilith_tests::installed::{Found, look};
-use trilith_tests::machine::{BOOT, Bus, Disk, Hardware, Place, REACTION, Spec};
+use trilith_tests::machine::{BOOT, Bus, Disk, Hardware, Machine, Place, REACTION, Spec};
 use trilith_tests::netboot::{Lan, Way, release};
 use trilith_tests::network::Network;
 use trilith_tests::node::Node;
 
 use crate::install::{SIZE, TARGET, cluster, runs_from};
 
-/// QEMU's USB card reports 0x40 as the first byte of its address, whatever it is given.
+/// In some versions of QEMU, the USB card reports 0x40 as the first byte of its address, whatever it is given.
 const MAC: &str = "40:54:00:00:01:00";
 /// Nobody reads COM1, and the test reads COM2.
 const COM2: &str = "null stdio";
@@ -23,6 +23,8 @@ const NO_DISCARD: &str =
     "[Service]\nExecStartPre=-+/bin/sh -c 'echo 0 > /sys/block/mmcblk0/queue/discard_max_bytes'\n";
 /// Longer than systemd waits for a device by default.
 const LATE: Duration = Duration::from_secs(100);
+/// The kernel argument with which a UKI from QEMU boots from the network. The firmware's own download takes minutes.
+const SERVER: &str = "trilith.netboot=http://10.10.0.254:29812/";
 
 #[test]
 fn a_node_is_installed_on_an_sd_card() -> Result<()> {
@@ -33,8 +35,9 @@ fn a_node_is_installed_on_an_sd_card() -> Result<()> {
     let mut spec = Node::spec(&network, &cluster, 1)?;
     spec.drop_ins =
         vec![("trilith-install.service", NO_DISCARD), ("systemd-repart.service", NO_DISCARD)];
-    let node = Node::switch_on(install(spec, &cluster, Bus::Sd)?, &cluster, 1)?;
-    answers_from(&node, "mmcblk0")
+    let (hardware, progress) = install(spec, &cluster, Bus::Sd)?;
+    let node = Node::switch_on(hardware, &cluster, 1)?;
+    answers_from(&node, "mmcblk0").and(progress)
 }
 
 #[test]
@@ -45,18 +48,23 @@ fn a_node_is_installed_with_a_sas_adapter_a_usb_card_and_com2() -> Result<()> {
     cluster.edit(|file| file["nodes"][0]["links"]["lan"]["nic"]["mac"] = MAC.into())?;
     let mut spec = Node::spec(&network, &cluster, 1)?;
     spec.nics[0].place = Place::Usb;
+    // The VM is described by the cluster file as it was before the edits.
+    MAC.clone_into(&mut spec.nics[0].mac);
     spec.serial_port = COM2;
-    let node = Node::switch_on(install(spec, &cluster, Bus::Sas)?, &cluster, 1)?;
-    answers_from(&node, "sda")?;
-    node.ssh("ls /sys/bus/usb/drivers/*/*/net")?;
-    eprintln!("it answers through the USB card");
-    node.console().wait("the root is on sda", REACTION)?;
-    node.console().wait("trilithd: network converged", REACTION)?;
-    node.console().until("COM2 has a status screen", BOOT, || {
-        node.ssh("systemctl is-active trilith-console@ttyS1")
-    })?;
-    eprintln!("COM2 shows the initrd and the agent, and has a status screen");
-    Ok(())
+    let (hardware, progress) = install(spec, &cluster, Bus::Sas)?;
+    let node = Node::switch_on(hardware, &cluster, 1)?;
+    let console = node.console();
+    console.until("SSH works", BOOT, || node.ssh("true"))?;
+    let screen = || node.ssh("systemctl is-active trilith-console@ttyS1");
+    let results = [
+        progress,
+        report("the root is on the SAS disk", runs_from(&node, "sda")),
+        report("the card is on USB", node.ssh("ls /sys/bus/usb/drivers/*/*/net")),
+        report("COM2 shows the initrd", console.wait("the root is on sda", Duration::ZERO)),
+        report("COM2 shows the agent", console.wait("trilithd: network converged", REACTION)),
+        report("COM2 has a status screen", console.until("it runs", REACTION, screen)),
+    ];
+    results.into_iter().collect()
 }
 
 /// The test `install` shows that the firmware boots an NVMe disk. It cannot boot one that is late.
@@ -65,7 +73,7 @@ fn a_node_without_a_serial_port_is_installed_on_an_nvme_disk_that_is_then_late()
     let network = Network::isolate()?;
     let cluster = cluster()?;
     let spec = Spec { serial_port: "none", slots: 1, ..Node::spec(&network, &cluster, 1)? };
-    let mut hardware = install(spec, &cluster, Bus::Nvme)?;
+    let (mut hardware, progress) = install(spec, &cluster, Bus::Nvme)?;
     let disk = hardware.pull(TARGET)?;
     let mut node = Node::switch_on(hardware, &cluster, 1)?;
     node.machine().wait_on_monitor("the loader was started from an unknown device", BOOT)?;
@@ -74,48 +82,75 @@ fn a_node_without_a_serial_port_is_installed_on_an_nvme_disk_that_is_then_late()
     std::thread::sleep(LATE);
     node.machine().plug_disk(0, &disk)?;
     answers_from(&node, "nvme0n1")?;
-    let resets = node.machine().qmp().events().iter().filter(|event| *event == "RESET").count();
-    ensure!(resets == 0, "the node has rebooted instead of waiting for its disk");
-    Ok(())
+    ensure!(!was_reset(node.machine()), "the node has rebooted instead of waiting for its disk");
+    progress
 }
 
-/// The boot ends in the initrd, because nobody approves the request.
+/// The netboot server starts late. The boot ends in the initrd, because nobody approves the request.
 #[test]
-fn the_key_of_a_network_boot_is_on_com2_and_on_the_monitor() -> Result<()> {
+fn the_messages_and_the_key_of_a_network_boot_are_on_com2_and_on_the_monitor() -> Result<()> {
     let lan = Lan::without_disks()?;
     let mut machine = lan.machine(Way::Http)?;
     machine.spec.serial_port = COM2;
-    let server = lan.serve(&release()?, &["--ipxe", "/none"])?;
+    machine.spec.uki = Some(artifact::image()?.with_extension("efi"));
+    machine.spec.kernel_argument = Some(SERVER);
     let mut node = Node::switch_on(machine, &lan.cluster, 1)?;
-    let entry = server.until_within("type y 1 or n 1", BOOT)?;
+    let alone = on_both(node.machine(), "no DHCP server names a netboot server");
+    let server = lan.serve(&release()?, &["--ipxe", "/none"])?;
+    let entry = server.until_within("type y 1 or n 1", REACTION)?;
     let key = entry.split_whitespace().skip_while(|word| *word != "key").nth(1);
     let line = format!("netboot: the key of this machine: {}", key.context("no key")?);
-    let monitor = node.machine().wait_on_monitor(&line, REACTION);
-    eprintln!("{line:?} on the monitor: {monitor:?}");
-    let serial = node.console().wait(&line, REACTION);
-    eprintln!("on COM2: {serial:?}");
-    monitor.and(serial).map(drop)
+    on_both(node.machine(), &line).and(alone)
 }
 
-/// Installs the node from a stick on a disk with this bus. Returns the VM, off and without the stick.
-fn install(mut spec: Spec, cluster: &Cluster, bus: Bus) -> Result<Hardware> {
+/// Waits until the serial console and the monitor show a text.
+fn on_both(machine: &mut Machine, text: &str) -> Result<()> {
+    let serial = report(&format!("{text:?} on COM2"), machine.console().wait(text, REACTION));
+    report(&format!("{text:?} on the monitor"), machine.wait_on_monitor(text, REACTION)).and(serial)
+}
+
+/// Installs the node from a stick on a disk with this bus. Returns the VM, off and without the stick, and the result of
+/// the check that the progress was visible.
+fn install(mut spec: Spec, cluster: &Cluster, bus: Bus) -> Result<(Hardware, Result<()>)> {
     let (image, start) = (artifact::image()?, Instant::now());
-    let has_console = spec.serial_port != "none";
     spec.log = Some(format!("installed-on-{bus:?}"));
     spec.disks =
         vec![Disk::medium(cluster.medium(&image)?, Bus::Usb), Disk::empty(TARGET, bus, SIZE)];
     let mut machine = Hardware::assemble(spec)?.start()?;
-    if has_console {
-        machine.console().wait("dividing it into partitions", BOOT)?;
-        eprintln!("the console shows the installation after {:.0?}", start.elapsed());
-    }
+    let console = machine.console().clone();
+    let progress = console.until("the installation is shown or has ended", BOOT, || {
+        let shown = shows_progress(&mut machine);
+        ensure!(shown.is_ok() || was_reset(&mut machine), "no progress is shown");
+        Ok(shown)
+    })?;
+    let progress = report(&format!("the progress is shown ({:.0?})", start.elapsed()), progress);
     machine.wait_reset(2 * BOOT)?;
     let mut hardware = machine.kill();
     ensure!(look(hardware.disk(TARGET)?, &hardware.file(TARGET)?)? == Found::Release);
     eprintln!("installed on {bus:?} after {:.0?}", start.elapsed());
     hardware.pull("MEDIUM")?;
     hardware.spec.uki = Some(image.with_extension("efi"));
-    Ok(hardware)
+    Ok((hardware, progress))
+}
+
+/// Looks once for the installer's progress: on the serial console, or on the monitor of a VM without one.
+fn shows_progress(machine: &mut Machine) -> Result<()> {
+    if machine.hardware().spec.serial_port == "none" {
+        machine.wait_on_monitor("installing on nvme0n1", Duration::ZERO)
+    } else {
+        machine.console().wait("installing on ", Duration::ZERO).map(drop)
+    }
+}
+
+fn was_reset(machine: &mut Machine) -> bool {
+    machine.qmp().events().iter().any(|event| event == "RESET")
+}
+
+/// Prints the result of a check, after which the test goes on.
+fn report<T>(what: &str, result: Result<T>) -> Result<()> {
+    let result = result.map(drop);
+    eprintln!("{what}: {result:?}");
+    result.with_context(|| format!("not true: {what}"))
 }
 
 /// Waits until the node answers, and checks that it runs from this disk.
