@@ -130,7 +130,7 @@ impl Journey<'_> {
         match &result {
             Ok(_) => self.report.add(line),
             Err(Stop(outcome, detail)) => {
-                self.report.explain(Line { outcome: *outcome, ..line }, detail)
+                self.report.explain(Line { outcome: *outcome, ..line }, detail);
             }
         }
         result.ok()
