@@ -23,10 +23,12 @@ mod look; // all disks, and their contents
 pub(crate) mod request; // the agent's request
 mod tell; // progress for agent and journal
 mod told; // how often the firmware was told to boot a disk
+mod tries; // failed tries, and corrections of the request
 
 pub use again::boot_installed;
 use request::Request;
 use tell::ProgressReporter;
+use tries::Tries;
 
 /// Partition definitions for an installed disk: `overlays/install`, as the image has them.
 const DEFINITIONS: &str = "/usr/lib/trilith/install";
@@ -43,21 +45,32 @@ pub fn run() -> Result<()> {
     let devices = Devices::here();
     let news = News::listen(&devices)?.and(Path::new(FOLDER))?;
     let teller = ProgressReporter::new()?;
-    let mut backoff = backoff::new();
-    while Request::exists() {
-        match pass(&devices, &teller, &news) {
+    let mut tries = Tries::new();
+    while let Some(text) = Request::present() {
+        tries.begin(&text);
+        match pass(&devices, &teller, &news, &tries) {
             // systemd ends this process when the machine goes down.
             Ok(Outcome::Rebooting) => unistd::pause(),
-            Ok(Outcome::GoneOn) => backoff.reset(),
+            Ok(Outcome::GoneOn) => tries.went_on(),
             Ok(Outcome::Refused) => news.wait()?,
             Err(error) => {
-                let pause = backoff.next_pause();
-                teller.failed(&error, pause)?;
-                backoff::wait(pause)?;
+                let (reason, pause) = tries.failed(&error);
+                teller.failed(&reason, &text)?;
+                rest(&news, &text, pause)?;
             }
         }
     }
     eprintln!("there is no request for an installation");
+    Ok(())
+}
+
+/// Waits for this time, or until the request no longer has this text. Device events do not end the pause, because most
+/// of them come from the failed try.
+fn rest(news: &News, request: &str, pause: Duration) -> Result<()> {
+    let end = Instant::now() + pause;
+    while Instant::now() < end && Request::present().as_deref() == Some(request) {
+        news.wait_until(end)?;
+    }
     Ok(())
 }
 
@@ -72,7 +85,12 @@ enum Outcome {
 }
 
 /// Runs one pass.
-fn pass(devices: &Devices, teller: &ProgressReporter, news: &News) -> Result<Outcome> {
+fn pass(
+    devices: &Devices,
+    teller: &ProgressReporter,
+    news: &News,
+    tries: &Tries,
+) -> Result<Outcome> {
     block::settle()?;
     let request = Request::read(devices)?;
     let observed = look::observe(devices, &request)?;
@@ -81,6 +99,7 @@ fn pass(devices: &Devices, teller: &ProgressReporter, news: &News) -> Result<Out
         teller.refused(&problems, &request.text)?;
         return Ok(Outcome::Refused);
     }
+    let steps = tries.completed(steps);
     let work = Work { devices, request: &request, observed: &observed, teller, news };
     carry_out(&steps, |step| work.apply(step))?;
     Ok(if steps.last() == Some(&Step::Reboot) { Outcome::Rebooting } else { Outcome::GoneOn })

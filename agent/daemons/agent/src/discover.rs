@@ -1,5 +1,5 @@
 //! Lets `trilith discover` find this server, if it was booted from a medium for that and has no
-//! node bundle yet, or one whose installation is refused. [`trilith_core::cluster::discover`] explains the protocol.
+//! node bundle yet, or one whose installation is not complete. [`trilith_core::cluster::discover`] explains the protocol.
 
 use std::io;
 use std::net::{Ipv6Addr, SocketAddr};
@@ -32,25 +32,28 @@ const GOODBYE: Duration = Duration::from_secs(5);
 /// The set of open ports in the rules of the image (`/etc/nftables.conf`).
 const SET: [&str; 3] = ["inet", "trilith", "discover"];
 
-/// Waits to be found until the server runs with a bundle, or its installation writes. On any other
+/// Waits to be found until the server runs with a bundle, or its installation is complete. On any other
 /// server, this does nothing.
 pub(crate) async fn run(report: Report, inbox: Option<Inbox>) -> anyhow::Result<()> {
     let mut status = report.subscribe();
     let is_new = accepts_bundle(&status.borrow());
     if let (true, Some(identity), Some(inbox)) = (is_new, bundle::discover_key(), inbox) {
         info!("waiting to be found by `trilith discover`");
-        let (mut seeking, mut serving) = (JoinSet::new(), JoinSet::new());
-        seeking.spawn_local(keep_cards_up());
-        seeking.spawn_local(answer());
+        let mut serving = JoinSet::new();
         let routes = api::routes(&report, inbox);
         serving.spawn_local(peers::serve_operators(identity, PORT, routes));
-        open_port().await;
-        status.wait_for(|status| !accepts_bundle(status)).await?;
-        drop(seeking);
-        close_port().await;
-        // The operator's connection stays open and shows the progress of an installation, which
-        // ends with a restart.
-        status.wait_for(|status| status.installation.is_none()).await?;
+        // The last steps of an installation can fail too, and then the port opens again.
+        while accepts_bundle(&status.borrow()) {
+            let mut seeking = JoinSet::new();
+            seeking.spawn_local(keep_cards_up());
+            seeking.spawn_local(answer());
+            open_port().await;
+            status.wait_for(|status| !accepts_bundle(status)).await?;
+            drop(seeking);
+            close_port().await;
+            // The operator's connection stays open and shows the end of an installation, which is a restart.
+            status.wait_for(|it| it.installation.is_none() || accepts_bundle(it)).await?;
+        }
         sleep(GOODBYE).await;
     }
     std::future::pending().await

@@ -9,7 +9,7 @@ use trilith_core::cluster::discover::{BUNDLE, Found, HOST, leftovers, table};
 use trilith_core::config::cluster_file::Config;
 use trilith_core::config::secrets::Secret;
 use trilith_core::lifecycle::install::REFUSED;
-use trilith_core::lifecycle::install::progress::is_complete;
+use trilith_core::lifecycle::install::progress::{FAILED, is_complete};
 use trilith_core::types::names::NodeId;
 use trilith_core::types::status::NodeStatus;
 
@@ -27,6 +27,8 @@ const SHORTEST: Duration = Duration::from_millis(50);
 const LONGEST: Duration = Duration::from_secs(1);
 /// The time in which a server must accept its bundle.
 const ACCEPTED: Duration = Duration::from_secs(30);
+/// The failed tries of a server after which the command ends. The server goes on trying.
+const TRIES: u32 = 5;
 
 /// The servers that become nodes.
 #[derive(Default)]
@@ -133,13 +135,13 @@ fn report(found: &Found, nodes: usize) {
     });
 }
 
-/// Installs one server. The connection stays open: the server accepts no other one once it writes to its disk.
+/// Installs one server. The connection stays open: the server accepts no other one once it is installed.
 fn install(found: &Found, bundle: &Secret, operator: &Secret, say: &dyn Fn(&str)) -> Result<()> {
     let mut agent = Agent::connect_to(HOST, &[address(found)?], operator)?;
     // A server with an older image does not answer with its status.
     let mut first = Some(agent.say(BUNDLE, bundle)?).filter(|answer| !answer.is_empty());
     say("has its node bundle");
-    let (begin, mut shown) = (Instant::now(), String::new());
+    let (begin, mut shown, mut failures) = (Instant::now(), String::new(), 0);
     loop {
         let asked = Instant::now();
         let Some(answer) = first.take().or_else(|| agent.get("/v1/status").ok()) else {
@@ -153,6 +155,7 @@ fn install(found: &Found, bundle: &Secret, operator: &Secret, say: &dyn Fn(&str)
                 bail!("{text}\n{}", remedy(found.server.takes_corrections))
             }
             Some(text) if text != shown => {
+                count(&text, &mut failures, found.server.takes_corrections)?;
                 say(&text);
                 shown = text;
             }
@@ -171,6 +174,17 @@ fn install(found: &Found, bundle: &Secret, operator: &Secret, say: &dyn Fn(&str)
     }
 }
 
+/// Counts a new report if it is that of a failed try, and fails if there are too many.
+fn count(report: &str, failures: &mut u32, takes_corrections: bool) -> Result<()> {
+    *failures += u32::from(report.starts_with(FAILED));
+    ensure!(
+        *failures < TRIES,
+        "{report}\nthe server goes on trying: remove the cause, or {}",
+        remedy(takes_corrections)
+    );
+    Ok(())
+}
+
 /// Fails unless the last report before the end of the connection shows a complete installation.
 fn lost(last: &str) -> Result<()> {
     ensure!(
@@ -182,7 +196,7 @@ fn lost(last: &str) -> Result<()> {
     Ok(())
 }
 
-/// What to do after a refused installation.
+/// What to do after a refused or failing installation.
 fn remedy(takes_corrections: bool) -> &'static str {
     if takes_corrections {
         "correct the cluster file and repeat this command: the server waits"
@@ -194,6 +208,17 @@ fn remedy(takes_corrections: bool) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_installer_that_keeps_failing_ends_the_command_with_its_reason() {
+        let (failure, mut failures) = ("not installed yet: sda is in use", 0);
+        for _ in 1..TRIES {
+            count(failure, &mut failures, true).unwrap();
+            count("installing on sda: dividing it into partitions", &mut failures, true).unwrap();
+        }
+        let error = count(failure, &mut failures, true).unwrap_err().to_string();
+        assert!(error.starts_with(failure) && error.ends_with("the server waits"), "{error}");
+    }
 
     #[test]
     fn a_lost_connection_is_a_success_only_after_the_installation() {

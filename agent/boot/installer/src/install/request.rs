@@ -35,9 +35,11 @@ pub(super) struct Request {
 }
 
 impl Request {
-    /// Whether there is a request. The agent removes it if a later bundle has no system disk.
-    pub(super) fn exists() -> bool {
-        Path::new(FOLDER).join(REQUEST).exists()
+    /// The text of the present request. The agent removes it if a later bundle has no system disk.
+    pub(super) fn present() -> Option<String> {
+        let path = Path::new(FOLDER).join(REQUEST);
+        // `read` reports why a file is unreadable.
+        path.exists().then(|| fs::read_to_string(&path).unwrap_or_default())
     }
 
     /// Whether the agent has neither replaced nor removed this request.

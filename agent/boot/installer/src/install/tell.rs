@@ -3,10 +3,9 @@
 use std::cell::RefCell;
 use std::fs;
 use std::path::Path;
-use std::time::Duration;
 
-use anyhow::{Context as _, Error, Result};
-use trilith_core::lifecycle::install::progress::{ENTRIES, INSTALLED, INSTALLING, mark};
+use anyhow::{Context as _, Result};
+use trilith_core::lifecycle::install::progress::{ENTRIES, FAILED, INSTALLED, INSTALLING, mark};
 use trilith_core::lifecycle::install::{Observed, REFUSED, STATE, Step};
 use trilith_core::types::problem::Problem;
 
@@ -33,9 +32,9 @@ impl ProgressReporter {
         self.say(&format!("{REFUSED}{}{}", lines.collect::<String>(), mark(request)))
     }
 
-    /// Reports a failed try.
-    pub(super) fn failed(&self, error: &Error, pause: Duration) -> Result<()> {
-        self.say(&format!("not installed yet: {error:#}; next try in {} s\n", pause.as_secs()))
+    /// Reports a failed try for the request with this text.
+    pub(super) fn failed(&self, reason: &str, request: &str) -> Result<()> {
+        self.say(&format!("{FAILED}{reason}\n{}", mark(request)))
     }
 
     fn say(&self, text: &str) -> Result<()> {

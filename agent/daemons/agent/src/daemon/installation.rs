@@ -34,8 +34,12 @@ impl Installation {
     /// Withdraws the request of an earlier bundle. Otherwise a refused installer would use the next disk that matches
     /// the former rule, and restart the running node.
     pub(super) fn withdraw(&mut self) -> Result<(), FileError> {
+        if in_memory() { self.withdraw_from(Path::new(FOLDER)) } else { Ok(()) }
+    }
+
+    fn withdraw_from(&mut self, folder: &Path) -> Result<(), FileError> {
         self.0 = Watched::default();
-        if in_memory() { files::remove(&Path::new(FOLDER).join(REQUEST)) } else { Ok(()) }
+        files::remove(&folder.join(REQUEST))
     }
 
     /// The state that the installer reports for the present request.
@@ -51,5 +55,20 @@ impl Installation {
     /// [`Watched::changed`] is.
     pub(super) async fn changed(&mut self) {
         self.0.changed().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_is_withdrawn_and_a_missing_one_is_no_error() {
+        let folder = tempfile::tempdir().unwrap();
+        let (request, mut installation) = (folder.path().join(REQUEST), Installation::default());
+        std::fs::write(&request, "an earlier bundle").unwrap();
+        installation.withdraw_from(folder.path()).unwrap();
+        assert!(!request.exists());
+        installation.withdraw_from(folder.path()).unwrap();
     }
 }
