@@ -1,6 +1,7 @@
 //! Reads the SMART values of the disks from the agent, and notices defects that grow.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use anyhow::Result;
 use trilith_core::cluster::overview::{DiskWear, float};
@@ -13,6 +14,8 @@ use crate::files::{self, DEFECTS, MEMBERS};
 use crate::monitor::{Monitor, now};
 
 const WEEK: u64 = 7 * 86_400;
+/// The pause before an incomplete reading of the RAID controllers is repeated.
+const AGAIN: Duration = Duration::from_mins(1);
 
 /// For each serial number: the highest number of defects, and when it has grown, in seconds since 1970-01-01 UTC.
 pub(super) type Defects = BTreeMap<String, (u64, Option<u64>)>;
@@ -22,8 +25,13 @@ pub(super) type Members = (usize, Option<u64>);
 
 pub(super) async fn measure(monitor: &Monitor) -> Result<Samples> {
     let mut disks: Vec<Disk> = json(monitor.agent("/v1/disks").timeout(SLOW * 3)).await?;
-    let members = json(monitor.agent(raid::PATH).timeout(SLOW * 3)).await.ok();
     let stored: Members = files::load(MEMBERS).unwrap_or_default();
+    let mut members = read_members(monitor).await;
+    // Only the second miss in a row counts: a busy controller can miss one reading.
+    if is_incomplete(&disks, members.as_deref(), stored, now()) {
+        tokio::time::sleep(AGAIN).await;
+        members = read_members(monitor).await;
+    }
     let mut most = stored;
     let controllers = add_members(&mut disks, members, &mut most, now());
     monitor.state().raid = controllers;
@@ -38,6 +46,23 @@ pub(super) async fn measure(monitor: &Monitor) -> Result<Samples> {
         files::store(DEFECTS, &defects).await;
     }
     Ok(all)
+}
+
+async fn read_members(monitor: &Monitor) -> Option<Vec<Disk>> {
+    json(monitor.agent(raid::PATH).timeout(SLOW * 3)).await.ok()
+}
+
+/// Whether a reading of the RAID controllers would raise an alert because it lacks an answer, a disk, or a disk's data.
+pub(super) fn is_incomplete(
+    disks: &[Disk],
+    members: Option<&[Disk]>,
+    mut most: Members,
+    now: u64,
+) -> bool {
+    let is_silent = |it: &Disk| it.health.as_ref().is_some_and(Health::is_silent);
+    let found = add_members(&mut disks.to_vec(), members.map(<[Disk]>::to_vec), &mut most, now);
+    found.iter().any(|it| it.condition.is_bad())
+        || members.unwrap_or_default().iter().any(is_silent)
 }
 
 /// Adds the disks behind RAID controllers to `disks`, and returns the volumes and the faults of the controllers.

@@ -21,7 +21,7 @@ const HOUR: u64 = 3600;
 const DAY: u64 = 24 * HOUR;
 /// The corrected errors of a memory controller in a day from which they are a problem. Single ones are normal.
 const CORRECTED: u64 = 10;
-/// The seconds without an answer from which a BMC is a problem. An update of its firmware takes minutes.
+/// The seconds without an answer from which a BMC or its log is a problem. An update of its firmware takes minutes.
 const SILENT: u64 = 900;
 /// The number of known events from which those that have left the log are forgotten.
 const REMEMBERED: usize = 4096;
@@ -132,8 +132,10 @@ fn sensors(root: &Path, all: &mut Samples, now: u64) -> Vec<Component> {
         return vec![Component::new("BMC", "ipmi0", Condition::Warning, detail)];
     }
     let mut found = Vec::new();
-    if folder.join("unread").exists() {
-        found.push(Component::new("BMC", "event log", Condition::Unknown, "cannot be read"));
+    if let Some(since) = changed("unread") {
+        let condition = if now > since + SILENT { Condition::Warning } else { Condition::Unknown };
+        let detail = "cannot be read: reset the BMC, or run `ipmitool sel clear`";
+        found.push(Component::new("BMC", "event log", condition, detail));
     }
     let text = output(&folder.join("sensors")).unwrap_or_default();
     for bmc::Sensor { component, value } in bmc::sensors(&text) {
@@ -170,7 +172,7 @@ fn events(root: &Path, all: &mut Samples, faults: &mut Faults, now: u64) -> Vec<
     all.add(metric, &[], float(found.len() as u64));
     if bmc::is_full(&read(folder.join("log"))) {
         let detail = "is full, and may lose new events: run `ipmitool sel clear`";
-        found.push(Component::new("BMC", "event log", Condition::Unknown, detail));
+        found.push(Component::new("BMC", "event log", Condition::Warning, detail));
     }
     found
 }

@@ -2,6 +2,7 @@ use std::fs;
 
 use serde_json::json;
 use tempfile::TempDir;
+use trilith_core::node::diagnosis::disks::{Disk, Health};
 
 use super::*;
 
@@ -111,6 +112,20 @@ fn a_disk_that_leaves_its_raid_controller_is_missed_for_a_week() {
         [check(&["A", "C"], 2), check(&["A"], 3), check(&["A"], 10)],
         [(0, 3), (1, 2), (0, 2)]
     );
+}
+
+#[test]
+fn only_an_incomplete_reading_of_a_raid_controller_is_repeated() {
+    let disk = |serial: &str, passed: Option<bool>| Disk {
+        health: Some(Health { passed, ..Health::default() }),
+        ..serde_json::from_value(json!({ "serial": serial })).unwrap()
+    };
+    let repeats = |members: Option<&[Disk]>, usual: usize| {
+        disks::is_incomplete(&[], members, (usual, None), 0)
+    };
+    let all = [disk("A", Some(true)), disk("B", Some(false)), disk("C", None)];
+    assert!(!repeats(Some(&all[..2]), 2) && !repeats(None, 0));
+    assert!(repeats(None, 2) && repeats(Some(&all[..1]), 2) && repeats(Some(&all[..]), 3));
 }
 
 #[test]

@@ -126,8 +126,12 @@ pub fn events(text: &str) -> Vec<Event> {
     text.lines().filter_map(event).collect()
 }
 
-/// Whether `ipmitool sel info` shows a log without room for another entry.
+/// Whether `ipmitool sel info` shows a log without room for another entry, which has 16 bytes. A BMC that has neither
+/// entries nor room has no log.
 pub fn is_full(info: &str) -> bool {
-    let free = info.lines().find_map(|line| line.strip_prefix("Free Space")?.split_once(':'));
-    free.is_some_and(|(_, free)| free.trim().starts_with("0 bytes"))
+    let number = |key: &str| {
+        let (_, value) = info.lines().find_map(|line| line.strip_prefix(key)?.split_once(':'))?;
+        value.split_whitespace().next()?.parse::<u32>().ok()
+    };
+    number("Entries").zip(number("Free Space")).is_some_and(|(used, free)| used > 0 && free < 16)
 }

@@ -45,7 +45,8 @@ fn only_asserted_faults_are_events() {
     let names: Vec<String> = bmc::events(log).into_iter().map(|it| it.component.name).collect();
     assert_eq!(names, ["Power Supply PS1", "Temperature Inlet", "Battery CMOS"]);
     assert!(bmc::is_full("Entries          : 512\nFree Space       : 0 bytes \n"));
-    assert!(!bmc::is_full("Free Space       : 160 bytes \n"));
+    assert!(!bmc::is_full("Entries          : 502\nFree Space       : 160 bytes \n"));
+    assert!(!bmc::is_full("Entries          : 0\nFree Space       : 0 bytes \n"));
 }
 
 #[test]

@@ -67,3 +67,19 @@ fn an_unreadable_log_is_unknown_and_a_name_in_latin_1_hides_no_sensor() {
     let conditions: Vec<Condition> = found.iter().map(|it| it.condition).collect();
     assert_eq!(conditions, [Condition::Unknown, Condition::Failed]);
 }
+
+#[test]
+fn a_log_that_stays_unreadable_or_is_full_is_a_problem() {
+    let root = tree(&[
+        ("run/trilith-bmc/sensors", ""),
+        ("run/trilith-bmc/events", ""),
+        ("run/trilith-bmc/log", "Entries          : 512\nFree Space       : 0 bytes \n"),
+    ]);
+    let unread = std::fs::File::create(root.path().join("run/trilith-bmc/unread")).unwrap();
+    unread.set_modified(UNIX_EPOCH).unwrap();
+    let mut all = Samples::default();
+    let mut found = sensors(root.path(), &mut all, now());
+    found.extend(events(root.path(), &mut all, &mut Faults::default(), now()));
+    assert_eq!(found.len(), 2);
+    assert!(found.iter().all(|it| it.condition.is_bad() && it.detail.contains("sel clear")));
+}
