@@ -15,6 +15,7 @@ use trilith_tests::command::run;
 use trilith_tests::machine::{BOOT, Bus, Disk, Hardware, REACTION};
 use trilith_tests::network::Network;
 use trilith_tests::node::Node;
+use trilith_tests::scenarios::Scenarios;
 
 /// "Add SEL Entry": the power supply with the sensor 2 has failed.
 const EVENT: &str = "ipmitool raw 0x0a 0x44 0 0 2 0 0 0 0 0x20 0 4 8 2 0x6f 1 0xff 0xff";
@@ -32,6 +33,7 @@ fn sensor_records() -> Vec<u8> {
 
 #[test]
 fn failing_hardware_raises_alerts_and_a_panic_reaches_the_support_bundle() -> Result<()> {
+    let mut all = Scenarios::start();
     let network = Network::isolate()?;
     let folder = TempDir::new()?;
     let cluster = cluster_of_one(&folder)?;
@@ -45,26 +47,14 @@ fn failing_hardware_raises_alerts_and_a_panic_reaches_the_support_bundle() -> Re
     // The driver of the chipset registers a watchdog even if QEMU has switched the timer off.
     spec.kernel_argument = Some("trilith.bmc_watchdog module_blacklist=iTCO_wdt");
     let mut node = Node::switch_on(Hardware::assemble(spec)?, &cluster, 1)?;
-    node.wait_booted()?;
-    let results = [
-        report("an event is added after the first reading", add_event(&node)),
-        report("the metrics have the sensors", sensors(&node, &cluster)),
-        report("the disk raises one alert", one_alert(&node, Cause::Disk, "WORN")),
-        report("the event raises one alert", one_alert(&node, Cause::Hardware, "Failure detected")),
-        report("the BMC's watchdog runs", watchdog(&node)),
-        report("the bundle has the panic", crash(&mut node, &cluster, &folder)),
-    ];
-    ensure!(results.iter().all(|passed| *passed), "a scenario has failed");
-    Ok(())
-}
-
-fn report(name: &str, result: Result<()>) -> bool {
-    let Err(error) = result else {
-        eprintln!("passed: {name}");
-        return true;
-    };
-    eprintln!("FAILED: {name}: {error:#}");
-    false
+    all.require("the node boots", node.wait_booted())?;
+    all.check("an event is added after the first reading", add_event(&node));
+    all.check("the metrics have the sensors", sensors(&node, &cluster));
+    all.check("the disk raises one alert", one_alert(&node, Cause::Disk, "WORN"));
+    all.check("the event raises one alert", one_alert(&node, Cause::Hardware, "Failure detected"));
+    all.check("the BMC's watchdog runs", watchdog(&node));
+    all.check("the bundle has the panic", crash(&mut node, &cluster, &folder));
+    all.finish()
 }
 
 fn cluster_of_one(folder: &TempDir) -> Result<Cluster> {

@@ -12,6 +12,7 @@ use trilith_tests::cluster::Cluster;
 use trilith_tests::machine::{Disk, Hardware, REACTION};
 use trilith_tests::network::Network;
 use trilith_tests::node::Node;
+use trilith_tests::scenarios::Scenarios;
 
 use crate::kernel::{an_esp_is_written_on_fat, the_adapters_tests_pass_here};
 use crate::screen::the_console_shows_the_node;
@@ -21,24 +22,31 @@ pub(crate) const KEPT: &str = "/var/lib/trilith/bundle.cred";
 
 #[test]
 fn a_node_recovers_from_kill_reload_and_corruption() -> Result<()> {
+    let mut all = Scenarios::start();
     let network = Network::isolate()?;
     let cluster = Cluster::sample(&artifact::cluster("homelab.yaml"))?;
     let mut spec = Node::spec(&network, &cluster, 1)?;
     (spec.disks, spec.bundle) = (vec![Disk::of(artifact::image()?)], Some(cluster.bundle(1)?));
     spec.tpm = true;
     let mut node = Node::switch_on(Hardware::assemble(spec)?, &cluster, 1)?;
-    node.wait_booted()?;
-    node.ping_all()?;
-    nothing_has_failed(&node)?;
-    nobody_can_enter_but_by_key(&node)?;
-    a_killed_agent_comes_back_and_changes_nothing(&node)?;
-    the_bundle_is_kept_encrypted(&node, &cluster)?;
-    the_bundle_opens_after_an_update_of_the_firmware(&node)?;
-    the_adapters_tests_pass_here(&node)?;
-    an_esp_is_written_on_fat(&node)?;
-    a_changed_bundle_is_taken_up(&node, &cluster)?;
-    the_console_shows_the_node(&mut node)?;
-    a_corrupted_block_reboots_the_machine(&mut node)
+    all.require("the node boots", node.wait_booted())?;
+    all.check("its addresses answer", node.ping_all());
+    all.check("nothing has failed", nothing_has_failed(&node));
+    all.check("only a key gives access", nobody_can_enter_but_by_key(&node));
+    all.require("a killed agent returns", a_killed_agent_comes_back_and_changes_nothing(&node))?;
+    all.check("the bundle is encrypted", the_bundle_is_kept_encrypted(&node, &cluster));
+    // A failure leaves the agent without a bundle.
+    all.require(
+        "it opens with new firmware",
+        the_bundle_opens_after_an_update_of_the_firmware(&node),
+    )?;
+    all.check("the adapters' tests pass", the_adapters_tests_pass_here(&node));
+    all.check("an ESP is written on FAT", an_esp_is_written_on_fat(&node));
+    // The console must show a converged network.
+    all.require("a changed bundle is used", a_changed_bundle_is_taken_up(&node, &cluster))?;
+    all.check("the console shows the node", the_console_shows_the_node(&mut node));
+    all.check("a corrupted block reboots", a_corrupted_block_reboots_the_machine(&mut node));
+    all.finish()
 }
 
 fn nothing_has_failed(node: &Node<'_>) -> Result<()> {

@@ -17,6 +17,7 @@ use trilith_tests::loops::Loop;
 use trilith_tests::machine::{BOOT, Bus, Disk, Hardware, Machine, REACTION, in_tools};
 use trilith_tests::network::Network;
 use trilith_tests::node::Node;
+use trilith_tests::scenarios::Scenarios;
 
 use crate::install::{SIZE, TARGET, cluster, runs_from};
 
@@ -49,6 +50,7 @@ pub(crate) fn volume_group(device: &str) -> String {
 
 #[test]
 fn a_refused_server_is_installed_by_a_second_apply() -> Result<()> {
+    let mut all = Scenarios::start();
     let network = Network::isolate()?;
     let (cluster, image) = (cluster()?, artifact::image()?);
     cluster.edit(|file| file["nodes"][0]["network_boot_first"] = true.into())?;
@@ -70,23 +72,20 @@ fn a_refused_server_is_installed_by_a_second_apply() -> Result<()> {
     node.console().wait("waiting to be found by `trilith discover`", BOOT)?;
     node.console().wait("the script has ended", REACTION)?;
     let before = written(&disk)?;
-    let mut failed: Vec<&str> = Vec::new();
-    let mut report = |what: &'static str, result: Result<()>| {
-        eprintln!("{what}: {result:?}");
-        failed.extend(result.is_err().then_some(what));
-    };
-    report("nothing is activated", has(&node.console().since(0), &["partitions have 0 holders"]));
-    report("discover names the leftovers", discover(&cluster, node.machine()));
-    report("the plan names the refusal", plan(&cluster, "refused as `system_disk`"));
-    report("apply is refused, and writes nothing", refused(&cluster, &disk, before));
+    all.check(
+        "nothing is activated",
+        has(&node.console().since(0), &["partitions have 0 holders"]),
+    );
+    all.check("discover names the leftovers", discover(&cluster, node.machine()));
+    all.check("the plan names the refusal", plan(&cluster, "refused as `system_disk`"));
+    all.check("apply is refused, and writes nothing", refused(&cluster, &disk, before));
     cluster.edit(|file| file["nodes"][0]["wipe"] = vec![TARGET].into())?;
-    report("the plan names what is erased", plan(&cluster, "`wipe` erases all of it"));
+    all.check("the plan names what is erased", plan(&cluster, "`wipe` erases all of it"));
     node.machine().qmp().forget_events();
-    report("a second apply installs", installed(&cluster));
-    node.machine().wait_reset(REACTION)?;
-    report("it boots from the controller", second_boot(node.kill(), &cluster, &image));
-    ensure!(failed.is_empty(), "failed: {failed:?}");
-    Ok(())
+    all.check("a second apply installs", installed(&cluster));
+    all.require("the server restarts", node.machine().wait_reset(REACTION))?;
+    all.check("it boots from the controller", second_boot(node.kill(), &cluster, &image));
+    all.finish()
 }
 
 /// Gives a disk three partitions, the first with a volume that LVM would activate.
@@ -116,7 +115,7 @@ fn discover(cluster: &Cluster, server: &Machine) -> Result<()> {
 }
 
 /// Runs `trilith apply` until its search finds the server, which a slow one may miss. The command itself waits without
-/// a limit for an installer that fails again and again.
+/// a limit for an installer that hangs.
 fn apply(cluster: &Cluster, words: &[&str]) -> Result<(bool, String)> {
     let mut tries = 0;
     loop {

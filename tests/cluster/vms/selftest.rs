@@ -19,6 +19,7 @@ use trilith_tests::command::run;
 use trilith_tests::lab::{Container, Lab, Spec};
 use trilith_tests::quorums::{PATIENCE, start};
 use trilith_tests::receivers::Receivers;
+use trilith_tests::scenarios::Scenarios;
 
 use super::power::{apply, give_uuids, problem_is, set_password, uuid};
 use super::{LIKE, count, process, trilith, vm};
@@ -30,6 +31,7 @@ const BLKIO: &str = "/sys/fs/cgroup/blkio";
 
 #[test]
 fn cluster_test_passes_finds_faults_and_leaves_nothing() -> Result<()> {
+    let mut all = Scenarios::start();
     let lab = &three_nodes()?;
     let receivers = Receivers::start(lab, "5s")?;
     let bmc = name_a_bmc(lab)?;
@@ -45,21 +47,12 @@ fn cluster_test_passes_finds_faults_and_leaves_nothing() -> Result<()> {
         ensure!(messages.iter().all(|it| !it.contains("trilith-test")), "{messages:?}");
         Ok(())
     };
-    let results = [
-        shown("control-C leaves nothing", control_c_leaves_nothing(lab, &before)),
-        shown("a killed run leaves its objects", a_killed_run_leaves_objects(lab, &before)),
-        shown("all checks pass, and remove these", a_healthy_cluster_passes(lab, &before)),
-        shown("the rest of the cluster is undisturbed", undisturbed()),
-        shown("planted faults are found", planted_faults_are_found(lab, &before)),
-    ];
-    ensure!(results.iter().all(|it| *it), "a scenario has failed");
-    Ok(())
-}
-
-fn shown(what: &str, result: Result<()>) -> bool {
-    let error = result.err().map(|error| format!("FAILED: {error:#}"));
-    println!("{what}: {}", error.as_deref().unwrap_or("passed"));
-    error.is_none()
+    all.check("control-C leaves nothing", control_c_leaves_nothing(lab, &before));
+    all.check("a killed run leaves its objects", a_killed_run_leaves_objects(lab, &before));
+    all.check("all checks pass, and remove these", a_healthy_cluster_passes(lab, &before));
+    all.check("the rest of the cluster is undisturbed", undisturbed());
+    all.check("planted faults are found", planted_faults_are_found(lab, &before));
+    all.finish()
 }
 
 /// Upstream has large packets, because a wrong MTU there does not stop Ceph.
