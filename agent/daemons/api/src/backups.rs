@@ -111,7 +111,7 @@ fn schedule(call: &Call, records: &Records) -> Result<Vec<Change>, Failure> {
     if alive(api, records).first() != Some(&api.settings.node) {
         return Ok(changes);
     }
-    let has_vms = !records.vms.is_empty();
+    let has_vms = jobs::has_vms(records.vms.values().map(|it| &it.value));
     for target in settings.targets.keys() {
         if let Some(work) = jobs::due(settings, target, &jobs_of(records, target), has_vms, now()) {
             changes.push(put(api, records, &job(call, target, work)?));

@@ -177,17 +177,23 @@ impl Job {
         vms: impl Iterator<Item = &'a Vm>,
     ) -> Option<&'a Vm> {
         let is_wanted = |vm: &&Vm| match &self.work {
+            Work::Backup(ids) if !ids.is_empty() => ids.contains(&vm.id),
+            // The VM of a test may be deleted in the middle of its backup, which would fail the job.
+            _ if guest::is_of_a_test(vm) => false,
             Work::Schedule(name) => {
-                // The VM of a test may be deleted in the middle of its backup, which would fail the schedule.
-                guest::run_of(vm.name.as_str(), &vm.spec).is_none()
-                    && settings.schedules.get(name).is_some_and(|it| it.includes(&vm.spec.labels))
+                settings.schedules.get(name).is_some_and(|it| it.includes(&vm.spec.labels))
             }
-            Work::Backup(ids) => ids.is_empty() || ids.contains(&vm.id),
+            Work::Backup(_) => true,
             Work::Delete(_) | Work::Restore(..) | Work::Verify => false,
         };
         let left = vms.filter(|vm| Some(&vm.id) > self.after.as_ref() && has_data(vm));
         left.filter(is_wanted).min_by_key(|vm| &vm.id)
     }
+}
+
+/// Whether a cluster has VMs, for [`due`]. Those of a test do not count: new servers are tested before a recovery.
+pub fn has_vms<'a>(mut vms: impl Iterator<Item = &'a Vm>) -> bool {
+    vms.any(|vm| !guest::is_of_a_test(vm))
 }
 
 /// Whether a VM has disks or volumes to copy.

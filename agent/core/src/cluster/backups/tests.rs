@@ -144,15 +144,22 @@ fn a_schedule_takes_each_vm_with_its_labels_and_a_disk_once() {
 }
 
 #[test]
-fn a_schedule_leaves_the_vm_of_a_cluster_test_out() {
-    let (mut vm, job) = (Sample::full().vms.remove(0), job(Work::Schedule(name("nightly")), NOW));
+fn the_vm_of_a_cluster_test_begins_no_schedule_and_is_copied_only_by_name() {
+    let mut vm = Sample::full().vms.remove(0);
     vm.spec.disks.push(Disk::new(512));
     vm.spec.labels.clone_from(&settings().schedules["nightly"].labels);
     vm.name = "trilith-test-0123abcd".to_owned().try_into().unwrap();
-    assert!(job.next_vm(&settings(), [&vm].into_iter()).is_some(), "the name alone is no proof");
+    let copies = |vm: &Vm| {
+        let named = Work::Backup([vm.id.clone()].into());
+        [Work::Schedule(name("nightly")), Work::Backup([].into()), named]
+            .map(|work| job(work, NOW).next_vm(&settings(), [vm].into_iter()).is_some())
+    };
+    assert_eq!(copies(&vm), [true; 3], "the name alone is no proof");
+    assert!(jobs::has_vms([&vm].into_iter()));
     let (key, value) = ("trilith-test".to_owned(), "0123abcd".to_owned());
     vm.spec.labels.insert(key.try_into().unwrap(), value.try_into().unwrap());
-    assert_eq!(job.next_vm(&settings(), [&vm].into_iter()), None);
+    assert_eq!(copies(&vm), [false, false, true]);
+    assert!(!jobs::has_vms([&vm].into_iter()));
 }
 
 #[test]

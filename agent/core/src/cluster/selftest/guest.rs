@@ -1,5 +1,6 @@
-//! The VM of `trilith cluster test`: its disk, and the marks by which a later test recognises its objects.
+//! The VM of `trilith cluster test`: its disk, and the marks by which its objects are recognised.
 
+use crate::cluster::vms::Vm;
 use crate::types::vms::Spec;
 
 /// The key of the VM's label, whose value is the ID of the run. It is also the beginning of all names.
@@ -54,4 +55,9 @@ pub fn run_of<'a>(name: &'a str, spec: &Spec) -> Option<&'a str> {
         spec.labels.iter().any(|(key, value)| key.as_str() == LABEL && value.as_str() == *run)
     };
     run_in(name).filter(is_labelled)
+}
+
+/// Whether a test has created a VM, and will delete it.
+pub fn is_of_a_test(vm: &Vm) -> bool {
+    run_of(vm.name.as_str(), &vm.spec).is_some()
 }

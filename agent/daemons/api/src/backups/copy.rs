@@ -5,6 +5,7 @@ use serde_json::json;
 use trilith_core::cluster::backups::jobs::{Work, has_data};
 use trilith_core::cluster::backups::orders::{Order, Progress};
 use trilith_core::cluster::backups::{Header, RECORDS, STATE, State, snapshots};
+use trilith_core::cluster::selftest::guest::is_of_a_test;
 use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::snapshots::{Action, Snapshot};
 use trilith_core::types::names::{BackupName, VmId};
@@ -130,8 +131,9 @@ async fn copy(run: &Run, id: &VmId, name: &str) -> Result<(), Stop> {
 
 async fn state(run: &Run) -> Result<(), Stop> {
     let records = run.call.records().map_err(Stop::Lost)?;
+    let vms = records.vms.values().map(|it| &it.value);
     let state = State {
-        vms: records.vms.values().map(|it| it.value.clone()).collect(),
+        vms: vms.filter(|vm| !is_of_a_test(vm)).cloned().collect(),
         networks: records.networks.clone(),
         templates: records.templates.values().map(|it| it.value.clone()).collect(),
         revoked: records.revoked.values().map(|it| it.value.clone()).collect(),
