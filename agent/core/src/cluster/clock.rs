@@ -248,6 +248,11 @@ impl Clock {
         }
     }
 
+    /// Whether no time server has answered the last requests. It is a [`Fault`] only after some minutes.
+    pub fn are_servers_silent(&self) -> bool {
+        self.silent.is_some()
+    }
+
     /// The pause before the next readings. `age`: the running time of the service.
     pub fn pause(&self, age: i64) -> u64 {
         if self.is_confirmed && (self.met.is_some() || age >= START) { 10 } else { 1 }

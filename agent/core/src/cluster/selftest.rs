@@ -122,8 +122,10 @@ pub enum Fault {
         "writes are too slow: check the disk, its cable and its controller, or use an SSD with power-loss protection"
     )]
     SlowWrites,
-    #[error("the node has rules for OSDs, but none runs: see `trilith node NODE disks`")]
+    #[error("a disk that the rules count has no OSD: see `trilith node NODE disks`")]
     NoOsd,
+    #[error("the OSD is down: see `trilith node NODE disks`")]
+    OsdDown,
     #[error("the other node answers no packet: check cables, VLANs and `trilith node NODE net`")]
     Unreachable,
     #[error(
@@ -161,7 +163,7 @@ pub enum Fault {
     )]
     WrongData,
     #[error(
-        "objects of the test remain: run `trilith cluster test` again when `trilith status` is well"
+        "objects of the test remain: run `trilith cluster test --cleanup` when `trilith status` is well"
     )]
     Remains,
 }
@@ -197,6 +199,10 @@ pub enum Reason {
     NoBios,
     #[error("it needs a check that has not passed")]
     Depends,
+    #[error(
+        "another test runs, or was killed: after its end, `trilith cluster test --cleanup` removes what it has left"
+    )]
+    SecondRun,
     #[error("the test was interrupted")]
     Interrupted,
 }

@@ -26,7 +26,8 @@ pub(crate) fn routes(status: watch::Receiver<NodeStatus>, access: Access) -> Rou
 
 async fn host(State(status): State<watch::Receiver<NodeStatus>>) -> Json<Host> {
     let kvm = status.borrow().values("libvirt").and_then(|it| Some(it.kvm.as_ref()?.works));
-    Json(selftest::host(kvm).await)
+    let osds = status.borrow().values("osds").map(|it| it.osds.clone()).unwrap_or_default();
+    Json(selftest::host(kvm, &osds).await)
 }
 
 async fn osd(Json(number): Json<u32>) -> Json<Writes> {

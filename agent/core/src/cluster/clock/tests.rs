@@ -118,8 +118,10 @@ fn silent_time_servers_are_a_problem_after_ten_minutes() {
     for (servers, fault) in
         [(vec![None], Some(Fault::NoServer)), (vec![None, Some(0)], None), (vec![], None)]
     {
+        let is_silent = servers.iter().all(Option::is_none);
         let mut site = Site { servers, ..Site::boot(&[0]) };
         site.run(SILENCE);
+        assert_eq!(site.clocks[0].are_servers_silent(), is_silent);
         assert_eq!(site.clocks[0].fault, None);
         site.run(10);
         assert_eq!(site.clocks[0].fault, fault);

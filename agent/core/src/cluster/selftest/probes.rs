@@ -55,10 +55,16 @@ pub struct Host {
     pub is_clock_confirmed: bool,
     /// The problem of its clock.
     pub clock: Option<clock::Fault>,
+    /// Whether no time server has answered the last requests.
+    pub are_time_servers_silent: bool,
     /// The writes to `/var`; `None`: it is in memory.
     pub var: Option<Writes>,
     /// The OSDs that run.
     pub osds: BTreeSet<u32>,
+    /// The OSDs on its disks that do not serve.
+    pub osds_down: BTreeSet<u32>,
+    /// The number of disks with OSDs.
+    pub osd_disks: usize,
 }
 
 /// Synchronous writes of 4 KiB, one after the other.
@@ -140,8 +146,8 @@ fn unless(is_well: bool, fault: Fault) -> Outcome {
 }
 
 impl Host {
-    /// The lines for KVM, IOMMU, watchdog and clock.
-    pub fn lines(&self, node: &Node, is_coordinator: bool) -> [Line; 4] {
+    /// The lines for KVM, IOMMU, watchdog and clock. `needs_servers`: the node is a coordinator, and has time servers.
+    pub fn lines(&self, node: &Node, needs_servers: bool) -> [Line; 4] {
         let hardware = |works: bool, fault: Fault| {
             if !works && self.is_container {
                 Outcome::NotTested(Reason::Container)
@@ -163,18 +169,29 @@ impl Host {
             (Check::Kvm, kvm),
             (Check::Iommu, iommu),
             (Check::Watchdog, hardware(self.has_watchdog, Fault::NoWatchdog)),
-            (Check::Clock, self.time(is_coordinator)),
+            (Check::Clock, self.time(needs_servers)),
         ]
         .map(|(check, outcome)| Line::new(check, outcome).on(node.id))
     }
 
-    /// Only coordinators need to reach the time servers.
-    fn time(&self, is_coordinator: bool) -> Outcome {
+    /// The lines for the OSDs that cannot be measured.
+    pub fn absent_osds(&self, node: &Node) -> Vec<Line> {
+        let line = |fault| Line::new(Check::Osd, Outcome::Failed(fault)).on(node.id);
+        let wanted: usize = node.osds.iter().map(|rule| usize::from(rule.count.get())).sum();
+        let down =
+            self.osds_down.iter().map(|it| Line { number: Some(*it), ..line(Fault::OsdDown) });
+        down.chain((self.osd_disks < wanted).then(|| line(Fault::NoOsd))).collect()
+    }
+
+    fn time(&self, needs_servers: bool) -> Outcome {
         match self.clock {
             Some(clock::Fault::Unconfirmed) => Outcome::Failed(Fault::ClockDiffers),
-            Some(clock::Fault::NoServer) if is_coordinator => Outcome::Failed(Fault::NoTimeServer),
-            Some(clock::Fault::ServersDiffer) if is_coordinator => {
+            Some(clock::Fault::ServersDiffer) if needs_servers => {
                 Outcome::Failed(Fault::TimeServersDiffer)
+            }
+            // A new node has no fault for this yet.
+            _ if needs_servers && self.are_time_servers_silent => {
+                Outcome::Failed(Fault::NoTimeServer)
             }
             Some(_) | None if self.is_clock_confirmed => Outcome::Passed,
             Some(_) | None => Outcome::NotTested(Reason::NotYet),

@@ -45,12 +45,27 @@ fn missing_hardware_fails_on_a_server_and_is_not_tested_in_a_container() {
 #[test]
 fn only_coordinators_need_a_time_server() {
     let host = |fault| Host { clock: Some(fault), is_clock_confirmed: true, ..Host::default() };
-    let silent = host(clock::Fault::NoServer);
+    let silent = Host { are_time_servers_silent: true, ..host(clock::Fault::NoServer) };
     assert_eq!(outcomes(&silent, true)[3], Outcome::Failed(Fault::NoTimeServer));
     assert_eq!(outcomes(&silent, false)[3], Outcome::Passed);
+    let just_booted = Host { clock: None, ..silent };
+    assert_eq!(outcomes(&just_booted, true)[3], Outcome::Failed(Fault::NoTimeServer));
     let wrong = host(clock::Fault::Unconfirmed);
     assert_eq!(outcomes(&wrong, false)[3], Outcome::Failed(Fault::ClockDiffers));
     assert_eq!(outcomes(&Host::default(), true)[3], Outcome::NotTested(Reason::NotYet));
+}
+
+#[test]
+fn an_osd_that_is_down_or_missing_fails() {
+    let absent = |host: Host| -> Vec<_> {
+        let lines = host.absent_osds(&lab().nodes[&id(1)]);
+        lines.iter().map(|it| (it.number, it.outcome)).collect()
+    };
+    let whole = Host { osds: [0].into(), osd_disks: 1, ..Host::default() };
+    assert!(absent(whole.clone()).is_empty());
+    let down = Host { osds_down: [4].into(), ..whole };
+    assert_eq!(absent(down), [(Some(4), Outcome::Failed(Fault::OsdDown))]);
+    assert_eq!(absent(Host::default()), [(None, Outcome::Failed(Fault::NoOsd))]);
 }
 
 #[test]

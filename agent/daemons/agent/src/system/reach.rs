@@ -79,7 +79,7 @@ pub(crate) async fn measure(routes: &[Route]) -> io::Result<Vec<Link>> {
             // This also resolves the address, before the packets that count.
             let is_there = echo::answers(route.address, SMALL).await.unwrap_or(false);
             let lost = if is_there { echo::lost(route.address).await } else { Ok(echo::COUNTED) };
-            (route, lost, echo::answers(route.address, route.mtu).await.unwrap_or(false))
+            (route, lost, echo::answers_whole(route.address, route.mtu).await.unwrap_or(false))
         });
     }
     let mut links = Vec::new();

@@ -1,5 +1,6 @@
 //! Looks at the hardware and measures the disks for `trilith cluster test`.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
@@ -9,11 +10,13 @@ use std::time::{Duration, Instant};
 use nix::fcntl::OFlag;
 use serde::Deserialize;
 use serde_json::json;
+use tokio::net::UnixStream;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use trilith_core::cluster::keeper::guard;
 use trilith_core::cluster::selftest::probes::{Host, WORST_OSD, Writes};
 use trilith_core::types::architecture::Architecture;
+use trilith_core::types::status::values::{Osd, OsdState};
 
 use super::admin_socket::{self, SocketError};
 use crate::error::chain;
@@ -39,15 +42,13 @@ struct Bench {
     elapsed_sec: f64,
 }
 
-/// Describes the node. `kvm` is the result of the agent's own test.
-pub(crate) async fn host(kvm: Option<bool>) -> Host {
+/// Describes the node. `kvm` is the result of the agent's own test, and `known` has the OSDs in its status.
+pub(crate) async fn host(kvm: Option<bool>, known: &[Osd]) -> Host {
+    let (osds, osds_down) = osds(known, admin_socket::FOLDER).await;
     let var = if Path::new(IN_MEMORY).exists() { None } else { Some(var(VAR.into()).await) };
     let clock = trilith_clock::published().unwrap_or_default();
     let watchdog = |name: &str| read(&Path::new("/sys/class/watchdog/watchdog0").join(name));
     let functions = |card: &PathBuf| read(&card.join("device/sriov_numvfs")).trim().parse::<u32>();
-    let number = |socket: &PathBuf| -> Option<u32> {
-        socket.file_name()?.to_str()?.strip_prefix("ceph-osd.")?.strip_suffix(".asok")?.parse().ok()
-    };
     Host {
         is_container: Path::new("/run/systemd/container").exists(),
         has_bios: Architecture::NATIVE == Architecture::Amd64,
@@ -61,9 +62,34 @@ pub(crate) async fn host(kvm: Option<bool>) -> Host {
         ),
         is_clock_confirmed: clock.is_confirmed,
         clock: clock.fault,
+        are_time_servers_silent: clock.are_servers_silent(),
         var,
-        osds: list(admin_socket::FOLDER).iter().filter_map(number).collect(),
+        osds,
+        osds_down,
+        osd_disks: known.iter().map(|it| &it.disk).collect::<BTreeSet<_>>().len(),
     }
+}
+
+/// The OSDs that run, and those that are down. One whose rule was removed runs on, and has only its socket in `folder`.
+async fn osds(known: &[Osd], folder: &str) -> (BTreeSet<u32>, BTreeSet<u32>) {
+    let numbers = |is_active: bool| -> BTreeSet<u32> {
+        let all = known.iter().filter(|it| (it.state == Some(OsdState::Active)) == is_active);
+        all.map(|it| it.number).collect()
+    };
+    let (mut running, down) = (numbers(true), numbers(false));
+    for socket in list(folder) {
+        // The socket of a removed OSD may be left.
+        if let Some(number) = number_of(&socket).filter(|it| !down.contains(it))
+            && UnixStream::connect(&socket).await.is_ok()
+        {
+            running.insert(number);
+        }
+    }
+    (running, down)
+}
+
+fn number_of(socket: &Path) -> Option<u32> {
+    socket.file_name()?.to_str()?.strip_prefix("ceph-osd.")?.strip_suffix(".asok")?.parse().ok()
 }
 
 fn read(path: &Path) -> String {
@@ -137,6 +163,21 @@ mod tests {
         assert!(!writes.times.is_empty() && writes.error.is_none(), "{writes:?}");
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
         assert!(var(folder.path().join("missing")).await.error.is_some());
+    }
+
+    #[tokio::test]
+    async fn an_osd_is_down_without_a_socket_and_a_stale_socket_is_no_osd() {
+        let folder = tempfile::tempdir().unwrap();
+        let bind = |number: u32| {
+            let path = folder.path().join(format!("ceph-osd.{number}.asok"));
+            tokio::net::UnixListener::bind(path).unwrap()
+        };
+        let _listening = [0, 2, 3].map(bind);
+        fs::write(folder.path().join("ceph-osd.4.asok"), "").unwrap();
+        let known = [(0, Some(OsdState::Active)), (1, None), (2, Some(OsdState::Booting))]
+            .map(|(number, state)| Osd { number, disk: "sda".into(), state });
+        let found = osds(&known, folder.path().to_str().unwrap()).await;
+        assert_eq!(found, (BTreeSet::from([0, 3]), BTreeSet::from([1, 2])));
     }
 
     #[test]

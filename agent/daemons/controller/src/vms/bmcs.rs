@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::routing::post;
 use axum::{Json, Router};
 use tokio::task::JoinSet;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use trilith_core::cluster::fencing::bmc::{PROBLEMS, Problems, Servers};
 use trilith_core::cluster::selftest::probes::{POWER, Power};
 use trilith_core::node::render::rollout::settings::NodeEntry;
@@ -20,6 +20,9 @@ use crate::power::{Device, Switch};
 
 /// The pause between two checks of all nodes, and between those of the nodes with a problem.
 const PAUSES: (Duration, Duration) = (Duration::from_mins(5), Duration::from_secs(30));
+
+/// The time limit of a check on request. The agent waits a little longer for the answer.
+const LIMIT: Duration = Duration::from_secs(45);
 
 /// The nodes, and the servers that they have reported.
 type Known = (Arc<BTreeMap<NodeId, NodeEntry>>, Servers);
@@ -94,7 +97,11 @@ async fn check_now(Json(id): Json<NodeId>) -> Result<Json<Power>, (StatusCode, &
     if nodes.get(&id).is_none_or(|node| node.bmc.is_none() && node.outlets.is_empty()) {
         return Ok(Json(Power::Unknown));
     }
-    let mut problems = check(nodes, servers, Some([(id, String::new())].into())).await;
+    let checked = timeout(LIMIT, check(nodes, servers, Some([(id, String::new())].into())));
+    let Ok(mut problems) = checked.await else {
+        let why = format!("its BMC or PDU does not answer within {} s", LIMIT.as_secs());
+        return Ok(Json(Power::Fails(why)));
+    };
     Ok(Json(problems.remove(&id).map_or(Power::Works, Power::Fails)))
 }
 

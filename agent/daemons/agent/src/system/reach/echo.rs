@@ -4,6 +4,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use nix::sys::socket::{getsockopt, setsockopt, sockopt};
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::UdpSocket;
 use tokio::time::{Instant, sleep, timeout};
@@ -51,15 +52,32 @@ const IPV6: Family = Family {
 /// it, if that is at most the MTU of the route.
 pub(super) async fn answers(address: IpAddr, size: u16) -> io::Result<bool> {
     let (socket, family) = open(address)?;
-    let request = request(&family, size);
+    Ok(is_answered(&socket, &family, size).await)
+}
+
+/// Like [`answers`], but false if the kernel divides the request. It does so if the MTU of the card is too small, and after
+/// a router has reported a smaller one.
+pub(super) async fn answers_whole(address: IpAddr, size: u16) -> io::Result<bool> {
+    let (socket, family) = open(address)?;
+    if address.is_ipv6() {
+        setsockopt(&socket, sockopt::Ipv6DontFrag, &true)?;
+        return Ok(is_answered(&socket, &family, size).await);
+    }
+    let has_answered = is_answered(&socket, &family, size).await;
+    // A new socket has the present MTU of the route.
+    Ok(has_answered && getsockopt(&open(address)?.0, sockopt::IpMtu)? >= i32::from(size))
+}
+
+async fn is_answered(socket: &UdpSocket, family: &Family, size: u16) -> bool {
+    let request = request(family, size);
     for _ in 0..ROUNDS {
         // A packet that the kernel refuses is lost as well.
         let _sent = socket.send(&request).await;
-        if timeout(WAIT, reply(&socket, &family, &request)).await.is_ok_and(|it| it.is_ok()) {
-            return Ok(true);
+        if timeout(WAIT, reply(socket, family, &request)).await.is_ok_and(|it| it.is_ok()) {
+            return true;
         }
     }
-    Ok(false)
+    false
 }
 
 /// The number of [`COUNTED`] small requests that get no reply.

@@ -51,6 +51,33 @@ fn a_switch_that_drops_large_packets_is_noticed() {
 }
 
 #[test]
+fn a_link_is_measured_and_fragments_do_not_pass_for_its_mtu() {
+    let network = Network::isolate().unwrap();
+    let far = Neighbour::new().unwrap();
+    plug(&network, &far);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let routes = ["10.0.0.2", "fd00::2"].map(|address| Route {
+        network: NetworkName::Storage,
+        peer: 2.try_into().unwrap(),
+        address: address.parse().unwrap(),
+        mtu: 9000,
+        is_loaded: true,
+    });
+    // IPv6 may need a moment after the links have come up.
+    assert!((0..10).any(|_| runtime.block_on(echo::answers(routes[1].address, SMALL)).unwrap()));
+    let links = || runtime.block_on(measure(&routes)).unwrap();
+    for link in links() {
+        assert!(link.passes_mtu && link.lost == 0 && link.speed > Some(0), "{link:?}");
+    }
+    for address in ["10.0.0.2", "fd00::2"] {
+        sh(&format!("ip route add {address} dev near mtu 1500")).unwrap();
+    }
+    for link in links() {
+        assert!(!link.passes_mtu && link.lost == 0, "{link:?}");
+    }
+}
+
+#[test]
 fn without_an_error_a_missing_gateway_is_told_from_one_that_ignores_connections() {
     let network = Network::isolate().unwrap();
     let far = Neighbour::new().unwrap();
