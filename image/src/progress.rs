@@ -1,5 +1,6 @@
 //! Prints the progress of long work to standard error: one line per step, with the time since the start.
 
+use std::io::{Write as _, stderr};
 use std::time::Instant;
 
 /// The progress of a command.
@@ -16,7 +17,8 @@ impl Progress {
 
     /// Prints the name of the step that begins.
     pub(crate) fn step(&self, what: &str) {
-        eprintln!("[{:4} s] {what}", self.start.elapsed().as_secs());
+        // Unlike `eprintln!`, this does not panic if nobody reads standard error, so the work can clean up.
+        let _closed = writeln!(stderr(), "[{:4} s] {what}", self.start.elapsed().as_secs());
     }
 
     /// Prints that the result of an earlier run is reused.

@@ -435,6 +435,11 @@ pub(crate) fn is_missing(error: &anyhow::Error) -> bool {
     has_code(error, StatusCode::NOT_FOUND)
 }
 
+/// Whether the state of an object does not permit a change.
+pub(crate) fn is_conflict(error: &anyhow::Error) -> bool {
+    has_code(error, StatusCode::CONFLICT)
+}
+
 /// Whether an object no longer has the version that a change names.
 pub(crate) fn is_outdated(error: &anyhow::Error) -> bool {
     has_code(error, StatusCode::PRECONDITION_FAILED)

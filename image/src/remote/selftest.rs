@@ -1,6 +1,6 @@
 //! `trilith cluster test`: tries the nodes, their links and the services around them, and then a VM of its own.
 
-mod cleanup; // removes the objects of this run and of earlier ones
+mod cleanup; // removes the objects of a run
 mod journey; // the steps of the VM
 mod nodes; // the measurements of the agents
 mod report; // the lines, as text and as JSON
@@ -41,22 +41,24 @@ static INTERRUPTED: AtomicBool = AtomicBool::new(false);
 /// certificate. Exit code: 0 if no check has failed, otherwise 1.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
+    /// Test nothing, and remove what killed tests have left. No other test
+    /// may run: it would lose its VM.
+    #[arg(long)]
+    cleanup: bool,
     #[command(flatten)]
     output: Output,
 }
 
 /// Runs the command.
-pub(crate) fn run(Options { output }: &Options) -> Result<Exit> {
+pub(crate) fn run(Options { cleanup: only_cleans, output }: &Options) -> Result<Exit> {
     output.reach.with(|api| {
-        // This refuses a token before anything is tested.
-        agent::connector(api.credential())?;
-        catch_signals()?;
         let mut report = Report::new(api.config());
-        let obstacle = nodes::test(api, &mut report)?;
-        services::power(api, &mut report);
-        services::receivers(api, &mut report);
-        let targets = services::targets(api, &mut report);
-        journey::test(api, &mut report, &targets, obstacle)?;
+        if *only_cleans {
+            let targets = services::configured(api);
+            cleanup::finish(api, &mut report, &targets, None);
+        } else {
+            test(api, &mut report)?;
+        }
         print(&report, output.json, Report::text)?;
         if is_interrupted() {
             bail!(Reason::Interrupted);
@@ -66,6 +68,17 @@ pub(crate) fn run(Options { output }: &Options) -> Result<Exit> {
         }
         Ok(Exit::Ok)
     })
+}
+
+fn test(api: &mut Api, report: &mut Report) -> Result<()> {
+    // This refuses a token before anything is tested.
+    agent::connector(api.credential())?;
+    catch_signals()?;
+    let obstacle = nodes::test(api, report)?;
+    services::power(api, report);
+    services::receivers(api, report);
+    let targets = services::targets(api, report);
+    journey::test(api, report, &targets, obstacle)
 }
 
 /// From now on, the signals that end a program only set [`INTERRUPTED`].

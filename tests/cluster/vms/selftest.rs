@@ -13,16 +13,16 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
-use trilith_tests::api::prepare;
+use trilith_tests::api::{ask, prepare};
 use trilith_tests::bmc::{ADDRESS, Bmc, PASSWORD, USER};
 use trilith_tests::command::run;
-use trilith_tests::lab::{Container, Lab, Spec};
+use trilith_tests::lab::{Container, Lab, Spec, Wait};
 use trilith_tests::quorums::{PATIENCE, start};
 use trilith_tests::receivers::Receivers;
 use trilith_tests::scenarios::Scenarios;
 
 use super::power::{apply, give_uuids, problem_is, set_password, uuid};
-use super::{LIKE, count, process, trilith, vm};
+use super::{LIKE, controller_is_online, count, process, trilith, vm};
 
 /// The disk of n3 that is the target `usb`.
 const DISK: &str = "/dev/disk/by-label/backups";
@@ -33,12 +33,13 @@ const BLKIO: &str = "/sys/fs/cgroup/blkio";
 fn cluster_test_passes_finds_faults_and_leaves_nothing() -> Result<()> {
     let mut all = Scenarios::start();
     let lab = &three_nodes()?;
-    let receivers = Receivers::start(lab, "5s")?;
-    let bmc = name_a_bmc(lab)?;
     trilith(lab, &format!("vm create other {LIKE}"))?;
     let other = vm(lab, "other")?;
+    let receivers = Receivers::start(lab, "5s")?;
+    let bmc = name_a_bmc(lab)?;
     let counted = || lab.node("n1")?.until("the other VM counts", PATIENCE, || count(lab, "other"));
-    let (first, qemu, before) = (counted()?, process(lab, &other)?, objects(lab)?);
+    let before = lab.node("n1")?.until("the objects are listed", PATIENCE, || objects(lab))?;
+    let (first, qemu) = (counted()?, process(lab, &other)?);
     let undisturbed = || -> Result<()> {
         ensure!(process(lab, &other)? == qemu && counted()? > first, "the other VM has restarted");
         ensure!(bmc.commands()?.is_empty(), "the BMC has got a command");
@@ -49,7 +50,8 @@ fn cluster_test_passes_finds_faults_and_leaves_nothing() -> Result<()> {
     };
     all.check("control-C leaves nothing", control_c_leaves_nothing(lab, &before));
     all.check("a killed run leaves its objects", a_killed_run_leaves_objects(lab, &before));
-    all.check("all checks pass, and remove these", a_healthy_cluster_passes(lab, &before));
+    all.check("all checks pass beside these", a_healthy_cluster_passes(lab));
+    all.check("--cleanup removes them", cleanup_leaves_nothing(lab, &before));
     all.check("the rest of the cluster is undisturbed", undisturbed());
     all.check("planted faults are found", planted_faults_are_found(lab, &before));
     all.finish()
@@ -80,8 +82,24 @@ fn name_a_bmc(lab: &Lab) -> Result<Bmc> {
         }
     })?;
     set_password(lab)?;
-    apply(lab)?;
+    apply_and_wait(lab)?;
     Ok(bmc)
+}
+
+/// `apply` restarts the controllers and the APIs.
+fn apply_and_wait(lab: &Lab) -> Result<()> {
+    apply(lab)?;
+    for node in lab.nodes() {
+        node.wait(Wait::Converged, PATIENCE)?;
+        controller_is_online(&node)?;
+        node.until("its API has all nodes", PATIENCE, || {
+            let (_, list) = ask(lab, node.name(), "/v1/nodes", &[])?;
+            let nodes = list["nodes"].as_array().with_context(|| list.to_string())?;
+            ensure!(nodes.iter().all(|it| it["online"] == true && it["room"].is_u64()), "{list}");
+            Ok(())
+        })?;
+    }
+    Ok(())
 }
 
 /// Everything that a run could leave: in the records, in Ceph and on the target.
@@ -97,7 +115,8 @@ fn objects(lab: &Lab) -> Result<String> {
         "timeout 120 rbd trash ls --all machines && timeout 120 rados ls --pool machines | \
          grep -E '^rbd_(data|header|id|object_map)' | sort",
     )?;
-    let files = format!("mount {DISK} /mnt; find /mnt -type f ! -path '*_files*' | sort");
+    let files =
+        format!("mount {DISK} /mnt; find /mnt -type f ! -name format ! -path '*_files*' | sort");
     Ok(all + &run(lab.node("n3")?.command("unshare")?.args(["--mount", "sh", "-ec", &files]))?)
 }
 
@@ -157,8 +176,9 @@ fn has(lines: &[Value], fields: &Value) -> bool {
     lines.iter().any(|line| fields().all(|(key, value)| line[key] == *value))
 }
 
+/// At this step there is most to remove: also a backup, and usually a restore that runs.
 fn control_c_leaves_nothing(lab: &Lab, before: &str) -> Result<()> {
-    let (code, report) = test(lab, "VM backup", |pid| Ok(kill(pid, Signal::SIGINT)?))?;
+    let (code, report) = test(lab, "VM restore", |pid| Ok(kill(pid, Signal::SIGINT)?))?;
     let lines = lines(&report)?;
     ensure!(code == Some(1) && has(&lines, &json!({"check": "restore", "reason": "interrupted"})));
     ensure!(has(&lines, &json!({"check": "cleanup", "result": "passed"})));
@@ -172,14 +192,22 @@ fn a_killed_run_leaves_objects(lab: &Lab, before: &str) -> Result<()> {
     Ok(())
 }
 
-fn a_healthy_cluster_passes(lab: &Lab, before: &str) -> Result<()> {
+fn cleanup_leaves_nothing(lab: &Lab, before: &str) -> Result<()> {
+    println!("{}", trilith(lab, "cluster test --cleanup")?);
+    nothing_is_left(lab, before)
+}
+
+/// For this run, the objects of the killed one could be those of a test that runs at the same time.
+fn a_healthy_cluster_passes(lab: &Lab) -> Result<()> {
+    let foreign = trilith(lab, "image list --json")?;
     let once = || -> Result<(Option<i32>, Vec<Value>)> {
         let (code, report) = test(lab, "VM start", |_| Ok(()))?;
         Ok((code, lines(&report)?))
     };
     let (mut code, mut lines) = once()?;
     // The disk and the processors of the host have other work, and may really stall.
-    if ["slow-writes", "slow-link"].iter().any(|it| has(&lines, &json!({ "reason": it }))) {
+    let stalls = ["slow-writes", "slow-link", "no-time-server"];
+    if stalls.iter().any(|it| has(&lines, &json!({ "reason": it }))) {
         (code, lines) = once()?;
     }
     let passed = |mut fields: Value| -> Result<()> {
@@ -197,7 +225,13 @@ fn a_healthy_cluster_passes(lab: &Lab, before: &str) -> Result<()> {
         passed(json!({ "check": check }))?;
     }
     ensure!(code == Some(0), "the exit code is {code:?}");
-    nothing_is_left(lab, before)
+    ensure!(has(&lines, &json!({"check": "cleanup", "reason": "second-run"})));
+    ensure!(trilith(lab, "image list --json")? == foreign, "the images have changed");
+    let now = objects(lab)?;
+    for list in ["vm list", "backup list"] {
+        ensure!(now.contains(&format!("{list}: \"trilith-test-")), "{now}");
+    }
+    Ok(())
 }
 
 /// A limit of four writes a second for the OSD of a node. It ends with this value.
@@ -263,7 +297,7 @@ fn planted_faults_are_found(lab: &Lab, before: &str) -> Result<()> {
     let wrong = NamedTempFile::new()?;
     fs::write(&wrong, "herring")?;
     run(lab.cluster().set_secret("bmc")?.stdin(wrong.reopen()?))?;
-    apply(lab)?;
+    apply_and_wait(lab)?;
     problem_is(lab, "n3", Some(""))?;
     // The port of n1 on the upstream switch has the default MTU, and so has the operator's computer.
     let nics = &lab.plan().node("n1")?.nics;

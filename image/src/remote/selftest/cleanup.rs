@@ -1,5 +1,5 @@
 //! Removes the objects of tests. It asks the cluster for them, so it also finds those of a request without an answer, and those
-//! of a run that was killed.
+//! of a run that was killed. Nothing proves that another run is over, so its objects are removed only on request.
 //!
 //! | object | proof that a test has created it |
 //! |---|---|
@@ -13,29 +13,59 @@ use sha2::{Digest as _, Sha256};
 use trilith_core::cluster::backups::api::{BackupList, JobList, path};
 use trilith_core::cluster::backups::jobs::JobView;
 use trilith_core::cluster::backups::{Backup, BackupId};
-use trilith_core::cluster::selftest::guest;
+use trilith_core::cluster::selftest::{Check, Fault, Line, Outcome, Reason, guest};
+use trilith_core::cluster::vms::Image;
 use trilith_core::cluster::vms::api::{ImageList, ViewState, VmList, VmView};
 use trilith_core::cluster::vms::tasks::TaskState;
 
+use super::report::Report;
 use super::services::Target;
 use super::{STEP, until};
 use crate::build::hex;
 use crate::remote::api::{Api, Refusal, is_missing};
 
-/// Removes the objects of one run, or of all. After an error it continues with the others, and returns the first error.
-pub(super) fn remove(api: &mut Api, targets: &[Target], run: Option<&str>) -> Result<()> {
-    let is_meant = |found: Option<&str>| found.is_some() && (run.is_none() || found == run);
-    let own = |api: &mut Api| -> Result<Vec<VmView>> {
-        let VmList { mut vms } = api.get("/v1/vms")?;
-        vms.retain(|vm| is_meant(guest::run_of(vm.name.as_str(), &vm.spec)));
-        Ok(vms)
+/// Removes the objects of one run, or of all, and adds the lines for that.
+pub(super) fn finish(api: &mut Api, report: &mut Report, targets: &[Target], run: Option<&str>) {
+    report.step("removing the objects of the test");
+    let (outcome, detail) = match remove(api, targets, run) {
+        Ok(()) => (Outcome::Passed, String::new()),
+        Err(error) => (Outcome::Failed(Fault::Remains), format!("{error:#}")),
     };
+    report.explain(Line::new(Check::Cleanup, outcome), &detail);
+    let is_foreign = |found: &str| run.is_some_and(|own| own != found);
+    if vms(api, is_foreign).is_ok_and(|it| !it.is_empty())
+        || images(api, is_foreign).is_ok_and(|it| !it.is_empty())
+    {
+        report.skip(Check::Cleanup, Reason::SecondRun);
+    }
+}
+
+/// The VMs of the runs with certain IDs.
+fn vms(api: &mut Api, is_meant: impl Fn(&str) -> bool) -> Result<Vec<VmView>> {
+    let VmList { mut vms } = api.get("/v1/vms")?;
+    vms.retain(|vm| guest::run_of(vm.name.as_str(), &vm.spec).is_some_and(&is_meant));
+    Ok(vms)
+}
+
+/// Their images.
+fn images(api: &mut Api, is_meant: impl Fn(&str) -> bool) -> Result<Vec<Image>> {
+    let ImageList { mut images } = api.get("/v1/images")?;
+    let hash = hex(&Sha256::digest(guest::disk()));
+    images.retain(|it| {
+        guest::run_in(it.name.as_str()).is_some_and(&is_meant) && it.sha256.to_string() == hash
+    });
+    Ok(images)
+}
+
+/// After an error it continues with the other objects, and returns the first error.
+fn remove(api: &mut Api, targets: &[Target], run: Option<&str>) -> Result<()> {
+    let is_meant = |found: &str| run.is_none_or(|own| own == found);
     let mut results = Vec::new();
     // A restore that is still running would create a VM.
-    for vm in own(api)? {
+    for vm in vms(api, is_meant)? {
         results.push(settle(api, vm.name.as_str()));
     }
-    for vm in own(api)? {
+    for vm in vms(api, is_meant)? {
         let forgotten = forget(api, targets, &vm);
         results.push(
             forgotten
@@ -43,12 +73,9 @@ pub(super) fn remove(api: &mut Api, targets: &[Target], run: Option<&str>) -> Re
                 .with_context(|| format!("VM {}", vm.name)),
         );
     }
-    let hash = hex(&Sha256::digest(guest::disk()));
-    for image in api.get::<ImageList>("/v1/images")?.images {
-        if is_meant(guest::run_in(image.name.as_str())) && image.sha256.to_string() == hash {
-            let deleted = api.delete(&format!("/v1/images/{}", image.name));
-            results.push(deleted.with_context(|| format!("image {}", image.name)));
-        }
+    for image in images(api, is_meant)? {
+        let deleted = api.delete(&format!("/v1/images/{}", image.name));
+        results.push(deleted.with_context(|| format!("image {}", image.name)));
     }
     results.into_iter().collect()
 }

@@ -22,7 +22,7 @@ use super::report::Report;
 use super::services::Target;
 use super::{STEP, cleanup, is_interrupted, until};
 use crate::cluster::random;
-use crate::remote::api::{Api, is_missing};
+use crate::remote::api::{Api, is_conflict, is_missing};
 
 /// The time in which the guest must answer, also after its start.
 const GUEST: Duration = Duration::from_mins(2);
@@ -59,7 +59,7 @@ struct Journey<'a> {
     obstacle: Option<Reason>,
 }
 
-/// Removes what earlier runs have left, carries out all steps, and removes the objects of this run.
+/// Carries out all steps, and removes the objects of this run.
 pub(super) fn test(
     api: &mut Api,
     report: &mut Report,
@@ -68,18 +68,11 @@ pub(super) fn test(
 ) -> Result<()> {
     let run = format!("{:08x}", u32::from_le_bytes(random()?));
     let obstacle = obstacle.or(is_interrupted().then_some(Reason::Interrupted));
-    let earlier = obstacle.is_none().then(|| cleanup::remove(api, targets, None));
     let name = guest::name(&run);
     let mut journey = Journey { api, report, run, name, mark: b'z', obstacle };
     journey.all(targets);
-    if let Some(earlier) = earlier {
-        journey.report.step("removing the objects of the test");
-        let (outcome, detail) =
-            match cleanup::remove(journey.api, targets, Some(&journey.run)).and(earlier) {
-                Ok(()) => (Outcome::Passed, String::new()),
-                Err(error) => (Outcome::Failed(Fault::Remains), format!("{error:#}")),
-            };
-        journey.report.explain(Line::new(Check::Cleanup, outcome), &detail);
+    if obstacle.is_none() {
+        cleanup::finish(journey.api, journey.report, targets, Some(&journey.run));
     }
     Ok(())
 }
@@ -92,8 +85,7 @@ impl Journey<'_> {
     fn all(&mut self, targets: &[Target]) {
         let first = self.step(line(Check::Start), Self::start);
         self.require(first.is_some());
-        let written = self.step(line(Check::Write), Self::write);
-        self.require(written.is_some());
+        self.step(line(Check::Write), Self::write);
         self.moves(first.and_then(|vm| vm.node).as_ref());
         self.step(line(Check::Snapshot), Self::snapshot);
         if targets.is_empty() {
@@ -207,11 +199,14 @@ impl Journey<'_> {
     /// Lets the guest write the next mark.
     fn write(&mut self) -> Result<(), Stop> {
         self.mark = if self.mark == b'z' { b'a' } else { self.mark + 1 };
-        self.talk(&self.name.clone(), self.mark)
+        self.ask(self.mark)
     }
 
-    fn read(&mut self) -> Result<(), Stop> {
-        self.talk(&self.name.clone(), guest::READ)
+    /// Sends a byte to the first VM. After a failure its mark is unknown, and further steps would report wrong data.
+    fn ask(&mut self, question: u8) -> Result<(), Stop> {
+        let answered = self.talk(&self.name.clone(), question);
+        self.require(answered.is_ok());
+        answered
     }
 
     /// Moves the VM to each other node, and then to the first one.
@@ -232,11 +227,15 @@ impl Journey<'_> {
     fn move_to(&mut self, to: &NodeName, runs_vms: bool) -> Result<(), Stop> {
         let NodeList { nodes } = self.api.get("/v1/nodes")?;
         let node = nodes.iter().find(|it| it.name == *to).ok_or(Reason::NotApplied)?;
-        if !runs_vms || node.drained || !node.online {
+        if !runs_vms || node.drained {
             return Err(Reason::NoVms.into());
         }
+        if !node.online {
+            return Err(Stop(Outcome::Failed(Fault::Silent), String::new()));
+        }
         let name = self.name.clone();
-        let before = self.running(&name)?;
+        // Each further node would wait for a VM that has ended.
+        let before = self.running(&name).inspect_err(|_| self.require(false))?;
         if before.node.as_ref() == Some(to) {
             let others = nodes.iter().filter(|it| it.online && !it.drained && it.name != *to);
             let config = self.api.config();
@@ -249,7 +248,7 @@ impl Journey<'_> {
         if vm.node.as_ref() != Some(to) {
             return Err(Stop(Outcome::Failed(Fault::RequestFails), vm.problem.unwrap_or_default()));
         }
-        self.read()?;
+        self.ask(guest::READ)?;
         self.write()
     }
 
@@ -270,14 +269,27 @@ impl Journey<'_> {
         // The guest does not react to a request to shut down.
         self.switch(Power::Cut)?;
         self.reach(&name, is_off)?;
-        self.api.change::<Value>(&Method::POST, &format!("{path}/test/rollback"), &json!({}))?;
+        self.roll_back(&format!("{path}/test/rollback"))?;
         self.reach(&name, is_off)?;
         self.switch(Power::On)?;
         self.running(&name)?;
         self.mark = mark;
-        self.read()?;
+        self.ask(guest::READ)?;
         self.obstacle = None;
         Ok(())
+    }
+
+    /// Begins a rollback, which is refused until the controller has recorded the end of the VM.
+    fn roll_back(&mut self, path: &str) -> Result<(), Stop> {
+        let mut refusal = String::new();
+        let begun = self.wait(STEP, |api| match api.change::<Value>(&Method::POST, path, &()) {
+            Err(error) if is_conflict(&error) => {
+                refusal = error.to_string();
+                Ok(None)
+            }
+            answer => answer.map(|_| Some(())),
+        })?;
+        begun.ok_or(Stop(Outcome::Failed(Fault::RequestFails), refusal))
     }
 
     /// Waits for the end of a job.

@@ -1,28 +1,58 @@
-//! Lets the agents measure their nodes, one node after the other, so that the load stays small.
+//! Lets the agents measure their nodes. In each group, one node follows the other, so that the load stays small.
 
-use anyhow::Result;
+use std::thread::{self, ScopedJoinHandle};
+
+use anyhow::{Context as _, Result};
 use hyper::StatusCode;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use trilith_core::cluster::selftest::probes::{HOST, Host, LINKS, Link, OSD, Writes, link_lines};
 use trilith_core::cluster::selftest::{Check, Fault, Line, Outcome, Reason};
-use trilith_core::config::cluster_file::Node;
+use trilith_core::config::cluster_file::{Config, Node};
 use trilith_core::config::operators;
+use trilith_core::config::secrets::Secret;
+use trilith_core::types::names::NodeId;
 
 use super::is_interrupted;
 use super::report::Report;
 use crate::remote::api::Api;
 use crate::remote::node::agent::{Agent, Refusal};
 
+/// The number of nodes in a group. All groups are measured at once, so a large cluster takes no longer.
+const GROUP: usize = 8;
+
+/// The cluster file and the operator certificate.
+type Access<'a> = (&'a Config, &'a Secret);
+
+/// The results of a node.
+struct Findings {
+    node: NodeId,
+    /// Its lines, each with a message.
+    lines: Vec<(Line, String)>,
+    /// Why the VM cannot run on it.
+    obstacle: Option<Reason>,
+}
+
+impl Findings {
+    fn add(&mut self, lines: impl IntoIterator<Item = Line>) {
+        self.lines.extend(lines.into_iter().map(|line| (line, String::new())));
+    }
+
+    fn add_writes(&mut self, writes: Writes, osd: Option<u32>) {
+        let line = writes.line(osd);
+        self.lines.push((line, writes.error.unwrap_or_default()));
+    }
+}
+
 /// Sends a request to the agent of a node.
 pub(super) fn ask<T: DeserializeOwned>(
-    api: &Api,
+    (config, credential): Access<'_>,
     node: &Node,
     path: &str,
     what: &impl Serialize,
 ) -> Result<T> {
-    let host = format!("{}.{}", node.name, api.config().domain);
-    let mut agent = Agent::connect(&host, &operators::addresses(node), api.credential())?;
+    let host = format!("{}.{}", node.name, config.domain);
+    let mut agent = Agent::connect(&host, &operators::addresses(node), credential)?;
     Ok(serde_json::from_slice(&agent.say(path, what)?)?)
 }
 
@@ -36,52 +66,64 @@ pub(super) fn status(error: &anyhow::Error) -> Option<StatusCode> {
 /// # Errors
 /// The certificate is not that of an admin.
 pub(super) fn test(api: &Api, report: &mut Report) -> Result<Option<Reason>> {
+    let (access, shared) = ((api.config(), api.credential()), &*report);
+    let nodes: Vec<&Node> = api.config().nodes.values().collect();
+    let groups: Vec<_> = thread::scope(|scope| {
+        let groups = nodes.chunks(GROUP);
+        let threads: Vec<_> =
+            groups.map(|it| scope.spawn(move || each(access, it, shared))).collect();
+        threads.into_iter().map(ScopedJoinHandle::join).collect()
+    });
     let mut obstacle = None;
-    for node in api.config().nodes.values() {
-        report.step(&format!("{}: hardware, disks and links", node.name));
-        let line = |outcome| Line::new(Check::Agent, outcome).on(node.id);
-        if is_interrupted() {
-            report.add(line(Outcome::NotTested(Reason::Interrupted)));
-            continue;
-        }
-        match measure(api, node, report) {
-            Ok(host) => obstacle = obstacle.or((!host.has_bios).then_some(Reason::NoBios)),
-            Err(error) if status(&error) == Some(StatusCode::FORBIDDEN) => return Err(error),
-            Err(error) if status(&error) == Some(StatusCode::NOT_FOUND) => {
-                obstacle = Some(Reason::OldRelease);
-                report.add(line(Outcome::NotTested(Reason::OldRelease)));
-            }
-            Err(error) => {
-                report.explain(line(Outcome::Failed(Fault::Silent)), &format!("{error:#}"));
+    for group in groups {
+        for found in group.ok().context("the test of some nodes has ended with a panic")?? {
+            obstacle = obstacle.or(found.obstacle);
+            for (line, detail) in found.lines {
+                report.explain(line.on(found.node), &detail);
             }
         }
     }
     Ok(obstacle)
 }
 
-fn measure(api: &Api, node: &Node, report: &mut Report) -> Result<Host> {
-    let host: Host = ask(api, node, HOST, &())?;
-    for line in host.lines(node, api.config().coordinators.contains(&node.id)) {
-        report.add(line);
-    }
-    match &host.var {
-        Some(writes) => add_writes(report, node, writes, None),
-        None => report.add(Line::new(Check::Var, Outcome::NotTested(Reason::InMemory)).on(node.id)),
-    }
-    if host.osds.is_empty() && !node.osds.is_empty() {
-        report.add(Line::new(Check::Osd, Outcome::Failed(Fault::NoOsd)).on(node.id));
-    }
-    for number in host.osds.iter().take_while(|_| !is_interrupted()) {
-        add_writes(report, node, &ask::<Writes>(api, node, OSD, number)?, Some(*number));
-    }
-    if !is_interrupted() {
-        for line in link_lines(&ask::<Vec<Link>>(api, node, LINKS, &())?) {
-            report.add(line.on(node.id));
-        }
-    }
-    Ok(host)
+fn each(access: Access<'_>, nodes: &[&Node], report: &Report) -> Result<Vec<Findings>> {
+    nodes.iter().map(|node| one(access, node, report)).collect()
 }
 
-fn add_writes(report: &mut Report, node: &Node, writes: &Writes, osd: Option<u32>) {
-    report.explain(writes.line(osd).on(node.id), writes.error.as_deref().unwrap_or_default());
+fn one(access: Access<'_>, node: &Node, report: &Report) -> Result<Findings> {
+    report.step(&format!("{}: hardware, disks and links", node.name));
+    let mut found = Findings { node: node.id, lines: Vec::new(), obstacle: None };
+    let measured = if is_interrupted() { Ok(()) } else { measure(access, node, &mut found) };
+    let (outcome, detail) = match measured {
+        Ok(()) if is_interrupted() => (Outcome::NotTested(Reason::Interrupted), String::new()),
+        Ok(()) => return Ok(found),
+        Err(error) if status(&error) == Some(StatusCode::FORBIDDEN) => return Err(error),
+        Err(error) if status(&error) == Some(StatusCode::NOT_FOUND) => {
+            found.obstacle = Some(Reason::OldRelease);
+            (Outcome::NotTested(Reason::OldRelease), String::new())
+        }
+        Err(error) => (Outcome::Failed(Fault::Silent), format!("{error:#}")),
+    };
+    found.lines.push((Line::new(Check::Agent, outcome), detail));
+    Ok(found)
+}
+
+fn measure(access: Access<'_>, node: &Node, found: &mut Findings) -> Result<()> {
+    let (config, _) = access;
+    let host: Host = ask(access, node, HOST, &())?;
+    found.obstacle = (!host.has_bios).then_some(Reason::NoBios);
+    let needs_servers = config.coordinators.contains(&node.id) && !config.time_servers.is_empty();
+    found.add(host.lines(node, needs_servers));
+    match host.var.clone() {
+        Some(writes) => found.add_writes(writes, None),
+        None => found.add([Line::new(Check::Var, Outcome::NotTested(Reason::InMemory))]),
+    }
+    found.add(host.absent_osds(node));
+    for number in host.osds.iter().take_while(|_| !is_interrupted()) {
+        found.add_writes(ask(access, node, OSD, number)?, Some(*number));
+    }
+    if !is_interrupted() {
+        found.add(link_lines(&ask::<Vec<Link>>(access, node, LINKS, &())?));
+    }
+    Ok(())
 }

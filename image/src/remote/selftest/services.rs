@@ -57,10 +57,10 @@ fn login(api: &Api, node: &Node) -> Result<Power, Reason> {
         if is_interrupted() {
             return Err(Reason::Interrupted);
         }
-        match ask(api, coordinator, POWER, &node.id) {
+        match ask((api.config(), api.credential()), coordinator, POWER, &node.id) {
             Ok(power) => return Ok(power),
             Err(error) if status(&error) == Some(StatusCode::NOT_FOUND) => {
-                reason = Reason::OldRelease
+                reason = Reason::OldRelease;
             }
             Err(_) => {}
         }
@@ -95,14 +95,24 @@ pub(super) fn receivers(api: &mut Api, report: &mut Report) {
     }
 }
 
+/// The targets of the cluster file.
+pub(super) fn configured(api: &Api) -> Vec<Target> {
+    let all = (1..).zip(&api.config().settings.backups.targets);
+    all.map(|(number, (name, target))| Target {
+        number,
+        name: name.to_string(),
+        obstacle: target.from.is_some().then_some(Reason::ReadOnly),
+    })
+    .collect()
+}
+
 /// Lists each target.
 pub(super) fn targets(api: &mut Api, report: &mut Report) -> Vec<Target> {
-    let all = api.config().settings.backups.targets.clone();
-    if all.is_empty() {
+    let mut targets = configured(api);
+    if targets.is_empty() {
         report.skip(Check::Target, Reason::NotConfigured);
     }
-    let mut targets = Vec::new();
-    for (number, (name, target)) in (1..).zip(all) {
+    for Target { number, name, obstacle } in &mut targets {
         report.step(&format!("backup target {name}"));
         let path = format!("/v1/targets/{name}/backups?name={}", guest::LABEL);
         let (outcome, detail) = match (!is_interrupted()).then(|| api.get::<BackupList>(&path)) {
@@ -113,10 +123,9 @@ pub(super) fn targets(api: &mut Api, report: &mut Report) -> Vec<Target> {
             }
             Some(Err(error)) => (Outcome::Failed(Fault::TargetFails), format!("{error:#}")),
         };
-        report.explain(Line { number: Some(number), ..Line::new(Check::Target, outcome) }, &detail);
-        let unlisted = (outcome != Outcome::Passed).then_some(Reason::Depends);
-        let obstacle = target.from.is_some().then_some(Reason::ReadOnly).or(unlisted);
-        targets.push(Target { number, name: name.to_string(), obstacle });
+        report
+            .explain(Line { number: Some(*number), ..Line::new(Check::Target, outcome) }, &detail);
+        *obstacle = obstacle.or((outcome != Outcome::Passed).then_some(Reason::Depends));
     }
     targets
 }
