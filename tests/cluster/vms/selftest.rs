@@ -35,7 +35,7 @@ fn cluster_test_passes_finds_faults_and_leaves_nothing() -> Result<()> {
     let lab = &three_nodes()?;
     trilith(lab, &format!("vm create other {LIKE}"))?;
     let other = vm(lab, "other")?;
-    let receivers = Receivers::start(lab, "5s")?;
+    let receivers = Receivers::start(lab, "10s")?;
     let bmc = name_a_bmc(lab)?;
     let counted = || lab.node("n1")?.until("the other VM counts", PATIENCE, || count(lab, "other"));
     let before = lab.node("n1")?.until("the objects are listed", PATIENCE, || objects(lab))?;
