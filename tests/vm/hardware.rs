@@ -17,6 +17,22 @@ use trilith_tests::network::Network;
 use trilith_tests::node::Node;
 use trilith_tests::scenarios::Scenarios;
 
+use crate::sriov::NOTHING;
+
+/// The units that do nothing here, to leave the processor to the agent and the monitor. Alerts need none of them.
+const IDLE: [&str; 11] = [
+    "apparmor.service",
+    "ceph-mgr@hv1.service",
+    "ceph-mon@hv1.service",
+    "frr.service",
+    "libvirtd.service",
+    "patroni.service",
+    "prometheus.service",
+    "trilith-api.service",
+    "trilith-controller.service",
+    "trilith-keeper.service",
+    "zookeeper.service",
+];
 /// "Add SEL Entry": the power supply with the sensor 2 has failed.
 const EVENT: &str = "ipmitool raw 0x0a 0x44 0 0 2 0 0 0 0 0x20 0 4 8 2 0x6f 1 0xff 0xff";
 /// "Set Sensor Reading": the sensor 0 measures 42.
@@ -40,7 +56,7 @@ fn failing_hardware_raises_alerts_and_a_panic_reaches_the_support_bundle() -> Re
     let mut spec = Node::spec(&network, &cluster, 1)?;
     spec.disks = vec![Disk::of(artifact::image()?), Disk::empty("WORN", Bus::Nvme, 1)];
     spec.bundle = Some(cluster.bundle(1)?);
-    spec.memory = 3072;
+    spec.drop_ins = IDLE.map(|it| (it, NOTHING)).into();
     spec.globals = vec!["nvme.smart_critical_warning=4"];
     spec.watchdog = Some("ipmi-bmc-sim,id=bmc -device isa-ipmi-kcs,bmc=bmc");
     spec.bmc_sensors = Some(sensor_records());

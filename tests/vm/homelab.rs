@@ -14,6 +14,7 @@ use trilith_tests::network::Network;
 use trilith_tests::node::Node;
 use trilith_tests::scenarios::Scenarios;
 
+use crate::discover::LESS_COMPILING;
 use crate::kernel::{an_esp_is_written_on_fat, the_adapters_tests_pass_here};
 use crate::screen::the_console_shows_the_node;
 
@@ -27,7 +28,7 @@ fn a_node_recovers_from_kill_reload_and_corruption() -> Result<()> {
     let cluster = Cluster::sample(&artifact::cluster("homelab.yaml"))?;
     let mut spec = Node::spec(&network, &cluster, 1)?;
     (spec.disks, spec.bundle) = (vec![Disk::of(artifact::image()?)], Some(cluster.bundle(1)?));
-    spec.tpm = true;
+    (spec.tpm, spec.drop_ins) = (true, vec![LESS_COMPILING]);
     let mut node = Node::switch_on(Hardware::assemble(spec)?, &cluster, 1)?;
     all.require("the node boots", node.wait_booted())?;
     all.check("its addresses answer", node.ping_all());
