@@ -1,5 +1,7 @@
 //! The command tree of `trilith`.
 
+mod aliases; // other names of commands
+mod groups; // the topics in the help
 mod guesses; // names of commands that do not exist
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
@@ -23,7 +25,7 @@ pub(crate) struct Args {
     command: Command,
 }
 
-/// In the order in which a new cluster needs them.
+/// In the order in which a new cluster needs them. The help lists only those in [`groups::GROUPS`].
 #[derive(Debug, Subcommand)]
 enum Command {
     #[command(subcommand)]
@@ -84,17 +86,17 @@ const FIRST_STEPS: &str = "\
 To begin, run `trilith cluster init NAME` and follow the comments in the new cluster.yaml. Commands read the cluster file \
 cluster.yaml, or the one that --cluster names.";
 
-/// Returns the command tree with all commands, options and old option names.
+/// Returns the command tree with all commands, options, aliases and old option names.
 pub(crate) fn tree() -> clap::Command {
     let codes = Exit::ALL.map(|exit| format!("  {}  {}\n", exit as u8, exit.meaning())).concat();
     let help = format!("{FIRST_STEPS}\n\nExit codes:\n{codes}");
-    old_names::accept(Args::command().after_help(help))
+    groups::show(aliases::accept(old_names::accept(Args::command().after_help(help))))
 }
 
 /// Parses the command line. Ends the program with [`Exit::Usage`] if it is wrong, and with [`Exit::Ok`] after `--help`.
 pub(crate) fn parse() -> Args {
     let words: Vec<_> = std::env::args_os().collect();
-    let matches = tree().try_get_matches_from(&words);
+    let matches = aliases::matches(tree(), &words);
     let matches = matches.unwrap_or_else(|error| guesses::add_tip(error, &words).exit());
     for note in old_names::notes(&matches, &words) {
         exit::note(&note);

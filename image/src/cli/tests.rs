@@ -4,6 +4,8 @@ use std::ffi::OsString;
 
 use clap::FromArgMatches as _;
 
+use super::aliases::{ALIASES, ELSEWHERE, matches};
+use super::groups::GROUPS;
 use super::guesses::{GUESSES, add_tip};
 use super::{Args, tree};
 use crate::manual::commands;
@@ -11,8 +13,8 @@ use crate::old_names::{RENAMED, notes};
 
 /// Parses a command line as a shell splits it, without quotes. Returns the reason if it is wrong.
 fn parse(line: &str) -> Result<Args, String> {
-    let matches = tree().try_get_matches_from(line.split_whitespace());
-    let args = matches.and_then(|matches| Args::from_arg_matches(&matches));
+    let words: Vec<OsString> = line.split_whitespace().map(Into::into).collect();
+    let args = matches(tree(), &words).and_then(|matches| Args::from_arg_matches(&matches));
     args.map_err(|error| format!("{line}\n{error}"))
 }
 
@@ -35,6 +37,56 @@ fn every_command_and_option_has_help() {
             assert!(argument.get_help().is_some(), "{name}: {argument}");
         }
     }
+}
+
+#[test]
+fn the_help_lists_every_command_in_one_group() {
+    let mut tree = tree();
+    let visible = tree.get_subcommands().filter(|it| !it.is_hide_set());
+    let mut names: Vec<String> = visible.map(|it| it.get_name().to_owned()).collect();
+    let mut grouped: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| *names).copied().collect();
+    names.sort_unstable();
+    grouped.sort_unstable();
+    assert_eq!(names, grouped);
+    let help = tree.render_help().to_string();
+    for name in names {
+        assert!(help.contains(&format!("\n  {name}  ")), "{name}: {help}");
+    }
+}
+
+/// Returns arguments with which a command of the aliases is complete.
+fn arguments(command: &str) -> &'static str {
+    match command {
+        "status" | "vm trash" | "backup jobs" => "",
+        "cluster operator" => "--name a",
+        "vm create" => "a --image b",
+        "vm delete-snapshot" | "image add" | "network acl remove" => "a b",
+        "volume create" => "a --size 1GiB",
+        "network create" => "a --subnet 10.1.0.0/24",
+        "network acl add" => "a b in drop",
+        "network public create" => "a --vm b",
+        "backup delete" => "a --all",
+        "token create" => "a --role viewer",
+        _ => "a",
+    }
+}
+
+#[test]
+fn an_alias_is_parsed_like_its_command_and_hides_no_name() {
+    let parsed = |line: &str| format!("{:?}", parse(&format!("trilith {line}")).unwrap());
+    let beside = ALIASES.iter().map(|(command, alias)| {
+        (*command, format!("{} {alias}", command.rsplit_once(' ').unwrap().0))
+    });
+    let elsewhere = ELSEWHERE.iter().map(|(command, alias)| (*command, alias.join(" ")));
+    for (command, alias) in beside.chain(elsewhere) {
+        let rest = arguments(command);
+        assert_eq!(parsed(&format!("{alias} {rest}")), parsed(&format!("{command} {rest}")));
+    }
+    assert_eq!(parsed("node list --json"), parsed("status --json"));
+    for line in ["node list status", "node list --operator a status", "vm snapshot list"] {
+        assert!(parsed(line).contains("\"list\""), "{line}");
+    }
+    assert!(parse("trilith node list stauts").is_err());
 }
 
 #[test]
