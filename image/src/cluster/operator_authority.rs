@@ -48,13 +48,13 @@ pub(super) fn rotate(
         switch(secrets, now)?;
         return Ok(
             "step 2 of 2: the new authority signs. Create new certificates with `trilith cluster operator`, and give \
-             every node a new bundle: then all earlier certificates are refused",
+             every node a new bundle with `trilith apply`: then all earlier certificates are refused",
         );
     }
     prepare(secrets, config, now)?;
     Ok(
         "step 1 of 2: a new authority for operators is created and trusted, the old one still signs. All nodes must run \
-         this release; give every node a new bundle, and only then run this command again",
+         this release; give every node a new bundle with `trilith apply`, and only then run this command again",
     )
 }
 

@@ -13,7 +13,8 @@ use crate::exit::{self, Exit};
 
 /// Replace a secret with a new one, or list the secrets that can be replaced.
 ///
-/// The nodes use the new secret once they have new node bundles.
+/// The nodes use the new secret once `trilith apply` has given them new node
+/// bundles.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     /// Name of the secret [default: list all]
@@ -100,8 +101,8 @@ impl Kind {
                  followed by new bundles for all nodes"
             }
             Self::Libvirt => {
-                "keys and certificates for live migration of VMs; in a cluster created by an older release in two steps, \
-                 after which the general certificates of the nodes no longer allow it"
+                "keys and certificates for live migration of VMs; in a cluster created by an older release in up to three \
+                 steps, after which libvirt accepts only the coordinators"
             }
             Self::SshHostKeys => {
                 "SSH host keys of all nodes; SSH clients will report a changed key"
@@ -221,7 +222,7 @@ fn rotate(
             secrets.ceph.keys.insert(entity.clone(), key);
         }
     }
-    Ok("replaced; now give every node a new bundle")
+    Ok("replaced; now give every node a new bundle with `trilith apply`")
 }
 
 /// Takes the next of the three steps that replace the authority. After each, nodes with the bundles from before and
@@ -233,7 +234,7 @@ fn step(
 ) -> anyhow::Result<&'static str> {
     if secrets.authority.last.take().is_some() {
         return Ok(
-            "step 3 of 3: the old authority is no longer trusted. Give every node a new bundle",
+            "step 3 of 3: the old authority is no longer trusted. Give every node a new bundle with `trilith apply`",
         );
     }
     if secrets.authority.switch() {
@@ -241,14 +242,15 @@ fn step(
         make::complete(secrets, config, now)?;
         return Ok(
             "step 2 of 3: the new authority has signed all certificates, the old one is still trusted among nodes. \
-             Create new certificates with `trilith cluster operator`; give every node a new bundle, and only then run this command again",
+             Create new certificates with `trilith cluster operator`; give every node a new bundle with `trilith apply`, \
+             and only then run this command again",
         );
     }
     secrets.authority.next = Some(authority::new(config.name.as_str(), now)?);
     operator_authority::follow(secrets, config, now)?;
     Ok(
-        "step 1 of 3: a new authority is created and trusted, the old one still signs. Give every node a new bundle, \
-         and only then run this command again",
+        "step 1 of 3: a new authority is created and trusted, the old one still signs. Give every node a new bundle \
+         with `trilith apply`, and only then run this command again",
     )
 }
 

@@ -222,21 +222,22 @@ pub(super) fn rotate_libvirt(
         LibvirtUse::General => (
             LibvirtUse::Both,
             "step 1 of 3: nodes use separate certificates for live migration, and still accept the general ones. All \
-             nodes must run this release; give every node a new bundle, and only then run this command again",
+             nodes must run this release; give every node a new bundle with `trilith apply`, and only then run this \
+             command again",
         ),
         LibvirtUse::Both => (
             LibvirtUse::Own,
-            "step 2 of 3: the general certificates no longer allow live migration. Give every node a new bundle, and only \
-             then run this command again",
+            "step 2 of 3: the general certificates no longer allow live migration. Give every node a new bundle with \
+             `trilith apply`, and only then run this command again",
         ),
         LibvirtUse::Own => {
             renew_nodes(secrets, config, &[Entry::Libvirt], now)?;
             let clients = (Entry::LibvirtClients.name(), COORDINATORS.to_owned().into());
             return Ok(match secrets.named.insert(clients.0, clients.1) {
-                Some(_) => "replaced; now give every node a new bundle",
+                Some(_) => "replaced; now give every node a new bundle with `trilith apply`",
                 None => {
                     "step 3 of 3: replaced, and libvirt accepts only coordinators. All nodes must run this release; \
-                     then give every node a new bundle"
+                     then give every node a new bundle with `trilith apply`"
                 }
             });
         }
@@ -250,14 +251,14 @@ pub(super) fn rotate_libvirt(
 pub(super) fn rotate_agent(secrets: &mut ClusterSecrets) -> anyhow::Result<&'static str> {
     if secrets.named.remove(&Entry::FormerAgent.name()).is_some() {
         return Ok(
-            "step 2 of 2: the old password is no longer valid. Give every node a new bundle",
+            "step 2 of 2: the old password is no longer valid. Give every node a new bundle with `trilith apply`",
         );
     }
     let former = std::mem::replace(&mut secrets.zookeeper.agent, make::password()?);
     secrets.named.insert(Entry::FormerAgent.name(), former);
     Ok(
-        "step 1 of 2: replaced; the old password is still valid. Give every node a new bundle, and only then run this \
-         command again",
+        "step 1 of 2: replaced; the old password is still valid. Give every node a new bundle with `trilith apply`, \
+         and only then run this command again",
     )
 }
 
