@@ -17,8 +17,8 @@ use crate::types::names::{
 #[serde(default, deny_unknown_fields)]
 #[schemars(rename = "Node", extend("required" = ["id", "name"]))]
 pub(in crate::config::cluster_file) struct RawNode {
-    /// ID of the node, from which its addresses follow. Coordinators have an ID of at most 255. Never use the ID of a former
-    /// node again.
+    /// ID of the node, from which its addresses follow. Coordinators have an ID of at most 255. A server that replaces a
+    /// dead one keeps the ID of its node. Never give the ID of a removed node to a new one.
     pub(in crate::config::cluster_file) id: Given<NodeId>,
     /// Short host name of the node.
     pub(in crate::config::cluster_file) name: Given<NodeName>,

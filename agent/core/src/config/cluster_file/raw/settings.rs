@@ -185,8 +185,8 @@ pub(in crate::config::cluster_file) struct RawUpdate {
     pub(in crate::config::cluster_file) channel: Given<Channel>,
     /// Maintenance window in which nodes can restart. Default: none, nodes can restart at any time.
     pub(in crate::config::cluster_file) window: Given<RawWindow>,
-    /// Time in which an upgraded node must pass its health check. After that it returns to the previous release. Default:
-    /// 15m.
+    /// Time in which an upgraded node must pass its health check. After that it reboots and tries again; after three tries
+    /// it returns to the previous release. Default: 15m.
     pub(in crate::config::cluster_file) trial: Given<Period>,
 }
 
