@@ -48,7 +48,7 @@ pub fn run() -> Result<()> {
     let mut tries = Tries::new();
     while let Some(text) = Request::present() {
         tries.begin(&text);
-        match pass(&devices, &teller, &news, &tries) {
+        match pass(&devices, &teller, &news, &mut tries) {
             // systemd ends this process when the machine goes down.
             Ok(Outcome::Rebooting) => unistd::pause(),
             Ok(Outcome::GoneOn) => tries.went_on(),
@@ -89,10 +89,12 @@ fn pass(
     devices: &Devices,
     teller: &ProgressReporter,
     news: &News,
-    tries: &Tries,
+    tries: &mut Tries,
 ) -> Result<Outcome> {
     block::settle()?;
     let request = Request::read(devices)?;
+    // A correction may have arrived during the wait for udev.
+    tries.begin(&request.text);
     let observed = look::observe(devices, &request)?;
     let Plan { steps, problems } = Install::plan(&request.desired, &observed);
     if !problems.is_empty() {
