@@ -128,6 +128,8 @@ fn watchdog(node: &Node<'_>) -> Result<()> {
     node.console().until("the timer runs", REACTION, || {
         node.ssh("ipmitool mc watchdog get | grep Running")
     })?;
+    // `trilith cluster test` recognises this watchdog by its timeout.
+    node.ssh("grep -x 30 /sys/module/ipmi_watchdog/parameters/timeout")?;
     node.ssh("grep -x 3600 /sys/module/ipmi_watchdog/parameters/panic_wdt_timeout")?;
     node.ssh("systemctl show --property=RebootWatchdogUSec | grep =1h").map(drop)
 }

@@ -25,6 +25,8 @@ use crate::error::chain;
 const VAR: &str = "/var/lib/trilith";
 /// The file that exists if `/var` is in memory.
 const IN_MEMORY: &str = "/run/trilith-boot/ram";
+/// The value of `RuntimeWatchdogSec=` in the image, in seconds. The driver for a BMC begins with 10.
+const WATCHDOG: &str = "30";
 /// The size of a write in bytes.
 const BLOCK: usize = 4096;
 /// The number of writes to each disk, at most.
@@ -47,7 +49,6 @@ pub(crate) async fn host(kvm: Option<bool>, known: &[Osd]) -> Host {
     let (osds, osds_down) = osds(known, admin_socket::FOLDER).await;
     let var = if Path::new(IN_MEMORY).exists() { None } else { Some(var(VAR.into()).await) };
     let clock = trilith_clock::published().unwrap_or_default();
-    let watchdog = |name: &str| read(&Path::new("/sys/class/watchdog/watchdog0").join(name));
     let functions = |card: &PathBuf| read(&card.join("device/sriov_numvfs")).trim().parse::<u32>();
     Host {
         is_container: Path::new("/run/systemd/container").exists(),
@@ -55,11 +56,7 @@ pub(crate) async fn host(kvm: Option<bool>, known: &[Osd]) -> Host {
         kvm,
         has_iommu: !list("/sys/kernel/iommu_groups").is_empty(),
         has_functions: list("/sys/class/net").iter().any(|it| functions(it).is_ok_and(|n| n > 0)),
-        has_watchdog: guard::is_real(
-            &watchdog("identity"),
-            &watchdog("state"),
-            &watchdog("timeout"),
-        ),
+        has_watchdog: has_watchdog(Path::new("/sys")),
         is_clock_confirmed: clock.is_confirmed,
         clock: clock.fault,
         are_time_servers_silent: clock.are_servers_silent(),
@@ -68,6 +65,14 @@ pub(crate) async fn host(kvm: Option<bool>, known: &[Osd]) -> Host {
         osds_down,
         osd_disks: known.iter().map(|it| &it.disk).collect::<BTreeSet<_>>().len(),
     }
+}
+
+/// Whether a hardware watchdog runs. The driver for that of a BMC has no folder in the class `watchdog`, but its parameter
+/// shows the timeout that systemd sets when it starts the timer.
+fn has_watchdog(sys: &Path) -> bool {
+    let first = |name: &str| read(&sys.join("class/watchdog/watchdog0").join(name));
+    guard::is_real(&first("identity"), &first("state"), &first("timeout"))
+        || read(&sys.join("module/ipmi_watchdog/parameters/timeout")).trim() == WATCHDOG
 }
 
 /// The OSDs that run, and those that are down. One whose rule was removed runs on, and has only its socket in `folder`.
@@ -178,6 +183,24 @@ mod tests {
             .map(|(number, state)| Osd { number, disk: "sda".into(), state });
         let found = osds(&known, folder.path().to_str().unwrap()).await;
         assert_eq!(found, (BTreeSet::from([0, 3]), BTreeSet::from([1, 2])));
+    }
+
+    #[test]
+    fn the_watchdog_of_a_chipset_or_a_bmc_counts_once_it_runs() {
+        let (chipset, bmc) = ("class/watchdog/watchdog0", "module/ipmi_watchdog/parameters");
+        for (folder, state, seconds, runs) in [
+            (chipset, "active\n", "30\n", true),
+            (chipset, "inactive\n", "30\n", false),
+            (bmc, "", "30\n", true),
+            (bmc, "", "10\n", false),
+        ] {
+            let sys = tempfile::tempdir().unwrap();
+            let path = sys.path().join(folder);
+            fs::create_dir_all(&path).unwrap();
+            fs::write(path.join("state"), state).unwrap();
+            fs::write(path.join("timeout"), seconds).unwrap();
+            assert_eq!(has_watchdog(sys.path()), runs, "{folder} {state} {seconds}");
+        }
     }
 
     #[test]
