@@ -107,6 +107,17 @@ fn sensors(node: &Node<'_>, cluster: &Cluster) -> Result<()> {
         ensure!(shown.contains("42 degrees C"), "{shown}");
         eprintln!("{shown}");
         Ok(())
+    })?;
+    node.console().until("the kernel's tables are measured", REACTION, || {
+        let read = node.ssh("grep ^trilith_node_table_ /run/trilith-monitor/metrics")?;
+        // Entries and limit of three tables; both tables of neighbours have the size that the image sets.
+        ensure!(read.lines().count() == 6, "{read}");
+        for family in ["ipv4", "ipv6"] {
+            let limit = format!(r#"_limit{{node="hv1",table="neighbours_{family}"}} 65536"#);
+            ensure!(read.contains(&limit), "{read}");
+        }
+        eprintln!("{read}");
+        Ok(())
     })
 }
 

@@ -23,6 +23,7 @@ mod host; // CPUs, memory, pressure, links and disks
 mod samples; // the text format of Prometheus
 mod sensors; // temperatures, fans and power
 pub(crate) mod services; // the daemons
+mod tables; // neighbours and tracked connections
 #[cfg(test)]
 mod tests;
 mod vms; // the running VMs
@@ -38,6 +39,7 @@ pub(crate) async fn run(monitor: &Monitor) {
         source(monitor, "the node", PERIOD / 2, async || {
             let (mut all, vitals) = (Samples::default(), &mut monitor.state().vitals);
             host::measure(Path::new("/"), &mut all, &mut cpu, vitals);
+            tables::measure(Path::new("/"), &mut all);
             vitals.hung = services::measure(Path::new("/"), &mut all, &mut blocked);
             vitals.stopped = services::stopped(Path::new("/"));
             Ok(all)

@@ -176,3 +176,24 @@ fn the_responder_must_run_beside_the_network_daemon() {
     assert_eq!(stopped(&[network, responder]), json!([]));
     assert_eq!(stopped(&[]), json!([]));
 }
+
+#[test]
+fn the_tables_of_the_kernel_are_measured_where_their_files_exist() {
+    let root = tree(&[
+        ("proc/net/stat/arp_cache", "entries  allocs\n0000011a 00000297\n0000011a 00000313\n"),
+        ("proc/sys/net/ipv4/neigh/default/gc_thresh3", "65536\n"),
+        ("proc/sys/net/netfilter/nf_conntrack_count", "12\n"),
+        ("proc/sys/net/netfilter/nf_conntrack_max", "262144\n"),
+    ]);
+    let mut all = Samples::default();
+    tables::measure(root.path(), &mut all);
+    let text = all.text("n1");
+    let values: Vec<&str> = text.lines().filter(|line| !line.starts_with('#')).collect();
+    let expected = [
+        r#"trilith_node_table_entries{node="n1",table="connections"} 12"#,
+        r#"trilith_node_table_entries{node="n1",table="neighbours_ipv4"} 282"#,
+        r#"trilith_node_table_limit{node="n1",table="connections"} 262144"#,
+        r#"trilith_node_table_limit{node="n1",table="neighbours_ipv4"} 65536"#,
+    ];
+    assert_eq!(values, expected);
+}
