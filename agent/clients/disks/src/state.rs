@@ -77,14 +77,22 @@ fn fill(device: &str, state: &State<'_>) -> Result<()> {
         put(&own("belonging.yaml"), &belonging.text()?)?;
     }
     let node = state.bundle.config.node(state.bundle.node);
-    if node.is_some_and(|node| node.network_boot_first) {
-        put(&own(NETWORK_FIRST), "")?;
-    }
-    if node.is_some_and(|node| node.mirror_disk.is_some()) {
-        put(&var.path().join(mirror::WANTED), "")?;
-    }
+    mark(&own(NETWORK_FIRST), node.is_some_and(|node| node.network_boot_first))?;
+    let is_mirrored = node.is_some_and(|node| node.mirror_disk.is_some());
+    mark(&var.path().join(mirror::WANTED), is_mirrored)?;
     put(&var.path().join(MEDIUM), &format!("{}\n", state.prepared))?;
     var.close()
+}
+
+/// Creates an empty file as a marker, or removes the one that an earlier bundle has left.
+fn mark(path: &Path, is_set: bool) -> Result<()> {
+    if is_set {
+        return put(path, "");
+    }
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed.with_context(|| format!("cannot remove {}", path.display())),
+    }
 }
 
 /// Writes a file atomically. Only root can read it.
@@ -101,4 +109,19 @@ pub fn put(path: &Path, text: &str) -> Result<()> {
     fs::rename(&beside, path).with_context(failed)?;
     let folder = path.parent().with_context(failed)?;
     File::open(folder).and_then(|folder| folder.sync_all()).with_context(failed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_marker_follows_the_last_bundle() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("mirror-wanted");
+        for is_set in [false, true, true, false] {
+            mark(&path, is_set).unwrap();
+            assert_eq!(path.exists(), is_set);
+        }
+    }
 }
