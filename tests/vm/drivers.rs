@@ -54,6 +54,8 @@ fn a_node_is_installed_with_a_sas_adapter_a_usb_card_and_com2() -> Result<()> {
     spec.nics[0].place = Place::Usb;
     // The VM is described by the cluster file as it was before the edits.
     MAC.clone_into(&mut spec.nics[0].mac);
+    // QEMU's card has the IDs of Linux's USB gadget, so this driver could take it from cdc_ether, with a random address.
+    spec.kernel_argument = Some("module_blacklist=cdc_subset");
     spec.serial_port = COM2;
     let hardware = install(spec, &cluster, Bus::Sas, &mut all)?;
     let node = Node::switch_on(hardware, &cluster, 1)?;
@@ -128,7 +130,8 @@ fn install(mut spec: Spec, cluster: &Cluster, bus: Bus, all: &mut Scenarios) -> 
         Ok(shown)
     })?;
     all.check("the progress is shown", progress);
-    all.require("the installation ends", machine.wait_reset(2 * BOOT))?;
+    // QEMU moves the data of an SD card at 3 MB/s.
+    all.require("the installation ends", machine.wait_reset(4 * BOOT))?;
     let mut hardware = machine.kill();
     ensure!(look(hardware.disk(TARGET)?, &hardware.file(TARGET)?)? == Found::Release);
     hardware.pull("MEDIUM")?;
