@@ -12,6 +12,7 @@ mod campaign; // random faults (ci/campaign)
 mod clock; // a node with a wrong clock
 mod closed; // ports and secrets reachable from outside
 mod coordinators; // changes of the list of coordinators
+mod demo; // `ci/demo`, with its web page and its VM
 mod disks; // creation of OSDs, with foreign data and power cuts
 mod harness; // the container lab itself
 mod layouts; // rings, racks, rented servers and IPv6 alone

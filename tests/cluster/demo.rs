@@ -1,0 +1,1 @@
+//! Tests `ci/demo` as a newcomer uses it.
