@@ -28,6 +28,7 @@ pub mod release; // a small release
 pub mod scenarios; // the results of scenarios that share a boot
 pub mod server; // a web server with releases
 mod simulator; // a server of this host on the lab's upstream network
+pub mod slim; // builds of other versions, derived from the image
 pub mod targets; // servers for S3 and NFS
 pub mod trip; // upgrades a node and measures the cost
 pub mod uki; // takes UKIs apart and rebuilds them

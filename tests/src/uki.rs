@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use object::read::pe::PeFile64;
 use object::{Object as _, ObjectSection as _};
+use trilith_core::types::version::Version;
 
 use crate::command::run;
 use crate::machine::in_tools;
@@ -62,6 +63,21 @@ impl Uki {
     /// Replaces the kernel's command line.
     pub fn set_command_line(&mut self, text: &str) {
         self.sections.insert(".cmdline".into(), text.into());
+    }
+
+    /// Replaces the version by which the boot loader sorts the UKI.
+    pub fn set_version(&mut self, version: &Version) -> Result<()> {
+        let section = self.sections.get_mut(".osrel").context("a UKI without os-release")?;
+        let text = String::from_utf8_lossy(section).trim_end_matches('\0').to_owned();
+        let old = text.lines().find(|line| line.starts_with("IMAGE_VERSION="));
+        let old = old.context("a UKI without a version")?;
+        *section = text.replace(old, &format!("IMAGE_VERSION={version}")).into_bytes();
+        Ok(())
+    }
+
+    /// Removes the initrd and the microcode. The kernel then finds no root, and panics.
+    pub fn remove_initrds(&mut self) {
+        self.sections.retain(|name, _| name != ".initrd" && name != ".ucode");
     }
 
     /// Adds a file to the initrd, or replaces one of its files.

@@ -111,6 +111,32 @@ pub fn request(node: &Node<'_>, request: &Request<'_>) -> Result<()> {
     put(node, REQUEST, &request.text())
 }
 
+/// Activates a release without the updater and its checks: records the node's state for a health check with this limit
+/// in seconds, and downloads the UKI from the URL, if there is one, with this number of boot tries.
+pub fn activate_unchecked(
+    node: &Node<'_>,
+    version: &Version,
+    url: Option<String>,
+    tries: u32,
+    limit: u64,
+) -> Result<()> {
+    let fetch = url.map(|url| {
+        format!(
+            "python3 -c 'import shutil, sys, urllib.request as u; \
+             shutil.copyfileobj(u.urlopen(sys.argv[1]), open(sys.argv[2], \"wb\"))' \
+             {url} '{ESP}/EFI/Linux/{}+{tries}.efi'",
+            version.label()
+        )
+    });
+    let script = format!(
+        "set -e; PATH=$PATH:/usr/lib/trilith; trilith-health-check remember --version {version} --limit {limit}; \
+         rm -rf {ESP}/trilith/staged; {}; sync; umount {ESP}",
+        fetch.unwrap_or_else(|| ":".into())
+    );
+    mount_esp(node)?;
+    node.ssh(&script).context("cannot activate it").map(drop)
+}
+
 /// Removes the upgrade request.
 pub fn withdraw(node: &Node<'_>) -> Result<()> {
     node.ssh(&format!("rm -f {REQUEST}")).map(drop)

@@ -24,9 +24,7 @@ pub(crate) use row::has_the_releases_loader;
 /// Environment variable with the names of the rows to run, separated by commas.
 const ONLY: &str = "TRILITH_FAULTS";
 
-/// The row that `ci/vm` runs: a successful upgrade. A fallback takes eight minutes in emulation, so CI tests its parts: the
-/// firmware refuses a UKI with a wrong signature (`harness`), the updater is killed at every step (`updates`), and a
-/// boot fails its health check (`ci/net`).
+/// The row with a test of its own: a successful upgrade. `life` has one without Secure Boot, and a fallback.
 const UPGRADE: &str = "no fault";
 
 #[test]
@@ -73,7 +71,7 @@ fn matrix(secure_boot: bool, wanted: impl Fn(&Case) -> bool) -> Result<()> {
     Ok(())
 }
 
-/// Checks that row names are unique and that the row for `ci/vm` exists.
+/// Checks that row names are unique and that the row of the successful upgrade exists.
 #[test]
 fn rows_have_names() {
     let names: Vec<&str> = cases().iter().map(|case| case.name).collect();

@@ -21,6 +21,7 @@ mod homelab; // one node of the example cluster
 mod install; // installation from a USB stick
 mod kept; // /var on a disk of its own, on loop devices
 mod kernel; // unit tests on the image's kernel
+mod life; // one server is installed, is upgraded, and falls back
 mod loops; // an installation on loop devices, step by step
 mod majors; // from Debian 13 to 14 and back (ci/majors)
 mod medium; // `trilith usb` on a real disk

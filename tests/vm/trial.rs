@@ -1,5 +1,5 @@
-//! Tests the health check of a new release, whose UKI is on the ESP with boot tries in its name, as after an
-//! activation.
+//! Tests a release that fails its health check. Its UKI is on the ESP with boot tries in its name, as after an
+//! activation. `life` tests a release that passes.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -40,41 +40,6 @@ fn systems(node: &Node<'_>) -> Result<String> {
          /sys/firmware/efi/efivars/LoaderDevicePartUUID-* | tail -c +5 | tr -d '\\0' | tr A-F a-f) /run/esp; \
          ls /run/esp/EFI/Linux; umount /run/esp",
     )
-}
-
-fn setting(node: &Node<'_>, unit: &str, name: &str) -> Result<String> {
-    let said = node.ssh(&format!("systemctl show --value --property={name} {unit}"))?;
-    Ok(said.trim().to_owned())
-}
-
-/// Once the node has started, the UKI loses its boot tries, and later boots have no time limit.
-#[test]
-fn a_new_release_passes_once_the_node_is_up() -> Result<()> {
-    let network = Network::isolate()?;
-    let cluster = Cluster::sample(&artifact::cluster("homelab.yaml"))?;
-    let on_trial = OnTrial::new()?;
-    let mut node = Node::boot_image(&network, &cluster, 1, on_trial.image())?;
-    node.wait_booted()?;
-    let status = node.wait_status("the release has passed its health check", |status| {
-        status.trial.as_ref().is_some_and(|said| said.stand == TrialState::Proven)
-    })?;
-    ensure!(status.trial.is_some_and(|said| said.failed.is_empty()));
-    let names = systems(&node)?;
-    ensure!(names.lines().count() == 1 && !names.contains("+2-1"), "{names}");
-    let limits = setting(&node, "multi-user.target", "JobTimeoutUSec")?;
-    ensure!(limits == "15min", "a boot on trial that hangs starts again: {limits}");
-    let target = node.ssh("systemctl is-active boot-complete.target")?;
-    ensure!(target == "active\n", "{target}");
-    node.no_unit_has_failed()?;
-
-    node.restart()?;
-    ensure!(node.status()?.trial.is_none(), "a proven boot is not on trial");
-    let limits = setting(&node, "multi-user.target", "JobTimeoutUSec")?;
-    ensure!(limits == "infinity", "{limits}");
-    let action = setting(&node, "trilith-health-check.service", "FailureAction")?;
-    ensure!(action == "none", "{action}");
-    ensure!(systems(&node)? == names, "nothing counts any more");
-    Ok(())
 }
 
 /// A release with a hanging agent never passes its health check: the node reboots at the time limit, and the boot

@@ -213,23 +213,7 @@ fn tried(
     (url, tries): (Option<String>, u32),
     start: &mut Instant,
 ) -> Result<Ended> {
-    let limit = case.limit();
-    let fetch = url.map(|url| {
-        format!(
-            "python3 -c 'import shutil, sys, urllib.request as u; \
-             shutil.copyfileobj(u.urlopen(sys.argv[1]), open(sys.argv[2], \"wb\"))' \
-             {url} '{ESP}/EFI/Linux/{}+{tries}.efi'",
-            bench.new.label()
-        )
-    });
-    let script = format!(
-        "set -e; PATH=$PATH:/usr/lib/trilith; trilith-health-check remember --version {} --limit {limit}; \
-         rm -rf {ESP}/trilith/staged; {}; sync; umount {ESP}",
-        bench.new,
-        fetch.unwrap_or_else(|| ":".into())
-    );
-    upgrade::mount_esp(&node)?;
-    node.ssh(&script).context("cannot activate it")?;
+    upgrade::activate_unchecked(&node, &bench.new, url, tries, case.limit())?;
     let mark = node.console().mark();
     // The connection may break before the command returns.
     let _answer = node.ssh("systemctl --no-block reboot");
