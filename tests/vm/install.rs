@@ -10,6 +10,7 @@ use trilith_tests::installed::{Found, digest, is_untouched, look, make_osd};
 use trilith_tests::machine::{BOOT, Bus, Disk, Hardware, REACTION};
 use trilith_tests::network::Network;
 use trilith_tests::node::Node;
+use trilith_tests::scenarios::Scenarios;
 
 use crate::clock::a_clock_behind_the_saved_time_is_stepped;
 use crate::nested::the_power_button_gives_a_vm_its_time;
@@ -30,6 +31,7 @@ pub(crate) fn cluster() -> Result<Cluster> {
 /// Later a second disk contains the same release, and the node still runs from its own disk.
 #[test]
 fn a_stick_installs_only_the_selected_disk() -> Result<()> {
+    let mut all = Scenarios::start();
     let network = Network::isolate()?;
     let cluster = cluster()?;
     cluster.edit(|file| file["nodes"][0]["links"]["lan"]["card"]["gro"] = false.into())?;
@@ -47,38 +49,49 @@ fn a_stick_installs_only_the_selected_disk() -> Result<()> {
     let osd = digest(&hardware.file("OSD")?)?;
 
     let mut node = Node::switch_on(hardware, &cluster, 1)?;
-    wait_installed(&mut node)?;
+    all.require("the installation ends", wait_installed(&mut node))?;
     let mut hardware = node.kill();
-    ensure!(look(hardware.disk(TARGET)?, &hardware.file(TARGET)?)? == Found::Release);
-    ensure!(digest(&hardware.file("OSD")?)? == osd, "the OSD was written to");
-    ensure!(is_untouched(&hardware.file("BLANK")?)?, "the blank disk was written to");
-    eprintln!("the release is on the NVMe disk; the OSD beside it has the same SHA-256: {osd}");
+    all.check("only the selected disk is written", only_the_target_is_written(&hardware, &osd));
 
     hardware.pull("MEDIUM")?;
     hardware.spec.disks.push(Disk::of(artifact::image()?));
-    let start = Instant::now();
     let mut node = Node::switch_on(hardware, &cluster, 1)?;
-    node.wait_booted()?;
-    eprintln!("without the stick: converged {:.0} s after power-on", start.elapsed().as_secs_f64());
-    runs_from(&node, "nvme0n1")?;
-    the_firmware_starts_it_four_times(&node)?;
+    all.require("it boots without the stick", node.wait_booted())?;
+    all.check("it runs from its own disk", runs_from(&node, "nvme0n1"));
+    all.check("the firmware has its boot entries", the_firmware_starts_it_four_times(&node));
+    all.check("removed boot entries are restored", boot_entries_are_restored(&node));
+    all.check("its addresses answer", node.ping_all());
+    // Containers cannot show the following. They share this boot, which takes minutes.
+    all.check("the card has its settings", the_card_has_its_settings(&node));
+    all.check("a clock is stepped", a_clock_behind_the_saved_time_is_stepped(&node));
+    all.check("the power button waits for a VM", the_power_button_waits(&mut node));
+    all.finish()
+}
+
+fn only_the_target_is_written(hardware: &Hardware, osd: &str) -> Result<()> {
+    ensure!(look(hardware.disk(TARGET)?, &hardware.file(TARGET)?)? == Found::Release);
+    ensure!(digest(&hardware.file("OSD")?)? == osd, "the OSD was written to");
+    ensure!(is_untouched(&hardware.file("BLANK")?)?, "the blank disk was written to");
+    Ok(())
+}
+
+fn boot_entries_are_restored(node: &Node<'_>) -> Result<()> {
     node.ssh(
         "cd /sys/firmware/efi/efivars && chattr -i BootOrder-* Boot000* && rm BootOrder-* && \
          rm $(grep --text --files-with-matches --max-count=1 T.r.i.l.i.t.h Boot000* | tail -n 1) && \
          systemctl start trilith-boot-entries.service",
     )?;
-    the_firmware_starts_it_four_times(&node)?;
-    eprintln!("removed boot entries are restored");
-    node.ping_all()?;
-    what_containers_cannot_show_works(&mut node)
+    the_firmware_starts_it_four_times(node)
 }
 
-/// Checks the settings of a card, a step of the clock and the power button. They share this boot, which takes minutes.
-fn what_containers_cannot_show_works(node: &mut Node<'_>) -> Result<()> {
+fn the_card_has_its_settings(node: &Node<'_>) -> Result<()> {
     let features = node
         .ssh("for it in /sys/class/net/*/device; do ethtool -k $(basename $(dirname $it)); done")?;
     ensure!(features.contains("generic-receive-offload: off"), "{features}");
-    a_clock_behind_the_saved_time_is_stepped(node)?;
+    Ok(())
+}
+
+fn the_power_button_waits(node: &mut Node<'_>) -> Result<()> {
     // The node has no quorum, so this VM has no record.
     let definition = "<domain type='qemu'><name>two</name><memory unit='MiB'>16</memory><os><type>hvm</type></os></domain>";
     let create = format!("echo \"{definition}\" >/run/two.xml && virsh create /run/two.xml");
