@@ -10,25 +10,28 @@ use trilith_core::types::status::State;
 use trilith_tests::command::{attempt, run};
 use trilith_tests::lab::{Container, Lab, Spec};
 use trilith_tests::quorums::{PATIENCE, all_formed, coordinators, start, subject};
+use trilith_tests::scenarios::Scenarios;
 
 use crate::say;
 
-/// The gateway in the lab's cluster file, which the host has.
+/// The gateway and time server in the lab's cluster file, which the host has.
 const GATEWAY: &str = "10.30.0.254";
 /// An address on the upstream network that no machine has.
 const NOBODY: &str = "10.30.0.99";
 
 #[test]
 fn nodes_follow_a_changed_cluster_file_and_take_a_wrong_one_back() -> Result<()> {
-    let lab = Lab::tied(&Spec::sample()?)?;
-    start(&lab, &lab.names())?;
-    all_formed(&lab)?;
-    ensure!(apply(&lab, &[])? == (true, "all nodes have this configuration\n".into()));
-    right_values_reach_every_node(&lab)?;
-    an_mtu_that_a_switch_does_not_support_is_taken_back(&lab)?;
-    a_wrong_gateway_is_taken_back(&lab)?;
-    a_wrong_subnet_is_taken_back(&lab)?;
-    a_node_that_was_off_gets_the_change_when_it_returns(&lab)
+    let mut all = Scenarios::start();
+    let lab = &Lab::tied(&Spec::sample()?)?;
+    start(lab, &lab.names())?;
+    all_formed(lab)?;
+    ensure!(apply(lab, &[])? == (true, "all nodes have this configuration\n".into()));
+    // A failure can leave a wrong value in the cluster file, which all later scenarios would apply.
+    all.require("a change reaches every node", right_values_reach_every_node(lab))?;
+    all.require("a wrong MTU", an_mtu_that_a_switch_does_not_support_is_taken_back(lab))?;
+    all.require("a wrong subnet", a_wrong_subnet_is_taken_back(lab))?;
+    all.check("a node that was off", a_node_that_was_off_gets_the_change_when_it_returns(lab));
+    all.finish()
 }
 
 /// Runs `trilith apply` on a neighbour on the upstream network. Returns whether it succeeded, and its output.
@@ -54,10 +57,10 @@ fn is_back(node: &Container<'_>, command: &str, [old, new]: [&str; 2]) -> Result
     })
 }
 
-fn right_values_reach_every_node(lab: &Lab) -> Result<()> {
+pub(crate) fn right_values_reach_every_node(lab: &Lab) -> Result<()> {
     lab.cluster().edit(|file| {
         file["links"]["core"]["mtu"] = 8000.into();
-        file["time"]["servers"] = vec!["10.30.0.253"].into();
+        file["time"]["servers"] = vec![GATEWAY, "10.30.0.253"].into();
         let key =
             "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAILM+rvN+ot98qgEN796jTiQfZfG1KaT0PtFDJ/XFSqti bob";
         if let Some(keys) = file["ssh"]["keys"].as_sequence_mut() {
@@ -102,7 +105,7 @@ fn an_mtu_that_a_switch_does_not_support_is_taken_back(lab: &Lab) -> Result<()> 
 }
 
 /// The first node takes the change back, and the others never get it.
-fn a_wrong_gateway_is_taken_back(lab: &Lab) -> Result<()> {
+pub(crate) fn a_wrong_gateway_is_taken_back(lab: &Lab) -> Result<()> {
     let before = upstream(lab, |ipv4| ipv4["gateway"] = NOBODY.into())?;
     let since = Instant::now();
     let (applied, text) = apply(lab, &[])?;
@@ -114,7 +117,9 @@ fn a_wrong_gateway_is_taken_back(lab: &Lab) -> Result<()> {
     for node in lab.nodes() {
         is_back(&node, "ip route show default", [GATEWAY, NOBODY])?;
     }
-    lab.cluster().edit(|file| *file = before)
+    lab.cluster().edit(|file| *file = before)?;
+    ensure!(apply(lab, &[])?.0);
+    all_formed(lab)
 }
 
 /// All nodes move to a subnet in which the operator cannot reach them.

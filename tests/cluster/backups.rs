@@ -1,37 +1,27 @@
 //! Backups of running VMs on the disk of a node, and their restores.
 
-use std::time::Instant;
-
 use anyhow::{Result, ensure};
 use trilith_tests::api::{COUNTER, add_image};
 use trilith_tests::command::output;
 use trilith_tests::counter;
 use trilith_tests::program::Program;
 use trilith_tests::quorums::{PATIENCE, within};
+use trilith_tests::scenarios::Scenarios;
 
-use crate::say;
 use crate::vms::{count, refused, vm};
-use setup::Setup;
+pub(crate) use setup::Setup;
 
 mod faults; // random faults during backups (ci/backups)
 mod setup; // the cluster and its targets
 mod site; // S3, schedules, single files and a lost site (ci/backups)
 
-#[test]
-fn a_vm_returns_from_its_backups_bit_by_bit() -> Result<()> {
-    let setup = Setup::start()?;
-    for step in [
-        only_changes_are_sent,
-        all_disks_show_one_moment,
-        a_rollback_and_a_new_name_are_followed,
-        damage_is_found_and_never_restored,
-        nothing_remains,
-    ] {
-        let since = Instant::now();
-        step(&setup)?;
-        say("a step with backups", since);
-    }
-    Ok(())
+/// The scenarios of [`crate::promises`]. They need a cluster without VMs, and each uses the backups of those before.
+pub(crate) fn a_vm_returns_bit_by_bit(all: &mut Scenarios, it: &Setup) {
+    all.check("backups: only changes are sent, and a VM returns", only_changes_are_sent(it));
+    all.check("backups: all disks show one moment", all_disks_show_one_moment(it));
+    all.check("backups: a rollback and a new name", a_rollback_and_a_new_name_are_followed(it));
+    all.check("backups: damage is found", damage_is_found_and_never_restored(it));
+    all.check("backups: nothing remains", nothing_remains(it));
 }
 
 /// The VM has a disk from an image, a thin one in another pool, and a volume.

@@ -5,6 +5,11 @@
 
 use std::time::Instant;
 
+use anyhow::Result;
+use trilith_tests::lab::Lab;
+use trilith_tests::quorums::all_formed;
+use trilith_tests::scenarios::Scenarios;
+
 mod apply; // changed cluster files on running nodes
 mod authority; // replaces secrets and the certificate authority
 mod backups; // backups and restores
@@ -19,6 +24,7 @@ mod layouts; // rings, racks, rented servers and IPv6 alone
 mod machines; // VMs: running, migrating, monitored
 mod monitoring; // the overview, metrics, history and alerts
 mod operators; // an operator's access to nodes
+mod promises; // the main promises, on one cluster
 mod quorum; // quorums: forming, joining, losing nodes
 mod replicas; // replication between two clusters
 mod restart_lock; // changes that restart all coordinators one after the other
@@ -33,4 +39,20 @@ mod web; // the web page in a browser
 /// Prints a measurement in the output of the test.
 fn say(what: &str, since: Instant) {
     println!("{what}: {:.1} s", since.elapsed().as_secs_f64());
+}
+
+/// Reports the result of a scenario with faults. After a failure, this removes all cuts and starts the nodes that are
+/// off. It fails if the cluster does not form then, because each later scenario would wait in vain.
+fn check_and_repair(all: &mut Scenarios, lab: &Lab, name: &str, result: Result<()>) -> Result<()> {
+    let has_passed = result.is_ok();
+    all.check(name, result);
+    if has_passed {
+        return Ok(());
+    }
+    let repair = || {
+        lab.heal(&[])?;
+        lab.nodes().filter(|node| !node.is_on()).try_for_each(|node| lab.start(node.name()))?;
+        all_formed(lab)
+    };
+    all.require("the cluster forms after this failure", repair())
 }

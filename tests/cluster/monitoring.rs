@@ -11,29 +11,35 @@ use trilith_tests::command::output;
 use trilith_tests::lab::{Lab, Spec};
 use trilith_tests::quorums::{PATIENCE, start, within};
 use trilith_tests::receivers::{ALL, PASSWORD, Receivers};
+use trilith_tests::scenarios::Scenarios;
 
 use crate::say;
 use crate::vms::refused;
 
 mod forecasts; // signatures that expire (ci/alerts)
-mod past; // metrics, graphs, history and logs
+pub(crate) mod past; // metrics, graphs, history and logs
 
 #[test]
-fn people_see_the_state_and_are_told_of_faults() -> Result<()> {
+fn people_are_told_of_faults() -> Result<()> {
+    let mut all = Scenarios::start();
     let lab = &Lab::tied(&Spec::sample()?)?;
     let receivers = &Receivers::start(lab, "20s")?;
     Receivers::configure_all(lab)?;
     lab.deliver()?;
     start(lab, &lab.names())?;
     prepare(lab)?;
-    trilith(lab, &format!("vm create web1 web10 {}", COUNTER.replace("none", "upstream")))?;
-    every_receiver_gets_a_test(lab, receivers)?;
-    all_show_the_same_sentence(lab)?;
-    past::changes_are_found(lab)?;
-    past::logs_are_merged(lab)?;
-    past::everything_is_measured(lab)?;
-    let leader = the_death_of_the_sender_is_sent_once(lab, receivers)?;
-    the_last_coordinator_still_sends(lab, receivers, leader)
+    create_vms(lab)?;
+    all.require("all receivers get a test", every_receiver_gets_a_test(lab, receivers))?;
+    all.check("all is well", all_show_the_same_sentence(lab));
+    let first = sender(lab)?;
+    all.require("the sender fails", the_death_of_the_sender_is_sent_once(lab, receivers, first))?;
+    all.check("the majority fails", the_last_coordinator_still_sends(lab, receivers, first));
+    all.finish()
+}
+
+/// Creates the two VMs that the scenarios look at.
+pub(crate) fn create_vms(lab: &Lab) -> Result<()> {
+    trilith(lab, &format!("vm create web1 web10 {}", COUNTER.replace("none", "upstream"))).map(drop)
 }
 
 /// The overview of a node, without the pressure that other tests cause on the host.
@@ -55,7 +61,7 @@ fn shown(lab: &Lab, words: &[&str]) -> Result<String> {
     Ok(String::from_utf8([output.stdout, output.stderr].concat())?)
 }
 
-fn all_get(receivers: &Receivers, text: &str) -> Result<()> {
+pub(crate) fn all_get(receivers: &Receivers, text: &str) -> Result<()> {
     within(PATIENCE, || {
         let lacking: Vec<_> =
             ALL.iter().filter(|name| !receivers.lines(name).concat().contains(text)).collect();
@@ -64,7 +70,7 @@ fn all_get(receivers: &Receivers, text: &str) -> Result<()> {
     })
 }
 
-fn every_receiver_gets_a_test(lab: &Lab, receivers: &Receivers) -> Result<()> {
+pub(crate) fn every_receiver_gets_a_test(lab: &Lab, receivers: &Receivers) -> Result<()> {
     within(PATIENCE, || {
         let text = shown(lab, &["alert", "test"])?;
         ensure!(
@@ -82,7 +88,7 @@ fn every_receiver_gets_a_test(lab: &Lab, receivers: &Receivers) -> Result<()> {
     Ok(())
 }
 
-fn all_show_the_same_sentence(lab: &Lab) -> Result<()> {
+pub(crate) fn all_show_the_same_sentence(lab: &Lab) -> Result<()> {
     let status = lab.node("n1")?.until("all is well", PATIENCE, || {
         let status = shown(lab, &["status"])?;
         for name in lab.names() {
@@ -102,13 +108,10 @@ fn all_show_the_same_sentence(lab: &Lab) -> Result<()> {
     Ok(())
 }
 
-/// Returns the node that is off.
-fn the_death_of_the_sender_is_sent_once<'a>(
-    lab: &'a Lab,
-    receivers: &Receivers,
-) -> Result<&'a str> {
+/// The node that sends the alerts.
+pub(crate) fn sender(lab: &Lab) -> Result<&str> {
     let last = "journalctl --output=cat --unit=trilith-monitor | grep 'sends the alerts' | tail -1";
-    let leader = lab.node("n1")?.until("one node sends the alerts", PATIENCE, || {
+    lab.node("n1")?.until("one node sends the alerts", PATIENCE, || {
         let leaders: Vec<&str> = lab
             .nodes()
             .filter(|it| it.shell(last).is_ok_and(|it| it.starts_with("this")))
@@ -116,7 +119,15 @@ fn the_death_of_the_sender_is_sent_once<'a>(
             .collect();
         ensure!(leaders.len() == 1, "{leaders:?} do");
         Ok(leaders[0])
-    })?;
+    })
+}
+
+/// Leaves the sender off.
+fn the_death_of_the_sender_is_sent_once(
+    lab: &Lab,
+    receivers: &Receivers,
+    leader: &str,
+) -> Result<()> {
     let begin = Instant::now();
     lab.kill(leader)?;
     all_get(receivers, &format!("{leader} does not answer"))?;
@@ -148,7 +159,7 @@ fn the_death_of_the_sender_is_sent_once<'a>(
             .iter()
             .any(|it| it.acknowledged.as_ref().is_some_and(|it| it.by == "admin:alice"))
     );
-    Ok(leader)
+    Ok(())
 }
 
 /// With one coordinator there is no ZooKeeper, no Ceph and no Postgres, and its Prometheus is stopped.
@@ -169,9 +180,22 @@ fn the_last_coordinator_still_sends(lab: &Lab, receivers: &Receivers, first: &st
     );
     last.shell("systemctl thaw prometheus")?;
     start(lab, &[first, others[0]])?;
-    let course = last.until("the alert ends", 2 * PATIENCE, || {
+    the_alert_ends(lab, receivers, first)?;
+    println!("{}", receivers.lines("mail").join("\n"));
+    past::has(lab, "history --kind alert", "do not answer: ended after")?;
+    past::has(lab, "history acknowledge --who alice", "200 OK")?;
+    let silences = alerts(lab)?.silences;
+    ensure!(silences.len() == 1, "{silences:?}");
+    trilith(lab, &format!("alert unsilence {}", silences[0].id))?;
+    ensure!(alerts(lab)?.silences.is_empty());
+    Ok(())
+}
+
+/// Waits for the end of the alert about a node. Its beginning and its end must each be sent once.
+pub(crate) fn the_alert_ends(lab: &Lab, receivers: &Receivers, name: &str) -> Result<()> {
+    let course = lab.node(name)?.until("the alert ends", 2 * PATIENCE, || {
         let all =
-            receivers.notices()?.into_iter().filter(|it| it.problem.id == format!("node-{first}"));
+            receivers.notices()?.into_iter().filter(|it| it.problem.id == format!("node-{name}"));
         let course: Vec<Event> = all.map(|it| it.event).collect();
         ensure!(course.contains(&Event::Ended), "{}", shown(lab, &["status"])?);
         Ok(course)
@@ -180,12 +204,5 @@ fn the_last_coordinator_still_sends(lab: &Lab, receivers: &Receivers, first: &st
         course.iter().filter(|it| **it != Event::Worse).eq(&[Event::New, Event::Ended]),
         "{course:?}"
     );
-    println!("{}", receivers.lines("mail").join("\n"));
-    past::has(lab, "history --kind alert", "do not answer: ended after")?;
-    past::has(lab, "history acknowledge --who alice", "200 OK")?;
-    let silences = alerts(lab)?.silences;
-    ensure!(silences.len() == 1, "{silences:?}");
-    trilith(lab, &format!("alert unsilence {}", silences[0].id))?;
-    ensure!(alerts(lab)?.silences.is_empty());
     Ok(())
 }

@@ -7,7 +7,7 @@ mod majors; // Debian 14, and new major versions of Postgres and Ceph (ci/majors
 mod outage; // power cuts of the whole site
 mod quiet; // no alert during normal work (ci/alerts)
 mod rehearsal; // a rehearsed upgrade
-mod released; // from an earlier release, with running VMs (ci/released)
+pub(crate) mod released; // from an earlier release, with running VMs (ci/released)
 mod rolling; // rollouts over a whole cluster
 mod trials; // releases that fail their health check
 
@@ -79,7 +79,7 @@ fn with_slots(trial: &str) -> Result<Lab> {
 }
 
 /// Like [`with_slots`], for a lab that exists. Its nodes must be off.
-fn boot_first(lab: Lab, trial: &str) -> Result<Lab> {
+pub(crate) fn boot_first(lab: Lab, trial: &str) -> Result<Lab> {
     has_releases(&lab, trial)?;
     for name in lab.names() {
         lab.install(name, &rolling::version(rolling::FIRST)?)?;

@@ -13,6 +13,7 @@ use trilith_tests::api::{COUNTER as LIKE, add_image, cluster, trilith};
 use trilith_tests::counter;
 use trilith_tests::lab::{Container, Lab, Wait};
 use trilith_tests::quorums::PATIENCE;
+use trilith_tests::scenarios::Scenarios;
 
 use crate::say;
 
@@ -25,11 +26,11 @@ mod cpus; // nodes with different CPUs
 mod debian; // a VM with a real OS (ci/guests)
 mod failures; // nodes without storage, without VMs, or with the leader of Postgres (ci/guests)
 mod files; // exported disks, and an OVA
-mod ha; // floating addresses, fencing and recovery
+pub(crate) mod ha; // floating addresses, fencing and recovery
 mod hardware; // many disks, and the time for a shutdown (ci/guests)
 mod live; // changes of running VMs
 pub(crate) mod matrix; // each certificate, token and account against each service
-mod moves; // VMs that move while they run, and a drained node
+pub(crate) mod moves; // VMs that move while they run, and a drained node
 mod networks; // networks from the command line to a real OS (ci/guests)
 mod orderly; // nodes that shut down with VMs (ci/guests)
 mod patience; // short faults of the network, and power cuts, with default settings (ci/guests)
@@ -58,36 +59,48 @@ const SOON: Duration = Duration::from_mins(1);
 
 #[test]
 fn vms_are_created_survive_failures_and_are_deleted() -> Result<()> {
-    let lab = trilith_tests::failover::quick_cluster()?;
-    an_image_is_not_replaced(&lab)?;
-    each_node_runs_one_of_a_group(&lab)?;
-    power_is_switched(&lab)?;
-    api::all_nodes_follow_the_records_after_zookeeper_has_restarted(&lab)?;
-    a_killed_vm_comes_back_once(&lab)?;
-    vms_outlive_the_programs_that_manage_them(&lab)?;
-    ha::addresses_and_vms_outlive_their_nodes(&lab)?;
-    of_two_requests_with_a_common_name_one_succeeds(&lab)?;
-    without_room_nothing_is_created(&lab)?;
-    moves::vms_run_on_while_they_leave_a_drained_node(&lab)?;
-    live::a_running_vm_is_changed_suspended_and_reset(&lab)?;
-    copies::clones_and_deleted_vms_keep_their_data(&lab)?;
-    api::programs_follow_tasks_and_events_on_any_node(&lab)?;
-    let first = snapshots::begin_a_schedule(&lab)?;
-    moves::a_vm_that_cannot_move_stays_or_restarts(&lab)?;
-    relay::a_move_is_safe_from_its_client_and_its_source(&lab)?;
-    cpus::vms_get_the_features_that_all_nodes_have(&lab)?;
-    files::an_exported_disk_returns_in_an_ova(&lab)?;
-    volumes::a_volume_goes_from_vm_to_vm_with_its_data(&lab)?;
-    tpm::a_tpm_keeps_its_state_on_every_node(&lab)?;
-    crate::web::a_browser_creates_a_vm_and_types_in_it(&lab)?;
-    twenty_start_at_once(&lab)?;
-    snapshots::disks_return_to_a_snapshot_and_grow(&lab)?;
-    rights::rights_are_given_and_taken(&lab)?;
-    matrix::each_credential_opens_only_its_services(&lab)?;
-    snapshots::the_schedule_deletes_only_its_own_snapshots(&lab, &first)?;
-    placement::memory_is_reserved_and_a_node_takes_no_vms(&lab)?;
-    pools::a_disk_is_erasure_coded(&lab)?;
-    nothing_remains_of_deleted_vms(&lab)
+    let mut all = Scenarios::start();
+    let lab = &trilith_tests::failover::quick_cluster()?;
+    all.check("an image is not replaced", an_image_is_not_replaced(lab));
+    all.require("each node runs one VM of a group", each_node_runs_one_of_a_group(lab))?;
+    vms_survive_failures(&mut all, lab)?;
+    all.check("two requests for a name", of_two_requests_with_a_common_name_one_succeeds(lab));
+    all.check("no room", without_room_nothing_is_created(lab));
+    all.check("changes of a running VM", live::a_running_vm_is_changed_suspended_and_reset(lab));
+    all.check("clones and the trash", copies::clones_and_deleted_vms_keep_their_data(lab));
+    all.check("tasks and events", api::programs_follow_tasks_and_events_on_any_node(lab));
+    // The schedule needs some minutes, in which other scenarios run.
+    let first = snapshots::begin_a_schedule(lab);
+    vms_are_used(&mut all, lab);
+    let kept =
+        first.and_then(|it| snapshots::the_schedule_deletes_only_its_own_snapshots(lab, &it));
+    all.check("a schedule of snapshots", kept);
+    all.check("reserved memory", placement::memory_is_reserved_and_a_node_takes_no_vms(lab));
+    all.check("erasure coding", pools::a_disk_is_erasure_coded(lab));
+    all.check("nothing remains of deleted VMs", nothing_remains_of_deleted_vms(lab));
+    all.finish()
+}
+
+fn vms_survive_failures(all: &mut Scenarios, lab: &Lab) -> Result<()> {
+    let followed = api::all_nodes_follow_the_records_after_zookeeper_has_restarted(lab);
+    all.check("ZooKeeper restarts", followed);
+    all.check("a killed VM comes back once", a_killed_vm_comes_back_once(lab));
+    all.check("VMs outlive their managers", vms_outlive_the_programs_that_manage_them(lab));
+    ha::addresses_and_vms_outlive_their_nodes(all, lab)
+}
+
+fn vms_are_used(all: &mut Scenarios, lab: &Lab) {
+    all.check("a VM that cannot move", moves::a_vm_that_cannot_move_stays_or_restarts(lab));
+    all.check("a relayed move", relay::a_move_is_safe_from_its_client_and_its_source(lab));
+    all.check("different CPUs", cpus::vms_get_the_features_that_all_nodes_have(lab));
+    all.check("an export and an OVA", files::an_exported_disk_returns_in_an_ova(lab));
+    all.check("volumes", volumes::a_volume_goes_from_vm_to_vm_with_its_data(lab));
+    all.check("a TPM", tpm::a_tpm_keeps_its_state_on_every_node(lab));
+    all.check("the web page", crate::web::a_browser_creates_a_vm_and_types_in_it(lab));
+    all.check("twenty VMs start at once", twenty_start_at_once(lab));
+    all.check("snapshots", snapshots::disks_return_to_a_snapshot_and_grow(lab));
+    all.check("rights", rights::rights_are_given_and_taken(lab));
+    all.check("credentials", matrix::each_credential_opens_only_its_services(lab));
 }
 
 /// How often the tests for figures repeat their event.
@@ -157,7 +170,7 @@ fn an_image_is_not_replaced(lab: &Lab) -> Result<()> {
     Ok(())
 }
 
-fn each_node_runs_one_of_a_group(lab: &Lab) -> Result<()> {
+pub(crate) fn each_node_runs_one_of_a_group(lab: &Lab) -> Result<()> {
     let nodes =
         |vms: &[VmView]| vms.iter().filter_map(|vm| vm.node.clone()).collect::<BTreeSet<_>>();
     lab.node("n1")?.until("all nodes have reported their room", PATIENCE, || {
@@ -179,7 +192,7 @@ fn each_node_runs_one_of_a_group(lab: &Lab) -> Result<()> {
 }
 
 /// The boot sector does not react to a request to shut down, so its power is cut.
-fn power_is_switched(lab: &Lab) -> Result<()> {
+pub(crate) fn power_is_switched(lab: &Lab) -> Result<()> {
     let before = process(lab, &vm(lab, "c1")?)?;
     let since = Instant::now();
     trilith(lab, "vm stop --now c1")?;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
-use tempfile::TempDir;
+use tempfile::{NamedTempFile, TempDir};
 use trilith_core::cluster::backups::Backup;
 use trilith_core::cluster::backups::jobs::JobView;
 use trilith_tests::api::prepare;
@@ -21,7 +21,7 @@ use crate::site::Site;
 pub(super) const DISK: &str = "/dev/disk/by-label/backups";
 
 /// The cluster, and the folder of its operator with the file `key`.
-pub(super) struct Setup {
+pub(crate) struct Setup {
     s3: Option<Server>,
     pub(super) folder: TempDir,
     site: Site,
@@ -36,19 +36,29 @@ impl std::ops::Deref for Setup {
 }
 
 impl Setup {
-    /// Starts the lab's cluster with the target `usb`, and with the pool `machines-ec-2-2`.
+    /// Starts the cluster of [`Self::lab`].
     pub(super) fn start() -> Result<Self> {
-        let (spec, folder) = (Spec::sample()?, tempfile::tempdir_in(artifact::target())?);
-        let text = fs::read_to_string(&spec.cluster)?
-            .replace("\nceph:\n", "\nceph:\n  erasure: {data: 2, parity: 2}\n");
-        let cluster = folder.path().join("lab.yaml");
-        fs::write(
-            &cluster,
-            format!("{text}backups:\n  targets:\n    usb: {{disk: {DISK}, node: 3}}\n"),
-        )?;
-        let lab = Lab::tied(&Spec { cluster, ..spec })?;
+        let lab = Self::lab(Spec::sample()?)?;
         start(&lab, &lab.names())?;
         prepare(&lab)?;
+        Self::of(lab)
+    }
+
+    /// A lab whose cluster file also has the target `usb` and the pool `machines-ec-2-2`. Its nodes are off.
+    pub(crate) fn lab(spec: Spec) -> Result<Lab> {
+        let text = fs::read_to_string(&spec.cluster)?
+            .replace("\nceph:\n", "\nceph:\n  erasure: {data: 2, parity: 2}\n");
+        let file = NamedTempFile::new()?;
+        fs::write(
+            &file,
+            format!("{text}backups:\n  targets:\n    usb: {{disk: {DISK}, node: 3}}\n"),
+        )?;
+        Lab::tied(&Spec { cluster: file.path().to_owned(), ..spec })
+    }
+
+    /// Formats the target in the running cluster of [`Self::lab`], and saves the key.
+    pub(crate) fn of(lab: Lab) -> Result<Self> {
+        let folder = tempfile::tempdir_in(artifact::target())?;
         lab.node("n3")?.shell(&format!("mkfs.ext4 -q -L backups {DISK} 3G"))?;
         let setup = Self { s3: None, folder, site: Site { lab } };
         setup.run(&format!(

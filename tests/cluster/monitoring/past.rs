@@ -20,7 +20,7 @@ pub(super) fn has(lab: &Lab, line: &str, text: &str) -> Result<String> {
     })
 }
 
-pub(super) fn changes_are_found(lab: &Lab) -> Result<()> {
+pub(crate) fn changes_are_found(lab: &Lab) -> Result<()> {
     let other =
         if vm(lab, "web1")?.node.is_some_and(|it| it.as_str() == "n4") { "n3" } else { "n4" };
     trilith(lab, &format!("vm move web1 --to {other}"))?;
@@ -54,7 +54,7 @@ fn old_events_are_removed(lab: &Lab) -> Result<()> {
     has(lab, "history", "web1 to web10: done").map(drop)
 }
 
-pub(super) fn logs_are_merged(lab: &Lab) -> Result<()> {
+pub(crate) fn logs_are_merged(lab: &Lab) -> Result<()> {
     for (node, text) in
         [("n2", "web1 1"), ("n2", "web1 2"), ("n2", "web1 3"), ("n4", "web1 4"), ("n1", "web10 5")]
     {
@@ -77,7 +77,7 @@ pub(super) fn logs_are_merged(lab: &Lab) -> Result<()> {
     refused(lab, "logs --node n9", "there is no node")
 }
 
-pub(super) fn everything_is_measured(lab: &Lab) -> Result<()> {
+pub(crate) fn everything_is_measured(lab: &Lab) -> Result<()> {
     lab.node("n4")?.until("its API has its measurements", PATIENCE, || {
         let metrics = run(&mut curl(lab, "n4", "/v1/metrics")?)?;
         ensure!(

@@ -34,9 +34,7 @@ fn vms_of_an_earlier_release_run_on_through_a_rollout() -> Result<()> {
     let lab = &boot_first(Lab::tied(&spec)?, "10m")?;
     prepare(lab)?;
     trilith(lab, &format!("vm create c{{1..4}} {COUNTER} --spread"))?;
-    let before = starts(lab)?;
-    each_node_restarts_once(lab)?;
-    ensure!(starts(lab)? == before, "the rollout has restarted a VM");
+    let before = vms_run_on_through_a_rollout(lab)?;
     // The second move is one by a coordinator.
     for node in ["n4", "n1", "n2"] {
         trilith(lab, &format!("vm move c1 --to {node}"))?;
@@ -72,6 +70,14 @@ fn the_check_of_the_uki_refuses_a_release_without_a_list_of_drivers() -> Result<
     ensure!(!result.status.success(), "the check accepts the UKI");
     ensure!(text.contains("r8169 lacks its soft dependency realtek"), "the check misses realtek");
     Ok(())
+}
+
+/// Upgrades all nodes while the VMs `c1` to `c4` run. Returns their [`starts`], which have not changed.
+pub(crate) fn vms_run_on_through_a_rollout(lab: &Lab) -> Result<Vec<u64>> {
+    let before = starts(lab)?;
+    each_node_restarts_once(lab)?;
+    ensure!(starts(lab)? == before, "the rollout has restarted a VM");
+    Ok(before)
 }
 
 /// Waits until each VM counts in exactly one QEMU. Returns the numbers of their starts, which a live migration keeps.

@@ -10,25 +10,29 @@ use trilith_tests::failover::{bring_back, ready, runs_elsewhere, state};
 use trilith_tests::floating::{ADDRESS, during_takeover};
 use trilith_tests::lab::{Container, Cut, Lab};
 use trilith_tests::quorums::PATIENCE;
+use trilith_tests::scenarios::Scenarios;
 
 use super::{LIKE, SOON, count, process, refused, trilith, vm, vms};
-use crate::say;
+use crate::{check_and_repair, say};
 
 const KEEPER: &str = "trilith-keeper.service";
 
 /// Each node has one VM before and after this.
-pub(super) fn addresses_and_vms_outlive_their_nodes(lab: &Lab) -> Result<()> {
-    the_primary_is_chosen(lab)?;
-    a_primary_whose_api_hangs_hands_over(lab)?;
-    a_primary_that_hangs_falls_silent(lab)?;
-    during_a_hold_vms_stand_still_and_continue(lab)?;
-    a_node_that_is_cut_off_is_fenced_and_restarts(lab)?;
-    the_primary_loses_its_power(lab)?;
-    trilith(lab, "vm balance").map(drop)
+pub(super) fn addresses_and_vms_outlive_their_nodes(all: &mut Scenarios, lab: &Lab) -> Result<()> {
+    all.check("the primary is chosen", the_primary_is_chosen(lab));
+    // A failure of these can leave a stopped program or a hold, with which nothing else works.
+    all.require("the API of the primary hangs", a_primary_whose_api_hangs_hands_over(lab))?;
+    all.require("the primary hangs", a_primary_that_hangs_falls_silent(lab))?;
+    all.require("VMs stand still in a hold", during_a_hold_vms_stand_still_and_continue(lab))?;
+    let fenced = a_node_that_is_cut_off_is_fenced_and_restarts(lab);
+    check_and_repair(all, lab, "a node that is cut off is fenced", fenced)?;
+    check_and_repair(all, lab, "the primary loses its power", the_primary_loses_its_power(lab))?;
+    all.check("the VMs are spread again", trilith(lab, "vm balance"));
+    Ok(())
 }
 
 /// Waits until this node answers at the floating addresses.
-fn answers(lab: &Lab, name: &str) -> Result<()> {
+pub(crate) fn answers(lab: &Lab, name: &str) -> Result<()> {
     let (operator, node) = (lab.cluster().operator(), lab.node("n4")?);
     node.until(&format!("{name} answers at the floating addresses"), SOON, || {
         let mut curl = lab.outside("curl");
@@ -128,7 +132,7 @@ fn during_a_hold_vms_stand_still_and_continue(lab: &Lab) -> Result<()> {
 }
 
 /// Waits until the VM runs once and on record on another node.
-pub(super) fn has_recovered(lab: &Lab, old: &VmView) -> Result<()> {
+pub(crate) fn has_recovered(lab: &Lab, old: &VmView) -> Result<()> {
     let node = lab.nodes().find(Container::is_on).context("no node is on")?;
     node.until("its record follows", PATIENCE, || {
         let now = vm(lab, old.name.as_str())?;

@@ -14,7 +14,7 @@ use crate::say;
 const NODE: &str = "n4";
 
 /// Moves the VMs `c1` to `c4`, of which one is off in the meantime.
-pub(super) fn vms_run_on_while_they_leave_a_drained_node(lab: &Lab) -> Result<()> {
+pub(crate) fn vms_run_on_while_they_leave_a_drained_node(lab: &Lab) -> Result<()> {
     let before = count(lab, "c1")?;
     let since = Instant::now();
     println!("{}", trilith(lab, &format!("vm move c{{1..4}} --to {NODE}"))?);
