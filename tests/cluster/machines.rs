@@ -13,6 +13,7 @@ use trilith_core::types::status::{NodeStatus, State};
 use trilith_tests::counter::disk;
 use trilith_tests::lab::{Container, Lab, Spec};
 use trilith_tests::quorums::{PATIENCE, ceph, coordinators, start, subject};
+use trilith_tests::scenarios::Scenarios;
 
 use crate::disks::{
     Disk, an_osd_that_crashes_stays_down_until_it_is_started,
@@ -46,19 +47,22 @@ fn vms_run_on_every_node_and_migrate() -> Result<()> {
         sees(&node, 1)?;
     }
     println!("{}", lab.node("n4")?.shell("trilithd status || true")?);
-    machines_leave_what_is_reserved(&lab)?;
-    old_crash_dumps_are_removed(&lab)?;
-    the_storage_secret_is_kept_right(&lab)?;
-    a_machine_moves_and_comes_back(&lab)?;
-    what_qemu_can_read_opens_no_libvirt(&lab)?;
-    a_machine_that_dies_is_seen_at_once(&lab)?;
-    machines_outlive_the_daemon(&lab)?;
-    a_daemon_that_hangs_does_not_hang_the_agent(&lab)?;
-    a_machine_lives_in_ceph(&lab)?;
+    let (mut all, lab) = (Scenarios::start(), &lab);
+    all.check("reserved memory and CPUs", machines_leave_what_is_reserved(lab));
+    all.check("old crash dumps are removed", old_crash_dumps_are_removed(lab));
+    all.check("the secret for Ceph", the_storage_secret_is_kept_right(lab));
+    all.check("a VM migrates over TLS", a_machine_moves_and_comes_back(lab));
+    all.check("QEMU's keys open no libvirt", what_qemu_can_read_opens_no_libvirt(lab));
+    all.check("a killed VM is seen at once", a_machine_that_dies_is_seen_at_once(lab));
+    all.check("VMs outlive libvirt's daemon", machines_outlive_the_daemon(lab));
+    all.check("libvirt's daemon hangs", a_daemon_that_hangs_does_not_hang_the_agent(lab));
+    all.check("a VM with its disk in Ceph", a_machine_lives_in_ceph(lab));
     let node = lab.node("n4")?;
-    a_disk_outlives_its_image(&node)?;
-    disks_are_taken_by_name_and_outlive_power_cuts(&lab, &node, &used)?;
-    an_osd_that_crashes_stays_down_until_it_is_started(&lab, &node)
+    all.check("a disk outlives its image", a_disk_outlives_its_image(&node));
+    let taken = disks_are_taken_by_name_and_outlive_power_cuts(lab, &node, &used);
+    all.require("disks become OSDs", taken)?;
+    all.check("an OSD crashes", an_osd_that_crashes_stays_down_until_it_is_started(lab, &node));
+    all.finish()
 }
 
 /// Waits until the agent has read libvirt's state, and the secret for Ceph is correct.

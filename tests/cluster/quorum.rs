@@ -12,26 +12,31 @@ use trilith_tests::quorums::{
     PATIENCE, all_formed, ceph, coordinators, database_leader, formed, leader, sql, start, subject,
     zookeeper_serves,
 };
+use trilith_tests::scenarios::Scenarios;
 
-use crate::{restart_lock, say};
+use crate::{check_and_repair, restart_lock, say};
 
 #[test]
 fn quorums_survive_kills_cuts_and_wipes() -> Result<()> {
-    let lab = Lab::tied(&Spec::sample()?)?;
+    let mut all = Scenarios::start();
+    let lab = &Lab::tied(&Spec::sample()?)?;
     let begin = Instant::now();
-    start(&lab, &lab.names())?;
-    all_formed(&lab)?;
+    start(lab, &lab.names())?;
+    all_formed(lab)?;
     say("power-on to all quorums formed", begin);
-    sql(&lab, "n1", "create table kept (what text)")?;
+    sql(lab, "n1", "create table kept (what text)")?;
 
-    a_person_can_read_zookeeper(&lab)?;
-    killed_services_come_back(&lab)?;
-    restart_lock::a_change_of_all_is_made_one_after_the_other(&lab)?;
-    one_is_stopped_and_catches_up(&lab)?;
-    one_is_cut_off_says_so_and_is_healed(&lab)?;
-    one_is_wiped_and_joins(&lab)?;
-    all_lose_their_power_at_once(&lab)?;
-    two_are_wiped_and_nothing_forms(&lab)
+    all.check("a person can read ZooKeeper", a_person_can_read_zookeeper(lab));
+    // A required scenario writes a row that the later ones expect.
+    all.require("killed services come back", killed_services_come_back(lab))?;
+    let restarted = restart_lock::a_change_of_all_is_made_one_after_the_other(lab);
+    check_and_repair(&mut all, lab, "services restart one after the other", restarted)?;
+    all.require("a stopped coordinator catches up", one_is_stopped_and_catches_up(lab))?;
+    all.require("a coordinator is cut off", one_is_cut_off_says_so_and_is_healed(lab))?;
+    all.require("a wiped coordinator joins", one_is_wiped_and_joins(lab))?;
+    check_and_repair(&mut all, lab, "all lose their power", all_lose_their_power_at_once(lab))?;
+    all.check("two wiped coordinators form nothing", two_are_wiped_and_nothing_forms(lab));
+    all.finish()
 }
 
 /// Only the agents' account can read their entries.

@@ -1,7 +1,5 @@
 //! A VM that is replicated between two clusters of one node, moves in both directions, and is promoted during a split.
 
-use std::time::Instant;
-
 use anyhow::{Context as _, Result, ensure};
 use trilith_core::cluster::replicas::api::ReplicaState::{Source, Superseded};
 use trilith_core::cluster::replicas::peers::Invitation;
@@ -9,8 +7,8 @@ use trilith_core::cluster::vms::storage::{Command, PROGRAM};
 use trilith_tests::api::{COUNTER, add_image, curl};
 use trilith_tests::command::run;
 use trilith_tests::counter;
+use trilith_tests::scenarios::Scenarios;
 
-use crate::say;
 use crate::site::Site;
 use crate::vms::{count, processes, refused, vm};
 use pair::{Pair, until};
@@ -23,23 +21,26 @@ mod pair; // the two clusters
 #[test]
 fn a_vm_moves_between_two_clusters_and_survives_a_split() -> Result<()> {
     let pair = pair::unpaired(1)?;
-    for step in [
-        only_the_invited_cluster_joins,
-        only_changes_are_sent,
-        a_parent_that_ceph_has_left_is_removed,
-        a_changed_replica_is_mended,
-        a_move_loses_nothing,
-        a_split_ends_with_one_running_copy,
-        the_way_back_needs_no_full_copy,
-        nothing_remains,
-        a_write_into_a_full_pool_fails,
-        a_snapshot_in_a_full_pool_fails,
+    let mut all = Scenarios::start();
+    // Each scenario continues with the replicas of the one before.
+    for (name, step) in [
+        (
+            "only the invited cluster joins",
+            only_the_invited_cluster_joins as fn(&Pair) -> Result<()>,
+        ),
+        ("only changes are sent", only_changes_are_sent),
+        ("a parent that Ceph has left is removed", a_parent_that_ceph_has_left_is_removed),
+        ("a changed replica is repaired", a_changed_replica_is_mended),
+        ("a move loses nothing", a_move_loses_nothing),
+        ("a split ends with one running copy", a_split_ends_with_one_running_copy),
+        ("the way back needs no full copy", the_way_back_needs_no_full_copy),
+        ("nothing remains", nothing_remains),
+        ("a write into a full pool fails", a_write_into_a_full_pool_fails),
+        ("a snapshot in a full pool fails", a_snapshot_in_a_full_pool_fails),
     ] {
-        let since = Instant::now();
-        step(&pair).inspect_err(|_| pair.iter().for_each(Site::report))?;
-        say("a step with replicas", since);
+        all.require(name, step(&pair).inspect_err(|_| pair.iter().for_each(Site::report)))?;
     }
-    Ok(())
+    all.finish()
 }
 
 fn only_the_invited_cluster_joins([attic, cellar]: &Pair) -> Result<()> {

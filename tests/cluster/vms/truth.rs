@@ -1,7 +1,6 @@
 //! Tests that the status shows each difference between the records and the cluster, and ends with it.
 
 use std::fs;
-use std::time::Instant;
 
 use anyhow::{Result, ensure};
 use tempfile::NamedTempFile;
@@ -11,10 +10,10 @@ use trilith_tests::artifact;
 use trilith_tests::command::{output, run};
 use trilith_tests::lab::{Lab, Spec};
 use trilith_tests::quorums::{PATIENCE, start, within};
+use trilith_tests::scenarios::Scenarios;
 
 use super::{LIKE, process, refused, trilith, vm};
 use crate::monitoring::alerts;
-use crate::say;
 
 const DISK: &str = "/dev/disk/by-label/backups";
 
@@ -35,18 +34,14 @@ fn all_is_well_only_while_the_cluster_matches_its_records() -> Result<()> {
     })?;
     trilith(lab, &format!("vm create one {LIKE} --on n4"))?;
     trilith(lab, "backup create one")?;
-    for (name, step) in [
-        ("a new cluster", a_new_cluster_is_well as fn(&Lab) -> Result<()>),
-        ("networks that fail", a_node_that_cannot_set_up_networks_is_an_alert),
-        ("an emptied target", an_emptied_target_fails_its_verification),
-        ("a stopped QEMU", a_stopped_qemu_is_a_problem),
-        ("a dead node", the_vm_of_a_dead_node_is_not_running),
-    ] {
-        let since = Instant::now();
-        step(lab)?;
-        say(name, since);
-    }
-    Ok(())
+    let mut all = Scenarios::start();
+    // A failure of a required scenario can leave a problem, and the next one expects none.
+    all.require("a new cluster", a_new_cluster_is_well(lab))?;
+    all.require("networks that fail", a_node_that_cannot_set_up_networks_is_an_alert(lab))?;
+    all.require("an emptied target", an_emptied_target_fails_its_verification(lab))?;
+    all.require("a stopped QEMU", a_stopped_qemu_is_a_problem(lab))?;
+    all.check("a dead node", the_vm_of_a_dead_node_is_not_running(lab));
+    all.finish()
 }
 
 /// The result of `trilith status`, without the pressure that other tests cause on the host.
