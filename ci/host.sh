@@ -21,6 +21,9 @@ step() {
     say "$title: done in $((SECONDS - start)) s"
 }
 
+# The exit status of a command that lacks packages and root.
+only_root_can_install=77
+
 # need_packages NAME…: installs missing Debian packages. Contacts the archive only if there are any.
 need_packages() {
     local missing=() name
@@ -28,11 +31,11 @@ need_packages() {
         dpkg-query -W -f '${Status}\n' "$name" 2>/dev/null | grep -qx 'install ok installed' || missing+=("$name")
     done
     ((${#missing[@]})) || return 0
-    [[ $EUID -eq 0 ]] || { say "missing packages, and only root can install them: ${missing[*]}"; return 1; }
+    [[ $EUID -eq 0 ]] || { say "missing packages, and only root can install them: ${missing[*]}"; return $only_root_can_install; }
     say "installing: ${missing[*]}"
     # Ignore other package sources that do not answer: the installation below fails if a package is missing.
     apt-get update -qq || say "apt-get update: not every source answered"
-    apt-get install -y -qq --no-install-recommends "${missing[@]}" >/dev/null
+    apt-get install -y -qq -o DPkg::Lock::Timeout=600 --no-install-recommends "${missing[@]}" >/dev/null
 }
 
 # need_space GB: fails unless this much disk space is free for target/.
@@ -66,6 +69,7 @@ need_cargo_tool() {
 
 # need_web_tools: installs the tools that check and test the web page, unless they are up to date.
 need_web_tools() {
+    command -v npm >/dev/null || need_packages npm
     [[ agent/web/node_modules/.package-lock.json -nt agent/web/package-lock.json ]] ||
         (cd agent/web && npm ci --ignore-scripts --loglevel=error)
 }
@@ -80,12 +84,19 @@ need_browser() {
 # cargo choose the same features of all crates as for tests. Without it, cargo compiles most crates twice.
 programs() { cargo build --workspace --examples --locked --quiet "${@:---bins}"; }
 
+# separately COMMAND…: runs a command that compiles in its own way, without the compiler settings of ci/test.
+separately() { env -u RUSTC_WORKSPACE_WRAPPER -u CARGO_INCREMENTAL -u CARGO_PROFILE_DEV_DEBUG "$@"; }
+
+# nextest COMMAND ARGUMENT…: runs cargo nextest, always on the whole workspace. For a single package, cargo would choose other
+# features and compile everything again.
+nextest() { cargo nextest "$1" --workspace --locked "${@:2}"; }
+
 # run_tests ARGUMENT…: runs cargo nextest and repeats its summary in the format of `cargo test`, so that CI logs have
 # the same line for every kind of test.
 run_tests() {
     # The errors of tests are clear without a backtrace, which would hide them.
     export RUST_LIB_BACKTRACE=0
-    cargo nextest run --color never --no-fail-fast "$@" 2>&1 | repeat_summary
+    nextest run --color never --no-fail-fast "$@" 2>&1 | repeat_summary
 }
 
 # repeat_summary: prints the output of nextest line by line, and repeats its summary in the format of `cargo test`.
@@ -107,16 +118,18 @@ repeat_summary() {
 # count WORD: prints the number before this word in $counts.
 count() { [[ ", $counts" =~ ,\ ([0-9]+)\ $1 ]] && echo "${BASH_REMATCH[1]}" || echo 0; }
 
-# The folder and the options of the image for tests. With TRILITH_QUICK=yes it has the programs in target/debug, so that
+# The folder and the options of the image for tests. Without TRILITH_OPTIMISED=yes it has the programs in target/debug, so that
 # nothing is compiled twice. A folder of its own keeps those out of media and releases, which read target/image.
 images=$PWD/target/image image_options=()
-[[ ${TRILITH_QUICK:-} != yes ]] || images=$PWD/target/quick-image image_options=(--programs target/debug)
+[[ ${TRILITH_OPTIMISED:-} == yes ]] || images=$PWD/target/quick-image image_options=(--programs target/debug)
 
 # newest_image: prints the path of the newest image for tests.
-newest_image() { find "$images" -maxdepth 1 -name '*.raw' -printf '%T@ %p\n' | sort -n | tail -n 1 | cut -d' ' -f2-; }
+newest_image() {
+    [[ ! -d $images ]] || find "$images" -maxdepth 1 -name '*.raw' -printf '%T@ %p\n' | sort -n | tail -n 1 | cut -d' ' -f2-
+}
 
 # build_with TRILITH ARGUMENT…: builds an image for tests. Programs without optimisation exceed the size limits (status 4).
-build_with() { "$1" build "${@:2}" "${image_options[@]}" || [[ $? == 4 && ${TRILITH_QUICK:-} == yes ]]; }
+build_with() { separately "$1" build "${@:2}" "${image_options[@]}" || [[ $? == 4 && ${TRILITH_OPTIMISED:-} != yes ]]; }
 
 # build_image: builds the image for tests, unless it is up to date.
 build_image() {
@@ -163,5 +176,5 @@ build_packages=(build-essential ca-certificates git librados-dev librbd-dev libv
 command -v npm >/dev/null || build_packages+=(npm)
 # shellcheck disable=SC2034
 # Packages for VMs and network namespaces in tests: the tools tree, and programs that run outside of it.
-lab_packages=(mmdebstrap bubblewrap curl dnsmasq-base fdisk iproute2 iputils-ping ipxe libfaketime nftables openssh-client
+lab_packages=(mmdebstrap bubblewrap curl dnsmasq-base fdisk iproute2 iputils-ping ipxe jq libfaketime nftables openssh-client
     openssl python3-aiosmtpd qemu-utils snmptrapd)
