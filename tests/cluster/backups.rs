@@ -11,9 +11,9 @@ use trilith_tests::scenarios::Scenarios;
 use crate::vms::{count, refused, vm};
 pub(crate) use setup::Setup;
 
-mod faults; // random faults during backups (ci/backups)
+mod faults; // random faults during backups
 mod setup; // the cluster and its targets
-mod site; // S3, schedules, single files and a lost site (ci/backups)
+mod site; // S3, schedules, single files and a lost site
 
 /// The scenarios of [`crate::promises`]. They need a cluster without VMs, and each uses the backups of those before.
 pub(crate) fn a_vm_returns_bit_by_bit(all: &mut Scenarios, it: &Setup) {

@@ -1,4 +1,4 @@
-//! Random faults, one or two at a time, on a cluster whose VMs and clients write. `ci/campaign` runs this.
+//! Random faults, one or two at a time, on a cluster whose VMs and clients write. `ci/test campaign` runs this.
 //!
 //! | what must hold | checked by |
 //! |---|---|
@@ -31,13 +31,13 @@ use guests::Guests;
 use power::Power;
 use rest::Places;
 
-mod alerts; // the alert of each fault (ci/alerts)
+mod alerts; // the alert of each fault
 mod faults; // chooses, begins and ends faults
 mod guests; // the VMs that write
 mod power; // the BMC of a node
 mod records; // checks the records during the faults
 mod rest; // checks the cluster after each round
-mod theft; // the replacement of a stolen server (ci/theft)
+mod theft; // the replacement of a stolen server
 
 /// The longest campaign in minutes. The disk of the client that writes to Ceph is full soon after.
 const LONGEST: u32 = 180;
@@ -52,7 +52,8 @@ impl Drop for Finish<'_> {
 }
 
 fn setting(name: &str) -> Result<u32> {
-    let text = env::var(name).with_context(|| format!("{name} is not set: run ci/campaign"))?;
+    let text =
+        env::var(name).with_context(|| format!("{name} is not set: run this test with ci/test"))?;
     text.parse().with_context(|| format!("{name} is no whole number"))
 }
 
@@ -125,7 +126,8 @@ fn rounds(
         println!("[{:4} s] round {number}: {round}", begin.elapsed().as_secs());
         let applied = run(lab, (guests, power), &round, &mut places);
         let applied = applied.and_then(|count| clients_write(lab, writers).map(|()| count));
-        faults += applied.with_context(|| format!("ci/campaign --seed {seed} --round {number}"))?;
+        let again = || format!("TRILITH_SEED={seed} TRILITH_ROUND={number} ci/test campaign");
+        faults += applied.with_context(again)?;
     }
     Ok(faults)
 }

@@ -15,7 +15,7 @@ use trilith_tests::quorums::{PATIENCE, ceph, coordinators, subject};
 
 use crate::say;
 
-mod layouts; // each layout loses its disk (ci/cluster --full disks::)
+mod layouts; // each layout loses its disk
 
 /// The name of the disk below /dev/disk/by-id, which the cluster file uses.
 const NAME: &str = "lab-osd0";

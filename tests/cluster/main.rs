@@ -1,4 +1,4 @@
-//! Tests whole clusters in containers. Needs root, the tools tree and an image; `ci/cluster` builds them and runs the
+//! Tests whole clusters in containers. Needs root, the tools tree and an image; `ci/test` builds them and runs the
 //! tests.
 
 #![expect(clippy::print_stdout, reason = "figures are shown in the output of the tests")]
@@ -13,7 +13,7 @@ use trilith_tests::scenarios::Scenarios;
 mod apply; // changed cluster files on running nodes
 mod authority; // replaces secrets and the certificate authority
 mod backups; // backups and restores
-mod campaign; // random faults (ci/campaign)
+mod campaign; // random faults
 mod clock; // a node with a wrong clock
 mod closed; // ports and secrets reachable from outside
 mod coordinators; // changes of the list of coordinators
@@ -42,7 +42,7 @@ fn say(what: &str, since: Instant) {
 }
 
 /// Reports the result of a scenario with faults. After a failure, this removes all cuts and starts the nodes that are
-/// off. It fails if the cluster does not form then, because each later scenario would wait in vain.
+/// off. It fails if the cluster does not form then, because each later scenario would only time out.
 fn check_and_repair(all: &mut Scenarios, lab: &Lab, name: &str, result: Result<()>) -> Result<()> {
     let has_passed = result.is_ok();
     all.check(name, result);

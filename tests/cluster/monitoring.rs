@@ -16,7 +16,7 @@ use trilith_tests::scenarios::Scenarios;
 use crate::say;
 use crate::vms::refused;
 
-mod forecasts; // signatures that expire (ci/alerts)
+mod forecasts; // signatures that expire
 pub(crate) mod past; // metrics, graphs, history and logs
 
 #[test]

@@ -13,9 +13,9 @@ use crate::site::Site;
 use crate::vms::{count, processes, refused, vm};
 use pair::{Pair, until};
 
-mod faults; // random faults in both clusters (ci/replicas)
-mod figures; // speed, bytes and times (ci/replicas)
-mod hardware; // firmware, TPM and networks (ci/replicas)
+mod faults; // random faults in both clusters
+mod figures; // speed, bytes and times
+mod hardware; // firmware, TPM and networks
 mod pair; // the two clusters
 
 #[test]

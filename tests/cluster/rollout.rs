@@ -3,11 +3,11 @@
 
 mod aborts; // a rollout that the operator aborts
 mod drain; // VMs leave a node before it restarts
-mod majors; // Debian 14, and new major versions of Postgres and Ceph (ci/majors)
+mod majors; // Debian 14, and new major versions of Postgres and Ceph
 mod outage; // power cuts of the whole site
-mod quiet; // no alert during normal work (ci/alerts)
+mod quiet; // no alert during normal work
 mod rehearsal; // a rehearsed upgrade
-pub(crate) mod released; // from an earlier release, with running VMs (ci/released)
+pub(crate) mod released; // from an earlier release, with running VMs
 mod rolling; // rollouts over a whole cluster
 mod trials; // releases that fail their health check
 

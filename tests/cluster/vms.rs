@@ -18,37 +18,37 @@ use trilith_tests::scenarios::Scenarios;
 use crate::say;
 
 mod api; // tasks, events, repeated and concurrent requests
-mod boots; // boots without ZooKeeper, and two restarts at once (ci/guests)
-mod busy; // moves of a VM that writes its memory all the time (ci/guests)
-mod chaos; // random commands while daemons are killed (ci/guests)
+mod boots; // boots without ZooKeeper, and two restarts at once
+mod busy; // moves of a VM that writes its memory all the time
+mod chaos; // random commands while daemons are killed
 mod copies; // clones, templates and the trash
 mod cpus; // nodes with different CPUs
-mod debian; // a VM with a real OS (ci/guests)
-mod failures; // nodes without storage, without VMs, or with the leader of Postgres (ci/guests)
+mod debian; // a VM with a real OS
+mod failures; // nodes without storage, without VMs, or with the leader of Postgres
 mod files; // exported disks, and an OVA
 pub(crate) mod ha; // floating addresses, fencing and recovery
-mod hardware; // many disks, and the time for a shutdown (ci/guests)
+mod hardware; // many disks, and the time for a shutdown
 mod live; // changes of running VMs
 pub(crate) mod matrix; // each certificate, token and account against each service
 pub(crate) mod moves; // VMs that move while they run, and a drained node
-mod networks; // networks from the command line to a real OS (ci/guests)
-mod orderly; // nodes that shut down with VMs (ci/guests)
-mod patience; // short faults of the network, and power cuts, with default settings (ci/guests)
+mod networks; // networks from the command line to a real OS
+mod orderly; // nodes that shut down with VMs
+mod patience; // short faults of the network, and power cuts, with default settings
 mod placement; // reserved memory, and a node without VMs
 mod pools; // erasure coding, and a full pool
-pub(crate) mod power; // the order of starts, and BMCs (ci/guests)
-mod pvc; // PVC's API, mirrors and backups (ci/pvc)
+pub(crate) mod power; // the order of starts, and BMCs
+mod pvc; // PVC's API, mirrors and backups
 mod relay; // moves by a coordinator
 mod rights; // roles, tokens, revoked operators
-mod schema; // random requests from the OpenAPI document (ci/guests)
-mod selftest; // `trilith cluster test` (ci/guests)
+mod schema; // random requests from the OpenAPI document
+mod selftest; // `trilith cluster test`
 mod snapshots; // snapshots and changes of a VM
-mod stuck; // a disk that does not answer, and clients in a loop (ci/guests)
-mod survive; // a minority of the coordinators continues alone (ci/guests)
-mod switches; // Redfish and PDUs (ci/guests)
+mod stuck; // a disk that does not answer, and clients in a loop
+mod survive; // a minority of the coordinators continues alone
+mod switches; // Redfish and PDUs
 pub(crate) mod tpm; // the state of a TPM in Ceph
-mod truth; // the status while the cluster differs from its records (ci/guests)
-mod twice; // moves during which nodes fail, and removed nodes (ci/guests)
+mod truth; // the status while the cluster differs from its records
+mod twice; // moves during which nodes fail, and removed nodes
 mod volumes; // volumes that are no part of a VM
 
 /// The programs that manage VMs on a node. None of them is QEMU.

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use trilith_tests::artifact;
 use trilith_tests::lab::Lab;
 
-mod day; // all pages, with a rollout and a lost node (ci/web)
+mod day; // all pages, with a rollout and a lost node
 
 /// The command that runs one file of steps against a lab.
 fn steps(lab: &Lab, name: &str) -> Result<Command> {

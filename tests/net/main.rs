@@ -1,4 +1,4 @@
-//! Tests whole programs in network namespaces, on the real kernel. Needs root; `ci/net` runs it.
+//! Tests whole programs in network namespaces, on the real kernel. Needs root; `ci/test net` runs it.
 
 mod agent; // trilithd: bundle, reload, repair, restart
 mod discover; // new servers, and their first node bundle

@@ -32,7 +32,7 @@ impl Server {
     fn start(script: &str, folder: &Path) -> Result<Self> {
         let (tree, mut command) =
             (artifact::target().join("guests/servers"), Command::new("bwrap"));
-        ensure!(tree.exists(), "{} is missing: ci/backups builds it", tree.display());
+        ensure!(tree.exists(), "{} is missing: ci/test backups builds it", tree.display());
         // Ganesha writes through the first mount of a file system, so the root cannot be read-only.
         command.arg("--bind").arg(tree).args(["/", "--bind"]).arg(folder).arg("/mnt");
         command.args("--unshare-pid --as-pid-1 --proc /proc --dev /dev --tmpfs /tmp --tmpfs /run --tmpfs /var --chdir /mnt".split(' '));

@@ -1,4 +1,4 @@
-//! Tests the image for arm64 on emulated servers. `ci/arm64` builds it, and selects it and its tools tree.
+//! Tests the image for arm64 on emulated servers. `ci/test arm64` builds it, and selects it and its tools tree.
 
 use std::time::Duration;
 

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use trilith_tests::command::{run, tail};
 use trilith_tests::node::Node;
 
-/// Runs the agent's tests of bonds and VLANs, which `ci/net` leaves out.
+/// Runs the agent's tests of bonds and VLANs, which `ci/test net` leaves out.
 pub(crate) fn the_adapters_tests_pass_here(node: &Node<'_>) -> Result<()> {
     // `max_bonds=0` stops the module from creating a bond in each namespace.
     node.ssh("modprobe bonding max_bonds=0 && modprobe -a 8021q bridge veth dummy")?;
@@ -27,7 +27,7 @@ pub(crate) fn an_esp_is_written_on_fat(node: &Node<'_>) -> Result<()> {
 fn pass(node: &Node<'_>, variable: &str, settings: &str, arguments: &str) -> Result<()> {
     let binary = env::var_os(variable).map(PathBuf::from);
     let binary =
-        binary.with_context(|| format!("{variable} names no test binary: ci/vm sets it"))?;
+        binary.with_context(|| format!("{variable} names no test binary: ci/test sets it"))?;
     let file = File::open(&binary).with_context(|| format!("cannot open {}", binary.display()))?;
     run(node.ssh_command()?.stdin(file).arg("cat >/run/tests && chmod +x /run/tests"))?;
     let said = node.ssh(&format!("{settings} /run/tests {arguments}; rm /run/tests"))?;

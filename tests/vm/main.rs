@@ -1,9 +1,9 @@
-//! Tests the image in VMs. Needs root, the tools tree and an image; `ci/vm` builds them and runs the tests.
+//! Tests the image in VMs. Needs root, the tools tree and an image; `ci/test` builds them and runs the tests.
 //!
 //! Most of the time is spent on booting, so each test boots once and checks everything that can be checked in this
 //! boot.
 
-mod arm64; // the image for arm64 (ci/arm64)
+mod arm64; // the image for arm64
 mod bonds; // bonds and VLANs, NICs unplugged and plugged in
 mod bundles; // bundles of other nodes, or changed ones, on a medium
 mod checkers; // checks every generated file with the service that reads it
@@ -23,14 +23,14 @@ mod kept; // /var on a disk of its own, on loop devices
 mod kernel; // unit tests on the image's kernel
 mod life; // one server is installed, is upgraded, and falls back
 mod loops; // an installation on loop devices, step by step
-mod majors; // from Debian 13 to 14 and back (ci/majors)
+mod majors; // from Debian 13 to 14 and back
 mod medium; // `trilith usb` on a real disk
 mod mini_pc; // no serial port, a failing NVMe disk, the sizes of the kernel's tables
 mod mirror; // a mirrored system disk
 mod nested; // VMs on a node with its own kernel: AppArmor, limits of CPU time, PCI devices
 mod netboot; // nodes that boot from the network
 mod networks; // the networks of VMs, on the image's kernel
-mod nfs; // backups on an NFS share (ci/backups)
+mod nfs; // backups on an NFS share
 mod reinstall; // installation of another release on an installed node
 mod releases; // signing keys and releases, with the real tools
 mod samples; // the other sample files

@@ -21,7 +21,7 @@ use crate::install::{SIZE, TARGET, wait_installed};
 fn an_encrypted_server_gets_debian_14_and_returns() -> Result<()> {
     let (network, cluster) = (Network::isolate()?, hypervisor()?);
     encrypt(&cluster)?;
-    let next = std::env::var_os("TRILITH_DEBIAN14").context("`ci/majors` runs this test")?;
+    let next = std::env::var_os("TRILITH_DEBIAN14").context("`ci/test majors` runs this test")?;
     let (image, next) = (artifact::image()?, PathBuf::from(next));
     let (operator, old, new) = (Operator::new()?, version(&image)?, version(&next)?);
     operator.enroll()?;

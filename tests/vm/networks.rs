@@ -40,7 +40,7 @@ fn figures_are_measured() -> Result<()> {
     let files = folder.path().join("files");
     fs::write(files.join("init"), INIT)?;
     let kernel = artifact::target().join("guests/linux.uml");
-    ensure!(kernel.exists(), "{} is missing: ci/networks builds it", kernel.display());
+    ensure!(kernel.exists(), "{} is missing: ci/test networks-figures builds it", kernel.display());
     // Each system call is a switch between two processes, which takes much longer between two processors.
     let mut one = CpuSet::new();
     one.set(sched_getcpu()?)?;
@@ -123,7 +123,7 @@ fn archive() -> Result<TempDir> {
         fs::write(files.join(format!("node-{id}.yaml")), cluster.bundle(id)?)?;
     }
     let tests = env::var_os("TRILITH_NETWORK_TESTS")
-        .context("TRILITH_NETWORK_TESTS names no test binary: ci/networks sets it")?;
+        .context("TRILITH_NETWORK_TESTS names no test binary: ci/test sets it")?;
     run(Command::new("strip").arg(tests).arg("-o").arg(files.join("tests")))?;
     for program in ["trilith-network", "trilith-responder"] {
         let built = match env::var_os("TRILITH_NETWORK_PROGRAMS") {

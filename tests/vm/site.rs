@@ -1,4 +1,4 @@
-//! Tests an image with an operator's own additions (tests/site), and the operator's powers on a node. `ci/vm --full`
+//! Tests an image with an operator's own additions (tests/site), and the operator's powers on a node. `ci/test vm-trial`
 //! builds the image and runs this test.
 
 use std::env;
@@ -15,7 +15,7 @@ use trilith_tests::node::Node;
 pub(crate) fn image() -> Result<PathBuf> {
     env::var_os("TRILITH_SITE_IMAGE")
         .map(PathBuf::from)
-        .context("TRILITH_SITE_IMAGE does not name the image: run `ci/vm --full`")
+        .context("TRILITH_SITE_IMAGE does not name the image: run this test with `ci/test`")
 }
 
 #[test]

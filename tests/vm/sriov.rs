@@ -135,7 +135,7 @@ fn prepare(node: &Node<'_>, records: &str) -> Result<()> {
     node.wait_booted()?;
     node.ssh("dmesg --console-level 1; systemctl stop 'trilith-console@*'")?;
     let kernel = File::open(artifact::target().join("guests/failover.tar"))
-        .context("ci/networks builds the VM's kernel")?;
+        .context("ci/test networks-sriov builds the VM's kernel")?;
     run(node.ssh_command()?.stdin(kernel).arg(format!("mkdir -p {FILES}; tar -x -C {FILES}")))?;
     has_none(node)?;
     node.console().until("libvirt answers", SLOW, || node.ssh("virsh domcapabilities"))?;

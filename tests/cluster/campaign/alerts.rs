@@ -1,4 +1,4 @@
-//! Applies each fault of the campaign once, and prints its alerts as a table. `ci/alerts` runs this.
+//! Applies each fault of the campaign once, and prints its alerts as a table. `ci/test alerts-faults` runs this.
 
 use std::fs;
 use std::sync::atomic::AtomicBool;

@@ -25,7 +25,7 @@ const POSTGRES: [&str; 2] = ["--major", "postgresql"];
 
 #[test]
 fn each_major_version_is_crossed_with_a_power_cut() -> Result<()> {
-    let image = std::env::var_os("TRILITH_DEBIAN14").context("`ci/majors` runs this test")?;
+    let image = std::env::var_os("TRILITH_DEBIAN14").context("`ci/test majors` runs this test")?;
     let next =
         Release { version: version(SECOND)?, root: PathBuf::from(image).with_extension("root") };
     let old = Release { version: version(FIRST)?, root: trilith_tests::artifact::root()? };

@@ -1,5 +1,5 @@
-//! Normal work, restarts and rollouts cause no alert. Meanwhile the size of the history of metrics is measured. `ci/alerts` runs
-//! this for `TRILITH_MINUTES`; it always completes a round.
+//! Normal work, restarts and rollouts cause no alert. Meanwhile the size of the history of metrics is measured.
+//! `ci/test alerts-quiet` runs this for `TRILITH_MINUTES`; it always completes a round.
 
 use std::env;
 use std::time::{Duration, Instant};

@@ -25,7 +25,8 @@ const LASTING: Duration = Duration::from_secs(75);
 
 #[test]
 fn vms_of_an_earlier_release_run_on_through_a_rollout() -> Result<()> {
-    let image = std::env::var_os("TRILITH_OLD_IMAGE").context("`ci/released` runs this test")?;
+    let image =
+        std::env::var_os("TRILITH_OLD_IMAGE").context("`ci/test released` runs this test")?;
     let releases = vec![
         Release { version: version(FIRST)?, root: PathBuf::from(image).with_extension("root") },
         Release { version: version(SECOND)?, root: artifact::root()? },
@@ -52,7 +53,8 @@ fn vms_of_an_earlier_release_run_on_through_a_rollout() -> Result<()> {
 /// Such a release has mkosi's own selection of drivers, which loses soft dependencies.
 #[test]
 fn the_check_of_the_uki_refuses_a_release_without_a_list_of_drivers() -> Result<()> {
-    let image = std::env::var_os("TRILITH_OLD_IMAGE").context("`ci/released` runs this test")?;
+    let image =
+        std::env::var_os("TRILITH_OLD_IMAGE").context("`ci/test released` runs this test")?;
     let image = PathBuf::from(image).canonicalize()?;
     let target = image.ancestors().nth(2).context("the image is not in target/image")?;
     if target.with_file_name("overlays").join("drivers").exists() {

@@ -1,5 +1,5 @@
-//! A management controller with Redfish: `sushy-emulator` of sushy-tools, which `ci/guests` installs. It has only TLS 1.2, and
-//! takes up to 11 s for each command.
+//! A management controller with Redfish: `sushy-emulator` of sushy-tools, which `ci/test guests-power` installs. It has
+//! only TLS 1.2, and takes up to 11 s for each command.
 
 use anyhow::Result;
 

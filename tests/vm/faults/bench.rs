@@ -23,10 +23,10 @@ use trilith_tests::upgrade::Request;
 use super::cases::LIMIT;
 use crate::install::{SIZE, TARGET, cluster, the_firmware_starts_it_four_times};
 
-/// The new image, which `ci/vm` builds from the same sources as the other image.
+/// The new image, which `ci/test` builds from the same sources as the other image.
 pub(crate) fn next_image() -> Result<PathBuf> {
     std::env::var_os("TRILITH_NEXT_IMAGE").map(PathBuf::from).context(
-        "TRILITH_NEXT_IMAGE does not name the image of another version: run `ci/vm` or `ci/faults`",
+        "TRILITH_NEXT_IMAGE does not name the image of another version: run this test with `ci/test`",
     )
 }
 

@@ -253,7 +253,7 @@ fn nic(node: &Node, link: &IfName, number: usize, switch: &str) -> Result<NicPla
         Some(LinkKind::Nic(NicChoice::Mac(mac))) => nic.mac = mac.to_string(),
         _ => bail!(
             "node {}: link {link} is no NIC chosen by name or MAC, and the lab's host has nothing else; \
-             virtual machines have all kinds: ci/demo, ci/vm",
+             virtual machines have all kinds: ci/demo --vm, ci/test vm",
             node.name
         ),
     }

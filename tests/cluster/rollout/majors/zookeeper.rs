@@ -15,7 +15,8 @@ const CIPHERS: &str = "[Service]\nEnvironment=\"JAVA_TOOL_OPTIONS=-Dzookeeper.ss
 
 /// Puts the older version into the root of the first release.
 pub(super) fn use_older(lab: &Lab) -> Result<()> {
-    let root = std::env::var_os("TRILITH_OLD_ZOOKEEPER").context("`ci/majors` runs this test")?;
+    let root =
+        std::env::var_os("TRILITH_OLD_ZOOKEEPER").context("`ci/test majors` runs this test")?;
     for jar in ["usr/share/java/zookeeper.jar", "usr/share/java/zookeeper-jute.jar"] {
         lab.change(&version(FIRST)?, jar, fs::read(Path::new(&root).join(jar))?)?;
     }

@@ -1,4 +1,4 @@
-//! `ci/vm` runs these tests on a FAT file system as well, in `TMPDIR`.
+//! `ci/test vm-homelab` runs these tests on a FAT file system as well, in `TMPDIR`.
 
 use tempfile::TempDir;
 

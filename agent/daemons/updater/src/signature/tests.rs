@@ -1,4 +1,4 @@
-//! Checks of programs that are built here. `ci/vm` tests signatures that sbsign has made.
+//! Checks of programs that are built here. `ci/test vm` tests signatures that sbsign has made.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
 //! Fuzz test: no text, however broken, makes the check panic or hang. It runs for a short time with the other tests.
-//! `ci/fuzz` runs it longer with `TRILITH_FUZZ_SECONDS`, and from another seed with `TRILITH_FUZZ_SEED`.
+//! `ci/test fuzz` runs it longer with `TRILITH_FUZZ_SECONDS`, and from another seed with `TRILITH_FUZZ_SEED`.
 
 use std::fs;
 use std::path::Path;

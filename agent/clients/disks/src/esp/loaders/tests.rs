@@ -1,5 +1,5 @@
-//! The boot loaders that the firmware finds, whenever the power fails. `ci/vm` runs these tests on a FAT file system as
-//! well, in `TMPDIR`.
+//! The boot loaders that the firmware finds, whenever the power fails. `ci/test vm-homelab` runs these tests on a FAT
+//! file system as well, in `TMPDIR`.
 
 use tempfile::TempDir;
 

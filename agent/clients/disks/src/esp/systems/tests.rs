@@ -1,5 +1,5 @@
-//! The UKIs that the boot loader would start, whenever the power fails. `ci/vm` runs these tests on a FAT file system
-//! as well, in `TMPDIR`.
+//! The UKIs that the boot loader would start, whenever the power fails. `ci/test vm-homelab` runs these tests on a FAT
+//! file system as well, in `TMPDIR`.
 
 use std::collections::BTreeMap;
 
