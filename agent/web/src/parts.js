@@ -106,10 +106,16 @@ export const historyTable = ({ entries }) =>
     "No entries.",
   );
 
-/** The last ten entries of the history. @param {string} [object] */
+/** Leaves out the requests that have started a task, which has its own entry. @param {Got<"/v1/history">} history */
+function changesTable({ entries }) {
+  const changes = entries.filter((it) => it.kind !== "audit" || !it.outcome.startsWith("202 Accepted: "));
+  return historyTable({ entries: changes.slice(0, 10) });
+}
+
+/** The last ten changes in the history. @param {string} [object] */
 export const lastChanges = (object) =>
   card(
     "Last changes",
-    shown(watch("/v1/history", { object, limit: 10 }), historyTable),
+    shown(watch("/v1/history", { object, limit: 20 }), changesTable),
     html`<a href="#/history${object ? `?object=${object}` : ""}">Whole history</a>`,
   );
