@@ -16,6 +16,7 @@ mod time_server; // answers NTP at the gateways
 mod units; // unit processes, and what the agent logs about them
 mod wiring; // cables, and network partitions
 
+use std::ffi::OsStr;
 use std::fs::{self, File, Permissions};
 use std::io::{BufRead, BufReader, ErrorKind};
 use std::os::unix::fs::PermissionsExt as _;
@@ -179,6 +180,15 @@ impl Lab {
     pub fn outside(&self, program: &str) -> Command {
         let mut command = self.keeper.enter(&["--net"]);
         command.arg(program);
+        command
+    }
+
+    /// Like [`Lab::outside`], for a server that runs until the lab ends. It is in a session of its own, so that Ctrl-C
+    /// does not end it.
+    pub fn resident(&self, program: impl AsRef<OsStr>) -> Command {
+        let enter = self.keeper.enter(&["--net", "--pid"]);
+        let mut command = Command::new("setsid");
+        command.arg(enter.get_program()).args(enter.get_args()).arg(program).stdin(Stdio::null());
         command
     }
 
