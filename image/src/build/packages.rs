@@ -94,10 +94,16 @@ pub(crate) fn make(
     let packages = Packages { debian, kernel, previous, root, skeleton, key, form };
     if packages.root.exists() && !wanted.refresh {
         progress.kept("package layer");
-        return Ok(packages);
+    } else {
+        install(place, progress, tools, wanted, &packages)?;
     }
-    install(place, progress, tools, wanted, &packages)?;
-    Ok(packages)
+    Ok(Packages { key: with_versions(&packages.key, &packages.root)?, ..packages })
+}
+
+/// Adds the versions of a layer's packages to its key. `--refresh` replaces a layer under the same name, and everything
+/// on top of it must then be built again.
+fn with_versions(key: &str, root: &Path) -> Result<String> {
+    Ok(Key::new("versions 1").text(key).tree(&root.join("var/lib/dpkg/status"))?.finish())
 }
 
 fn install(
@@ -229,6 +235,18 @@ fn pack(place: &Place, tools: &Tools, tree: &Path, provides: &str, what: &str) -
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_refreshed_layer_has_another_key_only_if_a_package_has_changed() {
+        let root = tempfile::tempdir().unwrap();
+        let key = |version: &str| {
+            let status = format!("Package: systemd\nVersion: {version}\n");
+            place::write(&root.path().join("var/lib/dpkg/status"), &status).unwrap();
+            with_versions("layer", root.path()).unwrap()
+        };
+        assert_eq!(key("257.8-1"), key("257.8-1"));
+        assert_ne!(key("257.8-1"), key("257.9-1"));
+    }
 
     #[test]
     fn an_omitted_package_needs_a_version_and_a_reason() {
