@@ -82,10 +82,10 @@ need_browser() {
 
 # programs [CARGO ARGUMENT…]: builds all programs, or the selected ones. There are no examples, but asking for them makes
 # cargo choose the same features of all crates as for tests. Without it, cargo compiles most crates twice.
-programs() { cargo build --workspace --examples --locked --quiet "${@:---bins}"; }
+programs() { CARGO_TERM_QUIET=${CARGO_TERM_QUIET:-true} cargo build --workspace --examples --locked "${@:---bins}"; }
 
 # separately COMMAND…: runs a command that compiles in its own way, without the compiler settings of ci/test.
-separately() { env -u RUSTC_WORKSPACE_WRAPPER -u CARGO_INCREMENTAL -u CARGO_PROFILE_DEV_DEBUG "$@"; }
+separately() { env -u RUSTC_WORKSPACE_WRAPPER -u CARGO_INCREMENTAL "$@"; }
 
 # nextest COMMAND ARGUMENT…: runs cargo nextest, always on the whole workspace. For a single package, cargo would choose other
 # features and compile everything again.

@@ -29,14 +29,13 @@ mod uki; // checks the kernel modules in the finished UKI
 mod web; // the web page and its libraries
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::thread;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, bail};
 use trilith_core::types::architecture::Architecture;
 use trilith_core::types::version::Version;
 
-use self::agent::Agent;
 use self::artifacts::Artifacts;
 use self::debian::Debian;
 use self::disk::Parts;
@@ -95,6 +94,18 @@ pub(crate) struct Options {
     /// Create tools tree and package layer again, with the newest packages of the archive
     #[arg(long)]
     refresh: bool,
+    /// Stop after this step [default: build the whole image]
+    #[arg(long, value_name = "STEP")]
+    until: Option<Step>,
+}
+
+/// A step after which a build can stop.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Step {
+    /// Debian's packages for the root are installed; this needs no programs of the nodes
+    Packages,
+    /// The root file system exists, which is enough for nodes in containers
+    Root,
 }
 
 /// Creates the tools tree without a build, for programs that use it.
@@ -112,62 +123,91 @@ pub(crate) fn run(options: Options) -> Result<Exit> {
     kernel.check(options.debian, options.point_release)?;
     let progress = Progress::start();
     let place = Place::find(options.architecture)?;
-    let Options { version, debian, mirror, output, site, programs, point_release, refresh, .. } =
+    let Options { version, debian, mirror, output, site, point_release, refresh, until, .. } =
         options;
     if place.is_cross() {
         cross::check(&place, debian)?;
     }
     let release = Release::of(&place.top, version)?;
     let site = site.as_deref().map(Site::open).transpose()?;
+    let site = site.as_ref();
     let folder = output.unwrap_or_else(|| place.target.join("image"));
     fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
     let artifacts = Artifacts { folder: folder.canonicalize()?, name: release.name() };
 
     progress.step(&format!("building {} from {}", release.name(), place.top.display()));
     space::check(&place, &artifacts)?;
+    if until == Some(Step::Root) && artifacts.has_disk() {
+        bail!("a root alone would replace that of the image in {}: use --output", folder.display());
+    }
     let mut tools = tools::make(&place, &progress, mirror.as_deref(), refresh)?;
     tools.bind(&artifacts.folder, true);
-    if let Some(site) = &site {
+    if let Some(site) = site {
         tools.bind(site.folder(), false);
     }
-    let programs = programs.or_else(|| place.programs());
-    let wanted = packages::Wanted { debian, kernel, site: site.as_ref(), point_release, refresh };
-    let (agent, packages) = contents(&place, &progress, &tools, programs.as_deref(), &wanted)?;
-    check::run(&place, &progress, &tools, &packages, &agent.tree)?;
-    let initrd = initrd::make(&place, &progress, &tools, &packages)?;
-    let site = site.as_ref();
-    let parts =
-        Parts { release: &release, packages: &packages, initrd: &initrd, agent: &agent, site };
-    let key = parts.key(&place)?;
-    if artifacts.are_made_with(&key) {
-        progress.kept("image");
-    } else {
-        artifacts.forget_key()?;
-        let made = disk::make(&place, &progress, &tools, &parts)?;
-        disk::publish(&made, &release, &artifacts.folder)?;
-        let inputs = (&release, &packages, &agent);
-        artifacts::complete(&place, &progress, &tools, inputs, &artifacts)?;
-        artifacts.note_key(&key)?;
+    let wanted = packages::Wanted { debian, kernel, site, point_release, refresh };
+    let from_debian = || from_debian(&place, &progress, &tools, &wanted, until.is_none());
+    if until == Some(Step::Packages) {
+        from_debian()?;
+        progress.step("done");
+        return Ok(Exit::Ok);
     }
-    let report = artifacts::report(&artifacts, &packages)?;
-    progress.step("done");
-    eprintln!("{}", report.text);
-    Ok(if report.within { Exit::Ok } else { Exit::OverBudget })
+    // Both run at the same time, because the work on Debian's packages uses one core at most.
+    let programs = options.programs.or_else(|| place.programs());
+    let (agent, base) = thread::scope(|scope| {
+        let base = scope.spawn(from_debian);
+        (agent::build(&place, &progress, &mut tools.clone(), programs.as_deref()), base.join())
+    });
+    let base = base.map_err(|_| anyhow!("a panic while the package layer was created"))?;
+    let (agent, (packages, drivers, initrd)) = (&agent?, &base?);
+    check::run(&place, &progress, &tools, packages, &agent.tree)?;
+    let initrd = initrd.as_deref();
+    let parts = Parts { release: &release, packages, drivers, initrd, agent, site };
+    assemble(&place, &progress, &tools, &parts, &artifacts)
 }
 
-/// Compiles the agent and creates the package layer. Both run at the same time, because the layer is half waiting for
-/// downloads and disks.
-fn contents(
+/// Creates everything that needs no programs of the nodes: the package layer, the archives of its kernel modules, and for
+/// an image that `boots`, the initrd.
+fn from_debian(
     place: &Place,
     progress: &Progress,
     tools: &Tools,
-    compiled: Option<&Path>,
     wanted: &packages::Wanted<'_>,
-) -> Result<(Agent, Packages)> {
-    let (agent, packages) = thread::scope(|scope| {
-        let packages = scope.spawn(|| packages::make(place, progress, tools, wanted));
-        (agent::build(place, progress, &mut tools.clone(), compiled), packages.join())
-    });
-    let packages = packages.map_err(|_| anyhow!("a panic while the package layer was created"))?;
-    Ok((agent?, packages?))
+    boots: bool,
+) -> Result<(Packages, PathBuf, Option<PathBuf>)> {
+    let packages = packages::make(place, progress, tools, wanted)?;
+    let drivers = initrd::drivers(place, tools, &packages, wanted.site)?;
+    let initrd = boots.then(|| initrd::make(place, progress, tools, &packages)).transpose()?;
+    Ok((packages, drivers, initrd))
+}
+
+/// Creates the image and the files beside it, unless they are up to date, and reports them.
+fn assemble(
+    place: &Place,
+    progress: &Progress,
+    tools: &Tools,
+    parts: &Parts<'_>,
+    artifacts: &Artifacts,
+) -> Result<Exit> {
+    let (key, boots) = (parts.key(place)?, parts.initrd.is_some());
+    if artifacts.are_made_with(&key, boots) {
+        progress.kept("image");
+    } else {
+        artifacts.forget_key()?;
+        let made = disk::make(place, progress, tools, parts)?;
+        disk::publish(&made, parts, &artifacts.folder)?;
+        if boots {
+            let inputs = (parts.release, parts.packages, parts.agent);
+            artifacts::complete(place, progress, tools, inputs, artifacts)?;
+        }
+        artifacts.note_key(&key)?;
+    }
+    progress.step("done");
+    if !boots {
+        eprintln!("{}", artifacts.path("root").display());
+        return Ok(Exit::Ok);
+    }
+    let report = artifacts::report(artifacts, parts.packages)?;
+    eprintln!("{}", report.text);
+    Ok(if report.within { Exit::Ok } else { Exit::OverBudget })
 }

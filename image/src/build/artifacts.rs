@@ -60,10 +60,11 @@ impl Artifacts {
         self.folder.join(format!("{}.{ending}", self.name))
     }
 
-    /// Whether a build with this key has completed, and all its files exist.
-    pub(crate) fn are_made_with(&self, key: &str) -> bool {
+    /// Whether a build with this key has completed, and all its files exist: only the root, unless the image `boots`.
+    pub(crate) fn are_made_with(&self, key: &str, boots: bool) -> bool {
+        let endings = if boots { ENDINGS } else { &["root"] };
         let noted = fs::read_to_string(self.note()).unwrap_or_default();
-        noted.trim() == key && ENDINGS.iter().all(|ending| self.path(ending).is_file())
+        noted.trim() == key && endings.iter().all(|ending| self.path(ending).is_file())
     }
 
     /// Records the key of the build. This is the last step of a build.
@@ -74,6 +75,11 @@ impl Artifacts {
     /// Removes the key before the files are replaced, so that an interrupted build does not count as complete.
     pub(crate) fn forget_key(&self) -> Result<()> {
         place::remove(&self.note())
+    }
+
+    /// Whether the folder has a disk image of this version.
+    pub(crate) fn has_disk(&self) -> bool {
+        self.path("raw").is_file()
     }
 
     fn note(&self) -> PathBuf {
@@ -114,9 +120,9 @@ pub(crate) fn complete(
     place::write(&artifacts.path("roothash"), &format!("{hash}\n"))?;
     progress.step("compressed download");
     let mut command = tools.command("zstd");
-    // Level 6 takes a fifth of the time of level 19, and the file is 8 % larger. Every zstd decompresses a window of
-    // 128 MiB without extra options.
-    command.args(["--quiet", "--force", "-T0", "-6", "--long=27", "-o"]);
+    // Higher levels take several times as long for a few percent. Every zstd decompresses a window of 128 MiB without
+    // extra options.
+    command.args(["--quiet", "--force", "-T0", "-3", "--long=27", "-o"]);
     command.arg(artifacts.path("raw.zst")).arg(artifacts.path("raw"));
     exec::run(&mut command, &place.log("compress"), &[])?;
     progress.step("checksums");

@@ -26,8 +26,10 @@ pub(crate) struct Parts<'a> {
     pub(crate) release: &'a Release,
     /// The package layer.
     pub(crate) packages: &'a Packages,
-    /// The initrd.
-    pub(crate) initrd: &'a Path,
+    /// The folder with the kernel modules of the initrd.
+    pub(crate) drivers: &'a Path,
+    /// The initrd. Without it, the result is a root file system alone.
+    pub(crate) initrd: Option<&'a Path>,
     /// The agent's programs.
     pub(crate) agent: &'a Agent,
     /// The operator's own files and settings.
@@ -37,11 +39,13 @@ pub(crate) struct Parts<'a> {
 impl Parts<'_> {
     /// The key of the image: a digest of all its inputs.
     pub(crate) fn key(&self, place: &Place) -> Result<String> {
-        let Self { release, packages, initrd, agent, site } = self;
+        let Self { release, packages, drivers: _, initrd, agent, site } = self;
         let mut key = Key::new("image 2").text(&packages.key);
         key = key.text(&release.name()).text(&release.epoch.to_string());
+        if let Some(initrd) = initrd {
+            key = key.tree(initrd)?;
+        }
         key = key
-            .tree(initrd)?
             .tree(&agent.initrd)?
             .tree(&agent.tree)?
             .tree(&place.top.join("mkosi.conf"))?
@@ -67,17 +71,21 @@ pub(crate) fn make(
     tools: &Tools,
     parts: &Parts<'_>,
 ) -> Result<PathBuf> {
-    progress.step("image: mkosi (root, hash tree, UKI, disk)");
     let output = place.fresh("image")?;
-    let Parts { release, packages, initrd: base, agent, site } = parts;
-    let programs = initrd::programs(place, tools, agent)?;
+    let Parts { release, packages, drivers, initrd: base, agent, site } = parts;
     let mut command = mkosi::command(place, tools, packages.debian, &place.top);
     command.arg("--include").arg(place.of_architecture("mkosi.conf"));
-    command.arg("--base-tree").arg(&packages.root).arg("--initrd").arg(base);
-    command.arg("--initrd").arg(programs);
-    let drivers = initrd::drivers(place, tools, packages, *site)?;
-    for archive in ["disks.cpio.zst", "cards.cpio.zst"] {
-        command.arg("--initrd").arg(drivers.join(archive));
+    command.arg("--base-tree").arg(&packages.root);
+    if let Some(base) = base {
+        progress.step("image: mkosi (root, hash tree, UKI, disk)");
+        command.arg("--initrd").arg(base);
+        command.arg("--initrd").arg(initrd::programs(place, tools, agent)?);
+        for archive in ["disks.cpio.zst", "cards.cpio.zst"] {
+            command.arg("--initrd").arg(drivers.join(archive));
+        }
+    } else {
+        progress.step("image: mkosi (root)");
+        command.arg("--bootable=no");
     }
     command.arg("--extra-tree").arg(drivers.join("rootfs"));
     command.arg("--extra-tree").arg(&agent.tree);
@@ -99,18 +107,18 @@ pub(crate) fn make(
     // All packages are in the cache: this step downloads nothing.
     command.args(["--cache-only=always", "--output-dir"]).arg(&output).args(["--force", "build"]);
     exec::run(&mut command, &place.log("image"), mkosi::SHOWN)?;
-    place::remove(&drivers)?;
-    uki::check(tools, &packages.root, &output.join(format!("{}.efi", release.name())))?;
+    if base.is_some() {
+        uki::check(tools, &packages.root, &output.join(format!("{}.efi", release.name())))?;
+    }
     Ok(output)
 }
 
 /// Moves mkosi's output to the output folder. Only the disk image has the ending `.raw`, because the other files are
 /// not disk images.
-pub(crate) fn publish(made: &Path, release: &Release, output: &Path) -> Result<()> {
-    let name = release.name();
-    for (from, to) in
-        [("raw", "raw"), ("efi", "efi"), ("root.raw", "root"), ("verity.raw", "verity")]
-    {
+pub(crate) fn publish(made: &Path, parts: &Parts<'_>, output: &Path) -> Result<()> {
+    let name = parts.release.name();
+    let files = [("root.raw", "root"), ("verity.raw", "verity"), ("efi", "efi"), ("raw", "raw")];
+    for (from, to) in if parts.initrd.is_some() { &files[..] } else { &files[..1] } {
         let from = made.join(format!("{name}.{from}"));
         let to = output.join(format!("{name}.{to}"));
         // A file cannot be renamed to another file system, so copy it there.

@@ -60,19 +60,30 @@ pub(crate) fn programs(place: &Place, tools: &Tools, agent: &Agent) -> Result<Pa
     Ok(archive)
 }
 
-/// Packs the kernel modules of the initrd. Returns the folder with the output of `overlays/drivers`.
+/// Packs the kernel modules of the initrd, or reuses those of an earlier build. Returns the folder with the output of `overlays/drivers`.
 pub(crate) fn drivers(
     place: &Place,
     tools: &Tools,
     packages: &Packages,
     site: Option<&Site>,
 ) -> Result<PathBuf> {
+    let rootfs = site.and_then(Site::rootfs);
+    let mut key = Key::new("drivers 1").text(&packages.key).tree(&place.overlay("drivers"))?;
+    if let Some(rootfs) = &rootfs {
+        key = key.tree(rootfs)?;
+    }
+    let key = packages.key_on_top(key);
+    let path = place.keyed("drivers", &key);
+    if path.exists() {
+        return Ok(path);
+    }
     let output = place.fresh("drivers")?;
     let mut command = tools.command("bash");
     command.arg(place.overlay("drivers")).arg(&packages.root).arg(&output);
-    command.args(site.and_then(Site::rootfs));
-    exec::run(&mut command, &place.log("drivers"), &[])?;
-    Ok(output)
+    exec::run(command.args(rootfs), &place.log("drivers"), &[])?;
+    fs::rename(output, &path).context("cannot put the kernel modules in place")?;
+    place.forget_others("drivers", &key)?;
+    Ok(path)
 }
 
 #[cfg(test)]
