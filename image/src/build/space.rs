@@ -20,7 +20,7 @@ const IMAGE: u64 = 6000;
 /// # Errors
 /// There is too little free space, or it cannot be read.
 pub(crate) fn check(place: &Place, artifacts: &Artifacts) -> Result<()> {
-    let needed = needed(&names(&place.kept)?, artifacts.has_disk());
+    let needed = needed(&names(&place.kept)?, artifacts.path("root").is_file());
     let about = statvfs(&place.target)
         .with_context(|| format!("cannot read the free space of {}", place.target.display()))?;
     let free = (about.blocks_available() * about.fragment_size()) >> 20;
