@@ -3,6 +3,7 @@
 mod cleanup; // removes the objects of a run
 mod journey; // the steps of the VM
 mod nodes; // the measurements of the agents
+mod patience; // the other work that a step waits behind
 mod report; // the lines, as text and as JSON
 mod services; // BMCs, receivers and targets
 
@@ -19,11 +20,12 @@ use super::api::{Api, Refusal};
 use super::node::agent;
 use super::show::{Output, print};
 use crate::exit::{self, Exit};
+use patience::{Patience, Subject};
 use report::Report;
 
 /// The pause between two questions for a state.
 const AGAIN: Duration = Duration::from_millis(300);
-/// The time limit of each step of the VM.
+/// The time for which a step of the VM waits while no work before it advances.
 const STEP: Duration = Duration::from_mins(5);
 
 /// Whether a signal has requested the end.
@@ -106,20 +108,22 @@ fn is_interrupted() -> bool {
     INTERRUPTED.load(Ordering::Relaxed)
 }
 
-/// Repeats a question until it has a result; `None`: the time is over.
+/// Repeats a question until it has a result; `None`: for the time `limit`, no work before the subject has advanced.
 ///
 /// # Errors
 /// The API refuses the question, or no node has answered the last one.
 fn until<T>(
     api: &mut Api,
     limit: Duration,
+    subject: Subject<'_>,
     mut ask: impl FnMut(&mut Api) -> Result<Option<T>>,
 ) -> Result<Option<T>> {
-    let begin = Instant::now();
+    let (begin, mut patience) = (Instant::now(), Patience::default());
     loop {
+        patience.look(api, subject, begin.elapsed());
         match ask(api) {
-            Ok(None) if begin.elapsed() < limit => {}
-            Err(error) if !error.is::<Refusal>() && begin.elapsed() < limit => {}
+            Ok(None) if patience.idle(begin.elapsed()) < limit => {}
+            Err(error) if !error.is::<Refusal>() && patience.idle(begin.elapsed()) < limit => {}
             answer => return answer,
         }
         thread::sleep(AGAIN);

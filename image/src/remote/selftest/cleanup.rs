@@ -18,6 +18,7 @@ use trilith_core::cluster::vms::Image;
 use trilith_core::cluster::vms::api::{ImageList, ViewState, VmList, VmView};
 use trilith_core::cluster::vms::tasks::TaskState;
 
+use super::patience::Subject;
 use super::report::Report;
 use super::services::Target;
 use super::{STEP, until};
@@ -88,7 +89,7 @@ pub(super) fn backups(api: &mut Api, target: &str, vm: &str) -> Result<Vec<Backu
 /// Deletes a VM for good if it exists, and waits until its disks are gone.
 pub(super) fn delete(api: &mut Api, name: &str) -> Result<()> {
     let (path, mut refusal) = (format!("/v1/vms/{name}"), String::new());
-    let gone = until(api, STEP, |api| {
+    let gone = until(api, STEP, Subject::Vm(name), |api| {
         let deleted = match api.get::<VmView>(&path) {
             Err(error) if is_missing(&error) => return Ok(Some(())),
             Ok(vm) if vm.state == ViewState::Deleting => Ok(()),
@@ -117,7 +118,9 @@ fn jobs(api: &mut Api, name: &str) -> Result<Vec<JobView>> {
 /// Waits for the end of a job; `None`: it still runs.
 fn end(api: &mut Api, job: &JobView) -> Result<Option<JobView>> {
     let path = format!("/v1/jobs/{}", job.id);
-    until(api, STEP, |api| Ok(Some(api.get::<JobView>(&path)?).filter(|it| it.finished.is_some())))
+    until(api, STEP, Subject::Job(job), |api| {
+        Ok(Some(api.get::<JobView>(&path)?).filter(|it| it.finished.is_some()))
+    })
 }
 
 /// Cancels the open jobs of a VM, and waits for their end.

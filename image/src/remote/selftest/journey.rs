@@ -11,13 +11,14 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 use trilith_core::cluster::backups::api::{self as backups, JobList, RestoreBackup};
-use trilith_core::cluster::backups::jobs::{JobView, VERIFY};
+use trilith_core::cluster::backups::jobs::JobView;
 use trilith_core::cluster::selftest::{Check, Fault, Line, Outcome, Reason, guest};
 use trilith_core::cluster::vms::api::{CONSOLE, ChangeVm, NodeList, ViewState, VmView};
 use trilith_core::cluster::vms::tasks::TaskState;
 use trilith_core::types::names::{NodeName, VmName};
 use trilith_core::types::vms::{Firmware, Power};
 
+use super::patience::{Subject, is_before};
 use super::report::Report;
 use super::services::Target;
 use super::{STEP, cleanup, is_interrupted, until};
@@ -28,8 +29,6 @@ use crate::remote::api::{Api, is_conflict, is_missing};
 const GUEST: Duration = Duration::from_mins(2);
 /// The time after which a question to the guest is repeated.
 const ANSWER: Duration = Duration::from_secs(5);
-/// The time for which the test waits for other jobs of a target.
-const QUEUE: Duration = Duration::from_mins(1);
 
 /// The end of a step that has not passed, with a message for people.
 struct Stop(Outcome, String);
@@ -132,9 +131,10 @@ impl Journey<'_> {
     fn wait<T>(
         &mut self,
         limit: Duration,
+        subject: Subject<'_>,
         mut ask: impl FnMut(&mut Api) -> Result<Option<T>>,
     ) -> Result<Option<T>, Stop> {
-        let found = until(self.api, limit, |api| {
+        let found = until(self.api, limit, subject, |api| {
             if is_interrupted() { Ok(Some(None)) } else { Ok(ask(api)?.map(Some)) }
         })?;
         found.map(|it| it.ok_or_else(|| Stop::from(Reason::Interrupted))).transpose()
@@ -143,7 +143,8 @@ impl Journey<'_> {
     /// Waits for a state of a VM. A node learns of a new VM a moment later.
     fn reach(&mut self, name: &str, is_reached: impl Fn(&VmView) -> bool) -> Result<VmView, Stop> {
         let mut last = "the VM does not exist".to_owned();
-        let found = self.wait(STEP, |api| match api.get::<VmView>(&format!("/v1/vms/{name}")) {
+        let path = format!("/v1/vms/{name}");
+        let found = self.wait(STEP, Subject::Vm(name), |api| match api.get::<VmView>(&path) {
             Err(error) if is_missing(&error) => Ok(None),
             answer => {
                 let vm = answer?;
@@ -184,7 +185,7 @@ impl Journey<'_> {
     fn talk(&mut self, name: &str, question: u8) -> Result<(), Stop> {
         let (mark, mut stop) =
             (self.mark, Stop(Outcome::Failed(Fault::GuestSilent), String::new()));
-        let answered = self.wait(GUEST, |api| {
+        let answered = self.wait(GUEST, Subject::Unqueued, |api| {
             // A console opens once its node has reported the VM.
             match exchange(api, name, question) {
                 Ok(answer) if answer == mark => return Ok(Some(())),
@@ -282,12 +283,14 @@ impl Journey<'_> {
     /// Begins a rollback, which is refused until the controller has recorded the end of the VM.
     fn roll_back(&mut self, path: &str) -> Result<(), Stop> {
         let mut refusal = String::new();
-        let begun = self.wait(STEP, |api| match api.change::<Value>(&Method::POST, path, &()) {
-            Err(error) if is_conflict(&error) => {
-                refusal = error.to_string();
-                Ok(None)
+        let begun = self.wait(STEP, Subject::Unqueued, |api| {
+            match api.change::<Value>(&Method::POST, path, &()) {
+                Err(error) if is_conflict(&error) => {
+                    refusal = error.to_string();
+                    Ok(None)
+                }
+                answer => answer.map(|_| Some(())),
             }
-            answer => answer.map(|_| Some(())),
         })?;
         begun.ok_or(Stop(Outcome::Failed(Fault::RequestFails), refusal))
     }
@@ -295,7 +298,7 @@ impl Journey<'_> {
     /// Waits for the end of a job.
     fn finish(&mut self, job: &JobView) -> Result<(), Stop> {
         let (path, mut last) = (format!("/v1/jobs/{}", job.id), job.clone());
-        self.wait(STEP, |api| {
+        self.wait(STEP, Subject::Job(job), |api| {
             last = api.get(&path)?;
             Ok(last.finished)
         })?;
@@ -308,10 +311,8 @@ impl Journey<'_> {
     /// Backs the VM up with a new mark, and returns the path of the backup.
     fn backup(&mut self, target: &Target) -> Result<String, Stop> {
         target.obstacle.map_or(Ok(()), Err)?;
-        let is_ahead = |job: &JobView| {
-            job.finished.is_none() && job.target.as_str() == target.name && job.action != VERIFY
-        };
-        let is_free = self.wait(QUEUE, |api| {
+        let is_ahead = |job: &JobView| is_before(job, &target.name, None);
+        let is_free = self.wait(STEP, Subject::Target(&target.name), |api| {
             Ok((!api.get::<JobList>("/v1/jobs")?.jobs.iter().any(is_ahead)).then_some(()))
         })?;
         is_free.ok_or(Reason::Busy)?;
