@@ -176,5 +176,5 @@ build_packages=(build-essential ca-certificates git librados-dev librbd-dev libv
 command -v npm >/dev/null || build_packages+=(npm)
 # shellcheck disable=SC2034
 # Packages for VMs and network namespaces in tests: the tools tree, and programs that run outside of it.
-lab_packages=(mmdebstrap bubblewrap curl dnsmasq-base fdisk iproute2 iputils-ping ipxe jq libfaketime nftables openssh-client
-    openssl python3-aiosmtpd qemu-utils snmptrapd)
+lab_packages=(mmdebstrap bubblewrap curl dnsmasq-base e2fsprogs fdisk iproute2 iputils-ping ipxe jq libfaketime nftables
+    openssh-client openssl python3-aiosmtpd qemu-utils snmptrapd)
