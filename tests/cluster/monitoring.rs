@@ -180,7 +180,7 @@ fn the_last_coordinator_still_sends(lab: &Lab, receivers: &Receivers, first: &st
     );
     last.shell("systemctl thaw prometheus")?;
     start(lab, &[first, others[0]])?;
-    the_alert_ends(lab, receivers, first)?;
+    the_alert_ends(lab, receivers, first, 0)?;
     println!("{}", receivers.lines("mail").join("\n"));
     past::has(lab, "history --kind alert", "do not answer: ended after")?;
     past::has(lab, "history acknowledge --who alice", "200 OK")?;
@@ -192,10 +192,17 @@ fn the_last_coordinator_still_sends(lab: &Lab, receivers: &Receivers, first: &st
 }
 
 /// Waits for the end of the alert about a node. Its beginning and its end must each be sent once.
-pub(crate) fn the_alert_ends(lab: &Lab, receivers: &Receivers, name: &str) -> Result<()> {
+///
+/// `earlier`: the number of notices before the fault.
+pub(crate) fn the_alert_ends(
+    lab: &Lab,
+    receivers: &Receivers,
+    name: &str,
+    earlier: usize,
+) -> Result<()> {
     let course = lab.node(name)?.until("the alert ends", 2 * PATIENCE, || {
-        let all =
-            receivers.notices()?.into_iter().filter(|it| it.problem.id == format!("node-{name}"));
+        let later = receivers.notices()?.into_iter().skip(earlier);
+        let all = later.filter(|it| it.problem.id == format!("node-{name}"));
         let course: Vec<Event> = all.map(|it| it.event).collect();
         ensure!(course.contains(&Event::Ended), "{}", shown(lab, &["status"])?);
         Ok(course)

@@ -6,7 +6,7 @@
 
 use std::time::Instant;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use trilith_tests::api::{prepare, trilith};
 use trilith_tests::failover::{bring_back, ready, runs_elsewhere};
 use trilith_tests::floating::during_takeover;
@@ -37,10 +37,7 @@ fn one_cluster_keeps_the_main_promises() -> Result<()> {
     check_and_repair(&mut all, lab, "apply: a wrong gateway is taken back", reverted)?;
     all.require("VMs: one runs on each node", vms::each_node_runs_one_of_a_group(lab))?;
     all.check("VMs: they stop, start and restart", vms::power_is_switched(lab));
-    all.check(
-        "VMs: they move while they run",
-        moves::vms_run_on_while_they_leave_a_drained_node(lab),
-    );
+    all.check("VMs: they move while they run", vms_move_without_a_restart(lab));
     // The nodes trust the receivers only until they restart, so this comes before the rollout.
     let cut = a_coordinator_loses_its_power(&mut all, lab, receivers);
     check_and_repair(&mut all, lab, "power cut: the cluster is complete again", cut)?;
@@ -82,6 +79,16 @@ fn delete_vms(lab: &Lab) -> Result<()> {
         .try_for_each(|vm| trilith(lab, &format!("vm delete --yes --purge {}", vm.name)).map(drop))
 }
 
+/// The VMs are so young that their counters would not show a restart. The scenario itself stops and starts `c2`.
+fn vms_move_without_a_restart(lab: &Lab) -> Result<()> {
+    let before = released::starts(lab)?;
+    moves::vms_run_on_while_they_leave_a_drained_node(lab)?;
+    let after = released::starts(lab)?;
+    let kept = before.iter().zip(&after).map(|(old, new)| old == new);
+    ensure!(kept.eq([true, false, true, true]), "the starts {before:?} have become {after:?}");
+    Ok(())
+}
+
 /// Cuts the power of a coordinator that sends the alerts, is the primary and runs a VM, and brings it back.
 fn a_coordinator_loses_its_power(
     all: &mut Scenarios,
@@ -95,6 +102,8 @@ fn a_coordinator_loses_its_power(
     }
     ha::answers(lab, name)?;
     let others: Vec<&str> = coordinators(lab)?.into_iter().filter(|it| *it != name).collect();
+    // A busy host may have caused an alert about this node before.
+    let earlier = receivers.notices()?.len();
     let (vm, since) = (vms::vm(lab, "c1")?, Instant::now());
     all.check("power cut: the floating address moves", during_takeover(lab, || lab.kill(name)));
     all.check(
@@ -105,6 +114,7 @@ fn a_coordinator_loses_its_power(
     let recovered = runs_elsewhere(lab, &vm, name, since).and_then(|_| ha::has_recovered(lab, &vm));
     all.check("power cut: its VM runs on another node", recovered);
     bring_back(lab, name)?;
-    all.check("power cut: the alert ends", monitoring::the_alert_ends(lab, receivers, name));
+    let ended = monitoring::the_alert_ends(lab, receivers, name, earlier);
+    all.check("power cut: the alert ends", ended);
     Ok(())
 }

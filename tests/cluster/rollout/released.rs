@@ -83,7 +83,7 @@ pub(crate) fn vms_run_on_through_a_rollout(lab: &Lab) -> Result<Vec<u64>> {
 }
 
 /// Waits until each VM counts in exactly one QEMU. Returns the numbers of their starts, which a live migration keeps.
-fn starts(lab: &Lab) -> Result<Vec<u64>> {
+pub(crate) fn starts(lab: &Lab) -> Result<Vec<u64>> {
     let start = |name: &str| -> Result<u64> {
         let vm = vms::vm(lab, name)?;
         ensure!(vm.state == ViewState::Running && vm.problem.is_none(), "{vm:?}");
