@@ -110,17 +110,25 @@ fn documented() -> OpenApiRouter<Shared> {
 
 /// All routes. They need the [`crate::door::Client`] among the request's extensions.
 pub(crate) fn all(api: Shared) -> Router {
+    guarded(unguarded(), api)
+}
+
+/// The routes without their state, and without the check of access.
+fn unguarded() -> Router<Shared> {
     let (routes, document) = documented().split_for_parts();
     // Plain values can always be serialised.
     let document = document::complete(document).to_json().unwrap_or_default();
     let document = move || async move { ([(CONTENT_TYPE, "application/json")], document) };
-    let check = middleware::from_fn_with_state(Arc::clone(&api), access::check);
     routes
         .route("/v1/openapi.json", get(document))
         .fallback(|| async { Failure::new(StatusCode::NOT_FOUND, "there is no such path") })
         .method_not_allowed_fallback(|| async {
             Failure::new(StatusCode::METHOD_NOT_ALLOWED, "this path has other methods")
         })
-        .with_state(api)
-        .layer(check)
+}
+
+/// Gives routes their state, and checks the access to each.
+fn guarded(routes: Router<Shared>, api: Shared) -> Router {
+    let check = middleware::from_fn_with_state(Arc::clone(&api), access::check);
+    routes.with_state(api).layer(check)
 }
