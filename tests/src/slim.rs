@@ -52,7 +52,7 @@ const ESP_SIZE: u64 = 512;
 pub struct Slim {
     /// The version.
     pub version: Version,
-    /// The disk image. It has only an ESP until [`Slim::add_slot`] is called, which saves its compression in a release.
+    /// The disk image. It has only an ESP outside of [`Slim::with_slot`], which saves its compression in a release.
     pub image: PathBuf,
 }
 
@@ -79,8 +79,15 @@ impl Slim {
         self.image.with_extension(ending)
     }
 
-    /// Adds root and hash tree to the disk image, so that it boots.
-    pub fn add_slot(&self) -> Result<()> {
+    /// Calls a function with the disk image, which has root and hash tree meanwhile, so that it boots.
+    pub fn with_slot<T>(&self, read: impl FnOnce(&Path) -> Result<T>) -> Result<T> {
+        self.add_slot()?;
+        let result = read(&self.image)?;
+        self.divide(1 + ESP_SIZE, "")?;
+        Ok(result)
+    }
+
+    fn add_slot(&self) -> Result<()> {
         let hash = RootHash::try_from(fs::read_to_string(self.path("roothash"))?)?;
         let [root, tree] = Architecture::Amd64.slot_types();
         let (mut start, mut lines) = (1 + ESP_SIZE, Vec::new());

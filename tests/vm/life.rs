@@ -1,9 +1,9 @@
 //! Tests the life of one server in five boots: a stick installs it, it is upgraded, and it falls back from a release
 //! that does not boot. All releases are derived from the one image.
 
-use std::fs;
+use std::{fs, thread};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use trilith_core::types::status::trial::{NO_REASON, TrialState};
 use trilith_core::types::version::Version;
 use trilith_tests::cluster::Cluster;
@@ -57,11 +57,14 @@ fn a_server_is_installed_is_upgraded_and_falls_back() -> Result<()> {
     cluster.edit(|file| file["coordinators"] = vec![2].into())?;
     let operator = Operator::new()?;
     let first = Slim::derive(operator.folder(), FIRST)?;
-    let good = Slim::derive(operator.folder(), GOOD)?;
-    all.require("two releases are signed", operator.release_all(&[&first.image, &good.image]))?;
-
     let mut node = Node::switch_on(with_stick(&network, &cluster, &first)?, &cluster, 1)?;
-    all.require("a stick installs the node", wait_installed(&mut node))?;
+    // Both take minutes, and the emulated server uses only one core.
+    let (installed, good) = thread::scope(|scope| {
+        let good = scope.spawn(|| release_both(&operator, &first));
+        (wait_installed(&mut node), good.join())
+    });
+    all.require("a stick installs the node", installed)?;
+    let good = good.map_err(|_| anyhow!("a panic"))?.context("cannot sign the two releases")?;
     let mut hardware = node.kill();
     hardware.pull("MEDIUM")?;
     let node = Node::switch_on(hardware, &cluster, 1)?;
@@ -88,12 +91,18 @@ fn a_server_is_installed_is_upgraded_and_falls_back() -> Result<()> {
     all.finish()
 }
 
+/// Derives the good build, and publishes it after the first one.
+fn release_both(operator: &Operator, first: &Slim) -> Result<Slim> {
+    let good = Slim::derive(operator.folder(), GOOD)?;
+    operator.release_all(&[&first.image, &good.image])?;
+    Ok(good)
+}
+
 /// The server with an empty disk, and a stick with this build.
 fn with_stick(network: &Network, cluster: &Cluster, build: &Slim) -> Result<Hardware> {
-    build.add_slot()?;
     let mut spec = Node::spec(network, cluster, 1)?;
     spec.disks = vec![
-        Disk::medium(cluster.medium(&build.image)?, Bus::Usb),
+        Disk::medium(build.with_slot(|image| cluster.medium(image))?, Bus::Usb),
         Disk::empty(TARGET, Bus::Virtio, SIZE),
     ];
     spec.drop_ins = IDLE.map(|it| (it, NOTHING)).into();
