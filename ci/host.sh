@@ -84,6 +84,19 @@ need_browser() {
 # cargo choose the same features of all crates as for tests. Without it, cargo compiles most crates twice.
 programs() { CARGO_TERM_QUIET=${CARGO_TERM_QUIET:-true} cargo build --workspace --examples --locked "${@:---bins}"; }
 
+# programs_and_packages FOLDER: builds all programs, and meanwhile Debian's packages for the image in this folder. That work
+# uses one core at most, and needs only the operator's tool.
+programs_and_packages() {
+    local packages
+    programs --bin trilith
+    # bash would make this job ignore Ctrl-C, and its lock would refuse the next build.
+    env --default-signal=INT target/debug/trilith build --until packages --output "$1" &
+    packages=$!
+    programs || { kill "$packages"; return 1; }
+    # The build of the image repeats a step that has failed, and reports it.
+    wait "$packages" || true
+}
+
 # separately COMMAND…: runs a command that compiles in its own way, without the compiler settings of ci/test.
 separately() { env -u RUSTC_WORKSPACE_WRAPPER -u CARGO_INCREMENTAL "$@"; }
 
