@@ -21,7 +21,7 @@ use crate::remote::api::Api;
 /// The time between two looks at the other work. Each reads a whole list.
 const LOOK: Duration = Duration::from_secs(5);
 
-/// What a wait is about.
+/// The object whose state the test waits for.
 #[derive(Clone, Copy)]
 pub(super) enum Subject<'a> {
     /// Something that is in no queue, such as the answer of a guest.
