@@ -1,8 +1,8 @@
 //! Upgrades one node: writes upgrade requests, and reads the results. The file formats are those of `trilith-update`
 //! and `trilith-health-check`.
 
-use std::fmt;
-use std::time::Duration;
+use std::time::{Duration, Instant};
+use std::{fmt, thread};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use base64::Engine as _;
@@ -24,8 +24,8 @@ const HEALTH_CHECK: &str = "/run/trilith-health-check/state.yaml";
 /// The list of releases that failed their health check on this node.
 const FAILED: &str = "/var/lib/trilith-gate/failed.yaml";
 
-/// The longest time that a VM without KVM needs to download a release, write it, and read it back.
-pub const STAGING: Duration = Duration::from_mins(20);
+/// The longest time that a VM without KVM needs to download a release, write it, and read it back, with half a core.
+pub const STAGING: Duration = Duration::from_mins(40);
 /// The longest time from a reboot until the node runs a release for good: three boot tries and the fallback.
 pub const TRIAL: Duration = Duration::from_mins(25);
 
@@ -151,13 +151,15 @@ pub fn state(node: &Node<'_>) -> Result<Value> {
 /// Waits until the release is completely staged. Fails at once if the updater refuses it.
 pub fn wait_staged(node: &Node<'_>, version: &Version) -> Result<()> {
     let staged = node.console().until("the release is staged", STAGING, || {
+        let asked = Instant::now();
         let state = state(node)?;
         let refused = refusal(&state);
-        if refused.is_some() {
+        if refused.is_some() || state["staged"].as_str() == Some(version.as_str()) {
             return Ok(refused);
         }
-        ensure!(state["staged"].as_str() == Some(version.as_str()), "{state:?}");
-        Ok(None)
+        // The updater has a low priority, so each question stops it on an emulated processor.
+        thread::sleep((asked.elapsed() * 10).min(Duration::from_secs(20)));
+        bail!("{state:?}")
     })?;
     staged.map_or(Ok(()), |why| bail!("{version} is refused: {why}"))
 }
