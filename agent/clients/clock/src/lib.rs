@@ -1,14 +1,14 @@
 //! The time for decisions ([`trilith_core::cluster::clock`]), as `trilith-clock.service` publishes it.
 
-use nix::time::{ClockId, clock_gettime};
 use trilith_core::cluster::clock::{Clock, Time};
+use trilith_host::{clock, fs};
 
 /// The file with the [`Clock`], in memory. It stays valid for the whole boot.
 pub const STATE: &str = "/run/trilith-clock/clock.json";
 
 /// The published clock; `None`: the service has not run yet.
 pub fn published() -> Option<Clock> {
-    serde_json::from_slice(&std::fs::read(STATE).ok()?).ok()
+    serde_json::from_slice(&fs::read(STATE).ok()?).ok()
 }
 
 /// The time. Without a published clock, it is that of the system, and no time has certainly passed.
@@ -26,15 +26,10 @@ pub fn now() -> u64 {
 
 /// The seconds since the boot, also while the machine was suspended.
 pub fn uptime() -> i64 {
-    seconds(ClockId::CLOCK_BOOTTIME)
+    clock::uptime().as_secs().cast_signed()
 }
 
 /// The system clock, in seconds since 1970-01-01 UTC.
 pub fn system() -> i64 {
-    seconds(ClockId::CLOCK_REALTIME)
-}
-
-fn seconds(clock: ClockId) -> i64 {
-    // Both clocks exist on every Linux.
-    clock_gettime(clock).map_or(0, |time| time.tv_sec())
+    clock::system().as_secs().cast_signed()
 }
