@@ -1,0 +1,257 @@
+//! A server: its power, its boots, its files and its clocks.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+use trilith_core::config::cluster_file::{Config, Role};
+use trilith_core::node::desired::services_outline;
+use trilith_core::types::names::{NodeId, NodeName};
+use trilith_host::Parts;
+use trilith_host::fs::Durability;
+use trilith_host::net::{Address, Stream};
+
+use super::process::Process;
+use super::units::{self, Unit};
+use super::{State, world};
+
+/// The time after which the kernel has written a file (`vm.dirty_expire_centisecs`).
+const WRITEBACK: Duration = Duration::from_secs(30);
+
+/// The state of a server. The number counts how often it was switched on or reset.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Power {
+    /// It has no power.
+    Off,
+    /// Its firmware runs. It does not answer on the network.
+    Booting(u64),
+    /// Its kernel runs.
+    Up(u64),
+}
+
+/// A server.
+pub struct Server {
+    /// Its node ID.
+    pub id: NodeId,
+    /// Its name.
+    pub name: NodeName,
+    /// Whether it is a coordinator.
+    pub is_coordinator: bool,
+    /// The time from power to the start of its programs.
+    pub boot_time: State<Duration>,
+    /// The error of its system clock, in milliseconds.
+    pub clock_error: State<i64>,
+    power: watch::Sender<Power>,
+    starts: State<u64>,
+    /// The files that the agent renders from the cluster file.
+    rendered: BTreeMap<PathBuf, Vec<u8>>,
+    /// The files that outlast a boot.
+    disk: State<BTreeMap<PathBuf, Vec<u8>>>,
+    boot: State<Boot>,
+    written: watch::Sender<()>,
+}
+
+/// All that ends with a boot.
+#[derive(Default)]
+struct Boot {
+    since: Option<Instant>,
+    /// The files, with the times of their last changes.
+    files: BTreeMap<PathBuf, (Vec<u8>, Instant)>,
+    listeners: BTreeMap<Address, UnboundedSender<Stream>>,
+    processes: BTreeMap<&'static str, Arc<Process>>,
+    parts: Arc<Parts>,
+}
+
+impl Server {
+    pub(super) fn new(config: &Config, id: NodeId) -> Self {
+        let node = &config.nodes[&id];
+        let files = services_outline(config, id).map(|it| it.files).unwrap_or_default();
+        let rendered = files.iter().map(|(path, file)| (path.into(), file.content.clone().into()));
+        Self {
+            id,
+            name: node.name.clone(),
+            is_coordinator: node.role == Role::Coordinator,
+            boot_time: State::new(Duration::from_secs(10)),
+            clock_error: State::default(),
+            power: watch::Sender::new(Power::Off),
+            starts: State::default(),
+            rendered: rendered.collect(),
+            disk: State::default(),
+            boot: State::default(),
+            written: watch::Sender::default(),
+        }
+    }
+
+    /// Its present state.
+    pub fn power(&self) -> Power {
+        *self.power.borrow()
+    }
+
+    /// Whether its kernel runs.
+    pub fn is_up(&self) -> bool {
+        matches!(self.power(), Power::Up(_))
+    }
+
+    /// Waits until its state is not this one.
+    pub async fn leaves(&self, state: Power) {
+        drop(self.power.subscribe().wait_for(|now| *now != state).await);
+    }
+
+    /// Switches it on, if it is off.
+    pub fn power_on(&self) {
+        if self.power() == Power::Off {
+            let number = self.starts.with(|starts| {
+                *starts += 1;
+                *starts
+            });
+            self.power.send_replace(Power::Booting(number));
+        }
+    }
+
+    /// Cuts its power. All processes end at once, and recent changes of files are lost.
+    pub fn power_off(&self) {
+        self.end_boot(WRITEBACK);
+    }
+
+    /// Switches it off after it has written its files.
+    pub fn halt(&self) {
+        self.end_boot(Duration::ZERO);
+    }
+
+    fn end_boot(&self, lost: Duration) {
+        self.power.send_replace(Power::Off);
+        let Boot { files, processes, .. } = self.boot.with(std::mem::take);
+        for process in processes.values() {
+            process.kill();
+        }
+        for (path, (data, changed)) in files {
+            if path.starts_with("/var") && changed.elapsed() >= lost {
+                self.disk.with(|disk| disk.insert(path, data));
+            }
+        }
+        world().network.wake();
+    }
+
+    /// Boots whenever it gets power, and keeps its programs running.
+    pub(super) async fn live(self: Arc<Self>) {
+        loop {
+            self.leaves(Power::Off).await;
+            let booting @ Power::Booting(number) = self.power() else { continue };
+            tokio::select! {
+                () = self.leaves(booting) => continue,
+                () = sleep(self.boot_time.with(|time| *time)) => {}
+            }
+            if self.power() != booting {
+                continue;
+            }
+            self.begin_boot(number);
+            let mut supervisors = JoinSet::new();
+            for unit in units::of(&self) {
+                supervisors.spawn_local(Arc::clone(&self).supervise(unit, Power::Up(number)));
+            }
+            self.leaves(Power::Up(number)).await;
+        }
+    }
+
+    fn begin_boot(&self, number: u64) {
+        let now = Instant::now();
+        let id = format!("{:08x}-0000-4000-8000-{number:012x}\n", u16::from(self.id));
+        let mut files = self.disk.with(|disk| disk.clone());
+        files.extend(self.rendered.clone());
+        files.insert("/proc/sys/kernel/random/boot_id".into(), id.into());
+        let files = files.into_iter().map(|(path, data)| (path, (data, now))).collect();
+        self.boot.with(|boot| *boot = Boot { since: Some(now), files, ..Boot::default() });
+        self.power.send_replace(Power::Up(number));
+        let world = world();
+        world.note(format_args!("{} has booted", self.name));
+        world.network.wake();
+    }
+
+    /// Starts a program again whenever it has ended, as systemd does.
+    async fn supervise(self: Arc<Self>, unit: Unit, boot: Power) {
+        sleep(unit.after + world().millis(0..=500)).await;
+        while self.power() == boot {
+            let process = Process::new(&self, unit.name);
+            self.boot.with(|boot| boot.processes.insert(unit.name, Arc::clone(&process)));
+            match process.spawn_local(async move { (unit.run)().await }).await {
+                Ok(Err(error)) => world().note(format_args!("{process} has failed: {error:#}")),
+                Err(error) if error.is_panic() => {
+                    world().violate(format_args!("panic: {process}: {error}"));
+                }
+                Ok(Ok(())) | Err(_) => {}
+            }
+            process.kill();
+            sleep(unit.restart).await;
+        }
+    }
+
+    /// The process of a unit, if it has started in this boot. It may have ended.
+    pub fn process(&self, unit: &str) -> Option<Arc<Process>> {
+        self.boot.with(|boot| boot.processes.get(unit).cloned())
+    }
+
+    /// The state of a model for the present boot.
+    pub fn model<T: Default + Send + Sync + 'static>(&self) -> Arc<T> {
+        self.boot.with(|boot| Arc::clone(&boot.parts)).get_or(T::default)
+    }
+
+    /// The time since its kernel has started.
+    pub fn uptime(&self) -> Duration {
+        self.boot.with(|boot| boot.since).map(|since| since.elapsed()).unwrap_or_default()
+    }
+
+    /// Its system clock, since 1970-01-01 UTC.
+    pub fn system_time(&self) -> Duration {
+        let (time, error) = (world().time(), self.clock_error.with(|error| *error));
+        let size = Duration::from_millis(error.unsigned_abs());
+        if error < 0 { time.saturating_sub(size) } else { time + size }
+    }
+
+    /// Reads a file; `None`: it does not exist.
+    pub fn read(&self, path: impl AsRef<Path>) -> Option<Vec<u8>> {
+        self.boot.with(|boot| Some(boot.files.get(path.as_ref())?.0.clone()))
+    }
+
+    /// Creates or replaces a file. Only those below `/var` outlast the boot.
+    pub fn write(&self, path: impl AsRef<Path>, data: impl Into<Vec<u8>>, durability: Durability) {
+        let (path, data) = (path.as_ref(), data.into());
+        if durability == Durability::Synced && path.starts_with("/var") {
+            self.disk.with(|disk| disk.insert(path.to_owned(), data.clone()));
+        }
+        self.boot.with(|boot| boot.files.insert(path.to_owned(), (data, Instant::now())));
+        self.written.send_replace(());
+    }
+
+    /// Removes a file, if it exists.
+    pub fn remove(&self, path: impl AsRef<Path>) {
+        self.disk.with(|disk| disk.remove(path.as_ref()));
+        if self.boot.with(|boot| boot.files.remove(path.as_ref())).is_some() {
+            self.written.send_replace(());
+        }
+    }
+
+    /// Shows that any file has changed, as inotify would.
+    pub fn watch_files(&self) -> watch::Receiver<()> {
+        self.written.subscribe()
+    }
+
+    /// Accepts the connections to an address until the receiver is dropped, or the boot ends.
+    pub fn listen(&self, address: Address) -> UnboundedReceiver<Stream> {
+        let (sender, receiver) = unbounded_channel();
+        self.boot.with(|boot| boot.listeners.insert(address, sender));
+        receiver
+    }
+
+    /// Hands a new connection to the program that listens at an address.
+    pub(super) fn accept(&self, address: &Address, stream: Stream) -> io::Result<()> {
+        let listener = self.boot.with(|boot| boot.listeners.get(address).cloned());
+        let sent = listener.and_then(|listener| listener.send(stream).ok());
+        sent.ok_or(io::ErrorKind::ConnectionRefused.into())
+    }
+}
