@@ -4,20 +4,29 @@
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::{get, post};
 use axum::{Json, Router};
+use hyper::server::conn::http1::Builder;
+use hyper_util::rt::TokioIo;
+use hyper_util::service::TowerToHyperService;
 use tokio::net::UnixListener;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::sleep;
 use trilith_core::cluster::rollout::command::{Command, Operator, OperatorCommand};
 use trilith_core::cluster::rollout::majors::{Majors, command as major};
 use trilith_core::cluster::rollout::{Request, View};
 use trilith_core::cluster::shutdown::Action;
 use trilith_core::node::render::rollout::settings::PATH;
 use trilith_core::types::problem::Problem;
+use trilith_host::net::Listener;
+use trilith_host::{clock, task};
+
+/// The pause after a connection could not be accepted.
+const AGAIN: Duration = Duration::from_secs(1);
 
 /// A request on the socket, with the channel for its answer.
 pub(crate) enum Order {
@@ -55,12 +64,21 @@ pub(crate) fn listen(path: &Path) -> io::Result<UnixListener> {
 }
 
 /// Answers requests until the program stops. `more`: the routes that are not about the rollout.
-pub(crate) async fn serve(listener: UnixListener, orders: Orders, more: Router) -> io::Result<()> {
+pub(crate) async fn serve(mut listener: Listener, orders: Orders, more: Router) {
     let routes = Router::new()
         .route(PATH, get(give).post(take))
         .route(major::PATH, post(take_major))
-        .with_state(orders);
-    axum::serve(listener, routes.merge(more)).await
+        .with_state(orders)
+        .merge(more);
+    loop {
+        let Ok(stream) = listener.accept().await else {
+            sleep(AGAIN).await;
+            continue;
+        };
+        let service = TowerToHyperService::new(routes.clone());
+        // The client notices a connection that fails.
+        task::spawn(Builder::new().serve_connection(TokioIo::new(stream), service).with_upgrades());
+    }
 }
 
 fn away() -> (StatusCode, String) {
@@ -82,7 +100,7 @@ async fn take(
     Json(said): Json<OperatorCommand>,
 ) -> Result<Json<Request>, (StatusCode, String)> {
     let OperatorCommand { command, who } = said;
-    let at = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
+    let at = clock::system().as_secs();
     forward(&orders, |answer| Order::Say(command, Operator { who, at }, answer)).await
 }
 

@@ -1,13 +1,11 @@
 //! The state of this node, and the requests to its updater and to `trilith-drain`, which moves VMs.
 
 use std::io;
-use std::path::Path;
 use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::Request;
 use serde::Deserialize;
-use tokio::net::UnixStream;
 use trilith_core::cluster::drain::{self, REQUEST as MOVES};
 use trilith_core::cluster::fencing::bmc::Server;
 use trilith_core::cluster::rollout::local::Local;
@@ -22,6 +20,7 @@ use trilith_core::types::names::RootHash;
 use trilith_core::types::status::NodeStatus;
 use trilith_core::types::status::trial::{FailedList, TrialReport};
 use trilith_core::types::version::Version;
+use trilith_host::{fs, net};
 use trilith_http::HttpError;
 
 /// The agent's socket.
@@ -77,7 +76,7 @@ pub(crate) async fn look(trouble: Option<String>, will_stop: bool) -> Result<Loc
         status: status("/status", LIMIT).await?,
         boot,
         root_hash: RootHash::of_command_line(&command_line),
-        counted: Path::new(COUNTED).exists(),
+        counted: fs::exists(COUNTED),
         stand: parse::<TrialReport>(HEALTH_CHECK)?.map(|said| said.stand),
         // Read the request before the updater's state, which refers to it.
         request: present()?,
@@ -97,7 +96,7 @@ pub(crate) async fn look(trouble: Option<String>, will_stop: bool) -> Result<Loc
 fn shutdown() -> Option<&'static str> {
     [(ENDING, "prepares"), (MOVING, "moves VMs"), (REBOOT, "prepares"), (POWEROFF, "prepares")]
         .into_iter()
-        .find_map(|(mark, step)| Path::new(mark).exists().then_some(step))
+        .find_map(|(mark, step)| fs::exists(mark).then_some(step))
 }
 
 /// Requests the shutdown of this node.
@@ -121,7 +120,7 @@ pub(crate) fn boot() -> Result<String, HostError> {
 /// The server, as its firmware describes it. Values that it does not have are empty.
 pub(crate) fn server() -> Server {
     let read = |name| {
-        Some(std::fs::read_to_string(format!("/sys/class/dmi/id/{name}")).ok()?.trim().to_owned())
+        Some(fs::read_to_string(format!("/sys/class/dmi/id/{name}")).ok()?.trim().to_owned())
     };
     let serials = ["product_serial", "board_serial", "chassis_serial"].into_iter().filter_map(read);
     Server { uuid: read("product_uuid").unwrap_or_default(), serials: serials.collect() }
@@ -134,7 +133,7 @@ pub(crate) fn ticks() -> Option<Ticks> {
 
 /// Reads the agent's status. The path may have a query.
 pub(crate) async fn status(path: &str, limit: Duration) -> Result<NodeStatus, HostError> {
-    let stream = UnixStream::connect(AGENT).await.map_err(HttpError::Connect)?;
+    let stream = net::connect_unix(AGENT).await.map_err(HttpError::Connect)?;
     let request = Request::get(path).header("host", "trilith");
     let request = request.body(Body::empty()).unwrap_or_default();
     let body = trilith_http::ask(stream, request, limit).await?;
@@ -195,12 +194,7 @@ pub(crate) fn stay() -> Result<(), HostError> {
 }
 
 fn remove(path: &'static str) -> Result<(), HostError> {
-    match std::fs::remove_file(path) {
-        Err(source) if source.kind() != io::ErrorKind::NotFound => {
-            Err(HostError::Remove { path, source })
-        }
-        Ok(()) | Err(_) => Ok(()),
-    }
+    fs::remove(path).map_err(|source| HostError::Remove { path, source })
 }
 
 /// Reads the request to the updater, as the updater does.
@@ -215,17 +209,15 @@ fn put(request: &update::Request) -> Result<(), HostError> {
 
 /// Writes a file, if its content has changed.
 pub(crate) fn write(path: &'static str, text: &str) -> Result<(), HostError> {
-    if std::fs::read_to_string(path).is_ok_and(|before| before == text) {
+    if fs::read_to_string(path).is_ok_and(|before| before == text) {
         return Ok(());
     }
-    let beside = format!("{path}.new");
-    let put = std::fs::write(&beside, text).and_then(|()| std::fs::rename(&beside, path));
-    put.map_err(|source| HostError::Write { path, source })
+    fs::replace(path, text).map_err(|source| HostError::Write { path, source })
 }
 
 /// Reads a file. `None`: it does not exist.
 fn read(path: &'static str) -> Result<Option<String>, HostError> {
-    match std::fs::read_to_string(path) {
+    match fs::read_to_string(path) {
         Ok(text) => Ok(Some(text)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(source) => Err(HostError::Read { path, source }),

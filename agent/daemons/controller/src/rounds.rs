@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::future::pending;
 use std::io;
 use std::path::Path;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -20,6 +20,8 @@ use trilith_core::cluster::rollout::{
 use trilith_core::cluster::vms::moves::{Requests, permitted};
 use trilith_core::node::render::rollout::settings::{NodeEntry, SOCKET, Settings};
 use trilith_core::types::names::{NodeId, NodeName};
+use trilith_host::net::Listener;
+use trilith_host::{clock, task};
 
 use crate::ceph::{CephError, Hosts};
 use crate::commands::{self, Order};
@@ -84,9 +86,9 @@ pub(crate) async fn run(
     departures: Departures,
 ) -> io::Result<()> {
     let (give, orders) = mpsc::channel(4);
-    let listener = commands::listen(Path::new(SOCKET))?;
+    let listener = Listener::unix(Path::new(SOCKET), commands::listen)?;
     let more = crate::shutdown::routes(&settings, give.clone()).merge(crate::vms::bmcs::routes());
-    tokio::spawn(commands::serve(listener, give, more.merge(relay::routes(settings.clone()))));
+    task::spawn(commands::serve(listener, give, more.merge(relay::routes(settings.clone()))));
     let names = settings.nodes.iter().map(|(id, seat)| (seat.name.clone(), *id)).collect();
     let mut rounds = Rounds {
         settings,
@@ -330,8 +332,7 @@ impl Rounds {
 
     fn hours(&self) -> Hours {
         // The session uses TLS, so the clock is at least within the validity of the servers' certificates.
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).ok().map(|since| since.as_secs());
-        hours(self.settings.window.as_ref(), now)
+        hours(self.settings.window.as_ref(), Some(clock::system().as_secs()))
     }
 
     async fn carry_out(

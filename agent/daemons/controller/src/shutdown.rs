@@ -2,7 +2,7 @@
 //! the program that ends the VMs.
 
 use std::fmt::Display;
-use std::sync::LazyLock;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::State;
@@ -24,10 +24,14 @@ const PROMPT: Duration = Duration::from_secs(2);
 /// The time limit for reading the state of the cluster. The agent waits longer.
 const LOOK: Duration = Duration::from_secs(45);
 
-/// Wakes the part for VMs.
-static ASKED: Notify = Notify::const_new();
-/// Its last answer. Each open question has a receiver.
-static ANSWER: LazyLock<watch::Sender<Answer>> = LazyLock::new(watch::Sender::default);
+/// The questions for advice.
+#[derive(Default)]
+struct Questions {
+    /// Wakes the part for VMs.
+    asked: Notify,
+    /// Its last answer. Each open question has a receiver.
+    answer: watch::Sender<Answer>,
+}
 
 type Failure = (StatusCode, String);
 
@@ -46,21 +50,27 @@ pub(crate) fn routes(settings: &Settings, orders: mpsc::Sender<Order>) -> Router
         .with_state(Node { is_alone: settings.nodes.len() == 1, orders })
 }
 
+fn questions() -> Arc<Questions> {
+    trilith_host::local(Questions::default)
+}
+
 /// Waits for a question. Cancel-safe.
 pub(crate) async fn asked() {
-    ASKED.notified().await;
+    questions().asked.notified().await;
 }
 
 /// Answers the open questions. Without any, no advice is computed.
 pub(crate) fn answer(has_vms: bool, advice: impl FnOnce() -> Option<Advice>) {
-    let advice = if ANSWER.is_closed() { None } else { advice() };
-    ANSWER.send_replace(Answer { has_vms, advice });
+    let questions = questions();
+    let advice = if questions.answer.is_closed() { None } else { advice() };
+    questions.answer.send_replace(Answer { has_vms, advice });
 }
 
 async fn ask() -> Answer {
-    ANSWER.send_modify(|answer| answer.advice = None);
-    let mut answers = ANSWER.subscribe();
-    ASKED.notify_one();
+    let questions = questions();
+    questions.answer.send_modify(|answer| answer.advice = None);
+    let mut answers = questions.answer.subscribe();
+    questions.asked.notify_one();
     // After the time limit, the answer has no advice.
     drop(timeout(PROMPT, answers.wait_for(|answer| answer.advice.is_some())).await);
     answers.borrow().clone()

@@ -36,7 +36,7 @@ mod failures; // the nodes that have failed, and new nodes for their VMs
 mod fences; // shuts failed nodes out of Ceph, switches them off, and admits them again
 mod freezes; // the results of freezes, beside the records
 mod gateway; // whether this node has the upstream network
-mod health; // whether this coordinator can serve requests
+pub(crate) mod health; // whether this coordinator can serve requests
 pub(crate) mod keepers; // the state of keepers and fences, for the rollout
 mod lead; // decisions for all VMs, on the coordinator with the lock
 mod leases; // the connection to the keeper

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::{info, warn};
 use trilith_core::cluster::rollout::monitors::AnswerError;
@@ -12,6 +11,7 @@ use trilith_core::cluster::vms::decision::View;
 use trilith_core::node::ceph::pools::answer::Reply;
 use trilith_core::node::render::rollout::settings::NodeEntry;
 use trilith_core::types::names::NodeId;
+use trilith_host::task::JoinSet;
 use trilith_zookeeper::{Access, Cache, Change, data};
 
 use crate::ceph::{CephError, accepted, ask};

@@ -14,6 +14,7 @@ use trilith_core::types::status::Details;
 use trilith_core::types::status::hosting::Hosting;
 use trilith_core::types::subject::Subject as _;
 use trilith_core::types::vms::Seen;
+use trilith_host::task;
 
 use crate::host::{self, HostError};
 
@@ -51,7 +52,7 @@ impl Agent {
     pub(super) fn follow() -> Self {
         let [libvirt, vms] = [Libvirt::NAME, Vms::NAME].map(|subject| {
             let (sender, details) = watch::channel(None);
-            tokio::spawn(follow(subject, sender));
+            task::spawn(follow(subject, sender));
             details
         });
         Self { libvirt, vms, known: None, load: Load::default(), begin: Instant::now() }

@@ -7,12 +7,12 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use axum::routing::post;
 use axum::{Json, Router};
-use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 use trilith_core::cluster::fencing::bmc::{PROBLEMS, Problems, Servers};
 use trilith_core::cluster::selftest::probes::{POWER, Power};
 use trilith_core::node::render::rollout::settings::NodeEntry;
 use trilith_core::types::names::NodeId;
+use trilith_host::task::JoinSet;
 use trilith_zookeeper::{Access, Cache, Change, data};
 
 use super::failures::Failures;
@@ -28,7 +28,9 @@ const LIMIT: Duration = Duration::from_secs(45);
 type Known = (Arc<BTreeMap<NodeId, NodeEntry>>, Servers);
 
 /// The inputs of the last check, as long as this coordinator makes the checks.
-static KNOWN: Mutex<Weak<Known>> = Mutex::new(Weak::new());
+fn inputs() -> Arc<Mutex<Weak<Known>>> {
+    trilith_host::local(Mutex::default)
+}
 
 /// The running check. It ends with this value.
 #[derive(Default)]
@@ -40,7 +42,7 @@ pub(super) struct Bmcs {
     all_due: Option<Instant>,
     /// The result of the last one.
     problems: Option<Problems>,
-    /// The value of [`KNOWN`].
+    /// The value of [`inputs`].
     known: Option<Arc<Known>>,
 }
 
@@ -62,7 +64,7 @@ impl Bmcs {
                 self.all_due = Some(Instant::now() + PAUSES.0);
             }
             let known = self.known.insert(Arc::new((Arc::clone(nodes), failures.servers())));
-            *KNOWN.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(known);
+            *inputs().lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(known);
             self.task.spawn(check(Arc::clone(nodes), failures.servers(), only));
         }
         let (problems, path) = (self.problems.as_ref()?, PROBLEMS.to_owned());
@@ -91,7 +93,7 @@ pub(crate) fn routes() -> Router {
 /// Checks one node for `trilith cluster test`. Only the coordinator that makes the regular checks answers, so that both share
 /// the pauses after a refused login.
 async fn check_now(Json(id): Json<NodeId>) -> Result<Json<Power>, (StatusCode, &'static str)> {
-    let known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner).upgrade();
+    let known = inputs().lock().unwrap_or_else(PoisonError::into_inner).upgrade();
     let known = known.ok_or((StatusCode::SERVICE_UNAVAILABLE, "another coordinator fences"))?;
     let (nodes, servers) = Arc::unwrap_or_clone(known);
     if nodes.get(&id).is_none_or(|node| node.bmc.is_none() && node.outlets.is_empty()) {

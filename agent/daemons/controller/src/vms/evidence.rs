@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde_json::Value;
 use tokio::sync::Semaphore;
 use tokio::sync::watch::{self, Receiver, Sender};
-use tokio::task::{AbortHandle, JoinSet};
+use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep};
 use tracing::info;
 use trilith_core::cluster::fencing::Facts;
@@ -17,6 +17,7 @@ use trilith_core::cluster::fencing::ceph::{self, Storage};
 use trilith_core::node::render::rollout::settings::NodeEntry;
 use trilith_core::types::backoff::Backoff;
 use trilith_core::types::names::NodeId;
+use trilith_host::task::JoinSet;
 
 use super::failures::Failures;
 use super::stalls::answer;
@@ -30,7 +31,10 @@ const STORAGE: Duration = Duration::from_secs(3);
 /// The pause between two comparisons of the blocklist with the records.
 const BLOCKLIST: Duration = Duration::from_mins(1);
 /// The devices that are asked at the same time. The unit limits the number of processes.
-static TURNS: Semaphore = Semaphore::const_new(8);
+const TURNS: usize = 8;
+
+/// The free [`TURNS`] of this process.
+struct Turns(Semaphore);
 
 /// A node, and the last boot that it has reported.
 type Boot = (NodeId, String);
@@ -115,10 +119,11 @@ async fn until_off(
     all: Servers,
     on: Sender<Duration>,
 ) -> (Boot, Device) {
+    let turns = trilith_host::local(|| Turns(Semaphore::new(TURNS)));
     let (mut pauses, mut since) = (Backoff::new(POWER.0, POWER.1), None);
     loop {
         let ask = || async {
-            let _turn = TURNS.acquire().await;
+            let _turn = turns.0.acquire().await;
             Switch::open(device, (boot.0, &entry), &all).await?.is_off().await
         };
         let mut is_off = ask().await.ok();

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use serde_json::Value;
 use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 use trilith_core::cluster::fencing::bmc::Servers;
@@ -16,6 +15,7 @@ use trilith_core::cluster::fencing::{FENCES, Facts, Fence, Step, ceph};
 use trilith_core::cluster::vms::decision::View;
 use trilith_core::node::render::rollout::settings::NodeEntry;
 use trilith_core::types::names::{NodeId, NodeName};
+use trilith_host::task::JoinSet;
 use trilith_zookeeper::{Access, Cache, Change, Store, StoreError, Versioned, data};
 
 use super::evidence::Evidence;
@@ -33,9 +33,19 @@ const PAUSE: Duration = Duration::from_secs(1);
 const AGAIN: Duration = Duration::from_secs(30);
 /// The nodes for which commands go to Ceph at the same time. Each takes one process with about twenty threads, and the
 /// unit limits their number.
-static CEPH: Semaphore = Semaphore::const_new(3);
+const CEPH: usize = 3;
 /// The servers that are switched at the same time.
-static POWER: Semaphore = Semaphore::const_new(8);
+const POWER: usize = 8;
+
+/// The free turns of this process.
+struct Turns {
+    ceph: Semaphore,
+    power: Semaphore,
+}
+
+fn turns() -> Arc<Turns> {
+    trilith_host::local(|| Turns { ceph: Semaphore::new(CEPH), power: Semaphore::new(POWER) })
+}
 
 /// Why a step has failed.
 #[derive(Debug, thiserror::Error)]
@@ -167,7 +177,8 @@ impl Fences {
         task: impl Future<Output = Result<Change, StepError>> + Send + 'static,
     ) {
         self.spawn(node, async move {
-            let _turn = CEPH.acquire().await;
+            let turns = turns();
+            let _turn = turns.ceph.acquire().await;
             task.await
         });
     }
@@ -245,7 +256,8 @@ struct Server {
 
 impl Server {
     async fn switch(self, step: Step, mut fence: Fence) -> Result<Change, StepError> {
-        let _turn = POWER.acquire().await;
+        let turns = turns();
+        let _turn = turns.power.acquire().await;
         if step == Step::SwitchOn {
             let device = if fence.outlets { Device::Outlets } else { Device::Bmc };
             self.open(device).await?.switch_on().await?;

@@ -1,11 +1,9 @@
 //! Watches whether the gateway of the upstream network answers ([`trilith_core::cluster::upstream`]).
 
-use std::fs;
 use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use tokio::net::TcpStream;
 use tokio::sync::watch::{self, Receiver, Sender};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tracing::warn;
@@ -14,6 +12,7 @@ use trilith_core::cluster::vms::NodeVms;
 use trilith_core::node::peers::PORT;
 use trilith_core::node::render::rollout::settings::Settings;
 use trilith_core::types::names::NodeId;
+use trilith_host::{fs, net, task};
 use trilith_zookeeper::Cache;
 
 use super::{stopping, tree};
@@ -25,7 +24,7 @@ const PERIOD: Duration = Duration::from_secs(4);
 pub(super) fn follow(settings: &Settings) -> Receiver<Contact> {
     let Some(gateway) = settings.gateway else { return watch::channel(Contact::Unsure).1 };
     let (sender, contact) = watch::channel(Contact::Never);
-    tokio::spawn(probe(gateway, settings.availability.fence_after.as_duration(), sender));
+    task::spawn(probe(gateway, settings.availability.fence_after.as_duration(), sender));
     contact
 }
 
@@ -57,7 +56,7 @@ async fn probe(gateway: IpAddr, fence_after: Duration, to: Sender<Contact>) {
 /// A connection makes the kernel look for the gateway, which is free to ignore the connection itself. The ARP table is
 /// more reliable than the error: while many packets wait for a neighbour, most are dropped without one.
 async fn answers(gateway: IpAddr) -> bool {
-    let result = timeout(PERIOD, TcpStream::connect((gateway, PORT))).await;
+    let result = timeout(PERIOD, net::connect_tcp((gateway, PORT))).await;
     if gateway.is_ipv4()
         && let Ok(table) = fs::read_to_string("/proc/net/arp")
     {

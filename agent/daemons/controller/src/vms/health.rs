@@ -17,12 +17,19 @@ use trilith_core::node::services::owned::rollout::SECRETS;
 use trilith_core::node::var_space::Var;
 use trilith_core::types::status::SubjectStatus;
 use trilith_core::types::subject::Subject as _;
+use trilith_host::Boxed;
 use trilith_http::HttpError;
 
 use crate::host;
 
 /// The time limit of each question, and the time between two checks.
 const LIMIT: Duration = Duration::from_millis(PERIOD);
+
+/// The port of the API on this node, in the simulator.
+pub trait ApiPort: Send + Sync {
+    /// Whether the API answers a request to this address.
+    fn answers(&self, address: IpAddr) -> Boxed<bool>;
+}
 
 /// Checks until the program ends. `addresses`: those of this node. `session`: whether there is one in ZooKeeper.
 pub(super) async fn watch(
@@ -59,11 +66,18 @@ async fn subject(name: &str) -> Option<SubjectStatus> {
 /// The API listens only on the upstream network; the kernel refuses connections to the other addresses at once.
 async fn api_answers(addresses: &[IpAddr]) -> bool {
     for address in addresses {
-        if matches!(timeout(LIMIT, ask(*address)).await, Ok(Ok(()))) {
+        if timeout(LIMIT, answers(*address)).await.unwrap_or_default() {
             return true;
         }
     }
     false
+}
+
+async fn answers(address: IpAddr) -> bool {
+    match trilith_host::model::<dyn ApiPort>() {
+        Some(port) => port.answers(address).await,
+        None => ask(address).await.is_ok(),
+    }
 }
 
 async fn ask(address: IpAddr) -> Result<(), HttpError> {

@@ -3,12 +3,10 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
-use std::path::Path;
 use std::time::Duration;
 
 use serde::Deserialize;
-use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::UnixStream;
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, split};
 use tokio::sync::watch::{self, Receiver, Sender};
 use tokio::time::sleep;
 use trilith_core::cluster::fencing::HANDOVER;
@@ -19,6 +17,7 @@ use trilith_core::config::cluster_file::availability::Policy;
 use trilith_core::node::render::rollout::settings::Settings;
 use trilith_core::node::vms::definition::macs;
 use trilith_core::types::names::{NodeId, VmId};
+use trilith_host::{fs, net, task};
 use trilith_zookeeper::Cache;
 
 use super::agent::State;
@@ -51,9 +50,9 @@ impl Leases {
             (watch::channel(None), watch::channel(Status::default()));
         let (session, (judged, ill)) = (Sender::new(false), watch::channel(None));
         if let Some(own) = settings.nodes.get(&settings.node).filter(|own| own.coordinator) {
-            tokio::spawn(health::watch(own.addresses.clone(), session.subscribe(), judged));
+            task::spawn(health::watch(own.addresses.clone(), session.subscribe(), judged));
         }
-        tokio::spawn(follow(to_send, ill, received));
+        task::spawn(follow(to_send, ill, received));
         let coordinators = settings.nodes.iter().filter(|(_, node)| node.coordinator);
         Self {
             me: settings.node,
@@ -108,7 +107,7 @@ impl Leases {
         if self.orders.borrow().as_ref() != Some(&orders) {
             self.orders.send_replace(Some(orders));
         }
-        promise.report(status, Path::new(guard::MARK).exists())
+        promise.report(status, fs::exists(guard::MARK))
     }
 
     /// Whether leases are of use: there are several coordinators, and none runs a release without a keeper.
@@ -157,7 +156,7 @@ async fn talk(
     ill: &mut Illness,
     status: &Sender<Status>,
 ) -> io::Result<Infallible> {
-    let (from, mut to) = UnixStream::connect(SOCKET).await?.into_split();
+    let (from, mut to) = split(net::connect_unix(SOCKET).await?);
     let mut lines = BufReader::new(from).lines();
     orders.mark_changed();
     loop {

@@ -11,6 +11,7 @@ use trilith_core::cluster::vms::{TREE, Vm};
 use trilith_core::types::names::VmId;
 use trilith_core::types::networks::Records;
 use trilith_core::types::networks::catalog::{Catalog, REPORT, Report};
+use trilith_host::fs;
 use trilith_zookeeper::{Cache, Change};
 
 /// The time between two looks at the report.
@@ -39,10 +40,7 @@ pub(super) fn disconnect(vm: &Vm, cache: &Cache) -> Vec<Change> {
 
 /// A missing report is an empty one.
 fn read() -> Report {
-    std::fs::read(REPORT)
-        .ok()
-        .and_then(|text| serde_json::from_slice(&text).ok())
-        .unwrap_or_default()
+    fs::read(REPORT).ok().and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
 }
 
 impl Networks {

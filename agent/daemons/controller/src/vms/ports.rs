@@ -6,11 +6,12 @@ use std::future::pending;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use tokio::net::TcpStream;
-use tokio::task::{AbortHandle, JoinSet};
+use tokio::task::AbortHandle;
 use tokio::time::{interval, timeout};
 use trilith_core::cluster::vms::Vm;
 use trilith_core::types::names::VmId;
+use trilith_host::net::connect_tcp;
+use trilith_host::task::JoinSet;
 
 /// The time between two attempts to connect, and their time limit.
 const PERIOD: Duration = Duration::from_secs(2);
@@ -53,7 +54,7 @@ async fn until_open(address: SocketAddr) {
     let mut attempts = interval(PERIOD);
     loop {
         attempts.tick().await;
-        if matches!(timeout(PERIOD, TcpStream::connect(address)).await, Ok(Ok(_))) {
+        if matches!(timeout(PERIOD, connect_tcp(address)).await, Ok(Ok(_))) {
             return;
         }
     }

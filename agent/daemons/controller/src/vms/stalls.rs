@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::Value;
-use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tracing::{info, warn};
 use trilith_core::cluster::fencing::ceph;
 use trilith_core::cluster::vms::decision::View;
 use trilith_core::node::ceph::pools::answer::Reply;
 use trilith_core::types::names::{NodeId, NodeName};
+use trilith_host::task::JoinSet;
 
 use super::failures::Failures;
 use crate::ceph::{CephError, accepted, administer};

@@ -1,7 +1,5 @@
 //! Nodes that shut down ([`trilith_core::cluster::shutdown`]): the state of this one, and new nodes for the VMs of all.
 
-use std::path::Path;
-
 use trilith_core::cluster::shutdown::{self, Cluster, ENDING, MOVING, Stopping};
 use trilith_core::cluster::upstream;
 use trilith_core::cluster::vms::decision::{NodeView, View};
@@ -10,6 +8,7 @@ use trilith_core::cluster::vms::{NodeVms, TREE, Vm};
 use trilith_core::node::render::rollout::settings::Settings;
 use trilith_core::types::names::NodeId;
 use trilith_core::types::vms::Orders;
+use trilith_host::fs;
 use trilith_zookeeper::Cache;
 
 use super::agent::State;
@@ -38,10 +37,10 @@ pub(super) fn apply(
 }
 
 fn own(me: NodeId, cache: &Cache) -> Option<Stopping> {
-    if Path::new(ENDING).exists() {
+    if fs::exists(ENDING) {
         return Some(Stopping { moves_after: None });
     }
-    Path::new(MOVING).exists().then(|| {
+    fs::exists(MOVING).then(|| {
         let report = cache.get::<NodeVms>(&tree::report(me)).ok().flatten();
         let reported = report.and_then(|report| report.value.stopping?.moves_after);
         Stopping { moves_after: reported.or_else(|| Some(last_number(cache))) }

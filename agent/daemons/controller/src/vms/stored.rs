@@ -1,17 +1,16 @@
 //! Keeps a copy of the fences on the disk ([`trilith_core::cluster::keeper::STORED_FENCES`]). A task of its own writes it,
 //! so that a slow disk holds up neither reports nor orders.
 
-use std::fs::File;
 use std::future::pending;
-use std::io::{self, Write as _};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tokio::sync::watch::{self, Receiver, Sender};
-use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tracing::warn;
 use trilith_core::cluster::keeper::Fenced;
+use trilith_host::{fs, task};
 
 /// The pause after a failed write.
 const AGAIN: Duration = Duration::from_secs(5);
@@ -28,7 +27,7 @@ impl StoredFences {
     pub(super) fn follow(path: PathBuf) -> Self {
         let ((wanted, to_write), (written, stored)) =
             (watch::channel(None), watch::channel(Fenced::new()));
-        tokio::spawn(keep(path, to_write, written));
+        task::spawn(keep(path, to_write, written));
         Self { wanted, stored }
     }
 
@@ -52,7 +51,7 @@ async fn keep(path: PathBuf, mut wanted: Receiver<Option<Fenced>>, stored: Sende
     while wanted.changed().await.is_ok() {
         let Some(fenced) = wanted.borrow_and_update().clone() else { continue };
         let to = path.clone();
-        let written = spawn_blocking(move || write(&to, &fenced).map(|()| fenced)).await;
+        let written = task::blocking(move || write(&to, &fenced).map(|()| fenced)).await;
         match written.map_err(io::Error::other).flatten() {
             Ok(fenced) => _ = stored.send_replace(fenced),
             Err(error) => {
@@ -65,12 +64,7 @@ async fn keep(path: PathBuf, mut wanted: Receiver<Option<Fenced>>, stored: Sende
 }
 
 fn write(path: &Path, fenced: &Fenced) -> io::Result<()> {
-    let beside = path.with_extension("new");
-    let mut file = File::create(&beside)?;
-    file.write_all(&serde_json::to_vec(fenced)?)?;
-    file.sync_all()?;
-    std::fs::rename(beside, path)?;
-    File::open(path.parent().unwrap_or(path))?.sync_all()
+    fs::replace_durably(path, serde_json::to_vec(fenced)?)
 }
 
 #[cfg(test)]
