@@ -16,6 +16,7 @@ mod backups; // backups and restores
 mod campaign; // random faults
 mod clock; // a node with a wrong clock
 mod closed; // ports and secrets reachable from outside
+mod contracts; // the real services behave like their models in the simulator
 mod coordinators; // changes of the list of coordinators
 mod demo; // `ci/demo`, with its web page and its VM
 mod disks; // creation of OSDs, with foreign data and power cuts

@@ -11,7 +11,8 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use trilith_core::config::cluster_file::{Config, Role};
-use trilith_core::node::desired::services_outline;
+use trilith_core::node::desired::services;
+use trilith_core::node::render::Size;
 use trilith_core::types::names::{NodeId, NodeName};
 use trilith_host::Parts;
 use trilith_host::fs::Durability;
@@ -20,6 +21,7 @@ use trilith_host::net::{Address, Stream};
 use super::process::Process;
 use super::units::{self, Unit};
 use super::{State, world};
+use crate::cluster::secrets;
 
 /// The time after which the kernel has written a file (`vm.dirty_expire_centisecs`).
 const WRITEBACK: Duration = Duration::from_secs(30);
@@ -71,7 +73,8 @@ struct Boot {
 impl Server {
     pub(super) fn new(config: &Config, id: NodeId) -> Self {
         let node = &config.nodes[&id];
-        let files = services_outline(config, id).map(|it| it.files).unwrap_or_default();
+        let desired = services(config, id, &secrets(config, node), Size::default());
+        let files = desired.map(|it| it.files).unwrap_or_default();
         let rendered = files.iter().map(|(path, file)| (path.into(), file.content.clone().into()));
         Self {
             id,
@@ -91,6 +94,12 @@ impl Server {
     /// Its present state.
     pub fn power(&self) -> Power {
         *self.power.borrow()
+    }
+
+    /// The kernel's ID of its latest boot.
+    pub fn boot_id(&self) -> String {
+        let number = self.starts.with(|starts| *starts);
+        format!("{:08x}-0000-4000-8000-{number:012x}", u16::from(self.id))
     }
 
     /// Whether its kernel runs.
@@ -161,7 +170,7 @@ impl Server {
 
     fn begin_boot(&self, number: u64) {
         let now = Instant::now();
-        let id = format!("{:08x}-0000-4000-8000-{number:012x}\n", u16::from(self.id));
+        let id = format!("{}\n", self.boot_id());
         let mut files = self.disk.with(|disk| disk.clone());
         files.extend(self.rendered.clone());
         files.insert("/proc/sys/kernel/random/boot_id".into(), id.into());

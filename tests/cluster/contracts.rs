@@ -1,0 +1,1 @@
+//! Runs the contract tests of the simulator against the real services.
