@@ -3,7 +3,9 @@
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
-use zookeeper_client::{Acl, AuthId, Client, Error, Permission};
+use zookeeper_client::{Acl, AuthId, Error, Permission};
+
+use crate::Session;
 
 /// Access to an entry for one kind of client.
 #[derive(Clone, PartialEq, Eq)]
@@ -33,26 +35,25 @@ pub fn acl(access: &[Access]) -> Vec<Acl> {
 
 /// Replaces the first of each pair by the second in the access lists of these entries. Returns the entries directly below them.
 pub(crate) async fn replace(
-    client: &Client,
+    session: &dyn Session,
     paths: &[String],
     pairs: &[(Acl, Acl)],
 ) -> Result<Vec<String>, Error> {
     let replaced =
         |it: &Acl| pairs.iter().find(|(old, _)| old == it).map_or(it, |(_, new)| new).clone();
     // All requests are sent before the first answer arrives.
-    let requests: Vec<_> = paths.iter().map(|path| client.get_acl(path)).collect();
+    let requests: Vec<_> = paths.iter().map(|path| session.get_acl(path)).collect();
     let (mut changes, mut below) = (Vec::new(), Vec::new());
     for (path, request) in paths.iter().zip(requests) {
         let Some((old, stat)) = reachable(request.await)? else { continue };
         let new: Vec<Acl> = old.iter().map(replaced).collect();
         changes.extend((new != old).then_some((path, new)));
         if stat.num_children > 0 {
-            let names = reachable(client.list_children(path).await)?.unwrap_or_default();
+            let names = reachable(session.names(path).await)?.unwrap_or_default();
             below.extend(names.iter().map(|name| format!("{path}/{name}")));
         }
     }
-    let requests: Vec<_> =
-        changes.iter().map(|(path, new)| client.set_acl(path, new, None)).collect();
+    let requests: Vec<_> = changes.iter().map(|(path, new)| session.set_acl(path, new)).collect();
     for request in requests {
         reachable(request.await)?;
     }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
-use zookeeper_client::Client;
 
 use crate::entry::{Entry, Versioned};
 use crate::follower::Follower;
@@ -15,7 +14,7 @@ use crate::{Store, StoreError};
 /// has the state of one moment, also after a cancelled call; [`Self::catch_up`] is the exception.
 #[derive(Debug)]
 pub struct Cache {
-    client: Client,
+    store: Store,
     root: String,
     copy: Follower<Watch, Entry>,
 }
@@ -25,9 +24,10 @@ impl Cache {
     ///
     /// # Errors
     /// The session is over, or ZooKeeper refuses to read an entry.
-    pub async fn read(client: Client, root: String) -> Result<Self, StoreError> {
-        let watch = Watch::new(&client, &root).await?;
-        let mut cache = Self { client, root, copy: Follower::new(watch) };
+    pub async fn read(session: impl Into<Store>, root: String) -> Result<Self, StoreError> {
+        let store = session.into();
+        let watch = Watch::new(&store, &root).await?;
+        let mut cache = Self { store, root, copy: Follower::new(watch) };
         cache.update().await?;
         Ok(cache)
     }
@@ -86,7 +86,7 @@ impl Cache {
     /// # Errors
     /// The session has no connection, or ZooKeeper refuses to read an entry.
     pub async fn sync(&mut self) -> Result<(), StoreError> {
-        self.client.sync(&self.root).await?;
+        self.store.sync(&self.root).await?;
         self.update().await
     }
 
@@ -126,7 +126,7 @@ impl Cache {
 
     /// Whether an entry exists, and ends with this session.
     pub fn is_own(&self, path: &str) -> bool {
-        self.copy.entries.get(path).is_some_and(|entry| entry.session == self.client.session_id().0)
+        self.copy.entries.get(path).is_some_and(|entry| entry.session == self.store.session().id())
     }
 
     /// The number of the last transaction that has changed the tree. Copies with the same number are equal.
@@ -136,6 +136,6 @@ impl Cache {
 
     /// The session of this copy.
     pub fn store(&self) -> Store {
-        Store { client: self.client.clone() }
+        self.store.clone()
     }
 }

@@ -4,9 +4,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde::de::DeserializeOwned;
 use tracing::warn;
-use zookeeper_client::{Client, Error, MultiReadResult, MultiReader, Stat};
+use zookeeper_client::{Error, MultiReadResult, Stat};
 
-use crate::StoreError;
+use crate::{Part, Session, StoreError};
 
 /// A value with the version that a change of it must name.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -78,8 +78,11 @@ impl Entry {
 const AT_ONCE: usize = 64;
 
 /// Reads entries; `None` for each that does not exist.
-pub(crate) async fn read(client: &Client, paths: &[String]) -> Result<Vec<Option<Entry>>, Error> {
-    let answers = ask_all(client, paths, MultiReader::add_get_data).await?;
+pub(crate) async fn read(
+    session: &dyn Session,
+    paths: &[String],
+) -> Result<Vec<Option<Entry>>, Error> {
+    let answers = ask_all(session, paths, Part::Data).await?;
     let entry = |answer| match answer {
         MultiReadResult::Data { data, stat } => Some(Entry::new(data, &stat)),
         _ => None,
@@ -88,8 +91,8 @@ pub(crate) async fn read(client: &Client, paths: &[String]) -> Result<Vec<Option
 }
 
 /// Returns the paths of the entries directly below these folders.
-pub(crate) async fn below(client: &Client, folders: &[String]) -> Result<Vec<String>, Error> {
-    let answers = ask_all(client, folders, MultiReader::add_get_children).await?;
+pub(crate) async fn below(session: &dyn Session, folders: &[String]) -> Result<Vec<String>, Error> {
+    let answers = ask_all(session, folders, Part::Names).await?;
     let mut paths = Vec::new();
     for (folder, answer) in folders.iter().zip(answers) {
         if let MultiReadResult::Children { children } = answer {
@@ -100,16 +103,14 @@ pub(crate) async fn below(client: &Client, folders: &[String]) -> Result<Vec<Str
 }
 
 /// Returns an answer for each path. The only errors among them are for entries that do not exist.
-async fn ask_all<'a>(
-    client: &'a Client,
+async fn ask_all(
+    session: &dyn Session,
     paths: &[String],
-    add: fn(&mut MultiReader<'a>, &str) -> Result<(), Error>,
+    part: Part,
 ) -> Result<Vec<MultiReadResult>, Error> {
     let mut answers = Vec::with_capacity(paths.len());
     for some in paths.chunks(AT_ONCE) {
-        let mut request = client.new_multi_reader();
-        some.iter().try_for_each(|path| add(&mut request, path))?;
-        for answer in request.commit().await? {
+        for answer in session.read(part, some).await? {
             match answer {
                 MultiReadResult::Error { err } if err != Error::NoNode => return Err(err),
                 answer => answers.push(answer),

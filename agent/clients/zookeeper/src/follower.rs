@@ -8,8 +8,8 @@ use std::mem;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use tokio::task::JoinSet;
 use tokio::time::Instant;
+use trilith_host::task::JoinSet;
 use zookeeper_client::Error;
 
 use crate::watch::Changed;

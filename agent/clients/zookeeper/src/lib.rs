@@ -4,28 +4,27 @@
 //! follows all changes.
 
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher as _, RandomState};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
-use zookeeper_client::{
-    Acls, Client, CreateMode, Error, MultiWriteError, MultiWriter, TlsCa, TlsCerts, TlsIdentity,
-    TlsOptions,
-};
+use zookeeper_client::{Client, Error, MultiWriteError, TlsCa, TlsCerts, TlsIdentity, TlsOptions};
 
 mod access; // access lists
 mod cache; // a copy of a tree
 mod entry; // the content of an entry, with its version
 mod follower; // updates of a copy
+mod requests; // the requests of a session
 mod watch; // events and reads of a tree
 
 pub use access::{Access, acl};
 pub use cache::Cache;
 pub use entry::Versioned;
+pub use requests::{ANY, Ensemble, Event, Events, Part, Reply, Session};
 
 /// The time limit for opening a session.
 const CONNECT: Duration = Duration::from_secs(30);
@@ -33,6 +32,8 @@ const CONNECT: Duration = Duration::from_secs(30);
 pub const LARGEST: usize = 1_000_000;
 /// The size of one change in a transaction without its data, in bytes: the path and the access list.
 const ENVELOPE: usize = 256;
+/// The name of the files with the certificate of a node.
+const NODE: &str = "node";
 
 /// Settings of a session.
 #[derive(Clone)]
@@ -85,7 +86,7 @@ pub enum StoreError {
 /// A session. All clones use the same one, which ends with the last of them.
 #[derive(Debug, Clone)]
 pub struct Store {
-    client: Client,
+    session: Arc<dyn Session>,
 }
 
 /// One part of a transaction.
@@ -133,17 +134,34 @@ impl Store {
     /// # Errors
     /// The certificates cannot be read, or no server accepts the session.
     pub async fn connect(options: &Options) -> Result<Self, StoreError> {
-        Ok(Self { client: session(options).await? })
+        Self::connect_as(options, NODE).await
+    }
+
+    /// Like [`Self::connect`], with the certificate and the key in the files of this name, before `.pem` and `.key`.
+    ///
+    /// # Errors
+    /// The certificates cannot be read, or no server accepts the session.
+    pub async fn connect_as(options: &Options, name: &str) -> Result<Self, StoreError> {
+        let Some(ensemble) = trilith_host::model::<dyn Ensemble>() else {
+            return Ok(session_as(options, name).await?.into());
+        };
+        let opened = timeout(CONNECT, ensemble.connect(options, name)).await;
+        Ok(Self { session: opened.map_err(|_| StoreError::Late)?? })
+    }
+
+    /// The single requests of the session, with the errors of the client library.
+    pub fn session(&self) -> &dyn Session {
+        &*self.session
     }
 
     /// Reads an entry and all entries below it, and follows their changes.
     pub async fn cache(&self, path: &str) -> Result<Cache, StoreError> {
-        Cache::read(self.client.clone(), path.to_owned()).await
+        Cache::read(self.clone(), path.to_owned()).await
     }
 
     /// Waits until this session's server has all changes that others have committed.
     pub async fn sync(&self, path: &str) -> Result<(), StoreError> {
-        Ok(self.client.sync(path).await?)
+        Ok(self.session.sync(path).await?)
     }
 
     /// Reads an entry; `None`: it does not exist.
@@ -151,7 +169,7 @@ impl Store {
         &self,
         path: &str,
     ) -> Result<Option<Versioned<T>>, StoreError> {
-        match self.client.get_data(path).await {
+        match self.session.get(path).await {
             Ok((data, stat)) => entry::Entry::new(data, &stat).parse(path).map(Some),
             Err(Error::NoNode) => Ok(None),
             Err(error) => Err(error.into()),
@@ -163,12 +181,12 @@ impl Store {
         &self,
         folder: &str,
     ) -> Result<BTreeMap<String, Versioned<T>>, StoreError> {
-        let names = match self.client.list_children(folder).await {
+        let names = match self.session.names(folder).await {
             Err(Error::NoNode) => Vec::new(),
             names => names?,
         };
         let paths: Vec<_> = names.iter().map(|name| format!("{folder}/{name}")).collect();
-        let entries = entry::read(&self.client, &paths).await?;
+        let entries = entry::read(self.session(), &paths).await?;
         let values = names.into_iter().zip(&paths).zip(entries);
         Ok(values.filter_map(|((name, path), entry)| Some((name, entry?.known(path)?))).collect())
     }
@@ -178,12 +196,8 @@ impl Store {
     /// # Errors
     /// [`StoreError::Changed`] if an entry has another version, or does or does not exist.
     pub async fn change(&self, changes: Vec<Change>) -> Result<(), StoreError> {
-        let mut writer = self.client.new_multi_writer();
-        for change in &changes {
-            change.add(&mut writer)?;
-        }
-        match writer.commit().await {
-            Ok(_) => Ok(()),
+        match self.session.commit(&changes).await {
+            Ok(()) => Ok(()),
             Err(MultiWriteError::RequestFailed { source }) => Err(source.into()),
             Err(MultiWriteError::OperationFailed { index, source }) => {
                 Err(refusal(changes.get(index), source))
@@ -194,11 +208,10 @@ impl Store {
     /// Creates a folder with those above it, if they are missing, and sets its access list.
     pub async fn folder(&self, path: &str, access: &[Access]) -> Result<(), StoreError> {
         let acl = acl(access);
-        let options = CreateMode::Persistent.with_acls(Acls::new(&acl));
-        self.client.mkdir(path, &options).await?;
-        let (now, _) = self.client.get_acl(path).await?;
+        self.session.create_folder(path, access).await?;
+        let (now, _) = self.session.get_acl(path).await?;
         if now != acl {
-            self.client.set_acl(path, &acl, None).await?;
+            self.session.set_acl(path, &acl).await?;
         }
         Ok(())
     }
@@ -213,26 +226,15 @@ impl Store {
         let pairs: Vec<_> = acl(old).into_iter().zip(acl(new)).collect();
         let mut level = vec![tree.to_owned()];
         while !level.is_empty() {
-            level = access::replace(&self.client, &level, &pairs).await?;
+            level = access::replace(self.session(), &level, &pairs).await?;
         }
         Ok(())
     }
 }
 
-impl Change {
-    fn add(&self, writer: &mut MultiWriter<'_>) -> Result<(), Error> {
-        match self {
-            Self::Create { path, data, access, ephemeral } => {
-                let mode = if *ephemeral { CreateMode::Ephemeral } else { CreateMode::Persistent };
-                let acl = acl(access);
-                writer.add_create(path, data, &mode.with_acls(Acls::new(&acl)))
-            }
-            Self::Replace { path, data, version } => {
-                writer.add_set_data(path, data, Some(*version))
-            }
-            Self::Delete { path, version } => writer.add_delete(path, Some(*version)),
-            Self::Check { path, version } => writer.add_check_version(path, *version),
-        }
+impl From<Client> for Store {
+    fn from(client: Client) -> Self {
+        Self { session: Arc::new(client) }
     }
 }
 
@@ -258,7 +260,7 @@ pub fn size(changes: &[Change]) -> usize {
 
 /// The pause before a new session: one to three seconds, so that not all clients read their trees at the same time.
 pub fn pause() -> Duration {
-    Duration::from_millis(1000 + RandomState::new().hash_one(0_u8) % 2000)
+    Duration::from_millis(1000 + trilith_host::uuid().as_u64_pair().1 % 2000)
 }
 
 /// Serializes a plain value, which cannot fail.
@@ -271,7 +273,7 @@ pub fn data(value: &impl Serialize) -> Vec<u8> {
 /// # Errors
 /// The certificates cannot be read, or no server accepts the session.
 pub async fn session(options: &Options) -> Result<Client, StoreError> {
-    session_as(options, "node").await
+    session_as(options, NODE).await
 }
 
 /// Like [`session`], with the certificate and the key in the files of this name, before `.pem` and `.key`.

@@ -2,17 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use zookeeper_client::{AddWatchMode, Client, Error, EventType, PersistentWatcher, SessionState};
+use zookeeper_client::{Error, SessionState};
 
 use crate::entry::{self, Entry};
 use crate::follower::{Found, Source};
+use crate::{Event, Events, Session, Store};
 
 /// A watch of an entry and all entries below it.
 #[derive(Debug)]
 pub(crate) struct Watch {
-    client: Client,
+    store: Store,
     path: String,
-    watcher: PersistentWatcher,
+    events: Box<dyn Events>,
     /// Whether the session has a new connection without this watch. The client library (0.11.2) does not send persistent
     /// watches to the new server, so no event would ever arrive again.
     lost: bool,
@@ -36,15 +37,15 @@ impl Watch {
     ///
     /// # Errors
     /// The session has no connection.
-    pub(crate) async fn new(client: &Client, path: &str) -> Result<Self, Error> {
-        let watcher = client.watch(path, AddWatchMode::PersistentRecursive).await?;
-        let (client, path) = (client.clone(), path.to_owned());
-        Ok(Self { client, path, watcher, lost: false, is_down: false, ended: None })
+    pub(crate) async fn new(store: &Store, path: &str) -> Result<Self, Error> {
+        let events = store.session().watch(path).await?;
+        let (store, path) = (store.clone(), path.to_owned());
+        Ok(Self { store, path, events, lost: false, is_down: false, ended: None })
     }
 
     /// Sets the watch on a new connection. Returns false if that has ended as well: the next event is about the session.
     async fn renew(&mut self) -> Result<bool, Error> {
-        match Self::new(&self.client, &self.path).await {
+        match Self::new(&self.store, &self.path).await {
             Ok(new) => *self = new,
             Err(Error::ConnectionLoss) => {}
             Err(error) => return Err(error),
@@ -62,11 +63,11 @@ impl Source<Entry> for Watch {
         &self,
         paths: Option<BTreeSet<String>>,
     ) -> impl Future<Output = Result<Found<Entry>, Error>> + Send + 'static {
-        let (client, root) = (self.client.clone(), self.path.clone());
+        let (store, root) = (self.store.clone(), self.path.clone());
         async move {
-            let Some(paths) = paths else { return tree(&client, &root).await };
+            let Some(paths) = paths else { return tree(store.session(), &root).await };
             let paths = with_folders(&paths, &root);
-            let entries = entry::read(&client, &paths).await?;
+            let entries = entry::read(store.session(), &paths).await?;
             Ok(paths.into_iter().zip(entries).collect())
         }
     }
@@ -80,11 +81,11 @@ impl Source<Entry> for Watch {
             if self.lost && self.renew().await? {
                 return Ok(Changed::All);
             }
-            let event = self.watcher.changed().await;
-            if event.event_type != EventType::Session {
-                return Ok(Changed::Entry(event.path));
-            }
-            match event.session_state {
+            let state = match self.events.next().await {
+                Event::Entry(path) => return Ok(Changed::Entry(path)),
+                Event::Session(state) => state,
+            };
+            match state {
                 SessionState::SyncConnected | SessionState::ConnectedReadOnly => self.lost = true,
                 SessionState::Disconnected => self.is_down = true,
                 SessionState::AuthFailed => self.ended = Some(Error::AuthFailed),
@@ -103,16 +104,16 @@ fn with_folders(paths: &BTreeSet<String>, root: &str) -> Vec<String> {
 }
 
 /// Reads an entry and all entries below it, level by level.
-async fn tree(client: &Client, root: &str) -> Result<Found<Entry>, Error> {
+async fn tree(session: &dyn Session, root: &str) -> Result<Found<Entry>, Error> {
     let mut entries = Found::new();
     let mut level = vec![root.to_owned()];
     while !level.is_empty() {
-        let found = entry::read(client, &level).await?;
+        let found = entry::read(session, &level).await?;
         let found: Vec<_> =
             level.drain(..).zip(found).filter_map(|(path, entry)| Some((path, entry?))).collect();
         let folders = found.iter().filter(|(_, entry)| entry.children > 0);
         let folders: Vec<String> = folders.map(|(path, _)| path.clone()).collect();
-        level = entry::below(client, &folders).await?;
+        level = entry::below(session, &folders).await?;
         entries.extend(found.into_iter().map(|(path, entry)| (path, Some(entry))));
     }
     Ok(entries)
