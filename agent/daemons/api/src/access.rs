@@ -15,6 +15,7 @@ use trilith_core::cluster::access::{Role, routes, tickets};
 use trilith_core::cluster::history::Entry;
 use trilith_core::config::operators::{Operator, person};
 use trilith_core::types::names::VmId;
+use trilith_host::task::spawn;
 use trilith_zookeeper::Versioned;
 
 use crate::api::{Api, Shared, now};
@@ -131,7 +132,7 @@ pub(crate) async fn check(
     request.extensions_mut().insert(client.clone());
     let response = if least > Some(Role::Viewer) {
         // In a task of its own, so that a change is completed and logged even if the client disconnects.
-        let changed = tokio::spawn(change(api, client, least, request, next)).await;
+        let changed = spawn(change(api, client, least, request, next)).await;
         changed.unwrap_or_else(|_| Failure::internal("the request has failed").into_response())
     } else {
         next.run(request).await

@@ -10,12 +10,12 @@ use tracing::warn;
 use trilith_core::cluster::backups::jobs::{self, AUTOMATIC, Job, Queue, Work};
 use trilith_core::cluster::backups::snapshots::DIGITS;
 use trilith_core::cluster::vms::format::EIGHTH;
-use trilith_core::types::names::{BackupName, NodeId, hex};
+use trilith_core::types::names::{BackupName, NodeId};
+use trilith_host::task::spawn;
 use trilith_zookeeper::Change;
 
-use crate::api::{Api, Shared, now, random};
+use crate::api::{Api, Shared, now};
 use crate::call::Call;
-use crate::failure::Failure;
 use crate::records::{Records, State, path};
 
 mod busy; // VMs that roll back or move
@@ -37,23 +37,25 @@ pub(crate) fn start(api: &Shared) {
     if !api.is_coordinator() {
         return;
     }
-    tokio::spawn(keep_schedules(Arc::clone(api)));
+    spawn(keep_schedules(Arc::clone(api)));
     for target in api.settings.backups.targets.keys() {
-        tokio::spawn(inventory::watch(Arc::clone(api), target.clone()));
+        spawn(inventory::watch(Arc::clone(api), target.clone()));
         for queue in [Queue::Write, Queue::Restore, Queue::Verify] {
-            tokio::spawn(serve(Arc::clone(api), target.clone(), queue));
+            spawn(serve(Arc::clone(api), target.clone(), queue));
         }
     }
 }
 
 /// The ID for a new job.
-pub(crate) fn new_id() -> Result<String, Failure> {
-    Ok(hex(&random()?[..DIGITS / 2]))
+pub(crate) fn new_id() -> String {
+    // The halves of a UUID have their fixed bits in different places.
+    let (high, low) = trilith_host::uuid().as_u64_pair();
+    format!("{:0DIGITS$x}", high ^ low)
 }
 
 /// A new job of the client.
-pub(crate) fn job(call: &Call, target: &BackupName, work: (String, Work)) -> Result<Job, Failure> {
-    Ok(Job::new(new_id()?, target.clone(), work, (call.client.name(), now())))
+pub(crate) fn job(call: &Call, target: &BackupName, work: (String, Work)) -> Job {
+    Job::new(new_id(), target.clone(), work, (call.client.name(), now()))
 }
 
 /// The change that writes a job.
@@ -98,7 +100,7 @@ async fn keep_schedules(api: Shared) {
     loop {
         // A failure means that ZooKeeper is away, which is logged elsewhere.
         if let Ok(call) = Call::own(&api, AUTOMATIC) {
-            let _ = call.write(|records| schedule(&call, records)).await;
+            let _ = call.write(|records| Ok(schedule(&call, records))).await;
         }
         // The schedules follow the wall clock, which can jump.
         sleep(PERIOD).await;
@@ -106,15 +108,15 @@ async fn keep_schedules(api: Shared) {
 }
 
 /// Creates the jobs that are due, ends those without a target, and removes old ones. One coordinator does this.
-fn schedule(call: &Call, records: &Records) -> Result<Vec<Change>, Failure> {
+fn schedule(call: &Call, records: &Records) -> Vec<Change> {
     let (api, settings, mut changes) = (&call.api, &call.api.settings.backups, Vec::new());
     if alive(api, records).first() != Some(&api.settings.node) {
-        return Ok(changes);
+        return changes;
     }
     let has_vms = jobs::has_vms(records.vms.values().map(|it| &it.value));
     for target in settings.targets.keys() {
         if let Some(work) = jobs::due(settings, target, &jobs_of(records, target), has_vms, now()) {
-            changes.push(put(api, records, &job(call, target, work)?));
+            changes.push(put(api, records, &job(call, target, work)));
         }
     }
     let all = records.jobs.values().map(|it| &it.value);
@@ -133,5 +135,5 @@ fn schedule(call: &Call, records: &Records) -> Result<Vec<Change>, Failure> {
     changes.extend(
         expired.map(|(id, it)| Change::Delete { path: path("jobs", id), version: it.version }),
     );
-    Ok(changes)
+    changes
 }

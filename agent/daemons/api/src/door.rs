@@ -20,7 +20,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tracing::{info, warn};
 use trilith_core::cluster::access::quotas::CONNECTIONS;
-use trilith_core::config::operators::who;
+use trilith_core::config::operators::{Operator, who};
 use trilith_core::config::secrets::certificate::Certificate;
 use trilith_http::listen::{AGAIN, HANDSHAKE, HANDSHAKES, Handshakes, IDLE, bind};
 
@@ -34,7 +34,7 @@ const REFUSALS: usize = 256;
 
 /// The client of a request. The routes find it among the request's extensions.
 #[derive(Debug, Clone)]
-pub(crate) struct Client {
+pub struct Client {
     /// Its address.
     pub(crate) from: IpAddr,
     /// `None`: it has neither an operator's certificate nor a valid token.
@@ -44,6 +44,11 @@ pub(crate) struct Client {
 }
 
 impl Client {
+    /// An operator whose certificate was verified, on a connection that counts for no quota.
+    pub fn operator(from: IpAddr, operator: Operator) -> Self {
+        Self { from, identity: Some(operator.into()), identified: Arc::default() }
+    }
+
     /// Its name for records and the log: that in the operator's certificate, or `token:NAME`.
     pub(crate) fn name(&self) -> &str {
         self.identity.as_ref().map_or("nobody", |identity| identity.name.as_str())

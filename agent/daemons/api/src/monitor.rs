@@ -8,7 +8,6 @@ use axum::http::Request;
 use axum::http::header::{CONTENT_TYPE, HOST};
 use axum::http::request::Builder;
 use serde::Serialize;
-use tokio::net::UnixStream;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use trilith_core::cluster::backups::jobs;
@@ -17,6 +16,7 @@ use trilith_core::cluster::overview::differences::Expected;
 use trilith_core::cluster::overview::{Recorded, Workload};
 use trilith_core::cluster::vms::Vm;
 use trilith_core::node::render::monitor::SOCKET;
+use trilith_host::net::connect_unix;
 use trilith_http::HttpError;
 
 use crate::api::{Api, Shared, now};
@@ -50,8 +50,7 @@ async fn ask(request: Builder, body: Vec<u8>) -> Result<Bytes, Failure> {
         .header(HOST, "trilith")
         .body(Body::from(body))
         .map_err(|it| Failure::bad(it.to_string()))?;
-    let answer =
-        async { trilith_http::ask(UnixStream::connect(SOCKET).await?, request, LIMIT).await };
+    let answer = async { trilith_http::ask(connect_unix(SOCKET).await?, request, LIMIT).await };
     answer.await.map_err(|error| match error {
         HttpError::Refused { code, text } => Failure::new(code, text),
         error => Failure::away(format!("trilith-monitor does not answer on this node: {error}")),

@@ -5,10 +5,11 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::task::{AbortHandle, JoinSet};
+use tokio::task::AbortHandle;
 use trilith_core::cluster::backups::jobs::AUTOMATIC;
 use trilith_core::cluster::replicas::peers::Peer;
 use trilith_core::types::names::ClusterName;
+use trilith_host::task::JoinSet;
 use trilith_zookeeper::Change;
 
 use crate::api::{Api, Shared, now};

@@ -2,18 +2,22 @@
 //! `qemu-img`, which reads the formats of images.
 
 use std::io;
-use std::process::Stdio;
+use std::process::ExitStatus;
 use std::time::Duration;
 
 use axum::body::Bytes;
 use serde_json::{Deserializer, Value};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::process::{self, Child, ChildStdin};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use trilith_core::cluster::vms::storage::{Command, GroupCommand, PROGRAM};
 use trilith_core::node::ceph::pools::answer::Reply;
+use trilith_host::program::{Child, Program, Reader, Writer};
+use trilith_host::task::spawn;
+use trilith_host::{Boxed, fs};
+
+use crate::permits::Permits;
 
 /// The Ceph client name that these programs use.
 pub(crate) const USER: &str = "libvirt";
@@ -34,9 +38,9 @@ const LEAST: u64 = 4 << 20;
 const LONGEST: u64 = 4096;
 
 /// Limits the programs that list snapshots. Every role can start them, and each has dozens of threads.
-static LISTS: Semaphore = Semaphore::const_new(6);
+static LISTS: Permits = Permits(6);
 /// The same for questions to the monitors.
-static QUESTIONS: Semaphore = Semaphore::const_new(4);
+static QUESTIONS: Permits = Permits(4);
 
 /// Why a program did not do its work.
 #[derive(Debug, thiserror::Error)]
@@ -60,40 +64,34 @@ pub(crate) enum ProgramError {
 /// A running program. It is killed when this value is dropped.
 struct Running {
     program: &'static str,
-    child: Child,
+    id: u32,
+    end: Boxed<io::Result<ExitStatus>>,
     errors: JoinHandle<String>,
 }
 
 impl Running {
-    /// Starts a program with an empty environment. Its output is read only if `output` says so.
-    #[expect(clippy::disallowed_methods, reason = "this function starts all programs of the crate")]
+    /// Starts a program with an empty environment, and returns it with its input and its output.
     fn start(
         program: &'static str,
         arguments: &[&str],
-        output: Stdio,
-    ) -> Result<Self, ProgramError> {
-        let mut command = process::Command::new(program);
-        command.args(arguments).env_clear().env("LC_ALL", "C").current_dir("/");
-        command.stdin(Stdio::piped()).stdout(output).stderr(Stdio::piped()).kill_on_drop(true);
-        let mut child =
-            command.spawn().map_err(|source| ProgramError::Start { program, source })?;
-        let errors = child.stderr.take();
-        let errors = tokio::spawn(async move {
-            let Some(errors) = errors else { return String::new() };
-            let (mut said, mut errors) = (Vec::new(), errors.take(LONGEST));
+    ) -> Result<(Self, Writer, Reader), ProgramError> {
+        let child = Program::new(program, arguments.iter().copied()).start();
+        let Child { id, stdin, stdout, stderr, end } =
+            child.map_err(|source| ProgramError::Start { program, source })?;
+        let errors = spawn(async move {
+            let (mut said, mut errors) = (Vec::new(), stderr.take(LONGEST));
             // An incomplete message is better than none.
             let _ = errors.read_to_end(&mut said).await;
-            // The program must not wait because nobody reads the rest.
-            let _ = tokio::io::copy(&mut errors.into_inner(), &mut tokio::io::sink()).await;
+            discard(errors.into_inner()).await;
             String::from_utf8_lossy(&said).trim().to_owned()
         });
-        Ok(Self { program, child, errors })
+        Ok((Self { program, id, end, errors }, stdin, stdout))
     }
 
     /// Waits for the end of the program.
-    async fn end(mut self) -> Result<(), ProgramError> {
+    async fn end(self) -> Result<(), ProgramError> {
         let program = self.program;
-        let status = self.child.wait().await;
+        let status = self.end.await;
         let status = status.map_err(|source| ProgramError::Talk { program, source })?;
         if status.success() {
             return Ok(());
@@ -104,6 +102,11 @@ impl Running {
     }
 }
 
+/// Reads an output to its end: a program must not wait because nobody reads it.
+async fn discard(mut output: Reader) {
+    let _ = tokio::io::copy(&mut output, &mut tokio::io::sink()).await;
+}
+
 /// Carries out commands for volumes, several at the same time, and returns their answers.
 ///
 /// # Errors
@@ -112,12 +115,8 @@ pub(crate) async fn volumes(commands: &[Command]) -> Result<Vec<Value>, ProgramE
     let lists =
         commands.iter().all(|it| matches!(it, Command::Group { command: GroupCommand::List, .. }));
     let _turn = if lists { Some(turn(&LISTS, LIMIT).await?) } else { None };
-    let mut running = Running::start(PROGRAM, &[USER], Stdio::piped())?;
-    let (input, output) = (running.child.stdin.take(), running.child.stdout.take());
-    let answers = match (input, output) {
-        (Some(input), Some(output)) => tokio::try_join!(send(commands, input), receive(output))?.1,
-        _ => Vec::new(),
-    };
+    let (running, input, output) = Running::start(PROGRAM, &[USER])?;
+    let ((), answers) = tokio::try_join!(send(commands, input), receive(output))?;
     running.end().await?;
     if answers.len() < commands.len() {
         let said = "it has ended before it had carried out all commands".to_owned();
@@ -127,7 +126,10 @@ pub(crate) async fn volumes(commands: &[Command]) -> Result<Vec<Value>, ProgramE
 }
 
 /// Waits until another program may start.
-async fn turn(programs: &Semaphore, limit: Duration) -> Result<SemaphorePermit<'_>, ProgramError> {
+async fn turn(
+    programs: &'static Permits,
+    limit: Duration,
+) -> Result<OwnedSemaphorePermit, ProgramError> {
     timeout(limit, programs.acquire()).await.ok().and_then(Result::ok).ok_or(ProgramError::Busy)
 }
 
@@ -146,7 +148,7 @@ pub(crate) async fn monitors(command: &str) -> Result<Value, ProgramError> {
 }
 
 /// Writes the commands, and closes the input of the program.
-async fn send(commands: &[Command], mut input: ChildStdin) -> Result<(), ProgramError> {
+async fn send(commands: &[Command], mut input: Writer) -> Result<(), ProgramError> {
     for command in commands {
         let mut line = serde_json::to_vec(command)?;
         line.push(b'\n');
@@ -187,14 +189,14 @@ async fn read_all(
 
 /// The bytes that a process has read from files and sockets.
 fn bytes_read(process: u32) -> Option<u64> {
-    let counters = std::fs::read_to_string(format!("/proc/{process}/io")).ok()?;
+    let counters = fs::read_to_string(format!("/proc/{process}/io")).ok()?;
     counters.lines().find_map(|line| line.strip_prefix("rchar: "))?.parse().ok()
 }
 
 /// Writes the content of a volume.
 pub(crate) struct Import {
     running: Running,
-    input: ChildStdin,
+    input: Writer,
     /// Whether the program has not taken some bytes in time.
     is_late: bool,
 }
@@ -215,11 +217,8 @@ impl Import {
     }
 
     fn with(arguments: &[&str]) -> Result<Self, ProgramError> {
-        let mut running = Running::start(PROGRAM, arguments, Stdio::null())?;
-        let Some(input) = running.child.stdin.take() else {
-            let source = io::ErrorKind::BrokenPipe.into();
-            return Err(ProgramError::Talk { program: PROGRAM, source });
-        };
+        let (running, input, output) = Running::start(PROGRAM, arguments)?;
+        spawn(discard(output));
         Ok(Self { running, input, is_late: false })
     }
 
@@ -245,6 +244,7 @@ impl Import {
 /// Reads the content of a volume.
 pub(crate) struct Export {
     running: Running,
+    output: Reader,
 }
 
 impl Export {
@@ -253,17 +253,16 @@ impl Export {
 
     /// Begins to read a volume.
     pub(crate) fn start(volume: &str) -> Result<Self, ProgramError> {
-        Ok(Self { running: Running::start(PROGRAM, &[USER, "export", volume], Stdio::piped())? })
+        let (running, _, output) = Running::start(PROGRAM, &[USER, "export", volume])?;
+        Ok(Self { running, output })
     }
 
     /// Reads the next bytes; `None` at the end.
     pub(crate) async fn next(mut self) -> Result<Option<(Bytes, Self)>, ProgramError> {
         let mut piece = Vec::with_capacity(Self::PIECE);
-        if let Some(output) = &mut self.running.child.stdout {
-            let read = timeout(LIMIT, output.read_buf(&mut piece)).await;
-            let read = read.map_err(|_| ProgramError::Late(LIMIT))?;
-            read.map_err(|source| ProgramError::Talk { program: PROGRAM, source })?;
-        }
+        let read = timeout(LIMIT, self.output.read_buf(&mut piece)).await;
+        let read = read.map_err(|_| ProgramError::Late(LIMIT))?;
+        read.map_err(|source| ProgramError::Talk { program: PROGRAM, source })?;
         if piece.is_empty() {
             return self.running.end().await.map(|()| None);
         }
@@ -283,14 +282,10 @@ pub(crate) async fn qemu_img(arguments: &[&str]) -> Result<String, ProgramError>
 
 /// Runs a program without input, and returns its output.
 async fn output(program: &'static str, arguments: &[&str]) -> Result<String, ProgramError> {
-    let mut running = Running::start(program, arguments, Stdio::piped())?;
-    drop(running.child.stdin.take());
-    let process = running.child.id();
-    let received = move || process.and_then(bytes_read).unwrap_or_default();
-    let text = match running.child.stdout.take() {
-        Some(output) => read_all(program, output, UPLOAD, received).await?,
-        None => Vec::new(),
-    };
+    let (running, _, output) = Running::start(program, arguments)?;
+    let process = running.id;
+    let received = move || bytes_read(process).unwrap_or_default();
+    let text = read_all(program, output, UPLOAD, received).await?;
     running.end().await?;
     Ok(String::from_utf8_lossy(&text).into_owned())
 }
@@ -330,8 +325,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn an_import_ends_if_its_program_is_stuck() {
         for (length, fits) in [(0, true), (4 << 20, false)] {
-            let mut running = Running::start("/bin/sleep", &["60"], Stdio::null()).unwrap();
-            let input = running.child.stdin.take().unwrap();
+            let (running, input, _) = Running::start("/bin/sleep", &["60"]).unwrap();
             let mut import = Import { running, input, is_late: false };
             assert_eq!(import.write(&Bytes::from(vec![0_u8; length])).await.is_ok(), fits);
             assert!(matches!(import.end().await, Err(ProgramError::Late(_))));
@@ -340,7 +334,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn no_further_program_starts_while_others_list_snapshots() {
-        let _others = LISTS.acquire_many(6).await.unwrap();
+        let _others = futures_util::future::join_all([&LISTS; 6].map(Permits::acquire)).await;
         let list = Command::Group { name: "vm-1".into(), command: GroupCommand::List };
         assert!(matches!(volumes(&[list]).await, Err(ProgramError::Busy)));
     }

@@ -9,6 +9,7 @@ use tokio::time::sleep;
 use tracing::info;
 use trilith_core::cluster::access::quotas::{Connections, Logged, PERIOD};
 use trilith_core::cluster::history::Entry;
+use trilith_host::task::spawn;
 
 use crate::api::Shared;
 use crate::door::Client;
@@ -56,7 +57,7 @@ impl Drop for Admission {
 pub(crate) fn sums_refusal(api: &Shared, client: &Client) -> bool {
     let logged = lock(&api.refusals).note(client.name());
     if logged == Logged::First {
-        tokio::spawn(log_sum(Arc::clone(api), client.name().to_owned(), client.from));
+        spawn(log_sum(Arc::clone(api), client.name().to_owned(), client.from));
     }
     logged == Logged::InSum
 }

@@ -61,8 +61,8 @@ impl Edit {
 }
 
 /// The name for a new store.
-pub(crate) fn new_store() -> Result<String, Failure> {
-    Ok(format!("replica-{}-", new_id()?))
+pub(crate) fn new_store() -> String {
+    format!("replica-{}-", new_id())
 }
 
 /// Finds a replica by the ID of its VM.

@@ -1,7 +1,7 @@
 //! The routes, one module for each object, and the OpenAPI document that is made from them. Each route needs a row in
 //! [`trilith_core::cluster::access::routes`].
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
@@ -110,7 +110,10 @@ fn documented() -> OpenApiRouter<Shared> {
 
 /// All routes. They need the [`crate::door::Client`] among the request's extensions.
 pub(crate) fn all(api: Shared) -> Router {
-    guarded(unguarded(), api)
+    // Creating the OpenAPI document is slow, and tests and the simulator start many APIs in one process.
+    static ROUTES: LazyLock<Router<Shared>> = LazyLock::new(unguarded);
+    let check = middleware::from_fn_with_state(Arc::clone(&api), access::check);
+    ROUTES.clone().with_state(api).layer(check)
 }
 
 /// The routes without their state, and without the check of access.
@@ -125,10 +128,4 @@ fn unguarded() -> Router<Shared> {
         .method_not_allowed_fallback(|| async {
             Failure::new(StatusCode::METHOD_NOT_ALLOWED, "this path has other methods")
         })
-}
-
-/// Gives routes their state, and checks the access to each.
-fn guarded(routes: Router<Shared>, api: Shared) -> Router {
-    let check = middleware::from_fn_with_state(Arc::clone(&api), access::check);
-    routes.with_state(api).layer(check)
 }

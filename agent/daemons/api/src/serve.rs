@@ -1,37 +1,61 @@
-//! Starts the listeners and the task that follows the records.
+//! Starts the listeners and the work in the background.
 
 use std::convert::Infallible;
+use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 
-use tokio::task::JoinSet;
+use axum::Router;
 use trilith_core::cluster::vms::api::PORT;
-use trilith_core::node::render::api::settings::Settings;
+use trilith_core::node::render::api::settings::{SETTINGS, Settings};
 use trilith_core::node::services::owned::api::SECRETS;
+use trilith_host::fs;
+use trilith_host::task::{JoinSet, spawn};
 
-use crate::api::Api;
+use crate::api::{Api, Shared};
 use crate::door::Door;
 use crate::tls::{self, TlsError};
 use crate::web::relay::Relay;
 use crate::web::{FILES, Web};
 use crate::{backups, peers, pvc, records, routes, seed};
 
+/// Reads the settings of this node.
+pub fn settings() -> Result<Settings, String> {
+    let path = Path::new(SECRETS).join(SETTINGS);
+    let text = fs::read_to_string(&path);
+    let text = text.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+    // The error must not contain the text, which has a password in it.
+    serde_json::from_str(&text)
+        .map_err(|error| format!("cannot parse {}, line {}", path.display(), error.line()))
+}
+
+/// Starts the API without its listeners. Returns the routes, which need a [`crate::Client`] among the extensions of each
+/// request, and the future that follows the records.
+pub fn start(settings: Settings) -> (Router, impl Future<Output = Infallible>) {
+    let (api, follower) = start_work(settings);
+    (routes::all(api), follower)
+}
+
+/// Starts the work in the background. It has no records unless the future is polled.
+fn start_work(settings: Settings) -> (Shared, impl Future<Output = Infallible>) {
+    let (handle, follower) = records::new(&settings);
+    let api = Api::new(settings, release(), handle);
+    spawn(routes::events::follow(Arc::clone(&api)));
+    spawn(seed::remove_leftovers(Arc::clone(&api)));
+    backups::start(&api);
+    spawn(crate::monitor::feed(Arc::clone(&api)));
+    spawn(peers::run(Arc::clone(&api), addresses(&api.settings)));
+    (api, follower.run())
+}
+
 /// Runs until the program ends.
 ///
 /// # Errors
 /// The certificates cannot be used.
-pub(crate) async fn run(settings: Settings) -> Result<Infallible, TlsError> {
+pub async fn run(settings: Settings) -> Result<Infallible, TlsError> {
     let tls = tls::server(Path::new(SECRETS))?;
-    let own = settings.nodes.get(&settings.node);
-    let mut addresses = own.map(|node| node.addresses.clone()).unwrap_or_default();
-    addresses.extend(&settings.floating);
-    let (handle, follower) = records::new(&settings);
-    let api = Api::new(settings, release(), handle);
-    tokio::spawn(routes::events::follow(Arc::clone(&api)));
-    tokio::spawn(seed::remove_leftovers(Arc::clone(&api)));
-    backups::start(&api);
-    tokio::spawn(crate::monitor::feed(Arc::clone(&api)));
-    tokio::spawn(peers::run(Arc::clone(&api), addresses.clone()));
+    let addresses = addresses(&settings);
+    let (api, follower) = start_work(settings);
     let routes = routes::all(Arc::clone(&api));
     let relay = Relay { tls: tls::relay(Path::new(SECRETS))?, port: PORT };
     let web = Web { api: Arc::clone(&api), files: FILES.into(), relay };
@@ -45,12 +69,20 @@ pub(crate) async fn run(settings: Settings) -> Result<Infallible, TlsError> {
             listeners.spawn(Arc::clone(adapter).listen(ip, pvc::PORT));
         }
     }
-    Ok(follower.run().await)
+    Ok(follower.await)
+}
+
+/// The addresses on which this node listens.
+fn addresses(settings: &Settings) -> Vec<IpAddr> {
+    let own = settings.nodes.get(&settings.node);
+    let mut addresses = own.map(|node| node.addresses.clone()).unwrap_or_default();
+    addresses.extend(&settings.floating);
+    addresses
 }
 
 /// The booted release (`IMAGE_VERSION`, os-release(5)). `None` if the system was not booted from an image.
 fn release() -> Option<String> {
-    let text = std::fs::read_to_string("/etc/os-release").ok()?;
+    let text = fs::read_to_string("/etc/os-release").ok()?;
     let version = text.lines().find_map(|line| line.strip_prefix("IMAGE_VERSION="))?;
     Some(version.trim_matches('"').to_owned())
 }

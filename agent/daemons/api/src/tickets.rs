@@ -1,8 +1,8 @@
 //! The unused tickets of this node ([`trilith_core::cluster::access::tickets`]).
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
 
+use tokio::time::Instant;
 use trilith_core::cluster::access::tickets;
 use trilith_core::config::secrets::Secret;
 

@@ -14,13 +14,17 @@ use trilith_core::node::render::api::settings::OPERATORS;
 
 /// Unusable certificates or key.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum TlsError {
+pub enum TlsError {
+    /// A file cannot be read.
     #[error("cannot read the file: {0}")]
     Read(#[from] io::Error),
+    /// A file has the wrong format.
     #[error("the file is not valid PEM: {0}")]
     Pem(#[from] pem::Error),
+    /// The certificate or its key is refused.
     #[error("cannot use the certificate with its key: {0}")]
     Tls(#[from] rustls::Error),
+    /// The certificates of the authority are refused.
     #[error("cannot use the authority's certificates: {0}")]
     Authority(#[from] VerifierBuilderError),
 }

@@ -6,26 +6,26 @@ use axum::http::StatusCode;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
-use tokio::net::UnixStream;
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use trilith_core::cluster::backups::orders::{Order, Reply, SOCKET};
 use trilith_core::types::names::BackupName;
+use trilith_host::net::{Stream, connect_unix};
 
 use crate::failure::Failure;
+use crate::permits::Permits;
 
 /// The time limit of a question. Clients wait a minute for an answer.
 const PATIENCE: Duration = Duration::from_secs(50);
 /// The permits for questions of clients. Each is a process.
-static QUESTIONS: Semaphore = Semaphore::const_new(4);
+static QUESTIONS: Permits = Permits(4);
 
 /// A running order, or the reason why it has not begun. The work ends with this value.
-pub(super) struct Worker(std::io::Result<Lines<BufReader<UnixStream>>>);
+pub(super) struct Worker(std::io::Result<Lines<BufReader<Stream>>>);
 
 impl Worker {
     pub(super) async fn start(target: &BackupName, order: &Order) -> Self {
         let connect = async {
-            let mut stream = UnixStream::connect(SOCKET).await?;
+            let mut stream = connect_unix(SOCKET).await?;
             stream.write_all(format!("{}\n", json!((target, order))).as_bytes()).await?;
             Ok(BufReader::new(stream).lines())
         };

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::time::SystemTime;
+use std::time::UNIX_EPOCH;
 
 use serde_json::{Value, json};
 use trilith_core::cluster::fencing::{Availability, LONGEST_HOLD};
@@ -36,8 +36,10 @@ pub(super) fn routes() -> Vec<Route> {
 
 /// The present faults of nodes, VMs and Ceph. They have no history, so their times are the present one.
 fn faults(nodes: &[Value], vms: &[Value], ceph: &Answer) -> Vec<Value> {
-    let (now, mut all) =
-        (humantime::format_rfc3339_seconds(SystemTime::now()).to_string(), Vec::new());
+    let (now, mut all) = (
+        humantime::format_rfc3339_seconds(UNIX_EPOCH + trilith_host::clock::system()).to_string(),
+        Vec::new(),
+    );
     let now = now.replace('T', " ").replace('Z', "");
     let mut add = |kind: &str, name: &str, cost: u64, why: &str| {
         all.push(json!({

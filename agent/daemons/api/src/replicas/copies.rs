@@ -15,7 +15,6 @@ use trilith_core::cluster::vms::{PURGED, Vm, Volumes};
 use trilith_core::types::names::VmId;
 use trilith_core::types::vms::volumes;
 use trilith_zookeeper::Change;
-use uuid::Uuid;
 
 use super::{FOLLOWS, Task, put, worker};
 use crate::api::{Api, now};
@@ -99,7 +98,7 @@ fn plan(
         networks: &records.networks,
         has_volume: &|name| records.volumes.contains_key(name),
         keeps_ids: request.name.is_none(),
-        random: &|| Uuid::new_v4().to_string(),
+        random: &|| trilith_host::uuid().to_string(),
         by: (call.client.name(), now()),
     };
     Ok(Copy {

@@ -42,7 +42,7 @@ pub(super) async fn hand_over(task: &Task<'_>) -> Result<(), Failure> {
     task.edit(|_, it| {
         let (replica, vm) = it.both()?;
         match &answer {
-            Ok(Answer::Done) => replica.demote(seal.clone(), new_store()?),
+            Ok(Answer::Done) => replica.demote(seal.clone(), new_store()),
             Ok(Answer::Claims(all)) if let Some(claim) = all.get(&vm.id) => {
                 replica.supersede(vm, *claim, now());
             }

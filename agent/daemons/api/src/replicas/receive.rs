@@ -44,7 +44,7 @@ fn standby(records: &Records, peer: &ClusterName, terms: &Terms) -> Result<Repli
         )));
     } else {
         has_room(records, peer)?;
-        Replica::new(terms.clone(), peer.clone(), Role::Standby, new_store()?, now())
+        Replica::new(terms.clone(), peer.clone(), Role::Standby, new_store(), now())
     };
     replica.accepts(peer, terms)?;
     Ok(replica)

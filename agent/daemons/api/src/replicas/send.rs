@@ -30,7 +30,7 @@ static SHORT: Semaphore = Semaphore::const_new(3);
 
 /// A new seal with the present volumes of a VM, and the snapshot of the VM's group for it.
 pub(crate) fn new_seal(records: &Records, vm: &Vm) -> Result<(Seal, Snapshot), Failure> {
-    let name = format!("{REPLICA}{}", new_id()?);
+    let name = format!("{REPLICA}{}", new_id());
     let group = snapshots::new(vm, name.clone(), now())?;
     Ok((Seal::new(groups::saved(vm.clone(), &group, records), name, now()), group))
 }

@@ -113,7 +113,7 @@ async fn create(
             .ok_or_else(|| Failure::conflict(format!("{name} has no disks")))
     };
     let work = Work::Backup(vms.iter().map(id).collect::<Result<_, _>>()?);
-    submit(&call, job(&call, target, (action, work))?, |_| Ok(Vec::new())).await
+    submit(&call, job(&call, target, (action, work)), |_| Ok(Vec::new())).await
 }
 
 /// Delete a backup.
@@ -138,7 +138,7 @@ async fn delete(call: Call, Path((target, id)): Path<(String, String)>) -> Creat
             &call,
             target,
             (format!("delete backup {} of {:.8}", id.number, id.series), Work::Delete(id)),
-        )?,
+        ),
         |_| Ok(Vec::new()),
     )
     .await
@@ -154,7 +154,7 @@ async fn delete(call: Call, Path((target, id)): Path<(String, String)>) -> Creat
     )
 )]
 async fn verify(call: Call, Path(target): Path<String>) -> Created {
-    submit(&call, job(&call, writable(&call, &target)?, (VERIFY.into(), Work::Verify))?, |_| {
+    submit(&call, job(&call, writable(&call, &target)?, (VERIFY.into(), Work::Verify)), |_| {
         Ok(Vec::new())
     })
     .await
@@ -182,7 +182,7 @@ async fn files(
         let header = Header {
             series: FILES.into(),
             created: now(),
-            job: new_id()?,
+            job: new_id(),
             schedule: None,
             vm: None,
         };

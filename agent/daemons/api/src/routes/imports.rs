@@ -16,7 +16,6 @@ use trilith_pvc::imports::{FinishImport, Import, ImportList, Progress, Round};
 use trilith_zookeeper::{Change, Versioned};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
-use uuid::Uuid;
 
 use super::pools;
 use super::vms::create::choose;
@@ -68,7 +67,7 @@ async fn begin(
     Path(name): Path<String>,
     Strict(round): Strict<Round>,
 ) -> Result<Json<Import>, Failure> {
-    let (name, id) = (VmName::try_from(name)?, Uuid::new_v4().to_string());
+    let (name, id) = (VmName::try_from(name)?, trilith_host::uuid().to_string());
     round.check()?;
     pools::check(&*call.records()?, &round.spec).await?;
     let make = |records: &Records| -> Result<Import, Failure> {
@@ -141,7 +140,7 @@ async fn discard(call: Call, Path(name): Path<String>) -> Result<StatusCode, Fai
     }
     // The round ends first, so that nothing can finish the import. The record stays until no data is left.
     let disks = vec![Progress::Writing; old.disks.len()];
-    let ended = Import { round_id: Uuid::new_v4().to_string(), disks, ..old.clone() };
+    let ended = Import { round_id: trilith_host::uuid().to_string(), disks, ..old.clone() };
     call.write(|it| present(it, &name, &old.round_id).map(|_| vec![put(&call, it, &ended)]))
         .await?;
     let id = &old.round.id;

@@ -17,7 +17,6 @@ use trilith_core::cluster::overview::Overview;
 use trilith_core::node::render::monitor::METRICS;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
-use uuid::Uuid;
 
 use crate::access::Outcome;
 use crate::api::{Api, Shared, now, path};
@@ -115,7 +114,7 @@ async fn test(call: Call) -> Answer {
 )]
 async fn silence(call: Call, Strict(new): Strict<NewSilence>) -> Answer {
     check_node(&call.api, new.node.as_ref().map(ToString::to_string).as_deref())?;
-    let id = format!("{:.8}", Uuid::new_v4().to_string());
+    let id = format!("{:.8}", trilith_host::uuid().to_string());
     let node = new.node.as_ref().map(|node| format!(" of {node}")).unwrap_or_default();
     let outcome = Outcome(format!(
         "silence {id} for {}{node}, {} s",
@@ -200,7 +199,7 @@ async fn graph(State(api): State<Shared>, uri: Uri, _: Params<GraphRange>) -> An
 async fn metrics(State(api): State<Shared>) -> Result<String, Failure> {
     // The file is in memory, and missing while the monitor does not run.
     Ok(super::replicas::all(&*api.records()?).metrics()
-        + &std::fs::read_to_string(METRICS).unwrap_or_default())
+        + &trilith_host::fs::read_to_string(METRICS).unwrap_or_default())
 }
 
 fn check_node(api: &Api, name: Option<&str>) -> Result<(), Failure> {

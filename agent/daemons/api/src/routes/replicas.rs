@@ -97,7 +97,7 @@ async fn replicate(
                 terms,
                 to.clone(),
                 Role::Source(Source::default()),
-                new_store()?,
+                new_store(),
                 now(),
             );
             new.release(&mut vm, false);

@@ -1,12 +1,12 @@
 use std::fs;
 use std::net::Ipv4Addr;
 use std::path::Path;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
+use axum::Extension;
 use axum::body::{Body, to_bytes};
 use axum::http::header::{CONTENT_TYPE, ETAG, LOCATION};
 use axum::http::{HeaderMap, Method, Request, StatusCode};
-use axum::{Extension, Router};
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
 use serde_json::{Value, json};
@@ -16,7 +16,7 @@ use trilith_core::node::render::api::settings::Settings;
 use trilith_core::types::names::NodeId;
 use trilith_zookeeper::Versioned;
 
-use super::{all, document, documented, guarded, unguarded};
+use super::{all, document, documented};
 use crate::access::Identity;
 use crate::api::{Api, Shared};
 use crate::door::Client;
@@ -112,15 +112,13 @@ async fn send_to(
     right: Option<Right>,
     request: Request<Body>,
 ) -> (StatusCode, HeaderMap, Value) {
-    // Creating the OpenAPI document takes far longer than a request.
-    static ROUTES: LazyLock<Router<Shared>> = LazyLock::new(unguarded);
     let operator = right.map(|right| Operator { name: "admin:alice".into(), right });
     let client = Client {
         from: Ipv4Addr::LOCALHOST.into(),
         identity: operator.map(Identity::from),
         identified: Arc::default(),
     };
-    let routes = TowerToHyperService::new(guarded(ROUTES.clone(), api).layer(Extension(client)));
+    let routes = TowerToHyperService::new(all(api).layer(Extension(client)));
     let (parts, body) = routes.call(request).await.unwrap().into_parts();
     let body = to_bytes(body, usize::MAX).await.unwrap();
     (parts.status, parts.headers, serde_json::from_slice(&body).unwrap_or_default())

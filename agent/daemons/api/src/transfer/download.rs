@@ -9,7 +9,6 @@ use axum::response::{IntoResponse as _, Response};
 use futures_util::stream::try_unfold;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use tracing::warn;
-use uuid::Uuid;
 
 use crate::access::refused;
 use crate::api::Shared;
@@ -25,7 +24,7 @@ pub(crate) fn answer(
     (volume, size): (String, u64),
     is_unchanged: impl Fn(&Records) -> bool + Send + 'static,
 ) -> Result<Response, Failure> {
-    let claim = api.exports.claim(&Uuid::new_v4(), client.name());
+    let claim = api.exports.claim(&trilith_host::uuid(), client.name());
     let claim =
         claim.map_err(|_| Failure::away("this node is sending other disks: try again later"))?;
     let export = Export::start(&volume).map_err(|error| Failure::internal(error.to_string()))?;

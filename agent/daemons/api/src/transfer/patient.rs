@@ -7,6 +7,7 @@ use axum::body::{Body, HttpBody as _};
 use futures_util::StreamExt as _;
 use http_body_util::BodyExt as _;
 use tokio::time::timeout;
+use trilith_host::task::spawn;
 
 /// The longest time for the rest.
 const LIMIT: Duration = Duration::from_mins(1);
@@ -17,7 +18,7 @@ struct Patient(Body);
 impl Drop for Patient {
     fn drop(&mut self) {
         let rest = std::mem::take(&mut self.0).into_data_stream();
-        tokio::spawn(timeout(LIMIT, rest.all(|data| async move { data.is_ok() })));
+        spawn(timeout(LIMIT, rest.all(|data| async move { data.is_ok() })));
     }
 }
 

@@ -1,6 +1,6 @@
 //! Snapshots of VMs.
 
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, UNIX_EPOCH};
 
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -64,7 +64,7 @@ pub(super) async fn take(ask: Ask) -> Answer {
             "a snapshot would lack the attached volumes: use `trilith backup create` or `trilith vm snapshot`",
         ));
     }
-    let time = humantime::format_rfc3339_seconds(SystemTime::now())
+    let time = humantime::format_rfc3339_seconds(UNIX_EPOCH + trilith_host::clock::system())
         .to_string()
         .replace(|c: char| !c.is_ascii_digit(), "");
     let name = ask.text("snapshot_name").unwrap_or(&time);

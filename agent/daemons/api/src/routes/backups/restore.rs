@@ -11,7 +11,6 @@ use trilith_core::cluster::backups::{Header, STATE, State};
 use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::api::Fault;
 use trilith_zookeeper::Change;
-use uuid::Uuid;
 
 use super::{Created, parse, readable, submit};
 use crate::api::{Api, now};
@@ -57,7 +56,7 @@ pub(super) async fn restore(
         networks: &known.networks,
         has_volume: &|name| known.volumes.contains_key(name),
         keeps_ids: false,
-        random: &|| Uuid::new_v4().to_string(),
+        random: &|| trilith_host::uuid().to_string(),
         by: (call.client.name(), now()),
     }
     .plan()
@@ -73,7 +72,7 @@ pub(super) async fn restore(
         saved.record.name,
         new.map(|it| format!(" as {it}")).unwrap_or_default()
     );
-    let job = backups::job(&call, target, (action, Work::Restore(id, plan.clone().into())))?;
+    let job = backups::job(&call, target, (action, Work::Restore(id, plan.clone().into())));
     submit(&call, job, |now| reserve(&call.api, now, &plan)).await
 }
 

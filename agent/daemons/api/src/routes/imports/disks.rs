@@ -7,7 +7,6 @@ use axum::Json;
 use axum::body::Body;
 use futures_util::StreamExt as _;
 use serde_json::Value;
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use trilith_core::cluster::vms::api::check::SECTOR;
 use trilith_core::cluster::vms::storage::Command;
@@ -17,6 +16,7 @@ use trilith_pvc::imports::{Import, Progress, Round};
 use super::{is_new, present, put};
 use crate::call::Call;
 use crate::failure::Failure;
+use crate::permits::Permits;
 use crate::programs;
 use crate::records::Records;
 use crate::request::Path;
@@ -27,7 +27,7 @@ use crate::transfer::upload::storage;
 const IDLE: Duration = Duration::from_mins(10);
 
 /// The disks that this node writes at the same time. Others wait, because a refusal would interrupt their rounds.
-static WRITERS: Semaphore = Semaphore::const_new(4);
+static WRITERS: Permits = Permits(4);
 
 /// The name of the VM, the ID of the round and the number of the disk.
 type Place = (String, String, NonZeroUsize);

@@ -169,7 +169,7 @@ pub(super) async fn demote(
         }
         let (replica, vm) = it.both()?;
         let (seal, _) = new_seal(records, &resting(records, vm.name.as_str())?.value)?;
-        replica.demote(seal.clone(), new_store()?);
+        replica.demote(seal.clone(), new_store());
         if !request.discard {
             let copy = isolated(
                 &call,

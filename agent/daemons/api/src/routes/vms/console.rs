@@ -9,13 +9,13 @@ use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
 use hyper_util::rt::TokioIo;
 use tokio::io::copy_bidirectional;
-use tokio::net::UnixStream;
 use tracing::info;
 use trilith_core::cluster::access::tickets::{LIFETIME, TicketView};
 use trilith_core::cluster::vms::api::{CONSOLE, Problem, SCREEN, ViewState};
 use trilith_core::types::names::VmId;
 use trilith_core::types::vms;
-use uuid::Uuid;
+use trilith_host::net::connect_unix;
+use trilith_host::task::spawn;
 
 use super::find;
 use crate::access::refused;
@@ -141,20 +141,20 @@ async fn connect(
     }
     let path = socket(&vm);
     // A screen can have several viewers.
-    let key = if protocol == SCREEN { Uuid::new_v4().to_string() } else { path.clone() };
+    let key = if protocol == SCREEN { trilith_host::uuid().to_string() } else { path.clone() };
     let claim = api.consoles.claim(&key, client.name()).map_err(|busy| match busy {
         Busy::By(user) => Failure::conflict(format!(
             "{user} uses the console of {name}; if that connection was lost, try again after 15 seconds"
         )),
         Busy::Others => Failure::conflict("too many consoles are open on this node"),
     })?;
-    let socket = UnixStream::connect(path).await;
+    let socket = connect_unix(path).await;
     let mut socket = socket.map_err(|error| {
         Failure::internal(format!("cannot open the console of {name}: {error}"))
     })?;
     let pipe = Pipe::of(&request);
     let upgrade = hyper::upgrade::on(request);
-    tokio::spawn(async move {
+    spawn(async move {
         let talk = async {
             if let Some(mut pipe) = pipe {
                 return copy_bidirectional(&mut pipe, &mut socket).await;

@@ -2,15 +2,16 @@
 //! transaction. The controller does the rest.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Instant;
 
 use axum::http::StatusCode;
 use axum::response::Response;
+use tokio::time::Instant;
 use trilith_core::cluster::vms::api::{CreateVms, Fault, Problem, VmList, check};
 use trilith_core::cluster::vms::tasks::Goal;
 use trilith_core::cluster::vms::{Origin, Vm, placement};
 use trilith_core::types::names::{NodeId, VmId, VmName};
 use trilith_core::types::vms::Spec;
+use trilith_host::task::spawn;
 use trilith_zookeeper::Change;
 
 use super::{edit, resting};
@@ -72,7 +73,7 @@ pub(crate) async fn create(
     if !call.plan && !may_exist {
         seed::remove(&ids).await;
     } else if !call.plan && created.is_err() {
-        tokio::spawn(seed::remove_leftovers(call.api));
+        spawn(seed::remove_leftovers(call.api));
     }
     Ok(created?.all())
 }
