@@ -17,8 +17,8 @@ use trilith_core::cluster::rollout::{Next, NodeUpgrade, Phase, Request, Step, bl
 use trilith_core::node::render::rollout::settings::{ACCOUNT, Settings, TREE};
 use trilith_core::node::services::owned::rollout::SECRETS;
 use trilith_core::types::names::NodeId;
-use trilith_zookeeper::{Access, Cache, Options, data as bytes};
-use zookeeper_client::{Acl, Acls, Client, CreateMode, Error};
+use trilith_zookeeper::{ANY, Access, Cache, Change, Options, Session, acl, data as bytes};
+use zookeeper_client::Error;
 
 /// The session timeout. After it, the other nodes see this node as silent, and its lock is released.
 const SESSION: Duration = Duration::from_secs(10);
@@ -42,9 +42,9 @@ pub(crate) enum StoreError {
 
 /// A ZooKeeper session.
 pub(crate) struct Store {
-    client: Client,
+    store: trilith_zookeeper::Store,
     me: NodeId,
-    acl: Vec<Acl>,
+    access: Vec<Access>,
     /// A copy of the tree, from the first look on. Without it, each node would read the reports of all nodes in each round.
     cache: Mutex<Option<Cache>>,
 }
@@ -72,11 +72,11 @@ impl Store {
     pub(crate) async fn connect(settings: &Settings) -> Result<Self, StoreError> {
         let passwords = std::iter::once(&settings.password).chain(&settings.former);
         let accounts: Vec<_> = passwords.map(|it| (ACCOUNT.to_owned(), it.clone())).collect();
-        let acl = owners(&accounts);
+        let access = owners(&accounts);
         let servers = settings.zookeeper.clone();
         let options = Options { servers, certificates: SECRETS.into(), accounts, session: SESSION };
-        let client = trilith_zookeeper::session(&options).await?;
-        let keeper = Self { client, me: settings.node, acl, cache: Mutex::new(None) };
+        let store = trilith_zookeeper::Store::connect(&options).await?;
+        let keeper = Self { store, me: settings.node, access, cache: Mutex::new(None) };
         keeper.found().await?;
         // Each node does this while there are two accounts: the last node to get its new bundle may have created
         // entries that only the former account can access.
@@ -91,11 +91,11 @@ impl Store {
     async fn own(&self) -> Result<(), StoreError> {
         // Only the folder itself, because it may contain other trees in the future.
         let above = TREE.rsplit_once('/').map_or(TREE, |(above, _)| above);
-        absent(self.own_one(above).await)?;
+        absent_or(self.own_one(above).await)?;
         let mut paths = vec![TREE.to_owned()];
         while let Some(path) = paths.pop() {
             let names = match self.own_one(&path).await {
-                Ok(()) => self.client.list_children(&path).await,
+                Ok(()) => self.session().names(&path).await,
                 Err(error) => Err(error),
             };
             match names {
@@ -108,29 +108,38 @@ impl Store {
     }
 
     async fn own_one(&self, path: &str) -> Result<(), Error> {
-        let (acl, _) = self.client.get_acl(path).await?;
-        if acl != self.acl {
-            self.client.set_acl(path, &self.acl, None).await?;
+        let (now, _) = self.session().get_acl(path).await?;
+        let wanted = acl(&self.access);
+        if now != wanted {
+            self.session().set_acl(path, &wanted).await?;
         }
         Ok(())
     }
 
     async fn found(&self) -> Result<(), StoreError> {
-        let options = CreateMode::Persistent.with_acls(Acls::new(&self.acl));
         for folder in ["nodes", "alive"] {
-            self.client.mkdir(&format!("{TREE}/{folder}"), &options).await?;
+            self.session().create_folder(&format!("{TREE}/{folder}"), &self.access).await?;
         }
         Ok(())
     }
 
     /// Marks this node as online, for as long as the session lasts.
     pub(crate) async fn appear(&self) -> Result<(), StoreError> {
-        let path = format!("{TREE}/alive/{}", self.me);
-        let options = CreateMode::Ephemeral.with_acls(Acls::new(&self.acl));
-        match self.client.create(&path, b"", &options).await {
-            Ok(_) | Err(Error::NodeExists) => Ok(()),
+        self.hold(format!("{TREE}/alive/{}", self.me), Vec::new()).await
+    }
+
+    /// Creates an ephemeral entry, unless the entry exists.
+    async fn hold(&self, path: String, data: Vec<u8>) -> Result<(), StoreError> {
+        let create = Change::Create { path, data, access: self.access.clone(), ephemeral: true };
+        match self.session().write(create).await {
+            Ok(()) | Err(Error::NodeExists) => Ok(()),
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// Removes an entry, if it exists.
+    async fn remove(&self, path: String, version: i32) -> Result<(), Error> {
+        absent_or(self.session().write(Change::Delete { path, version }).await)
     }
 
     /// Releases the lock and marks this node as offline, because it cannot report its state. Otherwise both entries
@@ -145,11 +154,11 @@ impl Store {
         if blind(self.me, lock) == Next::Do(Step::Unlock) {
             self.unlock().await?;
         }
-        absent(self.client.delete(&format!("{TREE}/alive/{}", self.me), None).await)
+        Ok(self.remove(format!("{TREE}/alive/{}", self.me), ANY).await?)
     }
 
-    fn session(&self) -> i64 {
-        self.client.session_id().0
+    fn session(&self) -> &dyn Session {
+        self.store.session()
     }
 
     /// Waits until the state has changed since the last look, or the session is over. Cancel-safe.
@@ -166,7 +175,7 @@ impl Store {
         let mut kept = self.cache.lock().await;
         let cache = match &mut *kept {
             Some(cache) => cache,
-            None => kept.insert(Cache::read(self.client.clone(), TREE.into()).await?),
+            None => kept.insert(self.store.cache(TREE).await?),
         };
         cache.sync().await?;
         let id = |name: &str| NodeId::try_from(name.parse::<u16>().ok()?).ok();
@@ -190,28 +199,28 @@ impl Store {
 
     async fn holder(&self) -> Result<Option<NodeId>, StoreError> {
         let path = format!("{TREE}/lock");
-        let (data, stat) = match self.client.get_data(&path).await {
+        let (data, stat) = match self.session().get(&path).await {
             Ok(found) => found,
             Err(Error::NoNode) => return Ok(None),
             Err(error) => return Err(error.into()),
         };
         let holder: NodeId = parse(&path, &data)?;
-        let former = holder == self.me && stat.ephemeral_owner != self.session();
+        let former = holder == self.me && stat.ephemeral_owner != self.session().id();
         if former { Err(StoreError::Former) } else { Ok(Some(holder)) }
     }
 
     /// Writes the report of this node.
     pub(crate) async fn say(&self, said: &NodeReport) -> Result<(), StoreError> {
         let path = report_path(self.me);
-        match self.client.set_data(&path, &bytes(said), None).await {
-            Err(Error::NoNode) => self.make(&path, said).await,
-            other => Ok(other.map(|_| ())?),
+        let replace = Change::Replace { path: path.clone(), data: bytes(said), version: ANY };
+        match self.session().write(replace).await {
+            Err(Error::NoNode) => refused(self.session().write(self.create(path, said)).await),
+            other => Ok(other?),
         }
     }
 
-    async fn make(&self, path: &str, value: &impl Serialize) -> Result<(), StoreError> {
-        let options = CreateMode::Persistent.with_acls(Acls::new(&self.acl));
-        refused(self.client.create(path, &bytes(value), &options).await.map(|_| ()))
+    fn create(&self, path: String, value: &impl Serialize) -> Change {
+        Change::Create { path, data: bytes(value), access: self.access.clone(), ephemeral: false }
     }
 
     /// Replaces the request for a rollout, if it is still the one in `seen`.
@@ -231,27 +240,21 @@ impl Store {
         old: Option<&(T, i32)>,
     ) -> Result<(), StoreError> {
         let path = format!("{TREE}/{name}");
-        match old {
-            None => self.make(&path, new).await,
-            Some((_, version)) => {
-                refused(self.client.set_data(&path, &bytes(new), Some(*version)).await.map(|_| ()))
-            }
-        }
+        let change = match old {
+            None => self.create(path, new),
+            Some((_, version)) => Change::Replace { path, data: bytes(new), version: *version },
+        };
+        refused(self.session().write(change).await)
     }
 
     /// Takes the rollout lock. It is no error if another node holds it: the next round sees that.
     pub(crate) async fn lock(&self) -> Result<(), StoreError> {
-        let options = CreateMode::Ephemeral.with_acls(Acls::new(&self.acl));
-        let made = self.client.create(&format!("{TREE}/lock"), &bytes(&self.me), &options).await;
-        match made {
-            Ok(_) | Err(Error::NodeExists) => Ok(()),
-            Err(error) => Err(error.into()),
-        }
+        self.hold(format!("{TREE}/lock"), bytes(&self.me)).await
     }
 
     /// Releases the rollout lock. Only its holder may call this.
     pub(crate) async fn unlock(&self) -> Result<(), StoreError> {
-        absent(self.client.delete(&format!("{TREE}/lock"), None).await)
+        Ok(self.remove(format!("{TREE}/lock"), ANY).await?)
     }
 
     /// Begins the upgrade of a node, if no other is in progress and the request for the rollout is unchanged.
@@ -260,10 +263,7 @@ impl Store {
         upgrading: &NodeUpgrade,
         seen: &Seen,
     ) -> Result<(), StoreError> {
-        let options = CreateMode::Persistent.with_acls(Acls::new(&self.acl));
-        let mut writer = self.same_request(seen)?;
-        writer.add_create(&format!("{TREE}/turn"), &bytes(upgrading), &options)?;
-        refused(writer.commit().await.map(|_| ()).map_err(Error::from))
+        self.if_same_request(seen, self.create(format!("{TREE}/turn"), upgrading)).await
     }
 
     /// Records that this node activates the release in this boot, if its upgrade and the request for the rollout are
@@ -272,22 +272,21 @@ impl Store {
         let (upgrading, version) = seen.upgrading.clone().ok_or(StoreError::Changed)?;
         let upgrading =
             NodeUpgrade { phase: Phase::Activated { boot: boot.to_owned() }, ..upgrading };
-        let mut writer = self.same_request(seen)?;
-        writer.add_set_data(&format!("{TREE}/turn"), &bytes(&upgrading), Some(version))?;
-        refused(writer.commit().await.map(|_| ()).map_err(Error::from))
+        let (path, data) = (format!("{TREE}/turn"), bytes(&upgrading));
+        self.if_same_request(seen, Change::Replace { path, data, version }).await
     }
 
-    fn same_request(&self, seen: &Seen) -> Result<zookeeper_client::MultiWriter<'_>, StoreError> {
+    /// Makes a change, if the request for the rollout is still the one in `seen`.
+    async fn if_same_request(&self, seen: &Seen, change: Change) -> Result<(), StoreError> {
         let (_, version) = seen.request.as_ref().ok_or(StoreError::Changed)?;
-        let mut writer = self.client.new_multi_writer();
-        writer.add_check_version(&format!("{TREE}/wish"), *version)?;
-        Ok(writer)
+        let changes = [Change::Check { path: format!("{TREE}/wish"), version: *version }, change];
+        refused(self.session().commit(&changes).await.map_err(Error::from))
     }
 
     /// Ends the node upgrade in `seen`.
     pub(crate) async fn end(&self, seen: &Seen) -> Result<(), StoreError> {
         let (_, version) = seen.upgrading.as_ref().ok_or(StoreError::Changed)?;
-        refused(absent_or(self.client.delete(&format!("{TREE}/turn"), Some(*version)).await))
+        refused(self.remove(format!("{TREE}/turn"), *version).await)
     }
 }
 
@@ -310,12 +309,12 @@ fn report_path(node: NodeId) -> String {
 }
 
 /// Permits everything to these accounts and nothing to others.
-fn owners(accounts: &[(String, String)]) -> Vec<Acl> {
+fn owners(accounts: &[(String, String)]) -> Vec<Access> {
     let owner = |(name, password): &(String, String)| {
         let (name, password) = (name.clone(), password.clone());
         Access::Account { name, password, write: true }
     };
-    trilith_zookeeper::acl(&accounts.iter().map(owner).collect::<Vec<_>>())
+    accounts.iter().map(owner).collect()
 }
 
 fn parse<T: DeserializeOwned>(path: &str, data: &[u8]) -> Result<T, StoreError> {
@@ -327,10 +326,6 @@ fn absent_or(removed: Result<(), Error>) -> Result<(), Error> {
         Err(Error::NoNode) => Ok(()),
         other => other,
     }
-}
-
-fn absent(removed: Result<(), Error>) -> Result<(), StoreError> {
-    Ok(absent_or(removed)?)
 }
 
 /// Maps the errors of an outdated write to [`StoreError::Changed`], so that the state is read again.

@@ -3,12 +3,13 @@
 //! Nobody knows the result of a transaction that is sent to a server which has just failed. And the client library would
 //! take eight seconds to notice a server without power.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use tokio::net::TcpStream;
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use trilith_core::cluster::vms::TREE;
+use trilith_host::net::connect_tcp;
+use trilith_host::task::JoinSet;
 use trilith_zookeeper::{Cache, Options, Store, StoreError};
 
 /// The time after which a silent server is suspected.
@@ -57,7 +58,8 @@ impl Session {
 /// The servers that accept a connection, in the same order.
 async fn reachable(servers: &[String]) -> Vec<String> {
     let check = |server: String| async move {
-        matches!(timeout(CONNECT, TcpStream::connect(&server)).await, Ok(Ok(_))).then_some(server)
+        let address: SocketAddr = server.parse().ok()?;
+        matches!(timeout(CONNECT, connect_tcp(address)).await, Ok(Ok(_))).then_some(server)
     };
     let checks: JoinSet<_> = servers.iter().cloned().map(check).collect();
     let found: Vec<String> = checks.join_all().await.into_iter().flatten().collect();
