@@ -111,6 +111,19 @@ impl Network {
         self.disturbances.with(|all| all.iter().filter(|it| it.hits(route)).map(|it| it.delay).sum())
     }
 
+    /// Like [`Self::delay`], on the upstream network between a node and a machine outside of the cluster (`None`).
+    pub fn outside_delay(&self, from: Option<NodeId>, to: Option<NodeId>) -> Option<Duration> {
+        if !from.into_iter().chain(to).all(|node| world().servers[&node].is_up()) {
+            return None;
+        }
+        let hits = |it: &&Disturbance| {
+            it.from.is_none_or(|node| Some(node) == from)
+                && it.to.is_none_or(|node| Some(node) == to)
+                && it.network.is_none_or(|network| network == NetworkName::Upstream)
+        };
+        self.disturbances.with(|all| all.iter().filter(hits).map(|it| it.delay).sum())
+    }
+
     /// Whether packets pass in both directions.
     pub fn connects(&self, route: Route) -> bool {
         self.delay(route).is_some() && self.delay(route.back()).is_some()
