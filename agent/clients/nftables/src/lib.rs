@@ -7,12 +7,31 @@ use std::ffi::{CStr, CString, c_char, c_int, c_void};
 use std::io;
 
 use libloading::Library;
+use trilith_core::cluster::keeper::filter::{Edit, Table};
 
 mod sets; // changes sets and maps through netlink
 
 pub use sets::Sets;
 
 type Context = *mut c_void;
+
+/// The tables of nftables in one kernel.
+pub trait Filter {
+    /// See [`Nftables::run`].
+    fn run(&mut self, commands: &str) -> io::Result<()>;
+    /// See [`Sets::change`].
+    fn change(&mut self, tables: &[Table], edits: &[Edit]) -> io::Result<()>;
+}
+
+impl Filter for (Nftables, Sets) {
+    fn run(&mut self, commands: &str) -> io::Result<()> {
+        self.0.run(commands)
+    }
+
+    fn change(&mut self, tables: &[Table], edits: &[Edit]) -> io::Result<()> {
+        self.1.change(tables, edits)
+    }
+}
 
 /// A context of libnftables. It lasts as long as the program.
 #[derive(Debug)]

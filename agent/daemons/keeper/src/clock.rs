@@ -4,7 +4,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::net::{SocketAddr, ToSocketAddrs as _, UdpSocket};
 use std::path::Path;
 use std::time::Duration;
-use std::{fs, io, thread};
+use std::{io, thread};
 
 use anyhow::{Context as _, Result};
 use nix::sys::time::TimeSpec;
@@ -17,39 +17,75 @@ use trilith_core::config::secrets::certificate::Certificate;
 use trilith_core::node::render::chrony::Sources;
 use trilith_core::node::render::ports::NTP;
 use trilith_core::node::services::owned::{chrony, keeper};
+use trilith_host::fs;
 
 use crate::wire;
 
 /// The file with the [`Saved`] time.
 const SAVED: &str = "/var/lib/trilith-clock/time.json";
 
-/// Runs until the program is stopped. It restarts with chrony, so the sources are read once.
-pub(crate) fn run() -> Result<()> {
-    let config = fs::read_to_string(chrony::CONFIG).context("cannot read chrony's settings")?;
-    let Sources { servers, coordinators, coordinates } = Sources::of(&config);
-    let mut clock = published().unwrap_or_else(|| {
-        let (saved, readings) = (wire::load(SAVED).ok(), local());
-        let clock = Clock::boot(saved, &readings);
-        step(readings.own, clock.base);
-        clock
-    });
-    let publish = |it: &Clock| wire::store(STATE, it).context("cannot publish the time");
-    publish(&clock)?;
-    sd_notify::notify(&[NotifyState::Ready])?;
-    let (servers, begin, mut stored) = (follow(servers)?, uptime(), None);
-    loop {
-        let coordinators = coordinators.iter().map(|host| base_of(host, ntp::clock)).collect();
-        let servers = servers.borrow().clone();
-        let readings = Readings { coordinates, coordinators, servers, ..local() };
-        clock.update(&readings);
+/// The work of the service, apart from its requests to other clocks.
+#[derive(Debug)]
+pub struct Service {
+    /// The clocks to ask. The service restarts with chrony, so they are read once.
+    pub sources: Sources,
+    clock: Clock,
+    /// Steps the system clock from one base to another.
+    step: fn(i64, i64),
+    /// The uptime at the start.
+    begin: i64,
+    stored: Option<Saved>,
+}
+
+impl Service {
+    /// Publishes the first time. `step` steps the system clock from one base to another, unless they agree.
+    pub fn start(step: fn(i64, i64)) -> Result<Self> {
+        let config = fs::read_to_string(chrony::CONFIG).context("cannot read chrony's settings")?;
+        let clock = published().unwrap_or_else(|| {
+            let (saved, readings) = (wire::load(SAVED).ok(), local());
+            let clock = Clock::boot(saved, &readings);
+            step(readings.own, clock.base);
+            clock
+        });
         publish(&clock)?;
-        step(readings.own, clock.base);
-        if let Some(saved) = clock.saved(readings.uptime).filter(|it| it.replaces(stored)) {
-            save(saved).unwrap_or_else(|error| eprintln!("cannot write {SAVED}: {error}"));
-            stored = Some(saved);
-        }
-        pause(clock.pause(readings.uptime - begin));
+        Ok(Self { sources: Sources::of(&config), clock, step, begin: uptime(), stored: None })
     }
+
+    /// Takes the bases of the sources, and returns the pause before the next ones in seconds.
+    pub fn update(
+        &mut self,
+        coordinators: Vec<Option<i64>>,
+        servers: Vec<Option<i64>>,
+    ) -> Result<u64> {
+        let coordinates = self.sources.coordinates;
+        let readings = Readings { coordinates, coordinators, servers, ..local() };
+        self.clock.update(&readings);
+        publish(&self.clock)?;
+        (self.step)(readings.own, self.clock.base);
+        if let Some(saved) = self.clock.saved(readings.uptime).filter(|it| it.replaces(self.stored))
+        {
+            save(saved).unwrap_or_else(|error| eprintln!("cannot write {SAVED}: {error}"));
+            self.stored = Some(saved);
+        }
+        Ok(self.clock.pause(readings.uptime - self.begin))
+    }
+}
+
+/// Runs until the program is stopped.
+pub fn run() -> Result<()> {
+    let mut service = Service::start(step)?;
+    sd_notify::notify(&[NotifyState::Ready])?;
+    let servers = follow(service.sources.servers.clone())?;
+    loop {
+        let hosts = service.sources.coordinators.iter();
+        let coordinators = hosts.map(|host| base_of(host, ntp::clock)).collect();
+        let servers = servers.borrow().clone();
+        pause(service.update(coordinators, servers)?);
+    }
+}
+
+fn publish(clock: &Clock) -> Result<()> {
+    wire::store(STATE, clock).context("cannot publish the time")
 }
 
 /// The readings that need no network.
@@ -102,10 +138,7 @@ fn step(from: i64, to: i64) {
 }
 
 fn save(saved: Saved) -> io::Result<()> {
-    let beside = format!("{SAVED}.new");
-    fs::write(&beside, serde_json::to_vec(&saved)?)?;
-    fs::File::open(&beside)?.sync_all()?;
-    fs::rename(beside, SAVED)
+    fs::replace_durably(SAVED, serde_json::to_vec(&saved)?)
 }
 
 #[expect(clippy::disallowed_methods, reason = "the step of another clock is no event")]

@@ -10,12 +10,13 @@ use nix::errno::Errno;
 use rtnetlink::packet_route::address::{AddressAttribute, AddressHeaderFlags, CacheInfo};
 use rtnetlink::{Error, Handle};
 use tokio::sync::watch;
-use tokio::task::{JoinSet, spawn_local};
 use tokio::time::sleep;
+use trilith_host::task::{JoinSet, spawn_local};
 
 use crate::announce::announce;
 use crate::links::Link;
 use crate::log::log;
+use crate::system::System;
 
 /// The pauses before the announcements of an address, in milliseconds. Switches and neighbours may miss one.
 const PAUSES: [u64; 5] = [0, 50, 150, 800, 4000];
@@ -29,7 +30,7 @@ pub(crate) struct Wanted {
 }
 
 /// Follows the changes until the program ends.
-pub(crate) async fn keep(mut wanted: watch::Receiver<Wanted>) {
+pub(crate) async fn keep<S: System>(mut wanted: watch::Receiver<Wanted>) {
     let mut announcements;
     let mut before = BTreeMap::<IpAddr, Link>::new();
     while wanted.changed().await.is_ok() {
@@ -39,8 +40,8 @@ pub(crate) async fn keep(mut wanted: watch::Receiver<Wanted>) {
         before.retain(|address, old| links.get(address).is_none_or(|link| link.name != old.name));
         let gone = std::mem::replace(&mut before, links.clone()).into_iter().map(|it| (it, false));
         for ((address, link), held) in gone.chain(links.into_iter().map(|it| (it, held))) {
-            match set(address, &link, held).await {
-                Ok(()) if held => _ = announcements.spawn_local(repeat(address, link)),
+            match S::set_address(address, &link, held).await {
+                Ok(()) if held => _ = announcements.spawn(repeat(address, link)),
                 Ok(()) => {}
                 Err(error) => log(format!("cannot change {address} on {}: {error}", link.name)),
             }
@@ -49,18 +50,20 @@ pub(crate) async fn keep(mut wanted: watch::Receiver<Wanted>) {
 }
 
 async fn repeat(address: IpAddr, link: Link) {
+    let Some(hardware) = link.hardware else { return };
     for pause in PAUSES {
         sleep(Duration::from_millis(pause)).await;
-        if let Err(error) = announce(address, &link.hardware) {
+        if let Err(error) = announce(address, &hardware) {
             log(format!("cannot announce {address} on {}: {error}", link.name));
         }
     }
 }
 
-async fn set(address: IpAddr, link: &Link, held: bool) -> Result<()> {
+/// Adds or removes an address through netlink.
+pub(crate) async fn set(address: IpAddr, link: &Link, held: bool) -> Result<()> {
     let (connection, handle, _) = rtnetlink::new_connection()?;
     let connection = spawn_local(connection);
-    let done = change(&handle, address, link.hardware.ifindex().try_into()?, held).await;
+    let done = change(&handle, address, link.index.try_into()?, held).await;
     connection.abort();
     match done {
         Err(Error::NetlinkError(it)) if Errno::from_raw(-it.raw_code()) == Errno::EADDRNOTAVAIL => {

@@ -4,26 +4,27 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::Duration;
 use std::{fs, io};
 
 use trilith_core::types::names::VmId;
 
 use crate::log::{log, thread};
+use crate::system::Sink;
 
 /// The folder of all control groups.
 const GROUPS: &str = "/sys/fs/cgroup";
 /// The list of the groups that may be frozen, so that the next process lets them continue.
 const FROZEN: &str = "/run/trilith-keeper/frozen";
 /// The request to restart the node, for `trilith-fenced.path`.
-const FENCED: &str = "/run/trilith-keeper/fenced";
+pub const FENCED: &str = "/run/trilith-keeper/fenced";
 /// The time between two looks for further VMs.
-const AGAIN: Duration = Duration::from_secs(1);
+pub const AGAIN: Duration = Duration::from_secs(1);
 
 /// What should happen to the VMs.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Order {
+pub enum Order {
     /// No VM is frozen.
     Idle,
     /// The frozen VMs continue, except these.
@@ -34,40 +35,56 @@ pub(crate) enum Order {
     End(BTreeSet<VmId>),
 }
 
+/// The control groups of the VMs, and systemd's part in a fence.
+pub trait Groups {
+    /// The folders of the control groups of these VMs.
+    fn find(&self, vms: &BTreeSet<VmId>) -> io::Result<BTreeSet<String>>;
+    /// Writes to a file of some control groups. An error does not keep the other groups from getting the value.
+    fn write(&self, groups: &BTreeSet<String>, file: &str, value: &str) -> io::Result<()>;
+    /// Creates [`FENCED`].
+    fn request_restart(&self) -> io::Result<()>;
+}
+
+/// The control groups of a real node.
+pub(crate) struct Real;
+
 /// The access to the thread.
 pub(crate) struct Freezer {
-    orders: Sender<Order>,
+    send: Sink<Order>,
     last: Option<Order>,
 }
 
 impl Freezer {
-    pub(crate) fn start() -> io::Result<Self> {
-        let (orders, received) = channel();
-        thread("freezer", move || work(&received))?;
-        Ok(Self { orders, last: None })
+    pub(crate) fn new(send: Sink<Order>) -> Self {
+        Self { send, last: None }
     }
 
     pub(crate) fn set(&mut self, order: Order) {
         if self.last.as_ref() != Some(&order) {
-            // The thread does not end before the program.
-            let _ = self.orders.send(order.clone());
+            (self.send)(order.clone());
             self.last = Some(order);
         }
     }
 
     /// Whether VMs may be frozen, also by an earlier process.
     pub(crate) fn is_frozen() -> bool {
-        Path::new(FROZEN).exists()
+        trilith_host::fs::exists(FROZEN)
     }
+}
+
+/// Starts the thread.
+pub(crate) fn start() -> io::Result<Sink<Order>> {
+    let (orders, received) = channel();
+    thread("freezer", move || work(&received))?;
+    // The thread does not end before the program.
+    Ok(Box::new(move |order| drop(orders.send(order))))
 }
 
 fn work(orders: &Receiver<Order>) {
     let Ok(mut order) = orders.recv() else { return };
     let mut is_new = true;
     loop {
-        if let Err(error) = carry_out(&order, is_new) {
-            log(format!("cannot stop or continue VMs: {error}"));
-        }
+        carry_out(&Real, &order, is_new);
         match orders.recv_timeout(AGAIN) {
             Ok(next) => (order, is_new) = (next, true),
             Err(RecvTimeoutError::Timeout) => is_new = false,
@@ -76,16 +93,23 @@ fn work(orders: &Receiver<Order>) {
     }
 }
 
-fn carry_out(order: &Order, is_new: bool) -> io::Result<()> {
-    let frozen = fs::read_to_string(FROZEN).ok();
+/// Carries out an order for the VMs that exist now. `is_new`: for the first time.
+pub fn carry_out(kernel: &impl Groups, order: &Order, is_new: bool) {
+    if let Err(error) = attempt(kernel, order, is_new) {
+        log(format!("cannot stop or continue VMs: {error}"));
+    }
+}
+
+fn attempt(kernel: &impl Groups, order: &Order, is_new: bool) -> io::Result<()> {
+    let frozen = trilith_host::fs::read_to_string(FROZEN).ok();
     let mut groups: BTreeSet<String> =
         frozen.iter().flat_map(|it| it.lines()).map(Into::into).collect();
     match order {
         Order::Idle => Ok(()),
         Order::Run(_) if frozen.is_none() => Ok(()),
         Order::Run(except) => {
-            let held = &find(except)? & &groups;
-            write(&(&groups - &held), "cgroup.freeze", "0")?;
+            let held = &kernel.find(except)? & &groups;
+            kernel.write(&(&groups - &held), "cgroup.freeze", "0")?;
             if !held.is_empty() {
                 if is_new {
                     log(
@@ -95,67 +119,69 @@ fn carry_out(order: &Order, is_new: bool) -> io::Result<()> {
                 return Ok(());
             }
             log("the lease of this node is back: its VMs continue");
-            fs::remove_file(FROZEN)
+            trilith_host::fs::remove(FROZEN)
         }
         Order::Freeze(vms) => {
             if frozen.is_none() {
                 log("most coordinators grant this node no lease: its VMs stand still");
             }
-            groups.extend(find(vms)?);
-            let (list, beside) =
-                (Vec::from_iter(groups.clone()).join("\n"), format!("{FROZEN}.new"));
-            fs::write(&beside, list).and_then(|()| fs::rename(beside, FROZEN))?;
-            write(&groups, "cgroup.freeze", "1")
+            groups.extend(kernel.find(vms)?);
+            trilith_host::fs::replace(FROZEN, Vec::from_iter(groups.clone()).join("\n"))?;
+            kernel.write(&groups, "cgroup.freeze", "1")
         }
         Order::End(vms) => {
-            if !Path::new(FENCED).exists() {
+            if !trilith_host::fs::exists(FENCED) {
                 log("this node is fenced: its VMs end, and it restarts");
             }
-            let ended = kill(vms).map(drop);
-            fs::write(FENCED, "").and(ended)
+            let ended = kill(kernel, vms).map(drop);
+            kernel.request_restart().and(ended)
         }
     }
 }
 
 /// Kills VMs. Returns whether any of them still had a process.
-pub(crate) fn kill(vms: &BTreeSet<VmId>) -> io::Result<bool> {
-    let groups = find(vms)?;
-    write(&groups, "cgroup.kill", "1").map(|()| !groups.is_empty())
+pub(crate) fn kill(kernel: &impl Groups, vms: &BTreeSet<VmId>) -> io::Result<bool> {
+    let groups = kernel.find(vms)?;
+    kernel.write(&groups, "cgroup.kill", "1").map(|()| !groups.is_empty())
 }
 
-/// Writes to a file of some control groups. An error does not keep the other groups from getting the value.
-fn write(groups: &BTreeSet<String>, file: &str, value: &str) -> io::Result<()> {
-    let mut result = Ok(());
-    for group in groups.iter().map(Path::new) {
-        // The VM may have ended in the meantime.
-        let written = fs::write(group.join(file), value);
-        result = result.and(if group.exists() { written } else { Ok(()) });
+impl Groups for Real {
+    fn request_restart(&self) -> io::Result<()> {
+        fs::write(FENCED, "")
     }
-    result
-}
 
-/// The folders of the control groups of these VMs.
-fn find(vms: &BTreeSet<VmId>) -> io::Result<BTreeSet<String>> {
-    let processes =
-        fs::read_dir("/proc")?.flatten().filter_map(|it| it.file_name().to_str()?.parse().ok());
-    let group = |process: u32| {
-        let read = |file| fs::read_to_string(format!("/proc/{process}/{file}")).ok();
-        read("comm").filter(|name| name.starts_with("qemu-system"))?;
-        let id =
-            read("cmdline")?.split('\0').skip_while(|word| *word != "-uuid").nth(1)?.to_owned();
-        let id = VmId::try_from(id).ok().filter(|id| vms.contains(id))?;
-        let groups = read("cgroup")?;
-        let present = groups.lines().find_map(|line| line.strip_prefix("0::"))?;
-        let own = own_group(present, &id);
-        let folder = format!("{GROUPS}{own}");
-        if !present.starts_with(&own) {
-            let enter = || fs::write(format!("{folder}/cgroup.procs"), process.to_string());
-            let entered = fs::create_dir_all(&folder).and_then(|()| enter());
-            entered.inspect_err(|error| log(format!("cannot use {folder}: {error}"))).ok()?;
+    fn write(&self, groups: &BTreeSet<String>, file: &str, value: &str) -> io::Result<()> {
+        let mut result = Ok(());
+        for group in groups.iter().map(Path::new) {
+            // The VM may have ended in the meantime.
+            let written = fs::write(group.join(file), value);
+            result = result.and(if group.exists() { written } else { Ok(()) });
         }
-        Some(folder)
-    };
-    Ok(processes.filter_map(group).collect())
+        result
+    }
+
+    fn find(&self, vms: &BTreeSet<VmId>) -> io::Result<BTreeSet<String>> {
+        let processes =
+            fs::read_dir("/proc")?.flatten().filter_map(|it| it.file_name().to_str()?.parse().ok());
+        let group = |process: u32| {
+            let read = |file| fs::read_to_string(format!("/proc/{process}/{file}")).ok();
+            read("comm").filter(|name| name.starts_with("qemu-system"))?;
+            let id =
+                read("cmdline")?.split('\0').skip_while(|word| *word != "-uuid").nth(1)?.to_owned();
+            let id = VmId::try_from(id).ok().filter(|id| vms.contains(id))?;
+            let groups = read("cgroup")?;
+            let present = groups.lines().find_map(|line| line.strip_prefix("0::"))?;
+            let own = own_group(present, &id);
+            let folder = format!("{GROUPS}{own}");
+            if !present.starts_with(&own) {
+                let enter = || fs::write(format!("{folder}/cgroup.procs"), process.to_string());
+                let entered = fs::create_dir_all(&folder).and_then(|()| enter());
+                entered.inspect_err(|error| log(format!("cannot use {folder}: {error}"))).ok()?;
+            }
+            Some(folder)
+        };
+        Ok(processes.filter_map(group).collect())
+    }
 }
 
 /// The control group that has only this VM, from the one that its QEMU is in. That is the scope which libvirt has made. In a

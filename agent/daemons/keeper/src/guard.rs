@@ -31,7 +31,7 @@ const PERIOD: Duration = Duration::from_secs(1);
 
 /// Guards as long as the node has PCI devices for VMs. Without a hardware watchdog, nobody could rely on it, and it ends.
 #[expect(clippy::disallowed_methods, reason = "the end of a lease is no event")]
-pub(crate) fn run() -> Result<()> {
+pub fn run() -> Result<()> {
     let read = |name| fs::read_to_string(format!("{WATCHDOG}/{name}")).unwrap_or_default();
     if !is_real(&read("identity"), &read("state"), &read("timeout")) {
         eprintln!(
@@ -57,7 +57,7 @@ pub(crate) fn run() -> Result<()> {
             wire::load(RENEWED).unwrap_or_default(),
             now(),
         );
-        if must_end && freezer::kill(&vms)? {
+        if must_end && freezer::kill(&freezer::Real, &vms)? {
             log("most coordinators grant this node no lease: its VMs with PCI devices end");
         } else {
             sd_notify::notify(&[NotifyState::Watchdog])?;

@@ -19,23 +19,26 @@ const PERIOD: Duration = Duration::from_secs(1);
 
 /// An interface.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Link {
-    pub(crate) name: String,
-    /// Its index and its Ethernet address.
-    pub(crate) hardware: LinkAddr,
+pub struct Link {
+    /// Its name.
+    pub name: String,
+    /// Its index.
+    pub index: usize,
+    /// Its address for packet sockets; `None`: it is simulated.
+    pub hardware: Option<LinkAddr>,
     /// Whether it is up and has a carrier.
-    pub(crate) works: bool,
+    pub works: bool,
     /// Whether it has its floating address.
-    pub(crate) has_address: bool,
+    pub has_address: bool,
 }
 
 /// The interfaces that exist.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Links {
+pub struct Links {
     /// The interface for each floating address.
-    pub(crate) floating: BTreeMap<IpAddr, Link>,
+    pub floating: BTreeMap<IpAddr, Link>,
     /// The interface of the VMs.
-    pub(crate) upstream: Option<Link>,
+    pub upstream: Option<Link>,
 }
 
 impl Links {
@@ -48,7 +51,8 @@ impl Links {
             let (hardware, flags) =
                 same.find_map(|it| Some((*it.address?.as_link_addr()?, it.flags)))?;
             let works = flags.contains(InterfaceFlags::IFF_RUNNING);
-            Some(Link { name: name.clone(), hardware, works, has_address })
+            let (index, hardware) = (hardware.ifindex(), Some(hardware));
+            Some(Link { name: name.clone(), index, hardware, works, has_address })
         };
         let floating = settings.floating.iter();
         let floating = floating.filter_map(|(it, own)| Some((*it, find(*own, Some(*it))?)));
@@ -58,7 +62,7 @@ impl Links {
 
     /// The indexes of the interfaces. One that is created again has another index.
     pub(crate) fn identities(&self) -> Vec<usize> {
-        self.floating.values().chain(&self.upstream).map(|link| link.hardware.ifindex()).collect()
+        self.floating.values().chain(&self.upstream).map(|link| link.index).collect()
     }
 }
 

@@ -1,12 +1,14 @@
 //! The socket for the controller of this node, which sends orders and reads the status.
 
+use std::path::Path;
 use std::rc::Rc;
 use std::{fs, io};
 
-use tokio::io::BufReader;
-use tokio::net::{UnixListener, UnixStream};
-use tokio::task::spawn_local;
+use tokio::io::{BufReader, split};
+use tokio::net::UnixListener;
 use trilith_core::cluster::keeper::SOCKET;
+use trilith_host::net::{Listener, Stream};
+use trilith_host::task::spawn_local;
 
 use crate::node::Shared;
 use crate::wire;
@@ -16,19 +18,22 @@ const LONGEST: u64 = 4 << 20;
 
 /// Opens the socket. Only root can enter its folder.
 pub(crate) fn start(node: &Shared) -> io::Result<()> {
-    // An earlier process may have left it.
-    let _ = fs::remove_file(SOCKET);
-    let (listener, node) = (UnixListener::bind(SOCKET)?, Rc::clone(node));
+    let mut listener = Listener::unix(Path::new(SOCKET), |path| {
+        // An earlier process may have left it.
+        let _ = fs::remove_file(path);
+        UnixListener::bind(path)
+    })?;
+    let node = Rc::clone(node);
     spawn_local(async move {
-        while let Ok((stream, _)) = listener.accept().await {
+        while let Ok(stream) = listener.accept().await {
             spawn_local(serve(stream, Rc::clone(&node)));
         }
     });
     Ok(())
 }
 
-async fn serve(stream: UnixStream, node: Shared) -> io::Result<()> {
-    let (from, mut to) = stream.into_split();
+async fn serve(stream: Stream, node: Shared) -> io::Result<()> {
+    let (from, mut to) = split(stream);
     let (mut from, mut status) = (BufReader::new(from), node.borrow().status.subscribe());
     let obey = async {
         loop {

@@ -7,6 +7,12 @@ use std::thread::Builder;
 
 static LINES: OnceLock<SyncSender<String>> = OnceLock::new();
 
+/// The log of a simulated process, which has no threads.
+pub trait Journal: Send + Sync {
+    /// Takes a message.
+    fn write(&self, line: &str);
+}
+
 /// Starts a thread. Its stack is small, because all of it is locked in memory.
 pub(crate) fn thread(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
     Builder::new().name(name.into()).stack_size(128 << 10).spawn(work).map(drop)
@@ -23,5 +29,8 @@ pub(crate) fn start() -> io::Result<()> {
 pub(crate) fn log(line: impl Into<String>) {
     if let Some(lines) = LINES.get() {
         let _ = lines.try_send(line.into());
+    } else if let Some(journal) = trilith_host::model::<dyn Journal>() {
+        let line: String = line.into();
+        journal.write(&line);
     }
 }

@@ -7,7 +7,6 @@ use std::net::IpAddr;
 use std::rc::Rc;
 
 use anyhow::{Context as _, Result};
-use nix::time::{ClockId, clock_gettime};
 use tokio::sync::{broadcast, watch};
 use trilith_core::cluster::keeper::filter::Table;
 use trilith_core::cluster::keeper::{
@@ -15,13 +14,15 @@ use trilith_core::cluster::keeper::{
 };
 use trilith_core::node::render::keeper::Settings;
 use trilith_core::types::names::NodeId;
-use trilith_nftables::{Nftables, Sets};
+use trilith_host::{clock, fs};
+use trilith_nftables::Filter;
 
 use crate::floating::Wanted;
 use crate::freezer::{Freezer, Order};
 use crate::guard::{GUARDED, PATIENCE, RENEWED};
 use crate::links::Links;
 use crate::log::log;
+use crate::system::System;
 use crate::wire;
 
 /// The last vote and the last orders. They last as long as the boot.
@@ -40,8 +41,7 @@ pub(crate) struct Node {
     pub(crate) status: watch::Sender<Status>,
     pub(crate) floating: watch::Sender<Wanted>,
     addresses: Vec<IpAddr>,
-    nftables: Nftables,
-    sets: Sets,
+    nftables: Box<dyn Filter>,
     /// The tables for the VMs: one for the ports of bridges, and one for the upstream link if that is no bridge.
     vms: Vec<Table>,
     /// The interfaces that the tables are attached to.
@@ -56,15 +56,13 @@ pub(crate) struct Node {
 
 /// The time since the boot, also while the machine was suspended.
 pub(crate) fn now() -> Millis {
-    let time = clock_gettime(ClockId::CLOCK_BOOTTIME).map(std::time::Duration::from);
-    // This clock exists on every Linux.
-    time.ok().and_then(|time| time.as_millis().try_into().ok()).unwrap_or_default()
+    clock::uptime().as_millis().try_into().unwrap_or_default()
 }
 
 impl Node {
     /// Ends all leases of an earlier process.
-    pub(crate) fn new(settings: &Settings) -> Result<Self> {
-        let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id")?.trim().to_owned();
+    pub(crate) fn new<S: System>(settings: &Settings) -> Result<Self> {
+        let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id")?.trim().to_owned();
         let voters = settings.voters.keys().copied().collect();
         let me = Peer { node: settings.node, boot, voters };
         let nodes: Vec<NodeId> = settings.names.keys().copied().collect();
@@ -86,8 +84,7 @@ impl Node {
             status: watch::Sender::default(),
             floating: watch::Sender::default(),
             addresses: settings.floating.keys().copied().collect(),
-            nftables: Nftables::open().context("cannot load libnftables")?,
-            sets: Sets::open().context("cannot connect to nftables")?,
+            nftables: S::open_filter()?,
             vms: [Table::of_vms(true)]
                 .into_iter()
                 .chain((!settings.bridge).then(|| Table::of_vms(false)))
@@ -97,7 +94,7 @@ impl Node {
             other_path: settings.storage.filter(|it| Some(it) != cluster).map(|_| Path::Cluster),
             failure: None,
         };
-        let links = Links::read(settings)?;
+        let links = S::read_links(settings)?;
         node.attach(&links).context("cannot load the rules of nftables")?;
         if settings.bridge {
             // The table from before a change of the link.
@@ -247,8 +244,8 @@ impl Node {
         };
         match lease {
             Lease::Primary if self.addresses.is_empty() => Ok(()),
-            Lease::Primary => self.sets.change(&[Table::PRIMARY], &edits),
-            Lease::Node => self.sets.change(&self.vms, &edits),
+            Lease::Primary => self.nftables.change(&[Table::PRIMARY], &edits),
+            Lease::Node => self.nftables.change(&self.vms, &edits),
         }
     }
 

@@ -5,25 +5,21 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
-use socket2::SockRef;
 use tokio::io::{AsyncBufRead, AsyncWrite, BufReader, split};
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use tokio::task::{JoinSet, spawn_local};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use trilith_core::cluster::keeper::Peer;
 use trilith_core::node::render::keeper::Settings;
 use trilith_core::node::render::ports::KEEPER;
-use trilith_core::node::services::owned::keeper::SECRETS;
 use trilith_core::types::names::NodeId;
-use trilith_http::listen::{HANDSHAKE, HANDSHAKES, Handshakes, bind};
-use trilith_tls::{Ends, is_of};
+use trilith_host::task::{JoinSet, spawn_local};
+use trilith_http::listen::{HANDSHAKE, HANDSHAKES, Handshakes};
 
 use crate::log::log;
 use crate::node::Shared;
+use crate::transport::Transport;
 use crate::wire;
 
 /// The time between two attempts to connect. TCP's own pauses would grow beyond the time of a lease.
@@ -32,17 +28,13 @@ const AGAIN: Duration = Duration::from_millis(250);
 const UNACKNOWLEDGED: Duration = Duration::from_secs(2);
 /// The time after which a connection without messages ends, and an attempt to connect.
 const IDLE: Duration = Duration::from_secs(3);
-/// The traffic class with DSCP CS6, for network control (RFC 4594).
-const CLASS: u32 = 48 << 2;
-/// `TC_PRIO_INTERACTIVE`, for the queues of this node.
-const PRIORITY: u32 = 6;
 /// The longest message in bytes.
 const LONGEST: u64 = 4096;
 
 /// What all connections share.
-struct Peers {
+struct Peers<T> {
     node: Shared,
-    ends: Ends,
+    transport: T,
     /// The name in the certificate of each node.
     names: BTreeMap<NodeId, String>,
     /// [`Settings::storage`].
@@ -50,16 +42,18 @@ struct Peers {
 }
 
 /// Starts the clients, and on a coordinator the servers.
-pub(crate) fn start(settings: &Settings, node: &Shared) -> io::Result<()> {
-    let (node, ends) = (Rc::clone(node), Ends::undated(Path::new(SECRETS))?);
-    let peers =
-        Rc::new(Peers { node, ends, names: settings.names.clone(), storage: settings.storage });
+pub(crate) fn start<T: Transport>(settings: &Settings, node: &Shared) -> io::Result<()> {
+    let (node, transport) = (Rc::clone(node), T::open()?);
+    let peers = Rc::new(Peers {
+        node,
+        transport,
+        names: settings.names.clone(),
+        storage: settings.storage,
+    });
     for (voter, addresses) in &settings.voters {
         for address in addresses.iter().map(|ip| SocketAddr::new(*ip, KEEPER)) {
             if *voter == settings.node {
-                let listener = bind(address)?;
-                prefer(&SockRef::from(&listener), address)?;
-                spawn_local(Rc::clone(&peers).listen(listener));
+                spawn_local(Rc::clone(&peers).listen(T::listen(address)?));
             } else {
                 spawn_local(Rc::clone(&peers).follow(*voter, address));
             }
@@ -68,17 +62,8 @@ pub(crate) fn start(settings: &Settings, node: &Shared) -> io::Result<()> {
     Ok(())
 }
 
-/// Marks the packets of a socket, so that queues can send them before bulk traffic.
-fn prefer(socket: &SockRef<'_>, address: SocketAddr) -> io::Result<()> {
-    if address.is_ipv4() { socket.set_tos_v4(CLASS) } else { socket.set_tclass_v6(CLASS) }?;
-    // Setting the class resets the priority.
-    socket.set_priority(PRIORITY)
-}
-
-async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
-    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-    prefer(&SockRef::from(&socket), address)?;
-    timeout(IDLE, socket.connect(address)).await?
+async fn connect<T: Transport>(address: SocketAddr) -> io::Result<T::Socket> {
+    timeout(IDLE, T::connect(address)).await?
 }
 
 /// Begins attempts until one ends. They overlap, so that a slow path works, and one that returns is used at once.
@@ -95,7 +80,7 @@ where
     }
 }
 
-impl Peers {
+impl<T: Transport> Peers<T> {
     /// Keeps a connection to a coordinator.
     async fn follow(self: Rc<Self>, voter: NodeId, address: SocketAddr) {
         let mut logged = false;
@@ -116,12 +101,9 @@ impl Peers {
         address: SocketAddr,
         has_answered: &mut bool,
     ) -> io::Result<Infallible> {
-        let stream = first(|| connect(address)).await?;
-        stream.set_nodelay(true)?;
-        SockRef::from(&stream).set_tcp_user_timeout(Some(UNACKNOWLEDGED))?;
+        let socket = first(|| connect::<T>(address)).await?;
         let name = self.names.get(&voter).cloned().unwrap_or_default();
-        let handshake =
-            self.ends.client.connect(name.try_into().map_err(io::Error::other)?, stream);
+        let handshake = self.transport.client_handshake(socket, name, UNACKNOWLEDGED);
         let (from, mut to) = split(timeout(IDLE, handshake).await??);
         let (mut from, me) = (BufReader::with_capacity(256, from), self.node.borrow().me.clone());
         wire::write(&mut to, &me).await?;
@@ -142,29 +124,26 @@ impl Peers {
         tokio::select! { ended = send => ended, ended = count => ended }
     }
 
-    async fn listen(self: Rc<Self>, listener: TcpListener) {
+    async fn listen(self: Rc<Self>, mut listener: T::Listener) {
         let mut handshakes = Handshakes::default();
         loop {
-            let Ok((stream, from)) = listener.accept().await else {
+            let Ok((socket, from)) = T::accept(&mut listener).await else {
                 sleep(AGAIN).await;
                 continue;
             };
             handshakes.make_room(from, HANDSHAKES.max(self.names.len()));
-            handshakes.add(from, spawn_local(Rc::clone(&self).admit(stream)).abort_handle());
+            handshakes.add(from, spawn_local(Rc::clone(&self).admit(socket)).abort_handle());
         }
     }
 
     /// Checks that a client is the node that it names, and then answers it in a task of its own.
-    async fn admit(self: Rc<Self>, stream: TcpStream) -> io::Result<()> {
-        prefer(&SockRef::from(&stream), stream.local_addr()?)?;
-        let over_storage = Some(stream.local_addr()?.ip().to_canonical()) == self.storage;
-        let stream = timeout(HANDSHAKE, self.ends.server.accept(stream)).await??;
+    async fn admit(self: Rc<Self>, socket: T::Socket) -> io::Result<()> {
+        let over_storage = Some(T::own_address(&socket)?.ip().to_canonical()) == self.storage;
+        let stream = timeout(HANDSHAKE, self.transport.server_handshake(socket)).await??;
         let mut stream = BufReader::with_capacity(256, stream);
         let peer: Peer = timeout(IDLE, wire::read(&mut stream, LONGEST)).await??;
         let name = self.names.get(&peer.node).ok_or(io::ErrorKind::PermissionDenied)?;
-        is_of(stream.get_ref().get_ref().1, name)
-            .then_some(())
-            .ok_or(io::ErrorKind::PermissionDenied)?;
+        T::is_of(stream.get_ref(), name).then_some(()).ok_or(io::ErrorKind::PermissionDenied)?;
         spawn_local(self.answer(peer, over_storage, stream));
         Ok(())
     }
@@ -187,7 +166,11 @@ impl Peers {
 
 #[cfg(test)]
 mod tests {
+    use socket2::SockRef;
+    use tokio::net::TcpListener;
+
     use super::*;
+    use crate::transport::Tls;
 
     /// The second attempt is slow, and all others hang.
     async fn numbered(number: u32) -> io::Result<u32> {
@@ -208,7 +191,7 @@ mod tests {
     #[tokio::test]
     async fn a_connection_has_the_class_and_the_priority() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let stream = connect(listener.local_addr().unwrap()).await.unwrap();
+        let stream = connect::<Tls>(listener.local_addr().unwrap()).await.unwrap();
         let socket = SockRef::from(&stream);
         assert_eq!((socket.tos_v4().unwrap() >> 2, socket.priority().unwrap()), (48, 6));
     }

@@ -1,13 +1,14 @@
 //! Messages as lines of JSON, and files in JSON.
 
+use std::io;
 use std::path::Path;
-use std::{fs, io};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::io::{
     AsyncBufRead, AsyncBufReadExt as _, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _,
 };
+use trilith_host::fs;
 
 /// Reads a message of at most `longest` bytes. Not cancel-safe.
 pub(crate) async fn read<T: DeserializeOwned>(
@@ -39,7 +40,5 @@ pub(crate) fn load<T: DeserializeOwned>(path: impl AsRef<Path>) -> io::Result<T>
 
 /// Replaces a file, which must be in memory.
 pub(crate) fn store(path: &str, value: &impl Serialize) -> io::Result<()> {
-    let beside = format!("{path}.new");
-    fs::write(&beside, serde_json::to_vec(value)?)?;
-    fs::rename(beside, path)
+    fs::replace(path, serde_json::to_vec(value)?)
 }
