@@ -88,6 +88,11 @@ impl Move {
             sent => format!("{text}, {sent} GiB sent"),
         }
     }
+
+    /// The text for [`State::failed`].
+    pub fn failure(&self, why: &str) -> String {
+        format!("{} could not be moved to {}: {why}", self.name, self.to)
+    }
 }
 
 /// The progress of the drain program.
@@ -122,6 +127,45 @@ pub struct Progress {
 }
 
 impl State {
+    /// The state with another activity. `None`: there is none.
+    #[must_use]
+    pub fn with_activity(&self, request: &Request, doing: Option<String>) -> Self {
+        let failed = self.failed.clone().filter(|_| self.rollout == request.rollout);
+        Self { rollout: request.rollout, doing, failed, moves: self.open_moves(request, None) }
+    }
+
+    /// The state while a VM is copied. `sent` is in bytes.
+    #[must_use]
+    pub fn with_progress(&self, request: &Request, it: &Move, percent: u64, sent: u64) -> Self {
+        let doing = Some(it.doing(percent, sent));
+        let number = it.number.unwrap_or_default();
+        let progress = Progress { number, percent: percent / 10 * 10, failed: None };
+        let moves = self.open_moves(request, Some((it, progress)));
+        Self { rollout: request.rollout, doing, failed: None, moves }
+    }
+
+    /// The state after a VM could not be moved.
+    #[must_use]
+    pub fn with_failure(&self, request: &Request, it: &Move, why: &str) -> Self {
+        let number = it.number.unwrap_or_default();
+        let progress = Progress { number, percent: 0, failed: Some(why.to_owned()) };
+        let (rollout, moves) = (request.rollout, self.open_moves(request, Some((it, progress))));
+        Self { rollout, doing: None, failed: rollout.map(|_| it.failure(why)), moves }
+    }
+
+    /// The progress of the moves that people have requested, with a new one.
+    fn open_moves(
+        &self,
+        request: &Request,
+        new: Option<(&Move, Progress)>,
+    ) -> BTreeMap<String, Progress> {
+        let is_open = |vm: &str| request.moves.iter().any(|it| it.vm == vm && it.number.is_some());
+        let mut moves = self.moves.clone();
+        moves.extend(new.map(|(it, progress)| (it.vm.clone(), progress)));
+        moves.retain(|vm, _| is_open(vm));
+        moves
+    }
+
     /// Whether a move that a person has requested has failed.
     fn has_failed(&self, it: &Move) -> bool {
         let progress = self.moves.get(&it.vm).filter(|progress| Some(progress.number) == it.number);
