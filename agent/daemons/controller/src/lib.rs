@@ -27,7 +27,7 @@ mod majors; // upgrades of Ceph and Postgres to another major version
 mod patroni; // switchovers and elections of Patroni
 mod power; // switches servers off and on
 mod program; // starts other programs
-mod relay; // live migration by a coordinator
+pub mod relay; // live migration by a coordinator
 mod rounds; // main loop of the rollout: read the state, decide, take one step
 mod shutdown; // requests for the shutdown of this node
 mod tls; // connections with the certificate of this node

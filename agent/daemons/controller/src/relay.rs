@@ -19,19 +19,26 @@ use trilith_core::cluster::drain::relay::{FROM, Migration, Outcome, PATH, coordi
 use trilith_core::node::peers::PORT;
 use trilith_core::node::render::rollout::settings::Settings;
 use trilith_core::types::names::{NodeId, NodeName};
+use trilith_host::program::Program;
+use trilith_host::{Boxed, task};
 use trilith_http::HttpError;
 
-use crate::program::program;
 use crate::tls;
 
 /// The program that is a client of libvirt on both nodes.
-const PROGRAM: &str = "/usr/lib/trilith/trilith-drain";
+pub const PROGRAM: &str = "/usr/lib/trilith/trilith-drain";
 /// The time after which a coordinator counts as failed, if its kernel does not answer. It is short, because the migration
 /// must be aborted before all memory is copied.
-const SILENCE: Duration = Duration::from_secs(3);
+pub const SILENCE: Duration = Duration::from_secs(3);
 
 /// The migrations that may run at the same time on a coordinator. Each has a process.
-static RUNNING: Semaphore = Semaphore::const_new(4);
+struct Running(Arc<Semaphore>);
+
+/// The agents of the coordinators, which the simulator replaces.
+pub trait Agents: Send + Sync {
+    /// Sends the request to the agent of a coordinator, and waits for the end of the migration.
+    fn ask(&self, coordinator: NodeName, it: Migration) -> Boxed<Result<Outcome, HttpError>>;
+}
 
 /// The routes on the controller's socket.
 pub(crate) fn routes(settings: Settings) -> Router {
@@ -46,7 +53,11 @@ async fn request(
 ) -> Json<Outcome> {
     let mut outcome = Outcome::Direct;
     for name in coordinators(&settings, &it.to) {
-        outcome = match ask(format!("{name}.{}", settings.domain), &it).await {
+        let answer = match trilith_host::model::<dyn Agents>() {
+            Some(agents) => agents.ask(name.clone(), it.clone()).await,
+            None => ask(format!("{name}.{}", settings.domain), &it).await,
+        };
+        outcome = match answer {
             Ok(outcome) => return Json(outcome),
             Err(error @ (HttpError::Connect(_) | HttpError::Refused { .. })) => {
                 Outcome::Failed(format!("no coordinator has moved it; {name}: {error}"))
@@ -57,7 +68,7 @@ async fn request(
     Json(outcome)
 }
 
-/// Sends the request to the agent of a coordinator, and waits for the end of the migration.
+/// [`Agents::ask`] on a real node.
 async fn ask(host: String, migration: &Migration) -> Result<Outcome, HttpError> {
     let connect = async {
         let stream = TcpStream::connect((host.as_str(), PORT)).await?;
@@ -89,8 +100,9 @@ async fn migrate(
             "the coordinator's cluster file lacks one of the nodes".into(),
         ));
     };
-    let permit = RUNNING.acquire().await;
-    let task = tokio::spawn(async move {
+    let running = trilith_host::local(|| Running(Arc::new(Semaphore::new(4))));
+    let permit = Arc::clone(&running.0).acquire_owned().await;
+    let task = task::spawn(async move {
         let outcome = run(&from, &migration).await;
         drop(permit);
         outcome
@@ -101,7 +113,8 @@ async fn migrate(
 async fn run(from: &NodeName, Migration { vm, to, steady }: &Migration) -> Outcome {
     info!("moving VM {vm} from {from} to {to}");
     let arguments = ["between", vm.as_str(), from.as_str(), to.as_str()];
-    match program(PROGRAM).args(arguments).args(steady.then_some("steady")).output().await {
+    let program = Program::new(PROGRAM, arguments.into_iter().chain(steady.then_some("steady")));
+    match program.output(&[]).await {
         Ok(output) if output.status.success() => Outcome::Moved,
         Ok(output) if output.status.code().is_some() => {
             Outcome::Failed(String::from_utf8_lossy(&output.stderr).trim().to_owned())
