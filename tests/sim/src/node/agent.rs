@@ -1,0 +1,62 @@
+//! The agent's socket: `GET /status`, also for one subject and after its next pass.
+
+use std::io;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::timeout;
+use trilith_core::types::names::NodeId;
+use trilith_host::net::{Address, Stream};
+use trilith_host::task;
+
+use super::{status, system, vms};
+
+/// The path of the socket.
+pub(super) const SOCKET: &str = "/run/trilith/agent.sock";
+
+/// The main function.
+pub(super) async fn run() -> Result<()> {
+    let server = system::begin();
+    let mut connections = server.listen(Address::Unix(SOCKET.into()));
+    let serve = async {
+        while let Some(stream) = connections.recv().await {
+            // The client notices a connection that fails.
+            task::spawn(answer(server.id, stream));
+        }
+    };
+    tokio::join!(serve, vms::reconcile());
+    Ok(())
+}
+
+/// Answers one request. An HTTP server would cost several times as much.
+async fn answer(node: NodeId, mut stream: Stream) -> Result<()> {
+    let mut head = Vec::with_capacity(256);
+    while !head.ends_with(b"\r\n\r\n") {
+        if stream.read_buf(&mut head).await? == 0 {
+            return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
+        }
+    }
+    let target = str::from_utf8(&head)?.split(' ').nth(1).context("the request has no path")?;
+    let (path, query) = target.split_once('?').unwrap_or((target, ""));
+    let value = |key: &str| query.split('&').find_map(|it| it.strip_prefix(key));
+    let subject = value("subject=");
+    if let (Some(name), Some(passes)) = (subject, value("passes=")) {
+        let limit = Duration::from_secs(value("timeout=").unwrap_or("60").parse()?);
+        _ = timeout(limit, next_pass(node, name, passes.parse()?)).await;
+    }
+    let status = subject.map_or_else(|| status::status(node), |name| status::only(node, name));
+    let (code, body) = if path == "/status" && !status.subjects.is_empty() {
+        ("200 OK", serde_json::to_string(&status)?)
+    } else {
+        ("404 Not Found", String::new())
+    };
+    let response = format!("HTTP/1.1 {code}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+    Ok(stream.write_all(response.as_bytes()).await?)
+}
+
+/// Waits until a subject has made another number of passes. Only the subjects for VMs count theirs.
+async fn next_pass(node: NodeId, name: &str, passes: u64) {
+    let mut subjects = vms::status(node);
+    drop(subjects.wait_for(|all| all.get(name).is_some_and(|it| it.passes != passes)).await);
+}
