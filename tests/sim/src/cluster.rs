@@ -74,6 +74,7 @@ impl Shape {
         let text = format!(
             "version: 1\ncluster: {{name: sim, domain: sim.example.net}}\ncoordinators: {coordinators:?}\n\
              availability: {{fence_after: {fence_after}s, boot_time: {boot_time}s}}\n\
+             update: {{source: 'https://releases.invalid/', trust: {FINGERPRINT}}}\n\
              ceph: {{pool: {{size: {}}}}}{NETWORKS}nodes:\n{}\n{}\n",
             self.osds.min(3),
             nodes.join("\n"),

@@ -67,6 +67,8 @@ struct Boot {
     files: BTreeMap<PathBuf, (Vec<u8>, Instant)>,
     listeners: BTreeMap<Address, UnboundedSender<Stream>>,
     processes: BTreeMap<&'static str, Arc<Process>>,
+    /// The units that do not start again.
+    stopped: Vec<&'static str>,
     parts: Arc<Parts>,
 }
 
@@ -185,7 +187,7 @@ impl Server {
     /// Starts a program again whenever it has ended, as systemd does.
     async fn supervise(self: Arc<Self>, unit: Unit, boot: Power) {
         sleep(unit.after + world().millis(0..=500)).await;
-        while self.power() == boot {
+        while self.power() == boot && !self.boot.with(|boot| boot.stopped.contains(&unit.name)) {
             let process = Process::new(&self, unit.name);
             self.boot.with(|boot| boot.processes.insert(unit.name, Arc::clone(&process)));
             match process.spawn_local(async move { (unit.run)().await }).await {
@@ -197,6 +199,14 @@ impl Server {
             }
             process.kill();
             sleep(unit.restart).await;
+        }
+    }
+
+    /// Ends a unit for the rest of this boot, as `systemctl stop` does.
+    pub fn stop_unit(&self, unit: &'static str) {
+        self.boot.with(|boot| boot.stopped.push(unit));
+        if let Some(process) = self.process(unit) {
+            process.kill();
         }
     }
 
@@ -243,6 +253,12 @@ impl Server {
         if self.boot.with(|boot| boot.files.remove(path.as_ref())).is_some() {
             self.written.send_replace(());
         }
+    }
+
+    /// Removes all files in a folder below `/run`.
+    pub fn remove_folder(&self, folder: &str) {
+        self.boot.with(|boot| boot.files.retain(|path, _| !path.starts_with(folder)));
+        self.written.send_replace(());
     }
 
     /// Shows that any file has changed, as inotify would.
