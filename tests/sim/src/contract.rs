@@ -1,1 +1,3 @@
 //! Contract tests: each is one function over the interface of a client, which a model and its real service both pass.
+
+pub mod nftables; // the sets with which the kernel ends a lease
