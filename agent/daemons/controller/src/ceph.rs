@@ -5,16 +5,13 @@ use std::io;
 use std::time::Duration;
 
 use serde_json::Value;
-use tokio::io::AsyncWriteExt as _;
-use tokio::process::Command;
 use tokio::time::timeout;
 use trilith_core::cluster::rollout::health::Ceph;
 use trilith_core::cluster::rollout::majors::ceph::Versions;
 use trilith_core::cluster::rollout::monitors::{self, AnswerError};
 use trilith_core::node::ceph::pools::answer::Reply;
 use trilith_core::types::names::{NodeId, NodeName};
-
-use crate::program::program;
+use trilith_host::program::Program;
 
 /// The program that runs monitor commands. Its source explains why librados has a process of its own.
 const PROGRAM: &str = "/usr/lib/trilith/trilith-rados";
@@ -99,33 +96,10 @@ pub(crate) async fn administer(commands: Vec<Value>) -> Result<Vec<Reply>, CephE
 }
 
 async fn ask_as(user: &str, commands: &[Value]) -> Result<Vec<Reply>, CephError> {
-    let arguments = commands.iter().map(Value::to_string);
-    let mut command = program(PROGRAM);
-    command.arg(user).args(arguments);
-    run(PROGRAM, &mut command, &[], LIMIT).await
-}
-
-/// Runs a program with this input, and reads a reply from each line of its output.
-async fn run(
-    path: &'static str,
-    command: &mut Command,
-    input: &[u8],
-    limit: Duration,
-) -> Result<Vec<Reply>, CephError> {
-    let started = command.spawn();
-    let mut program = started.map_err(|source| CephError::Start { program: path, source })?;
-    let stdin = program.stdin.take();
-    let talk = async {
-        let write = async {
-            if let Some(mut stdin) = stdin {
-                // An error here means that the program has ended: its exit status and its messages say why.
-                let _ = stdin.write_all(input).await;
-            }
-        };
-        tokio::join!(write, program.wait_with_output()).1
-    };
-    let output = timeout(limit, talk).await.map_err(|_| CephError::Late(limit))?;
-    let output = output.map_err(|source| CephError::Start { program: path, source })?;
+    let arguments = [user.to_owned()].into_iter().chain(commands.iter().map(Value::to_string));
+    let program = Program::new(PROGRAM, arguments);
+    let output = timeout(LIMIT, program.output(&[])).await.map_err(|_| CephError::Late(LIMIT))?;
+    let output = output.map_err(|source| CephError::Start { program: PROGRAM, source })?;
     if !output.status.success() {
         let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
         return Err(CephError::Failed(said));

@@ -1,6 +1,7 @@
 //! Changes the leader of Postgres: by a switchover from the member on this node, or by an election after a fence.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -14,11 +15,12 @@ use trilith_core::cluster::rollout::majors::postgres::{IDENTIFIER, OUTDATED};
 use trilith_core::node::render::rollout::settings::{PATRONI, Settings};
 use trilith_core::node::services::owned::rollout::SECRETS;
 use trilith_core::types::names::NodeName;
+use trilith_host::net::Stream;
 use trilith_http::HttpError;
 use trilith_zookeeper::{Options, StoreError};
 use zookeeper_client::Error;
 
-use crate::tls;
+use crate::tls::{self, Endpoints};
 
 /// The time limit for the switchover. Patroni answers once the new leader is running.
 const LIMIT: Duration = Duration::from_mins(1);
@@ -56,10 +58,17 @@ pub(crate) async fn check_leader(address: Option<SocketAddr>) -> Result<(), Patr
 
 async fn ask(address: Option<SocketAddr>, request: Request<Body>) -> Result<(), PatroniError> {
     let address = address.ok_or(PatroniError::NoAddress)?;
-    let stream = TcpStream::connect(address).await.map_err(HttpError::Connect)?;
-    let stream = tls::connect(address.ip().into(), stream).await.map_err(HttpError::Connect)?;
+    let stream = connect(address).await.map_err(HttpError::Connect)?;
     trilith_http::ask(stream, request, LIMIT).await?;
     Ok(())
+}
+
+async fn connect(address: SocketAddr) -> io::Result<Stream> {
+    if let Some(endpoints) = trilith_host::model::<dyn Endpoints>() {
+        return endpoints.patroni(address).await;
+    }
+    let stream = TcpStream::connect(address).await?;
+    Ok(Box::new(tls::connect(address.ip().into(), stream).await?))
 }
 
 /// The access to Patroni's entries in ZooKeeper.

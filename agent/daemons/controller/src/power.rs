@@ -4,8 +4,6 @@ use std::io;
 use std::process::Output;
 use std::time::Duration;
 
-use tokio::io::AsyncWriteExt as _;
-use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 pub(crate) use trilith_core::cluster::fencing::Device;
 use trilith_core::cluster::fencing::bmc::Servers;
@@ -13,6 +11,7 @@ use trilith_core::config::cluster_file::BmcProtocol;
 use trilith_core::config::secrets::Secret;
 use trilith_core::node::render::rollout::settings::{BmcEntry, Login, NodeEntry};
 use trilith_core::types::names::{NodeId, SecretName};
+use trilith_host::program::Program;
 
 use ipmi::Ipmi;
 use outlets::Outlets;
@@ -134,15 +133,11 @@ fn password(login: &Login) -> Result<&str, PowerError> {
 }
 
 /// Runs a program with this input.
-async fn run(command: &mut Command, input: &str) -> Result<Output, PowerError> {
-    let mut program = command.spawn()?;
-    if let Some(mut stdin) = program.stdin.take() {
-        stdin.write_all(input.as_bytes()).await?;
-    }
+async fn run(program: Program, input: &str) -> Result<Output, PowerError> {
     let late = |_| {
         PowerError::Failed(format!("its BMC or PDU does not answer within {} s", LIMIT.as_secs()))
     };
-    Ok(timeout(LIMIT, program.wait_with_output()).await.map_err(late)??)
+    Ok(timeout(LIMIT, program.output(input.as_bytes())).await.map_err(late)??)
 }
 
 /// The end of an output, as a short text without control characters.

@@ -5,10 +5,10 @@ use std::process::Output;
 use trilith_core::cluster::fencing::bmc::{self, Server, Servers};
 use trilith_core::node::render::rollout::settings::Login;
 use trilith_core::types::names::NodeId;
+use trilith_host::program::Program;
 
 use super::logins::{password, refused};
 use super::{PowerError, last_line, run};
-use crate::program::program;
 
 const PROGRAM: &str = "/usr/bin/ipmitool";
 /// The cipher suites, the better one first. Older BMCs have only the second, and some newer ones only the first.
@@ -65,10 +65,11 @@ impl<'a> Ipmi<'a> {
 
     async fn output(&self, words: &[&str]) -> Result<Output, PowerError> {
         let Login { address, user, .. } = self.login;
-        let mut command = program(PROGRAM);
-        command.args(OPTIONS.split(' '));
-        command.args(["-C", self.cipher, "-H", &address.to_string(), "-U", user]).args(words);
-        run(&mut command, password(self.login)?).await
+        let address = address.to_string();
+        let account = ["-C", self.cipher, "-H", &address, "-U", user];
+        let program =
+            Program::new(PROGRAM, OPTIONS.split(' ').chain(account).chain(words.iter().copied()));
+        run(program, password(self.login)?).await
     }
 
     async fn run(&self, words: &[&str]) -> Result<String, PowerError> {

@@ -3,7 +3,7 @@
 //! The pauses are for the whole process, so that checks and fences share them. A new password restarts the process.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -32,9 +32,10 @@ impl Pauses {
     }
 }
 
-fn pauses() -> MutexGuard<'static, Pauses> {
-    static PAUSES: Mutex<Pauses> = Mutex::new(Pauses(BTreeMap::new()));
-    PAUSES.lock().unwrap_or_else(PoisonError::into_inner)
+fn with_pauses<T>(work: impl FnOnce(&mut Pauses) -> T) -> T {
+    let shared = trilith_host::local(|| Mutex::new(Pauses(BTreeMap::new())));
+    let mut pauses = shared.lock().unwrap_or_else(PoisonError::into_inner);
+    work(&mut pauses)
 }
 
 fn account(Login { address, user, secret, .. }: &Login) -> String {
@@ -43,7 +44,7 @@ fn account(Login { address, user, secret, .. }: &Login) -> String {
 
 /// The password for a login, unless the logins pause.
 pub(super) fn password(login: &Login) -> Result<&str, PowerError> {
-    if pauses().holds(&account(login), Instant::now()) {
+    if with_pauses(|pauses| pauses.holds(&account(login), Instant::now())) {
         return Err(error(login));
     }
     super::password(login)
@@ -51,7 +52,7 @@ pub(super) fn password(login: &Login) -> Result<&str, PowerError> {
 
 /// Begins a pause, and returns the error for the refusal.
 pub(super) fn refused(login: &Login) -> PowerError {
-    pauses().refuse(account(login), Instant::now());
+    with_pauses(|pauses| pauses.refuse(account(login), Instant::now()));
     error(login)
 }
 

@@ -9,10 +9,10 @@ use trilith_core::cluster::fencing::bmc::identify_outlet;
 use trilith_core::config::cluster_file::PduAgent;
 use trilith_core::node::render::rollout::settings::{NodeEntry, OutletEntry};
 use trilith_core::types::names::Host;
+use trilith_host::program::Program;
 
 use super::logins::{password, refused};
 use super::{PowerError, last_line, run};
-use crate::program::program;
 
 /// The exit status of the action `status` for an outlet that is off. Wrong options give the same.
 const OFF: i32 = 2;
@@ -75,9 +75,10 @@ async fn act(outlet: &OutletEntry, action: &str) -> Result<String, PowerError> {
          snmp_auth_prot=SHA\nsnmp_priv_prot=AES\n",
         login.user
     );
-    let mut command = program("/usr/sbin/fence_apc_snmp");
-    command.env("SNMPCONFPATH", folder.path()).env("SNMP_PERSISTENT_DIR", folder.path());
-    let output = run(&mut command, &input).await?;
+    let program = Program::new("/usr/sbin/fence_apc_snmp", None::<&str>)
+        .with("SNMPCONFPATH", folder.path())
+        .with("SNMP_PERSISTENT_DIR", folder.path());
+    let output = run(program, &input).await?;
     if output.status.success() || (action == "status" && output.status.code() == Some(OFF)) {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }

@@ -19,9 +19,11 @@ use tokio_rustls::client::TlsStream;
 use trilith_core::cluster::fencing::bmc::{self, Server, Servers};
 use trilith_core::node::render::rollout::settings::BmcEntry;
 use trilith_core::types::names::{Host, NodeId, hex};
+use trilith_host::net::Stream;
 
 use super::logins::{password, refused};
 use super::{LIMIT, PowerError, last_line};
+use crate::tls::Endpoints;
 
 const PORT: u16 = 443;
 /// The time limit for a connection with its handshake.
@@ -120,9 +122,8 @@ async fn send(
 ) -> Result<Response<Bytes>, PowerError> {
     let login = &bmc.login;
     let account = BASE64_STANDARD.encode(format!("{}:{}", login.user, password(login)?));
-    let stream = timeout(CONNECT, connect(&login.address, *port)).await;
+    let stream = timeout(CONNECT, connect(bmc, *port)).await;
     let stream = stream.map_err(|_| failed("no connection"))??;
-    check_certificate(bmc, &stream)?;
     let host = if *port == PORT { host(bmc) } else { format!("{}:{port}", host(bmc)) };
     let request =
         Request::builder().method(if command.is_some() { Method::POST } else { Method::GET });
@@ -142,7 +143,17 @@ async fn send(
     Ok(Response::from_parts(head, body))
 }
 
-async fn connect(host: &Host, port: u16) -> Result<TlsStream<TcpStream>, PowerError> {
+/// Connects to a BMC that has the expected certificate.
+async fn connect(bmc: &BmcEntry, port: u16) -> Result<Stream, PowerError> {
+    if let Some(endpoints) = trilith_host::model::<dyn Endpoints>() {
+        return endpoints.bmc(&bmc.login.address, port).await.map_err(failed);
+    }
+    let stream = handshake(&bmc.login.address, port).await?;
+    check_certificate(bmc, &stream)?;
+    Ok(Box::new(stream))
+}
+
+async fn handshake(host: &Host, port: u16) -> Result<TlsStream<TcpStream>, PowerError> {
     let stream = TcpStream::connect((host.to_string(), port)).await.map_err(failed)?;
     let client = trilith_tls::unchecked::config().map_err(failed)?;
     let name = host.to_string().try_into().map_err(failed)?;

@@ -83,8 +83,8 @@ impl Job {
         Ok(match self.task {
             Task::Create => {
                 let path = storage::variables(&self.vm.spec);
-                let variables =
-                    std::fs::read(path).map_err(|error| format!("cannot read {path}: {error}"))?;
+                let variables = trilith_host::fs::read(path)
+                    .map_err(|error| format!("cannot read {path}: {error}"))?;
                 storage::create(&self.vm, &variables)
             }
             Task::Count => storage::watchers(&self.vm),

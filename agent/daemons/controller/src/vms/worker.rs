@@ -6,16 +6,15 @@ use std::mem;
 use std::time::Duration;
 
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::process;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 use trilith_core::cluster::vms::storage::PROGRAM;
 use trilith_core::cluster::vms::storage::jobs::{Answers, Jobs, Message, Request, STALLED};
+use trilith_host::program::{Child, Program, Reader};
+use trilith_host::task::JoinSet;
 
 use crate::ceph::CephError;
-use crate::program::program;
 
 /// The Ceph client that can change volumes.
 const USER: &str = "libvirt";
@@ -159,11 +158,10 @@ impl Process {
         let ((requests, input), (output, events)) = (unbounded_channel(), unbounded_channel());
         let mut task = JoinSet::new();
         task.spawn(async move {
-            let mut command = program(path);
             let unstarted = |source| CephError::Start { program: path, source };
             // Cancelling the talk kills the process.
             let error = tokio::select! {
-                said = talk(command.args(arguments), input, &output) => said.map_or_else(unstarted, CephError::Failed),
+                said = talk(Program::new(path, arguments), input, &output) => said.map_or_else(unstarted, CephError::Failed),
                 () = expired(lease, confirmed) => CephError::Unconfirmed,
             };
             // The receiver ends together with this task.
@@ -181,13 +179,11 @@ async fn expired(lease: Option<Duration>, mut confirmed: watch::Receiver<()>) {
 
 /// Passes requests and messages on. If the program ends by itself, this returns the reason.
 async fn talk(
-    command: &mut process::Command,
+    program: Program,
     mut requests: UnboundedReceiver<Request>,
     events: &UnboundedSender<Event>,
 ) -> io::Result<String> {
-    let mut child = command.spawn()?;
-    let pipes = child.stdin.take().zip(child.stdout.take()).zip(child.stderr.take());
-    let ((mut input, output), errors) = pipes.ok_or(io::ErrorKind::BrokenPipe)?;
+    let Child { id: _, stdin: mut input, stdout: output, stderr: errors, end } = program.start()?;
     let write = async {
         while let Some(request) = requests.recv().await {
             let line = serde_json::to_string(&request)? + "\n";
@@ -203,7 +199,7 @@ async fn talk(
         }
     };
     let end = async {
-        let ((), said, status) = tokio::join!(read, last_line(errors), child.wait());
+        let ((), said, status) = tokio::join!(read, last_line(errors), end);
         Ok(format!("{said} ({})", status?))
     };
     tokio::select! {
@@ -212,7 +208,7 @@ async fn talk(
     }
 }
 
-async fn last_line(errors: process::ChildStderr) -> String {
+async fn last_line(errors: Reader) -> String {
     let (mut lines, mut last) = (BufReader::new(errors).split(b'\n'), b"it has ended".to_vec());
     while let Ok(Some(line)) = lines.next_segment().await {
         last = line;
