@@ -1,0 +1,172 @@
+//! The behaviour that `trilith-rbd` and `trilith-rados` share with their models.
+
+use std::net::IpAddr;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use serde_json::{Value, json};
+use trilith_core::cluster::fencing::{Fence, ceph};
+use trilith_core::cluster::vms::storage::jobs::{Message, Request};
+use trilith_core::cluster::vms::storage::{Command, GroupCommand, PROGRAM};
+use trilith_core::node::ceph::pools::answer::Reply;
+
+use crate::ceph::RADOS;
+
+const IMAGE: &str = "image-contract";
+const GROUP: &str = "vm-contract";
+const DISK: &str = "vm-contract-disk0";
+const COPY: &str = "vm-contract-disk1";
+const MIB: u64 = 1 << 20;
+
+/// The programs on a coordinator.
+pub trait Programs {
+    /// Runs a program with this input, and returns its output. It must succeed.
+    fn run(
+        &self,
+        path: &'static str,
+        arguments: &[String],
+        input: &str,
+    ) -> impl Future<Output = Result<String>>;
+}
+
+/// A command, and its answer or the end of its refusal.
+type Case = (Command, Result<Value, &'static str>);
+
+fn replies<T: serde::de::DeserializeOwned>(output: &str) -> Result<Vec<T>> {
+    Ok(serde_json::Deserializer::from_str(output).into_iter().collect::<Result<_, _>>()?)
+}
+
+/// Sends commands to the monitors.
+pub(crate) async fn ask(node: &impl Programs, commands: &[Value]) -> Result<Vec<Reply>> {
+    let mut arguments = vec!["admin".to_owned()];
+    arguments.extend(commands.iter().map(Value::to_string));
+    replies(&node.run(RADOS, &arguments, "").await?)
+}
+
+/// Carries out commands for volumes in one process.
+pub(crate) async fn volumes(node: &impl Programs, commands: &[Command]) -> Result<Vec<Reply>> {
+    let lines: Vec<String> = commands.iter().map(|it| json!(it).to_string() + "\n").collect();
+    replies(&node.run(PROGRAM, &["libvirt".to_owned()], &lines.concat()).await?)
+}
+
+async fn expect(node: &impl Programs, cases: Vec<Case>) -> Result<()> {
+    let (commands, expected): (Vec<_>, Vec<_>) = cases.into_iter().unzip();
+    let found = volumes(node, &commands).await?;
+    ensure!(found.len() == commands.len(), "answers are missing: {found:?}");
+    for ((command, expected), found) in commands.iter().zip(expected).zip(found) {
+        match (&expected, &found) {
+            (Ok(expected), Reply::Answer(found)) if expected == found => {}
+            (Err(end), Reply::Refusal(reason)) if reason.ends_with(end) => {}
+            _ => bail!("{command:?} gives {found:?}, not {expected:?}"),
+        }
+    }
+    Ok(())
+}
+
+fn done(command: Command) -> Case {
+    (command, Ok(Value::Null))
+}
+
+fn size(volume: &str, bytes: Option<u64>) -> Case {
+    (Command::Size { volume: volume.into() }, Ok(json!(bytes)))
+}
+
+fn group(command: GroupCommand) -> Command {
+    Command::Group { name: GROUP.into(), command }
+}
+
+fn creation() -> Vec<Case> {
+    let clone = |size| Command::Clone { from: IMAGE.into(), volume: DISK.into(), size, pool: None };
+    let create = |size| Command::Create { volume: DISK.into(), size, pool: None };
+    let fill = |size| Command::Fill { volume: IMAGE.into(), size, data: "AQI=".into() };
+    vec![
+        size(DISK, None),
+        (Command::Watchers { volume: DISK.into() }, Ok(json!(0))),
+        (Command::Extend { volume: DISK.into(), size: MIB }, Err("it does not exist")),
+        done(fill(2 * MIB)),
+        done(fill(4 * MIB)),
+        size(IMAGE, Some(2 * MIB)),
+        done(Command::Write { volume: IMAGE.into(), size: 8 * MIB, data: "AQI=".into() }),
+        (clone(8 * MIB), Err("it does not exist")),
+        done(Command::Snapshot { volume: IMAGE.into() }),
+        done(Command::Snapshot { volume: IMAGE.into() }),
+        (clone(MIB), Err("the image has 8388608 bytes, the disk only 1048576")),
+        done(clone(8 * MIB)),
+        done(create(12 * MIB)),
+        (create(MIB), Err("it exists with 12582912 bytes, not 1048576")),
+        done(Command::Copy { from: DISK.into(), volume: COPY.into(), size: 16 * MIB, pool: None }),
+        done(Command::Remove { volume: IMAGE.into() }),
+        size(IMAGE, None),
+        (Command::List { prefix: GROUP.into() }, Ok(json!([DISK, COPY]))),
+    ]
+}
+
+fn snapshots() -> Vec<Case> {
+    let members = || vec![DISK.to_owned(), COPY.to_owned()];
+    let take = || group(GroupCommand::Take { snapshot: "monday".into(), members: members() });
+    let back =
+        |name: &str| group(GroupCommand::Rollback { snapshot: name.into(), members: members() });
+    let list = |names: Value| (group(GroupCommand::List), Ok(names));
+    let delete = || done(group(GroupCommand::Drop { snapshot: "monday".into() }));
+    vec![
+        list(json!([])),
+        done(take()),
+        done(Command::Extend { volume: DISK.into(), size: 20 * MIB }),
+        done(take()),
+        list(json!(["monday"])),
+        (back("sunday"), Err("it does not exist")),
+        done(back("monday")),
+        size(DISK, Some(12 * MIB)),
+        (Command::Remove { volume: COPY.into() }, Err("it has snapshots")),
+        delete(),
+        delete(),
+        list(json!([])),
+        done(take()),
+        done(group(GroupCommand::Remove)),
+        done(group(GroupCommand::Remove)),
+        done(Command::RemoveAll { prefix: format!("{GROUP}-") }),
+        (Command::List { prefix: GROUP.into() }, Ok(json!([]))),
+    ]
+}
+
+/// A job ends with its first failure, and another job does not depend on it.
+async fn jobs(node: &impl Programs) -> Result<()> {
+    let (missing, look) = (Command::Extend { volume: IMAGE.into(), size: MIB }, size(DISK, None).0);
+    let lines = [("a", vec![missing, look.clone()]), ("b", vec![look.clone(), look])]
+        .map(|(key, commands)| json!(Request { key: key.into(), commands }).to_string() + "\n");
+    let output = node.run(PROGRAM, &["libvirt".into(), "jobs".into()], &lines.concat()).await?;
+    let messages: Vec<Message> = replies(&output)?;
+    ensure!(matches!(messages.first(), Some(Message::Connected)), "{messages:?}");
+    let end = |key: &str| {
+        messages.iter().find_map(|it| match it {
+            Message::Done(own, answers) if own == key => Some(answers.clone()),
+            _ => None,
+        })
+    };
+    ensure!(end("a") == Some(Err(format!("cannot extend {IMAGE}: it does not exist"))), "{output}");
+    ensure!(end("b") == Some(Ok(vec![json!(12 * MIB); 2])), "{output}");
+    Ok(())
+}
+
+/// Creates, clones, extends, rolls back and removes volumes. Commands can be repeated.
+pub async fn volumes_behave(node: &impl Programs) -> Result<()> {
+    expect(node, creation()).await?;
+    jobs(node).await?;
+    expect(node, snapshots()).await
+}
+
+/// The commands of a fence shut out the clients with this address, which is that of the node, and admit them again.
+pub async fn blocklist_shuts_a_node_out(node: &impl Programs, address: IpAddr) -> Result<()> {
+    let fence = Fence { addresses: [address].into(), ..Fence::default() };
+    for (commands, is_blocked) in [(ceph::block(&fence), true), (ceph::admit(&fence), false)] {
+        let all = [commands.clone(), commands, vec![ceph::map()]].concat();
+        let found = ask(node, &all).await?;
+        let [Reply::Answer(_), Reply::Answer(_), Reply::Answer(map)] = found.as_slice() else {
+            bail!("a command is refused: {found:?}");
+        };
+        let blocked = ceph::blocked(map).context("the map has no blocklist")?;
+        ensure!(blocked.contains(&address) == is_blocked, "{blocked:?}");
+        let answer = if is_blocked { Err("(os error 108)") } else { Ok(Value::Null) };
+        expect(node, vec![(Command::Size { volume: DISK.into() }, answer)]).await?;
+    }
+    Ok(())
+}
