@@ -88,8 +88,8 @@ impl Kernel {
     /// The VMs that have a QEMU, each with its control group.
     fn groups(&self) -> Vec<(String, VmId)> {
         let guests = self.0.model::<Guests>();
-        let own = node::qemus().into_iter().filter(|qemu| qemu.node == self.0.id);
-        own.filter_map(|qemu| Some((guests.group(&qemu.vm)?, qemu.vm))).collect()
+        let own = node::vms::qemus_on(self.0.id).into_iter();
+        own.filter_map(|vm| Some((guests.group(&vm)?, vm))).collect()
     }
 }
 
