@@ -16,6 +16,7 @@ use trilith_core::node::render::rollout::settings::{SETTINGS, Settings};
 use trilith_core::node::services::owned::rollout::SECRETS;
 use trilith_host::{fs, task};
 
+pub use tls::Endpoints;
 pub use vms::health::ApiPort;
 
 mod ceph; // queries to the Ceph monitors
@@ -26,7 +27,6 @@ mod keeper; // the state of the rollout in ZooKeeper
 mod majors; // upgrades of Ceph and Postgres to another major version
 mod patroni; // switchovers and elections of Patroni
 mod power; // switches servers off and on
-mod program; // starts other programs
 pub mod relay; // live migration by a coordinator
 mod rounds; // main loop of the rollout: read the state, decide, take one step
 mod shutdown; // requests for the shutdown of this node

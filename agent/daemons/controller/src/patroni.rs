@@ -17,7 +17,7 @@ use trilith_core::node::services::owned::rollout::SECRETS;
 use trilith_core::types::names::NodeName;
 use trilith_host::net::Stream;
 use trilith_http::HttpError;
-use trilith_zookeeper::{Options, StoreError};
+use trilith_zookeeper::{ANY, Change, Options, Store, StoreError};
 use zookeeper_client::Error;
 
 use crate::tls::{self, Endpoints};
@@ -95,10 +95,12 @@ impl Election {
     /// Makes the members accept only the database with this system identifier. None of them may be running.
     pub(crate) async fn adopt(&self, identifier: &str) -> Result<(), StoreError> {
         let folder = self.folder.as_ref().ok_or(Error::NoAuth)?;
-        let client = trilith_zookeeper::session_as(&self.options, PATRONI).await?;
-        client.set_data(&format!("{folder}/{IDENTIFIER}"), identifier.as_bytes(), None).await?;
+        let store = Store::connect_as(&self.options, PATRONI).await?;
+        let (path, data) = (format!("{folder}/{IDENTIFIER}"), identifier.as_bytes().to_vec());
+        store.session().write(Change::Replace { path, data, version: ANY }).await?;
         for entry in OUTDATED {
-            match client.delete(&format!("{folder}/{entry}"), None).await {
+            let removal = Change::Delete { path: format!("{folder}/{entry}"), version: ANY };
+            match store.session().write(removal).await {
                 Ok(()) | Err(Error::NoNode) => {}
                 Err(error) => return Err(error.into()),
             }
@@ -109,15 +111,16 @@ impl Election {
     /// Removes the entries that keep the members from electing a leader without this fenced node.
     pub(crate) async fn begin_without(&self, fenced: &NodeName) -> Result<(), StoreError> {
         let Some(folder) = &self.folder else { return Ok(()) };
-        let client = trilith_zookeeper::session_as(&self.options, PATRONI).await?;
+        let store = Store::connect_as(&self.options, PATRONI).await?;
         for entry in [SYNC, LEADER] {
             let path = format!("{folder}/{entry}");
-            let (content, state) = match client.get_data(&path).await {
+            let (content, state) = match store.session().get(&path).await {
                 Err(Error::NoNode) => continue,
                 found => found?,
             };
             if obsolete(entry, &content, fenced.as_str(), &self.coordinators) {
-                client.delete(&path, Some(state.version)).await?;
+                let removal = Change::Delete { path: path.clone(), version: state.version };
+                store.session().write(removal).await?;
                 info!("{path} is removed, so that Postgres elects a leader without {fenced}");
             }
         }
