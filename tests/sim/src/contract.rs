@@ -1,3 +1,4 @@
 //! Contract tests: each is one function over the interface of a client, which a model and its real service both pass.
 
+pub mod ceph; // volumes and the blocklist
 pub mod nftables; // the sets with which the kernel ends a lease
