@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
 use std::mem;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -107,6 +108,32 @@ pub fn images() -> BTreeMap<String, Image> {
 /// One volume, by its name without the pool.
 pub fn image(name: &str) -> Option<Image> {
     with(|ceph| ceph.pool.images.get(name).cloned())
+}
+
+/// Gives a volume the number of another content, as a restore does.
+pub fn set_content(name: &str, content: u64) {
+    with(|ceph| {
+        if let Some(image) = ceph.pool.images.get_mut(name) {
+            image.content = content;
+        }
+    });
+}
+
+/// Takes the locks of volumes and releases them again, as a change of their snapshots does.
+///
+/// # Errors
+/// The blocklist has the caller.
+pub async fn borrow_locks(caller: &Arc<Process>, images: Vec<String>) -> Result<(), String> {
+    let (node, process) = (caller.server.id, Arc::clone(caller));
+    let client = Client::attach(node, images, Box::new(move || process.is_running()), false);
+    until(|ceph| {
+        ceph.blocklist.lists(node, Some(client.nonce()))
+            || (ceph.daemons.serves(node) && client.lock_all(ceph))
+    })
+    .await;
+    let is_blocked = client.is_blocklisted();
+    client.close();
+    if is_blocked { Err(clients::BLOCKED.to_owned()) } else { Ok(()) }
 }
 
 /// The names of all groups of volumes.
