@@ -158,7 +158,8 @@ async fn exchange(node: NodeId, request: Request<Body>) -> Result<Response<Bytes
     // The handshake needs both directions.
     pass(Some(node), None).await;
     pass(None, Some(node)).await;
-    let served = world().server(node).model::<Served>().0.with(|served| served.clone());
+    let server = world().server(node);
+    let (boot, served) = (server.power(), server.model::<Served>().0.with(|it| it.clone()));
     let (process, routes) = served
         .filter(|(process, _)| !process.has_ended())
         .ok_or_else(|| format!("node {node} refuses the connection"))?;
@@ -175,6 +176,7 @@ async fn exchange(node: NodeId, request: Request<Body>) -> Result<Response<Bytes
     }
     let answer = answer.ok().and_then(Result::ok);
     pass(Some(node), None).await;
+    let answer = answer.filter(|_| server.power() == boot);
     answer.ok_or_else(|| format!("node {node} has closed the connection"))
 }
 
