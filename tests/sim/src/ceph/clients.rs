@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use trilith_core::types::names::NodeId;
 
-use super::blocklist::{EXPIRE, Target};
+use super::blocklist::{Blocklist, EXPIRE, Target};
 use super::{Ceph, pool, with};
 use crate::world::world;
 
@@ -98,6 +98,16 @@ fn renew(ceph: &mut Ceph, nonce: u64, is_active: Option<bool>, has_peered: bool)
     if is_active.is_none() && session.pinged.is_none() {
         ceph.sessions.all.remove(&nonce);
     }
+}
+
+/// Blocks the holder of a lock, as librbd does before it breaks the lock.
+fn evict(blocklist: &mut Blocklist, (node, nonce): (NodeId, u64), image: &str, is_alive: bool) {
+    blocklist.add(Target::Client(node, nonce), EXPIRE);
+    blocklist.spread();
+    let state = if is_alive { "running" } else { "dead" };
+    world().note(format_args!(
+        "Ceph blocks a {state} client on node {node} that had the lock of {image}"
+    ));
 }
 
 impl Client {
@@ -198,13 +208,11 @@ impl Client {
         if !self.can_write() {
             return;
         }
-        with(|ceph| {
-            for name in &self.images {
-                if self.lock(ceph, name) {
-                    ceph.pool.change(name);
-                }
+        for name in &self.images {
+            if with(|ceph| self.lock(ceph, name)) {
+                with(|ceph| ceph.pool.change(name));
             }
-        });
+        }
     }
 
     pub(super) fn nonce(&self) -> u64 {
@@ -229,12 +237,7 @@ impl Client {
             match session.filter(|it| it.pinged.is_some()) {
                 Some(session) if session.answers && is_alive => {}
                 None if ceph.daemons.round_trip(self.node).is_some() => {
-                    ceph.blocklist.add(Target::Client(node, holder), EXPIRE);
-                    ceph.blocklist.spread();
-                    let state = if is_alive { "running" } else { "dead" };
-                    world().note(format_args!(
-                        "Ceph blocks a {state} client on node {node} that had the lock of {name}"
-                    ));
+                    evict(&mut ceph.blocklist, (node, holder), name, is_alive);
                 }
                 _ => return false,
             }

@@ -87,6 +87,8 @@ fn creation() -> Vec<Case> {
         size(IMAGE, Some(2 * MIB)),
         done(Command::Write { volume: IMAGE.into(), size: 8 * MIB, data: "AQI=".into() }),
         (clone(8 * MIB), Err("it does not exist")),
+        // A command for the origin would not wait for a clone, but this one does.
+        size(DISK, None),
         done(Command::Snapshot { volume: IMAGE.into() }),
         done(Command::Snapshot { volume: IMAGE.into() }),
         (clone(MIB), Err("the image has 8388608 bytes, the disk only 1048576")),
@@ -94,6 +96,7 @@ fn creation() -> Vec<Case> {
         done(create(12 * MIB)),
         (create(MIB), Err("it exists with 12582912 bytes, not 1048576")),
         done(Command::Copy { from: DISK.into(), volume: COPY.into(), size: 16 * MIB, pool: None }),
+        size(COPY, Some(16 * MIB)),
         done(Command::Remove { volume: IMAGE.into() }),
         size(IMAGE, None),
         (Command::List { prefix: GROUP.into() }, Ok(json!([DISK, COPY]))),
