@@ -2,3 +2,4 @@
 
 pub mod ceph; // volumes and the blocklist
 pub mod nftables; // the sets with which the kernel ends a lease
+pub mod zookeeper; // versions, transactions, sessions, watches and access lists

@@ -25,7 +25,8 @@ pub trait Ensemble: Send + Sync {
 }
 
 /// One session, which ends when it is dropped. Requests are answered in their order. They wait while there is no
-/// connection, and fail with [`Error::ConnectionLoss`] if theirs ends: a change may then still have been made.
+/// connection, and fail if theirs ends: a change may then still have been made. The error is [`Error::ConnectionLoss`]
+/// only if the server has closed the connection.
 pub trait Session: Debug + Send + Sync {
     /// Its ID, which ephemeral entries have as their owner.
     fn id(&self) -> i64;

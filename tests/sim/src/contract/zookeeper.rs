@@ -5,7 +5,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use futures_util::FutureExt as _;
 use tokio::time::timeout;
-use trilith_zookeeper::{Access, Cache, Change, Event, LARGEST, Options, Store, StoreError, data};
+use trilith_core::cluster::records::LARGEST;
+use trilith_zookeeper::{Access, Cache, Change, Event, Options, Store, StoreError, data};
 use zookeeper_client::Error;
 
 /// The tree of this test.
