@@ -171,6 +171,11 @@ pub fn is_clean() -> bool {
     with(|ceph| ceph.daemons.is_clean() && ceph.pool.stalled.is_empty())
 }
 
+/// The state of the worst placement groups, by Ceph's name.
+pub fn worst_state() -> &'static str {
+    with(|ceph| if ceph.pool.stalled.is_empty() { ceph.daemons.state() } else { "peering" })
+}
+
 /// Whether a new client on a node reaches the monitors and all data, and is not blocked.
 pub fn serves(node: NodeId) -> bool {
     with(|ceph| {
