@@ -19,13 +19,13 @@ pub(super) const SOCKET: &str = "/run/trilith/agent.sock";
 pub(super) async fn run() -> Result<()> {
     let server = system::begin();
     let mut connections = server.listen(Address::Unix(SOCKET.into()));
-    let serve = async {
+    let accept = async {
         while let Some(stream) = connections.recv().await {
             // The client notices a connection that fails.
             task::spawn(answer(server.id, stream));
         }
     };
-    tokio::join!(serve, vms::reconcile());
+    tokio::join!(accept, vms::reconcile());
     Ok(())
 }
 

@@ -130,7 +130,10 @@ async fn trial(node: NodeId, before: &Before) -> Result<()> {
             let failure = TrialFailure { version: version.clone(), root: None, why, over };
             fs::replace_durably(kept(WHY), failure.text()?)?;
             told = Some(verdict.clone());
-            say(version, TrialState::Trial { number, limit: *limit, spent: spent.clone(), verdict })?;
+            say(
+                version,
+                TrialState::Trial { number, limit: *limit, spent: spent.clone(), verdict },
+            )?;
             backoff.reset();
         }
         if over {

@@ -45,7 +45,8 @@ struct Updater {
 /// The main function. Like `trilith-update.path`, it waits for the first request of a boot.
 pub(super) async fn run() -> Result<()> {
     let (server, said) = (system::begin(), State::default());
-    let mut it = Updater { server, said, text: None, request: None, offer: None, remembered: false };
+    let mut it =
+        Updater { server, said, text: None, request: None, offer: None, remembered: false };
     if !fs::exists(STATE) {
         it.changed().await;
     }
