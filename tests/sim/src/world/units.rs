@@ -45,5 +45,5 @@ pub(super) fn provide(parts: &Parts) {
 
 /// The model of a program.
 pub(super) fn program(path: &str) -> Option<Model> {
-    ceph::program(path).or_else(|| power::program(path))
+    ceph::program(path).or_else(|| node::vms::program(path))
 }
