@@ -1,0 +1,42 @@
+//! Runs the contract of Ceph's model against `trilith-rbd` and `trilith-rados` on a coordinator.
+
+use std::future::ready;
+
+use anyhow::{Context as _, Result};
+use trilith_core::config::cluster_file::NetworkName;
+use trilith_sim::contract::ceph::{Programs, blocklist_shuts_a_node_out, volumes_behave};
+use trilith_tests::lab::{Container, Lab, Spec};
+use trilith_tests::quorums::{ceph, coordinators, start};
+
+struct Shell<'a>(Container<'a>);
+
+fn quoted(text: &str) -> String {
+    format!("'{}'", text.replace('\'', r"'\''"))
+}
+
+impl Programs for Shell<'_> {
+    fn run(
+        &self,
+        path: &'static str,
+        arguments: &[String],
+        input: &str,
+    ) -> impl Future<Output = Result<String>> {
+        let words: Vec<String> = arguments.iter().map(String::as_str).map(quoted).collect();
+        let line = format!("printf %s {} | timeout 300 {path} {}", quoted(input), words.join(" "));
+        ready(self.0.shell(&line))
+    }
+}
+
+#[test]
+fn volumes_and_the_blocklist_behave_like_their_model() -> Result<()> {
+    let lab = Lab::tied(&Spec { nodes: Some(3), ..Spec::sample()? })?;
+    start(&lab, &lab.names())?;
+    ceph::storage_serves(&lab, &coordinators(&lab)?, 3)?;
+    let node = Shell(lab.node("n1")?);
+    let network = node.0.config()?.network(NetworkName::Storage).context("no storage network")?;
+    let address = network.addresses.first().context("no address")?.address.addr();
+    tokio::runtime::Builder::new_current_thread().build()?.block_on(async {
+        volumes_behave(&node).await?;
+        blocklist_shuts_a_node_out(&node, address).await
+    })
+}
