@@ -185,6 +185,14 @@ pub fn serves(node: NodeId) -> bool {
     })
 }
 
+/// Whether Ceph answers or refuses a client on a node that opens a volume.
+pub fn answers(node: NodeId, image: &str) -> bool {
+    with(|ceph| {
+        let has_data = ceph.daemons.accepts(node) && !ceph.pool.stalled.contains(pool::name(image));
+        ceph.daemons.round_trip(node).is_some() && (has_data || ceph.blocklist.lists(node, None))
+    })
+}
+
 /// Makes the placement group with the header of a volume inactive, or active again. The volume need not exist.
 pub fn stall(image: &str, is_stalled: bool) {
     let name = pool::name(image);

@@ -117,7 +117,7 @@ impl Client {
     ///
     /// # Errors
     /// A volume does not exist, the node is blocked, or Ceph does not answer. In that case librbd would wait, for which the
-    /// caller can use [`super::serves`].
+    /// caller can use [`super::answers`].
     pub fn open(
         node: NodeId,
         mut images: Vec<String>,
@@ -198,9 +198,9 @@ impl Client {
             })
     }
 
-    /// Whether the blocklist has this client or its node.
-    pub fn is_blocklisted(&self) -> bool {
-        with(|ceph| ceph.blocklist.lists(self.node, Some(self.nonce)))
+    /// Whether its requests reach an OSD that refuses them, because it or its node is blocklisted.
+    pub fn is_refused(&self) -> bool {
+        with(|ceph| ceph.blocklist.refuses(self.node, self.nonce) && ceph.daemons.hears(self.node))
     }
 
     /// Gives each of its volumes a new content, if it can write and gets the lock.

@@ -2,7 +2,8 @@ use std::time::Duration;
 
 use serde_json::json;
 use tokio::time::sleep;
-use trilith_core::cluster::fencing::bmc::{PROBLEMS, Problems};
+use trilith_core::cluster::fencing::bmc::Problems;
+use trilith_core::cluster::vms::TREE;
 use trilith_core::config::cluster_file::NetworkName;
 use trilith_core::types::names::NodeId;
 use trilith_core::types::status::ServiceRole;
@@ -35,7 +36,8 @@ fn the_controller_reports_only_the_bmc_that_refuses() {
     in_cluster(async || {
         refuse(id(2), true);
         sleep(Duration::from_mins(7)).await;
-        let problems: Problems = serde_json::from_slice(&zookeeper::entries()[PROBLEMS]).unwrap();
+        let record = zookeeper::entries().remove(&format!("{TREE}/bmcs")).unwrap();
+        let problems: Problems = serde_json::from_slice(&record).unwrap();
         assert_eq!(problems.keys().collect::<Vec<_>>(), [&id(2)], "{problems:?}");
         assert!(problems[&id(2)].contains("503"), "{problems:?}");
     });
