@@ -131,7 +131,7 @@ pub async fn borrow_locks(caller: &Arc<Process>, images: Vec<String>) -> Result<
             || (ceph.daemons.serves(node) && client.lock_all(ceph))
     })
     .await;
-    let is_blocked = client.is_blocklisted();
+    let is_blocked = with(|ceph| ceph.blocklist.lists(node, Some(client.nonce())));
     client.close();
     if is_blocked { Err(clients::BLOCKED.to_owned()) } else { Ok(()) }
 }

@@ -54,6 +54,12 @@ fn load(server: &Server) {
     let (uuid, serial) = power::identity(server.id);
     write("/sys/class/dmi/id/product_uuid", uuid);
     write("/sys/class/dmi/id/product_serial", serial);
+    // The controller fills the volumes for the firmware of VMs from these files.
+    for name in
+        ["OVMF/OVMF_VARS_4M", "OVMF/OVMF_VARS_4M.ms", "AAVMF/AAVMF_VARS", "AAVMF/AAVMF_VARS.ms"]
+    {
+        write(&format!("/usr/share/{name}.fd"), "variables".to_owned());
+    }
     // `trilith-network` has no problems, and no load balancers.
     write(REPORT, "{}".to_owned());
 }
