@@ -13,6 +13,7 @@ pub mod keeper; // leases: which coordinator is the primary, and which nodes may
 pub mod keepers; // the keepers of the coordinators as a quorum
 pub mod networks; // networks of VMs, their ports and their security groups
 pub mod overview; // the whole cluster on one screen, from the answers of all nodes
+pub mod records; // the state of the cluster in ZooKeeper
 pub mod replicas; // replication of VMs to a peer cluster
 pub mod rollout; // a release going over the whole cluster, one node at a time
 pub mod selftest; // the checks of `trilith cluster test`

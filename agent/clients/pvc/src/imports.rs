@@ -5,6 +5,7 @@
 //! follow.
 
 use serde::{Deserialize, Serialize};
+use trilith_core::cluster::records::{Kind, Record};
 use trilith_core::cluster::vms::FORMAT;
 use trilith_core::types::names::{BadValue, VmId, VmName};
 use trilith_core::types::vms::{Disk, Power, Spec};
@@ -50,6 +51,14 @@ pub struct Import {
     pub round_id: String,
     /// The progress of each disk in this round.
     pub disks: Vec<Progress>,
+}
+
+impl Record for Import {
+    const KIND: Kind = Kind::Import;
+
+    fn entry_name(&self) -> String {
+        self.name.to_string()
+    }
 }
 
 /// The progress of a disk in a round.

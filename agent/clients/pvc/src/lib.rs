@@ -12,4 +12,6 @@ pub mod objects; // named objects that exist only for its clients
 pub mod sent; // a VM as PVC sends and saves it
 pub mod shown; // a VM as PVC's clients expect it
 #[cfg(test)]
+mod stored; // tests of the stored records
+#[cfg(test)]
 mod tests;

@@ -3,14 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use trilith_core::cluster::records::{Kind, Record};
 use trilith_core::types::names::{ImageName, TemplateName, VolumeId};
 use trilith_core::types::vms::{Disk, Spec};
 use utoipa::ToSchema;
 
 /// The path of the objects in the API.
 pub const PATH: &str = "/v1/pvc-objects";
-/// Their folder among the records.
-pub const FOLDER: &str = "pvc";
 
 /// The record of an object.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -60,6 +59,14 @@ pub struct Replace {
 /// The name of the record for an object of this kind.
 pub fn key(kind: &str, name: &str) -> String {
     format!("{kind}.{name}")
+}
+
+impl Record for Object {
+    const KIND: Kind = Kind::Pvc;
+
+    fn entry_name(&self) -> String {
+        self.key()
+    }
 }
 
 impl Object {

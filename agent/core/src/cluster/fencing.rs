@@ -39,13 +39,6 @@ pub mod patience; // for how long nodes have been silent
 #[cfg(test)]
 mod tests;
 
-/// The folder of the [`Fence`] of each node, by its ID.
-pub const FENCES: &str = "/trilith/vms/fences";
-/// The [`Hold`].
-pub const HOLD: &str = "/trilith/vms/hold";
-/// The last [`Handover`](super::keeper::Handover).
-pub const HANDOVER: &str = "/trilith/vms/handover";
-
 /// The reason why a node that has never run a VM cannot be confirmed as off.
 pub const NEVER_REPORTED: &str = "it has never reported";
 

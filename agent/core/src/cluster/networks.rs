@@ -5,7 +5,6 @@
 
 pub mod api; // requests and answers of the API
 pub mod changes; // creates and removes tenants, networks, groups and public addresses
-mod entries; // the records as entries in ZooKeeper
 pub mod explain; // the way of a packet
 mod join; // joins the records with the VMs
 pub mod ports; // gives the cards of VMs their ports
@@ -14,5 +13,3 @@ pub(crate) mod sample; // records for tests
 mod settings; // the domain, the reserved addresses and the ACL of a network
 #[cfg(test)]
 mod tests;
-
-pub use entries::{COUNTER, FOLDERS};

@@ -1,6 +1,6 @@
 //! VMs as objects of the cluster: their records, where they run, and what happens to them next.
 //!
-//! The records are in ZooKeeper below [`TREE`]. The API (`trilith-api`, on coordinators) creates and changes them as
+//! The records are in ZooKeeper ([`super::records`]). The API (`trilith-api`, on coordinators) creates and changes them as
 //! people ask. The controller (`trilith-controller`, on the coordinator with the lock) makes volumes, chooses what
 //! starts where, and removes what was deleted; [`decision::next`] decides all of that. On each node, the controller
 //! writes the orders for the agent, which runs QEMU, and reports what the agent sees.
@@ -18,6 +18,7 @@ use crate::types::vms::live::Control;
 use crate::types::vms::{Attached, Power, Seen, Spec, is_default};
 
 pub mod api; // requests and answers of the API
+pub mod changes; // the rules for changes that people request
 pub mod decision; // what the controller does next
 pub mod format; // records that older releases cannot handle
 pub mod image_file; // the format of an uploaded disk image
@@ -32,41 +33,6 @@ pub mod targets; // other nodes that may have a QEMU of a VM
 pub mod tasks; // changes with their progress and results
 pub mod templates; // saved options for new VMs
 pub mod volume; // volumes that are no part of a VM
-
-/// Root of the records in ZooKeeper. The nodes below it:
-///
-/// | path | content | written by |
-/// |---|---|---|
-/// | `records/ID` | [`Vm`] | coordinators |
-/// | `names/NAME` | the ID of the VM with this name | coordinators |
-/// | `freezes/ID` | [`Results`](snapshots::freezes::Results) | coordinators |
-/// | `images/NAME` | [`Image`] | coordinators |
-/// | `volumes/NAME` | [`Volume`](volume::Volume) | coordinators |
-/// | `imports/NAME` | a VM that arrives from PVC (`trilith_pvc::imports::Import`) | coordinators |
-/// | `templates/NAME` | [`Template`](templates::Template) | coordinators |
-/// | `tasks/ID` | [`Task`](tasks::Task) | coordinators |
-/// | `jobs/ID` | [`Job`](super::backups::jobs::Job) | coordinators |
-/// | `target-NAME` | [`Inventory`](super::backups::inventory::Inventory) | coordinators |
-/// | `peers/NAME` | [`Peer`](super::replicas::peers::Peer) | coordinators |
-/// | `replicas/ID` | [`Replica`](super::replicas::Replica) | coordinators |
-/// | `tokens/NAME` | [`Token`](super::access::tokens::Token) | coordinators |
-/// | `revoked/NAME` | [`RevokedOperator`](super::access::operators::RevokedOperator) | coordinators |
-/// | `nodes/ID` | [`NodeVms`] | this node |
-/// | `nodes/ID/alive` | empty and ephemeral: this node has a session | this node |
-/// | `rollbacks` | ephemeral: [`Rollbacks`](storage::jobs::Rollbacks) | coordinators |
-/// | `places` | a number that changes whenever places are chosen | coordinators |
-/// | `drained` | the IDs of the nodes that are drained | coordinators |
-/// | `absences` | [`Absences`](super::shutdown::noout::Absences) | coordinators |
-/// | `fences/ID` | [`Fence`](super::fencing::Fence) | coordinators |
-/// | `bmcs` | [`Problems`](super::fencing::bmc::Problems) | coordinators |
-/// | `hold` | [`Hold`](super::fencing::Hold) | coordinators |
-/// | `handover` | [`Handover`](super::keeper::Handover) | coordinators |
-/// | `lock` | ephemeral: the ID of the node whose controller decides | coordinators |
-/// | [`FOLDERS`](super::networks::FOLDERS) | the records of networks | coordinators |
-pub const TREE: &str = "/trilith/vms";
-
-/// The set of the nodes that are drained.
-pub const DRAINED: &str = "/trilith/vms/drained";
 
 /// The format of new records. That of a VM can be higher: see [`mod@format`].
 pub const FORMAT: u16 = 1;

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use tokio::sync::{Barrier, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
-use trilith_core::cluster::vms::TREE as VMS;
+use trilith_core::cluster::records::TREE as VMS;
 use trilith_core::node::render::rollout::settings::{ACCOUNT, SETTINGS, Settings, TREE as ROLLOUT};
 use trilith_tests::lab::Lab;
 use trilith_zookeeper::{Cache, Options, data, session};

@@ -30,9 +30,10 @@ pub fn refusal(node: &NodeName, answers: bool, vms: &[VmView]) -> Option<Problem
 
 #[cfg(test)]
 mod tests {
-    use std::collections::{BTreeMap, BTreeSet};
+    use std::collections::BTreeSet;
 
     use super::*;
+    use crate::cluster::records::Table;
     use crate::cluster::vms::api::view::{Nodes, Revision};
     use crate::cluster::vms::decision::tests::{id, started};
     use crate::cluster::vms::moves::requested;
@@ -42,7 +43,7 @@ mod tests {
     fn the_node_and_the_target_of_a_vm_cannot_be_removed() {
         let name = |number| NodeName::try_from(format!("n{number}")).unwrap();
         let names = (1..=3).map(|number| (id(number), name(number))).collect();
-        let nodes = Nodes { names: &names, reports: &BTreeMap::new(), alive: &BTreeSet::new() };
+        let nodes = Nodes { names: &names, reports: &Table::default(), alive: &BTreeSet::new() };
         let vms =
             [VmView::new(&requested(&started(Power::On), id(2), 1), Revision::default(), nodes)];
         let text = |node, answers| refusal(&name(node), answers, &vms).map(|it| it.to_string());

@@ -19,8 +19,6 @@ use crate::cluster::vms::tasks::TaskState;
 use crate::types::backups::{Backups, Target};
 use crate::types::names::BackupName;
 
-/// The beginning of the name of the entry.
-pub const PREFIX: &str = "target-";
 /// The seconds that the first listing of a target may take.
 const FIRST: u64 = 60;
 

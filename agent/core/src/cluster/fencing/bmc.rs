@@ -9,10 +9,7 @@ use serde_json::Value;
 use crate::types::machine_marks::is_placeholder;
 use crate::types::names::{NodeId, NodeName};
 
-/// The record of the nodes whose BMC or outlets cannot be used, each with the reason.
-pub const PROBLEMS: &str = "/trilith/vms/bmcs";
-
-/// The value of [`PROBLEMS`].
+/// The nodes whose BMC or outlets cannot be used, each with the reason.
 pub type Problems = BTreeMap<NodeId, String>;
 
 /// A server, as its firmware or its BMC describes it.

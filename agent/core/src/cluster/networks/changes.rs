@@ -7,6 +7,8 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 
 use super::api::{GroupRules, NewNetwork, NewPublic};
+pub use crate::cluster::records::Refusal;
+use crate::cluster::records::Refusal::{Conflict, Missing, Wrong};
 use crate::cluster::vms::Vm;
 use crate::types::names::NetName;
 use crate::types::networks::addresses::{first_free, hosts, is_host, overlap, unusable};
@@ -22,22 +24,6 @@ pub const MOST_NETWORKS: usize = 500;
 pub const MOST_OTHERS: usize = 1000;
 /// Maximum of rules of a group in each direction.
 pub const MOST_RULES: usize = 100;
-
-/// Why a change is refused, with what to do.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
-    /// The request has a wrong value.
-    #[error("{0}")]
-    Wrong(String),
-    /// The present records do not permit it.
-    #[error("{0}")]
-    Conflict(String),
-    /// There is no such record.
-    #[error("there is no {0} {1}")]
-    Missing(&'static str, String),
-}
-
-use Refusal::{Conflict, Missing, Wrong};
 
 /// Refuses a new record whose name is in use, or for which there is no room.
 fn admit<T>(
@@ -64,6 +50,12 @@ fn unused(name: &NetName, user: Option<String>) -> Result<(), Refusal> {
 }
 
 impl Records {
+    /// A number from 1 to `last` that is not in `used`.
+    pub(super) fn free_number(&self, last: u16, used: &BTreeSet<u16>) -> Option<u16> {
+        let begin = u16::try_from(self.counter % u32::from(last)).ok()? + 1;
+        (begin..=last).chain(1..begin).find(|number| !used.contains(number))
+    }
+
     /// Creates a tenant.
     pub fn add_tenant(&mut self, name: &NetName) -> Result<(), Refusal> {
         admit(&self.tenants, ("tenant", name), MOST_NETWORKS)?;

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::explain::{World, explain};
 use super::sample::{CLUSTER, Sample, name};
 use super::*;
+use crate::cluster::records::{Kind, Snapshot};
 use crate::config::{cluster_file, operators};
 use crate::golden;
 use crate::types::networks::rules::Rule;
@@ -222,17 +223,21 @@ fn a_port_keeps_its_addresses_until_its_card_asks_for_others() {
     }
 }
 
+fn stored(before: &Snapshot, networks: &Records) -> Snapshot {
+    before.after(&before.put_networks(networks)).unwrap()
+}
+
 #[test]
 fn two_requests_for_the_last_address_create_the_same_entry() {
     let mut sample = Sample::empty();
     sample.network("tiny", json!({"subnets": [{"net": "10.9.0.0/30"}]})).unwrap();
-    let before = sample.records.clone();
+    let before = stored(&Snapshot::default(), &sample.records);
     sample.vm("one", 4, json!([{"network": "tiny"}])).unwrap();
-    let changes = sample.records.changes_since(&before);
-    assert!(
-        changes["/trilith/vms/addresses/tiny,10.9.0.2"].is_some() && changes.contains_key(COUNTER)
-    );
-    assert_eq!(sample.records.paths_of(&sample.vms[0].id).len(), changes.len() - 1);
+    let changes = before.put_networks(&sample.records);
+    let after = before.after(&changes).unwrap();
+    assert_eq!(after.names_of(Kind::Address), ["tiny,10.9.0.2"]);
+    assert_eq!(after.networks.counter, before.networks.counter + 1);
+    assert_eq!(after.delete_ports(&sample.vms[0].id).len(), changes.len() - 1);
     let refusal = sample.vm("two", 4, json!([{"network": "tiny"}])).unwrap_err();
     assert!(refusal.to_string().contains("no free address"));
 }
@@ -329,20 +334,15 @@ proptest! {
     #[test]
     fn entries_follow_the_records(steps in prop::collection::vec((0..6_u8, prop::collection::vec(0..3_usize, 0..3)), 1..12)) {
         let mut sample = Sample::full();
-        let mut entries: BTreeMap<String, Option<Value>> = sample.records.changes_since(&Records::default());
+        let mut entries = stored(&Snapshot::default(), &sample.records);
         for (vm, networks) in steps {
-            let before = sample.records.clone();
             let nics: Vec<Value> = networks.iter().map(|at| json!({"network": (["front", "twin", "upstream"][*at])})).collect();
             sample.vm(&format!("vm{vm}"), 4, nics.into()).unwrap();
-            entries.extend(sample.records.changes_since(&before));
+            entries = stored(&entries, &sample.records);
         }
-        let folder = |folder: &str| -> Vec<Value> {
-            let below = entries.iter().filter(|(path, _)| path.starts_with(&format!("{folder}/")));
-            below.filter_map(|(_, value)| value.clone()).collect()
-        };
-        prop_assert_eq!(&Records { counter: sample.records.counter, ..Records::read(folder) }, &sample.records);
+        prop_assert_eq!(&Records { counter: sample.records.counter, ..(*entries.networks).clone() }, &sample.records);
         let ports = || sample.records.ports.values();
-        prop_assert_eq!(folder("/trilith/vms/addresses").len(), ports().map(|it| it.addresses.len()).sum::<usize>());
+        prop_assert_eq!(entries.names_of(Kind::Address).len(), ports().map(|it| it.addresses.len()).sum::<usize>());
         prop_assert_eq!(ports().map(|it| it.number).collect::<std::collections::BTreeSet<_>>().len(), ports().count());
     }
 }

@@ -13,8 +13,6 @@ use crate::cluster::rollout::monitors;
 use crate::cluster::vms::decision::NodeView;
 use crate::types::names::NodeName;
 
-/// The [`Absences`] in ZooKeeper.
-pub const ABSENCES: &str = "/trilith/vms/absences";
 /// The longest time for which the flag is set, in seconds.
 pub const LIMIT: u64 = 3600;
 

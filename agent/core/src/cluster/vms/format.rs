@@ -18,6 +18,7 @@
 use std::collections::BTreeMap;
 
 use super::{FORMAT, NodeVms, Vm};
+use crate::cluster::records::Table;
 use crate::types::names::{NodeId, NodeName};
 use crate::types::vms::{Spec, is_default};
 
@@ -97,7 +98,7 @@ pub fn least(vm: &Vm) -> u16 {
 pub fn behind<'a>(
     format: u16,
     names: &'a BTreeMap<NodeId, NodeName>,
-    reports: &BTreeMap<NodeId, NodeVms>,
+    reports: &Table<NodeId, NodeVms>,
 ) -> Vec<&'a str> {
     // The entry of a node that has never reported has no boot.
     let is_old = |report: &NodeVms| !report.boot.is_empty() && report.format.max(FORMAT) < format;

@@ -6,6 +6,7 @@ use crate::cluster::drain::Progress;
 use crate::cluster::fencing::Availability;
 use crate::cluster::overview::tests::answers;
 use crate::cluster::overview::{Answer, Vitals, overview};
+use crate::cluster::records::Table;
 use crate::cluster::shutdown::Stopping;
 use crate::cluster::vms::api::VmView;
 use crate::cluster::vms::api::view::{Nodes, Revision};
@@ -30,7 +31,7 @@ struct Cluster {
     vm: Vm,
     has_record: bool,
     rollback: Option<u8>,
-    reports: BTreeMap<NodeId, NodeVms>,
+    reports: Table<NodeId, NodeVms>,
     alive: BTreeSet<NodeId>,
     summaries: Vec<u16>,
     answers: Answers,
@@ -43,7 +44,7 @@ impl Cluster {
             vm: started(Power::On),
             has_record: true,
             rollback: None,
-            reports: BTreeMap::new(),
+            reports: Table::default(),
             alive: (1..=4).map(id).collect(),
             summaries: vec![1, 2, 3],
             answers: answers("{nodes: 4, observed: {vitals: {1: {}, 2: {}, 3: {}, 4: {}}}}"),

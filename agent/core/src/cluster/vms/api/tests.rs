@@ -5,6 +5,7 @@ use serde_json::json;
 use super::check::{self, Known};
 use super::view::{Nodes, Revision};
 use super::*;
+use crate::cluster::records::Table;
 use crate::cluster::vms::moves::requested;
 use crate::cluster::vms::{FORMAT, NodeVms, Vm, Volumes};
 use crate::types::names::ImageName;
@@ -72,7 +73,7 @@ fn view(vm: &Vm, seen: [Option<(u64, RunState)>; 2]) -> VmView {
             },
         )
     };
-    let reports: BTreeMap<_, _> = (1..).zip(seen).map(node).collect();
+    let reports: Table<_, _> = (1..).zip(seen).map(node).collect();
     let names = reports.iter().map(|(id, node)| (*id, node.name.clone())).collect();
     let alive = BTreeSet::from([id(1), id(2)]);
     VmView::new(vm, REVISION, Nodes { names: &names, reports: &reports, alive: &alive })

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ring::digest::{SHA256, digest};
 
 use super::{MoveView, ViewState, VmView};
+use crate::cluster::records::Table;
 use crate::cluster::vms::moves::Moving;
 use crate::cluster::vms::snapshots::schedule;
 use crate::cluster::vms::{NodeVms, Vm, Volumes};
@@ -18,7 +19,7 @@ pub struct Nodes<'a> {
     /// The names of all nodes.
     pub names: &'a BTreeMap<NodeId, NodeName>,
     /// The reports of the nodes.
-    pub reports: &'a BTreeMap<NodeId, NodeVms>,
+    pub reports: &'a Table<NodeId, NodeVms>,
     /// The nodes that answer.
     pub alive: &'a BTreeSet<NodeId>,
 }

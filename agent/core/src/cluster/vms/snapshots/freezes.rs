@@ -1,6 +1,6 @@
 //! Frozen file systems: how long a snapshot waits for them, and the result.
 //!
-//! The controller writes the result into [`FOLDER`] before the snapshot is taken. A freeze is [`Freeze::Pending`] until the
+//! The controller writes the result into the [`Results`] before the snapshot is taken. A freeze is [`Freeze::Pending`] until the
 //! node reports the thaw, because only then is it certain that it has lasted.
 
 use std::fmt;
@@ -21,10 +21,6 @@ const BEGINS: u64 = 15;
 const ENDS: u64 = 180;
 /// Maximum of results for a VM, which is more than a schedule keeps.
 const MOST: usize = 120;
-
-/// The folder with the [`Results`] of each VM, by its ID. They are not in its record, so that older releases can handle a VM
-/// with snapshots.
-pub const FOLDER: &str = "/trilith/vms/freezes";
 
 /// The name, time and result of the snapshots of a VM, the oldest first. The time tells a snapshot from another one that an
 /// older release has taken under the same name.

@@ -20,8 +20,6 @@ mod tests;
 
 /// The problem of a VM or a volume whose job makes no progress.
 pub const STALLED: &str = "Ceph does not answer for its data; the cluster keeps trying, and `trilith status` shows the state of Ceph";
-/// The entry in ZooKeeper with the [`Rollbacks`].
-pub const ROLLBACKS: &str = "/trilith/vms/rollbacks";
 
 /// The longest time without progress that is not reported.
 const QUIET: Duration = Duration::from_mins(5);

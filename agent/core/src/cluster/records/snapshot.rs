@@ -1,0 +1,297 @@
+//! All records at one moment.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::transaction::data;
+use super::{Key, Kind, Location, Record, Refusal, Table};
+use crate::cluster::access::operators::RevokedOperator;
+use crate::cluster::access::tokens::Token;
+use crate::cluster::backups::inventory::Inventory;
+use crate::cluster::backups::jobs::{Job, JobView};
+use crate::cluster::fencing::bmc::Problems;
+use crate::cluster::fencing::{Fence, Hold};
+use crate::cluster::keeper::Handover;
+use crate::cluster::replicas::Replica;
+use crate::cluster::replicas::peers::Peer;
+use crate::cluster::shutdown::noout::Absences;
+use crate::cluster::vms::snapshots::freezes::Results;
+use crate::cluster::vms::storage::jobs::Rollbacks;
+use crate::cluster::vms::tasks::Task;
+use crate::cluster::vms::templates::Template;
+use crate::cluster::vms::volume::Volume;
+use crate::cluster::vms::{Image, NodeVms, Vm};
+use crate::types::names::{ImageName, NodeId, TokenName, VmId};
+use crate::types::networks;
+
+/// The kinds that [`Snapshot::unreadable`] leaves out.
+const UNLISTED: [Kind; 8] = [
+    Kind::Name,
+    Kind::Freezes,
+    Kind::Inventory,
+    Kind::Rollbacks,
+    Kind::Absences,
+    Kind::Bmcs,
+    Kind::Lock,
+    Kind::Counter,
+];
+
+/// A value with the version that a change of it must name.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Versioned<T> {
+    /// The value.
+    pub value: T,
+    /// The number of changes since the entry was created.
+    pub version: i32,
+    /// The number of the transaction that created the entry (`czxid`). An entry that was removed and created again has
+    /// a higher one.
+    pub created: i64,
+}
+
+/// An entry as ZooKeeper stores it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Entry {
+    /// Its content.
+    pub data: Vec<u8>,
+    /// See [`Versioned::version`].
+    pub version: i32,
+    /// See [`Versioned::created`].
+    pub created: i64,
+    /// The number of the last transaction that has changed it, or the list of entries below it.
+    pub changed: i64,
+}
+
+/// The content of an entry is not what this release expects.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("cannot parse {path} in ZooKeeper, perhaps because a newer release wrote it: {reason}")]
+pub struct Unreadable {
+    /// The entry.
+    pub path: String,
+    /// The error of the parser.
+    pub reason: String,
+}
+
+/// The entries behind the records of a [`Snapshot`], also those that cannot be parsed.
+#[derive(Debug, Clone, Default)]
+pub struct Entries {
+    stored: BTreeMap<Kind, Table<String, Entry>>,
+    unreadable: BTreeMap<Location, Unreadable>,
+}
+
+/// All records at one moment. Clones share them. An entry that cannot be parsed is missing from the typed fields, but counts
+/// for [`Self::contains`], [`Self::names_of`] and [`Self::version`].
+#[derive(Debug, Clone, Default)]
+pub struct Snapshot {
+    /// The number of the last transaction that has changed the tree. Snapshots with the same number are equal.
+    pub transaction: i64,
+    /// The VMs, without those in the trash.
+    pub vms: Table<VmId, Versioned<Vm>>,
+    /// The VMs in the trash.
+    pub trash: Table<VmId, Versioned<Vm>>,
+    /// The IDs of VMs, by their names.
+    pub names: Table<String, Versioned<VmId>>,
+    /// The tasks, by their IDs.
+    pub tasks: Table<String, Versioned<Task>>,
+    /// The progress of rollbacks.
+    pub rollbacks: Rollbacks,
+    /// The results of freezes, by the IDs of the VMs.
+    pub freezes: Table<String, Versioned<Results>>,
+    /// The jobs of backups, by their IDs.
+    pub jobs: Table<String, Versioned<Job>>,
+    /// The targets of backups, by their names.
+    pub inventories: Table<String, Versioned<Inventory>>,
+    /// Whether a controller has the lock.
+    pub has_controller: bool,
+    /// The node whose controller has the lock.
+    pub lock: Option<Versioned<NodeId>>,
+    /// The peers, by their names.
+    pub peers: Table<String, Versioned<Peer>>,
+    /// The replicated VMs, by their IDs.
+    pub replicas: Table<String, Versioned<Replica>>,
+    /// The templates, by their names.
+    pub templates: Table<String, Versioned<Template>>,
+    /// The images.
+    pub images: Table<ImageName, Versioned<Image>>,
+    /// The volumes, by their names.
+    pub volumes: Table<String, Versioned<Volume>>,
+    /// The tokens.
+    pub tokens: Table<TokenName, Versioned<Token>>,
+    /// The people whose certificates are revoked, by their names.
+    pub revoked: Table<String, Versioned<RevokedOperator>>,
+    /// The reports of the nodes. That of a node that has never reported has no boot.
+    pub nodes: Table<NodeId, NodeVms>,
+    /// Those of [`Self::nodes`] that have a session and are not fenced.
+    pub alive: BTreeSet<NodeId>,
+    /// The number that changes whenever places are chosen; `None`: it has no entry yet.
+    pub places: Option<Versioned<u64>>,
+    /// The nodes that are drained; `None`: no node has ever been.
+    pub drained: Option<Versioned<BTreeSet<NodeId>>>,
+    /// The nodes that are away on purpose.
+    pub absences: Option<Versioned<Absences>>,
+    /// The fenced nodes.
+    pub fences: Table<NodeId, Versioned<Fence>>,
+    /// The nodes whose BMC cannot be used.
+    pub bmcs: Problems,
+    /// The last hold, which may be over.
+    pub hold: Option<Versioned<Hold>>,
+    /// The last request for another primary.
+    pub handover: Option<Versioned<Handover>>,
+    /// The networks, with their tenants, groups, public addresses and ports. Clones share them as a whole.
+    pub networks: Arc<networks::Records>,
+    /// The entries behind the other fields.
+    pub entries: Entries,
+}
+
+impl Entry {
+    pub(super) fn parse<T: DeserializeOwned>(&self) -> Result<Versioned<T>, String> {
+        let value = serde_json::from_slice(&self.data).map_err(|error| error.to_string())?;
+        Ok(Versioned { value, version: self.version, created: self.created })
+    }
+}
+
+impl Entries {
+    fn of(&self, kind: Kind) -> Table<String, Entry> {
+        self.stored.get(&kind).cloned().unwrap_or_default()
+    }
+
+    fn note(&mut self, at: &Location, reason: Option<String>) {
+        match reason {
+            Some(reason) => {
+                self.unreadable.insert(at.clone(), Unreadable { path: at.path(), reason })
+            }
+            None => self.unreadable.remove(at),
+        };
+    }
+}
+
+impl Snapshot {
+    /// Takes over the new state of any entry or folder; `None`: it was removed. Only this entry is parsed.
+    ///
+    /// # Errors
+    /// The entry cannot be parsed. The snapshot has it nevertheless.
+    pub fn apply(&mut self, path: &str, entry: Option<Entry>) -> Result<(), Unreadable> {
+        self.transaction = self.transaction.max(entry.as_ref().map_or(0, |it| it.changed));
+        let Some(at) = Location::of(path) else { return Ok(()) };
+        self.store(&at, entry);
+        self.readable(&at)
+    }
+
+    /// Adds or replaces an entry, with this version and this transaction of its creation. For tests.
+    pub fn set<T: Serialize>(&mut self, key: &Key<T>, value: &T, version: i32, created: i64) {
+        self.store(key, Some(Entry { data: data(value), version, created, changed: created }));
+    }
+
+    pub(super) fn store(&mut self, at: &Location, entry: Option<Entry>) {
+        let reason = self.parse(at, entry.as_ref()).err().filter(|_| entry.is_some());
+        self.entries.note(at, reason);
+        let stored = self.entries.stored.entry(at.kind).or_default();
+        match entry {
+            Some(entry) => stored.insert(at.name.clone(), entry),
+            None => stored.remove(&at.name),
+        }
+        self.update_alive(at);
+    }
+
+    /// Updates the records of a kind that another crate defines, from their state in an earlier snapshot that has passed
+    /// this function. Returns those of the changed entries that cannot be parsed.
+    pub fn follow<T: Record + DeserializeOwned>(
+        &mut self,
+        earlier: &Self,
+        records: &mut Table<String, Versioned<T>>,
+    ) -> Vec<Unreadable> {
+        let (old, new) = (earlier.entries.of(T::KIND), self.entries.of(T::KIND));
+        let known = earlier.entries.unreadable.iter().filter(|(at, _)| at.kind == T::KIND);
+        self.entries.unreadable.extend(known.map(|(at, it)| (at.clone(), it.clone())));
+        let mut found = Vec::new();
+        if old.is_same(&new) {
+            return found;
+        }
+        let names: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
+        for name in names.into_iter().filter(|name| old.get(*name) != new.get(*name)) {
+            records.remove(name);
+            let parsed =
+                new.get(name).map(|it| it.parse().map(|it| records.insert(name.clone(), it)));
+            let at = Location { kind: T::KIND, name: name.clone() };
+            self.entries.note(&at, parsed.and_then(Result::err));
+            found.extend(self.readable(&at).err());
+        }
+        found
+    }
+
+    /// An entry as it is stored.
+    pub fn entry(&self, at: &Location) -> Option<&Entry> {
+        self.entries.stored.get(&at.kind)?.get(&at.name)
+    }
+
+    /// Whether an entry exists.
+    pub fn contains(&self, at: &Location) -> bool {
+        self.entry(at).is_some()
+    }
+
+    /// The version of an entry; `None`: it does not exist.
+    pub fn version(&self, at: &Location) -> Option<i32> {
+        self.entry(at).map(|entry| entry.version)
+    }
+
+    /// The names of all entries of a kind.
+    pub fn names_of(&self, kind: Kind) -> Vec<&str> {
+        let names = self.entries.stored.get(&kind).into_iter().flat_map(Table::keys);
+        names.map(String::as_str).collect()
+    }
+
+    /// Tells a missing record from one that cannot be parsed.
+    ///
+    /// # Errors
+    /// The entry exists, and cannot be parsed.
+    pub fn readable(&self, at: &Location) -> Result<(), Unreadable> {
+        self.entries.unreadable.get(at).cloned().map_or(Ok(()), Err)
+    }
+
+    /// The paths of the entries that cannot be parsed, for the status of the cluster.
+    pub fn unreadable(&self) -> BTreeSet<String> {
+        let listed = self.entries.unreadable.keys().filter(|at| !UNLISTED.contains(&at.kind));
+        listed.map(Location::path).collect()
+    }
+
+    /// Some fields of a node's report, also if a newer release has written others that cannot be parsed. `of` takes them from
+    /// a complete report.
+    pub fn part_of_report<T: DeserializeOwned>(
+        &self,
+        node: NodeId,
+        of: impl FnOnce(&NodeVms) -> T,
+    ) -> Option<T> {
+        let parse = || Some(self.entry(&Key::report(node))?.parse::<T>().ok()?.value);
+        self.nodes.get(&node).map(of).or_else(parse)
+    }
+
+    /// A VM, also one in the trash.
+    pub fn vm(&self, id: &VmId) -> Option<&Versioned<Vm>> {
+        self.vms.get(id).or_else(|| self.trash.get(id))
+    }
+
+    /// The VM with this name, outside of the trash.
+    pub fn vm_named(&self, name: &str) -> Result<&Versioned<Vm>, Refusal> {
+        let found = self.vms.values().find(|vm| vm.value.name.as_str() == name);
+        found.ok_or_else(|| Refusal::missing("VM", name))
+    }
+
+    /// All VMs, also those in the trash.
+    pub fn all_vms(&self) -> Vec<&Vm> {
+        self.vms.values().chain(self.trash.values()).map(|vm| &vm.value).collect()
+    }
+
+    /// The jobs of backups, the oldest first.
+    pub fn job_views(&self) -> Vec<JobView> {
+        let mut jobs: Vec<_> = self.jobs.values().collect();
+        jobs.sort_by_key(|it| it.created);
+        jobs.iter().map(|it| it.value.view.clone()).collect()
+    }
+
+    /// Whether a node is drained.
+    pub fn is_drained(&self, node: NodeId) -> bool {
+        self.drained.as_ref().is_some_and(|drained| drained.value.contains(&node))
+    }
+}

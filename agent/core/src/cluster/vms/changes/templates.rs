@@ -1,0 +1,29 @@
+//! Saves and deletes templates.
+
+use super::Cluster;
+use crate::cluster::records::{Key, Refusal, Snapshot, Transaction};
+use crate::cluster::vms::api::check;
+use crate::cluster::vms::format::NINTH;
+use crate::cluster::vms::templates::Template;
+
+/// The template with this name.
+pub fn find<'a>(records: &'a Snapshot, name: &str) -> Result<&'a Template, Refusal> {
+    let found = records.templates.get(name).map(|it| &it.value);
+    found.ok_or_else(|| Refusal::missing("template", name))
+}
+
+/// Creates or replaces a template.
+pub fn save(cluster: Cluster<'_>, template: &Template) -> Result<Transaction, Refusal> {
+    let spec = &template.options.spec;
+    cluster.check(|known| check::new(spec, known))?;
+    // An older node would answer with the template, but without these settings.
+    if spec.shutdown_timeout.is_some() || !spec.throttle || !spec.freeze {
+        cluster.require(NINTH)?;
+    }
+    Ok(cluster.records.put(template))
+}
+
+/// Deletes a template.
+pub fn delete(records: &Snapshot, name: &str) -> Result<Transaction, Refusal> {
+    Ok(records.delete(&Key::of(find(records, name)?)))
+}
