@@ -3,6 +3,7 @@
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+use trilith_core::node::render::records::{Accounts, WRITER};
 use zookeeper_client::{Acl, AuthId, Error, Permission};
 
 use crate::Session;
@@ -69,6 +70,16 @@ fn reachable<T>(answer: Result<T, Error>) -> Result<Option<T>, Error> {
 }
 
 impl Access {
+    /// The access list of records and their folders: coordinators may change them, and every node may read them.
+    pub fn for_records(accounts: &Accounts) -> Vec<Self> {
+        let account = |(name, password): (String, String)| Self::Account {
+            write: name == WRITER,
+            name,
+            password,
+        };
+        accounts.all().into_iter().map(account).collect()
+    }
+
     fn entry(&self) -> Acl {
         let change = Permission::READ | Permission::WRITE | Permission::CREATE | Permission::DELETE;
         match self {

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
+use tracing::warn;
+use trilith_core::cluster::records::{Location, Snapshot, TREE, Versioned};
 
-use crate::entry::{Entry, Versioned};
+use crate::entry::Entry;
 use crate::follower::Follower;
 use crate::watch::Watch;
 use crate::{Store, StoreError};
@@ -17,6 +19,7 @@ pub struct Cache {
     store: Store,
     root: String,
     copy: Follower<Watch, Entry>,
+    snapshot: Box<Snapshot>,
 }
 
 impl Cache {
@@ -27,7 +30,7 @@ impl Cache {
     pub async fn read(session: impl Into<Store>, root: String) -> Result<Self, StoreError> {
         let store = session.into();
         let watch = Watch::new(&store, &root).await?;
-        let mut cache = Self { store, root, copy: Follower::new(watch) };
+        let mut cache = Self { store, root, copy: Follower::new(watch), snapshot: Box::default() };
         cache.update().await?;
         Ok(cache)
     }
@@ -38,7 +41,9 @@ impl Cache {
     /// # Errors
     /// The session is over, or ZooKeeper refuses to read an entry.
     pub async fn changed(&mut self) -> Result<(), StoreError> {
-        Ok(self.copy.changed().await?)
+        self.copy.changed().await?;
+        self.parse_touched();
+        Ok(())
     }
 
     /// Waits until the copy lacks a change, and reads nothing. Cancel-safe.
@@ -55,7 +60,9 @@ impl Cache {
     /// # Errors
     /// The session is over, or ZooKeeper refuses to read an entry.
     async fn update(&mut self) -> Result<(), StoreError> {
-        Ok(self.copy.update().await?)
+        self.copy.update().await?;
+        self.parse_touched();
+        Ok(())
     }
 
     /// Updates the copy with all changes of which this session has been notified, also if the tree never rests. After
@@ -65,7 +72,32 @@ impl Cache {
     /// # Errors
     /// The session is over, or ZooKeeper refuses to read an entry.
     pub async fn catch_up(&mut self, patience: Duration) -> Result<(), StoreError> {
-        Ok(self.copy.catch_up(patience).await?)
+        self.copy.catch_up(patience).await?;
+        self.parse_touched();
+        Ok(())
+    }
+
+    /// Updates the snapshot with the entries that have changed. Each state of an entry is parsed, and logged, only once.
+    fn parse_touched(&mut self) {
+        let touched = std::mem::take(&mut self.copy.touched);
+        if self.root != TREE {
+            return;
+        }
+        for path in touched {
+            let entry = self.copy.entries.get(&path).map(Entry::stored);
+            // After an interrupted connection, all entries are read again.
+            if Location::of(&path).is_some_and(|at| self.snapshot.entry(&at) == entry.as_ref()) {
+                continue;
+            }
+            if let Err(error) = self.snapshot.apply(&path, entry) {
+                warn!("skipped: {error}");
+            }
+        }
+    }
+
+    /// The records in a copy of [`TREE`]. Copies of other trees have none.
+    pub fn snapshot(&self) -> &Snapshot {
+        &self.snapshot
     }
 
     /// Whether an entry is known to have changed since the last read began.

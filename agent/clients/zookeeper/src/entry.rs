@@ -4,21 +4,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde::de::DeserializeOwned;
 use tracing::warn;
+use trilith_core::cluster::records::{self, Versioned};
 use zookeeper_client::{Error, MultiReadResult, Stat};
 
 use crate::{Part, Session, StoreError};
-
-/// A value with the version that a change of it must name.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Versioned<T> {
-    /// The value.
-    pub value: T,
-    /// The number of changes since the entry was created.
-    pub version: i32,
-    /// The number of the transaction that created the entry (`czxid`). An entry that was removed and created again has
-    /// a higher one.
-    pub created: i64,
-}
 
 /// An entry as ZooKeeper stores it.
 #[derive(Debug)]
@@ -49,6 +38,12 @@ impl Entry {
             session: ephemeral_owner,
             logged,
         }
+    }
+
+    /// The entry for a snapshot.
+    pub(crate) fn stored(&self) -> records::Entry {
+        let Self { version, created, changed, .. } = *self;
+        records::Entry { data: self.data.clone(), version, created, changed }
     }
 
     /// The value of the entry.

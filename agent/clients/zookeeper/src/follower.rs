@@ -39,7 +39,9 @@ pub(crate) struct Follower<S, E> {
     source: S,
     /// The tree at one moment.
     pub(crate) entries: BTreeMap<String, E>,
-    /// The entries that were read since then.
+    /// The paths that updates have written or removed, until the owner takes them.
+    pub(crate) touched: BTreeSet<String>,
+    /// The entries that were read since the last update.
     staged: Found<E>,
     /// The entries that must be read; `None`: all.
     outdated: Option<BTreeSet<String>>,
@@ -50,8 +52,8 @@ pub(crate) struct Follower<S, E> {
 impl<S: Source<E>, E: Send + 'static> Follower<S, E> {
     /// An empty copy, until the first update.
     pub(crate) fn new(source: S) -> Self {
-        let (entries, staged) = (BTreeMap::new(), Found::new());
-        Self { source, entries, staged, outdated: None, reading: JoinSet::new() }
+        let (entries, touched, staged) = (BTreeMap::new(), BTreeSet::new(), Found::new());
+        Self { source, entries, touched, staged, outdated: None, reading: JoinSet::new() }
     }
 
     /// Waits for a change, and updates the copy. Cancel-safe.
@@ -97,6 +99,7 @@ impl<S: Source<E>, E: Send + 'static> Follower<S, E> {
             }
         }
         for (path, entry) in mem::take(&mut self.staged) {
+            self.touched.insert(path.clone());
             match entry {
                 Some(entry) => self.entries.insert(path, entry),
                 None => self.entries.remove(&path),

@@ -12,6 +12,7 @@ use std::time::Duration;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
+use trilith_core::cluster::records::{Action, Operation, Transaction, Unreadable};
 use zookeeper_client::{Client, Error, MultiWriteError, TlsCa, TlsCerts, TlsIdentity, TlsOptions};
 
 mod access; // access lists
@@ -23,15 +24,11 @@ mod watch; // events and reads of a tree
 
 pub use access::{Access, acl};
 pub use cache::Cache;
-pub use entry::Versioned;
 pub use requests::{ANY, Ensemble, Event, Events, Part, Reply, Session};
+pub use trilith_core::cluster::records::Versioned;
 
 /// The time limit for opening a session.
 const CONNECT: Duration = Duration::from_secs(30);
-/// Maximum [`size`] of a transaction. ZooKeeper closes the connection after one of more than 1 MiB.
-pub const LARGEST: usize = 1_000_000;
-/// The size of one change in a transaction without its data, in bytes: the path and the access list.
-const ENVELOPE: usize = 256;
 /// The name of the files with the certificate of a node.
 const NODE: &str = "node";
 
@@ -73,6 +70,9 @@ pub enum StoreError {
         /// The error.
         source: serde_json::Error,
     },
+    /// A record that is needed cannot be parsed.
+    #[error(transparent)]
+    Unreadable(#[from] Unreadable),
     /// An entry has another version than the change names, or does or does not exist. Nothing was changed.
     #[error("the records in ZooKeeper were changed at the same time: try again")]
     Changed,
@@ -89,7 +89,7 @@ pub struct Store {
     session: Arc<dyn Session>,
 }
 
-/// One part of a transaction.
+/// One part of a transaction, with a path in any tree. Records use a [`Transaction`].
 #[derive(Clone)]
 pub enum Change {
     /// Creates an entry, which must not exist.
@@ -191,7 +191,20 @@ impl Store {
         Ok(values.filter_map(|((name, path), entry)| Some((name, entry?.known(path)?))).collect())
     }
 
-    /// Carries out a transaction: all changes or none.
+    /// Carries out a transaction of records: all changes or none. New entries get this access list.
+    ///
+    /// # Errors
+    /// [`StoreError::Changed`] if an entry has another version, or does or does not exist.
+    pub async fn commit(
+        &self,
+        transaction: &Transaction,
+        access: &[Access],
+    ) -> Result<(), StoreError> {
+        let changes = transaction.operations().iter().map(|it| Change::of(it, access)).collect();
+        self.change(changes).await
+    }
+
+    /// Carries out a transaction in any tree: all changes or none.
     ///
     /// # Errors
     /// [`StoreError::Changed`] if an entry has another version, or does or does not exist.
@@ -232,6 +245,20 @@ impl Store {
     }
 }
 
+impl Change {
+    fn of(Operation { at, action }: &Operation, access: &[Access]) -> Self {
+        let path = at.path();
+        match action.clone() {
+            Action::Create { data, ephemeral } => {
+                Self::Create { path, data, access: access.to_vec(), ephemeral }
+            }
+            Action::Replace { data, version } => Self::Replace { path, data, version },
+            Action::Delete(version) => Self::Delete { path, version },
+            Action::Check(version) => Self::Check { path, version },
+        }
+    }
+}
+
 impl From<Client> for Store {
     fn from(client: Client) -> Self {
         Self { session: Arc::new(client) }
@@ -247,15 +274,6 @@ fn refusal(change: Option<&Change>, error: Error) -> StoreError {
         }
         (_, error) => error.into(),
     }
-}
-
-/// The size of a transaction in bytes.
-pub fn size(changes: &[Change]) -> usize {
-    let size = |change: &Change| match change {
-        Change::Create { data, .. } | Change::Replace { data, .. } => ENVELOPE + data.len(),
-        Change::Delete { .. } | Change::Check { .. } => ENVELOPE,
-    };
-    changes.iter().map(size).sum()
 }
 
 /// The pause before a new session: one to three seconds, so that not all clients read their trees at the same time.
