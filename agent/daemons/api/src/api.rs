@@ -7,22 +7,18 @@ use std::sync::{Arc, Mutex};
 use axum::http::Uri;
 use axum::http::uri::PathAndQuery;
 use ring::rand::{SecureRandom as _, SystemRandom};
-use serde::Serialize;
 use tokio::sync::watch;
 use trilith_core::cluster::access::quotas::Refusals;
+use trilith_core::cluster::records::{Refusal, Versioned};
 use trilith_core::cluster::vms::Vm;
-use trilith_core::cluster::vms::api::check::Known;
 use trilith_core::cluster::vms::api::events::Log;
 use trilith_core::cluster::vms::api::view::{Nodes, Revision};
-use trilith_core::cluster::vms::api::{Fault, ViewState, VmView};
-use trilith_core::cluster::vms::format::behind;
+use trilith_core::cluster::vms::api::{ViewState, VmView};
+use trilith_core::cluster::vms::changes::Cluster;
 use trilith_core::cluster::vms::tasks::Task;
 use trilith_core::node::render::api::settings::{NodeEntry, Settings};
-use trilith_core::node::render::records::{Accounts, WRITER};
 use trilith_core::node::vms::definition::macs;
 use trilith_core::types::names::{NodeId, NodeName, VmId, VmName};
-use trilith_core::types::networks;
-use trilith_zookeeper::{Access, Change, Versioned, data};
 use uuid::Uuid;
 
 use crate::claims::Claims;
@@ -123,14 +119,14 @@ impl Api {
         })
     }
 
-    /// Refuses a request unless all nodes know this format of records.
-    pub(crate) fn require(&self, records: &Records, format: u16) -> Result<(), Failure> {
-        let nodes = behind(format, &self.names, &records.nodes).join(", ");
-        if nodes.is_empty() {
-            return Ok(());
-        }
-        let reason = format!("this needs a newer release on {nodes}: complete the upgrade first");
-        Err(Failure::conflict(reason))
+    /// The state from which core derives changes.
+    pub(crate) fn cluster<'a>(&'a self, records: &'a Records) -> Cluster<'a> {
+        Cluster { records: &records.snapshot, settings: &self.settings, names: &self.names }
+    }
+
+    /// See [`Cluster::require`].
+    pub(crate) fn require(&self, records: &Records, format: u16) -> Result<(), Refusal> {
+        self.cluster(records).require(format)
     }
 
     /// A task with its present progress.
@@ -140,42 +136,7 @@ impl Api {
 
     /// The nodes with their reports.
     pub(crate) fn nodes<'a>(&'a self, records: &'a Records) -> Nodes<'a> {
-        Nodes { names: &self.names, reports: &records.nodes, alive: &records.alive }
-    }
-
-    /// Refuses a request if `check` finds wrong values, given the images, nodes and VMs of the cluster.
-    pub(crate) fn check(
-        &self,
-        records: &Records,
-        check: impl FnOnce(Known<'_>) -> Vec<Fault>,
-    ) -> Result<(), Failure> {
-        let images = records.images.iter().map(|(name, image)| (name.clone(), image.value.clone()));
-        let (images, nodes) = (images.collect(), self.names.values().cloned().collect());
-        let vms = records.vms.values().map(|vm| &vm.value.name).collect();
-        let faults =
-            check(Known { images: &images, nodes: &nodes, vms: &vms, networks: &records.networks });
-        if faults.is_empty() { Ok(()) } else { Err(Failure::wrong(faults)) }
-    }
-
-    /// The change that replaces this version of an entry, or creates the entry if there is no version.
-    pub(crate) fn put(&self, path: String, value: &impl Serialize, version: Option<i32>) -> Change {
-        let data = data(value);
-        match version {
-            Some(version) => Change::Replace { path, data, version },
-            None => Change::Create { path, data, access: self.access(), ephemeral: false },
-        }
-    }
-
-    /// The changes that replace the present records of networks by new ones.
-    pub(crate) fn put_networks(&self, records: &Records, new: &networks::Records) -> Vec<Change> {
-        let change = |(path, value): (String, Option<_>)| match (
-            value,
-            records.versions.get(&path).copied(),
-        ) {
-            (Some(value), version) => Some(self.put(path, &value, version)),
-            (None, version) => Some(Change::Delete { path, version: version? }),
-        };
-        new.changes_since(&records.networks).into_iter().filter_map(change).collect()
+        self.cluster(records).nodes()
     }
 
     /// Whether this node is a coordinator.
@@ -209,18 +170,6 @@ impl Api {
     pub(crate) fn url(&self, node: NodeId, path: &str) -> Result<String, Failure> {
         let url = self.settings.nodes.get(&node).and_then(|node| url(node, path));
         url.ok_or_else(|| Failure::away(format!("node {node} has no address")))
-    }
-
-    /// The access list of a new record: coordinators may change it, and every node may read it.
-    fn access(&self) -> Vec<Access> {
-        let accounts = self.settings.accounts.iter();
-        let accounts = accounts.flat_map(Accounts::all);
-        let access = accounts.map(|(name, password)| Access::Account {
-            write: name == WRITER,
-            name,
-            password,
-        });
-        access.collect()
     }
 }
 

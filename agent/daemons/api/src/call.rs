@@ -1,7 +1,6 @@
 //! A request that changes records. All such routes have the same parameters and rules: `plan=true` changes nothing; and for
 //! VMs, the change and its task are one transaction, which a repeated `Idempotency-Key` does not repeat.
 
-use std::net::Ipv6Addr;
 use std::sync::Arc;
 
 use axum::Json;
@@ -11,30 +10,22 @@ use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
 use serde::Deserialize;
-use trilith_core::cluster::networks::COUNTER;
-use trilith_core::cluster::networks::ports::check_macs;
+use trilith_core::cluster::records::{Transaction, Versioned};
+use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::api::view::Revision;
 use trilith_core::cluster::vms::api::{VmList, VmView};
-use trilith_core::cluster::vms::tasks::{self, Goal, Task};
-use trilith_core::cluster::vms::{Vm, format};
-use trilith_core::types::names::{BadValue, TaskId};
-use trilith_zookeeper::{Change, LARGEST, Versioned, data, size};
-use uuid::Uuid;
+use trilith_core::cluster::vms::changes::{Draft, KEY};
+use trilith_core::cluster::vms::tasks::{Goal, Task};
+use trilith_core::types::names::TaskId;
+use trilith_host::task::spawn;
 
-use crate::access::{Identity, Outcome};
-use crate::api::{Shared, now, revision};
+use crate::access::Outcome;
+use crate::api::{Shared, revision};
 use crate::door::Client;
 use crate::failure::Failure;
-use crate::records::{ChangeError, Records, path};
+use crate::records::{ChangeError, Records, TRIES, Writer, random_id};
 use crate::request::Params;
 use crate::routes::vms::answer;
-
-/// Number of tries while others change the same records, such as the controller.
-pub(crate) const TRIES: usize = 16;
-/// The header with the ID that the task should get.
-pub(crate) const KEY: &str = "Idempotency-Key";
-/// Maximum size of the record of a new VM in bytes. Later changes add little to it.
-const LARGEST_RECORD: usize = 128 << 10;
 
 /// The request, without its body.
 pub(crate) struct Call {
@@ -55,23 +46,11 @@ struct Query {
     plan: bool,
 }
 
-/// New records of VMs, with the other changes in their transaction.
-#[derive(Default)]
-pub(crate) struct Draft {
-    pub(crate) vms: Vec<Vm>,
-    pub(crate) also: Vec<Change>,
-}
-
 /// The VMs after a change.
 pub(crate) struct Changed {
     pub(crate) vms: Vec<VmView>,
     /// `None`: the change was only planned.
     pub(crate) task: Option<Task>,
-}
-
-/// A new random UUID.
-pub(crate) fn random_id<T: TryFrom<String, Error = BadValue>>() -> Result<T, Failure> {
-    T::try_from(Uuid::new_v4().to_string()).map_err(|error| Failure::internal(error.to_string()))
 }
 
 impl FromRequestParts<Shared> for Call {
@@ -95,31 +74,23 @@ impl FromRequestParts<Shared> for Call {
 }
 
 impl Call {
-    /// Changes that the API makes by itself, for a job that this operator or token has created.
-    pub(crate) fn own(api: &Shared, creator: &str) -> Result<Self, Failure> {
-        let (from, identity) = (Ipv6Addr::LOCALHOST.into(), Some(Identity::named(creator)));
-        let client = Client { from, identity, identified: Arc::default() };
-        Ok(Self {
-            api: Arc::clone(api),
-            client,
-            plan: false,
-            uri: Uri::default(),
-            expected: None,
-            task: random_id()?,
-        })
-    }
-
     /// Runs work in a task of its own, so that it also ends in order if the client disconnects.
     pub(crate) async fn finish<T: Send + 'static>(
         work: impl Future<Output = Result<T, Failure>> + Send + 'static,
     ) -> Result<T, Failure> {
-        tokio::spawn(work).await.map_err(|_| Failure::internal("the change was interrupted"))?
+        spawn(work).await.map_err(|_| Failure::internal("the change was interrupted"))?
     }
 
     /// The present records, on a coordinator. Other nodes refer to one.
     pub(crate) fn records(&self) -> Result<Arc<Records>, Failure> {
         self.api.may_change(&self.uri)?;
         self.api.records()
+    }
+
+    /// Changes records as this request would, for code that background work also uses. Other nodes refer to a coordinator.
+    pub(crate) fn writer(&self) -> Result<Writer, Failure> {
+        self.api.may_change(&self.uri)?;
+        Ok(Writer { plan: self.plan, ..Writer::new(&self.api, self.client.name()) })
     }
 
     /// Refuses the request if it is meant for another version of the VM.
@@ -135,11 +106,11 @@ impl Call {
     /// Carries out the transaction that `make` derives from the present records.
     pub(crate) async fn write(
         &self,
-        make: impl Fn(&Records) -> Result<Vec<Change>, Failure> + Send + Sync,
+        make: impl Fn(&Records) -> Result<Transaction, Failure> + Send + Sync,
     ) -> Result<(), Failure> {
         for _ in 0..TRIES {
             let changes = make(&*self.records()?)?;
-            if self.commit(changes).await? {
+            if self.writer()?.commit(changes).await? {
                 return Ok(());
             }
         }
@@ -171,22 +142,10 @@ impl Call {
         task: (&str, Goal),
         draft: Draft,
     ) -> Result<Option<Changed>, Failure> {
-        let Draft { mut vms, also: mut changes } = draft;
-        if let Some(reason) = vms.iter().find_map(|new| records.vm(&new.id)?.value.refuses(new)) {
-            return Err(Failure::conflict(reason));
-        }
-        if let Some(reason) =
-            tasks::refusal(records.tasks.values().map(|it| &it.value), self.client.name())
-        {
-            return Err(Failure::conflict(reason));
-        }
-        changes.extend(self.replace(records, &mut vms)?);
-        changes.extend(self.connect(records, &vms)?);
-        let task = Task::new(self.task.clone(), task, &vms, (self.client.name(), now()));
-        changes.push(self.api.put(path("tasks", &task.id), &task, None));
-        if !self.commit(changes).await? {
+        let writer = self.writer()?;
+        let Some((task, vms)) = writer.attempt(records, &self.task, task, draft).await? else {
             return Ok(None);
-        }
+        };
         // An error must not be reported from here on: the client would repeat the change.
         let after =
             self.api.records().ok().filter(|after| after.tasks.contains_key(task.id.as_str()));
@@ -202,100 +161,17 @@ impl Call {
         }))
     }
 
-    /// The changes that write the records of VMs, each in a format that all nodes know.
-    pub(crate) fn replace(
-        &self,
-        records: &Records,
-        vms: &mut [Vm],
-    ) -> Result<Vec<Change>, Failure> {
-        let replace = |vm: &mut Vm| {
-            let least = format::least(vm);
-            if vm.format > format::NEWEST {
-                return Err(Failure::away(format!(
-                    "{} needs a newer release than this node has",
-                    vm.name
-                )));
-            }
-            if least > vm.format {
-                self.api.require(records, least)?;
-            }
-            vm.format = least;
-            let version = records.vm(&vm.id).map(|vm| vm.version);
-            if version.is_none() && data(vm).len() > LARGEST_RECORD {
-                return Err(Failure::conflict(format!(
-                    "the record of {} would have more than {} KiB: give it fewer SSH keys",
-                    vm.name,
-                    LARGEST_RECORD >> 10
-                )));
-            }
-            Ok(self.api.put(path("records", &vm.id), vm, version))
-        };
-        vms.iter_mut().map(replace).collect()
-    }
-
-    /// The changes that give new and changed network cards their ports. The controller removes the ports with their VM.
-    fn connect(&self, records: &Records, vms: &[Vm]) -> Result<Vec<Change>, Failure> {
-        let is_new = |vm: &&Vm| match records.vm(&vm.id) {
-            Some(old) => old.value.spec.nics != vm.spec.nics,
-            None => vm.spec.has_ports() || vm.spec.nics.iter().any(|nic| nic.mac.is_some()),
-        };
-        let vms: Vec<&Vm> = vms.iter().filter(is_new).collect();
-        if vms.is_empty() {
-            return Ok(Vec::new());
-        }
-        check_macs(&vms, &records.all_vms())?;
-        let mut networks = records.networks.clone();
-        vms.into_iter().try_for_each(|vm| networks.connect(vm))?;
-        let mut changes = self.api.put_networks(records, &networks);
-        // A card that only joins a group conflicts with the removal of that group as well.
-        if let (true, Some(version)) = (changes.is_empty(), records.versions.get(COUNTER)) {
-            changes.push(self.api.put(COUNTER.to_owned(), &networks.counter, Some(*version)));
-        }
-        Ok(changes)
-    }
-
     /// The answer to the earlier request with the same `Idempotency-Key`, if there was one.
     pub(crate) fn earlier(
         &self,
         records: &Records,
         action: &str,
     ) -> Result<Option<Changed>, Failure> {
-        let Some(Versioned { value: task, .. }) = records.tasks.get(self.task.as_str()) else {
-            return Ok(None);
-        };
-        if task.action != action || task.creator != self.client.name() {
-            let reason = format!(
-                "this `{KEY}` was used for another request ({}): use a new one",
-                task.action
-            );
-            return Err(Failure::conflict(reason));
-        }
+        let earlier = self.api.cluster(records).earlier(&self.task, action, self.client.name())?;
+        let Some(task) = earlier else { return Ok(None) };
         let vms = task.items.iter().filter_map(|item| records.vm(&item.vm));
         let vms = vms.map(|vm| self.api.view(records, vm)).collect();
         Ok(Some(Changed { vms, task: Some(task.clone()) }))
-    }
-
-    /// Carries out a transaction, unless it is only planned. Returns false if the records have changed.
-    async fn commit(&self, changes: Vec<Change>) -> Result<bool, Failure> {
-        if size(&changes) > LARGEST {
-            return Err(Failure::conflict(
-                "one change can write 1 MB of records: do this for fewer VMs at a time",
-            ));
-        }
-        if self.plan || changes.is_empty() {
-            return Ok(true);
-        }
-        match self.api.records.change(changes).await {
-            Ok(()) => Ok(true),
-            Err(ChangeError::Changed) => Ok(false),
-            Err(error) => Err(error.into()),
-        }
-    }
-}
-
-impl From<Vm> for Draft {
-    fn from(vm: Vm) -> Self {
-        Self { vms: vec![vm], also: Vec::new() }
     }
 }
 

@@ -4,13 +4,13 @@ use axum::Json;
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_TYPE, LOCATION};
 use axum::response::{IntoResponse, Response};
-use trilith_core::cluster::networks::changes::Refusal;
+use trilith_core::cluster::records::Refusal;
 use trilith_core::cluster::replicas::WrongState;
 use trilith_core::cluster::vms::api::{Fault, PROBLEM, Problem};
 use trilith_core::types::names::BadValue;
 
 use crate::access::Outcome;
-use crate::records::ChangeError;
+use crate::records::{ChangeError, WriteError};
 
 /// Why a request has no other answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -86,8 +86,10 @@ impl From<Refusal> for Failure {
     fn from(refusal: Refusal) -> Self {
         let status = match refusal {
             Refusal::Wrong(_) => StatusCode::BAD_REQUEST,
+            Refusal::Faults(faults) => return Self::wrong(faults),
             Refusal::Conflict(_) => StatusCode::CONFLICT,
             Refusal::Missing(..) => StatusCode::NOT_FOUND,
+            Refusal::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
         };
         Self::new(status, refusal.to_string())
     }
@@ -112,6 +114,15 @@ impl From<ChangeError> for Failure {
             ChangeError::Unsent => Self::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
             // Another node must not repeat the change, which may have been made.
             ChangeError::Failed(reason) => Self::internal(reason),
+        }
+    }
+}
+
+impl From<WriteError> for Failure {
+    fn from(error: WriteError) -> Self {
+        match error {
+            WriteError::Refused(refusal) => refusal.into(),
+            WriteError::Store(error) => error.into(),
         }
     }
 }

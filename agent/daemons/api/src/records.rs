@@ -3,47 +3,30 @@
 //! One task has the session. It carries out a transaction and then updates the copy, so that a client that reads after
 //! its own change sees it.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
-use std::fmt::Display;
+use std::ops::Deref;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use serde::de::IgnoredAny;
-use serde_json::Value;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
-use trilith_core::cluster::access::operators::RevokedOperator;
-use trilith_core::cluster::access::tokens::Token;
-use trilith_core::cluster::backups::inventory::Inventory;
-use trilith_core::cluster::backups::jobs::{Job, JobView};
-use trilith_core::cluster::fencing::bmc::{PROBLEMS, Problems};
-use trilith_core::cluster::fencing::{FENCES, Fence, HANDOVER, HOLD, Hold};
-use trilith_core::cluster::keeper::Handover;
-use trilith_core::cluster::networks::FOLDERS;
-use trilith_core::cluster::replicas::Replica;
-use trilith_core::cluster::replicas::peers::Peer;
-use trilith_core::cluster::vms::snapshots::freezes;
-use trilith_core::cluster::vms::storage::jobs::{ROLLBACKS, Rollbacks};
-use trilith_core::cluster::vms::tasks::Task;
-use trilith_core::cluster::vms::templates::Template;
-use trilith_core::cluster::vms::volume::Volume;
-use trilith_core::cluster::vms::{DRAINED, Image, NodeVms, TREE, Vm};
+use trilith_core::cluster::records::{Snapshot, TREE, Table, Transaction, Versioned};
 use trilith_core::node::render::api::settings::Settings;
 use trilith_core::node::services::owned::api::SECRETS;
-use trilith_core::types::names::{ImageName, NodeId, TokenName, VmId};
-use trilith_core::types::networks;
 use trilith_pvc::imports::Import;
-use trilith_pvc::objects::{self, Object};
-use trilith_zookeeper::{Cache, Change, Options, StoreError, Versioned};
+use trilith_pvc::objects::Object;
+use trilith_zookeeper::{Access, Cache, Options, StoreError};
 
 use crate::api::Listed;
 use session::Session;
+pub(crate) use writer::{TRIES, WriteError, Writer, random_id};
 
+#[cfg(test)]
+mod fakes; // records without ZooKeeper
 mod session; // finds a server that answers
-mod unreadable; // entries that cannot be parsed
+mod writer; // transactions with retries
 
 /// The session timeout. This program has no ephemeral entries, so it only limits the time to connect again.
 const SESSION: Duration = Duration::from_secs(20);
@@ -56,62 +39,14 @@ const LIMIT: Duration = Duration::from_secs(30);
 /// Maximum of waiting transactions.
 const QUEUE: usize = 64;
 
-/// All records, as of one moment.
+/// All records at one moment: a [`Snapshot`], with the kinds that only the API knows.
 #[derive(Debug, Default)]
 pub(crate) struct Records {
-    /// The number of the last transaction that has changed them.
-    pub(crate) transaction: i64,
-    /// The VMs, without those in the trash.
-    pub(crate) vms: BTreeMap<VmId, Versioned<Vm>>,
-    pub(crate) trash: BTreeMap<VmId, Versioned<Vm>>,
-    /// The tasks, by their IDs.
-    pub(crate) tasks: BTreeMap<String, Versioned<Task>>,
-    pub(crate) rollbacks: Rollbacks,
-    /// The results of freezes, by the IDs of the VMs.
-    pub(crate) freezes: BTreeMap<String, Versioned<freezes::Results>>,
-    /// The jobs of backups, by their IDs.
-    pub(crate) jobs: BTreeMap<String, Versioned<Job>>,
-    /// The targets of backups, by their names.
-    pub(crate) inventories: BTreeMap<String, Versioned<Inventory>>,
-    /// The paths of the entries that cannot be parsed.
-    pub(crate) unreadable: BTreeSet<String>,
-    /// Whether a controller has the lock.
-    pub(crate) has_controller: bool,
-    /// The peers, by their names.
-    pub(crate) peers: BTreeMap<String, Versioned<Peer>>,
-    /// The replicated VMs, by their IDs.
-    pub(crate) replicas: BTreeMap<String, Versioned<Replica>>,
-    /// The templates, by their names.
-    pub(crate) templates: BTreeMap<String, Versioned<Template>>,
-    pub(crate) images: BTreeMap<ImageName, Versioned<Image>>,
-    /// The volumes, by their names.
-    pub(crate) volumes: BTreeMap<String, Versioned<Volume>>,
+    pub(crate) snapshot: Snapshot,
     /// The VMs that arrive from PVC, by their names.
-    pub(crate) imports: BTreeMap<String, Versioned<Import>>,
+    pub(crate) imports: Table<String, Versioned<Import>>,
     /// The objects of PVC's clients, by [`Object::key`].
-    pub(crate) pvc: BTreeMap<String, Versioned<Object>>,
-    pub(crate) tokens: BTreeMap<TokenName, Versioned<Token>>,
-    /// The people whose certificates are revoked, by their names.
-    pub(crate) revoked: BTreeMap<String, Versioned<RevokedOperator>>,
-    pub(crate) nodes: BTreeMap<NodeId, NodeVms>,
-    /// The nodes that answer and are not fenced.
-    pub(crate) alive: BTreeSet<NodeId>,
-    /// The number that changes whenever places are chosen; `None`: it has no entry yet.
-    pub(crate) places: Option<Versioned<u64>>,
-    /// The nodes that are drained; `None`: no node has ever been.
-    pub(crate) drained: Option<Versioned<BTreeSet<NodeId>>>,
-    /// The fenced nodes, by their IDs.
-    pub(crate) fences: BTreeMap<String, Versioned<Fence>>,
-    /// The nodes whose BMC cannot be used.
-    pub(crate) bmcs: Problems,
-    /// The last hold, which may be over.
-    pub(crate) hold: Option<Versioned<Hold>>,
-    /// The last request for another primary.
-    pub(crate) handover: Option<Versioned<Handover>>,
-    /// The networks, with all that belongs to them.
-    pub(crate) networks: networks::Records,
-    /// The version of each entry of [`Self::networks`], by its path.
-    pub(crate) versions: BTreeMap<String, i32>,
+    pub(crate) pvc: Table<String, Versioned<Object>>,
     /// The VMs as lists and events have them, from their first use on.
     pub(crate) listed: OnceLock<Vec<Listed>>,
 }
@@ -134,7 +69,7 @@ pub(crate) enum ChangeError {
 
 /// A transaction, with the channel for its result.
 struct Order {
-    changes: Vec<Change>,
+    changes: Transaction,
     since: Instant,
     done: oneshot::Sender<Result<(), ChangeError>>,
 }
@@ -149,18 +84,10 @@ pub(crate) struct Handle {
 /// The task with the session in ZooKeeper.
 pub(crate) struct Follower {
     options: Option<Options>,
+    /// The access list of new records.
+    access: Vec<Access>,
     state: watch::Sender<State>,
     orders: mpsc::Receiver<Order>,
-}
-
-/// The path of an entry.
-pub(crate) fn path(folder: &str, name: impl Display) -> String {
-    format!("{TREE}/{folder}/{name}")
-}
-
-/// The path of the number that changes whenever places are chosen.
-pub(crate) fn places_path() -> String {
-    format!("{TREE}/places")
 }
 
 /// Creates the task and the access to it.
@@ -179,41 +106,11 @@ pub(crate) fn new(settings: &Settings) -> (Handle, Follower) {
     };
     let (sender, state) = watch::channel(Err(reason.to_owned()));
     let (orders, received) = mpsc::channel(QUEUE);
-    (Handle { state, orders }, Follower { options, state: sender, orders: received })
+    let access = settings.accounts.iter().flat_map(Access::for_records).collect();
+    (Handle { state, orders }, Follower { options, access, state: sender, orders: received })
 }
 
 impl Handle {
-    /// Records that never change.
-    #[cfg(test)]
-    pub(crate) fn fixed(records: Records) -> Self {
-        let (_, state) = watch::channel(Ok(Arc::new(records)));
-        Self { state, orders: mpsc::channel(1).0 }
-    }
-
-    /// Records that a test can replace.
-    #[cfg(test)]
-    pub(crate) fn changing(records: Records) -> (watch::Sender<State>, Self) {
-        let (sender, state) = watch::channel(Ok(Arc::new(records)));
-        (sender, Self { state, orders: mpsc::channel(1).0 })
-    }
-
-    /// Like [`Self::changing`], but each transaction succeeds without any effect. The test receives its changes.
-    #[cfg(test)]
-    pub(crate) fn recording(
-        records: Records,
-    ) -> (watch::Sender<State>, Self, mpsc::UnboundedReceiver<Change>) {
-        let (sender, state) = watch::channel(Ok(Arc::new(records)));
-        let (orders, mut received) = mpsc::channel::<Order>(1);
-        let (log, written) = mpsc::unbounded_channel();
-        tokio::spawn(async move {
-            while let Some(Order { changes, done, .. }) = received.recv().await {
-                let _ = changes.into_iter().try_for_each(|change| log.send(change).ok());
-                let _ = done.send(Ok(()));
-            }
-        });
-        (sender, Self { state, orders }, written)
-    }
-
     /// The records or the reason why there are none.
     pub(crate) fn state(&self) -> State {
         self.state.borrow().clone()
@@ -232,7 +129,7 @@ impl Handle {
     }
 
     /// Carries out a transaction: all changes or none.
-    pub(crate) async fn change(&self, changes: Vec<Change>) -> Result<(), ChangeError> {
+    pub(crate) async fn change(&self, changes: Transaction) -> Result<(), ChangeError> {
         let (done, result) = oneshot::channel();
         let stops = || ChangeError::Failed("this node's API is stopping: try again".to_owned());
         self.orders
@@ -264,13 +161,13 @@ impl Follower {
         let mut session = Session::open(options.clone()).await?;
         info!("connected to ZooKeeper");
         loop {
-            drop(self.state.send_replace(Ok(Arc::new(Records::of(&session.cache)))));
+            self.publish(&session.cache);
             // Cancel-safe: `Cache::changed` and `mpsc::Receiver::recv` are documented as cancel-safe.
             tokio::select! {
                 changed = session.cache.changed() => changed?,
                 Some(order) = self.orders.recv() => {
                     if session.answers(options, order.since + PATIENCE).await {
-                        carry_out(order, &mut session.cache, &self.state).await?;
+                        self.carry_out(order, &mut session.cache).await?;
                     } else {
                         // The client may have disconnected.
                         let _ = order.done.send(Err(ChangeError::Unsent));
@@ -279,116 +176,55 @@ impl Follower {
             }
         }
     }
-}
 
-/// Carries out a transaction, and answers once the copy has followed.
-async fn carry_out(
-    order: Order,
-    cache: &mut Cache,
-    state: &watch::Sender<State>,
-) -> Result<(), StoreError> {
-    let (Order { changes, done, since: _ }, store) = (order, cache.store());
-    // The client does not wait any more, for example because ZooKeeper was away.
-    if done.is_closed() {
-        return Ok(());
+    fn publish(&self, cache: &Cache) {
+        let earlier = self.state.borrow().clone().unwrap_or_default();
+        let records = earlier.followed_by(cache.snapshot().clone());
+        drop(self.state.send_replace(Ok(Arc::new(records))));
     }
-    let result = store.change(changes).await;
-    let result = result.map_err(|error| match error {
-        StoreError::Changed => ChangeError::Changed,
-        error => ChangeError::Failed(error.to_string()),
-    });
-    let synced = if result.is_err() { store.sync(TREE).await } else { Ok(()) };
-    let updated = match synced {
-        Ok(()) => timeout(FOLLOWS, cache.changed()).await.unwrap_or(Ok(())),
-        Err(error) => Err(error),
-    };
-    if updated.is_ok() {
-        drop(state.send_replace(Ok(Arc::new(Records::of(cache)))));
-    }
-    // The client may have disconnected.
-    let _ = done.send(result);
-    updated
-}
 
-/// The paths and versions of the entries in a folder.
-fn versions(cache: &Cache, folder: &'static str) -> impl Iterator<Item = (String, i32)> + use<> {
-    let all = cache.all::<IgnoredAny>(&format!("{TREE}/{folder}"));
-    all.into_iter().map(move |(name, entry)| (path(folder, name), entry.version))
+    /// Carries out a transaction, and answers once the copy has followed.
+    async fn carry_out(&self, order: Order, cache: &mut Cache) -> Result<(), StoreError> {
+        let (Order { changes, done, since: _ }, store) = (order, cache.store());
+        // The client does not wait any more, for example because ZooKeeper was away.
+        if done.is_closed() {
+            return Ok(());
+        }
+        let result = store.commit(&changes, &self.access).await;
+        let result = result.map_err(|error| match error {
+            StoreError::Changed => ChangeError::Changed,
+            error => ChangeError::Failed(error.to_string()),
+        });
+        let synced = if result.is_err() { store.sync(TREE).await } else { Ok(()) };
+        let updated = match synced {
+            Ok(()) => timeout(FOLLOWS, cache.changed()).await.unwrap_or(Ok(())),
+            Err(error) => Err(error),
+        };
+        if updated.is_ok() {
+            self.publish(cache);
+        }
+        // The client may have disconnected.
+        let _ = done.send(result);
+        updated
+    }
 }
 
 impl Records {
-    fn of(cache: &Cache) -> Self {
-        let folder = |name: &str| format!("{TREE}/{name}");
-        let vms = cache.all::<Vm>(&folder("records")).into_values();
-        let (trash, vms) =
-            vms.map(|vm| (vm.value.id.clone(), vm)).partition(|(_, vm)| vm.value.is_in_trash());
-        let images = cache.all::<Image>(&folder("images")).into_values();
-        let tokens = cache.all::<Token>(&folder("tokens")).into_values();
-        let node = |(name, node): (String, Versioned<NodeVms>)| {
-            Some((NodeId::try_from(name.parse::<u16>().ok()?).ok()?, node.value))
-        };
-        let nodes = cache.all::<NodeVms>(&folder("nodes")).into_iter().filter_map(node);
-        let nodes: BTreeMap<NodeId, NodeVms> = nodes.collect();
-        let lives = |id: &NodeId| {
-            cache.contains(&path("nodes", format_args!("{id}/alive")))
-                && !cache.contains(&path("fences", id))
-        };
-        Self {
-            transaction: cache.transaction(),
-            networks: networks::Records::read(|it| {
-                cache.all::<Value>(it).into_values().map(|it| it.value).collect()
-            }),
-            versions: FOLDERS.into_iter().flat_map(|folder| versions(cache, folder)).collect(),
-            vms,
-            trash,
-            tasks: cache.all(&folder("tasks")),
-            rollbacks: cache.get(ROLLBACKS).ok().flatten().map(|it| it.value).unwrap_or_default(),
-            freezes: cache.all(freezes::FOLDER),
-            jobs: cache.all(&folder("jobs")),
-            inventories: unreadable::inventories(cache),
-            unreadable: BTreeSet::new(),
-            has_controller: cache.contains(&folder("lock")),
-            peers: cache.all(&folder("peers")),
-            replicas: cache.all(&folder("replicas")),
-            volumes: cache.all(&folder("volumes")),
-            listed: OnceLock::new(),
-            templates: cache.all(&folder("templates")),
-            images: images.map(|image| (image.value.name.clone(), image)).collect(),
-            tokens: tokens.map(|token| (token.value.name.clone(), token)).collect(),
-            imports: cache.all(&folder("imports")),
-            pvc: cache.all(&folder(objects::FOLDER)),
-            revoked: cache.all(&folder("revoked")),
-            alive: nodes.keys().copied().filter(lives).collect(),
-            nodes,
-            places: cache.get(&places_path()).ok().flatten(),
-            drained: cache.get(DRAINED).ok().flatten(),
-            fences: cache.all(FENCES),
-            bmcs: cache.get(PROBLEMS).ok().flatten().map(|it| it.value).unwrap_or_default(),
-            hold: cache.get(HOLD).ok().flatten(),
-            handover: cache.get(HANDOVER).ok().flatten(),
+    /// The records with a later snapshot.
+    fn followed_by(&self, mut snapshot: Snapshot) -> Self {
+        let (mut imports, mut pvc) = (self.imports.clone(), self.pvc.clone());
+        let unreadable = [snapshot.follow(self, &mut imports), snapshot.follow(self, &mut pvc)];
+        for error in unreadable.iter().flatten() {
+            warn!("skipped: {error}");
         }
-        .checked(cache)
+        Self { snapshot, imports, pvc, listed: OnceLock::new() }
     }
+}
 
-    /// A VM, also one in the trash.
-    pub(crate) fn vm(&self, id: &VmId) -> Option<&Versioned<Vm>> {
-        self.vms.get(id).or_else(|| self.trash.get(id))
-    }
+impl Deref for Records {
+    type Target = Snapshot;
 
-    /// All VMs, also those in the trash.
-    pub(crate) fn all_vms(&self) -> Vec<&Vm> {
-        self.vms.values().chain(self.trash.values()).map(|vm| &vm.value).collect()
-    }
-
-    /// The jobs of backups, the oldest first.
-    pub(crate) fn job_views(&self) -> Vec<JobView> {
-        let mut jobs: Vec<_> = self.jobs.values().collect();
-        jobs.sort_by_key(|it| it.created);
-        jobs.iter().map(|it| it.value.view.clone()).collect()
-    }
-
-    /// Whether a node is drained.
-    pub(crate) fn is_drained(&self, node: NodeId) -> bool {
-        self.drained.as_ref().is_some_and(|drained| drained.value.contains(&node))
+    fn deref(&self) -> &Snapshot {
+        &self.snapshot
     }
 }

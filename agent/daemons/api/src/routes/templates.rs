@@ -4,16 +4,13 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use trilith_core::cluster::vms::FORMAT;
-use trilith_core::cluster::vms::api::check;
-use trilith_core::cluster::vms::format::NINTH;
+use trilith_core::cluster::vms::changes::templates;
 use trilith_core::cluster::vms::templates::{Template, TemplateList, TemplateOptions};
 use trilith_core::types::names::TemplateName;
-use trilith_zookeeper::{Change, Versioned};
 
 use crate::api::{Shared, now};
 use crate::call::Call;
 use crate::failure::Failure;
-use crate::records::{Records, path};
 use crate::request::{Path, Strict};
 
 /// List the templates.
@@ -36,7 +33,8 @@ pub(crate) async fn get(
     State(api): State<Shared>,
     Path(name): Path<String>,
 ) -> Result<Json<Template>, Failure> {
-    Ok(Json(find(&*api.records()?, &name)?.value.clone()))
+    let records = api.records()?;
+    Ok(Json(templates::find(&records, &name)?.clone()))
 }
 
 /// Create or replace a template.
@@ -54,17 +52,7 @@ pub(crate) async fn put(
     let name = TemplateName::try_from(name).map_err(|error| Failure::bad(error.to_string()))?;
     let creator = call.client.name().to_owned();
     let template = Template { format: FORMAT, name, options, created: now(), creator };
-    call.write(|records| {
-        call.api.check(records, |known| check::new(&template.options.spec, known))?;
-        let spec = &template.options.spec;
-        // An older node would answer with the template, but without these settings.
-        if spec.shutdown_timeout.is_some() || !spec.throttle || !spec.freeze {
-            call.api.require(records, NINTH)?;
-        }
-        let version = records.templates.get(template.name.as_str()).map(|it| it.version);
-        Ok(vec![call.api.put(path("templates", &template.name), &template, version)])
-    })
-    .await?;
+    call.write(|records| Ok(templates::save(call.api.cluster(records), &template)?)).await?;
     Ok(Json(template))
 }
 
@@ -75,14 +63,6 @@ pub(crate) async fn put(
     responses((status = 204, description = "The template is deleted."))
 )]
 pub(crate) async fn delete(call: Call, Path(name): Path<String>) -> Result<StatusCode, Failure> {
-    call.write(|records| {
-        let version = find(records, &name)?.version;
-        Ok(vec![Change::Delete { path: path("templates", &name), version }])
-    })
-    .await?;
+    call.write(|records| Ok(templates::delete(records, &name)?)).await?;
     Ok(StatusCode::NO_CONTENT)
-}
-
-fn find<'a>(records: &'a Records, name: &str) -> Result<&'a Versioned<Template>, Failure> {
-    records.templates.get(name).ok_or_else(|| Failure::missing("template", name))
 }

@@ -3,9 +3,8 @@
 use axum::response::Response;
 use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::api::VmView;
+use trilith_core::cluster::vms::changes::control::{Signal, signalled};
 use trilith_core::cluster::vms::tasks::Goal;
-use trilith_core::types::vms::Power;
-use trilith_core::types::vms::live::Control;
 
 use super::update;
 use crate::call::Call;
@@ -22,7 +21,7 @@ use crate::request::Path;
     responses((status = 202, description = "The VM. It is `changing` until this is done.", body = VmView))
 )]
 pub(crate) async fn reset(call: Call, Path(name): Path<String>) -> Result<Response, Failure> {
-    control(&call, "reset", &name, |control| control.resets += 1).await
+    control(&call, "reset", &name, Signal::Reset).await
 }
 
 /// Suspend a VM.
@@ -34,7 +33,7 @@ pub(crate) async fn reset(call: Call, Path(name): Path<String>) -> Result<Respon
     responses((status = 202, description = "The VM. It is `changing` until this is done.", body = VmView))
 )]
 pub(crate) async fn suspend(call: Call, Path(name): Path<String>) -> Result<Response, Failure> {
-    control(&call, "suspend", &name, |control| control.suspended = true).await
+    control(&call, "suspend", &name, Signal::Suspend).await
 }
 
 /// Let a suspended VM continue.
@@ -44,24 +43,10 @@ pub(crate) async fn suspend(call: Call, Path(name): Path<String>) -> Result<Resp
     responses((status = 202, description = "The VM. It is `changing` until this is done.", body = VmView))
 )]
 pub(crate) async fn resume(call: Call, Path(name): Path<String>) -> Result<Response, Failure> {
-    control(&call, "resume", &name, |control| control.suspended = false).await
+    control(&call, "resume", &name, Signal::Resume).await
 }
 
-async fn control(
-    call: &Call,
-    verb: &str,
-    name: &str,
-    change: fn(&mut Control),
-) -> Result<Response, Failure> {
-    let edit = |_: &Records, vm: &Vm| {
-        if vm.place.start.is_none() || vm.power != Power::On {
-            return Err(Failure::conflict(format!(
-                "{name} does not run: `trilith vm start {name}` starts it"
-            )));
-        }
-        let mut next = vm.clone();
-        change(&mut next.control);
-        Ok(next)
-    };
+async fn control(call: &Call, verb: &str, name: &str, signal: Signal) -> Result<Response, Failure> {
+    let edit = |_: &Records, vm: &Vm| Ok(signalled(vm, signal)?);
     update(call, (verb, Goal::Controlled), name, edit).await
 }

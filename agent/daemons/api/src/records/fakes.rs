@@ -1,0 +1,59 @@
+//! Records without ZooKeeper, for tests.
+
+use std::sync::Arc;
+
+use tokio::sync::{mpsc, watch};
+use trilith_core::cluster::records::{Operation, Snapshot};
+use trilith_host::task::spawn;
+
+use super::{ChangeError, Handle, Order, Records, State};
+
+impl From<Snapshot> for Records {
+    fn from(snapshot: Snapshot) -> Self {
+        Self::default().followed_by(snapshot)
+    }
+}
+
+impl Handle {
+    /// Records that never change.
+    pub(crate) fn fixed(records: Records) -> Self {
+        Self::changing(records).1
+    }
+
+    /// Records that a test can replace.
+    pub(crate) fn changing(records: Records) -> (watch::Sender<State>, Self) {
+        let (sender, state) = watch::channel(Ok(Arc::new(records)));
+        (sender, Self { state, orders: mpsc::channel(1).0 })
+    }
+
+    /// Like [`Self::changing`], but each transaction succeeds without any effect. The test receives its operations.
+    pub(crate) fn recording(
+        records: Records,
+    ) -> (watch::Sender<State>, Self, mpsc::UnboundedReceiver<Operation>) {
+        let (sender, state) = watch::channel(Ok(Arc::new(records)));
+        let (orders, mut received) = mpsc::channel::<Order>(1);
+        let (log, written) = mpsc::unbounded_channel();
+        spawn(async move {
+            while let Some(Order { changes, done, .. }) = received.recv().await {
+                let _ = changes.operations().iter().try_for_each(|it| log.send(it.clone()).ok());
+                let _ = done.send(Ok(()));
+            }
+        });
+        (sender, Self { state, orders }, written)
+    }
+
+    /// Records that transactions change as in ZooKeeper.
+    pub(crate) fn in_memory(records: Records) -> Self {
+        let (sender, state) = watch::channel::<State>(Ok(Arc::new(records)));
+        let (orders, mut received) = mpsc::channel::<Order>(1);
+        spawn(async move {
+            while let Some(Order { changes, done, .. }) = received.recv().await {
+                let before = sender.borrow().clone().unwrap();
+                let after = before.after(&changes).map(|it| Arc::new(before.followed_by(it)));
+                let stored = after.map(|after| drop(sender.send_replace(Ok(after))));
+                let _ = done.send(stored.ok_or(ChangeError::Changed));
+            }
+        });
+        Self { state, orders }
+    }
+}
