@@ -1,8 +1,9 @@
 use std::collections::BTreeSet;
 
 use tokio::time::sleep;
+use trilith_core::cluster::records::TREE;
 use trilith_core::cluster::rollout::RequestState;
-use trilith_core::cluster::vms::{NodeVms, TREE};
+use trilith_core::cluster::vms::NodeVms;
 use trilith_core::lifecycle::update;
 use trilith_host::fs::Durability;
 
