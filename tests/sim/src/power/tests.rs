@@ -3,7 +3,7 @@ use std::time::Duration;
 use serde_json::json;
 use tokio::time::sleep;
 use trilith_core::cluster::fencing::bmc::Problems;
-use trilith_core::cluster::vms::TREE;
+use trilith_core::cluster::records::TREE;
 use trilith_core::config::cluster_file::NetworkName;
 use trilith_core::types::names::NodeId;
 use trilith_core::types::status::ServiceRole;
