@@ -20,6 +20,8 @@ use crate::world::{State, world};
 
 mod adapter; // observations and steps of the subject `vms`
 mod agent; // the loops of the subjects `libvirt` and `vms`
+#[cfg(test)]
+mod tests;
 
 /// The status of the agent's subjects, by their names.
 pub type Subjects = BTreeMap<String, SubjectStatus>;

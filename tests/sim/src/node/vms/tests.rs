@@ -1,0 +1,84 @@
+use anyhow::{Error, Result, bail, ensure};
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use super::*;
+use crate::world::simulate;
+use crate::{api, cluster};
+
+fn id(number: u16) -> NodeId {
+    number.try_into().unwrap()
+}
+
+async fn post(path: &str, body: Value) -> Result<()> {
+    let answer = api::request(id(1), "POST", path, Some(body), None).await.map_err(Error::msg)?;
+    ensure!(answer.0 < 300, "{path}: {answer:?}");
+    Ok(())
+}
+
+/// Waits until the only QEMU can write and meets a condition, and then until the records have followed.
+async fn settled(is_right: impl Fn(&Qemu) -> bool) -> Result<Qemu> {
+    for _ in 0..300 {
+        sleep(Duration::from_secs(1)).await;
+        if matches!(&qemus()[..], [only] if only.can_write && is_right(only)) {
+            sleep(Duration::from_secs(30)).await;
+            return Ok(qemus().remove(0));
+        }
+    }
+    bail!("{:?} after {:#?}", qemus(), world().story.with(|story| story.clone()))
+}
+
+async fn first_vm() -> Result<Qemu> {
+    cluster::start().await?;
+    post("/v1/vms", api::small_vm("one", 1 << 30)).await?;
+    settled(|_| true).await
+}
+
+fn reasons() -> Vec<Why> {
+    ends().iter().map(|end| end.why).collect()
+}
+
+#[test]
+fn a_vm_outlives_agent_and_libvirt_and_starts_again_after_a_crash() -> Result<()> {
+    simulate(cluster::config(3), 1, async || {
+        let first = first_vm().await?;
+        for unit in ["agent", "libvirt"] {
+            world().server(first.node).process(unit).unwrap().kill();
+            assert_eq!(settled(|_| true).await?, first);
+        }
+        kill_qemu(first.node, &first.vm);
+        settled(|it| it.start > first.start).await?;
+        assert_eq!(reasons(), [Why::Killed]);
+        anyhow::Ok(())
+    })?
+}
+
+#[test]
+fn a_vm_moves_with_and_without_a_relay_and_leaves_a_node_that_shuts_down() -> Result<()> {
+    simulate(cluster::config(5), 2, async || {
+        let mut now = first_vm().await?;
+        for to in [1, 4, 5] {
+            if now.node != id(to) {
+                post("/v1/vms/one/move", json!({"to": format!("n{to}")})).await?;
+                now = settled(|it| it.node == id(to)).await?;
+            }
+        }
+        shut_down(id(5)).await;
+        settled(|it| it.node != id(5)).await?;
+        assert_eq!(ends(), []);
+        anyhow::Ok(())
+    })?
+}
+
+#[test]
+fn a_guest_that_needs_too_long_for_its_shutdown_is_switched_off() -> Result<()> {
+    for (time, why) in [(60_000, Why::Shutdown), (600_000, Why::Destroyed)] {
+        simulate(cluster::config(1), 3, async || {
+            set_guests(time..=time, 0..=0);
+            shut_down(first_vm().await?.node).await;
+            assert_eq!(reasons(), [why]);
+            anyhow::Ok(())
+        })??;
+    }
+    Ok(())
+}
