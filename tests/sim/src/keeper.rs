@@ -62,6 +62,11 @@ pub fn qemu_starts(node: NodeId, vm: &VmId, cards: Vec<MacAddr>) {
     world().server(node).model::<Guests>().add(vm, cards);
 }
 
+/// Replaces the network cards of a running QEMU.
+pub fn set_cards(node: NodeId, vm: &VmId, cards: Vec<MacAddr>) {
+    world().server(node).model::<Guests>().change(vm, |guest| guest.cards = cards);
+}
+
 /// Whether nftables lets the frames of any card of this VM's latest QEMU out.
 pub fn can_send(node: NodeId, vm: &VmId) -> bool {
     let world = world();

@@ -21,10 +21,10 @@ use crate::world::{State, world};
 #[derive(Default)]
 pub(super) struct Guests(State<BTreeMap<VmId, Guest>>);
 
-struct Guest {
+pub(super) struct Guest {
     /// The number of earlier QEMUs of the VM. libvirt gives each one a scope with another name.
     number: u64,
-    cards: Vec<MacAddr>,
+    pub(super) cards: Vec<MacAddr>,
     is_frozen: bool,
 }
 
@@ -49,12 +49,8 @@ impl Guests {
         Some(format!("/machine.slice/{vm}-{number}.scope"))
     }
 
-    fn freeze(&self, vm: &VmId, is_frozen: bool) {
-        self.0.with(|all| {
-            if let Some(guest) = all.get_mut(vm) {
-                guest.is_frozen = is_frozen;
-            }
-        });
+    pub(super) fn change(&self, vm: &VmId, change: impl FnOnce(&mut Guest)) {
+        self.0.with(|all| all.get_mut(vm).map(change));
     }
 }
 
@@ -101,7 +97,9 @@ impl Groups for Kernel {
     fn write(&self, groups: &BTreeSet<String>, file: &str, value: &str) -> io::Result<()> {
         for (_, vm) in self.groups().into_iter().filter(|(group, _)| groups.contains(group)) {
             match (file, value) {
-                ("cgroup.freeze", "0" | "1") => self.0.model::<Guests>().freeze(&vm, value == "1"),
+                ("cgroup.freeze", "0" | "1") => {
+                    self.0.model::<Guests>().change(&vm, |guest| guest.is_frozen = value == "1");
+                }
                 ("cgroup.kill", "1") => node::kill_qemu(self.0.id, &vm),
                 _ => return Err(io::ErrorKind::InvalidInput.into()),
             }

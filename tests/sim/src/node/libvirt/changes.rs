@@ -130,7 +130,7 @@ impl Emulator {
             }
             (it.summary.memory, it.summary.cpus) = (it.hardware.memory, it.hardware.cpus);
         })?;
-        opened
+        self.plug_cards().and(opened)
     }
 }
 

@@ -140,6 +140,14 @@ impl Emulator {
         keeper::is_frozen(self.node(), &self.vm)
     }
 
+    /// Shows its present network cards to the model of nftables.
+    pub(super) fn plug_cards(&self) -> Answer<()> {
+        let cards = self.with(|it| it.hardware.cards.clone())?;
+        let cards = cards.into_iter().filter_map(|mac| mac.try_into().ok());
+        keeper::set_cards(self.node(), &self.vm, cards.collect());
+        Ok(())
+    }
+
     pub(super) fn executes(&self) -> bool {
         self.with(|it| it.run) == Ok(Run::Running) && !self.is_frozen()
     }
