@@ -30,6 +30,7 @@ pub mod answer; // answer of a monitor to `mon_status`
 pub mod keys; // the keys in the monitors' store
 pub mod osds; // OSDs on the disks of a node
 pub mod pools; // pools, clients and health of the whole cluster
+pub mod survivors; // the monitors that are removed without a quorum
 #[cfg(test)]
 mod tests;
 

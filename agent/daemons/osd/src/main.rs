@@ -2,6 +2,7 @@
 //!
 //! The units `trilith-osd@` and `ceph-osd@` call this program. [`trilith_core::node::ceph::osds::activation`] decides
 //! what is done with a disk, and [`trilith_core::node::ceph::osds::crashes`] when an OSD stays down.
+//! `ceph-mon-prepare` calls it for the decisions about lost monitors.
 
 mod activate; // prepares the OSD on a disk for its start
 mod ceph; // commands to the Ceph monitors
@@ -10,11 +11,12 @@ mod disk; // reads the content of a disk
 mod encryption; // LUKS, and the keys in the monitors
 mod folder; // the data folder of an OSD
 mod make; // creates an OSD
+mod monitors; // the monitors that continue alone, and the lost ones
 mod partitions; // partitions for OSDs and their metadata
 mod remove; // removes the OSDs of disks
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result};
@@ -44,6 +46,22 @@ enum Command {
         /// The number of the OSD.
         number: u32,
     },
+    /// Print the monitors that continue alone, if the node has exactly these in its configuration.
+    Survivors {
+        /// The file with their names.
+        file: PathBuf,
+        /// The configured monitors, as NAME=ADDRESS with spaces between them.
+        monitors: String,
+    },
+    /// Print the monitors of a map that are not among the survivors.
+    LostMonitors {
+        /// The file with the monitor map.
+        map: PathBuf,
+        /// The ID of the cluster.
+        fsid: String,
+        /// The names of the monitors that continue alone.
+        survivors: Vec<String>,
+    },
 }
 
 fn main() -> ExitCode {
@@ -51,6 +69,12 @@ fn main() -> ExitCode {
         Command::Activate { disk } => activate::run(&disk),
         Command::Remove => remove::run().map(|()| ExitCode::SUCCESS),
         Command::Ended { number } => crashes::ended(number).map(|()| ExitCode::SUCCESS),
+        Command::Survivors { file, monitors } => {
+            monitors::confirmed(&file, &monitors).map(|()| ExitCode::SUCCESS)
+        }
+        Command::LostMonitors { map, fsid, survivors } => {
+            monitors::lost(&map, &fsid, &survivors).map(|()| ExitCode::SUCCESS)
+        }
     };
     done.unwrap_or_else(|error| {
         // The unit's standard error is the journal.
