@@ -12,4 +12,5 @@ pub mod release; // manifest of a release, and its downloads
 pub mod slots; // partitions of an installed disk
 pub mod update; // upgrade of one node to another release
 pub mod var_disk; // /var of a node that is not installed
+pub mod var_encryption; // the steps that encrypt an existing /var
 pub mod versions; // the major versions of Ceph and Postgres that a node runs

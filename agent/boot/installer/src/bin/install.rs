@@ -3,17 +3,24 @@
 //!
 //! `trilith-install boot-installed` boots the disk that was installed from this medium, if there is one. It is for
 //! media without node bundles.
+//!
+//! `var-step DEVICE MARK` and `var-progress DEVICE` print decisions for the script `var-encryption`.
 
+use std::io::{self, Write as _};
 use std::process::ExitCode;
 
-use anyhow::anyhow;
-use trilith_installer::install;
+use anyhow::{Result, anyhow};
+use trilith_installer::{encryption, install};
 
 fn main() -> ExitCode {
-    let done = match std::env::args().nth(1).as_deref() {
-        None => install::run(),
-        Some("boot-installed") => install::boot_installed(),
-        Some(_) => Err(anyhow!("usage: trilith-install [boot-installed]")),
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    let done = match words[..] {
+        [] => install::run(),
+        ["boot-installed", ..] => install::boot_installed(),
+        ["var-step", device, mark] => encryption::step(device, mark).and_then(|it| print(&it)),
+        ["var-progress", device] => encryption::progress(device).and_then(print),
+        _ => Err(anyhow!("usage: trilith-install [boot-installed]")),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,
@@ -23,4 +30,8 @@ fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+fn print(line: &str) -> Result<()> {
+    Ok(writeln!(io::stdout(), "{line}")?)
 }
