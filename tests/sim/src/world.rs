@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Once};
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
@@ -30,6 +30,8 @@ const BEGIN: Duration = Duration::from_hours(499_728);
 
 thread_local! {
     static WORLD: RefCell<Option<Arc<World>>> = const { RefCell::new(None) };
+    /// The first panic on this thread. Tokio would hide one in a task whose result is not read.
+    static PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
 /// Everything in one run.
@@ -76,7 +78,28 @@ impl<T> State<T> {
 /// It is called outside of [`simulate`].
 #[expect(clippy::expect_used, reason = "all models run inside of `simulate`")]
 pub fn world() -> Arc<World> {
-    WORLD.with_borrow(Clone::clone).expect("no simulation runs on this thread")
+    try_world().expect("no simulation runs on this thread")
+}
+
+/// The world of this run; `None`: no simulation runs on this thread.
+pub fn try_world() -> Option<Arc<World>> {
+    WORLD.with_borrow(Clone::clone)
+}
+
+/// Takes the message of the first panic in any task of this run.
+pub fn take_panic() -> Option<String> {
+    PANIC.take()
+}
+
+fn record_panics() {
+    static ONCE: Once = Once::new();
+    ONCE.call_once(|| {
+        let print = std::panic::take_hook();
+        std::panic::set_hook(Box::new(move |panic| {
+            _ = PANIC.try_with(|first| _ = first.borrow_mut().get_or_insert(panic.to_string()));
+            print(panic);
+        }));
+    });
 }
 
 /// Runs `main` in a new world on a thread of its own. It may start tasks with `spawn_local`.
@@ -88,6 +111,7 @@ pub fn simulate<T: Send>(
     seed: u64,
     main: impl AsyncFnOnce() -> T + Send,
 ) -> Result<T> {
+    record_panics();
     let run = move || {
         let mut builder = Builder::new_current_thread();
         builder.enable_time().start_paused(true).rng_seed(RngSeed::from_bytes(&seed.to_le_bytes()));
@@ -172,6 +196,7 @@ impl World {
     /// Adds an event to the story.
     pub fn note(&self, event: impl Display) {
         let line = (self.elapsed(), event.to_string());
+        tracing::info!("{}", line.1);
         self.story.with(|story| story.push(line));
     }
 

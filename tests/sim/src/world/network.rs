@@ -108,7 +108,8 @@ impl Network {
         if !(world.servers[&route.from].is_up() && world.servers[&route.to].is_up()) {
             return None;
         }
-        self.disturbances.with(|all| all.iter().filter(|it| it.hits(route)).map(|it| it.delay).sum())
+        self.disturbances
+            .with(|all| all.iter().filter(|it| it.hits(route)).map(|it| it.delay).sum())
     }
 
     /// Like [`Self::delay`], on the upstream network between a node and a machine outside of the cluster (`None`).

@@ -30,8 +30,7 @@ pub struct Unit {
 
 /// The units of a server.
 pub fn of(server: &Server) -> Vec<Unit> {
-    let all =
-        [zookeeper::units, ceph::units, power::units, keeper::units, node::units, api::units];
+    let all = [zookeeper::units, ceph::units, power::units, keeper::units, node::units, api::units];
     all.into_iter().chain([backups::units as fn(&Server) -> _]).flat_map(|of| of(server)).collect()
 }
 
