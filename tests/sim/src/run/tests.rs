@@ -1,0 +1,101 @@
+//! Whole runs. These tests are the fixed set of seeds in `ci/check`.
+
+use std::collections::BTreeSet;
+
+use trilith_core::types::names::NodeId;
+use trilith_core::types::vms::volumes;
+
+use super::*;
+use crate::ceph;
+use crate::plan::generate::{UNITS, generate};
+use crate::plan::{Fault, Who};
+use crate::world::units;
+
+/// The first plans of 30 s from a seed on that have several short faults, so that unoptimised code runs them in seconds.
+fn short_plans(first: u64) -> impl Iterator<Item = Plan> {
+    let is_short = |Step { lasts, event, .. }: &Step| match event {
+        Event::Fault(Fault::PowerCut { boot, .. } | Fault::Reboot { boot, .. }) if *boot > 60 => {
+            false
+        }
+        Event::Action(Action::Upgrade) => false,
+        _ => lasts.is_none_or(|millis| millis < 100_000),
+    };
+    let plans = (first..).map(|seed| generate(seed, 30));
+    plans.filter(move |it| {
+        it.steps.len() >= 8 && it.vms <= 5 && it.cluster.nodes <= 5 && it.steps.iter().all(is_short)
+    })
+}
+
+fn passes(plan: &Plan) -> Outcome {
+    let outcome = run(plan).unwrap();
+    assert_eq!(outcome.violation, None, "{:#?}\n{}", outcome.story, plan.yaml());
+    outcome
+}
+
+fn seeds_pass(first: u64) {
+    let faults: u64 = short_plans(first).take(3).map(|plan| passes(&plan).faults).sum();
+    assert!(faults >= 10, "only {faults} faults have had an effect");
+}
+
+#[test]
+fn short_seeds_from_1000_break_no_rule() {
+    seeds_pass(1000);
+}
+
+#[test]
+fn short_seeds_from_2000_break_no_rule() {
+    seeds_pass(2000);
+}
+
+#[test]
+fn a_seed_gives_the_same_story_twice() {
+    let plan = short_plans(0).next().unwrap();
+    let first = passes(&plan);
+    assert_eq!(passes(&plan), first);
+    assert_ne!(passes(&Plan { seed: plan.seed + 1, ..plan }).story, first.story);
+}
+
+#[test]
+fn the_vm_of_a_dead_node_starts_elsewhere_before_the_node_returns() {
+    let fault = Fault::PowerCut { nodes: vec![Who::Host(1)], boot: 10 };
+    let steps = vec![Step { at: 20_000, lasts: None, event: Event::Fault(fault) }];
+    let story = passes(&Plan { seed: 1, cluster: Shape::plain(4), vms: 1, steps }).story;
+    let words = ["FAULT", "has a fence", "vm1 executes", "END", "has booted"];
+    let mut lines = story.iter();
+    assert!(words.iter().all(|word| lines.any(|(_, text)| text.contains(word))), "{story:#?}");
+}
+
+#[test]
+fn faults_reach_all_units() {
+    let names = async || {
+        let first = world().server(NodeId::try_from(1).unwrap());
+        units::of(&first).iter().map(|unit| unit.name).collect::<BTreeSet<_>>()
+    };
+    assert_eq!(simulate(cluster::config(3), 1, names).unwrap(), BTreeSet::from(UNITS));
+}
+
+#[test]
+fn the_end_of_a_run_waits_for_a_missing_qemu_and_for_an_open_deletion() {
+    let work = async || {
+        set_up(1).await?;
+        settle::wait(settle::LIMIT).await?;
+        let vm = records().vm(1).unwrap().clone();
+        node::kill_qemu(vm.place.node, &vm.id);
+        assert_eq!(settle::remaining().unwrap().0, "vm-differs");
+        settle::wait(settle::LIMIT).await?;
+        ceph::stall(&volumes::disk(&vm.id, 0), true);
+        act(Action::Delete { vm: 1 }).await?;
+        settle::wait(Duration::from_secs(30)).await
+    };
+    assert_eq!(checked(&Shape::plain(3), 1, work).unwrap().rule(), Some("unfinished"));
+}
+
+#[test]
+fn a_panic_in_any_task_is_a_violation() {
+    let work = async || {
+        tokio::spawn(async { panic!("planted") });
+        sleep(Duration::from_secs(1)).await;
+        Ok(())
+    };
+    assert_eq!(checked(&Shape::plain(1), 1, work).unwrap().rule(), Some("panic"));
+}
