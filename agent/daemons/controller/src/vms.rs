@@ -12,15 +12,16 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tracing::{info, warn};
+use trilith_core::cluster::records::{Snapshot, TREE};
 use trilith_core::cluster::upstream::Contact;
+use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::moves::Requests;
 use trilith_core::cluster::vms::targets::Permits;
-use trilith_core::cluster::vms::{DRAINED, TREE, Vm};
 use trilith_core::node::render::records::Accounts;
 use trilith_core::node::render::rollout::settings::{ACCOUNT, Settings};
 use trilith_core::node::services::owned::rollout::SECRETS;
-use trilith_core::types::names::{NodeId, VmId};
-use trilith_zookeeper::{Cache, Options, Store, StoreError};
+use trilith_core::types::names::VmId;
+use trilith_zookeeper::{Options, Store, StoreError};
 
 use crate::departures::Departures;
 use agent::Agent;
@@ -62,16 +63,6 @@ const PERIOD: Duration = Duration::from_secs(30);
 const MOVES: Duration = Duration::from_secs(2);
 /// The longest wait for a read of the records during which none of them changes.
 const QUIET: Duration = Duration::from_secs(1);
-
-/// The records of all VMs.
-#[derive(Debug, Default)]
-pub(crate) struct Records {
-    pub(crate) vms: BTreeMap<VmId, Vm>,
-    /// The versions that a change must name. A record that may be newer than the reports has none, and gets no step.
-    pub(crate) versions: BTreeMap<VmId, i32>,
-    /// The nodes that are drained.
-    pub(crate) drained: BTreeSet<NodeId>,
-}
 
 /// Runs until the program is stopped. `requests` gets what people have requested of this node.
 pub(crate) async fn run(
@@ -123,29 +114,32 @@ async fn session(
     let mut cache = store.cache(TREE).await?;
     let mut node = Node::new(settings, accounts, departures.clone());
     let mut lead = accounts.writer.as_ref().map(|_| Lead::new(settings, accounts));
+    let mut vms = BTreeMap::new();
     loop {
-        let records = Records::of(&cache);
-        let seen = agent.state();
-        let keeper = leases.update(&cache, &records.vms, seen.as_ref());
-        node.upstream = gateway::report(*contact.borrow_and_update(), settings.node, &cache);
+        let (records, seen) = (cache.snapshot(), agent.state());
+        follow(&mut vms, records);
+        let keeper = leases.update(records, &vms, seen.as_ref());
+        node.upstream = gateway::report(*contact.borrow_and_update(), settings.node, records);
         let is_mute =
             seen.is_none() && agent.age() >= settings.availability.fence_after.as_duration();
-        let mut updated = node.update(&store, &cache, &records, (seen, keeper)).await;
+        let mut updated = node.update(&store, &cache, &vms, (seen, keeper)).await;
         if is_mute {
-            updated = updated.and(node.report_boot(&store, &cache).await);
+            updated = updated.and(node.report_boot(&store, records).await);
         }
         // An error that ends the session appears again below.
         if let Err(error) = updated {
             log.tell(&error.to_string());
         }
-        node.requests.keepers = keepers::read(settings, &cache);
-        stopping::advise(settings, &cache, &records);
-        let period = if node.is_moving(&records) { MOVES } else { PERIOD };
-        let now = Some(node.requests.clone());
-        requests.send_if_modified(|last| std::mem::replace(last, now) != *last);
+        node.requests.keepers = keepers::read(settings, records);
+        stopping::advise(settings, records, &vms);
+        let period = if node.is_moving(&vms) { MOVES } else { PERIOD };
+        let networks = records.networks.networks.clone();
+        crate::rounds::news::send(requests, settings, &node.requests, vms.clone(), networks);
+        // The versions come first: `has_gap` notes further changes, which are newer than the whole copy.
         if let Some(lead) = &mut lead
+            && let versions = steps::versions(&cache)
             && !cache.has_gap()?
-            && let Err(error) = lead.round(&store, &cache, records).await
+            && let Err(error) = lead.round(&store, &cache, &versions).await
         {
             log.tell(&error.to_string());
         }
@@ -179,18 +173,13 @@ fn options(settings: &Settings, accounts: &Accounts) -> Options {
     }
 }
 
-impl Records {
-    fn of(cache: &Cache) -> Self {
-        let mut records = Self::default();
-        for vm in cache.all::<Vm>(&format!("{TREE}/records")).into_values() {
-            if !cache.is_changing(&format!("{TREE}/records/{}", vm.value.id)) {
-                records.versions.insert(vm.value.id.clone(), vm.version);
-            }
-            records.vms.insert(vm.value.id.clone(), vm.value);
+/// Updates a map of all VMs, also those in the trash. Only the changed ones are copied.
+fn follow(vms: &mut BTreeMap<VmId, Vm>, records: &Snapshot) {
+    vms.retain(|id, vm| records.vm(id).is_some_and(|it| it.value == *vm));
+    for vm in records.all_vms() {
+        if !vms.contains_key(&vm.id) {
+            vms.insert(vm.id.clone(), vm.clone());
         }
-        let drained = cache.get::<BTreeSet<NodeId>>(DRAINED).ok().flatten();
-        records.drained = drained.map(|drained| drained.value).unwrap_or_default();
-        records
     }
 }
 

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tracing::{info, warn};
+use trilith_core::cluster::records::{Key, Snapshot, Transaction};
 use trilith_core::cluster::rollout::monitors::AnswerError;
-use trilith_core::cluster::shutdown::noout::{self, ABSENCES, Absences, Nodes};
+use trilith_core::cluster::shutdown::noout::{self, Absences, Nodes};
 use trilith_core::cluster::vms::decision::View;
 use trilith_core::node::ceph::pools::answer::Reply;
 use trilith_core::node::render::rollout::settings::NodeEntry;
 use trilith_core::types::names::NodeId;
 use trilith_host::task::JoinSet;
-use trilith_zookeeper::{Access, Cache, Change, data};
 
 use crate::ceph::{CephError, accepted, ask};
 
@@ -22,7 +22,7 @@ const PAUSE: Duration = Duration::from_secs(3);
 /// The running look at Ceph. It ends with this value.
 #[derive(Default)]
 pub(super) struct Flags {
-    task: JoinSet<Result<Option<Change>, CephError>>,
+    task: JoinSet<Result<Option<Transaction>, CephError>>,
     /// The end of the last one.
     ended: Option<Instant>,
 }
@@ -33,8 +33,8 @@ impl Flags {
         &mut self,
         entries: &BTreeMap<NodeId, NodeEntry>,
         view: &View,
-        (cache, access): (&Cache, &[Access]),
-    ) -> Option<Change> {
+        records: &Snapshot,
+    ) -> Option<Transaction> {
         if let Some(done) = self.task.try_join_next() {
             self.ended = Some(Instant::now());
             return done.ok()?.inspect_err(|error| warn!("cannot update noout: {error}")).ok()?;
@@ -47,10 +47,11 @@ impl Flags {
             Some((entry.name.clone(), is_away))
         };
         let nodes: Nodes = entries.iter().filter_map(node).collect();
-        let stored = cache.get::<Absences>(ABSENCES).ok()?;
+        records.readable(&Key::absences()).ok()?;
+        let stored = records.absences.clone();
         let (absences, version) = stored.map(|it| (it.value, Some(it.version))).unwrap_or_default();
         if noout::is_due(&absences, &nodes) {
-            self.task.spawn(update(absences, version, nodes, access.to_vec(), view.now));
+            self.task.spawn(update(absences, version, nodes, view.now));
         }
         None
     }
@@ -61,9 +62,8 @@ async fn update(
     absences: Absences,
     version: Option<i32>,
     nodes: Nodes,
-    access: Vec<Access>,
     now: u64,
-) -> Result<Option<Change>, CephError> {
+) -> Result<Option<Transaction>, CephError> {
     let replies = ask(&noout::questions()).await?;
     let [Reply::Answer(tree), Reply::Answer(dump)] = replies.as_slice() else {
         return Err(AnswerError::Missing.into());
@@ -73,9 +73,5 @@ async fn update(
         info!("for a node that has shut down or is drained: {command}");
         accepted(ask(&[command]).await?)?;
     }
-    let (path, data) = (ABSENCES.to_owned(), data(&next));
-    Ok((next != absences).then_some(match version {
-        Some(version) => Change::Replace { path, data, version },
-        None => Change::Create { path, data, access, ephemeral: false },
-    }))
+    Ok((next != absences).then(|| Key::absences().put(&next, version)))
 }

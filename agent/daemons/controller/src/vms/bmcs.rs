@@ -8,12 +8,12 @@ use axum::http::StatusCode;
 use axum::routing::post;
 use axum::{Json, Router};
 use tokio::time::{Instant, timeout};
-use trilith_core::cluster::fencing::bmc::{PROBLEMS, Problems, Servers};
+use trilith_core::cluster::fencing::bmc::{Problems, Servers};
+use trilith_core::cluster::records::{Key, Snapshot, Transaction};
 use trilith_core::cluster::selftest::probes::{POWER, Power};
 use trilith_core::node::render::rollout::settings::NodeEntry;
 use trilith_core::types::names::NodeId;
 use trilith_host::task::JoinSet;
-use trilith_zookeeper::{Access, Cache, Change, data};
 
 use super::failures::Failures;
 use crate::power::{Device, Switch};
@@ -52,8 +52,8 @@ impl Bmcs {
         &mut self,
         nodes: &Arc<BTreeMap<NodeId, NodeEntry>>,
         failures: &Failures<'_>,
-        (cache, access): (&Cache, &[Access]),
-    ) -> Option<Change> {
+        records: &Snapshot,
+    ) -> Option<Transaction> {
         if let Some(Ok(problems)) = self.task.try_join_next() {
             self.due = Some(Instant::now() + PAUSES.1);
             self.problems = Some(problems);
@@ -67,21 +67,9 @@ impl Bmcs {
             *inputs().lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(known);
             self.task.spawn(check(Arc::clone(nodes), failures.servers(), only));
         }
-        let (problems, path) = (self.problems.as_ref()?, PROBLEMS.to_owned());
-        match cache.get::<Problems>(PROBLEMS).ok()? {
-            None if problems.is_empty() => None,
-            None => Some(Change::Create {
-                path,
-                data: data(problems),
-                access: access.to_vec(),
-                ephemeral: false,
-            }),
-            Some(old) => (old.value != *problems).then(|| Change::Replace {
-                path,
-                data: data(problems),
-                version: old.version,
-            }),
-        }
+        let (problems, key) = (self.problems.as_ref()?, Key::bmcs());
+        records.readable(&key).ok()?;
+        (records.bmcs != *problems).then(|| records.put_at(&key, problems))
     }
 }
 

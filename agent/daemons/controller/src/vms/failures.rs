@@ -6,24 +6,22 @@ use std::time::Duration;
 use tokio::time::Instant;
 use trilith_core::cluster::fencing::bmc::{Server, Servers};
 use trilith_core::cluster::fencing::patience::Patience;
-use trilith_core::cluster::fencing::{self, Facts, Fence, HOLD, Hold, Step};
+use trilith_core::cluster::fencing::{self, Facts, Fence, Step};
+use trilith_core::cluster::records::{Key, Snapshot, Table, Transaction, Versioned};
 use trilith_core::cluster::upstream;
 use trilith_core::cluster::vms::decision::{NodeView, View};
 use trilith_core::cluster::vms::format::NINTH;
 use trilith_core::cluster::vms::placement::prospects::Prospects;
 use trilith_core::cluster::vms::placement::recovery::{self, Recovery};
-use trilith_core::cluster::vms::{DRAINED, NodeVms, Vm, placement};
+use trilith_core::cluster::vms::{NodeVms, Vm, placement};
 use trilith_core::config::cluster_file::availability::Policy;
 use trilith_core::node::render::rollout::settings::NodeEntry;
 use trilith_core::types::names::NodeId;
 use trilith_core::types::networks::{Named, Network};
-use trilith_zookeeper::{Cache, Change, Versioned};
-
-use super::{fences, tree};
 
 /// Whether there is a hold. `now`: seconds since 1970-01-01 UTC.
-pub(super) fn is_held(cache: &Cache, now: u64) -> bool {
-    cache.get::<Hold>(HOLD).ok().flatten().is_some_and(|it| now < it.value.until)
+pub(super) fn is_held(records: &Snapshot, now: u64) -> bool {
+    records.hold.as_ref().is_some_and(|it| now < it.value.until)
 }
 
 /// [`Patience`] with its clock.
@@ -48,12 +46,11 @@ impl Stopwatch {
 /// All nodes at one moment.
 pub(super) struct Failures<'a> {
     pub(super) entries: &'a BTreeMap<NodeId, NodeEntry>,
-    pub(super) reports: BTreeMap<NodeId, NodeVms>,
-    /// Their versions.
-    versions: BTreeMap<NodeId, i32>,
-    drained: BTreeSet<NodeId>,
+    pub(super) reports: BTreeMap<NodeId, &'a NodeVms>,
+    snapshot: &'a Snapshot,
+    pub(super) drained: BTreeSet<NodeId>,
     sessions: BTreeSet<NodeId>,
-    pub(super) fences: BTreeMap<NodeId, Versioned<Fence>>,
+    pub(super) fences: &'a Table<NodeId, Versioned<Fence>>,
     /// The nodes that most coordinators miss.
     pub(super) missed: BTreeSet<NodeId>,
     /// The protected ones of them, and the nodes that are fenced.
@@ -65,41 +62,39 @@ pub(super) struct Failures<'a> {
 
 impl<'a> Failures<'a> {
     /// `now`: seconds since 1970-01-01 UTC.
-    pub(super) fn read(entries: &'a BTreeMap<NodeId, NodeEntry>, cache: &Cache, now: u64) -> Self {
-        let report = |id: &NodeId| Some((*id, cache.get::<NodeVms>(&tree::report(*id)).ok()??));
-        // The entry of a node that has never reported has no boot.
-        let reports = entries.keys().filter_map(report).filter(|(_, it)| !it.value.boot.is_empty());
-        let (versions, reports) =
-            reports.map(|(id, it)| ((id, it.version), (id, it.value))).unzip();
+    pub(super) fn read(
+        entries: &'a BTreeMap<NodeId, NodeEntry>,
+        records: &'a Snapshot,
+        now: u64,
+    ) -> Self {
+        let reports = entries.keys().filter_map(|id| Some((*id, records.nodes.get(id)?)));
+        let sessions = entries.keys().copied().filter(|id| records.contains(&Key::alive(*id)));
         let mut all = Self {
             entries,
-            reports,
-            versions,
-            drained: cache.get(DRAINED).ok().flatten().map(|it| it.value).unwrap_or_default(),
+            // The entry of a node that has never reported has no boot.
+            reports: reports.filter(|(_, it)| !it.boot.is_empty()).collect(),
+            snapshot: records,
+            drained: records.drained.as_ref().map(|it| it.value.clone()).unwrap_or_default(),
             missed: BTreeSet::new(),
-            sessions: entries
-                .keys()
-                .copied()
-                .filter(|id| cache.contains(&tree::alive(*id)))
-                .collect(),
-            fences: fences::all(cache),
+            sessions: sessions.collect(),
+            fences: &records.fences,
             failed: BTreeSet::new(),
             networks: Named::new(),
-            is_held: is_held(cache, now),
+            is_held: is_held(records, now),
         };
         all.missed = fencing::missed(&all.nodes());
         all.failed = fencing::silent(&all.nodes());
         all.failed.extend(all.fences.keys());
         let is_left = all.stopping().chain(all.unusable()).next().is_some();
         if !all.failed.is_empty() || is_left || !all.avoided().is_empty() {
-            all.networks = super::networks::records(cache).networks;
+            all.networks.clone_from(&records.networks.networks);
         }
         all
     }
 
     fn nodes(&self) -> fencing::Nodes<'_> {
         let node = |(id, entry): (&NodeId, &NodeEntry)| {
-            let (alive, report) = (self.sessions.contains(id), self.reports.get(id));
+            let (alive, report) = (self.sessions.contains(id), self.reports.get(id).copied());
             (*id, fencing::Node { coordinator: entry.coordinator, alive, report })
         };
         self.entries.iter().map(node).collect()
@@ -120,7 +115,7 @@ impl<'a> Failures<'a> {
     pub(super) fn views(&self) -> BTreeMap<NodeId, NodeView> {
         let view = |id: &NodeId| {
             let fence = self.fences.get(id).map(|it| &it.value).filter(|it| it.storage.is_some());
-            let (report, alive) = (self.reports.get(id).cloned(), self.is_alive(*id));
+            let (report, alive) = (self.reports.get(id).copied().cloned(), self.is_alive(*id));
             (*id, NodeView { report, alive, ..NodeView::with_fence(fence) })
         };
         self.entries.keys().map(view).collect()
@@ -133,8 +128,9 @@ impl<'a> Failures<'a> {
     }
 
     /// The condition that the report of a node is still the same.
-    pub(super) fn unchanged(&self, id: NodeId) -> Option<Change> {
-        Some(Change::Check { path: tree::report(id), version: *self.versions.get(&id)? })
+    pub(super) fn unchanged(&self, id: NodeId) -> Option<Transaction> {
+        let key = self.reports.contains_key(&id).then(|| Key::report(id))?;
+        Some(key.check(self.snapshot.version(&key)?))
     }
 
     fn records(&self) -> BTreeMap<NodeId, Fence> {
@@ -212,7 +208,8 @@ impl<'a> Failures<'a> {
 
     /// The nodes that get no VMs because they have lost the upstream network.
     fn avoided(&self) -> BTreeSet<NodeId> {
-        upstream::avoided(self.reports.iter().filter(|(id, _)| self.is_alive(**id)))
+        let live = self.reports.iter().filter(|(id, _)| self.is_alive(**id));
+        upstream::avoided(live.map(|(id, it)| (id, *it)))
     }
 
     /// The capacity of the nodes.

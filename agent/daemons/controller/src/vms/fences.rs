@@ -11,18 +11,18 @@ use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 use trilith_core::cluster::fencing::bmc::Servers;
 use trilith_core::cluster::fencing::patience::Patience;
-use trilith_core::cluster::fencing::{FENCES, Facts, Fence, Step, ceph};
+use trilith_core::cluster::fencing::{Facts, Fence, Step, ceph};
+use trilith_core::cluster::records::{Key, Transaction, Versioned};
 use trilith_core::cluster::vms::decision::View;
 use trilith_core::node::render::rollout::settings::NodeEntry;
 use trilith_core::types::names::{NodeId, NodeName};
 use trilith_host::task::JoinSet;
-use trilith_zookeeper::{Access, Cache, Change, Store, StoreError, Versioned, data};
+use trilith_zookeeper::{Store, StoreError};
 
 use super::evidence::Evidence;
 use super::failures::Failures;
 use super::lead::now;
 use super::stalls;
-use super::steps::Changes;
 use crate::ceph::{CephError, accepted, administer};
 use crate::patroni::Election;
 use crate::power::{Device, PowerError, Switch};
@@ -60,23 +60,17 @@ enum StepError {
     NoDevice,
 }
 
-/// The session, the access to Patroni's entries, and the access list of new records.
-type Means<'a> = (&'a Store, &'a Arc<Election>, &'a [Access]);
-
-/// The records, by node.
-pub(super) fn all(cache: &Cache) -> BTreeMap<NodeId, Versioned<Fence>> {
-    let id = |name: String| NodeId::try_from(name.parse::<u16>().ok()?).ok();
-    cache.all(FENCES).into_iter().filter_map(|(name, it)| Some((id(name)?, it))).collect()
-}
+/// The session, and the access to Patroni's entries.
+type Means<'a> = (&'a Store, &'a Arc<Election>);
 
 /// The running commands. They end with this value.
 #[derive(Default)]
 pub(super) struct Fences {
-    tasks: JoinSet<(NodeId, Changes)>,
+    tasks: JoinSet<(NodeId, Transaction)>,
     /// The nodes with a task. A release must not overtake the block before it.
     busy: BTreeSet<NodeId>,
     /// The results of finished tasks.
-    done: Vec<(NodeId, Changes)>,
+    done: Vec<(NodeId, Transaction)>,
     /// When the last attempt to switch a server has begun, and its record at that time.
     attempts: BTreeMap<NodeId, (Instant, Fence)>,
     evidence: Evidence,
@@ -92,7 +86,7 @@ impl Fences {
     }
 
     /// The changes after the tasks that have finished.
-    pub(super) fn results(&mut self) -> Vec<Changes> {
+    pub(super) fn results(&mut self) -> Vec<Transaction> {
         let done = std::mem::take(&mut self.done).into_iter();
         let done = done.inspect(|(node, _)| _ = self.busy.remove(node));
         done.map(|(_, changes)| changes).filter(|changes| !changes.is_empty()).collect()
@@ -105,7 +99,7 @@ impl Fences {
         vms: &View,
         patience: &Patience,
         means: Means<'_>,
-    ) -> Vec<Changes> {
+    ) -> Vec<Transaction> {
         self.attempts
             .retain(|id, (_, then)| failures.fences.get(id).is_some_and(|it| it.value == *then));
         let failed =
@@ -123,27 +117,21 @@ impl Fences {
         node: NodeId,
         step: Step,
         failures: &Failures<'_>,
-        (store, election, access): Means<'_>,
-    ) -> Option<Changes> {
-        let path = format!("{FENCES}/{node}");
+        (store, election): Means<'_>,
+    ) -> Option<Transaction> {
+        let key = Key::fence(node);
         let Some(Versioned { value: fence, version, .. }) = failures.fences.get(&node).cloned()
         else {
             let Step::Write(fence) = step else { return None };
             warn!("node {node} is fenced: {fence:?}");
-            let create = Change::Create {
-                path,
-                data: data(&fence),
-                access: access.to_vec(),
-                ephemeral: false,
-            };
-            return Some(vec![failures.unchanged(node)?, create]);
+            return Some(failures.unchanged(node)?.and(key.put(&fence, None)));
         };
-        let record = Record { store: store.clone(), path, version };
+        let record = Record { store: store.clone(), key, version };
         let is_early = self.attempts.get(&node).is_some_and(|(at, _)| at.elapsed() < AGAIN);
         match (step, failures.entries.get(&node).cloned()) {
             (Step::Write(fence), _) => {
                 info!("the fence of node {node} is now {fence:?}");
-                return Some(vec![record.replace(&fence)]);
+                return Some(record.replace(&fence));
             }
             _ if self.busy.contains(&node) => {}
             (Step::Block, entry) => {
@@ -174,7 +162,7 @@ impl Fences {
     fn in_ceph(
         &mut self,
         node: NodeId,
-        task: impl Future<Output = Result<Change, StepError>> + Send + 'static,
+        task: impl Future<Output = Result<Transaction, StepError>> + Send + 'static,
     ) {
         self.spawn(node, async move {
             let turns = turns();
@@ -187,7 +175,7 @@ impl Fences {
     fn spawn(
         &mut self,
         node: NodeId,
-        task: impl Future<Output = Result<Change, StepError>> + Send + 'static,
+        task: impl Future<Output = Result<Transaction, StepError>> + Send + 'static,
     ) {
         self.busy.insert(node);
         self.tasks.spawn(async move {
@@ -196,7 +184,7 @@ impl Fences {
                 warn!("cannot fence or release node {node}: {error}");
                 sleep(PAUSE).await;
             }
-            (node, change.into_iter().collect())
+            (node, change.unwrap_or_default())
         });
     }
 }
@@ -204,20 +192,18 @@ impl Fences {
 /// The version of a fence from which a step follows.
 struct Record {
     store: Store,
-    path: String,
+    key: Key<Fence>,
     version: i32,
 }
 
 impl Record {
     /// Fails if the record has changed, as when another controller has taken over. To be called just before each command.
     async fn confirm(&self) -> Result<(), StoreError> {
-        self.store
-            .change(vec![Change::Check { path: self.path.clone(), version: self.version }])
-            .await
+        self.store.commit(&self.key.check(self.version), &[]).await
     }
 
-    fn replace(self, fence: &Fence) -> Change {
-        Change::Replace { path: self.path, data: data(fence), version: self.version }
+    fn replace(self, fence: &Fence) -> Transaction {
+        self.key.put(fence, Some(self.version))
     }
 
     /// Sends commands to Ceph at the same time. It may refuse the `optional` ones.
@@ -232,7 +218,11 @@ impl Record {
     }
 }
 
-async fn block(record: Record, fence: Fence, name: Option<NodeName>) -> Result<Change, StepError> {
+async fn block(
+    record: Record,
+    fence: Fence,
+    name: Option<NodeName>,
+) -> Result<Transaction, StepError> {
     let down = stalls::down(name.as_slice()).await?;
     let daemons = down.into_iter().chain(name.as_ref().map(ceph::fail_manager)).collect();
     record.command(ceph::block(&fence), daemons).await?;
@@ -240,10 +230,10 @@ async fn block(record: Record, fence: Fence, name: Option<NodeName>) -> Result<C
     Ok(record.replace(&Fence { storage: Some(now()), ..fence }))
 }
 
-async fn release(record: Record, fence: Fence) -> Result<Change, StepError> {
+async fn release(record: Record, fence: Fence) -> Result<Transaction, StepError> {
     record.command(ceph::admit(&fence), Vec::new()).await?;
     info!("Ceph admits {:?} again", fence.addresses);
-    Ok(Change::Delete { path: record.path, version: record.version })
+    Ok(record.key.delete(record.version))
 }
 
 /// The server of a fenced node.
@@ -255,7 +245,7 @@ struct Server {
 }
 
 impl Server {
-    async fn switch(self, step: Step, mut fence: Fence) -> Result<Change, StepError> {
+    async fn switch(self, step: Step, mut fence: Fence) -> Result<Transaction, StepError> {
         let turns = turns();
         let _turn = turns.power.acquire().await;
         if step == Step::SwitchOn {
@@ -311,14 +301,14 @@ mod tests {
     static MOST: AtomicUsize = AtomicUsize::new(0);
 
     /// Stands in for the process that sends the commands.
-    async fn process(fails: bool) -> Result<Change, StepError> {
+    async fn process(fails: bool) -> Result<Transaction, StepError> {
         MOST.fetch_max(RUNNING.fetch_add(1, Ordering::Relaxed) + 1, Ordering::Relaxed);
         tokio::task::yield_now().await;
         RUNNING.fetch_sub(1, Ordering::Relaxed);
         if fails {
             return Err(CephError::Late(PAUSE).into());
         }
-        Ok(Change::Delete { path: String::new(), version: 0 })
+        Ok(Key::hold().delete(0))
     }
 
     #[tokio::test]

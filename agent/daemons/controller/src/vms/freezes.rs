@@ -2,42 +2,31 @@
 
 use std::collections::BTreeMap;
 
-use trilith_core::cluster::vms::snapshots::freezes::{FOLDER, Results};
-use trilith_core::cluster::vms::{TREE, Vm};
+use trilith_core::cluster::records::{ANY, Key, Kind, Snapshot, Transaction};
+use trilith_core::cluster::vms::Vm;
+use trilith_core::cluster::vms::snapshots::freezes::Results;
 use trilith_core::types::names::VmId;
-use trilith_zookeeper::{Access, Cache, Change, data};
 
-/// ZooKeeper's number for any version. With it, an entry that cannot be parsed is replaced too.
-const ANY: i32 = -1;
-
-/// Adds the results to the records.
-pub(super) fn added(mut vms: BTreeMap<VmId, Vm>, cache: &Cache) -> BTreeMap<VmId, Vm> {
-    for vm in vms.values_mut() {
-        vm.freezes = stored(&vm.id, cache);
-    }
-    vms
+/// All VMs with their results, also those in the trash.
+pub(super) fn all_vms(records: &Snapshot) -> BTreeMap<VmId, Vm> {
+    let added = |vm: &Vm| (vm.id.clone(), Vm { freezes: stored(&vm.id, records), ..vm.clone() });
+    records.all_vms().into_iter().map(added).collect()
 }
 
-/// The change that stores the results of a VM; `None`: they are the same.
-pub(super) fn change(vm: &Vm, cache: &Cache, access: &[Access]) -> Option<Change> {
-    if vm.freezes == stored(&vm.id, cache) {
-        return None;
-    }
-    let (path, data) = (format!("{FOLDER}/{}", vm.id), data(&vm.freezes));
-    Some(if cache.contains(&path) {
-        Change::Replace { path, data, version: ANY }
-    } else {
-        Change::Create { path, data, access: access.to_vec(), ephemeral: false }
-    })
+/// The change that stores the results of a VM; `None`: they are the same. An entry that cannot be parsed is replaced too.
+pub(super) fn change(vm: &Vm, records: &Snapshot) -> Option<Transaction> {
+    let key = Key::freezes(vm.id.as_str());
+    let version = records.contains(&key).then_some(ANY);
+    (vm.freezes != stored(&vm.id, records)).then(|| key.put(&vm.freezes, version))
 }
 
 /// The changes that remove the entries of VMs that are gone.
-pub(super) fn removals(cache: &Cache) -> Vec<Change> {
-    let gone = cache.names(FOLDER).filter(|id| !cache.contains(&format!("{TREE}/records/{id}")));
-    gone.map(|id| Change::Delete { path: format!("{FOLDER}/{id}"), version: ANY }).collect()
+pub(super) fn removals(records: &Snapshot) -> Vec<Transaction> {
+    let all = records.names_of(Kind::Freezes).into_iter();
+    let gone = all.filter(|id| !records.contains(&Key::<Vm>::named(id)));
+    gone.map(|id| Key::freezes(id).delete(ANY)).collect()
 }
 
-fn stored(vm: &VmId, cache: &Cache) -> Results {
-    let entry = cache.get::<Results>(&format!("{FOLDER}/{vm}"));
-    entry.ok().flatten().map(|it| it.value).unwrap_or_default()
+fn stored(vm: &VmId, records: &Snapshot) -> Results {
+    records.freezes.get(vm.as_str()).map(|it| it.value.clone()).unwrap_or_default()
 }

@@ -7,15 +7,14 @@ use std::time::Duration;
 use tokio::sync::watch::{self, Receiver, Sender};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tracing::warn;
+use trilith_core::cluster::records::Snapshot;
 use trilith_core::cluster::upstream::{Contact, Upstream, Watch, is_resolved};
-use trilith_core::cluster::vms::NodeVms;
 use trilith_core::node::peers::PORT;
 use trilith_core::node::render::rollout::settings::Settings;
 use trilith_core::types::names::NodeId;
 use trilith_host::{fs, net, task};
-use trilith_zookeeper::Cache;
 
-use super::{stopping, tree};
+use super::stopping;
 
 /// The time between two probes, and the limit of each. The kernel gives up neighbour discovery after 3 s.
 const PERIOD: Duration = Duration::from_secs(4);
@@ -29,10 +28,9 @@ pub(super) fn follow(settings: &Settings) -> Receiver<Contact> {
 }
 
 /// What this node reports.
-pub(super) fn report(contact: Contact, me: NodeId, cache: &Cache) -> Upstream {
-    let stored = cache.get::<NodeVms>(&tree::report(me)).ok().flatten();
-    let stored = stored.map(|it| it.value.upstream).unwrap_or_default();
-    contact.report(stored, stopping::last_number(cache))
+pub(super) fn report(contact: Contact, me: NodeId, records: &Snapshot) -> Upstream {
+    let stored = records.nodes.get(&me).map(|it| it.upstream).unwrap_or_default();
+    contact.report(stored, stopping::last_number(records))
 }
 
 async fn probe(gateway: IpAddr, fence_after: Duration, to: Sender<Contact>) {

@@ -2,25 +2,19 @@
 
 use trilith_core::cluster::fencing::Node;
 use trilith_core::cluster::keepers::Keepers;
-use trilith_core::cluster::vms::NodeVms;
+use trilith_core::cluster::records::{Key, Snapshot};
 use trilith_core::cluster::vms::moves::Requests;
 use trilith_core::node::render::rollout::settings::Settings;
-use trilith_zookeeper::Cache;
-
-use super::{fences, tree};
 
 /// The state in the records.
-pub(super) fn read(settings: &Settings, cache: &Cache) -> Keepers {
+pub(super) fn read(settings: &Settings, records: &Snapshot) -> Keepers {
     let ids = settings.nodes.iter().filter(|(_, node)| node.coordinator).map(|(id, _)| *id);
-    let reports: Vec<_> =
-        ids.map(|id| (id, cache.get::<NodeVms>(&tree::report(id)).ok().flatten())).collect();
-    let nodes = reports.iter().map(|(id, report)| {
-        let (alive, report) =
-            (cache.contains(&tree::alive(*id)), report.as_ref().map(|it| &it.value));
-        (*id, Node { coordinator: true, alive, report })
+    let nodes = ids.map(|id| {
+        let (alive, report) = (records.contains(&Key::alive(id)), records.nodes.get(&id));
+        (id, Node { coordinator: true, alive, report })
     });
-    let fences = fences::all(cache).into_iter().filter(|(id, _)| settings.nodes.contains_key(id));
-    Keepers::of(&nodes.collect(), &fences.map(|(id, it)| (id, it.value)).collect())
+    let fences = records.fences.iter().filter(|(id, _)| settings.nodes.contains_key(*id));
+    Keepers::of(&nodes.collect(), &fences.map(|(id, it)| (*id, it.value.clone())).collect())
 }
 
 /// The state that was read last. Only a coordinator waits for the first one: the records may not exist before it has

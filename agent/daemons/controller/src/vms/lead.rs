@@ -9,25 +9,24 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
-use trilith_core::cluster::vms::TREE;
+use trilith_core::cluster::records::{Key, Snapshot, TREE, Transaction, Versioned};
 use trilith_core::cluster::vms::decision::{View, next};
 use trilith_core::cluster::vms::placement::recovery::Recovery;
 use trilith_core::cluster::vms::storage::jobs::Answers;
 use trilith_core::node::render::records::Accounts;
 use trilith_core::node::render::rollout::settings::{NodeEntry, Settings};
 use trilith_core::types::names::{NodeId, VmId};
-use trilith_zookeeper::{Access, Cache, Change, Store, StoreError, Versioned, data};
+use trilith_zookeeper::{Access, Cache, Store, StoreError};
 
 use super::absences::Flags;
 use super::bmcs::Bmcs;
 use super::failures::{Failures, Stopwatch};
 use super::fences::Fences;
 use super::stalls::Stalls;
-use super::steps::{self, Changes};
 use super::volumes::Removals;
 use super::work::{Job, Task, Work};
 use super::worker::Outcome;
-use super::{Records, freezes, stopping, tasks, tree};
+use super::{freezes, steps, stopping, tasks};
 use crate::patroni::Election;
 
 /// The longest time between two decisions: some of them depend on the time.
@@ -78,7 +77,7 @@ impl Lead {
         Self {
             me: settings.node,
             nodes: Arc::new(settings.nodes.clone()),
-            access: tree::access(accounts),
+            access: Access::for_records(accounts),
             holds: false,
             replaced: None,
             rests: None,
@@ -96,81 +95,79 @@ impl Lead {
         }
     }
 
-    /// Decides and takes all steps that are due, if this node holds the lock.
+    /// Decides and takes all steps that are due, if this node holds the lock. `versions`: see [`steps::versions`].
     pub(super) async fn round(
         &mut self,
         store: &Store,
         cache: &Cache,
-        records: Records,
+        versions: &BTreeMap<VmId, i32>,
     ) -> Result<(), StoreError> {
-        let nodes = Arc::clone(&self.nodes);
-        let failures = Failures::read(&nodes, cache, trilith_clock::time().confirmed);
+        let (nodes, records) = (Arc::clone(&self.nodes), cache.snapshot());
+        let failures = Failures::read(&nodes, records, trilith_clock::time().confirmed);
         self.stopwatch.look(&failures);
-        if !self.lock(store, cache, &failures.unfit(self.me)).await? {
+        if !self.lock(store, records, &failures.unfit(self.me)).await? {
             return Ok(());
         }
-        let changes = [self.finish(cache), self.fences.results()].concat();
+        let changes = [self.finish(records), self.fences.results()].concat();
         if self.is_resting() {
-            steps::write(store, &changes).await?;
+            steps::write(store, &changes, &self.access).await?;
             return self.resign(store).await;
         }
         // The next decision needs the records after these changes, which follow at once.
         if !changes.is_empty() {
-            return steps::write(store, &changes).await;
+            return steps::write(store, &changes, &self.access).await;
         }
-        let Records { vms, versions, drained } = records;
+        let drained = failures.drained.clone();
         let (nodes, open) = (failures.views(), mem::take(&mut self.open));
-        let (vms, leading) = (freezes::added(vms, cache), mem::take(&mut self.leading));
-        let (transaction, stuck) = (cache.transaction(), BTreeMap::new());
+        let (vms, leading) = (freezes::all_vms(records), mem::take(&mut self.leading));
+        let (transaction, stuck) = (records.transaction, BTreeMap::new());
         let mut view = View { vms, transaction, nodes, drained, open, stuck, leading, now: now() };
-        view.nodes.extend(super::removed::views(cache, &self.nodes));
+        view.nodes.extend(super::removed::views(records, &self.nodes));
         let Recovery { placed, stuck } = failures.recovery(&view, &view.drained);
         let placed =
-            if placed.is_empty() { stopping::moves(&failures, &view, cache) } else { placed };
+            if placed.is_empty() { stopping::moves(&failures, &view, records) } else { placed };
         view.stuck = stuck;
         self.work.protect(&view);
         self.leading = view.next_leading();
         let mut changes = self.fence(store, &failures, &view);
-        changes.extend(steps::placed(&placed, &versions, cache));
+        changes.extend(steps::placed(&placed, versions, cache));
         if !changes.is_empty() {
-            return steps::write(store, &changes).await;
+            return steps::write(store, &changes, &self.access).await;
         }
-        let mut results = [tasks::changes(cache, &view), freezes::removals(cache)].concat();
-        results.extend(self.bmcs.round(&self.nodes, &failures, (cache, &self.access)));
-        results.extend(self.flags.round(&self.nodes, &view, (cache, &self.access)));
+        let mut results = [tasks::changes(records, &view), freezes::removals(records)].concat();
+        results.extend(self.bmcs.round(&self.nodes, &failures, records));
+        results.extend(self.flags.round(&self.nodes, &view, records));
         let time = trilith_clock::time();
         let due = time.permit(next(&view), &view);
-        let (changes, mut jobs) = steps::sort(due, &view.vms, &versions, (cache, &self.access));
+        let (changes, mut jobs) = steps::sort(due, &view.vms, versions, records);
         self.held.retain(|_, until| *until > Instant::now());
         jobs.retain(|job| job.task != Task::Count || !self.held.contains_key(&job.vm.id));
         self.work.start(jobs);
-        steps::write(store, &changes).await?;
-        steps::write(store, &self.removals.round(cache, time.passed)).await?;
-        let mut results: Vec<Changes> = results.into_iter().map(|it| vec![it]).collect();
-        results.extend(steps::progress(&self.work.rollbacks(), cache, &self.access));
-        steps::write(store, &results).await
+        steps::write(store, &changes, &self.access).await?;
+        steps::write(store, &self.removals.round(records, time.passed), &self.access).await?;
+        results.extend(steps::progress(&self.work.rollbacks(), records));
+        steps::write(store, &results, &self.access).await
     }
 
     /// Begins the next steps of fences, and returns the changes of their records.
-    fn fence(&mut self, store: &Store, failures: &Failures<'_>, view: &View) -> Vec<Changes> {
+    fn fence(&mut self, store: &Store, failures: &Failures<'_>, view: &View) -> Vec<Transaction> {
         self.stalls.end(failures, view, &self.election);
         self.stopwatch.patience.count_only(&failures.awaited(view));
-        let means = (store, &self.election, self.access.as_slice());
-        self.fences.round(failures, view, &self.stopwatch.patience, means)
+        self.fences.round(failures, view, &self.stopwatch.patience, (store, &self.election))
     }
 
     /// Takes the lock if it is free, or its holder is unfit. Returns whether this node can decide now.
     async fn lock(
         &mut self,
         store: &Store,
-        cache: &Cache,
+        records: &Snapshot,
         unfit: &BTreeSet<NodeId>,
     ) -> Result<bool, StoreError> {
-        let path = lock();
-        let holder = cache.get::<NodeId>(&path)?;
-        let other = holder.as_ref().map(|it| it.value).filter(|it| *it != self.me);
-        let created = holder.as_ref().map(|it| it.created);
-        if self.holds && is_taken(holder.as_ref(), self.me, self.replaced) {
+        let (key, holder) = (Key::lock(), records.lock.as_ref());
+        records.readable(&key)?;
+        let other = holder.map(|it| it.value).filter(|it| *it != self.me);
+        let created = holder.map(|it| it.created);
+        if self.holds && is_taken(holder, self.me, self.replaced) {
             self.stop();
         }
         if self.holds || self.is_resting() {
@@ -180,10 +177,8 @@ impl Lead {
             return Ok(false);
         }
         // A lock of this node belongs to an earlier session, which is over.
-        let former = holder.map(|it| Change::Delete { path: path.clone(), version: it.version });
-        let (data, access) = (data(&self.me), self.access.clone());
-        let take = Change::Create { path, data, access, ephemeral: true };
-        match store.change(former.into_iter().chain([take]).collect()).await {
+        let take = records.delete(&key).and(key.create_ephemeral(&self.me));
+        match store.commit(&take, &self.access).await {
             Ok(()) => {
                 info!("this node decides for all VMs");
                 (self.holds, self.replaced) = (true, created);
@@ -214,20 +209,20 @@ impl Lead {
     async fn resign(&mut self, store: &Store) -> Result<(), StoreError> {
         self.stop();
         // Only this session has written the lock, once.
-        store.change(vec![Change::Delete { path: lock(), version: 0 }]).await
+        store.commit(&Key::lock().delete(0), &self.access).await
     }
 
     /// Returns the changes that follow from finished work.
-    fn finish(&mut self, cache: &Cache) -> Vec<Changes> {
+    fn finish(&mut self, records: &Snapshot) -> Vec<Transaction> {
         let mut changes = Vec::new();
         for (job, outcome) in self.work.news() {
             // A rollback with progress shows that this node reaches Ceph, and would begin again on another one.
             if matches!(outcome, Outcome::Unreachable(_)) && self.work.rollbacks().is_empty() {
                 self.rests = Some(Instant::now() + REST);
             }
-            let Some(job) = steps::renewed(&job, cache) else { continue };
+            let Some(job) = steps::renewed(&job, records) else { continue };
             changes.push(match outcome {
-                Outcome::Done(answers) => self.complete(&job, answers, cache),
+                Outcome::Done(answers) => self.complete(&job, answers, records),
                 Outcome::Delayed(reason) | Outcome::Unreachable(reason) => {
                     warn!("{}: {reason}", job.vm.name);
                     steps::unanswered(&job, &reason)
@@ -238,32 +233,27 @@ impl Lead {
         changes
     }
 
-    fn complete(&mut self, job: &Job, answers: Answers, cache: &Cache) -> Changes {
+    fn complete(&mut self, job: &Job, answers: Answers, records: &Snapshot) -> Transaction {
         let open = match (job.task, answers) {
             (Task::Count, Ok(answers)) => steps::sum(&answers),
             (Task::Count, Err(reason)) => {
                 warn!("{}: {reason}", job.vm.name);
                 None
             }
-            (_, Ok(answers)) => return steps::completed(job, &answers, cache),
+            (_, Ok(answers)) => return steps::completed(job, &answers, records),
             (_, Err(reason)) => return steps::failed(job, &reason, now()),
         };
         self.open.extend(open.map(|open| (job.vm.id.clone(), open)));
         if open != Some(0) {
             self.held.insert(job.vm.id.clone(), Instant::now() + PERIOD);
         }
-        Vec::new()
+        Transaction::default()
     }
 }
 
 /// Whether another node has taken the lock from this one. An older release does so although it is unfit.
 fn is_taken(holder: Option<&Versioned<NodeId>>, me: NodeId, replaced: Option<i64>) -> bool {
     holder.is_some_and(|it| it.value != me && Some(it.created) != replaced)
-}
-
-/// The path of the lock.
-fn lock() -> String {
-    format!("{TREE}/lock")
 }
 
 /// The time in seconds since 1970-01-01 UTC.

@@ -9,20 +9,19 @@ use serde::Deserialize;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, split};
 use tokio::sync::watch::{self, Receiver, Sender};
 use tokio::time::sleep;
-use trilith_core::cluster::fencing::HANDOVER;
 use trilith_core::cluster::keeper::promise::Promise;
 use trilith_core::cluster::keeper::{Orders, SOCKET, STORED_FENCES, Status, guard};
-use trilith_core::cluster::vms::{Vm, targets};
+use trilith_core::cluster::records::Snapshot;
+use trilith_core::cluster::vms::{NodeVms, Vm, targets};
 use trilith_core::config::cluster_file::availability::Policy;
 use trilith_core::node::render::rollout::settings::Settings;
 use trilith_core::node::vms::definition::macs;
 use trilith_core::types::names::{NodeId, VmId};
 use trilith_host::{fs, net, task};
-use trilith_zookeeper::Cache;
 
 use super::agent::State;
 use super::stored::StoredFences;
-use super::{failures, fences, health, tree};
+use super::{failures, health};
 
 /// The pause before the next connection.
 const AGAIN: Duration = Duration::from_millis(250);
@@ -74,31 +73,31 @@ impl Leases {
     /// Sends the orders, if they have changed, and returns the last status.
     pub(super) fn update(
         &mut self,
-        cache: &Cache,
+        records: &Snapshot,
         vms: &BTreeMap<VmId, Vm>,
         seen: Option<&State>,
     ) -> Status {
         let cards = |vm: &Vm| macs(&vm.id, &vm.spec).into_iter().collect();
         let protected =
             vms.values().filter(|vm| vm.is_protected()).map(|vm| (vm.id.clone(), cards(vm)));
-        let (fences, own) = (fences::all(cache), report(cache, self.me).and_then(|it| it.keeper));
+        let (fences, own) = (&records.fences, report(records, self.me).and_then(|it| it.keeper));
         let promise = Promise {
             policy: self.policy,
-            is_held: failures::is_held(cache, trilith_clock::time().confirmed),
+            is_held: failures::is_held(records, trilith_clock::time().confirmed),
             is_fenced: fences.contains_key(&self.me),
             recorded: own.as_ref(),
         };
-        let reports = self.nodes.iter().filter_map(|id| report(cache, *id));
+        let reports = self.nodes.iter().filter_map(|id| report(records, *id));
         let confirmed = reports.map(|it| it.keeper.is_some_and(|keeper| keeper.fencing_off));
-        let can_fence = self.can_fence(cache) && promise.needs_lease(confirmed);
+        let can_fence = self.can_fence(records) && promise.needs_lease(confirmed);
         let guarded = vms.values().filter(|vm| can_fence && vm.spec.ha && !vm.is_protected());
         let orders = Orders {
             guarded: guarded.map(|vm| vm.id.clone()).collect(),
             guard: promise.guard(),
-            fenced: fences.into_iter().map(|(id, it)| (id, it.value.boot)).collect(),
+            fenced: fences.iter().map(|(id, it)| (*id, it.value.boot.clone())).collect(),
             protected: can_fence.then(|| protected.collect()),
             confirmed: Some(targets::confirmed(vms, self.me, seen.map(|it| &it.vms))),
-            handover: cache.get(HANDOVER).ok().flatten().map(|it| it.value),
+            handover: records.handover.as_ref().map(|it| it.value),
             ill: None,
         };
         self.session.send_replace(true);
@@ -111,8 +110,8 @@ impl Leases {
     }
 
     /// Whether leases are of use: there are several coordinators, and none runs a release without a keeper.
-    fn can_fence(&self, cache: &Cache) -> bool {
-        let has_keeper = |id: &NodeId| report(cache, *id).is_some_and(|it| it.keeper.is_some());
+    fn can_fence(&self, records: &Snapshot) -> bool {
+        let has_keeper = |id: &NodeId| report(records, *id).is_some_and(|it| it.keeper.is_some());
         self.coordinators.len() > 1 && self.coordinators.iter().all(has_keeper)
     }
 
@@ -133,8 +132,9 @@ struct Report {
 }
 
 /// The report of a node, if it has ever written one.
-fn report(cache: &Cache, id: NodeId) -> Option<Report> {
-    Some(cache.get::<Report>(&tree::report(id)).ok()??.value).filter(|it| !it.boot.is_empty())
+fn report(records: &Snapshot, id: NodeId) -> Option<Report> {
+    let part = |it: &NodeVms| Report { boot: it.boot.clone(), keeper: it.keeper.clone() };
+    records.part_of_report(id, part).filter(|it| !it.boot.is_empty())
 }
 
 async fn follow(mut orders: Receiver<Option<Orders>>, mut ill: Illness, status: Sender<Status>) {

@@ -4,29 +4,29 @@
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 use serde_json::Value;
 use tracing::info;
 use trilith_core::cluster::access::operators;
 use trilith_core::cluster::fencing::bmc::Server;
 use trilith_core::cluster::keeper::Status;
+use trilith_core::cluster::records::{Key, Kind, Snapshot, Transaction};
 use trilith_core::cluster::upstream::Upstream;
 use trilith_core::cluster::vms::moves::{self, Requests};
 use trilith_core::cluster::vms::targets::{self, Permits};
-use trilith_core::cluster::vms::{NodeVms, TREE, decision, format};
+use trilith_core::cluster::vms::{NodeVms, Vm, decision, format};
 use trilith_core::node::render::records::Accounts;
 use trilith_core::node::render::rollout::settings::Settings;
 use trilith_core::node::vms::arrival;
-use trilith_core::types::names::{NodeId, NodeName};
+use trilith_core::types::names::{NodeId, NodeName, VmId};
 use trilith_core::types::networks::catalog;
 use trilith_core::types::vms::features::Features;
 use trilith_core::types::vms::{ORDERS, Orders};
-use trilith_zookeeper::{Access, Cache, Change, Store, StoreError, data};
+use trilith_zookeeper::{Access, Cache, Store, StoreError};
 
 use super::agent::State;
 use super::networks::Networks;
 use super::ports::Ports;
-use super::{Records, stopping, tree};
+use super::{stopping, tree};
 use crate::departures::Departures;
 use crate::host::{self, HostError};
 
@@ -87,30 +87,29 @@ impl Node {
         &mut self,
         store: &Store,
         cache: &Cache,
-        records: &Records,
+        vms: &BTreeMap<VmId, Vm>,
         (mut seen, keeper): (Option<State>, Status),
     ) -> Result<(), NodeError> {
-        let boot = host::boot()?;
-        let moves = moves::of_node(&records.vms, (self.id, &boot), &self.names);
-        (self.requests.drained, self.requests.moves) = (records.drained.contains(&self.id), moves);
-        let all = self.features(cache);
+        let (records, boot) = (cache.snapshot(), host::boot()?);
+        let moves = moves::of_node(vms, (self.id, &boot), &self.names);
+        (self.requests.drained, self.requests.moves) = (records.is_drained(self.id), moves);
+        let all = self.features(records);
         let present = seen.as_ref().and_then(|seen| Some(&seen.hosting.as_ref()?.features));
         let features = present.or(all.get(&self.id)).cloned().unwrap_or_default();
-        let orders =
-            decision::orders(&records.vms, self.id, &boot, features.uncommon(all.values()));
-        let mut orders = self.secure(orders, cache, records, seen.as_ref())?;
+        let orders = decision::orders(vms, self.id, &boot, features.uncommon(all.values()));
+        let mut orders = self.secure(orders, records, vms, seen.as_ref())?;
         let stopping =
-            stopping::apply(self.id, cache, &mut self.requests, &mut orders, seen.as_mut());
+            stopping::apply(self.id, records, &mut self.requests, &mut orders, seen.as_mut());
         host::steer(self.bandwidth, self.requests.moves.clone())?;
-        let (catalog, networks) = self.networks.update(cache, &records.vms);
+        let (catalog, networks) = self.networks.update(records, vms);
         host::write(catalog::FILE, &serde_json::to_string(&catalog)?)?;
         host::write(ORDERS, &serde_json::to_string(&orders)?)?;
-        host::write(operators::FILE, &serde_json::to_string(&revoked(cache))?)?;
-        let ready =
-            if self.is_coordinator { self.ports.update(&records.vms) } else { BTreeMap::new() };
+        // A name counts also if a newer release has written its record.
+        host::write(operators::FILE, &serde_json::to_string(&records.names_of(Kind::Revoked))?)?;
+        let ready = if self.is_coordinator { self.ports.update(vms) } else { BTreeMap::new() };
         let reported = match (seen, self.names.get(&self.id).cloned()) {
-            (Some(State { hosting, vms, load }), Some(name)) => {
-                let moving = moves::progress(&records.vms, &host::moves()?);
+            (Some(State { hosting, vms: own, load }), Some(name)) => {
+                let moving = moves::progress(vms, &host::moves()?);
                 let report = NodeVms {
                     format: format::NEWEST,
                     name,
@@ -118,7 +117,7 @@ impl Node {
                     hosting,
                     features,
                     load,
-                    vms,
+                    vms: own,
                     moving,
                     leaving: self.departures.leaving(&self.names),
                     ready,
@@ -128,32 +127,37 @@ impl Node {
                     server: self.server.clone(),
                     networks,
                 };
-                self.report(store, cache, &report).await?
+                self.report(store, records, &report).await?
             }
             _ => false,
         };
-        reported.then(|| admit(records)).transpose()?;
+        reported.then(|| admit(vms)).transpose()?;
         // The node is marked as online only after its report, so that the report is never older than the mark.
         // Only the records tell whether the mark exists: the result of a change is unknown if the connection ends during it.
-        if reported != cache.is_own(&tree::alive(self.id)) {
-            self.mark(store, cache, reported).await?;
+        if reported != cache.is_own(&Key::alive(self.id).path()) {
+            self.mark(store, records, reported).await?;
         }
         Ok(())
     }
 
     /// Reports the boot of a node whose agent or libvirt has never answered, so that its VMs start elsewhere. The node stays
     /// offline.
-    pub(super) async fn report_boot(&self, store: &Store, cache: &Cache) -> Result<(), NodeError> {
-        let (last, boot) = (cache.get::<NodeVms>(&tree::report(self.id))?, host::boot()?);
-        if let Some(report) = last.and_then(|last| last.value.without_libvirt(boot)) {
-            self.report(store, cache, &report).await?;
+    pub(super) async fn report_boot(
+        &self,
+        store: &Store,
+        records: &Snapshot,
+    ) -> Result<(), NodeError> {
+        records.readable(&Key::report(self.id)).map_err(StoreError::from)?;
+        let (last, boot) = (records.nodes.get(&self.id), host::boot()?);
+        if let Some(report) = last.and_then(|last| last.clone().without_libvirt(boot)) {
+            self.report(store, records, &report).await?;
         }
         Ok(())
     }
 
     /// Whether a VM should leave this node, or the end of its migration has yet to be confirmed.
-    pub(super) fn is_moving(&self, records: &Records) -> bool {
-        let mut own = records.vms.values().filter(|vm| vm.place.node == self.id);
+    pub(super) fn is_moving(&self, vms: &BTreeMap<VmId, Vm>) -> bool {
+        let mut own = vms.values().filter(|vm| vm.place.node == self.id);
         !self.requests.moves.is_empty() || own.any(|vm| vm.targets.question.is_some())
     }
 
@@ -161,11 +165,12 @@ impl Node {
     fn secure(
         &self,
         orders: Orders,
-        cache: &Cache,
-        Records { vms, .. }: &Records,
+        records: &Snapshot,
+        vms: &BTreeMap<VmId, Vm>,
         seen: Option<&State>,
     ) -> Result<Orders, HostError> {
-        let permits = (!self.has_old_nodes(cache)).then(|| Permits::of(vms, self.id, &self.names));
+        let permits =
+            (!self.has_old_nodes(records)).then(|| Permits::of(vms, self.id, &self.names));
         let steady = vms.values().filter(|vm| !vm.spec.throttle).map(|vm| vm.id.to_string());
         self.departures.permit(permits.unwrap_or_default(), steady.collect())?;
         // The drain program first shows a move in its state, and then begins it only if the request still has it.
@@ -175,7 +180,7 @@ impl Node {
     }
 
     /// Whether any node runs a release that cannot handle records with targets.
-    fn has_old_nodes(&self, cache: &Cache) -> bool {
+    fn has_old_nodes(&self, records: &Snapshot) -> bool {
         /// The part of [`NodeVms`] that is needed.
         #[derive(Deserialize)]
         struct Report {
@@ -183,23 +188,20 @@ impl Node {
             format: u16,
             boot: String,
         }
-        let report = |id: &NodeId| Some(cache.get::<Report>(&tree::report(*id)).ok()??.value);
-        self.names
-            .keys()
-            .filter_map(report)
-            .any(|it| !it.boot.is_empty() && it.format < format::NINTH)
+        let part = |it: &NodeVms| Report { format: it.format, boot: it.boot.clone() };
+        let mut reports = self.names.keys().filter_map(|id| records.part_of_report(*id, part));
+        reports.any(|it| !it.boot.is_empty() && it.format < format::NINTH)
     }
 
     /// The last known CPU features of all nodes in the cluster file, also of those that are off.
-    fn features(&self, cache: &Cache) -> BTreeMap<NodeId, Features> {
+    fn features(&self, records: &Snapshot) -> BTreeMap<NodeId, Features> {
         /// The part of [`NodeVms`] that is needed.
         #[derive(Deserialize)]
         struct Report {
             features: Features,
         }
-        let of = |id: &NodeId| {
-            Some((*id, cache.get::<Report>(&tree::report(*id)).ok()??.value.features))
-        };
+        let part = |it: &NodeVms| Report { features: it.features.clone() };
+        let of = |id: &NodeId| Some((*id, records.part_of_report(*id, part)?.features));
         self.names.keys().filter_map(of).collect()
     }
 
@@ -207,45 +209,38 @@ impl Node {
     async fn report(
         &self,
         store: &Store,
-        cache: &Cache,
+        records: &Snapshot,
         report: &NodeVms,
     ) -> Result<bool, StoreError> {
-        let path = tree::report(self.id);
+        let key = Key::report(self.id);
         // A coordinator creates the entry.
-        let Some(last) = cache.get::<Value>(&path)? else { return Ok(false) };
-        if serde_json::to_value(report).is_ok_and(|report| report == last.value) {
+        let Some(last) = records.entry(&key) else { return Ok(false) };
+        let stored: Value = serde_json::from_slice(&last.data)
+            .map_err(|source| StoreError::Form { path: key.path(), source })?;
+        if serde_json::to_value(report).is_ok_and(|report| report == stored) {
             return Ok(true);
         }
-        let change = Change::Replace { path, data: data(report), version: last.version };
-        store.change(vec![change]).await.map(|()| true)
+        store.commit(&key.put(report, Some(last.version)), &[]).await.map(|()| true)
     }
 
     /// Marks this node as online for as long as the session lasts, or removes the mark.
-    async fn mark(&self, store: &Store, cache: &Cache, online: bool) -> Result<(), StoreError> {
-        let path = tree::alive(self.id);
-        let mut changes = Vec::new();
-        // The mark of an earlier session would disappear with that session. Marks are never replaced, so their version
-        // is 0.
-        if cache.contains(&path) {
-            changes.push(Change::Delete { path: path.clone(), version: 0 });
-        }
-        if online {
-            let access = self.access.clone();
-            changes.push(Change::Create { path, data: Vec::new(), access, ephemeral: true });
-        }
-        store.change(changes).await?;
+    async fn mark(
+        &self,
+        store: &Store,
+        records: &Snapshot,
+        online: bool,
+    ) -> Result<(), StoreError> {
+        // The mark of an earlier session would disappear with that session.
+        let mut changes = records.delete(&Key::alive(self.id));
+        changes.extend(online.then(|| Transaction::mark_alive(self.id)));
+        store.commit(&changes, &self.access).await?;
         info!("this node is {} for VMs", if online { "online" } else { "offline" });
         Ok(())
     }
 }
 
 /// Lets the VMs in the records arrive on this node.
-fn admit(records: &Records) -> Result<(), NodeError> {
-    let known: Vec<_> = records.vms.keys().collect();
+fn admit(vms: &BTreeMap<VmId, Vm>) -> Result<(), NodeError> {
+    let known: Vec<_> = vms.keys().collect();
     Ok(host::write(arrival::KNOWN, &serde_json::to_string(&known)?)?)
-}
-
-/// The names of all people whose certificates are revoked, also if a newer release has written their records.
-fn revoked(cache: &Cache) -> Vec<String> {
-    cache.all::<IgnoredAny>(&format!("{TREE}/revoked")).into_keys().collect()
 }

@@ -2,28 +2,22 @@
 
 use std::collections::BTreeMap;
 
+use trilith_core::cluster::records::Snapshot;
 use trilith_core::cluster::vms::decision::NodeView;
-use trilith_core::cluster::vms::{NodeVms, TREE};
 use trilith_core::node::render::rollout::settings::NodeEntry;
 use trilith_core::types::names::NodeId;
-use trilith_zookeeper::Cache;
-
-use super::{fences, tree};
 
 /// The removed nodes, for the decisions about VMs. Their addresses are unknown, so only a person can fence them now.
 pub(super) fn views(
-    cache: &Cache,
+    records: &Snapshot,
     members: &BTreeMap<NodeId, NodeEntry>,
 ) -> Vec<(NodeId, NodeView)> {
-    let (folder, fences) = (format!("{TREE}/nodes"), fences::all(cache));
-    let view = |name: &str| {
-        let id = NodeId::try_from(name.parse::<u16>().ok()?)
-            .ok()
-            .filter(|id| !members.contains_key(id))?;
-        let report = Some(cache.get::<NodeVms>(&tree::report(id)).ok()??.value);
-        let fence = fences.get(&id).map(|it| &it.value);
+    let removed = records.nodes.iter().filter(|(id, _)| !members.contains_key(*id));
+    let views = removed.map(|(id, report)| {
+        let fence = records.fences.get(id).map(|it| &it.value);
         let fence = fence.filter(|it| it.storage.is_some() || it.power.is_some());
-        Some((id, NodeView { report, is_removed: true, ..NodeView::with_fence(fence) }))
-    };
-    cache.names(&folder).filter_map(view).collect()
+        let report = Some(report.clone());
+        (*id, NodeView { report, is_removed: true, ..NodeView::with_fence(fence) })
+    });
+    views.collect()
 }

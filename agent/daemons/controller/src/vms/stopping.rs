@@ -1,30 +1,32 @@
 //! Nodes that shut down ([`trilith_core::cluster::shutdown`]): the state of this one, and new nodes for the VMs of all.
 
+use std::collections::BTreeMap;
+
+use trilith_core::cluster::records::Snapshot;
 use trilith_core::cluster::shutdown::{self, Cluster, ENDING, MOVING, Stopping};
 use trilith_core::cluster::upstream;
+use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::decision::{NodeView, View};
 use trilith_core::cluster::vms::moves::Requests;
-use trilith_core::cluster::vms::{NodeVms, TREE, Vm};
 use trilith_core::node::render::rollout::settings::Settings;
-use trilith_core::types::names::NodeId;
+use trilith_core::types::names::{NodeId, VmId};
 use trilith_core::types::vms::Orders;
 use trilith_host::fs;
-use trilith_zookeeper::Cache;
 
 use super::agent::State;
 use super::failures::Failures;
-use super::{Records, lead, tree};
+use super::lead;
 use crate::host;
 
 /// Returns the shutdown of this node if it has begun, and adapts to it what the node does and reports.
 pub(super) fn apply(
     me: NodeId,
-    cache: &Cache,
+    records: &Snapshot,
     requests: &mut Requests,
     orders: &mut Orders,
     seen: Option<&mut State>,
 ) -> Option<Stopping> {
-    let stopping = own(me, cache)?;
+    let stopping = own(me, records)?;
     requests.drained = true;
     if stopping.moves_after.is_none() {
         requests.moves.clear();
@@ -36,38 +38,38 @@ pub(super) fn apply(
     Some(stopping)
 }
 
-fn own(me: NodeId, cache: &Cache) -> Option<Stopping> {
+fn own(me: NodeId, records: &Snapshot) -> Option<Stopping> {
     if fs::exists(ENDING) {
         return Some(Stopping { moves_after: None });
     }
     fs::exists(MOVING).then(|| {
-        let report = cache.get::<NodeVms>(&tree::report(me)).ok().flatten();
-        let reported = report.and_then(|report| report.value.stopping?.moves_after);
-        Stopping { moves_after: reported.or_else(|| Some(last_number(cache))) }
+        let reported = records.nodes.get(&me).and_then(|report| report.stopping?.moves_after);
+        Stopping { moves_after: reported.or_else(|| Some(last_number(records))) }
     })
 }
 
 /// Answers questions about the shutdown of this node. There is advice only once the cache has its report: then of two nodes
 /// that shut down at the same time, at least one knows of the other.
-pub(super) fn advise(settings: &Settings, cache: &Cache, Records { vms, drained, .. }: &Records) {
+pub(super) fn advise(settings: &Settings, records: &Snapshot, vms: &BTreeMap<VmId, Vm>) {
     crate::shutdown::answer(vms.values().any(|vm| vm.place.start.is_some()), || {
-        let failures = Failures::read(&settings.nodes, cache, lead::now());
-        let (me, nodes, places) = (settings.node, &failures.views(), &failures.places(drained));
-        let is_reported = nodes.get(&me).and_then(NodeView::stopping) == own(me, cache);
+        let failures = Failures::read(&settings.nodes, records, lead::now());
+        let (me, nodes) = (settings.node, &failures.views());
+        let places = &failures.places(&failures.drained);
+        let is_reported = nodes.get(&me).and_then(NodeView::stopping) == own(me, records);
         is_reported.then(|| shutdown::advise(me, host::activates(), Cluster { vms, nodes, places }))
     });
 }
 
 /// The records with the requests to move VMs off the nodes that shut down, or else off those without upstream.
-pub(super) fn moves(failures: &Failures<'_>, view: &View, cache: &Cache) -> Vec<Vm> {
+pub(super) fn moves(failures: &Failures<'_>, view: &View, records: &Snapshot) -> Vec<Vm> {
     let places = &failures.places(&view.drained);
     let cluster = Cluster { vms: &view.vms, nodes: &view.nodes, places };
-    let number = last_number(cache).wrapping_add(1);
+    let number = last_number(records).wrapping_add(1);
     let urgent = shutdown::moves(cluster, number);
     if urgent.is_empty() { upstream::moves(cluster, failures.is_held, number) } else { urgent }
 }
 
 /// The highest number of a request to move a VM.
-pub(super) fn last_number(cache: &Cache) -> u64 {
-    cache.get(&format!("{TREE}/places")).ok().flatten().map_or(0, |places| places.value)
+pub(super) fn last_number(records: &Snapshot) -> u64 {
+    records.places.as_ref().map_or(0, |places| places.value)
 }

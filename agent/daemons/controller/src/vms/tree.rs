@@ -4,54 +4,16 @@
 use std::collections::BTreeMap;
 
 use trilith_core::cluster::fencing::bmc::Server;
-use trilith_core::cluster::networks;
+use trilith_core::cluster::records::{Key, TREE, folders};
 use trilith_core::cluster::upstream::Upstream;
-use trilith_core::cluster::vms::{NodeVms, TREE};
-use trilith_core::node::render::records::{Accounts, READER, WRITER};
+use trilith_core::cluster::vms::NodeVms;
+use trilith_core::node::render::records::{Accounts, READER};
 use trilith_core::node::render::rollout::settings::{ACCOUNT, NodeEntry, Settings};
-use trilith_core::types::names::NodeId;
 use trilith_core::types::networks::catalog::Report;
 use trilith_core::types::vms::features::Features;
-use trilith_zookeeper::{Access, Change, Store, StoreError, data};
+use trilith_zookeeper::{Access, Change, Store, StoreError};
 
-/// The folders below [`TREE`].
-const FOLDERS: [&str; 16] = [
-    "peers",
-    "replicas",
-    "jobs",
-    "fences",
-    "freezes",
-    "records",
-    "names",
-    "images",
-    "imports",
-    "pvc",
-    "volumes",
-    "nodes",
-    "tokens",
-    "revoked",
-    "tasks",
-    "templates",
-];
-
-/// The path of a node's report.
-pub(super) fn report(node: NodeId) -> String {
-    format!("{TREE}/nodes/{node}")
-}
-
-/// The path of the entry that exists as long as a node has a session.
-pub(super) fn alive(node: NodeId) -> String {
-    format!("{TREE}/nodes/{node}/alive")
-}
-
-/// The access list of records and folders.
-pub(super) fn access(accounts: &Accounts) -> Vec<Access> {
-    let account = |(name, password): (String, String)| {
-        let write = name == WRITER;
-        Access::Account { name, password, write }
-    };
-    accounts.all().into_iter().map(account).collect()
-}
+use super::steps::unless_changed;
 
 /// The access list of entries that every node may read.
 pub(super) fn readable(accounts: &Accounts) -> Vec<Access> {
@@ -69,40 +31,28 @@ pub(super) async fn create(
     let password = settings.password.clone();
     let agents = Access::Account { name: ACCOUNT.into(), password, write: true };
     if let Some((above, _)) = TREE.rsplit_once('/') {
-        entry(store, above, Vec::new(), vec![agents]).await?;
+        let (path, data, access) = (above.to_owned(), Vec::new(), vec![agents]);
+        let create = Change::Create { path, data, access, ephemeral: false };
+        unless_changed(store.change(vec![create]).await)?;
     }
+    let access = Access::for_records(accounts);
     if let Some(other) = &accounts.other {
-        store.replace_access(TREE, &access(other), &access(accounts)).await?;
+        store.replace_access(TREE, &Access::for_records(other), &access).await?;
     }
-    let access = access(accounts);
     store.folder(TREE, &access).await?;
-    for folder in FOLDERS.into_iter().chain(networks::FOLDERS) {
-        store.folder(&format!("{TREE}/{folder}"), &access).await?;
+    for folder in folders() {
+        store.folder(&folder, &access).await?;
     }
-    entry(store, &format!("{TREE}/places"), data(&0), access.clone()).await?;
+    unless_changed(store.commit(&Key::places().put(&0, None), &access).await)?;
     for (id, node) in &settings.nodes {
-        let subject = settings.certificate_subject(node);
+        let (key, subject) = (Key::report(*id), settings.certificate_subject(node));
         let mut access = access.clone();
         access.push(Access::Certificate { subject, write: true });
-        entry(store, &report(*id), data(&unseen(node)), access.clone()).await?;
+        unless_changed(store.commit(&key.put(&unseen(node), None), &access).await)?;
         // The subject changes with the node's name.
-        store.folder(&report(*id), &access).await?;
+        store.folder(&key.path(), &access).await?;
     }
     Ok(())
-}
-
-/// Creates an entry, if it does not exist.
-async fn entry(
-    store: &Store,
-    path: &str,
-    data: Vec<u8>,
-    access: Vec<Access>,
-) -> Result<(), StoreError> {
-    let create = Change::Create { path: path.to_owned(), data, access, ephemeral: false };
-    match store.change(vec![create]).await {
-        Err(StoreError::Changed) => Ok(()),
-        done => done,
-    }
 }
 
 /// The report of a node that has not reported yet.

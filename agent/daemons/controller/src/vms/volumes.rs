@@ -4,12 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use trilith_core::cluster::vms::TREE;
+use trilith_core::cluster::records::{Key, Snapshot, Transaction, Versioned};
 use trilith_core::cluster::vms::storage::jobs::Request;
 use trilith_core::cluster::vms::volume::{Step, Volume};
-use trilith_zookeeper::{Cache, Change, Versioned, data};
 
-use super::steps::Changes;
 use super::worker::{Outcome, Worker};
 
 /// The number of removals at the same time.
@@ -34,7 +32,7 @@ impl Default for Removals {
 
 impl Removals {
     /// Returns the changes of records that are due, and starts removals. `now`: seconds since 1970-01-01 UTC.
-    pub(super) fn round(&mut self, cache: &Cache, now: u64) -> Vec<Changes> {
+    pub(super) fn round(&mut self, records: &Snapshot, now: u64) -> Vec<Transaction> {
         let (mut changes, mut due) = (Vec::new(), Vec::new());
         self.failed.retain(|_, since| since.elapsed() < PAUSE);
         for (volume, outcome) in self.worker.news() {
@@ -43,18 +41,20 @@ impl Removals {
                 Outcome::Delayed(reason) | Outcome::Unreachable(reason) => Some(reason),
             };
             self.failed.extend(problem.is_some().then(|| (volume.id.to_string(), Instant::now())));
-            changes.extend(result(&volume, problem, cache));
+            changes.extend(result(&volume, problem, records));
         }
         if !changes.is_empty() {
             return changes;
         }
-        for volume in cache.all::<Volume>(&format!("{TREE}/volumes")).into_values() {
+        for volume in records.volumes.values() {
             match volume.value.next(now) {
-                Some(Step::Write(next)) => changes.push(replace(&next, volume.version)),
+                Some(Step::Write(next)) => {
+                    changes.push(Transaction::replace(&*next, volume.version));
+                }
                 Some(Step::Remove(commands)) => {
                     due.push((
                         Request { key: volume.value.id.to_string(), commands },
-                        volume.value,
+                        &volume.value,
                     ));
                 }
                 None => {}
@@ -64,7 +64,7 @@ impl Removals {
         due.sort_by_key(|(it, volume)| (volume.problem.is_some(), self.worker.jobs.turn(&it.key)));
         for (request, volume) in due {
             if self.worker.admits(&request.key) && !self.failed.contains_key(&request.key) {
-                self.worker.start(volume, request, PATIENCE);
+                self.worker.start(volume.clone(), request, PATIENCE);
             }
         }
         changes
@@ -72,22 +72,12 @@ impl Removals {
 }
 
 /// The change of a record after the attempt to remove its volume. Another volume may have the name by now.
-fn result(volume: &Volume, problem: Option<String>, cache: &Cache) -> Option<Changes> {
-    let path = path(volume);
-    let now = cache.get::<Volume>(&path).ok()??;
-    let Versioned { value, version, .. } = Some(now).filter(|now| now.value.id == volume.id)?;
+fn result(volume: &Volume, problem: Option<String>, records: &Snapshot) -> Option<Transaction> {
+    let now = records.volumes.get(volume.name.as_str());
+    let Versioned { value, version, .. } = now.filter(|now| now.value.id == volume.id)?;
     match problem {
-        None => Some(vec![Change::Delete { path, version }]),
-        problem => {
-            (problem != value.problem).then(|| replace(&Volume { problem, ..value }, version))
-        }
+        None => Some(Key::of(volume).delete(*version)),
+        problem => (problem != value.problem)
+            .then(|| Transaction::replace(&Volume { problem, ..value.clone() }, *version)),
     }
-}
-
-fn replace(volume: &Volume, version: i32) -> Changes {
-    vec![Change::Replace { path: path(volume), data: data(volume), version }]
-}
-
-fn path(volume: &Volume) -> String {
-    format!("{TREE}/volumes/{}", volume.name)
 }
