@@ -5,14 +5,12 @@ use std::future::pending;
 use std::time::Duration;
 
 use serde::Deserialize;
-use serde_json::Value;
 use tokio::time::{Interval, MissedTickBehavior, interval};
-use trilith_core::cluster::vms::{TREE, Vm};
-use trilith_core::types::names::VmId;
-use trilith_core::types::networks::Records;
+use trilith_core::cluster::records::{Key, Kind, Snapshot};
+use trilith_core::cluster::vms::{NodeVms, Vm};
+use trilith_core::types::names::{NodeId, VmId};
 use trilith_core::types::networks::catalog::{Catalog, REPORT, Report};
 use trilith_host::fs;
-use trilith_zookeeper::{Cache, Change};
 
 /// The time between two looks at the report.
 const PERIOD: Duration = Duration::from_millis(500);
@@ -24,18 +22,20 @@ pub(super) struct Networks {
     ticks: Option<Interval>,
 }
 
-/// The records of all networks.
-pub(super) fn records(cache: &Cache) -> Records {
-    Records::read(|folder| cache.all::<Value>(folder).into_values().map(|it| it.value).collect())
-}
-
-/// The changes that remove the ports of a VM.
-pub(super) fn disconnect(vm: &Vm, cache: &Cache) -> Vec<Change> {
-    let paths = if vm.spec.has_ports() { records(cache).paths_of(&vm.id) } else { Vec::new() };
-    let delete = |path: String| {
-        Some(Change::Delete { version: cache.get::<Value>(&path).ok()??.version, path })
+/// The reports of the nodes that have a session and no fence.
+fn reports(records: &Snapshot) -> Vec<Report> {
+    /// The part of a node's report that is needed.
+    #[derive(Deserialize)]
+    struct Node {
+        networks: Report,
+    }
+    let part = |it: &NodeVms| Node { networks: it.networks.clone() };
+    let report = |name: &str| {
+        let id = NodeId::try_from(name.parse::<u16>().ok()?).ok()?;
+        let lives = records.contains(&Key::alive(id)) && !records.contains(&Key::fence(id));
+        lives.then_some(records.part_of_report(id, part)?.networks)
     };
-    paths.into_iter().filter_map(delete).collect()
+    records.names_of(Kind::Report).into_iter().filter_map(report).collect()
 }
 
 /// A missing report is an empty one.
@@ -49,28 +49,18 @@ impl Networks {
     }
 
     /// Returns the catalog for this node, and its present report.
-    pub(super) fn update(&mut self, cache: &Cache, vms: &BTreeMap<VmId, Vm>) -> (Catalog, Report) {
-        /// The part of a node's report that is needed.
-        #[derive(Deserialize)]
-        struct Node {
-            networks: Report,
-        }
-        let records = records(cache);
-        let nodes = if records.publics.is_empty() {
-            BTreeMap::new()
-        } else {
-            cache.all::<Node>(&format!("{TREE}/nodes"))
-        };
-        let lives = |id: &str| {
-            cache.contains(&format!("{TREE}/nodes/{id}/alive"))
-                && !cache.contains(&format!("{TREE}/fences/{id}"))
-        };
-        let reports: Vec<&Report> =
-            nodes.iter().filter(|(id, _)| lives(id)).map(|(_, it)| &it.value.networks).collect();
+    pub(super) fn update(
+        &mut self,
+        records: &Snapshot,
+        vms: &BTreeMap<VmId, Vm>,
+    ) -> (Catalog, Report) {
+        let networks = (*records.networks).clone();
+        let reports = if networks.publics.is_empty() { Vec::new() } else { reports(records) };
+        let reports: Vec<&Report> = reports.iter().collect();
         self.report = read();
-        let is_needed = !records.networks.is_empty() || self.report != Report::default();
+        let is_needed = !networks.networks.is_empty() || self.report != Report::default();
         self.ticks = is_needed.then(|| self.ticks.take().unwrap_or_else(ticks));
-        (Catalog::new(records, vms.values(), &reports), self.report.clone())
+        (Catalog::new(networks, vms.values(), &reports), self.report.clone())
     }
 
     /// Waits until the report differs from the last one. Cancel-safe.
