@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use trilith_host::task::JoinSet;
 use zookeeper_client::Error;
 
+use crate::is_connection_lost;
 use crate::watch::Changed;
 
 #[cfg(test)]
@@ -83,7 +84,7 @@ impl<S: Source<E>, E: Send + 'static> Follower<S, E> {
             match read {
                 Some(Ok(Ok(found))) => self.stage(found),
                 // The session lasts longer than one connection. The next event shows whether it continues.
-                Some(Ok(Err(Error::ConnectionLoss))) => self.note_next().await?,
+                Some(Ok(Err(error))) if is_connection_lost(&error) => self.note_next().await?,
                 Some(Ok(Err(error))) => return Err(error),
                 Some(Err(error)) => return Err(Error::UnexpectedError(error.to_string())),
                 None => {}

@@ -24,7 +24,7 @@ mod watch; // events and reads of a tree
 
 pub use access::{Access, acl};
 pub use cache::Cache;
-pub use requests::{ANY, Ensemble, Event, Events, Part, Reply, Session};
+pub use requests::{ANY, Ensemble, Event, Events, Part, Reply, Session, is_connection_lost};
 pub use trilith_core::cluster::records::Versioned;
 
 /// The time limit for opening a session.

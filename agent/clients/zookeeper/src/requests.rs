@@ -18,6 +18,12 @@ pub const ANY: i32 = -1;
 /// The answer to a request.
 pub type Reply<'a, T, E = Error> = BoxFuture<'a, Result<T, E>>;
 
+/// Whether a request has failed with its connection, while its session may continue. The client library (0.11.2) returns
+/// [`Error::ConnectionLoss`] only after a clean close, and [`Error::Custom`] after a reset or a server's silence.
+pub fn is_connection_lost(error: &Error) -> bool {
+    matches!(error, Error::ConnectionLoss | Error::Custom(_))
+}
+
 /// The servers of the simulator.
 pub trait Ensemble: Send + Sync {
     /// Opens a session, with the certificate in the files of this name.
@@ -25,8 +31,7 @@ pub trait Ensemble: Send + Sync {
 }
 
 /// One session, which ends when it is dropped. Requests are answered in their order. They wait while there is no
-/// connection, and fail if theirs ends: a change may then still have been made. The error is [`Error::ConnectionLoss`]
-/// only if the server has closed the connection.
+/// connection, and fail if theirs ends ([`is_connection_lost`]): a change may then still have been made.
 pub trait Session: Debug + Send + Sync {
     /// Its ID, which ephemeral entries have as their owner.
     fn id(&self) -> i64;

@@ -6,7 +6,7 @@ use zookeeper_client::{Error, SessionState};
 
 use crate::entry::{self, Entry};
 use crate::follower::{Found, Source};
-use crate::{Event, Events, Session, Store};
+use crate::{Event, Events, Session, Store, is_connection_lost};
 
 /// A watch of an entry and all entries below it.
 #[derive(Debug)]
@@ -47,7 +47,7 @@ impl Watch {
     async fn renew(&mut self) -> Result<bool, Error> {
         match Self::new(&self.store, &self.path).await {
             Ok(new) => *self = new,
-            Err(Error::ConnectionLoss) => {}
+            Err(error) if is_connection_lost(&error) => {}
             Err(error) => return Err(error),
         }
         Ok(!self.lost)

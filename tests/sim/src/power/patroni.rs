@@ -17,7 +17,7 @@ use trilith_core::node::services::owned::rollout::SECRETS;
 use trilith_core::types::names::NodeId;
 use trilith_core::types::status::ServiceRole;
 use trilith_host::net::Stream;
-use trilith_zookeeper::{Access, Change, Event, Options, Session, Store};
+use trilith_zookeeper::{Access, Change, Event, Options, Session, Store, is_connection_lost};
 use zookeeper_client::Error;
 
 use super::{Answer, serve, unknown};
@@ -138,7 +138,11 @@ async fn run() -> Result<()> {
     loop {
         if let Ok(store) = Store::connect_as(&options, PATRONI).await {
             // The session outlasts a connection.
-            while let Ok(()) | Err(Error::ConnectionLoss) = follow(store.session(), &folder).await {
+            while follow(store.session(), &folder)
+                .await
+                .err()
+                .is_none_or(|it| is_connection_lost(&it))
+            {
                 sleep(Duration::from_millis(500)).await;
             }
         }

@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use trilith_core::types::names::NodeId;
 use trilith_zookeeper::Event;
-use zookeeper_client::{Error, MultiWriteError, SessionState};
+use zookeeper_client::{Error, MultiWriteError, SessionState, TlsCa};
 
 use super::member::News;
 use super::tree::is_within;
@@ -124,8 +124,7 @@ impl Library {
                 () = sleep_until(silent), if !may_ping => (Request::Ping, None),
             };
             if matches!(request, Request::Ping) && Instant::now() >= silent {
-                // The library reports this with a private kind of error, not as `ConnectionLoss`.
-                return Error::UnexpectedError("no response from connection".to_owned());
+                return silence();
             }
             is_closing |= matches!(request, Request::Close);
             wire.output.send(request);
@@ -159,6 +158,12 @@ impl Library {
     fn announce(&mut self, state: SessionState) {
         self.watchers.retain(|(_, events)| events.send(Event::Session(state)).is_ok());
     }
+}
+
+/// The error after a server's silence, [`Error::Custom`]. It has no public constructor, so this one comes from a broken
+/// certificate, and has the text "fail to read ca".
+fn silence() -> Error {
+    TlsCa::from_pem("-----BEGIN CERTIFICATE-----\n").err().unwrap_or(Error::Unimplemented)
 }
 
 /// Opens a connection with TLS; `None`: the server closes it, or its process does not exist.

@@ -168,3 +168,23 @@ fn knobs_slow_down_reads_end_connections_and_end_sessions() {
         assert!(entry("/lock").is_none() && cache.changed().await.is_err());
     });
 }
+
+#[test]
+fn cache_outlasts_a_server_that_falls_silent_during_a_read() {
+    run(4, async || {
+        let store = connect(&all()).await;
+        create(&store, "/tree", false).await.unwrap();
+        let mut cache = store.cache("/tree").await.unwrap();
+        create(&store, "/tree/lock", true).await.unwrap();
+        let cut = Disturbance { from: Some(node(4)), to: None, network: None, delay: None };
+        world().network.disturb(cut);
+        let heal = async {
+            let lost = store.session().get("/tree").await;
+            assert!(matches!(lost, Err(Error::Custom(_))), "{lost:?}");
+            world().network.heal(cut);
+        };
+        let (changed, ()) = tokio::join!(cache.changed(), heal);
+        changed.unwrap();
+        assert!(cache.is_own("/tree/lock"));
+    });
+}
