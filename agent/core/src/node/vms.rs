@@ -16,6 +16,7 @@ pub mod board; // hardware that depends on the architecture
 pub mod cpu; // CPU models in libvirt's descriptions
 pub mod definition; // the definition of a VM for libvirt
 pub mod functions; // cards with virtual functions (SR-IOV)
+pub mod late; // steps whose call of libvirt has outlasted its time limit
 pub mod live; // changes of running VMs
 pub mod login; // the Ceph user of VMs after a replacement of the keys
 pub mod machine_types; // versions of QEMU's virtual hardware

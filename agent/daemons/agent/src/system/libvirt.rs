@@ -35,7 +35,7 @@ mod worker; // the threads that call libvirt
 
 pub(super) use kvm::Prober;
 use processor::Processor;
-pub(super) use worker::{CallError, Worker};
+pub(super) use worker::{CallError, Detached, Worker};
 
 /// The daemon's socket. systemd creates it when the socket unit starts.
 pub(super) const SOCKET: &str = "/run/libvirt/libvirt-sock";

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use tracing::warn;
 use trilith_core::cluster::vms::stops::Delivery;
 use trilith_core::node::libvirt::Kvm;
+use trilith_core::node::vms::late::LateSteps;
 use trilith_core::node::vms::live::{Action, FROZEN, Recent};
 use trilith_core::node::vms::orders::{Desired, Observed, Starts, Step, Vms, left};
 use trilith_core::types::names::VmId;
@@ -24,7 +25,7 @@ use virt::error::{Error, ErrorNumber};
 use virt::sys;
 
 use super::files::{self, FileError, Ids, Staged, Watched};
-use super::libvirt::{CallError, Prober, SOCKET, Worker, address, is_pending};
+use super::libvirt::{CallError, Detached, Prober, SOCKET, Worker, address, is_pending};
 use crate::boot;
 use crate::reconcile::{Host, HostError};
 use crate::wake;
@@ -60,6 +61,8 @@ const EVERYTHING: sys::virDomainUndefineFlagsValues = sys::VIR_DOMAIN_UNDEFINE_M
 /// The VMs on this node.
 pub(crate) struct OrderedVms {
     worker: Worker,
+    /// The steps that have outlasted [`LIMIT`].
+    late: LateSteps<Detached>,
     prober: Prober,
     /// Watches the orders and the daemon's socket.
     files: Watched,
@@ -103,6 +106,7 @@ impl OrderedVms {
             shutdowns: Calls::new(address(), worker.news()),
             freezes: Calls::new(address(), worker.news()),
             worker,
+            late: LateSteps::default(),
             prober: Prober::default(),
             files: Watched::default(),
             asked: BTreeMap::new(),
@@ -209,8 +213,11 @@ impl OrderedVms {
             return Ok(None);
         }
         self.requests = self.requests.saturating_add(1);
-        match self.worker.call(domains::look).await {
+        self.late.retain(Detached::lasts);
+        let busy = self.late.vms();
+        match self.worker.call(move |connect| domains::look(connect, &busy)).await {
             Ok(mut found) => {
+                self.late.show_starts(&mut found.states);
                 // The state, the definition and the job of each VM.
                 let found_vms = u64::try_from(found.states.len()).unwrap_or_default();
                 self.requests = self.requests.saturating_add(found_vms * 3);
@@ -226,6 +233,23 @@ impl OrderedVms {
             }
             Err(error) => Err(error),
         }
+    }
+
+    /// Carries out a step, unless a late call of its VM lasts: then a later plan repeats the step.
+    async fn attempt(&mut self, step: &Step) -> Result<(), VmsError> {
+        if self.late.blocks(step) {
+            return Ok(());
+        }
+        let was_free = self.worker.is_free().is_ok();
+        let result = self.carry_out(step).await;
+        if was_free
+            && self.worker.is_free().is_err()
+            && self.late.has_room()
+            && let Some(call) = self.worker.detach()
+        {
+            self.late.add(step.clone(), call);
+        }
+        result
     }
 
     async fn carry_out(&mut self, step: &Step) -> Result<(), VmsError> {
@@ -333,7 +357,7 @@ impl Host<Vms> for OrderedVms {
     }
 
     async fn apply(&mut self, step: &Step) -> Result<(), HostError> {
-        Ok(self.carry_out(step).await?)
+        Ok(self.attempt(step).await?)
     }
 
     fn requests(&self) -> u64 {

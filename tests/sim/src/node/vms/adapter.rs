@@ -5,10 +5,11 @@ use std::future::pending;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep_until, timeout};
 use trilith_core::cluster::vms::stops::Delivery;
+use trilith_core::node::vms::late::LateSteps;
 use trilith_core::node::vms::live::{Action, FROZEN, Hardware, Recent};
 use trilith_core::node::vms::orders::{Observed, Starts, Step, left};
 use trilith_core::types::names::VmId;
@@ -68,6 +69,8 @@ pub(super) struct Adapter {
     orders: (Option<Vec<u8>>, Option<Orders>),
     /// The last call. While it lasts, no other one begins.
     last: Option<AbortHandle>,
+    /// The steps that have outlasted [`LIMIT`].
+    late: LateSteps<AbortHandle>,
     again: Option<Instant>,
     /// The last request to shut down, and its result.
     asked: BTreeMap<VmId, (Instant, Delivery)>,
@@ -88,6 +91,7 @@ impl Adapter {
             news: Arc::default(),
             orders: (None, None),
             last: None,
+            late: LateSteps::default(),
             again: None,
             asked: BTreeMap::new(),
             recent: BTreeMap::new(),
@@ -108,6 +112,7 @@ impl Adapter {
             kvm: true,
             ..Observed::default()
         };
+        self.late.retain(|call| !call.is_finished());
         let domains = self.call(self.libvirt.list()).await.and_then(Result::ok);
         let is_calm = |it: &Domain| it.job.is_none() && it.run != Run::Migrating && !it.done.frozen;
         let is_calm = domains.as_ref().is_some_and(|all| all.values().all(is_calm));
@@ -116,6 +121,11 @@ impl Adapter {
                 .into_iter()
                 .filter_map(|(vm, it)| Some((vm.clone(), read(vm, it, &mut observed)?)));
             let mut states: BTreeMap<VmId, Seen> = states.collect();
+            for vm in self.late.vms() {
+                observed.hardware.remove(&vm);
+                observed.stranded.remove(&vm);
+            }
+            self.late.show_starts(&mut states);
             self.follow_shutdowns(&mut states, &observed.hardware);
             observed.domains = Some(states);
         }
@@ -167,8 +177,23 @@ impl Adapter {
         });
     }
 
-    /// Carries out a step. The next observation shows whether it has failed.
+    /// Carries out a step, unless a late call of its VM lasts. The next observation shows whether it has failed.
     pub(super) async fn apply(&mut self, step: Step) {
+        if self.late.blocks(&step) {
+            return;
+        }
+        let was_free = !self.is_busy();
+        self.carry_out(step.clone()).await;
+        if was_free
+            && self.is_busy()
+            && self.late.has_room()
+            && let Some(call) = self.last.take()
+        {
+            self.late.add(step, call);
+        }
+    }
+
+    async fn carry_out(&mut self, step: Step) {
         let libvirt = self.libvirt.clone();
         let call = match step {
             Step::NameLink(_) => return,
@@ -221,9 +246,14 @@ impl Adapter {
         if self.is_busy() {
             return None;
         }
-        let call = task::spawn(call);
+        let ((answer, answered), news) = (oneshot::channel(), Arc::clone(&self.news));
+        let call = task::spawn(async move {
+            if answer.send(call.await).is_err() {
+                news.notify_one();
+            }
+        });
         self.last = Some(call.abort_handle());
-        timeout(LIMIT, call).await.ok()?.ok()
+        timeout(LIMIT, answered).await.ok()?.ok()
     }
 
     /// Waits until the next observation may differ from the last one. Cancel-safe.

@@ -1,10 +1,11 @@
 use anyhow::{Error, Result, bail, ensure};
 use serde_json::{Value, json};
 use tokio::time::sleep;
+use trilith_core::types::vms::{RunState, volumes};
 
 use super::*;
 use crate::world::simulate;
-use crate::{api, cluster};
+use crate::{api, ceph, cluster};
 
 fn id(number: u16) -> NodeId {
     number.try_into().unwrap()
@@ -81,4 +82,33 @@ fn a_guest_that_needs_too_long_for_its_shutdown_is_switched_off() -> Result<()> 
         })??;
     }
     Ok(())
+}
+
+#[test]
+fn a_start_that_hangs_in_ceph_holds_up_no_other_vm() -> Result<()> {
+    simulate(cluster::config(1), 4, async || {
+        let first = first_vm().await?;
+        let disk = volumes::disk(&first.vm, 0);
+        kill_qemu(first.node, &first.vm);
+        while qemus().is_empty() {
+            ensure!(world().elapsed() < Duration::from_hours(1), "no second start");
+            sleep(Duration::from_millis(100)).await;
+        }
+        ceph::stall(&disk, true);
+        let hanging = qemus().remove(0);
+        post("/v1/vms", api::small_vm("two", 1 << 30)).await?;
+        sleep(Duration::from_mins(2)).await;
+        assert!(qemus().contains(&hanging) && !hanging.executes);
+        assert!(qemus().iter().any(|it| it.vm != first.vm && it.can_write));
+        let values = status(first.node).borrow()["vms"].details.values.clone();
+        assert_eq!(values.unwrap().vms.unwrap()[&first.vm].state, RunState::Paused);
+        ceph::stall(&disk, false);
+        sleep(Duration::from_secs(30)).await;
+        assert!(
+            qemus()
+                .iter()
+                .any(|it| (&it.vm, it.start, it.can_write) == (&first.vm, hanging.start, true))
+        );
+        anyhow::Ok(())
+    })?
 }

@@ -3,6 +3,7 @@
 //! A call blocks while the daemon does not answer. libvirt gives up a stopped daemon after three unanswered
 //! keep-alives, but never one that has not accepted the connection yet. So callers wait no longer than [`LIMIT`]. The
 //! thread continues to wait and accepts no other call until then; the end of the late call is an event.
+//! [`Worker::detach`] leaves the thread to that call.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -54,6 +55,15 @@ pub(in crate::system) struct Worker {
     last: Option<(Instant, oneshot::Receiver<()>)>,
 }
 
+/// A call that continues without its [`Worker`].
+pub(in crate::system) struct Detached(oneshot::Receiver<()>);
+
+impl Detached {
+    pub(in crate::system) fn lasts(&mut self) -> bool {
+        self.0.try_recv() == Err(TryRecvError::Empty)
+    }
+}
+
 /// The connection, owned by the thread.
 struct Line {
     uri: String,
@@ -87,6 +97,12 @@ impl Worker {
             return Err(CallError::Late(since.elapsed().as_secs()));
         }
         Ok(())
+    }
+
+    /// Gives up the thread and its connection, which end with the last call. The next call gets new ones.
+    pub(in crate::system) fn detach(&mut self) -> Option<Detached> {
+        self.calls = None;
+        self.last.take().map(|(_, over)| Detached(over))
     }
 
     /// Calls libvirt. Cancel-safe: the thread completes a dropped call, as it does after a timeout.
@@ -167,6 +183,29 @@ impl Line {
             // A driver without a remote end, such as the test driver, does not support keep-alives.
             Err(error) if error.code() != ErrorNumber::NoSupport => Err(error),
             Ok(_) | Err(_) => Ok(Standing { session, ended }),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// With libvirt's test driver.
+    #[tokio::test]
+    async fn a_detached_call_delays_no_other_and_its_end_is_an_event() {
+        let mut worker = Worker::new("test:///default".into());
+        worker.limit = Duration::from_millis(50);
+        let (release, released) = mpsc::channel::<Result<(), Error>>();
+        let late = worker.call(move |_| released.recv().unwrap()).await;
+        assert!(matches!(late, Err(CallError::Late(_))) && worker.is_free().is_err());
+        let mut call = worker.detach().unwrap();
+        worker.limit = LIMIT;
+        worker.call(Connect::get_lib_version).await.unwrap();
+        assert!(call.lasts());
+        release.send(Ok(())).unwrap();
+        while call.lasts() {
+            timeout(LIMIT, worker.news().notified()).await.unwrap();
         }
     }
 }

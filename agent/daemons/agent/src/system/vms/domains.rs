@@ -17,7 +17,7 @@ use virt::sys;
 pub(super) struct Domains {
     /// The states of all, running or not.
     pub(super) states: BTreeMap<VmId, Seen>,
-    /// The hardware of those that run and do not move.
+    /// The hardware of those that run, do not move and have no late call.
     pub(super) hardware: BTreeMap<VmId, Hardware>,
     /// Those whose migration was interrupted at its end.
     pub(super) stranded: BTreeSet<VmId>,
@@ -25,11 +25,11 @@ pub(super) struct Domains {
     pub(super) moves: bool,
 }
 
-/// Reads all VMs.
-pub(super) fn look(connect: &Connect) -> Result<Domains, Error> {
+/// Reads all VMs. Those in `busy` have a late call, for which a question about their job would wait.
+pub(super) fn look(connect: &Connect, busy: &BTreeSet<VmId>) -> Result<Domains, Error> {
     let mut found = Domains::default();
     for domain in connect.list_all_domains(0)? {
-        match read(&domain, &mut found) {
+        match read(&domain, busy, &mut found) {
             // The VM was removed after the list was read.
             Err(error) if error.code() == ErrorNumber::NoDomain => {}
             done => done?,
@@ -38,12 +38,13 @@ pub(super) fn look(connect: &Connect) -> Result<Domains, Error> {
     Ok(found)
 }
 
-fn read(domain: &Domain, found: &mut Domains) -> Result<(), Error> {
+fn read(domain: &Domain, busy: &BTreeSet<VmId>, found: &mut Domains) -> Result<(), Error> {
     let xml = domain.get_xml_desc(0)?;
     let Some(start) = definition::start(&xml) else { return Ok(()) };
     let Ok(vm) = VmId::try_from(domain.get_uuid_string()?) else { return Ok(()) };
     let (state, reason) = domain.get_state()?;
     let mut seen = Seen::new(start, state_of(state, reason.cast_unsigned()));
+    let is_free = !busy.contains(&vm);
     let paused =
         (state, reason.cast_unsigned()) == (sys::VIR_DOMAIN_PAUSED, sys::VIR_DOMAIN_PAUSED_USER);
     if let Some((live, hardware)) = live::read(&xml) {
@@ -53,9 +54,9 @@ fn read(domain: &Domain, found: &mut Domains) -> Result<(), Error> {
         if matches!(seen.state, RunState::Running | RunState::Paused) {
             seen.live = live;
         }
-        if seen.state == RunState::Running && has_job(domain) {
+        if is_free && seen.state == RunState::Running && has_job(domain) {
             found.moves = true;
-        } else if seen.state == RunState::Running {
+        } else if is_free && seen.state == RunState::Running {
             let asleep = state == sys::VIR_DOMAIN_PMSUSPENDED;
             found.hardware.insert(vm.clone(), Hardware { paused, asleep, ..hardware });
         }
@@ -63,7 +64,7 @@ fn read(domain: &Domain, found: &mut Domains) -> Result<(), Error> {
     if (state, reason.cast_unsigned()) == (sys::VIR_DOMAIN_PAUSED, sys::VIR_DOMAIN_PAUSED_MIGRATION)
     {
         found.moves = true;
-        found.stranded.extend(is_stranded(domain).then(|| vm.clone()));
+        found.stranded.extend((is_free && is_stranded(domain)).then(|| vm.clone()));
     }
     seen.live.disk_error =
         (state, reason.cast_unsigned()) == (sys::VIR_DOMAIN_PAUSED, sys::VIR_DOMAIN_PAUSED_IOERROR);
@@ -119,13 +120,14 @@ mod tests {
         let domain = Domain::define_xml(&connect, &xml).unwrap();
         let id = VmId::try_from(id.to_owned()).unwrap();
         let state = |state| BTreeMap::from([(id.clone(), Seen::new(7, state))]);
+        let states = || look(&connect, &BTreeSet::new()).unwrap().states;
         domain.create().unwrap();
-        assert_eq!(look(&connect).unwrap().states, state(RunState::Running));
+        assert_eq!(states(), state(RunState::Running));
         domain.suspend().unwrap();
-        assert_eq!(look(&connect).unwrap().states, state(RunState::Paused));
+        assert_eq!(states(), state(RunState::Paused));
         domain.destroy().unwrap();
-        assert_eq!(look(&connect).unwrap().states, state(RunState::Ended { why: Ended::Stopped }));
+        assert_eq!(states(), state(RunState::Ended { why: Ended::Stopped }));
         domain.undefine().unwrap();
-        assert_eq!(look(&connect).unwrap().states, BTreeMap::new());
+        assert_eq!(states(), BTreeMap::new());
     }
 }
