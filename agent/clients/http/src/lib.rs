@@ -68,7 +68,7 @@ where
 {
     let (sender, connection) = handshake(TokioIo::new(stream)).await?;
     // Its errors also appear in the request and in the response.
-    tokio::spawn(connection.with_upgrades());
+    trilith_host::task::spawn(connection.with_upgrades());
     Ok(sender)
 }
 
