@@ -315,6 +315,9 @@ fn plan(view: &View, said: &Command, options: &Options) -> Result<Exit> {
         for reason in &place.against {
             writeln!(text, "   cannot restart now: {reason}")?;
         }
+        for rule in view.health.vms.get(&place.node).into_iter().flat_map(|vms| &vms.broken) {
+            writeln!(text, "   breaks a rule: {rule}")?;
+        }
     }
     if let Some(folder) = &options.releases {
         let reports = view.nodes.values().filter_map(|member| member.report.as_ref());

@@ -22,6 +22,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::drain::Move;
+use crate::cluster::vms::placement::rollout::Records;
 use crate::types::names::{NodeId, NodeName};
 use crate::types::problem::{Problem, problem};
 use crate::types::version::Version;
@@ -38,7 +39,7 @@ pub mod node_report; // what a node reports about itself
 mod order; // the order in which nodes restart
 pub mod outage; // reasons against a shutdown that an operator requests
 pub mod parts; // a node's part in each service, and the cluster's health from all parts
-mod placement; // the target node of each VM
+mod placement; // the nodes that can get VMs
 mod safety; // reasons against the restart of a node
 #[cfg(test)]
 mod tests;
@@ -239,17 +240,17 @@ pub enum Step {
 impl View {
     /// This view with the VMs of these nodes, and their targets. Each VM takes a look at all nodes.
     #[must_use]
-    pub fn with_vms(mut self, nodes: impl IntoIterator<Item = NodeId>) -> Self {
-        let vms = |id| Some((id, placement::vms(&self.nodes, id, self.request.as_ref())?));
+    pub fn with_vms(mut self, nodes: impl IntoIterator<Item = NodeId>, records: &Records) -> Self {
+        let vms = |id| Some((id, placement::vms(&self, id, records)?));
         self.health.vms = nodes.into_iter().filter_map(vms).collect();
         self
     }
 
     /// This view with the VMs of all nodes.
     #[must_use]
-    pub fn with_all_vms(self) -> Self {
+    pub fn with_all_vms(self, records: &Records) -> Self {
         let all: Vec<NodeId> = self.nodes.keys().copied().collect();
-        self.with_vms(all)
+        self.with_vms(all, records)
     }
 
     /// The entry of a node, if the cluster file has that node.

@@ -1,9 +1,9 @@
 //! The main loop: read the state of the cluster, decide, and take one step.
 
 use std::collections::BTreeMap;
-use std::future::pending;
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
@@ -18,6 +18,7 @@ use trilith_core::cluster::rollout::{
     needs_ceph, next,
 };
 use trilith_core::cluster::vms::moves::{Requests, permitted};
+use trilith_core::cluster::vms::placement::rollout::Records;
 use trilith_core::node::render::rollout::settings::{NodeEntry, SOCKET, Settings};
 use trilith_core::types::names::{NodeId, NodeName};
 use trilith_host::net::Listener;
@@ -31,6 +32,7 @@ use crate::keeper::{Seen, Store, StoreError};
 use crate::patroni::PatroniError;
 use crate::{ceph, host, patroni, relay};
 
+pub(crate) mod news; // requests and records from the part for VMs
 mod operators; // answers to operators
 
 /// The longest time between two rounds. The updater and the agent send no notifications of their changes.
@@ -290,7 +292,12 @@ impl Rounds {
         let majors = seen.majors.as_ref().map(|(it, _)| it.clone()).unwrap_or_default();
         let view =
             View { request, hours, lock: seen.lock, upgrading, stranger, nodes, health, majors };
-        view.with_vms([me])
+        view.with_vms([me], &self.records())
+    }
+
+    /// The latest records of VMs; none before they were read.
+    fn records(&self) -> Arc<Records> {
+        self.news.borrow().as_ref().map(|it| Arc::clone(&it.records)).unwrap_or_default()
     }
 
     /// The node whose upgrade is in progress, if it is missing from the cluster file, with the name from its own
@@ -390,7 +397,7 @@ impl Rounds {
             order = self.orders.recv() => if let Some(order) = order {
                 self.obey(keeper, order).await;
             },
-            () = changed(&mut self.news) => {}
+            () = news::changed(&mut self.news) => {}
             () = sleep(self.period) => {}
         }
     }
@@ -401,14 +408,6 @@ impl Rounds {
             info!("{what}");
             self.logged = what;
         }
-    }
-}
-
-/// Waits for a new value. Cancel-safe.
-async fn changed(news: &mut watch::Receiver<Option<Requests>>) {
-    if news.changed().await.is_err() {
-        // This node has no records of VMs.
-        pending::<()>().await;
     }
 }
 

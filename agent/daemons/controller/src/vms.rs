@@ -133,8 +133,7 @@ async fn session(
         node.requests.keepers = keepers::read(settings, records);
         stopping::advise(settings, records, &vms);
         let period = if node.is_moving(&vms) { MOVES } else { PERIOD };
-        let networks = records.networks.networks.clone();
-        crate::rounds::news::send(requests, settings, &node.requests, vms.clone(), networks);
+        crate::rounds::news::send(requests, settings, &node.requests, records);
         // The versions come first: `has_gap` notes further changes, which are newer than the whole copy.
         if let Some(lead) = &mut lead
             && let versions = steps::versions(&cache)

@@ -98,4 +98,7 @@ pub struct Vms {
     pub stuck: BTreeMap<String, String>,
     /// The target nodes of the other VMs.
     pub moves: Vec<Move>,
+    /// The rules and reservations that these moves break, as sentences.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub broken: Vec<String>,
 }

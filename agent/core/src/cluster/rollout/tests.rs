@@ -25,9 +25,9 @@ fn golden_places() {
             Ok(case) => case,
             Err(error) => return format!("{error}\n"),
         };
-        let health = view.with_all_vms().health;
+        let health = view.with_all_vms(&Records::default()).health;
         let mut text = String::new();
-        for (id, health::Vms { running, stuck, moves }) in health.vms {
+        for (id, health::Vms { running, stuck, moves, .. }) in health.vms {
             writeln!(text, "node {id}: {running} running").unwrap();
             for Move { vm: machine, name, to, .. } in moves {
                 writeln!(text, "  {name} ({machine}) to {to}").unwrap();

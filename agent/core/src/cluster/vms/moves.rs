@@ -14,12 +14,14 @@
 //! move has failed, the node may start it again.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::decision::{self, NodeView, View};
 use super::format::NEWEST;
+use super::placement::rollout::Records;
 use super::{Vm, Volumes};
 use crate::cluster::drain::{Move, Progress, State};
 use crate::cluster::keepers::Keepers;
@@ -63,6 +65,8 @@ pub struct Requests {
     pub moves: Vec<Move>,
     /// The keepers and fences, which the rollout needs from the same records.
     pub keepers: Keepers,
+    /// The rules and reservations, which the rollout keeps if it can.
+    pub records: Arc<Records>,
 }
 
 impl Vm {

@@ -40,7 +40,7 @@ impl Rounds {
     async fn show(&mut self, keeper: &Store) -> Result<View, String> {
         let seen = keeper.look().await.map_err(|error| error.to_string())?;
         let ceph = self.ceph(Hosts::All, &seen).await;
-        Ok(self.view(&seen, ceph).with_all_vms())
+        Ok(self.view(&seen, ceph).with_all_vms(&self.records()))
     }
 
     /// Begins the shutdown of this node, or returns the reasons against it. The intent is in the node's report before the state

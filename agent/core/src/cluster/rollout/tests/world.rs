@@ -154,7 +154,7 @@ impl World {
             health: self.health(),
             nodes,
         }
-        .with_all_vms()
+        .with_all_vms(&Records::default())
     }
 
     fn up(&self) -> BTreeSet<NodeId> {

@@ -7,8 +7,9 @@
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
 
+use super::account::{self, Need, Objection};
 use super::moves::{Fill, target};
-use super::{Node, candidate, overhead, takes};
+use super::{Node, takes};
 use crate::cluster::vms::{Vm, Volumes, moves};
 use crate::types::names::{NodeId, VmId};
 use crate::types::vms::Power;
@@ -31,12 +32,11 @@ pub fn moves(
     }
     // Large VMs first, which needs the fewest moves.
     staying.sort_by_key(|vm| (Reverse(vm.spec.memory), &vm.name));
-    let (mut others, mut targets) = (vms.clone(), BTreeMap::new());
+    let (mut planned, mut targets) = (vms.clone(), BTreeMap::new());
     for vm in staying {
-        others.remove(&vm.id);
         let freed = freed.entry(vm.place.node).or_default();
-        let to = better(vm, *freed, nodes, &others);
-        others.insert(vm.id.clone(), moves::requested(vm, to.unwrap_or(vm.place.node), 0));
+        let to = better(vm, *freed, nodes, &planned);
+        planned.insert(vm.id.clone(), moves::requested(vm, to.unwrap_or(vm.place.node), 0));
         if let Some(to) = to {
             *freed += takes(&vm.spec);
             targets.insert(vm.id.clone(), to);
@@ -50,19 +50,21 @@ fn better(
     vm: &Vm,
     freed: u64,
     nodes: &BTreeMap<NodeId, Node<'_>>,
-    others: &BTreeMap<VmId, Vm>,
+    vms: &BTreeMap<VmId, Vm>,
 ) -> Option<NodeId> {
-    let best = target(vm, nodes, others, Fill::Evenly).ok()?;
-    let Ok(own) = candidate(&vm.spec, vm.place.node, *nodes.get(&vm.place.node)?, others) else {
-        return Some(best.node);
-    };
-    let is_better = match best.fit().cmp(&own.fit()) {
+    let (best, need) = (target(vm, nodes, vms, Fill::Evenly).ok()?, Need::of(vm));
+    let own = account::without(vm, nodes, vms.values()).remove(&vm.place.node)?;
+    // The VM has its memory there already.
+    if !matches!(own.objections(&need).first(), None | Some(Objection::Memory(_))) {
+        return Some(best.id);
+    }
+    let is_better = match best.fit(&vm.spec).cmp(&own.fit(&vm.spec)) {
         Ordering::Less => true,
         // The load follows a move only within an hour, so it is never the reason for one.
-        Ordering::Equal => !best.busy && best.room >= own.room + freed + 2 * takes(&vm.spec),
+        Ordering::Equal => !best.is_busy() && best.room >= own.room + freed + 2 * takes(&vm.spec),
         Ordering::Greater => false,
     };
-    (is_better && best.safe >= overhead::whole(&vm.spec, vm.attached.len())).then_some(best.node)
+    (is_better && best.safe() >= need.whole).then_some(best.id)
 }
 
 #[cfg(test)]

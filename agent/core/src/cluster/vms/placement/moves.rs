@@ -6,10 +6,10 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use super::{Candidate, Node, candidate, overhead, takes};
+use super::Node;
+use super::account::{self, Account, Need};
 use crate::cluster::vms::{Vm, Volumes, moves};
-use crate::types::names::{NodeId, VmId, size};
-use crate::types::status::hosting::{self, Hosting};
+use crate::types::names::{NodeId, VmId};
 use crate::types::vms::Power;
 
 /// The new nodes for the VMs of a node.
@@ -26,7 +26,7 @@ pub struct Moves {
 pub(super) enum Fill {
     /// Nodes with much free memory first.
     Evenly,
-    /// Like `Tightly`, but nodes without room for the whole [`overhead`] last.
+    /// Like `Tightly`, but nodes without room for the whole [`super::overhead`] last.
     Safely,
     /// Nodes with little free memory first.
     Tightly,
@@ -56,12 +56,10 @@ pub fn one(
     nodes: &BTreeMap<NodeId, Node<'_>>,
     vms: &BTreeMap<VmId, Vm>,
 ) -> Result<NodeId, String> {
-    let mut vms = vms.clone();
-    // An earlier request must not take the room for this one.
-    vms.insert(vm.id.clone(), Vm { moving: None, ..vm.clone() });
     let allowed = |id: NodeId| id == vm.place.node || to.is_none_or(|to| to == id);
     let nodes = nodes.iter().filter(|(id, _)| allowed(**id)).map(|(id, node)| (*id, *node));
-    target(vm, &nodes.collect(), &vms, Fill::Evenly).map(|found| found.node)
+    let nodes: BTreeMap<NodeId, Node<'_>> = nodes.collect();
+    target(vm, &nodes, vms, Fill::Evenly).map(|found| found.id)
 }
 
 fn assign(
@@ -77,7 +75,7 @@ fn assign(
         let found = if nodes.get(&vm.place.node).is_some_and(|node| !node.drained) {
             Ok(vm.place.node)
         } else {
-            target(vm, nodes, &vms, fill).map(|found| found.node)
+            target(vm, nodes, &vms, fill).map(|found| found.id)
         };
         match found {
             Ok(to) => {
@@ -120,9 +118,9 @@ fn strangers(
 pub(super) fn target<'a>(
     vm: &Vm,
     nodes: &BTreeMap<NodeId, Node<'a>>,
-    vms: &BTreeMap<VmId, Vm>,
+    vms: &'a BTreeMap<VmId, Vm>,
     fill: Fill,
-) -> Result<Candidate<'a>, String> {
+) -> Result<Account<'a>, String> {
     let own = nodes.get(&vm.place.node).and_then(|node| node.hosting);
     if own.is_none() && vm.place.start.is_some() {
         return Err("its node does not answer".into());
@@ -131,56 +129,36 @@ pub(super) fn target<'a>(
     if let Some(why) = running.and_then(|(_, vm)| vm.stuck.as_ref()) {
         return Err(why.clone());
     }
-    let memory = takes(&vm.spec);
-    let (mut fitting, mut refused) = (Vec::new(), Vec::new());
-    for (id, node) in nodes.iter().filter(|(id, _)| **id != vm.place.node) {
-        let found = candidate(&vm.spec, *id, *node, vms).and_then(|found| {
-            let obstacle = running.zip(node.hosting).and_then(|(vm, other)| obstacle(vm, other));
-            match obstacle {
-                Some(why) => Err(why),
-                None if found.room < memory => Err(format!("has {} free", size(found.room))),
-                None => Ok(found),
-            }
-        });
-        match found {
-            Ok(found) => fitting.push(found),
-            Err(why) => refused.push(format!("{} {why}", node.name)),
-        }
-    }
-    let whole = overhead::whole(&vm.spec, vm.attached.len());
+    let need = Need { running, ..Need::of(vm) };
+    // An earlier request for the VM must not take the room for this one.
+    let mut accounts = account::without(vm, nodes, vms.values());
+    accounts.remove(&vm.place.node);
+    let mut refused = Vec::new();
+    accounts.retain(|_, it| {
+        let why = it.objections(&need).first().map(|why| format!("{} {why}", it.node.name));
+        let fits = why.is_none();
+        refused.extend(why);
+        fits
+    });
+    let (fitting, whole) = (accounts.into_values(), need.whole);
     let best = match fill {
-        Fill::Evenly => fitting.into_iter().min_by_key(|it| (it.safe < whole, it.rank())),
-        Fill::Safely => fitting.into_iter().min_by_key(|it| (it.safe < whole, it.room, it.node)),
-        Fill::Tightly => fitting.into_iter().min_by_key(|found| (found.room, found.node)),
+        Fill::Evenly => fitting.min_by_key(|it| {
+            (it.safe() < whole, it.fit(&vm.spec), it.is_busy(), Reverse(it.room), it.id)
+        }),
+        Fill::Safely => fitting.min_by_key(|it| (it.safe() < whole, it.room, it.id)),
+        Fill::Tightly => fitting.min_by_key(|it| (it.room, it.id)),
     };
-    best.ok_or_else(|| {
-        let refused =
-            if refused.is_empty() { "there is no other node".into() } else { refused.join("; ") };
-        format!("it needs {} of memory on another node: {refused}", size(memory))
-    })
-}
-
-/// Why a running VM cannot move from its node to another one.
-fn obstacle((own, vm): (&Hosting, &hosting::Vm), other: &Hosting) -> Option<String> {
-    if other.qemu < own.qemu {
-        return Some("has an older QEMU".into());
-    }
-    if !other.has_machine_type(vm) {
-        return Some("lacks its old machine type, so the VM must be off to move there".into());
-    }
-    let missing = own.missing_features(vm, other);
-    if !missing.is_empty() {
-        return Some(format!("lacks {missing}, so the VM must be off to move there"));
-    }
-    (vm.passthrough && !own.has_same_processor(other)).then(|| "has another processor".into())
+    best.ok_or_else(|| need.refusal(&refused))
 }
 
 #[cfg(test)]
 pub(super) mod tests {
+    use super::super::takes;
     use super::super::tests::{Cluster, GIB, spec};
     use super::*;
     use crate::cluster::vms::decision::tests::{id, vm};
     use crate::cluster::vms::{Place, Start};
+    use crate::types::status::hosting;
 
     /// VMs that run on node 1, each with this memory in GiB.
     pub(in super::super) fn running(cluster: &mut Cluster, memories: &[u64]) -> BTreeMap<VmId, Vm> {

@@ -70,7 +70,7 @@ mod tests {
         let mut cluster = Cluster::new(&[0, 1025, 1030, 2100]);
         let vms = running(&mut cluster, &[1024]);
         let to =
-            |fill| target(vms.values().next().unwrap(), &cluster.nodes(), &vms, fill).unwrap().node;
+            |fill| target(vms.values().next().unwrap(), &cluster.nodes(), &vms, fill).unwrap().id;
         assert_eq!([Fill::Safely, Fill::Tightly].map(to), [id(3), id(2)]);
     }
 

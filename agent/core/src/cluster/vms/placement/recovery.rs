@@ -41,9 +41,9 @@ pub fn plan(
     }
     let mut vms = vms.clone();
     for vm in waiting {
-        match target(vm, nodes, &vms, Fill::Evenly) {
-            Ok(found) => {
-                let placed = moves::requested(vm, found.node, 0);
+        match target(vm, nodes, &vms, Fill::Evenly).map(|found| found.id) {
+            Ok(to) => {
+                let placed = moves::requested(vm, to, 0);
                 vms.insert(vm.id.clone(), placed.clone());
                 recovery.placed.push(placed);
             }

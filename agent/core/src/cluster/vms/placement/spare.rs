@@ -6,7 +6,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use super::{Node, admit, overhead, room, takes};
+use super::account::{self, exclusions};
+use super::{Node, overhead, takes};
 use crate::cluster::vms::{Vm, Volumes};
 use crate::types::names::{NodeId, VmId, size};
 
@@ -70,10 +71,12 @@ fn reserve_with<'a>(
         vms.sort_by_key(|vm| Reverse(vm.spec.memory));
     }
     let own = |id: &NodeId| guests.get(id).into_iter().flatten().copied();
-    let rooms: Vec<(NodeId, Node<'_>, u64)> = nodes
-        .iter()
-        .filter_map(|(id, node)| Some((*id, *node, room(node.hosting?, own(id)))))
-        .map(|(id, node, room)| (id, node, own(&id).map(extra).fold(room, u64::saturating_sub)))
+    let accounts =
+        account::all(nodes, guests.values().flatten().copied(), |vm| Some(vm.destination()));
+    let rooms: Vec<(NodeId, Node<'_>, u64)> = accounts
+        .values()
+        .filter(|it| it.node.hosting.is_some())
+        .map(|it| (it.id, it.node, own(&it.id).map(extra).fold(it.room, u64::saturating_sub)))
         .collect();
     let missing = nodes.keys().map(|id| {
         let others = rooms.iter().filter(|(other, ..)| other != id);
@@ -89,7 +92,9 @@ fn reserve_with<'a>(
 /// Whether a VM would start on no other node, whatever memory is free.
 pub fn is_bound(vm: &Vm, nodes: &BTreeMap<NodeId, Node<'_>>) -> bool {
     !vm.spec.ha
-        || !nodes.iter().any(|(id, node)| *id != vm.destination() && admit(&vm.spec, *node).is_ok())
+        || !nodes
+            .iter()
+            .any(|(id, node)| *id != vm.destination() && exclusions(&vm.spec, *node).is_empty())
 }
 
 /// For each node that could not be drained, the memory of its VMs without room, in bytes.
@@ -113,7 +118,8 @@ fn unplaced<'a>(
 ) -> u64 {
     let mut missing: u64 = 0;
     for vm in vms {
-        let permitted = others.iter_mut().filter(|(node, _)| admit(&vm.spec, *node).is_ok());
+        let permitted =
+            others.iter_mut().filter(|(node, _)| exclusions(&vm.spec, *node).is_empty());
         let mut rooms = permitted.map(|(_, room)| room).peekable();
         if rooms.peek().is_none() {
             continue;
