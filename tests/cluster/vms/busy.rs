@@ -94,9 +94,15 @@ fn a_cancel_aborts_the_copy(lab: &Lab, from: &str, to: &str) -> Result<()> {
 fn the_move_ends_although_its_programs_restart(lab: &Lab) -> Result<()> {
     let since = Instant::now();
     let node = begin(lab, "n3", "n4")?;
-    let copies = logged(&node, "moving busy to n4\n")?;
+    let first = logged(&node, "moving busy to n4\n")?;
+    // The client of the migration ends with the controller.
     node.shell("systemctl restart trilith-controller")?;
     controller_is_online(&node)?;
+    let copies = node.until("the copy begins again", PATIENCE, || {
+        node.shell("virsh domjobinfo busy | grep 'Data processed' || ! virsh domstate busy")?;
+        let copies = logged(&node, "moving busy to n4\n")?;
+        (copies > first).then_some(copies).context("it has not")
+    })?;
     // On a slow machine, the move may have ended by now.
     node.shell("systemctl kill --signal KILL trilith-drain || true")?;
     rests_on(lab, "n4")?;

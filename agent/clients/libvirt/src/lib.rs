@@ -35,7 +35,8 @@ pub enum News {
     Closed(&'static str),
 }
 
-/// The receiver of events. It runs in the thread of libvirt's event loop, and must not block.
+/// The receiver of events. It runs in the thread of libvirt's event loop, and must not block there. If the connection
+/// ends during a call, [`News::Closed`] comes in the calling thread.
 pub type Listener = dyn Fn(News) + Send + Sync;
 
 /// Why libvirt's event loop has ended.

@@ -1,5 +1,5 @@
 //! Live migration by a coordinator ([`trilith_core::cluster::drain::relay`]): the requests of this node to coordinators, and
-//! on a coordinator the migrations for other nodes.
+//! the migrations that it carries out itself.
 
 use std::io;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ pub const PROGRAM: &str = "/usr/lib/trilith/trilith-drain";
 /// must be aborted before all memory is copied.
 pub const SILENCE: Duration = Duration::from_secs(3);
 
-/// The migrations that may run at the same time on a coordinator. Each has a process.
+/// The migrations for other nodes that may run at the same time on a coordinator. Each has a process.
 struct Running(Arc<Semaphore>);
 
 /// The agents of the coordinators, which the simulator replaces.
@@ -46,26 +46,29 @@ pub(crate) fn routes(settings: Settings) -> Router {
     routes.route(&format!("{FROM}/{{node}}"), post(migrate)).with_state(Arc::new(settings))
 }
 
-/// Has a VM of this node migrated by the first coordinator that answers.
+/// Has a VM of this node migrated by the first coordinator that answers, or migrates it if this node needs none.
 async fn request(
     State(settings): State<Arc<Settings>>,
     Json(it): Json<Migration>,
 ) -> Json<Outcome> {
-    let mut outcome = Outcome::Direct;
+    let mut refusal = None;
     for name in coordinators(&settings, &it.to) {
         let answer = match trilith_host::model::<dyn Agents>() {
             Some(agents) => agents.ask(name.clone(), it.clone()).await,
             None => ask(format!("{name}.{}", settings.domain), &it).await,
         };
-        outcome = match answer {
+        refusal = match answer {
             Ok(outcome) => return Json(outcome),
             Err(error @ (HttpError::Connect(_) | HttpError::Refused { .. })) => {
-                Outcome::Failed(format!("no coordinator has moved it; {name}: {error}"))
+                Some(format!("no coordinator has moved it; {name}: {error}"))
             }
             Err(error) => return Json(Outcome::Interrupted(format!("{name}: {error}"))),
         };
     }
-    Json(outcome)
+    match refusal {
+        Some(why) => Json(Outcome::Failed(why)),
+        None => migrate(State(Arc::clone(&settings)), Path(settings.node), Json(it)).await,
+    }
 }
 
 /// [`Agents::ask`] on a real node.
@@ -87,12 +90,13 @@ async fn ask(host: String, migration: &Migration) -> Result<Outcome, HttpError> 
     Ok(serde_json::from_slice(&answer).unwrap_or_else(unknown))
 }
 
-/// Migrates a VM of another node. Once the migration has begun, it continues without the request.
+/// Migrates a VM of any node. Once the migration has begun, it continues without the request.
 async fn migrate(
     State(settings): State<Arc<Settings>>,
     Path(from): Path<NodeId>,
     Json(migration): Json<Migration>,
 ) -> Json<Outcome> {
+    let is_own = from == settings.node;
     let is_known = settings.nodes.values().any(|node| node.name == migration.to);
     let Some(from) = settings.nodes.get(&from).filter(|_| is_known).map(|it| it.name.clone())
     else {
@@ -101,7 +105,8 @@ async fn migrate(
         ));
     };
     let running = trilith_host::local(|| Running(Arc::new(Semaphore::new(4))));
-    let permit = Arc::clone(&running.0).acquire_owned().await;
+    // This node moves one VM at a time, and its shutdown must not wait for the moves of others.
+    let permit = if is_own { None } else { Some(Arc::clone(&running.0).acquire_owned().await) };
     let task = task::spawn(async move {
         let outcome = run(&from, &migration).await;
         drop(permit);

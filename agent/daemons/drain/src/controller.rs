@@ -1,4 +1,4 @@
-//! Asks the controller of this node to have a VM migrated by a coordinator.
+//! Asks the controller of this node to have a VM migrated.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use trilith_core::cluster::drain::Move;
 use trilith_core::cluster::drain::relay::{Migration, Outcome, PATH};
 use trilith_core::node::render::rollout::settings::SOCKET;
 
-/// Returns when the migration is over, or at once if this node needs no coordinator.
+/// Returns when the migration is over.
 pub(crate) fn migrate(it: &Move) -> Outcome {
     ask(it).unwrap_or_else(|error| Outcome::Interrupted(format!("the controller: {error:#}")))
 }

@@ -1,10 +1,7 @@
 //! Live migration of VMs by libvirt.
 //!
-//! On a coordinator, the two libvirt daemons migrate a VM between them (peer to peer, over TLS). For any other node, a
-//! coordinator is the client of both ([`trilith_core::cluster::drain::relay`]). A migration continues if this program
-//! ends.
-//!
-//! Post-copy is not used, because a network fault during it would lose the VM.
+//! A controller runs the client of libvirt on both nodes ([`crate::between`], [`trilith_core::cluster::drain::relay`]), so a
+//! migration continues if this program ends.
 
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender};
 use std::thread;
@@ -12,14 +9,11 @@ use std::time::Duration;
 
 use trilith_core::cluster::drain::relay::Outcome;
 use trilith_core::cluster::drain::{Move, Seen};
-use trilith_core::node::services::owned::ceph::LOGIN;
-use trilith_core::node::services::owned::libvirt::SECRETS;
-use trilith_core::node::vms::login::Login;
-use trilith_core::node::vms::{definition, without_profile};
+use trilith_core::node::vms::definition;
 use trilith_libvirt::job::Job;
 use trilith_libvirt::{News, Session, abort_job, is_stranded, turn_events};
 use virt::connect::Connect;
-use virt::domain::{Domain, MigrateParameters};
+use virt::domain::Domain;
 use virt::error::{Error, ErrorNumber};
 use virt::sys;
 
@@ -29,14 +23,9 @@ use crate::{controller, functions};
 /// The socket of libvirtd on this node. Without it, libvirt would first look for the sockets of the modular daemons.
 pub(crate) const HERE: &str = "qemu+unix:///system?socket=/run/libvirt/libvirt-sock";
 /// Seconds between two keep-alives on an idle connection, and how many may remain unanswered.
-const KEEP_ALIVE: (i32, u32) = (5, 3);
+pub(crate) const KEEP_ALIVE: (i32, u32) = (5, 3);
 /// How often the progress of a migration is read. libvirt sends no events for it.
 const LOOK: Duration = Duration::from_secs(1);
-/// The connections for the memory, each with its own thread for TLS. The main connection must not carry the memory: two
-/// threads use it, and QEMU 10.0 can crash when TLS 1.3 changes its key after about 64 GB.
-const CONNECTIONS: i32 = 4;
-/// The steps in which QEMU slows down a VM that writes too fast, in percent.
-const THROTTLE: i32 = 20;
 
 /// Why a stranded VM does not move.
 const STRANDED: &str = "an earlier move was interrupted at its end. If the VM runs on the other node, end it here with \
@@ -120,8 +109,7 @@ impl Hypervisor {
         pilot.verdict.take().filter(|_| self.look(&it.vm).ok() != Some(Seen::Away))
     }
 
-    /// Migrates a VM, and calls `progress` with the percentage and the bytes sent. In any case the VM then runs on exactly
-    /// one of the two nodes.
+    /// Migrates a VM, and calls `progress` with the percentage and the bytes sent. The VM never runs on both nodes.
     pub(crate) fn go(&self, to: &Move, progress: impl FnMut(u64, u64)) -> Result<(), MoveError> {
         let refused = |error| self.refused(&error);
         let domain = self.domain(&to.vm).map_err(refused)?.ok_or(MoveError::Ended)?;
@@ -155,22 +143,21 @@ impl Hypervisor {
         let mut pilot = Pilot::new(domain, to);
         let (tell, told) = mpsc::channel();
         let moved = thread::scope(|scope| {
-            scope.spawn(move || tell.send(migrate(domain, to)));
+            scope.spawn(move || tell.send(controller::migrate(to)));
             follow(&mut pilot, &told, &mut progress)
         });
         match moved {
-            Some(Ok(Outcome::Moved)) => Ok(()),
+            Some(Outcome::Moved) => Ok(()),
             _ if self.look(&to.vm).ok() == Some(Seen::Away) => Err(MoveError::Ended),
             _ if let Some(verdict) = pilot.verdict.take() => Err(verdict),
-            Some(Ok(Outcome::Failed(why))) => Err(self.judge(why)),
-            Some(Err(error)) => Err(self.judge(error.message().to_owned())),
-            Some(Ok(Outcome::Interrupted(why))) => {
+            Some(Outcome::Failed(why)) => Err(self.judge(why)),
+            Some(Outcome::Interrupted(why)) => {
                 // If the migration has ended already, there is nothing to abort.
                 let _ = abort_job(domain);
                 Err(MoveError::Lost(Away(format!("the move was interrupted: {why}"))))
             }
-            Some(Ok(Outcome::Direct)) | None => {
-                Err(MoveError::Lost(Away("the thread that calls libvirt has ended".into())))
+            None => {
+                Err(MoveError::Lost(Away("the thread that asks the controller has ended".into())))
             }
         }
     }
@@ -185,61 +172,12 @@ impl Hypervisor {
     }
 }
 
-/// Migrates a VM of this node, by a coordinator if that is necessary.
-fn migrate(domain: &Domain, it: &Move) -> Result<Outcome, Error> {
-    match controller::migrate(it) {
-        Outcome::Direct => {
-            let flags = flags(domain, it.steady)? | sys::VIR_MIGRATE_PEER2PEER;
-            domain.migrate_to_uri3(
-                Some(&uri(it.to.as_str())),
-                parameters(domain, it.steady)?,
-                flags,
-            )?;
-            Ok(Outcome::Moved)
-        }
-        outcome => Ok(outcome),
-    }
-}
-
-/// Migrates a VM between two nodes, as a client of both. If this program ends before, the VM stays where it is; only in the
-/// last moment it is left stranded ([`is_stranded`]).
-pub(crate) fn between(vm: &str, from: &str, to: &str, steady: bool) -> anyhow::Result<()> {
-    turn_events().map_err(anyhow::Error::msg)?;
-    let open = |node| {
-        let connect = Connect::open(Some(&uri(node)))?;
-        connect.set_keep_alive(KEEP_ALIVE.0, KEEP_ALIVE.1).map(|_| connect)
-    };
-    let migrate = || {
-        let (old, new) = (open(from)?, open(to)?);
-        let domain = Domain::lookup_by_uuid_string(&old, vm)?;
-        domain.migrate3(&new, parameters(&domain, steady)?, flags(&domain, steady)?).map(drop)
-    };
-    migrate().map_err(|error: Error| anyhow::Error::msg(error.message().to_owned()))
-}
-
-fn uri(node: &str) -> String {
-    format!("qemu+tls://{node}/system?pkipath={SECRETS}")
-}
-
-fn parameters(domain: &Domain, steady: bool) -> Result<MigrateParameters, Error> {
-    let xml = domain.get_xml_desc(sys::VIR_DOMAIN_XML_MIGRATABLE | sys::VIR_DOMAIN_XML_SECURE)?;
-    // Without this file, the keys for Ceph were never replaced.
-    let login = std::fs::read(LOGIN).ok().and_then(|it| serde_json::from_slice::<Login>(&it).ok());
-    let xml = login.and_then(|login| login.switch(&xml)).unwrap_or(xml);
-    Ok(MigrateParameters {
-        dest_xml: without_profile(&xml),
-        parallel_connections: Some(CONNECTIONS),
-        auto_converge_increment: (!steady).then_some(THROTTLE),
-        ..MigrateParameters::default()
-    })
-}
-
 /// Steers a migration until it ends.
 fn follow(
     pilot: &mut Pilot<'_>,
-    told: &Receiver<Result<Outcome, Error>>,
+    told: &Receiver<Outcome>,
     progress: &mut impl FnMut(u64, u64),
-) -> Option<Result<Outcome, Error>> {
+) -> Option<Outcome> {
     loop {
         match told.recv_timeout(LOOK) {
             Ok(result) => return Some(result),
@@ -251,18 +189,6 @@ fn follow(
             }
         }
     }
-}
-
-/// The migration flags. A persistent VM becomes persistent on the other node, and its definition is removed here.
-fn flags(domain: &Domain, steady: bool) -> Result<u32, Error> {
-    let pace = if steady { 0 } else { sys::VIR_MIGRATE_AUTO_CONVERGE };
-    let always = pace
-        | sys::VIR_MIGRATE_LIVE
-        | sys::VIR_MIGRATE_PARALLEL
-        | sys::VIR_MIGRATE_TLS
-        | sys::VIR_MIGRATE_ABORT_ON_ERROR;
-    let lasting = sys::VIR_MIGRATE_PERSIST_DEST | sys::VIR_MIGRATE_UNDEFINE_SOURCE;
-    Ok(if domain.is_persistent()? { always | lasting } else { always })
 }
 
 fn seen(domain: &Domain) -> Result<Seen, Error> {

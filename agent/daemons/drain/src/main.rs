@@ -8,11 +8,12 @@
 //!
 //! Two other parts of a migration are commands of this program:
 //!
-//! - `between UUID FROM TO [steady]` migrates a VM of another node; with `steady`, without slowing it down.
-//!   The controller of a coordinator runs it.
+//! - `between UUID FROM TO [steady]` is the client of libvirt on both nodes; with `steady`, the VM is not slowed down.
+//!   A controller runs it.
 //! - `admit` checks the definition of an arriving VM, which is on standard input. libvirt's hook runs it.
 
-mod controller; // asks the controller for a migration by a coordinator
+mod between; // the client of libvirt on both nodes
+mod controller; // asks the controller for a migration
 mod functions; // takes virtual functions from a VM for its move
 mod hypervisor; // live migration of VMs by libvirt
 mod pilot; // speed, pause and abort of a migration
@@ -32,8 +33,8 @@ fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let done = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         [] => run::run(),
-        ["between", vm, from, to] => hypervisor::between(vm, from, to, false),
-        ["between", vm, from, to, "steady"] => hypervisor::between(vm, from, to, true),
+        ["between", vm, from, to] => between::run(vm, from, to, false),
+        ["between", vm, from, to, "steady"] => between::run(vm, from, to, true),
         ["admit"] => admit_input(),
         ["leave"] => shutdown::leave(),
         ["end"] => shutdown::end(),

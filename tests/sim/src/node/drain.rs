@@ -18,7 +18,7 @@ use trilith_core::types::backoff::Backoff;
 use trilith_core::types::names::{NodeId, VmId};
 use trilith_host::{fs, net};
 
-use super::libvirt::{Answer, CLOSED, Domain, Libvirt, Run, migration};
+use super::libvirt::{Answer, CLOSED, Domain, Libvirt, Run};
 use crate::world::process::Process;
 use crate::world::world;
 
@@ -150,7 +150,7 @@ impl Drain {
             return Ok(Pace::AtOnce);
         }
         let migration = Migration { vm: vm.clone(), to: it.to.clone(), steady: it.steady };
-        let migration = migrate(self.libvirt.clone(), migration);
+        let migration = migrate(migration);
         let outcome = tokio::select! {
             outcome = migration => outcome,
             never = self.follow(&mut pilot) => match never {},
@@ -213,17 +213,10 @@ fn seen(domain: &Domain) -> Seen {
     }
 }
 
-/// Migrates a VM of this node, by a coordinator if the controller says so.
-async fn migrate(libvirt: Libvirt, it: Migration) -> Outcome {
-    match post(PATH, &it).await {
-        Ok(Outcome::Direct) => {}
-        Ok(outcome) => return outcome,
-        Err(error) => return Outcome::Interrupted(format!("the controller: {error:#}")),
-    }
-    let from = Process::current().server.id;
-    let Some(to) = node(it.to.as_str()) else { return Outcome::Failed("no such host".into()) };
-    let moved = libvirt.call(|_| migration::migrate(it.vm, from, to)).await;
-    moved.map_or_else(Outcome::Failed, |()| Outcome::Moved)
+/// Has the controller migrate a VM of this node.
+async fn migrate(it: Migration) -> Outcome {
+    let outcome = post(PATH, &it).await;
+    outcome.unwrap_or_else(|error| Outcome::Interrupted(format!("the controller: {error:#}")))
 }
 
 /// Sends a request for a migration to the controller of this node.

@@ -2,7 +2,8 @@
 //!
 //! The drain program of the node asks its controller. That one asks the agent of a coordinator, which knows the node by its
 //! certificate and passes the request on to its own controller. The coordinator is then a client of libvirt on both nodes.
-//! The memory of the VM still goes directly from QEMU to QEMU.
+//! The memory of the VM still goes directly from QEMU to QEMU. On a node that needs no coordinator, its own controller is
+//! the client.
 
 use serde::{Deserialize, Serialize};
 
@@ -36,8 +37,6 @@ pub enum Outcome {
     Failed(String),
     /// The connection to the coordinator has ended, for this reason. The migration must be aborted.
     Interrupted(String),
-    /// No coordinator is needed: libvirt on the new node accepts this node.
-    Direct,
 }
 
 /// The coordinators that this node asks to migrate a VM, in this order; none if it needs none. The new node is first if it is

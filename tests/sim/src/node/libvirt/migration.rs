@@ -1,5 +1,5 @@
 //! Live migration in the phases of libvirt's protocol 3: begin, prepare, perform, finish and confirm
-//! (`src/qemu/MIGRATION.txt`). The client is the daemon of the old node, or a program on a coordinator.
+//! (`src/qemu/MIGRATION.txt`). The client is `trilith-drain between`.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -140,14 +140,26 @@ pub(crate) async fn migrate(vm: VmId, from: NodeId, to: NodeId) -> Answer<()> {
     let source = Connection::open(from).await?;
     let target = Connection::open(to).await?;
     let (old, domain) = source.call(begin(source.link(), vm.clone())).await?;
-    let run = domain.run;
-    let new = target.call(prepare(target.link(), vm, domain)).await?;
-    let peer = Arc::ptr_eq(&source.0.client, &source.0.daemon).then(|| target.link());
-    let copied = source.call(perform(old.clone(), new.clone(), peer)).await;
+    let (run, is_ordered) = (domain.run, domain.start.is_some());
+    let new = target.call(prepare(target.link(), vm.clone(), domain)).await?;
+    let keep_alive = async {
+        target.0.lost().await;
+        pending::<Answer<()>>().await
+    };
+    let copied = tokio::select! {
+        copied = source.call(perform(old.clone(), new.clone())) => copied,
+        never = keep_alive => never,
+    };
+    let is_sent = !target.0.is_closed.with(|it| *it);
     let finished = target.call(finish(old.clone(), new, copied.is_ok().then_some(run))).await;
     copied?;
-    // libvirt takes a lost answer for a failure, although the VM may run on the new node
-    // (`virDomainMigrateVersion3Full`, `qemuMigrationSrcPerformPeer2Peer3`).
+    // libvirt would take a lost answer for a failure (`virDomainMigrateVersion3Full`), so the client ends here.
+    if is_sent && finished.as_ref().is_err_and(|why| why == LOST) {
+        if run == Run::Suspended && is_ordered {
+            drop(source.call(source.0.libvirt.clone().destroy(vm)).await);
+        }
+        return finished;
+    }
     let has_moved = finished.is_ok();
     drop(source.call(confirm(old, has_moved)).await);
     finished
@@ -208,21 +220,11 @@ fn admit(xml: &str) -> Answer<()> {
     Ok(())
 }
 
-/// Copies the VM, and leaves it paused. `peer`: the daemon's own connection to the new node, if it is the client.
-async fn perform(old: Emulator, new: Emulator, peer: Option<Arc<Link>>) -> Answer<()> {
+/// Copies the VM, and leaves it paused.
+async fn perform(old: Emulator, new: Emulator) -> Answer<()> {
     enter(&old, Phase::Copying)?;
     old.note(&format!("begins to move to {}", world().server(new.node()).name));
-    let lost = async {
-        match &peer {
-            Some(link) => link.lost().await,
-            None => pending().await,
-        }
-    };
-    let copied = tokio::select! {
-        copied = copy(&old, &new) => copied,
-        () = lost => Err(LOST.to_owned()),
-    };
-    copied.inspect_err(|_| stay(&old))?;
+    copy(&old, &new).await.inspect_err(|_| stay(&old))?;
     enter(&old, Phase::Waiting)
 }
 
