@@ -7,6 +7,7 @@ use utoipa::ToSchema;
 
 use crate::config::operators::Right;
 
+pub mod changes; // the rules for changes of tokens and revoked people
 pub mod operators; // people whose certificates are revoked
 pub mod quotas; // limits for each operator and token
 pub mod routes; // the least role for each route

@@ -13,8 +13,21 @@ use crate::cluster::records::{Key, Refusal, Snapshot, Transaction};
 use crate::node::render::api::settings::Settings;
 use crate::types::names::{NodeId, NodeName, TaskId};
 
+pub mod attach; // volumes of VMs
+pub mod availability; // the primary, fences and the hold
+pub mod cancel; // cancels tasks
 pub mod control; // reset and suspension
+pub mod create; // new VMs
+pub mod drain; // nodes without VMs
+pub mod edit; // power, description and name
+pub mod images; // finds and deletes images
+pub mod moves; // moves to other nodes
+pub mod networks; // changes of networks as transactions
+pub mod places; // choices of nodes
+pub mod snapshot; // operations with snapshots
 pub mod templates; // saves and deletes templates
+pub mod trash; // deleted VMs
+pub mod volumes; // volumes that are no part of a VM
 #[cfg(test)]
 mod tests;
 
