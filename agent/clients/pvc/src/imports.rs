@@ -11,6 +11,8 @@ use trilith_core::types::names::{BadValue, VmId, VmName};
 use trilith_core::types::vms::{Disk, Power, Spec};
 use utoipa::ToSchema;
 
+pub mod changes; // the transactions of an import
+
 /// The path of all imports in the API.
 pub const PATH: &str = "/v1/imports";
 /// Maximum length of the sender's names, in bytes.

@@ -15,3 +15,5 @@ pub mod shown; // a VM as PVC's clients expect it
 mod stored; // tests of the stored records
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod transactions; // tests of the changes of records

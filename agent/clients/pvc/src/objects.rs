@@ -3,13 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use trilith_core::cluster::records::{Kind, Record};
+use serde_json::json;
+use trilith_core::cluster::records::{Key, Kind, Record, Refusal, Table, Transaction, Versioned};
+use trilith_core::cluster::vms::changes::Cluster;
+use trilith_core::cluster::vms::format::EIGHTH;
 use trilith_core::types::names::{ImageName, TemplateName, VolumeId};
 use trilith_core::types::vms::{Disk, Spec};
 use utoipa::ToSchema;
 
 /// The path of the objects in the API.
 pub const PATH: &str = "/v1/pvc-objects";
+/// Maximum of objects.
+const MOST: usize = 500;
+/// The largest record in bytes: a pool with 1,600 volumes.
+const LARGEST: usize = 64 << 10;
 
 /// The record of an object.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -54,6 +61,33 @@ pub struct Replace {
     pub old: Option<Object>,
     /// The new object, of the same kind and name; without one, the old one is deleted.
     pub new: Option<Object>,
+}
+
+impl Replace {
+    /// The entry of the object.
+    pub fn key(&self) -> Result<Key<Object>, Refusal> {
+        let key = self.new.as_ref().or(self.old.as_ref()).map(Key::of);
+        key.ok_or_else(|| Refusal::Wrong("give `old`, `new` or both".into()))
+    }
+
+    /// The transaction for this request; `None`: the present object is not the old one.
+    pub fn apply(
+        &self,
+        cluster: Cluster<'_>,
+        objects: &Table<String, Versioned<Object>>,
+    ) -> Result<Option<Transaction>, Refusal> {
+        let (Self { old, new }, key, records) = (self, self.key()?, cluster.records);
+        cluster.require(EIGHTH)?;
+        if objects.get(&key.name).map(|it| &it.value) != old.as_ref() {
+            return Ok(None);
+        }
+        if (old.is_none() && objects.len() >= MOST) || json!(new).to_string().len() > LARGEST {
+            return Err(Refusal::Conflict(format!(
+                "a cluster has room for {MOST} such objects of {LARGEST} bytes each"
+            )));
+        }
+        Ok(Some(new.as_ref().map_or_else(|| records.delete(&key), |new| records.put(new))))
+    }
 }
 
 /// The name of the record for an object of this kind.
