@@ -13,10 +13,10 @@ use tracing::info;
 use trilith_core::cluster::access::tokens::{self, Token};
 use trilith_core::cluster::access::{Role, routes, tickets};
 use trilith_core::cluster::history::Entry;
+use trilith_core::cluster::records::Versioned;
 use trilith_core::config::operators::{Operator, person};
 use trilith_core::types::names::VmId;
 use trilith_host::task::spawn;
-use trilith_zookeeper::Versioned;
 
 use crate::api::{Api, Shared, now};
 use crate::door::Client;
@@ -47,11 +47,6 @@ impl From<Operator> for Identity {
 }
 
 impl Identity {
-    /// A name for records, with the lowest role.
-    pub(crate) fn named(name: &str) -> Self {
-        Self { name: name.to_owned(), role: Role::Viewer, token: None, ticket: None }
-    }
-
     /// The holder of a token; `None`: there is no such token.
     fn of_token(text: &str, records: &Records) -> Option<Self> {
         let token = records.tokens.get(&tokens::name(text)?)?;

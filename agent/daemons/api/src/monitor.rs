@@ -14,16 +14,16 @@ use trilith_core::cluster::backups::jobs;
 use trilith_core::cluster::history::Entry;
 use trilith_core::cluster::overview::differences::Expected;
 use trilith_core::cluster::overview::{Recorded, Workload};
+use trilith_core::cluster::replicas;
 use trilith_core::cluster::vms::Vm;
+use trilith_core::cluster::vms::changes::{availability, places};
 use trilith_core::node::render::monitor::SOCKET;
 use trilith_host::net::connect_unix;
 use trilith_http::HttpError;
 
 use crate::api::{Api, Shared, now};
 use crate::failure::Failure;
-use crate::places;
 use crate::records::Records;
-use crate::routes::availability;
 use differences::Missing;
 
 mod differences; // compares each kind of record
@@ -109,13 +109,13 @@ fn recorded(api: &Api, records: &Records, missing: &Missing) -> Recorded {
         differences: differences::all(api, records, missing),
         expected: Some(expected.collect()),
         uploads: api.uploads.keys(),
-        availability: availability::view(api, records),
+        availability: availability::view(api.cluster(records), now()),
         backups: jobs::problems(backups, &records.job_views(), now()),
-        replicas: crate::routes::replicas::all(records)
+        replicas: replicas::changes::all(records, now())
             .replicas
             .into_iter()
             .filter_map(|it| it.alert)
             .collect(),
-        workload: Workload::of(&vms, &places::nodes(api, records), volumes),
+        workload: Workload::of(&vms, &places::nodes(api.cluster(records)), volumes),
     }
 }

@@ -8,6 +8,8 @@ use tokio::time::{sleep, timeout};
 use trilith_core::cluster::backups::inventory;
 use trilith_core::cluster::overview::differences::{Difference, records as compare};
 use trilith_core::cluster::overview::{Cause, Urgency};
+use trilith_core::cluster::records::Snapshot;
+use trilith_core::cluster::replicas;
 use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::format::NINTH;
 use trilith_core::cluster::vms::storage::Command;
@@ -24,14 +26,16 @@ pub(super) type Missing = Result<BTreeSet<String>, String>;
 
 /// All differences that the records show.
 pub(super) fn all(api: &Api, records: &Records, missing: &Missing) -> Vec<Difference> {
-    // This pattern has no `..`, so a new kind of record does not compile until it has its place here.
-    let Records {
+    // These patterns have no `..`, so a new kind of record does not compile until it has its place here.
+    let Records { snapshot, imports: _, pvc: _, listed: _ } = records;
+    let Snapshot {
         vms,
         volumes,
         networks,
-        unreadable,
         has_controller,
         // The functions below compare these.
+        entries: _,
+        lock: _,
         freezes: _,
         trash: _,
         nodes: _,
@@ -51,21 +55,19 @@ pub(super) fn all(api: &Api, records: &Records, missing: &Missing) -> Vec<Differ
         tasks: _,
         rollbacks: _,
         templates: _,
-        imports: _,
-        pvc: _,
+        names: _,
         tokens: _,
         revoked: _,
         places: _,
         drained: _,
-        versions: _,
-        listed: _,
-    } = records;
+        absences: _,
+    } = snapshot;
     let mut all = of_vms(api, records);
     all.extend(compare::nodes(api.nodes(records)));
     all.extend(vms.values().filter_map(|it| compare::ports(&it.value, networks)));
     all.extend(volumes.values().filter_map(|it| compare::volume(&it.value, now())));
     all.extend([stored(records, missing), backups(api, records), replication(records)].concat());
-    all.extend(unreadable.iter().map(|path| {
+    all.extend(snapshot.unreadable().iter().map(|path| {
         let text = format!("the record {path} is damaged, or from a newer release");
         Difference::new("records", Cause::Records, &text, "logs --unit trilith-api")
     }));
@@ -77,7 +79,7 @@ pub(super) fn all(api: &Api, records: &Records, missing: &Missing) -> Vec<Differ
 }
 
 fn of_vms(api: &Api, records: &Records) -> Vec<Difference> {
-    let Records { vms, trash, freezes, .. } = records;
+    let Snapshot { vms, trash, freezes, .. } = &records.snapshot;
     let complete = |it: &Vm| {
         let freezes = freezes.get(it.id.as_str()).map(|it| it.value.clone()).unwrap_or_default();
         Vm { freezes, ..it.clone() }
@@ -116,7 +118,7 @@ fn backups(api: &Api, records: &Records) -> Vec<Difference> {
 
 fn replication(records: &Records) -> Vec<Difference> {
     let peers = records.peers.values().filter_map(|it| compare::peer(&it.value.view()));
-    let replicas = crate::routes::replicas::all(records).replicas;
+    let replicas = replicas::changes::all(records, now()).replicas;
     peers.chain(replicas.iter().filter_map(compare::replica)).collect()
 }
 

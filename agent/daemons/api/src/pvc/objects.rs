@@ -4,9 +4,8 @@ use serde_json::json;
 use trilith_pvc::objects::{Content, Object, PATH, Replace, key};
 
 use super::{Answer, Ask, message};
-use crate::call::TRIES;
 use crate::failure::Failure;
-use crate::records::{ChangeError, Records};
+use crate::records::{ChangeError, Records, TRIES};
 
 /// The kind of an object for people.
 fn noun(kind: &str) -> String {

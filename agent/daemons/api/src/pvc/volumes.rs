@@ -256,8 +256,8 @@ async fn removed(records: &Handle, name: &str) -> Result<(), Failure> {
 mod tests {
     use std::sync::Arc;
 
+    use trilith_core::cluster::records::{Snapshot, Versioned};
     use trilith_core::cluster::vms::PURGED;
-    use trilith_zookeeper::Versioned;
 
     use super::*;
 
@@ -269,7 +269,7 @@ mod tests {
         }))
         .unwrap();
         let volumes = [("data".to_owned(), Versioned { value, version: 1, created: 1 })].into();
-        Records { volumes, has_controller: true, ..Records::default() }
+        Snapshot { volumes, has_controller: true, ..Snapshot::default() }.into()
     }
 
     #[tokio::test(start_paused = true)]

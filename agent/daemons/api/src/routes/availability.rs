@@ -5,19 +5,15 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use trilith_core::cluster::fencing::{
-    self, Availability, FENCES, Fence, HANDOVER, HOLD, Hold, LONGEST_HOLD, NEVER_REPORTED, NewHold,
-    Node,
-};
-use trilith_core::cluster::keeper::Handover;
+use trilith_core::cluster::fencing::{self, Availability, Hold, NewHold};
+use trilith_core::cluster::records::Key;
 use trilith_core::cluster::vms::api::Problem;
-use trilith_core::types::names::NodeId;
-use trilith_zookeeper::Change;
+use trilith_core::cluster::vms::changes::availability::{self as rules, view};
+use trilith_core::cluster::vms::changes::places::keepers;
 
-use crate::api::{Api, Shared, now};
+use crate::api::{Shared, now};
 use crate::call::Call;
 use crate::failure::Failure;
-use crate::places::keepers;
 use crate::records::Records;
 use crate::request::{Path, Strict};
 
@@ -30,7 +26,8 @@ const PATIENCE: Duration = Duration::from_secs(5);
     responses((status = 200, description = "The present state.", body = Availability))
 )]
 pub(crate) async fn get(State(api): State<Shared>) -> Result<Json<Availability>, Failure> {
-    Ok(Json(view(&api, &*api.records()?)))
+    let records = api.records()?;
+    Ok(Json(view(api.cluster(&records), now())))
 }
 
 /// Make a coordinator the primary.
@@ -53,18 +50,10 @@ pub(crate) async fn hand_over(
     // A node is offline for some seconds while its controller restarts.
     let answers = |records: &Records| records.alive.contains(&to);
     api.records.wait(PATIENCE, |state| state.as_deref().map_or(true, answers)).await;
-    call.write(|records| {
-        if let Some(why) = objection(keepers(api, records).get(&to)) {
-            return Err(Failure::conflict(format!("{name} cannot be the primary: {why}")));
-        }
-        let before = records.handover.as_ref();
-        let handover =
-            Handover { to, number: before.map_or(1, |it| it.value.number.wrapping_add(1)) };
-        Ok(vec![api.put(HANDOVER.to_owned(), &handover, before.map(|it| it.version))])
-    })
-    .await?;
-    let is_done =
-        |records: &Records| call.plan || fencing::primary(&keepers(api, records)) == Some(to);
+    call.write(|records| Ok(rules::hand_over(api.cluster(records), to, &name)?)).await?;
+    let is_done = |records: &Records| {
+        call.plan || fencing::primary(&keepers(api.cluster(records))) == Some(to)
+    };
     api.records.wait(PATIENCE, |state| state.as_deref().is_ok_and(is_done)).await;
     let records = api.records()?;
     if !is_done(&records) {
@@ -72,7 +61,7 @@ pub(crate) async fn hand_over(
             "{name} has not become the primary: check its links, and `trilith node {name} logs --unit trilith-keeper.service`"
         )));
     }
-    Ok(Json(view(api, &records)))
+    Ok(Json(view(api.cluster(&records), now())))
 }
 
 /// Confirm that a node is off.
@@ -92,26 +81,11 @@ pub(crate) async fn confirm_off(
     Path(name): Path<String>,
 ) -> Result<Json<Availability>, Failure> {
     let api = &call.api;
-    // A node that was removed from the cluster file is known by its last report.
-    let known = api.records()?;
-    let removed = known.nodes.iter().filter(|(id, _)| !api.settings.nodes.contains_key(id));
-    let removed = removed.filter(|(_, it)| it.name.as_str() == name).map(|(id, _)| *id).max();
-    let id = api.node(&name).or(removed).ok_or_else(|| Failure::missing("node", &name))?;
-    call.write(|records| {
-        let (witness, power) = (Some(call.client.name().to_owned()), Some(now()));
-        let Some(old) = records.fences.get(&id.to_string()) else {
-            let boot = silent_boot(api, records, id)
-                .map_err(|why| Failure::conflict(format!("{name} is not fenced: {why}")))?;
-            let fence =
-                Fence { boot, since: now(), power, witness, unchecked: true, ..Fence::default() };
-            return Ok(vec![api.put(format!("{FENCES}/{id}"), &fence, None)]);
-        };
-        let fence = Fence { power, witness, ..old.value.clone() };
-        let change = api.put(format!("{FENCES}/{id}"), &fence, Some(old.version));
-        Ok(old.value.power.is_none().then_some(change).into_iter().collect())
-    })
-    .await?;
-    Ok(Json(view(api, &*api.records()?)))
+    let node = (rules::known(api.cluster(&*api.records()?), &name)?, name.as_str());
+    let witness = call.client.name();
+    call.write(|it| Ok(rules::confirm_off(api.cluster(it), node, witness, now())?)).await?;
+    let records = api.records()?;
+    Ok(Json(view(api.cluster(&records), now())))
 }
 
 /// Hold fencing and recovery for some time.
@@ -130,12 +104,8 @@ pub(crate) async fn hold(
     call: Call,
     Strict(NewHold { seconds }): Strict<NewHold>,
 ) -> Result<Json<Hold>, Failure> {
-    if !(1..=LONGEST_HOLD).contains(&seconds) {
-        return Err(Failure::bad("a hold lasts from one second to 7 days"));
-    }
-    let hold = Hold { until: now() + seconds, creator: call.client.name().to_owned() };
-    let version = |records: &Records| records.hold.as_ref().map(|it| it.version);
-    call.write(|records| Ok(vec![call.api.put(HOLD.to_owned(), &hold, version(records))])).await?;
+    let hold = rules::hold(seconds, call.client.name(), now())?;
+    call.write(|records| Ok(records.put_at(&Key::hold(), &hold))).await?;
     Ok(Json(hold))
 }
 
@@ -145,48 +115,6 @@ pub(crate) async fn hold(
     responses((status = 204, description = "There is no hold any more."))
 )]
 pub(crate) async fn end_hold(call: Call) -> Result<StatusCode, Failure> {
-    let delete = |version| Change::Delete { path: HOLD.to_owned(), version };
-    call.write(|records| Ok(records.hold.iter().map(|it| delete(it.version)).collect())).await?;
+    call.write(|records| Ok(rules::end_hold(records))).await?;
     Ok(StatusCode::NO_CONTENT)
-}
-
-/// The last boot of a node that does not answer.
-fn silent_boot(api: &Api, records: &Records, id: NodeId) -> Result<String, &'static str> {
-    if records.alive.contains(&id) && !fencing::silent(&keepers(api, records)).contains(&id) {
-        return Err("it answers");
-    }
-    let boot = records.nodes.get(&id).map(|report| report.boot.clone());
-    boot.filter(|boot| !boot.is_empty()).ok_or(NEVER_REPORTED)
-}
-
-fn objection<'a>(node: Option<&'a Node<'_>>) -> Option<&'a str> {
-    match node.filter(|node| node.coordinator) {
-        None => Some("it is no coordinator"),
-        Some(node) if !node.alive => Some("it does not answer"),
-        Some(node) if node.keeper().is_none() => Some("it needs a newer release"),
-        Some(node) => node.illness(),
-    }
-}
-
-/// The state of high availability.
-pub(crate) fn view(api: &Api, records: &Records) -> Availability {
-    let nodes = keepers(api, records);
-    let name = |id: NodeId| Some(api.settings.nodes.get(&id)?.name.clone());
-    let fence =
-        |id: &NodeId| Some((name(*id)?, records.fences.get(&id.to_string())?.value.clone()));
-    let unprotected = nodes.iter().filter(|(_, node)| !node.is_protected());
-    Availability {
-        primary: fencing::primary(&nodes).and_then(name),
-        hold: records.hold.as_ref().map(|it| it.value.clone()).filter(|it| now() < it.until),
-        silent: fencing::silent(&nodes).into_iter().filter_map(name).collect(),
-        fences: nodes.keys().filter_map(fence).collect(),
-        unprotected: unprotected.filter_map(|(id, _)| name(*id)).collect(),
-        bmcs: records.bmcs.iter().filter_map(|(id, why)| Some((name(*id)?, why.clone()))).collect(),
-        fencing_off: fencing::unconfirmed(&nodes)
-            .map(|all| all.into_iter().filter_map(name).collect()),
-        ill: nodes
-            .iter()
-            .filter_map(|(id, it)| Some((name(*id)?, it.illness()?.to_owned())))
-            .collect(),
-    }
 }

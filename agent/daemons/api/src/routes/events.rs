@@ -14,9 +14,11 @@ use futures_util::stream::unfold;
 use serde::Serialize;
 use tokio::sync::watch::Receiver;
 use tokio::time::timeout;
+use trilith_core::cluster::records::Snapshot;
 use trilith_core::cluster::vms::api::events::Log;
+use trilith_core::cluster::vms::changes::volumes;
 
-use super::{nodes, volumes};
+use super::nodes;
 use crate::access::refused;
 use crate::api::{Api, Shared};
 use crate::door::Client;
@@ -91,7 +93,7 @@ fn objects(api: &Api, records: &Records) -> BTreeMap<String, String> {
         // Plain values can always be serialised.
         (format!("/v1/{kind}/{name}"), serde_json::to_string(value).unwrap_or_default())
     }
-    let Records { trash, images, templates, tasks, .. } = records;
+    let Snapshot { trash, images, templates, tasks, .. } = &records.snapshot;
     let mut all = BTreeMap::new();
     all.extend(
         api.listed(records).iter().map(|vm| (format!("/v1/vms/{}", vm.name), vm.json.clone())),

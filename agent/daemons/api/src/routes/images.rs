@@ -5,18 +5,17 @@ pub(super) mod upload; // new images
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use trilith_core::cluster::vms::Image;
 use trilith_core::cluster::vms::api::{ImageList, Problem};
+use trilith_core::cluster::vms::changes::images::{self, find};
 use trilith_core::cluster::vms::storage::Command;
-use trilith_core::cluster::vms::{Image, Volumes};
 use trilith_core::types::vms::volumes;
-use trilith_zookeeper::{Change, Versioned};
 
 use crate::api::Shared;
 use crate::call::Call;
 use crate::failure::Failure;
-use crate::records::{Records, path};
+use crate::programs;
 use crate::request::Path;
-use crate::{places, programs};
 
 /// List the images.
 #[utoipa::path(
@@ -54,22 +53,8 @@ pub(crate) async fn get(
     responses((status = 204, description = "The image is deleted."))
 )]
 pub(crate) async fn delete(call: Call, Path(name): Path<String>) -> Result<StatusCode, Failure> {
-    let image = find(&*call.records()?, &name)?.value.name.clone();
-    call.write(|records| {
-        let user = records.vms.values().map(|vm| &vm.value).find(|vm| match vm.volumes {
-            Volumes::Wanted => vm.spec.images().any(|used| *used == image),
-            Volumes::Ready => vm.spec.iso.as_ref() == Some(&image),
-            Volumes::Deleted => false,
-        });
-        if let Some(vm) = user {
-            return Err(Failure::conflict(format!(
-                "{0} needs the image: wait until its disks are ready, or eject it with `trilith vm set {0} --eject`", vm.name
-            )));
-        }
-        let version = find(records, &name)?.version;
-        // A VM that begins to use the image also changes the number of choices.
-        Ok(vec![places::chosen(&call.api, records), Change::Delete { path: path("images", &name), version }])
-    }).await?;
+    let image = find(&call.records()?.snapshot, &name)?.value.name.clone();
+    call.write(|records| Ok(images::delete(records, &image)?)).await?;
     if call.plan {
         return Ok(StatusCode::NO_CONTENT);
     }
@@ -79,9 +64,4 @@ pub(crate) async fn delete(call: Call, Path(name): Path<String>) -> Result<Statu
         Failure::internal(format!("the image is deleted, but its volume remains: {error}"))
     })?;
     Ok(StatusCode::NO_CONTENT)
-}
-
-fn find<'a>(records: &'a Records, name: &str) -> Result<&'a Versioned<Image>, Failure> {
-    let found = records.images.values().find(|image| image.value.name.as_str() == name);
-    found.ok_or_else(|| Failure::missing("image", name))
 }

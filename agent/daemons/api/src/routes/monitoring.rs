@@ -14,6 +14,7 @@ use trilith_core::cluster::history::{
     Graph, GraphList, GraphRange, HistoryPage, LogSearch, Logs, Search,
 };
 use trilith_core::cluster::overview::Overview;
+use trilith_core::cluster::replicas;
 use trilith_core::node::render::monitor::METRICS;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -198,7 +199,7 @@ async fn graph(State(api): State<Shared>, uri: Uri, _: Params<GraphRange>) -> An
 )]
 async fn metrics(State(api): State<Shared>) -> Result<String, Failure> {
     // The file is in memory, and missing while the monitor does not run.
-    Ok(super::replicas::all(&*api.records()?).metrics()
+    Ok(replicas::changes::all(&api.records()?.snapshot, now()).metrics()
         + &trilith_host::fs::read_to_string(METRICS).unwrap_or_default())
 }
 

@@ -1,6 +1,7 @@
 //! The routes for the networks of VMs. Each change is one transaction, and takes effect on the nodes at once.
 
-use trilith_core::cluster::networks::changes::Refusal;
+use trilith_core::cluster::records::{Refusal, Snapshot};
+use trilith_core::cluster::vms::changes;
 use trilith_core::types::names::NetName;
 use trilith_core::types::networks::Records as Networks;
 use trilith_core::types::networks::catalog::Catalog;
@@ -10,7 +11,6 @@ use utoipa_axum::routes;
 use crate::api::Shared;
 use crate::call::Call;
 use crate::failure::Failure;
-use crate::records::Records;
 
 mod acl; // the ACLs of networks
 mod groups; // security groups
@@ -46,23 +46,20 @@ fn parse(name: String) -> Result<NetName, Failure> {
 /// Changes the records of networks as `edit` does, and returns the new ones.
 async fn change(
     call: &Call,
-    edit: impl Fn(&mut Networks, &Records) -> Result<(), Refusal> + Send + Sync,
+    edit: impl Fn(&mut Networks, &Snapshot) -> Result<(), Refusal> + Send + Sync,
 ) -> Result<Networks, Failure> {
     let result = std::sync::Mutex::new(Networks::default());
     call.write(|records| {
-        let mut networks = records.networks.clone();
-        edit(&mut networks, records)?;
-        call.api.require(records, networks.format())?;
-        let changes = call.api.put_networks(records, &networks);
+        let (networks, transaction) = changes::networks::change(call.api.cluster(records), &edit)?;
         result.lock().into_iter().for_each(|mut result| result.clone_from(&networks));
-        Ok(changes)
+        Ok(transaction)
     })
     .await?;
     result.into_inner().map_err(|_| Failure::internal("the change was interrupted"))
 }
 
 /// Joins records of networks with the VMs and the reports of the nodes that answer.
-fn catalog(networks: Networks, records: &Records) -> Catalog {
+fn catalog(networks: Networks, records: &Snapshot) -> Catalog {
     let alive = records.nodes.iter().filter(|(id, _)| records.alive.contains(id));
     let reports: Vec<_> = alive.map(|(_, node)| &node.networks).collect();
     Catalog::new(networks, records.all_vms().into_iter(), &reports)

@@ -3,16 +3,15 @@
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use trilith_core::cluster::access::changes;
 use trilith_core::cluster::access::operators::{RevokedList, RevokedOperator};
 use trilith_core::cluster::vms::FORMAT;
 use trilith_core::cluster::vms::api::Problem;
 use trilith_core::types::names::PersonName;
-use trilith_zookeeper::Change;
 
 use crate::api::{Shared, now};
 use crate::call::Call;
 use crate::failure::Failure;
-use crate::records::path;
 use crate::request::Path;
 
 /// List the people whose certificates are revoked.
@@ -41,12 +40,7 @@ pub(crate) async fn revoke(call: Call, Path(name): Path<String>) -> Result<Statu
     let name = PersonName::try_from(name).map_err(|error| Failure::bad(error.to_string()))?;
     let creator = call.client.name().to_owned();
     let record = RevokedOperator { format: FORMAT, name, created: now(), creator };
-    call.write(|records| {
-        let is_new = !records.revoked.contains_key(record.name.as_str());
-        let create = is_new.then(|| call.api.put(path("revoked", &record.name), &record, None));
-        Ok(create.into_iter().collect())
-    })
-    .await?;
+    call.write(|records| Ok(changes::revoke_operator(records, &record))).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -60,11 +54,6 @@ pub(crate) async fn revoke(call: Call, Path(name): Path<String>) -> Result<Statu
     )
 )]
 pub(crate) async fn restore(call: Call, Path(name): Path<String>) -> Result<StatusCode, Failure> {
-    call.write(|records| {
-        let revoked = records.revoked.get(&name);
-        let revoked = revoked.ok_or_else(|| Failure::missing("revoked operator", &name))?;
-        Ok(vec![Change::Delete { path: path("revoked", &name), version: revoked.version }])
-    })
-    .await?;
+    call.write(|records| Ok(changes::restore_operator(records, &name)?)).await?;
     Ok(StatusCode::NO_CONTENT)
 }

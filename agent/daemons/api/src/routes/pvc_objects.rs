@@ -1,20 +1,12 @@
 //! `/v1/pvc-objects`: stores the objects of [`trilith_pvc::objects`].
 
 use axum::http::StatusCode;
-use serde_json::json;
-use trilith_core::cluster::vms::format::EIGHTH;
-use trilith_pvc::objects::{FOLDER, Object, Replace};
-use trilith_zookeeper::Change;
+use trilith_pvc::objects::Replace;
 
 use crate::call::Call;
 use crate::failure::Failure;
-use crate::records::{ChangeError, path};
+use crate::records::ChangeError;
 use crate::request::Strict;
-
-/// Maximum of objects.
-const MOST: usize = 500;
-/// The largest record in bytes: a pool with 1,600 volumes.
-const LARGEST: usize = 64 << 10;
 
 /// Create, replace or delete an object of PVC's clients.
 ///
@@ -26,28 +18,12 @@ const LARGEST: usize = 64 << 10;
 )]
 pub(super) async fn replace(
     call: Call,
-    Strict(Replace { old, new }): Strict<Replace>,
+    Strict(request): Strict<Replace>,
 ) -> Result<StatusCode, Failure> {
-    let key = new
-        .as_ref()
-        .or(old.as_ref())
-        .map(Object::key)
-        .ok_or_else(|| Failure::bad("give `old`, `new` or both"))?;
+    request.key()?;
     call.write(|records| {
-        call.api.require(records, EIGHTH)?;
-        let (found, path) = (records.pvc.get(&key), path(FOLDER, &key));
-        if found.map(|it| &it.value) != old.as_ref() {
-            return Err(ChangeError::Changed.into());
-        }
-        if (old.is_none() && records.pvc.len() >= MOST) || json!(new).to_string().len() > LARGEST {
-            return Err(Failure::conflict(format!(
-                "a cluster has room for {MOST} such objects of {LARGEST} bytes each"
-            )));
-        }
-        Ok(vec![match (&new, found.map(|it| it.version)) {
-            (None, Some(version)) => Change::Delete { path, version },
-            (_, version) => call.api.put(path, &new, version),
-        }])
+        let changes = request.apply(call.api.cluster(records), &records.pvc)?;
+        Ok(changes.ok_or(ChangeError::Changed)?)
     })
     .await?;
     Ok(StatusCode::NO_CONTENT)

@@ -10,11 +10,11 @@ use axum::http::{HeaderMap, Method, Request, StatusCode};
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
 use serde_json::{Value, json};
-use trilith_core::cluster::vms::Vm;
+use trilith_core::cluster::records::{Key, Snapshot, Versioned};
+use trilith_core::cluster::vms::{NodeVms, Vm};
 use trilith_core::config::operators::{Operator, Right};
 use trilith_core::node::render::api::settings::Settings;
 use trilith_core::types::names::NodeId;
-use trilith_zookeeper::Versioned;
 
 use super::{all, document, documented};
 use crate::access::Identity;
@@ -62,13 +62,20 @@ fn records() -> Records {
         "creator": "admin",
     }))
     .unwrap();
-    let [one, two] = [1, 2].map(|id: u16| NodeId::try_from(id).unwrap());
-    Records {
-        vms: [(value.id.clone(), Versioned { value, version: 3, created: 16 })].into(),
-        nodes: [(one, node("hv1").unwrap()), (two, node("hv2").unwrap())].into(),
-        alive: [one, two].into(),
-        ..Records::default()
+    let mut snapshot = Snapshot::default();
+    snapshot.set(&Key::of(&value), &value, 3, 16);
+    snapshot.set(&Key::vm_name(&value.name), &value.id, 0, 16);
+    for (id, name) in [(1_u16, "hv1"), (2, "hv2")] {
+        let id = NodeId::try_from(id).unwrap();
+        snapshot.set(&Key::report(id), &node(name).unwrap(), 0, 1);
+        snapshot.set(&Key::alive(id), &(), 0, 1);
     }
+    snapshot.into()
+}
+
+/// The report of a node, for a test that changes it.
+fn report(records: &mut Records, node: u16) -> &mut NodeVms {
+    records.snapshot.nodes.get_mut(&NodeId::try_from(node).unwrap()).unwrap()
 }
 
 /// The answer of a node to a request with an operator's certificate.

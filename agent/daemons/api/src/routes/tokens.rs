@@ -4,15 +4,14 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
+use trilith_core::cluster::access::changes;
 use trilith_core::cluster::access::tokens::{CreateToken, Token, TokenList, TokenView};
 use trilith_core::cluster::vms::api::Problem;
-use trilith_zookeeper::Change;
 
 use crate::access::Outcome;
 use crate::api::{Shared, now, random};
 use crate::call::Call;
 use crate::failure::Failure;
-use crate::records::path;
 use crate::request::Path;
 use crate::request::Strict;
 
@@ -51,15 +50,7 @@ pub(crate) async fn create(
         return Err(Failure::wrong(faults));
     }
     let (token, text) = Token::new(&request, &random()?, call.client.name(), now());
-    call.write(|records| {
-        let present = records.tokens.get(&token.name);
-        if present.is_some_and(|present| present.value.expires > now()) {
-            let reason = format!("there is a token {} already: revoke it first", token.name);
-            return Err(Failure::conflict(reason));
-        }
-        Ok(vec![call.api.put(path("tokens", &token.name), &token, present.map(|it| it.version))])
-    })
-    .await?;
+    call.write(|records| Ok(changes::create_token(records, &token, now())?)).await?;
     if call.plan {
         return Ok(Json(token.view(None)).into_response());
     }
@@ -81,11 +72,6 @@ pub(crate) async fn create(
     )
 )]
 pub(crate) async fn revoke(call: Call, Path(name): Path<String>) -> Result<StatusCode, Failure> {
-    call.write(|records| {
-        let token = records.tokens.values().find(|token| token.value.name.as_str() == name);
-        let token = token.ok_or_else(|| Failure::missing("token", &name))?;
-        Ok(vec![Change::Delete { path: path("tokens", &name), version: token.version }])
-    })
-    .await?;
+    call.write(|records| Ok(changes::revoke_token(records, &name)?)).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -4,32 +4,26 @@ pub(super) mod create; // new volumes
 mod rename; // new names
 pub(super) mod trash; // deleted volumes
 
-use std::collections::BTreeMap;
-
 use axum::extract::State;
 use axum::http::Uri;
 use axum::response::Response;
 use axum::{Extension, Json};
-use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::api::Problem;
-use trilith_core::cluster::vms::storage::Command;
-use trilith_core::cluster::vms::volume::{
-    self, ResizeVolume, Volume, VolumeList, VolumeState, VolumeView,
+use trilith_core::cluster::vms::changes::volumes::{
+    self as rules, find, ready, unused, user, views,
 };
-use trilith_core::types::names::VolumeId;
+use trilith_core::cluster::vms::storage::Command;
+use trilith_core::cluster::vms::volume::{ResizeVolume, Volume, VolumeList, VolumeView};
 use trilith_core::types::vms::volumes;
-use trilith_zookeeper::{Change, Versioned};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::vms::stays;
-use crate::api::{Api, Shared};
+use crate::api::Shared;
 use crate::backups::groups;
 use crate::call::Call;
 use crate::door::Client;
 use crate::failure::Failure;
 use crate::programs;
-use crate::records::{Records, path};
 use crate::request::{Path, Strict};
 use crate::transfer::download;
 
@@ -50,7 +44,7 @@ pub(super) fn routes() -> OpenApiRouter<Shared> {
     responses((status = 200, description = "All volumes, sorted by name.", body = VolumeList))
 )]
 pub(crate) async fn list(State(api): State<Shared>) -> Result<Json<VolumeList>, Failure> {
-    Ok(Json(VolumeList { volumes: views(&*api.records()?) }))
+    Ok(Json(VolumeList { volumes: views(&api.records()?.snapshot) }))
 }
 
 /// Show a volume.
@@ -84,14 +78,8 @@ pub(crate) async fn resize(
 ) -> Result<Json<VolumeView>, Failure> {
     let records = call.records()?;
     let volume = Volume { size, ..ready(&records, &name)?.value.clone() };
-    resized(&call, &records, &volume)?;
-    // Ceph would cut a VM off from its disks that does not let go of them.
-    let is_silent = |vm: &&Vm| groups::answers(&records, vm).is_err();
-    if let Some(Vm { name: vm, .. }) = user(&records, &volume).filter(is_silent) {
-        return Err(Failure::conflict(format!(
-            "{name} cannot grow while the node of {vm} does not answer: try again when {vm} runs or is off"
-        )));
-    }
+    drop(rules::resize(call.api.cluster(&records), &volume)?);
+    rules::may_grow(&records, &volume)?;
     let view = volume.view(user(&records, &volume));
     if call.plan {
         return Ok(Json(view));
@@ -106,25 +94,10 @@ pub(crate) async fn resize(
             None => programs::volumes(&extend).await,
         };
         done.map_err(|error| Failure::internal(error.to_string()))?;
-        call.write(|records| resized(&call, records, &volume)).await.map(|()| Json(view))
+        call.write(|records| Ok(rules::resize(call.api.cluster(records), &volume)?)).await?;
+        Ok(Json(view))
     })
     .await
-}
-
-/// The changes that give a volume its new size, also in the VM that has it.
-fn resized(call: &Call, records: &Records, new: &Volume) -> Result<Vec<Change>, Failure> {
-    let old = Some(ready(records, new.name.as_str())?).filter(|old| old.value.id == new.id);
-    let old = old.ok_or_else(|| Failure::missing("volume", new.name.as_str()))?;
-    if let Some(fault) = volume::wrong_size(new.size, old.value.size) {
-        return Err(Failure::wrong(vec![fault]));
-    }
-    let keeps = |vm: &&Vm| vm.attached.iter().any(|it| it.id == new.id && !it.leaving);
-    let vm = user(records, new).filter(keeps);
-    vm.map(stays).transpose()?;
-    let mut vms: Vec<Vm> = vm.and_then(|vm| volume::attached(vm, new)).into_iter().collect();
-    let mut changes = call.replace(records, &mut vms)?;
-    changes.push(replace(&call.api, new, old.version));
-    Ok(changes)
 }
 
 /// Read a volume that no VM has.
@@ -154,55 +127,4 @@ pub(crate) async fn export(
     download::answer((api, client), (volume, found.value.size), move |records| {
         find(records, &name).is_ok_and(|now| (now.created, now.version) == version)
     })
-}
-
-/// All volumes with their states.
-pub(super) fn views(records: &Records) -> Vec<VolumeView> {
-    let users = all_vms(records).flat_map(|vm| vm.attached.iter().map(move |it| (&it.id, vm)));
-    let users: BTreeMap<&VolumeId, &Vm> = users.collect();
-    let view = |it: &Versioned<Volume>| it.value.view(users.get(&it.value.id).copied());
-    records.volumes.values().map(view).collect()
-}
-
-fn all_vms(records: &Records) -> impl Iterator<Item = &Vm> {
-    records.vms.values().chain(records.trash.values()).map(|vm| &vm.value)
-}
-
-/// The VM that has a volume.
-fn user<'a>(records: &'a Records, volume: &Volume) -> Option<&'a Vm> {
-    all_vms(records).find(|vm| vm.has(&volume.id))
-}
-
-fn find<'a>(records: &'a Records, name: &str) -> Result<&'a Versioned<Volume>, Failure> {
-    records.volumes.get(name).ok_or_else(|| Failure::missing("volume", name))
-}
-
-/// Finds a volume that can be used.
-pub(super) fn ready<'a>(
-    records: &'a Records,
-    name: &str,
-) -> Result<&'a Versioned<Volume>, Failure> {
-    let found = find(records, name)?;
-    let state = found.value.state();
-    let advice = match state {
-        VolumeState::Ready => return Ok(found),
-        VolumeState::Incomplete => "wait until it is created, or delete it".to_owned(),
-        VolumeState::Trash => format!("restore it with `trilith volume undelete {name}`"),
-        VolumeState::Deleting => "it cannot be restored".to_owned(),
-    };
-    Err(Failure::conflict(format!("the volume {name} is {state}: {advice}")))
-}
-
-/// Refuses a request for a volume that a VM has.
-pub(super) fn unused(records: &Records, volume: &Volume) -> Result<(), Failure> {
-    let Some(Vm { name: vm, .. }) = user(records, volume) else { return Ok(()) };
-    let name = &volume.name;
-    let reason =
-        format!("{vm} has the volume {name}: detach it with `trilith volume detach {name}`");
-    Err(Failure::conflict(reason))
-}
-
-/// The change that replaces this version of a volume's record.
-pub(super) fn replace(api: &Api, volume: &Volume, version: i32) -> Change {
-    api.put(path("volumes", &volume.name), volume, Some(version))
 }

@@ -77,7 +77,7 @@ pub(super) async fn replace(ask: Ask) -> Answer {
         ask.client.may(Some(Role::Admin))?;
         attached(&ask, Some(&vm), &new)?;
         let spec = new.changed(&vm.id, &vm.spec, &ask.names)?;
-        ask.api().check(&ask.records, |known| check::change(&vm.spec, &spec, known))?;
+        ask.api().cluster(&ask.records).check(|known| check::change(&vm.spec, &spec, known))?;
         ask.complete("PATCH", &path(&vm, ""), json!({"power": "off"})).await?;
         let changed = apply(&ask, &vm, &new).await;
         changed.and(ask.complete("PATCH", &path(&vm, ""), json!({"power": "on"})).await)?;

@@ -5,7 +5,9 @@ use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use tracing::warn;
+use trilith_core::cluster::records::Transaction;
 use trilith_core::cluster::vms::api::Problem;
+use trilith_core::cluster::vms::changes::images;
 use trilith_core::cluster::vms::storage::Command;
 use trilith_core::cluster::vms::{FORMAT, Image};
 use trilith_core::types::names::{ImageName, Sha256};
@@ -16,7 +18,6 @@ use crate::call::Call;
 use crate::claims::Busy;
 use crate::failure::Failure;
 use crate::programs::{self, ProgramError};
-use crate::records::path;
 use crate::request::Path;
 use crate::transfer::upload::{Upload, storage};
 
@@ -45,9 +46,7 @@ pub(crate) async fn put(
     body: Body,
 ) -> Result<Response, Failure> {
     let name = ImageName::try_from(name).map_err(|error| Failure::bad(error.to_string()))?;
-    if call.records()?.images.contains_key(&name) {
-        return Err(Failure::conflict(format!("there is an image {name} already")));
-    }
+    images::is_free(&call.records()?.snapshot, &name)?;
     if call.plan {
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
@@ -75,7 +74,7 @@ async fn add(
     let (size, sha256) = stored?;
     let image =
         Image { format: FORMAT, name, size, sha256, created: now(), creator: creator.into() };
-    api.records.change(vec![api.put(path("images", &image.name), &image, None)]).await?;
+    api.records.change(Transaction::create(&image)).await?;
     Ok(image)
 }
 

@@ -11,9 +11,9 @@ use tokio::time::timeout;
 use trilith_core::cluster::vms::api::check::SECTOR;
 use trilith_core::cluster::vms::storage::Command;
 use trilith_core::types::vms::volumes;
+use trilith_pvc::imports::changes::{self, present};
 use trilith_pvc::imports::{Import, Progress, Round};
 
-use super::{is_new, present, put};
 use crate::call::Call;
 use crate::failure::Failure;
 use crate::permits::Permits;
@@ -53,7 +53,8 @@ pub(super) async fn write(
 ) -> Result<Json<Import>, Failure> {
     let body = patient(body);
     let (_turn, disk) = (WRITERS.acquire().await, place.2.get() - 1);
-    let before = present(&*call.records()?, &place.0, &place.1)?.value.disks.get(disk).copied();
+    let before =
+        present(&call.records()?.imports, &place.0, &place.1)?.value.disks.get(disk).copied();
     let import = advance(&call, &place, Progress::Writing, None).await?;
     if call.plan {
         return Ok(Json(import));
@@ -121,15 +122,8 @@ async fn advance(
     to: Progress,
     size: Option<u64>,
 ) -> Result<Import, Failure> {
-    let make = |records: &Records| -> Result<Import, Failure> {
-        let (mut import, disk) = (present(records, name, round)?.value.clone(), number.get() - 1);
-        is_new(records, &import)?;
-        import.advance(disk, to).map_err(|why| Failure::conflict(why.0))?;
-        if let Some((disk, size)) = import.round.spec.disks.get_mut(disk).zip(size) {
-            disk.size = size;
-        }
-        Ok(import)
-    };
-    let import = make(&*call.records()?)?;
-    call.write(|records| Ok(vec![put(call, records, &make(records)?)])).await.map(|()| import)
+    let disk = (name.as_str(), round.as_str(), number.get() - 1);
+    let make = |records: &Records| changes::advance(records, &records.imports, disk, (to, size));
+    let (import, _) = make(&*call.records()?)?;
+    call.write(|records| Ok(make(records)?.1)).await.map(|()| import)
 }

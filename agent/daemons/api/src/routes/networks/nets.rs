@@ -4,7 +4,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use trilith_core::cluster::networks::api::{ChangeNetwork, NetworkList, NetworkView, NewNetwork};
-use trilith_core::cluster::networks::changes::Refusal;
+use trilith_core::cluster::records::Refusal;
 use trilith_core::types::names::NetName;
 use trilith_core::types::networks::{Network, Records, Site};
 

@@ -31,7 +31,7 @@ pub(super) struct Question {
 )]
 pub(super) async fn list(State(api): State<Shared>) -> Result<Json<PortList>, Failure> {
     let records = api.records()?;
-    let catalog = catalog(records.networks.clone(), &records);
+    let catalog = catalog((*records.networks).clone(), &records);
     let view = |Member { port, card, .. }: Member<'_>| PortView {
         vm: card.name.clone(),
         card: port.card,
@@ -67,7 +67,8 @@ pub(super) async fn way(
     let records = api.records()?;
     let upstream =
         api.settings.nodes.iter().map(|(id, node)| (*id, node.addresses.clone())).collect();
-    let (catalog, nodes) = (catalog(records.networks.clone(), &records), api.nodes(&records).names);
+    let (catalog, nodes) =
+        (catalog((*records.networks).clone(), &records), api.nodes(&records).names);
     let world = World { catalog: &catalog, site: &api.settings.site, nodes, upstream: &upstream };
     Ok(Json(explain(world, &from, &to, protocol)?))
 }

@@ -4,8 +4,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use trilith_core::cluster::networks::api::{NewPublic, PublicList, PublicView};
-use trilith_core::cluster::networks::changes::Refusal;
-use trilith_core::types::names::VmName;
+use trilith_core::cluster::vms::changes::networks::target;
 use trilith_core::types::networks::Public;
 use trilith_core::types::networks::catalog::Catalog;
 
@@ -22,7 +21,7 @@ use crate::request::{Path, Strict};
 )]
 pub(super) async fn list(State(api): State<Shared>) -> Result<Json<PublicList>, Failure> {
     let records = api.records()?;
-    let catalog = catalog(records.networks.clone(), &records);
+    let catalog = catalog((*records.networks).clone(), &records);
     Ok(Json(PublicList {
         publics: catalog.records.publics.values().map(|it| view(it, &catalog)).collect(),
     }))
@@ -42,14 +41,7 @@ pub(super) async fn put(
 ) -> Result<Json<PublicView>, Failure> {
     let (name, before) = (parse(name)?, call.records()?);
     let networks = change(&call, |networks, records| {
-        let find = |name: &VmName| {
-            let found = records.vms.values().find(|vm| vm.value.name == *name);
-            found
-                .map(|vm| &vm.value)
-                .ok_or_else(|| Refusal::Wrong(format!("there is no VM {name}")))
-        };
-        let vm = request.vm.as_ref().map(find).transpose()?;
-        networks.add_public(&name, (&request, vm), &call.api.settings.site)
+        networks.add_public(&name, (&request, target(records, &request)?), &call.api.settings.site)
     });
     let catalog = catalog(networks.await?, &before);
     let public = catalog.records.publics.get(&name).map(|public| Json(view(public, &catalog)));

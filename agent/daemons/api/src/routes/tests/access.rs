@@ -17,7 +17,7 @@ pub(super) fn with_tokens() -> (Records, [String; 4]) {
         let request = json!({"name": role, "role": role, "lifetime": 60});
         let request: CreateToken = serde_json::from_value(request).unwrap();
         let (value, text) = Token::new(&request, &[7; 32], "admin:alice", now());
-        records.tokens.insert(request.name, Versioned { value, version: 0, created: 16 });
+        records.snapshot.tokens.insert(request.name, Versioned { value, version: 0, created: 16 });
         text.reveal().to_owned()
     });
     (records, texts)
@@ -87,12 +87,12 @@ async fn wrong_expired_and_revoked_tokens_are_refused() {
     let (mut records, texts) = with_tokens();
     let [viewer, user, admin, owner] = &texts;
     let names = Role::ALL.map(|role| TokenName::try_from(role.name().to_owned()).unwrap());
-    records.tokens.get_mut(&names[1]).unwrap().value.expires = now();
-    records.tokens.remove(&names[2]);
+    records.snapshot.tokens.get_mut(&names[1]).unwrap().value.expires = now();
+    records.snapshot.tokens.remove(&names[2]);
     let wrong = owner.replace("07", "08");
     let answer = async |header: String| {
         let mut copy = super::records();
-        copy.tokens = records.tokens.clone();
+        copy.snapshot.tokens = records.tokens.clone();
         let request = Request::builder().uri("/v1/vms").header(AUTHORIZATION, header);
         send(1, copy, Some(Right::Upgrade), request.body(Body::empty()).unwrap()).await
     };
@@ -116,7 +116,10 @@ async fn all_certificates_of_a_revoked_person_are_refused() {
         let record = json!({"format": 1, "name": name, "created": 7, "creator": "admin"});
         let value = serde_json::from_value(record).unwrap();
         let mut records = records();
-        records.revoked.insert(name.to_owned(), Versioned { value, version: 0, created: 16 });
+        records
+            .snapshot
+            .revoked
+            .insert(name.to_owned(), Versioned { value, version: 0, created: 16 });
         let request = Request::builder().uri("/v1/vms").body(Body::empty()).unwrap();
         let (status, _, problem) = send(1, records, Some(Right::Upgrade), request).await;
         assert_eq!(status, expected, "{problem}");

@@ -1,7 +1,5 @@
-//! The records of these tests cannot change, so a request that tries it fails with status 500.
-
 use trilith_core::cluster::keeper::Status;
-use trilith_core::cluster::vms::snapshots::{Action, Snapshot, begun};
+use trilith_core::cluster::vms::snapshots::{self, Action, begun};
 use trilith_core::cluster::vms::tasks::{Goal, Task};
 
 use super::*;
@@ -12,13 +10,22 @@ const ID: &str = "0d0d7e3e-6b0e-4d7b-9b43-8c2e54f8a9c2";
 pub(super) async fn call(
     records: Records,
     line: &str,
+    header: (&str, &str),
+    body: &Value,
+) -> (u16, HeaderMap, Value) {
+    call_to(&api(1, records), line, header, body).await
+}
+
+async fn call_to(
+    api: &Shared,
+    line: &str,
     (key, value): (&str, &str),
     body: &Value,
 ) -> (u16, HeaderMap, Value) {
     let (method, path) = line.split_once(' ').unwrap();
     let request = Request::builder().method(method).uri(path).header(key, value);
     let request = request.body(Body::from(body.to_string())).unwrap();
-    let (status, headers, body) = send(1, records, Some(Right::Upgrade), request).await;
+    let (status, headers, body) = send_to(Arc::clone(api), Some(Right::Upgrade), request).await;
     (status.as_u16(), headers, body)
 }
 
@@ -40,13 +47,17 @@ async fn a_plan_writes_nothing_and_an_old_version_is_refused() {
         ("PUT /v1/revoked-operators/bob", Value::Null),
         ("PUT /v1/templates/small", json!({"spec": {"memory": 1 << 30}})),
     ] {
+        let api = Api::new(api(1, records()).settings.clone(), None, Handle::in_memory(records()));
         let code =
-            async |query, header| call(records(), &format!("{line}{query}"), header, &body).await.0;
+            async |query, header| call_to(&api, &format!("{line}{query}"), header, &body).await.0;
+        let commits = || api.records().unwrap().transaction;
         assert_eq!(code("?plan=true", ANY).await / 100, 2, "{line}");
-        assert_eq!((code("?plann=true", ANY).await, code("", ANY).await), (400, 500), "{line}");
+        assert_eq!(code("?plann=true", ANY).await, 400, "{line}");
         if line.contains("web01") {
             assert_eq!(code("", ("if-match", "\"10-2-0\"")).await, 412, "{line}");
         }
+        assert_eq!(commits(), 0, "{line}");
+        assert_eq!((code("", ANY).await / 100, commits()), (2, 1), "{line}");
     }
 }
 
@@ -57,7 +68,7 @@ async fn a_repeated_request_gets_the_first_task() {
         let vms: Vec<Vm> = records.vms.values().map(|vm| vm.value.clone()).collect();
         let id = ID.to_owned().try_into().unwrap();
         let value = Task::new(id, ("create web01", Goal::Running), &vms, ("admin:alice", 7));
-        records.tasks.insert(ID.into(), Versioned { value, version: 0, created: 16 });
+        records.snapshot.tasks.insert(ID.into(), Versioned { value, version: 0, created: 16 });
         let body = json!({"names": [name], "spec": {"memory": 1 << 30}});
         let (code, headers, _) =
             call(records, "POST /v1/vms", ("idempotency-key", ID), &body).await;
@@ -69,7 +80,7 @@ async fn a_repeated_request_gets_the_first_task() {
 async fn new_settings_wait_until_all_nodes_know_them() {
     for (notes, expected) in [("", 200), ("new", 409)] {
         let mut records = records();
-        records.nodes.values_mut().next_back().unwrap().format = 0;
+        report(&mut records, 2).format = 0;
         let body = json!({"spec": {"memory": 1 << 30, "notes": notes}});
         let (code, _, answer) = call(records, "PATCH /v1/vms/web01?plan=true", ANY, &body).await;
         assert_eq!(code, expected, "{answer}");
@@ -79,7 +90,9 @@ async fn new_settings_wait_until_all_nodes_know_them() {
 #[tokio::test]
 async fn a_request_that_is_too_large_for_zookeeper_is_refused() {
     let mut records = records();
-    records.nodes.values_mut().for_each(|node| node.hosting.as_mut().unwrap().room = 1 << 40);
+    for node in [1, 2] {
+        report(&mut records, node).hosting.as_mut().unwrap().room = 1 << 40;
+    }
     let names: Vec<String> = (0..70).map(|number| format!("vm{number}")).collect();
     let body = json!({"names": names, "spec": {"memory": 1 << 20, "notes": "x".repeat(16_000)}});
     let (_, _, problem) = call(records, "POST /v1/vms?plan=true", ANY, &body).await;
@@ -98,7 +111,7 @@ async fn lists_have_pages_and_filters() {
         let mut records = records();
         let mut other = records.vms.values().next().unwrap().clone();
         other.value.name = "web02".to_owned().try_into().unwrap();
-        records.vms.insert(ID.replace('d', "0").try_into().unwrap(), other);
+        records.snapshot.vms.insert(ID.replace('d', "0").try_into().unwrap(), other);
         let (_, _, page) = call(records, &format!("GET /v1/vms?{query}"), ANY, &Value::Null).await;
         let names: Vec<_> = page["vms"].as_array().unwrap().iter().map(|vm| &vm["name"]).collect();
         assert_eq!(json!([names, page["total"], page["next"]]), expected, "{query}");
@@ -107,12 +120,10 @@ async fn lists_have_pages_and_filters() {
 
 #[tokio::test]
 async fn a_silent_node_gets_no_vm_although_its_session_lasts() {
-    let [one, two] = [1, 2].map(|id: u16| NodeId::try_from(id).unwrap());
+    let two = NodeId::try_from(2_u16).unwrap();
     let mut silent = records();
-    silent.nodes.get_mut(&one).unwrap().keeper =
-        Some(Status { silent: [two].into(), ..Status::default() });
-    silent.nodes.get_mut(&two).unwrap().keeper =
-        Some(Status { protects: true, ..Status::default() });
+    report(&mut silent, 1).keeper = Some(Status { silent: [two].into(), ..Status::default() });
+    report(&mut silent, 2).keeper = Some(Status { protects: true, ..Status::default() });
     let body = json!({"names": ["a", "b"], "spec": {"memory": 5_u64 << 30}});
     for (records, expected) in [(records(), 200), (silent, 409)] {
         let (code, _, answer) = call(records, "POST /v1/vms?plan=true", ANY, &body).await;
@@ -123,21 +134,10 @@ async fn a_silent_node_gets_no_vm_although_its_session_lasts() {
 #[tokio::test]
 async fn a_vm_shows_the_progress_of_its_rollback() {
     let mut records = records();
-    for Versioned { value: vm, .. } in records.vms.values_mut() {
-        let snapshot = Snapshot::new(vm, "monday".to_owned().try_into().unwrap(), 7);
-        *vm = begun(vm, Action::Rollback, snapshot);
-        records.rollbacks.insert(vm.id.clone(), 40);
-    }
+    let vm = records.vm_named("web01").unwrap().value.clone();
+    let snapshot = snapshots::Snapshot::new(&vm, "monday".to_owned().try_into().unwrap(), 7);
+    records.snapshot.set(&Key::of(&vm), &begun(&vm, Action::Rollback, snapshot), 3, 16);
+    records.snapshot.rollbacks.insert(vm.id, 40);
     let (_, _, vm) = call(records, "GET /v1/vms/web01", ANY, &Value::Null).await;
     assert_eq!(vm["rollback"], 40, "{vm}");
-}
-
-#[test]
-fn only_a_new_vm_is_refused_for_the_size_of_its_record() {
-    let call = crate::call::Call::own(&api(1, records()), "alice").unwrap();
-    let mut vm = records().vms.pop_first().unwrap().1.value;
-    vm.creator = "x".repeat(200_000);
-    assert!(call.replace(&records(), &mut [vm.clone()]).is_ok());
-    let refusal = call.replace(&Records::default(), &mut [vm]).err().unwrap();
-    assert!(refusal.to_string().contains("more than 128 KiB"), "{refusal}");
 }

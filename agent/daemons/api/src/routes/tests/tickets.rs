@@ -9,16 +9,16 @@ use super::*;
 /// The API of a node in a cluster in which `web01` and `web02` run on node 2.
 fn with_running_vms(node: u16) -> Shared {
     let mut records = records();
-    let (_, mut vm) = records.vms.pop_first().unwrap();
+    let mut vm = records.vm_named("web01").unwrap().clone();
+    records.snapshot.vms.remove(&vm.value.id);
     vm.value.power = Power::On;
     (vm.value.place.start, vm.value.place.starts) =
         (Some(Start { boot: "b".into(), number: 1 }), 1);
     for number in [1, 2] {
         let id = VmId::try_from(format!("00000000-0000-4000-8000-{number:012}")).unwrap();
         (vm.value.id, vm.value.name) = (id.clone(), format!("web0{number}").try_into().unwrap());
-        let report = records.nodes.get_mut(&vm.value.place.node).unwrap();
-        report.vms.insert(id.clone(), Seen::new(1, RunState::Running));
-        records.vms.insert(id, vm.clone());
+        report(&mut records, 2).vms.insert(id.clone(), Seen::new(1, RunState::Running));
+        records.snapshot.vms.insert(id, vm.clone());
     }
     api(node, records)
 }

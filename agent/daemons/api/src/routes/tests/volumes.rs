@@ -14,14 +14,15 @@ fn with_volumes() -> Records {
             "pool": "machines", "complete": name != "new", "created": 7, "creator": "admin", "kept_until": kept_until,
         });
         let value: Volume = serde_json::from_value(record).unwrap();
-        records.volumes.insert(name.into(), Versioned { value, version: 0, created: 16 });
+        records.snapshot.set(&Key::of(&value), &value, 0, 16);
     }
-    let first = records.vms.values_mut().next().unwrap();
-    let mut second = first.clone();
-    first.value = attached(&first.value, &records.volumes["used"].value).unwrap();
-    second.value.name = "web02".to_owned().try_into().unwrap();
-    second.value.id = "00000000-0000-4000-8000-000000000009".to_owned().try_into().unwrap();
-    records.vms.insert(second.value.id.clone(), second);
+    let mut second = records.vm_named("web01").unwrap().value.clone();
+    let first = attached(&second, &records.volumes["used"].value).unwrap();
+    second.name = "web02".to_owned().try_into().unwrap();
+    second.id = "00000000-0000-4000-8000-000000000009".to_owned().try_into().unwrap();
+    for vm in [first, second] {
+        records.snapshot.set(&Key::of(&vm), &vm, 3, 16);
+    }
     records
 }
 
@@ -59,7 +60,7 @@ async fn a_volume_is_used_by_one_vm_and_only_while_it_is_ready() {
 async fn volumes_wait_until_all_nodes_know_them_and_the_trash_of_vms_does_not() {
     let older = || {
         let mut records = with_volumes();
-        records.nodes.values_mut().next_back().unwrap().format = 2;
+        report(&mut records, 2).format = 2;
         records
     };
     let body = json!({"name": "data", "size": 512});

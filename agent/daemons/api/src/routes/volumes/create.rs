@@ -5,24 +5,23 @@ use std::time::Duration;
 use axum::Json;
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
-use trilith_core::cluster::vms::api::check::{SECTOR, no_image};
+use trilith_core::cluster::vms::api::check::SECTOR;
 use trilith_core::cluster::vms::api::{Fault, Problem};
+use trilith_core::cluster::vms::changes::volumes::{self as rules, is_free};
 use trilith_core::cluster::vms::format::THIRD;
 use trilith_core::cluster::vms::storage::Command;
-use trilith_core::cluster::vms::volume::{CreateVolume, Volume, VolumeView, wrong_size};
+use trilith_core::cluster::vms::volume::{CreateVolume, Volume, VolumeView};
 use trilith_core::cluster::vms::{FORMAT, PURGED};
 use trilith_core::types::names::VolumeName;
 use trilith_core::types::vms::volumes::{self, POOL};
 
-use super::{ready, replace};
 use crate::api::now;
-use crate::call::{Call, random_id};
+use crate::call::Call;
 use crate::failure::Failure;
-use crate::programs;
-use crate::records::{Records, State, path};
+use crate::records::{State, random_id};
 use crate::request::{Path, Strict};
-use crate::routes::pools;
 use crate::transfer::upload::{Upload, storage};
+use crate::{pools, programs};
 
 /// The header with the pool of an imported volume.
 const POOL_HEADER: &str = "Trilith-Pool";
@@ -47,9 +46,7 @@ type Created = Result<(StatusCode, Json<VolumeView>), Failure>;
 )]
 pub(crate) async fn create(call: Call, Strict(request): Strict<CreateVolume>) -> Created {
     let records = call.records()?;
-    let origin = request.from.as_ref().map(|from| ready(&records, from.as_str())).transpose()?;
-    let origin = origin.map(|origin| &origin.value);
-    let size = size(&request, origin, &records).map_err(|fault| Failure::wrong(vec![fault]))?;
+    let (origin, size) = rules::source(&records, &request)?;
     let pool = request.pool.or_else(|| Some(origin?.pool.clone()));
     let new = Volume { size, ..begin(&call, request.name, pool).await? };
     let (volume, pool) = (volumes::separate(&new.id), new.data_pool());
@@ -103,21 +100,6 @@ pub(crate) async fn import(
     Call::finish(carry_out(call, new, fill)).await
 }
 
-/// The size of a new volume in bytes.
-fn size(request: &CreateVolume, origin: Option<&Volume>, records: &Records) -> Result<u64, Fault> {
-    let least = match (origin, &request.image) {
-        (Some(_), Some(_)) => return Err(Fault::new("/image", "a clone of a volume has no image")),
-        (Some(origin), None) => origin.size,
-        (None, Some(name)) => {
-            let image = records.images.get(name);
-            image.ok_or_else(|| Fault::new("/image", no_image(name)))?.value.size
-        }
-        (None, None) => 0,
-    };
-    let size = request.size.unwrap_or(least.next_multiple_of(SECTOR));
-    wrong_size(size, least).map_or(Ok(size), Err)
-}
-
 /// Checks the name and the pool of a new volume, and returns its first record.
 async fn begin(call: &Call, name: VolumeName, pool: Option<String>) -> Result<Volume, Failure> {
     let (records, pool) = (call.records()?, pool.unwrap_or_else(|| POOL.to_owned()));
@@ -144,15 +126,6 @@ async fn begin(call: &Call, name: VolumeName, pool: Option<String>) -> Result<Vo
     })
 }
 
-/// Refuses a name that is in use.
-pub(crate) fn is_free(records: &Records, name: &VolumeName) -> Result<(), Failure> {
-    let Some(other) = records.volumes.get(name.as_str()) else { return Ok(()) };
-    Err(Failure::conflict(format!(
-        "there is a volume {name} already ({}): choose another name, or remove it with `trilith volume delete --purge {name}`",
-        other.value.state()
-    )))
-}
-
 async fn run(command: Command) -> Result<(), Failure> {
     programs::volumes(&[command]).await.map(drop).map_err(|error| storage(&error))
 }
@@ -166,14 +139,13 @@ async fn carry_out(
     if call.plan {
         return Ok((StatusCode::OK, Json(new.view(None))));
     }
-    let first = || vec![call.api.put(path("volumes", &new.name), &new, None)];
-    call.write(|records| is_free(records, &new.name).map(|()| first())).await?;
+    call.write(|records| Ok(rules::create(records, &new)?)).await?;
     let size = match fill.await {
         Ok(size) => size,
         Err(failure) => return Err(discard(&call, &new, failure).await),
     };
     let complete = |volume: &Volume| Volume { size, complete: true, ..volume.clone() };
-    match edit(&call, &new, complete).await {
+    match call.write(|records| Ok(rules::edit(records, &new, complete)?)).await {
         Ok(()) => Ok((StatusCode::CREATED, Json(complete(&new).view(None)))),
         Err(failure @ Failure::Refused { status: StatusCode::NOT_FOUND, .. }) => {
             Err(discard(&call, &new, failure).await)
@@ -183,28 +155,13 @@ async fn carry_out(
     }
 }
 
-/// Changes the record of this volume, unless it was deleted for good.
-async fn edit(
-    call: &Call,
-    own: &Volume,
-    edit: impl Fn(&Volume) -> Volume + Send + Sync,
-) -> Result<(), Failure> {
-    call.write(|records| {
-        let found = records.volumes.get(own.name.as_str());
-        let found = found.filter(|it| it.value.id == own.id && it.value.kept_until != Some(PURGED));
-        let found = found.ok_or_else(|| Failure::missing("volume", own.name.as_str()))?;
-        Ok(vec![replace(&call.api, &edit(&found.value), found.version)])
-    })
-    .await
-}
-
 /// Removes a volume that could not be created, and returns the reason again.
 async fn discard(call: &Call, own: &Volume, reason: Failure) -> Failure {
     // The controller does this again, unless a person has deleted the record meanwhile.
     let _ = programs::volumes(&own.removal()).await;
+    let purged = |volume: &Volume| Volume { kept_until: Some(PURGED), ..volume.clone() };
     // After an error, people see the incomplete volume and can delete it.
-    if edit(call, own, |volume| Volume { kept_until: Some(PURGED), ..volume.clone() }).await.is_ok()
-    {
+    if call.write(|records| Ok(rules::edit(records, own, purged)?)).await.is_ok() {
         let is_gone = |state: &State| state.as_ref().is_ok_and(|it| is_free(it, &own.name).is_ok());
         call.api.records.wait(FREED, is_gone).await;
     }

@@ -2,16 +2,13 @@
 
 use axum::Json;
 use serde::Deserialize;
+use trilith_core::cluster::vms::changes::volumes;
 use trilith_core::cluster::vms::volume::{Volume, VolumeView};
 use trilith_core::types::names::VolumeName;
-use trilith_zookeeper::Change;
 use utoipa::ToSchema;
 
-use super::create::is_free;
-use super::{ready, unused};
 use crate::call::Call;
 use crate::failure::Failure;
-use crate::records::path;
 use crate::request::{Path, Strict};
 
 /// A request to rename a volume.
@@ -34,17 +31,7 @@ pub(super) async fn rename(
     Path(old): Path<String>,
     Strict(RenameVolume { name }): Strict<RenameVolume>,
 ) -> Result<Json<VolumeView>, Failure> {
-    let renamed = |volume: &Volume| Volume { name: name.clone(), ..volume.clone() };
-    let view = renamed(&ready(&*call.records()?, &old)?.value).view(None);
-    call.write(|records| {
-        let found = ready(records, &old)?;
-        unused(records, &found.value)?;
-        is_free(records, &name)?;
-        Ok(vec![
-            Change::Delete { path: path("volumes", &old), version: found.version },
-            call.api.put(path("volumes", &name), &renamed(&found.value), None),
-        ])
-    })
-    .await?;
-    Ok(Json(view))
+    let before = volumes::ready(&call.records()?.snapshot, &old)?.value.clone();
+    call.write(|records| Ok(volumes::rename(records, &old, &name)?)).await?;
+    Ok(Json(Volume { name, ..before }.view(None)))
 }

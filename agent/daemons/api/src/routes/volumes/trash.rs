@@ -3,13 +3,12 @@
 use axum::Json;
 use trilith_core::cluster::vms::PURGED;
 use trilith_core::cluster::vms::api::TrashVm;
+use trilith_core::cluster::vms::changes::volumes;
 use trilith_core::cluster::vms::volume::{Volume, VolumeView};
 
-use super::{find, replace, unused};
 use crate::api::now;
 use crate::call::Call;
 use crate::failure::Failure;
-use crate::records::Records;
 use crate::request::{Path, Strict};
 
 /// Move a volume to the trash.
@@ -63,18 +62,7 @@ async fn keep_until(
     name: &str,
     kept_until: Option<u64>,
 ) -> Result<Json<VolumeView>, Failure> {
-    let edit = |records: &Records| {
-        let found = find(records, name)?;
-        unused(records, &found.value)?;
-        if found.value.kept_until == Some(PURGED) && kept_until != Some(PURGED) {
-            return Err(Failure::conflict(format!("the volume {name} is being removed")));
-        }
-        Ok((Volume { kept_until, ..found.value.clone() }, found.version))
-    };
-    let (volume, _) = edit(&*call.records()?)?;
-    call.write(|records| {
-        edit(records).map(|(next, version)| vec![replace(&call.api, &next, version)])
-    })
-    .await?;
-    Ok(Json(volume.view(None)))
+    let before = volumes::find(&call.records()?.snapshot, name)?.value.clone();
+    call.write(|records| Ok(volumes::keep_until(records, name, kept_until)?)).await?;
+    Ok(Json(Volume { kept_until, ..before }.view(None)))
 }
