@@ -17,6 +17,7 @@ use crate::types::names::{BackupName, BadValue};
 use crate::types::networks::{self, Port};
 
 pub mod api; // requests and answers of the API
+pub mod changes; // the rules for changes of jobs
 pub mod inventory; // the backups that a target must have
 pub mod jobs; // backups, restores and verifications with their progress
 pub mod orders; // requests to `trilith-backup`

@@ -20,6 +20,7 @@ use crate::types::names::{ClusterName, VmId, VmName};
 use crate::types::vms::{Spec, volumes};
 
 pub mod api; // requests and answers of the API
+pub mod changes; // the rules for changes of replicas and peers
 pub mod epochs; // changes of the source
 pub mod orders; // requests to `trilith-replica`
 pub mod peers; // paired clusters

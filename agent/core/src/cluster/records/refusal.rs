@@ -16,6 +16,9 @@ pub enum Refusal {
     /// The present records do not permit it.
     #[error("{0}")]
     Conflict(String),
+    /// The names at these places in the JSON of the request are in use.
+    #[error("there are VMs with these names already{}", reasons(.0))]
+    Taken(Vec<Fault>),
     /// There is no such record.
     #[error("there is no {0} {1}")]
     Missing(&'static str, String),
@@ -32,6 +35,11 @@ impl Refusal {
     /// The present records do not permit the change.
     pub fn conflict(reason: impl Into<String>) -> Self {
         Self::Conflict(reason.into())
+    }
+
+    /// This node cannot decide at the moment.
+    pub fn unavailable(reason: impl Into<String>) -> Self {
+        Self::Unavailable(reason.into())
     }
 
     /// There is no record with this name. The name is quoted, because it can be any text.

@@ -29,7 +29,7 @@ pub mod templates; // saves and deletes templates
 pub mod trash; // deleted VMs
 pub mod volumes; // volumes that are no part of a VM
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 /// The header with the ID that a task should get.
 pub const KEY: &str = "Idempotency-Key";

@@ -9,18 +9,20 @@ use crate::cluster::vms::templates::Template;
 use crate::cluster::vms::{NodeVms, Start};
 use crate::types::vms::Spec;
 
+mod requests;
+
 const TASK: &str = "5f0c1d52-7a53-4f0e-8d1b-2a9c3e4b5d60";
 
 /// The coordinator `hv1` and the hypervisor `hv2`, with records that transactions change.
-pub(super) struct World {
-    pub(super) records: Snapshot,
-    pub(super) settings: Settings,
+pub(crate) struct World {
+    pub(crate) records: Snapshot,
+    pub(crate) settings: Settings,
     names: BTreeMap<NodeId, NodeName>,
 }
 
 impl World {
     /// Both nodes are online, and know this format.
-    pub(super) fn new(format: u16) -> Self {
+    pub(crate) fn new(format: u16) -> Self {
         let nodes = json!({
             "1": {"name": "hv1", "coordinator": true, "addresses": ["10.0.0.1"]},
             "2": {"name": "hv2", "coordinator": false, "addresses": ["10.0.0.2"]},
@@ -39,16 +41,16 @@ impl World {
         world
     }
 
-    pub(super) fn cluster(&self) -> Cluster<'_> {
+    pub(crate) fn cluster(&self) -> Cluster<'_> {
         Cluster { records: &self.records, settings: &self.settings, names: &self.names }
     }
 
-    pub(super) fn commit(&mut self, transaction: &Transaction) {
+    pub(crate) fn commit(&mut self, transaction: &Transaction) {
         self.records = self.records.after(transaction).unwrap();
     }
 
     /// The transaction for a request of `alice`.
-    pub(super) fn accept(&self, draft: impl Into<Draft>) -> Result<Transaction, Refusal> {
+    pub(crate) fn accept(&self, draft: impl Into<Draft>) -> Result<Transaction, Refusal> {
         let id: TaskId = TASK.to_owned().try_into().unwrap();
         let request =
             Request { id: &id, action: "create", goal: Goal::Running, creator: "alice", now: 7 };
@@ -57,7 +59,7 @@ impl World {
 }
 
 /// The new VM `web01` on `hv2`.
-pub(super) fn vm() -> Vm {
+pub(crate) fn vm() -> Vm {
     let vm = "00000000-0000-4000-8000-000000000099".to_owned().try_into().unwrap();
     Vm::new(vm, "web01".to_owned().try_into().unwrap(), Spec::new(1, 1 << 30), id(2))
 }

@@ -1,0 +1,115 @@
+//! The rules for changes of jobs.
+
+use std::collections::BTreeSet;
+
+use super::jobs::{self, AUTOMATIC, Job, Work, has_data};
+use crate::cluster::records::{Key, Refusal, Snapshot, Transaction};
+use crate::cluster::vms::api::check::MOST;
+use crate::cluster::vms::changes::Cluster;
+use crate::cluster::vms::format::EIGHTH;
+use crate::types::names::{BackupName, NodeId, VmName};
+
+pub mod restore; // restores of VMs, disks and records
+#[cfg(test)]
+mod tests;
+
+/// Maximum of jobs that have not ended.
+const OPEN: usize = 2000;
+
+/// Finds a job by its ID.
+pub fn find(records: &Snapshot, id: &str) -> Result<Job, Refusal> {
+    records.jobs.get(id).map(|it| it.value.clone()).ok_or_else(|| Refusal::missing("job", id))
+}
+
+/// The jobs of a target.
+pub fn jobs_of<'a>(records: &'a Snapshot, target: &BackupName) -> Vec<&'a Job> {
+    records.jobs.values().map(|it| &it.value).filter(|it| it.view.target == *target).collect()
+}
+
+/// The coordinators that answer.
+pub fn alive(cluster: Cluster<'_>) -> BTreeSet<NodeId> {
+    let is_coordinator =
+        |id: &NodeId| cluster.settings.nodes.get(id).is_some_and(|it| it.coordinator);
+    cluster.records.alive.iter().copied().filter(is_coordinator).collect()
+}
+
+/// The action and the work for a backup of these VMs.
+pub fn backup(records: &Snapshot, vms: &[VmName]) -> Result<(String, Work), Refusal> {
+    let action = match vms {
+        [] => "back up everything".to_owned(),
+        [one] => format!("back up {one}"),
+        all if all.len() <= MOST => format!("back up {} VMs", all.len()),
+        _ => return Err(Refusal::Wrong(format!("a request names at most {MOST} VMs"))),
+    };
+    let id = |name: &VmName| {
+        let vm = &records.vm_named(name.as_str())?.value;
+        has_data(vm)
+            .then(|| vm.id.clone())
+            .ok_or_else(|| Refusal::conflict(format!("{name} has no disks")))
+    };
+    Ok((action, Work::Backup(vms.iter().map(id).collect::<Result<_, _>>()?)))
+}
+
+/// Creates a job that a person requests.
+pub fn submit(cluster: Cluster<'_>, job: &Job) -> Result<Transaction, Refusal> {
+    cluster.require(EIGHTH)?;
+    if cluster.records.jobs.values().filter(|it| it.value.is_open()).count() >= OPEN {
+        return Err(Refusal::conflict(format!("{OPEN} jobs are waiting: try again later")));
+    }
+    let reserved = if let Work::Restore(_, plan) = &job.work {
+        restore::reserve(cluster, plan)?
+    } else {
+        Transaction::default()
+    };
+    Ok(reserved.and(cluster.records.put(job)))
+}
+
+/// Cancels a job. It ends at once if there is nothing to clean up.
+pub fn cancel(records: &Snapshot, id: &str, now: u64) -> Result<Transaction, Refusal> {
+    let mut job = Job { is_cancelled: true, ..find(records, id)? };
+    if !job.is_open() {
+        return Err(Refusal::conflict("the job has ended already"));
+    }
+    if job.node.is_none() && !matches!(&job.work, Work::Restore(_, it) if !it.volumes.is_empty()) {
+        job.finish(now);
+    }
+    Ok(records.put(&job))
+}
+
+/// Gives a job to this node, unless it has changed.
+pub fn take(cluster: Cluster<'_>, job: &Job) -> Result<Transaction, Refusal> {
+    let found = cluster.records.jobs.get(&job.view.id).filter(|it| it.value == *job);
+    found.ok_or_else(|| Refusal::conflict("it has changed"))?;
+    Ok(cluster.records.put(&Job { node: Some(cluster.settings.node), ..job.clone() }))
+}
+
+/// The record of a job, while it is open and belongs to this node.
+pub fn own(cluster: Cluster<'_>, id: &str) -> Result<Job, Refusal> {
+    let job = cluster.records.jobs.get(id).map(|it| &it.value);
+    let own = job.filter(|it| it.is_open() && it.node == Some(cluster.settings.node));
+    own.cloned().ok_or_else(|| Refusal::unavailable("another node has taken it over"))
+}
+
+/// Creates the jobs that are due, ends those without a target, and removes old ones. One coordinator does this.
+pub fn schedule(cluster: Cluster<'_>, now: u64, new_id: fn() -> String) -> Transaction {
+    let (records, settings) = (cluster.records, &cluster.settings.backups);
+    let mut changes = Transaction::default();
+    if alive(cluster).first() != Some(&cluster.settings.node) {
+        return changes;
+    }
+    let has_vms = jobs::has_vms(records.vms.values().map(|it| &it.value));
+    for target in settings.targets.keys() {
+        if let Some(work) = jobs::due(settings, target, &jobs_of(records, target), has_vms, now) {
+            changes.push(records.put(&Job::new(new_id(), target.clone(), work, (AUTOMATIC, now))));
+        }
+    }
+    let all = records.jobs.values().map(|it| &it.value);
+    let is_left = |it: &&Job| it.is_open() && !settings.targets.contains_key(&it.view.target);
+    for mut job in all.clone().filter(is_left).cloned() {
+        job.fail("the cluster file no longer has its target");
+        job.finish(now);
+        changes.push(records.put(&job));
+    }
+    changes.extend(jobs::expired(all, now).into_iter().map(|it| records.delete(&Key::of(it))));
+    changes
+}

@@ -1,0 +1,194 @@
+//! Changes of VMs that exist: their power, their description, their name.
+
+use std::collections::BTreeMap;
+use std::slice;
+
+use super::moves::check_start;
+use super::{Cluster, Draft, places};
+use crate::cluster::records::{Key, Refusal, Snapshot, Transaction, Versioned};
+use crate::cluster::vms::api::{ChangeVm, Fault, check};
+use crate::cluster::vms::format::THIRD;
+use crate::cluster::vms::placement::overhead::growth;
+use crate::cluster::vms::{Vm, Volumes, placement, stops};
+use crate::types::names::{NodeId, VmId, VmName, size};
+use crate::types::vms::{Placement, Power, Spec};
+
+/// Finds a VM whose disks can be copied: it is off, and they do not change.
+pub fn resting<'a>(records: &'a Snapshot, name: &str) -> Result<&'a Versioned<Vm>, Refusal> {
+    let vm = records.vm_named(name)?;
+    if !vm.value.is_off() {
+        return Err(Refusal::conflict(format!(
+            "{name} is not off: stop it with `trilith vm stop {name}`"
+        )));
+    }
+    if vm.value.volumes != Volumes::Ready || vm.value.rolls_back() {
+        return Err(Refusal::conflict(format!(
+            "the disks of {name} are changing: try again later"
+        )));
+    }
+    Ok(vm)
+}
+
+/// Refuses new hardware for a VM that moves.
+pub fn stays(vm: &Vm) -> Result<(), Refusal> {
+    if vm.open_move().is_none() {
+        return Ok(());
+    }
+    Err(Refusal::conflict(format!("{} moves to another node: try again afterwards", vm.name)))
+}
+
+/// Refuses any change of a VM that is being deleted.
+pub fn remains(vm: &Vm) -> Result<(), Refusal> {
+    if vm.volumes == Volumes::Deleted {
+        return Err(Refusal::conflict(format!("{} is being deleted", vm.name)));
+    }
+    Ok(())
+}
+
+/// Refuses a wrong time for a shutdown.
+pub fn check_timeout(timeout: Option<u64>) -> Result<(), Refusal> {
+    stops::fault("/timeout", timeout).map_or(Ok(()), |fault| Err(Refusal::Faults(vec![fault])))
+}
+
+/// Refuses a change that is wrong for every VM.
+pub fn check_request(change: &ChangeVm) -> Result<(), Refusal> {
+    check_timeout(change.timeout)?;
+    if change.timeout.is_some() && change.power != Some(Power::Off) {
+        return Err(Refusal::Faults(vec![Fault::new("/timeout", "this needs `power: off`")]));
+    }
+    Ok(())
+}
+
+/// A change in words, for its task and the log.
+pub fn verbs(change: &ChangeVm) -> String {
+    let name = change.name.as_ref().map(|_| "rename");
+    let spec = change.spec.as_ref().map(|_| "change");
+    let power = change.power.map(|power| match power {
+        Power::On => "start",
+        Power::Off => "stop",
+        Power::Cut => "switch off",
+    });
+    [name, spec, power].into_iter().flatten().collect::<Vec<_>>().join(" and ")
+}
+
+/// The record of a VM after a change.
+pub fn changed(cluster: Cluster<'_>, vm: &Vm, change: &ChangeVm) -> Result<Draft, Refusal> {
+    let (mut next, mut also) = (vm.clone(), Transaction::default());
+    if let Some(spec) = &change.spec {
+        describe(cluster, &mut next, spec)?;
+        also.push(places::chosen(cluster.records));
+    }
+    if let Some(name) = &change.name {
+        also.push(rename(cluster.records, &mut next, name)?);
+    }
+    if change.power == Some(Power::Off) {
+        next = stops::requested(&next, change.timeout, false);
+    }
+    next.power = change.power.unwrap_or(next.power);
+    if change.power == Some(Power::On) {
+        check_start(cluster, vm)?;
+        // After crashes, a person does not wait for the end of the pause.
+        next.history.failures = 0;
+        next.control.suspended = false;
+    }
+    Ok(Draft { vms: vec![next], also })
+}
+
+/// The record of a VM with the request to restart it.
+pub fn restarted(cluster: Cluster<'_>, vm: &Vm, timeout: Option<u64>) -> Result<Vm, Refusal> {
+    check_start(cluster, vm).map(|()| stops::requested(vm, timeout, true))
+}
+
+/// Replaces the description of a VM. If it is off and needs more room, or other nodes, it gets a new place.
+fn describe(cluster: Cluster<'_>, vm: &mut Vm, spec: &Spec) -> Result<(), Refusal> {
+    cluster.check(|known| check::change(&vm.spec, spec, known))?;
+    let has_same_rules = (&vm.spec.placement, &vm.spec.devices) == (&spec.placement, &spec.devices)
+        && vm.spec.functions().eq(spec.functions());
+    // A VM may shrink even on a node that is too full afterwards.
+    let fits = has_same_rules && spec.cpus <= vm.spec.cpus && growth(vm, spec) == 0;
+    let differs = !vm.spec.has_hardware_of(spec) || check::needs_stop(&vm.spec, spec).is_some();
+    if vm.place.start.is_some() && differs {
+        check_running(cluster, vm, spec)?;
+        vm.control.changes += 1;
+    } else if vm.place.start.is_none() && !fits {
+        vm.place.node = place(cluster, vm, spec)?;
+    }
+    if (&vm.spec.disks, vm.spec.firmware, vm.spec.tpm) != (&spec.disks, spec.firmware, spec.tpm) {
+        // The controller creates the volumes that are missing, and extends the others.
+        (vm.volumes, vm.history.failures) = (Volumes::Wanted, 0);
+    }
+    vm.spec = spec.clone();
+    places::keep_reserve(cluster, slice::from_ref(vm))
+}
+
+/// Refuses new hardware that a VM cannot get while it runs.
+fn check_running(cluster: Cluster<'_>, vm: &Vm, spec: &Spec) -> Result<(), Refusal> {
+    let name = &vm.name;
+    if let Some(part) = check::needs_stop(&vm.spec, spec) {
+        let reason =
+            format!("{name} must be off to get {part}: stop it with `trilith vm stop {name}`");
+        return Err(Refusal::conflict(reason));
+    }
+    if vm.spec.cpus != spec.cpus || vm.spec.networks().ne(spec.networks()) {
+        cluster.require(THIRD)?;
+    }
+    stays(vm)?;
+    let room =
+        placement::room_to_grow(vm, spec, &places::nodes(cluster), &places::vms(cluster.records));
+    let room = room.map_err(|why| Refusal::conflict(format!("{name} cannot change now: {why}")))?;
+    if growth(vm, spec) > room {
+        return Err(Refusal::conflict(format!(
+            "the node of {name} has only {} of memory free: move it with `trilith vm move {name}`, or stop it",
+            size(room)
+        )));
+    }
+    Ok(())
+}
+
+/// Chooses the node of a VM that is off: the present one if it fits.
+pub(super) fn place(cluster: Cluster<'_>, vm: &Vm, spec: &Spec) -> Result<NodeId, Refusal> {
+    let others = cluster.records.vms.iter().filter(|(id, _)| **id != vm.id);
+    let others: BTreeMap<VmId, Vm> =
+        others.map(|(id, other)| (id.clone(), other.value.clone())).collect();
+    let nodes = &spec.placement.nodes;
+    let present = cluster.settings.nodes.get(&vm.place.node).map(|node| &node.name);
+    if let Some(present) = present.filter(|name| nodes.is_empty() || nodes.contains(name)) {
+        let placement = Placement { nodes: vec![present.clone()], ..spec.placement.clone() };
+        let here = Spec { placement, ..spec.clone() };
+        if places::choose(cluster, (&here, 1), &others).is_ok() {
+            return Ok(vm.place.node);
+        }
+    }
+    let chosen = places::choose(cluster, (spec, 1), &others)?;
+    Ok(chosen.first().copied().unwrap_or(vm.place.node))
+}
+
+/// Renames a VM. libvirt permits each name once on a node, so the VM must be off.
+fn rename(records: &Snapshot, vm: &mut Vm, name: &VmName) -> Result<Transaction, Refusal> {
+    if vm.name == *name {
+        return Ok(Transaction::default());
+    }
+    if !vm.is_off() {
+        let reason = format!("{0} is not off: stop it with `trilith vm stop {0}`", vm.name);
+        return Err(Refusal::conflict(reason));
+    }
+    let freed = free_name(vm);
+    vm.name = name.clone();
+    Ok(freed.and(take_name(records, vm)?))
+}
+
+/// The change that frees the name of a VM. The entry of a name is never replaced, so its version is 0.
+pub(super) fn free_name(vm: &Vm) -> Transaction {
+    Key::vm_name(&vm.name).delete(0)
+}
+
+/// The change that reserves the name of a VM.
+pub(super) fn take_name(records: &Snapshot, vm: &Vm) -> Result<Transaction, Refusal> {
+    if records.vm_named(vm.name.as_str()).is_ok() {
+        return Err(Refusal::conflict(format!(
+            "there is a VM {} already: choose another name",
+            vm.name
+        )));
+    }
+    Ok(Key::vm_name(&vm.name).put(&vm.id, None))
+}

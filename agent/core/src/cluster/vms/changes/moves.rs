@@ -1,0 +1,53 @@
+//! Requests to move VMs to other nodes.
+
+use super::{Cluster, Draft, places};
+use crate::cluster::records::Refusal;
+use crate::cluster::vms::moves::{Fallback, requested};
+use crate::cluster::vms::{Vm, placement};
+use crate::types::names::NodeId;
+
+/// The record of a VM with the request to move it.
+pub fn moved(
+    cluster: Cluster<'_>,
+    vm: &Vm,
+    to: Option<NodeId>,
+    fallback: Fallback,
+) -> Result<Draft, Refusal> {
+    let to = if to == Some(vm.place.node) {
+        vm.place.node
+    } else {
+        let (nodes, vms) = (places::nodes(cluster), places::vms(cluster.records));
+        let chosen = placement::moves::one(vm, to, &nodes, &vms);
+        chosen.map_err(|why| Refusal::conflict(format!("{} cannot move: {why}", vm.name)))?
+    };
+    let vms = vec![requested(vm, to, places::next(cluster.records)).with_fallback(fallback)];
+    Ok(Draft { vms, also: places::chosen(cluster.records) })
+}
+
+/// The records of the VMs that move to even out the nodes.
+pub fn balanced(cluster: Cluster<'_>) -> Draft {
+    let (all, number) = (places::vms(cluster.records), places::next(cluster.records));
+    let targets = placement::balance::moves(&places::nodes(cluster), &all);
+    let vms = targets.iter().filter_map(|(id, to)| Some(requested(all.get(id)?, *to, number)));
+    let mut vms: Vec<Vm> = vms.collect();
+    vms.sort_by(|one, other| one.name.cmp(&other.name));
+    Draft { vms, also: places::chosen(cluster.records) }
+}
+
+/// Refuses to start a VM that is off on a node that gets no VMs.
+pub(super) fn check_start(cluster: Cluster<'_>, vm: &Vm) -> Result<(), Refusal> {
+    let Some(node) = cluster.settings.nodes.get(&vm.place.node).filter(|_| vm.is_off()) else {
+        return Ok(());
+    };
+    let (name, host) = (&vm.name, &node.name);
+    let advice = format!("`trilith vm move {name}` gives it another node");
+    if node.without_vms {
+        return Err(Refusal::conflict(format!("{name} is on {host}, which runs no VMs: {advice}")));
+    }
+    if cluster.records.is_drained(vm.place.node) {
+        return Err(Refusal::conflict(format!(
+            "{name} is on {host}, which is drained: {advice}, and `trilith node {host} undrain` ends the drain"
+        )));
+    }
+    Ok(())
+}

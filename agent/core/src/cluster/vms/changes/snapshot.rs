@@ -1,0 +1,76 @@
+//! Operations with the snapshots of VMs, for people, backups and replication.
+
+use crate::cluster::backups::SavedVm;
+use crate::cluster::backups::snapshots::target;
+use crate::cluster::records::{self, Refusal};
+use crate::cluster::vms::Vm;
+use crate::cluster::vms::snapshots::freezes::Freeze;
+use crate::cluster::vms::snapshots::{Action, Snapshot, begun, has_contact, refusal};
+use crate::types::names::{SnapshotName, VmId};
+use crate::types::vms::volumes;
+
+/// Refuses a name that people cannot give to a snapshot.
+pub fn check_name(name: &SnapshotName) -> Result<(), Refusal> {
+    if target(name.as_str()).is_some() {
+        return Err(Refusal::conflict(
+            "backups and replicas use names of this form: choose another one",
+        ));
+    }
+    Ok(())
+}
+
+/// The record of a VM with an operation that a person requests. `exists`: Ceph has the snapshot.
+pub fn requested(
+    vm: &Vm,
+    action: Action,
+    snapshot: &Snapshot,
+    exists: bool,
+) -> Result<Vm, Refusal> {
+    let (name, wanted) = (&vm.name, &snapshot.name);
+    match (refusal(vm, action), action == Action::Take, exists) {
+        (Some(reason), ..) => Err(Refusal::Conflict(reason)),
+        (None, true, true) => {
+            Err(Refusal::conflict(format!("{name} has a snapshot {wanted} already")))
+        }
+        (None, false, false) => Err(Refusal::missing("snapshot", wanted.as_str())),
+        (None, ..) => Ok(begun(vm, action, snapshot.clone())),
+    }
+}
+
+/// Finds a VM that can begin an operation for a backup or a replica.
+pub fn ready<'a>(records: &'a records::Snapshot, id: &VmId) -> Result<&'a Vm, Refusal> {
+    let vm = &records.vms.get(id).ok_or_else(|| Refusal::conflict("it was deleted"))?.value;
+    refusal(vm, Action::Delete).map_or(Ok(vm), |reason| Err(Refusal::conflict(reason)))
+}
+
+/// Refuses a snapshot while the node of a VM is silent, or has lost Ceph's network. Ceph would cut a VM off from its disks
+/// that does not let go of them.
+pub fn answers(records: &records::Snapshot, vm: &Vm) -> Result<(), Refusal> {
+    let reports: Vec<_> = records.alive.iter().filter_map(|id| records.nodes.get(id)).collect();
+    has_contact(vm, |id| records.alive.contains(&id), &reports).then_some(()).ok_or_else(silent)
+}
+
+/// The refusal of [`answers`].
+pub fn silent() -> Refusal {
+    Refusal::conflict("the node of the VM does not answer")
+}
+
+/// The records of a VM, without the disks that it has got since a snapshot.
+pub fn saved(mut record: Vm, snapshot: &Snapshot, records: &records::Snapshot) -> SavedVm {
+    record.spec.disks.truncate(snapshot.volumes.iter().filter(|it| it.starts_with("disk")).count());
+    record.forget_targets();
+    let volume = |part: &String| {
+        records.volumes.values().map(|it| &it.value).find(|it| volumes::separate(&it.id) == *part)
+    };
+    let ports = records.networks.ports.values().filter(|it| it.vm == record.id).cloned().collect();
+    SavedVm {
+        record,
+        ports,
+        volumes: snapshot.volumes.iter().filter_map(volume).cloned().collect(),
+    }
+}
+
+/// The state of the file systems in a snapshot.
+pub fn freeze_of(records: &records::Snapshot, vm: &VmId, snapshot: &Snapshot) -> Option<Freeze> {
+    snapshot.freeze_in(&records.freezes.get(vm.as_str())?.value)
+}
