@@ -9,7 +9,7 @@ use axum::http::uri::PathAndQuery;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use tokio::sync::watch;
 use trilith_core::cluster::access::quotas::Refusals;
-use trilith_core::cluster::records::{Refusal, Versioned};
+use trilith_core::cluster::records::{Refusal, Snapshot, Versioned};
 use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::api::events::Log;
 use trilith_core::cluster::vms::api::view::{Nodes, Revision};
@@ -120,8 +120,8 @@ impl Api {
     }
 
     /// The state from which core derives changes.
-    pub(crate) fn cluster<'a>(&'a self, records: &'a Records) -> Cluster<'a> {
-        Cluster { records: &records.snapshot, settings: &self.settings, names: &self.names }
+    pub(crate) fn cluster<'a>(&'a self, records: &'a Snapshot) -> Cluster<'a> {
+        Cluster { records, settings: &self.settings, names: &self.names }
     }
 
     /// See [`Cluster::require`].

@@ -1,22 +1,20 @@
 //! Runs the jobs of backups on coordinators ([`trilith_core::cluster::backups::jobs`]). They are here and not in the
 //! controller, because a job must run on the node that has its disk, and a restore ends like a request for a new VM.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::sleep;
 use tracing::warn;
-use trilith_core::cluster::backups::jobs::{self, AUTOMATIC, Job, Queue, Work};
+use trilith_core::cluster::backups::changes::{alive, jobs_of, schedule};
+use trilith_core::cluster::backups::jobs::{self, AUTOMATIC, Queue};
 use trilith_core::cluster::backups::snapshots::DIGITS;
 use trilith_core::cluster::vms::format::EIGHTH;
-use trilith_core::types::names::{BackupName, NodeId};
+use trilith_core::types::names::BackupName;
 use trilith_host::task::spawn;
-use trilith_zookeeper::Change;
 
-use crate::api::{Api, Shared, now};
-use crate::call::Call;
-use crate::records::{Records, State, path};
+use crate::api::{Shared, now};
+use crate::records::{State, Writer};
 
 mod busy; // VMs that roll back or move
 mod copy; // backups of VMs and of the cluster's state
@@ -53,26 +51,6 @@ pub(crate) fn new_id() -> String {
     format!("{:0DIGITS$x}", high ^ low)
 }
 
-/// A new job of the client.
-pub(crate) fn job(call: &Call, target: &BackupName, work: (String, Work)) -> Job {
-    Job::new(new_id(), target.clone(), work, (call.client.name(), now()))
-}
-
-/// The change that writes a job.
-pub(crate) fn put(api: &Api, records: &Records, job: &Job) -> Change {
-    api.put(path("jobs", &job.view.id), job, records.jobs.get(&job.view.id).map(|it| it.version))
-}
-
-fn jobs_of<'a>(records: &'a Records, target: &BackupName) -> Vec<&'a Job> {
-    records.jobs.values().map(|it| &it.value).filter(|it| it.view.target == *target).collect()
-}
-
-/// The coordinators that answer.
-pub(crate) fn alive(api: &Api, records: &Records) -> BTreeSet<NodeId> {
-    let is_coordinator = |id: &NodeId| api.settings.nodes.get(id).is_some_and(|it| it.coordinator);
-    records.alive.iter().copied().filter(is_coordinator).collect()
-}
-
 /// Runs the jobs of a queue that belong to this node.
 async fn serve(api: Shared, target: BackupName, queue: Queue) {
     let next = |state: &State| {
@@ -81,7 +59,7 @@ async fn serve(api: Shared, target: BackupName, queue: Queue) {
         let runner = jobs::runner(
             api.settings.backups.targets.get(&target)?,
             Some(job),
-            &alive(&api, records),
+            &alive(api.cluster(records)),
         );
         (runner == Some(api.settings.node)).then(|| job.clone())
     };
@@ -97,43 +75,11 @@ async fn serve(api: Shared, target: BackupName, queue: Queue) {
 }
 
 async fn keep_schedules(api: Shared) {
+    let writer = Writer::new(&api, AUTOMATIC);
     loop {
         // A failure means that ZooKeeper is away, which is logged elsewhere.
-        if let Ok(call) = Call::own(&api, AUTOMATIC) {
-            let _ = call.write(|records| Ok(schedule(&call, records))).await;
-        }
+        let _ = writer.write(|records| Ok(schedule(api.cluster(records), now(), new_id))).await;
         // The schedules follow the wall clock, which can jump.
         sleep(PERIOD).await;
     }
-}
-
-/// Creates the jobs that are due, ends those without a target, and removes old ones. One coordinator does this.
-fn schedule(call: &Call, records: &Records) -> Vec<Change> {
-    let (api, settings, mut changes) = (&call.api, &call.api.settings.backups, Vec::new());
-    if alive(api, records).first() != Some(&api.settings.node) {
-        return changes;
-    }
-    let has_vms = jobs::has_vms(records.vms.values().map(|it| &it.value));
-    for target in settings.targets.keys() {
-        if let Some(work) = jobs::due(settings, target, &jobs_of(records, target), has_vms, now()) {
-            changes.push(put(api, records, &job(call, target, work)));
-        }
-    }
-    let all = records.jobs.values().map(|it| &it.value);
-    for mut job in all
-        .clone()
-        .filter(|it| it.is_open() && !settings.targets.contains_key(&it.view.target))
-        .cloned()
-    {
-        job.fail("the cluster file no longer has its target");
-        job.finish(now());
-        changes.push(put(api, records, &job));
-    }
-    let expired = jobs::expired(all, now())
-        .into_iter()
-        .filter_map(|it| records.jobs.get_key_value(&it.view.id));
-    changes.extend(
-        expired.map(|(id, it)| Change::Delete { path: path("jobs", id), version: it.version }),
-    );
-    changes
 }

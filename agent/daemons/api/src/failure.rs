@@ -5,12 +5,12 @@ use axum::http::StatusCode;
 use axum::http::header::{CONTENT_TYPE, LOCATION};
 use axum::response::{IntoResponse, Response};
 use trilith_core::cluster::records::Refusal;
-use trilith_core::cluster::replicas::WrongState;
 use trilith_core::cluster::vms::api::{Fault, PROBLEM, Problem};
 use trilith_core::types::names::BadValue;
 
 use crate::access::Outcome;
 use crate::records::{ChangeError, WriteError};
+use crate::work::{Stop, WorkError};
 
 /// Why a request has no other answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,11 +59,6 @@ impl Failure {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, detail)
     }
 
-    /// Whether the request was refused, so that nothing has changed.
-    pub(crate) fn is_refusal(&self) -> bool {
-        matches!(self, Self::Refused { status, .. } if status.is_client_error())
-    }
-
     /// An error that is not the client's.
     pub(crate) fn internal(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, detail)
@@ -88,6 +83,10 @@ impl From<Refusal> for Failure {
             Refusal::Wrong(_) => StatusCode::BAD_REQUEST,
             Refusal::Faults(faults) => return Self::wrong(faults),
             Refusal::Conflict(_) => StatusCode::CONFLICT,
+            Refusal::Taken(faults) => {
+                let detail = Refusal::Taken(Vec::new()).to_string();
+                return Self::Refused { status: StatusCode::CONFLICT, detail, faults };
+            }
             Refusal::Missing(..) => StatusCode::NOT_FOUND,
             Refusal::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
         };
@@ -101,9 +100,19 @@ impl From<BadValue> for Failure {
     }
 }
 
-impl From<WrongState> for Failure {
-    fn from(WrongState(reason): WrongState) -> Self {
-        Self::conflict(reason)
+impl From<WorkError> for Failure {
+    fn from(error: WorkError) -> Self {
+        match error {
+            WorkError::Refused(refusal) => refusal.into(),
+            WorkError::NoBackup(_) => Self::new(StatusCode::NOT_FOUND, error.to_string()),
+            WorkError::Failed(reason) => Self::internal(reason),
+        }
+    }
+}
+
+impl From<Stop> for Failure {
+    fn from(stop: Stop) -> Self {
+        WorkError::from(stop).into()
     }
 }
 

@@ -14,7 +14,7 @@ mod failure; // errors as answers
 mod monitor; // the client of the monitor
 mod peers; // connections with peer clusters
 mod permits; // limits for concurrent work
-mod places; // choices of nodes for VMs
+mod pools; // the space in Ceph
 mod programs; // trilith-rbd and qemu-img
 mod pvc; // PVC's API, as an adapter
 mod quotas; // limits for each operator and token
@@ -28,6 +28,7 @@ mod tickets; // the unused tickets for consoles
 mod tls; // certificates
 mod transfer; // files of disks between clients and Ceph
 mod web; // the web page, and the API for browsers
+mod work; // errors of work without a request
 
 pub use door::Client;
 pub use serve::{run, settings, start};

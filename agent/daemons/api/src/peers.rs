@@ -7,16 +7,13 @@ use std::time::Duration;
 
 use tokio::task::AbortHandle;
 use trilith_core::cluster::backups::jobs::AUTOMATIC;
+use trilith_core::cluster::replicas::changes::peers::is_own;
 use trilith_core::cluster::replicas::peers::Peer;
 use trilith_core::types::names::ClusterName;
 use trilith_host::task::JoinSet;
-use trilith_zookeeper::Change;
 
 use crate::api::{Api, Shared, now};
-use crate::backups::alive;
-use crate::call::Call;
-use crate::failure::Failure;
-use crate::records::{Records, path};
+use crate::records::{Records, Writer};
 use crate::replicas;
 
 mod answer; // answers the questions of a peer
@@ -43,7 +40,8 @@ pub(crate) async fn run(api: Shared, addresses: Vec<IpAddr>) {
     let (mut handle, mut tasks, mut running) =
         (api.records.clone(), JoinSet::new(), BTreeMap::<Duty, AbortHandle>::new());
     while api.is_coordinator() {
-        let wanted = api.records().map(|it| duties(&api, &it, &addresses)).unwrap_or_default();
+        let wanted =
+            api.records.state().map(|it| duties(&api, &it, &addresses)).unwrap_or_default();
         // Steps end by themselves.
         let is_over = |duty: &Duty, it: &mut AbortHandle| {
             it.is_finished() || !matches!(duty, Duty::Steps(..)) && !wanted.contains(duty)
@@ -70,7 +68,7 @@ fn duties(api: &Api, records: &Records, addresses: &[IpAddr]) -> Vec<Duty> {
         addresses.iter().filter(|_| peers.clone().any(calls)).copied().map(Duty::Listen);
     let own = peers
         .clone()
-        .filter(|it| is_own(api, records, &it.name))
+        .filter(|it| is_own(api.cluster(records), &it.name))
         .map(|it| Duty::Contact(it.name.clone(), it.key.clone()));
     let steps = records.replicas.keys().flat_map(|id| {
         replicas::due(api, records, id)
@@ -82,30 +80,12 @@ fn duties(api: &Api, records: &Records, addresses: &[IpAddr]) -> Vec<Duty> {
 }
 
 async fn perform(api: Shared, duty: Duty) {
-    let Ok(call) = Call::own(&api, AUTOMATIC) else { return };
+    let writer = Writer::new(&api, AUTOMATIC);
     match duty {
         Duty::Listen(ip) => listen::listen(&api, ip).await,
         Duty::Contact(name, _) => {
-            _ = tokio::join!(contact::keep(&call, &name), answer::wait(&api, &name));
+            _ = tokio::join!(contact::keep(&writer, &name), answer::wait(&api, &name));
         }
-        Duty::Steps(id, position) => replicas::work(&call, &id, position).await,
+        Duty::Steps(id, position) => replicas::work(&writer, &id, position).await,
     }
-}
-
-/// Whether this node works for a peer.
-pub(crate) fn is_own(api: &Api, records: &Records, name: &ClusterName) -> bool {
-    find(records, name.as_str())
-        .is_ok_and(|it| it.runner(&alive(api, records)) == Some(api.settings.node))
-}
-
-/// Finds a peer by its name.
-pub(crate) fn find<'a>(records: &'a Records, name: &str) -> Result<&'a Peer, Failure> {
-    Ok(&records.peers.get(name).ok_or_else(|| Failure::missing("peer", name))?.value)
-}
-
-/// The change that writes a peer, unless it is unchanged.
-pub(crate) fn put(api: &Api, records: &Records, peer: &Peer) -> Vec<Change> {
-    let old = records.peers.get(peer.name.as_str());
-    let put = || api.put(path("peers", &peer.name), peer, old.map(|it| it.version));
-    old.is_none_or(|it| it.value != *peer).then(put).into_iter().collect()
 }

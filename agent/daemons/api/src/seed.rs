@@ -7,6 +7,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use fatfs::{FileSystem, FormatVolumeOptions, FsOptions, format_volume};
 use tracing::warn;
+use trilith_core::cluster::records::Refusal;
 use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::api::{Fault, SeedRequest};
 use trilith_core::cluster::vms::seed::{LABEL, Seed, files};
@@ -15,7 +16,6 @@ use trilith_core::types::names::VmId;
 use trilith_core::types::vms::volumes;
 
 use crate::api::Shared;
-use crate::failure::Failure;
 use crate::programs;
 
 /// The size of the volume in bytes.
@@ -25,9 +25,9 @@ const SIZE: usize = 1 << 20;
 pub(crate) const LIMIT: Duration = Duration::from_secs(90);
 
 /// The commands that write the volumes of new VMs.
-pub(crate) fn commands(vms: &[Vm], request: &SeedRequest) -> Result<Vec<Command>, Failure> {
+pub(crate) fn commands(vms: &[Vm], request: &SeedRequest) -> Result<Vec<Command>, Refusal> {
     let SeedRequest { ssh_keys, user_data, network_config } = request;
-    let command = |vm: &Vm| -> Result<Command, Failure> {
+    let command = |vm: &Vm| -> Result<Command, Refusal> {
         let files = files(Seed {
             id: &vm.id,
             name: &vm.name,
@@ -37,11 +37,11 @@ pub(crate) fn commands(vms: &[Vm], request: &SeedRequest) -> Result<Vec<Command>
         });
         let files = files.map_err(|error| {
             let place = format!("/seed/{}", error.field);
-            Failure::wrong(vec![Fault::new(place, error.reason)])
+            Refusal::Faults(vec![Fault::new(place, error.reason)])
         })?;
         let image = image(&files).map_err(|error| {
             let reason = format!("the settings do not fit into {} KiB: {error}", SIZE >> 10);
-            Failure::wrong(vec![Fault::new("/seed", reason)])
+            Refusal::Faults(vec![Fault::new("/seed", reason)])
         })?;
         let data = BASE64_STANDARD.encode(image);
         Ok(Command::Write { volume: volumes::seed(&vm.id), size: SIZE as u64, data })
@@ -64,7 +64,7 @@ pub(crate) async fn remove_leftovers(api: Shared) {
     api.records.wait(Duration::MAX, Result::is_ok).await;
     // A new cluster has no pool yet.
     if !api.is_coordinator()
-        || api.records().is_ok_and(|it| it.images.is_empty() && it.vms.is_empty())
+        || api.records.state().is_ok_and(|it| it.images.is_empty() && it.vms.is_empty())
     {
         return;
     }
@@ -83,7 +83,7 @@ pub(crate) async fn remove_leftovers(api: Shared) {
 async fn leftovers(api: &Shared) -> Option<Vec<VmId>> {
     let mut answers = programs::volumes(&[Command::List { prefix: "vm-".into() }]).await.ok()?;
     let names: Vec<String> = serde_json::from_value(answers.pop()?).ok()?;
-    let records = api.records().ok()?;
+    let records = api.records.state().ok()?;
     Some(only_seeds(&names).into_iter().filter(|vm| records.vm(vm).is_none()).collect())
 }
 

@@ -4,18 +4,19 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use trilith_core::cluster::backups::Backup;
-use trilith_core::cluster::backups::inventory::{Inventory, PREFIX, writers};
+use trilith_core::cluster::backups::changes::{alive, jobs_of};
+use trilith_core::cluster::backups::inventory::{Inventory, writers};
 use trilith_core::cluster::backups::jobs::{self, AUTOMATIC};
 use trilith_core::cluster::backups::orders::Order;
-use trilith_core::cluster::vms::{FORMAT, TREE};
+use trilith_core::cluster::records::Key;
+use trilith_core::cluster::vms::FORMAT;
 use trilith_core::types::backups::Location;
 use trilith_core::types::names::BackupName;
 
-use super::{PERIOD, alive, jobs_of, worker};
+use super::{PERIOD, worker};
 use crate::api::{Shared, now};
-use crate::call::Call;
-use crate::failure::Failure;
-use crate::records::Records;
+use crate::records::{Records, Writer};
+use crate::work::WorkError;
 
 /// The shortest time between two listings of a target without jobs.
 const PAUSE: Duration = Duration::from_mins(1);
@@ -28,16 +29,17 @@ const REST: u32 = 30;
 pub(super) async fn watch(api: Shared, name: BackupName) {
     let Some(target) = api.settings.backups.targets.get(&name) else { return };
     let pause = if matches!(target.location, Location::S3 { .. }) { S3_PAUSE } else { PAUSE };
-    let (mut next, mut known) = (Instant::now(), None);
+    let (writer, mut next, mut known) = (Writer::new(&api, AUTOMATIC), Instant::now(), None);
     loop {
         // Jobs that end within this time share one listing.
         sleep(PERIOD).await;
-        let (Ok(records), Ok(call)) = (api.records(), Call::own(&api, AUTOMATIC)) else { continue };
+        let Ok(records) = writer.records() else { continue };
         let last = jobs_of(&records, &name).iter().filter_map(|it| it.view.finished).max();
-        let is_own = jobs::runner(target, None, &alive(&api, &records)) == Some(api.settings.node);
+        let is_own =
+            jobs::runner(target, None, &alive(api.cluster(&records))) == Some(api.settings.node);
         let begin = Instant::now();
         if is_own && (begin >= next || last != known) {
-            let listed = update(&call, &name, None).await;
+            let listed = update(&writer, &name, None).await;
             let pause = listed.map_or(PAUSE / 2, |_| pause.max(begin.elapsed() * REST));
             (next, known) = (Instant::now() + pause, last);
         }
@@ -46,17 +48,17 @@ pub(super) async fn watch(api: Shared, name: BackupName) {
 
 /// Lists a target and stores the result, also a failure. Returns the [loss](Inventory::loss). `complete`: see [`writers`].
 pub(super) async fn update(
-    call: &Call,
+    writer: &Writer,
     name: &BackupName,
     complete: Option<&str>,
-) -> Result<Option<String>, Failure> {
-    let Some(target) = call.api.settings.backups.targets.get(name) else { return Ok(None) };
+) -> Result<Option<String>, WorkError> {
+    let Some(target) = writer.api.settings.backups.targets.get(name) else { return Ok(None) };
     let version = |records: &Records| records.inventories.get(name.as_str()).map(|it| it.version);
     loop {
-        let before = version(&*call.records()?);
-        let earlier = writers(&jobs_of(&*call.records()?, name), complete);
+        let before = version(&*writer.records()?);
+        let earlier = writers(&jobs_of(&*writer.records()?, name), complete);
         let list = worker::ask::<(Vec<Backup>, usize)>(name, &Order::Survey).await;
-        let records = call.records()?;
+        let records = writer.records()?;
         // Another listing was stored meanwhile, and may be newer than this one.
         if version(&records) != before {
             continue;
@@ -74,8 +76,8 @@ pub(super) async fn update(
             new.count(*found, ids);
         }
         if stored.is_none_or(|it| *it != new && it.format <= FORMAT) {
-            let put = || call.api.put(format!("{TREE}/{PREFIX}{name}"), &new, before);
-            call.write(|it| Ok(Vec::from_iter((version(it) == before).then(put)))).await?;
+            let put = || Key::inventory(name.as_str()).put(&new, before);
+            writer.write(|it| Ok((version(it) == before).then(put).into_iter().collect())).await?;
         }
         return list.map(|_| new.loss());
     }

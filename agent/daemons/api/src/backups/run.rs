@@ -6,15 +6,16 @@ use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 use tracing::{info, warn};
 use trilith_core::cluster::backups::Backup;
+use trilith_core::cluster::backups::changes::{own, take};
 use trilith_core::cluster::backups::jobs::{Job, Work};
 use trilith_core::cluster::backups::orders::{Order, Progress, Reply};
+use trilith_core::cluster::records::Refusal;
 
 use super::worker::{self, Worker};
-use super::{copy, inventory, put, restore};
+use super::{copy, inventory, restore};
 use crate::api::{Shared, now};
-use crate::call::Call;
-use crate::failure::Failure;
-use crate::records::Records;
+use crate::records::{Records, WriteError, Writer};
+use crate::work::{Stop, WorkError};
 
 /// The time between two changes of the record with the progress. All nodes read each of them.
 const REPORT: Duration = Duration::from_secs(3);
@@ -29,46 +30,19 @@ const PAUSE: Duration = Duration::from_secs(30);
 
 /// A job, as it was when this node took it.
 pub(super) struct Run {
-    pub(super) call: Call,
+    pub(super) writer: Writer,
     pub(super) job: Job,
-}
-
-/// Why a step has no result.
-pub(crate) enum Stop {
-    /// This node has lost the job or ZooKeeper. The step is repeated later, so nothing may be cleaned up.
-    Lost(Failure),
-    /// A person has cancelled the job.
-    Cancelled,
-    /// The step has failed.
-    Failed(Failure),
-}
-
-impl From<Stop> for Failure {
-    fn from(stop: Stop) -> Self {
-        match stop {
-            Stop::Lost(failure) | Stop::Failed(failure) => failure,
-            Stop::Cancelled => Self::conflict("it was cancelled"),
-        }
-    }
 }
 
 /// Takes a job and runs it to its end.
 ///
 /// # Errors
 /// The job is interrupted, and stays open.
-pub(super) async fn run(api: &Shared, job: Job) -> Result<(), Failure> {
-    let run = Run { call: Call::own(api, &job.view.creator)?, job };
+pub(super) async fn run(api: &Shared, job: Job) -> Result<(), WorkError> {
+    let run = Run { writer: Writer::new(api, &job.view.creator), job };
     let (job, view) = (&run.job, &run.job.view);
     // This also proves that the copy of the records is not behind.
-    let take = |records: &Records| {
-        records
-            .jobs
-            .get(&view.id)
-            .filter(|it| it.value == *job)
-            .ok_or_else(|| Failure::conflict("it has changed"))?;
-        Ok(vec![put(api, records, &Job { node: Some(api.settings.node), ..job.clone() })])
-    };
-    run.call.write(take).await?;
+    run.writer.write(|records| take(api.cluster(records), job)).await?;
     api.records
         .wait(PATIENCE, |state| state.as_ref().is_ok_and(|it| run.present(it).is_ok()))
         .await;
@@ -78,7 +52,7 @@ pub(super) async fn run(api: &Shared, job: Job) -> Result<(), Failure> {
             let copied = copy::all(&run).await;
             if copied.is_ok() {
                 // The new backups are on record before the job ends. A failure is stored in the same record.
-                let _ = inventory::update(&run.call, &view.target, Some(view.id.as_str())).await;
+                let _ = inventory::update(&run.writer, &view.target, Some(view.id.as_str())).await;
             }
             copied
         }
@@ -95,7 +69,7 @@ pub(super) async fn run(api: &Shared, job: Job) -> Result<(), Failure> {
         Err(Stop::Failed(error)) => run.fail(&error.to_string()).await?,
         Err(Stop::Cancelled) | Ok(()) => {}
     }
-    run.update(|job| job.finish(now())).await
+    Ok(run.update(|job| job.finish(now())).await?)
 }
 
 async fn verify(run: &Run) -> Result<(), Stop> {
@@ -104,28 +78,26 @@ async fn verify(run: &Run) -> Result<(), Stop> {
     for Backup { id, name, problem, .. } in damaged {
         let reason =
             format!("backup {} of {name} is damaged: {}", id.number, problem.unwrap_or_default());
-        run.fail(&reason).await.map_err(Stop::Lost)?;
+        run.fail(&reason).await.map_err(Stop::lost)?;
     }
     if let Some(loss) =
-        inventory::update(&run.call, &run.job.view.target, None).await.map_err(Stop::Failed)?
+        inventory::update(&run.writer, &run.job.view.target, None).await.map_err(Stop::failed)?
     {
-        run.fail(&loss).await.map_err(Stop::Lost)?;
+        run.fail(&loss).await.map_err(Stop::lost)?;
     }
     Ok(())
 }
 
 impl Run {
     /// The present record, while the job is open and belongs to this node.
-    pub(super) fn present(&self, records: &Records) -> Result<Job, Failure> {
-        let job = records.jobs.get(&self.job.view.id).map(|it| &it.value);
-        let own = job.filter(|it| it.is_open() && it.node == Some(self.call.api.settings.node));
-        own.cloned().ok_or_else(|| Failure::away("another node has taken it over"))
+    pub(super) fn present(&self, records: &Records) -> Result<Job, Refusal> {
+        own(self.writer.api.cluster(records), &self.job.view.id)
     }
 
     /// The present record, while the work may go on.
     pub(super) fn check(&self) -> Result<Job, Stop> {
         let job =
-            self.call.records().and_then(|records| self.present(&records)).map_err(Stop::Lost)?;
+            self.writer.records().and_then(|records| self.present(&records)).map_err(Stop::lost)?;
         if job.is_cancelled { Err(Stop::Cancelled) } else { Ok(job) }
     }
 
@@ -133,17 +105,17 @@ impl Run {
     pub(super) async fn update(
         &self,
         edit: impl Fn(&mut Job) + Send + Sync,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), WriteError> {
         let change = |records: &Records| {
             let mut job = self.present(records)?;
             edit(&mut job);
-            Ok(vec![put(&self.call.api, records, &job)])
+            Ok(records.put(&job))
         };
-        self.call.write(change).await
+        self.writer.write(change).await
     }
 
     /// Notes the failure of a step.
-    pub(super) async fn fail(&self, reason: &str) -> Result<(), Failure> {
+    pub(super) async fn fail(&self, reason: &str) -> Result<(), WriteError> {
         warn!("job {} ({}): {reason}", self.job.view.id, self.job.view.action);
         self.update(|job| job.fail(reason)).await
     }
@@ -152,7 +124,7 @@ impl Run {
     pub(super) async fn report(&self, detail: &str, progress: Progress) -> Result<(), Stop> {
         self.update(|job| (job.view.detail, job.view.progress) = (detail.into(), progress))
             .await
-            .map_err(Stop::Lost)
+            .map_err(Stop::lost)
     }
 
     /// Carries out an order, and tries it again after failures that may pass.
@@ -178,11 +150,11 @@ impl Run {
                     )
                     .await?;
                 }
-                last => return worker::result(&self.job.view.target, last).map_err(Stop::Failed),
+                last => return worker::result(&self.job.view.target, last).map_err(Stop::failed),
             }
             let goes_on =
                 |records: &Records| self.present(records).is_ok_and(|job| !job.is_cancelled);
-            self.call.api.records.wait(pause, |state| !state.as_deref().is_ok_and(goes_on)).await;
+            self.writer.api.records.wait(pause, |state| !state.as_deref().is_ok_and(goes_on)).await;
             pause = PAUSE.min(pause * 2);
         }
     }

@@ -6,18 +6,18 @@ use futures_util::FutureExt as _;
 use serde_json::{Value, json};
 use trilith_core::cluster::backups::jobs::{Job, Work};
 use trilith_core::cluster::drain::Progress;
+use trilith_core::cluster::records::{self, Key};
 use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::moves::requested;
 use trilith_core::cluster::vms::snapshots::{Action, Snapshot, begun};
 use trilith_core::types::names::{NodeId, VmId};
-use trilith_zookeeper::{Change, Versioned};
 
 use super::groups::protected;
-use super::run::{Run, Stop};
+use super::run::Run;
 use super::{busy, copy};
 use crate::api::Api;
-use crate::call::Call;
-use crate::records::{Handle, Records};
+use crate::records::{Handle, Records, Writer};
+use crate::work::Stop;
 
 fn id() -> VmId {
     "0d0d7e3e-6b0e-4d7b-9b43-8c2e54f8a9c2".to_owned().try_into().unwrap()
@@ -39,12 +39,13 @@ fn records(keeper: &Value) -> Records {
     }))
     .unwrap();
     let all = [1, 2, 3].map(|id: u16| NodeId::try_from(id).unwrap());
-    Records {
-        vms: [(id(), Versioned { value, version: 3, created: 16 })].into(),
-        nodes: all.map(|id| (id, serde_json::from_value(node.clone()).unwrap())).into(),
-        alive: all.into(),
-        ..Records::default()
+    let mut records = records::Snapshot::default();
+    records.set(&Key::of(&value), &value, 3, 16);
+    for id in all {
+        records.set(&Key::report(id), &serde_json::from_value(node.clone()).unwrap(), 0, 1);
+        records.set(&Key::alive(id), &(), 0, 2);
     }
+    records.into()
 }
 
 #[tokio::test(start_paused = true)]
@@ -61,8 +62,9 @@ async fn work_on_volumes_is_aborted_when_the_node_of_their_vm_is_cut_off() {
 }
 
 fn rolling_back(percent: u8) -> Records {
-    let mut records = Records { rollbacks: [(id(), percent)].into(), ..records(&json!({})) };
-    let vm = &mut records.vms.get_mut(&id()).unwrap().value;
+    let mut records = records(&json!({}));
+    records.snapshot.rollbacks = [(id(), percent)].into();
+    let vm = &mut records.snapshot.vms.get_mut(&id()).unwrap().value;
     let snapshot = Snapshot::new(vm, "monday".to_owned().try_into().unwrap(), 7);
     *vm = begun(vm, Action::Rollback, snapshot);
     records
@@ -92,11 +94,11 @@ async fn a_backup_waits_for_a_rollback_as_long_as_it_makes_progress() {
 fn moving(copied: Option<VmId>, is_alive: bool) -> Records {
     let mut records = records(&json!({}));
     let [to, from] = [1, 3].map(|id: u16| NodeId::try_from(id).unwrap());
-    let vm = &mut records.vms.get_mut(&id()).unwrap().value;
+    let vm = &mut records.snapshot.vms.get_mut(&id()).unwrap().value;
     *vm = requested(vm, to, 7);
     let progress = Progress { number: 7, percent: 90, failed: None };
-    records.nodes.get_mut(&from).unwrap().moving.extend(copied.map(|id| (id, progress)));
-    records.alive.retain(|id| is_alive || *id != from);
+    records.snapshot.nodes.get_mut(&from).unwrap().moving.extend(copied.map(|id| (id, progress)));
+    records.snapshot.alive.retain(|id| is_alive || *id != from);
     records
 }
 
@@ -128,20 +130,18 @@ fn job() -> Job {
     Job { node: Some(NodeId::try_from(1_u16).unwrap()), ..job }
 }
 
-fn with_job(records: Records, value: Job) -> Records {
-    Records {
-        jobs: [("1".to_owned(), Versioned { value, version: 0, created: 17 })].into(),
-        ..records
-    }
+fn with_job(mut records: Records, job: &Job) -> Records {
+    records.snapshot.set(&Key::of(job), job, 0, 17);
+    records
 }
 
 /// Runs [`job`] with records that are replaced after 50 minutes. Returns its result, and each position that it has stored.
 async fn back_up(before: Records, after: Records) -> (Result<(), Stop>, Vec<Option<VmId>>) {
-    let (sender, handle, mut written) = Handle::recording(with_job(before, job()));
+    let (sender, handle, mut written) = Handle::recording(with_job(before, &job()));
     let nodes = json!({"1": {"name": "hv1", "coordinator": true, "addresses": ["10.0.0.1"]}});
     let settings = json!({"cluster": "attic", "node": 1, "nodes": nodes, "zookeeper": []});
     let api = Api::new(serde_json::from_value(settings).unwrap(), None, handle);
-    let run = Run { call: Call::own(&api, "admin").unwrap(), job: job() };
+    let run = Run { writer: Writer::new(&api, "admin"), job: job() };
     let after = Arc::new(after);
     let change = async {
         tokio::time::sleep(Duration::from_mins(50)).await;
@@ -149,7 +149,9 @@ async fn back_up(before: Records, after: Records) -> (Result<(), Stop>, Vec<Opti
     };
     let (done, ()) = tokio::join!(Box::pin(copy::all(&run)), change);
     let mut positions = Vec::new();
-    while let Ok(Change::Replace { data, .. }) = written.try_recv() {
+    while let Ok(records::Operation { action: records::Action::Replace { data, .. }, .. }) =
+        written.try_recv()
+    {
         let job: Job = serde_json::from_slice(&data).unwrap();
         assert_eq!(job.view.failures, 0, "{:?}", job.view.problems);
         positions.push(job.after);
@@ -160,7 +162,7 @@ async fn back_up(before: Records, after: Records) -> (Result<(), Stop>, Vec<Opti
 #[tokio::test(start_paused = true)]
 async fn the_position_of_a_job_stays_before_a_postponed_vm() {
     for before in [rolling_back(0), moving(Some(id()), true)] {
-        let deleted = with_job(Records::default(), job());
+        let deleted = with_job(Records::default(), &job());
         let (done, positions) = Box::pin(back_up(before, deleted)).await;
         assert!(done.is_ok());
         assert_eq!(positions, [None, Some(id())]);
@@ -169,11 +171,11 @@ async fn the_position_of_a_job_stays_before_a_postponed_vm() {
 
 #[tokio::test(start_paused = true)]
 async fn a_job_that_is_cancelled_or_taken_over_leaves_its_postponed_vm_unfinished() {
-    let cancelled = with_job(rolling_back(0), Job { is_cancelled: true, ..job() });
+    let cancelled = with_job(rolling_back(0), &Job { is_cancelled: true, ..job() });
     let (done, positions) = Box::pin(back_up(rolling_back(0), cancelled)).await;
     assert!(matches!((done, &positions[..]), (Err(Stop::Cancelled), [None])));
     let node = Some(NodeId::try_from(2_u16).unwrap());
-    let taken = with_job(rolling_back(0), Job { node, ..job() });
+    let taken = with_job(rolling_back(0), &Job { node, ..job() });
     let (done, positions) = Box::pin(back_up(rolling_back(0), taken)).await;
     assert!(matches!((done, &positions[..]), (Err(Stop::Lost(_)), [None])));
 }

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use axum::http::StatusCode;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
@@ -11,8 +10,8 @@ use trilith_core::cluster::backups::orders::{Order, Reply, SOCKET};
 use trilith_core::types::names::BackupName;
 use trilith_host::net::{Stream, connect_unix};
 
-use crate::failure::Failure;
 use crate::permits::Permits;
+use crate::work::WorkError;
 
 /// The time limit of a question. Clients wait a minute for an answer.
 const PATIENCE: Duration = Duration::from_secs(50);
@@ -48,7 +47,7 @@ impl Worker {
 pub(crate) async fn ask<T: DeserializeOwned>(
     target: &BackupName,
     order: &Order,
-) -> Result<T, Failure> {
+) -> Result<T, WorkError> {
     let answer = async {
         let (_permit, mut worker) = (QUESTIONS.acquire().await, Worker::start(target, order).await);
         loop {
@@ -59,7 +58,7 @@ pub(crate) async fn ask<T: DeserializeOwned>(
         }
     };
     let late = |_| {
-        Failure::internal(format!(
+        WorkError::failed(format!(
             "the target {target} does not answer within {} s",
             PATIENCE.as_secs()
         ))
@@ -68,15 +67,16 @@ pub(crate) async fn ask<T: DeserializeOwned>(
 }
 
 /// The result in the last reply.
-pub(super) fn result<T: DeserializeOwned>(target: &BackupName, reply: Reply) -> Result<T, Failure> {
+pub(super) fn result<T: DeserializeOwned>(
+    target: &BackupName,
+    reply: Reply,
+) -> Result<T, WorkError> {
     match reply {
         Reply::Done(value) => serde_json::from_value(value)
-            .map_err(|it| Failure::internal(format!("cannot parse the backup: {it}"))),
+            .map_err(|it| WorkError::failed(format!("cannot parse the backup: {it}"))),
         Reply::Failed(reason) | Reply::Refused(reason) => {
-            Err(Failure::internal(format!("target {target}: {reason}")))
+            Err(WorkError::failed(format!("target {target}: {reason}")))
         }
-        Reply::Missing | Reply::Progress(_) => {
-            Err(Failure::new(StatusCode::NOT_FOUND, format!("{target} has no such backup")))
-        }
+        Reply::Missing | Reply::Progress(_) => Err(WorkError::NoBackup(target.clone())),
     }
 }

@@ -6,15 +6,16 @@ use std::time::Duration;
 use tokio::io::AsyncBufReadExt as _;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
+use trilith_core::cluster::replicas::changes::peers::find;
 use trilith_core::cluster::replicas::protocol::{Answer, Greeting, Question};
 use trilith_core::types::names::ClusterName;
 
 use super::link::Connection;
-use super::{PERIOD, contact, find};
+use super::{PERIOD, contact};
 use crate::api::Shared;
-use crate::call::Call;
-use crate::failure::Failure;
+use crate::records::Writer;
 use crate::replicas::{moves, receive};
+use crate::work::WorkError;
 
 /// Maximum of questions under way, on each address and from each peer that this cluster connects to.
 pub(super) const MOST: usize = 64;
@@ -26,7 +27,7 @@ pub(super) async fn wait(api: &Shared, name: &ClusterName) {
     let mut answers = JoinSet::new();
     loop {
         while answers.try_join_next().is_some() {}
-        let peer = api.records().ok().and_then(|it| find(&it, name.as_str()).ok().cloned());
+        let peer = api.records.state().ok().and_then(|it| find(&it, name.as_str()).ok().cloned());
         if let Some(peer) = peer.filter(|it| !it.addresses.is_empty() && answers.len() < MOST)
             && let Ok(mut connection) = api.peers.dial(&peer, &Greeting::Waits).await
             && matches!(timeout(SILENCE, connection.0.fill_buf()).await, Ok(Ok([_, ..])))
@@ -41,14 +42,14 @@ pub(super) async fn wait(api: &Shared, name: &ClusterName) {
 
 /// Reads one question, and answers it.
 pub(super) async fn answer(api: Shared, peer: ClusterName, mut connection: Connection) {
-    let Ok(call) = Call::own(&api, &format!("peer:{peer}")) else { return };
+    let writer = Writer::new(&api, &format!("peer:{peer}"));
     let answer = match connection.read(SILENCE).await {
-        Ok(Question::Claims(theirs)) => contact::answer(&call, &peer, &theirs).await,
-        Ok(Question::Check { terms, is_move }) => receive::check(&call, &peer, &terms, is_move),
+        Ok(Question::Claims(theirs)) => contact::answer(&writer, &peer, &theirs).await,
+        Ok(Question::Check { terms, is_move }) => receive::check(&writer, &peer, &terms, is_move),
         Ok(Question::HandOver { terms, seal, start }) => {
-            moves::take_over(&call, &peer, (&terms, &seal), start).await
+            moves::take_over(&writer, &peer, (&terms, &seal), start).await
         }
-        Ok(Question::Offer(offer)) => match receive::accept(&call, &peer, *offer).await {
+        Ok(Question::Offer(offer)) => match receive::accept(&writer, &peer, *offer).await {
             Ok(Some(round)) => return round.receive(connection).await,
             done => done.map(|_| Answer::Done),
         },
@@ -59,7 +60,7 @@ pub(super) async fn answer(api: Shared, peer: ClusterName, mut connection: Conne
 }
 
 /// The answer for an error.
-pub(super) fn failure(error: &Failure) -> Answer {
+pub(super) fn failure(error: &WorkError) -> Answer {
     if error.is_refusal() {
         Answer::Refused(error.to_string())
     } else {

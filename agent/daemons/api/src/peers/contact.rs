@@ -5,18 +5,19 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
+use trilith_core::cluster::records::Transaction;
+use trilith_core::cluster::replicas::changes::peers::{find, is_own, put};
 use trilith_core::cluster::replicas::peers::Peer;
 use trilith_core::cluster::replicas::protocol::{Answer, Claims, Question};
 use trilith_core::cluster::replicas::steps::{awaits_permission, starts_alone};
 use trilith_core::cluster::vms::Vm;
 use trilith_core::types::names::{ClusterName, VmId};
 
-use super::{PERIOD, find, is_own, put};
+use super::PERIOD;
 use crate::api::now;
-use crate::call::Call;
-use crate::failure::Failure;
-use crate::records::Records;
+use crate::records::{Records, WriteError, Writer};
 use crate::replicas::edit;
+use crate::work::WorkError;
 
 /// The time between two exchanges.
 const AGAIN: Duration = Duration::from_secs(5);
@@ -24,17 +25,17 @@ const AGAIN: Duration = Duration::from_secs(5);
 pub(crate) const ENDS: Duration = Duration::from_secs(3);
 
 /// Runs as long as this node works for the peer. A change that ZooKeeper does not take is made in the next turn.
-pub(super) async fn keep(call: &Call, name: &ClusterName) {
+pub(super) async fn keep(writer: &Writer, name: &ClusterName) {
     // The beginning of the first question without an answer.
-    let (api, silent) = (&call.api, watch::Sender::new(None));
+    let (api, silent) = (&writer.api, watch::Sender::new(None));
     let together = async {
         loop {
             silent.send_modify(|it| _ = it.get_or_insert_with(Instant::now));
-            let problem = exchange(call, name).await.err().map(|it| it.to_string());
+            let problem = exchange(writer, name).await.err().map(|it| it.to_string());
             if problem.is_none() {
                 silent.send_replace(None);
             }
-            let _ = note(call, name, problem.as_ref()).await;
+            let _ = note(writer, name, problem.as_ref()).await;
             let is_due = |it: &Records| problem.is_none() && !waiting(it, name).is_empty();
             api.records
                 .wait(if problem.is_none() { AGAIN } else { PERIOD }, |it| {
@@ -48,63 +49,72 @@ pub(super) async fn keep(call: &Call, name: &ClusterName) {
             // The rule depends on the time.
             sleep(PERIOD).await;
             let (silence, Ok(records)) =
-                (silent.borrow().map(|it| it.elapsed()).unwrap_or_default(), api.records())
+                (silent.borrow().map(|it| it.elapsed()).unwrap_or_default(), api.records.state())
             else {
                 continue;
             };
             if find(&records, name.as_str())
                 .is_ok_and(|it| starts_alone(it.rules.without_peer, silence))
             {
-                let _ = permit(call, &waiting(&records, name)).await;
+                let _ = permit(writer, &waiting(&records, name)).await;
             }
         }
     };
     tokio::join!(together, alone);
 }
 
-async fn note(call: &Call, name: &ClusterName, problem: Option<&String>) -> Result<(), Failure> {
-    let api = &call.api;
-    call.write(|records| {
-        let peer = Peer {
-            node: Some(api.settings.node),
-            problem: problem.cloned(),
-            ..find(records, name.as_str())?.clone()
-        };
-        Ok(if is_own(api, records, name) { put(api, records, &peer) } else { Vec::new() })
-    })
-    .await
+async fn note(
+    writer: &Writer,
+    name: &ClusterName,
+    problem: Option<&String>,
+) -> Result<(), WriteError> {
+    let api = &writer.api;
+    writer
+        .write(|records| {
+            let peer = Peer {
+                node: Some(api.settings.node),
+                problem: problem.cloned(),
+                ..find(records, name.as_str())?.clone()
+            };
+            Ok(if is_own(api.cluster(records), name) {
+                put(records, &peer)
+            } else {
+                Transaction::default()
+            })
+        })
+        .await
 }
 
 /// Exchanges the claims once, and permits the starts that have waited for that.
-pub(crate) async fn exchange(call: &Call, name: &ClusterName) -> Result<(), Failure> {
-    let records = call.records()?;
-    let (answer, _) = call
+pub(crate) async fn exchange(writer: &Writer, name: &ClusterName) -> Result<(), WorkError> {
+    let records = writer.records()?;
+    let (answer, _) = writer
         .api
         .peers
         .ask(find(&records, name.as_str())?, &Question::Claims(claims(&records, name)))
         .await?;
     let Answer::Claims(theirs) = answer else {
-        return Err(Failure::internal("it has not sent its epochs"));
+        return Err(WorkError::failed("it has not sent its epochs"));
     };
-    obey(call, name, &theirs).await?;
-    permit(call, &waiting(&records, name)).await
+    obey(writer, name, &theirs).await?;
+    permit(writer, &waiting(&records, name)).await
 }
 
 /// Answers the claims of a peer with those of this cluster.
 pub(super) async fn answer(
-    call: &Call,
+    writer: &Writer,
     name: &ClusterName,
     theirs: &Claims,
-) -> Result<Answer, Failure> {
-    obey(call, name, theirs).await?;
+) -> Result<Answer, WorkError> {
+    obey(writer, name, theirs).await?;
     let runs = |records: &Records| {
         theirs
             .keys()
             .filter_map(|id| records.vms.get(id))
             .any(|it| it.value.is_locked() && !it.value.is_off())
     };
-    call.api.records.wait(ENDS, |it| !it.as_deref().is_ok_and(runs)).await;
-    Ok(Answer::Claims(claims(&*call.records()?, name)))
+    writer.api.records.wait(ENDS, |it| !it.as_deref().is_ok_and(runs)).await;
+    Ok(Answer::Claims(claims(&*writer.records()?, name)))
 }
 
 fn claims(records: &Records, peer: &ClusterName) -> Claims {
@@ -113,8 +123,8 @@ fn claims(records: &Records, peer: &ClusterName) -> Claims {
 }
 
 /// Switches off the VMs for which the peer has a higher epoch.
-async fn obey(call: &Call, peer: &ClusterName, theirs: &Claims) -> Result<(), Failure> {
-    let records = call.records()?;
+async fn obey(writer: &Writer, peer: &ClusterName, theirs: &Claims) -> Result<(), WorkError> {
+    let records = writer.records()?;
     for (id, claim) in theirs {
         let Some(old) = records
             .replicas
@@ -124,7 +134,7 @@ async fn obey(call: &Call, peer: &ClusterName, theirs: &Claims) -> Result<(), Fa
             continue;
         };
         warn!("{} is switched off, because {peer} has promoted its replica", old.value.terms.name);
-        edit(call, id, |_, it| {
+        edit(writer, id, |_, it| {
             if let Some(vm) =
                 it.vm.as_mut().filter(|vm| !vm.is_in_trash() && it.replica.loses_to(*claim))
             {
@@ -147,7 +157,7 @@ fn waiting(records: &Records, peer: &ClusterName) -> Vec<(VmId, u64)> {
     vms.map(|vm| (vm.id.clone(), vm.place.starts + 1)).collect()
 }
 
-async fn permit(call: &Call, starts: &[(VmId, u64)]) -> Result<(), Failure> {
+async fn permit(writer: &Writer, starts: &[(VmId, u64)]) -> Result<(), WorkError> {
     for (id, number) in starts {
         let permitted = |records: &Records| -> Option<Vm> {
             let mut vm =
@@ -155,7 +165,9 @@ async fn permit(call: &Call, starts: &[(VmId, u64)]) -> Result<(), Failure> {
             vm.replicated.as_mut()?.permitted = *number;
             Some(vm)
         };
-        call.write(|records| call.replace(records, permitted(records).as_mut_slice())).await?;
+        writer
+            .write(|records| writer.api.cluster(records).replace(permitted(records).as_mut_slice()))
+            .await?;
     }
     Ok(())
 }

@@ -16,6 +16,7 @@ use tokio::sync::{Mutex, Notify, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::{TlsConnector, TlsStream};
+use trilith_core::cluster::records::Refusal;
 use trilith_core::cluster::replicas::peers::Peer;
 use trilith_core::cluster::replicas::protocol::{Answer, Greeting, LONGEST, Question};
 use trilith_core::config::secrets::Secret;
@@ -24,7 +25,7 @@ use trilith_http::listen::{HANDSHAKE, HANDSHAKES_EACH, probe};
 
 use super::tls::{Ends, key_of};
 use crate::claims::Claims;
-use crate::failure::Failure;
+use crate::work::WorkError;
 
 /// The head start of each address over the next one.
 const HEAD_START: Duration = Duration::from_secs(1);
@@ -54,7 +55,10 @@ impl Connection {
         Self(BufReader::new(stream.into()).into())
     }
 
-    pub(crate) async fn send(&mut self, message: &(impl Serialize + Sync)) -> Result<(), Failure> {
+    pub(crate) async fn send(
+        &mut self,
+        message: &(impl Serialize + Sync),
+    ) -> Result<(), WorkError> {
         self.0.write_all(format!("{}\n", json!(message)).as_bytes()).await.map_err(broken)?;
         self.0.flush().await.map_err(broken)
     }
@@ -62,7 +66,7 @@ impl Connection {
     pub(super) async fn read<T: DeserializeOwned>(
         &mut self,
         limit: Duration,
-    ) -> Result<T, Failure> {
+    ) -> Result<T, WorkError> {
         let mut line = String::new();
         let read = timeout(limit, (&mut self.0).take(LONGEST).read_line(&mut line)).await;
         if read.map_err(broken)?.map_err(broken)? == 0 {
@@ -70,7 +74,7 @@ impl Connection {
         }
         // The error of the parser could contain a secret.
         serde_json::from_str(&line).map_err(|_| {
-            Failure::internal("cannot parse a message of the peer, which may have a newer release")
+            WorkError::failed("cannot parse a message of the peer, which may have a newer release")
         })
     }
 
@@ -79,22 +83,22 @@ impl Connection {
         &mut self,
         peer: &Peer,
         message: &(impl Serialize + Sync),
-    ) -> Result<Answer, Failure> {
+    ) -> Result<Answer, WorkError> {
         self.send(message).await?;
         let text = |verb, reason: String| {
             format!("{} {verb}: {:.500}", peer.name, reason.replace(char::is_control, " "))
         };
         match self.read(ANSWER).await? {
-            Answer::Refused(reason) => Err(Failure::conflict(text("refuses", reason))),
-            Answer::Failed(reason) => Err(Failure::internal(text("has failed", reason))),
+            Answer::Refused(reason) => Err(Refusal::Conflict(text("refuses", reason)).into()),
+            Answer::Failed(reason) => Err(WorkError::failed(text("has failed", reason))),
             answer => Ok(answer),
         }
     }
 }
 
 /// The failure of a connection.
-pub(crate) fn broken(error: impl Into<io::Error>) -> Failure {
-    Failure::internal(format!("the connection to the peer has ended ({})", error.into().kind()))
+pub(crate) fn broken(error: impl Into<io::Error>) -> WorkError {
+    WorkError::failed(format!("the connection to the peer has ended ({})", error.into().kind()))
 }
 
 impl Links {
@@ -110,9 +114,9 @@ impl Links {
     }
 
     /// The key of this cluster.
-    pub(crate) fn ends(&self) -> Result<&Ends, Failure> {
+    pub(crate) fn ends(&self) -> Result<&Ends, Refusal> {
         self.ends.as_ref().ok_or_else(|| {
-            Failure::conflict("the node bundles lack the key for peers: run `trilith apply`")
+            Refusal::conflict("the node bundles lack the key for peers: run `trilith apply`")
         })
     }
 
@@ -121,18 +125,18 @@ impl Links {
         &self,
         peer: &Peer,
         question: &Question,
-    ) -> Result<(Answer, Connection), Failure> {
+    ) -> Result<(Answer, Connection), WorkError> {
         let mut connection = match &peer.key {
-            None => return Err(Failure::internal("it has not used its invitation")),
+            None => return Err(WorkError::failed("it has not used its invitation")),
             Some(key) if peer.addresses.is_empty() => {
                 timeout(HANDSHAKE, self.take(key)).await.map_err(|_| {
-                    Failure::internal(format!("there is no connection from {}", peer.name))
+                    WorkError::failed(format!("there is no connection from {}", peer.name))
                 })?
             }
             Some(_) => self
                 .dial(peer, &Greeting::Asks)
                 .await
-                .map_err(|it| Failure::internal(it.to_string()))?,
+                .map_err(|it| WorkError::failed(it.to_string()))?,
         };
         Ok((connection.ask(peer, question).await?, connection))
     }
@@ -161,7 +165,7 @@ impl Links {
         &self,
         peer: &Peer,
         greeting: &Greeting,
-    ) -> Result<Connection, Failure> {
+    ) -> Result<Connection, WorkError> {
         let (key, mut tries, mut errors) =
             (peer.key.clone().unwrap_or_default(), JoinSet::new(), Vec::new());
         let dials = Arc::clone(
@@ -204,7 +208,7 @@ impl Links {
             }
         }
         errors.sort();
-        Err(Failure::internal(format!("cannot connect to {} ({})", peer.name, errors.join("; "))))
+        Err(WorkError::failed(format!("cannot connect to {} ({})", peer.name, errors.join("; "))))
     }
 }
 

@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 use trilith_core::cluster::backups::jobs::AUTOMATIC;
-use trilith_core::cluster::replicas::peers::Peer;
+use trilith_core::cluster::replicas::changes::peers::{admitted, put};
 use trilith_core::cluster::replicas::protocol::{Answer, Greeting};
 use trilith_core::node::render::ports::REPLICATION;
 use trilith_core::types::names::ClusterName;
@@ -16,12 +16,10 @@ use trilith_http::listen::{AGAIN, HANDSHAKE, HANDSHAKES, Handshakes, bind};
 
 use super::answer::{MOST, answer, failure};
 use super::link::Connection;
-use super::put;
 use super::tls::key_of;
 use crate::api::{Shared, now};
-use crate::call::Call;
-use crate::failure::Failure;
-use crate::records::Records;
+use crate::records::{Records, Writer};
+use crate::work::WorkError;
 
 /// Listens on one address, until an error.
 pub(super) async fn listen(api: &Shared, ip: IpAddr) {
@@ -73,23 +71,11 @@ async fn greet(api: Shared, stream: TcpStream) -> Option<(ClusterName, Connectio
     None
 }
 
-/// Finds the peer with a key or an invitation. The node with its waiting connection works for it.
-async fn admit(api: &Shared, key: &str, greeting: &Greeting) -> Result<ClusterName, Failure> {
-    let admitted = |records: &Records| {
-        let mut all = records.peers.values().map(|it| &it.value);
-        match (all.clone().find(|it| it.key.as_deref() == Some(key)), greeting) {
-            _ if !records.alive.contains(&api.settings.node) => Err(Failure::away("its node is not ready")),
-            (Some(peer), Greeting::Waits) => Ok(Peer { node: Some(api.settings.node), ..peer.clone() }),
-            (Some(peer), _) => Ok(peer.clone()),
-            (None, Greeting::Join(secret)) => all.find(|it| it.is_invited(secret, now()))
-                .map(|it| Peer { key: Some(key.into()), invitation: None, ..it.clone() })
-                .ok_or_else(|| Failure::conflict("the invitation is used, replaced or older than a day: run `trilith peer invite` again")),
-            (None, _) => Err(Failure::conflict("it does not know the key of this cluster: pair them again with `trilith peer invite`")),
-        }
-    };
-    let name = admitted(&*api.records()?)?.name;
-    Call::own(api, AUTOMATIC)?
-        .write(|records| Ok(put(api, records, &admitted(records)?)))
-        .await
-        .map(|()| name)
+/// Finds the peer with a key or an invitation, and notes what has changed.
+async fn admit(api: &Shared, key: &str, greeting: &Greeting) -> Result<ClusterName, WorkError> {
+    let writer = Writer::new(api, AUTOMATIC);
+    let peer = |records: &Records| admitted(api.cluster(records), key, greeting, now());
+    let name = peer(&*writer.records()?)?.name;
+    writer.write(|records| Ok(put(records, &peer(records)?))).await?;
+    Ok(name)
 }

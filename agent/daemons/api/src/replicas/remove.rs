@@ -4,20 +4,20 @@ use std::collections::BTreeSet;
 
 use tokio::sync::Semaphore;
 use trilith_core::cluster::backups::snapshots::REPLICA;
+use trilith_core::cluster::records::Key;
+use trilith_core::cluster::replicas::changes::actions::new_seal;
 use trilith_core::cluster::replicas::orders::Order;
-use trilith_zookeeper::Change;
+use trilith_core::cluster::vms::changes::snapshot::answers;
 
-use super::send::new_seal;
-use super::{Task, worker, write};
+use super::{Task, author, worker, write};
 use crate::backups::groups;
-use crate::failure::Failure;
-use crate::records::path;
+use crate::work::WorkError;
 
 /// One VM at a time copies its data, because it takes twice its space meanwhile.
 static FLATTENS: Semaphore = Semaphore::const_new(1);
 
 /// Removes the newest store from before a promotion, after the VM has got its own copy of the data.
-pub(super) async fn former_store(task: &Task<'_>) -> Result<(), Failure> {
+pub(super) async fn former_store(task: &Task<'_>) -> Result<(), WorkError> {
     let (_permit, Some(store)) = (FLATTENS.acquire().await, task.replica.former_stores.last())
     else {
         return Ok(());
@@ -31,31 +31,22 @@ pub(super) async fn former_store(task: &Task<'_>) -> Result<(), Failure> {
 }
 
 /// Removes all of a replica. Ceph keeps the data that a VM still shares with a store.
-pub(super) async fn all(task: &Task<'_>) -> Result<(), Failure> {
-    let (Task { call, replica }, id) = (task, &task.replica.terms.id);
-    groups::delete(call, id, REPLICA, &|it| task.present(it).map(drop)).await?;
+pub(super) async fn all(task: &Task<'_>) -> Result<(), WorkError> {
+    let (Task { writer, replica }, id) = (task, &task.replica.terms.id);
+    groups::delete(writer, id, REPLICA, &|it| task.present(it).map(drop)).await?;
     let former = replica.seals.iter().filter(|it| it.is_own).flat_map(|it| it.vm.volume_names());
     let names: BTreeSet<String> = former.chain(volumes(task)?).collect();
     worker::change::<()>(task, Order::Forget(Vec::from_iter(names), None)).await?;
     for store in [&replica.store].into_iter().chain(replica.former_stores.iter().rev()) {
         worker::order::<()>(Order::Prune(store.clone(), Vec::new())).await?;
     }
-    write(call, id, |records| {
-        task.present(records)?;
-        Ok(Vec::from_iter(
-            records
-                .replicas
-                .get(id.as_str())
-                .map(|it| Change::Delete { path: path("replicas", id), version: it.version }),
-        ))
-    })
-    .await
+    write(writer, id, |records| Ok(records.delete(&Key::of(task.present(records)?)))).await
 }
 
 /// The names of the VM's volumes; none if this cluster does not have it.
-fn volumes(task: &Task<'_>) -> Result<Vec<String>, Failure> {
-    let records = task.call.records()?;
+fn volumes(task: &Task<'_>) -> Result<Vec<String>, WorkError> {
+    let records = task.writer.records()?;
     let Some(vm) = records.vm(&task.replica.terms.id) else { return Ok(Vec::new()) };
-    groups::answers(&records, &vm.value)?;
-    Ok(new_seal(&records, &vm.value)?.0.vm.volume_names())
+    answers(&records, &vm.value)?;
+    Ok(new_seal(&records, &vm.value, author(&task.writer.name))?.0.vm.volume_names())
 }

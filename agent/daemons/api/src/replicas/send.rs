@@ -6,18 +6,19 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::sleep;
 use trilith_core::cluster::backups::orders::Progress;
-use trilith_core::cluster::backups::snapshots::{self, REPLICA};
+use trilith_core::cluster::backups::snapshots::REPLICA;
+use trilith_core::cluster::records::Refusal;
+use trilith_core::cluster::replicas::changes::actions::new_seal;
 use trilith_core::cluster::replicas::orders::{Check, Order, Sent};
 use trilith_core::cluster::replicas::protocol::{Answer, Offer, Question};
 use trilith_core::cluster::replicas::{Round, Seal, Stage, Terms};
-use trilith_core::cluster::vms::Vm;
+use trilith_core::cluster::vms::changes::snapshot::answers;
 use trilith_core::cluster::vms::snapshots::{Action, Snapshot};
 
-use super::{Task, worker};
+use super::{Task, author, worker};
 use crate::api::now;
-use crate::backups::{groups, new_id};
-use crate::failure::Failure;
-use crate::records::Records;
+use crate::backups::groups;
+use crate::work::WorkError;
 
 /// The time between two changes of the record with the progress. All nodes read each of them.
 const REPORT: Duration = Duration::from_secs(3);
@@ -28,15 +29,8 @@ static LAST: Semaphore = Semaphore::const_new(2);
 /// The permits for all other rounds.
 static SHORT: Semaphore = Semaphore::const_new(3);
 
-/// A new seal with the present volumes of a VM, and the snapshot of the VM's group for it.
-pub(crate) fn new_seal(records: &Records, vm: &Vm) -> Result<(Seal, Snapshot), Failure> {
-    let name = format!("{REPLICA}{}", new_id());
-    let group = snapshots::new(vm, name.clone(), now())?;
-    Ok((Seal::new(groups::saved(vm.clone(), &group, records), name, now()), group))
-}
-
 /// Sends the open round, or a new one.
-pub(super) async fn round(task: &Task<'_>) -> Result<(), Failure> {
+pub(super) async fn round(task: &Task<'_>) -> Result<(), WorkError> {
     let (source, is_last) = (task.replica.source().cloned().unwrap_or_default(), is_last(task));
     let checks = source
         .open
@@ -64,24 +58,26 @@ fn is_last(task: &Task<'_>) -> bool {
 }
 
 /// Takes the snapshots of a new round. It gets into the record only when all exist, so they are never taken twice.
-async fn begin(task: &Task<'_>) -> Result<Round, Failure> {
-    let (Task { call, replica }, is_last) = (task, is_last(task));
+async fn begin(task: &Task<'_>) -> Result<Round, WorkError> {
+    let (Task { writer, replica }, is_last) = (task, is_last(task));
     task.ask(Question::Check { terms: replica.terms.clone(), is_move: replica.stage().is_some() })
         .await?;
-    let vm = groups::idle(call, &replica.terms.id, |vm| vm.open_move().is_none()).await?;
-    let records = call.records()?;
-    let ((mut seal, group), request) =
-        (new_seal(&records, &vm)?, task.present(&records)?.source().and_then(|it| it.request));
-    groups::answers(&records, &vm)?;
+    let vm = groups::idle(writer, &replica.terms.id, |vm| vm.open_move().is_none()).await?;
+    let records = writer.records()?;
+    let ((mut seal, group), request) = (
+        new_seal(&records, &vm, author(&writer.name))?,
+        task.present(&records)?.source().and_then(|it| it.request),
+    );
+    answers(&records, &vm)?;
     if replica.problem.is_some() && !is_last {
         forget(task, &seal, replica.seals.last()).await?;
     }
     seal.sizes = worker::change(task, Order::Snapshot(seal.clone().into(), is_last)).await?;
-    let rests = vm.is_off() && call.records()?.vms.get(&vm.id).is_some_and(|it| it.value == vm);
+    let rests = vm.is_off() && writer.records()?.vms.get(&vm.id).is_some_and(|it| it.value == vm);
     let group = Some(Snapshot { created: now(), ..group })
         .filter(|it| !rests && !is_last && !it.volumes.is_empty());
     if let Some(group) = &group {
-        groups::operate(call, &vm.id, Action::Take, group, &|it| task.present(it).map(drop))
+        groups::operate(writer, &vm.id, Action::Take, group, &|it| task.present(it).map(drop))
             .await?;
     }
     let since = replica.seals.last().map_or(seal.created, |it| it.created);
@@ -93,7 +89,7 @@ async fn begin(task: &Task<'_>) -> Result<Round, Failure> {
     let round = Round { seal, group, check };
     task.edit(|_, it| {
         if matches!(it.replica.stage(), Some(Stage::Last { .. })) != is_last {
-            return Err(Failure::conflict("the move was cancelled"));
+            return Err(Refusal::conflict("the move was cancelled"));
         }
         it.replica.terms.name = vm.name.clone();
         let source = it.replica.source_mut()?;
@@ -106,7 +102,7 @@ async fn begin(task: &Task<'_>) -> Result<Round, Failure> {
 }
 
 /// Sends a round until the standby has sealed it. Returns `None` if an earlier try has done that.
-async fn transfer(task: &Task<'_>, round: &Round) -> Result<Option<Sent>, Failure> {
+async fn transfer(task: &Task<'_>, round: &Round) -> Result<Option<Sent>, WorkError> {
     let terms = Terms { name: round.seal.vm.record.name.clone(), ..task.replica.terms.clone() };
     let offer = Offer {
         terms,
@@ -124,13 +120,13 @@ async fn transfer(task: &Task<'_>, round: &Round) -> Result<Option<Sent>, Failur
         sent = worker::relay(order, &mut connection.0, &progress) => sent,
         never = report(task, &progress) => never,
     };
-    if sent.as_ref().is_err_and(Failure::is_refusal) {
+    if sent.as_ref().is_err_and(WorkError::is_refusal) {
         task.edit(|_, it| Ok(it.replica.source_mut().map(|it| it.open = None)?)).await?;
     }
     let sent = sent?;
     match task.ask(Question::Offer(offer.into())).await?.0 {
         Answer::Done => Ok(Some(sent)),
-        _ => Err(Failure::internal("the peer has all data, but could not write its record")),
+        _ => Err(WorkError::failed("the peer has all data, but could not write its record")),
     }
 }
 
@@ -150,12 +146,12 @@ async fn report(task: &Task<'_>, progress: &watch::Sender<Progress>) -> ! {
 }
 
 /// Removes all snapshots of replication but those of one seal, also from the volumes that were detached since the last round.
-async fn forget(task: &Task<'_>, new: &Seal, kept: Option<&Seal>) -> Result<(), Failure> {
-    groups::delete(task.call, &task.replica.terms.id, REPLICA, &|it| task.present(it).map(drop))
+async fn forget(task: &Task<'_>, new: &Seal, kept: Option<&Seal>) -> Result<(), WorkError> {
+    groups::delete(task.writer, &task.replica.terms.id, REPLICA, &|it| task.present(it).map(drop))
         .await?;
-    groups::answers(
-        &*task.call.records()?,
-        &groups::idle(task.call, &task.replica.terms.id, |_| true).await?,
+    answers(
+        &*task.writer.records()?,
+        &groups::idle(task.writer, &task.replica.terms.id, |_| true).await?,
     )?;
     let names: BTreeSet<String> =
         task.replica.seals.iter().chain([new]).flat_map(|it| it.vm.volume_names()).collect();

@@ -11,12 +11,13 @@ use tokio::io::{
 use tokio::net::UnixStream;
 use tokio::sync::{Semaphore, watch};
 use trilith_core::cluster::backups::orders::{Progress, Reply};
+use trilith_core::cluster::records::Refusal;
 use trilith_core::cluster::replicas::orders::{FOR_PEER, Order, SOCKET};
 
 use super::Task;
 use crate::backups::groups::protected;
-use crate::failure::Failure;
 use crate::peers::link::broken;
+use crate::work::WorkError;
 
 /// The bytes that are copied at a time.
 const BUFFER: usize = 256 << 10;
@@ -24,7 +25,7 @@ const BUFFER: usize = 256 << 10;
 static ORDERS: Semaphore = Semaphore::const_new(16);
 
 /// Carries out an order that needs no peer.
-pub(super) async fn order<T: DeserializeOwned>(order: Order) -> Result<T, Failure> {
+pub(super) async fn order<T: DeserializeOwned>(order: Order) -> Result<T, WorkError> {
     let _permit = ORDERS.acquire().await;
     relay(order, tokio::io::empty(), &watch::Sender::default()).await
 }
@@ -33,8 +34,8 @@ pub(super) async fn order<T: DeserializeOwned>(order: Order) -> Result<T, Failur
 pub(super) async fn change<T: DeserializeOwned>(
     task: &Task<'_>,
     change: Order,
-) -> Result<T, Failure> {
-    protected(&task.call.api.records, &task.replica.terms.id, order(change)).await?
+) -> Result<T, WorkError> {
+    protected(&task.writer.api.records, &task.replica.terms.id, order(change)).await?
 }
 
 /// Carries out an order, and connects it with a peer. An error is a refusal only if a volume or a snapshot is missing.
@@ -42,7 +43,7 @@ pub(super) async fn relay<T: DeserializeOwned>(
     order: Order,
     peer: impl AsyncRead + AsyncWrite,
     progress: &watch::Sender<Progress>,
-) -> Result<T, Failure> {
+) -> Result<T, WorkError> {
     let (input, mut output) = UnixStream::connect(SOCKET).await.map_err(ended)?.into_split();
     output.write_all(format!("{}\n", json!(order)).as_bytes()).await.map_err(ended)?;
     let (from_peer, to_peer) = tokio::io::split(peer);
@@ -58,9 +59,10 @@ pub(super) async fn relay<T: DeserializeOwned>(
     };
     match last {
         Reply::Done(value) => serde_json::from_value(value).map_err(ended),
-        Reply::Failed(reason) | Reply::Refused(reason) => Err(Failure::internal(reason)),
+        Reply::Failed(reason) | Reply::Refused(reason) => Err(WorkError::failed(reason)),
         Reply::Missing | Reply::Progress(_) => {
-            Err(Failure::conflict("a volume or its snapshot was deleted or changed meanwhile"))
+            Err(Refusal::conflict("a volume or its snapshot was deleted or changed meanwhile")
+                .into())
         }
     }
 }
@@ -70,7 +72,7 @@ async fn outwards(
     input: impl AsyncRead + Unpin,
     mut peer: impl AsyncWrite + Unpin,
     progress: &watch::Sender<Progress>,
-) -> Result<Reply, Failure> {
+) -> Result<Reply, WorkError> {
     let (mut input, mut content) = (BufReader::new(input), Vec::with_capacity(BUFFER));
     loop {
         let (kind, length) =
@@ -88,6 +90,6 @@ async fn outwards(
     }
 }
 
-fn ended(error: impl Into<io::Error>) -> Failure {
-    Failure::internal(format!("trilith-replica has ended ({}): see its journal", error.into()))
+fn ended(error: impl Into<io::Error>) -> WorkError {
+    WorkError::failed(format!("trilith-replica has ended ({}): see its journal", error.into()))
 }

@@ -7,32 +7,25 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use trilith_core::cluster::backups::api::{BackupList, ClusterFiles, CreateBackups};
-use trilith_core::cluster::backups::jobs::{Job, JobView, VERIFY, Work, has_data};
+use trilith_core::cluster::backups::jobs::{Job, JobView, VERIFY, Work};
 use trilith_core::cluster::backups::orders::Order;
-use trilith_core::cluster::backups::{BackupId, FILES, Header};
-use trilith_core::cluster::vms::api::check::MOST;
-use trilith_core::cluster::vms::format::EIGHTH;
+use trilith_core::cluster::backups::{BackupId, FILES, Header, changes};
 use trilith_core::types::backups::Keep;
-use trilith_core::types::names::{BackupName, VmName};
-use trilith_zookeeper::Change;
+use trilith_core::types::names::BackupName;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::vms::find;
 use crate::api::{Api, Shared, now};
+use crate::backups::new_id;
 use crate::backups::worker::ask;
-use crate::backups::{job, new_id, put};
 use crate::call::Call;
 use crate::failure::Failure;
-use crate::records::Records;
 use crate::request::{Params, Path, Strict};
 
 mod jobs; // the jobs with their progress
 mod restore; // restores of VMs, disks and records
 mod targets; // the list of targets
 
-/// Maximum of jobs that have not ended.
-const OPEN: usize = 2000;
 /// The retention of the cluster file and the secrets file.
 const VERSIONS: Keep = Keep { last: 20, ..Keep::DEFAULT };
 
@@ -78,7 +71,7 @@ async fn list(
 ) -> Result<Json<BackupList>, Failure> {
     let (target, records) = (readable(&api, &target, &uri)?, api.records()?);
     // The VM may have got its name after its last backup.
-    let id = name.as_ref().and_then(|name| Some(find(&records, name).ok()?.value.id.to_string()));
+    let id = name.as_ref().and_then(|name| Some(records.vm_named(name).ok()?.value.id.to_string()));
     Ok(Json(BackupList {
         backups: ask(target, &Order::List(name.into_iter().chain(id).collect())).await?,
     }))
@@ -100,20 +93,7 @@ async fn create(
     Strict(CreateBackups { vms }): Strict<CreateBackups>,
 ) -> Created {
     let (target, records) = (writable(&call, &target)?, call.records()?);
-    let action = match &vms[..] {
-        [] => "back up everything".to_owned(),
-        [one] => format!("back up {one}"),
-        all if all.len() <= MOST => format!("back up {} VMs", all.len()),
-        _ => return Err(Failure::bad(format!("a request names at most {MOST} VMs"))),
-    };
-    let id = |name: &VmName| {
-        let vm = &find(&records, name.as_str())?.value;
-        has_data(vm)
-            .then(|| vm.id.clone())
-            .ok_or_else(|| Failure::conflict(format!("{name} has no disks")))
-    };
-    let work = Work::Backup(vms.iter().map(id).collect::<Result<_, _>>()?);
-    submit(&call, job(&call, target, (action, work)), |_| Ok(Vec::new())).await
+    submit(&call, target, changes::backup(&records, &vms)?).await
 }
 
 /// Delete a backup.
@@ -132,16 +112,8 @@ async fn create(
 )]
 async fn delete(call: Call, Path((target, id)): Path<(String, String)>) -> Created {
     let (target, id) = (writable(&call, &target)?, parse(id)?);
-    submit(
-        &call,
-        job(
-            &call,
-            target,
-            (format!("delete backup {} of {:.8}", id.number, id.series), Work::Delete(id)),
-        ),
-        |_| Ok(Vec::new()),
-    )
-    .await
+    let action = format!("delete backup {} of {:.8}", id.number, id.series);
+    submit(&call, target, (action, Work::Delete(id))).await
 }
 
 /// Read all backups, and check their hashes.
@@ -154,10 +126,7 @@ async fn delete(call: Call, Path((target, id)): Path<(String, String)>) -> Creat
     )
 )]
 async fn verify(call: Call, Path(target): Path<String>) -> Created {
-    submit(&call, job(&call, writable(&call, &target)?, (VERIFY.into(), Work::Verify)), |_| {
-        Ok(Vec::new())
-    })
-    .await
+    submit(&call, writable(&call, &target)?, (VERIFY.into(), Work::Verify)).await
 }
 
 /// Store the cluster file and the secrets file.
@@ -225,19 +194,9 @@ fn parse(id: String) -> Result<BackupId, Failure> {
     id.try_into().map_err(|_| missing)
 }
 
-/// Creates a job, with the changes that `also` returns.
-async fn submit(
-    call: &Call,
-    job: Job,
-    also: impl Fn(&Records) -> Result<Vec<Change>, Failure> + Send + Sync,
-) -> Created {
-    let changes = |records: &Records| {
-        call.api.require(records, EIGHTH)?;
-        if records.jobs.values().filter(|it| it.value.is_open()).count() >= OPEN {
-            return Err(Failure::conflict(format!("{OPEN} jobs are waiting: try again later")));
-        }
-        Ok(also(records)?.into_iter().chain([put(&call.api, records, &job)]).collect())
-    };
-    call.write(changes).await?;
+/// Creates a job of the client.
+async fn submit(call: &Call, target: &BackupName, work: (String, Work)) -> Created {
+    let job = Job::new(new_id(), target.clone(), work, (call.client.name(), now()));
+    call.write(|records| Ok(changes::submit(call.api.cluster(records), &job)?)).await?;
     Ok((if call.plan { StatusCode::OK } else { StatusCode::CREATED }, Json(job.view)))
 }

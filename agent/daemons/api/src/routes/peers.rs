@@ -6,27 +6,22 @@ use axum::http::StatusCode;
 use trilith_core::cluster::replicas::api::{
     InvitePeer, JoinPeer, PeerInvitation, PeerList, PeerView,
 };
-use trilith_core::cluster::replicas::peers::{Invitation, Peer, PeerRules, address};
-use trilith_core::cluster::replicas::promotion::NO_NETWORK;
+use trilith_core::cluster::replicas::changes::peers::{
+    self, ADDRESSES, addresses, find, joined, put, unknown_networks, unpaired,
+};
+use trilith_core::cluster::replicas::peers::{Invitation, Peer, PeerRules};
 use trilith_core::cluster::replicas::protocol::Greeting;
 use trilith_core::cluster::vms::api::Fault;
-use trilith_core::cluster::vms::format::EIGHTH;
-use trilith_core::types::names::{ClusterName, hex};
-use trilith_core::types::vms::UPSTREAM;
-use trilith_zookeeper::Change;
+use trilith_core::types::names::hex;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::pools;
-use crate::api::{Api, Shared, now, random};
+use crate::api::{Shared, now, random};
 use crate::call::Call;
 use crate::failure::Failure;
-use crate::peers::{find, put};
-use crate::records::{Records, path};
+use crate::pools;
+use crate::records::Records;
 use crate::request::{Optional, Path, Strict};
-
-/// Maximum of addresses of a peer.
-const ADDRESSES: usize = 16;
 
 /// All routes for peers.
 pub(super) fn routes() -> OpenApiRouter<Shared> {
@@ -82,9 +77,9 @@ async fn invite(
         secret,
     };
     call.write(|records| {
-        let mut peer = unpaired(api, records, &name, request.replace)?;
+        let mut peer = unpaired(api.cluster(records), &name, request.replace)?;
         peer.invite(&invitation.secret, now());
-        Ok(put(api, records, &peer))
+        Ok(put(records, &peer))
     })
     .await?;
     Ok(Json(PeerInvitation { invitation: invitation.text() }))
@@ -110,31 +105,16 @@ async fn join(
             "this cluster has made the invitation: use it in the other one",
         ));
     }
-    let joined = |records: &Records| {
-        if let Some((other, _)) = records
-            .peers
-            .iter()
-            .find(|(other, it)| **other != name && it.value.key.as_ref() == Some(&key))
-        {
-            return Err(Failure::conflict(format!("that cluster is the peer {other} already")));
-        }
-        let old = unpaired(api, records, &name, request.replace)?;
-        Ok(Peer {
-            key: Some(key.clone()),
-            invitation: None,
-            addresses: addresses(&given)?,
-            problem: None,
-            ..old
-        })
-    };
-    let peer = joined(&records)?;
+    let peer_in =
+        |records: &Records| joined(api.cluster(records), &name, (&key, &given), request.replace);
+    let peer = peer_in(&records)?;
     if !call.plan {
         api.peers
             .dial(&peer, &Greeting::Join(secret))
             .await
             .map_err(|it| Failure::conflict(it.to_string()))?;
     }
-    call.write(|records| Ok(put(api, records, &joined(records)?))).await.map(|()| Json(peer.view()))
+    call.write(|records| Ok(put(records, &peer_in(records)?))).await.map(|()| Json(peer.view()))
 }
 
 /// Replace the rules for a peer.
@@ -153,17 +133,7 @@ async fn set(
 ) -> Result<Json<PeerView>, Failure> {
     let records = call.records()?;
     let old = find(&records, &name)?;
-    let exists = |it: &str| {
-        [NO_NETWORK, UPSTREAM].contains(&it)
-            || records.networks.networks.keys().any(|own| own.as_str() == it)
-    };
-    let unknown = rules
-        .networks
-        .iter()
-        .filter(|(theirs, it)| !exists(it) && old.rules.networks.get(*theirs) != Some(it));
-    let mut faults: Vec<Fault> = unknown
-        .map(|(_, it)| Fault::new("/networks", format!("there is no network {it:?}")))
-        .collect();
+    let mut faults = unknown_networks(&records, old, &rules);
     if rules.pools != old.rules.pools {
         let all = pools::read(&records).await?;
         faults.extend(
@@ -173,10 +143,8 @@ async fn set(
     if !faults.is_empty() {
         return Err(Failure::wrong(faults));
     }
-    call.write(|now| {
-        Ok(put(&call.api, now, &Peer { rules: rules.clone(), ..find(now, &name)?.clone() }))
-    })
-    .await?;
+    call.write(|now| Ok(put(now, &Peer { rules: rules.clone(), ..find(now, &name)?.clone() })))
+        .await?;
     Ok(Json(PeerView { rules, ..old.view() }))
 }
 
@@ -187,40 +155,6 @@ async fn set(
     responses((status = 204, description = "The peer can no longer connect."))
 )]
 async fn remove(call: Call, Path(name): Path<String>) -> Result<StatusCode, Failure> {
-    call.write(|records| {
-        let version =
-            records.peers.get(&name).ok_or_else(|| Failure::missing("peer", &name))?.version;
-        match records
-            .replicas
-            .values()
-            .find(|it| it.value.peer.as_str() == name)
-            .map(|it| &it.value.terms.name)
-        {
-            Some(vm) => Err(Failure::conflict(format!(
-                "{vm} is replicated with {name}: run `trilith replica remove {vm}` first"
-            ))),
-            None => Ok(vec![Change::Delete { path: path("peers", &name), version }]),
-        }
-    })
-    .await?;
+    call.write(|records| Ok(peers::remove(records, &name)?)).await?;
     Ok(StatusCode::NO_CONTENT)
-}
-
-/// The record that a new pairing changes.
-fn unpaired(api: &Api, records: &Records, name: &str, replace: bool) -> Result<Peer, Failure> {
-    api.require(records, EIGHTH)?;
-    let name = ClusterName::try_from(name.to_owned()).map_err(|it| Failure::bad(it.0))?;
-    match find(records, name.as_str()) {
-        Ok(old) if old.key.is_some() && !replace => Err(Failure::conflict(format!(
-            "{name} is a peer already: add --replace to pair it again"
-        ))),
-        old => Ok(old.cloned().unwrap_or_else(|_| Peer::new(name))),
-    }
-}
-
-fn addresses(given: &[String]) -> Result<Vec<String>, Failure> {
-    if !(1..=ADDRESSES).contains(&given.len()) {
-        return Err(Failure::bad(format!("an invitation has 1 to {ADDRESSES} addresses")));
-    }
-    given.iter().map(|it| address(it).map_err(|it| Failure::bad(it.0))).collect()
 }

@@ -8,15 +8,15 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::State;
 use serde::Deserialize;
+use trilith_core::cluster::vms::changes::cancel as rules;
 use trilith_core::cluster::vms::tasks::{Task, TaskList, TaskState};
-use trilith_zookeeper::Versioned;
 use utoipa::IntoParams;
 
 use super::vms::list::patience;
 use crate::api::{Api, Shared};
 use crate::call::Call;
 use crate::failure::Failure;
-use crate::records::{self, Records, path};
+use crate::records::{self, Records};
 use crate::request::{Params, Path};
 
 /// The longest wait for a task that another node has just created.
@@ -81,11 +81,12 @@ pub(crate) async fn get(
 
 /// Returns a task after its end, or after this time.
 pub(super) async fn finished(api: &Api, id: &str, patience: Duration) -> Result<Task, Failure> {
-    let present = |records: &Records| Ok(api.task(records, &find(records, id)?.value));
+    let present =
+        |records: &Records| rules::find(records, id).map(|it| api.task(records, &it.value));
     let state = |state: &records::State| Some(present(state.as_ref().ok()?).ok()?.state);
     api.records.wait(ARRIVES, |records| state(records).is_some()).await;
     api.records.wait(patience, |records| state(records) != Some(TaskState::Running)).await;
-    present(&*api.records()?)
+    Ok(present(&*api.records()?)?)
 }
 
 /// Cancel a task.
@@ -98,29 +99,7 @@ pub(super) async fn finished(api: &Api, id: &str, patience: Duration) -> Result<
     responses((status = 200, description = "The task.", body = Task))
 )]
 pub(crate) async fn cancel(call: Call, Path(id): Path<String>) -> Result<Json<Task>, Failure> {
-    let cancelled = |records: &Records| -> Result<_, Failure> {
-        let task = &find(records, &id)?.value;
-        Ok(task.cancelled(|id| Some(&records.vm(id)?.value), call.api.nodes(records)))
-    };
-    call.write(|records| {
-        let (task, mut vms) = cancelled(records)?;
-        if vms.is_empty() {
-            return Err(Failure::conflict(
-                "nothing can be cancelled: all work has begun or is over",
-            ));
-        }
-        let mut changes = call.replace(records, &mut vms)?;
-        changes.push(call.api.put(
-            path("tasks", &task.id),
-            &task,
-            Some(find(records, &id)?.version),
-        ));
-        Ok(changes)
-    })
-    .await?;
-    Ok(Json(cancelled(&*call.records()?)?.0))
-}
-
-fn find<'a>(records: &'a Records, id: &str) -> Result<&'a Versioned<Task>, Failure> {
-    records.tasks.get(&id.to_ascii_lowercase()).ok_or_else(|| Failure::missing("task", id))
+    call.write(|records| Ok(rules::task(call.api.cluster(records), &id)?)).await?;
+    let records = call.records()?;
+    Ok(Json(rules::cancelled(call.api.cluster(&records), &rules::find(&records, &id)?.value).0))
 }

@@ -4,13 +4,12 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use trilith_core::cluster::backups::api::JobList;
-use trilith_core::cluster::backups::jobs::{Job, JobView, Work};
+use trilith_core::cluster::backups::changes;
+use trilith_core::cluster::backups::jobs::JobView;
 
 use crate::api::{Shared, now};
-use crate::backups::put;
 use crate::call::Call;
 use crate::failure::Failure;
-use crate::records::Records;
 use crate::request::Path;
 
 /// List the jobs of backups.
@@ -32,7 +31,7 @@ pub(super) async fn get(
     State(api): State<Shared>,
     Path(id): Path<String>,
 ) -> Result<Json<JobView>, Failure> {
-    Ok(Json(find(&*api.records()?, &id)?.view))
+    Ok(Json(changes::find(&*api.records()?, &id)?.view))
 }
 
 /// Cancel a job.
@@ -44,22 +43,6 @@ pub(super) async fn get(
     responses((status = 204, description = "The job ends when it has cleaned up."))
 )]
 pub(super) async fn cancel(call: Call, Path(id): Path<String>) -> Result<StatusCode, Failure> {
-    call.write(|records| {
-        let mut job = Job { is_cancelled: true, ..find(records, &id)? };
-        if !job.is_open() {
-            return Err(Failure::conflict("the job has ended already"));
-        }
-        if job.node.is_none()
-            && !matches!(&job.work, Work::Restore(_, it) if !it.volumes.is_empty())
-        {
-            job.finish(now());
-        }
-        Ok(vec![put(&call.api, records, &job)])
-    })
-    .await?;
+    call.write(|records| Ok(changes::cancel(records, &id, now())?)).await?;
     Ok(StatusCode::NO_CONTENT)
-}
-
-fn find(records: &Records, id: &str) -> Result<Job, Failure> {
-    records.jobs.get(id).map(|it| it.value.clone()).ok_or_else(|| Failure::missing("job", id))
 }

@@ -4,25 +4,20 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use trilith_core::cluster::backups::api::{MissingVm, RestoreBackup, RestoredState};
+use trilith_core::cluster::backups::changes::restore::{is_empty, is_restoring, state};
 use trilith_core::cluster::backups::jobs::{JobView, Work};
 use trilith_core::cluster::backups::orders::Order;
-use trilith_core::cluster::backups::restore::{Planner, Restore};
+use trilith_core::cluster::backups::restore::Planner;
 use trilith_core::cluster::backups::{Header, STATE, State};
-use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::api::Fault;
-use trilith_zookeeper::Change;
 
 use super::{Created, parse, readable, submit};
-use crate::api::{Api, now};
-use crate::backups::restore::placed;
+use crate::api::now;
 use crate::backups::worker::ask;
 use crate::call::Call;
 use crate::failure::Failure;
-use crate::records::{Records, path};
+use crate::pools;
 use crate::request::{Optional, Path};
-use crate::routes::pools;
-use crate::routes::volumes::create::is_free;
-use crate::{backups, places};
 
 /// Restore a VM, or one of its disks.
 ///
@@ -72,38 +67,7 @@ pub(super) async fn restore(
         saved.record.name,
         new.map(|it| format!(" as {it}")).unwrap_or_default()
     );
-    let job = backups::job(&call, target, (action, Work::Restore(id, plan.clone().into())));
-    submit(&call, job, |now| reserve(&call.api, now, &plan)).await
-}
-
-/// Checks a restore, and reserves the names of its volumes. Of two restores of one VM, only one passes.
-fn reserve(api: &Api, known: &Records, plan: &Restore) -> Result<Vec<Change>, Failure> {
-    if let Some(vm) = &plan.vm {
-        placed(api, known, vm)?;
-        if known.replicas.contains_key(vm.id.as_str()) {
-            return Err(Failure::conflict(format!(
-                "{} has a replica here: promote or remove that, or restore a copy with `--as NAME`",
-                vm.name
-            )));
-        }
-        if is_restoring(known, vm) {
-            return Err(Failure::conflict(format!(
-                "{} is being restored: see `trilith backup jobs`",
-                vm.name
-            )));
-        }
-    }
-    plan.volumes.iter().try_for_each(|it| is_free(known, &it.name))?;
-    let volumes = plan.volumes.iter().map(|it| api.put(path("volumes", &it.name), it, None));
-    Ok(volumes.chain([places::chosen(api, known)]).collect())
-}
-
-fn is_restoring(known: &Records, vm: &Vm) -> bool {
-    known
-        .jobs
-        .values()
-        .filter_map(|it| it.value.restores())
-        .any(|it| it.id == vm.id || it.name == vm.name)
+    submit(&call, target, (action, Work::Restore(id, plan.into()))).await
 }
 
 /// Restore the records of a cluster.
@@ -121,28 +85,14 @@ pub(super) async fn records(
     call: Call,
     Path((target, id)): Path<(String, String)>,
 ) -> Result<Json<RestoredState>, Failure> {
-    let (api, target, id) = (&call.api, readable(&call.api, &target, &call.uri)?, parse(id)?);
+    let (target, id) = (readable(&call.api, &target, &call.uri)?, parse(id)?);
     if id.series != STATE {
         return Err(Failure::conflict(format!("this is no backup of {STATE}")));
     }
-    let State { mut vms, mut networks, templates, revoked } =
-        ask(target, &Order::State(id)).await?;
-    // Each VM brings its ports.
-    networks.ports.clear();
-    let is_empty = |it: &Records| {
-        it.all_vms().is_empty() && it.networks.networks.is_empty() && it.networks.groups.is_empty()
-    };
+    let saved: State = ask(target, &Order::State(id)).await?;
     let before = call.records()?;
-    call.write(|known| {
-        let templates =
-            templates.iter().filter(|it| !known.templates.contains_key(it.name.as_str()));
-        let revoked = revoked.iter().filter(|it| !known.revoked.contains_key(it.name.as_str()));
-        let mut changes = api.put_networks(known, &networks);
-        changes.extend(templates.map(|it| api.put(path("templates", &it.name), it, None)));
-        changes.extend(revoked.map(|it| api.put(path("revoked", &it.name), it, None)));
-        Ok(if is_empty(known) { changes } else { Vec::new() })
-    })
-    .await?;
+    call.write(|known| Ok(state(known, &saved))).await?;
+    let mut vms = saved.vms;
     vms.retain(|vm| before.vm(&vm.id).is_none() && !is_restoring(&before, vm));
     let missing =
         vms.into_iter().map(|vm| MissingVm { id: vm.id, name: vm.name, power: vm.power }).collect();

@@ -3,21 +3,16 @@
 use trilith_core::cluster::replicas::api::{
     DemoteReplica, DrillReplica, MoveReplica, PromoteReplica, ReplicaView, SyncReplica,
 };
-use trilith_core::cluster::replicas::promotion::DRILL;
-use trilith_core::cluster::replicas::{Copy, Move, Role, Stage};
+use trilith_core::cluster::replicas::changes::{actions, named};
+use trilith_core::cluster::replicas::{Move, Stage};
 
-use super::{Viewed, change, find};
+use super::{Viewed, change};
 use crate::api::now;
+use crate::backups::groups::known;
 use crate::call::Call;
 use crate::failure::Failure;
-use crate::replicas::copies::{check, isolated, promotion};
-use crate::replicas::new_store;
-use crate::replicas::send::new_seal;
+use crate::replicas::author;
 use crate::request::{Optional, Path};
-use crate::routes::vms::{resting, snapshots};
-
-/// The usual seconds until the VM of a drill is deleted.
-const KEEP: u32 = 3600;
 
 /// Send a round now, from the source.
 #[utoipa::path(
@@ -70,13 +65,7 @@ pub(super) async fn begin_move(
     responses((status = 200, description = "The replica.", body = ReplicaView))
 )]
 pub(super) async fn cancel_move(call: Call, Path(name): Path<String>) -> Viewed {
-    change(&call, &name, |_, it| {
-        it.replica.stage().ok_or_else(|| {
-            Failure::conflict(format!("{name} does not move, or is handed over already"))
-        })?;
-        it.both().map(|(replica, vm)| replica.give_up(vm, "the move was cancelled"))
-    })
-    .await
+    change(&call, &name, |_, it| actions::cancel_move(it, &name)).await
 }
 
 /// Make this cluster the source, without the consent of the peer.
@@ -93,19 +82,8 @@ pub(super) async fn promote(
     Path(name): Path<String>,
     Optional(request): Optional<PromoteReplica>,
 ) -> Viewed {
-    change(&call, &name, |records, it| match it.replica.role {
-        Role::Standby | Role::Promoting(_) => promotion(&call, records, &it.replica, &request)
-            .map(|copy| it.replica.promote(copy, false, now())),
-        Role::Superseded { .. } | Role::HandingOver { .. }
-            if request
-                == (PromoteReplica { stopped: request.stopped, ..PromoteReplica::default() }) =>
-        {
-            it.both().map(|(replica, vm)| replica.take_back(vm, !request.stopped, now()))
-        }
-        Role::Superseded { .. } | Role::HandingOver { .. } => Err(Failure::conflict(format!(
-            "this cluster still has {name}, so its time, name and networks cannot be chosen"
-        ))),
-        Role::Source(_) | Role::Demoting | Role::Removing => Err(no_standby(&name)),
+    change(&call, &name, |cluster, it| {
+        actions::promote(cluster, it, &name, &request, author(call.client.name()))
     })
     .await
 }
@@ -124,24 +102,8 @@ pub(super) async fn drill(
     Path(name): Path<String>,
     Optional(request): Optional<DrillReplica>,
 ) -> Viewed {
-    change(&call, &name, |records, it| {
-        if it.replica.role != Role::Standby {
-            return Err(no_standby(&name));
-        }
-        if it.replica.is_cloning() {
-            return Err(Failure::conflict(format!(
-                "a copy of {name} is being created: see `trilith replica show {name}`"
-            )));
-        }
-        let copy =
-            isolated(&call, records, (&it.replica, it.replica.seal_at(request.at)?), DRILL, true)?;
-        check(&call.api, records, &copy.plan)?;
-        // The VM of an earlier drill is deleted or renamed.
-        it.replica.copies.iter_mut().for_each(|it| it.until = Some(0));
-        it.replica
-            .copies
-            .push(Copy { until: Some(now() + u64::from(request.keep.unwrap_or(KEEP))), ..copy });
-        Ok(())
+    change(&call, &name, |cluster, it| {
+        actions::drill(cluster, it, &name, request, author(call.client.name()))
     })
     .await
 }
@@ -161,42 +123,18 @@ pub(super) async fn demote(
     Optional(request): Optional<DemoteReplica>,
 ) -> Viewed {
     may_lose_snapshots(&call, &name, request.delete_snapshots).await?;
-    change(&call, &name, |records, it| {
-        if !matches!(it.replica.role, Role::Superseded { .. }) {
-            return Err(Failure::conflict(format!(
-                "{name} is not superseded: `trilith replica move` gives a VM to the peer"
-            )));
-        }
-        let (replica, vm) = it.both()?;
-        let (seal, _) = new_seal(records, &resting(records, vm.name.as_str())?.value)?;
-        replica.demote(seal.clone(), new_store());
-        if !request.discard {
-            let copy = isolated(
-                &call,
-                records,
-                (replica, &seal),
-                &format!("left-{}", replica.terms.epoch.saturating_sub(1)),
-                false,
-            )?;
-            replica.copies.push(copy);
-        }
-        Ok(())
+    change(&call, &name, |cluster, it| {
+        actions::demote(cluster, it, &name, request, author(call.client.name()))
     })
     .await
 }
 
-fn no_standby(name: &str) -> Failure {
-    Failure::conflict(format!(
-        "this cluster is not the standby of {name}: see `trilith replica list`"
-    ))
-}
-
 async fn may_lose_snapshots(call: &Call, name: &str, is_permitted: bool) -> Result<(), Failure> {
     let records = call.records()?;
-    match records.vms.get(&find(&records, name)?.terms.id).filter(|_| !is_permitted) {
-        Some(vm) if !snapshots::known(&vm.value).await?.is_empty() => Err(Failure::conflict(
-            format!("{name} has snapshots, which it would lose: add --delete-snapshots"),
-        )),
+    match records.vms.get(&named(&records, name, now())?.terms.id).filter(|_| !is_permitted) {
+        Some(vm) if !known(&vm.value).await?.is_empty() => Err(Failure::conflict(format!(
+            "{name} has snapshots, which it would lose: add --delete-snapshots"
+        ))),
         _ => Ok(()),
     }
 }

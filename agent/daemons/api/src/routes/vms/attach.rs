@@ -1,18 +1,14 @@
 //! Attaches volumes to VMs, and detaches them.
 
 use axum::response::Response;
-use trilith_core::cluster::vms::api::check::MOST_DEVICES;
 use trilith_core::cluster::vms::api::{Problem, VmView};
+use trilith_core::cluster::vms::changes::attach::{attached, detached};
 use trilith_core::cluster::vms::tasks::Goal;
-use trilith_core::cluster::vms::{Vm, volume};
 
-use super::edit::{self, Edited};
-use super::{stays, update};
+use super::{edit, update};
 use crate::call::Call;
 use crate::failure::Failure;
-use crate::records::Records;
 use crate::request::Path;
-use crate::routes::volumes;
 
 /// Attach a volume to a VM.
 ///
@@ -32,20 +28,11 @@ pub(crate) async fn attach(
     call: Call,
     Path((name, volume)): Path<(String, String)>,
 ) -> Result<Response, Failure> {
-    let edit = |records: &Records, vm: &Vm| {
-        let found = volumes::ready(records, &volume)?;
-        if !vm.has(&found.value.id) {
-            volumes::unused(records, &found.value)?;
-        }
-        stays(vm)?;
-        let full = || {
-            Failure::conflict(format!("{name} has {MOST_DEVICES} volumes, and can have no more"))
-        };
-        let vm = volume::attached(vm, &found.value).ok_or_else(full)?;
-        // Of two requests for the same volume, only one can replace this version of its record.
-        Ok(Edited { vm, also: vec![volumes::replace(&call.api, &found.value, found.version)] })
-    };
-    update(&call, (&format!("attach {volume} to"), Goal::Changed), &name, edit).await
+    let verb = format!("attach {volume} to");
+    update(&call, (&verb, Goal::Changed), &name, |cluster, vm| {
+        attached(cluster.records, vm, &volume)
+    })
+    .await
 }
 
 /// Detach a volume from a VM.
@@ -64,10 +51,6 @@ pub(crate) async fn detach(
     Path((name, volume)): Path<(String, String)>,
 ) -> Result<Response, Failure> {
     edit::settled(&call.api, &name).await;
-    let edit = |_: &Records, vm: &Vm| {
-        let found = vm.attached.iter().find(|it| it.name.as_str() == volume);
-        let found = found.ok_or_else(|| Failure::missing("attached volume", &volume))?;
-        stays(vm).map(|()| volume::detached(vm, &found.id))
-    };
-    update(&call, (&format!("detach {volume} from"), Goal::Changed), &name, edit).await
+    let verb = format!("detach {volume} from");
+    update(&call, (&verb, Goal::Changed), &name, |_, vm| detached(vm, &volume)).await
 }

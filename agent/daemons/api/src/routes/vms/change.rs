@@ -2,19 +2,17 @@
 
 use axum::response::Response;
 use trilith_core::cluster::access::routes::least;
-use trilith_core::cluster::vms::api::{ChangeVm, Fault, Problem, RestartVm, VmView};
+use trilith_core::cluster::vms::api::{ChangeVm, Problem, RestartVm, VmView};
+use trilith_core::cluster::vms::changes::edit::{
+    changed, check_request, check_timeout, restarted, verbs,
+};
 use trilith_core::cluster::vms::tasks::Goal;
-use trilith_core::cluster::vms::{Vm, Volumes, stops};
-use trilith_core::types::vms::Power;
+use trilith_core::cluster::vms::{Vm, Volumes};
 
-use super::edit::{self, Edited};
-use super::moves::check_start;
-use super::update;
+use super::{edit, update};
 use crate::call::Call;
 use crate::failure::Failure;
-use crate::records::Records;
-use crate::request::Path;
-use crate::request::{Optional, Strict};
+use crate::request::{Optional, Path, Strict};
 use crate::routes::pools;
 
 /// Change a VM.
@@ -40,10 +38,7 @@ pub(crate) async fn change(
     Strict(change): Strict<ChangeVm>,
 ) -> Result<Response, Failure> {
     let Call { api, client, .. } = &call;
-    check_timeout(change.timeout)?;
-    if change.timeout.is_some() && change.power != Some(Power::Off) {
-        return Err(Failure::wrong(vec![Fault::new("/timeout", "this needs `power: off`")]));
-    }
+    check_request(&change)?;
     if let Some(spec) = &change.spec {
         client.may(least("PATCH", "/v1/vms/{name}#/spec"))?;
         pools::check(&*call.records()?, spec).await?;
@@ -54,44 +49,8 @@ pub(crate) async fn change(
     if change.spec.is_some() || change.name.is_some() {
         edit::settled(api, &name).await;
     }
-    let apply = |records: &Records, vm: &Vm| -> Result<Edited, Failure> {
-        let mut next = Edited::from(vm.clone());
-        if let Some(spec) = &change.spec {
-            edit::describe(api, records, &mut next, spec)?;
-        }
-        if let Some(name) = &change.name {
-            edit::rename(api, records, &mut next, name)?;
-        }
-        if change.power == Some(Power::Off) {
-            next.vm = stops::requested(&next.vm, change.timeout, false);
-        }
-        next.vm.power = change.power.unwrap_or(next.vm.power);
-        if change.power == Some(Power::On) {
-            check_start(api, records, vm)?;
-            // After crashes, a person does not wait for the end of the pause.
-            next.vm.history.failures = 0;
-            next.vm.control.suspended = false;
-        }
-        Ok(next)
-    };
     let goal = change.power.map_or(Goal::Changed, Goal::of);
-    update(&call, (&verbs(&change), goal), &name, apply).await
-}
-
-fn check_timeout(timeout: Option<u64>) -> Result<(), Failure> {
-    stops::fault("/timeout", timeout).map_or(Ok(()), |fault| Err(Failure::wrong(vec![fault])))
-}
-
-/// A change in words, for its task and the log.
-fn verbs(change: &ChangeVm) -> String {
-    let name = change.name.as_ref().map(|_| "rename");
-    let spec = change.spec.as_ref().map(|_| "change");
-    let power = change.power.map(|power| match power {
-        Power::On => "start",
-        Power::Off => "stop",
-        Power::Cut => "switch off",
-    });
-    [name, spec, power].into_iter().flatten().collect::<Vec<_>>().join(" and ")
+    update(&call, (&verbs(&change), goal), &name, |cluster, vm| changed(cluster, vm, &change)).await
 }
 
 /// Restart a VM.
@@ -109,10 +68,8 @@ pub(crate) async fn restart(
     Optional(RestartVm { timeout }): Optional<RestartVm>,
 ) -> Result<Response, Failure> {
     check_timeout(timeout)?;
-    let edit = |records: &Records, vm: &Vm| {
-        check_start(&call.api, records, vm).map(|()| stops::requested(vm, timeout, true))
-    };
-    update(&call, ("restart", Goal::Running), &name, edit).await
+    update(&call, ("restart", Goal::Running), &name, |cluster, vm| restarted(cluster, vm, timeout))
+        .await
 }
 
 /// Delete a VM and its disks for good.
@@ -124,6 +81,8 @@ pub(crate) async fn restart(
     responses((status = 202, description = "The VM and its disks will be removed.", body = VmView))
 )]
 pub(crate) async fn delete(call: Call, Path(name): Path<String>) -> Result<Response, Failure> {
-    let deleted = |_: &Records, vm: &Vm| Ok(Vm { volumes: Volumes::Deleted, ..vm.clone() });
-    update(&call, ("purge", Goal::Removed), &name, deleted).await
+    update(&call, ("purge", Goal::Removed), &name, |_, vm| {
+        Ok(Vm { volumes: Volumes::Deleted, ..vm.clone() })
+    })
+    .await
 }

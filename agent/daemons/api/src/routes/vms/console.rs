@@ -17,7 +17,6 @@ use trilith_core::types::vms;
 use trilith_host::net::connect_unix;
 use trilith_host::task::spawn;
 
-use super::find;
 use crate::access::refused;
 use crate::api::{Api, Shared, random};
 use crate::call::Call;
@@ -98,7 +97,7 @@ pub(crate) async fn ticket(
 ) -> Result<Json<TicketView>, Failure> {
     let Call { api, client, plan, uri, .. } = &call;
     let vm = running_here(api, client, &name, uri)?;
-    call.expect(find(&*api.records()?, &name)?)?;
+    call.expect(api.records()?.vm_named(&name)?)?;
     let url = api.url(api.settings.node, &format!("/v1/vms/{name}"))?;
     let mut view = TicketView { ticket: None, lifetime: LIFETIME, url };
     if let Some(issuer) = client.identity.as_ref().filter(|_| !plan) {
@@ -112,7 +111,7 @@ pub(crate) async fn ticket(
 /// to that node.
 fn running_here(api: &Api, client: &Client, name: &str, uri: &Uri) -> Result<VmId, Failure> {
     let records = api.records()?;
-    let vm = find(&records, name);
+    let vm = records.vm_named(name);
     // The holder of a ticket must not learn which other VMs exist.
     if client.ticket().is_some_and(|own| !vm.as_ref().is_ok_and(|vm| vm.value.id == *own)) {
         return Err(Failure::new(StatusCode::FORBIDDEN, "the ticket is for another VM"));

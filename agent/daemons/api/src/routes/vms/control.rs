@@ -1,7 +1,6 @@
 //! Resets, suspends and resumes running VMs.
 
 use axum::response::Response;
-use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::api::VmView;
 use trilith_core::cluster::vms::changes::control::{Signal, signalled};
 use trilith_core::cluster::vms::tasks::Goal;
@@ -9,7 +8,6 @@ use trilith_core::cluster::vms::tasks::Goal;
 use super::update;
 use crate::call::Call;
 use crate::failure::Failure;
-use crate::records::Records;
 use crate::request::Path;
 
 /// Reset a VM.
@@ -47,6 +45,5 @@ pub(crate) async fn resume(call: Call, Path(name): Path<String>) -> Result<Respo
 }
 
 async fn control(call: &Call, verb: &str, name: &str, signal: Signal) -> Result<Response, Failure> {
-    let edit = |_: &Records, vm: &Vm| Ok(signalled(vm, signal)?);
-    update(call, (verb, Goal::Controlled), name, edit).await
+    update(call, (verb, Goal::Controlled), name, |_, vm| signalled(vm, signal)).await
 }

@@ -5,9 +5,10 @@ use axum::extract::State;
 use axum::http::Uri;
 use axum::response::Response;
 use trilith_core::cluster::vms::api::Problem;
+use trilith_core::cluster::vms::changes::edit::resting;
 use trilith_core::types::vms::volumes;
 
-use super::{edit, resting};
+use super::edit;
 use crate::api::Shared;
 use crate::door::Client;
 use crate::failure::Failure;

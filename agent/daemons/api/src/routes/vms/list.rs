@@ -16,12 +16,11 @@ use trilith_core::cluster::vms::api::{Problem, ViewState, VmPage, VmView, has_la
 use trilith_core::types::names::{LabelKey, LabelValue, NodeName};
 use utoipa::IntoParams;
 
-use super::{answer, find};
+use super::answer;
 use crate::api::{Listed, Shared};
 use crate::failure::Failure;
 use crate::records;
-use crate::request::Params;
-use crate::request::Path;
+use crate::request::{Params, Path};
 
 /// The longest time that a request waits for a change.
 const LONGEST_WAIT: Duration = Duration::from_mins(5);
@@ -135,9 +134,9 @@ pub(crate) async fn get(
     let differs = |view: &VmView| query.version.as_ref() != Some(&view.version);
     let news = |state: &records::State| {
         let Ok(records) = state else { return true };
-        find(records, &name).map_or(true, |vm| differs(&api.view(records, vm)))
+        records.vm_named(&name).map_or(true, |vm| differs(&api.view(records, vm)))
     };
     api.records.wait(patience(query.wait), news).await;
     let records = api.records()?;
-    Ok(answer(StatusCode::OK, api.view(&records, find(&records, &name)?)))
+    Ok(answer(StatusCode::OK, api.view(&records, records.vm_named(&name)?)))
 }

@@ -2,19 +2,16 @@
 
 use axum::response::Response;
 use trilith_core::cluster::vms::api::{Fault, MoveVm, Problem, VmList, VmView};
-use trilith_core::cluster::vms::moves::requested;
+use trilith_core::cluster::vms::changes::moves::{balanced, moved};
 use trilith_core::cluster::vms::tasks::Goal;
-use trilith_core::cluster::vms::{Vm, placement};
 use trilith_core::types::names::{NodeId, NodeName};
 
 use super::update;
 use crate::api::Api;
-use crate::call::{Call, Draft};
+use crate::call::Call;
 use crate::failure::Failure;
-use crate::places;
 use crate::records::Records;
-use crate::request::Path;
-use crate::request::Strict;
+use crate::request::{Path, Strict};
 
 /// Move a VM to another node.
 ///
@@ -39,13 +36,10 @@ pub(crate) async fn to_node(
 ) -> Result<Response, Failure> {
     let api = &call.api;
     let to = request.to.as_ref().map(|to| known(api, to)).transpose()?;
-    let edit = |records: &Records, vm: &Vm| {
-        Ok(Draft {
-            vms: vec![moved(api, records, vm, to)?.with_fallback(request.fallback)],
-            also: vec![places::chosen(api, records)],
-        })
-    };
-    update(&call, ("move", Goal::Moved), &name, edit).await
+    update(&call, ("move", Goal::Moved), &name, |cluster, vm| {
+        moved(cluster, vm, to, request.fallback)
+    })
+    .await
 }
 
 /// Even out the nodes.
@@ -56,14 +50,7 @@ pub(crate) async fn to_node(
     responses((status = 202, description = "The VMs that move.", body = VmList))
 )]
 pub(crate) async fn balance(call: Call) -> Result<Response, Failure> {
-    let draft = |records: &Records| {
-        let (all, number) = (places::vms(records), places::next(records));
-        let targets = placement::balance::moves(&places::nodes(&call.api, records), &all);
-        let vms = targets.iter().filter_map(|(id, to)| Some(requested(all.get(id)?, *to, number)));
-        let mut vms: Vec<Vm> = vms.collect();
-        vms.sort_by(|one, other| one.name.cmp(&other.name));
-        Ok(Draft { vms, also: vec![places::chosen(&call.api, records)] })
-    };
+    let draft = |records: &Records| Ok(balanced(call.api.cluster(records)));
     Ok(call.change(("balance", Goal::Moved), draft).await?.all())
 }
 
@@ -71,34 +58,4 @@ pub(crate) async fn balance(call: Call) -> Result<Response, Failure> {
 fn known(api: &Api, to: &NodeName) -> Result<NodeId, Failure> {
     let fault = || Fault::new("/to", format!("the cluster has no node {to}"));
     api.node(to.as_str()).ok_or_else(|| Failure::wrong(vec![fault()]))
-}
-
-/// The record of a VM with the request to move it.
-fn moved(api: &Api, records: &Records, vm: &Vm, to: Option<NodeId>) -> Result<Vm, Failure> {
-    let to = if to == Some(vm.place.node) {
-        vm.place.node
-    } else {
-        let (nodes, vms) = (places::nodes(api, records), places::vms(records));
-        let chosen = placement::moves::one(vm, to, &nodes, &vms);
-        chosen.map_err(|why| Failure::conflict(format!("{} cannot move: {why}", vm.name)))?
-    };
-    Ok(requested(vm, to, places::next(records)))
-}
-
-/// Refuses to start a VM that is off on a node that gets no VMs.
-pub(super) fn check_start(api: &Api, records: &Records, vm: &Vm) -> Result<(), Failure> {
-    let Some(node) = api.settings.nodes.get(&vm.place.node).filter(|_| vm.is_off()) else {
-        return Ok(());
-    };
-    let (name, host) = (&vm.name, &node.name);
-    let advice = format!("`trilith vm move {name}` gives it another node");
-    if node.without_vms {
-        return Err(Failure::conflict(format!("{name} is on {host}, which runs no VMs: {advice}")));
-    }
-    if records.is_drained(vm.place.node) {
-        return Err(Failure::conflict(format!(
-            "{name} is on {host}, which is drained: {advice}, and `trilith node {host} undrain` ends the drain"
-        )));
-    }
-    Ok(())
 }

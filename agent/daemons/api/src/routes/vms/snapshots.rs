@@ -7,23 +7,19 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
-use trilith_core::cluster::backups::snapshots::target;
-use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::api::{Problem, VmView};
-use trilith_core::cluster::vms::snapshots::freezes::Freeze;
-use trilith_core::cluster::vms::snapshots::{self, Action, NewSnapshot, Snapshot, SnapshotList};
+use trilith_core::cluster::vms::changes::snapshot::{check_name, freeze_of, requested};
+use trilith_core::cluster::vms::snapshots::{Action, NewSnapshot, Snapshot, SnapshotList};
 use trilith_core::cluster::vms::tasks::{Goal, TaskState};
-use trilith_core::types::names::{SnapshotName, VmId};
+use trilith_core::types::names::SnapshotName;
 
 use super::edit::settled;
-use super::find;
 use crate::api::{Api, Shared, now};
-use crate::call::{Call, Changed, TRIES};
+use crate::backups::groups::{freeze, known};
+use crate::call::{Call, Changed};
 use crate::failure::Failure;
-use crate::programs;
-use crate::records::{ChangeError, Records};
-use crate::request::Path;
-use crate::request::Strict;
+use crate::records::{ChangeError, TRIES};
+use crate::request::{Path, Strict};
 use crate::routes::tasks;
 
 /// The longest wait for the end of an operation. Clients wait a minute for an answer.
@@ -49,7 +45,7 @@ pub(crate) async fn list(
     // Only coordinators have a key for Ceph.
     api.may_change(&uri)?;
     let records = api.records()?;
-    let vm = &find(&records, &name)?.value;
+    let vm = &records.vm_named(&name)?.value;
     let all = known(vm)
         .await?
         .into_iter()
@@ -76,11 +72,7 @@ pub(crate) async fn take(
     Path(name): Path<String>,
     Strict(request): Strict<NewSnapshot>,
 ) -> Result<Response, Failure> {
-    if target(request.name.as_str()).is_some() {
-        return Err(Failure::conflict(
-            "backups and replicas use names of this form: choose another one",
-        ));
-    }
+    check_name(&request.name)?;
     let (begun, mut snapshot) = begin(&call, &name, Action::Take, &request.name).await?;
     finish(&call.api, &begun).await?;
     if let Some(vm) = begun.vms.first() {
@@ -132,46 +124,15 @@ pub(crate) async fn roll_back(
         // A long one continues after the answer, and the VM has the reason of a failure.
         let _ = finish(&call.api, &begun).await;
         let records = call.records()?;
-        begun.vms = vec![call.api.view(&records, find(&records, &name)?)];
+        begun.vms = vec![call.api.view(&records, records.vm_named(&name)?)];
     }
     begun.one()
-}
-
-/// Waits for the state of the file systems in a snapshot that was just taken.
-pub(crate) async fn freeze(
-    api: &Api,
-    vm: &VmId,
-    snapshot: &Snapshot,
-    limit: Duration,
-) -> Option<Freeze> {
-    let result = |records: &Records| freeze_of(records, vm, snapshot);
-    let is_final = |records: &Records| result(records) != Some(Freeze::Pending);
-    api.records.wait(limit, |state| state.as_deref().is_ok_and(is_final)).await;
-    result(&*api.records().ok()?)
-}
-
-fn freeze_of(records: &Records, vm: &VmId, snapshot: &Snapshot) -> Option<Freeze> {
-    snapshot.freeze_in(&records.freezes.get(vm.as_str())?.value)
 }
 
 /// Parses the name of a snapshot in a path.
 fn parse(snapshot: String) -> Result<SnapshotName, Failure> {
     let missing = Failure::missing("snapshot", &snapshot);
     SnapshotName::try_from(snapshot).map_err(|_| missing)
-}
-
-/// The snapshots of a VM, without those that backups are reading.
-pub(crate) async fn known(vm: &Vm) -> Result<Vec<Snapshot>, Failure> {
-    Ok(all(vm).await?.into_iter().filter(|it| target(it.name.as_str()).is_none()).collect())
-}
-
-/// Asks Ceph for all snapshots of a VM.
-pub(crate) async fn all(vm: &Vm) -> Result<Vec<Snapshot>, Failure> {
-    let answers = programs::volumes(&[snapshots::question(vm)]).await;
-    let answers = answers.map_err(|error| {
-        Failure::internal(format!("cannot read the snapshots of {}: {error}", vm.name))
-    })?;
-    Ok(answers.first().map(snapshots::answer).unwrap_or_default())
 }
 
 /// Writes an operation into the record of a VM.
@@ -188,7 +149,7 @@ async fn begin(
     };
     for _ in 0..TRIES {
         let records = call.records()?;
-        let vm = find(&records, name)?;
+        let vm = records.vm_named(name)?;
         let found = known(&vm.value).await?.into_iter().find(|known| known.name == *wanted);
         let exists = found.is_some();
         let snapshot = found.unwrap_or_else(|| Snapshot::new(&vm.value, wanted.clone(), now()));
@@ -196,16 +157,8 @@ async fn begin(
             return Ok((earlier, snapshot));
         }
         call.expect(vm)?;
-        match (snapshots::refusal(&vm.value, action), action == Action::Take, exists) {
-            (Some(reason), ..) => return Err(Failure::conflict(reason)),
-            (None, true, true) => {
-                return Err(Failure::conflict(format!("{name} has a snapshot {wanted} already")));
-            }
-            (None, false, false) => return Err(Failure::missing("snapshot", wanted.as_str())),
-            (None, ..) => {}
-        }
         // The version of the record also proves that no snapshot was taken or deleted since Ceph has answered.
-        let next = snapshots::begun(&vm.value, action, snapshot.clone());
+        let next = requested(&vm.value, action, &snapshot, exists)?;
         if let Some(begun) = call.attempt(&records, (&text, Goal::Snapshot), next.into()).await? {
             return Ok((begun, snapshot));
         }

@@ -4,16 +4,13 @@ use axum::Json;
 use axum::extract::State;
 use axum::response::Response;
 use trilith_core::cluster::vms::api::{RestoreVm, TrashVm, VmList, VmView};
-use trilith_core::cluster::vms::decision::History;
+use trilith_core::cluster::vms::changes::trash::{deleted, purged, restored};
 use trilith_core::cluster::vms::tasks::Goal;
-use trilith_core::cluster::vms::{PURGED, Vm, Volumes};
-use trilith_core::types::vms::Power;
 
-use super::{edit, update};
+use super::update;
 use crate::api::{Shared, now};
-use crate::call::{Call, Draft};
+use crate::call::Call;
 use crate::failure::Failure;
-use crate::places;
 use crate::records::Records;
 use crate::request::{Path, Strict};
 
@@ -31,12 +28,8 @@ pub(crate) async fn put(
     Path(name): Path<String>,
     Strict(TrashVm { keep }): Strict<TrashVm>,
 ) -> Result<Response, Failure> {
-    let kept_until = Some(now() + u64::from(keep));
-    let deleted = |_: &Records, vm: &Vm| {
-        let next = Vm { volumes: Volumes::Deleted, kept_until, ..vm.clone() };
-        Ok(Draft { vms: vec![next], also: vec![edit::free_name(vm)] })
-    };
-    update(&call, ("delete", Goal::Trashed), &name, deleted).await
+    let until = now() + u64::from(keep);
+    update(&call, ("delete", Goal::Trashed), &name, |_, vm| Ok(deleted(vm, until))).await
 }
 
 /// List the VMs in the trash.
@@ -65,24 +58,7 @@ pub(crate) async fn restore(
     Path(id): Path<String>,
     Strict(RestoreVm { name }): Strict<RestoreVm>,
 ) -> Result<Response, Failure> {
-    let api = &call.api;
-    let draft = |records: &Records| {
-        let mut vm = find(records, &id)?.clone();
-        if vm.kept_until.take() == Some(PURGED) {
-            return Err(Failure::conflict(format!("the disks of {} are being removed", vm.name)));
-        }
-        vm.name = name.clone().unwrap_or(vm.name);
-        // It may have been deleted before all its disks existed.
-        (vm.volumes, vm.power) = (Volumes::Wanted, Power::Off);
-        (vm.history, vm.moving) = (History::default(), None);
-        vm.spec.iso.take_if(|image| !records.images.contains_key(image));
-        vm.spec.placement.nodes.retain(|node| api.node(node.as_str()).is_some());
-        vm.place.node = edit::place(api, records, &vm, &vm.spec)?;
-        let also = vec![edit::take_name(api, records, &vm)?, places::chosen(api, records)];
-        let vms = vec![vm];
-        places::keep_reserve(api, records, &vms)?;
-        Ok(Draft { vms, also })
-    };
+    let draft = |records: &Records| Ok(restored(call.api.cluster(records), &id, name.as_ref())?);
     call.change((&format!("restore {id}"), Goal::Off), draft).await?.one()
 }
 
@@ -93,13 +69,6 @@ pub(crate) async fn restore(
     responses((status = 202, description = "The VM and its disks will be removed.", body = VmView))
 )]
 pub(crate) async fn purge(call: Call, Path(id): Path<String>) -> Result<Response, Failure> {
-    let draft = |records: &Records| {
-        Ok(Vm { kept_until: Some(PURGED), ..find(records, &id)?.clone() }.into())
-    };
+    let draft = |records: &Records| Ok(purged(records, &id)?.into());
     call.change((&format!("purge {id}"), Goal::Removed), draft).await?.one()
-}
-
-fn find<'a>(records: &'a Records, id: &str) -> Result<&'a Vm, Failure> {
-    let found = records.trash.values().find(|vm| vm.value.id.as_str() == id);
-    found.map(|vm| &vm.value).ok_or_else(|| Failure::missing("deleted VM", id))
 }

@@ -1,0 +1,18 @@
+//! The space in Ceph, for requests and for replication.
+
+use trilith_core::cluster::records::Refusal;
+use trilith_core::cluster::vms::pools::{PoolList, QUESTION};
+
+use crate::programs;
+use crate::records::Records;
+
+/// Asks Ceph for the pools.
+pub(crate) async fn read(records: &Records) -> Result<PoolList, Refusal> {
+    let vms = records.vms.values().chain(records.trash.values());
+    let disks = vms.flat_map(|vm| &vm.value.spec.disks).map(|disk| (disk.pool(), disk.size));
+    let volumes = records.volumes.values().map(|it| (it.value.pool.as_str(), it.value.size));
+    let sizes: Vec<(&str, u64)> = disks.chain(volumes).collect();
+    let list = programs::monitors(QUESTION).await;
+    let list = list.and_then(|it| Ok(PoolList::read(it, sizes.into_iter())?));
+    list.map_err(|error| Refusal::Unavailable(format!("cannot read the pools: {error}")))
+}
