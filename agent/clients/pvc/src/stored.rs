@@ -11,7 +11,7 @@ const IMPORT: &str = r#"{"format":1,"name":"web01","round":{"id":"c7453ec8-ba63-
 /// Reads an entry, and checks that its record is written to the same path with the same bytes.
 fn rewritten<T: Record + DeserializeOwned + Clone>(path: &str, text: &str) -> T {
     let (mut snapshot, mut records) = (Snapshot::default(), Table::default());
-    let entry = Entry { data: text.into(), version: 0, created: 1, changed: 1 };
+    let entry = Entry { data: text.as_bytes().into(), version: 0, created: 1, changed: 1 };
     snapshot.apply(path, Some(entry)).unwrap();
     assert_eq!(snapshot.follow::<T>(&Snapshot::default(), &mut records), []);
     let record = records.values().next().unwrap().value.clone();
@@ -37,7 +37,7 @@ fn records_keep_their_paths_bytes_and_fields() {
 fn unreadable_record_is_logged_once_and_reported_until_it_goes() {
     let (path, mut stored, mut records) =
         ("/trilith/vms/imports/web01", Snapshot::default(), Table::default());
-    let entry = Entry { data: "[]".into(), version: 0, created: 1, changed: 1 };
+    let entry = Entry { data: b"[]".as_slice().into(), version: 0, created: 1, changed: 1 };
     stored.apply(path, Some(entry)).unwrap();
     let (mut first, mut second) = (stored.clone(), stored.clone());
     assert_eq!(first.follow::<Import>(&Snapshot::default(), &mut records).len(), 1);

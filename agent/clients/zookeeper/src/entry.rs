@@ -1,5 +1,6 @@
 //! The content of an entry, as bytes and as a value.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde::de::DeserializeOwned;
@@ -12,7 +13,7 @@ use crate::{Part, Session, StoreError};
 /// An entry as ZooKeeper stores it.
 #[derive(Debug)]
 pub(crate) struct Entry {
-    data: Vec<u8>,
+    data: Arc<[u8]>,
     version: i32,
     created: i64,
     /// The number of the last transaction that has changed it, or the list of entries below it.
@@ -30,7 +31,7 @@ impl Entry {
         let Stat { version, czxid, mzxid, pzxid, num_children, ephemeral_owner, .. } = *stat;
         let logged = AtomicBool::new(false);
         Self {
-            data,
+            data: data.into(),
             version,
             created: czxid,
             changed: mzxid.max(pzxid),
@@ -43,7 +44,7 @@ impl Entry {
     /// The entry for a snapshot.
     pub(crate) fn stored(&self) -> records::Entry {
         let Self { version, created, changed, .. } = *self;
-        records::Entry { data: self.data.clone(), version, created, changed }
+        records::Entry { data: Arc::clone(&self.data), version, created, changed }
     }
 
     /// The value of the entry.

@@ -54,8 +54,8 @@ pub struct Versioned<T> {
 /// An entry as ZooKeeper stores it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
-    /// Its content.
-    pub data: Vec<u8>,
+    /// Its content, which the copy of the tree shares.
+    pub data: Arc<[u8]>,
     /// See [`Versioned::version`].
     pub version: i32,
     /// See [`Versioned::created`].
@@ -181,7 +181,8 @@ impl Snapshot {
 
     /// Adds or replaces an entry, with this version and this transaction of its creation. For tests.
     pub fn set<T: Serialize>(&mut self, key: &Key<T>, value: &T, version: i32, created: i64) {
-        self.store(key, Some(Entry { data: data(value), version, created, changed: created }));
+        let data = data(value).into();
+        self.store(key, Some(Entry { data, version, created, changed: created }));
     }
 
     pub(super) fn store(&mut self, at: &Location, entry: Option<Entry>) {

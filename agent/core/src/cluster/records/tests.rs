@@ -10,7 +10,7 @@ mod stored; // paths, bytes and fields
 const ENTRIES: &str = include_str!("../../../plans/records/kinds/all/entries.txt");
 
 fn entry(text: &str) -> Entry {
-    Entry { data: text.into(), version: 3, created: 16, changed: 20 }
+    Entry { data: text.as_bytes().into(), version: 3, created: 16, changed: 20 }
 }
 
 fn samples() -> Snapshot {

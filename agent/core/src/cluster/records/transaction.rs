@@ -188,11 +188,11 @@ impl Snapshot {
             let fits = |it: &Entry, version: i32| version == ANY || version == it.version;
             let entry = match (action, next.entry(at)) {
                 (Action::Create { data, .. }, None) => {
-                    Some(Entry { data: data.clone(), version: 0, created: changed, changed })
+                    Some(Entry { data: data[..].into(), version: 0, created: changed, changed })
                 }
                 (Action::Replace { data, version }, Some(old)) if fits(old, *version) => {
                     let (version, created) = (old.version + 1, old.created);
-                    Some(Entry { data: data.clone(), version, created, changed })
+                    Some(Entry { data: data[..].into(), version, created, changed })
                 }
                 (Action::Delete(version), Some(old)) if fits(old, *version) => None,
                 (Action::Check(version), Some(old)) if fits(old, *version) => continue,
