@@ -17,7 +17,6 @@ use trilith_core::cluster::vms::{NodeVms, Vm, placement};
 use trilith_core::config::cluster_file::availability::Policy;
 use trilith_core::node::render::rollout::settings::NodeEntry;
 use trilith_core::types::names::NodeId;
-use trilith_core::types::networks::{Named, Network};
 
 /// Whether there is a hold. `now`: seconds since 1970-01-01 UTC.
 pub(super) fn is_held(records: &Snapshot, now: u64) -> bool {
@@ -56,8 +55,6 @@ pub(super) struct Failures<'a> {
     /// The protected ones of them, and the nodes that are fenced.
     pub(super) failed: BTreeSet<NodeId>,
     pub(super) is_held: bool,
-    /// The networks, if a node has failed.
-    networks: Named<Network>,
 }
 
 impl<'a> Failures<'a> {
@@ -79,16 +76,11 @@ impl<'a> Failures<'a> {
             sessions: sessions.collect(),
             fences: &records.fences,
             failed: BTreeSet::new(),
-            networks: Named::new(),
             is_held: is_held(records, now),
         };
         all.missed = fencing::missed(&all.nodes());
         all.failed = fencing::silent(&all.nodes());
         all.failed.extend(all.fences.keys());
-        let is_left = all.stopping().chain(all.unusable()).next().is_some();
-        if !all.failed.is_empty() || is_left || !all.avoided().is_empty() {
-            all.networks.clone_from(&records.networks.networks);
-        }
         all
     }
 
@@ -224,7 +216,7 @@ impl<'a> Failures<'a> {
             let (hosting, load) = report.map_or((None, 0), |it| (it.hosting.as_ref(), it.load));
             let (drained, without_vms) = (drained.contains(id), *without_vms);
             let drained = drained || report.is_some_and(|it| it.stopping.is_some());
-            let networks = &self.networks;
+            let networks = &self.snapshot.networks.networks;
             (
                 *id,
                 placement::Node {
