@@ -26,11 +26,19 @@ fn inherit<F: Future>(future: F) -> Within<F> {
     Within { process: current(), future: Some(Box::pin(future)) }
 }
 
+/// Returns to the outer process when it is dropped, so also after a panic.
+struct Outer(Option<Arc<dyn Simulated>>);
+
+impl Drop for Outer {
+    fn drop(&mut self) {
+        // The inner process may own tasks, so it is dropped only after the variable is free again.
+        drop(CURRENT.replace(self.0.take()));
+    }
+}
+
 fn enter<T>(process: Option<Arc<dyn Simulated>>, work: impl FnOnce() -> T) -> T {
-    let outer = CURRENT.replace(process);
-    let result = work();
-    CURRENT.set(outer);
-    result
+    let _outer = Outer(CURRENT.replace(process));
+    work()
 }
 
 impl<F: Future> Future for Within<F> {
