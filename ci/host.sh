@@ -82,7 +82,10 @@ need_browser() {
 
 # programs [CARGO ARGUMENT…]: builds all programs, or the selected ones. There are no examples, but asking for them makes
 # cargo choose the same features of all crates as for tests. Without it, cargo compiles most crates twice.
-programs() { CARGO_TERM_QUIET=${CARGO_TERM_QUIET:-true} cargo build --workspace --examples --locked "${@:---bins}"; }
+# ci/simulate builds the simulator. Its features still count here, because the tests depend on it.
+programs() {
+    CARGO_TERM_QUIET=${CARGO_TERM_QUIET:-true} cargo build --workspace --exclude trilith-sim --examples --locked "${@:---bins}"
+}
 
 # programs_and_packages FOLDER: builds all programs, and meanwhile Debian's packages for the image in this folder. That work
 # uses one core at most, and needs only the operator's tool.
