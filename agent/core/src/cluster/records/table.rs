@@ -3,7 +3,7 @@
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, btree_map};
 use std::iter::Map;
-use std::ops::Index;
+use std::ops::{Index, RangeBounds};
 use std::sync::Arc;
 
 /// Records by their keys, with the methods of a [`BTreeMap`].
@@ -61,6 +61,11 @@ impl<K: Ord, V> Table<K, V> {
         K: Borrow<Q>,
     {
         self.0.contains_key(key)
+    }
+
+    /// The keys in a range, with their records.
+    pub fn range(&self, keys: impl RangeBounds<K>) -> impl Iterator<Item = (&K, &V)> {
+        self.0.range::<K, _>(keys).map(|(key, value)| (key, &**value))
     }
 }
 

@@ -31,7 +31,8 @@ pub(super) fn routes() -> Vec<Route> {
 /// The snapshots of a volume, each with its name in PVC and its clone.
 pub(super) fn of<'a>(ask: &'a Ask, volume: &Volume) -> Vec<(String, &'a Volume)> {
     let prefix = names::snapshots_of(&volume.id);
-    let all = ask.records.volumes.iter().filter(|(name, _)| name.starts_with(&prefix));
+    let all = ask.records.volumes.range(prefix.clone()..);
+    let all = all.take_while(|(name, _)| name.starts_with(&prefix));
     let all = all.map(|(_, it)| &it.value).filter(|it| it.state() == VolumeState::Ready);
     all.filter_map(|it| Some((names::shown_volume(&it.name).strip_prefix(&prefix)?.to_owned(), it)))
         .collect()
