@@ -241,8 +241,7 @@ impl View {
     /// This view with the VMs of these nodes, and their targets. Each VM takes a look at all nodes.
     #[must_use]
     pub fn with_vms(mut self, nodes: impl IntoIterator<Item = NodeId>, records: &Records) -> Self {
-        let vms = |id| Some((id, placement::vms(&self, id, records)?));
-        self.health.vms = nodes.into_iter().filter_map(vms).collect();
+        self.health.vms = placement::vms(&self, nodes, records);
         self
     }
 

@@ -11,20 +11,28 @@ use crate::cluster::vms::placement::Node;
 use crate::cluster::vms::placement::rollout::{self, Records};
 use crate::types::names::NodeId;
 
-/// The VMs of a node and their target nodes. `None`: libvirt does not answer there.
-pub(super) fn vms(view: &View, from: NodeId, records: &Records) -> Option<Vms> {
-    let own = view.member(from).filter(|member| member.silent.is_none());
-    let parts = &own?.report.as_ref()?.parts;
-    let Some(own) = &parts.hosting else { return parts.vms.map(untold) };
-    if own.vms.is_empty() {
-        return Some(Vms::default());
+/// The VMs of these nodes and their target nodes. A node whose libvirt does not answer is left out.
+pub(super) fn vms(
+    view: &View,
+    from: impl IntoIterator<Item = NodeId>,
+    records: &Records,
+) -> BTreeMap<NodeId, Vms> {
+    let (mut all, mut sources) = (BTreeMap::new(), BTreeMap::new());
+    for id in from {
+        let member = view.member(id).filter(|member| member.silent.is_none());
+        let Some(report) = member.and_then(|member| member.report.as_ref()) else { continue };
+        match &report.parts.hosting {
+            Some(own) if own.vms.is_empty() => _ = all.insert(id, Vms::default()),
+            Some(own) => _ = sources.insert(id, own),
+            None => all.extend(report.parts.vms.map(|running| (id, untold(running)))),
+        }
     }
     let (request, labels, devices) = (view.request.as_ref(), BTreeMap::new(), BTreeSet::new());
     let (mut nodes, mut upgraded) = (BTreeMap::new(), BTreeSet::new());
     for (id, member) in &view.nodes {
         let hosting = member.report.as_ref().and_then(|report| report.parts.hosting.as_ref());
         let is_skipped = request.is_some_and(|request| request.without.contains(id));
-        if *id == from || is_skipped || hosting.is_none() || !member.is_sound() {
+        if is_skipped || hosting.is_none() || !member.is_sound() {
             continue;
         }
         let node = Node {
@@ -41,7 +49,8 @@ pub(super) fn vms(view: &View, from: NodeId, records: &Records) -> Option<Vms> {
         nodes.insert(*id, node);
         upgraded.extend(request.is_some_and(|it| member.has(&it.version)).then_some(*id));
     }
-    Some(rollout::plan(own, &nodes, &upgraded, &records.vms))
+    all.extend(rollout::plans(&sources, &nodes, &upgraded, &records.vms));
+    all
 }
 
 /// The VMs of a node whose older release reports only their number: none of them can be moved automatically.

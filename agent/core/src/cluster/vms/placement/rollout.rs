@@ -86,52 +86,94 @@ const PREFERENCES: [Prefer; 5] = [
 /// The numbers of VMs that cannot move, of broken rules and reservations, and of VMs that are badly placed in their groups.
 type Cost = (usize, usize, usize);
 
-/// The moves of the VMs in the report `own`. `nodes`: the others that can get VMs. `vms`: all VMs on record.
-pub(crate) fn plan(
-    own: &Hosting,
+/// The moves for each node in `sources`, as if it alone restarted. `nodes`: those that can get VMs. `vms`: all VMs on record.
+pub(crate) fn plans(
+    sources: &BTreeMap<NodeId, &Hosting>,
     nodes: &BTreeMap<NodeId, Node<'_>>,
     upgraded: &BTreeSet<NodeId>,
     vms: &Table<VmId, Versioned<Vm>>,
-) -> Vms {
-    let mut seen: BTreeMap<&str, NodeId> = BTreeMap::new();
-    for (id, hosting) in nodes.iter().filter_map(|(id, node)| Some((*id, node.hosting?))) {
-        seen.extend(hosting.vms.keys().map(|uuid| (uuid.as_str(), id)));
+) -> BTreeMap<NodeId, Vms> {
+    let mut reporters: BTreeMap<&str, Vec<NodeId>> = BTreeMap::new();
+    for (id, node) in nodes {
+        for uuid in node.hosting.into_iter().flat_map(|hosting| hosting.vms.keys()) {
+            reporters.entry(uuid.as_str()).or_default().push(*id);
+        }
     }
-    // A record follows its VM only after the move. A VM that has yet to leave counts nowhere, even if a person has
-    // requested its move.
-    let home = |vm: &Vm| match seen.get(vm.id.as_str()) {
-        Some(node) if *node != vm.place.node => Some(*node),
-        None if own.vms.contains_key(vm.id.as_str()) => None,
-        _ => Some(vm.destination()),
-    };
+    // The accounts take a look at all VMs, and are the same for each node whose own VMs are not moving.
+    let mut shared: Option<Vec<Target<'_>>> = None;
+    let mut all = BTreeMap::new();
+    for (&from, &own) in sources {
+        let elsewhere = |uuid: &str| reporters.get(uuid)?.iter().copied().rfind(|id| *id != from);
+        // A record follows its VM only after the move. A VM that has yet to leave counts on no other node, even if a person
+        // has requested its move.
+        let home = |vm: &Vm| match elsewhere(vm.id.as_str()) {
+            Some(node) if node != vm.place.node => Some(node),
+            None if own.vms.contains_key(vm.id.as_str()) => Some(from),
+            _ => Some(vm.destination()),
+        };
+        let stays = |vm: &Vm| vm.place.node == from && vm.destination() == from;
+        let rests = |uuid: &str| elsewhere(uuid).is_none() && record(uuid, vms).is_none_or(stays);
+        let mut others = if own.vms.keys().map(String::as_str).all(rests) {
+            shared.get_or_insert_with(|| all_targets(nodes, upgraded, vms, home)).clone()
+        } else {
+            all_targets(nodes, upgraded, vms, home)
+        };
+        others.retain(|it| it.reported.id != from);
+        all.insert(from, plan_of(own, &others, vms, elsewhere));
+    }
+    all
+}
+
+fn record<'a>(uuid: &str, vms: &'a Table<VmId, Versioned<Vm>>) -> Option<&'a Vm> {
+    let id = VmId::try_from(uuid.to_owned()).ok()?;
+    vms.get(&id).map(|it| &it.value)
+}
+
+/// The nodes with their accounts. `home`: the node on which a VM on record counts.
+fn all_targets<'a>(
+    nodes: &BTreeMap<NodeId, Node<'a>>,
+    upgraded: &BTreeSet<NodeId>,
+    vms: &'a Table<VmId, Versioned<Vm>>,
+    home: impl Fn(&Vm) -> Option<NodeId>,
+) -> Vec<Target<'a>> {
     let recorded = account::all(nodes, vms.values().map(|it| &it.value), home).into_values();
     let reported = account::all(nodes, std::iter::empty(), |_| None).into_values();
     let targets = recorded.zip(reported).map(|(recorded, reported)| {
         let is_upgraded = upgraded.contains(&recorded.id);
         Target { recorded, reported, is_upgraded }
     });
+    targets.collect()
+}
+
+/// The moves of the VMs in the report `own`. `elsewhere`: another node that reports the VM with this UUID.
+fn plan_of(
+    own: &Hosting,
+    targets: &[Target<'_>],
+    vms: &Table<VmId, Versioned<Vm>>,
+    elsewhere: impl Fn(&str) -> Option<NodeId>,
+) -> Vms {
     let spec = |vm: &hosting::Vm| Spec::new(u16::try_from(vm.cpus).unwrap_or(u16::MAX), vm.memory);
     let specs: Vec<Spec> = own.vms.values().map(spec).collect();
     let leaving = own.vms.iter().zip(&specs).map(|((uuid, vm), spec)| {
         let (name, whole, running) = (vm.name.as_str(), overhead::reported(vm), Some((own, vm)));
         let reported = Need { name, spec, whole, running };
-        let record = VmId::try_from(uuid.clone()).ok().and_then(|id| vms.get(&id));
-        let recorded = record.map_or(reported, |it| Need { running, ..Need::of(&it.value) });
-        let arrives = seen.get(uuid.as_str()).copied();
+        let recorded = record(uuid, vms).map_or(reported, |it| Need { running, ..Need::of(it) });
+        let arrives = elsewhere(uuid.as_str());
         Leaving { uuid, stuck: vm.stuck.as_ref(), arrives, recorded, reported }
     });
     let mut leaving: Vec<Leaving<'_>> = leaving.collect();
     leaving.sort_by_key(|vm| (Reverse(vm.reported.spec.memory), vm.reported.name, vm.uuid));
-    cheapest(&leaving, &targets.collect::<Vec<_>>())
+    cheapest(&leaving, targets)
 }
 
 /// The first of the plans with the lowest cost. A scope is tried only if it can lower that cost.
 fn cheapest<'a>(leaving: &[Leaving<'a>], targets: &[Target<'a>]) -> Vms {
     let (mut best, mut lowest): (Vms, Cost) = (Vms::default(), (usize::MAX, 0, 0));
+    let stuck = leaving.iter().filter(|vm| vm.stuck.is_some()).count();
     for (scope, enough) in [
-        (Scope::Groups, (0, 0, 0)),
-        (Scope::Rules, (0, 0, usize::MAX)),
-        (Scope::Reports, (0, usize::MAX, usize::MAX)),
+        (Scope::Groups, (stuck, 0, 0)),
+        (Scope::Rules, (stuck, 0, usize::MAX)),
+        (Scope::Reports, (stuck, usize::MAX, usize::MAX)),
     ] {
         for prefer in PREFERENCES {
             if lowest <= enough {

@@ -74,7 +74,7 @@ impl Site {
         hosting.vms.insert(vm.id.to_string(), seen);
     }
 
-    /// The plan of a rollout for node 1.
+    /// The plan of a rollout for node 1. Asserts that no plan depends on the others that are computed with it.
     fn rollout(&self) -> Vms {
         let mut view: View = serde_yaml::from_str("nodes: {}").unwrap();
         for (hosting, node) in self.cluster.hostings.iter().zip(1_u16..) {
@@ -87,7 +87,11 @@ impl Site {
             |vm: &Vm| (vm.id.clone(), Versioned { value: vm.clone(), version: 0, created: 0 });
         let (vms, labels) = (self.vms.values().map(stored).collect(), self.labels.clone());
         let records = Records { vms, labels, ..Records::default() };
-        view.with_vms([id(1)], &records).health.vms.remove(&id(1)).unwrap()
+        let mut all = view.clone().with_all_vms(&records).health.vms;
+        for (node, plan) in &all {
+            assert_eq!(view.clone().with_vms([*node], &records).health.vms[node], *plan);
+        }
+        all.remove(&id(1)).unwrap()
     }
 
     /// Asserts the targets of that plan, and the rules that it breaks.
