@@ -6,7 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::types::names::size;
-use crate::types::networks::functions::{self, Counts};
+use crate::types::networks::functions::Counts;
 use crate::types::vms::features::Features;
 
 /// The memory that QEMU needs in addition to the VM's own, in bytes: tables, caches, video and threads, rounded up.
@@ -83,13 +83,6 @@ impl Hosting {
     /// Whether this QEMU still has the machine type of a running VM; true if that is unknown.
     pub fn has_machine_type(&self, vm: &Vm) -> bool {
         vm.machine.is_none() || self.oldest_machine <= vm.machine
-    }
-
-    /// The virtual functions that no running VM has.
-    pub fn free_functions(&self) -> Counts {
-        let mut free = self.functions.clone();
-        self.vms.values().for_each(|vm| functions::take(&mut free, &vm.functions));
-        free
     }
 
     /// Whether a VM with `host-passthrough` can move between the two nodes.
