@@ -208,7 +208,9 @@ fn progress(item: &Item, vm: &Vm, since: u64, nodes: Nodes<'_>) -> (TaskState, S
     let operation = vm.snapshot.as_ref();
     let is_ready = vm.volumes == Volumes::Ready;
     let (is_over, error) = match item.goal {
-        Goal::Running => (matches!(view.state, ViewState::Running | ViewState::Paused), None),
+        // A VM is also paused while its start waits for a disk, and that start can still fail.
+        Goal::Running if view.state == ViewState::Paused => (vm.control.suspended, None),
+        Goal::Running => (view.state == ViewState::Running, None),
         Goal::Off => (view.state == ViewState::Off, None),
         Goal::Changed => (is_ready && !view.changing, refused_change(vm, nodes)),
         Goal::Controlled => (!view.changing, None),

@@ -19,8 +19,12 @@ fn running() -> Vm {
 }
 
 fn with_nodes<T>(work: impl FnOnce(Nodes<'_>) -> T) -> T {
+    with_state("running", work)
+}
+
+fn with_state<T>(state: &str, work: impl FnOnce(Nodes<'_>) -> T) -> T {
     let names = serde_json::from_value(json!({"1": "n1", "2": "n2"})).unwrap();
-    let report = json!({"name": "n1", "boot": "b", "vms": {ID: {"start": 1, "state": "running"}}});
+    let report = json!({"name": "n1", "boot": "b", "vms": {ID: {"start": 1, "state": state}}});
     let reports = [(id(1), serde_json::from_value(report).unwrap())].into();
     work(Nodes { names: &names, reports: &reports, alive: &BTreeSet::from([id(1)]) })
 }
@@ -47,6 +51,17 @@ fn the_state_of_a_task_follows_from_its_vm() {
     ] {
         let task = with_nodes(|nodes| task(goal, &moving).advanced(|_| vm.as_ref(), nodes));
         assert_eq!(format!("{}: {}", task.state, task.items[0].detail), expected);
+    }
+}
+
+#[test]
+fn a_paused_vm_counts_as_started_only_if_it_was_suspended() {
+    for (suspended, expected) in [(false, TaskState::Running), (true, TaskState::Done)] {
+        let mut vm = running();
+        vm.control.suspended = suspended;
+        let open = task(Goal::Running, &vm);
+        let after = with_state("paused", |nodes| open.advanced(|_| Some(&vm), nodes));
+        assert_eq!(after.state, expected);
     }
 }
 
