@@ -9,7 +9,7 @@ use axum::http::uri::PathAndQuery;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use tokio::sync::watch;
 use trilith_core::cluster::access::quotas::Refusals;
-use trilith_core::cluster::records::{Refusal, Snapshot, Versioned};
+use trilith_core::cluster::records::{Snapshot, Versioned};
 use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::api::events::Log;
 use trilith_core::cluster::vms::api::view::{Nodes, Revision};
@@ -122,11 +122,6 @@ impl Api {
     /// The state from which core derives changes.
     pub(crate) fn cluster<'a>(&'a self, records: &'a Snapshot) -> Cluster<'a> {
         Cluster { records, settings: &self.settings, names: &self.names }
-    }
-
-    /// See [`Cluster::require`].
-    pub(crate) fn require(&self, records: &Records, format: u16) -> Result<(), Refusal> {
-        self.cluster(records).require(format)
     }
 
     /// A task with its present progress.

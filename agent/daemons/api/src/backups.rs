@@ -54,7 +54,7 @@ pub(crate) fn new_id() -> String {
 /// Runs the jobs of a queue that belong to this node.
 async fn serve(api: Shared, target: BackupName, queue: Queue) {
     let next = |state: &State| {
-        let records = state.as_ref().ok().filter(|it| api.require(it, EIGHTH).is_ok())?;
+        let records = state.as_ref().ok().filter(|it| api.cluster(it).require(EIGHTH).is_ok())?;
         let job = jobs::first(queue, &jobs_of(records, &target))?;
         let runner = jobs::runner(
             api.settings.backups.targets.get(&target)?,

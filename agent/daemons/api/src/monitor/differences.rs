@@ -104,7 +104,7 @@ fn stored(records: &Records, missing: &Missing) -> Vec<Difference> {
 fn backups(api: &Api, records: &Records) -> Vec<Difference> {
     let settings = &api.settings.backups;
     // A coordinator with an earlier release lists no targets.
-    let is_listed = api.require(records, NINTH).is_ok();
+    let is_listed = api.cluster(records).require(NINTH).is_ok();
     let targets = settings.targets.keys().filter_map(|name| {
         let stored = records.inventories.get(name.as_str()).map(|it| &it.value);
         inventory::compare(name, stored).filter(|_| stored.is_some() || is_listed)

@@ -25,7 +25,8 @@ pub(crate) async fn get(State(api): State<Shared>) -> Result<Json<About>, Failur
     let own = api.settings.nodes.get(&api.settings.node);
     let own = own.ok_or_else(|| Failure::internal("the settings do not contain this node"))?;
     // Without records, a client must not conclude that VMs can only be deleted for good.
-    let is_known = |format| api.records().map_or(true, |it| api.require(&it, format).is_ok());
+    let is_known =
+        |format| api.records().map_or(true, |it| api.cluster(&it).require(format).is_ok());
     let newer = NEWER.into_iter().filter_map(|(word, format)| is_known(format).then_some(word));
     let can = EVERYWHERE.into_iter().chain(newer);
     let can = can.chain(own.coordinator.then_some(CHANGES));

@@ -103,7 +103,7 @@ pub(crate) async fn import(
 /// Checks the name and the pool of a new volume, and returns its first record.
 async fn begin(call: &Call, name: VolumeName, pool: Option<String>) -> Result<Volume, Failure> {
     let (records, pool) = (call.records()?, pool.unwrap_or_else(|| POOL.to_owned()));
-    call.api.require(&records, THIRD)?;
+    call.api.cluster(&records).require(THIRD)?;
     is_free(&records, &name)?;
     if pool != POOL
         && let Some(reason) = pools::read(&records).await?.lacks(&pool)
