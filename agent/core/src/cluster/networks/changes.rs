@@ -7,8 +7,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 
 use super::api::{GroupRules, NewNetwork, NewPublic};
-pub use crate::cluster::records::Refusal;
-use crate::cluster::records::Refusal::{Conflict, Missing, Wrong};
+use crate::cluster::records::Refusal::{self, Conflict, Missing, Wrong};
 use crate::cluster::vms::Vm;
 use crate::types::names::NetName;
 use crate::types::networks::addresses::{first_free, hosts, is_host, overlap, unusable};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use super::api::Way;
-use super::changes::Refusal;
+use crate::cluster::records::Refusal;
 use crate::node::vm_networks::answers::METADATA;
 use crate::types::names::{NetName, NodeId, NodeName, Span};
 use crate::types::networks::acl::{Action, Direction};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use super::changes::Refusal::{self, Conflict, Wrong};
+use crate::cluster::records::Refusal::{self, Conflict, Wrong};
 use crate::cluster::vms::Vm;
 use crate::node::vms::definition::macs;
 use crate::types::names::MacAddr;

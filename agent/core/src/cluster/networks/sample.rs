@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::changes::Refusal;
+use crate::cluster::records::Refusal;
 use crate::cluster::vms::{Start, Vm};
 use crate::config::cluster_file::{self, Config};
 use crate::node::vms::definition;

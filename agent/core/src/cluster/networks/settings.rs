@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use super::api::NewAclRule;
 use super::changes::MOST_RULES;
-use super::changes::Refusal::{self, Conflict, Missing, Wrong};
+use crate::cluster::records::Refusal::{self, Conflict, Missing, Wrong};
 use crate::cluster::vms::format::{EIGHTH, SIXTH};
 use crate::node::vm_networks::answers::DOMAIN;
 use crate::types::names::{DomainName, NetName};
