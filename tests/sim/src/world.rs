@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, Mutex, Once};
 use std::time::Duration;
 
@@ -68,6 +69,8 @@ impl<T> State<T> {
     #[track_caller]
     #[expect(clippy::expect_used, reason = "waiting for the lock would never end")]
     pub fn with<R>(&self, work: impl FnOnce(&mut T) -> R) -> R {
+        // Values that are dropped during a panic still use their models. A second panic would abort the program.
+        self.0.clear_poison();
         work(&mut self.0.try_lock().expect("a model uses its state while it holds it"))
     }
 }
@@ -116,21 +119,24 @@ pub fn simulate<T: Send>(
         let mut builder = Builder::new_current_thread();
         builder.enable_time().start_paused(true).rng_seed(RngSeed::from_bytes(&seed.to_le_bytes()));
         let (runtime, tasks) = (builder.build()?, LocalSet::new());
-        let result = tasks.block_on(&runtime, async {
+        let whole = async {
             WORLD.set(Some(Arc::new(World::new(config, seed))));
             for server in world().servers.values() {
                 tokio::task::spawn_local(Arc::clone(server).live());
             }
             main().await
-        });
-        // The tasks and the models use the world and the runtime while they are dropped.
+        };
+        let result = catch_unwind(AssertUnwindSafe(|| tasks.block_on(&runtime, whole)));
+        // The tasks and the models use the world and the runtime while they are dropped, also after a panic.
         let context = runtime.enter();
         drop(tasks);
-        world().servers.values().for_each(|server| server.power_off());
+        for server in try_world().iter().flat_map(|world| world.servers.values()) {
+            server.power_off();
+        }
         drop(context);
         drop(runtime);
         drop(WORLD.take());
-        Ok(result)
+        Ok(result.unwrap_or_else(|panic| resume_unwind(panic)))
     };
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().stack_size(64 << 20).spawn_scoped(scope, run)?;
