@@ -50,7 +50,7 @@ fn load(server: &Server) {
     }
     let version = super::release(server.id);
     write("/proc/cmdline", format!("roothash={}\n", disk::digest(&version)));
-    write("/usr/lib/os-release", format!("IMAGE_VERSION={version}\n"));
+    write("/etc/os-release", format!("IMAGE_VERSION={version}\n"));
     let (uuid, serial) = power::identity(server.id);
     write("/sys/class/dmi/id/product_uuid", uuid);
     write("/sys/class/dmi/id/product_serial", serial);
