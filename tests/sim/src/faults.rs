@@ -127,9 +127,10 @@ pub(crate) async fn inject(fault: Fault, end: impl Future<Output = ()>) {
         end.await;
         let stagger = if let Fault::Cut { stagger, .. } = fault { stagger } else { 0 };
         for (index, undo) in undos.into_iter().enumerate() {
+            let pause = if index == 0 { 0 } else { stagger };
             match names.get(index).filter(|_| stagger > 0) {
                 Some(name) => {
-                    sleep(Duration::from_millis(if index == 0 { 0 } else { stagger })).await;
+                    sleep(Duration::from_millis(pause)).await;
                     world().note(format_args!("the port of{name} returns"));
                 }
                 None if index == 0 => world().note(format_args!("END of {text}")),
@@ -266,14 +267,14 @@ fn begin_on_node(fault: &Fault, id: NodeId) -> Option<Undo> {
             return Some(knob(move |refuses| power::refuse(id, refuses), true));
         }
         Fault::Kill { unit, .. } => {
-            server.process(unit).filter(|process| !process.has_ended())?.kill()
+            server.process(unit).filter(|process| !process.has_ended())?.kill();
         }
         Fault::Reboot { boot, .. } if server.is_up() && !node::is_shutting_down(id) => {
             prepare_boot(id, *boot);
             node::reboot(id);
         }
         Fault::Expire { .. } if server.is_up() && zookeeper::has_quorum() => {
-            zookeeper::expire_sessions(id)
+            zookeeper::expire_sessions(id);
         }
         _ => return None,
     }

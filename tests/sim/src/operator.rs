@@ -213,7 +213,7 @@ async fn send(
 fn allow_end(action: Action) {
     match action {
         Action::Stop { vm } | Action::Delete { vm } => {
-            with(|it| *it.stops.entry(format!("vm{vm}")).or_default() += 1)
+            with(|it| *it.stops.entry(format!("vm{vm}")).or_default() += 1);
         }
         // A guest that was asked to shut down may still do so, long after the start.
         Action::Start { vm }

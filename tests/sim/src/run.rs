@@ -131,7 +131,7 @@ async fn play(steps: &[Step]) {
             (Event::Fault(fault), None) => {
                 let mut over = over.subscribe();
                 lasting.spawn_local(faults::inject(fault, async move {
-                    drop(over.wait_for(|it| *it).await)
+                    drop(over.wait_for(|it| *it).await);
                 }))
             }
         };

@@ -96,7 +96,7 @@ pub(super) fn watchdog() -> Sink<&'static str> {
         for line in message.lines() {
             match line.split_once('=').map(|(key, value)| (key, value.parse::<u64>())) {
                 Some(("WATCHDOG_USEC", Ok(new))) => {
-                    _ = limit.send_replace(Duration::from_micros(new))
+                    limit.send_replace(Duration::from_micros(new));
                 }
                 Some(("WATCHDOG", Ok(1))) => limit.send_modify(|_| {}),
                 _ => {}

@@ -36,7 +36,7 @@ fn the_controller_reports_only_the_bmc_that_refuses() {
     in_cluster(async || {
         refuse(id(2), true);
         sleep(Duration::from_mins(7)).await;
-        let record = zookeeper::entries().remove("/trilith/vms/bmcs").unwrap();
+        let record = zookeeper::entries().remove(&format!("{TREE}/bmcs")).unwrap();
         let problems: Problems = serde_json::from_slice(&record).unwrap();
         assert_eq!(problems.keys().collect::<Vec<_>>(), [&id(2)], "{problems:?}");
         assert!(problems[&id(2)].contains("503"), "{problems:?}");
