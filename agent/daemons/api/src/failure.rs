@@ -9,7 +9,7 @@ use trilith_core::cluster::vms::api::{Fault, PROBLEM, Problem};
 use trilith_core::types::names::BadValue;
 
 use crate::access::Outcome;
-use crate::records::{ChangeError, WriteError};
+use crate::records::ChangeError;
 use crate::work::{Stop, WorkError};
 
 /// Why a request has no other answer.
@@ -118,21 +118,7 @@ impl From<Stop> for Failure {
 
 impl From<ChangeError> for Failure {
     fn from(error: ChangeError) -> Self {
-        match error {
-            ChangeError::Changed => Self::conflict(error.to_string()),
-            ChangeError::Unsent => Self::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
-            // Another node must not repeat the change, which may have been made.
-            ChangeError::Failed(reason) => Self::internal(reason),
-        }
-    }
-}
-
-impl From<WriteError> for Failure {
-    fn from(error: WriteError) -> Self {
-        match error {
-            WriteError::Refused(refusal) => refusal.into(),
-            WriteError::Store(error) => error.into(),
-        }
+        WorkError::from(error).into()
     }
 }
 

@@ -21,7 +21,7 @@ use trilith_zookeeper::{Access, Cache, Options, StoreError};
 
 use crate::api::Listed;
 use session::Session;
-pub(crate) use writer::{TRIES, WriteError, Writer, random_id};
+pub(crate) use writer::{TRIES, Writer, random_id};
 
 #[cfg(test)]
 mod fakes; // records without ZooKeeper

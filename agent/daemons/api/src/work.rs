@@ -1,12 +1,12 @@
-//! The errors of work without a request: backups and replication.
+//! The errors of work that needs no request: transactions, backups and replication.
 
 use trilith_core::cluster::records::Refusal;
 use trilith_core::types::names::BackupName;
 
-use crate::records::{ChangeError, WriteError};
+use crate::records::ChangeError;
 
 /// Why work has no result.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum WorkError {
     #[error(transparent)]
     Refused(Refusal),
@@ -54,14 +54,13 @@ impl<T: Into<Refusal>> From<T> for WorkError {
     }
 }
 
-impl From<WriteError> for WorkError {
-    fn from(error: WriteError) -> Self {
-        let reason = error.to_string();
+impl From<ChangeError> for WorkError {
+    fn from(error: ChangeError) -> Self {
         match error {
-            WriteError::Refused(refusal) => Self::Refused(refusal),
-            WriteError::Store(ChangeError::Changed) => Self::Refused(Refusal::Conflict(reason)),
-            WriteError::Store(ChangeError::Unsent) => Self::Refused(Refusal::Unavailable(reason)),
-            WriteError::Store(ChangeError::Failed(_)) => Self::Failed(reason),
+            ChangeError::Changed => Refusal::Conflict(error.to_string()).into(),
+            ChangeError::Unsent => Refusal::Unavailable(error.to_string()).into(),
+            // Another node must not repeat the change, which may have been made.
+            ChangeError::Failed(reason) => Self::Failed(reason),
         }
     }
 }

@@ -65,8 +65,7 @@ async fn write(run: &Run, id: &BackupId, plan: &Restore) -> Result<(), Stop> {
         None => writer.write(|records| Ok(draft(records)?.also)).await,
     };
     // ZooKeeper may have carried out a transaction that it has not confirmed.
-    made.map_err(WorkError::from)
-        .map_err(|it| if it.is_refusal() { Stop::Failed(it) } else { Stop::Lost(it) })
+    made.map_err(|it| if it.is_refusal() { Stop::Failed(it) } else { Stop::Lost(it) })
 }
 
 /// Gives a copy of a VM its own first settings.

@@ -14,7 +14,7 @@ use trilith_core::cluster::records::Refusal;
 use super::worker::{self, Worker};
 use super::{copy, inventory, restore};
 use crate::api::{Shared, now};
-use crate::records::{Records, WriteError, Writer};
+use crate::records::{Records, Writer};
 use crate::work::{Stop, WorkError};
 
 /// The time between two changes of the record with the progress. All nodes read each of them.
@@ -69,7 +69,7 @@ pub(super) async fn run(api: &Shared, job: Job) -> Result<(), WorkError> {
         Err(Stop::Failed(error)) => run.fail(&error.to_string()).await?,
         Err(Stop::Cancelled) | Ok(()) => {}
     }
-    Ok(run.update(|job| job.finish(now())).await?)
+    run.update(|job| job.finish(now())).await
 }
 
 async fn verify(run: &Run) -> Result<(), Stop> {
@@ -105,7 +105,7 @@ impl Run {
     pub(super) async fn update(
         &self,
         edit: impl Fn(&mut Job) + Send + Sync,
-    ) -> Result<(), WriteError> {
+    ) -> Result<(), WorkError> {
         let change = |records: &Records| {
             let mut job = self.present(records)?;
             edit(&mut job);
@@ -115,7 +115,7 @@ impl Run {
     }
 
     /// Notes the failure of a step.
-    pub(super) async fn fail(&self, reason: &str) -> Result<(), WriteError> {
+    pub(super) async fn fail(&self, reason: &str) -> Result<(), WorkError> {
         warn!("job {} ({}): {reason}", self.job.view.id, self.job.view.action);
         self.update(|job| job.fail(reason)).await
     }

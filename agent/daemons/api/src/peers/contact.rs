@@ -15,7 +15,7 @@ use trilith_core::types::names::{ClusterName, VmId};
 
 use super::PERIOD;
 use crate::api::now;
-use crate::records::{Records, WriteError, Writer};
+use crate::records::{Records, Writer};
 use crate::replicas::edit;
 use crate::work::WorkError;
 
@@ -67,7 +67,7 @@ async fn note(
     writer: &Writer,
     name: &ClusterName,
     problem: Option<&String>,
-) -> Result<(), WriteError> {
+) -> Result<(), WorkError> {
     let api = &writer.api;
     writer
         .write(|records| {

@@ -10,18 +10,10 @@ use trilith_core::types::names::{BadValue, TaskId};
 
 use super::{ChangeError, Records};
 use crate::api::{Shared, now};
+use crate::work::WorkError;
 
 /// Number of tries while others change the same records, such as the controller.
 pub(crate) const TRIES: usize = 16;
-
-/// Why records were not changed, or may not have been.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum WriteError {
-    #[error(transparent)]
-    Refused(#[from] Refusal),
-    #[error(transparent)]
-    Store(#[from] ChangeError),
-}
 
 /// Changes records on a coordinator, in the name of an operator, a token or the cluster.
 #[derive(Clone)]
@@ -53,7 +45,7 @@ impl Writer {
     pub(crate) async fn write(
         &self,
         make: impl Fn(&Records) -> Result<Transaction, Refusal> + Send + Sync,
-    ) -> Result<(), WriteError> {
+    ) -> Result<(), WorkError> {
         for _ in 0..TRIES {
             let changes = make(&*self.records()?)?;
             if self.commit(changes).await? {
@@ -68,7 +60,7 @@ impl Writer {
         &self,
         task: (&str, Goal),
         make: impl Fn(&Records) -> Result<Draft, Refusal> + Send + Sync,
-    ) -> Result<(), WriteError> {
+    ) -> Result<(), WorkError> {
         let id: TaskId = random_id()?;
         for _ in 0..TRIES {
             let records = self.records()?;
@@ -87,7 +79,7 @@ impl Writer {
         id: &TaskId,
         (action, goal): (&str, Goal),
         draft: Draft,
-    ) -> Result<Option<(Task, Vec<Vm>)>, WriteError> {
+    ) -> Result<Option<(Task, Vec<Vm>)>, WorkError> {
         let request = Request { id, action, goal, creator: &self.name, now: now() };
         let Accepted { vms, task, transaction } =
             self.api.cluster(records).accept(request, draft)?;
@@ -95,7 +87,7 @@ impl Writer {
     }
 
     /// Carries out a transaction, unless it is only planned. Returns false if the records have changed.
-    pub(crate) async fn commit(&self, changes: Transaction) -> Result<bool, WriteError> {
+    pub(crate) async fn commit(&self, changes: Transaction) -> Result<bool, WorkError> {
         changes.check_size()?;
         if self.plan || changes.is_empty() {
             return Ok(true);
@@ -124,7 +116,7 @@ mod tests {
         Writer::new(&Api::new(serde_json::from_value(settings).unwrap(), None, records), "alice")
     }
 
-    async fn count(writer: &Writer) -> Result<(), WriteError> {
+    async fn count(writer: &Writer) -> Result<(), WorkError> {
         let next = |records: &Records| records.places.as_ref().map_or(1, |it| it.value + 1);
         writer.write(|records| Ok(records.put_at(&Key::places(), &next(records)))).await
     }
@@ -141,7 +133,7 @@ mod tests {
     #[tokio::test]
     async fn change_that_always_conflicts_ends() {
         let done = writer().write(|_| Ok(Key::places().check(7))).await;
-        assert_eq!(done, Err(WriteError::Store(ChangeError::Changed)));
+        assert_eq!(done, Err(ChangeError::Changed.into()));
     }
 
     #[tokio::test]
