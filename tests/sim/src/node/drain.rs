@@ -18,7 +18,7 @@ use trilith_core::types::backoff::Backoff;
 use trilith_core::types::names::{NodeId, VmId};
 use trilith_host::{fs, net};
 
-use super::libvirt::{Answer, CLOSED, Domain, Libvirt, Run};
+use super::libvirt::{Answer, Domain, Libvirt, Run};
 use crate::world::process::Process;
 use crate::world::world;
 
@@ -150,17 +150,18 @@ impl Drain {
             return Ok(Pace::AtOnce);
         }
         let migration = Migration { vm: vm.clone(), to: it.to.clone(), steady: it.steady };
-        let migration = migrate(migration);
+        let daemon = Process::current().server.process("libvirt");
         let outcome = tokio::select! {
-            outcome = migration => outcome,
+            outcome = migrate(migration) => outcome,
             never = self.follow(&mut pilot) => match never {},
         };
         if outcome == Outcome::Moved || self.is_away(&vm).await {
             return Ok(Pace::AtOnce);
         }
+        let is_connected = daemon.is_some_and(|daemon| daemon.is_running());
         match (pilot.verdict, outcome) {
             (Some(Verdict::Cancelled), _) => {}
-            (None, Outcome::Failed(why)) if why == CLOSED => return Err(why),
+            (None, Outcome::Failed(why)) if !is_connected => return Err(why),
             (Some(Verdict::Refused(why)), _) | (None, Outcome::Failed(why)) => {
                 self.say(self.state.with_failure(request, it, &why));
             }

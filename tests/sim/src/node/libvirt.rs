@@ -29,7 +29,7 @@ pub(crate) mod migration; // live migration, in libvirt's phases
 mod tests;
 
 /// The error of a call whose connection to the daemon of the same node has ended.
-pub(crate) const CLOSED: &str = "the connection to libvirt has ended";
+const CLOSED: &str = "the connection to libvirt has ended";
 /// The error of a call for a VM without a QEMU, or one that has ended during the call.
 const NOT_RUNNING: &str = "domain is not running";
 /// The time after which a client gives up a daemon that answers no keep-alives.
