@@ -37,6 +37,9 @@ pub const STORED_FENCES: &str = "/var/lib/trilith-controller/fences.json";
 
 /// The fenced boot of each node that has one.
 pub type Fenced = BTreeMap<NodeId, String>;
+/// The boot in [`Fenced`] for a fence that cannot be parsed. No boot of the node gets a lease. None is told that it is
+/// fenced either, because the node would restart again and again.
+pub const UNKNOWN_BOOT: &str = "unknown";
 
 /// A time in milliseconds since the boot of this machine, or a duration in milliseconds.
 pub type Millis = u64;
@@ -330,7 +333,8 @@ impl Keeper {
                 let known = self.orders.as_ref().map(|it| &it.fenced).or(self.stored.as_ref());
                 let boot = known.map(|known| known.get(&from.node));
                 let fenced = boot.flatten() == Some(&from.boot);
-                let granted = boot.is_some() && !fenced;
+                let is_unknown = boot.flatten().is_some_and(|it| it == UNKNOWN_BOOT);
+                let granted = boot.is_some() && !fenced && !is_unknown;
                 self.book.note_request(from, (granted, agrees), now);
                 self.book.note_fence(from.node, fenced, now);
                 Some(Answer::Lease { round, granted, fenced, fit: self.is_fit() })

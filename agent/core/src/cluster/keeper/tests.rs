@@ -343,3 +343,14 @@ fn silence_of_a_node_without_one_network_begins_again_when_it_learns_of_its_fenc
     world.run(31_000);
     assert_eq!(world.status(1).silent, [id(4)].into(), "it has not restarted");
 }
+
+#[test]
+fn node_with_an_unreadable_fence_gets_no_lease_and_does_not_restart() {
+    let peer = |node| Peer { node: id(node), boot: "b".into(), voters: vec![id(1)] };
+    let mut keeper = Keeper::new(peer(1), &[id(1), id(2), id(3)], None, 0);
+    keeper.obey(Orders { fenced: [(id(2), UNKNOWN_BOOT.into())].into(), ..Orders::default() }, 0);
+    for (node, granted) in [(2, false), (3, true)] {
+        let answer = keeper.answer(&peer(node), Request::Renew { round: 1 }, 1);
+        assert_eq!(answer, Some(Answer::Lease { round: 1, granted, fenced: false, fit: false }));
+    }
+}

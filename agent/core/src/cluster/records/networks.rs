@@ -13,12 +13,14 @@ use crate::types::networks::{Named, Port, Records};
 const COUNTER: Location = Location { kind: Kind::Counter, name: String::new() };
 
 impl Snapshot {
-    /// Replaces the records of networks by new ones. If any entry differs, the counter changes too.
+    /// Replaces the records of networks by new ones. If any entry differs, the counter changes too. The transaction
+    /// fails if it would overwrite an entry that cannot be parsed, or take an address of such a port.
     pub fn put_networks(&self, networks: &Records) -> Transaction {
         let (old, new) = (entries(&self.networks), entries(networks));
         let removed = old.keys().filter(|at| !new.contains_key(*at)).map(|at| self.delete(at));
         let written = new.iter().filter(|(at, value)| old.get(*at) != Some(*value));
-        let written = written.map(|(at, value)| at.write(data(value), self.version(at)));
+        let version = |at: &Location| self.version(at).filter(|_| old.contains_key(at));
+        let written = written.map(|(at, value)| at.write(data(value), version(at)));
         let changes: Transaction = removed.chain(written).collect();
         if old == new {
             return changes;

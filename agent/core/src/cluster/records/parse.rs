@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::de::DeserializeOwned;
 
 use super::{Entry, Key, Kind, Location, Snapshot, Table, Versioned};
+use crate::cluster::keeper::{Fenced, UNKNOWN_BOOT};
 use crate::cluster::vms::{NodeVms, Vm};
 use crate::types::names::{BadValue, NodeId, VmId};
 
@@ -131,6 +132,15 @@ impl Snapshot {
             self.nodes.insert(id, report.value);
         }
         Ok(())
+    }
+
+    /// All nodes with a fence, each with its fenced boot. That of a fence that cannot be parsed is [`UNKNOWN_BOOT`].
+    pub fn fenced(&self) -> Fenced {
+        let ids = self.names_of(Kind::Fence).into_iter().filter_map(|name| node(name).ok());
+        let unknown = ids.map(|id| (id, UNKNOWN_BOOT.to_owned()));
+        let mut all: Fenced = unknown.collect();
+        all.extend(self.fences.iter().map(|(id, it)| (*id, it.value.boot.clone())));
+        all
     }
 
     /// Updates [`Self::alive`] after the change of an entry. A fence also counts if it cannot be parsed.

@@ -185,6 +185,12 @@ impl Snapshot {
         self.store(key, Some(Entry { data, version, created, changed: created }));
     }
 
+    /// Adds or replaces an entry with one that cannot be parsed. For tests.
+    pub fn set_unreadable(&mut self, at: &Location) {
+        let data = "?".as_bytes().into();
+        self.store(at, Some(Entry { data, version: 3, created: 1, changed: 1 }));
+    }
+
     pub(super) fn store(&mut self, at: &Location, entry: Option<Entry>) {
         let reason = self.parse(at, entry.as_ref()).err().filter(|_| entry.is_some());
         self.entries.note(at, reason);

@@ -1,6 +1,7 @@
 use serde::Deserialize;
 
 use super::*;
+use crate::cluster::keeper::UNKNOWN_BOOT;
 use crate::cluster::vms::Vm;
 use crate::cluster::vms::decision::tests::id;
 
@@ -86,9 +87,31 @@ fn unreadable_entry_counts_by_its_name_and_is_not_overwritten() {
         Vec::from_iter(snapshot.unreadable()),
         [key.path(), format!("{TREE}/revoked/alice")]
     );
+    assert_eq!(
+        snapshot.fenced(),
+        [(id(1), UNKNOWN_BOOT.into()), (id(2), fence.boot.clone())].into()
+    );
     assert!(snapshot.after(&snapshot.put_at(&key, &fence)).is_none());
     let after = snapshot.after(&snapshot.delete(&key)).unwrap();
     assert!(after.alive.contains(&id(1)) && after.readable(&key).is_ok());
+}
+
+#[test]
+fn unreadable_entry_of_networks_is_not_overwritten() {
+    let (mut snapshot, networks) = (samples(), samples().networks);
+    snapshot.set_unreadable(&Location { kind: Kind::Tenant, name: "other".into() });
+    assert!(snapshot.after(&snapshot.put_networks(&networks)).is_none());
+}
+
+#[test]
+fn unreadable_port_keeps_its_address() {
+    let mut snapshot = samples();
+    let mut port = snapshot.networks.ports.values().next().unwrap().clone();
+    snapshot.set_unreadable(&Location { kind: Kind::Port, name: port.mac.to_string() });
+    port.mac.0[5] += 1;
+    let mut networks = (*snapshot.networks).clone();
+    networks.ports.insert(port.mac, port);
+    assert!(snapshot.after(&snapshot.put_networks(&networks)).is_none());
 }
 
 #[test]

@@ -49,6 +49,7 @@ pub(super) struct Failures<'a> {
     snapshot: &'a Snapshot,
     pub(super) drained: BTreeSet<NodeId>,
     sessions: BTreeSet<NodeId>,
+    /// The fences that can be parsed.
     pub(super) fences: &'a Table<NodeId, Versioned<Fence>>,
     /// The nodes that most coordinators miss.
     pub(super) missed: BTreeSet<NodeId>,
@@ -80,7 +81,7 @@ impl<'a> Failures<'a> {
         };
         all.missed = fencing::missed(&all.nodes());
         all.failed = fencing::silent(&all.nodes());
-        all.failed.extend(all.fences.keys());
+        all.failed.extend(records.fenced().into_keys());
         all
     }
 
@@ -139,13 +140,13 @@ impl<'a> Failures<'a> {
             let id = &vm.place.node;
             if vm.is_protected() {
                 // After the fence, only the power is left to cut, which this VM does not need.
-                return !self.fences.contains_key(id);
+                return !self.snapshot.contains(&Key::fence(*id));
             }
             let keeper = self.reports.get(id).and_then(|it| it.keeper.as_ref());
             keeper.is_some_and(|it| it.watchdog || it.guard.is_some())
                 || self.entries.get(id).is_some_and(NodeEntry::is_switchable)
         };
-        let fenced = self.fences.keys().copied().collect();
+        let fenced = self.snapshot.fenced().into_keys().collect();
         Prospects::of(awaited, &fenced, vms, &self.places(&self.drained), frees)
     }
 
@@ -164,15 +165,17 @@ impl<'a> Failures<'a> {
         }
     }
 
-    /// The next steps of fences.
+    /// The next steps of fences. One that cannot be parsed has none: its node is neither fenced again nor admitted.
     pub(super) fn steps(&self, facts: &Facts, patience: &Patience) -> BTreeMap<NodeId, Step> {
-        fencing::next(&fencing::View {
+        let mut steps = fencing::next(&fencing::View {
             nodes: &self.nodes(),
             addresses: self.entries.iter().map(|(id, it)| (*id, it.addresses.as_slice())).collect(),
             fences: &self.records(),
             patience,
             facts,
-        })
+        });
+        steps.retain(|id, _| self.snapshot.readable(&Key::fence(*id)).is_ok());
+        steps
     }
 
     /// New nodes for the VMs of the failed ones.
@@ -232,5 +235,34 @@ impl<'a> Failures<'a> {
             )
         });
         nodes.collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn node_with_an_unreadable_fence_is_neither_alive_nor_fit_nor_admitted() {
+        let id = NodeId::try_from(1_u16).unwrap();
+        let entry = json!({"name": "hv1", "coordinator": true, "addresses": ["10.0.0.1"]});
+        let entry: NodeEntry = from_value(entry).unwrap();
+        let blocked = Some(entry.addresses.iter().copied().collect());
+        let (entries, facts) =
+            (BTreeMap::from([(id, entry)]), Facts { blocked, ..Facts::default() });
+        let judge = |records: &Snapshot| {
+            let all = Failures::read(&entries, records, 0);
+            let steps = all.steps(&facts, &Patience::new(Policy::default()));
+            (all.views()[&id].alive, all.unfit(id).is_empty(), steps.len())
+        };
+        let mut records = Snapshot::default();
+        let report = from_value(json!({"name": "hv1", "boot": "b", "vms": {}})).unwrap();
+        records.set(&Key::report(id), &report, 0, 1);
+        records.set(&Key::alive(id), &(), 0, 2);
+        assert_eq!(judge(&records), (true, true, 1));
+        records.set_unreadable(&Key::fence(id));
+        assert_eq!(judge(&records), (false, false, 0));
     }
 }

@@ -11,6 +11,7 @@ pub(super) fn read(settings: &Settings, records: &Snapshot) -> Keepers {
     let ids = settings.nodes.iter().filter(|(_, node)| node.coordinator).map(|(id, _)| *id);
     let nodes = ids.map(|id| {
         let (alive, report) = (records.contains(&Key::alive(id)), records.nodes.get(&id));
+        let alive = alive && records.readable(&Key::fence(id)).is_ok();
         (id, Node { coordinator: true, alive, report })
     });
     let fences = records.fences.iter().filter(|(id, _)| settings.nodes.contains_key(*id));

@@ -80,11 +80,11 @@ impl Leases {
         let cards = |vm: &Vm| macs(&vm.id, &vm.spec).into_iter().collect();
         let protected =
             vms.values().filter(|vm| vm.is_protected()).map(|vm| (vm.id.clone(), cards(vm)));
-        let (fences, own) = (&records.fences, report(records, self.me).and_then(|it| it.keeper));
+        let (fenced, own) = (records.fenced(), report(records, self.me).and_then(|it| it.keeper));
         let promise = Promise {
             policy: self.policy,
             is_held: failures::is_held(records, trilith_clock::time().confirmed),
-            is_fenced: fences.contains_key(&self.me),
+            is_fenced: fenced.contains_key(&self.me),
             recorded: own.as_ref(),
         };
         let reports = self.nodes.iter().filter_map(|id| report(records, *id));
@@ -94,7 +94,7 @@ impl Leases {
         let orders = Orders {
             guarded: guarded.map(|vm| vm.id.clone()).collect(),
             guard: promise.guard(),
-            fenced: fences.iter().map(|(id, it)| (*id, it.value.boot.clone())).collect(),
+            fenced,
             protected: can_fence.then(|| protected.collect()),
             confirmed: Some(targets::confirmed(vms, self.me, seen.map(|it| &it.vms))),
             handover: records.handover.as_ref().map(|it| it.value),
