@@ -10,6 +10,7 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use tracing::info;
+use trilith_core::cluster::access::changes::is_revoked;
 use trilith_core::cluster::access::tokens::{self, Token};
 use trilith_core::cluster::access::{Role, routes, tickets};
 use trilith_core::cluster::history::Entry;
@@ -73,7 +74,7 @@ impl Identity {
             Some(token) if token.value.expires <= now() => {
                 Some(format!("the token {person} has expired"))
             }
-            None if records.revoked.contains_key(person) => {
+            None if is_revoked(records, person) => {
                 Some(format!("the certificates of {person} were revoked"))
             }
             _ => None,

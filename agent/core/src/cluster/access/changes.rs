@@ -2,11 +2,13 @@
 
 use super::operators::RevokedOperator;
 use super::tokens::Token;
-use crate::cluster::records::{Key, Refusal, Snapshot, Transaction};
+use crate::cluster::records::{Key, Kind, Refusal, Snapshot, Transaction};
+use crate::cluster::vms::FORMAT;
 
 /// Creates a token, or replaces an expired one. `now` is in seconds since 1970-01-01 UTC.
 pub fn create_token(records: &Snapshot, token: &Token, now: u64) -> Result<Transaction, Refusal> {
-    if records.tokens.get(&token.name).is_some_and(|present| present.value.expires > now) {
+    let is_valid = records.tokens.get(&token.name).is_some_and(|it| it.value.expires > now);
+    if is_valid || records.readable(&Key::of(token)).is_err() {
         let reason = format!("there is a token {} already: revoke it first", token.name);
         return Err(Refusal::Conflict(reason));
     }
@@ -15,14 +17,29 @@ pub fn create_token(records: &Snapshot, token: &Token, now: u64) -> Result<Trans
 
 /// Revokes a token.
 pub fn revoke_token(records: &Snapshot, name: &str) -> Result<Transaction, Refusal> {
-    let token = records.tokens.values().find(|token| token.value.name.as_str() == name);
-    let token = token.ok_or_else(|| Refusal::missing("token", name))?;
-    Ok(Key::of(&token.value).delete(token.version))
+    let key = Key::<Token>::named(name);
+    Ok(key.delete(records.version(&key).ok_or_else(|| Refusal::missing("token", name))?))
+}
+
+/// Whether the certificates of a person are revoked. The record also counts if it cannot be parsed.
+pub fn is_revoked(records: &Snapshot, name: &str) -> bool {
+    records.contains(&Key::<RevokedOperator>::named(name))
+}
+
+/// All revoked people, sorted by name. A record that cannot be parsed has the time 0 and no creator.
+pub fn revocations(records: &Snapshot) -> Vec<RevokedOperator> {
+    let by_name = |name: &str| {
+        let name = name.to_owned().try_into().ok()?;
+        Some(RevokedOperator { format: FORMAT, name, created: 0, creator: String::new() })
+    };
+    let record = |name: &str| records.revoked.get(name).map(|it| it.value.clone());
+    let names = records.names_of(Kind::Revoked).into_iter();
+    names.filter_map(|name| record(name).or_else(|| by_name(name))).collect()
 }
 
 /// Revokes the certificates of a person. An earlier record stays.
 pub fn revoke_operator(records: &Snapshot, record: &RevokedOperator) -> Transaction {
-    if records.revoked.contains_key(record.name.as_str()) {
+    if is_revoked(records, record.name.as_str()) {
         return Transaction::default();
     }
     Transaction::create(record)
@@ -30,9 +47,8 @@ pub fn revoke_operator(records: &Snapshot, record: &RevokedOperator) -> Transact
 
 /// Accepts the certificates of a person again.
 pub fn restore_operator(records: &Snapshot, name: &str) -> Result<Transaction, Refusal> {
-    let revoked = records.revoked.get(name);
-    let revoked = revoked.ok_or_else(|| Refusal::missing("revoked operator", name))?;
-    Ok(Key::<RevokedOperator>::named(name).delete(revoked.version))
+    let key = Key::<RevokedOperator>::named(name);
+    Ok(key.delete(records.version(&key).ok_or_else(|| Refusal::missing("revoked operator", name))?))
 }
 
 #[cfg(test)]
@@ -64,5 +80,26 @@ mod tests {
         assert!(revoke_operator(&revoked, &bob).is_empty());
         let restored = revoked.after(&restore_operator(&revoked, "bob").unwrap()).unwrap();
         assert!(restore_operator(&restored, "bob").is_err());
+    }
+
+    #[test]
+    fn unreadable_token_keeps_its_name_until_it_is_revoked() {
+        let request = from_value(json!({"name": "ci", "role": "user", "lifetime": 60})).unwrap();
+        let (token, _) = Token::new(&request, &[7; 32], "alice", 100);
+        let mut records = Snapshot::default();
+        records.set_unreadable(&Key::of(&token));
+        assert!(create_token(&records, &token, 100).is_err());
+        let revoked = records.after(&revoke_token(&records, "ci").unwrap()).unwrap();
+        assert!(revoked.after(&create_token(&revoked, &token, 100).unwrap()).is_some());
+    }
+
+    #[test]
+    fn unreadable_revocation_counts_until_the_operator_is_restored() {
+        let mut records = Snapshot::default();
+        records.set_unreadable(&Key::<RevokedOperator>::named("bob"));
+        let bob = revocations(&records).pop().unwrap();
+        assert!(bob.name.as_str() == "bob" && revoke_operator(&records, &bob).is_empty());
+        let restored = records.after(&restore_operator(&records, "bob").unwrap()).unwrap();
+        assert!(is_revoked(&records, "bob") && !is_revoked(&restored, "bob"));
     }
 }

@@ -2,6 +2,7 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::json;
+use trilith_core::cluster::access::changes::revocations;
 use trilith_core::cluster::backups::jobs::{Work, has_data};
 use trilith_core::cluster::backups::orders::{Order, Progress};
 use trilith_core::cluster::backups::{Header, RECORDS, STATE, State, snapshots};
@@ -136,7 +137,7 @@ async fn state(run: &Run) -> Result<(), Stop> {
         vms: vms.filter(|vm| !is_of_a_test(vm)).cloned().collect(),
         networks: (*records.networks).clone(),
         templates: records.templates.values().map(|it| it.value.clone()).collect(),
-        revoked: records.revoked.values().map(|it| it.value.clone()).collect(),
+        revoked: revocations(&records),
     };
     let files = [(RECORDS.into(), BASE64_STANDARD.encode(json!(state).to_string()))].into();
     let order = Order::Store(header(run, STATE).into(), files);

@@ -21,8 +21,7 @@ use crate::request::Path;
 )]
 pub(crate) async fn list(State(api): State<Shared>) -> Result<Json<RevokedList>, Failure> {
     let records = api.records()?;
-    let operators = records.revoked.values().map(|operator| operator.value.clone());
-    Ok(Json(RevokedList { operators: operators.collect() }))
+    Ok(Json(RevokedList { operators: changes::revocations(&records) }))
 }
 
 /// Revoke all certificates of a person.

@@ -3,7 +3,7 @@
 use super::own;
 use crate::cluster::backups::State;
 use crate::cluster::backups::restore::Restore;
-use crate::cluster::records::{Key, Refusal, Snapshot, Transaction};
+use crate::cluster::records::{Key, Kind, Refusal, Snapshot, Transaction};
 use crate::cluster::vms::api::check;
 use crate::cluster::vms::changes::volumes::is_free;
 use crate::cluster::vms::changes::{Cluster, Draft, places};
@@ -106,9 +106,7 @@ fn edit(records: &Snapshot, plan: &Restore, edit: fn(&mut Volume)) -> Transactio
 
 /// Whether a cluster has neither VMs nor networks.
 pub fn is_empty(known: &Snapshot) -> bool {
-    known.all_vms().is_empty()
-        && known.networks.networks.is_empty()
-        && known.networks.groups.is_empty()
+    [Kind::Vm, Kind::Network, Kind::Group].into_iter().all(|kind| known.names_of(kind).is_empty())
 }
 
 /// Gives an empty cluster the networks, templates and revoked operators of a backup.
@@ -119,10 +117,28 @@ pub fn state(known: &Snapshot, state: &State) -> Transaction {
     let mut networks = state.networks.clone();
     // Each VM brings its ports.
     networks.ports.clear();
-    let templates =
-        state.templates.iter().filter(|it| !known.templates.contains_key(it.name.as_str()));
-    let revoked = state.revoked.iter().filter(|it| !known.revoked.contains_key(it.name.as_str()));
+    let templates = state.templates.iter().filter(|it| !known.contains(&Key::of(*it)));
+    let revoked = state.revoked.iter().filter(|it| !known.contains(&Key::of(*it)));
     let mut changes = known.put_networks(&networks);
     changes.extend(templates.map(Transaction::create).chain(revoked.map(Transaction::create)));
     changes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::access::changes::revocations;
+    use crate::cluster::access::operators::RevokedOperator;
+
+    #[test]
+    fn unreadable_records_count_as_present() {
+        let mut known = Snapshot::default();
+        known.set_unreadable(&Key::<RevokedOperator>::named("bob"));
+        let (networks, revoked) = ((*known.networks).clone(), revocations(&known));
+        let saved = State { vms: Vec::new(), networks, templates: Vec::new(), revoked };
+        assert_eq!(state(&Snapshot::default(), &saved).len(), 1);
+        assert!(is_empty(&known) && state(&known, &saved).is_empty());
+        known.set_unreadable(&Key::<Vm>::named("c7453ec8-ba63-47fc-b2bd-7cc688c96c41"));
+        assert!(!is_empty(&known));
+    }
 }

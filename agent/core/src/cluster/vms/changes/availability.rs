@@ -97,7 +97,7 @@ pub fn hold(seconds: u64, creator: &str, now: u64) -> Result<Hold, Refusal> {
 
 /// Ends the hold, if there is one.
 pub fn end_hold(records: &Snapshot) -> Transaction {
-    records.hold.iter().map(|it| Key::hold().delete(it.version)).collect()
+    records.delete(&Key::hold())
 }
 
 #[cfg(test)]
@@ -147,5 +147,12 @@ mod tests {
         assert_eq!([66, 67].map(|now| view(world.cluster(), now).hold.is_some()), [true, false]);
         world.commit(&end_hold(&world.records));
         assert!(world.records.hold.is_none() && end_hold(&world.records).is_empty());
+    }
+
+    #[test]
+    fn unreadable_hold_can_be_ended() {
+        let mut records = Snapshot::default();
+        records.set_unreadable(&Key::hold());
+        assert!(!records.after(&end_hold(&records)).unwrap().contains(&Key::hold()));
     }
 }

@@ -23,7 +23,21 @@ pub fn save(cluster: Cluster<'_>, template: &Template) -> Result<Transaction, Re
     Ok(cluster.records.put(template))
 }
 
-/// Deletes a template.
+/// Deletes a template, also one that cannot be parsed.
 pub fn delete(records: &Snapshot, name: &str) -> Result<Transaction, Refusal> {
-    Ok(records.delete(&Key::of(find(records, name)?)))
+    let key = Key::<Template>::named(name);
+    Ok(key.delete(records.version(&key).ok_or_else(|| Refusal::missing("template", name))?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unreadable_template_can_be_deleted() {
+        let mut records = Snapshot::default();
+        records.set_unreadable(&Key::<Template>::named("web"));
+        let after = records.after(&delete(&records, "web").unwrap()).unwrap();
+        assert_eq!(delete(&after, "web"), Err(Refusal::missing("template", "web")));
+    }
 }

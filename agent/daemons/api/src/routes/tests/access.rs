@@ -3,6 +3,7 @@ use std::collections::BTreeSet;
 use axum::http::header::{AUTHORIZATION, CONNECTION, WWW_AUTHENTICATE};
 use axum::http::request::Builder;
 use trilith_core::cluster::access::Role;
+use trilith_core::cluster::access::operators::RevokedOperator;
 use trilith_core::cluster::access::routes::{ROUTES, least};
 use trilith_core::cluster::access::tokens::{CreateToken, Token};
 use trilith_core::types::names::TokenName;
@@ -116,14 +117,20 @@ async fn all_certificates_of_a_revoked_person_are_refused() {
         let record = json!({"format": 1, "name": name, "created": 7, "creator": "admin"});
         let value = serde_json::from_value(record).unwrap();
         let mut records = records();
-        records
-            .snapshot
-            .revoked
-            .insert(name.to_owned(), Versioned { value, version: 0, created: 16 });
+        records.snapshot.set(&Key::<RevokedOperator>::named(name), &value, 0, 16);
         let request = Request::builder().uri("/v1/vms").body(Body::empty()).unwrap();
         let (status, _, problem) = send(1, records, Some(Right::Upgrade), request).await;
         assert_eq!(status, expected, "{problem}");
     }
+}
+
+#[tokio::test]
+async fn person_with_an_unreadable_revocation_is_refused() {
+    let mut records = records();
+    records.snapshot.set_unreadable(&Key::<RevokedOperator>::named("alice"));
+    let request = Request::builder().uri("/v1/vms").body(Body::empty()).unwrap();
+    let (status, _, problem) = send(1, records, Some(Right::Upgrade), request).await;
+    assert_eq!(status, StatusCode::UNAUTHORIZED, "{problem}");
 }
 
 /// A client that may search learns that the node does not exist.
