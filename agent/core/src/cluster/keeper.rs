@@ -34,6 +34,8 @@ pub const SOCKET: &str = "/run/trilith-keeper/keeper.sock";
 /// The controller's copy of [`Orders::fenced`] on the disk, in JSON. With it, a coordinator grants leases after a boot without
 /// ZooKeeper. It has every fence that the node has reported in [`Status::refused`].
 pub const STORED_FENCES: &str = "/var/lib/trilith-controller/fences.json";
+/// The file in which the keeper stores its last [`Orders`] of this boot, in JSON.
+pub const STORED_ORDERS: &str = "/run/trilith-keeper/orders.json";
 
 /// The fenced boot of each node that has one.
 pub type Fenced = BTreeMap<NodeId, String>;

@@ -6,6 +6,7 @@
 mod key; // the kinds of entries, and their paths
 mod networks; // the records of networks as entries
 mod parse; // applies a changed entry to a snapshot
+pub mod part; // the records that a hypervisor of a large cluster follows
 mod refusal; // reasons against a change
 mod snapshot; // all records at one moment
 mod table; // maps that share their values

@@ -38,6 +38,7 @@ pub mod monitors; // questions to Ceph's monitors, and their answers
 pub mod node_report; // what a node reports about itself
 mod order; // the order in which nodes restart
 pub mod outage; // reasons against a shutdown that an operator requests
+pub mod part; // the entries that a hypervisor of a large cluster follows
 pub mod parts; // a node's part in each service, and the cluster's health from all parts
 mod placement; // the nodes that can get VMs
 mod safety; // reasons against the restart of a node

@@ -10,7 +10,8 @@ use anyhow::{Context as _, Result};
 use tokio::sync::{broadcast, watch};
 use trilith_core::cluster::keeper::filter::Table;
 use trilith_core::cluster::keeper::{
-    Action, Answer, Keeper, Lease, Millis, Orders, Path, Peer, Request, STORED_FENCES, Status,
+    Action, Answer, Keeper, Lease, Millis, Orders, Path, Peer, Request, STORED_FENCES,
+    STORED_ORDERS, Status,
 };
 use trilith_core::node::render::keeper::Settings;
 use trilith_core::types::names::NodeId;
@@ -25,9 +26,8 @@ use crate::log::log;
 use crate::system::System;
 use crate::wire;
 
-/// The last vote and the last orders. They last as long as the boot.
+/// The last vote. It lasts as long as the boot.
 const VOTE: &str = "/run/trilith-keeper/vote.json";
-const ORDERS: &str = "/run/trilith-keeper/orders.json";
 
 /// The node, for all tasks of the main thread.
 pub(crate) type Shared = Rc<RefCell<Node>>;
@@ -67,7 +67,7 @@ impl Node {
         let me = Peer { node: settings.node, boot, voters };
         let nodes: Vec<NodeId> = settings.names.keys().copied().collect();
         let mut keeper = Keeper::new(me.clone(), &nodes, wire::load(VOTE).ok(), now());
-        if let Ok(orders) = wire::load(ORDERS) {
+        if let Ok(orders) = wire::load(STORED_ORDERS) {
             keeper.obey(orders, now());
         } else {
             // Only the first process of a boot may wait for the disk.
@@ -183,7 +183,7 @@ impl Node {
     pub(crate) fn obey(&mut self, orders: Orders) {
         let has_cards = self.keeper.protected() == orders.protected.as_ref();
         let stored = wire::store(PATIENCE, &orders.guard)
-            .and_then(|()| wire::store(ORDERS, &orders))
+            .and_then(|()| wire::store(STORED_ORDERS, &orders))
             .and_then(|()| wire::store(GUARDED, &orders.guarded));
         let actions = self.keeper.obey(orders, now());
         let cards = if has_cards { Ok(()) } else { self.nftables.run(&self.cards()) };

@@ -7,6 +7,7 @@ use std::ops::Deref;
 
 use serde::Serialize;
 
+use super::part::Summary;
 use crate::cluster::access::operators::RevokedOperator;
 use crate::cluster::access::tokens::Token;
 use crate::cluster::backups::inventory::Inventory;
@@ -102,6 +103,10 @@ kinds! {
     Handover = "handover",
     /// ephemeral: the ID of the node whose controller decides.
     Lock = "lock",
+    /// the IDs of the VMs whose records name a hypervisor of a large cluster, by its ID.
+    Share = "shares/*",
+    /// the [`Summary`] of the reports in a large cluster.
+    Summary = "summary",
     /// a [`Tenant`](crate::types::networks::Tenant).
     Tenant = "tenants/*",
     /// a [`Network`](crate::types::networks::Network).
@@ -122,6 +127,11 @@ impl Kind {
     /// All kinds.
     pub fn all() -> impl Iterator<Item = Self> {
         PATTERNS.iter().map(|(kind, _)| *kind)
+    }
+
+    /// The path of its only entry, or of the folder with its entries.
+    pub(super) fn root(self) -> String {
+        format!("{TREE}/{}", self.pattern().trim_end_matches("/*"))
     }
 }
 
@@ -253,4 +263,6 @@ keys! {
     hold(): Hold = Hold;
     handover(): Handover = Handover;
     lock(): Lock = NodeId;
+    share(node: NodeId): Share = BTreeSet<VmId>;
+    summary(): Summary = Summary;
 }

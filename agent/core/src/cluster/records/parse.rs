@@ -103,6 +103,8 @@ impl Snapshot {
                 self.has_controller = entry.is_some();
                 update.single(&mut self.lock)
             }
+            Kind::Share => update.keyed(node(update.name)?, &mut self.shares),
+            Kind::Summary => update.single(&mut self.summary),
             Kind::Tenant => update.mapped(&mut Arc::make_mut(&mut self.networks).tenants),
             Kind::Network => update.mapped(&mut Arc::make_mut(&mut self.networks).networks),
             Kind::Group => update.mapped(&mut Arc::make_mut(&mut self.networks).groups),

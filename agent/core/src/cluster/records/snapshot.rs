@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::part::Summary;
 use super::transaction::data;
 use super::{Key, Kind, Location, Record, Refusal, Table};
 use crate::cluster::access::operators::RevokedOperator;
@@ -28,7 +29,7 @@ use crate::types::names::{ImageName, NodeId, TokenName, VmId};
 use crate::types::networks;
 
 /// The kinds that [`Snapshot::unreadable`] leaves out.
-const UNLISTED: [Kind; 8] = [
+const UNLISTED: [Kind; 10] = [
     Kind::Name,
     Kind::Freezes,
     Kind::Inventory,
@@ -36,6 +37,8 @@ const UNLISTED: [Kind; 8] = [
     Kind::Absences,
     Kind::Bmcs,
     Kind::Lock,
+    Kind::Share,
+    Kind::Summary,
     Kind::Counter,
 ];
 
@@ -87,6 +90,8 @@ pub struct Entries {
 pub struct Snapshot {
     /// The number of the last transaction that has changed the tree. Snapshots with the same number are equal.
     pub transaction: i64,
+    /// Whether it has only the [part](super::part) that concerns one node.
+    pub is_part: bool,
     /// The VMs, without those in the trash.
     pub vms: Table<VmId, Versioned<Vm>>,
     /// The VMs in the trash.
@@ -107,6 +112,10 @@ pub struct Snapshot {
     pub has_controller: bool,
     /// The node whose controller has the lock.
     pub lock: Option<Versioned<NodeId>>,
+    /// The VMs that each hypervisor of a large cluster follows.
+    pub shares: Table<NodeId, Versioned<BTreeSet<VmId>>>,
+    /// The summary of the reports in a large cluster.
+    pub summary: Option<Versioned<Summary>>,
     /// The peers, by their names.
     pub peers: Table<String, Versioned<Peer>>,
     /// The replicated VMs, by their IDs.

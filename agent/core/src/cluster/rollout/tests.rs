@@ -57,6 +57,11 @@ fn answers(view: &View) -> String {
                 "node {id} needs the state of Ceph"
             );
         }
+        let nodes = BTreeMap::from([(*id, member.clone())]);
+        let alone = View { nodes, health: Health::default(), ..view.clone() };
+        if !part::needs_others(*id, &alone) {
+            assert_eq!(next(*id, &alone), next(*id, view), "node {id} needs the others");
+        }
         match &member.silent {
             Some(silent) => writeln!(text, "node {id} is silent: {}", silent.why).unwrap(),
             None => writeln!(text, "node {id}: {}", next(*id, view)).unwrap(),

@@ -4,6 +4,7 @@
 //! take over each node that gets a VM from it. The check knows what is harmless, and refuses everything else.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use roxmltree::{Document, Node};
 
@@ -17,6 +18,9 @@ pub const SWITCH: &str = "/run/trilith/libvirt/check-arrivals";
 /// The IDs of the VMs that may arrive, in JSON. The controller writes them after it has reported the boot of this node and
 /// has named the VMs to the keeper. Before that, a fence would not stop them: it names the boot that is on record.
 pub const KNOWN: &str = "/run/trilith-controller/known.json";
+/// The time for which an arriving VM waits to become one of the [`KNOWN`] ones, if that file exists. A hypervisor of a large
+/// cluster reads the record of a VM only after it has become a target of that VM.
+pub const PATIENCE: Duration = Duration::from_secs(10);
 
 /// The folder of the sockets of consoles and screens.
 const SOCKETS: &str = "/run/trilith-vms/";

@@ -51,6 +51,8 @@ fn rewrite(it: &Snapshot, at: &Location) -> (Transaction, String) {
         Kind::Hold => put(&Key::hold(), &it.hold.as_ref().unwrap().value),
         Kind::Handover => put(&Key::handover(), &it.handover.as_ref().unwrap().value),
         Kind::Lock => put(&Key::lock(), &it.lock.as_ref().unwrap().value),
+        Kind::Share => put(&Key::share(node()), only(&it.shares)),
+        Kind::Summary => put(&Key::summary(), &it.summary.as_ref().unwrap().value),
         _ => (Snapshot::default().put_networks(&it.networks), format!("{:#?}", it.networks)),
     }
 }
@@ -94,7 +96,7 @@ fn each_kind_is_written_back_to_the_same_path_and_bytes() {
     }
     // `trilith-pvc` has the samples of its two kinds.
     assert_eq!(kinds, Kind::all().collect::<BTreeSet<_>>());
-    assert_eq!(folders().len(), 23);
+    assert_eq!(folders().len(), 24);
 }
 
 #[test]
