@@ -1,6 +1,6 @@
 //! A copy of a tree in memory.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
@@ -18,6 +18,8 @@ use crate::{Store, StoreError};
 pub struct Cache {
     store: Store,
     root: String,
+    /// The root itself, or the parts below it that are followed.
+    paths: BTreeSet<String>,
     copy: Follower<Watch, Entry>,
     snapshot: Box<Snapshot>,
 }
@@ -28,11 +30,45 @@ impl Cache {
     /// # Errors
     /// The session is over, or ZooKeeper refuses to read an entry.
     pub async fn read(session: impl Into<Store>, root: String) -> Result<Self, StoreError> {
-        let store = session.into();
-        let watch = Watch::new(&store, &root).await?;
-        let mut cache = Self { store, root, copy: Follower::new(watch), snapshot: Box::default() };
-        cache.update().await?;
+        let paths = BTreeSet::from([root.clone()]);
+        Self::read_part(session.into(), root, paths, Duration::MAX).await
+    }
+
+    /// Reads only these paths of a tree, each with all entries below it. None may be below another. `patience`: see
+    /// [`Self::catch_up`].
+    ///
+    /// # Errors
+    /// The session has no connection, or ZooKeeper refuses to read an entry.
+    pub async fn read_part(
+        store: Store,
+        root: String,
+        paths: BTreeSet<String>,
+        patience: Duration,
+    ) -> Result<Self, StoreError> {
+        let copy = Follower::new(Watch::new(&store, &paths).await?);
+        let snapshot =
+            Box::new(Snapshot { is_part: !paths.contains(&root), ..Snapshot::default() });
+        let mut cache = Self { store, root, paths, copy, snapshot };
+        cache.catch_up(patience).await?;
         Ok(cache)
+    }
+
+    /// Replaces the copy by a newer one of other paths, and returns true; false: it has these paths.
+    ///
+    /// # Errors
+    /// As for [`Self::read_part`].
+    pub async fn follow(
+        &mut self,
+        paths: BTreeSet<String>,
+        patience: Duration,
+    ) -> Result<bool, StoreError> {
+        if self.paths == paths {
+            return Ok(false);
+        }
+        *self = Self::read_part(self.store(), self.root.clone(), paths, patience).await?;
+        // The client library answers a late event of a former watch by removing all watches of its path, also a new one.
+        self.store.sync(&self.root).await?;
+        Ok(true)
     }
 
     /// Waits until any entry has changed since the last call, and updates the copy to the state of one moment. After a

@@ -71,7 +71,7 @@ impl Entry {
 
 /// The number of entries in one request. A session sends one request at a time: with 1000 open ones (`globalOutstandingLimit`), a
 /// server stops reading from its clients, whose sessions can then expire.
-const AT_ONCE: usize = 64;
+pub(crate) const AT_ONCE: usize = 64;
 
 /// Reads entries; `None` for each that does not exist.
 pub(crate) async fn read(

@@ -12,8 +12,11 @@ use std::time::Duration;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
+use trilith_core::cluster::records::part::SMALL;
 use trilith_core::cluster::records::{Action, Operation, Transaction, Unreadable};
-use zookeeper_client::{Client, Error, MultiWriteError, TlsCa, TlsCerts, TlsIdentity, TlsOptions};
+use zookeeper_client::{
+    Acl, Client, Error, MultiWriteError, Stat, TlsCa, TlsCerts, TlsIdentity, TlsOptions,
+};
 
 mod access; // access lists
 mod cache; // a copy of a tree
@@ -229,6 +232,24 @@ impl Store {
         Ok(())
     }
 
+    /// Reads the access lists of many entries, with several open requests; `None` for each that does not exist.
+    pub async fn access_lists(
+        &self,
+        paths: &[String],
+    ) -> Result<Vec<Option<(Vec<Acl>, Stat)>>, StoreError> {
+        let mut lists = Vec::with_capacity(paths.len());
+        for some in paths.chunks(entry::AT_ONCE) {
+            let requests: Vec<_> = some.iter().map(|path| self.session.get_acl(path)).collect();
+            for request in requests {
+                lists.push(match request.await {
+                    Err(Error::NoNode) => None,
+                    list => Some(list?),
+                });
+            }
+        }
+        Ok(lists)
+    }
+
     /// In the access lists of a whole tree, replaces each client in `old` by the one at the same position in `new`.
     pub async fn replace_access(
         &self,
@@ -274,6 +295,17 @@ fn refusal(change: Option<&Change>, error: Error) -> StoreError {
         }
         (_, error) => error.into(),
     }
+}
+
+/// The size of a cluster in the simulator, which lets a few nodes behave like many.
+pub trait Size: Send + Sync {
+    /// See [`is_large`].
+    fn is_large(&self) -> bool;
+}
+
+/// Whether hypervisors in a cluster with this number of nodes follow only a part of the records.
+pub fn is_large(nodes: usize) -> bool {
+    nodes > SMALL || trilith_host::model::<dyn Size>().is_some_and(|it| it.is_large())
 }
 
 /// The pause before a new session: one to three seconds, so that not all clients read their trees at the same time.

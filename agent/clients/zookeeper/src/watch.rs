@@ -2,18 +2,20 @@
 
 use std::collections::BTreeSet;
 
+use futures_util::future::select_all;
 use zookeeper_client::{Error, SessionState};
 
 use crate::entry::{self, Entry};
 use crate::follower::{Found, Source};
 use crate::{Event, Events, Session, Store, is_connection_lost};
 
-/// A watch of an entry and all entries below it.
+/// A watch of some entries and all entries below them. The events of all arrive before any answer that is newer.
 #[derive(Debug)]
 pub(crate) struct Watch {
     store: Store,
-    path: String,
-    events: Box<dyn Events>,
+    /// At least one path. None is below another.
+    paths: BTreeSet<String>,
+    events: Vec<Box<dyn Events>>,
     /// Whether the session has a new connection without this watch. The client library (0.11.2) does not send persistent
     /// watches to the new server, so no event would ever arrive again.
     lost: bool,
@@ -33,19 +35,25 @@ pub(crate) enum Changed {
 }
 
 impl Watch {
-    /// Begins to watch a tree.
+    /// Begins to watch these trees.
     ///
     /// # Errors
     /// The session has no connection.
-    pub(crate) async fn new(store: &Store, path: &str) -> Result<Self, Error> {
-        let events = store.session().watch(path).await?;
-        let (store, path) = (store.clone(), path.to_owned());
-        Ok(Self { store, path, events, lost: false, is_down: false, ended: None })
+    pub(crate) async fn new(store: &Store, paths: &BTreeSet<String>) -> Result<Self, Error> {
+        if paths.is_empty() {
+            return Err(Error::BadArguments(&"no path to watch"));
+        }
+        let mut events = Vec::new();
+        for path in paths {
+            events.push(store.session().watch(path).await?);
+        }
+        let (store, paths) = (store.clone(), paths.clone());
+        Ok(Self { store, paths, events, lost: false, is_down: false, ended: None })
     }
 
     /// Sets the watch on a new connection. Returns false if that has ended as well: the next event is about the session.
     async fn renew(&mut self) -> Result<bool, Error> {
-        match Self::new(&self.store, &self.path).await {
+        match Self::new(&self.store, &self.paths).await {
             Ok(new) => *self = new,
             Err(error) if is_connection_lost(&error) => {}
             Err(error) => return Err(error),
@@ -63,10 +71,10 @@ impl Source<Entry> for Watch {
         &self,
         paths: Option<BTreeSet<String>>,
     ) -> impl Future<Output = Result<Found<Entry>, Error>> + Send + 'static {
-        let (store, root) = (self.store.clone(), self.path.clone());
+        let (store, roots) = (self.store.clone(), self.paths.clone());
         async move {
-            let Some(paths) = paths else { return tree(store.session(), &root).await };
-            let paths = with_folders(&paths, &root);
+            let Some(paths) = paths else { return tree(store.session(), &roots).await };
+            let paths = with_folders(&paths, &roots);
             let entries = entry::read(store.session(), &paths).await?;
             Ok(paths.into_iter().zip(entries).collect())
         }
@@ -81,7 +89,9 @@ impl Source<Entry> for Watch {
             if self.lost && self.renew().await? {
                 return Ok(Changed::All);
             }
-            let state = match self.events.next().await {
+            let all: Vec<_> = self.events.iter_mut().map(|it| it.next()).collect();
+            let event = select_all(all).await.0;
+            let state = match event {
                 Event::Entry(path) => return Ok(Changed::Entry(path)),
                 Event::Session(state) => state,
             };
@@ -97,16 +107,17 @@ impl Source<Entry> for Watch {
 }
 
 /// Adds the folders of entries. Only its folder has the number of the transaction that has removed an entry.
-fn with_folders(paths: &BTreeSet<String>, root: &str) -> Vec<String> {
+fn with_folders(paths: &BTreeSet<String>, roots: &BTreeSet<String>) -> Vec<String> {
     let folders = paths.iter().filter_map(|path| Some(path.rsplit_once('/')?.0));
-    let folders = folders.filter(|folder| folder.starts_with(root));
+    let folders =
+        folders.filter(|folder| roots.iter().any(|root| folder.starts_with(root.as_str())));
     paths.union(&folders.map(str::to_owned).collect()).cloned().collect()
 }
 
-/// Reads an entry and all entries below it, level by level.
-async fn tree(session: &dyn Session, root: &str) -> Result<Found<Entry>, Error> {
+/// Reads some entries and all entries below them, level by level.
+async fn tree(session: &dyn Session, roots: &BTreeSet<String>) -> Result<Found<Entry>, Error> {
     let mut entries = Found::new();
-    let mut level = vec![root.to_owned()];
+    let mut level: Vec<String> = roots.iter().cloned().collect();
     while !level.is_empty() {
         let found = entry::read(session, &level).await?;
         let found: Vec<_> =
