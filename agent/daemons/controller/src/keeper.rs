@@ -6,6 +6,7 @@
 //! the version of the data that its decision is based on, so ZooKeeper rejects it if the data has changed.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use serde::Serialize;
@@ -13,7 +14,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::Mutex;
 use trilith_core::cluster::rollout::majors::{Majors, Service};
 use trilith_core::cluster::rollout::node_report::NodeReport;
-use trilith_core::cluster::rollout::{Next, NodeUpgrade, Phase, Request, Step, blind};
+use trilith_core::cluster::rollout::{Next, NodeUpgrade, Phase, Request, Step, blind, part};
 use trilith_core::node::render::rollout::settings::{ACCOUNT, Settings, TREE};
 use trilith_core::node::services::owned::rollout::SECRETS;
 use trilith_core::types::names::NodeId;
@@ -47,11 +48,15 @@ pub(crate) struct Store {
     access: Vec<Access>,
     /// A copy of the tree, from the first look on. Without it, each node would read the reports of all nodes in each round.
     cache: Mutex<Option<Cache>>,
+    /// Whether a look leaves out the other nodes.
+    is_part: AtomicBool,
 }
 
 /// The state of the rollout, with the versions that a change must name.
 #[derive(Debug, Default)]
 pub(crate) struct Seen {
+    /// Whether it lacks the reports and marks of all other nodes.
+    pub(crate) is_part: bool,
     pub(crate) request: Option<(Request, i32)>,
     pub(crate) upgrading: Option<(NodeUpgrade, i32)>,
     pub(crate) majors: Option<(Majors, i32)>,
@@ -76,7 +81,8 @@ impl Store {
         let servers = settings.zookeeper.clone();
         let options = Options { servers, certificates: SECRETS.into(), accounts, session: SESSION };
         let store = trilith_zookeeper::Store::connect(&options).await?;
-        let keeper = Self { store, me: settings.node, access, cache: Mutex::new(None) };
+        let (cache, is_part) = (Mutex::new(None), AtomicBool::new(false));
+        let keeper = Self { store, me: settings.node, access, cache, is_part };
         keeper.found().await?;
         // Each node does this while there are two accounts: the last node to get its new bundle may have created
         // entries that only the former account can access.
@@ -91,29 +97,32 @@ impl Store {
     async fn own(&self) -> Result<(), StoreError> {
         // Only the folder itself, because it may contain other trees in the future.
         let above = TREE.rsplit_once('/').map_or(TREE, |(above, _)| above);
-        absent_or(self.own_one(above).await)?;
-        let mut paths = vec![TREE.to_owned()];
-        while let Some(path) = paths.pop() {
-            let names = match self.own_one(&path).await {
-                Ok(()) => self.session().names(&path).await,
-                Err(error) => Err(error),
-            };
-            match names {
-                // The entry was removed in the meantime.
-                Err(Error::NoNode) => {}
-                names => paths.extend(names?.iter().map(|name| format!("{path}/{name}"))),
+        self.own_all(&[above.to_owned()]).await?;
+        let mut level = vec![TREE.to_owned()];
+        while !level.is_empty() {
+            for folder in self.own_all(&std::mem::take(&mut level)).await? {
+                let names = match self.session().names(&folder).await {
+                    // The entry was removed in the meantime.
+                    Err(Error::NoNode) => Vec::new(),
+                    names => names?,
+                };
+                level.extend(names.iter().map(|name| format!("{folder}/{name}")));
             }
         }
         Ok(())
     }
 
-    async fn own_one(&self, path: &str) -> Result<(), Error> {
-        let (now, _) = self.session().get_acl(path).await?;
-        let wanted = acl(&self.access);
-        if now != wanted {
-            self.session().set_acl(path, &wanted).await?;
+    /// Sets the access list of these entries, and returns those that have others below them.
+    async fn own_all(&self, paths: &[String]) -> Result<Vec<String>, StoreError> {
+        let (wanted, mut folders) = (acl(&self.access), Vec::new());
+        for (path, found) in paths.iter().zip(self.store.access_lists(paths).await?) {
+            let Some((now, stat)) = found else { continue };
+            if now != wanted {
+                absent_or(self.session().set_acl(path, &wanted).await)?;
+            }
+            folders.extend((stat.num_children > 0).then(|| path.clone()));
         }
-        Ok(())
+        Ok(folders)
     }
 
     async fn found(&self) -> Result<(), StoreError> {
@@ -170,12 +179,23 @@ impl Store {
         }
     }
 
-    /// Reads the whole state. A report that cannot be parsed is ignored.
+    /// Chooses whether the following looks leave out the other nodes.
+    pub(crate) fn limit(&self, is_part: bool) {
+        self.is_part.store(is_part, Ordering::Relaxed);
+    }
+
+    /// Reads the state. A report that cannot be parsed is ignored.
     pub(crate) async fn look(&self) -> Result<Seen, StoreError> {
         let mut kept = self.cache.lock().await;
-        let cache = match &mut *kept {
-            Some(cache) => cache,
-            None => kept.insert(self.store.cache(TREE).await?),
+        let is_part = self.is_part.load(Ordering::Relaxed);
+        let paths = if is_part { part::paths(self.me) } else { BTreeSet::from([TREE.to_owned()]) };
+        let cache = if let Some(cache) = &mut *kept {
+            cache.follow(paths, Duration::MAX).await?;
+            cache
+        } else {
+            kept.insert(
+                Cache::read_part(self.store.clone(), TREE.into(), paths, Duration::MAX).await?,
+            )
         };
         cache.sync().await?;
         let id = |name: &str| NodeId::try_from(name.parse::<u16>().ok()?).ok();
@@ -185,6 +205,7 @@ impl Store {
             return Err(StoreError::Former);
         }
         Ok(Seen {
+            is_part,
             request: record(cache, "wish")?,
             upgrading: record(cache, "turn")?,
             majors: record(cache, "majors")?,

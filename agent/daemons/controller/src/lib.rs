@@ -21,6 +21,7 @@ pub use vms::health::ApiPort;
 
 mod ceph; // queries to the Ceph monitors
 mod commands; // commands of operators, forwarded by the agent
+mod demand; // the times in which a hypervisor follows all records
 mod departures; // the moves of VMs from this node that may begin
 mod host; // the state of this node, and requests to its updater
 mod keeper; // the state of the rollout in ZooKeeper

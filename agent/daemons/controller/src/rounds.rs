@@ -15,11 +15,11 @@ use trilith_core::cluster::rollout::local::Local;
 use trilith_core::cluster::rollout::node_report::{AbandonedUpgrade, NodeReport};
 use trilith_core::cluster::rollout::{
     Health, Hours, Member, Next, NodeUpgrade, Silence, Step, Stranger, View, hours, majors,
-    needs_ceph, next,
+    needs_ceph, next, part,
 };
 use trilith_core::cluster::vms::moves::{Requests, permitted};
 use trilith_core::cluster::vms::placement::rollout::Records;
-use trilith_core::node::render::rollout::settings::{NodeEntry, SOCKET, Settings};
+use trilith_core::node::render::rollout::settings::{SOCKET, Settings};
 use trilith_core::types::names::{NodeId, NodeName};
 use trilith_host::net::Listener;
 use trilith_host::{clock, task};
@@ -30,7 +30,7 @@ use crate::departures::Departures;
 use crate::host::HostError;
 use crate::keeper::{Seen, Store, StoreError};
 use crate::patroni::PatroniError;
-use crate::{ceph, host, patroni, relay};
+use crate::{ceph, demand, host, patroni, relay};
 
 pub(crate) mod news; // requests and records from the part for VMs
 mod operators; // answers to operators
@@ -39,6 +39,8 @@ mod operators; // answers to operators
 const PERIOD: Duration = Duration::from_secs(3);
 /// The same while Postgres is stopped for its upgrade.
 const HURRY: Duration = Duration::from_millis(500);
+/// The time for which a node of a large cluster collects changes, so that one round handles many reports.
+const COLLECT: Duration = Duration::from_millis(500);
 /// The time limit for opening a session.
 const CONNECT: Duration = Duration::from_secs(30);
 
@@ -155,9 +157,19 @@ impl Rounds {
     /// Reads the state, and takes one step at most.
     async fn round(&mut self, keeper: &Store) -> Result<Pace, RoundError> {
         self.requests.clone_from(&self.news.borrow_and_update());
+        // The choice holds for all looks of this round.
+        let is_sparing = demand::is_sparing(&self.settings);
+        keeper.limit(is_sparing && !demand::exists());
         let (seen, ceph) = self.see(keeper).await?;
         let me = self.settings.node;
         let view = self.view(&seen, ceph.clone());
+        if is_sparing && part::needs_others(me, &view) {
+            if seen.is_part {
+                demand::fulfil().await;
+                return Ok(Pace::AtOnce);
+            }
+            demand::raise();
+        }
         if let Some(step) = majors::next(me, &view) {
             crate::majors::carry_out(&self.settings, keeper, &seen, step).await?;
         }
@@ -212,7 +224,9 @@ impl Rounds {
     /// it.
     async fn see(&mut self, keeper: &Store) -> Result<(Seen, Option<Ceph>), RoundError> {
         let seen = self.look(keeper).await?;
-        if !seen.upgrades_ceph() && !needs_ceph(self.settings.node, &self.view(&seen, None)) {
+        if seen.is_part
+            || (!seen.upgrades_ceph() && !needs_ceph(self.settings.node, &self.view(&seen, None)))
+        {
             return Ok((seen, None));
         }
         let ceph = self.ceph(Hosts::Only(self.settings.node), &seen).await;
@@ -275,7 +289,10 @@ impl Rounds {
     fn view(&mut self, seen: &Seen, ceph: Option<Ceph>) -> View {
         let me = self.settings.node;
         let mut nodes = BTreeMap::new();
-        for (id, NodeEntry { name, coordinator, .. }) in self.settings.nodes.clone() {
+        let members = self.settings.nodes.iter().filter(|(id, _)| !seen.is_part || **id == me);
+        let members: Vec<_> =
+            members.map(|(id, it)| (*id, it.name.clone(), it.coordinator)).collect();
+        for (id, name, coordinator) in members {
             let silent = if id == me { None } else { self.silence(id, seen) };
             let report = seen.reports.get(&id).cloned();
             nodes.insert(id, Member { name, coordinator, report, silent });
@@ -286,6 +303,10 @@ impl Rounds {
             let silent = self.silence(id, seen);
             Stranger { name, silent }
         });
+        if seen.is_part {
+            // Other nodes may have returned and left again until the next look at them.
+            self.silent.clear();
+        }
         let keepers = crate::vms::keepers::last(&self.settings, self.news.borrow().as_ref());
         let health = Health { keepers, ..Health::of(&nodes, ceph, self.settings.commits) };
         let hours = self.hours();
@@ -393,7 +414,9 @@ impl Rounds {
     /// Waits for a change in ZooKeeper, an operator's command, another request to move VMs, or the end of the period.
     async fn wait(&mut self, keeper: &Store) {
         tokio::select! {
-            () = keeper.changed() => {}
+            () = keeper.changed() => if demand::is_large(&self.settings) {
+                sleep(COLLECT).await;
+            },
             order = self.orders.recv() => if let Some(order) = order {
                 self.obey(keeper, order).await;
             },

@@ -59,6 +59,11 @@ pub(crate) async fn asked() {
     questions().asked.notified().await;
 }
 
+/// Whether a question is open.
+pub(crate) fn is_asked() -> bool {
+    !questions().answer.is_closed()
+}
+
 /// Answers the open questions. Without any, no advice is computed.
 pub(crate) fn answer(has_vms: bool, advice: impl FnOnce() -> Option<Advice>) {
     let questions = questions();

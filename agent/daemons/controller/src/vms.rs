@@ -28,6 +28,7 @@ use agent::Agent;
 use lead::Lead;
 use leases::Leases;
 use node::Node;
+use scope::Scope;
 
 mod absences; // `noout` for nodes that are away on purpose
 mod agent; // what the agent sees
@@ -45,6 +46,7 @@ mod networks; // the records of networks for this node, and its report about the
 mod node; // orders for the agent, and the report of this node
 mod ports; // whether the ports of VMs are open
 mod removed; // nodes that the cluster file no longer has
+mod scope; // all records, or the part that concerns this node
 mod stalls; // keeps Ceph and Postgres from waiting for silent nodes
 mod steps; // carries out what was decided
 mod stopping; // nodes that shut down
@@ -81,13 +83,13 @@ pub(crate) async fn run(
     };
     let (mut agent, mut leases) = (Agent::follow(), Leases::follow(&settings));
     let mut contact = gateway::follow(&settings);
-    let mut log = Log::default();
+    let (mut log, mut scope) = (Log::default(), Scope::new(&settings, &mut agent).await);
     loop {
         let Err(error) = session(
             &settings,
             &accounts,
             (&mut agent, &mut leases, &mut contact),
-            (&requests, &mut log),
+            (&requests, &mut log, &mut scope),
             &departures,
         )
         .await;
@@ -102,27 +104,24 @@ async fn session(
     settings: &Settings,
     accounts: &Accounts,
     (agent, leases, contact): (&mut Agent, &mut Leases, &mut watch::Receiver<Contact>),
-    (requests, log): (&watch::Sender<Option<Requests>>, &mut Log),
+    (requests, log, scope): (&watch::Sender<Option<Requests>>, &mut Log, &mut Scope),
     departures: &Departures,
 ) -> Result<Infallible, StoreError> {
-    let store = Store::connect(&options(settings, accounts)).await?;
-    if accounts.writer.is_some() {
-        tree::create(&store, settings, accounts).await?;
-    }
-    // A server that lags behind may lack a fence, and the keeper must not forget one.
-    store.sync(TREE).await?;
-    let mut cache = store.cache(TREE).await?;
+    let store = connect(settings, accounts).await?;
+    let mut cache = scope.read(&store).await?;
     let mut node = Node::new(settings, accounts, departures.clone());
     let mut lead = accounts.writer.as_ref().map(|_| Lead::new(settings, accounts));
     let mut vms = BTreeMap::new();
     loop {
-        let (records, seen) = (cache.snapshot(), agent.state());
+        let (seen, gateway) = (agent.state(), *contact.borrow_and_update());
+        scope.adjust(&mut cache, seen.as_ref(), gateway).await?;
+        let records = cache.snapshot();
         follow(&mut vms, records);
         let keeper = leases.update(records, &vms, seen.as_ref());
-        node.upstream = gateway::report(*contact.borrow_and_update(), settings.node, records);
+        node.upstream = gateway::report(gateway, settings.node, records);
         let is_mute =
             seen.is_none() && agent.age() >= settings.availability.fence_after.as_duration();
-        let mut updated = node.update(&store, &cache, &vms, (seen, keeper)).await;
+        let mut updated = node.update(&store, &cache, &vms, (seen, keeper, &leases.unnamed)).await;
         if is_mute {
             updated = updated.and(node.report_boot(&store, records).await);
         }
@@ -142,9 +141,10 @@ async fn session(
         {
             log.tell(&error.to_string());
         }
-        // Cancel-safe: `Cache::outdated` is documented as such, and the others only wait for values that stay.
+        // Cancel-safe: `Scope::outdated` is documented as such, and the others only wait for values that stay.
         tokio::select! {
-            changed = cache.outdated() => changed?,
+            changed = scope.outdated(&mut cache) => changed?,
+            () = crate::demand::raised() => {}
             () = agent.changed() => {}
             () = leases.changed() => {}
             Ok(()) = contact.changed() => {}
@@ -158,6 +158,16 @@ async fn session(
         // Nothing is decided from an outdated copy, however long the read takes.
         cache.catch_up(QUIET).await?;
     }
+}
+
+async fn connect(settings: &Settings, accounts: &Accounts) -> Result<Store, StoreError> {
+    let store = Store::connect(&options(settings, accounts)).await?;
+    if accounts.writer.is_some() {
+        tree::create(&store, settings, accounts).await?;
+    }
+    // A server that lags behind may lack a fence, and the keeper must not forget one.
+    store.sync(TREE).await?;
+    Ok(store)
 }
 
 fn options(settings: &Settings, accounts: &Accounts) -> Options {

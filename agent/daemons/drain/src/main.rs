@@ -24,10 +24,11 @@ mod tell; // reports the progress
 use std::io::{read_to_string, stdin};
 use std::path::Path;
 use std::process::ExitCode;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail, ensure};
 use trilith_core::cluster::shutdown::{ENDING, MOVING};
-use trilith_core::node::vms::arrival::{KNOWN, SWITCH, is_unknown, objection};
+use trilith_core::node::vms::arrival::{KNOWN, PATIENCE, SWITCH, is_unknown, objection};
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -51,8 +52,18 @@ fn main() -> ExitCode {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "the file of the controller sends no event")]
 fn admit_input() -> Result<()> {
-    admit(&read_to_string(stdin())?, |path| Path::new(path).exists())
+    let (definition, end) = (read_to_string(stdin())?, Instant::now() + PATIENCE);
+    while Path::new(KNOWN).exists() && !is_known(&definition) && Instant::now() < end {
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    admit(&definition, |path| Path::new(path).exists())
+}
+
+fn is_known(definition: &str) -> bool {
+    let known = std::fs::read(KNOWN).ok().and_then(|it| serde_json::from_slice(&it).ok());
+    !is_unknown(definition, &known.unwrap_or_default())
 }
 
 /// Refuses a VM that must not arrive. `exists` tells whether the node has a file.
@@ -63,9 +74,8 @@ fn admit(definition: &str, exists: impl Fn(&str) -> bool) -> Result<()> {
             "the new node refuses a VM with access to its files or devices; remove this part: {part}"
         );
     }
-    let known = std::fs::read(KNOWN).ok().and_then(|it| serde_json::from_slice(&it).ok());
     ensure!(
-        !is_unknown(definition, &known.unwrap_or_default()),
+        is_known(definition),
         "the new node has not read the record of this VM; try again when `trilith status` shows that node as online"
     );
     Ok(())

@@ -26,6 +26,7 @@ pub(crate) fn send(
         before
             .is_none_or(|it| Requests { records: Arc::clone(&requests.records), ..it } != *requests)
     });
+    crate::demand::note(snapshot.is_part);
 }
 
 /// Waits for new requests. Cancel-safe.

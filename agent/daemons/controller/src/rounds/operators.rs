@@ -14,14 +14,18 @@ use trilith_core::types::problem::Problem;
 use super::Rounds;
 use crate::ceph::Hosts;
 use crate::commands::{CommandError, Order};
-use crate::host;
 use crate::keeper::{Store, StoreError};
+use crate::{demand, host};
 
 /// The pause before the next connection to ZooKeeper.
 const AGAIN: Duration = Duration::from_secs(2);
 
 impl Rounds {
     pub(super) async fn obey(&mut self, keeper: &Store, order: Order) {
+        if demand::is_sparing(&self.settings) {
+            keeper.limit(false);
+            demand::fulfil().await;
+        }
         // The client may have disconnected.
         match order {
             Order::Look(answer) => _ = answer.send(self.show(keeper).await),

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
+use trilith_core::cluster::records::part::Publisher;
 use trilith_core::cluster::records::{Key, Snapshot, TREE, Transaction, Versioned};
 use trilith_core::cluster::vms::decision::{View, next};
 use trilith_core::cluster::vms::placement::recovery::Recovery;
@@ -39,6 +40,7 @@ pub(super) struct Lead {
     me: NodeId,
     nodes: Arc<BTreeMap<NodeId, NodeEntry>>,
     access: Vec<Access>,
+    publisher: Publisher,
     /// Whether this session holds the lock.
     holds: bool,
     /// The lock that this session has replaced, by its creation. The copy of the records may still have it.
@@ -74,7 +76,10 @@ pub(super) async fn wait(lead: Option<&mut Lead>) {
 
 impl Lead {
     pub(super) fn new(settings: &Settings, accounts: &Accounts) -> Self {
+        let members = settings.nodes.iter().map(|(id, it)| (*id, it.coordinator)).collect();
+        let is_large = crate::demand::is_large(settings);
         Self {
+            publisher: Publisher { me: settings.node, members, is_large },
             me: settings.node,
             nodes: Arc::new(settings.nodes.clone()),
             access: Access::for_records(accounts),
@@ -117,6 +122,7 @@ impl Lead {
         if !changes.is_empty() {
             return steps::write(store, &changes, &self.access).await;
         }
+        steps::write(store, &self.publisher.changes(records), &self.access).await?;
         let drained = failures.drained.clone();
         let (nodes, open) = (failures.views(), mem::take(&mut self.open));
         let (vms, leading) = (freezes::all_vms(records), mem::take(&mut self.leading));
@@ -178,6 +184,7 @@ impl Lead {
         }
         // A lock of this node belongs to an earlier session, which is over.
         let take = records.delete(&key).and(key.create_ephemeral(&self.me));
+        let take = take.and(self.publisher.with_lock(records));
         match store.commit(&take, &self.access).await {
             Ok(()) => {
                 info!("this node decides for all VMs");

@@ -1,6 +1,6 @@
 //! The connection to the keeper of this node: its orders follow from the records, and its status is part of the report.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, split};
 use tokio::sync::watch::{self, Receiver, Sender};
 use tokio::time::sleep;
 use trilith_core::cluster::keeper::promise::Promise;
-use trilith_core::cluster::keeper::{Orders, SOCKET, STORED_FENCES, Status, guard};
+use trilith_core::cluster::keeper::{Orders, SOCKET, STORED_FENCES, STORED_ORDERS, Status, guard};
 use trilith_core::cluster::records::Snapshot;
 use trilith_core::cluster::vms::{NodeVms, Vm, targets};
 use trilith_core::config::cluster_file::availability::Policy;
@@ -25,6 +25,8 @@ use super::{failures, health};
 
 /// The pause before the next connection.
 const AGAIN: Duration = Duration::from_millis(250);
+/// The time between two looks at the orders that the keeper has stored.
+const LOOK: Duration = Duration::from_millis(100);
 
 /// Why this node should not be the primary. It changes also without a session.
 type Illness = Receiver<Option<&'static str>>;
@@ -40,6 +42,10 @@ pub(super) struct Leases {
     stored: StoredFences,
     /// Whether there is a session in ZooKeeper.
     session: Sender<bool>,
+    /// Whether this node may read the record of a VM only just before it gets that VM.
+    is_sparing: bool,
+    /// The VMs that must not start or arrive on such a node, because its keeper would not stop them yet.
+    pub(super) unnamed: BTreeSet<VmId>,
 }
 
 impl Leases {
@@ -62,6 +68,8 @@ impl Leases {
             status,
             stored: StoredFences::follow(STORED_FENCES.into()),
             session,
+            is_sparing: crate::demand::is_sparing(settings),
+            unnamed: BTreeSet::new(),
         }
     }
 
@@ -100,6 +108,13 @@ impl Leases {
             handover: records.handover.as_ref().map(|it| it.value),
             ill: None,
         };
+        if self.is_sparing {
+            let runs = |id: &VmId| {
+                seen.and_then(|it| it.vms.get(id)).is_some_and(|it| it.state.has_qemu())
+            };
+            self.unnamed = &named(&orders) - &stored_names();
+            self.unnamed.retain(|id| !runs(id));
+        }
         self.session.send_replace(true);
         let status =
             self.status.borrow_and_update().clone().lasting(&self.stored.update(&orders.fenced));
@@ -109,10 +124,11 @@ impl Leases {
         promise.report(status, fs::exists(guard::MARK))
     }
 
-    /// Whether leases are of use: there are several coordinators, and none runs a release without a keeper.
+    /// Whether leases are of use: there are several coordinators, and none runs a release without a keeper. A node follows a
+    /// part of the records only if all have one.
     fn can_fence(&self, records: &Snapshot) -> bool {
         let has_keeper = |id: &NodeId| report(records, *id).is_some_and(|it| it.keeper.is_some());
-        self.coordinators.len() > 1 && self.coordinators.iter().all(has_keeper)
+        self.coordinators.len() > 1 && (records.is_part || self.coordinators.iter().all(has_keeper))
     }
 
     /// Waits until the status has changed since the last call of [`Self::update`]. Cancel-safe.
@@ -120,7 +136,26 @@ impl Leases {
         tokio::select! {
             Ok(()) = self.status.changed() => {}
             () = self.stored.changed() => {}
+            () = until_named(&self.unnamed), if !self.unnamed.is_empty() => {}
         }
+    }
+}
+
+/// The VMs that stand still or end without a lease.
+fn named(orders: &Orders) -> BTreeSet<VmId> {
+    orders.protected.iter().flat_map(BTreeMap::keys).chain(&orders.guarded).cloned().collect()
+}
+
+/// The same by the orders that the keeper has taken over.
+fn stored_names() -> BTreeSet<VmId> {
+    let stored = fs::read(STORED_ORDERS).ok();
+    let orders = stored.and_then(|it| serde_json::from_slice::<Orders>(&it).ok());
+    orders.as_ref().map(named).unwrap_or_default()
+}
+
+async fn until_named(vms: &BTreeSet<VmId>) {
+    while vms.is_disjoint(&stored_names()) {
+        sleep(LOOK).await;
     }
 }
 

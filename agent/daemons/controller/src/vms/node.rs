@@ -1,7 +1,7 @@
 //! This node's own part: orders and the revoked operators for its agent, requests to move its VMs, and its report for the
 //! others.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 use serde_json::Value;
@@ -82,21 +82,20 @@ impl Node {
     }
 
     /// Writes the orders, and reports what the agent sees. `None`: the agent does not answer, so this node counts as
-    /// silent.
+    /// silent. `unnamed`: see [`super::leases::Leases::unnamed`].
     pub(super) async fn update(
         &mut self,
         store: &Store,
         cache: &Cache,
         vms: &BTreeMap<VmId, Vm>,
-        (mut seen, keeper): (Option<State>, Status),
+        (mut seen, keeper, unnamed): (Option<State>, Status, &BTreeSet<VmId>),
     ) -> Result<(), NodeError> {
         let (records, boot) = (cache.snapshot(), host::boot()?);
         let moves = moves::of_node(vms, (self.id, &boot), &self.names);
         (self.requests.drained, self.requests.moves) = (records.is_drained(self.id), moves);
-        let all = self.features(records);
-        let present = seen.as_ref().and_then(|seen| Some(&seen.hosting.as_ref()?.features));
-        let features = present.or(all.get(&self.id)).cloned().unwrap_or_default();
-        let orders = decision::orders(vms, self.id, &boot, features.uncommon(all.values()));
+        let (features, hidden) = self.features(records, seen.as_ref());
+        let mut orders = decision::orders(vms, self.id, &boot, hidden);
+        orders.vms.retain(|id, _| !unnamed.contains(id));
         let mut orders = self.secure(orders, records, vms, seen.as_ref())?;
         let stopping =
             stopping::apply(self.id, records, &mut self.requests, &mut orders, seen.as_mut());
@@ -131,7 +130,7 @@ impl Node {
             }
             _ => false,
         };
-        reported.then(|| admit(vms)).transpose()?;
+        reported.then(|| admit(vms, unnamed)).transpose()?;
         // The node is marked as online only after its report, so that the report is never older than the mark.
         // Only the records tell whether the mark exists: the result of a change is unknown if the connection ends during it.
         if reported != cache.is_own(&Key::alive(self.id).path()) {
@@ -193,8 +192,8 @@ impl Node {
         reports.any(|it| !it.boot.is_empty() && it.format < format::NINTH)
     }
 
-    /// The last known CPU features of all nodes in the cluster file, also of those that are off.
-    fn features(&self, records: &Snapshot) -> BTreeMap<NodeId, Features> {
+    /// The CPU features of this node, and those of them that any node in the cluster file lacks, also one that is off.
+    fn features(&self, records: &Snapshot, seen: Option<&State>) -> (Features, Features) {
         /// The part of [`NodeVms`] that is needed.
         #[derive(Deserialize)]
         struct Report {
@@ -202,7 +201,12 @@ impl Node {
         }
         let part = |it: &NodeVms| Report { features: it.features.clone() };
         let of = |id: &NodeId| Some((*id, records.part_of_report(*id, part)?.features));
-        self.names.keys().filter_map(of).collect()
+        let all: BTreeMap<NodeId, Features> = self.names.keys().filter_map(of).collect();
+        let present = seen.and_then(|seen| Some(&seen.hosting.as_ref()?.features));
+        let own = present.or(all.get(&self.id)).cloned().unwrap_or_default();
+        let summary = records.summary.iter().filter(|_| records.is_part);
+        let hidden = own.uncommon(all.values().chain(summary.flat_map(|it| &it.value.features)));
+        (own, hidden)
     }
 
     /// Writes the report, if it has changed. Returns whether the others know it.
@@ -240,7 +244,7 @@ impl Node {
 }
 
 /// Lets the VMs in the records arrive on this node.
-fn admit(vms: &BTreeMap<VmId, Vm>) -> Result<(), NodeError> {
-    let known: Vec<_> = vms.keys().collect();
+fn admit(vms: &BTreeMap<VmId, Vm>, unnamed: &BTreeSet<VmId>) -> Result<(), NodeError> {
+    let known: Vec<_> = vms.keys().filter(|id| !unnamed.contains(*id)).collect();
     Ok(host::write(arrival::KNOWN, &serde_json::to_string(&known)?)?)
 }

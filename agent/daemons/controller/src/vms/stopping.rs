@@ -51,7 +51,12 @@ fn own(me: NodeId, records: &Snapshot) -> Option<Stopping> {
 /// Answers questions about the shutdown of this node. There is advice only once the cache has its report: then of two nodes
 /// that shut down at the same time, at least one knows of the other.
 pub(super) fn advise(settings: &Settings, records: &Snapshot, vms: &BTreeMap<VmId, Vm>) {
-    crate::shutdown::answer(vms.values().any(|vm| vm.place.start.is_some()), || {
+    let has_vms = records.is_part || vms.values().any(|vm| vm.place.start.is_some());
+    crate::shutdown::answer(has_vms, || {
+        // The question makes the next round read all records.
+        if records.is_part {
+            return None;
+        }
         let failures = Failures::read(&settings.nodes, records, lead::now());
         let (me, nodes) = (settings.node, &failures.views());
         let places = &failures.places(&failures.drained);

@@ -11,7 +11,7 @@ use trilith_core::node::render::records::{Accounts, READER};
 use trilith_core::node::render::rollout::settings::{ACCOUNT, NodeEntry, Settings};
 use trilith_core::types::networks::catalog::Report;
 use trilith_core::types::vms::features::Features;
-use trilith_zookeeper::{Access, Change, Store, StoreError};
+use trilith_zookeeper::{Access, Change, Store, StoreError, acl};
 
 use super::steps::unless_changed;
 
@@ -44,10 +44,14 @@ pub(super) async fn create(
         store.folder(&folder, &access).await?;
     }
     unless_changed(store.commit(&Key::places().put(&0, None), &access).await)?;
-    for (id, node) in &settings.nodes {
+    let paths: Vec<String> = settings.nodes.keys().map(|id| Key::report(*id).path()).collect();
+    for ((id, node), present) in settings.nodes.iter().zip(store.access_lists(&paths).await?) {
         let (key, subject) = (Key::report(*id), settings.certificate_subject(node));
         let mut access = access.clone();
         access.push(Access::Certificate { subject, write: true });
+        if present.is_some_and(|(list, _)| list == acl(&access)) {
+            continue;
+        }
         unless_changed(store.commit(&key.put(&unseen(node), None), &access).await)?;
         // The subject changes with the node's name.
         store.folder(&key.path(), &access).await?;

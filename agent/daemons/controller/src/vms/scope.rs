@@ -1,0 +1,100 @@
+//! Chooses between all records and the part that concerns this node ([`trilith_core::cluster::records::part`]).
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+use trilith_core::cluster::keeper::STORED_ORDERS;
+use trilith_core::cluster::records::TREE;
+use trilith_core::cluster::records::part::Interest;
+use trilith_core::cluster::shutdown::{ENDING, MOVING};
+use trilith_core::cluster::upstream::Contact;
+use trilith_core::node::render::rollout::settings::Settings;
+use trilith_core::types::names::VmId;
+use trilith_host::fs;
+use trilith_zookeeper::{Cache, Store, StoreError};
+
+use super::QUIET;
+use super::agent::{Agent, State};
+use crate::demand;
+
+/// The longest wait for the agent's first answer after a restart of this program.
+const FIRST_ANSWER: Duration = Duration::from_secs(5);
+/// The time for which a node of a large cluster collects changes of all records, so that one round handles many reports.
+const COLLECT: Duration = Duration::from_millis(200);
+
+/// The records that this node follows.
+pub(super) struct Scope {
+    /// `None`: always all of them.
+    interest: Option<Interest>,
+    /// Whether this node may have VMs from an earlier process, which the agent has not named yet.
+    is_unsure: bool,
+    is_large: bool,
+}
+
+impl Scope {
+    pub(super) async fn new(settings: &Settings, agent: &mut Agent) -> Self {
+        let coordinators =
+            settings.nodes.iter().filter(|(_, it)| it.coordinator).map(|(id, _)| *id);
+        // Without fencing, the need for a lease follows from the reports of all nodes.
+        let is_sparing = demand::is_sparing(settings) && settings.availability.fencing;
+        let interest = is_sparing.then(|| Interest::new(settings.node, coordinators.collect()));
+        let answer = async {
+            while agent.state().is_none() {
+                agent.changed().await;
+            }
+        };
+        let is_unsure =
+            is_sparing && fs::exists(STORED_ORDERS) && timeout(FIRST_ANSWER, answer).await.is_err();
+        Self { interest, is_unsure, is_large: demand::is_large(settings) }
+    }
+
+    /// Reads the first copy of a session. It needs [`Self::adjust`] before any decision.
+    pub(super) async fn read(&self, store: &Store) -> Result<Cache, StoreError> {
+        let paths = self.interest.as_ref().map_or_else(all, Interest::paths);
+        Cache::read_part(store.clone(), TREE.to_owned(), paths, QUIET).await
+    }
+
+    /// Widens or narrows the copy until it has the records that this node needs.
+    pub(super) async fn adjust(
+        &mut self,
+        cache: &mut Cache,
+        seen: Option<&State>,
+        contact: Contact,
+    ) -> Result<(), StoreError> {
+        let Some(interest) = &mut self.interest else { return Ok(()) };
+        if crate::shutdown::is_asked() || fs::exists(MOVING) || fs::exists(ENDING) {
+            demand::raise();
+        }
+        self.is_unsure &= seen.is_none();
+        interest.needs_places = contact == Contact::Lost;
+        loop {
+            interest.note(cache.snapshot(), seen.map(vms).unwrap_or_default());
+            let is_part =
+                !self.is_unsure && !demand::exists() && interest.is_enough(cache.snapshot());
+            if !cache.follow(if is_part { interest.paths() } else { all() }, QUIET).await? {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Waits until the copy lacks a change. Cancel-safe.
+    pub(super) async fn outdated(&self, cache: &mut Cache) -> Result<(), StoreError> {
+        cache.outdated().await?;
+        if self.is_large && !cache.snapshot().is_part {
+            sleep(COLLECT).await;
+        }
+        Ok(())
+    }
+}
+
+fn all() -> BTreeSet<String> {
+    [TREE.to_owned()].into()
+}
+
+/// The VMs that the agent or libvirt knows.
+fn vms(seen: &State) -> Vec<VmId> {
+    let running = seen.hosting.iter().flat_map(|it| it.vms.keys());
+    let running = running.filter_map(|uuid| VmId::try_from(uuid.clone()).ok());
+    running.chain(seen.vms.keys().cloned()).collect()
+}
