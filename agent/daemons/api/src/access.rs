@@ -114,6 +114,7 @@ pub(crate) async fn check(
     mut request: Request,
     next: Next,
 ) -> Response {
+    api.records.wake().await;
     let path = request.extensions().get::<MatchedPath>();
     // Only identified clients learn which paths do not exist.
     let least = path

@@ -100,6 +100,7 @@ async fn serve(
     Extension(mut client): Extension<Client>,
     request: Request,
 ) -> Response {
+    adapter.api.records.wake().await;
     let key = request.headers().get("x-api-key").and_then(|key| key.to_str().ok());
     if let Err(refusal) = access::by_key(&adapter.api, &mut client, key.unwrap_or_default()) {
         return access::last(refused(&refusal));

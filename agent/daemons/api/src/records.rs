@@ -20,9 +20,11 @@ use trilith_pvc::objects::Object;
 use trilith_zookeeper::{Access, Cache, Options, StoreError};
 
 use crate::api::Listed;
+use demand::{Demand, UNREAD};
 use session::Session;
 pub(crate) use writer::{TRIES, Writer, random_id};
 
+mod demand; // follows the records only while there are clients
 #[cfg(test)]
 mod fakes; // records without ZooKeeper
 mod session; // finds a server that answers
@@ -79,6 +81,8 @@ struct Order {
 pub(crate) struct Handle {
     state: watch::Receiver<State>,
     orders: mpsc::Sender<Order>,
+    /// `None`: this node always follows the records.
+    demand: Option<Demand>,
 }
 
 /// The task with the session in ZooKeeper.
@@ -88,6 +92,7 @@ pub(crate) struct Follower {
     access: Vec<Access>,
     state: watch::Sender<State>,
     orders: mpsc::Receiver<Order>,
+    demand: Option<Demand>,
 }
 
 /// Creates the task and the access to it.
@@ -99,7 +104,7 @@ pub(crate) fn new(settings: &Settings) -> (Handle, Follower) {
         session: SESSION,
     });
     let reason = match options {
-        Some(_) => "the node has not read the records in ZooKeeper yet: try again in a moment",
+        Some(_) => UNREAD,
         None => {
             "the node bundle is from an older release: give every node a new one with `trilith apply`"
         }
@@ -107,7 +112,11 @@ pub(crate) fn new(settings: &Settings) -> (Handle, Follower) {
     let (sender, state) = watch::channel(Err(reason.to_owned()));
     let (orders, received) = mpsc::channel(QUEUE);
     let access = settings.accounts.iter().flat_map(Access::for_records).collect();
-    (Handle { state, orders }, Follower { options, access, state: sender, orders: received })
+    let is_hypervisor = settings.nodes.get(&settings.node).is_some_and(|it| !it.coordinator);
+    let demand =
+        (is_hypervisor && trilith_zookeeper::is_large(settings.nodes.len())).then(Demand::default);
+    let handle = Handle { state, orders, demand: demand.clone() };
+    (handle, Follower { options, access, state: sender, orders: received, demand })
 }
 
 impl Handle {
@@ -123,7 +132,7 @@ impl Handle {
 
     /// Waits until the records match a condition, or until this time has passed.
     pub(crate) async fn wait(&self, patience: Duration, matches: impl Fn(&State) -> bool + Send) {
-        let mut state = self.state.clone();
+        let (mut state, _client) = (self.state.clone(), self.demand.as_ref().map(Demand::hold));
         // A timeout is no error: the answer is the current state.
         let _ = timeout(patience, state.wait_for(matches)).await;
     }
@@ -148,8 +157,21 @@ impl Follower {
     /// Follows the records until the program ends.
     pub(crate) async fn run(mut self) -> Infallible {
         let Some(options) = self.options.take() else { return std::future::pending().await };
+        let Some(demand) = self.demand.take() else { return self.follow(&options).await };
         loop {
-            let Err(error) = self.session(&options).await;
+            demand.begins().await;
+            tokio::select! {
+                never = self.follow(&options) => return never,
+                () = demand.ends() => {}
+            }
+            drop(self.state.send_replace(Err(UNREAD.to_owned())));
+        }
+    }
+
+    /// Follows the records in one session after the other.
+    async fn follow(&mut self, options: &Options) -> Infallible {
+        loop {
+            let Err(error) = self.session(options).await;
             warn!("{error}");
             drop(self.state.send_replace(Err(error.to_string())));
             sleep(trilith_zookeeper::pause()).await;

@@ -61,11 +61,12 @@ pub(crate) async fn remove(vms: &[VmId]) {
 /// Removes the volumes of VMs whose creation was interrupted. Runs after the start of this program, and after a creation
 /// whose result is unknown.
 pub(crate) async fn remove_leftovers(api: Shared) {
+    if !api.is_coordinator() {
+        return;
+    }
     api.records.wait(Duration::MAX, Result::is_ok).await;
     // A new cluster has no pool yet.
-    if !api.is_coordinator()
-        || api.records.state().is_ok_and(|it| it.images.is_empty() && it.vms.is_empty())
-    {
+    if api.records.state().is_ok_and(|it| it.images.is_empty() && it.vms.is_empty()) {
         return;
     }
     let before = leftovers(&api).await.unwrap_or_default();

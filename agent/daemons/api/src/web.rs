@@ -59,6 +59,7 @@ async fn answer(
     mut request: Request,
     next: Next,
 ) -> Result<Response, Failure> {
+    api.records.wake().await;
     let has_header = request.headers().contains_key(AUTHORIZATION);
     let has_cookie = !has_header && cookie::to_header(request.headers_mut());
     if let Some(file) = files::get(files, request.method(), request.uri(), request.headers()).await

@@ -23,7 +23,7 @@ impl Handle {
     /// Records that a test can replace.
     pub(crate) fn changing(records: Records) -> (watch::Sender<State>, Self) {
         let (sender, state) = watch::channel(Ok(Arc::new(records)));
-        (sender, Self { state, orders: mpsc::channel(1).0 })
+        (sender, Self { state, orders: mpsc::channel(1).0, demand: None })
     }
 
     /// Like [`Self::changing`], but each transaction succeeds without any effect. The test receives its operations.
@@ -39,7 +39,7 @@ impl Handle {
                 let _ = done.send(Ok(()));
             }
         });
-        (sender, Self { state, orders }, written)
+        (sender, Self { state, orders, demand: None }, written)
     }
 
     /// Records that transactions change as in ZooKeeper.
@@ -54,6 +54,6 @@ impl Handle {
                 let _ = done.send(stored.ok_or(ChangeError::Changed));
             }
         });
-        Self { state, orders }
+        Self { state, orders, demand: None }
     }
 }

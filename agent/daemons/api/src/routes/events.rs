@@ -48,8 +48,11 @@ pub(crate) async fn stream(
         cursor.ok_or_else(|| Failure::bad("the header `Last-Event-ID` is not the `id` of an event"))
     });
     let (cursor, mut log) = (cursor.transpose()?, api.events.subscribe());
+    // The log of a node that has only just read the records again is from its last client.
+    let present = api.records.state().ok().filter(|_| api.records.is_on_demand());
+    let least = cursor.max(present.map(|it| it.transaction));
     // After this time, the cursor is from another cluster, and the client gets all objects.
-    let _ = timeout(CATCHES_UP, log.wait_for(|log| log.cursor() >= cursor)).await;
+    let _ = timeout(CATCHES_UP, log.wait_for(|log| log.cursor() >= least)).await;
     let end = async move {
         tokio::select! {
             () = refused(&api, &client) => {}
