@@ -53,13 +53,16 @@ pub struct Shape {
     pub fence_after: u64,
     /// `availability.boot_time` in seconds.
     pub boot_time: u64,
+    /// Whether the nodes behave as in a large cluster, in which hypervisors follow only a part of the records.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_large: bool,
 }
 
 impl Shape {
     /// Default settings, a BMC on each node, and OSDs on the first three.
     pub fn plain(nodes: u16) -> Self {
         let bmcs = (1..=nodes).collect();
-        Self { nodes, osds: nodes.min(3), bmcs, fence_after: 60, boot_time: 900 }
+        Self { nodes, osds: nodes.min(3), bmcs, fence_after: 60, boot_time: 900, is_large: false }
     }
 
     /// The number of coordinators.

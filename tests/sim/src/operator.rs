@@ -170,7 +170,7 @@ fn request(action: Action) -> Option<Request> {
 }
 
 /// The request for a VM with a disk and a network card. Each seventh one has no high availability.
-fn creation(vm: u16) -> Value {
+pub(crate) fn creation(vm: u16) -> Value {
     let mut body = api::small_vm(&format!("vm{vm}"), MEMORY);
     body["spec"]["nics"] = json!([{"network": UPSTREAM}]);
     body["spec"]["ha"] = json!(!vm.is_multiple_of(7));

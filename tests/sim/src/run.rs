@@ -12,8 +12,10 @@ use crate::operator::act;
 use crate::plan::{Action, Event, Plan, Step};
 use crate::truth::records;
 use crate::world::{simulate, world};
-use crate::{checks, faults, node, settle};
+use crate::{checks, faults, node, settle, zookeeper};
 
+#[cfg(test)]
+mod growth;
 #[cfg(test)]
 mod tests;
 
@@ -69,6 +71,7 @@ pub(crate) fn checked(
 ) -> Result<Outcome> {
     let main = async move || {
         let world = world();
+        zookeeper::set_large(shape.is_large);
         tokio::select! {
             () = checks::watch(shape) => {}
             result = work() => result.map_or_else(|it| world.violate(it), |()| checks::check_lasting()),

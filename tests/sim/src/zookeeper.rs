@@ -47,6 +47,21 @@ pub fn units(server: &Server) -> Vec<Unit> {
 /// Lets a process open sessions.
 pub fn provide(parts: &Parts) {
     parts.add::<dyn trilith_zookeeper::Ensemble>(Arc::new(client::Connector));
+    parts.add::<dyn trilith_zookeeper::Size>(Arc::new(Size));
+}
+
+/// The choice of [`set_large`].
+struct Size;
+
+impl trilith_zookeeper::Size for Size {
+    fn is_large(&self) -> bool {
+        with(|it| it.is_large)
+    }
+}
+
+/// Lets the nodes behave as in a large cluster. To be called before they start.
+pub fn set_large(is_large: bool) {
+    with(|it| it.is_large = is_large);
 }
 
 /// The committed content of all entries, by their paths.
@@ -78,6 +93,11 @@ pub fn role(node: NodeId) -> Option<Role> {
 /// The number of requests that the servers have received, without pings.
 pub fn requests() -> u64 {
     with(|it| it.requests)
+}
+
+/// The same without `sync`, which each controller also sends while nothing happens.
+pub fn requests_for_entries() -> u64 {
+    with(|it| it.requests - it.syncs)
 }
 
 /// Sets the probability that a connection ends between the commit of a change and its answer.

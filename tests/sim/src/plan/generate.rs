@@ -145,6 +145,8 @@ fn shape(rng: &mut Rng) -> Shape {
         bmcs: (1..=nodes).filter(|_| rng.f64() < share).collect(),
         fence_after: pick(rng, &[30, 60, 60, 60, 90]),
         boot_time: pick(rng, &[660, 900]),
+        // This draws no number, so the steps of a seed do not depend on it.
+        is_large: nodes > 3 && rng.get_seed().is_multiple_of(2),
     }
 }
 

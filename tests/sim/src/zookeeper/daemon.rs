@@ -212,6 +212,7 @@ fn service_time(request: &Request) -> Duration {
     let entries = u32::try_from(request.paths().len()).unwrap_or(u32::MAX);
     let slowness = with(|it| {
         it.requests += 1;
+        it.syncs += u64::from(matches!(request, Request::Sync(_)));
         it.slowness
     });
     Duration::from_millis(1) + slowness + (Duration::from_micros(20) + slowness / 16) * entries

@@ -44,6 +44,8 @@ pub(super) struct Ensemble {
     /// The number of connections so far.
     pub(super) connections: i64,
     pub(super) requests: u64,
+    pub(super) syncs: u64,
+    pub(super) is_large: bool,
     pub(super) losses: f64,
     pub(super) lags: BTreeMap<NodeId, Duration>,
     pub(super) slowness: Duration,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 use trilith_core::cluster::shutdown::{ENDING, MOVING};
 use trilith_core::config::cluster_file::NetworkName;
-use trilith_core::node::vms::arrival::{KNOWN, SWITCH, is_unknown, objection};
+use trilith_core::node::vms::arrival::{KNOWN, PATIENCE, SWITCH, is_unknown, objection};
 use trilith_core::types::names::{NodeId, VmId};
 use trilith_core::types::vms::Ended;
 use trilith_host::{fs, task};
@@ -189,6 +189,10 @@ async fn begin(link: Arc<Link>, vm: VmId) -> Answer<(Emulator, Domain)> {
 
 /// Starts a QEMU on the new node. It ends with the connection, unless the VM has arrived.
 async fn prepare(link: Arc<Link>, vm: VmId, domain: Domain) -> Answer<Emulator> {
+    let end = Instant::now() + PATIENCE;
+    while fs::exists(KNOWN) && !is_known(&domain.xml) && Instant::now() < end {
+        sleep(Duration::from_millis(100)).await;
+    }
     admit(&domain.xml)?;
     let job = Job::new(&link.libvirt, Phase::Receiving);
     let domain = Domain { job: Some(job), is_persistent: false, has_guest: false, ..domain };
@@ -213,11 +217,15 @@ fn admit(xml: &str) -> Answer<()> {
     if let Some(part) = part.filter(|_| fs::exists(SWITCH)) {
         return Err(format!("the new node refuses this part: {part}"));
     }
-    let known = fs::read(KNOWN).ok().and_then(|it| serde_json::from_slice(&it).ok());
-    if is_unknown(xml, &known.unwrap_or_default()) {
+    if !is_known(xml) {
         return Err("the new node has not read the record of this VM".to_owned());
     }
     Ok(())
+}
+
+fn is_known(xml: &str) -> bool {
+    let known = fs::read(KNOWN).ok().and_then(|it| serde_json::from_slice(&it).ok());
+    !is_unknown(xml, &known.unwrap_or_default())
 }
 
 /// Copies the VM, and leaves it paused.
