@@ -7,8 +7,9 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_tests::api::ask;
+use trilith_tests::api::{COUNTER, add_image, ask, trilith};
 use trilith_tests::command::run;
+use trilith_tests::counter;
 use trilith_tests::firmware::{Firmware, upgrade};
 use trilith_tests::lab::{Lab, Spec};
 use trilith_tests::quorums::{coordinators, formed};
@@ -19,6 +20,8 @@ use crate::thousand::cluster;
 /// The installed release, and the next one.
 const FIRST: &str = "2999.1.1-1";
 const SECOND: &str = "2999.2.1-1";
+/// The time limit for simulated nodes that start at once.
+const ONLINE: Duration = Duration::from_mins(5);
 
 /// Measures a cluster in which every node is a container. Only the coordinators have OSDs.
 pub(crate) fn real(table: &mut Table, nodes: u16) -> Result<()> {
@@ -50,7 +53,10 @@ pub(crate) fn simulated(table: &mut Table, nodes: u16) -> Result<()> {
     // Two cores are too few for the leases and the sessions of 1000 nodes together.
     table.add("  with their leases", "", "");
     others.with_leases(table, &lab, |table| load::figures(table, &lab))?;
-    timed(table, "  with their sessions, which start in order", || others.start())?;
+    timed(table, "  with their sessions", || {
+        ensure!(others.switch_on(nodes, ONLINE), "the simulated nodes do not start");
+        Ok(())
+    })?;
     others.add_failures(table);
     load::figures(table, &lab)?;
     timed(table, "  plan of a rollout", || upgrade(&lab, &[SECOND, "--plan"]).map(drop))?;
@@ -61,26 +67,54 @@ pub(crate) fn simulated(table: &mut Table, nodes: u16) -> Result<()> {
     lab.names().into_iter().try_for_each(|name| lab.kill(name))?;
     others.switch_off();
     timed(table, "  power-on of the real nodes", || power_on(&lab))?;
-    power_on_ever_more(table, others, nodes);
     lab.down()
 }
 
-/// Switches on a quarter of the nodes at once, then half of them, then all, until that takes too long.
-fn power_on_ever_more(table: &mut Table, mut others: simulated::Nodes, nodes: u16) {
-    const LIMIT: Duration = Duration::from_mins(5);
-    for count in [nodes / 4, nodes / 2, nodes] {
-        let (begin, is_online) = (Instant::now(), others.switch_on(count, LIMIT));
-        let more = if is_online { "" } else { "more than " };
-        let time = format!("{more}{} s", begin.elapsed().as_secs());
-        table.add(&format!("  then of {count} nodes at once"), &time, "");
-        others.add_failures(table);
-        others.switch_off();
-        if !is_online {
-            return;
-        }
+/// Switches on a tenth of the simulated nodes at once, and then all. At both sizes, a VM of a real node stops and starts.
+pub(crate) fn scale(table: &mut Table, nodes: u16) -> Result<()> {
+    let lab = lab(nodes, 5)?;
+    power_on(&lab)?;
+    let mut others = simulated::Nodes::new(&lab, (6..=nodes).collect())?;
+    add_image(&lab, "counter", &counter::disk())?;
+    trilith(&lab, &format!("vm create one {COUNTER} --on n4"))?;
+    let mut limit = String::new();
+    for count in [nodes / 10, nodes] {
         // The sessions that were not closed expire in this time.
+        others.switch_off();
         sleep(Duration::from_secs(15));
+        let (begin, is_online) = (Instant::now(), others.switch_on(count, ONLINE));
+        let time = format!("{} s", begin.elapsed().as_secs());
+        table.add(
+            &format!("{count} nodes that start at once: until all are online"),
+            &time,
+            "300 s",
+        );
+        others.add_failures(table);
+        ensure!(is_online, "not all of {count} nodes are online after {time}");
+        let accesses = accesses_for_a_change(&lab)?;
+        table.add(
+            "  reads and writes of entries for a stop and a start",
+            &accesses.to_string(),
+            &limit,
+        );
+        limit = format!("about {accesses}");
     }
+    others.switch_off();
+    lab.down()
+}
+
+/// The least of three samples, because reports also change by themselves.
+fn accesses_for_a_change(lab: &Lab) -> Result<u64> {
+    let mut least = u64::MAX;
+    for _ in 0..3 {
+        let before = load::accesses(lab)?;
+        trilith(lab, "vm stop --now one")?;
+        trilith(lab, "vm start one")?;
+        // The last report of the rollout follows within this time.
+        sleep(Duration::from_secs(5));
+        least = least.min(load::accesses(lab)?.saturating_sub(before));
+    }
+    Ok(least)
 }
 
 fn apply(table: &mut Table, lab: &Lab) -> Result<()> {

@@ -38,7 +38,7 @@ struct Options {
     /// The number of measurements for each comparison; the median is printed.
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-    /// The size of the cluster for `fifty` and `simulated`, instead of 50 and 1000.
+    /// The size of the cluster for `fifty`, `simulated` and `scale`, instead of 50 and 1000.
     #[arg(long, value_parser = clap::value_parser!(u16).range(4..4000))]
     nodes: Option<u16>,
 }
@@ -66,6 +66,8 @@ enum Group {
     Fifty,
     /// Load and rollout of four nodes in containers among a thousand simulated ones.
     Simulated,
+    /// Power-on of a thousand simulated nodes, and the requests for a change of a VM at two sizes.
+    Scale,
     /// Time to notice and restart killed services, in a cluster in containers.
     Services,
     /// Upgrade of one node.
@@ -122,6 +124,7 @@ fn measure(table: &mut Table, group: Group, options: &Options) -> Result<()> {
         Group::Thousand => thousand::figures(table),
         Group::Fifty => growth::real(table, nodes.unwrap_or(50)),
         Group::Simulated => growth::simulated(table, nodes.unwrap_or(1000)),
+        Group::Scale => growth::scale(table, nodes.unwrap_or(1000)),
         Group::Build => build::times(table),
     }
 }

@@ -219,10 +219,15 @@ pub fn subject<'a>(status: &'a NodeStatus, name: &str) -> Result<&'a SubjectStat
 
 /// A value in the answer of a node's ZooKeeper server to `srvr`. Fails outside of an ensemble.
 pub fn zookeeper_report(node: &Container<'_>, name: &str) -> Result<String> {
-    let ask = "cd /run/trilith/controller; printf srvr | openssl s_client -quiet -cert node.pem -key node.key";
-    let answer = node.shell(&format!("{ask} {}:2281 || true", address(node)?))?;
+    let answer = zookeeper_answer(node, "srvr")?;
     let value = answer.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
     value
         .map(str::to_owned)
         .with_context(|| format!("ZooKeeper on {} answers {answer:?}", node.name()))
+}
+
+/// The answer of ZooKeeper on a node to a command of four letters.
+pub fn zookeeper_answer(node: &Container<'_>, command: &str) -> Result<String> {
+    let ask = format!("printf {command} | openssl s_client -quiet -cert node.pem -key node.key");
+    node.shell(&format!("cd /run/trilith/controller; {ask} {}:2281 || true", address(node)?))
 }

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use trilith_tests::lab::{Container, Lab};
-use trilith_tests::quorums::{nodes, zookeeper_report};
+use trilith_tests::quorums::{nodes, zookeeper_answer, zookeeper_report};
 
 use crate::table::Table;
 
@@ -59,6 +59,20 @@ fn units(node: &Container<'_>) -> Result<BTreeMap<String, (f64, f64)>> {
         Some((words.next()?.to_owned(), (words.next()?.parse().ok()?, words.next()?.parse().ok()?)))
     };
     Ok(node.shell(UNITS)?.lines().filter_map(unit).collect())
+}
+
+/// The number of reads and writes of entries below `/trilith` on all ZooKeeper servers. It has no pings and no `sync`.
+pub(super) fn accesses(lab: &Lab) -> Result<u64> {
+    let mut sum = 0;
+    for node in &nodes(lab)? {
+        let answer = zookeeper_answer(node, "mntr")?;
+        let counters = answer.lines().filter(|it| it.starts_with("zk_cnt_trilith_"));
+        for value in counters.filter_map(|it| it.split_whitespace().nth(1)) {
+            sum += value.parse::<u64>()?;
+        }
+    }
+    ensure!(sum > 0, "`mntr` has no counters for /trilith");
+    Ok(sum)
 }
 
 /// The number of requests that all ZooKeeper servers have received.

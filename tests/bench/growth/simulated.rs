@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::thread::sleep;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 use trilith_tests::lab::Lab;
@@ -36,14 +36,6 @@ impl Nodes {
             let sessions = runtime.block_on(Sessions::prepare(lab, &ids))?.into();
             Ok(Self { runtime, ids, sessions, tasks: JoinSet::new() })
         })
-    }
-
-    /// Brings all nodes online, with little work for ZooKeeper.
-    pub(super) fn start(&mut self) -> Result<()> {
-        let _context = self.runtime.enter();
-        self.sessions.start_in_order(&self.ids, &mut self.tasks);
-        ensure!(self.are_online(Duration::from_hours(1)), "the simulated nodes do not start");
-        Ok(())
     }
 
     /// Switches on all nodes up to this ID at once. Returns whether they are online within `limit`.

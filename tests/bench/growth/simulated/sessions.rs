@@ -1,5 +1,5 @@
-//! The sessions of simulated nodes in ZooKeeper. Like a real node, each has three, with a [`Cache`] in each. They use the
-//! credentials of node 1.
+//! The sessions of simulated nodes in ZooKeeper. Like a real hypervisor without clients of its API, each has two. They choose,
+//! watch and read their entries with the code of the controller, and use the credentials of node 1.
 
 use std::convert::Infallible;
 use std::fs;
@@ -10,26 +10,29 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::sync::{Barrier, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use trilith_core::cluster::records::TREE as VMS;
+use trilith_core::cluster::records::part::Interest;
+use trilith_core::cluster::rollout;
 use trilith_core::node::render::rollout::settings::{ACCOUNT, SETTINGS, Settings, TREE as ROLLOUT};
+use trilith_core::types::names::{NodeId, VmId};
 use trilith_tests::lab::Lab;
-use trilith_zookeeper::{Cache, Options, data, session};
+use trilith_zookeeper::{Cache, Options, Store, data, pause, session};
 use zookeeper_client::{Acls, Client, CreateMode, Error};
 
 use crate::growth::SECOND;
 
 /// The number of VMs in the reports of each node.
 const RUNNING: u16 = 10;
+/// The longest wait of the controller for a read without changes.
+const QUIET: Duration = Duration::from_secs(1);
 
 /// The part of a node that has a session.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Part {
     Rollout,
     Vms,
-    Api,
 }
 
 impl Part {
@@ -37,16 +40,11 @@ impl Part {
         if self == Self::Rollout { ROLLOUT } else { VMS }
     }
 
-    async fn read(self, client: &Client) -> Result<Cache> {
-        Ok(Cache::read(client.clone(), self.tree().into()).await?)
-    }
-
     /// Writes the node's report, and marks the node as online.
     async fn appear(self, client: &Client, id: u16) -> Result<()> {
         let mark = match self {
             Self::Rollout => format!("{ROLLOUT}/alive/{id}"),
             Self::Vms => format!("{VMS}/nodes/{id}/alive"),
-            Self::Api => return Ok(()),
         };
         // The report of a real node has the ID of its boot.
         let report = format!("{}/nodes/{id}", self.tree());
@@ -58,13 +56,7 @@ impl Part {
 }
 
 fn parts(ids: &[u16]) -> impl Iterator<Item = (u16, Part)> {
-    ids.iter().flat_map(|id| [Part::Rollout, Part::Vms, Part::Api].map(|it| (*id, it)))
-}
-
-/// Lets few sessions work at a time, and none read before all have written.
-struct Order {
-    turns: Semaphore,
-    written: Barrier,
+    ids.iter().flat_map(|id| [Part::Rollout, Part::Vms].map(|it| (*id, it)))
 }
 
 /// The state that all sessions share.
@@ -101,17 +93,6 @@ impl Sessions {
         Ok(Self { options, _certificates: copy, online: Arc::default(), lost: AtomicUsize::new(0) })
     }
 
-    /// Adds the sessions of these nodes to `tasks`. Unlike real nodes, all write before the first one reads, which is much faster.
-    pub(super) fn start_in_order(self: &Arc<Self>, ids: &[u16], tasks: &mut JoinSet<()>) {
-        let order = Arc::new(Order {
-            turns: Semaphore::new(16),
-            written: Barrier::new(parts(ids).count()),
-        });
-        for (id, part) in parts(ids) {
-            tasks.spawn(Arc::clone(self).keep_in_order(Arc::clone(&order), id, part));
-        }
-    }
-
     /// Adds the sessions of these nodes to `tasks`, which all start at once.
     pub(super) fn start_at_once(self: &Arc<Self>, ids: &[u16], tasks: &mut JoinSet<()>) {
         for (id, part) in parts(ids) {
@@ -129,63 +110,74 @@ impl Sessions {
         self.lost.swap(0, Ordering::Relaxed)
     }
 
-    async fn keep_in_order(self: Arc<Self>, order: Arc<Order>, id: u16, part: Part) {
-        let turn = order.turns.acquire().await;
-        let client = loop {
-            if let Ok(client) = session(&self.options).await
-                && part.appear(&client, id).await.is_ok()
-            {
-                break client;
-            }
-        };
-        drop(turn);
-        if order.written.wait().await.is_leader() {
-            eprintln!("all nodes have written");
-        }
-        let turn = order.turns.acquire().await;
-        let cache = part.read(&client).await;
-        drop((turn, client));
-        if let Ok(cache) = cache {
-            let Err(_) = self.follow(cache, part).await;
-        }
-        self.lost.fetch_add(1, Ordering::Relaxed);
-        self.keep(id, part).await;
-    }
-
     async fn keep(self: Arc<Self>, id: u16, part: Part) {
         loop {
             if let Ok(client) = session(&self.options).await {
                 let Err(_) = self.join(&client, id, part).await;
                 self.lost.fetch_add(1, Ordering::Relaxed);
             }
-            // A real node pauses as long.
-            sleep(Duration::from_secs(2)).await;
+            sleep(pause()).await;
         }
     }
 
     async fn join(&self, client: &Client, id: u16, part: Part) -> Result<Infallible> {
-        let cache = part.read(client).await?;
-        part.appear(client, id).await?;
-        self.follow(cache, part).await
-    }
-
-    async fn follow(&self, mut cache: Cache, part: Part) -> Result<Infallible> {
-        let _online = Arc::clone(&self.online);
-        loop {
-            if part == Part::Rollout {
-                timeout(Duration::from_secs(3), cache.changed()).await.unwrap_or(Ok(()))?;
-                cache.sync().await?;
-            } else {
-                cache.changed().await?;
-            }
+        match part {
+            Part::Rollout => self.follow_rollout(client, id).await,
+            Part::Vms => self.follow_vms(client, id).await,
         }
     }
+
+    async fn follow_rollout(&self, client: &Client, id: u16) -> Result<Infallible> {
+        let (store, paths) = (client.clone().into(), rollout::part::paths(id.try_into()?));
+        let mut cache = Cache::read_part(store, ROLLOUT.into(), paths, Duration::MAX).await?;
+        Part::Rollout.appear(client, id).await?;
+        let _online = Arc::clone(&self.online);
+        loop {
+            timeout(Duration::from_secs(3), cache.changed()).await.unwrap_or(Ok(()))?;
+            cache.sync().await?;
+        }
+    }
+
+    async fn follow_vms(&self, client: &Client, id: u16) -> Result<Infallible> {
+        let coordinators = (1..=3_u16).map(NodeId::try_from).collect::<Result<_, _>>()?;
+        let seen =
+            (0..RUNNING).map(|n| VmId::try_from(uuid(id, n))).collect::<Result<Vec<_>, _>>()?;
+        let mut interest = Interest::new(id.try_into()?, coordinators);
+        let store = Store::from(client.clone());
+        store.sync(VMS).await?;
+        let mut cache = Cache::read_part(store, VMS.into(), interest.paths(), QUIET).await?;
+        adjust(&mut cache, &mut interest, &seen).await?;
+        Part::Vms.appear(client, id).await?;
+        let _online = Arc::clone(&self.online);
+        loop {
+            cache.outdated().await?;
+            cache.catch_up(QUIET).await?;
+            adjust(&mut cache, &mut interest, &seen).await?;
+        }
+    }
+}
+
+/// Follows the entries that the node needs: all of them, unless a coordinator has written the summary.
+async fn adjust(cache: &mut Cache, interest: &mut Interest, seen: &[VmId]) -> Result<()> {
+    loop {
+        interest.note(cache.snapshot(), seen.to_vec());
+        let is_part = interest.is_enough(cache.snapshot());
+        let paths = if is_part { interest.paths() } else { [VMS.to_owned()].into() };
+        if !cache.follow(paths, QUIET).await? {
+            return Ok(());
+        }
+    }
+}
+
+/// The ID of a VM of a node.
+fn uuid(id: u16, n: u16) -> String {
+    format!("00000000-0000-4000-8000-{id:06}{n:06}")
 }
 
 async fn leave_reports(client: &Client, id: u16) -> Result<()> {
     let vm = |n: u16| {
         let vm = json!({"name": format!("vm-{id}-{n}"), "memory": 1 << 28, "cpus": 1, "machine": [10, 0]});
-        (format!("00000000-0000-4000-8000-{id:06}{n:06}"), vm)
+        (uuid(id, n), vm)
     };
     let copy = async |tree: &str, hosting: &str| {
         let mut report: Value =
