@@ -28,7 +28,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail, ensure};
 use trilith_core::cluster::shutdown::{ENDING, MOVING};
-use trilith_core::node::vms::arrival::{KNOWN, PATIENCE, SWITCH, is_unknown, objection};
+use trilith_core::node::vms::arrival::{KNOWN, LATE, PATIENCE, SWITCH, is_unknown, objection};
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -55,7 +55,7 @@ fn main() -> ExitCode {
 #[expect(clippy::disallowed_methods, reason = "the file of the controller sends no event")]
 fn admit_input() -> Result<()> {
     let (definition, end) = (read_to_string(stdin())?, Instant::now() + PATIENCE);
-    while Path::new(KNOWN).exists() && !is_known(&definition) && Instant::now() < end {
+    while Path::new(LATE).exists() && !is_known(&definition) && Instant::now() < end {
         std::thread::sleep(Duration::from_millis(100));
     }
     admit(&definition, |path| Path::new(path).exists())

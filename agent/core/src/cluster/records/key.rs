@@ -130,7 +130,7 @@ impl Kind {
     }
 
     /// The path of its only entry, or of the folder with its entries.
-    pub(super) fn root(self) -> String {
+    pub fn root(self) -> String {
         format!("{TREE}/{}", self.pattern().trim_end_matches("/*"))
     }
 }

@@ -18,8 +18,9 @@ pub const SWITCH: &str = "/run/trilith/libvirt/check-arrivals";
 /// The IDs of the VMs that may arrive, in JSON. The controller writes them after it has reported the boot of this node and
 /// has named the VMs to the keeper. Before that, a fence would not stop them: it names the boot that is on record.
 pub const KNOWN: &str = "/run/trilith-controller/known.json";
-/// The time for which an arriving VM waits to become one of the [`KNOWN`] ones, if that file exists. A hypervisor of a large
-/// cluster reads the record of a VM only after it has become a target of that VM.
+/// An empty file on hypervisors of a large cluster. They read the record of a VM only after they have become its target.
+pub const LATE: &str = "/run/trilith-controller/learns-late";
+/// The time for which an arriving VM waits to become one of the [`KNOWN`] ones, if [`LATE`] exists.
 pub const PATIENCE: Duration = Duration::from_secs(10);
 
 /// The folder of the sockets of consoles and screens.

@@ -54,6 +54,8 @@ pub(super) struct Node {
     pub(super) upstream: Upstream,
     departures: Departures,
     is_coordinator: bool,
+    /// Whether this node may follow only a part of the records.
+    is_sparing: bool,
     /// The access list of the entry that marks this node as online.
     access: Vec<Access>,
     /// [`Settings::move_bandwidth`].
@@ -76,6 +78,7 @@ impl Node {
             upstream: Upstream::default(),
             departures,
             is_coordinator,
+            is_sparing: crate::demand::is_sparing(settings),
             access,
             bandwidth: settings.move_bandwidth,
         }
@@ -130,7 +133,7 @@ impl Node {
             }
             _ => false,
         };
-        reported.then(|| admit(vms, unnamed)).transpose()?;
+        reported.then(|| admit(vms, unnamed, self.is_sparing)).transpose()?;
         // The node is marked as online only after its report, so that the report is never older than the mark.
         // Only the records tell whether the mark exists: the result of a change is unknown if the connection ends during it.
         if reported != cache.is_own(&Key::alive(self.id).path()) {
@@ -244,7 +247,14 @@ impl Node {
 }
 
 /// Lets the VMs in the records arrive on this node.
-fn admit(vms: &BTreeMap<VmId, Vm>, unnamed: &BTreeSet<VmId>) -> Result<(), NodeError> {
+fn admit(
+    vms: &BTreeMap<VmId, Vm>,
+    unnamed: &BTreeSet<VmId>,
+    is_sparing: bool,
+) -> Result<(), NodeError> {
+    if is_sparing {
+        host::write(arrival::LATE, "")?;
+    }
     let known: Vec<_> = vms.keys().filter(|id| !unnamed.contains(*id)).collect();
     Ok(host::write(arrival::KNOWN, &serde_json::to_string(&known)?)?)
 }

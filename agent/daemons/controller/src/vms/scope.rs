@@ -52,7 +52,8 @@ impl Scope {
     /// Reads the first copy of a session. It needs [`Self::adjust`] before any decision.
     pub(super) async fn read(&self, store: &Store) -> Result<Cache, StoreError> {
         let paths = self.interest.as_ref().map_or_else(all, Interest::paths);
-        Cache::read_part(store.clone(), TREE.to_owned(), paths, QUIET).await
+        let patience = if self.is_large { QUIET } else { Duration::MAX };
+        Cache::read_part(store.clone(), TREE.to_owned(), paths, patience).await
     }
 
     /// Widens or narrows the copy until it has the records that this node needs.

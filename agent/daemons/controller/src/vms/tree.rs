@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use trilith_core::cluster::fencing::bmc::Server;
-use trilith_core::cluster::records::{Key, TREE, folders};
+use trilith_core::cluster::records::{Key, Kind, TREE, folders};
 use trilith_core::cluster::upstream::Upstream;
 use trilith_core::cluster::vms::NodeVms;
 use trilith_core::node::render::records::{Accounts, READER};
@@ -40,7 +40,8 @@ pub(super) async fn create(
         store.replace_access(TREE, &Access::for_records(other), &access).await?;
     }
     store.folder(TREE, &access).await?;
-    for folder in folders() {
+    let is_large = crate::demand::is_large(settings);
+    for folder in folders().into_iter().filter(|it| is_large || *it != Kind::Share.root()) {
         store.folder(&folder, &access).await?;
     }
     unless_changed(store.commit(&Key::places().put(&0, None), &access).await)?;

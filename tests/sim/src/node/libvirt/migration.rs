@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 use trilith_core::cluster::shutdown::{ENDING, MOVING};
 use trilith_core::config::cluster_file::NetworkName;
-use trilith_core::node::vms::arrival::{KNOWN, PATIENCE, SWITCH, is_unknown, objection};
+use trilith_core::node::vms::arrival::{KNOWN, LATE, PATIENCE, SWITCH, is_unknown, objection};
 use trilith_core::types::names::{NodeId, VmId};
 use trilith_core::types::vms::Ended;
 use trilith_host::{fs, task};
@@ -190,7 +190,7 @@ async fn begin(link: Arc<Link>, vm: VmId) -> Answer<(Emulator, Domain)> {
 /// Starts a QEMU on the new node. It ends with the connection, unless the VM has arrived.
 async fn prepare(link: Arc<Link>, vm: VmId, domain: Domain) -> Answer<Emulator> {
     let end = Instant::now() + PATIENCE;
-    while fs::exists(KNOWN) && !is_known(&domain.xml) && Instant::now() < end {
+    while fs::exists(LATE) && !is_known(&domain.xml) && Instant::now() < end {
         sleep(Duration::from_millis(100)).await;
     }
     admit(&domain.xml)?;
