@@ -121,7 +121,8 @@ async fn session(
         node.upstream = gateway::report(gateway, settings.node, records);
         let is_mute =
             seen.is_none() && agent.age() >= settings.availability.fence_after.as_duration();
-        let mut updated = node.update(&store, &cache, &vms, (seen, keeper, &leases.unnamed)).await;
+        let barred = &scope.foreign(&vms) | &leases.unnamed;
+        let mut updated = node.update(&store, &cache, &vms, (seen, keeper, &barred)).await;
         if is_mute {
             updated = updated.and(node.report_boot(&store, records).await);
         }

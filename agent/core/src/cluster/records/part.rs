@@ -180,6 +180,11 @@ impl Interest {
             && !publics.any(|it| matches!(it.target, Target::Group(_)))
     }
 
+    /// Whether the part has the record of this VM for as long as it exists.
+    pub fn keeps(&self, id: &VmId) -> bool {
+        self.vms.contains(id)
+    }
+
     /// The paths of the part, each with all entries below it.
     pub fn paths(&self) -> BTreeSet<String> {
         let mut paths: BTreeSet<String> = COMMON.into_iter().map(Kind::root).collect();

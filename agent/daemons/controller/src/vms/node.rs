@@ -85,20 +85,20 @@ impl Node {
     }
 
     /// Writes the orders, and reports what the agent sees. `None`: the agent does not answer, so this node counts as
-    /// silent. `unnamed`: see [`super::leases::Leases::unnamed`].
+    /// silent. `barred`: the VMs that must not start or arrive here.
     pub(super) async fn update(
         &mut self,
         store: &Store,
         cache: &Cache,
         vms: &BTreeMap<VmId, Vm>,
-        (mut seen, keeper, unnamed): (Option<State>, Status, &BTreeSet<VmId>),
+        (mut seen, keeper, barred): (Option<State>, Status, &BTreeSet<VmId>),
     ) -> Result<(), NodeError> {
         let (records, boot) = (cache.snapshot(), host::boot()?);
         let moves = moves::of_node(vms, (self.id, &boot), &self.names);
         (self.requests.drained, self.requests.moves) = (records.is_drained(self.id), moves);
         let (features, hidden) = self.features(records, seen.as_ref());
         let mut orders = decision::orders(vms, self.id, &boot, hidden);
-        orders.vms.retain(|id, _| !unnamed.contains(id));
+        orders.vms.retain(|id, _| !barred.contains(id));
         let mut orders = self.secure(orders, records, vms, seen.as_ref())?;
         let stopping =
             stopping::apply(self.id, records, &mut self.requests, &mut orders, seen.as_mut());
@@ -133,7 +133,7 @@ impl Node {
             }
             _ => false,
         };
-        reported.then(|| admit(vms, unnamed, self.is_sparing)).transpose()?;
+        reported.then(|| admit(vms, barred, self.is_sparing)).transpose()?;
         // The node is marked as online only after its report, so that the report is never older than the mark.
         // Only the records tell whether the mark exists: the result of a change is unknown if the connection ends during it.
         if reported != cache.is_own(&Key::alive(self.id).path()) {
@@ -249,12 +249,12 @@ impl Node {
 /// Lets the VMs in the records arrive on this node.
 fn admit(
     vms: &BTreeMap<VmId, Vm>,
-    unnamed: &BTreeSet<VmId>,
+    barred: &BTreeSet<VmId>,
     is_sparing: bool,
 ) -> Result<(), NodeError> {
     if is_sparing {
         host::write(arrival::LATE, "")?;
     }
-    let known: Vec<_> = vms.keys().filter(|id| !unnamed.contains(*id)).collect();
+    let known: Vec<_> = vms.keys().filter(|id| !barred.contains(*id)).collect();
     Ok(host::write(arrival::KNOWN, &serde_json::to_string(&known)?)?)
 }

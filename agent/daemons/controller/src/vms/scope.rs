@@ -1,6 +1,6 @@
 //! Chooses between all records and the part that concerns this node ([`trilith_core::cluster::records::part`]).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
@@ -9,7 +9,9 @@ use trilith_core::cluster::records::TREE;
 use trilith_core::cluster::records::part::Interest;
 use trilith_core::cluster::shutdown::{ENDING, MOVING};
 use trilith_core::cluster::upstream::Contact;
+use trilith_core::cluster::vms::Vm;
 use trilith_core::node::render::rollout::settings::Settings;
+use trilith_core::node::vms::arrival::KNOWN;
 use trilith_core::types::names::VmId;
 use trilith_host::fs;
 use trilith_zookeeper::{Cache, Store, StoreError};
@@ -29,6 +31,8 @@ pub(super) struct Scope {
     interest: Option<Interest>,
     /// Whether this node may have VMs from an earlier process, which the agent has not named yet.
     is_unsure: bool,
+    /// Whether the part is enough. The copy stays whole until no VM outside of the part may arrive.
+    wants_part: bool,
     is_large: bool,
 }
 
@@ -44,14 +48,18 @@ impl Scope {
                 agent.changed().await;
             }
         };
-        let is_unsure =
-            is_sparing && fs::exists(STORED_ORDERS) && timeout(FIRST_ANSWER, answer).await.is_err();
-        Self { interest, is_unsure, is_large: demand::is_large(settings) }
+        let is_unsure = is_sparing && fs::exists(STORED_ORDERS);
+        if is_unsure {
+            // Without an answer, the node reads all records.
+            drop(timeout(FIRST_ANSWER, answer).await);
+        }
+        Self { interest, is_unsure, wants_part: false, is_large: demand::is_large(settings) }
     }
 
     /// Reads the first copy of a session. It needs [`Self::adjust`] before any decision.
     pub(super) async fn read(&self, store: &Store) -> Result<Cache, StoreError> {
-        let paths = self.interest.as_ref().map_or_else(all, Interest::paths);
+        let interest = self.interest.as_ref().filter(|it| admitted().iter().all(|id| it.keeps(id)));
+        let paths = interest.map_or_else(all, Interest::paths);
         let patience = if self.is_large { QUIET } else { Duration::MAX };
         Cache::read_part(store.clone(), TREE.to_owned(), paths, patience).await
     }
@@ -69,14 +77,28 @@ impl Scope {
         }
         self.is_unsure &= seen.is_none();
         interest.needs_places = contact == Contact::Lost;
+        if self.wants_part && !cache.snapshot().is_part {
+            // A VM that was admitted before the last round has a record that names this node.
+            cache.store().sync(TREE).await?;
+            cache.catch_up(QUIET).await?;
+        }
         loop {
             interest.note(cache.snapshot(), seen.map(vms).unwrap_or_default());
-            let is_part =
+            self.wants_part =
                 !self.is_unsure && !demand::exists() && interest.is_enough(cache.snapshot());
+            // The keeper must not forget a VM that can still arrive.
+            let is_part = self.wants_part
+                && (cache.snapshot().is_part || admitted().iter().all(|id| interest.keeps(id)));
             if !cache.follow(if is_part { interest.paths() } else { all() }, QUIET).await? {
                 return Ok(());
             }
         }
+    }
+
+    /// The VMs that must not arrive, because the node does not intend to keep following their records.
+    pub(super) fn foreign(&self, vms: &BTreeMap<VmId, Vm>) -> BTreeSet<VmId> {
+        let interest = self.interest.as_ref().filter(|_| self.wants_part);
+        vms.keys().filter(|id| interest.is_some_and(|it| !it.keeps(id))).cloned().collect()
     }
 
     /// Waits until the copy lacks a change. Cancel-safe.
@@ -91,6 +113,12 @@ impl Scope {
 
 fn all() -> BTreeSet<String> {
     [TREE.to_owned()].into()
+}
+
+/// The VMs that may arrive now.
+fn admitted() -> BTreeSet<VmId> {
+    let known = fs::read(KNOWN).ok();
+    known.and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_default()
 }
 
 /// The VMs that the agent or libvirt knows.
