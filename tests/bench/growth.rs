@@ -77,7 +77,7 @@ pub(crate) fn scale(table: &mut Table, nodes: u16) -> Result<()> {
     let mut others = simulated::Nodes::new(&lab, (6..=nodes).collect())?;
     add_image(&lab, "counter", &counter::disk())?;
     trilith(&lab, &format!("vm create one {COUNTER} --on n4"))?;
-    let mut limit = String::new();
+    let mut limit: Option<u64> = None;
     for count in [nodes / 10, nodes] {
         // The sessions that were not closed expire in this time.
         others.switch_off();
@@ -95,9 +95,11 @@ pub(crate) fn scale(table: &mut Table, nodes: u16) -> Result<()> {
         table.add(
             "  reads and writes of entries for a stop and a start",
             &accesses.to_string(),
-            &limit,
+            &limit.map(|it| it.to_string()).unwrap_or_default(),
         );
-        limit = format!("about {accesses}");
+        ensure!(limit.is_none_or(|it| accesses <= it), "the requests grow with the nodes");
+        // Coordinators sometimes read two changes with one request.
+        limit = Some(accesses + accesses / 2);
     }
     others.switch_off();
     lab.down()
