@@ -361,7 +361,7 @@ pub struct Orders {
     /// The VMs whose state on this node the controller asks for.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub inquiries: BTreeMap<VmId, Inquiry>,
-    /// The starts that are over, and whose QEMU on this node must end.
+    /// The starts whose QEMU on this node must end: they are over, or have stayed on another node.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub outdated: BTreeMap<VmId, u64>,
 }

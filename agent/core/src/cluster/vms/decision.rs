@@ -196,9 +196,10 @@ pub enum Step {
 /// steps depend on the time. Records of a newer release are left alone.
 pub fn next(view: &View) -> Vec<Step> {
     let (mut steps, mut idle) = (Vec::new(), BTreeSet::new());
-    let queue = Queue::of(view);
+    let (queue, twins) = (Queue::of(view), targets::twins(view));
     for vm in view.vms.values().filter(|vm| vm.format <= NEWEST) {
-        match decide(vm, view, queue.wait(vm)).or_else(|| snapshots::next(vm, view)) {
+        let twins = twins.get(&vm.id).map(Vec::as_slice).unwrap_or_default();
+        match decide(vm, view, queue.wait(vm), twins).or_else(|| snapshots::next(vm, view)) {
             Some(step) => steps.push(step),
             None => _ = idle.insert(&vm.id),
         }
@@ -252,7 +253,7 @@ fn with_failure(vm: &Vm, reason: Option<String>, now: u64) -> Vm {
     Vm { problem: history.reason.clone(), history, ..vm.clone() }
 }
 
-fn decide(vm: &Vm, view: &View, wait: Option<Wait<'_>>) -> Option<Step> {
+fn decide(vm: &Vm, view: &View, wait: Option<Wait<'_>>, twins: &[NodeId]) -> Option<Step> {
     match find(vm, view) {
         Found::Silent(node) if let Some(why) = view.stuck.get(&vm.id) => {
             let name = name(node, view);
@@ -267,7 +268,7 @@ fn decide(vm: &Vm, view: &View, wait: Option<Wait<'_>>) -> Option<Step> {
             let is_due = vm.volumes == Volumes::Wanted && !pauses(vm, view.now);
             let grows = is_due && snapshots::is_safe(vm, view);
             let next = moves::followed(under_way(vm, view), view);
-            let changed = change(vm, volume::released(targets::followed(next, view), view));
+            let changed = change(vm, volume::released(targets::followed(next, view, twins), view));
             changed.or_else(|| grows.then(|| Step::Create(vm.id.clone())))
         }
         Found::DiskError => {

@@ -6,6 +6,9 @@
 //! 4. Otherwise the record gets a [`Question`]. Agents answer it from an observation that is newer than the question. A target
 //!    leaves the record only after such an answer, or after its fence.
 //!
+//! A suspended VM does not look stranded on its old node, so an interrupted move can leave a twin: a second, suspended QEMU
+//! on the new node. Then the question stays in the record after its answer, until that node has ended the twin ([`surplus`]).
+//!
 //! Ceph's list of watchers proves nothing here: it drops a QEMU that is frozen or cut off after 30 s.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +18,7 @@ use utoipa::ToSchema;
 
 use super::decision::View;
 use super::format::{self, NEWEST};
-use super::{Vm, snapshots};
+use super::{NodeVms, Vm, snapshots};
 use crate::cluster::drain::Move;
 use crate::types::names::{NodeId, NodeName, VmId};
 use crate::types::vms::{Inquiry, RunState, Seen};
@@ -97,6 +100,54 @@ pub fn outdated(vms: &BTreeMap<VmId, Vm>, seen: &BTreeMap<VmId, Seen>) -> BTreeM
     over.map(|(id, seen)| (id.clone(), seen.start)).collect()
 }
 
+/// Whether a QEMU has the whole memory of the present start, and is suspended. On another node than the VM's own, it is a twin
+/// unless the VM has moved there.
+pub(super) fn is_suspended(vm: &Vm, seen: &Seen) -> bool {
+    let is_present = vm.place.start.as_ref().is_some_and(|start| start.number == seen.start);
+    is_present && seen.state == RunState::Running && seen.live.done.control.suspended
+}
+
+/// Whether the report of a VM's own node answers the open question with a QEMU that does not move.
+fn has_stayed(vm: &Vm, report: Option<&NodeVms>) -> bool {
+    let seen = report.and_then(|report| report.vms.get(&vm.id));
+    let runs = seen.filter(|it| it.start == vm.place.starts && it.state == RunState::Running);
+    let stayed = runs.and_then(|seen| seen.live.answered).map(Question::Stayed);
+    stayed.is_some() && stayed == vm.targets.question
+}
+
+/// The starts whose twins on a node must end, because their VMs have stayed on other nodes.
+///
+/// `report` must read from the same copy as `vms`. A twin counts only if the node's own report there has it, so a copy from
+/// before an arrival ends nothing.
+pub fn surplus<'a>(
+    vms: &BTreeMap<VmId, Vm>,
+    node: NodeId,
+    seen: &BTreeMap<VmId, Seen>,
+    report: impl Fn(NodeId) -> Option<&'a NodeVms>,
+) -> BTreeMap<VmId, u64> {
+    let is_twin = |vm: &Vm, seen: &Seen| {
+        let is_named = vm.place.node == node || vm.targets.nodes.contains(&node);
+        let reported = report(node).and_then(|report| report.vms.get(&vm.id));
+        let is_known = vm.format <= NEWEST && reported.is_some_and(|it| is_suspended(vm, it));
+        !is_named && is_known && is_suspended(vm, seen) && has_stayed(vm, report(vm.place.node))
+    };
+    let twins = seen.iter().filter(|(id, seen)| vms.get(*id).is_some_and(|vm| is_twin(vm, seen)));
+    twins.map(|(id, seen)| (id.clone(), seen.start)).collect()
+}
+
+/// The nodes that answer and may have a twin, by the VMs.
+pub(super) fn twins(view: &View) -> BTreeMap<&VmId, Vec<NodeId>> {
+    let mut all: BTreeMap<&VmId, Vec<NodeId>> = BTreeMap::new();
+    for (id, node) in view.nodes.iter().filter(|(_, node)| node.alive && !node.is_removed) {
+        for (vm, seen) in node.report.iter().flat_map(|report| &report.vms) {
+            if view.vms.get(vm).is_some_and(|it| it.place.node != *id && is_suspended(it, seen)) {
+                all.entry(vm).or_default().push(*id);
+            }
+        }
+    }
+    all
+}
+
 /// The VMs that may continue on a node when its lease returns. The controller knows that they may be there, so it would have
 /// fenced the node before another start. `seen`: the states in the node's report.
 pub fn confirmed(
@@ -113,21 +164,24 @@ pub fn confirmed(
     vms.values().filter(is_known).map(|vm| vm.id.clone()).collect()
 }
 
-/// The record of a VM that has a QEMU on its own node, with the targets that it needs now.
-pub(super) fn followed(mut vm: Vm, view: &View) -> Vm {
+/// The record of a VM that has a QEMU on its own node, with the targets that it needs now. `twins`: see [`twins`].
+pub(super) fn followed(mut vm: Vm, view: &View, twins: &[NodeId]) -> Vm {
     let report = view.nodes.get(&vm.place.node).and_then(|node| node.report.as_ref());
     let reported = report.and_then(|report| report.leaving.get(&vm.id)).copied();
     let wanted = vm.open_move().map(|moving| moving.to).into_iter().chain(reported);
-    let wanted: Vec<NodeId> = wanted.filter(|to| *to != vm.place.node).collect();
+    let mut wanted: Vec<NodeId> = wanted.filter(|to| *to != vm.place.node).collect();
     // A migration waits for a snapshot, so that it takes no frozen file systems along.
-    if vm.targets.nodes.is_empty() && (wanted.is_empty() || snapshots::freeze(&vm).is_some()) {
-        return vm;
+    let freezes = vm.targets.nodes.is_empty() && snapshots::freeze(&vm).is_some();
+    // A twin cannot end while its node is a target, and that node refuses another arrival.
+    if freezes || twins.iter().any(|it| vm.targets.nodes.contains(it) || wanted.contains(it)) {
+        wanted.clear();
     }
-    let seen = report.and_then(|report| report.vms.get(&vm.id));
-    let runs = seen.filter(|it| it.start == vm.place.starts && it.state == RunState::Running);
-    let stayed = runs.and_then(|seen| seen.live.answered).map(Question::Stayed);
-    if view.has_old_nodes() || (stayed.is_some() && stayed == vm.targets.question) {
+    let is_idle = vm.targets.nodes.is_empty() && wanted.is_empty();
+    if (is_idle && twins.is_empty()) || view.has_old_nodes() {
         vm.targets = Targets::default();
+    } else if has_stayed(&vm, report) && (is_idle || !vm.targets.nodes.is_empty()) {
+        vm.targets.nodes.clear();
+        vm.targets.question = vm.targets.question.filter(|_| !twins.is_empty());
     } else if !wanted.is_empty() {
         vm.targets.question = None;
         // A node that is off could never deny that it has the VM, and one that shuts down would end it.

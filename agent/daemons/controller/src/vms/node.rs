@@ -177,7 +177,11 @@ impl Node {
         self.departures.permit(permits.unwrap_or_default(), steady.collect())?;
         // The drain program first shows a move in its state, and then begins it only if the request still has it.
         let is_quiet = host::moves().is_ok_and(|state| state.doing.is_none());
-        let outdated = seen.map(|seen| targets::outdated(vms, &seen.vms)).unwrap_or_default();
+        let mut outdated = BTreeMap::new();
+        if let Some(State { vms: seen, .. }) = seen {
+            outdated.extend(targets::outdated(vms, seen));
+            outdated.extend(targets::surplus(vms, self.id, seen, |id| records.nodes.get(&id)));
+        }
         Ok(Orders { inquiries: targets::inquiries(vms, self.id, is_quiet), outdated, ..orders })
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{NodeView, View};
-use crate::cluster::vms::targets::{Question, Targets};
+use crate::cluster::vms::targets::{Question, Targets, is_suspended};
 use crate::cluster::vms::{NodeVms, Place, Start, Vm};
 use crate::types::names::NodeId;
 use crate::types::vms::{Ended, Power, RunState, Seen};
@@ -70,6 +70,10 @@ pub(super) fn find<'a>(vm: &'a Vm, view: &'a View) -> Found<'a> {
     let arrived = (over == Over::Lost || !suspects.is_empty()).then(|| moved(vm, view, true));
     match arrived.flatten().or_else(|| sought(vm, view, suspects)) {
         Some(found) => found,
+        // A stale twin keeps the volumes open until the start is over.
+        None if elsewhere(vm, view).any(|it| it.alive && is_stale(vm, view, it.node, it.seen)) => {
+            Found::Over(over)
+        }
         None if over == Over::Lost && view.open.get(&vm.id) != Some(&0) => {
             Found::Unclear { restarted }
         }
@@ -82,7 +86,8 @@ pub(super) fn find<'a>(vm: &'a Vm, view: &'a View) -> Found<'a> {
 fn moved(vm: &Vm, view: &View, is_gone: bool) -> Option<Found<'static>> {
     // Only a VM that has run can have an error of a disk.
     let running = elsewhere(vm, view)
-        .filter(|it| it.seen.state == RunState::Running || it.seen.live.disk_error);
+        .filter(|it| it.seen.state == RunState::Running || it.seen.live.disk_error)
+        .filter(|it| !is_stale(vm, view, it.node, it.seen));
     // The last report of a silent node may be older than a move from there.
     let there = running.filter(|it| it.alive || is_gone).max_by_key(|it| it.alive)?;
     let mut nodes = vm.targets.nodes.clone();
@@ -90,6 +95,20 @@ fn moved(vm: &Vm, view: &View, is_gone: bool) -> Option<Found<'static>> {
     nodes.retain(|node| *node != there.node && !view.has_old_nodes());
     let place = Place { node: there.node, starts: there.start.number, start: Some(there.start) };
     Some(Found::Elsewhere(place, Targets { nodes, question: None }))
+}
+
+/// Whether a suspended QEMU on a node is a twin whose memory may be older than the disks. It must never continue.
+fn is_stale(vm: &Vm, view: &View, node: NodeId, seen: &Seen) -> bool {
+    let own = view.nodes.get(&vm.place.node).and_then(|it| it.report.as_ref()?.vms.get(&vm.id));
+    let may_have_continued = match own.filter(|it| it.start == seen.start).map(|it| &it.state) {
+        Some(RunState::Ended { why: Ended::Moved }) => false,
+        // The client of a migration ends the old QEMU if the new node has not answered.
+        Some(RunState::Ended { why: Ended::Stopped }) => vm.power != Power::On,
+        Some(RunState::Ended { why: Ended::Shutdown }) => true,
+        _ => !vm.control.suspended || vm.power != Power::On,
+    };
+    let is_from_earlier_move = !vm.targets.nodes.is_empty() && !vm.targets.nodes.contains(&node);
+    is_suspended(vm, seen) && (may_have_continued || is_from_earlier_move)
 }
 
 /// The nodes that may have got a VM which is not on its own node any more. `is_lost`: that node has not seen its end.
@@ -127,7 +146,7 @@ fn sought(vm: &Vm, view: &View, nodes: BTreeSet<NodeId>) -> Option<Found<'static
         let answered = seen.and_then(|seen| seen.live.answered).map(Question::Arrived);
         let is_current =
             if can_ask { asked.is_some() && answered == asked } else { view.is_alive(*id) };
-        !is_current || seen.is_some_and(|seen| seen.state.has_qemu())
+        !is_current || seen.is_some_and(|it| it.state.has_qemu() && !is_stale(vm, view, *id, it))
     };
     let open = nodes.iter().copied().filter(is_open).min_by_key(|id| view.is_alive(*id))?;
     let question = asked.or(Some(Question::Arrived(view.transaction)));

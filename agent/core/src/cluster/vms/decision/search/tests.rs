@@ -10,7 +10,7 @@ use crate::cluster::vms::decision::tests::{ID, id, node, started, view, written}
 use crate::cluster::vms::decision::{Step, next};
 use crate::cluster::vms::format::{EIGHTH, NEWEST};
 use crate::cluster::vms::moves::requested;
-use crate::cluster::vms::targets::{Permits, confirmed, inquiries, outdated};
+use crate::cluster::vms::targets::{Permits, confirmed, inquiries, outdated, surplus};
 use crate::types::vms::Seen;
 
 const LEFT: RunState = RunState::Ended { why: Ended::Moved };
@@ -35,6 +35,36 @@ impl Site {
         site.report(1).leaving.insert(vm, id(2));
         site.settle();
         site
+    }
+
+    /// The same after the VM, which is suspended, has arrived on n2. It is still on n1 too.
+    fn twins() -> Self {
+        let mut site = Self::moving();
+        site.suspend(true);
+        site.sees_suspended(1);
+        site.sees_suspended(2);
+        site.settle();
+        site
+    }
+
+    fn suspend(&mut self, is_suspended: bool) {
+        let mut vm = self.vm();
+        vm.control.suspended = is_suspended;
+        self.store(vm);
+    }
+
+    fn sees_suspended(&mut self, number: u16) {
+        self.sees(number, RunState::Running);
+        self.report(number).vms.values_mut().for_each(|it| it.live.done.control.suspended = true);
+    }
+
+    /// The nodes that would end a suspended QEMU of the VM.
+    fn cutting(&self) -> Vec<u16> {
+        let mut seen = Seen::new(3, RunState::Running);
+        seen.live.done.control.suspended = true;
+        let seen = BTreeMap::from([(self.vm().id, seen)]);
+        let report = |node: NodeId| self.0.nodes[&node].report.as_ref();
+        (1..=3).filter(|it| !surplus(&self.0.vms, id(*it), &seen, report).is_empty()).collect()
     }
 
     fn node(&mut self, number: u16) -> &mut NodeView {
@@ -256,4 +286,57 @@ fn a_move_does_not_raise_the_format_of_a_copy() {
     let mut vm = Site::moving().vm();
     vm.forget_targets();
     assert_eq!(vm, started(Power::On));
+}
+
+#[test]
+fn a_twin_ends_after_the_vm_is_seen_to_stay_and_then_the_move_begins_again() {
+    let mut site = Site::twins();
+    assert!(site.cutting().is_empty() && !site.may_move());
+    site.sees_suspended(1);
+    site.settle();
+    assert_eq!((site.cutting(), site.may_move()), (vec![2], false));
+    site.report(2).vms.clear();
+    assert!(site.cutting().is_empty(), "these records may be older than the next arrival");
+    site.settle();
+    assert!(site.may_move());
+}
+
+#[test]
+fn a_twin_ends_also_if_its_node_was_silent_when_the_vm_was_seen_to_stay() {
+    let mut site = Site::twins();
+    site.node(2).alive = false;
+    site.report(1).leaving.clear();
+    site.sees_suspended(1);
+    assert_eq!(site.settle().targets, Targets::default());
+    site.node(2).alive = true;
+    site.settle();
+    assert!(site.cutting().is_empty(), "a person may have moved it with `virsh`");
+    site.sees_suspended(1);
+    assert_eq!(site.cutting(), [2]);
+    site.report(2).vms.clear();
+    assert_eq!(site.settle().targets, Targets::default());
+}
+
+#[test]
+fn a_twin_is_not_adopted_if_the_vm_may_have_continued() {
+    let mut site = Site::twins();
+    site.suspend(false);
+    site.restart();
+    site.settle();
+    site.sees_suspended(2);
+    let (vm, seen) = (site.settle(), site.report(2).vms.clone());
+    assert_eq!((vm.place.node, outdated(&site.0.vms, &seen).len()), (id(1), 1));
+}
+
+#[test]
+fn the_only_copy_of_a_suspended_vm_is_adopted() {
+    let mut site = Site::twins();
+    site.restart();
+    assert_eq!(site.settle().place.node, id(2));
+    for end in [LEFT, RunState::Ended { why: Ended::Stopped }] {
+        let mut site = Site::twins();
+        site.suspend(false);
+        site.sees(1, end);
+        assert_eq!((site.settle().place.node, site.cutting().len()), (id(2), 0));
+    }
 }
