@@ -3,6 +3,7 @@
 //! | rule | promise |
 //! |---|---|
 //! | `two-qemus` | at most one QEMU of a VM executes and can write or send |
+//! | `old-memory` | a suspended QEMU does not continue after another one of its VM has |
 //! | `two-primaries` | at most one node answers at the floating address |
 //! | `fence-early` | a node is fenced only after it was silent for `fence_after`, or has lost its power |
 //! | `fence-storm` | that time begins again when a node returns that fell silent with it |

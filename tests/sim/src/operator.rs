@@ -138,6 +138,8 @@ fn request(action: Action) -> Option<Request> {
             let body = json!({"power": if is_on { "on" } else { "off" }});
             new("PATCH", of_vm(vm, "")?, Some(body), Some((Fact::On(vm), is_on)))
         }
+        Action::Suspend { vm } => new("POST", of_vm(vm, "/suspend")?, None, None),
+        Action::Resume { vm } => new("POST", of_vm(vm, "/resume")?, None, None),
         Action::Move { vm, to } => {
             let body = json!({"to": to.and_then(find).map(|id| format!("n{id}"))});
             new("POST", of_vm(vm, "/move")?, Some(body), None)

@@ -100,6 +100,10 @@ pub enum Action {
     Start { vm: u16 },
     /// Shuts a VM down.
     Stop { vm: u16 },
+    /// Suspends a VM.
+    Suspend { vm: u16 },
+    /// Lets a suspended VM continue.
+    Resume { vm: u16 },
     /// Moves a VM. Without a node, the cluster chooses one.
     Move { vm: u16, to: Option<Who> },
     /// Deletes a VM.

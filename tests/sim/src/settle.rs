@@ -45,8 +45,8 @@ pub(crate) async fn wait(limit: Duration) -> Result<(), String> {
     }
 }
 
-/// Does the work of an operator after faults, and never returns: ends holds and drains, and repeats a rollout or a backup
-/// that has failed.
+/// Does the work of an operator after faults, and never returns: ends holds and drains, resumes VMs, and repeats a rollout
+/// or a backup that has failed.
 pub(crate) async fn repair() {
     let mut pause = Duration::from_secs(10);
     loop {
@@ -54,6 +54,9 @@ pub(crate) async fn repair() {
         let undrain =
             records.drained.iter().map(|id| Action::Undrain { node: Who::Node((*id).into()) });
         let mut actions: Vec<Action> = undrain.collect();
+        let suspended = records.vms.values().filter(|vm| vm.control.suspended);
+        let numbers = suspended.filter_map(|vm| vm.name.as_str().strip_prefix("vm")?.parse().ok());
+        actions.extend(numbers.map(|vm| Action::Resume { vm }));
         actions.extend(records.is_held().then_some(Action::EndHold));
         actions.extend(
             (missing_release(&records).is_some() && records.upgrading.is_none())

@@ -75,7 +75,8 @@ impl Progress {
         let idle = records
             .vms
             .values()
-            .filter(|vm| should_run(vm) && !truth.executing.contains_key(&vm.id));
+            .filter(|vm| should_run(vm) && !vm.control.suspended)
+            .filter(|vm| !truth.executing.contains_key(&vm.id));
         let idle: Vec<&Vm> = idle.collect();
         renew(&mut self.problems, problems(truth, &idle).into_iter(), *now);
         let down = self.tolerated(truth);

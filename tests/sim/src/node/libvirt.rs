@@ -72,6 +72,8 @@ pub(crate) struct Domain {
     is_persistent: bool,
     /// Whether the guest would be lost with this QEMU.
     has_guest: bool,
+    /// Whether the cluster cannot know if its suspended guest has continued in another QEMU, and so may end this one.
+    is_doubtful: bool,
 }
 
 impl Domain {
@@ -232,6 +234,7 @@ impl Libvirt {
             xml: xml.into(),
             is_persistent: true,
             has_guest: false,
+            is_doubtful: false,
         };
         let emulator = Emulator::launch(&self, vm, domain).await?;
         emulator.change(|it| {

@@ -69,10 +69,12 @@ const FAULTS: [Make<Fault>; 24] = [
     |_| Fault::LoseTarget,
 ];
 
-const ACTIONS: [Make<Action>; 15] = [
+const ACTIONS: [Make<Action>; 17] = [
     Generator::create,
     |it| Action::Start { vm: it.stopped_vm() },
     Generator::stop,
+    |it| Action::Suspend { vm: it.vm() },
+    |it| Action::Resume { vm: it.vm() },
     Generator::migrate,
     Generator::migrate,
     Generator::migrate,
@@ -375,7 +377,7 @@ mod tests {
         let kind = |step: &Step| line(&step.event).split([',', '}']).next().unwrap().to_owned();
         let kinds = |seed| generate(seed, LENGTH).steps.iter().map(kind).collect();
         let all: Vec<BTreeSet<String>> = (0..100).map(kinds).collect();
-        assert_eq!(all.iter().flatten().collect::<BTreeSet<_>>().len(), 17 + 14);
+        assert_eq!(all.iter().flatten().collect::<BTreeSet<_>>().len(), 17 + 16);
         assert!(all.iter().filter(|kinds| kinds.len() < 15).count() > 40);
     }
 }

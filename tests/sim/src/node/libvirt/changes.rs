@@ -52,6 +52,7 @@ impl Libvirt {
             }
             Action::Resume => {
                 emulator.switch(Run::Suspended, Run::Running).await?;
+                emulator.take_guest()?;
                 emulator.store(done).await
             }
             Action::Wake => Err("the guest is not suspended to RAM".to_owned()),

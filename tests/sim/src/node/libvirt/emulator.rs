@@ -237,8 +237,33 @@ impl Emulator {
         }
     }
 
-    /// Ends the process, and records the end of its guest.
+    /// The QEMUs on other nodes that have the same suspended guest.
+    fn twins(&self) -> Vec<Self> {
+        let (world, start) = (world(), self.with(|it| it.start));
+        let others = world.servers.values().filter(|it| it.is_up() && it.id != self.node());
+        let all = others.filter_map(|it| Libvirt::of(it.id).emulator(&self.vm).ok());
+        let has_guest = |it: &mut Domain| it.has_guest && it.run == Run::Suspended;
+        all.filter(|it| it.with(has_guest) == Ok(true) && it.with(|it| it.start) == start).collect()
+    }
+
+    /// Notes that its guest has continued, which makes the memory of its twins useless.
+    pub(super) fn take_guest(&self) -> Answer<()> {
+        if !self.with(|it| it.has_guest)? {
+            let (vm, node) = (&self.vm, self.node());
+            world().violate(format_args!("old-memory: a stale QEMU of {vm} continues on n{node}"));
+        }
+        for twin in self.twins() {
+            twin.with(|it| it.has_guest = false)?;
+        }
+        self.with(|it| it.is_doubtful = false)
+    }
+
+    /// Ends the process, and records the end of its guest, unless a twin has it.
     pub(super) fn end(&self, why: Why) {
+        let twins = self.twins();
+        for twin in twins.iter().filter(|_| why != Why::Destroyed) {
+            drop(twin.with(|it| it.is_doubtful = true));
+        }
         let (next, is_clean, event) = match why {
             Why::Shutdown => (Some(Ended::Shutdown), true, "has shut down"),
             Why::Destroyed => (Some(Ended::Stopped), true, "is switched off"),
@@ -246,8 +271,10 @@ impl Emulator {
             Why::Killed => (Some(Ended::Crashed), false, "is killed"),
             Why::ServerDown => (None, false, "ends with its server"),
         };
-        if self.with(|it| it.has_guest) == Ok(true) {
+        if twins.is_empty() && self.with(|it| it.has_guest) == Ok(true) {
             self.note(event);
+            let is_abandoned = why == Why::Destroyed && self.with(|it| it.is_doubtful) == Ok(true);
+            let why = if is_abandoned { Why::Abandoned } else { why };
             let world = world();
             let end = End { vm: self.vm.clone(), node: self.node(), time: world.elapsed(), why };
             world.model::<Guests>().ends.with(|ends| ends.push(end));

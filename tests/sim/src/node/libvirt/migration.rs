@@ -156,6 +156,7 @@ pub(crate) async fn migrate(vm: VmId, from: NodeId, to: NodeId) -> Answer<()> {
     // libvirt would take a lost answer for a failure (`virDomainMigrateVersion3Full`), so the client ends here.
     if is_sent && finished.as_ref().is_err_and(|why| why == LOST) {
         if run == Run::Suspended && is_ordered {
+            drop(old.during(None).with(|it| it.is_doubtful = true));
             drop(source.call(source.0.libvirt.clone().destroy(vm)).await);
         }
         return finished;
@@ -280,7 +281,9 @@ async fn finish(old: Emulator, new: Emulator, run: Option<Run>) -> Answer<()> {
     new.thawed().await?;
     new.note("has arrived");
     new.change(|it| (it.run, it.job, it.is_persistent, it.has_guest) = (run, None, true, true))?;
-    drop(old.during(None).with(|it| it.has_guest = it.run == Run::Running));
+    drop(
+        old.during(None).with(|it| it.has_guest = matches!(it.run, Run::Running | Run::Suspended)),
+    );
     Ok(())
 }
 

@@ -72,6 +72,37 @@ fn a_vm_moves_with_and_without_a_relay_and_leaves_a_node_that_shuts_down() -> Re
 }
 
 #[test]
+fn a_suspended_vm_keeps_one_qemu_if_the_client_of_its_move_ends_after_the_arrival() -> Result<()> {
+    simulate(cluster::config(3), 5, async || {
+        let first = first_vm().await?;
+        let to = if first.node == id(1) { 2 } else { 1 };
+        post("/v1/vms/one/suspend", json!({})).await?;
+        sleep(Duration::from_secs(10)).await;
+        post("/v1/vms/one/move", json!({"to": format!("n{to}")})).await?;
+        let end = world().elapsed() + Duration::from_mins(1);
+        while !has_just_arrived() {
+            ensure!(world().elapsed() < end, "no arrival");
+            sleep(Duration::from_millis(1)).await;
+        }
+        world().server(first.node).process("controller").unwrap().kill();
+        sleep(Duration::from_millis(100)).await;
+        assert_eq!(qemus().len(), 2);
+        post("/v1/vms/one/resume", json!({})).await?;
+        settled(|_| true).await?;
+        if settled(|_| true).await?.node != id(to) {
+            post("/v1/vms/one/move", json!({"to": format!("n{to}")})).await?;
+        }
+        assert_eq!(settled(|it| it.node == id(to)).await?.start, first.start);
+        assert_eq!(ends(), []);
+        anyhow::Ok(())
+    })?
+}
+
+fn has_just_arrived() -> bool {
+    world().story.with(|all| all.iter().rev().take(20).any(|(_, it)| it.ends_with("has arrived")))
+}
+
+#[test]
 fn a_guest_that_needs_too_long_for_its_shutdown_is_switched_off() -> Result<()> {
     for (time, why) in [(60_000, Why::Shutdown), (600_000, Why::Destroyed)] {
         simulate(cluster::config(1), 3, async || {
