@@ -95,7 +95,7 @@ pub(crate) fn find(who: Who) -> Option<NodeId> {
     match who {
         Who::Node(number) => nodes.find(|id| u16::from(*id) == number),
         Who::Host(vm) => Some(records().vm(vm)?.place.node),
-        Who::Source(vm) => operator::source(vm),
+        Who::Source(vm) => operator::source(vm).or_else(|| find(Who::Host(vm))),
         Who::Primary => primaries().pop(),
         Who::Decider => records().decider,
         Who::Leader => nodes.find(|id| zookeeper::role(*id) == Some(Role::Leader)),

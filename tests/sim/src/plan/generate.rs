@@ -1,7 +1,7 @@
 //! Generates the plan of a seed.
 //!
 //! Each seed uses a random subset of the kinds of steps and of the units (swarm testing), so that rare combinations are
-//! frequent in some runs. A plan consists of episodes: one step, and faults that follow it closely on the same nodes.
+//! frequent in some runs. A plan consists of episodes: an action and faults, close together and on the same nodes.
 
 use fastrand::Rng;
 use trilith_core::config::cluster_file::NetworkName;
@@ -155,16 +155,21 @@ fn shape(rng: &mut Rng) -> Shape {
 impl Generator {
     fn episode(&mut self, mut at: u64, faults: &[Make<Fault>], actions: &[Make<Action>]) {
         self.focus.clear();
-        let has_action = self.rng.bool();
-        if has_action {
-            let event = Event::Action(pick(&mut self.rng, actions)(self));
-            self.plan.steps.push(Step { at, lasts: None, event });
-        }
-        for _ in 0..self.rng.u8(u8::from(!has_action)..=4) {
-            at += self.pause();
-            let fault = pick(&mut self.rng, faults)(self);
-            let lasts = self.duration(&fault);
-            self.plan.steps.push(Step { at, lasts, event: Event::Fault(fault) });
+        let mut action = self.rng.bool().then(|| pick(&mut self.rng, actions)(self));
+        let count = self.rng.u8(u8::from(action.is_none())..=4);
+        // The action may follow the first fault, before the cluster has noticed that.
+        let before = u8::from(count > 0 && self.rng.u8(..3) == 0);
+        for index in 0..=count {
+            if let Some(action) = action.take_if(|_| index == before) {
+                self.plan.steps.push(Step { at, lasts: None, event: Event::Action(action) });
+                at += self.pause();
+            }
+            if index < count {
+                let fault = pick(&mut self.rng, faults)(self);
+                let lasts = self.duration(&fault);
+                self.plan.steps.push(Step { at, lasts, event: Event::Fault(fault) });
+                at += self.pause();
+            }
         }
     }
 
