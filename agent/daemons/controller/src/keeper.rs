@@ -43,7 +43,7 @@ pub(crate) enum StoreError {
 
 /// A ZooKeeper session.
 pub(crate) struct Store {
-    store: trilith_zookeeper::Store,
+    client: trilith_zookeeper::Store,
     me: NodeId,
     access: Vec<Access>,
     /// A copy of the tree, from the first look on. Without it, each node would read the reports of all nodes in each round.
@@ -80,9 +80,9 @@ impl Store {
         let access = owners(&accounts);
         let servers = settings.zookeeper.clone();
         let options = Options { servers, certificates: SECRETS.into(), accounts, session: SESSION };
-        let store = trilith_zookeeper::Store::connect(&options).await?;
+        let client = trilith_zookeeper::Store::connect(&options).await?;
         let (cache, is_part) = (Mutex::new(None), AtomicBool::new(false));
-        let keeper = Self { store, me: settings.node, access, cache, is_part };
+        let keeper = Self { client, me: settings.node, access, cache, is_part };
         keeper.found().await?;
         // Each node does this while there are two accounts: the last node to get its new bundle may have created
         // entries that only the former account can access.
@@ -115,7 +115,7 @@ impl Store {
     /// Sets the access list of these entries, and returns those that have others below them.
     async fn own_all(&self, paths: &[String]) -> Result<Vec<String>, StoreError> {
         let (wanted, mut folders) = (acl(&self.access), Vec::new());
-        for (path, found) in paths.iter().zip(self.store.access_lists(paths).await?) {
+        for (path, found) in paths.iter().zip(self.client.access_lists(paths).await?) {
             let Some((now, stat)) = found else { continue };
             if now != wanted {
                 absent_or(self.session().set_acl(path, &wanted).await)?;
@@ -167,7 +167,7 @@ impl Store {
     }
 
     fn session(&self) -> &dyn Session {
-        self.store.session()
+        self.client.session()
     }
 
     /// Waits until the state has changed since the last look, or the session is over. Cancel-safe.
@@ -194,7 +194,7 @@ impl Store {
             cache
         } else {
             kept.insert(
-                Cache::read_part(self.store.clone(), TREE.into(), paths, Duration::MAX).await?,
+                Cache::read_part(self.client.clone(), TREE.into(), paths, Duration::MAX).await?,
             )
         };
         cache.sync().await?;

@@ -10,8 +10,8 @@ use std::sync::Arc;
 #[derive(Debug, PartialEq, Eq)]
 pub struct Table<K, V>(Arc<BTreeMap<K, Arc<V>>>);
 
-type Iter<'a, K, V> =
-    Map<btree_map::Iter<'a, K, Arc<V>>, fn((&'a K, &'a Arc<V>)) -> (&'a K, &'a V)>;
+type Pair<'a, K, V> = fn((&'a K, &'a Arc<V>)) -> (&'a K, &'a V);
+type Iter<'a, K, V> = Map<btree_map::Iter<'a, K, Arc<V>>, Pair<'a, K, V>>;
 
 impl<K, V> Table<K, V> {
     /// The number of records.
@@ -36,7 +36,7 @@ impl<K, V> Table<K, V> {
 
     /// The keys with their records.
     pub fn iter<'a>(&'a self) -> Iter<'a, K, V> {
-        let pair: fn((&'a K, &'a Arc<V>)) -> (&'a K, &'a V) = |(key, value)| (key, &**value);
+        let pair: Pair<'a, K, V> = |(key, value)| (key, &**value);
         self.0.iter().map(pair)
     }
 

@@ -61,6 +61,10 @@ pub(super) fn all(api: &Api, records: &Records, missing: &Missing) -> Vec<Differ
         places: _,
         drained: _,
         absences: _,
+        shares: _,
+        summary: _,
+        // The API reads all records.
+        is_part: _,
     } = snapshot;
     let mut all = of_vms(api, records);
     all.extend(compare::nodes(api.nodes(records)));

@@ -12,9 +12,9 @@ use trilith_pvc::labels;
 
 use super::ask::Reply;
 use super::{Ask, Route, route, volumes};
-use crate::call::TRIES;
+
 use crate::failure::Failure;
-use crate::records::ChangeError;
+use crate::records::{ChangeError, TRIES};
 
 mod control; // power and moves
 mod define; // definitions in XML

@@ -9,7 +9,7 @@ use utoipa::openapi::{
     Content, ObjectBuilder, OpenApi, Ref, Required, Response, ResponseBuilder, SchemaFormat, Type,
 };
 
-use crate::call::KEY;
+use trilith_core::cluster::vms::changes::KEY;
 
 /// The errors that routes can have, unless they describe them more closely.
 const ERRORS: [(&str, &str); 6] = [

@@ -109,7 +109,7 @@ proptest! {
             vms.push(vm);
         }
         let (whole, mut interest) = (cluster(&vms), interest());
-        let part = follow(&mut interest, &whole, &Vec::from_iter(seen.keys().cloned()));
+        let part = follow(&mut interest, &whole, &seen.keys().cloned().collect::<Vec<_>>());
         prop_assert!(interest.is_enough(&part) && publisher().changes(&whole).is_empty());
         prop_assert_eq!(decisions(&part, &seen), decisions(&whole, &seen));
     }

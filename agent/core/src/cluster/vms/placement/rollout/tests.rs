@@ -117,8 +117,8 @@ impl Site {
             let is_permitted = (rules.nodes.is_empty() || rules.nodes.contains(&name(node)))
                 && (rules.labels.is_empty() || self.labels.contains_key(&id(node)));
             if is_permitted && taken + takes(spec) <= room * GIB {
-                let rivals = here().filter(|vm| vm.spec.placement.spread.is_some()).count();
-                options.insert(id(node), if rules.spread.is_some() { rivals } else { 0 });
+                let rivals = here().filter(|vm| vm.spec.placement.spread.is_some());
+                options.insert(id(node), rules.spread.as_ref().map_or(0, |_| rivals.count()));
             }
         }
         options
