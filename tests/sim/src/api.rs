@@ -159,8 +159,8 @@ async fn exchange(node: NodeId, request: Request<Body>) -> Result<Response<Bytes
     pass(Some(node), None).await;
     pass(None, Some(node)).await;
     let server = world().server(node);
-    let (boot, served) = (server.power(), server.model::<Served>().0.with(|it| it.clone()));
-    let (process, routes) = served
+    let (boot, api) = (server.power(), server.model::<Served>().0.with(|it| it.clone()));
+    let (process, routes) = api
         .filter(|(process, _)| !process.has_ended())
         .ok_or_else(|| format!("node {node} refuses the connection"))?;
     let answer = process.spawn(async move {

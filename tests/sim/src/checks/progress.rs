@@ -41,11 +41,11 @@ fn renew<K: Ord>(
     present: impl Iterator<Item = K>,
     now: Duration,
 ) {
-    let timed = |key: K| {
+    let with_time = |key: K| {
         let since = times.get(&key).copied().unwrap_or(now);
         (key, since)
     };
-    let renewed = present.map(timed).collect();
+    let renewed = present.map(with_time).collect();
     *times = renewed;
 }
 

@@ -32,7 +32,7 @@ fn in_cluster(nodes: u16, test: impl AsyncFnOnce() + Send) {
 /// Lets time pass, in which two nodes must never have the floating address. Returns the one that has it at the end.
 async fn primary_after(millis: u64) -> Option<NodeId> {
     let holders =
-        || Vec::from_iter(world().servers.keys().copied().filter(|it| holds_floating(*it)));
+        || world().servers.keys().copied().filter(|it| holds_floating(*it)).collect::<Vec<_>>();
     for _ in 0..millis / 10 {
         sleep(Duration::from_millis(10)).await;
         assert!(holders().len() <= 1, "{:?}", holders());

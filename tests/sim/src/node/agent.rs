@@ -45,7 +45,7 @@ async fn answer(node: NodeId, mut stream: Stream) -> Result<()> {
         let limit = Duration::from_secs(value("timeout=").unwrap_or("60").parse()?);
         _ = timeout(limit, next_pass(node, name, passes.parse()?)).await;
     }
-    let status = subject.map_or_else(|| status::status(node), |name| status::only(node, name));
+    let status = subject.map_or_else(|| status(node), |name| status::only(node, name));
     let (code, body) = if path == "/status" && !status.subjects.is_empty() {
         ("200 OK", serde_json::to_string(&status)?)
     } else {

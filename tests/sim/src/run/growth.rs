@@ -38,11 +38,14 @@ async fn move_to(node: u16) {
 fn requests_for_a_move(nodes: u16, is_large: bool) -> u64 {
     let main = async move || {
         zookeeper::set_large(is_large);
+        node::vms::set_guests(1000..=1000, 3000..=3000);
         set_up(0).await.unwrap();
         while !post("/v1/vms", creation(1)).await {
             assert!(world().elapsed() < SETUP, "cannot create vm1");
         }
         move_to(4).await;
+        // The first scheduled backup begins within a minute, and has requests of its own.
+        sleep(Duration::from_secs(90).saturating_sub(world().elapsed())).await;
         let before = zookeeper::requests_for_entries();
         move_to(5).await;
         zookeeper::requests_for_entries() - before

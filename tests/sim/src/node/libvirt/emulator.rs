@@ -58,7 +58,7 @@ impl Disks {
     /// Writes to all disks, and returns whether Ceph refuses that.
     fn write(&self) -> bool {
         self.written().for_each(Client::write);
-        self.written().any(Client::is_blocklisted)
+        self.written().any(Client::is_refused)
     }
 }
 
