@@ -47,6 +47,17 @@ fn short_seeds_from_2000_break_no_rule() {
     seeds_pass(2000);
 }
 
+/// Each file in `plans/` has once broken a rule.
+#[test]
+fn stored_plans_break_no_rule() {
+    let folder = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/plans")).unwrap();
+    let plans: Vec<_> = folder.map(|file| std::fs::read_to_string(file.unwrap().path())).collect();
+    assert!(!plans.is_empty());
+    for plan in plans {
+        passes(&Plan::parse(&plan.unwrap()).unwrap());
+    }
+}
+
 #[test]
 fn a_seed_gives_the_same_story_twice() {
     let plan = short_plans(0).next().unwrap();

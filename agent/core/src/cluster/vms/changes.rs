@@ -26,10 +26,10 @@ pub mod networks; // changes of networks as transactions
 pub mod places; // choices of nodes
 pub mod snapshot; // operations with snapshots
 pub mod templates; // saves and deletes templates
-pub mod trash; // deleted VMs
-pub mod volumes; // volumes that are no part of a VM
 #[cfg(test)]
 pub(crate) mod tests;
+pub mod trash; // deleted VMs
+pub mod volumes; // volumes that are no part of a VM
 
 /// The header with the ID that a task should get.
 pub const KEY: &str = "Idempotency-Key";
