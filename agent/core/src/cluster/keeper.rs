@@ -39,8 +39,8 @@ pub const STORED_ORDERS: &str = "/run/trilith-keeper/orders.json";
 
 /// The fenced boot of each node that has one.
 pub type Fenced = BTreeMap<NodeId, String>;
-/// The boot in [`Fenced`] for a fence that cannot be parsed. No boot of the node gets a lease. None is told that it is
-/// fenced either, because the node would restart again and again.
+/// The placeholder for the boot ID in [`Fenced`] if a fence record cannot be parsed. Keepers then grant the node no lease.
+/// They do not report the fence to the node, because it would reboot in a loop.
 pub const UNKNOWN_BOOT: &str = "unknown";
 
 /// A time in milliseconds since the boot of this machine, or a duration in milliseconds.

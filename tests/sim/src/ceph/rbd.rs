@@ -183,6 +183,7 @@ async fn roll_back(
         request(Queue::Osds, Duration::ZERO, move |ceph| overwrite(ceph, (node, nonce), &members))
             .await?;
         progress(u8::try_from(step * 100 / steps).unwrap_or(99));
+        // The virtual time that this step of the rollback takes.
         tokio::time::sleep(usual).await;
     }
     Ok(())
