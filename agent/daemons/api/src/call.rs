@@ -23,7 +23,7 @@ use crate::access::Outcome;
 use crate::api::{Shared, revision};
 use crate::door::Client;
 use crate::failure::Failure;
-use crate::records::{ChangeError, Records, TRIES, Writer, random_id};
+use crate::records::{Records, Writer, random_id, retry};
 use crate::request::Params;
 use crate::routes::vms::answer;
 
@@ -108,13 +108,11 @@ impl Call {
         &self,
         make: impl Fn(&Records) -> Result<Transaction, Failure> + Send + Sync,
     ) -> Result<(), Failure> {
-        for _ in 0..TRIES {
+        retry(|| async {
             let changes = make(&*self.records()?)?;
-            if self.writer()?.commit(changes).await? {
-                return Ok(());
-            }
-        }
-        Err(ChangeError::Changed.into())
+            Ok(self.writer()?.commit(changes).await?.then_some(()))
+        })
+        .await
     }
 
     /// Changes VMs as `make` derives it from the present records, and creates a task with this action and goal.
@@ -123,16 +121,14 @@ impl Call {
         task: (&str, Goal),
         make: impl Fn(&Records) -> Result<Draft, Failure> + Send + Sync,
     ) -> Result<Changed, Failure> {
-        for _ in 0..TRIES {
+        retry(|| async {
             let records = self.records()?;
             if let Some(earlier) = self.earlier(&records, task.0)? {
-                return Ok(earlier);
+                return Ok(Some(earlier));
             }
-            if let Some(changed) = self.attempt(&records, task, make(&records)?).await? {
-                return Ok(changed);
-            }
-        }
-        Err(ChangeError::Changed.into())
+            self.attempt(&records, task, make(&records)?).await
+        })
+        .await
     }
 
     /// One try of [`Self::change`]; `None`: the records have changed since they were read.

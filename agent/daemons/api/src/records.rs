@@ -22,7 +22,7 @@ use trilith_zookeeper::{Access, Cache, Options, StoreError};
 use crate::api::Listed;
 use demand::{Demand, UNREAD};
 use session::Session;
-pub(crate) use writer::{TRIES, Writer, random_id};
+pub(crate) use writer::{Writer, random_id, retry};
 
 mod demand; // follows the records only while there are clients
 #[cfg(test)]

@@ -5,7 +5,7 @@ use trilith_pvc::objects::{Content, Object, PATH, Replace, key};
 
 use super::{Answer, Ask, message};
 use crate::failure::Failure;
-use crate::records::{ChangeError, Records, TRIES};
+use crate::records::{ChangeError, Records, retry};
 
 /// The kind of an object for people.
 fn noun(kind: &str) -> String {
@@ -43,16 +43,16 @@ pub(super) async fn edit(
     change: impl Fn(&mut Content) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let collision = Failure::from(ChangeError::Changed);
-    for _ in 0..TRIES {
+    retry(|| async {
         let old = find(&*ask.api().records()?, kind, name)?.clone();
         let mut new = old.clone();
         change(&mut new.content)?;
         match ask.send("POST", PATH, json!(Replace { old: Some(old), new: Some(new) })).await {
-            Err(failure) if failure == collision => {}
-            done => return done.map(drop),
+            Err(failure) if failure == collision => Ok(None),
+            done => done.map(|_| Some(())),
         }
-    }
-    Err(collision)
+    })
+    .await
 }
 
 /// Deletes the object with the name in the path.

@@ -14,7 +14,7 @@ use super::ask::Reply;
 use super::{Ask, Route, route, volumes};
 
 use crate::failure::Failure;
-use crate::records::{ChangeError, TRIES};
+use crate::records::retry;
 
 mod control; // power and moves
 mod define; // definitions in XML
@@ -92,16 +92,16 @@ pub(super) async fn edit(
     change: impl Fn(&mut Spec) -> Result<(), BadValue>,
 ) -> Result<Reply, Failure> {
     let path = path(vm, "");
-    for _ in 0..TRIES {
+    retry(|| async {
         let VmView { mut spec, version, .. } = ask.get(&path).await?;
         change(&mut spec)?;
         match ask.forward("PATCH", &path, &version, json!({"spec": spec}).to_string().into()).await
         {
-            Err(Failure::Refused { status: StatusCode::PRECONDITION_FAILED, .. }) => {}
-            done => return done,
+            Err(Failure::Refused { status: StatusCode::PRECONDITION_FAILED, .. }) => Ok(None),
+            done => done.map(Some),
         }
-    }
-    Err(ChangeError::Changed.into())
+    })
+    .await
 }
 
 /// Sets or removes a label of a VM, if it differs.

@@ -13,7 +13,7 @@ use crate::api::{Shared, now};
 use crate::work::WorkError;
 
 /// Number of tries while others change the same records, such as the controller.
-pub(crate) const TRIES: usize = 16;
+const TRIES: usize = 16;
 
 /// Changes records on a coordinator, in the name of an operator, a token or the cluster.
 #[derive(Clone)]
@@ -31,6 +31,18 @@ pub(crate) fn random_id<T: TryFrom<String, Error = BadValue>>() -> Result<T, Cha
     id.map_err(|BadValue(reason)| ChangeError::Failed(reason))
 }
 
+/// Repeats an attempt while it returns `None`, which means that the records have changed since it read them.
+pub(crate) async fn retry<T, E: From<ChangeError>, F: Future<Output = Result<Option<T>, E>>>(
+    attempt: impl Fn() -> F,
+) -> Result<T, E> {
+    for _ in 0..TRIES {
+        if let Some(done) = attempt().await? {
+            return Ok(done);
+        }
+    }
+    Err(ChangeError::Changed.into())
+}
+
 impl Writer {
     pub(crate) fn new(api: &Shared, name: &str) -> Self {
         Self { api: Arc::clone(api), name: name.to_owned(), plan: false }
@@ -46,13 +58,11 @@ impl Writer {
         &self,
         make: impl Fn(&Records) -> Result<Transaction, Refusal> + Send + Sync,
     ) -> Result<(), WorkError> {
-        for _ in 0..TRIES {
+        retry(|| async {
             let changes = make(&*self.records()?)?;
-            if self.commit(changes).await? {
-                return Ok(());
-            }
-        }
-        Err(ChangeError::Changed.into())
+            Ok(self.commit(changes).await?.then_some(()))
+        })
+        .await
     }
 
     /// Changes VMs as `make` derives it from the present records, and creates a task with this action and goal.
@@ -62,14 +72,12 @@ impl Writer {
         make: impl Fn(&Records) -> Result<Draft, Refusal> + Send + Sync,
     ) -> Result<(), WorkError> {
         let id: TaskId = random_id()?;
-        for _ in 0..TRIES {
+        retry(|| async {
             let records = self.records()?;
             let draft = make(&records)?;
-            if self.attempt(&records, &id, task, draft).await?.is_some() {
-                return Ok(());
-            }
-        }
-        Err(ChangeError::Changed.into())
+            Ok(self.attempt(&records, &id, task, draft).await?.map(drop))
+        })
+        .await
     }
 
     /// One try of [`Self::change`]. Returns the task and the VMs; `None`: the records have changed since they were read.

@@ -18,7 +18,7 @@ use crate::api::{Api, Shared, now};
 use crate::backups::groups::{freeze, known};
 use crate::call::{Call, Changed};
 use crate::failure::Failure;
-use crate::records::{ChangeError, TRIES};
+use crate::records::retry;
 use crate::request::{Path, Strict};
 use crate::routes::tasks;
 
@@ -147,23 +147,22 @@ async fn begin(
         Action::Delete => format!("delete snapshot {wanted} of {name}"),
         Action::Rollback => format!("roll {name} back to {wanted}"),
     };
-    for _ in 0..TRIES {
+    retry(|| async {
         let records = call.records()?;
         let vm = records.vm_named(name)?;
         let found = known(&vm.value).await?.into_iter().find(|known| known.name == *wanted);
         let exists = found.is_some();
         let snapshot = found.unwrap_or_else(|| Snapshot::new(&vm.value, wanted.clone(), now()));
         if let Some(earlier) = call.earlier(&records, &text)? {
-            return Ok((earlier, snapshot));
+            return Ok(Some((earlier, snapshot)));
         }
         call.expect(vm)?;
         // The version of the record also proves that no snapshot was taken or deleted since Ceph has answered.
         let next = requested(&vm.value, action, &snapshot, exists)?;
-        if let Some(begun) = call.attempt(&records, (&text, Goal::Snapshot), next.into()).await? {
-            return Ok((begun, snapshot));
-        }
-    }
-    Err(ChangeError::Changed.into())
+        let begun = call.attempt(&records, (&text, Goal::Snapshot), next.into()).await?;
+        Ok(begun.map(|begun| (begun, snapshot)))
+    })
+    .await
 }
 
 /// Waits for the end of an operation.
