@@ -45,7 +45,7 @@ mod safety; // reasons against the restart of a node
 #[cfg(test)]
 mod tests;
 
-pub use decision::{blind, needs_ceph, next};
+pub use decision::{blind, needs_ceph, needs_vms, next};
 pub use health::Health;
 pub use maintenance_window::{Hours, hours};
 pub use node_report::{Member, Silence};

@@ -15,7 +15,7 @@ use trilith_core::cluster::rollout::local::Local;
 use trilith_core::cluster::rollout::node_report::{AbandonedUpgrade, NodeReport};
 use trilith_core::cluster::rollout::{
     Health, Hours, Member, Next, NodeUpgrade, Silence, Step, Stranger, View, hours, majors,
-    needs_ceph, next, part,
+    needs_ceph, needs_vms, next, part,
 };
 use trilith_core::cluster::vms::moves::{Requests, permitted};
 use trilith_core::cluster::vms::placement::rollout::Records;
@@ -285,7 +285,7 @@ impl Rounds {
         Ok(seen)
     }
 
-    /// Puts together the state of the cluster, with the VMs of this node.
+    /// Puts together the state of the cluster, with the VMs of this node if a decision can depend on them.
     fn view(&mut self, seen: &Seen, ceph: Option<Ceph>) -> View {
         let me = self.settings.node;
         let mut nodes = BTreeMap::new();
@@ -313,7 +313,7 @@ impl Rounds {
         let majors = seen.majors.as_ref().map(|(it, _)| it.clone()).unwrap_or_default();
         let view =
             View { request, hours, lock: seen.lock, upgrading, stranger, nodes, health, majors };
-        view.with_vms([me], &self.records())
+        if needs_vms(&view) { view.with_vms([me], &self.records()) } else { view }
     }
 
     /// The latest records of VMs; none before they were read.

@@ -45,6 +45,12 @@ pub fn needs_ceph(me: NodeId, view: &View) -> bool {
     }
 }
 
+/// Whether the decision of any node can depend on its VMs and their targets. That is not so between rollouts.
+pub fn needs_vms(view: &View) -> bool {
+    let is_open = |it: &Request| it.state != RequestState::Aborted && !view.is_over(it);
+    view.upgrading.is_some() || view.request.as_ref().is_some_and(is_open)
+}
+
 /// Decides what a node does that cannot read its own state or does not understand the records in ZooKeeper. It cannot
 /// finish an upgrade, so it releases the lock; the other nodes act in its place once it has not answered for long
 /// enough.

@@ -57,6 +57,11 @@ fn answers(view: &View) -> String {
                 "node {id} needs the state of Ceph"
             );
         }
+        if !needs_vms(view) {
+            let health = Health { vms: BTreeMap::new(), ..view.health.clone() };
+            let without_vms = View { health, ..view.clone() };
+            assert_eq!(next(*id, &without_vms), next(*id, view), "node {id} needs its VMs");
+        }
         let nodes = BTreeMap::from([(*id, member.clone())]);
         let alone = View { nodes, health: Health::default(), ..view.clone() };
         if !part::needs_others(*id, &alone) {
