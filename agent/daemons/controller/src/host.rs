@@ -173,9 +173,25 @@ pub(crate) fn drain(request: &drain::Request) -> Result<(), HostError> {
     write(MOVES, &serde_yaml::to_string(request)?)
 }
 
-/// Writes the orders for the migrations that have begun.
-pub(crate) fn steer(bandwidth: Option<u64>, requested: Vec<drain::Move>) -> Result<(), HostError> {
-    write(drain::ORDERS, &serde_yaml::to_string(&drain::Orders { bandwidth, requested })?)
+/// The last orders for the migrations that have begun, with their text.
+#[derive(Default)]
+pub(crate) struct Steering(Option<(drain::Orders, String)>);
+
+impl Steering {
+    /// Writes the orders, if the file has others.
+    pub(crate) fn write(
+        &mut self,
+        bandwidth: Option<u64>,
+        requested: Vec<drain::Move>,
+    ) -> Result<(), HostError> {
+        let orders = drain::Orders { bandwidth, requested };
+        let text = match self.0.take() {
+            Some((last, text)) if last == orders => text,
+            _ => serde_yaml::to_string(&orders)?,
+        };
+        let (_, text) = self.0.insert((orders, text));
+        write(drain::ORDERS, text)
+    }
 }
 
 /// Requests other major versions of Ceph or Postgres.

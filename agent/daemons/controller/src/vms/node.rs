@@ -28,7 +28,7 @@ use super::networks::Networks;
 use super::ports::Ports;
 use super::{stopping, tree};
 use crate::departures::Departures;
-use crate::host::{self, HostError};
+use crate::host::{self, HostError, Steering};
 
 /// Why the orders or the report could not be written.
 #[derive(Debug, thiserror::Error)]
@@ -60,6 +60,7 @@ pub(super) struct Node {
     access: Vec<Access>,
     /// [`Settings::move_bandwidth`].
     bandwidth: Option<u64>,
+    steering: Steering,
 }
 
 impl Node {
@@ -81,6 +82,7 @@ impl Node {
             is_sparing: crate::demand::is_sparing(settings),
             access,
             bandwidth: settings.move_bandwidth,
+            steering: Steering::default(),
         }
     }
 
@@ -102,7 +104,7 @@ impl Node {
         let mut orders = self.secure(orders, records, vms, seen.as_ref())?;
         let stopping =
             stopping::apply(self.id, records, &mut self.requests, &mut orders, seen.as_mut());
-        host::steer(self.bandwidth, self.requests.moves.clone())?;
+        self.steering.write(self.bandwidth, self.requests.moves.clone())?;
         let (catalog, networks) = self.networks.update(records, vms);
         host::write(catalog::FILE, &serde_json::to_string(&catalog)?)?;
         host::write(ORDERS, &serde_json::to_string(&orders)?)?;
@@ -226,6 +228,10 @@ impl Node {
         let key = Key::report(self.id);
         // A coordinator creates the entry.
         let Some(last) = records.entry(&key) else { return Ok(false) };
+        if serde_json::to_vec(report).is_ok_and(|data| *data == *last.data) {
+            return Ok(true);
+        }
+        // Another release may have written the same values in another order.
         let stored: Value = serde_json::from_slice(&last.data)
             .map_err(|source| StoreError::Form { path: key.path(), source })?;
         if serde_json::to_value(report).is_ok_and(|report| report == stored) {
