@@ -167,9 +167,12 @@ impl Cache {
     }
 
     /// Returns all entries of a folder, by their names. One that cannot be parsed is skipped and logged.
-    pub fn all<T: DeserializeOwned>(&self, folder: &str) -> BTreeMap<String, Versioned<T>> {
+    pub fn all<T>(&self, folder: &str) -> BTreeMap<String, Versioned<T>>
+    where
+        T: DeserializeOwned + Clone + Send + Sync + 'static,
+    {
         self.below(folder)
-            .filter_map(|(path, name, entry)| Some((name.to_owned(), entry.known(path)?)))
+            .filter_map(|(path, name, entry)| Some((name.to_owned(), entry.kept(path)?)))
             .collect()
     }
 

@@ -1,7 +1,8 @@
 //! The content of an entry, as bytes and as a value.
 
-use std::sync::Arc;
+use std::any::Any;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use serde::de::DeserializeOwned;
 use tracing::warn;
@@ -24,6 +25,8 @@ pub(crate) struct Entry {
     pub(crate) session: i64,
     /// Whether the log has a message that it cannot be parsed.
     logged: AtomicBool,
+    /// The first result of [`Self::kept`]. The data never changes: a change makes a new entry.
+    parsed: OnceLock<Box<dyn Any + Send + Sync>>,
 }
 
 impl Entry {
@@ -38,6 +41,7 @@ impl Entry {
             children: num_children,
             session: ephemeral_owner,
             logged,
+            parsed: OnceLock::new(),
         }
     }
 
@@ -66,6 +70,15 @@ impl Entry {
             warn!("skipped: {error}");
         }
         parsed.ok()
+    }
+
+    /// The same, but repeated calls for one type parse the entry only once.
+    pub(crate) fn kept<T>(&self, path: &str) -> Option<Versioned<T>>
+    where
+        T: DeserializeOwned + Clone + Send + Sync + 'static,
+    {
+        let first = self.parsed.get_or_init(|| Box::new(self.known::<T>(path)));
+        first.downcast_ref::<Option<Versioned<T>>>().cloned().unwrap_or_else(|| self.known(path))
     }
 }
 
