@@ -104,9 +104,11 @@ fn recorded(api: &Api, records: &Records, missing: &Missing) -> Recorded {
         .collect();
     let volumes = records.volumes.values().map(|it| it.value.size).sum();
     let expected = records.all_vms().into_iter().map(|it| (it.id.to_string(), Expected::of(it)));
+    let workload = Workload::of(&vms, &places::nodes(api.cluster(records)), volumes);
+    let views = vms.into_iter().map(|(_, view, _)| view).collect();
     Recorded {
         transaction: records.transaction,
-        differences: differences::all(api, records, missing),
+        differences: differences::all(api, records, views, missing),
         expected: Some(expected.collect()),
         uploads: api.uploads.keys(),
         availability: availability::view(api.cluster(records), now()),
@@ -116,6 +118,6 @@ fn recorded(api: &Api, records: &Records, missing: &Missing) -> Recorded {
             .into_iter()
             .filter_map(|it| it.alert)
             .collect(),
-        workload: Workload::of(&vms, &places::nodes(api.cluster(records)), volumes),
+        workload,
     }
 }

@@ -11,6 +11,7 @@ use trilith_core::cluster::overview::{Cause, Urgency};
 use trilith_core::cluster::records::Snapshot;
 use trilith_core::cluster::replicas;
 use trilith_core::cluster::vms::Vm;
+use trilith_core::cluster::vms::api::VmView;
 use trilith_core::cluster::vms::format::NINTH;
 use trilith_core::cluster::vms::storage::Command;
 
@@ -24,8 +25,13 @@ const PERIOD: Duration = Duration::from_mins(1);
 /// The volumes that Ceph lacks, or the reason why they are unknown.
 pub(super) type Missing = Result<BTreeSet<String>, String>;
 
-/// All differences that the records show.
-pub(super) fn all(api: &Api, records: &Records, missing: &Missing) -> Vec<Difference> {
+/// All differences that the records show. `views`: those of the VMs outside of the trash, in the order of the records.
+pub(super) fn all(
+    api: &Api,
+    records: &Records,
+    views: Vec<VmView>,
+    missing: &Missing,
+) -> Vec<Difference> {
     // These patterns have no `..`, so a new kind of record does not compile until it has its place here.
     let Records { snapshot, imports: _, pvc: _, listed: _ } = records;
     let Snapshot {
@@ -66,7 +72,7 @@ pub(super) fn all(api: &Api, records: &Records, missing: &Missing) -> Vec<Differ
         // The API reads all records.
         is_part: _,
     } = snapshot;
-    let mut all = of_vms(api, records);
+    let mut all = of_vms(api, records, views);
     all.extend(compare::nodes(api.nodes(records)));
     all.extend(vms.values().filter_map(|it| compare::ports(&it.value, networks)));
     all.extend(volumes.values().filter_map(|it| compare::volume(&it.value, now())));
@@ -82,16 +88,16 @@ pub(super) fn all(api: &Api, records: &Records, missing: &Missing) -> Vec<Differ
     all
 }
 
-fn of_vms(api: &Api, records: &Records) -> Vec<Difference> {
+fn of_vms(api: &Api, records: &Records, mut views: Vec<VmView>) -> Vec<Difference> {
     let Snapshot { vms, trash, freezes, .. } = &records.snapshot;
     let complete = |it: &Vm| {
         let freezes = freezes.get(it.id.as_str()).map(|it| it.value.clone()).unwrap_or_default();
         Vm { freezes, ..it.clone() }
     };
-    let stored = || vms.values().chain(trash.values());
-    let completed: Vec<Vm> = stored().map(|it| complete(&it.value)).collect();
-    let views = completed.iter().zip(stored().map(|it| api.view(records, it)));
-    compare::vms(&views.collect::<Vec<_>>(), api.nodes(records), now())
+    let stored = vms.values().chain(trash.values());
+    let completed: Vec<Vm> = stored.map(|it| complete(&it.value)).collect();
+    views.extend(trash.values().map(|it| api.view(records, it)));
+    compare::vms(&completed.iter().zip(views).collect::<Vec<_>>(), api.nodes(records), now())
 }
 
 fn stored(records: &Records, missing: &Missing) -> Vec<Difference> {

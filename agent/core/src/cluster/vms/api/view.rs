@@ -49,14 +49,14 @@ impl VmView {
     /// The VM with its present state.
     pub fn new(record: &Vm, revision: Revision, nodes: Nodes<'_>) -> Self {
         let (node, seen) = place(record, nodes);
-        let live = live(record, nodes);
+        let live = live(record, node, nodes);
         let done = live.map(|live| live.done.control).unwrap_or_default();
         let state = match state(record, seen) {
             ViewState::Running if done.suspended => ViewState::Paused,
             state => state,
         };
         let runs = record.place.start.is_some() && record.power == Power::On;
-        let refused = refused_change(record, nodes);
+        let refused = live.and_then(|live| refusal(record, live));
         let releases = refused.is_none() && record.attached.iter().any(|it| it.leaving);
         let mut view = Self {
             id: record.id.clone(),
@@ -86,7 +86,7 @@ impl VmView {
         // Plain values can always be serialised.
         let text = serde_json::to_vec(&view).unwrap_or_default();
         let hash = digest(&SHA256, &text);
-        view.version = format!("{}-{:.8}", revision.text(), hex(hash.as_ref()));
+        view.version = format!("{}-{}", revision.text(), hex(&hash.as_ref()[..4]));
         view
     }
 
@@ -116,16 +116,20 @@ impl VmView {
     }
 }
 
-/// The details of a running VM.
-fn live<'a>(record: &Vm, nodes: Nodes<'a>) -> Option<&'a Live> {
+/// The details of a VM that runs on this node.
+fn live<'a>(record: &Vm, node: NodeId, nodes: Nodes<'a>) -> Option<&'a Live> {
     let start = record.place.start.as_ref()?;
-    let seen = nodes.reports.get(&place(record, nodes).0)?.vms.get(&record.id)?;
+    let seen = nodes.reports.get(&node)?.vms.get(&record.id)?;
     (seen.start == start.number).then_some(&seen.live)
 }
 
 /// Why a running VM does not have the hardware of its description.
 pub fn refused_change(record: &Vm, nodes: Nodes<'_>) -> Option<String> {
-    let done = &live(record, nodes)?.done;
+    refusal(record, live(record, place(record, nodes).0, nodes)?)
+}
+
+fn refusal(record: &Vm, live: &Live) -> Option<String> {
+    let done = &live.done;
     let error = done.error.as_ref().filter(|_| done.control.changes == record.control.changes)?;
     Some(format!("the change needs `trilith vm restart {}`: {error}", record.name))
 }
