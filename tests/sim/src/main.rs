@@ -24,6 +24,10 @@ use trilith_sim::week;
 use trilith_sim::world::process::Process;
 use trilith_sim::world::try_world;
 
+/// The daemons allocate many small values, for which the allocator of the C library is slow.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// The real time for which a plan is shrunk.
 const SHRINKING: Duration = Duration::from_mins(3);
 /// The real time after which a run counts as a loop in which no virtual time passes.
