@@ -147,9 +147,10 @@ pub fn simulate<T: Send>(
 impl World {
     fn new(config: Config, seed: u64) -> Self {
         let server = |id: &NodeId| (*id, Arc::new(Server::new(&config, *id)));
+        let servers: BTreeMap<_, _> = config.nodes.keys().map(server).collect();
         Self {
-            servers: config.nodes.keys().map(server).collect(),
-            network: Network::new(&config),
+            network: Network::new(&config, servers.clone()),
+            servers,
             config,
             violations: State::default(),
             story: State::default(),

@@ -31,7 +31,7 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// The unit, with `trilith-drain.path`.
 pub(super) async fn serve() -> Result<()> {
     let process = Process::current();
-    let mut files = process.server.watch_files();
+    let mut files = process.server.watch_file(REQUEST);
     loop {
         if fs::exists(REQUEST) {
             sleep(world().millis(10..=200)).await;

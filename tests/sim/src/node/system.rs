@@ -98,10 +98,10 @@ async fn until_end(server: &Server) -> Action {
 
 /// Waits for `systemctl`, or for a file of the controller, as `trilith-power@.path` does.
 async fn requested(server: &Server) -> Action {
-    let (mut files, mut commands) =
-        (server.watch_files(), server.model::<Boot>().shutdown.subscribe());
+    let mut commands = server.model::<Boot>().shutdown.subscribe();
     let marks = [Action::Reboot, Action::Poweroff]
         .map(|action| (action, format!("/run/trilith-controller/{action}")));
+    let [mut reboot, mut poweroff] = marks.each_ref().map(|(_, path)| server.watch_file(path));
     loop {
         if let Some((action, _)) = marks.iter().find(|(_, path)| server.read(path).is_some()) {
             request(server.id, *action);
@@ -110,7 +110,8 @@ async fn requested(server: &Server) -> Action {
             return action;
         }
         tokio::select! {
-            _ = files.changed() => {}
+            _ = reboot.changed() => {}
+            _ = poweroff.changed() => {}
             _ = commands.changed() => {}
         }
     }

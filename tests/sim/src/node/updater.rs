@@ -86,7 +86,7 @@ impl Updater {
 
     /// Waits until the request differs from that of this pass.
     async fn changed(&self) {
-        let mut files = self.server.watch_files();
+        let mut files = self.server.watch_file(Path::new(FOLDER).join(REQUEST));
         while self.read() == self.text && files.changed().await.is_ok() {}
     }
 

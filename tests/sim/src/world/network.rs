@@ -48,6 +48,7 @@ pub struct Route {
 /// All networks.
 pub struct Network {
     pub(super) addresses: BTreeMap<IpAddr, (NodeId, NetworkName)>,
+    servers: BTreeMap<NodeId, Arc<Server>>,
     disturbances: State<Vec<Disturbance>>,
     changed: watch::Sender<()>,
 }
@@ -70,13 +71,18 @@ impl Disturbance {
 }
 
 impl Network {
-    pub(super) fn new(config: &Config) -> Self {
+    pub(super) fn new(config: &Config, servers: BTreeMap<NodeId, Arc<Server>>) -> Self {
         let mut addresses = BTreeMap::new();
         for (node, name) in config.nodes.values().flat_map(|it| NetworkName::ALL.map(|n| (it, n))) {
             let own = node.network(name).into_iter().flat_map(|it| &it.addresses);
             addresses.extend(own.map(|it| (it.address.addr(), (node.id, name))));
         }
-        Self { addresses, disturbances: State::default(), changed: watch::Sender::default() }
+        Self {
+            addresses,
+            servers,
+            disturbances: State::default(),
+            changed: watch::Sender::default(),
+        }
     }
 
     /// Begins a fault. Faults may overlap.
@@ -104,8 +110,7 @@ impl Network {
 
     /// The present delay of a packet; `None`: it is lost, or one of the servers is down.
     pub fn delay(&self, route: Route) -> Option<Duration> {
-        let world = world();
-        if !(world.servers[&route.from].is_up() && world.servers[&route.to].is_up()) {
+        if !(self.servers[&route.from].is_up() && self.servers[&route.to].is_up()) {
             return None;
         }
         self.disturbances
@@ -114,7 +119,7 @@ impl Network {
 
     /// Like [`Self::delay`], on the upstream network between a node and a machine outside of the cluster (`None`).
     pub fn outside_delay(&self, from: Option<NodeId>, to: Option<NodeId>) -> Option<Duration> {
-        if !from.into_iter().chain(to).all(|node| world().servers[&node].is_up()) {
+        if !from.into_iter().chain(to).all(|node| self.servers[&node].is_up()) {
             return None;
         }
         let hits = |it: &&Disturbance| {

@@ -1,9 +1,11 @@
 //! A server: its power, its boots, its files and its clocks.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
@@ -25,6 +27,9 @@ use crate::cluster::secrets;
 
 /// The time after which the kernel has written a file (`vm.dirty_expire_centisecs`).
 const WRITEBACK: Duration = Duration::from_secs(30);
+
+/// Values by the paths of files. Bytes compare much faster than paths, so a path must not contain `//` or `/./`.
+type Files<T> = BTreeMap<OsString, T>;
 
 /// The state of a server. The number counts how often it was switched on or reset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,13 +55,15 @@ pub struct Server {
     /// The error of its system clock, in milliseconds.
     pub clock_error: State<i64>,
     power: watch::Sender<Power>,
+    /// Whether `power` is [`Power::Up`]. Each packet needs that, and this copy takes no lock.
+    is_up: AtomicBool,
     starts: State<u64>,
     /// The files that the agent renders from the cluster file.
-    rendered: BTreeMap<PathBuf, Vec<u8>>,
+    rendered: Files<Vec<u8>>,
     /// The files that outlast a boot.
-    disk: State<BTreeMap<PathBuf, Vec<u8>>>,
+    disk: State<Files<Vec<u8>>>,
     boot: State<Boot>,
-    written: watch::Sender<()>,
+    watches: State<Files<watch::Sender<()>>>,
 }
 
 /// All that ends with a boot.
@@ -64,7 +71,7 @@ pub struct Server {
 struct Boot {
     since: Option<Instant>,
     /// The files, with the times of their last changes.
-    files: BTreeMap<PathBuf, (Vec<u8>, Instant)>,
+    files: Files<(Vec<u8>, Instant)>,
     listeners: BTreeMap<Address, UnboundedSender<Stream>>,
     processes: BTreeMap<&'static str, Arc<Process>>,
     /// The units that do not start again.
@@ -85,17 +92,23 @@ impl Server {
             boot_time: State::new(Duration::from_secs(10)),
             clock_error: State::default(),
             power: watch::Sender::new(Power::Off),
+            is_up: AtomicBool::new(false),
             starts: State::default(),
             rendered: rendered.collect(),
             disk: State::default(),
             boot: State::default(),
-            written: watch::Sender::default(),
+            watches: State::default(),
         }
     }
 
     /// Its present state.
     pub fn power(&self) -> Power {
         *self.power.borrow()
+    }
+
+    fn set_power(&self, power: Power) {
+        self.is_up.store(matches!(power, Power::Up(_)), Ordering::Relaxed);
+        self.power.send_replace(power);
     }
 
     /// The kernel's ID of its latest boot.
@@ -106,7 +119,7 @@ impl Server {
 
     /// Whether its kernel runs.
     pub fn is_up(&self) -> bool {
-        matches!(self.power(), Power::Up(_))
+        self.is_up.load(Ordering::Relaxed)
     }
 
     /// Waits until its state is not this one.
@@ -121,7 +134,7 @@ impl Server {
                 *starts += 1;
                 *starts
             });
-            self.power.send_replace(Power::Booting(number));
+            self.set_power(Power::Booting(number));
         }
     }
 
@@ -136,13 +149,13 @@ impl Server {
     }
 
     fn end_boot(&self, lost: Duration) {
-        self.power.send_replace(Power::Off);
+        self.set_power(Power::Off);
         let Boot { files, processes, .. } = self.boot.with(std::mem::take);
         for process in processes.values() {
             process.kill();
         }
         for (path, (data, changed)) in files {
-            if path.starts_with("/var") && changed.elapsed() >= lost {
+            if Path::new(&path).starts_with("/var") && changed.elapsed() >= lost {
                 self.disk.with(|disk| disk.insert(path, data));
             }
         }
@@ -178,7 +191,7 @@ impl Server {
         files.insert("/proc/sys/kernel/random/boot_id".into(), id.into());
         let files = files.into_iter().map(|(path, data)| (path, (data, now))).collect();
         self.boot.with(|boot| *boot = Boot { since: Some(now), files, ..Boot::default() });
-        self.power.send_replace(Power::Up(number));
+        self.set_power(Power::Up(number));
         let world = world();
         world.note(format_args!("{} has booted", self.name));
         world.network.wake();
@@ -234,36 +247,49 @@ impl Server {
 
     /// Reads a file; `None`: it does not exist.
     pub fn read(&self, path: impl AsRef<Path>) -> Option<Vec<u8>> {
-        self.boot.with(|boot| Some(boot.files.get(path.as_ref())?.0.clone()))
+        self.boot.with(|boot| Some(boot.files.get(path.as_ref().as_os_str())?.0.clone()))
     }
 
     /// Creates or replaces a file. Only those below `/var` outlast the boot.
     pub fn write(&self, path: impl AsRef<Path>, data: impl Into<Vec<u8>>, durability: Durability) {
         let (path, data) = (path.as_ref(), data.into());
         if durability == Durability::Synced && path.starts_with("/var") {
-            self.disk.with(|disk| disk.insert(path.to_owned(), data.clone()));
+            self.disk.with(|disk| disk.insert(path.into(), data.clone()));
         }
-        self.boot.with(|boot| boot.files.insert(path.to_owned(), (data, Instant::now())));
-        self.written.send_replace(());
+        self.boot.with(|boot| boot.files.insert(path.into(), (data, Instant::now())));
+        self.tell(path);
     }
 
     /// Removes a file, if it exists.
     pub fn remove(&self, path: impl AsRef<Path>) {
-        self.disk.with(|disk| disk.remove(path.as_ref()));
-        if self.boot.with(|boot| boot.files.remove(path.as_ref())).is_some() {
-            self.written.send_replace(());
+        let path = path.as_ref();
+        self.disk.with(|disk| disk.remove(path.as_os_str()));
+        if self.boot.with(|boot| boot.files.remove(path.as_os_str())).is_some() {
+            self.tell(path);
         }
     }
 
     /// Removes all files in a folder below `/run`.
     pub fn remove_folder(&self, folder: &str) {
-        self.boot.with(|boot| boot.files.retain(|path, _| !path.starts_with(folder)));
-        self.written.send_replace(());
+        let removed: Vec<_> = self.boot.with(|boot| {
+            boot.files.extract_if(.., |path, _| Path::new(path).starts_with(folder)).collect()
+        });
+        for (path, _) in removed {
+            self.tell(Path::new(&path));
+        }
     }
 
-    /// Shows that any file has changed, as inotify would.
-    pub fn watch_files(&self) -> watch::Receiver<()> {
-        self.written.subscribe()
+    /// Shows that a file was written or removed, as inotify would.
+    pub fn watch_file(&self, path: impl AsRef<Path>) -> watch::Receiver<()> {
+        self.watches.with(|all| all.entry(path.as_ref().into()).or_default().subscribe())
+    }
+
+    fn tell(&self, path: &Path) {
+        self.watches.with(|all| {
+            if let Some(watch) = all.get(path.as_os_str()) {
+                watch.send_replace(());
+            }
+        });
     }
 
     /// Accepts the connections to an address until the receiver is dropped, or the boot ends.

@@ -87,7 +87,7 @@ impl Adapter {
             starts: server.model(),
             events: libvirt.watch(),
             libvirt,
-            files: server.watch_files(),
+            files: server.watch_file(ORDERS),
             news: Arc::default(),
             orders: (None, None),
             last: None,
