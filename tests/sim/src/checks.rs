@@ -53,7 +53,7 @@ pub(crate) async fn watch(shape: &Shape) {
             // A fixed period could always miss the same part of a period of the product.
             sleep(world.millis(100..=300)).await;
             report(take_panic().map(|text| format!("panic: {text}")));
-            report(two_qemus(&node::qemus()));
+            report(two_qemus(&node::vms::rivals()));
             report(two_primaries(&primaries()));
         }
     };

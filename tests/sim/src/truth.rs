@@ -149,11 +149,10 @@ impl Truth {
             let boot = server.is_up().then(|| server.boot_id());
             (server.id, Node { reach: reach(server), boot })
         };
-        let executing = node::qemus().into_iter().filter(|qemu| qemu.executes);
         Self {
             now: world.elapsed(),
             nodes: world.servers.values().map(state).collect(),
-            executing: executing.map(|qemu| (qemu.vm, qemu.node)).collect(),
+            executing: node::vms::executing(),
             has_primary: !primaries().is_empty(),
             has_quorums: zookeeper::has_quorum() && ceph::has_quorum(),
             is_held: records.is_held(),

@@ -236,13 +236,13 @@ fn vitals(server: &Server, monitor: &Monitor, status: Option<&NodeStatus>) -> Vi
     });
     let hangs =
         |unit: &str| server.process(unit).is_some_and(|it| !it.is_running() && !it.has_ended());
-    let own = node::qemus().into_iter().filter(|it| it.node == server.id);
+    let own = node::vms::qemus_on(server.id).into_iter();
     let published = server.read(trilith_clock::STATE).unwrap_or_default();
     let published = serde_json::from_slice::<Clock>(&published);
     Vitals {
         starting: uptime < converged.map_or(START, |at| START.min(at + SETTLES)),
         hung: DAEMONS.into_iter().filter(|it| hangs(it.0)).map(|it| it.1.to_owned()).collect(),
-        qemus: own.map(|it| (it.vm.to_string(), keeper::is_frozen(server.id, &it.vm))).collect(),
+        qemus: own.map(|vm| (vm.to_string(), keeper::is_frozen(server.id, &vm))).collect(),
         clock: published.ok().and_then(|it| it.fault),
         ..Vitals::default()
     }

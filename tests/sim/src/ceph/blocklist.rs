@@ -84,7 +84,8 @@ impl Blocklist {
     }
 
     pub(super) fn expire(&mut self) {
-        self.0.retain(|_, entry| world().elapsed() < entry.end);
+        let now = world().elapsed();
+        self.0.retain(|_, entry| now < entry.end);
     }
 
     /// Brings the OSDs up to date, as the request of a client with the newest map does.
@@ -101,8 +102,8 @@ impl Blocklist {
 
     /// Whether the OSDs refuse a client that has an older map.
     pub(super) fn refuses(&self, node: NodeId, nonce: u64) -> bool {
-        let mut known = self.0.iter().filter(|(_, entry)| entry.known <= world().elapsed());
-        known.any(|(target, _)| target.hits(node, Some(nonce)))
+        let mut hits = self.0.iter().filter(|(target, _)| target.hits(node, Some(nonce)));
+        hits.any(|(_, entry)| entry.known <= world().elapsed())
     }
 
     pub(super) fn addresses(&self) -> BTreeSet<IpAddr> {

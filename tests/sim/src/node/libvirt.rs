@@ -101,7 +101,7 @@ struct Host {
 /// libvirt in one boot of a node. The operations that take it by value are for [`Self::call`].
 #[derive(Clone)]
 pub(crate) struct Libvirt {
-    node: NodeId,
+    pub(super) node: NodeId,
     boot: Power,
     host: Arc<Host>,
 }

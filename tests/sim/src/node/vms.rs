@@ -130,19 +130,44 @@ pub fn set_guests(shutdown: RangeInclusive<u64>, migration: RangeInclusive<u64>)
     guests.migration.with(|range| *range = migration);
 }
 
-/// The QEMUs on all servers.
-pub fn qemus() -> Vec<Qemu> {
+/// The QEMUs on all servers, each with its VM and the number of its start.
+fn processes() -> Vec<(Libvirt, VmId, u64)> {
     let mut all = Vec::new();
-    for node in world().servers.values().filter(|it| it.is_up()).map(|it| it.id) {
-        let libvirt = Libvirt::of(node);
-        for (vm, start) in libvirt.processes() {
-            let executes = libvirt.executes(&vm);
-            let can_write = executes && libvirt.can_write(&vm);
-            let can_send = executes && keeper::can_send(node, &vm);
-            all.push(Qemu { node, vm, start, executes, can_write, can_send });
-        }
+    for server in world().servers.values().filter(|it| it.is_up()) {
+        let libvirt = Libvirt::of(server.id);
+        all.extend(libvirt.processes().into_iter().map(|(vm, start)| (libvirt.clone(), vm, start)));
     }
     all
+}
+
+/// Asks Ceph and nftables about a QEMU, which takes most of the time of [`qemus`].
+fn examine(libvirt: &Libvirt, vm: VmId, start: u64) -> Qemu {
+    let (node, executes) = (libvirt.node, libvirt.executes(&vm));
+    let can_write = executes && libvirt.can_write(&vm);
+    let can_send = executes && keeper::can_send(node, &vm);
+    Qemu { node, vm, start, executes, can_write, can_send }
+}
+
+/// The QEMUs on all servers.
+pub fn qemus() -> Vec<Qemu> {
+    processes().into_iter().map(|(libvirt, vm, start)| examine(&libvirt, vm, start)).collect()
+}
+
+/// The QEMUs of the VMs that have more than one.
+pub fn rivals() -> Vec<Qemu> {
+    let all = processes();
+    let mut counts: BTreeMap<&VmId, usize> = BTreeMap::new();
+    for (_, vm, _) in &all {
+        *counts.entry(vm).or_default() += 1;
+    }
+    let rivals = all.iter().filter(|(_, vm, _)| counts[vm] > 1);
+    rivals.map(|(libvirt, vm, start)| examine(libvirt, vm.clone(), *start)).collect()
+}
+
+/// The VMs whose CPUs run, with their nodes.
+pub fn executing() -> BTreeMap<VmId, NodeId> {
+    let all = processes().into_iter().filter(|(libvirt, vm, _)| libvirt.executes(vm));
+    all.map(|(libvirt, vm, _)| (vm, libvirt.node)).collect()
 }
 
 /// The VMs that have a QEMU on a node. Unlike [`qemus`], it asks no other model.

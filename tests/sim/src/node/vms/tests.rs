@@ -87,6 +87,7 @@ fn a_suspended_vm_keeps_one_qemu_if_the_client_of_its_move_ends_after_the_arriva
         world().server(first.node).process("controller").unwrap().kill();
         sleep(Duration::from_millis(100)).await;
         assert_eq!(qemus().len(), 2);
+        assert_eq!(rivals(), qemus());
         post("/v1/vms/one/resume", json!({})).await?;
         settled(|_| true).await?;
         if settled(|_| true).await?.node != id(to) {
