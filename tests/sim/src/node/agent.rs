@@ -1,5 +1,6 @@
 //! The agent's socket: `GET /status`, also for one subject and after its next pass.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
@@ -7,13 +8,31 @@ use anyhow::{Context as _, Result};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 use trilith_core::types::names::NodeId;
+use trilith_core::types::status::NodeStatus;
 use trilith_host::net::{Address, Stream};
 use trilith_host::task;
 
 use super::{status, system, vms};
+use crate::world::{State, world};
 
 /// The path of the socket.
 pub(super) const SOCKET: &str = "/run/trilith/agent.sock";
+
+/// The last status for each subject, with its JSON. The empty name stands for the whole status.
+#[derive(Default)]
+struct Rendered(BTreeMap<String, (NodeStatus, String)>);
+
+impl Rendered {
+    /// The JSON of a status, which is rendered only if it has changed.
+    fn json(&mut self, subject: &str, status: NodeStatus) -> serde_json::Result<String> {
+        if let Some((_, json)) = self.0.get(subject).filter(|(known, _)| *known == status) {
+            return Ok(json.clone());
+        }
+        let json = serde_json::to_string(&status)?;
+        self.0.insert(subject.to_owned(), (status, json.clone()));
+        Ok(json)
+    }
+}
 
 /// The main function.
 pub(super) async fn run() -> Result<()> {
@@ -47,7 +66,8 @@ async fn answer(node: NodeId, mut stream: Stream) -> Result<()> {
     }
     let status = subject.map_or_else(|| status(node), |name| status::only(node, name));
     let (code, body) = if path == "/status" && !status.subjects.is_empty() {
-        ("200 OK", serde_json::to_string(&status)?)
+        let rendered = world().server(node).model::<State<Rendered>>();
+        ("200 OK", rendered.with(|it| it.json(subject.unwrap_or_default(), status))?)
     } else {
         ("404 Not Found", String::new())
     };

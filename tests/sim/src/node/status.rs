@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use serde::de::DeserializeOwned;
 use trilith_core::config::cluster_file::NetworkName;
 use trilith_core::lifecycle::{health_check, update};
 use trilith_core::types::names::NodeId;
@@ -26,6 +27,9 @@ const SUBJECTS: [&str; 7] = ["network", "var", "zookeeper", "ceph", "patroni", "
 /// The problems of a subject, and its details.
 type Observation = (Vec<Problem>, Details);
 
+/// The last text of a file, and its value; `None`: it is not valid.
+type Parsed<T> = crate::world::State<Option<(Vec<u8>, Option<T>)>>;
+
 /// The status that the agent of a node reports while it runs.
 pub fn status(node: NodeId) -> NodeStatus {
     let world = world();
@@ -38,11 +42,20 @@ pub fn status(node: NodeId) -> NodeStatus {
         (name_of(*id), PeerStatus { silent, since: boot_time(&server) })
     };
     status.peers = world.config.coordinators.iter().filter(|id| **id != node).map(peer).collect();
-    let trial = server.read(Path::new(health_check::RUN).join(health_check::STATE));
-    let trial = trial.and_then(|text| serde_yaml::from_slice::<TrialReport>(&text).ok());
+    let trial: Option<TrialReport> =
+        report(&server, &Path::new(health_check::RUN).join(health_check::STATE));
     status.trial = trial.filter(|it| !it.lines().is_empty());
-    status.update = server.read(update::STATE).and_then(|it| serde_yaml::from_slice(&it).ok());
+    status.update = report(&server, Path::new(update::STATE));
     status
+}
+
+/// Reads the report of another program, and parses it only if it has changed.
+fn report<T: DeserializeOwned + Clone + Send + 'static>(server: &Server, path: &Path) -> Option<T> {
+    let text = server.read(path)?;
+    server.model::<Parsed<T>>().with(|last| {
+        last.take_if(|(known, _)| *known != text);
+        last.get_or_insert_with(|| (text.clone(), serde_yaml::from_slice(&text).ok())).1.clone()
+    })
 }
 
 /// The status with only one subject, or with none if the node has no such subject.
