@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use futures_util::FutureExt as _;
 use tokio::time::timeout;
-use trilith_core::cluster::records::LARGEST;
+use trilith_core::cluster::records::{ANY, Action, Key, LARGEST, Operation, Snapshot};
 use trilith_zookeeper::{Access, Cache, Change, Event, Options, Store, StoreError, data};
 use zookeeper_client::Error;
 
@@ -21,6 +21,7 @@ pub async fn check(options: &Options, subject: &str) -> Result<()> {
     store.folder(&path("above/folder"), &access()).await?;
     versions(&store).await.context("versions")?;
     transactions(&store).await.context("transactions")?;
+    store_in_memory(&store).await.context("store in memory")?;
     ephemeral_entries(&store, options).await.context("ephemeral entries")?;
     order_of_events(&store, options).await.context("order of events")?;
     size(&store, options).await.context("size")?;
@@ -73,6 +74,46 @@ fn fails_with<T>(result: &Result<T, StoreError>, expected: &Error) -> bool {
 async fn follow(cache: &mut Cache, name: &str, exists: bool) -> Result<()> {
     while cache.contains(&path(name)) != exists {
         timeout(LIMIT, cache.changed()).await.context("no event")??;
+    }
+    Ok(())
+}
+
+/// [`Snapshot::after`] replaces ZooKeeper in unit tests, so both must give each transaction the same result.
+async fn store_in_memory(store: &Store) -> Result<()> {
+    let change = |operation: &Operation| {
+        let path = path("number");
+        match operation.action.clone() {
+            Action::Create { data, ephemeral } => {
+                Change::Create { path, data, access: access(), ephemeral }
+            }
+            Action::Replace { data, version } => Change::Replace { path, data, version },
+            Action::Delete(version) => Change::Delete { path, version },
+            Action::Check(version) => Change::Check { path, version },
+        }
+    };
+    let (key, mut memory) = (Key::places(), Snapshot::default());
+    for transaction in [
+        key.put(&1, Some(0)),
+        key.check(ANY),
+        key.delete(ANY),
+        key.put(&1, None),
+        key.put(&2, None),
+        key.put(&2, Some(1)),
+        key.put(&2, Some(0)),
+        key.check(0),
+        key.check(1).and(key.put(&3, Some(ANY))),
+        key.put(&4, Some(2)).and(key.check(2)),
+        key.delete(1),
+        key.delete(2).and(key.put(&5, None)),
+        key.delete(ANY),
+    ] {
+        let changes: Vec<Change> = transaction.operations().iter().map(change).collect();
+        let after = memory.after(&transaction);
+        ensure!(is_outdated(store, changes).await == after.is_none(), "{transaction:?}");
+        memory = after.unwrap_or(memory);
+        let stored = store.get::<u64>(&path("number")).await?.map(|it| (it.value, it.version));
+        let expected = memory.places.as_ref().map(|it| (it.value, it.version));
+        ensure!(stored == expected, "{stored:?} after {transaction:?}");
     }
     Ok(())
 }
