@@ -3,7 +3,6 @@
 //! A [`Store`] is one session, over TLS with the node's certificate. A [`Cache`] is a copy of a whole tree in memory that
 //! follows all changes.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -177,21 +176,6 @@ impl Store {
             Err(Error::NoNode) => Ok(None),
             Err(error) => Err(error.into()),
         }
-    }
-
-    /// Reads all entries of a folder, by their names. One that cannot be parsed is skipped and logged.
-    pub async fn all<T: DeserializeOwned>(
-        &self,
-        folder: &str,
-    ) -> Result<BTreeMap<String, Versioned<T>>, StoreError> {
-        let names = match self.session.names(folder).await {
-            Err(Error::NoNode) => Vec::new(),
-            names => names?,
-        };
-        let paths: Vec<_> = names.iter().map(|name| format!("{folder}/{name}")).collect();
-        let entries = entry::read(self.session(), &paths).await?;
-        let values = names.into_iter().zip(&paths).zip(entries);
-        Ok(values.filter_map(|((name, path), entry)| Some((name, entry?.known(path)?))).collect())
     }
 
     /// Carries out a transaction of records: all changes or none. New entries get this access list.

@@ -146,11 +146,11 @@ async fn transactions(store: &Store) -> Result<()> {
     ensure!(get(store, "b").await?.is_none(), "a part of a refused transaction is stored");
     // Each change sees the earlier ones.
     store.change(vec![create("b", 1), create("b/c", 1), replace("b/c", 2, 0)]).await?;
-    let all = store.all::<u32>(&path("b")).await?;
-    ensure!(all.len() == 1 && all.get("c").is_some_and(|it| (it.value, it.version) == (2, 1)));
+    ensure!(store.session().names(&path("b")).await? == ["c"]);
+    ensure!(get(store, "b/c").await? == Some((2, 1)));
     ensure!(fails_with(&store.change(vec![delete("b", 0)]).await, &Error::NotEmpty));
     store.change(vec![delete("b/c", 1), delete("b", 0)]).await?;
-    ensure!(store.all::<u32>(&path("b")).await?.is_empty());
+    ensure!(matches!(store.session().names(&path("b")).await, Err(Error::NoNode)));
     Ok(())
 }
 
