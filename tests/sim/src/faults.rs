@@ -63,6 +63,11 @@ pub(crate) fn count() -> u64 {
     with(|faults| faults.count)
 }
 
+/// The nodes of the faults that last.
+pub(crate) fn nodes_with_faults() -> BTreeSet<NodeId> {
+    with(|faults| faults.active.values().flat_map(|(_, nodes)| nodes).copied().collect())
+}
+
 pub(crate) fn present() -> Present {
     let world = world();
     with(|faults| {

@@ -185,6 +185,8 @@ fn search(options: &Options, time: Duration, totals: &mut Totals) -> Result<()> 
         );
     }
     totals.print();
+    // The workers take the seeds in order, and each has finished its last one.
+    println!("the seeds from {} to {} have run", options.seed, options.seed + totals.runs - 1);
     Ok(())
 }
 

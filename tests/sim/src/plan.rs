@@ -28,7 +28,7 @@ pub struct Plan {
 /// An event with its time. It is skipped if its VM or its process does not exist then.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
-    /// The milliseconds since the first VMs run.
+    /// The milliseconds since the first VMs run. The time of a [`Wait`] counts neither here nor in `lasts`.
     pub at: u64,
     /// The milliseconds until a fault ends; `None`: it stays until the cluster has had the time to cope with it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -46,6 +46,40 @@ pub enum Event {
     Fault(Fault),
     /// A request of the operator.
     Action(Action),
+    /// A pause of the plan.
+    Wait(Wait),
+}
+
+/// The clock of the plan stands still until a cue, so later steps and the ends of faults are timed from that.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Wait {
+    /// The cue.
+    pub until: Cue,
+    /// The milliseconds after which the plan continues without it.
+    pub most: u64,
+}
+
+/// A change or a state of the cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Cue {
+    /// A QEMU appears.
+    Qemu,
+    /// A QEMU begins to execute.
+    Execution,
+    /// A fence is recorded.
+    Fence,
+    /// A node goes offline.
+    Offline,
+    /// A node comes online.
+    Online,
+    /// All VMs execute that should, except those with a stalled disk.
+    Running,
+    /// The rule `vm-stuck` waits for no VM.
+    Coped,
+    /// The VMs run and do not move, and each node without a fault is online and has no fence.
+    Rest,
 }
 
 /// A fault. Without a `network`, it concerns all. `boot` is the time of the server's boots from then on, in seconds.

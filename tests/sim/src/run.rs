@@ -5,15 +5,16 @@ use std::time::Duration;
 use anyhow::Result;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::cluster::{self, Shape};
 use crate::operator::act;
-use crate::plan::{Action, Event, Plan, Step};
+use crate::plan::{Action, Event, Plan, Step, Wait};
 use crate::truth::records;
 use crate::world::{simulate, world};
 use crate::{checks, faults, node, settle, zookeeper};
 
+mod cues; // the moments for which a plan waits
 #[cfg(test)]
 mod growth;
 #[cfg(test)]
@@ -120,16 +121,37 @@ pub(crate) async fn set_up(vms: u16) -> Result<(), String> {
     Ok(())
 }
 
+/// Waits until the clock of the plan shows `millis`. `origin` is the time at which it showed 0; `None`: it stands still.
+async fn reach(mut origin: watch::Receiver<Option<Instant>>, millis: u64) {
+    loop {
+        let seen = *origin.borrow_and_update();
+        if let Some(begin) = seen {
+            sleep_until(begin + Duration::from_millis(millis)).await;
+            if *origin.borrow() == seen {
+                return;
+            }
+        } else if origin.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
 /// Carries out the steps, and returns when all faults have ended and all requests have an answer.
 async fn play(steps: &[Step]) {
-    let (begin, over) = (Instant::now(), watch::Sender::new(false));
+    let (origin, over) = (watch::Sender::new(Some(Instant::now())), watch::Sender::new(false));
     let (mut timed, mut lasting) = (JoinSet::new(), JoinSet::new());
     for Step { at, lasts, event } in steps.iter().cloned() {
-        sleep_until(begin + Duration::from_millis(at)).await;
+        reach(origin.subscribe(), at).await;
         match (event, lasts) {
+            (Event::Wait(Wait { until, most }), _) => {
+                let (old, since) = (origin.send_replace(None), Instant::now());
+                _ = timeout(Duration::from_millis(most), cues::wait(until)).await;
+                origin.send_replace(old.map(|begin| begin + since.elapsed()));
+                continue;
+            }
             (Event::Action(action), _) => timed.spawn_local(async move { drop(act(action).await) }),
             (Event::Fault(fault), Some(lasts)) => {
-                timed.spawn_local(faults::inject(fault, sleep(Duration::from_millis(lasts))))
+                timed.spawn_local(faults::inject(fault, reach(origin.subscribe(), at + lasts)))
             }
             (Event::Fault(fault), None) => {
                 let mut over = over.subscribe();

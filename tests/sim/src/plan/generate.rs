@@ -1,7 +1,8 @@
 //! Generates the plan of a seed.
 //!
 //! Each seed uses a random subset of the kinds of steps and of the units (swarm testing), so that rare combinations are
-//! frequent in some runs. A plan consists of episodes: an action and faults, close together and on the same nodes.
+//! frequent in some runs. Half of the plans are storms of episodes: an action and faults, close together and on the
+//! same nodes. A storm seldom lets the cluster recover, so the other half consists of rounds.
 
 use fastrand::Rng;
 use trilith_core::config::cluster_file::NetworkName;
@@ -10,8 +11,10 @@ use super::{Action, Event, Fault, Plan, Service, Step, Way, Who};
 use crate::ceph;
 use crate::cluster::Shape;
 
-/// The seconds in which the episodes of a plan begin, for `ci/simulate`.
-pub const LENGTH: u64 = 400;
+mod rounds; // trials that each begin in a cluster at rest
+
+/// The seconds in which the episodes or rounds of a plan begin, for `ci/simulate`.
+pub const LENGTH: u64 = 900;
 
 /// The units that are stopped and killed. Those that decide are there several times.
 pub const UNITS: [&str; 20] = [
@@ -95,6 +98,8 @@ struct Generator {
     units: Vec<&'static str>,
     /// The mean time between two episodes, in milliseconds.
     gap: u64,
+    /// The time of the next episode, or of the next step of a round.
+    at: u64,
     /// The number of the newest VM.
     newest: u16,
     stopped: Vec<u16>,
@@ -103,14 +108,25 @@ struct Generator {
     focus: Vec<Who>,
 }
 
-/// The plan of a seed, whose episodes begin within so many seconds.
+/// The plan of a seed, whose episodes or rounds begin within so many seconds.
 pub fn generate(seed: u64, seconds: u64) -> Plan {
     let mut rng = Rng::with_seed(seed);
-    let (cluster, vms) = (shape(&mut rng), pick(&mut rng, &[1, 2, 3, 5, 8, 8, 12]));
+    let has_rounds = rng.bool();
+    // Rounds need nodes that can fail without the loss of a quorum.
+    let (nodes, vms) = if has_rounds {
+        (pick(&mut rng, &[3, 4, 5, 5, 5, 5, 6, 6, 7]), pick(&mut rng, &[2, 3, 3, 5, 6]))
+    } else {
+        (
+            pick(&mut rng, &[1, 2, 3, 3, 3, 4, 4, 4, 5, 5, 6, 7]),
+            pick(&mut rng, &[1, 2, 3, 5, 8, 8, 12]),
+        )
+    };
+    let cluster = shape(&mut rng, nodes);
     let (faults, actions) = (subset(&mut rng, &FAULTS), subset(&mut rng, &ACTIONS));
     let mut it = Generator {
         units: subset(&mut rng, &UNITS),
-        gap: pick(&mut rng, &[1500, 3000, 6000, 15_000, 40_000, 100_000]),
+        gap: pick(&mut rng, &[1000, 1000, 1500, 3000, 3000, 6000, 15_000, 40_000]),
+        at: rng.u64(..5000),
         rng,
         plan: Plan { seed, cluster, vms, steps: Vec::new() },
         newest: vms,
@@ -118,10 +134,12 @@ pub fn generate(seed: u64, seconds: u64) -> Plan {
         drained: Vec::new(),
         focus: Vec::new(),
     };
-    let mut at = it.rng.u64(..5000);
-    while at < seconds * 1000 {
-        it.episode(at, &faults, &actions);
-        at += it.rng.u64(1..2 * it.gap);
+    if has_rounds {
+        it.rounds(seconds * 1000, &faults, &actions);
+    }
+    while it.at < seconds * 1000 {
+        it.episode(it.at, &faults, &actions);
+        it.at += it.rng.u64(1..2 * it.gap);
     }
     it.plan.steps.sort_by_key(|step| step.at);
     it.plan
@@ -138,8 +156,7 @@ fn subset<T: Copy>(rng: &mut Rng, all: &[T]) -> Vec<T> {
     all.iter().copied().filter(|_| rng.f64() < share).chain([first]).collect()
 }
 
-fn shape(rng: &mut Rng) -> Shape {
-    let nodes = pick(rng, &[1, 2, 3, 3, 3, 4, 4, 4, 4, 5, 5, 5, 5, 5, 6, 6, 7, 7]);
+fn shape(rng: &mut Rng, nodes: u16) -> Shape {
     let share = pick(rng, &[0.0, 0.5, 1.0]);
     Shape {
         nodes,
@@ -189,7 +206,7 @@ impl Generator {
         if is_reset {
             return Some(0);
         }
-        if fault.is_instant() || (fault.is_tolerable() && self.rng.u64(..200_000) < self.gap) {
+        if fault.is_instant() || (fault.is_tolerable() && self.rng.u64(..600_000) < self.gap) {
             return None;
         }
         loop {
@@ -223,9 +240,9 @@ impl Generator {
     }
 
     fn boot(&mut self) -> u64 {
-        match self.rng.u64(..10_000 + self.gap / 4) {
-            ..7000 => self.rng.u64(10..=20),
-            7000..9800 => self.rng.u64(20..=130),
+        match self.rng.u64(..10_000 + self.gap / 20) {
+            ..8500 => self.rng.u64(10..=20),
+            8500..9980 => self.rng.u64(20..=130),
             _ => self.rng.u64(10..=600),
         }
     }
@@ -369,6 +386,19 @@ mod tests {
     use super::*;
     use crate::plan::line;
 
+    fn has_waits(plan: &Plan) -> bool {
+        plan.steps.iter().any(|step| matches!(step.event, Event::Wait(_)))
+    }
+
+    #[test]
+    fn only_tolerable_faults_outlast_their_rounds() {
+        let plans = (0..).map(|seed| generate(seed, LENGTH)).filter(has_waits);
+        for Step { lasts, event, .. } in plans.take(20).flat_map(|plan| plan.steps) {
+            let Event::Fault(fault) = event else { continue };
+            assert!(lasts.is_some() || fault.is_instant() || fault.is_tolerable(), "{fault:?}");
+        }
+    }
+
     #[test]
     fn plans_are_valid_and_survive_yaml() {
         for seed in 0..40 {
@@ -378,10 +408,11 @@ mod tests {
     }
 
     #[test]
-    fn all_kinds_occur_and_most_plans_have_few_of_them() {
+    fn all_kinds_occur_and_most_storms_have_few_of_them() {
         let kind = |step: &Step| line(&step.event).split([',', '}']).next().unwrap().to_owned();
-        let kinds = |seed| generate(seed, LENGTH).steps.iter().map(kind).collect();
-        let all: Vec<BTreeSet<String>> = (0..100).map(kinds).collect();
+        let kinds = |plan: Plan| plan.steps.iter().map(kind).collect();
+        let storms = (0..).map(|seed| generate(seed, 200)).filter(|plan| !has_waits(plan));
+        let all: Vec<BTreeSet<String>> = storms.take(100).map(kinds).collect();
         assert_eq!(all.iter().flatten().collect::<BTreeSet<_>>().len(), 17 + 16);
         assert!(all.iter().filter(|kinds| kinds.len() < 15).count() > 40);
     }

@@ -17,7 +17,7 @@ fn short_plans(first: u64) -> impl Iterator<Item = Plan> {
         Event::Fault(Fault::PowerCut { boot, .. } | Fault::Reboot { boot, .. }) if *boot > 60 => {
             false
         }
-        Event::Action(Action::Upgrade) => false,
+        Event::Action(Action::Upgrade) | Event::Wait(_) => false,
         _ => lasts.is_none_or(|millis| millis < 100_000),
     };
     let plans = (first..).map(|seed| generate(seed, 30));
@@ -74,6 +74,26 @@ fn the_vm_of_a_dead_node_starts_elsewhere_before_the_node_returns() {
     let words = ["FAULT", "has a fence", "vm1 executes", "END", "has booted"];
     let mut lines = story.iter();
     assert!(words.iter().all(|word| lines.any(|(_, text)| text.contains(word))), "{story:#?}");
+}
+
+#[test]
+fn a_wait_delays_later_steps_and_the_ends_of_faults_until_its_cue() {
+    let plan = "
+seed: 1
+cluster: {nodes: 1, osds: 1, bmcs: [], fence_after: 60, boot_time: 900}
+vms: 1
+steps: [
+  {at: 0, lasts: 30, fault: {kind: lose-target}},
+  {at: 0, action: {kind: create, vm: 2}},
+  {at: 10, wait: {until: execution, most: 100000}},
+  {at: 20, fault: {kind: kill-qemu, vm: 2}},
+]";
+    let Outcome { story, faults: count, .. } = passes(&Plan::parse(plan).unwrap());
+    let time = |word: &str| story.iter().find(|(_, text)| text.contains(word)).unwrap().0;
+    // Without the wait, there would be no QEMU to kill.
+    assert_eq!(count, 2, "{story:#?}");
+    assert!(time("kill-qemu") < time("END"), "{story:#?}");
+    assert!(time("END") < time("ACTION") + Duration::from_secs(90), "{story:#?}");
 }
 
 #[test]
