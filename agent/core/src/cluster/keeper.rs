@@ -28,6 +28,7 @@ pub mod promise; // what a node does without a lease, and what it reports about 
 #[cfg(test)]
 mod tests;
 pub mod vote; // the vote of a coordinator for the primary
+pub mod watches; // how long Ceph lacks the watches of a node after a fault
 
 /// The socket on which the controller sends [`Orders`] and reads the [`Status`], each as a line of JSON.
 pub const SOCKET: &str = "/run/trilith-keeper/keeper.sock";

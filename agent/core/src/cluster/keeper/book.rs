@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::watches::Watches;
 use super::{Lease, Millis, Path, Peer};
 use crate::types::names::NodeId;
 
@@ -38,6 +39,12 @@ struct Entry {
     disagrees: bool,
     /// Whether the last answer has told it that it is fenced.
     is_told: bool,
+    /// The boot of the last request.
+    boot: String,
+    /// The watches by all requests.
+    watches: Watches,
+    /// The same by those over Ceph's network. For this node itself, by its contact with most coordinators there.
+    storage: Watches,
 }
 
 impl Book {
@@ -51,7 +58,11 @@ impl Book {
     }
 
     pub(super) fn note_path(&mut self, from: NodeId, path: Path, now: Millis) {
-        self.nodes.entry(from).or_default().paths[path as usize] = Some(now);
+        let entry = self.nodes.entry(from).or_default();
+        entry.paths[path as usize] = Some(now);
+        if matches!(path, Path::Storage) {
+            entry.storage.hear(now);
+        }
     }
 
     pub(super) fn note_path_contacts(&mut self, me: &Peer, now: Millis) {
@@ -60,6 +71,11 @@ impl Book {
             let others = heard.filter(|at| now < at + Lease::Node.binds() / 2).count();
             let has_majority = others > 0 && others + 1 >= me.majority();
             *contact = has_majority.then(|| contact.unwrap_or((me.node, now)));
+        }
+        if self.path_contacts[Path::Storage as usize].is_some()
+            && let Some(own) = self.nodes.get_mut(&me.node)
+        {
+            own.storage.hear(now);
         }
     }
 
@@ -81,6 +97,12 @@ impl Book {
     ) {
         let entry = self.nodes.entry(from.node).or_default();
         (entry.heard, entry.disagrees) = (Some(now), !agrees);
+        if entry.boot != from.boot {
+            // A new boot has no QEMU from before the silence.
+            entry.boot.clone_from(&from.boot);
+            (entry.watches, entry.storage) = Default::default();
+        }
+        entry.watches.hear(now);
         if granted {
             entry.granted = Some((from.boot.clone(), now));
         }
@@ -103,12 +125,15 @@ impl Book {
         !entry.disagrees && now >= last.map_or(self.start, |(_, at)| *at) + Lease::Node.binds()
     }
 
-    /// The nodes whose requests have stopped, at least over Ceph's network, while those of most coordinators arrive.
+    /// The nodes whose requests have stopped, at least over Ceph's network, while those of most coordinators arrive. They stay
+    /// late until their [`Watches`] are back.
     pub(super) fn late(&self, now: Millis) -> impl Iterator<Item = NodeId> {
         let has_storage = self.path_contacts[Path::Storage as usize].is_some();
         let is_late = move |entry: &Entry| {
             let storage = entry.paths[Path::Storage as usize].filter(|_| has_storage);
             storage.or(entry.heard).is_some_and(|at| now >= at + Lease::Node.binds())
+                || entry.watches.may_lack(now)
+                || entry.storage.may_lack(now)
         };
         let late = self.nodes.iter().filter(move |(_, it)| self.contact.is_some() && is_late(it));
         late.map(|(node, _)| *node)
@@ -130,5 +155,54 @@ impl Book {
         nodes
             .filter(move |(node, it)| is_silent(it) || self.lacks_path(**node, it, now))
             .map(|(node, _)| *node)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ops::Range;
+
+    use super::*;
+    use crate::cluster::vms::decision::tests::id;
+
+    fn peer(node: u16, boot: &str) -> Peer {
+        Peer { node: id(node), boot: boot.into(), voters: [1, 2, 3].map(id).into() }
+    }
+
+    /// The seconds in which the first coordinator calls a node late. During `cut`, it does not hear the nodes `lost` over
+    /// Ceph's network. Afterwards the others have this boot.
+    fn late(node: u16, lost: &[u16], cut: Range<u64>, boot: &str) -> Vec<u64> {
+        let mut book = Book::new(&[1, 2, 3, 4].map(id), 0);
+        let is_late = |second: &u64| {
+            let (now, boot) = (second * 1000, if *second < cut.end { "b" } else { boot });
+            for from in (2..=4).filter(|it| !(lost.contains(it) && cut.contains(second))) {
+                book.note_path(id(from), Path::Storage, now);
+                book.note_request(&peer(from, boot), (true, true), now);
+            }
+            book.note_contact(true, now);
+            book.note_path_contacts(&peer(1, "b"), now);
+            book.late(now).any(|it| it == id(node))
+        };
+        (0..600).filter(is_late).collect()
+    }
+
+    #[test]
+    fn a_node_stays_late_for_twice_its_silence_and_two_minutes_at_most() {
+        for (end, last) in [(40, 99), (310, 429)] {
+            let seconds = late(4, &[4], 11..end, "b");
+            assert!(seconds.ends_with(&Vec::from_iter(end - 1..=last)), "{seconds:?}");
+            assert!(late(2, &[4], 11..end, "b").is_empty());
+        }
+    }
+
+    #[test]
+    fn a_new_boot_is_not_late() {
+        assert_eq!(late(4, &[4], 11..40, "c").last(), Some(&39));
+    }
+
+    #[test]
+    fn a_coordinator_that_was_cut_off_calls_itself_late() {
+        assert!(late(1, &[2, 3, 4], 11..40, "b").contains(&70));
+        assert!(late(1, &[2], 11..40, "b").is_empty());
     }
 }

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use trilith_core::cluster::keeper::watches::LONGEST;
 use trilith_core::cluster::vms::Volumes;
+use trilith_core::cluster::vms::changes::snapshot::answers;
 use trilith_core::types::names::VmId;
 
 use crate::records::{Handle, Records};
@@ -57,4 +59,19 @@ pub(super) async fn wait(
         was_moving = moves(&now);
     }
     false
+}
+
+/// Waits for those of these VMs whose nodes report again after a fault, until Ceph has their watches back or `goes_on` is false.
+pub(super) async fn recover(
+    records: &Handle,
+    ids: &[VmId],
+    goes_on: impl Fn(&Records) -> bool + Sync,
+) {
+    let is_over = |it: &Records| {
+        let mut vms = ids.iter().filter_map(|id| it.vms.get(id)).map(|vm| &vm.value);
+        !goes_on(it) || !vms.any(|vm| it.alive.contains(&vm.place.node) && answers(it, vm).is_err())
+    };
+    // The keepers need a moment for their reports.
+    let patience = Duration::from_millis(LONGEST) + Duration::from_secs(5);
+    records.wait(patience, |state| state.as_deref().is_ok_and(is_over)).await;
 }

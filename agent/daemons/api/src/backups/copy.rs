@@ -63,6 +63,7 @@ async fn catch_up(run: &Run, mut left: Vec<VmId>) -> Result<(), Stop> {
     while !left.is_empty() {
         run.report("waiting for VMs that roll back or move", Progress::default()).await?;
         let advances = busy::wait(&run.writer.api.records, &left, goes_on).await;
+        busy::recover(&run.writer.api.records, &left, goes_on).await;
         for id in std::mem::take(&mut left) {
             run.check()?;
             let records = run.writer.records().map_err(Stop::lost)?;

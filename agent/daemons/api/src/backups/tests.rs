@@ -179,3 +179,14 @@ async fn a_job_that_is_cancelled_or_taken_over_leaves_its_postponed_vm_unfinishe
     let (done, positions) = Box::pin(back_up(rolling_back(0), taken)).await;
     assert!(matches!((done, &positions[..]), (Err(Stop::Lost(_)), [None])));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_waits_for_a_late_node_that_reports() {
+    let (ids, (sender, handle)) = ([id()], Handle::changing(records(&json!({"late": [3]}))));
+    let mut wait = Box::pin(busy::recover(&handle, &ids, |_| true));
+    assert!(wait.as_mut().now_or_never().is_none());
+    sender.send(Ok(Arc::new(records(&json!({}))))).unwrap();
+    assert!(wait.now_or_never().is_some());
+    sender.send(Ok(Arc::new(moving(None, false)))).unwrap();
+    assert!(busy::recover(&handle, &ids, |_| true).now_or_never().is_some(), "it is silent");
+}
