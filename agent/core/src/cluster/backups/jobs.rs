@@ -178,7 +178,7 @@ impl Job {
     ) -> Option<&'a Vm> {
         let is_wanted = |vm: &&Vm| match &self.work {
             Work::Backup(ids) if !ids.is_empty() => ids.contains(&vm.id),
-            // The VM of a test may be deleted in the middle of its backup, which would fail the job.
+            // The VM of a test is deleted soon.
             _ if guest::is_of_a_test(vm) => false,
             Work::Schedule(name) => {
                 settings.schedules.get(name).is_some_and(|it| it.includes(&vm.spec.labels))
@@ -188,6 +188,12 @@ impl Job {
         };
         let left = vms.filter(|vm| Some(&vm.id) > self.after.as_ref() && has_data(vm));
         left.filter(is_wanted).min_by_key(|vm| &vm.id)
+    }
+
+    /// Whether the failed copy of a VM fails the job. `vm`: its present record. A VM that was deleted meanwhile counts only
+    /// if a person has named it.
+    pub fn misses(&self, vm: Option<&Vm>) -> bool {
+        vm.is_some_and(has_data) || matches!(&self.work, Work::Backup(ids) if !ids.is_empty())
     }
 }
 

@@ -80,8 +80,12 @@ async fn catch_up(run: &Run, mut left: Vec<VmId>) -> Result<(), Stop> {
 }
 
 /// Records the failure of a VM, after which the job continues.
-async fn note(run: &Run, vm: &Vm, done: Result<(), Stop>) -> Result<(), Stop> {
+pub(super) async fn note(run: &Run, vm: &Vm, done: Result<(), Stop>) -> Result<(), Stop> {
     let Err(Stop::Failed(error)) = done else { return done };
+    let records = run.writer.records().map_err(Stop::lost)?;
+    if !run.job.misses(records.vms.get(&vm.id).map(|it| &it.value)) {
+        return Ok(());
+    }
     run.fail(&format!("{}: {error}", vm.name)).await.map_err(Stop::lost)
 }
 

@@ -17,7 +17,7 @@ use super::run::Run;
 use super::{busy, copy};
 use crate::api::Api;
 use crate::records::{Handle, Records, Writer};
-use crate::work::Stop;
+use crate::work::{Stop, WorkError};
 
 fn id() -> VmId {
     "0d0d7e3e-6b0e-4d7b-9b43-8c2e54f8a9c2".to_owned().try_into().unwrap()
@@ -135,13 +135,17 @@ fn with_job(mut records: Records, job: &Job) -> Records {
     records
 }
 
-/// Runs [`job`] with records that are replaced after 50 minutes. Returns its result, and each position that it has stored.
-async fn back_up(before: Records, after: Records) -> (Result<(), Stop>, Vec<Option<VmId>>) {
-    let (sender, handle, mut written) = Handle::recording(with_job(before, &job()));
+fn on_first_node(handle: Handle, job: Job) -> Run {
     let nodes = json!({"1": {"name": "hv1", "coordinator": true, "addresses": ["10.0.0.1"]}});
     let settings = json!({"cluster": "attic", "node": 1, "nodes": nodes, "zookeeper": []});
     let api = Api::new(serde_json::from_value(settings).unwrap(), None, handle);
-    let run = Run { writer: Writer::new(&api, "admin"), job: job() };
+    Run { writer: Writer::new(&api, "admin"), job }
+}
+
+/// Runs [`job`] with records that are replaced after 50 minutes. Returns its result, and each position that it has stored.
+async fn back_up(before: Records, after: Records) -> (Result<(), Stop>, Vec<Option<VmId>>) {
+    let (sender, handle, mut written) = Handle::recording(with_job(before, &job()));
+    let run = on_first_node(handle, job());
     let after = Arc::new(after);
     let change = async {
         tokio::time::sleep(Duration::from_mins(50)).await;
@@ -189,4 +193,21 @@ async fn a_backup_waits_for_a_late_node_that_reports() {
     assert!(wait.now_or_never().is_some());
     sender.send(Ok(Arc::new(moving(None, false)))).unwrap();
     assert!(busy::recover(&handle, &ids, |_| true).now_or_never().is_some(), "it is silent");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_vm_that_is_deleted_during_its_backup_fails_only_a_job_that_names_it() {
+    let vm = records(&json!({})).vms[&id()].value.clone();
+    let nightly = Job { work: Work::Schedule("nightly".to_owned().try_into().unwrap()), ..job() };
+    for (job, present, fails) in [
+        (nightly.clone(), Records::default(), false),
+        (nightly, records(&json!({})), true),
+        (job(), Records::default(), true),
+    ] {
+        let (_sender, handle, mut written) = Handle::recording(with_job(present, &job));
+        let (run, done) =
+            (on_first_node(handle, job), Err(Stop::Failed(WorkError::failed("gone"))));
+        assert!(Box::pin(copy::note(&run, &vm, done)).await.is_ok());
+        assert_eq!(written.try_recv().is_ok(), fails);
+    }
 }
