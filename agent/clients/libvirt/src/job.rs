@@ -58,3 +58,35 @@ pub fn of(vm: &Domain) -> Result<Option<Job>, Error> {
     unsafe { sys::virTypedParamsFree(list, count) };
     Ok((kind.cast_unsigned() != sys::VIR_DOMAIN_JOB_NONE).then_some(job))
 }
+
+/// Whether libvirt is in the middle of a call for a running VM, of any client. A question about its job would wait for that
+/// call, for up to half a minute. This question does not wait.
+pub fn is_occupied(vm: &Domain) -> bool {
+    let mut info = sys::virDomainControlInfo { state: 0, details: 0, stateTime: 0 };
+    // SAFETY: the VM's object is valid while it is borrowed, and the result is written only during the call.
+    let code = unsafe { sys::virDomainGetControlInfo(vm.as_ptr(), &raw mut info, 0) };
+    code == 0 && has_call(info.state, info.details)
+}
+
+fn has_call(state: u32, details: u32) -> bool {
+    match state {
+        sys::VIR_DOMAIN_CONTROL_JOB | sys::VIR_DOMAIN_CONTROL_OCCUPIED => true,
+        // This is how libvirt shows a call that waits for something else than QEMU's monitor.
+        sys::VIR_DOMAIN_CONTROL_ERROR => details == sys::VIR_DOMAIN_CONTROL_ERROR_REASON_INTERNAL,
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_broken_monitor_is_no_call_but_a_wait_beside_it_is() {
+        let error = |reason| has_call(sys::VIR_DOMAIN_CONTROL_ERROR, reason);
+        assert!(error(sys::VIR_DOMAIN_CONTROL_ERROR_REASON_INTERNAL));
+        assert!(!error(sys::VIR_DOMAIN_CONTROL_ERROR_REASON_MONITOR));
+        assert!(has_call(sys::VIR_DOMAIN_CONTROL_OCCUPIED, 0));
+        assert!(!has_call(sys::VIR_DOMAIN_CONTROL_OK, 0));
+    }
+}

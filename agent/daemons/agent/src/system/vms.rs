@@ -218,9 +218,9 @@ impl OrderedVms {
         match self.worker.call(move |connect| domains::look(connect, &busy)).await {
             Ok(mut found) => {
                 self.late.show_starts(&mut found.states);
-                // The state, the definition and the job of each VM.
+                // The state, the definition, the open call and the job of each VM.
                 let found_vms = u64::try_from(found.states.len()).unwrap_or_default();
-                self.requests = self.requests.saturating_add(found_vms * 3);
+                self.requests = self.requests.saturating_add(found_vms * 4);
                 if found.moves || found.states.values().any(|seen| seen.live.done.frozen) {
                     self.again = Some(Instant::now() + SOON);
                 }

@@ -6,7 +6,7 @@ use trilith_core::node::vms::definition;
 use trilith_core::node::vms::live::{self, Hardware};
 use trilith_core::types::names::VmId;
 use trilith_core::types::vms::{Ended, RunState, Seen};
-use trilith_libvirt::is_stranded;
+use trilith_libvirt::{is_stranded, job};
 use virt::connect::Connect;
 use virt::domain::Domain;
 use virt::error::{Error, ErrorNumber};
@@ -17,11 +17,11 @@ use virt::sys;
 pub(super) struct Domains {
     /// The states of all, running or not.
     pub(super) states: BTreeMap<VmId, Seen>,
-    /// The hardware of those that run, do not move and have no late call.
+    /// The hardware of those that run, do not move and have no open call.
     pub(super) hardware: BTreeMap<VmId, Hardware>,
     /// Those whose migration was interrupted at its end.
     pub(super) stranded: BTreeSet<VmId>,
-    /// Whether one of them moves. There is no event if that fails.
+    /// Whether one of them moves, or has a call of another client. There is no event if that ends without a change.
     pub(super) moves: bool,
 }
 
@@ -44,7 +44,9 @@ fn read(domain: &Domain, busy: &BTreeSet<VmId>, found: &mut Domains) -> Result<(
     let Ok(vm) = VmId::try_from(domain.get_uuid_string()?) else { return Ok(()) };
     let (state, reason) = domain.get_state()?;
     let mut seen = Seen::new(start, state_of(state, reason.cast_unsigned()));
-    let is_free = !busy.contains(&vm);
+    let is_occupied = !busy.contains(&vm) && seen.state.has_qemu() && job::is_occupied(domain);
+    let is_free = !busy.contains(&vm) && !is_occupied;
+    found.moves |= is_occupied;
     let paused =
         (state, reason.cast_unsigned()) == (sys::VIR_DOMAIN_PAUSED, sys::VIR_DOMAIN_PAUSED_USER);
     if let Some((live, hardware)) = live::read(&xml) {
