@@ -108,7 +108,17 @@ fn is_stale(vm: &Vm, view: &View, node: NodeId, seen: &Seen) -> bool {
         _ => !vm.control.suspended || vm.power != Power::On,
     };
     let is_from_earlier_move = !vm.targets.nodes.is_empty() && !vm.targets.nodes.contains(&node);
-    is_suspended(vm, seen) && (may_have_continued || is_from_earlier_move)
+    // The VM may have continued, and been suspended again, since the record has dropped this node.
+    let is_dropped = vm.targets.nodes.is_empty() && !view.has_old_nodes() && !has_left(vm, view);
+    is_suspended(vm, seen) && (may_have_continued || is_from_earlier_move || is_dropped)
+}
+
+/// Whether the own node of a VM shows it as after a move with `virsh`: moved, or missing in the same boot.
+fn has_left(vm: &Vm, view: &View) -> bool {
+    let report = view.nodes.get(&vm.place.node).and_then(|it| it.report.as_ref());
+    let report = report.filter(|it| vm.place.start.iter().any(|start| start.boot == it.boot));
+    let moved = RunState::Ended { why: Ended::Moved };
+    report.is_some_and(|it| it.vms.get(&vm.id).is_none_or(|seen| seen.state == moved))
 }
 
 /// The nodes that may have got a VM which is not on its own node any more. `is_lost`: that node has not seen its end.

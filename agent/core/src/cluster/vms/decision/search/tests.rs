@@ -340,3 +340,26 @@ fn the_only_copy_of_a_suspended_vm_is_adopted() {
         assert_eq!((site.settle().place.node, site.cutting().len()), (id(2), 0));
     }
 }
+
+#[test]
+fn a_twin_that_the_record_has_dropped_is_not_adopted() {
+    let mut site = Site::twins();
+    site.node(2).alive = false;
+    site.report(1).leaving.clear();
+    site.sees_suspended(1);
+    assert_eq!(site.settle().targets, Targets::default());
+    // The record is the same if the VM has continued, and was suspended again.
+    site.restart();
+    site.node(2).alive = true;
+    let (vm, seen) = (site.settle(), site.report(2).vms.clone());
+    assert_eq!((vm.place.node, outdated(&site.0.vms, &seen).len()), (id(1), 1));
+}
+
+#[test]
+fn a_suspended_vm_is_adopted_after_a_move_with_virsh() {
+    let mut site = Site::new();
+    site.suspend(true);
+    site.sees(1, LEFT);
+    site.sees_suspended(2);
+    assert_eq!(site.settle().place.node, id(2));
+}
