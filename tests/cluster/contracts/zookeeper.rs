@@ -8,14 +8,14 @@ use tokio::runtime::Runtime;
 use trilith_core::node::render::rollout::settings::{SETTINGS, Settings};
 use trilith_sim::contract::zookeeper::check;
 use trilith_tests::lab::{Lab, Spec};
-use trilith_tests::quorums::{all_formed, start};
+use trilith_tests::quorums::{formed, start};
 use trilith_zookeeper::Options;
 
 #[test]
 fn zookeeper_behaves_like_its_model() -> Result<()> {
-    let lab = &Lab::tied(&Spec::sample()?)?;
+    let lab = &Lab::tied(&Spec { nodes: Some(3), ..Spec::sample()? })?;
     start(lab, &lab.names())?;
-    all_formed(lab)?;
+    formed(lab, &lab.names())?;
     let node = lab.node("n1")?;
     let certificates = node.root()?.join("run/trilith/controller");
     let settings: Settings = serde_json::from_slice(&fs::read(certificates.join(SETTINGS))?)?;

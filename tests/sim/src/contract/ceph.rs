@@ -2,13 +2,14 @@
 
 use std::net::IpAddr;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use serde_json::{Value, json};
 use trilith_core::cluster::fencing::{Fence, ceph};
 use trilith_core::cluster::vms::storage::jobs::{Message, Request};
 use trilith_core::cluster::vms::storage::{Command, GroupCommand, PROGRAM};
 use trilith_core::node::ceph::pools::answer::Reply;
 
+use super::all;
 use crate::ceph::RADOS;
 
 const IMAGE: &str = "image-contract";
@@ -52,14 +53,14 @@ async fn expect(node: &impl Programs, cases: Vec<Case>) -> Result<()> {
     let (commands, expected): (Vec<_>, Vec<_>) = cases.into_iter().unzip();
     let found = volumes(node, &commands).await?;
     ensure!(found.len() == commands.len(), "answers are missing: {found:?}");
-    for ((command, expected), found) in commands.iter().zip(expected).zip(found) {
-        match (&expected, &found) {
-            (Ok(expected), Reply::Answer(found)) if expected == found => {}
-            (Err(end), Reply::Refusal(reason)) if reason.ends_with(end) => {}
-            _ => bail!("{command:?} gives {found:?}, not {expected:?}"),
+    let compare = |(number, pair): (usize, (Result<Value, &'static str>, Reply))| match pair {
+        (Ok(expected), Reply::Answer(found)) if expected == found => Ok(()),
+        (Err(end), Reply::Refusal(reason)) if reason.ends_with(end) => Ok(()),
+        (expected, found) => {
+            Err(anyhow!("case {number}, {:?}, gives {found:?}, not {expected:?}", commands[number]))
         }
-    }
-    Ok(())
+    };
+    all(expected.into_iter().zip(found).enumerate().map(compare))
 }
 
 fn done(command: Command) -> Case {
@@ -152,24 +153,31 @@ async fn jobs(node: &impl Programs) -> Result<()> {
 
 /// Creates, clones, extends, rolls back and removes volumes. Commands can be repeated.
 pub async fn volumes_behave(node: &impl Programs) -> Result<()> {
-    expect(node, creation()).await?;
-    jobs(node).await?;
-    expect(node, snapshots()).await
+    all([
+        expect(node, creation()).await.context("creation"),
+        jobs(node).await.context("jobs"),
+        expect(node, snapshots()).await.context("snapshots"),
+    ])
 }
 
 /// The commands of a fence shut out the clients with this address, which is that of the node, and admit them again.
 pub async fn blocklist_shuts_a_node_out(node: &impl Programs, address: IpAddr) -> Result<()> {
+    all([
+        set_blocked(node, address, true).await.context("block"),
+        set_blocked(node, address, false).await.context("admit"),
+    ])
+}
+
+async fn set_blocked(node: &impl Programs, address: IpAddr, is_blocked: bool) -> Result<()> {
     let fence = Fence { addresses: [address].into(), ..Fence::default() };
-    for (commands, is_blocked) in [(ceph::block(&fence), true), (ceph::admit(&fence), false)] {
-        let all = [commands.clone(), commands, vec![ceph::map()]].concat();
-        let found = ask(node, &all).await?;
-        let [Reply::Answer(_), Reply::Answer(_), Reply::Answer(map)] = found.as_slice() else {
-            bail!("a command is refused: {found:?}");
-        };
-        let blocked = ceph::blocked(map).context("the map has no blocklist")?;
-        ensure!(blocked.contains(&address) == is_blocked, "{blocked:?}");
-        let answer = if is_blocked { Err("(os error 108)") } else { Ok(Value::Null) };
-        expect(node, vec![(Command::Size { volume: DISK.into() }, answer)]).await?;
-    }
-    Ok(())
+    let commands = if is_blocked { ceph::block(&fence) } else { ceph::admit(&fence) };
+    let found = ask(node, &[commands.clone(), commands, vec![ceph::map()]].concat()).await?;
+    let [Reply::Answer(_), Reply::Answer(_), Reply::Answer(map)] = found.as_slice() else {
+        bail!("a command is refused: {found:?}");
+    };
+    let blocked = ceph::blocked(map).context("the map has no blocklist")?;
+    ensure!(blocked.contains(&address) == is_blocked, "the blocklist is {}", map["blocklist"]);
+    let answer = if is_blocked { Err("(os error 108)") } else { Ok(Value::Null) };
+    // A volume that no other part creates, so that their failures do not matter here.
+    expect(node, vec![(Command::Size { volume: format!("{GROUP}-absent") }, answer)]).await
 }

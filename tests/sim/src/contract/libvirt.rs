@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, anyhow, bail};
 use tokio::time::sleep;
+
+use super::all;
 
 /// The UUID of the VM.
 pub const UUID: &str = "00000000-0000-4000-8000-0000000000c0";
@@ -61,16 +63,25 @@ pub async fn check(
     run: impl AsyncFn(Operation) -> Result<()>,
     state: impl AsyncFn() -> Result<String>,
 ) -> Result<()> {
-    'steps: for (number, (operation, succeeds, expected)) in STEPS.into_iter().enumerate() {
-        let result = run(operation).await;
-        ensure!(result.is_ok() == succeeds, "step {number}, {operation:?}: {result:?}");
-        for _ in 0..50 {
-            if state().await?.trim_start().starts_with(expected) {
-                continue 'steps;
-            }
-            sleep(Duration::from_millis(200)).await;
+    let mut results = Vec::new();
+    for (number, (operation, succeeds, expected)) in STEPS.into_iter().enumerate() {
+        let step = format!("step {number}, {operation:?}");
+        match (run(operation).await, succeeds) {
+            (Err(error), true) => results.push(Err(error.context(step.clone()))),
+            (Ok(()), false) => results.push(Err(anyhow!("{step}: it is not refused"))),
+            _ => {}
         }
-        bail!("step {number}, {operation:?}: the VM is {}, not {expected}", state().await?);
+        results.push(reaches(&state, expected).await.context(step));
     }
-    Ok(())
+    all(results)
+}
+
+async fn reaches(state: &impl AsyncFn() -> Result<String>, expected: &str) -> Result<()> {
+    for _ in 0..50 {
+        if state().await.is_ok_and(|it| it.trim_start().starts_with(expected)) {
+            return Ok(());
+        }
+        sleep(Duration::from_millis(200)).await;
+    }
+    bail!("the VM is {}, not {expected}", state().await?.trim())
 }

@@ -9,6 +9,8 @@ use trilith_core::cluster::records::{ANY, Action, Key, LARGEST, Operation, Snaps
 use trilith_zookeeper::{Access, Cache, Change, Event, Options, Store, StoreError, data};
 use zookeeper_client::Error;
 
+use super::all;
+
 /// The tree of this test.
 const ROOT: &str = "/contract";
 /// The time limit for a change to reach a copy. It is shorter than the timeout of a session.
@@ -17,15 +19,23 @@ const LIMIT: Duration = Duration::from_secs(15);
 /// Checks an ensemble in which this test has not run before. The accounts and the timeout in `options` are not used;
 /// `subject` is that of the node's certificate.
 pub async fn check(options: &Options, subject: &str) -> Result<()> {
-    let store = connect(options, "writer").await?;
-    store.folder(&path("above/folder"), &access()).await?;
-    versions(&store).await.context("versions")?;
-    transactions(&store).await.context("transactions")?;
-    store_in_memory(&store).await.context("store in memory")?;
-    ephemeral_entries(&store, options).await.context("ephemeral entries")?;
-    order_of_events(&store, options).await.context("order of events")?;
-    size(&store, options).await.context("size")?;
-    access_lists(&store, options, subject).await.context("access lists")
+    let store = connect(options, "writer").await.context("the first session")?;
+    store.folder(&path("above/folder"), &access()).await.context("the first folder")?;
+    all([
+        part("versions", versions(&store)).await,
+        part("transactions", transactions(&store)).await,
+        part("store in memory", store_in_memory(&store)).await,
+        part("ephemeral entries", ephemeral_entries(&store, options)).await,
+        part("order of events", order_of_events(&store, options)).await,
+        part("size", size(&store, options)).await,
+        part("access lists", access_lists(&store, options, subject)).await,
+    ])
+}
+
+/// Runs a part of the contract, with a time limit.
+async fn part(name: &'static str, work: impl Future<Output = Result<()>>) -> Result<()> {
+    let ended = timeout(8 * LIMIT, Box::pin(work)).await;
+    ended.with_context(|| format!("{name}: it does not end"))?.context(name)
 }
 
 /// A session with the account `writer` or `reader`, or with one that no access list names.
@@ -142,7 +152,10 @@ async fn versions(store: &Store) -> Result<()> {
 async fn transactions(store: &Store) -> Result<()> {
     ensure!(is_outdated(store, vec![create("b", 1), replace("a", 2, 7)]).await);
     let refused = store.change(vec![create("b", 1), create("absent/b", 1)]).await;
-    ensure!(matches!(&refused, Err(StoreError::Folder(it)) if *it == path("absent/b")));
+    ensure!(
+        matches!(&refused, Err(StoreError::Folder(it)) if *it == path("absent/b")),
+        "{refused:?}"
+    );
     ensure!(get(store, "b").await?.is_none(), "a part of a refused transaction is stored");
     // Each change sees the earlier ones.
     store.change(vec![create("b", 1), create("b/c", 1), replace("b/c", 2, 0)]).await?;
@@ -162,7 +175,7 @@ async fn ephemeral_entries(store: &Store, options: &Options) -> Result<()> {
     follow(&mut cache, "lock", true).await?;
     ensure!(owner.cache(ROOT).await?.is_own(&path("lock")) && !cache.is_own(&path("lock")));
     let below = owner.change(vec![create("lock/below", 1)]).await;
-    ensure!(fails_with(&below, &Error::NoChildrenForEphemerals));
+    ensure!(fails_with(&below, &Error::NoChildrenForEphemerals), "{below:?}");
     drop(owner);
     follow(&mut cache, "lock", false).await
 }
@@ -221,7 +234,8 @@ async fn access_lists(store: &Store, options: &Options, subject: &str) -> Result
     reader.change(vec![replace("own", 2, 0), create("own/alive", 1)]).await?;
     let foreign = [replace("foreign", 2, 0), create("foreign/alive", 1), replace("a", 2, 0)];
     for change in foreign.into_iter().chain([create("new", 1), delete("own", 1)]) {
-        ensure!(fails_with(&reader.change(vec![change]).await, &Error::NoAuth));
+        let refused = reader.change(vec![change]).await;
+        ensure!(fails_with(&refused, &Error::NoAuth), "a change by the reader: {refused:?}");
     }
     let (own, open) = (path("own"), trilith_zookeeper::acl(&[certificate(subject)]));
     ensure!(reader.session().set_acl(&own, &open).await == Err(Error::NoAuth));
