@@ -7,6 +7,7 @@
 //! | `alert` | there is no alert, and outside of the work no problem |
 //! | `growth` | the records do not grow in number or bytes |
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -49,25 +50,46 @@ pub fn run(seed: u64, days: u16) -> Result<Outcome> {
     })
 }
 
+/// A week takes long, so it prints its progress, and goes on after violations that do not hinder the work.
 async fn work(days: u16) -> Result<(), String> {
-    let mut base = None;
+    let (mut base, mut first) = (None, Ok(()));
+    let mut keep = |result: Result<(), String>| {
+        if let Err(violation) = result {
+            eprintln!("after {} min: {violation}", world().elapsed().as_secs() / 60);
+            first = first.clone().and(Err(violation));
+        }
+    };
     for day in 0..days {
         for hour in 0..24 {
-            rest(DAY * u32::from(day) + Duration::from_mins(60 * u64::from(hour) + 30)).await?;
+            let end = DAY * u32::from(day) + Duration::from_mins(60 * u64::from(hour) + 30);
+            keep(rest(end).await);
+            sleep(end.saturating_sub(world().elapsed())).await;
             carry_out(&actions(day, hour)).await?;
+            if hour % 6 == 5 {
+                eprintln!("day {}, hour {hour}: {}", day + 1, folders(&records()));
+            }
         }
-        let size = size(&records())?;
-        world().note(format_args!(
-            "after day {}, {} entries have {} bytes",
-            day + 1,
-            size.0,
-            size.1
-        ));
-        base.map_or(Ok(()), |base| growth(base, size))?;
-        base = base.or((day == 1).then_some(size));
-        backed_up()?;
+        keep(backed_up());
+        keep(size(&records()).and_then(|size| {
+            base = base.or((day == 1).then_some(size));
+            base.map_or(Ok(()), |base| growth(base, size))
+        }));
     }
-    Ok(())
+    first
+}
+
+/// The number and the bytes of the entries in each folder, which show where the records grow.
+fn folders(records: &Records) -> String {
+    let mut all: BTreeMap<&str, Size> = BTreeMap::new();
+    for (path, data) in &records.entries {
+        let folder = path.strip_prefix(TREE).and_then(|below| below.split('/').nth(1));
+        let size = all.entry(folder.unwrap_or("others")).or_default();
+        *size = (size.0 + 1, size.1 + data.len());
+    }
+    let used = all.iter().filter(|(_, (_, bytes))| *bytes > 0);
+    let texts: Vec<String> =
+        used.map(|(name, (count, bytes))| format!("{name} {count} ({bytes} B)")).collect();
+    texts.join(", ")
 }
 
 /// The work of an hour.
