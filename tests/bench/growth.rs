@@ -76,47 +76,79 @@ pub(crate) fn scale(table: &mut Table, nodes: u16) -> Result<()> {
     power_on(&lab)?;
     let mut others = simulated::Nodes::new(&lab, (6..=nodes).collect())?;
     add_image(&lab, "counter", &counter::disk())?;
+    // This rule keeps the VM off the simulated nodes, which would never start it.
     trilith(&lab, &format!("vm create one {COUNTER} --on n4"))?;
-    let mut limit: Option<u64> = None;
-    for count in [nodes / 10, nodes] {
-        // The sessions that were not closed expire in this time.
+    let (mut limit, mut misses): (Option<u64>, Vec<String>) = (None, Vec::new());
+    for count in [(nodes / 10).max(5), nodes] {
         others.switch_off();
-        sleep(Duration::from_secs(15));
-        let (begin, is_online) = (Instant::now(), others.switch_on(count, ONLINE));
-        let time = format!("{} s", begin.elapsed().as_secs());
-        table.add(
-            &format!("{count} nodes that start at once: until all are online"),
-            &time,
-            "300 s",
-        );
-        others.add_failures(table);
-        ensure!(is_online, "not all of {count} nodes are online after {time}");
+        // The sessions that were not closed expire in this time.
+        lab.node("n1")?.until("only the real nodes are online", ONLINE, || are_online(&lab, 5))?;
+        let time = start_at_once(table, &lab, &mut others, count)?;
+        misses.extend((time > ONLINE).then(|| format!("{count} nodes need {time:.0?}")));
         let accesses = accesses_for_a_change(&lab)?;
         table.add(
             "  reads and writes of entries for a stop and a start",
             &accesses.to_string(),
             &limit.map(|it| it.to_string()).unwrap_or_default(),
         );
-        ensure!(limit.is_none_or(|it| accesses <= it), "the requests grow with the nodes");
+        others.add_failures(table);
+        let grows = limit.is_some_and(|it| accesses > it);
+        misses.extend(grows.then(|| "the requests grow with the nodes".to_owned()));
         // Coordinators sometimes read two changes with one request.
         limit = Some(accesses + accesses / 2);
     }
     others.switch_off();
-    lab.down()
+    lab.down()?;
+    ensure!(misses.is_empty(), "{}", misses.join(", and "));
+    Ok(())
+}
+
+/// Returns the time until the API shows this number of nodes as online. A start may exceed its limit, to show by how much.
+fn start_at_once(
+    table: &mut Table,
+    lab: &Lab,
+    others: &mut simulated::Nodes,
+    count: u16,
+) -> Result<Duration> {
+    let begin = Instant::now();
+    let have_reported = others.switch_on(count, 2 * ONLINE);
+    let reported = begin.elapsed();
+    let shown = lab.node("n1")?.until("the API shows all nodes as online", ONLINE, || {
+        if have_reported { are_online(lab, count.into()) } else { Ok(()) }
+    });
+    let time = begin.elapsed();
+    let seconds = |time: Duration| format!("{} s", time.as_secs());
+    let what = format!("{count} nodes that start at once: until all are online");
+    table.add(&what, &seconds(time), &seconds(ONLINE));
+    table.add("  until all have reported", &seconds(reported), "");
+    others.add_failures(table);
+    ensure!(have_reported, "the nodes do not come online: {}", others.progress());
+    shown.map(|()| time)
+}
+
+/// Checks that exactly this number of nodes is online.
+fn are_online(lab: &Lab, count: usize) -> Result<()> {
+    let (status, list) = ask(lab, "n1", "/v1/nodes", &[])?;
+    let nodes = list["nodes"].as_array().with_context(|| format!("status {status}: {list}"))?;
+    let online = nodes.iter().filter(|it| it["online"] == true).count();
+    ensure!(online == count, "{online} are online, not {count}");
+    Ok(())
 }
 
 /// The least of three samples, because reports also change by themselves.
 fn accesses_for_a_change(lab: &Lab) -> Result<u64> {
-    let mut least = u64::MAX;
+    let mut samples = Vec::new();
     for _ in 0..3 {
         let before = load::accesses(lab)?;
         trilith(lab, "vm stop --now one")?;
         trilith(lab, "vm start one")?;
         // The last report of the rollout follows within this time.
         sleep(Duration::from_secs(5));
-        least = least.min(load::accesses(lab)?.saturating_sub(before));
+        // A server that restarts begins to count again.
+        samples.extend(load::accesses(lab)?.checked_sub(before));
     }
-    Ok(least)
+    eprintln!("reads and writes in each sample: {samples:?}");
+    samples.into_iter().min().context("a ZooKeeper server has restarted in each sample")
 }
 
 fn apply(table: &mut Table, lab: &Lab) -> Result<()> {

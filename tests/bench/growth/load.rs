@@ -66,12 +66,17 @@ pub(super) fn accesses(lab: &Lab) -> Result<u64> {
     let mut sum = 0;
     for node in &nodes(lab)? {
         let answer = zookeeper_answer(node, "mntr")?;
-        let counters = answer.lines().filter(|it| it.starts_with("zk_cnt_trilith_"));
-        for value in counters.filter_map(|it| it.split_whitespace().nth(1)) {
+        let counters: Vec<_> =
+            answer.lines().filter(|it| it.starts_with("zk_cnt_trilith_")).collect();
+        ensure!(
+            !counters.is_empty(),
+            "{} has no counters for /trilith: {answer:.300}",
+            node.name()
+        );
+        for value in counters.iter().filter_map(|it| it.split_whitespace().nth(1)) {
             sum += value.parse::<u64>()?;
         }
     }
-    ensure!(sum > 0, "`mntr` has no counters for /trilith");
     Ok(sum)
 }
 

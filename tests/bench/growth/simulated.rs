@@ -50,12 +50,17 @@ impl Nodes {
         (1..=limit.as_secs()).any(|second| {
             // The number of sessions sends no event.
             sleep(Duration::from_secs(1));
-            let (online, all) = (self.sessions.online(), self.tasks.len());
             if second % 30 == 0 {
-                eprintln!("{online} of {all} sessions are online");
+                eprintln!("{}", self.progress());
             }
-            online == all
+            self.sessions.online() == self.tasks.len()
         })
+    }
+
+    /// Describes how far the sessions are, and why the last one has failed.
+    pub(super) fn progress(&self) -> String {
+        let (online, all) = (self.sessions.online(), self.tasks.len());
+        format!("{online} of {all} sessions are online; {}", self.sessions.troubles())
     }
 
     pub(super) fn switch_off(&mut self) {

@@ -3,23 +3,25 @@
 
 use std::convert::Infallible;
 use std::fs;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
-use trilith_core::cluster::records::TREE as VMS;
 use trilith_core::cluster::records::part::Interest;
+use trilith_core::cluster::records::{ANY, Key, TREE as VMS, Transaction};
 use trilith_core::cluster::rollout;
+use trilith_core::node::render::records::READER;
 use trilith_core::node::render::rollout::settings::{ACCOUNT, SETTINGS, Settings, TREE as ROLLOUT};
 use trilith_core::types::names::{NodeId, VmId};
 use trilith_tests::lab::Lab;
-use trilith_zookeeper::{Cache, Options, Store, data, pause, session};
-use zookeeper_client::{Acls, Client, CreateMode, Error};
+use trilith_zookeeper::{Access, Cache, Change, Options, Store, StoreError, data, pause, session};
+use uuid::Uuid;
+use zookeeper_client::{Acls, Client, CreateMode};
 
 use crate::growth::SECOND;
 
@@ -29,30 +31,10 @@ const RUNNING: u16 = 10;
 const QUIET: Duration = Duration::from_secs(1);
 
 /// The part of a node that has a session.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 enum Part {
     Rollout,
     Vms,
-}
-
-impl Part {
-    fn tree(self) -> &'static str {
-        if self == Self::Rollout { ROLLOUT } else { VMS }
-    }
-
-    /// Writes the node's report, and marks the node as online.
-    async fn appear(self, client: &Client, id: u16) -> Result<()> {
-        let mark = match self {
-            Self::Rollout => format!("{ROLLOUT}/alive/{id}"),
-            Self::Vms => format!("{VMS}/nodes/{id}/alive"),
-        };
-        // The report of a real node has the ID of its boot.
-        let report = format!("{}/nodes/{id}", self.tree());
-        client.set_data(&report, &client.get_data(&report).await?.0, None).await?;
-        ensure!(matches!(client.delete(&mark, None).await, Ok(()) | Err(Error::NoNode)));
-        client.create(&mark, b"", &CreateMode::Ephemeral.with_acls(Acls::anyone_all())).await?;
-        Ok(())
-    }
 }
 
 fn parts(ids: &[u16]) -> impl Iterator<Item = (u16, Part)> {
@@ -67,6 +49,11 @@ pub(super) struct Sessions {
     /// Each session that has read all records and has written its own holds a reference.
     online: Arc<()>,
     lost: AtomicUsize,
+    /// The number of times that a node has read all records, because its part was not enough.
+    whole_reads: AtomicUsize,
+    last_error: Mutex<Option<String>>,
+    /// The access lists of the marks of online nodes: among the records, and for the rollout.
+    access: [Access; 2],
 }
 
 impl Sessions {
@@ -78,7 +65,12 @@ impl Sessions {
             fs::copy(folder.join(name), copy.path().join(name))?;
         }
         let settings: Settings = serde_json::from_slice(&fs::read(folder.join(SETTINGS))?)?;
-        let mut accounts = settings.records.context("no accounts")?.logins();
+        let records = settings.records.context("no accounts")?;
+        let mut accounts = records.logins();
+        let reader =
+            Access::Account { name: READER.into(), password: records.reader, write: false };
+        let password = settings.password.clone();
+        let access = [reader, Access::Account { name: ACCOUNT.into(), password, write: true }];
         accounts.push((ACCOUNT.to_owned(), settings.password));
         let options = Options {
             servers: settings.zookeeper,
@@ -88,9 +80,17 @@ impl Sessions {
         };
         let client = session(&options).await?;
         for id in ids {
-            leave_reports(&client, *id).await?;
+            leave_reports(&client, *id).await.with_context(|| format!("the reports of n{id}"))?;
         }
-        Ok(Self { options, _certificates: copy, online: Arc::default(), lost: AtomicUsize::new(0) })
+        Ok(Self {
+            options,
+            _certificates: copy,
+            online: Arc::default(),
+            lost: AtomicUsize::new(0),
+            whole_reads: AtomicUsize::new(0),
+            last_error: Mutex::default(),
+            access,
+        })
     }
 
     /// Adds the sessions of these nodes to `tasks`, which all start at once.
@@ -110,61 +110,119 @@ impl Sessions {
         self.lost.swap(0, Ordering::Relaxed)
     }
 
+    /// Describes what has delayed the sessions so far.
+    pub(super) fn troubles(&self) -> String {
+        let error = self.last_error.lock().unwrap_or_else(PoisonError::into_inner);
+        format!(
+            "{} lost, {} reads of all records, last error: {}",
+            self.lost.load(Ordering::Relaxed),
+            self.whole_reads.load(Ordering::Relaxed),
+            error.as_deref().unwrap_or("none")
+        )
+    }
+
     async fn keep(self: Arc<Self>, id: u16, part: Part) {
+        let boot = Uuid::from_u128(fastrand::u128(..)).to_string();
         loop {
-            if let Ok(client) = session(&self.options).await {
-                let Err(_) = self.join(&client, id, part).await;
-                self.lost.fetch_add(1, Ordering::Relaxed);
-            }
+            let Err(error) = self.join((id, &boot), part).await;
+            let text = format!("n{id}: {error:#}");
+            *self.last_error.lock().unwrap_or_else(PoisonError::into_inner) = Some(text);
             sleep(pause()).await;
         }
     }
 
-    async fn join(&self, client: &Client, id: u16, part: Part) -> Result<Infallible> {
-        match part {
-            Part::Rollout => self.follow_rollout(client, id).await,
-            Part::Vms => self.follow_vms(client, id).await,
-        }
+    async fn join(&self, (id, boot): (u16, &str), part: Part) -> Result<Infallible> {
+        let store = Store::connect(&self.options).await?;
+        let ended = match part {
+            Part::Rollout => self.follow_rollout(&store, id, boot).await,
+            Part::Vms => self.follow_vms(&store, id, boot).await,
+        };
+        self.lost.fetch_add(1, Ordering::Relaxed);
+        ended
     }
 
-    async fn follow_rollout(&self, client: &Client, id: u16) -> Result<Infallible> {
-        let (store, paths) = (client.clone().into(), rollout::part::paths(id.try_into()?));
-        let mut cache = Cache::read_part(store, ROLLOUT.into(), paths, Duration::MAX).await?;
-        Part::Rollout.appear(client, id).await?;
-        let _online = Arc::clone(&self.online);
+    /// Like the controller, it accepts the mark of an earlier session, and replaces it when that has expired.
+    async fn follow_rollout(&self, store: &Store, id: u16, boot: &str) -> Result<Infallible> {
+        let (report, mark) = (format!("{ROLLOUT}/nodes/{id}"), format!("{ROLLOUT}/alive/{id}"));
+        let paths = rollout::part::paths(id.try_into()?);
+        let mut cache =
+            Cache::read_part(store.clone(), ROLLOUT.into(), paths, Duration::MAX).await?;
+        let mut online = None;
         loop {
-            timeout(Duration::from_secs(3), cache.changed()).await.unwrap_or(Ok(()))?;
             cache.sync().await?;
+            let mut said = cache.get::<Value>(&report)?.context("no report")?.value;
+            if said["boot"] != boot {
+                said["boot"] = boot.into();
+                let (path, data) = (report.clone(), data(&said));
+                store.change(vec![Change::Replace { path, data, version: ANY }]).await?;
+            }
+            if !cache.contains(&mark) {
+                let (path, access) = (mark.clone(), self.access[1..].to_vec());
+                let create = Change::Create { path, data: Vec::new(), access, ephemeral: true };
+                store.change(vec![create]).await?;
+            }
+            online.get_or_insert_with(|| Arc::clone(&self.online));
+            timeout(Duration::from_secs(3), cache.changed()).await.unwrap_or(Ok(()))?;
         }
     }
 
-    async fn follow_vms(&self, client: &Client, id: u16) -> Result<Infallible> {
+    async fn follow_vms(&self, store: &Store, id: u16, boot: &str) -> Result<Infallible> {
         let coordinators = (1..=3_u16).map(NodeId::try_from).collect::<Result<_, _>>()?;
         let seen =
             (0..RUNNING).map(|n| VmId::try_from(uuid(id, n))).collect::<Result<Vec<_>, _>>()?;
-        let mut interest = Interest::new(id.try_into()?, coordinators);
-        let store = Store::from(client.clone());
+        let me = NodeId::try_from(id)?;
+        let (mut interest, mut online) = (Interest::new(me, coordinators), None);
         store.sync(VMS).await?;
-        let mut cache = Cache::read_part(store, VMS.into(), interest.paths(), QUIET).await?;
-        adjust(&mut cache, &mut interest, &seen).await?;
-        Part::Vms.appear(client, id).await?;
-        let _online = Arc::clone(&self.online);
+        let mut cache =
+            Cache::read_part(store.clone(), VMS.into(), interest.paths(), QUIET).await?;
         loop {
+            self.adjust(&mut cache, &mut interest, &seen).await?;
+            if self.appear(&cache, me, boot).await? {
+                online.get_or_insert_with(|| Arc::clone(&self.online));
+            }
             cache.outdated().await?;
             cache.catch_up(QUIET).await?;
-            adjust(&mut cache, &mut interest, &seen).await?;
         }
     }
-}
 
-/// Follows the entries that the node needs: all of them, unless a coordinator has written the summary.
-async fn adjust(cache: &mut Cache, interest: &mut Interest, seen: &[VmId]) -> Result<()> {
-    loop {
-        interest.note(cache.snapshot(), seen.to_vec());
-        let is_part = interest.is_enough(cache.snapshot());
-        let paths = if is_part { interest.paths() } else { [VMS.to_owned()].into() };
-        if !cache.follow(paths, QUIET).await? {
-            return Ok(());
+    /// Writes the report of this boot, and then marks the node as online, with the transactions of the controller. Returns
+    /// false if the copy was outdated.
+    async fn appear(&self, cache: &Cache, me: NodeId, boot: &str) -> Result<bool> {
+        let (records, key, mark) = (cache.snapshot(), Key::report(me), Key::alive(me));
+        let mut report = records.nodes.get(&me).context("no readable report")?.clone();
+        let mut steps = Vec::new();
+        if report.boot != boot {
+            boot.clone_into(&mut report.boot);
+            steps.push(key.put(&report, records.version(&key)));
+        }
+        if !cache.is_own(&mark.path()) {
+            steps.push(records.delete(&mark).and(Transaction::mark_alive(me)));
+        }
+        for step in steps {
+            match cache.store().commit(&step, &self.access[..1]).await {
+                Err(StoreError::Changed) => return Ok(false),
+                result => result?,
+            }
+        }
+        Ok(true)
+    }
+
+    /// Follows the entries that the node needs: all of them, unless a coordinator has written the summary.
+    async fn adjust(
+        &self,
+        cache: &mut Cache,
+        interest: &mut Interest,
+        seen: &[VmId],
+    ) -> Result<()> {
+        loop {
+            interest.note(cache.snapshot(), seen.to_vec());
+            let is_part = interest.is_enough(cache.snapshot());
+            let paths = if is_part { interest.paths() } else { [VMS.to_owned()].into() };
+            let widens = !is_part && cache.snapshot().is_part;
+            self.whole_reads.fetch_add(widens.into(), Ordering::Relaxed);
+            if !cache.follow(paths, QUIET).await? {
+                return Ok(());
+            }
         }
     }
 }
