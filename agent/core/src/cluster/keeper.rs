@@ -234,7 +234,7 @@ pub struct Status {
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub silent: BTreeSet<NodeId>,
     /// The nodes that this coordinator has not heard over Ceph's network for the length of a lease.
-    /// Ceph will soon drop the watches of their VMs.
+    /// Ceph will soon drop the watches of their VMs. They stay here until those are back ([`watches`]).
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub late: BTreeSet<NodeId>,
     /// The fenced boots that have no lease of this coordinator any more, and will get none.
