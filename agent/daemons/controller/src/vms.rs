@@ -54,6 +54,7 @@ mod stored; // the fences on the disk, for the keeper of the next boot
 mod tasks; // stores the results of tasks
 mod tree; // folders of the records, and who may change them
 mod volumes; // removes deleted volumes
+mod watches; // VMs that have just regained their contact with Ceph
 mod work; // changes of volumes, which take time
 mod worker; // a process that changes volumes
 

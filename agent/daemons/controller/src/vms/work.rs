@@ -8,6 +8,7 @@ use trilith_core::cluster::vms::storage::jobs::{Request, Rollbacks};
 use trilith_core::cluster::vms::storage::{self, Command};
 use trilith_core::cluster::vms::{Vm, Volumes, snapshots};
 
+use super::watches::Watches;
 use super::worker::{Outcome, Worker};
 
 /// The time for which snapshots continue without [`Work::protect`], as while ZooKeeper does not answer. See
@@ -95,14 +96,18 @@ impl Job {
 }
 
 /// The worker of each [`Lane`]. Their processes end with this value.
-pub(super) struct Work([Worker<Job>; 4]);
+pub(super) struct Work {
+    workers: [Worker<Job>; 4],
+    watches: Watches,
+}
 
 impl Default for Work {
     fn default() -> Self {
         // Each job is a thread. To create a VM, it also holds the variables of the firmware: 1 MB.
-        let mut work = Self([16, 8, 8, 8].map(Worker::new));
-        work.0[Lane::Quick as usize].lease = Some(UNPROTECTED);
-        work.0[Lane::Snapshot as usize].lease = Some(UNPROTECTED);
+        let mut work =
+            Self { workers: [16, 8, 8, 8].map(Worker::new), watches: Watches::default() };
+        work.workers[Lane::Quick as usize].lease = Some(UNPROTECTED);
+        work.workers[Lane::Snapshot as usize].lease = Some(UNPROTECTED);
         work
     }
 }
@@ -110,15 +115,19 @@ impl Default for Work {
 impl Work {
     /// Starts jobs. Those that cannot start yet are left out: they are decided again.
     pub(super) fn start(&mut self, mut jobs: Vec<Job>) {
+        jobs.retain(|Job { task, vm, .. }| {
+            let mut start = vm.place.start.iter();
+            *task == Task::Count || !start.any(|it| self.watches.may_lack(&vm.id, it.number))
+        });
         jobs.sort_by_key(|job| self.of(job.lane()).jobs.turn(job.vm.id.as_str()));
         for job in jobs {
             let (key, patience) = (job.vm.id.to_string(), job.patience());
             let mut lanes = job.prepares().into_iter().chain([job.lane()]);
-            let is_busy = self.0.iter().any(|worker| worker.jobs.has(&key));
+            let is_busy = self.workers.iter().any(|worker| worker.jobs.has(&key));
             if is_busy || !lanes.all(|lane| self.of(lane).admits(&key)) {
                 continue;
             }
-            let worker = &mut self.0[job.lane() as usize];
+            let worker = &mut self.workers[job.lane() as usize];
             match job.commands() {
                 Ok(commands) => worker.start(job, Request { key, commands }, patience),
                 Err(reason) => worker.refuse(job, reason),
@@ -128,12 +137,13 @@ impl Work {
 
     /// Interrupts each process with a job that could cut its VM off from its disks. The other jobs are repeated.
     pub(super) fn protect(&mut self, view: &View) {
+        self.watches.look(view);
         let is_safe = |job: &Job| {
             let vm = view.vms.get(&job.vm.id);
             job.task == Task::Count || vm.is_none_or(|vm| snapshots::is_safe(vm, view))
         };
         for lane in [Lane::Quick, Lane::Snapshot] {
-            let worker = &mut self.0[lane as usize];
+            let worker = &mut self.workers[lane as usize];
             if worker.jobs.running().all(|(job, _)| is_safe(job)) {
                 worker.confirm();
             } else {
@@ -144,7 +154,7 @@ impl Work {
 
     /// Waits until a job has ended. Cancel-safe.
     pub(super) async fn finished(&mut self) {
-        let [quick, snapshots, rollbacks, removals] = &mut self.0;
+        let [quick, snapshots, rollbacks, removals] = &mut self.workers;
         tokio::select! {
             () = quick.finished() => {}
             () = snapshots.finished() => {}
@@ -155,7 +165,7 @@ impl Work {
 
     /// The news about all jobs since the last call.
     pub(super) fn news(&mut self) -> Vec<(Job, Outcome)> {
-        self.0.iter_mut().flat_map(Worker::news).collect()
+        self.workers.iter_mut().flat_map(Worker::news).collect()
     }
 
     /// The rollbacks that make progress.
@@ -165,6 +175,6 @@ impl Work {
     }
 
     fn of(&self, lane: Lane) -> &Worker<Job> {
-        &self.0[lane as usize]
+        &self.workers[lane as usize]
     }
 }
