@@ -59,6 +59,8 @@ pub fn known(cluster: Cluster<'_>, name: &str) -> Result<NodeId, Refusal> {
 }
 
 /// Records that a witness has seen that the node with this ID and name is off.
+///
+/// A fence that cannot be parsed is replaced by one for the node's last boot. All its steps are repeated, and the next boot ends it.
 pub fn confirm_off(
     cluster: Cluster<'_>,
     (id, name): (NodeId, &str),
@@ -66,21 +68,30 @@ pub fn confirm_off(
     now: u64,
 ) -> Result<Transaction, Refusal> {
     let (witness, power) = (Some(witness.to_owned()), Some(now));
-    let fence = match cluster.records.fences.get(&id).map(|old| &old.value) {
+    let (key, records) = (Key::fence(id), cluster.records);
+    let fence = match records.fences.get(&id).map(|old| &old.value) {
         Some(old) if old.power.is_some() => return Ok(Transaction::default()),
         Some(old) => Fence { power, witness, ..old.clone() },
         None => {
+            let state = if records.contains(&key) {
+                "keeps its unreadable fence until it is confirmed as off"
+            } else {
+                "is not fenced"
+            };
             let boot = silent_boot(cluster, id)
-                .map_err(|why| Refusal::Conflict(format!("{name} is not fenced: {why}")))?;
+                .map_err(|why| Refusal::Conflict(format!("{name} {state}: {why}")))?;
             Fence { boot, since: now, power, witness, unchecked: true, ..Fence::default() }
         }
     };
-    Ok(cluster.records.put_at(&Key::fence(id), &fence))
+    Ok(key.put(&fence, records.version(&key)))
 }
 
 /// The last boot of a node that does not answer.
 fn silent_boot(cluster: Cluster<'_>, id: NodeId) -> Result<String, &'static str> {
-    if cluster.records.alive.contains(&id) && !fencing::silent(&keepers(cluster)).contains(&id) {
+    // A node with a fence never counts as alive.
+    let has_session =
+        cluster.records.nodes.contains_key(&id) && cluster.records.contains(&Key::alive(id));
+    if has_session && !fencing::silent(&keepers(cluster)).contains(&id) {
         return Err("it answers");
     }
     let boot = cluster.records.nodes.get(&id).map(|report| report.boot.clone());
@@ -137,6 +148,19 @@ mod tests {
             assert_eq!((it.boot.as_str(), it.unchecked, it.power), (boot, unchecked, Some(7)));
             assert!(off(&world, node).unwrap().is_empty());
         }
+    }
+
+    #[test]
+    fn unreadable_fence_is_replaced_only_when_its_node_does_not_answer() {
+        let off = |world: &World| confirm_off(world.cluster(), (id(2), "hv2"), "alice", 7);
+        let mut world = World::new(1);
+        world.records.set_unreadable(&Key::fence(id(2)));
+        let refusal = off(&world).unwrap_err().to_string();
+        assert!(refusal.contains("unreadable") && refusal.ends_with("it answers"), "{refusal}");
+        world.commit(&world.records.delete(&Key::alive(id(2))));
+        world.commit(&off(&world).unwrap());
+        let it = &world.records.fences[&id(2)].value;
+        assert_eq!((it.boot.as_str(), it.unchecked, it.storage), ("b", true, None));
     }
 
     #[test]
