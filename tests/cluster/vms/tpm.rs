@@ -12,7 +12,8 @@ pub(super) fn a_tpm_keeps_its_state_on_every_node(lab: &Lab) -> Result<()> {
     count(lab, "s1")?;
     let first = certificate(lab)?;
     trilith(lab, "vm move s1")?;
-    ensure!(certificate(lab)? == first, "it has another TPM after the move");
+    // The new node stores nothing until the guest has changed the state.
+    ensure!(on_its_node(lab)? == first, "it has another TPM after the move");
     trilith(lab, "vm stop --now s1")?;
     trilith(lab, "vm move s1")?;
     trilith(lab, "vm start s1")?;
@@ -33,11 +34,22 @@ pub(super) fn a_tpm_keeps_its_state_on_every_node(lab: &Lab) -> Result<()> {
 pub(crate) fn certificate(lab: &Lab) -> Result<String> {
     let vm = vm(lab, "s1")?;
     let (node, id) = (node(lab, &vm)?, &vm.id);
-    let file = format!("/var/lib/libvirt/swtpm/{id}/tpm2/tpm2-00.permall");
+    let file = state_file(id.as_str());
     let stored = format!("{PROGRAM} libvirt export vm-{id}-tpm | tail --bytes=+5");
     node.until("Ceph has the state", SOON, || {
         node.shell(&format!("{stored} | cmp --bytes=$(stat --format=%s {file}) - {file}"))
     })?;
+    on_its_node(lab)
+}
+
+fn state_file(id: &str) -> String {
+    format!("/var/lib/libvirt/swtpm/{id}/tpm2/tpm2-00.permall")
+}
+
+/// The beginning of the key's certificate in the state that the VM's node has.
+fn on_its_node(lab: &Lab) -> Result<String> {
+    let vm = vm(lab, "s1")?;
+    let (node, file) = (node(lab, &vm)?, state_file(vm.id.as_str()));
     // The modulus follows the name of the issuer.
     let find = format!(
         "data = open('{file}', 'rb').read(); print(data[data.index(b'swtpm-localca'):][:300].hex())"
