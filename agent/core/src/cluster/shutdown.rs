@@ -76,13 +76,14 @@ pub struct Stopping {
 impl Stopping {
     /// Changes the orders of the node: no VM starts, and those that must shut down are neither suspended nor frozen.
     pub fn restrict(self, orders: &mut Orders, seen: &BTreeMap<VmId, Seen>) {
-        for (id, order) in &mut orders.vms {
+        orders.is_closed = true;
+        // Until `explain` applies, a VM that was asked to shut down would seem to have decided that, and stay off.
+        for (id, order) in orders.vms.iter_mut().filter(|_| self.moves_after.is_none()) {
+            // Its start may be under way.
             if order.power == Power::On && seen.get(id).is_none_or(|it| it.start < order.start) {
                 order.power = Power::Off;
             }
-            if self.moves_after.is_none() {
-                (order.control.suspended, order.freeze) = (false, None);
-            }
+            (order.control.suspended, order.freeze) = (false, None);
         }
     }
 

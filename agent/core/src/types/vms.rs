@@ -364,6 +364,9 @@ pub struct Orders {
     /// The starts whose QEMU on this node must end: they are over, or have stayed on another node.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub outdated: BTreeMap<VmId, u64>,
+    /// Whether the node shuts down: a start that has not begun is reported as stopped.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_closed: bool,
 }
 
 /// The request to report a VM from a new observation, even if the node does not have it.

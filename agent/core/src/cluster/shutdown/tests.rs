@@ -136,9 +136,11 @@ fn no_vm_starts_and_a_suspended_one_continues_for_its_shutdown() {
     let order = |stopping: Stopping, state| {
         let mut orders = decision::orders(&view(&vm, []).vms, id(1), "boot1", Features::default());
         stopping.restrict(&mut orders, &node(1, "boot1", state).1.report.unwrap().vms);
+        assert!(orders.is_closed);
         (orders.vms[&vm.id].power, orders.vms[&vm.id].control.suspended)
     };
-    assert_eq!(order(MOVES, None).0, Power::Off);
+    assert_eq!(order(MOVES, None).0, Power::On, "it may have started since the last report");
+    assert_eq!(order(ENDS, None).0, Power::Off);
     assert_eq!(order(MOVES, Some(RunState::Running)), (Power::On, true));
     assert_eq!(order(ENDS, Some(RunState::Running)), (Power::On, false));
 }

@@ -166,7 +166,8 @@ impl Subject for Vms {
         steps.extend(desired.shared().filter(|_| observed.unnamed).map(Step::NameLink));
         steps.extend(observed.stranded.iter().cloned().map(Step::Abandon));
         steps.extend(domains.iter().filter_map(|(vm, seen)| change(vm, seen, desired, observed)));
-        let Some(Orders { vms: orders, hidden, outdated, .. }) = observed.orders() else {
+        let Some(Orders { vms: orders, hidden, outdated, is_closed, .. }) = observed.orders()
+        else {
             return Plan { steps, ..Plan::default() };
         };
         let is_outdated = |(vm, seen): &(&VmId, &Seen)| {
@@ -181,6 +182,10 @@ impl Subject for Vms {
             Some(seen) if seen.state.has_qemu() => stop(vm, order, seen, observed),
             Some(seen) if seen.start >= order.start => None,
             _ if observed.has_noted(vm, order.start) => None,
+            _ if *is_closed || order.power != Power::On => {
+                let stopped = RunState::Ended { why: Ended::Stopped };
+                Some(Step::Note(vm.clone(), Seen::new(order.start, stopped)))
+            }
             _ => Some(start(vm, order, desired, Processor { kvm: observed.kvm, hidden })),
         }));
         if observed.awaits_key {
@@ -271,10 +276,6 @@ fn says_more(seen: &Seen, noted: &Seen) -> bool {
 /// The step that starts a VM, or notes why it does not start.
 fn start(vm: &VmId, order: &Order, desired: &Desired, processor: Processor<'_>) -> Step {
     let start = order.start;
-    if order.power != Power::On {
-        let state = RunState::Ended { why: Ended::Stopped };
-        return Step::Note(vm.clone(), Seen::new(start, state));
-    }
     match definition(vm, order, desired, processor) {
         Ok(definition) => {
             Step::Start { vm: vm.clone(), name: order.name.clone(), start, definition }
