@@ -17,7 +17,7 @@ use clap::Parser;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
 use trilith_sim::plan::Plan;
-use trilith_sim::plan::generate::{LENGTH, generate};
+use trilith_sim::plan::generate::{LENGTH, Style, generate};
 use trilith_sim::plan::shrink::shrink;
 use trilith_sim::run::{Outcome, run};
 use trilith_sim::week;
@@ -50,6 +50,9 @@ struct Options {
     /// The number of threads; the default is the number of cores.
     #[arg(long, value_name = "N", requires = "minutes")]
     jobs: Option<NonZero<usize>>,
+    /// Skip the seeds with the other kind of plan.
+    #[arg(long, value_name = "KIND", requires = "minutes")]
+    only: Option<Style>,
     /// Continue after violations, and count them by rule.
     #[arg(long, requires = "minutes")]
     keep_going: bool,
@@ -136,11 +139,12 @@ fn start_workers(options: &Options, time: Duration) -> Result<Receiver<News>> {
     let (next, end) = (Arc::new(AtomicU64::new(options.seed)), Instant::now() + time);
     let (sender, receiver) = mpsc::channel();
     for _ in 0..options.jobs.map_or_else(thread::available_parallelism, Ok)?.get() {
-        let (next, sender) = (Arc::clone(&next), sender.clone());
+        let (next, sender, only) = (Arc::clone(&next), sender.clone(), options.only);
         thread::spawn(move || {
             let work = |seed| {
-                sender.send((seed, None)).is_ok()
-                    && sender.send((seed, Some(run(&generate(seed, LENGTH))))).is_ok()
+                only.is_some_and(|only| only != Style::of(seed))
+                    || (sender.send((seed, None)).is_ok()
+                        && sender.send((seed, Some(run(&generate(seed, LENGTH))))).is_ok())
             };
             while work(next.fetch_add(1, Ordering::Relaxed)) && Instant::now() < end {}
         });
@@ -152,9 +156,13 @@ fn start_workers(options: &Options, time: Duration) -> Result<Receiver<News>> {
 fn search(options: &Options, time: Duration, totals: &mut Totals) -> Result<()> {
     let (news, mut running, mut shown) =
         (start_workers(options, time)?, BTreeMap::new(), Instant::now());
+    let mut last = options.seed;
     loop {
         match news.recv_timeout(PERIOD) {
-            Ok((seed, None)) => _ = running.insert(seed, Instant::now()),
+            Ok((seed, None)) => {
+                running.insert(seed, Instant::now());
+                last = last.max(seed);
+            }
             Ok((seed, Some(outcome))) => {
                 let outcome = outcome?;
                 running.remove(&seed);
@@ -186,7 +194,7 @@ fn search(options: &Options, time: Duration, totals: &mut Totals) -> Result<()> 
     }
     totals.print();
     // The workers take the seeds in order, and each has finished its last one.
-    println!("the seeds from {} to {} have run", options.seed, options.seed + totals.runs - 1);
+    println!("the seeds from {} to {last} have run", options.seed);
     Ok(())
 }
 

@@ -108,10 +108,30 @@ struct Generator {
     focus: Vec<Who>,
 }
 
+/// The two kinds of plans.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Style {
+    /// Episodes that do not wait for each other. They have more faults for the same time.
+    Storms,
+    /// Rounds, which each begin in a cluster at rest.
+    Rounds,
+}
+
+impl Style {
+    /// The kind of the plan of a seed.
+    pub fn of(seed: u64) -> Self {
+        Self::draw(&mut Rng::with_seed(seed))
+    }
+
+    fn draw(rng: &mut Rng) -> Self {
+        if rng.bool() { Self::Rounds } else { Self::Storms }
+    }
+}
+
 /// The plan of a seed, whose episodes or rounds begin within so many seconds.
 pub fn generate(seed: u64, seconds: u64) -> Plan {
     let mut rng = Rng::with_seed(seed);
-    let has_rounds = rng.bool();
+    let has_rounds = Style::draw(&mut rng) == Style::Rounds;
     // Rounds need nodes that can fail without the loss of a quorum.
     let (nodes, vms) = if has_rounds {
         (pick(&mut rng, &[3, 4, 5, 5, 5, 5, 6, 6, 7]), pick(&mut rng, &[2, 3, 3, 5, 6]))
@@ -396,6 +416,15 @@ mod tests {
         for Step { lasts, event, .. } in plans.take(20).flat_map(|plan| plan.steps) {
             let Event::Fault(fault) = event else { continue };
             assert!(lasts.is_some() || fault.is_instant() || fault.is_tolerable(), "{fault:?}");
+        }
+    }
+
+    #[test]
+    fn only_rounds_wait() {
+        for seed in 0..40 {
+            let waits =
+                generate(seed, 60).steps.iter().any(|it| matches!(it.event, Event::Wait(_)));
+            assert_eq!(waits, Style::of(seed) == Style::Rounds, "seed {seed}");
         }
     }
 
