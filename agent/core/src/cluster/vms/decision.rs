@@ -340,10 +340,12 @@ fn under_way(vm: &Vm, view: &View) -> Vm {
         let since = stop.since.map_or(now, |since| since.min(now));
         stop.since = Some(since);
         let (waited, limit) = (now.saturating_sub(since), stop.limit);
+        // A short limit of the request does not make the OS faster.
+        let longest = limit.unwrap_or(PATIENCE).max(vm.spec.shutdown_seconds());
         match next.power {
             Power::Off if limit.is_some_and(|limit| waited >= limit) => next.power = Power::Cut,
             // The VM should run again, and its OS has not reacted to the earlier request.
-            Power::On if waited >= limit.unwrap_or(PATIENCE) => next.history.stop = None,
+            Power::On if waited >= longest => next.history.stop = None,
             _ => {}
         }
     }

@@ -52,17 +52,28 @@ pub fn requested(vm: &Vm, timeout: Option<u64>, restart: bool) -> Vm {
     next
 }
 
+/// Lets a VM run. Its OS may still react to an earlier request to shut down, whose time therefore begins again.
+pub(crate) fn withdraw(vm: &mut Vm) {
+    if let Some(stop) = vm.history.stop.as_mut().filter(|_| vm.power != Power::On) {
+        stop.since = None;
+    }
+    vm.power = Power::On;
+}
+
 /// A request that has not reached the VM yet.
-pub(super) fn new(vm: &Vm, timeout: Option<u64>) -> Stop {
+pub(crate) fn new(vm: &Vm, timeout: Option<u64>) -> Stop {
     Stop { limit: Some(timeout.unwrap_or(vm.spec.shutdown_seconds())), ..Stop::default() }
 }
 
 /// Whether the time of a VM's request runs. Nodes of earlier releases report no delivery, and none is possible to a VM that
-/// QEMU has paused.
+/// QEMU has paused. The time of a withdrawn request runs once the node no longer repeats it.
 pub(super) fn is_counting(vm: &Vm, view: &View) -> bool {
     let report = view.nodes.get(&vm.place.node).and_then(|node| node.report.as_ref());
     let seen = report.and_then(|it| it.vms.get(&vm.id)).filter(|it| it.start == vm.place.starts);
-    vm.power != Power::Off
+    if vm.power == Power::On {
+        return !seen.is_some_and(|seen| seen.live.asked);
+    }
+    vm.power == Power::Cut
         || report.is_some_and(|report| report.format < NINTH)
         || seen.is_some_and(|seen| seen.live.asked || seen.state == RunState::Paused)
 }
@@ -95,6 +106,17 @@ mod tests {
             let vm = after(&after(&after(&vm, false, 1000), false, 4000), true, 5000);
             let power = |waited: u64| after(&vm, true, 5000 + waited).power;
             assert_eq!([limit - 1, limit].map(power), [Power::Off, Power::Cut]);
+        }
+    }
+
+    #[test]
+    fn a_withdrawn_request_is_remembered_for_a_whole_shutdown_after_its_last_repetition() {
+        for (timeout, kept) in [(Some(5), 90), (None, 90), (Some(600), 600)] {
+            let mut vm = after(&requested(&started(Power::On), timeout, false), true, 1000);
+            withdraw(&mut vm);
+            let vm = after(&after(&vm, true, 1004), false, 2000);
+            let is_known = |waited: u64| after(&vm, false, 2000 + waited).history.stop.is_some();
+            assert_eq!([kept - 1, kept].map(is_known), [true, false]);
         }
     }
 

@@ -81,10 +81,12 @@ pub fn changed(cluster: Cluster<'_>, vm: &Vm, change: &ChangeVm) -> Result<Draft
     if let Some(name) = &change.name {
         also.push(rename(cluster.records, &mut next, name)?);
     }
-    if change.power == Some(Power::Off) {
-        next = stops::requested(&next, change.timeout, false);
+    match change.power {
+        Some(Power::On) => stops::withdraw(&mut next),
+        Some(Power::Off) => next = stops::requested(&next, change.timeout, false),
+        Some(Power::Cut) => next.power = Power::Cut,
+        None => {}
     }
-    next.power = change.power.unwrap_or(next.power);
     if change.power == Some(Power::On) {
         check_start(cluster, vm)?;
         // After crashes, a person does not wait for the end of the pause.
