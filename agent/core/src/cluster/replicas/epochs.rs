@@ -8,7 +8,7 @@ use super::orders::{Check, Sent};
 use super::protocol::{Answer, Claim};
 use super::{Copy, Replica, Replicated, Role, Seal, Source, Stage};
 use crate::cluster::backups::orders::Progress;
-use crate::cluster::vms::{Vm, Volumes};
+use crate::cluster::vms::{Vm, Volumes, stops};
 use crate::types::vms::Power;
 
 /// The longest time for the blocks of a round after which a moving VM stops, in milliseconds.
@@ -189,13 +189,15 @@ impl Replica {
         vm.replicated =
             Some(Replicated { peer: self.peer.clone(), permitted: 0, is_locked: false });
         if start {
-            vm.power = Power::On;
+            stops::withdraw(vm);
         }
     }
 
     fn lock(&self, vm: &mut Vm, power: Power) {
         vm.replicated = Some(Replicated { peer: self.peer.clone(), permitted: 0, is_locked: true });
-        (vm.power, vm.history.stop) = (power, None);
+        // The VM may be released before the controller has noted the request. Its shutdown would then seem to be its own.
+        let stop = vm.place.start.is_some().then(|| stops::new(vm, None));
+        (vm.power, vm.history.stop) = (power, stop);
     }
 
     /// Changes the role, and forgets the failures of the last one.

@@ -8,10 +8,10 @@ use super::peers::{Invitation, Peer, WithoutPeer, address};
 use super::protocol::{Answer, Offer};
 use super::steps::{Step, next, starts_alone};
 use super::*;
-use crate::cluster::vms::decision::tests::{node, vm};
+use crate::cluster::vms::decision::tests::{node, started, view, vm};
 use crate::cluster::vms::decision::{self, View};
 use crate::types::backups::DAY;
-use crate::types::vms::{Nic, Power};
+use crate::types::vms::{Ended, Nic, Power, RunState};
 
 const NOW: u64 = 20_000 * DAY;
 
@@ -193,6 +193,19 @@ fn the_controller_starts_a_replicated_vm_only_with_a_permission() {
         alone.map(|(rule, it)| starts_alone(rule, Duration::from_secs(it))),
         [false, true, false]
     );
+}
+
+#[test]
+fn a_vm_that_shuts_down_for_a_move_which_is_given_up_at_once_starts_again() {
+    let (mut it, mut vm) = (replica(Role::Source(Source::default())), started(Power::On));
+    it.source_mut().unwrap().moving = Some(Move { now: false, stage: Stage::Ready });
+    it.stop_for_move(&mut vm).unwrap();
+    assert_eq!(vm.power, Power::Off);
+    it.give_up(&mut vm, "cut");
+    let ended = node(1, "boot1", Some(RunState::Ended { why: Ended::Shutdown }));
+    let steps = decision::next(&view(&vm, [ended]));
+    let [decision::Step::Write(written)] = &steps[..] else { panic!("{steps:?}") };
+    assert_eq!((written.power, &written.place.start), (Power::On, &None));
 }
 
 #[test]
