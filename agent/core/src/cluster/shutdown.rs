@@ -75,12 +75,15 @@ pub struct Stopping {
 
 impl Stopping {
     /// Changes the orders of the node: no VM starts, and those that must shut down are neither suspended nor frozen.
-    pub fn restrict(self, orders: &mut Orders, seen: &BTreeMap<VmId, Seen>) {
+    /// `seen` is `None` while the agent does not answer.
+    pub fn restrict(self, orders: &mut Orders, seen: Option<&BTreeMap<VmId, Seen>>) {
         orders.is_closed = true;
         // Until `explain` applies, a VM that was asked to shut down would seem to have decided that, and stay off.
         for (id, order) in orders.vms.iter_mut().filter(|_| self.moves_after.is_none()) {
             // Its start may be under way.
-            if order.power == Power::On && seen.get(id).is_none_or(|it| it.start < order.start) {
+            let is_new =
+                seen.is_some_and(|all| all.get(id).is_none_or(|it| it.start < order.start));
+            if order.power == Power::On && is_new {
                 order.power = Power::Off;
             }
             (order.control.suspended, order.freeze) = (false, None);

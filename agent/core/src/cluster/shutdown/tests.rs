@@ -135,7 +135,7 @@ fn no_vm_starts_and_a_suspended_one_continues_for_its_shutdown() {
     vm.control.suspended = true;
     let order = |stopping: Stopping, state| {
         let mut orders = decision::orders(&view(&vm, []).vms, id(1), "boot1", Features::default());
-        stopping.restrict(&mut orders, &node(1, "boot1", state).1.report.unwrap().vms);
+        stopping.restrict(&mut orders, Some(&node(1, "boot1", state).1.report.unwrap().vms));
         assert!(orders.is_closed);
         (orders.vms[&vm.id].power, orders.vms[&vm.id].control.suspended)
     };
@@ -143,6 +143,16 @@ fn no_vm_starts_and_a_suspended_one_continues_for_its_shutdown() {
     assert_eq!(order(ENDS, None).0, Power::Off);
     assert_eq!(order(MOVES, Some(RunState::Running)), (Power::On, true));
     assert_eq!(order(ENDS, Some(RunState::Running)), (Power::On, false));
+}
+
+#[test]
+fn the_orders_stay_restricted_while_the_agent_does_not_answer() {
+    let mut vm = started(Power::On);
+    vm.control.suspended = true;
+    let mut orders = decision::orders(&view(&vm, []).vms, id(1), "boot1", Features::default());
+    ENDS.restrict(&mut orders, None);
+    let order = &orders.vms[&vm.id];
+    assert_eq!((orders.is_closed, order.power, order.control.suspended), (true, Power::On, false));
 }
 
 #[test]

@@ -31,8 +31,8 @@ pub(super) fn apply(
     if stopping.moves_after.is_none() {
         requests.moves.clear();
     }
+    stopping.restrict(orders, seen.as_ref().map(|it| &it.vms));
     if let Some(seen) = seen {
-        stopping.restrict(orders, &seen.vms);
         stopping.explain(&mut seen.vms);
     }
     Some(stopping)
