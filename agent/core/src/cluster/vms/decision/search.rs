@@ -100,8 +100,11 @@ fn moved(vm: &Vm, view: &View, is_gone: bool) -> Option<Found<'static>> {
 /// Whether a suspended QEMU on a node is a twin whose memory may be older than the disks. It must never continue.
 fn is_stale(vm: &Vm, view: &View, node: NodeId, seen: &Seen) -> bool {
     let own = view.nodes.get(&vm.place.node).and_then(|it| it.report.as_ref()?.vms.get(&vm.id));
+    let stopping = view.nodes.get(&vm.place.node).and_then(NodeView::stopping);
     let may_have_continued = match own.filter(|it| it.start == seen.start).map(|it| &it.state) {
         Some(RunState::Ended { why: Ended::Moved }) => false,
+        // A node resumes its VMs to shut them down, and reports them as stopped.
+        _ if stopping.is_some_and(|it| it.moves_after.is_none()) => true,
         // The client of a migration ends the old QEMU if the new node has not answered.
         Some(RunState::Ended { why: Ended::Stopped }) => vm.power != Power::On,
         Some(RunState::Ended { why: Ended::Shutdown }) => true,

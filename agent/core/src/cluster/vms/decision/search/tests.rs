@@ -329,6 +329,17 @@ fn a_twin_is_not_adopted_if_the_vm_may_have_continued() {
 }
 
 #[test]
+fn a_twin_is_not_adopted_after_the_vm_has_shut_down_with_its_node() {
+    let mut site = Site::twins();
+    site.report(1).stopping = Some(Stopping { moves_after: None });
+    site.sees(1, RunState::Ended { why: Ended::Stopped });
+    site.settle();
+    site.sees_suspended(2);
+    let (vm, seen) = (site.settle(), site.report(2).vms.clone());
+    assert_eq!((vm.place.node, outdated(&site.0.vms, &seen).len()), (id(1), 1));
+}
+
+#[test]
 fn the_only_copy_of_a_suspended_vm_is_adopted() {
     let mut site = Site::twins();
     site.restart();
