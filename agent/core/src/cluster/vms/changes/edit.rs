@@ -84,7 +84,12 @@ pub fn changed(cluster: Cluster<'_>, vm: &Vm, change: &ChangeVm) -> Result<Draft
     match change.power {
         Some(Power::On) => stops::withdraw(&mut next),
         Some(Power::Off) => next = stops::requested(&next, change.timeout, false),
-        Some(Power::Cut) => next.power = Power::Cut,
+        Some(Power::Cut) => {
+            next.power = Power::Cut;
+            if let Some(stop) = &mut next.history.stop {
+                stop.restart = false;
+            }
+        }
         None => {}
     }
     if change.power == Some(Power::On) {

@@ -57,6 +57,15 @@ fn only_a_vm_that_is_off_gets_another_name() {
 }
 
 #[test]
+fn a_cut_cancels_a_restart() {
+    let (world, change) = (with(&off()), from_value(json!({"power": "cut"})).unwrap());
+    let restarting = edit::restarted(world.cluster(), &off(), None).unwrap();
+    let cut = edit::changed(world.cluster(), &restarting, &change).unwrap().vms.remove(0);
+    let restarts = |vm: Vm| vm.history.stop.is_some_and(|stop| stop.restart);
+    assert_eq!([restarting, cut].map(restarts), [true, false]);
+}
+
+#[test]
 fn drained_node_loses_its_vms_and_gets_none_until_the_drain_ends() {
     let mut world = with(&off());
     let draft = drain::begin(world.cluster(), id(2), Fallback::Stay).unwrap();
