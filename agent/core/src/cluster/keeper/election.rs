@@ -32,6 +32,13 @@ pub(super) struct Situation {
     pub(super) successors: Vec<NodeId>,
 }
 
+impl Situation {
+    /// Whether this node would hand the lease over as soon as it has it.
+    fn yields(&self) -> bool {
+        self.must_yield && !self.successors.is_empty()
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
     /// Another coordinator may be the primary. `turn`: when to ask at the earliest, after a handover.
@@ -91,7 +98,7 @@ impl Election {
             Phase::Asks { until } if now >= until => self.give_back(None, now),
             Phase::Asks { .. } if now >= self.next => self.ask(now, AGAIN),
             Phase::Holds if has_lost || situation.is_barred => self.give_back(None, now),
-            Phase::Holds if situation.must_yield && !situation.successors.is_empty() => {
+            Phase::Holds if situation.yields() => {
                 self.give_back(situation.successors.first().copied(), now)
             }
             Phase::Holds if now >= self.next => self.ask(now, Lease::Primary.period()),
@@ -152,8 +159,9 @@ impl Election {
         let rank = Millis::try_from(rank).unwrap_or_default();
         let pause = AGAIN + rank * STAGGER + if situation.fit { 0 } else { UNFIT };
         let due = match turn {
-            Turn::First(at) => at.max(self.voter.until()),
-            Turn::After(at) => at.max(self.voter.until()) + pause,
+            // Two that fail together take each other for fit, and would pass the lease to and fro without a pause.
+            Turn::First(at) if !situation.yields() => at.max(self.voter.until()),
+            Turn::First(at) | Turn::After(at) => at.max(self.voter.until()) + pause,
         };
         situation.has_majority && !situation.is_barred && now >= due
     }

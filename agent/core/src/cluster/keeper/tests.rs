@@ -156,6 +156,22 @@ fn handover(to: u16) -> Orders {
 }
 
 #[test]
+fn two_coordinators_that_lose_their_links_together_leave_the_lease_to_the_third() {
+    for delay in (0..1000).step_by(200) {
+        let mut world = World::new(3, 3);
+        world.run(delay);
+        (world.node(1).keeper.fit, world.node(2).keeper.fit) = (false, false);
+        let step = |_| {
+            world.run(1);
+            world.primary()
+        };
+        let mut primaries: Vec<u16> = (0..1500).filter_map(step).collect();
+        primaries.dedup();
+        assert_eq!(primaries, [1, 3], "after {delay} ms");
+    }
+}
+
+#[test]
 fn another_coordinator_takes_over_from_a_primary_that_stops_or_is_cut_off() {
     let faults: [fn(&mut World); 3] = [
         |world| world.node(1).stopped = true,
