@@ -30,11 +30,16 @@ pub(crate) const LIMIT: Duration = Duration::from_hours(2);
 /// Waits until nothing remains to be done.
 ///
 /// # Errors
-/// The violation, if that takes longer than `limit`.
+/// The violation, if that takes longer than `limit`. Jobs run one after the other, so the time begins again when their queue
+/// is shorter than ever.
 pub(crate) async fn wait(limit: Duration) -> Result<(), String> {
-    let begin = world().elapsed();
+    let (mut begin, mut shortest) = (Duration::ZERO, usize::MAX);
     loop {
         let Some((rule, text)) = remaining() else { return Ok(()) };
+        let queue = records().folder::<Job>("jobs").filter(Job::is_open).count();
+        if queue < shortest {
+            (begin, shortest) = (world().elapsed(), queue);
+        }
         let time = world().elapsed().saturating_sub(begin);
         if time > limit {
             return Err(format!(

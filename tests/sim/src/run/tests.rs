@@ -122,6 +122,22 @@ fn the_end_of_a_run_waits_for_a_missing_qemu_and_for_an_open_deletion() {
 }
 
 #[test]
+fn the_end_of_a_run_waits_for_a_queue_of_jobs_while_it_shrinks() {
+    let limit = Duration::from_secs(90);
+    let work = async || {
+        set_up(1).await?;
+        for _ in 0..30 {
+            act(Action::Backup).await?;
+        }
+        let begin = Instant::now();
+        settle::wait(limit).await?;
+        assert!(begin.elapsed() > limit, "the queue is too short for this test");
+        Ok(())
+    };
+    assert_eq!(checked(&Shape::plain(1), 1, work).unwrap().violation, None);
+}
+
+#[test]
 fn a_panic_in_any_task_is_a_violation() {
     let work = async || {
         tokio::spawn(async { panic!("planted") });
