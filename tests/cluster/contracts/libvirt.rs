@@ -7,8 +7,8 @@ use trilith_tests::lab::{Lab, Spec};
 use trilith_tests::quorums::{PATIENCE, formed, start};
 
 /// Prints the state of the VM. It fails if libvirt does not answer.
-const STATE: &str = r#"names=$(timeout 20 virsh list --all --name) || exit
-case $names in *contract*) timeout 20 virsh domstate --reason contract ;; *) echo missing ;; esac"#;
+const STATE: &str = r"names=$(timeout 20 virsh list --all --name) || exit
+case $names in *contract*) timeout 20 virsh domstate --reason contract ;; *) echo missing ;; esac";
 
 #[test]
 fn libvirt_behaves_like_its_model() -> Result<()> {

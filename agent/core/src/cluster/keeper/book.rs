@@ -171,13 +171,13 @@ mod tests {
 
     /// The seconds in which the first coordinator calls a node late. During `cut`, it does not hear the nodes `lost` over
     /// Ceph's network. Afterwards the others have this boot.
-    fn late(node: u16, lost: &[u16], cut: Range<u64>, boot: &str) -> Vec<u64> {
+    fn late(node: u16, lost: &[u16], cut: Range<u64>, after: &str) -> Vec<u64> {
         let mut book = Book::new(&[1, 2, 3, 4].map(id), 0);
         let is_late = |second: &u64| {
-            let (now, boot) = (second * 1000, if *second < cut.end { "b" } else { boot });
+            let (now, id_of_boot) = (second * 1000, if *second < cut.end { "b" } else { after });
             for from in (2..=4).filter(|it| !(lost.contains(it) && cut.contains(second))) {
                 book.note_path(id(from), Path::Storage, now);
-                book.note_request(&peer(from, boot), (true, true), now);
+                book.note_request(&peer(from, id_of_boot), (true, true), now);
             }
             book.note_contact(true, now);
             book.note_path_contacts(&peer(1, "b"), now);
@@ -190,7 +190,7 @@ mod tests {
     fn a_node_stays_late_for_twice_its_silence_and_two_minutes_at_most() {
         for (end, last) in [(40, 99), (310, 429)] {
             let seconds = late(4, &[4], 11..end, "b");
-            assert!(seconds.ends_with(&Vec::from_iter(end - 1..=last)), "{seconds:?}");
+            assert!(seconds.ends_with(&(end - 1..=last).collect::<Vec<_>>()), "{seconds:?}");
             assert!(late(2, &[4], 11..end, "b").is_empty());
         }
     }
