@@ -103,13 +103,17 @@ fn stage(me: NodeId, view: &View, request: &Request) -> Option<Next> {
         return None;
     }
     let wait = |why: String| Some(Next::Wait(vec![problem(member.name.as_str(), why)]));
+    // The updater may have refused the request of an earlier rollout only because that one allowed no further try.
+    let is_earlier = report.told_for.is_some_and(|rollout| rollout < request.number);
     match &report.work {
-        Work::Idle => {
+        Work::Busy(how_far) => wait(format!("stages {}: {how_far}", request.version)),
+        Work::Refused(why) if !is_earlier => {
+            wait(format!("cannot stage {}: {why}", request.version))
+        }
+        Work::Idle | Work::Refused(_) => {
             let again = once_more(member, request);
             Some(Next::Do(Step::Stage { version: request.version.clone(), again }))
         }
-        Work::Busy(how_far) => wait(format!("stages {}: {how_far}", request.version)),
-        Work::Refused(why) => wait(format!("cannot stage {}: {why}", request.version)),
     }
 }
 
