@@ -10,9 +10,14 @@ use std::fmt;
 /// a source package, as CVEs name it, with the prefixes of its binary packages.
 const RELEVANT: &[(&str, &[&str])] = &[
     ("kernel", &["linux-image-", "linux-base", "linux-binary-", "linux-modules-"]),
+    ("microcode", &["amd64-microcode", "intel-microcode"]),
+    ("glibc", &["libc6", "libc-bin"]),
     ("openssl", &["openssl", "libssl3"]),
+    ("gnutls", &["libgnutls", "gnutls-"]),
     ("openssh", &["openssh-"]),
     ("qemu", &["qemu-"]),
+    ("edk2", &["ovmf"]),
+    ("swtpm", &["swtpm", "libtpms"]),
     ("libvirt", &["libvirt"]),
     (
         "ceph",
@@ -86,6 +91,11 @@ impl Packages {
     /// Whether the list is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// Name, version and architecture of each package, sorted by name.
+    pub fn all(&self) -> impl Iterator<Item = (&str, &str, &str)> {
+        self.0.iter().map(|((name, architecture), version)| (&**name, &**version, &**architecture))
     }
 
     /// The changes from this list to `to`: those that matter for security first, then by name. A kernel package has the

@@ -122,6 +122,12 @@ fn package_names_decide_what_matters_for_security() {
         ("postgresql-17", Some("postgresql")),
         ("frr", Some("frr")),
         ("udev", Some("systemd")),
+        ("intel-microcode", Some("microcode")),
+        ("libc6", Some("glibc")),
+        ("libgnutls30t64", Some("gnutls")),
+        ("ovmf", Some("edk2")),
+        ("libtpms0", Some("swtpm")),
+        ("libcap2", None),
         ("libpam-modules", None),
         ("linux-sysctl-defaults", None),
     ] {
