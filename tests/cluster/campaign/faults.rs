@@ -124,6 +124,13 @@ impl Round {
         self.faults.iter().any(|fault| matches!(fault.kind, Kind::Hangs(_)))
     }
 
+    /// Whether this VM is moved to the node with the BMC, before that node hangs.
+    pub(super) fn brings_to_bmc(&self, vm: &str) -> bool {
+        self.faults
+            .iter()
+            .any(|it| matches!(it.kind, Kind::Hangs(_)) && vm == format!("w{}", it.vm))
+    }
+
     pub(super) fn has(&self, kind: Kind) -> bool {
         self.faults.iter().any(|fault| fault.kind == kind)
     }

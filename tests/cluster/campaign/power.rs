@@ -103,7 +103,7 @@ impl Power {
         self.bmc.set_silent(behaviour == Behaviour::Silent)
     }
 
-    /// Waits until the cluster has tried to switch the node off.
+    /// Waits until the cluster has tried to switch the node off, or has fenced it without the BMC.
     pub(super) fn is_used(&self, lab: &Lab) -> Result<()> {
         lab.node("n1")?.until("the cluster has used the BMC", PATIENCE, || {
             let fence = state(lab)?.fences.into_values().next().context("there is no fence")?;
@@ -113,7 +113,8 @@ impl Power {
             let is_over = match state.behaviour {
                 Behaviour::Works => fence.power.is_some() && !fence.restart,
                 Behaviour::Ignores => has_failed && state.ignored > 0,
-                Behaviour::Silent => has_failed,
+                // The cluster cuts no power while the BMC does not answer.
+                Behaviour::Silent => fence.storage.is_some(),
             };
             ensure!(is_over, "{fence:?}");
             Ok(())

@@ -87,7 +87,7 @@ pub(super) fn reach(lab: &Lab, guests: &Guests, round: &Round, before: &Places) 
         let starts = usize::try_from(new.boot.checked_sub(old.boot).context("a boot is lost")?)?;
         let has_failed = were_off.contains(old.node.as_str());
         // A fault during a move may end the VM, on either node.
-        let is_moved = round.has(Kind::Move);
+        let is_moved = round.has(Kind::Move) || round.brings_to_bmc(name);
         let most = if has_failed || is_moved { were_off.len() } else { 0 };
         let most = most.max(usize::from(is_moved && round.faults.len() > 1));
         ensure!(starts <= most, "{name} was started {starts} times: {old:?}, {new:?}");
