@@ -37,9 +37,7 @@ use trilith_core::types::architecture::Architecture;
 use trilith_core::types::version::Version;
 
 use self::artifacts::Artifacts;
-use self::debian::Debian;
 use self::disk::Parts;
-use self::kernel::Kernel;
 use self::packages::Packages;
 use self::place::Place;
 use self::release::Release;
@@ -48,10 +46,14 @@ use crate::exit::Exit;
 use crate::progress::Progress;
 
 pub(crate) use self::artifacts::SUMS;
+pub(crate) use self::debian::Debian;
 pub(crate) use self::disk::root_hash;
+pub(crate) use self::kernel::Kernel;
 pub(crate) use self::key::hex;
+pub(crate) use self::packages::{JRE, OMITS};
 pub(crate) use self::place::target;
-pub(crate) use self::tools::Tools;
+pub(crate) use self::sources::KEYRING;
+pub(crate) use self::tools::{JDK, Tools};
 pub(crate) use self::uki::CheckUki;
 
 /// Build the image of a release: disk image, UKI, package list, SBOM.

@@ -17,12 +17,14 @@ pub(crate) enum Exit {
     BadConfig = 3,
     /// The image was built, but a file is larger than its budget.
     OverBudget = 4,
+    /// Debian has newer packages than the release that was checked.
+    Outdated = 5,
 }
 
 impl Exit {
     /// All exit codes.
-    pub(crate) const ALL: [Self; 5] =
-        [Self::Ok, Self::Failed, Self::Usage, Self::BadConfig, Self::OverBudget];
+    pub(crate) const ALL: [Self; 6] =
+        [Self::Ok, Self::Failed, Self::Usage, Self::BadConfig, Self::OverBudget, Self::Outdated];
 
     /// Description of the exit code in the help.
     pub(crate) fn meaning(self) -> &'static str {
@@ -32,6 +34,7 @@ impl Exit {
             Self::Usage => "wrong command line",
             Self::BadConfig => "errors in the cluster file",
             Self::OverBudget => "the image was built, but a file is larger than its budget",
+            Self::Outdated => "Debian has newer packages than the release that was checked",
         }
     }
 }

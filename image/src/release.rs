@@ -9,9 +9,11 @@
 //! interrupted release is therefore never visible.
 
 pub(crate) mod channel; // release channels
+mod check; // compares a release with Debian's archive
 mod delta; // deltas from older releases
 mod files; // writes files atomically
 pub(crate) mod keys; // the keys that sign releases
+pub(crate) mod package_list; // the packages of a release
 mod repository; // the signed metadata
 mod sign; // signatures for firmware
 mod source; // finds and checks a build
@@ -41,7 +43,7 @@ use repository::{Lifetimes, Repository};
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub(crate) struct Options {
     #[command(subcommand)]
-    refresh: Option<Command>,
+    command: Option<Command>,
     /// Folder with the output of `trilith build`.
     #[arg(value_name = "BUILD", default_value = "target/image")]
     build: PathBuf,
@@ -77,6 +79,7 @@ pub(crate) struct Options {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    Check(Box<check::Options>),
     /// Sign the metadata again, before it expires or after replacing a key.
     Refresh {
         /// Folder of the releases.
@@ -110,8 +113,10 @@ impl Options {
 
 /// Runs the command.
 pub(crate) fn run(options: &Options) -> Result<Exit> {
-    if let Some(Command::Refresh { folder, signing }) = &options.refresh {
-        return refresh(folder.clone(), signing);
+    match &options.command {
+        Some(Command::Check(options)) => return check::run(options),
+        Some(Command::Refresh { folder, signing }) => return refresh(folder.clone(), signing),
+        None => {}
     }
     let output = options.output.clone().context("no --output")?;
     let signing = &options.signing;

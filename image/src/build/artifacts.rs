@@ -134,10 +134,7 @@ fn installed(packages: &Packages) -> Result<Vec<sbom::Package>> {
     let previous = packages.previous.iter().map(|it| (it.debian, &it.root));
     let mut all = Vec::new();
     for (debian, root) in [(packages.debian, &packages.root)].into_iter().chain(previous) {
-        let path = root.join("var/lib/dpkg/status");
-        let status =
-            fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
-        all.extend(sbom::packages(&status, debian));
+        all.extend(sbom::installed(root, debian)?);
     }
     Ok(all)
 }

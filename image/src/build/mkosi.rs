@@ -1,16 +1,14 @@
 //! The common mkosi command line of package layer, initrd and image.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 
 use super::cross;
 use super::debian::Debian;
 use super::kernel::Kernel;
 use super::place::{self, Place};
-use super::sources;
 use super::tools::Tools;
 
 /// Prefixes of the lines of mkosi's output that are shown on the terminal.
@@ -49,14 +47,10 @@ pub(crate) fn write_sources(
     kernel: Kernel,
     point_release: bool,
 ) -> Result<()> {
-    let list = tools.root().join("etc/apt/sources.list");
-    let list =
-        fs::read_to_string(&list).with_context(|| format!("cannot read {}", list.display()))?;
-    let list = if kernel == Kernel::Backports { sources::with_backports(&list) } else { list };
     let apt = kept(place, debian, "sandbox").join("etc/apt");
     place::write(&apt.join("preferences.d/kernel.pref"), &kernel.preferences(place.architecture))?;
     let path = apt.join("sources.list.d/mkosi.sources");
-    place::write(&path, &sources::deb822(&list, debian, point_release)?)
+    place::write(&path, &tools.sources(debian, kernel, point_release)?)
 }
 
 /// A folder that each release of Debian has for itself.

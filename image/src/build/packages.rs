@@ -15,9 +15,14 @@ use super::mkosi;
 use super::place::{self, Place};
 use super::previous::{self, Previous};
 use super::site::Site;
-use super::tools::Tools;
+use super::tools::{JDK, Tools};
 use crate::exec;
 use crate::progress::Progress;
+
+/// The package with the Java of ZooKeeper. It has the version of the [`JDK`] from which it is made.
+pub(crate) const JRE: &str = "trilith-jre";
+/// The empty package that provides those that are left out.
+pub(crate) const OMITS: &str = "trilith-omits";
 
 /// The package layer.
 pub(crate) struct Packages {
@@ -177,7 +182,7 @@ fn copy_files(from: &Path, to: &Path) -> Result<()> {
 /// Builds this repository's own packages: ZooKeeper's JRE, and an empty package that provides those that are left out.
 fn own_packages(place: &Place, tools: &Tools, debian: Debian) -> Result<PathBuf> {
     let folder = place.fresh("own")?;
-    let jre = folder.join("trilith-jre");
+    let jre = folder.join(JRE);
     let modules = lines(&place.list(debian, "packages/jre-modules")?).join(",");
     let mut command = tools.command("jlink");
     command.arg("--add-modules").arg(&modules);
@@ -191,10 +196,16 @@ fn own_packages(place: &Place, tools: &Tools, debian: Debian) -> Result<PathBuf>
     fs::create_dir_all(jre.join("usr/bin"))?;
     symlink("../lib/jvm/trilith/bin/java", jre.join("usr/bin/java"))?;
     let provides = "default-jre, default-jre-headless, java-runtime-headless";
-    pack(place, tools, &jre, provides, "Java for ZooKeeper, nothing else")?;
+    pack(
+        place,
+        tools,
+        (&jre, &tools.version_of(JDK)?),
+        provides,
+        "Java for ZooKeeper, nothing else",
+    )?;
     let omits = lines(&place.list(debian, "packages/omits")?);
     let omits = omits.iter().map(|line| omit(line)).collect::<Result<Vec<_>>>()?.join(", ");
-    pack(place, tools, &folder.join("trilith-omits"), &omits, "Packages that nodes do without")?;
+    pack(place, tools, (&folder.join(OMITS), "1"), &omits, "Packages that nodes do without")?;
     Ok(folder)
 }
 
@@ -213,14 +224,20 @@ fn lines(text: &str) -> Vec<String> {
 }
 
 /// Builds a Debian package from a tree, beside the tree.
-fn pack(place: &Place, tools: &Tools, tree: &Path, provides: &str, what: &str) -> Result<()> {
+fn pack(
+    place: &Place,
+    tools: &Tools,
+    (tree, version): (&Path, &str),
+    provides: &str,
+    what: &str,
+) -> Result<()> {
     let name = tree
         .file_name()
         .and_then(|name| name.to_str())
         .context("the folder of a package has no name")?;
     let architecture = place.architecture;
     let control = format!(
-        "Package: {name}\nVersion: 1\nArchitecture: {architecture}\nSection: misc\nPriority: optional\n\
+        "Package: {name}\nVersion: {version}\nArchitecture: {architecture}\nSection: misc\nPriority: optional\n\
          Maintainer: Trilith\nProvides: {provides}\nDescription: {what}\n"
     );
     place::write(&tree.join("DEBIAN/control"), &control)?;

@@ -1,8 +1,11 @@
 //! Lists the content of an image: the package list for people, and the SBOM for scanners (SPDX 2.3, JSON).
 
 use std::fmt::Write as _;
+use std::fs;
+use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
+use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
 
 use super::debian::Debian;
@@ -36,6 +39,14 @@ pub(crate) struct Package {
     pub(crate) source: String,
     /// The number of the release of Debian in whose root it is installed.
     pub(crate) debian: u8,
+}
+
+/// Reads the packages that are installed in a root, sorted by name.
+pub(crate) fn installed(root: &Path, debian: Debian) -> Result<Vec<Package>> {
+    let path = root.join("var/lib/dpkg/status");
+    let status =
+        fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+    Ok(packages(&status, debian))
 }
 
 /// Returns the installed packages in a dpkg status file, sorted by name.

@@ -8,6 +8,9 @@ use super::debian::Debian;
 /// The Debian release of the tools tree. Programs that are compiled there also run on later releases.
 pub(crate) const RELEASE: &str = Debian::Trixie.suite();
 
+/// The keys of Debian's archive, in the tools tree.
+pub(crate) const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
+
 /// Returns the sources for `--mirror URL`, as arguments for mmdebstrap: the release, its updates, and the security
 /// archive. Mirrors have the latter beside the main archive, under the same name with `-security`.
 pub(crate) fn one_line(mirror: &str) -> [String; 3] {
@@ -50,7 +53,7 @@ pub(crate) fn deb822(list: &str, debian: Debian, point_release: bool) -> Result<
         let suite = if is_added { format!("{} {suite}", debian.suite()) } else { suite.to_owned() };
         stanzas.push(format!(
             "Types: deb\nURIs: {url}\nSuites: {suite}\nComponents: main non-free-firmware\n\
-             Signed-By: /usr/share/keyrings/debian-archive-keyring.gpg\n"
+             Signed-By: {KEYRING}\n"
         ));
     }
     if stanzas.is_empty() {

@@ -11,11 +11,16 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 
 use super::cross;
+use super::debian::Debian;
+use super::kernel::Kernel;
 use super::key::Key;
 use super::place::{self, Place};
-use super::sources;
+use super::{sbom, sources};
 use crate::exec;
 use crate::progress::Progress;
+
+/// The package from which the Java of the nodes is made.
+pub(crate) const JDK: &str = "openjdk-21-jdk-headless";
 
 /// The packages in the tools tree, grouped by their use.
 const PACKAGES: &[&str] = &[
@@ -50,7 +55,7 @@ const PACKAGES: &[&str] = &[
     "librbd-dev",
     "pkg-config",
     // for ZooKeeper's JRE: jlink creates it, objcopy strips it
-    "openjdk-21-jdk-headless",
+    JDK,
     "binutils",
     // for signing, tests and the lab
     "diffutils",
@@ -169,6 +174,27 @@ impl Tools {
     /// Returns the root folder of the tree.
     pub(crate) fn root(&self) -> &Path {
         &self.root
+    }
+
+    /// Returns the version of a package in the tree.
+    pub(crate) fn version_of(&self, name: &str) -> Result<String> {
+        let packages = sbom::installed(&self.root, Debian::Trixie)?;
+        let package = packages.into_iter().find(|it| it.name == name);
+        Ok(package.with_context(|| format!("the tools tree lacks {name}"))?.version)
+    }
+
+    /// Returns the apt sources of an image, from the mirror that the tree was created with.
+    pub(crate) fn sources(
+        &self,
+        debian: Debian,
+        kernel: Kernel,
+        point_release: bool,
+    ) -> Result<String> {
+        let list = self.root.join("etc/apt/sources.list");
+        let list =
+            fs::read_to_string(&list).with_context(|| format!("cannot read {}", list.display()))?;
+        let list = if kernel == Kernel::Backports { sources::with_backports(&list) } else { list };
+        sources::deb822(&list, debian, point_release)
     }
 
     /// Makes another folder visible at its own path inside the tree.

@@ -177,6 +177,20 @@ fn newest(cluster: &Cluster) -> Result<Version> {
     Ok(version)
 }
 
+/// Returns the oldest release that a node runs, or has run when it last reported.
+pub(crate) fn oldest_running(
+    cluster: &Cluster,
+    operator: Secret,
+    address: Option<IpAddr>,
+) -> Result<Version> {
+    let view = Way { cluster, operator, address, agent: None }.view()?;
+    for node in view.nodes.values().filter(|node| node.report.is_none()) {
+        exit::note(&format!("{} has never reported its release, and is left out", node.name));
+    }
+    let running = view.nodes.into_values().filter_map(|node| Some(node.report?.running));
+    running.min().context("no node has reported its release yet")
+}
+
 /// Returns the IDs of the nodes that `--without` names. An ID need not be in the cluster file: the cluster may still
 /// have a node that was removed there.
 fn left_out(given: &[String], config: &Config, file: &Path) -> Result<BTreeSet<NodeId>, String> {

@@ -1,0 +1,63 @@
+//! Vulnerabilities that matter for a cluster, and that Debian may never fix. `docs/security.md` describes them.
+
+use serde::Serialize;
+use trilith_core::lifecycle::packages::compare;
+
+use super::changelog::Changelog;
+use super::sources::Source;
+
+/// A vulnerability of a source package.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub(super) struct Known {
+    pub(super) cve: &'static str,
+    pub(super) source: &'static str,
+    pub(super) effect: &'static str,
+    /// The affected upstream versions: from the first, until before the second.
+    #[serde(skip)]
+    affected: &'static [(&'static str, &'static str)],
+}
+
+/// Ceph has fixed both in 19.2.6 and 20.2.4. Its version 18 had reached its end of life by then.
+const CEPH: &[(&str, &str)] = &[("0", "19.2.6"), ("20", "20.2.4")];
+
+const KNOWN: [Known; 2] = [
+    Known {
+        cve: "CVE-2025-30156",
+        source: "ceph",
+        effect: "the holder of any Ceph key can forge the rights of an administrator",
+        affected: CEPH,
+    },
+    Known {
+        cve: "CVE-2026-50152",
+        source: "ceph",
+        effect: "a Ceph key with read access to the monitors gets the passphrases of encrypted OSDs",
+        affected: CEPH,
+    },
+];
+
+impl Known {
+    fn affects(&self, source: &Source<'_>, version: &str) -> bool {
+        let is_within = |(first, fixed): &(&str, &str)| {
+            compare(version, first).is_ge() && compare(version, fixed).is_lt()
+        };
+        source.name.rsplit('/').next() == Some(self.source) && self.affected.iter().any(is_within)
+    }
+}
+
+/// Whether the installed version may have a known vulnerability, so that its changelog is needed.
+pub(super) fn concerns(source: &Source<'_>) -> bool {
+    unfixed(source, None).next().is_some()
+}
+
+/// The known vulnerabilities of the installed version, except those that Debian has fixed in it.
+pub(super) fn unfixed(
+    source: &Source<'_>,
+    changelog: Option<&Changelog>,
+) -> impl Iterator<Item = Known> {
+    KNOWN.into_iter().filter(move |known| {
+        source.installed.is_some_and(|installed| {
+            known.affects(source, installed)
+                && changelog.is_none_or(|it| !it.until(installed).contains(known.cve))
+        })
+    })
+}

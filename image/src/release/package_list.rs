@@ -1,0 +1,48 @@
+//! Reads the package list of a release, from the output of `trilith build` or from a folder of `trilith release`. No decision
+//! of a node depends on the list, so its signature is not verified.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, bail};
+use trilith_core::lifecycle::versions::Major;
+use trilith_core::types::version::Version;
+
+/// Reads the list of this version, and parses it.
+pub(crate) fn read<T, E: Into<anyhow::Error>>(
+    folder: &Path,
+    version: &Version,
+    parse: fn(&str) -> Result<T, E>,
+) -> Result<T> {
+    let path = find(folder, &format!("{}.packages.txt", version.label()))?;
+    let text = fs::read_to_string(&path);
+    let text = text.with_context(|| format!("cannot read {}", path.display()))?;
+    parse(&text).map_err(E::into).with_context(|| path.display().to_string())
+}
+
+/// The number of the release of Debian that a package list is from.
+pub(crate) fn debian(packages: &str) -> Result<Major> {
+    let version = packages.lines().find_map(|line| line.strip_prefix("base-files "));
+    let number = version
+        .and_then(|it| it.split(|letter: char| !letter.is_ascii_digit()).next()?.parse().ok());
+    number.context("the list has no version of base-files")
+}
+
+/// Finds a file. In a folder of releases, its name begins with a digest.
+fn find(folder: &Path, name: &str) -> Result<PathBuf> {
+    let plain = folder.join(name);
+    if plain.exists() {
+        return Ok(plain);
+    }
+    let targets = folder.join("targets");
+    let entries = fs::read_dir(&targets);
+    let entries = entries.with_context(|| format!("{} has no {name}", folder.display()))?;
+    for entry in entries {
+        let path = entry?.path();
+        let found = path.file_name().and_then(|it| it.to_str()).and_then(|it| it.split_once('.'));
+        if found.is_some_and(|(_, rest)| rest == name) {
+            return Ok(path);
+        }
+    }
+    bail!("{} has no {name}", targets.display())
+}
