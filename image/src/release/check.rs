@@ -33,7 +33,7 @@ use crate::remote::upgrade;
 /// is 5 if `trilith build --refresh` would install newer packages.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Version to check [default: the oldest one that a node runs]
+    /// Version to check, without the cluster and its options [default: the oldest one that a node runs]
     version: Option<String>,
     #[arg(hide = true)]
     one_more: Option<String>,
@@ -91,7 +91,10 @@ impl Options {
         };
         let operator = credential(&file, self.operator.as_deref(), (&cluster, &self.access))?;
         let running = upgrade::oldest_running(&cluster, operator, self.address);
-        running.map(Ok).context("cannot ask for the running release; name a version instead")
+        let (version, hashes) =
+            running.context("cannot ask for the running release; name a version instead")?;
+        package_list::ensure_build(&self.releases, &version, &hashes)?;
+        Ok(Ok(version))
     }
 
     fn check(&self, version: Version) -> Result<Report> {

@@ -4,8 +4,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use trilith_core::lifecycle::versions::Major;
+use trilith_core::types::names::RootHash;
 use trilith_core::types::version::Version;
 
 /// Reads the list of this version, and parses it.
@@ -18,6 +19,23 @@ pub(crate) fn read<T, E: Into<anyhow::Error>>(
     let text = fs::read_to_string(&path);
     let text = text.with_context(|| format!("cannot read {}", path.display()))?;
     parse(&text).map_err(E::into).with_context(|| path.display().to_string())
+}
+
+/// Checks that the list is that of the build with these root hashes. A second build of a version replaces the files of the
+/// first. A folder of releases has no file with the root hash, and a published version never changes.
+pub(crate) fn ensure_build(folder: &Path, version: &Version, hashes: &[RootHash]) -> Result<()> {
+    let path = folder.join(format!("{}.roothash", version.label()));
+    if !path.exists() {
+        return Ok(());
+    }
+    let own =
+        fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+    ensure!(
+        hashes.iter().all(|it| it.to_string() == own.trim()),
+        "a node runs another build of {version} than the one in {}: name the folder of the releases with --releases",
+        folder.display()
+    );
+    Ok(())
 }
 
 /// The number of the release of Debian that a package list is from.

@@ -19,7 +19,7 @@ use trilith_core::config::cluster_file::{Config, Node};
 use trilith_core::config::operators;
 use trilith_core::config::secrets::Secret;
 use trilith_core::node::render::rollout::settings::PATH;
-use trilith_core::types::names::NodeId;
+use trilith_core::types::names::{NodeId, RootHash};
 use trilith_core::types::version::Version;
 
 use super::node::agent::{Agent, Refusal};
@@ -177,18 +177,21 @@ fn newest(cluster: &Cluster) -> Result<Version> {
     Ok(version)
 }
 
-/// Returns the oldest release that a node runs, or has run when it last reported.
+/// Returns the oldest release that a node runs, or has run when it last reported, and its root hashes on these nodes.
 pub(crate) fn oldest_running(
     cluster: &Cluster,
     operator: Secret,
     address: Option<IpAddr>,
-) -> Result<Version> {
+) -> Result<(Version, Vec<RootHash>)> {
     let view = Way { cluster, operator, address, agent: None }.view()?;
     for node in view.nodes.values().filter(|node| node.report.is_none()) {
         exit::note(&format!("{} has never reported its release, and is left out", node.name));
     }
-    let running = view.nodes.into_values().filter_map(|node| Some(node.report?.running));
-    running.min().context("no node has reported its release yet")
+    let reports = || view.nodes.values().filter_map(|node| node.report.as_ref());
+    let oldest = reports().map(|it| &it.running).min();
+    let oldest = oldest.context("no node has reported its release yet")?;
+    let hashes = reports().filter(|it| it.running == *oldest).filter_map(|it| it.root_hash.clone());
+    Ok((oldest.clone(), hashes.collect()))
 }
 
 /// Returns the IDs of the nodes that `--without` names. An ID need not be in the cluster file: the cluster may still

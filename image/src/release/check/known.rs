@@ -24,7 +24,7 @@ const KNOWN: [Known; 2] = [
     Known {
         cve: "CVE-2025-30156",
         source: "ceph",
-        effect: "the holder of any Ceph key can forge the rights of an administrator",
+        effect: "the holder of any Ceph key can gain more rights",
         affected: CEPH,
     },
     Known {

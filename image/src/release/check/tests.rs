@@ -126,6 +126,18 @@ fn a_known_vulnerability_ends_with_a_fix_of_ceph_or_of_debian() {
 }
 
 #[test]
+fn the_list_of_a_second_build_does_not_count_for_the_running_release() {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("trilith_1.roothash"), "a".repeat(64) + "\n").unwrap();
+    let is_accepted = |version, digits: &[&str]| {
+        let hashes: Vec<_> = digits.iter().map(|it| it.repeat(64).try_into().unwrap()).collect();
+        package_list::ensure_build(folder.path(), &Version::number(version), &hashes).is_ok()
+    };
+    assert!(is_accepted(1, &["a", "a"]) && is_accepted(2, &["b"]));
+    assert!(!is_accepted(1, &["a", "b"]));
+}
+
+#[test]
 fn java_is_compared_with_the_jdk_of_debian_13() {
     let jdk = |suite, version| {
         index(suite, &[&format!("openjdk-21-jdk-headless {version} 1 openjdk-21")])
