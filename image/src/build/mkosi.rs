@@ -1,5 +1,6 @@
 //! The common mkosi command line of package layer, initrd and image.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -23,6 +24,9 @@ pub(crate) const SHOWN: &[&str] = &[
     "E: ",
 ];
 
+/// The most bytes of downloaded packages to keep. One image needs a third of it.
+const CACHE: u64 = 2 << 30;
+
 /// Returns a mkosi command with the configuration in `folder`. The caller adds settings and, last, the verb.
 pub(crate) fn command(place: &Place, tools: &Tools, debian: Debian, folder: &Path) -> Command {
     let mut command = tools.command("mkosi");
@@ -37,6 +41,14 @@ pub(crate) fn command(place: &Place, tools: &Tools, debian: Debian, folder: &Pat
         command.arg(format!("--environment={name}={value}"));
     }
     command
+}
+
+/// Removes the downloaded packages if they take more than [`CACHE`]. Each update adds to them, and nothing else removes one.
+pub(crate) fn limit_cache(place: &Place, debian: Debian) -> Result<()> {
+    let folder = kept(place, debian, "packages").join("cache/apt/archives");
+    let entries = fs::read_dir(&folder).into_iter().flatten().filter_map(Result::ok);
+    let size: u64 = entries.filter_map(|it| it.metadata().ok()).map(|it| it.len()).sum();
+    if size > CACHE { place::remove(&folder) } else { Ok(()) }
 }
 
 /// Writes the apt sources for mkosi, which replace mkosi's default ones.

@@ -122,6 +122,7 @@ fn install(
     let site = wanted.site;
     progress.step("package layer: JRE and placeholder packages");
     make_skeleton(place, tools, site, skeleton)?;
+    mkosi::limit_cache(place, *debian)?;
     let own = own_packages(place, tools, *debian)?;
     let minutes = if place.is_cross() { "fifteen" } else { "three" };
     progress.step(&format!("package layer: mkosi (about {minutes} minutes)"));
