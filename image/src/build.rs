@@ -45,13 +45,14 @@ use self::site::Site;
 use crate::exit::Exit;
 use crate::progress::Progress;
 
-pub(crate) use self::artifacts::SUMS;
+pub(crate) use self::artifacts::{SUMS, complete_in};
 pub(crate) use self::debian::Debian;
 pub(crate) use self::disk::root_hash;
 pub(crate) use self::kernel::Kernel;
 pub(crate) use self::key::hex;
 pub(crate) use self::packages::{JRE, OMITS};
-pub(crate) use self::place::target;
+pub(crate) use self::place::{remove, target};
+pub(crate) use self::sbom::Origin;
 pub(crate) use self::sources::KEYRING;
 pub(crate) use self::tools::{JDK, Tools};
 pub(crate) use self::uki::CheckUki;
@@ -99,6 +100,51 @@ pub(crate) struct Options {
     /// Stop after this step [default: build the whole image]
     #[arg(long, value_name = "STEP")]
     until: Option<Step>,
+    /// The oldest date that the sources may have, in seconds since 1970-01-01 UTC.
+    #[arg(skip)]
+    not_before: u64,
+}
+
+/// The options of a build that its package list shows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Variant {
+    pub(crate) debian: Debian,
+    pub(crate) kernel: Kernel,
+    pub(crate) architecture: Architecture,
+}
+
+/// The build of the release that follows another one.
+#[derive(Debug)]
+pub(crate) struct Successor {
+    pub(crate) version: Version,
+    pub(crate) variant: Variant,
+    /// The date of the other release's sources. Older programs may be unable to read its data.
+    pub(crate) not_before: u64,
+    pub(crate) output: PathBuf,
+    pub(crate) mirror: Option<String>,
+    pub(crate) site: Option<PathBuf>,
+    pub(crate) programs: Option<PathBuf>,
+    pub(crate) refresh: bool,
+}
+
+impl From<Successor> for Options {
+    fn from(build: Successor) -> Self {
+        let Variant { debian, kernel, architecture } = build.variant;
+        Self {
+            version: Some(build.version),
+            debian,
+            kernel,
+            architecture,
+            mirror: build.mirror,
+            output: Some(build.output),
+            site: build.site,
+            programs: build.programs,
+            point_release: false,
+            refresh: build.refresh,
+            until: None,
+            not_before: build.not_before,
+        }
+    }
 }
 
 /// A step after which a build can stop.
@@ -114,9 +160,9 @@ enum Step {
 ///
 /// # Errors
 /// It cannot be created, or another build runs here.
-pub(crate) fn make_tools() -> Result<()> {
+pub(crate) fn make_tools(mirror: Option<&str>) -> Result<()> {
     let place = Place::find(Architecture::default())?;
-    tools::make(&place, &Progress::start(), None, false).map(drop)
+    tools::make(&place, &Progress::start(), mirror, false).map(drop)
 }
 
 /// Builds the image, unless nothing has changed.
@@ -130,7 +176,7 @@ pub(crate) fn run(options: Options) -> Result<Exit> {
     if place.is_cross() {
         cross::check(&place, debian)?;
     }
-    let release = Release::of(&place.top, version)?;
+    let release = Release::of(&place.top, version, options.not_before)?;
     let site = site.as_deref().map(Site::open).transpose()?;
     let site = site.as_ref();
     let folder = output.unwrap_or_else(|| place.target.join("image"));
@@ -199,8 +245,7 @@ fn assemble(
         let made = disk::make(place, progress, tools, parts)?;
         disk::publish(&made, parts, &artifacts.folder)?;
         if boots {
-            let inputs = (parts.release, parts.packages, parts.agent);
-            artifacts::complete(place, progress, tools, inputs, artifacts)?;
+            artifacts::complete(place, progress, tools, parts, artifacts)?;
         }
         artifacts.note_key(&key)?;
     }

@@ -30,6 +30,7 @@ use time::OffsetDateTime;
 use trilith_core::cluster::apply::coordinators::{Coordinators, with_coordinators};
 use trilith_core::config::bundle::{Bundle, BundleError, Edition};
 use trilith_core::config::cluster_file::{Config, Node};
+use trilith_core::config::operators::{self, Right};
 use trilith_core::config::secrets::Secret;
 use trilith_core::types::names::{NodeId, SecretName};
 
@@ -147,6 +148,15 @@ impl Cluster {
     pub(crate) fn operator(&self, access: &Access) -> anyhow::Result<Secret> {
         let (_vault, secrets) = self.open(access)?;
         Ok(secrets.operator.with_authority(&secrets.authority))
+    }
+
+    /// Creates a certificate that allows upgrades, for one run of a command.
+    pub(crate) fn admin(&self, access: &Access, name: &str, days: i64) -> anyhow::Result<Secret> {
+        let (_vault, secrets) = self.open(access)?;
+        let subject = operators::subject(Right::Upgrade, Some(name)).context("an invalid name")?;
+        let life = time::Duration::days(days);
+        let pair = make::person(&secrets.operator_signer(), &subject, life, now())?;
+        Ok(pair.with_authority(&secrets.authority))
     }
 
     /// Creates a key for servers that wait to be found, and its certificate.

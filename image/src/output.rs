@@ -15,7 +15,7 @@ use crate::exit::ReaderGone;
 use crate::terminal::Postponed;
 use kind::Kind;
 
-pub(crate) use kind::operator;
+pub(crate) use kind::{first_certificate, operator};
 
 /// Maximum number of symbolic links in a path, as in the kernel (`path_resolution(7)`).
 const MOST_LINKS: u32 = 40;

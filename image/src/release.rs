@@ -9,11 +9,12 @@
 //! interrupted release is therefore never visible.
 
 pub(crate) mod channel; // release channels
-mod check; // compares a release with Debian's archive
+pub(crate) mod check; // compares a release with Debian's archive
 mod delta; // deltas from older releases
 mod files; // writes files atomically
 pub(crate) mod keys; // the keys that sign releases
 pub(crate) mod package_list; // the packages of a release
+pub(crate) mod publisher; // publishes for one cluster, for `trilith upgrade --build`
 mod repository; // the signed metadata
 mod sign; // signatures for firmware
 mod source; // finds and checks a build
@@ -30,8 +31,12 @@ use trilith_core::types::version::Version;
 use crate::cluster::vault::Unlock;
 use crate::exit::Exit;
 use keys::store::Online;
-use keys::{Enrollment, tuf};
+use keys::tuf;
 use repository::{Lifetimes, Repository};
+use source::Source;
+
+/// The default compression level of zstd.
+pub(crate) const LEVEL: i32 = 12;
 
 /// Publish a build as a signed release in a folder for any web server.
 ///
@@ -56,13 +61,13 @@ pub(crate) struct Options {
     #[arg(long, value_name = "NAME", default_value = "stable", value_parser = channel::parse)]
     channel: Channel,
     /// Number of earlier releases to create deltas from.
-    #[arg(long, value_name = "N", default_value_t = 3)]
+    #[arg(long, value_name = "N", default_value_t = work::PREVIOUS)]
     previous: usize,
     /// Oldest version that can be upgraded to this one; 0 stands for any.
     #[arg(long, value_name = "VERSION", default_value = "0")]
     min_from: Version,
     /// zstd compression level, 1 to 22.
-    #[arg(long, value_name = "LEVEL", default_value_t = 12, value_parser = clap::value_parser!(i32).range(1..=22))]
+    #[arg(long, value_name = "LEVEL", default_value_t = LEVEL, value_parser = clap::value_parser!(i32).range(1..=22))]
     level: i32,
     /// Folder with the output of `trilith keys enroll`: firmware in setup mode
     /// enrolls these keys from media of the release [default: enroll/ in the
@@ -101,16 +106,6 @@ struct Signing {
     lifetimes: Lifetimes,
 }
 
-impl Options {
-    /// Returns the Secure Boot keys that firmware enrolls from media of this release, if there are any.
-    fn enrollment(&self, online: &Online) -> Result<Option<Enrollment>> {
-        let keys = self.signing.keys.as_deref().context("no --keys")?;
-        let usual = Enrollment::folder(keys);
-        let folder = self.enroll.as_deref().or_else(|| usual.exists().then_some(&*usual));
-        folder.map(|folder| Enrollment::read(folder, online)).transpose()
-    }
-}
-
 /// Runs the command.
 pub(crate) fn run(options: &Options) -> Result<Exit> {
     match &options.command {
@@ -121,7 +116,17 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
     let output = options.output.clone().context("no --output")?;
     let signing = &options.signing;
     let (mut repository, online) = open(output, signing)?;
-    work::release(options, &mut repository, (&online, &signing.lifetimes))?;
+    let settings = work::Settings {
+        channel: &options.channel,
+        previous: options.previous,
+        min_from: options.min_from.clone(),
+        level: options.level,
+        keys: signing.keys.as_deref().context("no --keys")?,
+        enroll: options.enroll.as_deref(),
+        tools: options.tools.as_deref(),
+    };
+    let source = Source::find(&options.build)?;
+    work::release(source, &settings, &mut repository, (&online, &signing.lifetimes))?;
     eprintln!("{}", repository.until()?);
     Ok(Exit::Ok)
 }

@@ -9,6 +9,7 @@ mod quiet; // no alert during normal work
 mod rehearsal; // a rehearsed upgrade
 pub(crate) mod released; // from an earlier release, with running VMs
 mod rolling; // rollouts over a whole cluster
+mod routine; // `trilith upgrade --build`
 mod trials; // releases that fail their health check
 
 use std::time::Duration;

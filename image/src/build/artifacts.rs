@@ -1,16 +1,17 @@
 //! Creates the files beside the image (compressed download, package list, SBOM, checksums) and checks their size
 //! budgets.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use trilith_core::types::version::Version;
 
-use super::agent::Agent;
+use super::disk::Parts;
 use super::packages::Packages;
 use super::place::{self, Place};
-use super::release::Release;
 use super::tools::Tools;
 use super::{disk, sbom, sizes};
 use crate::exec;
@@ -87,6 +88,16 @@ impl Artifacts {
     }
 }
 
+/// Returns the versions of the complete builds in a folder.
+pub(crate) fn complete_in(folder: &Path) -> BTreeSet<Version> {
+    let version = |entry: fs::DirEntry| {
+        Version::of_label(entry.file_name().to_str()?.strip_prefix('.')?.strip_suffix(".key")?)
+    };
+    let entries = fs::read_dir(folder).into_iter().flatten().filter_map(Result::ok);
+    let boots = |it: &Version| folder.join(format!("{}.{SUMS}", it.label())).is_file();
+    entries.filter_map(version).filter(boots).collect()
+}
+
 /// The name endings of all files of a build.
 const ENDINGS: &[&str] =
     &["raw", "raw.zst", "efi", "root", "verity", "roothash", "packages.txt", "spdx.json", SUMS];
@@ -99,9 +110,10 @@ pub(crate) fn complete(
     place: &Place,
     progress: &Progress,
     tools: &Tools,
-    (release, packages, agent): (&Release, &Packages, &Agent),
+    parts: &Parts<'_>,
     artifacts: &Artifacts,
 ) -> Result<()> {
+    let Parts { release, packages, agent, site, .. } = parts;
     progress.step("package list, SBOM");
     let installed = installed(packages)?;
     let list = sbom::package_list(&installed, packages.debian);
@@ -114,6 +126,7 @@ pub(crate) fn complete(
         packages: &installed,
         crates: &agent.crates,
         npm: &agent.npm,
+        has_site: site.is_some(),
     };
     place::write(&artifacts.path("spdx.json"), &sbom::spdx(&inputs))?;
     let hash = disk::root_hash(&artifacts.path("efi"))?;
@@ -193,6 +206,16 @@ fn mib(bytes: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_interrupted_build_is_not_complete() {
+        let folder = tempfile::tempdir().unwrap();
+        let build = Artifacts { folder: folder.path().into(), name: "trilith_1".into() };
+        fs::write(build.path(SUMS), "").unwrap();
+        assert!(complete_in(folder.path()).is_empty());
+        build.note_key("key").unwrap();
+        assert_eq!(complete_in(folder.path()), [Version::number(1)].into());
+    }
 
     #[test]
     fn sizes_are_rounded_up() {

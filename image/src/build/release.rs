@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, UNIX_EPOCH};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use trilith_core::types::version::Version;
 
 use super::embedded;
@@ -28,8 +28,8 @@ impl Release {
     /// build: its version is the date of that commit with the number 0.
     ///
     /// # Errors
-    /// `SOURCE_DATE_EPOCH` is not a number, or is not set and there is no git history.
-    pub(crate) fn of(top: &Path, version: Option<Version>) -> Result<Self> {
+    /// `SOURCE_DATE_EPOCH` is not a number, or is not set and there is no git history. Or the timestamp is before `not_before`.
+    pub(crate) fn of(top: &Path, version: Option<Version>, not_before: u64) -> Result<Self> {
         let epoch = match env::var("SOURCE_DATE_EPOCH") {
             Ok(text) => text,
             // Outside the repository, the sources come from this program and have no history.
@@ -49,7 +49,15 @@ impl Release {
                 "cannot date the build: there is no git history here; set SOURCE_DATE_EPOCH",
             )?,
         };
-        let epoch = epoch.trim().parse().context("SOURCE_DATE_EPOCH is not a number of seconds")?;
+        let epoch: u64 =
+            epoch.trim().parse().context("SOURCE_DATE_EPOCH is not a number of seconds")?;
+        ensure!(
+            epoch >= not_before,
+            "Trilith's sources here are from {}, and those of the present release from {}: update `trilith`, because \
+             older programs may be unable to read the cluster's data",
+            date(epoch),
+            date(not_before)
+        );
         let version = match version {
             Some(version) => version,
             None => development_version(epoch).parse()?,
@@ -64,9 +72,11 @@ impl Release {
 }
 
 fn development_version(epoch: u64) -> String {
-    let day =
-        humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(epoch)).to_string();
-    format!("{}-0", day[..10].replace('-', "."))
+    format!("{}-0", date(epoch)[..10].replace('-', "."))
+}
+
+fn date(epoch: u64) -> String {
+    humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(epoch)).to_string()
 }
 
 #[cfg(test)]

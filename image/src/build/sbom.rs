@@ -24,6 +24,32 @@ pub(crate) struct Inputs<'a> {
     pub(crate) crates: &'a str,
     /// The text of the web page's `package-lock.json`.
     pub(crate) npm: &'a str,
+    /// Whether the image has the operator's own additions.
+    pub(crate) has_site: bool,
+}
+
+/// The comments on an image without and with additions.
+const SITE: [&str; 2] = ["built without --site", "built with --site"];
+
+/// The facts in an SBOM that the next build must respect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Origin {
+    /// The date of Trilith's sources, in seconds since 1970-01-01 UTC.
+    pub(crate) epoch: u64,
+    /// Whether the image has the operator's own additions; `None`: the SBOM of an earlier release does not show it.
+    pub(crate) has_site: Option<bool>,
+}
+
+impl Origin {
+    /// Reads an SBOM that [`spdx`] has written.
+    pub(crate) fn parse(text: &str) -> Result<Self> {
+        let document: Value = serde_json::from_str(text)?;
+        let created = document["creationInfo"]["created"].as_str().context("it has no date")?;
+        let epoch = humantime::parse_rfc3339(created)?.duration_since(UNIX_EPOCH)?.as_secs();
+        let comment = &document["packages"][0]["comment"];
+        let has_site = [false, true].into_iter().find(|it| *comment == SITE[usize::from(*it)]);
+        Ok(Self { epoch, has_site })
+    }
 }
 
 /// A Debian package that is installed in the image.
@@ -91,7 +117,7 @@ pub(crate) fn package_list(packages: &[Package], debian: Debian) -> String {
 
 /// Formats the SBOM as SPDX 2.3 JSON (<https://spdx.github.io/spdx-spec/v2.3/>).
 pub(crate) fn spdx(inputs: &Inputs<'_>) -> String {
-    let Inputs { name, version, epoch, packages, crates, npm } = inputs;
+    let Inputs { name, version, epoch, packages, crates, npm, has_site } = inputs;
     let mut parts: Vec<Value> = packages.iter().map(debian_part).collect();
     let mut crates: Vec<_> = crates.lines().filter_map(crate_part).collect();
     crates.sort_by_key(|part| part["SPDXID"].to_string());
@@ -102,7 +128,7 @@ pub(crate) fn spdx(inputs: &Inputs<'_>) -> String {
     let relationships: Vec<Value> = std::iter::once(relationship("DOCUMENT", "DESCRIBES", "image"))
         .chain(parts.iter().filter_map(|p| Some(contains(p["SPDXID"].as_str()?))))
         .collect();
-    parts.insert(0, image_part(name, version));
+    parts.insert(0, image_part(name, version, *has_site));
     let created = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(*epoch));
     let document = json!({
         "spdxVersion": "SPDX-2.3",
@@ -129,12 +155,13 @@ fn contains(spdx_id: &str) -> Value {
     relationship("image", "CONTAINS", spdx_id.trim_start_matches("SPDXRef-"))
 }
 
-fn image_part(name: &str, version: &str) -> Value {
+fn image_part(name: &str, version: &str, has_site: bool) -> Value {
     json!({
         "SPDXID": "SPDXRef-image",
         "name": name,
         "versionInfo": version,
         "primaryPackagePurpose": "OPERATING_SYSTEM",
+        "comment": SITE[usize::from(has_site)],
         "downloadLocation": "NOASSERTION",
         "filesAnalyzed": false,
     })

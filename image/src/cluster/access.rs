@@ -43,6 +43,11 @@ impl Access {
         }
     }
 
+    /// Returns the identities or the passphrase, for other encrypted files.
+    pub(crate) fn unlock(&self) -> &Unlock {
+        &self.unlock
+    }
+
     /// Opens the secrets file of a cluster file.
     pub(crate) fn open(&self, cluster: &Path) -> anyhow::Result<(Vault, ClusterSecrets)> {
         self.unlock.open(&self.path(cluster)?)

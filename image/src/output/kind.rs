@@ -64,9 +64,13 @@ impl Kind {
 
 /// Returns the operator whose certificate is the first one in a file.
 pub(crate) fn operator(content: &[u8]) -> Option<Operator> {
+    operators::who(&first_certificate(content)?)
+}
+
+/// Returns the first certificate in a file.
+pub(crate) fn first_certificate(content: &[u8]) -> Option<Certificate> {
     let text = String::from_utf8_lossy(content);
     let (_, after) = text.split_once(BEGIN)?;
     let (body, _) = after.split_once(END)?;
-    let certificate = Certificate::read(&format!("{BEGIN}{body}{END}\n")).ok()?;
-    operators::who(&certificate)
+    Certificate::read(&format!("{BEGIN}{body}{END}\n")).ok()
 }

@@ -23,7 +23,7 @@ use trilith_core::types::names::{BadValue, Channel, Source};
 use trilith_core::types::version::Version;
 use url::Url;
 
-use super::block_on;
+use super::{block_on, repository};
 use crate::build::hex;
 
 /// The key in the metadata of a release's manifest with the list of its channels.
@@ -43,7 +43,7 @@ pub(super) fn parse(text: &str) -> Result<Channel, BadValue> {
 /// Returns the channels of a release, from the metadata of its manifest. Releases that were
 /// published before there were channels are in `stable`. A list that this `trilith` cannot read
 /// counts as empty.
-fn channels(manifest: &Target) -> BTreeSet<Channel> {
+pub(super) fn channels(manifest: &Target) -> BTreeSet<Channel> {
     match manifest.custom.get(KEY) {
         None => [Channel::stable()].into(),
         Some(names) => serde_json::from_value(names.clone()).unwrap_or_default(),
@@ -75,6 +75,14 @@ pub(crate) fn newest(update: &Update) -> Result<Version> {
     let targets = targets.with_context(|| format!("cannot read the releases in {source}"))?;
     newest_of(&targets, channel)
         .with_context(|| format!("{source} has no release in the channel {channel}"))
+}
+
+/// Whether the source of a cluster has a release with its images, in any channel.
+pub(crate) fn has(update: &Update, version: &Version) -> Result<bool> {
+    let targets = block_on(load(update));
+    let targets =
+        targets.with_context(|| format!("cannot read the releases in {}", update.source))?;
+    Ok(targets.targets.keys().any(|name| name.raw() == repository::root(version)))
 }
 
 fn newest_of(targets: &Targets, channel: &Channel) -> Option<Version> {

@@ -7,10 +7,10 @@ mod report; // the result, as text and JSON
 mod sources; // decides which packages are newer
 
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use clap::{Args, ValueEnum as _};
+use clap::Args;
 use trilith_core::lifecycle::packages::Packages;
 use trilith_core::types::version::Version;
 
@@ -19,7 +19,7 @@ use self::changelog::Changelog;
 use self::report::Report;
 use self::sources::Source;
 use super::package_list;
-use crate::build::{Debian, Kernel, Tools};
+use crate::build::Tools;
 use crate::cluster::{Access, Cluster, ClusterOption, config};
 use crate::exit::{self, Exit};
 use crate::progress::Progress;
@@ -68,10 +68,16 @@ pub(super) fn run(options: &Options) -> Result<Exit> {
         Ok(version) => version,
         Err(exit) => return Ok(exit),
     };
-    let report = options.check(version)?;
-    let text = if options.json { serde_json::to_string_pretty(&report)? } else { report.text() };
+    let report = check(&options.releases, &version, options.tools.as_deref())?;
+    let text = if options.json {
+        serde_json::to_string_pretty(&report)?
+    } else if report.is_outdated() {
+        format!("{}\nto install them, run `trilith upgrade --build`", report.text())
+    } else {
+        report.text()
+    };
     config::print(&format!("{text}\n"))?;
-    Ok(if report.updates.is_empty() { Exit::Ok } else { Exit::Outdated })
+    Ok(if report.is_outdated() { Exit::Outdated } else { Exit::Ok })
 }
 
 impl Options {
@@ -96,33 +102,26 @@ impl Options {
         package_list::ensure_build(&self.releases, &version, &hashes)?;
         Ok(Ok(version))
     }
+}
 
-    fn check(&self, version: Version) -> Result<Report> {
-        let packages = package_list::read(&self.releases, &version, Packages::parse)
-            .context("cannot read the packages of the release; --releases names their folder")?;
-        let number = package_list::read(&self.releases, &version, package_list::debian)?;
-        let debian = Debian::value_variants().iter().find(|it| number == u16::from(it.number()));
-        let debian = debian.with_context(|| {
-            format!("{version} is built from Debian {number}: use a `trilith` of that release")
-        })?;
-        let tools = Tools::existing(self.tools.as_deref(), &self.releases)?;
-        let has_backports = packages.all().any(|(_, version, _)| sources::is_backport(version));
-        let kernel = if has_backports { Kernel::Backports } else { Kernel::Stable };
-        let architecture = packages.all().map(|it| it.2).find(|it| *it != "all");
-        let architecture = architecture.context("the package list names no architecture")?;
+/// Compares a version in a folder of releases or builds with the archive of a tools tree.
+pub(crate) fn check(folder: &Path, version: &Version, tools: Option<&Path>) -> Result<Report> {
+    let packages = package_list::read(folder, version, Packages::parse)
+        .context("cannot read the packages of the release; --releases names their folder")?;
+    let variant = package_list::variant(folder, version)?;
+    let tools = Tools::existing(tools, folder)?;
 
-        let progress = Progress::start();
-        progress.step("Debian's indexes");
-        let archive = Archive::open(&tools, (*debian, kernel), architecture)?;
-        let indexes = archive.indexes(*debian).context("cannot read Debian's indexes")?;
-        let (sources, unchecked) = sources::compare(&packages, &indexes);
-        let sources = sources.into_iter().filter(|it| it.is_outdated() || known::concerns(it));
-        let sources: Vec<_> = sources.collect();
-        progress.step(&format!("changelogs of {} source packages", sources.len()));
-        let with_changelog = |source| (changelog(&archive, &source), source);
-        let sources: Vec<_> = sources.into_iter().map(with_changelog).collect();
-        Ok(Report::new(version, &sources, unchecked))
-    }
+    let progress = Progress::start();
+    progress.step("Debian's indexes");
+    let archive = Archive::open(&tools, variant)?;
+    let indexes = archive.indexes(variant.debian).context("cannot read Debian's indexes")?;
+    let (sources, unchecked) = sources::compare(&packages, &indexes);
+    let sources = sources.into_iter().filter(|it| it.is_outdated() || known::concerns(it));
+    let sources: Vec<_> = sources.collect();
+    progress.step(&format!("changelogs of {} source packages", sources.len()));
+    let with_changelog = |source| (changelog(&archive, &source), source);
+    let sources: Vec<_> = sources.into_iter().map(with_changelog).collect();
+    Ok(Report::new(version.clone(), &sources, unchecked))
 }
 
 /// Reads the changelog of a source package. Without it, the update is reported without CVE names.

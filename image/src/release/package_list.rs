@@ -5,9 +5,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use clap::ValueEnum as _;
+use trilith_core::lifecycle::packages::Packages;
 use trilith_core::lifecycle::versions::Major;
 use trilith_core::types::names::RootHash;
 use trilith_core::types::version::Version;
+
+use crate::build::{Debian, Kernel, Origin, Variant};
 
 /// Reads the list of this version, and parses it.
 pub(crate) fn read<T, E: Into<anyhow::Error>>(
@@ -15,7 +19,40 @@ pub(crate) fn read<T, E: Into<anyhow::Error>>(
     version: &Version,
     parse: fn(&str) -> Result<T, E>,
 ) -> Result<T> {
-    let path = find(folder, &format!("{}.packages.txt", version.label()))?;
+    read_file(folder, &format!("{}.packages.txt", version.label()), parse)
+}
+
+/// Reads the origin of this version from its SBOM.
+pub(crate) fn origin(folder: &Path, version: &Version) -> Result<Origin> {
+    read_file(folder, &format!("{}.spdx.json", version.label()), Origin::parse)
+}
+
+/// Returns the options with which this version was built, as far as its list shows them.
+pub(crate) fn variant(folder: &Path, version: &Version) -> Result<Variant> {
+    let (packages, number) =
+        (read(folder, version, Packages::parse)?, read(folder, version, debian)?);
+    let debian = Debian::value_variants().iter().find(|it| number == u16::from(it.number()));
+    let debian = *debian.with_context(|| {
+        format!("{version} is built from Debian {number}: use a `trilith` of that release")
+    })?;
+    let has_backports = packages.all().any(|(_, version, _)| is_backport(version));
+    let kernel = if has_backports { Kernel::Backports } else { Kernel::Stable };
+    let architecture = packages.all().find_map(|it| it.2.parse().ok());
+    let architecture = architecture.context("the package list names no known architecture")?;
+    Ok(Variant { debian, kernel, architecture })
+}
+
+/// Whether the version of a package is from Debian's backports.
+pub(super) fn is_backport(version: &str) -> bool {
+    version.contains("~bpo")
+}
+
+fn read_file<T, E: Into<anyhow::Error>>(
+    folder: &Path,
+    name: &str,
+    parse: fn(&str) -> Result<T, E>,
+) -> Result<T> {
+    let path = find(folder, name)?;
     let text = fs::read_to_string(&path);
     let text = text.with_context(|| format!("cannot read {}", path.display()))?;
     parse(&text).map_err(E::into).with_context(|| path.display().to_string())

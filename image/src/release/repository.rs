@@ -1,6 +1,6 @@
 //! The signed metadata of a folder of releases (The Update Framework, specification 1.0, with consistent snapshots).
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fs::{self, File};
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
@@ -22,6 +22,7 @@ use trilith_core::types::version::Version;
 
 use super::keys::store::Online;
 use super::keys::tuf::{Roots, SPECIFICATION, days_from_now, signers};
+use super::store::Store;
 use super::{channel, files};
 use crate::build::hex;
 use crate::output::write_public;
@@ -39,16 +40,25 @@ const REMINDER: u32 = 180;
 pub(crate) struct Lifetimes {
     /// Days until the list of releases expires. It is signed again with each
     /// release, and by `trilith release refresh` when half of the time is over.
-    #[arg(long = "targets-days", value_name = "DAYS", default_value_t = 365)]
+    #[arg(long = "targets-days", value_name = "DAYS", default_value_t = Self::DEFAULT.targets)]
     targets: u32,
     /// Days until the version of that list expires.
-    #[arg(long = "snapshot-days", value_name = "DAYS", default_value_t = 90)]
+    #[arg(long = "snapshot-days", value_name = "DAYS", default_value_t = Self::DEFAULT.snapshot)]
     snapshot: u32,
     /// Days until nodes no longer accept this version as the newest. Run
     /// `trilith release refresh` before.
-    #[arg(long = "timestamp-days", value_name = "DAYS", default_value_t = 30)]
+    #[arg(long = "timestamp-days", value_name = "DAYS", default_value_t = Self::DEFAULT.timestamp)]
     timestamp: u32,
 }
+
+impl Lifetimes {
+    /// The lifetimes without options.
+    pub(super) const DEFAULT: Self = Self { targets: 365, snapshot: 90, timestamp: 30 };
+}
+
+/// The name endings of the files that describe a release. They stay when it is pruned, so that nodes that run it can still
+/// be upgraded.
+const DESCRIPTIONS: [&str; 3] = ["yaml", "packages.txt", "spdx.json"];
 
 /// A folder of releases, locked against other `trilith release` commands.
 pub(crate) struct Repository {
@@ -150,6 +160,16 @@ impl Repository {
         versions
     }
 
+    /// Returns the channels of a published release.
+    pub(super) fn channels(&self, version: &Version) -> BTreeSet<Channel> {
+        self.target(&Manifest::target(version)).map(channel::channels).unwrap_or_default()
+    }
+
+    /// Whether a release is published and not pruned.
+    pub(super) fn is_whole(&self, version: &Version) -> bool {
+        self.target(&root(version)).is_some()
+    }
+
     /// Returns the file names of all targets.
     pub(super) fn named(&self) -> HashSet<String> {
         let targets = self.now.iter().flat_map(|now| &now.targets.signed.targets);
@@ -221,6 +241,29 @@ impl Repository {
         Ok(true)
     }
 
+    /// Deletes all files of these releases except their [`DESCRIPTIONS`].
+    pub(super) async fn prune(
+        &mut self,
+        versions: &BTreeSet<Version>,
+        (online, lifetimes): (&Online, &Lifetimes),
+    ) -> Result<()> {
+        let releases = self.releases().into_iter();
+        let prefixes: Vec<_> = releases.map(|it| (format!("{}.", it.label()), it)).collect();
+        let mut targets = self.next_targets(lifetimes)?;
+        targets.targets.retain(|name, _| {
+            // The names of 1.0.1 also begin like those of 1.0.
+            let owners = prefixes.iter();
+            let owners =
+                owners.filter_map(|(it, owner)| Some((name.raw().strip_prefix(it)?, owner)));
+            let owner = owners.min_by_key(|(ending, _)| ending.len());
+            owner.is_none_or(|(ending, owner)| {
+                DESCRIPTIONS.contains(&ending) || !versions.contains(owner)
+            })
+        });
+        self.publish(Some(targets), online, lifetimes).await?;
+        Store::new(&self.targets())?.sweep(&self.named())
+    }
+
     /// Signs the published metadata again. The list of releases is signed only if its signature is no longer valid or
     /// half of its lifetime is over.
     pub(super) async fn refresh(&mut self, online: &Online, lifetimes: &Lifetimes) -> Result<()> {
@@ -250,16 +293,20 @@ impl Repository {
         let root = self.roots.newest.expires;
         let ends = [root, targets.signed.expires, snapshot.expires, timestamp.expires];
         let end = ends.into_iter().min().unwrap_or(root);
-        let mut text =
+        let text =
             format!("{folder}: the signatures expire {end}; run `trilith release refresh` before");
-        if root < days_from_now(REMINDER)? {
-            let reminder = format!(
-                "\nthe root expires {root}, and nodes then refuse every release: replace it before, with `trilith keys \
+        Ok([text].into_iter().chain(self.reminder()?).collect::<Vec<_>>().join("\n"))
+    }
+
+    /// Returns a reminder for the operator if the root expires soon.
+    pub(super) fn reminder(&self) -> Result<Option<String>> {
+        let root = self.roots.newest.expires;
+        Ok((root < days_from_now(REMINDER)?).then(|| {
+            format!(
+                "the root expires {root}, and nodes then refuse every release: replace it before, with `trilith keys \
                  rotate root`, which needs the offline keys, and then `trilith release refresh`"
-            );
-            text.push_str(&reminder);
-        }
-        Ok(text)
+            )
+        }))
     }
 
     fn next_targets(&self, lifetimes: &Lifetimes) -> Result<Targets> {
@@ -317,6 +364,11 @@ impl Repository {
         self.now = Some(Published { targets, snapshot, timestamp });
         Ok(())
     }
+}
+
+/// Returns the name of the target with the whole root of a release, which a pruned release lacks.
+pub(super) fn root(version: &Version) -> String {
+    format!("{}.root.zst", version.label())
 }
 
 fn next(version: u64) -> NonZeroU64 {

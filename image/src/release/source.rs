@@ -13,7 +13,7 @@ use crate::build::{SUMS, hex, root_hash};
 
 /// The files of one build.
 pub(super) struct Source {
-    folder: PathBuf,
+    pub(super) folder: PathBuf,
     pub(super) version: Version,
     pub(super) root_hash: RootHash,
 }
@@ -39,6 +39,12 @@ impl Source {
         let version = version.with_context(|| {
             format!("{} is not named like a build, trilith_VERSION.efi", uki.display())
         })?;
+        Self::of(folder, version)
+    }
+
+    /// Finds the build of this version in a folder.
+    pub(super) fn of(folder: &Path, version: Version) -> Result<Self> {
+        let uki = folder.join(format!("{}.efi", version.label()));
         let root_hash = RootHash::try_from(root_hash(&uki)?)?;
         let source = Self { folder: folder.to_owned(), version, root_hash };
         if let Some(missing) = PARTS.map(|end| source.path(end)).iter().find(|path| !path.is_file())

@@ -9,7 +9,7 @@ use trilith_core::lifecycle::release::{
     Chunks, Delta, Download, Manifest, Part, Seed, WINDOW, formats,
 };
 use trilith_core::types::architecture::Architecture;
-use trilith_core::types::names::Sha256;
+use trilith_core::types::names::{Channel, Sha256};
 use trilith_core::types::version::Version;
 use zstd::stream::raw::CParameter;
 
@@ -19,20 +19,43 @@ use super::repository::{Lifetimes, Repository};
 use super::sign::Bench;
 use super::source::Source;
 use super::store::Store;
-use super::{Options, block_on, delta, files};
-use crate::build::hex;
+use super::{block_on, delta, files};
+use crate::build::{hex, remove};
 use crate::progress::Progress;
+
+/// Number of earlier releases to create deltas from, unless the operator chooses another.
+pub(super) const PREVIOUS: usize = 3;
+
+/// How a build is published. [`super::Options`] describes the values.
+pub(super) struct Settings<'a> {
+    pub(super) channel: &'a Channel,
+    pub(super) previous: usize,
+    pub(super) min_from: Version,
+    pub(super) level: i32,
+    pub(super) keys: &'a Path,
+    pub(super) enroll: Option<&'a Path>,
+    pub(super) tools: Option<&'a Path>,
+}
+
+impl Settings<'_> {
+    /// Returns the Secure Boot keys that firmware enrolls from media of this release, if there are any.
+    fn enrollment(&self, online: &Online) -> Result<Option<Enrollment>> {
+        let usual = Enrollment::folder(self.keys);
+        let folder = self.enroll.or_else(|| usual.exists().then_some(&*usual));
+        folder.map(|folder| Enrollment::read(folder, online)).transpose()
+    }
+}
 
 /// Publishes a build as a release. Does nothing if the same build is published already.
 pub(super) fn release(
-    options: &Options,
+    source: Source,
+    options: &Settings<'_>,
     repository: &mut Repository,
     signing: (&Online, &Lifetimes),
 ) -> Result<()> {
     let progress = Progress::start();
-    let source = Source::find(&options.build)?;
     let version = source.version.clone();
-    progress.step(&format!("publishing {} from {}", version.label(), options.build.display()));
+    progress.step(&format!("publishing {} from {}", version.label(), source.folder.display()));
     let fingerprint = source.fingerprint()?;
     if let Some(there) = repository.fingerprint(&version) {
         ensure!(
@@ -40,7 +63,11 @@ pub(super) fn release(
             "{version} is released already, from another build: a published release cannot change; build it again with \
              another version"
         );
-        if block_on(repository.add_channel(&version, &options.channel, signing))? {
+        ensure!(
+            repository.is_whole(&version),
+            "the images of {version} were deleted by --keep: build it again with another version"
+        );
+        if block_on(repository.add_channel(&version, options.channel, signing))? {
             progress.step(&format!("{version} is now in the channel {} as well", options.channel));
         } else {
             progress.kept(&version.label());
@@ -48,35 +75,26 @@ pub(super) fn release(
         return Ok(());
     }
     let folder = repository.work();
-    drop_folder(&folder)?;
+    remove(&folder)?;
     files::make_folder(&folder)?;
     let store = Store::new(&repository.targets())?;
     store.sweep(&repository.named())?;
-    let bench = Bench::new(options.tools.as_deref(), &folder)?;
+    let bench = Bench::new(options.tools, &folder)?;
     let mut making = Making { options, progress, source, store, bench, folder: folder.clone() };
     let manifest = making.manifest(repository, signing.0)?;
     making.write("yaml", &serde_yaml::to_string(&manifest)?)?;
     making.progress.step("metadata");
     let targets = making.store.targets;
-    let about = (fingerprint, &options.channel);
+    let about = (fingerprint, options.channel);
     block_on(repository.add(&version, about, targets, signing))?;
-    drop_folder(&folder)?;
+    remove(&folder)?;
     making.progress.step("done");
     Ok(())
 }
 
-fn drop_folder(path: &Path) -> Result<()> {
-    match fs::remove_dir_all(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            Err(error).with_context(|| format!("cannot remove {}", path.display()))
-        }
-        _ => Ok(()),
-    }
-}
-
 /// A release under construction.
 struct Making<'a> {
-    options: &'a Options,
+    options: &'a Settings<'a>,
     progress: Progress,
     source: Source,
     store: Store,
@@ -90,7 +108,7 @@ impl Making<'_> {
         let architecture = self.architecture(repository)?;
         let keys = self.options.enrollment(online)?;
         self.progress.step("signatures for firmware");
-        self.bench.show(&self.options.build)?;
+        self.bench.show(&self.source.folder)?;
         let uki = self.bench.sign(&self.source.path("efi"), &online.db, "efi")?;
         let loader = self.bench.loader(&self.source.path("raw"), architecture)?;
         let loader = self.bench.sign(&loader, &online.db, "loader")?;
@@ -147,7 +165,7 @@ impl Making<'_> {
 
     /// Returns the earlier releases to create deltas from, newest first.
     fn previous(&self, repository: &Repository) -> Vec<Version> {
-        let all = repository.releases().into_iter().rev();
+        let all = repository.releases().into_iter().rev().filter(|it| repository.is_whole(it));
         all.filter(|it| *it < self.source.version).take(self.options.previous).collect()
     }
 

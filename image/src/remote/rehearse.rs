@@ -2,7 +2,7 @@
 //! checks the arguments and starts `trilith-rehearse`, which does the work. That program and `trilith-lab` are installed
 //! beside this one.
 
-mod images; // finds the root file system of a release
+pub(super) mod images; // finds the root file system of a release
 
 use std::env;
 use std::fs;
@@ -12,6 +12,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
+use trilith_core::types::version::Version;
 
 use crate::build::{self, target};
 use crate::cluster::{Cluster, ClusterOption};
@@ -59,6 +60,8 @@ pub(crate) struct Options {
 
 /// The program that runs the rehearsal.
 const PROGRAM: &str = "trilith-rehearse";
+/// The folder below `target` in which that program keeps the roots of published releases.
+const UNPACKED: &str = "lab-roots";
 /// Environment variables of that program: the folder for its files, and the tools tree [default: `tools` in that folder].
 const TARGET: &str = "TRILITH_TARGET";
 const TOOLS: &str = "TRILITH_TOOLS";
@@ -81,23 +84,37 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
             to.version, from.version
         )));
     }
+    let mut command = command(&file, &from, &to)?;
+    command.args(options.json.iter().flat_map(|file| [Path::new("--json"), file]));
+    command.args(options.timeout.map(|minutes| format!("--limit={minutes}")));
+    Err(exec::become_program(&mut command))
+}
+
+/// Rehearses the upgrade between two versions in these folders. Returns whether the rehearsal has passed.
+pub(super) fn passes(file: &Path, [from, to]: [&Version; 2], folders: &[PathBuf]) -> Result<bool> {
+    let (from, to) = (Image::find(from.as_str(), folders)?, Image::find(to.as_str(), folders)?);
+    let status = command(file, &from, &to)?.status();
+    // A timer would otherwise leave an unpacked root of each release.
+    build::remove(&target()?.join(UNPACKED))?;
+    Ok(status.with_context(|| format!("cannot start {PROGRAM}"))?.success())
+}
+
+fn command(file: &Path, from: &Image, to: &Image) -> Result<Command> {
     let me = fs::metadata("/proc/self").context("cannot read the user of this process")?;
     if me.uid() != 0 {
         bail!("a rehearsal creates containers, networks and loop devices: run it as root");
     }
     let mut command = Command::new(beside(PROGRAM)?);
-    command.arg(&file).arg("--from").arg(from.word()).arg("--to").arg(to.word());
-    command.args(options.json.iter().flat_map(|file| [Path::new("--json"), file]));
+    command.arg(file).arg("--from").arg(from.word()).arg("--to").arg(to.word());
     if env::var_os(TARGET).is_none() {
         let target = target()?;
         // Without a build in this folder, such as with two published releases, there is no tools tree yet.
         if env::var_os(TOOLS).is_none() && !target.join("tools").exists() {
-            build::make_tools()?;
+            build::make_tools(None)?;
         }
         command.env(TARGET, target);
     }
-    command.args(options.timeout.map(|minutes| format!("--limit={minutes}")));
-    Err(exec::become_program(&mut command))
+    Ok(command)
 }
 
 impl Options {

@@ -2,6 +2,7 @@
 
 mod majors; // upgrades of Ceph and Postgres to another major version
 mod packages; // packages that change between two releases
+mod routine; // `--build`
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -43,6 +44,10 @@ const LATEST: &str = "latest";
 /// Patroni stay safe without it, and after its VMs have moved to other nodes. If
 /// the release fails on a node, the rollout stops.
 ///
+/// With --build, the command first looks for Debian's fixes, and builds and
+/// publishes a release with them; a new version is built in any case. Run it as
+/// root where you have run `trilith build`, and again after an interruption.
+///
 /// Starting or changing a rollout needs a certificate of `trilith cluster
 /// operator --admin`.
 #[derive(Debug, Args)]
@@ -58,22 +63,24 @@ pub(crate) struct Options {
     what: What,
     /// Upgrade `ceph` or `postgresql` to the newer major version in the running
     /// release (see docs/major-versions.md).
-    #[arg(long, value_name = "SERVICE", value_parser = majors::service, conflicts_with_all = ["pause", "resume", "releases"])]
+    #[arg(long, value_name = "SERVICE", value_parser = majors::service, conflicts_with_all = ["pause", "resume", "releases", "build"])]
     major: Option<Service>,
     /// With --major: do not ask before a step that cannot be undone.
     #[arg(long, requires = "major")]
     yes: bool,
     /// Try again on nodes where this version has failed.
-    #[arg(long, requires = "version")]
+    #[arg(long, requires = "version", conflicts_with = "build")]
     again: bool,
     /// Leave out the node with this ID or name, and do not wait for it; may be
     /// repeated.
-    #[arg(long, value_name = "NODE", value_delimiter = ',', requires = "version")]
+    #[arg(long, value_name = "NODE", value_delimiter = ',')]
     without: Vec<String>,
-    /// With --plan: folder of the releases, to list the major versions and
-    /// the packages that change.
-    #[arg(long, value_name = "DIR", requires = "plan")]
+    /// Folder of the releases: --build adds the new one, and --plan lists the
+    /// major versions and the packages that change.
+    #[arg(long, value_name = "DIR")]
     releases: Option<PathBuf>,
+    #[command(flatten)]
+    routine: routine::BuildOptions,
     /// Return at once instead of following the rollout to its end.
     #[arg(long)]
     detach: bool,
@@ -90,7 +97,7 @@ pub(crate) struct Options {
     access: Access,
 }
 
-/// What to do instead of starting a rollout.
+/// What to do instead of starting a rollout at once.
 #[expect(
     clippy::struct_excessive_bools,
     reason = "flags of a command line, of which one at most is given"
@@ -98,6 +105,9 @@ pub(crate) struct Options {
 #[derive(Debug, Args)]
 #[group(multiple = false)]
 struct What {
+    /// Build and publish a release with Debian's newest packages, and upgrade to it.
+    #[arg(long, requires = "releases")]
+    build: bool,
     /// Show the order of the nodes and the reasons why they cannot restart now;
     /// change nothing.
     #[arg(long)]
@@ -133,6 +143,13 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
         Ok(without) => without,
         Err(reason) => return Ok(exit::usage(&reason)),
     };
+    if options.what.build {
+        let wanted = match &said {
+            Some(Command::Upgrade { version, .. }) if version.as_str() != LATEST => Some(version),
+            _ => None,
+        };
+        return routine::run(options, (&file, &cluster), wanted, without);
+    }
     let told = options.operator.as_deref();
     let operator = credential(&file, told, (&cluster, &options.access))?;
     let said = said.map(|said| resolved(said, without, &cluster)).transpose()?;
@@ -146,13 +163,18 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
     }
     let shows_once = options.detach && said.is_none();
     if let Some(said) = said {
-        let request: Request = serde_json::from_slice(&way.ask(|agent| agent.say(PATH, &said))?)?;
-        config::print(&format!("rollout: {}\n", describe(&request)))?;
+        send(&mut way, &said)?;
     }
     if shows_once {
         show(&way.view()?, &mut BTreeMap::new())?;
     }
     if options.detach { Ok(Exit::Ok) } else { follow(&mut way) }
+}
+
+/// Sends a command to the cluster, and prints its result.
+fn send(way: &mut Way<'_>, said: &Command) -> Result<()> {
+    let request: Request = serde_json::from_slice(&way.ask(|agent| agent.say(PATH, said))?)?;
+    config::print(&format!("rollout: {}\n", describe(&request)))
 }
 
 /// Adds what follows from the cluster file to an upgrade: the nodes to leave out, and the version that `latest` stands
@@ -216,7 +238,10 @@ impl Options {
     }
 
     fn change(&self, version: Option<Version>) -> Result<Option<Command>, String> {
-        let What { pause, resume, abort, .. } = self.what;
+        let What { build, plan, pause, resume, abort, .. } = self.what;
+        if self.releases.is_some() && !plan && !build {
+            return Err("--releases needs --plan or --build".to_owned());
+        }
         if self.major.is_some() && version.is_some() {
             return Err("--major uses the running release: leave out the version".to_owned());
         }
@@ -226,7 +251,7 @@ impl Options {
             (Some(_), Some(said)) => {
                 Err(format!("--{said} changes the present rollout: leave out the version"))
             }
-            (None, None) if self.again || !self.without.is_empty() => {
+            (None, _) if self.again || !(self.without.is_empty() || build) => {
                 Err("--again and --without need a version".to_owned())
             }
             (None, other) => Ok(other),
@@ -337,7 +362,8 @@ fn plan(view: &View, said: &Command, options: &Options) -> Result<Exit> {
         }
     }
     if let Some(folder) = &options.releases {
-        let reports = view.nodes.values().filter_map(|member| member.report.as_ref());
+        let meant = view.nodes.iter().filter(|(id, _)| !request.without.contains(id));
+        let reports = meant.filter_map(|(_, member)| member.report.as_ref());
         let running: BTreeSet<&Version> = reports
             .map(|report| &report.running)
             .filter(|version| **version != request.version)

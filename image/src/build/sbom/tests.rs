@@ -35,6 +35,7 @@ fn inputs() -> Inputs<'static> {
         packages: packages(STATUS, Debian::Trixie).leak(),
         crates: CRATES,
         npm: "",
+        has_site: false,
     }
 }
 
@@ -66,6 +67,17 @@ fn every_part_is_listed_once_and_contained_in_the_image() {
     assert_eq!(document["creationInfo"]["created"], "1970-01-02T00:00:00Z");
     // The spelling of the JSON schema (spdx-schema.json), which differs from the text of SPDX 2.3.
     assert_eq!(document["packages"][0]["primaryPackagePurpose"], "OPERATING_SYSTEM");
+}
+
+#[test]
+fn the_origin_is_read_back_and_unknown_in_earlier_releases() {
+    let origin = |text: &str| Origin::parse(text).unwrap();
+    for has_site in [false, true] {
+        let expected = Origin { epoch: 86_400, has_site: Some(has_site) };
+        assert_eq!(origin(&spdx(&Inputs { has_site, ..inputs() })), expected);
+    }
+    let earlier = r#"{"creationInfo": {"created": "1970-01-01T00:01:00Z"}, "packages": [{}]}"#;
+    assert_eq!(origin(earlier), Origin { epoch: 60, has_site: None });
 }
 
 #[test]

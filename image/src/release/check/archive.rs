@@ -8,9 +8,10 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use tempfile::TempDir;
+use trilith_core::types::architecture::Architecture;
 
 use super::sources::{Index, Offer};
-use crate::build::{Debian, KEYRING, Kernel, Tools};
+use crate::build::{Debian, KEYRING, Tools, Variant};
 use crate::exec;
 
 /// The folder in which apt may write after it has given up root.
@@ -26,13 +27,8 @@ pub(super) struct Archive {
 
 impl Archive {
     /// Downloads the indexes. Fails unless all archives answer: without one of them, fixes would be missing.
-    pub(super) fn open(
-        tools: &Tools,
-        (debian, kernel): (Debian, Kernel),
-        architecture: &str,
-    ) -> Result<Self> {
-        let is_name = architecture.chars().all(|it| it.is_ascii_alphanumeric());
-        ensure!(is_name, "the package list has the invalid architecture {architecture:?}");
+    pub(super) fn open(tools: &Tools, variant: Variant) -> Result<Self> {
+        let Variant { debian, kernel, architecture } = variant;
         let root = TempDir::new().context("cannot create a temporary folder")?;
         let sources = tools.sources(debian, kernel, false)?;
         let keys = tools.root().join(KEYRING.trim_start_matches('/'));
@@ -92,7 +88,7 @@ impl Archive {
 }
 
 /// Writes the files of an empty system with these sources and keys.
-fn prepare(root: &Path, (sources, keys): (&str, &[u8]), architecture: &str) -> Result<()> {
+fn prepare(root: &Path, (sources, keys): (&str, &[u8]), architecture: Architecture) -> Result<()> {
     for folder in ["etc/apt/sources.list.d", "etc/apt/apt.conf.d", "etc/apt/preferences.d"] {
         fs::create_dir_all(root.join(folder))?;
     }

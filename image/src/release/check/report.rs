@@ -13,10 +13,10 @@ const SHOWN: usize = 3;
 
 /// The differences between a release and the archive.
 #[derive(Debug, Serialize)]
-pub(super) struct Report {
+pub(crate) struct Report {
     release: Version,
     /// The source packages with newer versions, security fixes first.
-    pub(super) updates: Vec<Update>,
+    updates: Vec<Update>,
     /// The known vulnerabilities of the release that none of the updates mentions.
     unfixed: Vec<Known>,
     /// The packages that the archive does not have, or only in older versions.
@@ -25,7 +25,7 @@ pub(super) struct Report {
 
 /// A source package with a newer version.
 #[derive(Debug, Serialize)]
-pub(super) struct Update {
+struct Update {
     source: String,
     /// Whether it is in the security archive, or its changelog mentions a CVE.
     security: bool,
@@ -63,8 +63,13 @@ impl Report {
         Self { release, updates, unfixed, unchecked }
     }
 
+    /// Whether a build would install newer packages.
+    pub(crate) fn is_outdated(&self) -> bool {
+        !self.updates.is_empty()
+    }
+
     /// Formats the report for people.
-    pub(super) fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let Self { release, updates, unfixed, unchecked } = self;
         let mut lines = Vec::new();
         if !updates.is_empty() {
@@ -85,10 +90,7 @@ impl Report {
         lines.push(match updates.len() {
             0 if unchecked.is_empty() => format!("{release} has Debian's newest packages"),
             0 => format!("the other packages of {release} are Debian's newest"),
-            all => format!(
-                "updates since {release}: {all}, with security fixes: {security}\n\
-                 to install them, repeat its `trilith build` with --refresh and a new --version"
-            ),
+            all => format!("updates since {release}: {all}, with security fixes: {security}"),
         });
         lines.join("\n")
     }

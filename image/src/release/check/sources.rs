@@ -7,6 +7,7 @@ use serde::Serialize;
 use trilith_core::lifecycle::packages::{Packages, compare as order};
 
 use crate::build::{Debian, JDK, JRE, OMITS};
+use crate::release::package_list::is_backport;
 
 /// The most bytes that are downloaded in search of one changelog.
 const DOWNLOAD: u64 = 20 << 20;
@@ -85,11 +86,6 @@ impl<'a> Source<'a> {
             self.newer.push(Newer { name, installed, available });
         }
     }
-}
-
-/// Whether a version is from Debian's backports.
-pub(super) fn is_backport(version: &str) -> bool {
-    version.contains("~bpo")
 }
 
 /// Returns the source packages of the release, and the names of the binary packages that the archive does not have, or only in

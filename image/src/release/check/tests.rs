@@ -167,7 +167,6 @@ fn the_text_lists_security_fixes_first_and_names_what_is_unknown() {
          d       1-3        1-4        security, without CVE names\n\
          a       1-3        1-4        unknown\n\
          not checked, because the archive has no such or newer version: lagging, own\n\
-         updates since 1: 3, with security fixes: 2\n\
-         to install them, repeat its `trilith build` with --refresh and a new --version"
+         updates since 1: 3, with security fixes: 2"
     );
 }

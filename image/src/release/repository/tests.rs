@@ -15,7 +15,6 @@ use crate::release::block_on;
 use crate::release::keys::make::role_key;
 use crate::release::keys::store::{Offline, VERSION};
 use crate::release::keys::tuf::next_root;
-use crate::release::store::Store;
 
 const LONG: Lifetimes = Lifetimes { targets: 365, snapshot: 90, timestamp: 30 };
 
@@ -406,4 +405,20 @@ fn an_interrupted_release_is_not_visible() {
     drop(repository);
     world.release("1.1", &LONG);
     assert_eq!(world.fetch("trilith_1.1.yaml").unwrap(), b"yaml of 1.1");
+}
+
+#[test]
+fn a_pruned_release_keeps_its_manifest_and_others_keep_everything() {
+    let world = World::new();
+    world.release("1.0", &LONG);
+    world.release("1.0.1", &LONG);
+    world.look().unwrap();
+    let [old, new] = ["1.0", "1.0.1"].map(|it| it.parse::<Version>().unwrap());
+    let mut repository = world.repository();
+    block_on(repository.prune(&[old.clone()].into(), (&world.online, &LONG))).unwrap();
+    assert!(!repository.is_whole(&old) && repository.is_whole(&new));
+    assert_eq!(fs::read_dir(repository.targets()).unwrap().count(), 3);
+    assert_eq!(world.fetch("trilith_1.0.yaml").unwrap(), b"yaml of 1.0");
+    assert_eq!(world.fetch("trilith_1.0.root.zst").unwrap_err(), "there is no such target");
+    assert_eq!(world.fetch("trilith_1.0.1.root.zst").unwrap(), b"root.zst of 1.0.1");
 }

@@ -64,7 +64,7 @@ impl Image {
 }
 
 /// Returns the folders of builds below `target`: all whose names end in `image`, such as `next-image`.
-pub(super) fn builds(target: &Path) -> Vec<PathBuf> {
+pub(in crate::remote) fn builds(target: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(target).into_iter().flatten().filter_map(Result::ok);
     let named = |path: &PathBuf| {
         path.is_dir()

@@ -1,0 +1,339 @@
+//! `trilith upgrade --build`: checks for Debian's fixes, builds and publishes a release with them, and starts its rollout.
+
+mod plan; // the decisions
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, ensure};
+use clap::{Args, value_parser};
+use trilith_core::cluster::rollout::View;
+use trilith_core::cluster::rollout::command::Command;
+use trilith_core::config::cluster_file::Update;
+use trilith_core::config::operators::{self, Right};
+use trilith_core::config::secrets::Secret;
+use trilith_core::lifecycle::packages::Packages;
+use trilith_core::types::names::{NodeId, Source};
+use trilith_core::types::version::Version;
+
+use self::plan::{Course, Facts};
+use super::{Options, Way};
+use crate::build::{self, Successor};
+use crate::cluster::{Cluster, config, operator};
+use crate::exit::{self, Exit};
+use crate::output::first_certificate;
+use crate::release::check::check;
+use crate::release::publisher::Publisher;
+use crate::release::{LEVEL, channel, package_list};
+use crate::remote::node::credential;
+use crate::remote::rehearse;
+
+/// The folder below `target` for the new build, until it is published.
+const BUILDS: &str = "upgrade-image";
+/// The name in the certificate that the command creates if the operator has none.
+const NAME: &str = "upgrade";
+/// The days for which that certificate is valid. A rollout can wait for several maintenance windows.
+const DAYS: i64 = 30;
+/// A day, in seconds. The operator's own certificate must last that long, for build and rehearsal.
+const DAY: i64 = 24 * 3600;
+/// The days after which a rollout is overdue: it has then had at least two maintenance windows.
+const OVERDUE: i64 = 15;
+
+/// The options that belong to --build.
+#[derive(Debug, Args)]
+#[group(requires = "build", conflicts_with_all = ["plan", "pause", "resume", "abort", "major", "again"])]
+pub(super) struct BuildOptions {
+    /// With --build: folder of the online keys, created by `trilith keys init`
+    /// [default: keys beside the cluster file]
+    #[arg(long, value_name = "DIR")]
+    keys: Option<PathBuf>,
+    /// With --build: run `trilith rehearse` first, and go on only if it passes.
+    #[arg(long)]
+    rehearse: bool,
+    /// With --build: delete the images of all but the N newest releases in the
+    /// channel, unless a node of this cluster runs them [default: keep all]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(2..))]
+    keep: Option<u16>,
+    /// With --build: folder with your own additions, as for `trilith build`.
+    #[arg(long, value_name = "DIR")]
+    site: Option<PathBuf>,
+    /// With --build: build without additions, even if the running release has some.
+    #[arg(long, conflicts_with = "site")]
+    no_site: bool,
+    /// With --build: Debian archive to download from, as for `trilith build`.
+    #[arg(long, value_name = "URL")]
+    mirror: Option<String>,
+    /// With --build: folder with compiled programs of the nodes, as for `trilith build`.
+    #[arg(long, value_name = "DIR")]
+    programs: Option<PathBuf>,
+    /// With --build: zstd compression level, 1 to 22.
+    #[arg(long, value_name = "LEVEL", default_value_t = LEVEL, value_parser = value_parser!(i32).range(1..=22))]
+    level: i32,
+}
+
+/// Runs the command. `wanted` is the version on the command line.
+pub(super) fn run(
+    options: &Options,
+    (file, cluster): (&Path, &Cluster),
+    wanted: Option<&Version>,
+    without: BTreeSet<NodeId>,
+) -> Result<Exit> {
+    let update = cluster.config.settings.update.as_ref().context(
+        "the cluster file has no `update`: create keys with `trilith keys init`, and add it (see docs/upgrade.md)",
+    )?;
+    let releases = options.releases.as_deref().context("no --releases")?;
+    let keys = options.routine.keys.clone().unwrap_or_else(|| file.with_file_name("keys"));
+    let mut publisher =
+        Publisher::open((releases, &keys), options.access.unlock(), update, options.routine.level)?;
+    // First of all, because a rollout that waits for weeks needs valid signatures as well.
+    publisher.refresh()?;
+    let operator = admin(options, file, cluster)?;
+    let mut way = Way { cluster, operator, address: options.address, agent: None };
+    let view = way.view()?;
+    let facts = Facts {
+        view: &view,
+        without: &without,
+        channel: &update.channel,
+        published: publisher.releases(),
+    };
+    let course = facts.course(wanted)?;
+    let routine = Routine {
+        options: &options.routine,
+        file,
+        releases,
+        target: build::target()?,
+        publisher,
+        facts,
+    };
+    let version = match routine.prepare(course)? {
+        Outcome::Ready(version) => version,
+        Outcome::Done(exit) => return Ok(exit),
+        Outcome::UnderWay if options.detach => return show(&view),
+        Outcome::UnderWay => return super::follow(&mut way),
+    };
+    ensure_served(update, releases, &version)?;
+    let said = Command::Upgrade { version, again: false, without };
+    super::plan(&way.view()?, &said, options)?;
+    super::send(&mut way, &said)?;
+    if options.detach { Ok(Exit::Ok) } else { super::follow(&mut way) }
+}
+
+/// Shows an unfinished rollout once. One that lasts too long is an error, because no newer fixes are installed meanwhile.
+fn show(view: &View) -> Result<Exit> {
+    let exit = super::show(view, &mut BTreeMap::new())?;
+    let since = view.request.as_ref().map_or(0, |it| it.at).cast_signed();
+    let days = jiff::Timestamp::now().as_second().saturating_sub(since) / DAY;
+    ensure!(
+        days < OVERDUE,
+        "the rollout has not ended in {days} days, and holds up newer fixes: see what it waits for"
+    );
+    Ok(exit.unwrap_or(Exit::Ok))
+}
+
+/// Returns a certificate that allows upgrades: the operator's, or else a new one from the secrets file.
+fn admin(options: &Options, file: &Path, cluster: &Cluster) -> Result<Secret> {
+    let told = options.operator.as_deref();
+    if told.is_some() || file.with_file_name(operator::FILE).exists() {
+        let own = credential(file, told, (cluster, &options.access))?;
+        let end = jiff::Timestamp::now().as_second() + DAY;
+        let lasting = first_certificate(own.reveal().as_bytes()).filter(|it| it.not_after > end);
+        if lasting.and_then(|it| operators::who(&it)).is_some_and(|it| it.right == Right::Upgrade) {
+            return Ok(own);
+        }
+        ensure!(
+            told.is_none(),
+            "the certificate of --operator is read-only or expires within a day: `trilith cluster operator --admin` creates one"
+        );
+    }
+    let new = cluster.admin(&options.access, NAME, DAYS);
+    new.with_context(|| {
+        format!(
+            "{} has no lasting certificate for upgrades, and none can be created",
+            operator::FILE
+        )
+    })
+}
+
+/// Checks that nodes can find a release. They would otherwise wait for it without an end.
+fn ensure_served(update: &Update, releases: &Path, version: &Version) -> Result<()> {
+    let (source, releases) = (&update.source, releases.display());
+    if let Source::Folder(_) = source {
+        exit::note(&format!("each node waits until its folder {source} has a copy of {releases}"));
+        return Ok(());
+    }
+    let served = channel::has(update, version).with_context(|| {
+        format!("{version} is published in {releases}; if the nodes can download it, run `trilith upgrade {version}`")
+    })?;
+    ensure!(
+        served,
+        "{source} does not have {version}: copy {releases} to that web server, and repeat this command"
+    );
+    Ok(())
+}
+
+/// The result of the work on this computer.
+enum Outcome {
+    /// No rollout is needed, or none would help.
+    Done(Exit),
+    /// A rollout has been started before.
+    UnderWay,
+    /// This release is published, and needs a rollout.
+    Ready(Version),
+}
+
+/// The work on this computer.
+struct Routine<'a> {
+    options: &'a BuildOptions,
+    file: &'a Path,
+    releases: &'a Path,
+    /// The folder for all results of builds.
+    target: PathBuf,
+    publisher: Publisher<'a>,
+    facts: Facts<'a>,
+}
+
+impl Routine<'_> {
+    /// Does everything before the rollout, and then releases the lock of the folder of releases.
+    fn prepare(mut self, course: Course) -> Result<Outcome> {
+        if course != Course::Follow {
+            self.publish_running()?;
+        }
+        let outcome = match course {
+            Course::Follow => return Ok(Outcome::UnderWay),
+            Course::RollOut(version) => {
+                self.rehearse(&version).map(|()| Outcome::Ready(version))?
+            }
+            Course::Build(version) => {
+                let [_, newest] = self.facts.running()?;
+                make(self.successor(newest, version.clone())?)?;
+                self.publish(version, newest)?
+            }
+            Course::Check(base) => self.update(base)?,
+        };
+        // After a run that was interrupted at its very end, a published build is left as well.
+        build::remove(&self.target.join(BUILDS))?;
+        if let Some(keep) = self.options.keep {
+            self.facts.published = self.publisher.releases();
+            let mut surplus = self.facts.surplus(keep.into());
+            surplus.retain(|it| !matches!(&outcome, Outcome::Ready(version) if version == it));
+            self.publisher.prune(&surplus)?;
+        }
+        Ok(outcome)
+    }
+
+    /// Publishes the builds that nodes run. A node needs the manifest of its release to accept another one.
+    fn publish_running(&mut self) -> Result<()> {
+        if self.options.mirror.is_some() || !self.target.join("tools").exists() {
+            build::make_tools(self.options.mirror.as_deref())?;
+        }
+        let builds = rehearse::images::builds(&self.target);
+        let mut seen = Vec::new();
+        for (name, report) in self.facts.reports() {
+            let build = (&report.running, report.root_hash.as_ref());
+            if seen.contains(&build) {
+                continue;
+            }
+            seen.push(build);
+            ensure!(
+                self.publisher.provide(build, &builds)?,
+                "{name} runs a build of {} that is neither in {} nor below {}: run this command where you have run `trilith \
+                 build`, or publish that build with `trilith release`",
+                build.0,
+                self.releases.display(),
+                self.target.display()
+            );
+        }
+        Ok(())
+    }
+
+    /// Builds a successor of `base` if Debian has newer packages.
+    fn update(&mut self, base: Version) -> Result<Outcome> {
+        let [running, _] = self.facts.running()?;
+        let newest = self.facts.newest()?;
+        let today = jiff::Timestamp::now().strftime("%Y.%m.%d").to_string();
+        let interrupted =
+            build::complete_in(&self.target.join(BUILDS)).pop_last().filter(|it| *it > newest);
+        let version = interrupted.map_or_else(|| plan::next_version(&newest, &today), Ok)?;
+        let successor = self.successor(&base, version.clone())?;
+        ensure!(
+            successor.variant.debian == package_list::variant(self.releases, running)?.debian,
+            "{base} has another release of Debian than {running}: upgrade to it by its version (see docs/major-versions.md)"
+        );
+        let report = check(self.releases, &base, None)?;
+        config::print(&format!("{}\n", report.text()))?;
+        if report.is_outdated() {
+            make(successor)?;
+            let old = package_list::read(self.releases, &base, Packages::parse)?;
+            if old != package_list::read(&self.target.join(BUILDS), &version, Packages::parse)? {
+                return self.publish(version, &base);
+            }
+            // Otherwise all nodes would restart at every run.
+            exit::note("the build has installed none of these updates, and is discarded");
+        }
+        if self.facts.needs_rollout(&base)? {
+            return self.rehearse(&base).map(|()| Outcome::Ready(base));
+        }
+        config::print(&format!(
+            "all nodes run {base}; to build all the same, name a new version\n"
+        ))?;
+        Ok(Outcome::Done(if report.is_outdated() { Exit::Outdated } else { Exit::Ok }))
+    }
+
+    /// Returns the options for a build that replaces `base`.
+    fn successor(&self, base: &Version, version: Version) -> Result<Successor> {
+        let BuildOptions { site, no_site, mirror, programs, .. } = self.options;
+        let origin = package_list::origin(self.releases, base)?;
+        plan::check_site(base, origin.has_site, site.is_some() || *no_site)?;
+        Ok(Successor {
+            version,
+            variant: package_list::variant(self.releases, base)?,
+            not_before: origin.epoch,
+            output: self.target.join(BUILDS),
+            mirror: mirror.clone(),
+            site: site.clone(),
+            programs: programs.clone(),
+            refresh: true,
+        })
+    }
+
+    /// Publishes the new build. The rehearsal comes first, so that no cluster gets a release that has failed it.
+    fn publish(&mut self, version: Version, base: &Version) -> Result<Outcome> {
+        self.rehearse(&version)?;
+        self.publisher.publish_after(base, &self.target.join(BUILDS), &version)?;
+        Ok(Outcome::Ready(version))
+    }
+
+    /// Rehearses the upgrade from the oldest running release, if the operator has asked for that.
+    fn rehearse(&self, version: &Version) -> Result<()> {
+        let [oldest, _] = self.facts.running()?;
+        if !self.options.rehearse || oldest >= version {
+            return Ok(());
+        }
+        let passed = rehearse::passes(
+            self.file,
+            [oldest, version],
+            &[self.target.join(BUILDS), self.releases.to_owned()],
+        )?;
+        ensure!(passed, "the rehearsal of {version} has failed, so the cluster is not upgraded");
+        Ok(())
+    }
+}
+
+/// Builds with Debian's newest packages. The build of an interrupted run is kept if it has them, and if its other
+/// inputs are unchanged.
+fn make(successor: Successor) -> Result<()> {
+    let Successor { output, version, .. } = &successor;
+    let is_current = build::complete_in(output).contains(version)
+        && !check(output, version, None)?.is_outdated();
+    if !is_current {
+        build::remove(output)?;
+    }
+    if build::run(Successor { refresh: !is_current, ..successor }.into())? == Exit::OverBudget {
+        exit::note(
+            "a file is larger than its budget; a node that cannot boot the release keeps its present one",
+        );
+    }
+    Ok(())
+}

@@ -1,0 +1,156 @@
+use std::fmt::Write as _;
+
+use trilith_core::cluster::rollout::View;
+use trilith_core::types::names::Channel;
+
+use super::plan::{check_site, next_version};
+use super::*;
+use crate::release::publisher::Published;
+
+fn version(text: &str) -> Version {
+    text.parse().unwrap()
+}
+
+/// Applies a decision to nodes that run these releases. `request` is `VERSION STATE`, and each of `published` is
+/// `VERSION CHANNEL…`, with `-` in front if it is pruned. Node 9 is left out, if there is one.
+fn decide<T>(
+    running: &[(u16, &str)],
+    request: &str,
+    published: &[&str],
+    decision: impl Fn(&Facts<'_>) -> Result<T>,
+) -> Result<T, String> {
+    let mut text = "nodes:\n".to_owned();
+    for (id, version) in running {
+        writeln!(
+            text,
+            "  {id}: {{name: n{id}, word: {{running: '{version}', proven: true, boot: a}}}}"
+        )
+        .unwrap();
+    }
+    if let Some((version, state)) = request.split_once(' ') {
+        writeln!(
+            text,
+            "wish: {{number: 1, version: '{version}', state: {state}, who: admin, at: 0}}"
+        )
+        .unwrap();
+    }
+    let view: View = serde_yaml::from_str(&text).unwrap();
+    let release = |text: &&str| {
+        let mut words = text.trim_start_matches('-').split(' ');
+        Published {
+            version: version(words.next().unwrap()),
+            channels: words.map(|it| it.to_owned().try_into().unwrap()).collect(),
+            is_whole: !text.starts_with('-'),
+        }
+    };
+    let without = view.nodes.keys().copied().filter(|id| u16::from(*id) == 9).collect();
+    let (channel, published) = (Channel::stable(), published.iter().map(release).collect());
+    decision(&Facts { view: &view, without: &without, channel: &channel, published })
+        .map_err(|it| it.to_string())
+}
+
+#[test]
+fn the_newest_release_of_the_nodes_or_their_channel_is_checked() {
+    let course = |running, published| decide(running, "", published, |it| it.course(None));
+    assert_eq!(course(&[(1, "1")], &[]), Ok(Course::Check(version("1"))));
+    assert_eq!(
+        course(&[(1, "1"), (2, "2"), (9, "7")], &["1 stable"]),
+        Ok(Course::Check(version("2")))
+    );
+    assert_eq!(
+        course(&[(1, "1")], &["2 stable", "3 testing", "-4 stable"]),
+        Ok(Course::Check(version("2")))
+    );
+}
+
+#[test]
+fn a_release_that_one_node_tries_does_not_spread() {
+    let course = |running| decide(running, "", &["1 stable", "2 testing"], |it| it.course(None));
+    assert!(course(&[(1, "1"), (2, "2")]).unwrap_err().contains("from another channel"));
+    assert_eq!(course(&[(1, "2"), (2, "2")]), Ok(Course::Check(version("2"))));
+}
+
+#[test]
+fn an_unfinished_rollout_comes_before_any_build() {
+    let course = |request, wanted: Option<&str>| {
+        decide(&[(1, "1"), (2, "2")], request, &["2 stable"], |it| {
+            it.course(wanted.map(version).as_ref())
+        })
+    };
+    assert_eq!(course("2 running", None), Ok(Course::Follow));
+    assert_eq!(course("2 running", Some("2")), Ok(Course::Follow));
+    assert_eq!(
+        course("2 running", Some("3")),
+        Err("the rollout to 2 is under way: abort it first".into())
+    );
+    assert_eq!(course("2 paused", None), Err("the rollout to 2 is paused: resume it".into()));
+    assert_eq!(course("2 aborted", Some("3")), Ok(Course::Build(version("3"))));
+    assert_eq!(
+        course("1 running", None),
+        Ok(Course::Check(version("2"))),
+        "that rollout is complete"
+    );
+    let more = decide(&[(1, "1"), (9, "1")], "2 running", &[], |it| it.course(None));
+    assert!(more.unwrap_err().contains("to leave out nodes"));
+}
+
+#[test]
+fn a_named_version_is_built_only_once_and_must_be_newer() {
+    let course = |wanted| {
+        decide(&[(1, "2")], "", &["3 testing", "-4 stable"], |it| it.course(Some(&version(wanted))))
+    };
+    assert_eq!(course("3"), Ok(Course::RollOut(version("3"))));
+    assert_eq!(course("5"), Ok(Course::Build(version("5"))));
+    assert!(course("4").unwrap_err().contains("are deleted"));
+    assert!(course("2").unwrap_err().contains("name a newer version"));
+}
+
+#[test]
+fn an_aborted_rollout_is_not_repeated() {
+    let needs =
+        |running, request| decide(running, request, &[], |it| it.needs_rollout(&version("2")));
+    assert_eq!(needs(&[(1, "1"), (2, "2")], ""), Ok(true));
+    assert_eq!(needs(&[(1, "2"), (9, "1")], ""), Ok(false));
+    assert_eq!(needs(&[(1, "1")], "1.5 aborted"), Ok(true));
+    assert_eq!(needs(&[(1, "2")], "2 aborted"), Ok(false));
+    assert!(needs(&[(1, "1"), (2, "2")], "2 aborted").unwrap_err().contains("not repeated"));
+}
+
+#[test]
+fn releases_of_nodes_and_of_other_channels_are_never_pruned() {
+    let published = [
+        "-1 stable",
+        "2 stable",
+        "3 stable",
+        "4 stable testing",
+        "5 stable",
+        "6 stable",
+        "7 testing",
+        "8 stable",
+    ];
+    let surplus = decide(&[(1, "8"), (9, "3")], "", &published, |it| Ok(it.surplus(2)));
+    assert_eq!(surplus, Ok(["2", "5"].map(version).into()));
+}
+
+#[test]
+fn the_next_version_is_newer_and_keeps_the_scheme_of_the_site() {
+    for (newest, next) in [
+        ("2026.11.21-0", "2026.12.30-1"),
+        ("2026.12.30-0", "2026.12.30-1"),
+        ("2026.12.30-9", "2026.12.30-10"),
+        ("2027.1.1-1", "2027.1.1-2"),
+        ("1.0", "1.0-1"),
+        ("1.0-3", "1.0-4"),
+        ("1.0-rc1", "1.0-rc1-1"),
+    ] {
+        assert_eq!(next_version(&version(newest), "2026.12.30").unwrap(), version(next));
+        assert!(version(next) > version(newest), "{newest}");
+    }
+}
+
+#[test]
+fn additions_are_never_dropped_without_a_decision() {
+    let accepts = |has_site, is_decided| check_site(&version("1"), has_site, is_decided).is_ok();
+    assert!(accepts(Some(false), false) && accepts(Some(true), true) && accepts(None, true));
+    assert!(!accepts(Some(true), false) && !accepts(None, false));
+}
