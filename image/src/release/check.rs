@@ -121,7 +121,7 @@ pub(crate) fn check(folder: &Path, version: &Version, tools: Option<&Path>) -> R
     progress.step(&format!("changelogs of {} source packages", sources.len()));
     let with_changelog = |source| (changelog(&archive, &source), source);
     let sources: Vec<_> = sources.into_iter().map(with_changelog).collect();
-    Ok(Report::new(version.clone(), &sources, unchecked))
+    Ok(Report::new((version.clone(), &packages), &sources, unchecked))
 }
 
 /// Reads the changelog of a source package. Without it, the update is reported without CVE names.

@@ -1,7 +1,7 @@
 //! Vulnerabilities that matter for a cluster, and that Debian may never fix. `docs/security.md` describes them.
 
 use serde::Serialize;
-use trilith_core::lifecycle::packages::compare;
+use trilith_core::lifecycle::packages::{Packages, compare};
 
 use super::changelog::Changelog;
 use super::sources::Source;
@@ -12,6 +12,9 @@ pub(super) struct Known {
     pub(super) cve: &'static str,
     pub(super) source: &'static str,
     pub(super) effect: &'static str,
+    /// A package of that source in each image.
+    #[serde(skip)]
+    package: &'static str,
     /// The affected upstream versions: from the first, until before the second.
     #[serde(skip)]
     affected: &'static [(&'static str, &'static str)],
@@ -25,22 +28,24 @@ const KNOWN: [Known; 2] = [
         cve: "CVE-2025-30156",
         source: "ceph",
         effect: "the holder of any Ceph key can gain more rights",
+        package: "ceph-mon",
         affected: CEPH,
     },
     Known {
         cve: "CVE-2026-50152",
         source: "ceph",
         effect: "a Ceph key with read access to the monitors gets the passphrases of encrypted OSDs",
+        package: "ceph-mon",
         affected: CEPH,
     },
 ];
 
 impl Known {
-    fn affects(&self, source: &Source<'_>, version: &str) -> bool {
+    fn affects(&self, version: &str) -> bool {
         let is_within = |(first, fixed): &(&str, &str)| {
             compare(version, first).is_ge() && compare(version, fixed).is_lt()
         };
-        source.name.rsplit('/').next() == Some(self.source) && self.affected.iter().any(is_within)
+        self.affected.iter().any(is_within)
     }
 }
 
@@ -56,8 +61,20 @@ pub(super) fn unfixed(
 ) -> impl Iterator<Item = Known> {
     KNOWN.into_iter().filter(move |known| {
         source.installed.is_some_and(|installed| {
-            known.affects(source, installed)
+            source.name.rsplit('/').next() == Some(known.source)
+                && known.affects(installed)
                 && changelog.is_none_or(|it| !it.until(installed).contains(known.cve))
         })
     })
+}
+
+/// The known vulnerabilities of packages that the archive does not have. No changelog can show that they are fixed.
+pub(super) fn of_unchecked(packages: &Packages, unchecked: &[String]) -> Vec<Known> {
+    let has = |known: &Known| {
+        let mut named = packages.all().filter(|it| it.0.rsplit('/').next() == Some(known.package));
+        named.any(|(path, version, _)| {
+            unchecked.iter().any(|it| it == path) && known.affects(version)
+        })
+    };
+    KNOWN.into_iter().filter(has).collect()
 }

@@ -1,6 +1,7 @@
 //! The result of `trilith release check`. Its JSON is output that scripts rely on.
 
 use serde::Serialize;
+use trilith_core::lifecycle::packages::Packages;
 use trilith_core::node::diagnosis::table;
 use trilith_core::types::version::Version;
 
@@ -37,11 +38,11 @@ struct Update {
 impl Report {
     /// Combines source packages with their changelogs.
     pub(super) fn new(
-        release: Version,
+        (release, packages): (Version, &Packages),
         sources: &[(Option<Changelog>, Source<'_>)],
         unchecked: Vec<String>,
     ) -> Self {
-        let (mut updates, mut unfixed) = (Vec::new(), Vec::new());
+        let (mut updates, mut unfixed) = (Vec::new(), known::of_unchecked(packages, &unchecked));
         for (changelog, source) in sources {
             let complete = changelog.as_ref().filter(|it| it.has(source.available));
             let since = complete.zip(source.installed).map(|(it, installed)| it.since(installed));

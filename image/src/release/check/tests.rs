@@ -23,7 +23,7 @@ fn check(installed: &[&str], indexes: &[Index], changelog: Option<&str>) -> Repo
     let (sources, unchecked) = sources::compare(&packages, indexes);
     let with_changelog = |source| (changelog.map(Changelog::parse), source);
     let sources: Vec<_> = sources.into_iter().map(with_changelog).collect();
-    Report::new(Version::number(1), &sources, unchecked)
+    Report::new((Version::number(1), &packages), &sources, unchecked)
 }
 
 /// One field of each entry of a list in the JSON.
@@ -123,6 +123,13 @@ fn a_known_vulnerability_ends_with_a_fix_of_ceph_or_of_debian() {
     for version in ["18.2.7+ds-1", "18.2.7+ds-2"] {
         assert_eq!(unfixed(version, log), json!(["CVE-2025-30156"]), "{version}");
     }
+}
+
+#[test]
+fn a_known_vulnerability_is_listed_if_the_mirror_lacks_the_package() {
+    let unfixed = |installed| column(&check(&[installed], &[], None), "unfixed", "cve");
+    assert_eq!(unfixed("ceph-mon 18.2.7-1"), json!(["CVE-2025-30156", "CVE-2026-50152"]));
+    assert_eq!(unfixed("ceph-mon 19.2.6-1"), json!([]));
 }
 
 #[test]
