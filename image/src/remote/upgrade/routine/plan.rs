@@ -21,7 +21,7 @@ pub(super) struct Facts<'a> {
     pub(super) published: Vec<Published>,
 }
 
-/// What the command does first.
+/// The first step of the command.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Course {
     /// Follow the unfinished rollout.
