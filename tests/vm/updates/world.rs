@@ -331,7 +331,11 @@ impl Updating<'_> {
     }
 
     pub(super) fn until(&mut self, words: &str) -> Result<State> {
-        self.until_so(words, |state| state.lines().iter().any(|line| line.contains(words)))
+        // An updater reports a staged release already before it has queried the source.
+        let is_final = |state: &State| words != STAGED || state.fetched > 0;
+        self.until_so(words, |state| {
+            is_final(state) && state.lines().iter().any(|line| line.contains(words))
+        })
     }
 
     /// Waits until the updater's state, formatted for people, contains this text.
