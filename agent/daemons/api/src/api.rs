@@ -15,6 +15,7 @@ use trilith_core::cluster::vms::api::events::Log;
 use trilith_core::cluster::vms::api::view::{Nodes, Revision};
 use trilith_core::cluster::vms::api::{ViewState, VmView};
 use trilith_core::cluster::vms::changes::Cluster;
+use trilith_core::cluster::vms::snapshots::Witnesses;
 use trilith_core::cluster::vms::tasks::Task;
 use trilith_core::node::render::api::settings::{NodeEntry, Settings};
 use trilith_core::node::vms::definition::macs;
@@ -40,6 +41,7 @@ pub(crate) struct Api {
     /// The release of the node.
     pub(crate) release: Option<String>,
     pub(crate) records: Handle,
+    pub(crate) witnesses: Witnesses,
     /// The changes of all objects.
     pub(crate) events: watch::Sender<Log>,
     /// The consoles that are open, by their sockets.
@@ -72,6 +74,7 @@ impl Api {
         let names = settings.nodes.iter().map(|(id, node)| (*id, node.name.clone())).collect();
         let (consoles, uploads) = (Claims::new(CONSOLES), Claims::new(UPLOADS));
         Arc::new(Self {
+            witnesses: Witnesses::of(settings.coordinators()),
             peers: Links::new(settings.peer_key.as_ref()),
             settings,
             release,

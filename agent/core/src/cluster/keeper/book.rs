@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::watches::Watches;
+use super::watches::{LONGEST, Watches};
 use super::{Lease, Millis, Path, Peer};
 use crate::types::names::NodeId;
 
@@ -25,6 +25,8 @@ pub(super) struct Book {
     contact: Option<Millis>,
     /// This node, and the same time for each [`Path`].
     path_contacts: [Option<(NodeId, Millis)>; 2],
+    /// This node, if it is the only coordinator. It then cannot tell the loss of its own network from that of the others.
+    sole: Option<NodeId>,
 }
 
 #[derive(Debug, Default)]
@@ -33,6 +35,8 @@ struct Entry {
     heard: Option<Millis>,
     /// The same over each [`Path`].
     paths: [Option<Millis>; 2],
+    /// The time of the last request over Ceph's network, or of the first request of a later boot.
+    over_storage: Option<Millis>,
     /// The boot that has got the last lease, and when.
     granted: Option<(String, Millis)>,
     /// Whether the node has another list of coordinators, of which others may be a majority.
@@ -43,14 +47,14 @@ struct Entry {
     boot: String,
     /// The watches by all requests.
     watches: Watches,
-    /// The same by those over Ceph's network. For this node itself, by its contact with most coordinators there.
+    /// The same by those over Ceph's network. For this node itself, by its contact with the others there.
     storage: Watches,
 }
 
 impl Book {
     pub(super) fn new(nodes: &[NodeId], now: Millis) -> Self {
         let nodes = nodes.iter().map(|node| (*node, Entry::default())).collect();
-        Self { nodes, start: now, contact: None, path_contacts: [None; 2] }
+        Self { nodes, start: now, contact: None, path_contacts: [None; 2], sole: None }
     }
 
     pub(super) fn note_contact(&mut self, has_majority: bool, now: Millis) {
@@ -61,20 +65,25 @@ impl Book {
         let entry = self.nodes.entry(from).or_default();
         entry.paths[path as usize] = Some(now);
         if matches!(path, Path::Storage) {
+            entry.over_storage = Some(now);
             entry.storage.hear(now);
         }
     }
 
     pub(super) fn note_path_contacts(&mut self, me: &Peer, now: Millis) {
+        self.sole = (me.voters.len() == 1).then_some(me.node);
         for (path, contact) in self.path_contacts.iter_mut().enumerate() {
             let heard = me.voters.iter().filter_map(|voter| self.nodes.get(voter)?.paths[path]);
             let others = heard.filter(|at| now < at + Lease::Node.binds() / 2).count();
             let has_majority = others > 0 && others + 1 >= me.majority();
             *contact = has_majority.then(|| contact.unwrap_or((me.node, now)));
         }
-        if self.path_contacts[Path::Storage as usize].is_some()
-            && let Some(own) = self.nodes.get_mut(&me.node)
-        {
+        let lately = now.saturating_sub(Lease::Node.binds());
+        let has_storage = match self.sole {
+            Some(me) => !self.all_others(me, lately, |it| self.is_missed(it, now)),
+            None => self.path_contacts[Path::Storage as usize].is_some(),
+        };
+        if has_storage && let Some(own) = self.nodes.get_mut(&me.node) {
             own.storage.hear(now);
         }
     }
@@ -101,6 +110,7 @@ impl Book {
             // A new boot has no QEMU from before the silence.
             entry.boot.clone_from(&from.boot);
             (entry.watches, entry.storage) = Default::default();
+            entry.over_storage = entry.over_storage.and(Some(now));
         }
         entry.watches.hear(now);
         if granted {
@@ -125,17 +135,39 @@ impl Book {
         !entry.disagrees && now >= last.map_or(self.start, |(_, at)| *at) + Lease::Node.binds()
     }
 
-    /// The nodes whose requests have stopped, at least over Ceph's network, while those of most coordinators arrive. They stay
-    /// late until their [`Watches`] are back.
-    pub(super) fn late(&self, now: Millis) -> impl Iterator<Item = NodeId> {
-        let has_storage = self.path_contacts[Path::Storage as usize].is_some();
-        let is_late = move |entry: &Entry| {
-            let storage = entry.paths[Path::Storage as usize].filter(|_| has_storage);
-            storage.or(entry.heard).is_some_and(|at| now >= at + Lease::Node.binds())
-                || entry.watches.may_lack(now)
-                || entry.storage.may_lack(now)
+    /// Whether the requests of a node have stopped, at least over Ceph's network.
+    fn is_missed(&self, entry: &Entry, now: Millis) -> bool {
+        let storage = match self.sole {
+            Some(_) => entry.over_storage,
+            None => {
+                self.path_contacts[Path::Storage as usize].and(entry.paths[Path::Storage as usize])
+            }
         };
-        let late = self.nodes.iter().filter(move |(_, it)| self.contact.is_some() && is_late(it));
+        storage.or(entry.heard).is_some_and(|at| now >= at + Lease::Node.binds())
+    }
+
+    /// Whether other nodes were heard after this time, and a rule holds for all of them. Those that have never been heard over
+    /// Ceph's network are left out, unless none has.
+    fn all_others(&self, me: NodeId, after: Millis, holds: impl Fn(&Entry) -> bool) -> bool {
+        let has_storage = self.nodes.values().any(|it| it.over_storage.is_some());
+        let counts =
+            |it: &Entry| it.heard > Some(after) && it.over_storage.is_some() == has_storage;
+        let mut others =
+            self.nodes.iter().filter(|(node, it)| **node != me && counts(it)).peekable();
+        others.peek().is_some() && others.all(|(_, it)| holds(it))
+    }
+
+    /// The nodes whose requests have stopped, at least over Ceph's network, while those of most coordinators arrive. They stay
+    /// late until their [`Watches`] are back. The only coordinator is late itself if all nodes are that it has heard lately.
+    pub(super) fn late(&self, now: Millis) -> impl Iterator<Item = NodeId> {
+        let is_late = move |entry: &Entry| {
+            self.is_missed(entry, now) || entry.watches.may_lack(now) || entry.storage.may_lack(now)
+        };
+        let cut_off =
+            self.sole.filter(|me| self.all_others(*me, now.saturating_sub(LONGEST), is_late));
+        let late = self.nodes.iter().filter(move |(node, it)| {
+            self.contact.is_some() && (is_late(it) || cut_off == Some(**node))
+        });
         late.map(|(node, _)| *node)
     }
 
@@ -193,6 +225,60 @@ mod tests {
             assert!(seconds.ends_with(&(end - 1..=last).collect::<Vec<_>>()), "{seconds:?}");
             assert!(late(2, &[4], 11..end, "b").is_empty());
         }
+    }
+
+    /// The only coordinator of three nodes, and the time.
+    struct Sole(Book, Millis);
+
+    impl Sole {
+        fn new() -> Self {
+            let mut sole = Self(Book::new(&[1, 2, 3].map(id), 0), 0);
+            assert!(sole.hears(10, &[(2, "a"), (3, "a")], &[2, 3]).is_empty());
+            sole
+        }
+
+        /// The late nodes after so many seconds with requests of these boots, and of some nodes over Ceph's network.
+        fn hears(&mut self, seconds: u64, boots: &[(u16, &str)], storage: &[u16]) -> Vec<u16> {
+            let Self(book, now) = self;
+            let sole = |node, boot| Peer { voters: [id(1)].into(), ..peer(node, boot) };
+            for _ in 0..seconds {
+                *now += 1000;
+                for (node, boot) in boots.iter().chain(&[(1, "a")]) {
+                    book.note_request(&sole(*node, *boot), (true, true), *now);
+                }
+                for node in storage {
+                    book.note_path(id(*node), Path::Storage, *now);
+                }
+                book.note_contact(true, *now);
+                book.note_path_contacts(&sole(1, "a"), *now);
+            }
+            book.late(*now).map(u16::from).collect()
+        }
+    }
+
+    #[test]
+    fn the_only_coordinator_notices_the_loss_of_the_storage_network() {
+        let both = [(2, "a"), (3, "a")];
+        assert_eq!(Sole::new().hears(30, &both, &[2]), [3]);
+        let mut sole = Sole::new();
+        assert_eq!(sole.hears(300, &both, &[]), [1, 2, 3]);
+        assert_eq!(sole.hears(100, &[(2, "b"), (3, "b")], &[2, 3]), [1], "its own QEMUs are older");
+        assert!(sole.hears(30, &[(2, "b"), (3, "b")], &[2, 3]).is_empty());
+    }
+
+    #[test]
+    fn the_only_coordinator_is_late_for_two_minutes_when_all_other_nodes_are_gone() {
+        let mut sole = Sole::new();
+        assert_eq!(sole.hears(100, &[], &[]), [1, 2, 3]);
+        assert_eq!(sole.hears(30, &[], &[]), [2, 3]);
+        assert_eq!(sole.hears(2, &[(2, "b")], &[]), [3], "a new boot needs a moment to connect");
+    }
+
+    #[test]
+    fn without_a_storage_network_a_fence_leaves_no_node_late() {
+        let mut sole = Sole(Book::new(&[1, 2].map(id), 0), 0);
+        sole.0.note_fence(id(2), true, 0);
+        assert!(sole.hears(60, &[(2, "b")], &[]).is_empty());
     }
 
     #[test]

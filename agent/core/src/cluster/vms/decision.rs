@@ -106,6 +106,8 @@ pub struct View {
     pub stuck: BTreeMap<VmId, String>,
     /// The VMs that keep higher classes waiting or have done so, and since when: [`Self::next_leading`] of the last view.
     pub leading: BTreeMap<VmId, u64>,
+    /// The number of coordinators that must miss a node before its snapshots wait.
+    pub witnesses: snapshots::Witnesses,
     /// The time, in seconds since 1970-01-01 UTC.
     pub now: u64,
 }

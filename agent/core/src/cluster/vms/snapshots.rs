@@ -203,20 +203,42 @@ pub(super) fn next(vm: &Vm, view: &View) -> Option<Step> {
     })
 }
 
+/// The number of coordinators that must miss a node before the work on the disks of its VMs waits.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Witnesses {
+    /// The cluster has only one coordinator.
+    One = 1,
+    /// If only one of several coordinators misses a node, the fault may be its own.
+    #[default]
+    Two = 2,
+}
+
+impl Witnesses {
+    /// The number for a cluster with so many coordinators.
+    pub fn of(coordinators: usize) -> Self {
+        if coordinators == 1 { Self::One } else { Self::Two }
+    }
+}
+
 /// Whether a snapshot may be taken or deleted now, or a disk extended. If not, such work must be aborted: librbd asks QEMU for
 /// the lock of each disk, and blocks a QEMU for good whose watch has expired, 30 s after its last contact.
 pub fn is_safe(vm: &Vm, view: &View) -> bool {
     let alive = view.nodes.values().filter(|node| node.alive);
     let reports: Vec<_> = alive.filter_map(|node| node.report.as_ref()).collect();
-    has_contact(vm, |id| view.is_alive(id), &reports)
+    has_contact(vm, |id| view.is_alive(id), &reports, view.witnesses)
 }
 
 /// The same as [`is_safe`], from the reports of the nodes that are alive.
-pub fn has_contact(vm: &Vm, is_alive: impl Fn(NodeId) -> bool, reports: &[&NodeVms]) -> bool {
+pub fn has_contact(
+    vm: &Vm,
+    is_alive: impl Fn(NodeId) -> bool,
+    reports: &[&NodeVms],
+    witnesses: Witnesses,
+) -> bool {
     let answers = |id: &NodeId| {
         let keepers = reports.iter().filter_map(|report| report.keeper.as_ref());
-        // If only one coordinator misses the node, the fault may be its own.
-        is_alive(*id) && keepers.filter(|keeper| keeper.late.contains(id)).count() < 2
+        is_alive(*id)
+            && keepers.filter(|keeper| keeper.late.contains(id)).count() < witnesses as usize
     };
     vm.place.start.is_none() || vm.targets.nodes.iter().chain([&vm.place.node]).all(answers)
 }

@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use trilith_core::cluster::keeper::watches::LONGEST;
 use trilith_core::cluster::vms::Volumes;
 use trilith_core::cluster::vms::changes::snapshot::answers;
+use trilith_core::cluster::vms::snapshots::Witnesses;
 use trilith_core::types::names::VmId;
 use trilith_zookeeper::{is_large, longest_pause, size};
 
@@ -65,6 +66,7 @@ pub(super) async fn wait(
 /// Waits for those of these VMs whose nodes report again after a fault, until Ceph has their watches back or `goes_on` is false.
 pub(super) async fn recover(
     records: &Handle,
+    witnesses: Witnesses,
     ids: &[VmId],
     goes_on: impl Fn(&Records) -> bool + Sync,
 ) {
@@ -74,7 +76,8 @@ pub(super) async fn recover(
     let is_over = |it: &Records| {
         let mut vms = ids.iter().filter_map(|id| it.vms.get(id)).map(|vm| &vm.value);
         let returns = |node| it.alive.contains(node) || queue.is_some();
-        !goes_on(it) || !vms.any(|vm| returns(&vm.place.node) && answers(it, vm).is_err())
+        !goes_on(it)
+            || !vms.any(|vm| returns(&vm.place.node) && answers(it, vm, witnesses).is_err())
     };
     // The keepers need a moment for their reports.
     let patience =

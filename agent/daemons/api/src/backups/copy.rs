@@ -26,7 +26,11 @@ pub(super) async fn all(run: &Run) -> Result<(), Stop> {
     let (mut job, mut postponed) = (run.job.clone(), Vec::new());
     let must_wait = |id: &VmId| {
         run.writer.records().is_ok_and(|it| {
-            is_busy(&it, id) || it.vms.get(id).is_some_and(|vm| answers(&it, &vm.value).is_err())
+            is_busy(&it, id)
+                || it
+                    .vms
+                    .get(id)
+                    .is_some_and(|vm| answers(&it, &vm.value, run.writer.api.witnesses).is_err())
         })
     };
     loop {
@@ -63,7 +67,7 @@ async fn catch_up(run: &Run, mut left: Vec<VmId>) -> Result<(), Stop> {
     while !left.is_empty() {
         run.report("waiting for VMs that roll back or move", Progress::default()).await?;
         let advances = busy::wait(&run.writer.api.records, &left, goes_on).await;
-        busy::recover(&run.writer.api.records, &left, goes_on).await;
+        busy::recover(&run.writer.api.records, run.writer.api.witnesses, &left, goes_on).await;
         for id in std::mem::take(&mut left) {
             run.check()?;
             let records = run.writer.records().map_err(Stop::lost)?;
@@ -110,11 +114,19 @@ async fn copy(run: &Run, id: &VmId, name: &str) -> Result<(), Stop> {
     let mut snapshot = if let Some(found) = found {
         found
     } else {
-        answers(&*run.writer.records().map_err(Stop::lost)?, &vm).map_err(Stop::failed)?;
+        answers(&*run.writer.records().map_err(Stop::lost)?, &vm, run.writer.api.witnesses)
+            .map_err(Stop::failed)?;
         let names = new.volumes.iter().map(|part| volumes::part(id, part)).collect();
         let prepare = Order::Prepare(id.to_string(), names, job.id.clone());
         let detail = format!("{name}: taking a snapshot");
-        if protected(&run.writer.api.records, id, run.order::<bool>(&detail, &prepare)).await?? {
+        if protected(
+            &run.writer.api.records,
+            run.writer.api.witnesses,
+            id,
+            run.order::<bool>(&detail, &prepare),
+        )
+        .await??
+        {
             return Ok(());
         }
         let new = Snapshot { created: now(), ..new };
@@ -132,7 +144,9 @@ async fn copy(run: &Run, id: &VmId, name: &str) -> Result<(), Stop> {
     run.update(|job| job.view.added += added).await.map_err(Stop::lost)?;
     let detail = format!("{name}: deleting old snapshots");
     // The backup is complete. After an abort, the next one removes these snapshots.
-    protected(&run.writer.api.records, id, run.order(&detail, &forget)).await.unwrap_or(Ok(()))
+    protected(&run.writer.api.records, run.writer.api.witnesses, id, run.order(&detail, &forget))
+        .await
+        .unwrap_or(Ok(()))
 }
 
 async fn state(run: &Run) -> Result<(), Stop> {

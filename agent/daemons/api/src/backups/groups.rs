@@ -6,6 +6,7 @@ use std::time::Duration;
 use trilith_core::cluster::backups::snapshots;
 use trilith_core::cluster::records::Refusal;
 use trilith_core::cluster::vms::changes::snapshot::{answers, freeze_of, ready, silent};
+use trilith_core::cluster::vms::snapshots::Witnesses;
 use trilith_core::cluster::vms::snapshots::freezes::Freeze;
 use trilith_core::cluster::vms::snapshots::{
     Action, Operation, Snapshot, answer, begun, commands, question, refusal,
@@ -31,10 +32,12 @@ pub(crate) type Guard<'a> = &'a (dyn Fn(&Records) -> Result<(), Refusal> + Sync)
 /// Dropping `work` must end its process.
 pub(crate) async fn protected<T>(
     records: &Handle,
+    witnesses: Witnesses,
     id: &VmId,
     work: impl Future<Output = T>,
 ) -> Result<T, Stop> {
-    let is_safe = |it: &Records| it.vm(id).is_none_or(|vm| answers(it, &vm.value).is_ok());
+    let is_safe =
+        |it: &Records| it.vm(id).is_none_or(|vm| answers(it, &vm.value, witnesses).is_ok());
     tokio::select! {
         biased;
         () = records.wait(Duration::MAX, |state| !state.as_deref().is_ok_and(is_safe)) => {}

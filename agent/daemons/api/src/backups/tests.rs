@@ -9,6 +9,7 @@ use trilith_core::cluster::drain::Progress;
 use trilith_core::cluster::records::{self, Key};
 use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::moves::requested;
+use trilith_core::cluster::vms::snapshots::Witnesses;
 use trilith_core::cluster::vms::snapshots::{Action, Snapshot, begun};
 use trilith_core::types::names::{NodeId, VmId};
 
@@ -52,13 +53,13 @@ fn records(keeper: &Value) -> Records {
 async fn work_on_volumes_is_aborted_when_the_node_of_their_vm_is_cut_off() {
     let (id, (sender, handle)) = (id(), Handle::changing(records(&json!({}))));
     let slow = tokio::time::sleep(Duration::from_hours(5));
-    assert!(protected(&handle, &id, slow).await.is_ok());
-    let mut work = Box::pin(protected(&handle, &id, pending::<()>()));
+    assert!(protected(&handle, Witnesses::Two, &id, slow).await.is_ok());
+    let mut work = Box::pin(protected(&handle, Witnesses::Two, &id, pending::<()>()));
     assert!(work.as_mut().now_or_never().is_none());
     sender.send(Ok(Arc::new(records(&json!({"late": [3]}))))).unwrap();
     assert!(matches!(work.now_or_never(), Some(Err(Stop::Failed(_)))));
     sender.send(Err("no quorum".into())).unwrap();
-    assert!(matches!(protected(&handle, &id, async {}).await, Err(Stop::Lost(_))));
+    assert!(matches!(protected(&handle, Witnesses::Two, &id, async {}).await, Err(Stop::Lost(_))));
 }
 
 fn rolling_back(percent: u8) -> Records {
@@ -187,12 +188,15 @@ async fn a_job_that_is_cancelled_or_taken_over_leaves_its_postponed_vm_unfinishe
 #[tokio::test(start_paused = true)]
 async fn a_backup_waits_for_a_late_node_that_reports() {
     let (ids, (sender, handle)) = ([id()], Handle::changing(records(&json!({"late": [3]}))));
-    let mut wait = Box::pin(busy::recover(&handle, &ids, |_| true));
+    let mut wait = Box::pin(busy::recover(&handle, Witnesses::Two, &ids, |_| true));
     assert!(wait.as_mut().now_or_never().is_none());
     sender.send(Ok(Arc::new(records(&json!({}))))).unwrap();
     assert!(wait.now_or_never().is_some());
     sender.send(Ok(Arc::new(moving(None, false)))).unwrap();
-    assert!(busy::recover(&handle, &ids, |_| true).now_or_never().is_some(), "it is silent");
+    assert!(
+        busy::recover(&handle, Witnesses::Two, &ids, |_| true).now_or_never().is_some(),
+        "it is silent"
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -47,6 +47,6 @@ pub(super) async fn all(task: &Task<'_>) -> Result<(), WorkError> {
 fn volumes(task: &Task<'_>) -> Result<Vec<String>, WorkError> {
     let records = task.writer.records()?;
     let Some(vm) = records.vm(&task.replica.terms.id) else { return Ok(Vec::new()) };
-    answers(&records, &vm.value)?;
+    answers(&records, &vm.value, task.writer.api.witnesses)?;
     Ok(new_seal(&records, &vm.value, author(&task.writer.name))?.0.vm.volume_names())
 }

@@ -68,7 +68,7 @@ async fn begin(task: &Task<'_>) -> Result<Round, WorkError> {
         new_seal(&records, &vm, author(&writer.name))?,
         task.present(&records)?.source().and_then(|it| it.request),
     );
-    answers(&records, &vm)?;
+    answers(&records, &vm, writer.api.witnesses)?;
     if replica.problem.is_some() && !is_last {
         forget(task, &seal, replica.seals.last()).await?;
     }
@@ -152,6 +152,7 @@ async fn forget(task: &Task<'_>, new: &Seal, kept: Option<&Seal>) -> Result<(), 
     answers(
         &*task.writer.records()?,
         &groups::idle(task.writer, &task.replica.terms.id, |_| true).await?,
+        task.writer.api.witnesses,
     )?;
     let names: BTreeSet<String> =
         task.replica.seals.iter().chain([new]).flat_map(|it| it.vm.volume_names()).collect();

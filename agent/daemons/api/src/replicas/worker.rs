@@ -35,7 +35,13 @@ pub(super) async fn change<T: DeserializeOwned>(
     task: &Task<'_>,
     change: Order,
 ) -> Result<T, WorkError> {
-    protected(&task.writer.api.records, &task.replica.terms.id, order(change)).await?
+    protected(
+        &task.writer.api.records,
+        task.writer.api.witnesses,
+        &task.replica.terms.id,
+        order(change),
+    )
+    .await?
 }
 
 /// Carries out an order, and connects it with a peer. An error is a refusal only if a volume or a snapshot is missing.

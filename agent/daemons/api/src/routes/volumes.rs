@@ -79,7 +79,7 @@ pub(crate) async fn resize(
     let records = call.records()?;
     let volume = Volume { size, ..ready(&records, &name)?.value.clone() };
     drop(rules::resize(call.api.cluster(&records), &volume)?);
-    rules::may_grow(&records, &volume)?;
+    rules::may_grow(call.api.cluster(&records), &volume)?;
     let view = volume.view(user(&records, &volume));
     if call.plan {
         return Ok(Json(view));
@@ -89,7 +89,13 @@ pub(crate) async fn resize(
         let extend = [Command::Extend { volume: volumes::separate(&volume.id), size }];
         let done = match &vm {
             Some(vm) => {
-                groups::protected(&call.api.records, vm, programs::volumes(&extend)).await?
+                groups::protected(
+                    &call.api.records,
+                    call.api.witnesses,
+                    vm,
+                    programs::volumes(&extend),
+                )
+                .await?
             }
             None => programs::volumes(&extend).await,
         };

@@ -13,6 +13,7 @@ use trilith_core::cluster::records::part::Publisher;
 use trilith_core::cluster::records::{Key, Snapshot, TREE, Transaction, Versioned};
 use trilith_core::cluster::vms::decision::{View, next};
 use trilith_core::cluster::vms::placement::recovery::Recovery;
+use trilith_core::cluster::vms::snapshots::Witnesses;
 use trilith_core::cluster::vms::storage::jobs::Answers;
 use trilith_core::node::render::records::Accounts;
 use trilith_core::node::render::rollout::settings::{NodeEntry, Settings};
@@ -127,7 +128,10 @@ impl Lead {
         let (nodes, open) = (failures.views(), mem::take(&mut self.open));
         let (vms, leading) = (freezes::all_vms(records), mem::take(&mut self.leading));
         let (transaction, stuck) = (records.transaction, BTreeMap::new());
-        let mut view = View { vms, transaction, nodes, drained, open, stuck, leading, now: now() };
+        let (witnesses, now) =
+            (Witnesses::of(self.nodes.values().filter(|it| it.coordinator).count()), now());
+        let mut view =
+            View { vms, transaction, nodes, drained, open, stuck, leading, witnesses, now };
         view.nodes.extend(super::removed::views(records, &self.nodes));
         let Recovery { placed, stuck } = failures.recovery(&view, &view.drained);
         let placed =

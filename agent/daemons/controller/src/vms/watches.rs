@@ -1,6 +1,6 @@
 //! Keeps work away from the volumes of a VM whose QEMU may not have its watches in Ceph back.
 //!
-//! The keepers call its node late for that time ([`watches`]), but that counts only from two coordinators whose release knows
+//! The keepers call its node late for that time ([`watches`]), but that counts only from coordinators whose release knows
 //! it. So this controller also remembers the nodes that it has missed.
 
 use std::collections::BTreeMap;
@@ -32,7 +32,11 @@ impl Watches {
         self.0.retain(|_, silence| now <= silence.over);
         // Without the keepers' reports, because their wait would be doubled.
         let is_alive = |id| view.nodes.get(&id).is_some_and(|node| node.alive);
-        for vm in view.vms.values().filter(|vm| !snapshots::has_contact(vm, is_alive, &[])) {
+        for vm in view
+            .vms
+            .values()
+            .filter(|vm| !snapshots::has_contact(vm, is_alive, &[], view.witnesses))
+        {
             self.note((vm.id.clone(), vm.place.starts), now);
         }
     }

@@ -5,7 +5,7 @@ use crate::cluster::backups::snapshots::target;
 use crate::cluster::records::{self, Refusal};
 use crate::cluster::vms::Vm;
 use crate::cluster::vms::snapshots::freezes::Freeze;
-use crate::cluster::vms::snapshots::{Action, Snapshot, begun, has_contact, refusal};
+use crate::cluster::vms::snapshots::{Action, Snapshot, Witnesses, begun, has_contact, refusal};
 use crate::types::names::{SnapshotName, VmId};
 use crate::types::vms::volumes;
 
@@ -45,9 +45,11 @@ pub fn ready<'a>(records: &'a records::Snapshot, id: &VmId) -> Result<&'a Vm, Re
 
 /// Refuses a snapshot while the node of a VM is silent, or has lost Ceph's network. Ceph would cut a VM off from its disks
 /// that does not let go of them.
-pub fn answers(records: &records::Snapshot, vm: &Vm) -> Result<(), Refusal> {
+pub fn answers(records: &records::Snapshot, vm: &Vm, witnesses: Witnesses) -> Result<(), Refusal> {
     let reports: Vec<_> = records.alive.iter().filter_map(|id| records.nodes.get(id)).collect();
-    has_contact(vm, |id| records.alive.contains(&id), &reports).then_some(()).ok_or_else(silent)
+    has_contact(vm, |id| records.alive.contains(&id), &reports, witnesses)
+        .then_some(())
+        .ok_or_else(silent)
 }
 
 /// The refusal of [`answers`].

@@ -8,6 +8,7 @@ use super::snapshot::answers;
 use crate::cluster::records::{Key, Refusal, Snapshot, Transaction, Versioned};
 use crate::cluster::vms::api::Fault;
 use crate::cluster::vms::api::check::{SECTOR, no_image};
+use crate::cluster::vms::snapshots::Witnesses;
 use crate::cluster::vms::volume::{
     CreateVolume, Volume, VolumeState, VolumeView, attached, wrong_size,
 };
@@ -126,8 +127,9 @@ pub fn resize(cluster: Cluster<'_>, new: &Volume) -> Result<Transaction, Refusal
 
 /// Refuses to extend a volume while the node of its VM is silent: Ceph would cut a VM off from its disks that does not let go
 /// of them.
-pub fn may_grow(records: &Snapshot, volume: &Volume) -> Result<(), Refusal> {
-    let silent = user(records, volume).filter(|vm| answers(records, vm).is_err());
+pub fn may_grow(cluster: Cluster<'_>, volume: &Volume) -> Result<(), Refusal> {
+    let (records, witnesses) = (cluster.records, Witnesses::of(cluster.settings.coordinators()));
+    let silent = user(records, volume).filter(|vm| answers(records, vm, witnesses).is_err());
     let Some(Vm { name: vm, .. }) = silent else { return Ok(()) };
     Err(Refusal::Conflict(format!(
         "{} cannot grow while the node of {vm} does not answer: try again when {vm} runs or is off",

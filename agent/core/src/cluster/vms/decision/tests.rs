@@ -298,6 +298,9 @@ fn a_snapshot_is_taken_while_the_vm_runs_and_its_node_answers() {
     };
     let without_storage = view(&taken, [(first, there.clone()), misses(2), misses(3)]);
     assert!(next(&without_storage).is_empty() && !snapshots::is_safe(&taken, &without_storage));
+    let doubted = view(&taken, [(first, there.clone()), misses(2)]);
+    assert_eq!(next(&doubted), step);
+    assert_eq!(next(&View { witnesses: snapshots::Witnesses::One, ..doubted }), []);
     let silent = view(&taken, [(first, NodeView { alive: false, ..there })]);
     assert!(!next(&silent).contains(&step[0]));
 }

@@ -53,6 +53,13 @@ pub struct Settings {
     pub pvc: Pvc,
 }
 
+impl Settings {
+    /// The number of coordinators.
+    pub fn coordinators(&self) -> usize {
+        self.nodes.values().filter(|it| it.coordinator).count()
+    }
+}
+
 /// A node of the cluster file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
