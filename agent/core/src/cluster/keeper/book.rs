@@ -239,20 +239,24 @@ mod tests {
 
         /// The late nodes after so many seconds with requests of these boots, and of some nodes over Ceph's network.
         fn hears(&mut self, seconds: u64, boots: &[(u16, &str)], storage: &[u16]) -> Vec<u16> {
+            for _ in 0..seconds {
+                self.second(boots, storage);
+            }
+            self.0.late(self.1).map(u16::from).collect()
+        }
+
+        fn second(&mut self, boots: &[(u16, &str)], storage: &[u16]) {
             let Self(book, now) = self;
             let sole = |node, boot| Peer { voters: [id(1)].into(), ..peer(node, boot) };
-            for _ in 0..seconds {
-                *now += 1000;
-                for (node, boot) in boots.iter().chain(&[(1, "a")]) {
-                    book.note_request(&sole(*node, *boot), (true, true), *now);
-                }
-                for node in storage {
-                    book.note_path(id(*node), Path::Storage, *now);
-                }
-                book.note_contact(true, *now);
-                book.note_path_contacts(&sole(1, "a"), *now);
+            *now += 1000;
+            for (node, boot) in boots.iter().chain(&[(1, "a")]) {
+                book.note_request(&sole(*node, *boot), (true, true), *now);
             }
-            book.late(*now).map(u16::from).collect()
+            for node in storage {
+                book.note_path(id(*node), Path::Storage, *now);
+            }
+            book.note_contact(true, *now);
+            book.note_path_contacts(&sole(1, "a"), *now);
         }
     }
 
