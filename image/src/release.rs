@@ -13,6 +13,7 @@ pub(crate) mod check; // compares a release with Debian's archive
 mod delta; // deltas from older releases
 mod files; // writes files atomically
 pub(crate) mod keys; // the keys that sign releases
+pub(crate) mod listing; // the files that the coordinators serve
 pub(crate) mod package_list; // the packages of a release
 pub(crate) mod publisher; // publishes for one cluster, for `trilith upgrade --build`
 mod repository; // the signed metadata
@@ -37,6 +38,8 @@ use source::Source;
 
 /// The default compression level of zstd.
 pub(crate) const LEVEL: i32 = 12;
+/// The default folder of the releases, beside the cluster file.
+pub(crate) const RELEASES: &str = "releases";
 
 /// Publish a build as a signed release in a folder for any web server.
 ///

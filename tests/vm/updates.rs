@@ -10,6 +10,7 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use trilith_tests::command::run;
 use trilith_tests::machine::in_tools;
 
+mod coordinators; // the cluster as its own source
 mod peers; // downloads from other nodes, before the source
 mod world; // the node, the operator and the updater
 

@@ -7,24 +7,24 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::ErrorKind;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use futures_util::stream;
 use reqwest::{Client, StatusCode};
-use sha2::{Digest as _, Sha256};
 use tough::schema::{Target, Targets};
 use tough::{
-    RepositoryLoader, Transport, TransportError, TransportErrorKind, TransportStream, async_trait,
+    Repository, RepositoryLoader, Transport, TransportError, TransportErrorKind, TransportStream,
+    async_trait,
 };
 use trilith_core::config::cluster_file::Update;
-use trilith_core::types::names::{BadValue, Channel, Source};
+use trilith_core::types::names::{BadValue, Channel, Sha256, Source};
 use trilith_core::types::version::Version;
 use url::Url;
 
+use super::keys::tuf;
 use super::{block_on, repository};
-use crate::build::hex;
 
 /// The key in the metadata of a release's manifest with the list of its channels.
 const KEY: &str = "channels";
@@ -69,20 +69,37 @@ pub(super) fn add(manifest: &mut Target, channel: &Channel) -> bool {
 ///
 /// An old list could be served again until its signature expires, because `trilith` does not store
 /// the lists that it has seen. Nodes do, and refuse such a list.
-pub(crate) fn newest(update: &Update) -> Result<Version> {
-    let Update { source, channel, .. } = update;
-    let targets = block_on(load(update));
-    let targets = targets.with_context(|| format!("cannot read the releases in {source}"))?;
-    newest_of(&targets, channel)
+///
+/// `releases` is the folder on this computer, from which a cluster that is its own source gets them.
+pub(crate) fn newest(update: &Update, releases: &Path) -> Result<Version> {
+    let Update { source, channel, trust, .. } = update;
+    let (signed, source) = match source {
+        Source::Cluster => (read_folder(releases, trust)?, releases.display().to_string()),
+        Source::Url(_) | Source::Folder(_) => (read(update)?, source.to_string()),
+    };
+    newest_of(&signed.targets().signed, channel)
         .with_context(|| format!("{source} has no release in the channel {channel}"))
 }
 
 /// Whether the source of a cluster has a release with its images, in any channel.
 pub(crate) fn has(update: &Update, version: &Version) -> Result<bool> {
-    let targets = block_on(load(update));
-    let targets =
-        targets.with_context(|| format!("cannot read the releases in {}", update.source))?;
-    Ok(targets.targets.keys().any(|name| name.raw() == repository::root(version)))
+    let signed = read(update)?;
+    Ok(signed.targets().signed.targets.keys().any(|name| name.raw() == repository::root(version)))
+}
+
+fn read(Update { source, trust, .. }: &Update) -> Result<Repository> {
+    let signed = block_on(async { load(Reader::open(source)?, trust).await });
+    signed.with_context(|| format!("cannot read the releases in {source}"))
+}
+
+/// Reads the metadata of a folder on this computer, and verifies them.
+pub(super) fn read_folder(folder: &Path, trust: &Sha256) -> Result<Repository> {
+    block_on(load(Reader::Folder(folder.to_owned()), trust)).with_context(|| {
+        format!(
+            "cannot read the releases in {} (--releases names their folder, and `trilith release refresh` renews expired signatures)",
+            folder.display()
+        )
+    })
 }
 
 fn newest_of(targets: &Targets, channel: &Channel) -> Option<Version> {
@@ -94,21 +111,18 @@ fn newest_of(targets: &Targets, channel: &Channel) -> Option<Version> {
 }
 
 /// Reads the list of releases and verifies it.
-async fn load(update: &Update) -> Result<Targets> {
-    let reader = Reader::open(&update.source)?;
+async fn load(reader: Reader, trust: &Sha256) -> Result<Repository> {
     let root = reader.read("metadata/1.root.json").await?;
     let root = root.context("there is no metadata/1.root.json, so it is no folder of releases")?;
-    let digest = hex(&Sha256::digest(&root));
+    let digest = tuf::trust(&root);
     ensure!(
-        digest == update.trust.as_str(),
-        "its first root has the SHA-256 {digest}, but the cluster file trusts {}: the releases are \
-         signed with other keys",
-        update.trust
+        digest == trust.as_str(),
+        "its first root has the SHA-256 {digest}, but the cluster file trusts {trust}: the releases are \
+         signed with other keys"
     );
     let url = |folder: &str| Url::parse(&format!("{BASE}{folder}/"));
     let loader = RepositoryLoader::new(&root, url("metadata")?, url("targets")?);
-    let repository = loader.transport(reader).load().await?;
-    Ok(repository.targets().signed.clone())
+    Ok(loader.transport(reader).load().await?)
 }
 
 /// Reads the metadata files of a source.
@@ -121,6 +135,7 @@ enum Reader {
 impl Reader {
     fn open(source: &Source) -> Result<Self> {
         match source {
+            Source::Cluster => bail!("only the nodes can read this source"),
             Source::Folder(path) => {
                 let folder = PathBuf::from(path);
                 ensure!(

@@ -18,7 +18,7 @@ use self::archive::Archive;
 use self::changelog::Changelog;
 use self::report::Report;
 use self::sources::Source;
-use super::package_list;
+use super::{RELEASES, package_list};
 use crate::build::Tools;
 use crate::cluster::{Access, Cluster, ClusterOption, config};
 use crate::exit::{self, Exit};
@@ -31,6 +31,9 @@ use crate::remote::upgrade;
 /// The packages of the release are compared with Debian's signed indexes, and
 /// the CVE names come from the changelogs of the newer packages. The exit code
 /// is 5 if `trilith build --refresh` would install newer packages.
+///
+/// Without a version and with an admin certificate, the cluster keeps the result,
+/// and reports security fixes in its status and as an alert.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     /// Version to check, without the cluster and its options [default: the oldest one that a node runs]
@@ -40,8 +43,10 @@ pub(crate) struct Options {
     #[command(flatten)]
     cluster: ClusterOption,
     /// Folder of the releases, or with the output of `trilith build`
-    #[arg(long, value_name = "DIR", default_value = "target/image")]
-    releases: PathBuf,
+    /// [default: releases beside the cluster file if it has the version, else
+    /// target/image]
+    #[arg(long, value_name = "DIR")]
+    releases: Option<PathBuf>,
     /// Tools tree, which has Debian's keys and the mirror of the build
     /// [default: target/tools of the repository]
     #[arg(long, value_name = "DIR")]
@@ -64,11 +69,18 @@ pub(crate) struct Options {
 
 /// Runs the command.
 pub(super) fn run(options: &Options) -> Result<Exit> {
-    let version = match options.version()? {
-        Ok(version) => version,
-        Err(exit) => return Ok(exit),
+    let given = options.cluster.with_optional(options.version.as_ref(), options.one_more.as_ref());
+    let report = match given.map(|(file, text)| (file, text.map(|it| it.parse::<Version>()))) {
+        Err(reason) => return Ok(exit::usage(&reason)),
+        Ok((_, Some(Err(reason)))) => return Ok(exit::usage(&reason.to_string())),
+        Ok((file, Some(Ok(version)))) => {
+            check(&options.folder(&file, &version), &version, options.tools.as_deref())?
+        }
+        Ok((file, None)) => match Cluster::read(&file)? {
+            Ok(cluster) => options.check_cluster(&file, &cluster)?,
+            Err(exit) => return Ok(exit),
+        },
     };
-    let report = check(&options.releases, &version, options.tools.as_deref())?;
     let text = if options.json {
         serde_json::to_string_pretty(&report)?
     } else if report.is_outdated() {
@@ -81,26 +93,27 @@ pub(super) fn run(options: &Options) -> Result<Exit> {
 }
 
 impl Options {
-    /// Returns the version to check. Only without an argument does it ask the cluster.
-    fn version(&self) -> Result<Result<Version, Exit>> {
-        let given = self.cluster.with_optional(self.version.as_ref(), self.one_more.as_ref());
-        let file = match given {
-            Ok((file, None)) => file,
-            Ok((_, Some(text))) => {
-                return Ok(text.parse::<Version>().map_err(|it| exit::usage(&it.to_string())));
-            }
-            Err(reason) => return Ok(Err(exit::usage(&reason))),
-        };
-        let cluster = match Cluster::read(&file)? {
-            Ok(cluster) => cluster,
-            Err(exit) => return Ok(Err(exit)),
-        };
-        let operator = credential(&file, self.operator.as_deref(), (&cluster, &self.access))?;
-        let running = upgrade::oldest_running(&cluster, operator, self.address);
+    /// Checks the oldest release that a node runs, and gives the result to the cluster.
+    fn check_cluster(&self, file: &Path, cluster: &Cluster) -> Result<Report> {
+        let operator = credential(file, self.operator.as_deref(), (cluster, &self.access))?;
+        let running = upgrade::oldest_running(cluster, operator.clone(), self.address);
         let (version, hashes) =
             running.context("cannot ask for the running release; name a version instead")?;
-        package_list::ensure_build(&self.releases, &version, &hashes)?;
-        Ok(Ok(version))
+        let folder = self.folder(file, &version);
+        package_list::ensure_build(&folder, &version, &hashes)?;
+        let report = check(&folder, &version, self.tools.as_deref())?;
+        upgrade::tell_fixes(cluster, operator, self.address, &report.fixes());
+        Ok(report)
+    }
+
+    /// Returns the folder with the package list of a version.
+    fn folder(&self, file: &Path, version: &Version) -> PathBuf {
+        let published = file.with_file_name(RELEASES);
+        let has_it = package_list::read(&published, version, Packages::parse).is_ok();
+        self.releases
+            .clone()
+            .or(has_it.then_some(published))
+            .unwrap_or_else(|| "target/image".into())
     }
 }
 

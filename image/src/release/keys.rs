@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
+use trilith_core::types::names::Sha256;
 
 use crate::cluster::vault::{Unlock, Vault};
 use crate::exit::Exit;
@@ -23,6 +24,10 @@ use crate::output;
 use store::{Offline, Online};
 
 pub(crate) use enroll::Enrollment;
+pub(crate) use init::for_cluster;
+
+/// The folder of the keys that `trilith cluster init` creates beside the cluster file. `keys` stays free for `trilith keys init`.
+pub(crate) const FIRST: &str = "signing";
 
 /// Create, replace and show the keys that sign releases.
 #[derive(Debug, Subcommand)]
@@ -84,6 +89,13 @@ impl Folders {
         }
         Ok(())
     }
+}
+
+/// Returns the folder beside a cluster file with the keys that the cluster trusts, or else the usual one.
+pub(crate) fn beside(file: &Path, trust: &Sha256) -> PathBuf {
+    let first = file.with_file_name(FIRST);
+    let is_trusted = tuf::Roots::read(&first).is_ok_and(|it| it.have(trust));
+    if is_trusted { first } else { file.with_file_name("keys") }
 }
 
 /// Returns the path of the online keys in a folder of keys.

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use sha2::{Digest as _, Sha256};
 use trilith_core::config::cluster_file::Update;
 use trilith_core::types::names::{Channel, RootHash};
 use trilith_core::types::version::Version;
@@ -14,7 +13,7 @@ use super::keys::{self, tuf};
 use super::repository::{Lifetimes, Repository};
 use super::source::Source;
 use super::{block_on, work};
-use crate::build::{complete_in, hex};
+use crate::build::complete_in;
 use crate::cluster::vault::Unlock;
 use crate::exit;
 
@@ -43,9 +42,8 @@ impl<'a> Publisher<'a> {
         level: i32,
     ) -> Result<Self> {
         let roots = tuf::Roots::read(keys)?;
-        let trust = roots.files.first().map(|first| hex(&Sha256::digest(first)));
         ensure!(
-            trust.as_deref() == Some(update.trust.as_str()),
+            roots.have(&update.trust),
             "`update.trust` in the cluster file belongs to other keys than those in {}: name their folder with --keys",
             keys.display()
         );

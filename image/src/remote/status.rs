@@ -19,9 +19,7 @@ use tokio::time::{Instant, timeout_at};
 use tokio_rustls::TlsConnector;
 use trilith_core::cluster::backups::api::JobList;
 use trilith_core::cluster::backups::jobs;
-use trilith_core::cluster::overview::{
-    Answer, Answers, Asked, Attention, Overview, overview, text,
-};
+use trilith_core::cluster::overview::{Answer, Answers, Asked, Cause, Overview, overview, text};
 use trilith_core::cluster::replicas::api::ReplicaList;
 use trilith_core::cluster::rollout::View;
 use trilith_core::cluster::vms::api::PORT;
@@ -52,7 +50,7 @@ const CLEAR: &str = "\x1b[H\x1b[2J";
 ///
 /// The most urgent problem comes first, each with the command that helps. Nodes
 /// that do not answer are shown as such after a few seconds. Exit code: 0 if
-/// nothing needs a person, otherwise 1.
+/// nothing needs a person or only an upgrade is due, otherwise 1.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
@@ -85,7 +83,8 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
         let overview = overview(&runtime.block_on(ask(path, &cluster.config, &tls))?);
         config::print(&shown(&overview, options)?)?;
         if !options.watch {
-            let is_well = overview.attention.iter().all(Attention::is_chosen);
+            let is_well =
+                overview.attention.iter().all(|it| it.is_chosen() || it.cause == Cause::Updates);
             return Ok(if is_well { Exit::Ok } else { Exit::Failed });
         }
         std::thread::sleep(PERIOD);

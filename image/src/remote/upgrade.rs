@@ -3,36 +3,34 @@
 mod majors; // upgrades of Ceph and Postgres to another major version
 mod packages; // packages that change between two releases
 mod routine; // `--build`
+mod upload; // sends a release to the coordinators
+mod way; // the connection to the coordinators
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, anyhow};
 use clap::Args;
 use trilith_core::cluster::rollout::command::{Command, Operator, command};
 use trilith_core::cluster::rollout::majors::Service;
 use trilith_core::cluster::rollout::node_report::Work;
 use trilith_core::cluster::rollout::{Next, Request, RequestState, View, next, order};
-use trilith_core::config::cluster_file::{Config, Node};
-use trilith_core::config::operators;
+use trilith_core::config::cluster_file::Config;
 use trilith_core::config::secrets::Secret;
+use trilith_core::lifecycle::update::fixes::{self, Fixes};
 use trilith_core::node::render::rollout::settings::PATH;
-use trilith_core::types::names::{NodeId, RootHash};
+use trilith_core::types::names::{NodeId, RootHash, Source};
 use trilith_core::types::version::Version;
 
-use super::node::agent::{Agent, Refusal};
+use self::upload::upload;
+use self::way::Way;
 use super::node::credential;
 use crate::cluster::{Access, Cluster, ClusterOption, config, nodes};
 use crate::exit::{self, Exit};
-use crate::release::channel;
+use crate::release::{RELEASES, channel};
 
-/// Interval between two requests for the state of the rollout.
-const PERIOD: Duration = Duration::from_secs(2);
-/// Number of failed requests in a row before giving up. A single coordinator can take half an hour to restart.
-const PATIENCE: u32 = 900;
 /// The word for the newest release in the cluster's channel, in place of a version.
 const LATEST: &str = "latest";
 
@@ -75,8 +73,9 @@ pub(crate) struct Options {
     /// repeated.
     #[arg(long, value_name = "NODE", value_delimiter = ',')]
     without: Vec<String>,
-    /// Folder of the releases: --build adds the new one, and --plan lists the
-    /// major versions and the packages that change.
+    /// Folder of the releases: --build adds the new one, --plan lists the major
+    /// versions and the packages that change, and a cluster without a web server
+    /// gets the release from there [default: releases beside the cluster file]
     #[arg(long, value_name = "DIR")]
     releases: Option<PathBuf>,
     #[command(flatten)]
@@ -106,7 +105,7 @@ pub(crate) struct Options {
 #[group(multiple = false)]
 struct What {
     /// Build and publish a release with Debian's newest packages, and upgrade to it.
-    #[arg(long, requires = "releases")]
+    #[arg(long)]
     build: bool,
     /// Show the order of the nodes and the reasons why they cannot restart now;
     /// change nothing.
@@ -148,27 +147,71 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
             Some(Command::Upgrade { version, .. }) if version.as_str() != LATEST => Some(version),
             _ => None,
         };
-        return routine::run(options, (&file, &cluster), wanted, without);
+        return routine::run(options, (&file, &cluster), wanted, &without);
     }
     let told = options.operator.as_deref();
     let operator = credential(&file, told, (&cluster, &options.access))?;
-    let said = said.map(|said| resolved(said, without, &cluster)).transpose()?;
-    let mut way = Way { cluster: &cluster, operator, address: options.address, agent: None };
+    let releases = options.releases(&file);
+    let said = said.map(|said| resolved(said, without, (&cluster, &releases))).transpose()?;
+    let mut way = Way::new(&cluster, operator, options.address);
     if let Some(service) = options.major {
         return majors::run(&mut way, service, options);
     }
     if options.what.plan {
         let Some(said) = said else { return Ok(exit::usage("--plan needs a version")) };
-        return plan(&way.view()?, &said, options);
+        let is_used = options.releases.is_some() || (is_own_source(&cluster) && releases.is_dir());
+        return plan(&way.view()?, &said, is_used.then_some(&releases));
     }
     let shows_once = options.detach && said.is_none();
     if let Some(said) = said {
+        provide(&mut way, &said, &releases)?;
         send(&mut way, &said)?;
     }
     if shows_once {
         show(&way.view()?, &mut BTreeMap::new())?;
     }
     if options.detach { Ok(Exit::Ok) } else { follow(&mut way) }
+}
+
+/// Whether the nodes get their releases from the coordinators.
+fn is_own_source(cluster: &Cluster) -> bool {
+    cluster.config.settings.update.as_ref().is_some_and(|it| it.source == Source::Cluster)
+}
+
+/// Sends the release that a command needs to a cluster that is its own source. A rollout can be continued from a computer
+/// without the folder, because the cluster has its release.
+fn provide(way: &mut Way<'_>, said: &Command, releases: &Path) -> Result<()> {
+    if !is_own_source(way.cluster) || matches!(said, Command::Pause | Command::Abort) {
+        return Ok(());
+    }
+    let view = way.view()?;
+    // Before the upload, which would replace the release of a rollout that is under way.
+    let version = requested(&view, said)?.version;
+    let is_known = view.request.is_some_and(|it| it.version == version);
+    if is_known && !releases.is_dir() { Ok(()) } else { upload(way, releases, &version) }
+}
+
+/// Returns the request that a command would make, or the cluster's refusal.
+fn requested(view: &View, said: &Command) -> Result<Request> {
+    command(view, said, Operator { who: "you".into(), at: 0 })
+        .map_err(|refusal| anyhow!("{refusal}"))
+}
+
+/// Gives the result of a check for Debian's fixes to the coordinators, for the status. A failure is only noted.
+fn note_fixes(way: &Way<'_>, fixes: &Fixes) {
+    if let Err(error) = way.tell_all(|_, agent| agent.say(fixes::PATH, fixes).map(drop)) {
+        exit::note(&format!("the status of the cluster will not show this result: {error:#}"));
+    }
+}
+
+/// Like [`note_fixes`], for other commands.
+pub(crate) fn tell_fixes(
+    cluster: &Cluster,
+    operator: Secret,
+    address: Option<IpAddr>,
+    fixes: &Fixes,
+) {
+    note_fixes(&Way::new(cluster, operator, address), fixes);
 }
 
 /// Sends a command to the cluster, and prints its result.
@@ -179,10 +222,14 @@ fn send(way: &mut Way<'_>, said: &Command) -> Result<()> {
 
 /// Adds what follows from the cluster file to an upgrade: the nodes to leave out, and the version that `latest` stands
 /// for.
-fn resolved(said: Command, without: BTreeSet<NodeId>, cluster: &Cluster) -> Result<Command> {
+fn resolved(
+    said: Command,
+    without: BTreeSet<NodeId>,
+    places: (&Cluster, &Path),
+) -> Result<Command> {
     match said {
         Command::Upgrade { version, again, without: _ } => {
-            let version = if version.as_str() == LATEST { newest(cluster)? } else { version };
+            let version = if version.as_str() == LATEST { newest(places)? } else { version };
             Ok(Command::Upgrade { version, again, without })
         }
         said => Ok(said),
@@ -190,11 +237,11 @@ fn resolved(said: Command, without: BTreeSet<NodeId>, cluster: &Cluster) -> Resu
 }
 
 /// Returns the newest release in the cluster's channel, and prints which one that is.
-fn newest(cluster: &Cluster) -> Result<Version> {
+fn newest((cluster, releases): (&Cluster, &Path)) -> Result<Version> {
     let update = cluster.config.settings.update.as_ref();
     let update = update
         .context("the cluster file has no `update`, which names the source of the releases")?;
-    let version = channel::newest(update)?;
+    let version = channel::newest(update, releases)?;
     exit::note(&format!("the newest release in {} is {version}", update.channel));
     Ok(version)
 }
@@ -205,7 +252,7 @@ pub(crate) fn oldest_running(
     operator: Secret,
     address: Option<IpAddr>,
 ) -> Result<(Version, Vec<RootHash>)> {
-    let view = Way { cluster, operator, address, agent: None }.view()?;
+    let view = Way::new(cluster, operator, address).view()?;
     for node in view.nodes.values().filter(|node| node.report.is_none()) {
         exit::note(&format!("{} has never reported its release, and is left out", node.name));
     }
@@ -227,6 +274,11 @@ fn left_out(given: &[String], config: &Config, file: &Path) -> Result<BTreeSet<N
 }
 
 impl Options {
+    /// Returns the folder of the releases for this cluster file.
+    fn releases(&self, file: &Path) -> PathBuf {
+        self.releases.clone().unwrap_or_else(|| file.with_file_name(RELEASES))
+    }
+
     /// Returns the cluster file and the command for the cluster. Without a command, `trilith upgrade` only shows the
     /// rollout.
     fn command(&self) -> Result<(PathBuf, Option<Command>), String> {
@@ -239,8 +291,8 @@ impl Options {
 
     fn change(&self, version: Option<Version>) -> Result<Option<Command>, String> {
         let What { build, plan, pause, resume, abort, .. } = self.what;
-        if self.releases.is_some() && !plan && !build {
-            return Err("--releases needs --plan or --build".to_owned());
+        if self.releases.is_some() && version.is_none() && !(plan || build || resume) {
+            return Err("--releases needs a version, --build or --resume".to_owned());
         }
         if self.major.is_some() && version.is_some() {
             return Err("--major uses the running release: leave out the version".to_owned());
@@ -264,90 +316,9 @@ impl Options {
     }
 }
 
-/// The connection to a coordinator.
-struct Way<'a> {
-    cluster: &'a Cluster,
-    operator: Secret,
-    address: Option<IpAddr>,
-    agent: Option<Agent>,
-}
-
-impl Way<'_> {
-    /// Sends a request to one coordinator after the other until one answers, and to that one first the next time. An
-    /// agent may be reachable although the program that controls rollouts on its node has no session yet.
-    fn ask<T>(&mut self, ask: impl Fn(&mut Agent) -> Result<T>) -> Result<T> {
-        if let Some(agent) = &mut self.agent {
-            match ask(agent) {
-                Err(error) if passes_by(&error) => self.agent = None,
-                answer => return answer,
-            }
-        }
-        let try_one = |node: &Node| {
-            let mut agent = self.reach(node)?;
-            let answer = ask(&mut agent)?;
-            Ok((agent, answer))
-        };
-        let nodes = self.cluster.config.coordinator_nodes();
-        let (agent, answer) = first(nodes.map(|node| (node.name.to_string(), try_one(node))))?;
-        self.agent = Some(agent);
-        Ok(answer)
-    }
-
-    fn reach(&self, node: &Node) -> Result<Agent> {
-        let host = format!("{}.{}", node.name, self.cluster.config.domain);
-        let addresses = self.address.map_or_else(|| operators::addresses(node), |one| vec![one]);
-        Agent::connect(&host, &addresses, &self.operator)
-    }
-
-    /// Passes the state of the cluster to `show` again and again, until that returns an exit code.
-    fn watch(&mut self, mut show: impl FnMut(&View) -> Result<Option<Exit>>) -> Result<Exit> {
-        let mut failures = 0;
-        loop {
-            match self.view().map(|view| show(&view)) {
-                Ok(Ok(Some(exit))) => return Ok(exit),
-                Ok(Ok(None)) => failures = 0,
-                Err(_) if failures < PATIENCE => failures += 1,
-                Err(error) | Ok(Err(error)) => return Err(error),
-            }
-            // The nodes do not announce changes.
-            std::thread::sleep(PERIOD);
-        }
-    }
-
-    /// Returns the state of the cluster and of the rollout.
-    fn view(&mut self) -> Result<View> {
-        serde_json::from_slice(&self.ask(|agent| agent.get(PATH))?)
-            .context("cannot read the answer: use a `trilith` of the release that the nodes run")
-    }
-}
-
-/// Whether another coordinator may answer: this one is not reachable, or cannot answer at the moment.
-fn passes_by(error: &anyhow::Error) -> bool {
-    error.downcast_ref::<Refusal>().is_none_or(Refusal::is_of_this_node)
-}
-
-/// Returns the first answer. If no coordinator can answer, the error has the reason of each.
-fn first<T>(answers: impl Iterator<Item = (String, Result<T>)>) -> Result<T> {
-    let mut errors = Vec::new();
-    for (name, answer) in answers {
-        match answer {
-            Err(error) if passes_by(&error) => errors.push(format!("node {name}: {error:#}")),
-            answer => return answer,
-        }
-    }
-    if errors.is_empty() {
-        bail!("the cluster file has no coordinators");
-    }
-    bail!("no coordinator can answer:\n  {}", errors.join("\n  "))
-}
-
 /// Prints the order of the nodes with the reasons, and the packages that change.
-fn plan(view: &View, said: &Command, options: &Options) -> Result<Exit> {
-    let speaker = Operator { who: "you".into(), at: 0 };
-    let request = match command(view, said, speaker) {
-        Ok(request) => request,
-        Err(refusal) => bail!("{refusal}"),
-    };
+fn plan(view: &View, said: &Command, releases: Option<&Path>) -> Result<Exit> {
+    let request = requested(view, said)?;
     let mut text = String::new();
     let view = View { request: Some(request.clone()), ..view.clone() };
     for (number, place) in order(&view).iter().enumerate() {
@@ -361,7 +332,7 @@ fn plan(view: &View, said: &Command, options: &Options) -> Result<Exit> {
             writeln!(text, "   breaks a rule: {rule}")?;
         }
     }
-    if let Some(folder) = &options.releases {
+    if let Some(folder) = releases {
         let meant = view.nodes.iter().filter(|(id, _)| !request.without.contains(id));
         let reports = meant.filter_map(|(_, member)| member.report.as_ref());
         let running: BTreeSet<&Version> = reports
@@ -448,39 +419,9 @@ fn changes(view: &View, shown: &mut BTreeMap<String, String>) -> (String, Option
 
 #[cfg(test)]
 mod tests {
-    use anyhow::anyhow;
-    use hyper::StatusCode;
     use trilith_core::config::cluster_file;
 
     use super::*;
-
-    fn refused(code: StatusCode, why: &str) -> Result<u8> {
-        Err(Refusal { code, why: why.into() }.into())
-    }
-
-    fn ask(answers: Vec<Result<u8>>) -> Result<u8, String> {
-        let named = answers.into_iter().enumerate().map(|(n, it)| (format!("n{}", n + 1), it));
-        first(named).map_err(|error| error.to_string())
-    }
-
-    #[test]
-    fn another_coordinator_is_asked_when_one_cannot_answer() {
-        let starting = || refused(StatusCode::SERVICE_UNAVAILABLE, "no session");
-        assert_eq!(ask(vec![starting(), Err(anyhow!("no answer")), Ok(3)]), Ok(3));
-        let all = ask(vec![starting(), Err(anyhow!("no answer"))]).unwrap_err();
-        let expected = "no coordinator can answer:\n  node n1: the node refused the request (503 Service Unavailable): \
-                        no session\n  node n2: no answer";
-        assert_eq!(all, expected);
-    }
-
-    #[test]
-    fn a_refusal_is_an_answer() {
-        let refusal = ask(vec![refused(StatusCode::CONFLICT, "there is no rollout"), Ok(2)]);
-        assert_eq!(
-            refusal,
-            Err("the node refused the request (409 Conflict): there is no rollout".into())
-        );
-    }
 
     #[test]
     fn nodes_are_left_out_by_id_or_name() {

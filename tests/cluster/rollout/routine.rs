@@ -1,5 +1,5 @@
 //! Tests `trilith upgrade --build` on a cluster with the packages of Debian's last point release, while clients write to it.
-//! Archive, build and signatures are real. The nodes download nothing, and boot their old root under the new version.
+//! Archive, build, signatures and upload are real. The nodes download nothing, and boot their old root under the new version.
 
 use std::fs;
 use std::io;
@@ -12,13 +12,13 @@ use std::time::Instant;
 use anyhow::{Context as _, Result, anyhow, ensure};
 use tempfile::TempDir;
 use trilith_core::config::operators::{PORT, addresses};
+use trilith_core::lifecycle::update::source::{PATH, TIMESTAMP};
 use trilith_tests::artifact;
 use trilith_tests::clients::writers::Writers;
 use trilith_tests::command::{attempt, run};
 use trilith_tests::firmware::{Firmware, upgrade};
 use trilith_tests::lab::{Lab, Spec};
 use trilith_tests::quorums::{PATIENCE, all_formed};
-use trilith_tests::server::Server;
 
 use super::rolling::{follow, version};
 
@@ -31,8 +31,7 @@ const DOOR: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 29, 81, 1));
 fn one_command_installs_the_fixes_of_debian_and_continues_after_interruptions() -> Result<()> {
     let folder = TempDir::new_in(artifact::target())?;
     let releases = folder.path();
-    let server = Server::start(releases, Ipv4Addr::LOCALHOST.into())?;
-    let lab = &first_day(&server)?;
+    let lab = &first_day()?;
 
     // Without a tools tree for it, the rehearsal fails.
     let mut failing = command(lab, releases, &["--rehearse"])?;
@@ -49,22 +48,23 @@ fn one_command_installs_the_fixes_of_debian_and_continues_after_interruptions() 
         published(releases)? == 1 && upgrade(lab, &["--detach"])?.contains("there is no rollout")
     );
 
-    // The web server has an earlier copy of the folder.
-    let copy = TempDir::new()?;
-    run(Command::new("cp").arg("-r").arg(releases.join("metadata")).arg(copy.path()))?;
-    server.serve(copy.path());
-    let text = ends(&mut command(lab, releases, &[])?, false, "to that web server")?;
-    ensure!(
-        text.contains("image: unchanged") && published(releases)? == 2,
-        "the build is repeated"
-    );
-    server.serve(releases);
+    status_has(lab, "Debian has security fixes for")?;
 
     expire(lab, releases)?;
     let writers = Writers::start(lab)?;
     let text =
         ends(&mut command(lab, releases, &["--detach"])?, true, "is running (admin:upgrade)")?;
-    ensure!(text.contains("CVE-relevant") && !text.contains("building"));
+    ensure!(text.contains("CVE-relevant") && text.contains("sending the release to n1"));
+    ensure!(
+        text.contains("image: unchanged") && published(releases)? == 2,
+        "the build is repeated"
+    );
+    let served = format!(
+        "python3 -c 'import http.client as h, socket as s; c = h.HTTPConnection(\"agent\"); c.sock = s.socket(s.AF_UNIX); \
+         c.sock.connect(\"/run/trilith/agent.sock\"); c.request(\"GET\", \"{PATH}/{TIMESTAMP}\"); print(c.getresponse().read().decode())'"
+    );
+    let served = lab.node("n4")?.shell(&served)?;
+    ensure!(served.trim() == fs::read_to_string(releases.join(TIMESTAMP))?.trim(), "{served}");
     let mut following = command(lab, releases, &[])?;
     let following = thread::spawn(move || ends(&mut following, true, "rollout: all nodes run"));
     let mut firmware = Firmware::new(lab);
@@ -78,11 +78,20 @@ fn one_command_installs_the_fixes_of_debian_and_continues_after_interruptions() 
     ends(&mut command(lab, releases, &["--keep", "2"])?, true, "to build all the same")?;
     firmware.restarted.sort();
     ensure!(firmware.restarted == lab.names() && published(releases)? == 2);
-    Ok(())
+    status_has(lab, "All well")
+}
+
+/// Waits until `trilith status` prints this text.
+fn status_has(lab: &Lab, expected: &str) -> Result<()> {
+    lab.node("n1")?.until(expected, PATIENCE, || {
+        let (_, text) = lab.inside(|| attempt(&mut lab.cluster().operate(&["status"])?))?;
+        ensure!(text.contains(expected), "{text}");
+        Ok(())
+    })
 }
 
 /// Starts a cluster that trusts new keys. Nothing is published, and its operator's certificate is read-only.
-fn first_day(server: &Server) -> Result<Lab> {
+fn first_day() -> Result<Lab> {
     let lab = Lab::tied(&Spec { slots: true, ..Spec::sample()? })?;
     let identity = fs::read_to_string(lab.cluster().identity())?.parse::<age::x25519::Identity>();
     let recipient = identity.map_err(|reason| anyhow!(reason))?.to_public().to_string();
@@ -91,7 +100,7 @@ fn first_day(server: &Server) -> Result<Lab> {
     let text = ends(init.arg(lab.cluster().file().with_file_name("keys")), true, "trust: ")?;
     let trust = text.split_whitespace().next_back().context("no trust")?;
     lab.cluster().edit(|file| {
-        file["update"]["source"] = server.url().into();
+        file["update"]["source"] = "cluster".into();
         file["update"]["trust"] = trust.into();
     })?;
     lab.deliver()?;

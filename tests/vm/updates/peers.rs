@@ -33,11 +33,11 @@ const DIFFER: usize = 20;
 const BLOCK: usize = 4096;
 
 /// A cluster whose nodes are connected to one switch.
-struct Lan(Cluster);
+pub(super) struct Lan(pub(super) Cluster);
 
 impl Lan {
     /// Creates the switch in the network of the calling thread.
-    fn new() -> Result<Self> {
+    pub(super) fn new() -> Result<Self> {
         let network = Network::isolate()?;
         network.switch("lan")?;
         // Node 1 is in this namespace as well, so the bridge would answer ARP requests for its address, with a MAC
@@ -47,7 +47,7 @@ impl Lan {
     }
 
     /// Starts the agent of a node, with this folder as its /run. `command` enters the node's network.
-    fn agent(&self, id: u16, folder: &Path, mut command: Command) -> Result<Program> {
+    pub(super) fn agent(&self, id: u16, folder: &Path, mut command: Command) -> Result<Program> {
         fs::create_dir_all(folder.join("run/trilith"))?;
         fs::write(folder.join("bundle.yaml"), self.0.bundle(id)?)?;
         let script = format!(
@@ -65,7 +65,7 @@ impl Lan {
 }
 
 /// Creates the NIC of a node, with a cable to the switch.
-fn nic(id: u16) -> Result<String> {
+pub(super) fn nic(id: u16) -> Result<String> {
     let nic = format!("nic{id}");
     let mac = format!("52:54:00:00:{id:02}:00");
     sh(&format!("ip link add {nic} address {mac} type veth peer name wire{id}"))?;
@@ -138,7 +138,7 @@ fn share(folder: &Path) -> Result<Share> {
 }
 
 /// Starts the agent of node 1, which gets a request for 1.0-2.
-fn requesting(lan: &Lan, world: &World) -> Result<Program> {
+pub(super) fn requesting(lan: &Lan, world: &World) -> Result<Program> {
     nic(1)?;
     lan.agent(1, world.folder.path(), Command::new("env"))
 }

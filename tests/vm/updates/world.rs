@@ -226,6 +226,12 @@ impl World {
         Ok(())
     }
 
+    /// Overwrites the middle of the root in slot A.
+    pub(super) fn damage_running_root(&self) -> Result<()> {
+        let file = fs::OpenOptions::new().write(true).open(self.disk.partition(2))?;
+        Ok(file.write_all_at(&vec![0x55; 4 << 20], 4 << 20)?)
+    }
+
     /// Frees slot B, but keeps the record of the accepted metadata.
     pub(super) fn reset_release(&self) -> Result<()> {
         let kept = self.at("kept");

@@ -36,6 +36,7 @@ mod services; // quorums of the coordinators, and the data in Ceph
 #[cfg(test)]
 pub(super) mod tests;
 mod text; // the overview as text
+mod updates; // reasons for an upgrade
 mod workload; // the VMs, and the resources that they take
 
 pub use crate::types::problem::Urgency;

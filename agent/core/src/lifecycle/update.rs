@@ -18,9 +18,11 @@ use crate::types::status::trial::FailedList;
 use crate::types::subject::{OnFailure, Plan, Subject};
 use crate::types::version::Version;
 
+pub mod fixes; // the last check for Debian's fixes
 pub mod loaders; // the boot loader on an ESP
 pub mod peers; // other nodes as sources of a release
 mod request; // the request for an upgrade
+pub mod source; // the cluster as its own source of releases
 pub mod systems; // the UKIs on an ESP
 #[cfg(test)]
 mod tests;

@@ -4,7 +4,7 @@
 //! the timeout (in seconds), with the status of that moment. `subject=NAME` restricts both to one subject, and
 //! `GET /status?subject=NAME&passes=N` answers after another pass of the subject. So a client can follow a subject: each
 //! request names the number of passes in the last answer.
-//! `GET /metrics` is Prometheus text. [`crate::diagnosis`] and [`crate::share`] add the routes below `/v1/`.
+//! `GET /metrics` is Prometheus text. [`crate::diagnosis`], [`crate::share`] and [`crate::source`] add the routes below `/v1/`.
 
 use std::io;
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};

@@ -30,6 +30,7 @@ use crate::report::console::Console;
 use crate::report::log::Reader;
 use crate::report::manager::{self, Manager, watchdog};
 use crate::report::{self, After, Report};
+use crate::source;
 use crate::system::bundle::Places;
 use crate::system::ceph::Monitors;
 use crate::system::frr::Router;
@@ -40,6 +41,7 @@ use crate::system::netlink::Netlink;
 use crate::system::osds::Disks;
 use crate::system::patroni::Database;
 use crate::system::pools::Storage;
+use crate::system::releases::Store;
 use crate::system::systemd::Systemd;
 use crate::system::var::Space;
 use crate::system::vms::OrderedVms;
@@ -119,16 +121,14 @@ async fn run_here(options: Options) -> anyhow::Result<Exit> {
     loops.start_all(&talk);
     let Loops { mut tasks, pulses, forwards, report: _ } = loops;
     let (configuration, changes) = configuration::channel(talk.dialer());
-    let pending = options.memory.pending();
+    let (pending, store) = (options.memory.pending(), options.memory.releases());
     let sources = Sources { places: options.places, memory: options.memory, changes };
     let follower = Follower::new(sources, forwards, report.clone(), console.clone()).await?;
-    let status = report.subscribe();
-    let diagnosis = diagnosis::routes(report.subscribe(), report.redactor());
-    let more = diagnosis.merge(share::local(talk.dialer())).merge(controller::for_readers());
+    let (status, more) = (report.subscribe(), local_routes(&report, &talk, store.clone()));
     let mut served = routes(&report);
-    served.operators = served.operators.merge(for_admins(&report, &configuration));
+    served.operators = served.operators.merge(for_admins(&report, &configuration, store.clone()));
     let pending = configuration::pending::routes(configuration.clone(), pending);
-    served.nodes = served.nodes.merge(pending);
+    served.nodes = served.nodes.merge(pending).merge(source::for_nodes(store));
     tasks.spawn_local(configuration::pending::follow(configuration, talk.views()));
     tasks.spawn_local(talk.run(report.clone(), served));
     let served = api::serve(listener, status, more);
@@ -164,10 +164,18 @@ pub(crate) fn routes(report: &Report) -> Routes {
     }
 }
 
-/// The routes for operators that need the configuration in force.
-fn for_admins(report: &Report, access: &configuration::Access) -> axum::Router {
+/// The routes for operators that need the configuration in force, or the releases.
+fn for_admins(report: &Report, access: &configuration::Access, store: Store) -> axum::Router {
     let tests = crate::selftest::routes(report.subscribe(), access.clone());
-    configuration::routes(access.clone()).merge(tests)
+    configuration::routes(access.clone()).merge(tests).merge(source::for_operators(store))
+}
+
+/// The routes on the local socket, besides the status.
+fn local_routes(report: &Report, talk: &Talk, store: Store) -> axum::Router {
+    diagnosis::routes(report.subscribe(), report.redactor())
+        .merge(share::local(talk.dialer()))
+        .merge(controller::for_readers())
+        .merge(source::local(store, talk.dialer()))
 }
 
 /// Starts the loops and collects their handles.

@@ -21,6 +21,7 @@ mod reconcile; // the reconcile loop, the same for every subject
 mod report; // the node's status, on the console, in the journal and for systemd
 mod selftest; // the API for `trilith cluster test`
 mod share; // copies releases between nodes
+mod source; // the cluster as its own source of releases
 mod system; // adapters: the only code that reads or changes the host
 mod wake; // cancel-safe wait helpers for `select!` arms
 mod watchdog; // checks that every loop still runs

@@ -89,7 +89,7 @@ async fn slots(path: &str, headers: &HeaderMap) -> Result<Response<Incoming>, Re
 }
 
 /// Builds a request that takes only the range header of the original one.
-fn request(path: &str, headers: &HeaderMap) -> Result<Request<Body>, Refusal> {
+pub(crate) fn request(path: &str, headers: &HeaderMap) -> Result<Request<Body>, Refusal> {
     let request = Request::get(path).header(HOST, "trilith");
     let request = match headers.get(RANGE) {
         Some(range) => request.header(RANGE, range),

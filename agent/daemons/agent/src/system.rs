@@ -19,6 +19,7 @@ pub(crate) mod pending; // the pending bundles of other nodes
 pub(crate) mod pools; // the state of the Ceph cluster, and its pools
 mod rados; // commands to Ceph's monitors
 pub(crate) mod reach; // which other machines answer on the core networks
+pub(crate) mod releases; // the files of releases that operators have sent
 mod restart_lock; // the files of the restart lock
 pub(crate) mod selftest; // hardware and disks, for `trilith cluster test`
 pub(crate) mod support; // the parts of a support bundle

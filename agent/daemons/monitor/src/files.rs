@@ -17,6 +17,8 @@ pub(crate) const DEFECTS: &str = "/var/lib/trilith-monitor/defects.json";
 pub(crate) const FAULTS: &str = "/var/lib/trilith-monitor/faults.json";
 /// The number of disks behind RAID controllers.
 pub(crate) const MEMBERS: &str = "/var/lib/trilith-monitor/members.json";
+/// The release of this node, and when it first ran.
+pub(crate) const RELEASE: &str = "/var/lib/trilith-monitor/release.json";
 /// Exists from the start of the monitor to its orderly end.
 pub(crate) const RUNNING: &str = "/var/lib/trilith-monitor/running";
 /// The first start of the monitor in this boot.

@@ -1,25 +1,21 @@
-//! Collects the state of all nodes, of the rollout and of the published releases, on the leader.
+//! Collects the state of all nodes and of the rollout, on the leader.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result};
 use futures_util::future::join_all;
 use reqwest::Method;
-use reqwest::redirect::Policy;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
-use tracing::info;
 use trilith_core::cluster::overview::{
     Answer, Answers, Asked, Observations, Recorded, RolloutState, Vitals, differences,
 };
 use trilith_core::config::bundle::Edition;
 use trilith_core::node::render::ports::PEERS;
 use trilith_core::node::render::rollout::settings::PATH;
-use trilith_core::types::names::{NodeId, Source};
+use trilith_core::types::names::NodeId;
 use trilith_core::types::status::NodeStatus;
 
-use crate::client::{SLOW, json, outside};
+use crate::client::{SLOW, json};
 use crate::lead::ROUND;
 use crate::monitor::{Monitor, every, now};
 
@@ -122,57 +118,4 @@ pub(crate) async fn rollout(monitor: &Monitor) {
             monitor.state().view = view.ok();
         }
     }
-}
-
-/// Reads the expiry of the signatures of releases once an hour.
-pub(crate) async fn signatures(monitor: &Monitor) {
-    let (mut timer, mut next) = (every(ROUND), Instant::now());
-    loop {
-        timer.tick().await;
-        if !monitor.standing().leads || Instant::now() < next {
-            continue;
-        }
-        next = Instant::now() + Duration::from_hours(1);
-        let Some(Source::Url(url)) = &monitor.settings.releases else {
-            monitor.state().copied.ledger.signatures_end = None;
-            continue;
-        };
-        match expiry(url.as_str()).await {
-            Ok(end) => monitor.state().copied.ledger.signatures_end = Some(end),
-            Err(error) => {
-                info!("cannot read the signatures of the releases: {:.200}", error.to_string());
-            }
-        }
-    }
-}
-
-/// The first expiry in the metadata of TUF. The signatures are not checked, because only a reminder depends on them.
-async fn expiry(source: &str) -> Result<u64> {
-    let client = outside(Policy::default())?;
-    let read = async |name: String| {
-        json::<Value>(client.get(format!("{}/metadata/{name}", source.trim_end_matches('/')))).await
-    };
-    let named = |parent: &Value, name: &str| {
-        format!("{}.{name}", parent["signed"]["meta"][name]["version"].as_u64().unwrap_or(1))
-    };
-    let timestamp = read("timestamp.json".into()).await?;
-    let snapshot = read(named(&timestamp, "snapshot.json")).await?;
-    let targets = read(named(&snapshot, "targets.json")).await?;
-    let mut root = Value::Null;
-    for version in 1..100 {
-        let Ok(newer) = read(format!("{version}.root.json")).await else { break };
-        root = newer;
-    }
-    let end = |it: &Value| {
-        humantime::parse_rfc3339_weak(it["signed"]["expires"].as_str()?)
-            .ok()?
-            .duration_since(UNIX_EPOCH)
-            .ok()
-    };
-    Ok([timestamp, snapshot, targets, root]
-        .iter()
-        .filter_map(end)
-        .min()
-        .context("the metadata have no expiry")?
-        .as_secs())
 }

@@ -26,7 +26,7 @@ pub(crate) async fn run(monitor: &Monitor) {
             rounds(monitor),
             store(monitor),
             gather::rollout(monitor),
-            gather::signatures(monitor),
+            crate::releases::follow_published(monitor),
             notify::run(monitor),
             history::keep(monitor),
         );
@@ -121,6 +121,7 @@ pub(crate) async fn share(monitor: &Monitor) {
 async fn judge(monitor: &Monitor) {
     let (mut answers, summaries) = gather::answers(monitor).await;
     let state = &mut *monitor.state();
+    answers.observed.newest_release.clone_from(&state.copied.observed.newest_release);
     let ledger = &mut state.copied.ledger;
     answers.observed.storage_full =
         answers.observed.space().and_then(|it| ledger.growth.forecast(it, now()));

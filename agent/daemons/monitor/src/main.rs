@@ -25,6 +25,7 @@ mod measure; // measures this node
 mod monitor; // data that all tasks share
 mod notify; // sends messages to receivers
 mod program; // starts other programs
+mod releases; // the age of the release, and newer ones
 mod routes; // answers requests
 mod serve; // the listeners
 
@@ -56,6 +57,7 @@ async fn run() -> Result<()> {
         tokio::join!(
             boot::follow(monitor),
             measure::run(monitor),
+            releases::follow_own(monitor),
             journal::crashes(monitor),
             journal::requests(monitor),
             lead::run(monitor),

@@ -22,7 +22,7 @@ use trilith_core::types::names::{NodeId, RootHash};
 use trilith_core::types::subject::{Plan, Subject as _};
 
 /// The agent's socket.
-const AGENT: &str = "/run/trilith/agent.sock";
+pub(crate) const AGENT: &str = "/run/trilith/agent.sock";
 /// The time limit for answers without release data.
 const LIMIT: Duration = Duration::from_secs(5);
 /// The pause between two queries for the downloads of other nodes.

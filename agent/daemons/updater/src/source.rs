@@ -1,4 +1,4 @@
-//! Reads releases from a source: a web server, by range requests, or a folder.
+//! Reads releases from a source: a web server or the cluster, by range requests, or a folder.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,9 +12,12 @@ use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder, Response, StatusCode};
 use tokio::fs::File;
 use tokio::io::{AsyncReadExt as _, AsyncSeekExt as _};
+use trilith_core::lifecycle::update::source;
 use trilith_core::types::backoff::Backoff;
 use trilith_core::types::names;
 use url::Url;
+
+use crate::peers::AGENT;
 
 /// The read timeout of a connection.
 const SILENCE: Duration = Duration::from_secs(30);
@@ -65,8 +68,12 @@ struct Server {
 
 impl Source {
     /// Opens the source that the request names.
-    pub(crate) fn new(source: &names::Source) -> Result<Self> {
-        let base = match source {
+    pub(crate) fn new(named: &names::Source) -> Result<Self> {
+        let base = match named {
+            names::Source::Cluster => {
+                let agent = client()?.unix_socket(AGENT);
+                Base::Server(Server::new(&format!("http://cluster{}", source::PATH), agent)?)
+            }
             names::Source::Folder(path) => Base::Folder(path.into()),
             names::Source::Url(url) => Base::Server(Server::new(&url.to_string(), client()?)?),
         };

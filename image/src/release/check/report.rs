@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 use trilith_core::lifecycle::packages::Packages;
+use trilith_core::lifecycle::update::fixes::Fixes;
 use trilith_core::node::diagnosis::table;
 use trilith_core::types::version::Version;
 
@@ -67,6 +68,17 @@ impl Report {
     /// Whether a build would install newer packages.
     pub(crate) fn is_outdated(&self) -> bool {
         !self.updates.is_empty()
+    }
+
+    /// The summary that the cluster keeps.
+    pub(crate) fn fixes(&self) -> Fixes {
+        let security = self.updates.iter().filter(|it| it.security).map(|it| it.source.clone());
+        Fixes {
+            release: self.release.clone(),
+            checked: jiff::Timestamp::now().as_second().cast_unsigned(),
+            updates: self.updates.len(),
+            security: security.collect(),
+        }
     }
 
     /// Formats the report for people.

@@ -25,7 +25,7 @@ pub(crate) struct Options {
     #[command(flatten)]
     folders: Folders,
     /// Name of the owner in the certificates, which firmware displays.
-    #[arg(long, value_name = "NAME", default_value = "Trilith")]
+    #[arg(long, value_name = "NAME", default_value = OWNER)]
     name: String,
     /// Days until the first root expires.
     #[arg(long, value_name = "DAYS", default_value_t = ROOT_DAYS)]
@@ -33,6 +33,9 @@ pub(crate) struct Options {
     #[command(flatten)]
     protection: Protection,
 }
+
+/// The default owner in the certificates.
+const OWNER: &str = "Trilith";
 
 /// Days until a root expires. Nodes refuse all releases after that. It is long because a root is normally replaced only
 /// when a key of the metadata is.
@@ -51,27 +54,13 @@ const CERTIFICATES: [&str; 4] = ["PK.pem", "KEK.pem", "db.pem", "verity.pem"];
 pub(crate) fn run(options: &Options) -> anyhow::Result<Exit> {
     let Options { folders, name, root_days, protection } = options;
     folders.find_root_keys()?;
-    let (online, offline) = (folders.online(), folders.offline());
-    let roots = tuf::folder(&folders.keys);
-    let public = CERTIFICATES.map(|name| folders.keys.join(name));
-    for there in [&online, &offline, &roots].into_iter().chain(&public) {
-        ensure!(!there.exists(), "{} exists already; it is not overwritten", there.display());
-    }
+    ensure_new(folders)?;
     let lock = protection.lock("keys", PASSPHRASE)?;
-    let (inside, outside) = keys(name, &lock)?;
-    let first = tuf::next_root((&inside, &outside), None, NonZeroU64::MIN, *root_days);
-    let first = crate::release::block_on(first)?;
     let mut new = NewFiles::begin();
-    new.folder(&folders.keys)?;
-    new.private(&offline, &lock.seal(&outside)?)?;
-    new.private(&online, &lock.seal(&inside)?)?;
-    for (path, text) in certificates(folders, &inside, &outside) {
-        new.public(&path, text.as_bytes())?;
-    }
-    // The root is written last: all other commands treat the keys as missing without it.
-    new.folder(&roots)?;
-    new.public(&roots.join("1.root.json"), &first)?;
+    let first = create(folders, (name, *root_days), &lock, &mut new)?;
     new.keep();
+    let (online, offline, roots) =
+        (folders.online(), folders.offline(), tuf::folder(&folders.keys));
     eprintln!("created {}: the online keys, which sign releases", online.display());
     eprintln!("created {}: the offline keys; store them elsewhere, with a copy", offline.display());
     eprintln!("created {}: the root that nodes trust", roots.join("1.root.json").display());
@@ -80,6 +69,43 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<Exit> {
         warn_if_same_disk(root_keys, &folders.keys);
     }
     Ok(Exit::Ok)
+}
+
+/// Creates all keys in one folder, for a new cluster. Returns the value of `update.trust`.
+pub(crate) fn for_cluster(keys: &Path, lock: &Lock, new: &mut NewFiles) -> anyhow::Result<String> {
+    let folders = Folders { keys: keys.to_owned(), root_keys: None };
+    ensure_new(&folders)?;
+    Ok(tuf::trust(&create(&folders, (OWNER, ROOT_DAYS), lock, new)?))
+}
+
+fn ensure_new(folders: &Folders) -> anyhow::Result<()> {
+    let own = [folders.online(), folders.offline(), tuf::folder(&folders.keys)];
+    for there in own.into_iter().chain(CERTIFICATES.map(|name| folders.keys.join(name))) {
+        ensure!(!there.exists(), "{} exists already; it is not overwritten", there.display());
+    }
+    Ok(())
+}
+
+/// Writes new keys of this owner, and returns the first root, which lasts so many days.
+fn create(
+    folders: &Folders,
+    (owner, days): (&str, u32),
+    lock: &Lock,
+    new: &mut NewFiles,
+) -> anyhow::Result<Vec<u8>> {
+    let (inside, outside) = keys(owner, lock)?;
+    let first = tuf::next_root((&inside, &outside), None, NonZeroU64::MIN, days);
+    let (first, roots) = (crate::release::block_on(first)?, tuf::folder(&folders.keys));
+    new.folder(&folders.keys)?;
+    new.private(&folders.offline(), &lock.seal(&outside)?)?;
+    new.private(&folders.online(), &lock.seal(&inside)?)?;
+    for (path, text) in certificates(folders, &inside, &outside) {
+        new.public(&path, text.as_bytes())?;
+    }
+    // The root is written last: all other commands treat the keys as missing without it.
+    new.folder(&roots)?;
+    new.public(&roots.join("1.root.json"), &first)?;
+    Ok(first)
 }
 
 /// Prints a note if the offline keys are on the file system of the online keys, as in the empty folder of a stick that

@@ -49,7 +49,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<Exit> {
 /// Returns the line of the cluster file that makes nodes trust these keys. It names the first root, from which nodes
 /// verify all later ones.
 pub(super) fn trust(first: &[u8]) -> String {
-    format!("  trust: {}", crate::build::hex(&Sha256::digest(first)))
+    format!("  trust: {}", super::tuf::trust(first))
 }
 
 /// Returns the certificates of a PEM file, in DER format.

@@ -11,6 +11,7 @@ use anyhow::{Context as _, anyhow, ensure};
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::Ed25519KeyPair;
 use jiff::{SignedDuration, Timestamp};
+use sha2::{Digest as _, Sha256};
 use tough::async_trait;
 use tough::editor::signed::SignedRole;
 use tough::key_source::KeySource;
@@ -19,6 +20,7 @@ use tough::schema::key::Key;
 use tough::schema::{KeyHolder, Role, RoleKeys, RoleType, Root, Signed};
 use tough::sign::Sign;
 use trilith_core::config::secrets::Secret;
+use trilith_core::types::names;
 use zeroize::Zeroizing;
 
 use super::store::{Offline, Online};
@@ -126,7 +128,17 @@ pub(crate) struct Roots {
     pub(crate) newest: Root,
 }
 
+/// Returns the value of `update.trust` for a first root.
+pub(crate) fn trust(first: &[u8]) -> String {
+    names::hex(&Sha256::digest(first))
+}
+
 impl Roots {
+    /// Whether a cluster with this `update.trust` trusts these roots.
+    pub(crate) fn have(&self, trusted: &names::Sha256) -> bool {
+        self.files.first().is_some_and(|first| trust(first) == trusted.as_str())
+    }
+
     /// Reads all roots in a folder of keys.
     pub(crate) fn read(keys: &Path) -> anyhow::Result<Self> {
         let folder = folder(keys);

@@ -95,7 +95,8 @@ impl World {
             window: None,
             trial: Update::TRIAL,
         };
-        let newest = channel::newest(&update).map(|version| version.to_string());
+        let newest =
+            channel::newest(&update, &self.at("releases")).map(|version| version.to_string());
         newest.map_err(|error| format!("{error:#}"))
     }
 

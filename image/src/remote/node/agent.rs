@@ -111,9 +111,13 @@ impl Agent {
 
     /// Sends a POST request with JSON and returns the whole answer.
     pub(crate) fn say(&mut self, path: &str, what: &impl Serialize) -> Result<Bytes> {
-        let body = Full::new(Bytes::from(serde_json::to_vec(what)?));
-        let request = Request::post(path).header(CONTENT_TYPE, "application/json");
-        let answer = self.put(request.header(HOST, &self.host).body(body)?)?;
+        self.post(path, "application/json", serde_json::to_vec(what)?)
+    }
+
+    /// Sends a POST request with content of this type and returns the whole answer.
+    pub(crate) fn post(&mut self, path: &str, kind: &str, content: Vec<u8>) -> Result<Bytes> {
+        let request = Request::post(path).header(CONTENT_TYPE, kind).header(HOST, &self.host);
+        let answer = self.put(request.body(Full::new(content.into()))?)?;
         let body = self.runtime.block_on(answer.into_body().collect());
         Ok(body.context("the connection was closed before the end of the answer")?.to_bytes())
     }

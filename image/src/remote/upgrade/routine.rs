@@ -15,18 +15,19 @@ use trilith_core::config::cluster_file::Update;
 use trilith_core::config::operators::{self, Right};
 use trilith_core::config::secrets::Secret;
 use trilith_core::lifecycle::packages::Packages;
+use trilith_core::lifecycle::update::fixes::Fixes;
 use trilith_core::types::names::{NodeId, Source};
 use trilith_core::types::version::Version;
 
 use self::plan::{Course, Facts};
-use super::{Options, Way};
+use super::{Options, Way, upload};
 use crate::build::{self, Successor};
 use crate::cluster::{Cluster, config, operator};
 use crate::exit::{self, Exit};
-use crate::output::first_certificate;
+use crate::output::{first_certificate, write_public};
 use crate::release::check::check;
 use crate::release::publisher::Publisher;
-use crate::release::{LEVEL, channel, package_list};
+use crate::release::{LEVEL, channel, keys, package_list};
 use crate::remote::node::credential;
 use crate::remote::rehearse;
 
@@ -45,8 +46,8 @@ const OVERDUE: i64 = 15;
 #[derive(Debug, Args)]
 #[group(requires = "build", conflicts_with_all = ["plan", "pause", "resume", "abort", "major", "again"])]
 pub(super) struct BuildOptions {
-    /// With --build: folder of the online keys, created by `trilith keys init`
-    /// [default: keys beside the cluster file]
+    /// With --build: folder of the online keys [default: keys or signing beside
+    /// the cluster file, whichever the cluster trusts]
     #[arg(long, value_name = "DIR")]
     keys: Option<PathBuf>,
     /// With --build: run `trilith rehearse` first, and go on only if it passes.
@@ -78,26 +79,33 @@ pub(super) fn run(
     options: &Options,
     (file, cluster): (&Path, &Cluster),
     wanted: Option<&Version>,
-    without: BTreeSet<NodeId>,
+    without: &BTreeSet<NodeId>,
 ) -> Result<Exit> {
     let update = cluster.config.settings.update.as_ref().context(
-        "the cluster file has no `update`: create keys with `trilith keys init`, and add it (see docs/upgrade.md)",
+        "the cluster file has no `update`: create keys with `trilith keys init`, add it, and run `trilith apply` (see docs/upgrade.md)",
     )?;
-    let releases = options.releases.as_deref().context("no --releases")?;
-    let keys = options.routine.keys.clone().unwrap_or_else(|| file.with_file_name("keys"));
+    if options.releases.is_none() && update.source != Source::Cluster {
+        return Ok(exit::usage(&format!(
+            "name the folder that {} serves with --releases",
+            update.source
+        )));
+    }
+    let releases = &options.releases(file);
+    let keys = options.routine.keys.clone().unwrap_or_else(|| keys::beside(file, &update.trust));
     let mut publisher =
         Publisher::open((releases, &keys), options.access.unlock(), update, options.routine.level)?;
+    if options.releases.is_none() {
+        // The folder of the cluster file may be in git.
+        let path = releases.join(".gitignore");
+        write_public(&path, b"*\n").with_context(|| format!("cannot write {}", path.display()))?;
+    }
     // First of all, because a rollout that waits for weeks needs valid signatures as well.
     publisher.refresh()?;
     let operator = admin(options, file, cluster)?;
-    let mut way = Way { cluster, operator, address: options.address, agent: None };
+    let mut way = Way::new(cluster, operator, options.address);
     let view = way.view()?;
-    let facts = Facts {
-        view: &view,
-        without: &without,
-        channel: &update.channel,
-        published: publisher.releases(),
-    };
+    let facts =
+        Facts { view: &view, without, channel: &update.channel, published: publisher.releases() };
     let course = facts.course(wanted)?;
     let routine = Routine {
         options: &options.routine,
@@ -107,17 +115,40 @@ pub(super) fn run(
         publisher,
         facts,
     };
-    let version = match routine.prepare(course)? {
-        Outcome::Ready(version) => version,
-        Outcome::Done(exit) => return Ok(exit),
-        Outcome::UnderWay if options.detach => return show(&view),
-        Outcome::UnderWay => return super::follow(&mut way),
-    };
-    ensure_served(update, releases, &version)?;
-    let said = Command::Upgrade { version, again: false, without };
-    super::plan(&way.view()?, &said, options)?;
-    super::send(&mut way, &said)?;
-    if options.detach { Ok(Exit::Ok) } else { super::follow(&mut way) }
+    let mut fixes = None;
+    let started = routine.prepare(course, &mut fixes).and_then(|outcome| {
+        start(&mut way, (update, releases), &outcome, without.clone()).map(|()| outcome)
+    });
+    // Only now, so that fixes raise no alert while they are being built.
+    if let Some(fixes) = &fixes {
+        super::note_fixes(&way, fixes);
+    }
+    match started? {
+        Outcome::Done(exit) => Ok(exit),
+        Outcome::UnderWay(_) if options.detach => show(&view),
+        Outcome::Ready(_) if options.detach => Ok(Exit::Ok),
+        Outcome::UnderWay(_) | Outcome::Ready(_) => super::follow(&mut way),
+    }
+}
+
+/// Brings a release to the nodes, and starts its rollout unless that is under way.
+fn start(
+    way: &mut Way<'_>,
+    (update, releases): (&Update, &Path),
+    outcome: &Outcome,
+    without: BTreeSet<NodeId>,
+) -> Result<()> {
+    match outcome {
+        Outcome::Done(_) => Ok(()),
+        Outcome::UnderWay(version) => upload(way, releases, version),
+        Outcome::Ready(version) => {
+            ensure_served(update, releases, version)?;
+            let said = Command::Upgrade { version: version.clone(), again: false, without };
+            super::plan(&way.view()?, &said, Some(releases))?;
+            upload(way, releases, version)?;
+            super::send(way, &said)
+        }
+    }
 }
 
 /// Shows an unfinished rollout once. One that lasts too long is an error, because no newer fixes are installed meanwhile.
@@ -161,6 +192,8 @@ fn ensure_served(update: &Update, releases: &Path, version: &Version) -> Result<
     let (source, releases) = (&update.source, releases.display());
     if let Source::Folder(_) = source {
         exit::note(&format!("each node waits until its folder {source} has a copy of {releases}"));
+    }
+    if !matches!(source, Source::Url(_)) {
         return Ok(());
     }
     let served = channel::has(update, version).with_context(|| {
@@ -177,8 +210,8 @@ fn ensure_served(update: &Update, releases: &Path, version: &Version) -> Result<
 enum Outcome {
     /// No rollout is needed, or none would help.
     Done(Exit),
-    /// A rollout has been started before.
-    UnderWay,
+    /// A rollout to this release has been started before.
+    UnderWay(Version),
     /// This release is published, and needs a rollout.
     Ready(Version),
 }
@@ -195,13 +228,14 @@ struct Routine<'a> {
 }
 
 impl Routine<'_> {
-    /// Does everything before the rollout, and then releases the lock of the folder of releases.
-    fn prepare(mut self, course: Course) -> Result<Outcome> {
-        if course != Course::Follow {
+    /// Does everything before the rollout, and then releases the lock of the folder of releases. `fixes` gets the result of
+    /// the check, also if the build fails.
+    fn prepare(mut self, course: Course, fixes: &mut Option<Fixes>) -> Result<Outcome> {
+        if !matches!(course, Course::Follow(_)) {
             self.publish_running()?;
         }
         let outcome = match course {
-            Course::Follow => return Ok(Outcome::UnderWay),
+            Course::Follow(version) => return Ok(Outcome::UnderWay(version)),
             Course::RollOut(version) => {
                 self.rehearse(&version).map(|()| Outcome::Ready(version))?
             }
@@ -210,7 +244,7 @@ impl Routine<'_> {
                 make(self.successor(newest, version.clone())?)?;
                 self.publish(version, newest)?
             }
-            Course::Check(base) => self.update(base)?,
+            Course::Check(base) => self.update(base, fixes)?,
         };
         // After a run that was interrupted at its very end, a published build is left as well.
         build::remove(&self.target.join(BUILDS))?;
@@ -249,7 +283,7 @@ impl Routine<'_> {
     }
 
     /// Builds a successor of `base` if Debian has newer packages.
-    fn update(&mut self, base: Version) -> Result<Outcome> {
+    fn update(&mut self, base: Version, fixes: &mut Option<Fixes>) -> Result<Outcome> {
         let [running, _] = self.facts.running()?;
         let newest = self.facts.newest()?;
         let today = jiff::Timestamp::now().strftime("%Y.%m.%d").to_string();
@@ -263,6 +297,8 @@ impl Routine<'_> {
         );
         let report = check(self.releases, &base, None)?;
         config::print(&format!("{}\n", report.text()))?;
+        // That a newer release has all fixes says nothing about the nodes.
+        *fixes = Some(report.fixes()).filter(|it| base <= *running || !it.security.is_empty());
         if report.is_outdated() {
             make(successor)?;
             let old = package_list::read(self.releases, &base, Packages::parse)?;

@@ -52,6 +52,7 @@ pub(super) fn all(answers: &Answers, overview: &Overview) -> Vec<Attention> {
     all.extend(certificates(answers));
     all.extend(super::clocks::problems(answers));
     all.extend(forecasts::problems(answers));
+    all.extend(super::updates::problems(answers, overview));
     differences::add(answers, &mut all);
     let mut all = faults::fold(answers, faults::problems(answers, overview), all);
     for problem in &mut all {

@@ -8,9 +8,11 @@ use serde::{Deserialize, Serialize};
 use super::differences::{Difference, Expected};
 use super::{Attention, Workload};
 use crate::cluster::fencing::Availability;
+use crate::lifecycle::update::fixes::Fixes;
 use crate::node::diagnosis::disks::Health;
 use crate::node::diagnosis::hardware::Component;
 use crate::types::names::{MacAddr, NodeId};
+use crate::types::version::Version;
 
 /// The observations of all monitors. Times are seconds since 1970-01-01 UTC.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -32,6 +34,8 @@ pub struct Observations {
     pub storage_full: Option<u64>,
     /// When the first signature of the published releases expires.
     pub signatures_end: Option<u64>,
+    /// The newest published release in the cluster's channel.
+    pub newest_release: Option<Version>,
     /// The receivers to which the last message could not be sent, with the reason.
     pub undelivered: BTreeMap<String, String>,
     /// When each problem began, by its ID.
@@ -76,6 +80,10 @@ pub struct Vitals {
     pub has_upstream_ports: bool,
     /// When its drain program has last reported, by its own clock. During a move it does so for each GiB and each per cent.
     pub drain_reported: Option<i64>,
+    /// The seconds since its release first ran there.
+    pub release_age: Option<u64>,
+    /// The last check for Debian's fixes that an operator has sent to it.
+    pub fixes: Option<Fixes>,
     /// The space for VMs in Ceph, from the node with the leading Ceph monitor.
     pub space: Option<PoolSpace>,
 }

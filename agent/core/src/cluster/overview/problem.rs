@@ -90,6 +90,8 @@ pub enum Cause {
     Certificate,
     /// The signatures of releases expire soon.
     Signatures,
+    /// An upgrade is due.
+    Updates,
     /// Alerts cannot be sent.
     Receiver,
     /// A test, or a kind that this release does not know.
@@ -120,6 +122,7 @@ impl Cause {
             Self::Clock => "with a wrong clock, nodes can refuse certificates and Ceph's tickets",
             Self::Certificate => "then the node drops out of the cluster",
             Self::Signatures => "nodes refuse releases with expired signatures",
+            Self::Updates => "the nodes may lack security fixes",
             Self::Receiver => "people may miss alerts",
             Self::Other => "none is known",
         }

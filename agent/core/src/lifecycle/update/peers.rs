@@ -255,10 +255,15 @@ impl Run {
     /// Parses such a header. Returns `None` if it has another form, or a range that is empty or longer than
     /// [`LONGEST`].
     pub fn of_header(text: &str) -> Option<Self> {
+        Self::of_any_header(text).filter(|it| it.size <= LONGEST)
+    }
+
+    /// Like [`Self::of_header`], for a range of any length.
+    pub fn of_any_header(text: &str) -> Option<Self> {
         let (from, last) = text.strip_prefix("bytes=")?.split_once('-')?;
         let (from, last): (u64, u64) = (from.parse().ok()?, last.parse().ok()?);
         let size = last.checked_sub(from)?.checked_add(1)?;
-        (size <= LONGEST).then_some(Self { from, size })
+        Some(Self { from, size })
     }
 }
 

@@ -14,7 +14,7 @@ use crate::config::cluster_file::{self, NetworkName, Role};
 use crate::config::secrets::Secret;
 use crate::node::services::owned::monitor::{SECRETS, UNIT};
 use crate::node::services::{Desired, DesiredUnit, File, Owner};
-use crate::types::names::{ClusterName, NodeId, NodeName, SecretName, Source, hex};
+use crate::types::names::{Channel, ClusterName, NodeId, NodeName, SecretName, Source, hex};
 
 /// The settings, in JSON.
 pub const SETTINGS: &str = "/run/trilith/monitor/settings.json";
@@ -49,6 +49,9 @@ pub struct Settings {
     pub postgres: Option<(u16, Secret)>,
     /// The place of the published releases.
     pub releases: Option<Source>,
+    /// The cluster's channel among them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub channel: Option<Channel>,
 }
 
 /// A node of the cluster file.
@@ -118,5 +121,6 @@ fn settings(facts: Facts<'_>) -> Settings {
             .as_ref()
             .map(|it| (all.postgres.port, patroni::history_password(it))),
         releases: all.update.as_ref().map(|it| it.source.clone()),
+        channel: all.update.as_ref().map(|it| it.channel.clone()),
     }
 }

@@ -219,11 +219,13 @@ impl fmt::Display for Endpoint {
     }
 }
 
-/// The place of the published releases: a web server or a folder.
+/// The place of the published releases: the cluster itself, a web server or a folder.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "String", into = "String")]
-#[schemars(with = "String", extend("pattern" = r"^(/|[Hh][Tt][Tt][Pp][Ss]?://[^\s/?#@])"))]
+#[schemars(with = "String", extend("pattern" = r"^(cluster$|/|[Hh][Tt][Tt][Pp][Ss]?://[^\s/?#@])"))]
 pub enum Source {
+    /// The coordinators, to which `trilith upgrade` sends each release.
+    Cluster,
     /// On a web server.
     Url(HttpUrl),
     /// A folder, such as one on a boot medium.
@@ -234,6 +236,9 @@ impl TryFrom<String> for Source {
     type Error = BadValue;
 
     fn try_from(text: String) -> Result<Self, BadValue> {
+        if text == "cluster" {
+            return Ok(Self::Cluster);
+        }
         if text.starts_with('/') {
             return Ok(Self::Folder(text));
         }
@@ -250,6 +255,7 @@ impl From<Source> for String {
 impl fmt::Display for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Cluster => f.write_str("cluster"),
             Self::Url(url) => write!(f, "{url}"),
             Self::Folder(path) => f.write_str(path),
         }

@@ -62,6 +62,11 @@ impl Dialer {
         Nodes { me: self.circle.me.id, others: self.circle.others.values().map(node).collect() }
     }
 
+    /// The coordinators, without this node.
+    pub(crate) fn coordinators(&self) -> impl Iterator<Item = NodeId> {
+        self.circle.followed.iter().copied()
+    }
+
     /// Connects to a port of a node, which may be this one, on the cluster network.
     pub(crate) async fn dial(
         &self,

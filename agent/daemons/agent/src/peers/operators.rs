@@ -19,6 +19,7 @@ use trilith_core::cluster::access::operators::FILE;
 use trilith_core::cluster::history::Entry;
 use trilith_core::config::operators::{Operator, PORT, who};
 use trilith_core::config::secrets::certificate::Certificate;
+use trilith_core::lifecycle::update::source;
 
 use super::door::{Client, Judge, Refusal, TlsListener};
 use super::revoked::Revoked;
@@ -78,9 +79,12 @@ async fn log_change(
 ) -> Response {
     let is_change = !request.method().is_safe();
     let what = format!("{} {}", request.method(), request.uri().path());
+    // An upload has hundreds of pieces, and its listing is logged.
+    let is_piece = request.uri().path().strip_prefix(source::PATH).is_some_and(|it| !it.is_empty());
     let response = next.run(request).await;
     if let Client::Operator(Operator { name, .. }) = client
         && is_change
+        && !(is_piece && response.status().is_success())
     {
         let (from, status) = (from.ip(), response.status());
         let audit = Entry::audit((&name, from), &what, status.as_u16(), &status.to_string());

@@ -1,5 +1,5 @@
 //! The agent's state on the disk: the cluster and node this machine is enrolled as, the last valid bundle (encrypted),
-//! the newest edition that was used, and the pending bundles of other nodes.
+//! the newest edition that was used, the pending bundles of other nodes, and the releases that operators have sent.
 
 use std::path::{Path, PathBuf};
 
@@ -10,6 +10,7 @@ use trilith_core::lifecycle::efi::entries::NETWORK_FIRST;
 use super::credentials::{CredentialError, Credentials};
 use super::files::{self, FileError, Ids, Staged};
 use super::pending::PendingBundles;
+use super::releases::Store;
 use crate::boot;
 
 /// The default state folder: the unit's `StateDirectory`.
@@ -134,6 +135,11 @@ impl Memory {
     /// The pending bundles that this node stores for others.
     pub(crate) fn pending(&self) -> PendingBundles {
         PendingBundles::new(&self.pending)
+    }
+
+    /// The releases that this node stores for the cluster.
+    pub(crate) fn releases(&self) -> Store {
+        Store::new(&self.pending.with_file_name("releases"))
     }
 
     /// The path of the encrypted bundle.

@@ -24,8 +24,8 @@ pub(super) struct Facts<'a> {
 /// The first step of the command.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Course {
-    /// Follow the unfinished rollout.
-    Follow,
+    /// Follow the unfinished rollout to this release.
+    Follow(Version),
     /// Start a rollout to this published release.
     RollOut(Version),
     /// Build this version.
@@ -60,7 +60,7 @@ impl<'a> Facts<'a> {
                 self.without.is_subset(&request.without),
                 "the rollout to {version} is under way: to leave out nodes, run `trilith upgrade {version} --without NODE`"
             );
-            return Ok(Course::Follow);
+            return Ok(Course::Follow(version));
         }
         if let Some(service) = self.view.majors.under_way() {
             bail!(Refusal::Major(service));

@@ -77,8 +77,8 @@ fn an_unfinished_rollout_comes_before_any_build() {
             it.course(wanted.map(version).as_ref())
         })
     };
-    assert_eq!(course("2 running", None), Ok(Course::Follow));
-    assert_eq!(course("2 running", Some("2")), Ok(Course::Follow));
+    assert_eq!(course("2 running", None), Ok(Course::Follow("2".parse().unwrap())));
+    assert_eq!(course("2 running", Some("2")), Ok(Course::Follow("2".parse().unwrap())));
     assert_eq!(
         course("2 running", Some("3")),
         Err("the rollout to 2 is under way: abort it first".into())

@@ -249,7 +249,7 @@ pub(super) fn update(check: Check<'_>, file: &RawFile) -> Result<Option<Update>,
         Given::Wrong => return Err(Told),
         Given::Is(raw, spot) => (raw, *spot),
     };
-    let help = "write `source: https://os.example.net/trilith`";
+    let help = "write `source: cluster`, or the URL of a web server with the releases";
     let source = check.need(&raw.source, spot, "source", help);
     let help = "write the line `trust: …` that `trilith keys show --keys DIR` prints: the keys that sign the releases";
     let trust = check.need(&raw.trust, spot, "trust", help);

@@ -176,8 +176,8 @@ pub(in crate::config::cluster_file) struct RawBfd {
 #[serde(default, deny_unknown_fields)]
 #[schemars(rename = "Update", extend("required" = ["source", "trust"]))]
 pub(in crate::config::cluster_file) struct RawUpdate {
-    /// Location of the releases: URL of a web server, or absolute path of a folder on the nodes, such as
-    /// `/run/media/trilith/releases` for a USB stick with the label `trilith`.
+    /// Location of the releases: `cluster` if `trilith upgrade` sends them to the coordinators, the URL of a web server, or the
+    /// absolute path of a folder on the nodes, such as `/run/media/trilith/releases` for a USB stick with the label `trilith`.
     pub(in crate::config::cluster_file) source: Given<Source>,
     /// SHA-256 of the first root of the keys that sign the releases. `trilith keys show` prints this line.
     pub(in crate::config::cluster_file) trust: Given<Sha256>,
