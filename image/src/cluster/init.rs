@@ -1,9 +1,9 @@
-//! `trilith cluster init`: creates a commented cluster file to edit, and the secrets file.
+//! `trilith cluster init`: creates a commented cluster file to edit, the secrets file, and the keys that sign releases.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::{anyhow, ensure};
-use clap::Args;
+use clap::{Args, ValueEnum};
 use trilith_core::config::cluster_file::Problem;
 use trilith_core::types::names::ClusterName;
 
@@ -13,9 +13,18 @@ use super::vault::Protection;
 use super::{gitignore, make};
 use crate::exit::Exit;
 use crate::output::NewFiles;
+use crate::release::keys;
 
 /// The commented example of a cluster file.
 const TEMPLATE: &str = include_str!("init/cluster.yaml");
+
+/// The end of a new cluster file, up to the digest of its keys.
+const UPDATE: &str = "
+# `trilith upgrade --build` builds a release with Debian's fixes, signs it with the keys in the folder `signing`, and sends it to
+# the coordinators. For production, move signing/offline.age to a removable disk: see docs/upgrade.md.
+update:
+  source: cluster
+  trust:";
 
 /// Placeholders in the example for the name of the cluster and the public SSH key.
 const NAME: &str = "CLUSTER_NAME";
@@ -23,11 +32,12 @@ const KEY: &str = "SSH_PUBLIC_KEY";
 
 /// Create the cluster file and the secrets file of a new cluster.
 ///
-/// The cluster file is a commented example with three nodes: enter your own
+/// The cluster file is a commented example: enter your own
 /// networks and servers. The secrets file holds every key of the cluster. It is
 /// encrypted for age recipients or with a passphrase, which the commands that
-/// use it ask for. Keep the folder in git if you like: a .gitignore leaves out
-/// files with readable secrets.
+/// use it ask for. The keys that sign releases are encrypted in the same way, in
+/// the folder `signing`. Keep all of it in git if you like: a .gitignore leaves
+/// out files with readable secrets.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     /// Name of the cluster: letters, digits and '-'.
@@ -36,8 +46,20 @@ pub(crate) struct Options {
     /// Folder for cluster.yaml and secrets.age; created if it does not exist.
     #[arg(long, value_name = "DIR", default_value = ".")]
     output: PathBuf,
+    /// Number of servers in the example. A cluster can grow later.
+    #[arg(long, value_name = "N", default_value = "3")]
+    servers: Servers,
     #[command(flatten)]
     protection: Protection,
+}
+
+/// The size of a new cluster.
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum Servers {
+    #[value(name = "1")]
+    One,
+    #[value(name = "3")]
+    Three,
 }
 
 fn cluster_name(text: &str) -> Result<ClusterName, String> {
@@ -46,7 +68,7 @@ fn cluster_name(text: &str) -> Result<ClusterName, String> {
 
 /// Runs the command.
 pub(crate) fn run(options: &Options) -> anyhow::Result<Exit> {
-    let Options { name, output, protection } = options;
+    let Options { name, output, servers, protection } = options;
     let (file, path) = (output.join(CLUSTER), output.join(SECRETS));
     for there in [&file, &path] {
         ensure!(!there.exists(), "{} exists already; it is not overwritten", there.display());
@@ -54,7 +76,10 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<Exit> {
     ensure!(output.is_dir() || !output.exists(), "{} is not a folder", output.display());
     let lock = protection.lock("secrets file", PASSPHRASE)?;
     let (key, public) = make::ssh_key(&format!("admin@{name}"))?;
-    let text = cluster_file(name, &public);
+    let text = match servers {
+        Servers::One => for_one_server(&cluster_file(name, &public)),
+        Servers::Three => cluster_file(name, &public),
+    };
     let config = trilith_core::config::cluster_file::load(&text)
         .map_err(|problems| anyhow!("the template has errors: {}", reasons(&problems)))?;
     let mut secrets = make::cluster(&config, lock.recipients(), super::now())?;
@@ -62,7 +87,8 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<Exit> {
     let mut new = NewFiles::begin();
     new.folder(output)?;
     new.private(&path, &lock.seal(&secrets)?)?;
-    new.public(&file, text.as_bytes())?;
+    let trust = keys::for_cluster(&output.join(keys::FIRST), &lock, &mut new)?;
+    new.public(&file, format!("{text}{UPDATE} \"{trust}\"\n").as_bytes())?;
     gitignore::prepare(output, &mut new)?;
     new.keep();
     next_steps(&file, &path);
@@ -74,6 +100,22 @@ pub(super) fn cluster_file(name: &ClusterName, public_key: &str) -> String {
     TEMPLATE.replace(NAME, name.as_str()).replace(KEY, public_key)
 }
 
+/// Changes the example to a single server with two disks for Ceph.
+pub(super) fn for_one_server(example: &str) -> String {
+    let others = example.find("  - id: 2").zip(example.find("\n# SSH keys"));
+    let others = others.map_or("", |(from, to)| &example[from..to]);
+    let ceph = "\n# Ceph keeps two copies, on different disks. With a single disk for it, write `size: 1` here and `count: 1` above.\n\
+                # docs/small-sites.md describes the growth to three servers.\nceph: {failure_domain: osd, pool: {size: 2}}\n";
+    let changes = [
+        ("three nodes that have one NIC each", "one node that has one NIC"),
+        ("coordinators: [1, 2, 3]", "coordinators: [1]"),
+        ("the only NVMe disk of", "two NVMe disks of"),
+        ("min_size: 400GB}\n", "min_size: 400GB}\n      count: 2\n"),
+        (others, ceph),
+    ];
+    changes.iter().fold(example.to_owned(), |text, (old, new)| text.replacen(old, new, 1))
+}
+
 fn reasons(problems: &[Problem]) -> String {
     problems.iter().map(|problem| problem.reason.as_str()).collect::<Vec<_>>().join("; ")
 }
@@ -81,6 +123,8 @@ fn reasons(problems: &[Problem]) -> String {
 fn next_steps(file: &Path, path: &Path) {
     eprintln!("created {}: enter your networks and servers at each CHANGE", file.display());
     eprintln!("created {}: keep a copy, without it no node can be added", path.display());
+    let signing = file.with_file_name(keys::FIRST);
+    eprintln!("created {}: keep a copy, these keys sign the upgrades", signing.display());
     eprintln!("then build the image, and write the medium that your servers are found with:");
     eprintln!("  trilith build");
     eprintln!("  trilith usb{} --discover --output /dev/sdX", typed(file));

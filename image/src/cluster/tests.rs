@@ -211,6 +211,19 @@ fn the_example_cluster_file_has_no_errors() {
 }
 
 #[test]
+fn the_example_for_one_server_has_two_copies_and_no_errors() {
+    let name = ClusterName::try_from("attic".to_owned()).unwrap();
+    let text = init::for_one_server(&init::cluster_file(&name, &make::ssh_key("a").unwrap().1));
+    let checked = cluster_file::check(&text);
+    let reasons: Vec<&str> = checked.problems.iter().map(|it| it.reason.as_str()).collect();
+    let warnings = ["is the template's", "with a single coordinator", "with two copies"];
+    assert!(reasons.iter().all(|it| warnings.iter().any(|text| it.contains(text))), "{reasons:#?}");
+    let config = checked.config.unwrap();
+    assert_eq!((config.nodes.len(), config.coordinators.len()), (1, 1));
+    assert!(text.contains("count: 2") && text.contains("one node") && text.contains("two NVMe"));
+}
+
+#[test]
 fn a_cluster_name_that_looks_like_another_yaml_value_stays_a_name() {
     let (_, public) = make::ssh_key("admin").unwrap();
     for name in ["2024", "1", "0x10", "1e3", "true", "no", "null"] {
