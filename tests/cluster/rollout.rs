@@ -2,6 +2,7 @@
 //! cannot be upgraded, so the updaters report that and no node begins.
 
 mod aborts; // a rollout that the operator aborts
+mod alone; // a site with one server
 mod drain; // VMs leave a node before it restarts
 mod majors; // Debian 14, and new major versions of Postgres and Ceph
 mod outage; // power cuts of the whole site

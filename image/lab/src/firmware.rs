@@ -15,12 +15,14 @@ pub struct Firmware<'a> {
     /// A release whose kernel panics at once on one node, given by that node's position (from 0) in the order of the
     /// restarts.
     pub bad: Option<(Version, usize)>,
+    /// The nodes that stay off.
+    pub off: Vec<String>,
 }
 
 impl<'a> Firmware<'a> {
     /// Creates the firmware for the nodes of this lab.
     pub fn new(lab: &'a Lab) -> Self {
-        Self { lab, restarted: Vec::new(), bad: None }
+        Self { lab, restarted: Vec::new(), bad: None, off: Vec::new() }
     }
 
     /// The lab.
@@ -32,7 +34,7 @@ impl<'a> Firmware<'a> {
     pub fn start(&mut self) -> Result<Vec<(String, Version)>> {
         let mut started = Vec::new();
         for name in self.lab.names() {
-            if self.lab.node(name)?.is_on() {
+            if self.lab.node(name)?.is_on() || self.off.iter().any(|it| it == name) {
                 continue;
             }
             let version = self.lab.boot_newest(name)?;

@@ -253,6 +253,11 @@ impl View {
         self.with_vms(all, records)
     }
 
+    /// Whether the cluster is a single server. Its VMs cannot move, so they shut down when it restarts, and then need no storage.
+    pub fn is_alone(&self) -> bool {
+        self.nodes.len() == 1
+    }
+
     /// The entry of a node, if the cluster file has that node.
     fn member(&self, id: NodeId) -> Option<&Member> {
         self.nodes.get(&id)

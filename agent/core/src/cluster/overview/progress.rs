@@ -103,7 +103,7 @@ fn running(view: &View, request: &Request) -> (RolloutState, Vec<Problem>) {
 
 /// The VMs that cannot move off a node, with the reasons.
 fn stuck(view: &View, node: NodeId) -> Vec<Problem> {
-    let vms = view.health.vms.get(&node);
+    let vms = view.health.vms.get(&node).filter(|_| !view.is_alone());
     let stuck = vms.into_iter().flat_map(|vms| &vms.stuck);
     stuck.map(|(name, why)| problem(name, format!("cannot move: {why}"))).collect()
 }

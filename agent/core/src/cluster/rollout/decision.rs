@@ -186,10 +186,11 @@ fn others_are_ready(me: NodeId, view: &View, request: &Request) -> Vec<Problem> 
     view.meant(request).filter_map(reason).collect()
 }
 
-/// The step that moves VMs off this node; `None`: no VM runs here. If a VM cannot be moved, the rollout stops, because
+/// The step that moves VMs off this node; `None`: no VM runs here, or there is no other node. If a VM cannot be moved, the rollout stops, because
 /// an operator must look at it.
 fn moves(me: NodeId, view: &View, upgrading: &NodeUpgrade) -> Option<Step> {
-    let machines = view.health.vms.get(&me).filter(|machines| machines.running > 0)?;
+    let machines =
+        view.health.vms.get(&me).filter(|machines| machines.running > 0 && !view.is_alone())?;
     match view.member(me).and_then(|member| member.report.as_ref()).map(|report| &report.moving) {
         Some(Work::Refused(why)) => {
             Some(Step::Fail { request: upgrading.request, why: why.clone() })

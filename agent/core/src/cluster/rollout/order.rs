@@ -8,6 +8,9 @@ use super::{Member, View, safety};
 use crate::types::names::NodeId;
 use crate::types::problem::Problem;
 
+/// The place of a single server.
+const ALONE: &str = "the only node, so its VMs shut down and start again";
+
 /// A node's place in the order of a rollout.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Place {
@@ -24,7 +27,11 @@ pub struct Place {
 pub fn order(view: &View) -> Vec<Place> {
     let place = |node: NodeId| Place {
         node,
-        why: view.member(node).map(why).unwrap_or_default(),
+        why: if view.is_alone() {
+            ALONE.into()
+        } else {
+            view.member(node).map(why).unwrap_or_default()
+        },
         against: safety::against(view, node),
     };
     sequence(view).into_iter().map(place).collect()

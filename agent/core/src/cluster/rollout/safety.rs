@@ -167,7 +167,7 @@ fn ceph(view: &View, me: NodeId) -> Vec<Problem> {
     let mut reasons: Vec<Problem> = monitors(view, ceph, me).into_iter().collect();
     if ceph.osds.get(&me).is_some_and(|count| *count > 0) {
         reasons.extend(placement(ceph));
-        reasons.extend(stop(ceph, me));
+        reasons.extend(stop(ceph, me).filter(|_| !view.is_alone()));
     }
     reasons
 }
@@ -271,7 +271,7 @@ fn machines(view: &View, me: NodeId) -> Option<Problem> {
     let reason = match view.health.vms.get(&me) {
         None => "libvirt does not answer".to_owned(),
         Some(Vms { running: 0, .. }) => return None,
-        Some(Vms { stuck, .. }) if !stuck.is_empty() => {
+        Some(Vms { stuck, .. }) if !stuck.is_empty() && !view.is_alone() => {
             let words = stuck.iter().map(|(name, why)| format!("{name} cannot move: {why}"));
             words.collect::<Vec<_>>().join(", ")
         }

@@ -1,0 +1,126 @@
+//! Tests a site with one server: it is upgraded with its VM, and grows to three servers.
+
+use std::fs;
+use std::time::Instant;
+
+use anyhow::{Context as _, Result, ensure};
+use serde_yaml::Value;
+use tempfile::NamedTempFile;
+use trilith_core::cluster::vms::api::ViewState;
+use trilith_tests::api::{COUNTER, add_image, trilith};
+use trilith_tests::command::run;
+use trilith_tests::firmware::{Firmware, upgrade};
+use trilith_tests::lab::{Lab, Spec, Wait};
+use trilith_tests::quorums::{PATIENCE, ceph, formed};
+use trilith_tests::{artifact, counter};
+
+use super::has_releases;
+use super::rolling::{FIRST, SECOND, follow, version};
+use crate::{say, vms};
+
+#[test]
+fn one_server_is_upgraded_with_its_vm_and_grows_to_three() -> Result<()> {
+    let lab = &three_servers()?;
+    let all: Value = serde_yaml::from_str(&lab.cluster().text()?)?;
+    lab.cluster().edit(|file| file["nodes"] = vec![all["nodes"][0].clone()].into())?;
+    install(lab, "n1", FIRST)?;
+    let node = lab.node("n1")?;
+    node.wait(Wait::Converged, PATIENCE)?;
+    lab.cluster().make_operator(&["--admin"])?;
+    is_well(lab, "1 node, 0 VMs")?;
+    add_image(lab, "counter", &counter::disk())?;
+    trilith(lab, &format!("vm create c1 {COUNTER} --shutdown-timeout 5s"))?;
+    counts(lab)?;
+
+    let (since, mut firmware) = (Instant::now(), Firmware::new(lab));
+    firmware.off = vec!["n2".into(), "n3".into()];
+    let plan = upgrade(lab, &[SECOND, "--plan"])?;
+    ensure!(plan.contains("its VMs shut down") && !plan.contains("cannot"), "{plan}");
+    upgrade(lab, &[SECOND, "--detach"])?;
+    let over = format!("all nodes run {SECOND}");
+    follow(&mut firmware, "the rollout is complete", |_, shown| shown.contains(&over))?;
+    ensure!(firmware.restarted == ["n1"], "{:?}", firmware.restarted);
+    let log = node.shell("journalctl --boot -1 --output cat --unit trilith-shutdown")?;
+    ensure!(log.contains("c1"), "the VM was not asked to shut down: {log}");
+    counts(lab)?;
+    is_well(lab, "1 node, 1 VM")?;
+    say("the upgrade of one server", since);
+
+    grow(lab, &all["nodes"])?;
+    trilith(lab, "vm move c1 --to n3")?;
+    counts(lab)?;
+    is_well(lab, "3 nodes, 1 VM")
+}
+
+/// Three servers with two disks each, and the settings of `trilith cluster init --servers 1`.
+fn three_servers() -> Result<Lab> {
+    let mut file: Value =
+        serde_yaml::from_str(&fs::read_to_string(artifact::cluster("lab.yaml"))?)?;
+    file["nodes"].as_sequence_mut().context("no nodes")?.truncate(3);
+    file["coordinators"] = vec![1].into();
+    file["ceph"] = serde_yaml::from_str("{failure_domain: osd, pool: {size: 2}}")?;
+    file["node_defaults"]["osds"] = serde_yaml::from_str(
+        "[{disk: {id: lab-osd0}, class: ssd}, {disk: {id: lab-osd1}, class: ssd}]",
+    )?;
+    let path = NamedTempFile::new()?;
+    fs::write(&path, serde_yaml::to_string(&file)?)?;
+    let lab = Lab::tied(&Spec { cluster: path.path().to_owned(), slots: true, ..Spec::sample()? })?;
+    has_releases(&lab, "10m")?;
+    Ok(lab)
+}
+
+fn install(lab: &Lab, name: &str, release: &str) -> Result<()> {
+    lab.deliver_to(&lab.node(name)?)?;
+    lab.install(name, &version(release)?)?;
+    lab.boot_newest(name).map(drop)
+}
+
+/// Takes the steps of docs/small-sites.md.
+fn grow(lab: &Lab, nodes: &Value) -> Result<()> {
+    let (since, apply) = (Instant::now(), || lab.inside(|| run(&mut lab.cluster().apply(&[])?)));
+    lab.cluster().edit(|file| file["nodes"] = nodes.clone())?;
+    for name in ["n2", "n3"] {
+        install(lab, name, SECOND)?;
+    }
+    for name in ["n2", "n3"] {
+        let node = lab.node(name)?;
+        node.until("it answers", PATIENCE, || node.status())?;
+    }
+    println!("{}", apply()?);
+    is_well(lab, "3 nodes, 1 VM")?;
+    lab.cluster().edit(|file| {
+        file["coordinators"] = vec![1, 2, 3].into();
+        file.as_mapping_mut().map(|it| it.remove("ceph"));
+    })?;
+    println!("{}", apply()?);
+    formed(lab, &lab.names())?;
+    let node = lab.node("n1")?;
+    node.until("each server has a copy", PATIENCE, || {
+        let pool = ceph::ask(&node, "osd pool get machines all")?;
+        let rule = ceph::ask(
+            &node,
+            &format!("osd crush rule dump {}", pool["crush_rule"].as_str().context("no rule")?),
+        )?;
+        ensure!(pool["size"] == 3 && rule["steps"][1]["type"] == "host", "{pool} {rule}");
+        Ok(())
+    })?;
+    say("the growth to three servers", since);
+    Ok(())
+}
+
+/// Waits until the VM runs and counts.
+fn counts(lab: &Lab) -> Result<()> {
+    lab.node("n1")?.until("the VM runs", PATIENCE, || {
+        let vm = vms::vm(lab, "c1")?;
+        ensure!(vm.state == ViewState::Running, "{vm:?}");
+        vms::count(lab, "c1").map(drop)
+    })
+}
+
+fn is_well(lab: &Lab, expected: &str) -> Result<()> {
+    lab.node("n1")?.until("all is well", PATIENCE, || {
+        let status = trilith(lab, "status")?;
+        ensure!(status.contains(&format!("All well: {expected}")), "{status}");
+        Ok(())
+    })
+}
