@@ -34,12 +34,21 @@ fn one_server_is_upgraded_with_its_vm_and_grows_to_three() -> Result<()> {
 
     let (since, mut firmware) = (Instant::now(), Firmware::new(lab));
     firmware.off = vec!["n2".into(), "n3".into()];
-    let plan = upgrade(lab, &[SECOND, "--plan"])?;
-    ensure!(plan.contains("its VMs shut down") && !plan.contains("cannot"), "{plan}");
+    node.until("the server may restart", PATIENCE, || {
+        let plan = upgrade(lab, &[SECOND, "--plan"])?;
+        ensure!(plan.contains("its VMs shut down") && !plan.contains("cannot"), "{plan}");
+        Ok(())
+    })?;
     upgrade(lab, &[SECOND, "--detach"])?;
     let over = format!("all nodes run {SECOND}");
-    follow(&mut firmware, "the rollout is complete", |_, shown| shown.contains(&over))?;
-    ensure!(firmware.restarted == ["n1"], "{:?}", firmware.restarted);
+    let shown = follow(&mut firmware, "the rollout has ended", |_, shown| {
+        shown.contains(&over) || shown.contains("halted: ")
+    })?;
+    ensure!(
+        shown.contains(&over) && firmware.restarted == ["n1"],
+        "{:?}: {shown}",
+        firmware.restarted
+    );
     let log = node.shell("journalctl --boot -1 --output cat --unit trilith-shutdown")?;
     ensure!(log.contains("c1"), "the VM was not asked to shut down: {log}");
     counts(lab)?;
@@ -88,22 +97,19 @@ fn grow(lab: &Lab, nodes: &Value) -> Result<()> {
     }
     println!("{}", apply()?);
     is_well(lab, "3 nodes, 1 VM")?;
-    lab.cluster().edit(|file| {
-        file["coordinators"] = vec![1, 2, 3].into();
-        file.as_mapping_mut().map(|it| it.remove("ceph"));
-    })?;
+    lab.cluster().edit(|file| file["coordinators"] = vec![1, 2, 3].into())?;
+    println!("{}", apply()?);
+    lab.cluster().edit(|file| file["ceph"] = Value::Mapping(serde_yaml::Mapping::new()))?;
     println!("{}", apply()?);
     formed(lab, &lab.names())?;
     let node = lab.node("n1")?;
-    node.until("each server has a copy", PATIENCE, || {
-        let pool = ceph::ask(&node, "osd pool get machines all")?;
-        let rule = ceph::ask(
-            &node,
-            &format!("osd crush rule dump {}", pool["crush_rule"].as_str().context("no rule")?),
-        )?;
-        ensure!(pool["size"] == 3 && rule["steps"][1]["type"] == "host", "{pool} {rule}");
-        Ok(())
-    })?;
+    for name in ["machines", ".mgr"] {
+        node.until("each server has a copy", PATIENCE, || {
+            let pool = ceph::ask(&node, &format!("osd pool get {name} all"))?;
+            ensure!(pool["size"] == 3 && pool["crush_rule"] == "by-host-ssd", "{pool}");
+            Ok(())
+        })?;
+    }
     say("the growth to three servers", since);
     Ok(())
 }

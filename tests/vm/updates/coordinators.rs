@@ -49,9 +49,7 @@ fn the_updater_gets_a_release_and_its_newest_signatures_from_the_coordinators() 
     controller(world.folder.path())?;
     let homes = [Neighbour::new()?, Neighbour::new()?];
     let agent = |id: u16| {
-        let agent =
-            lan.agent(id, &world.at(&format!("hv{id}")), homes[usize::from(id) - 2].command())?;
-        agent.until("operators: listening on").map(|_| agent)
+        lan.agent(id, &world.at(&format!("hv{id}")), homes[usize::from(id) - 2].command())
     };
     homes.iter().zip(2..).try_for_each(|(home, id)| home.take(&nic(id)?))?;
     let (_second, third) = (agent(2)?, agent(3)?);
@@ -63,7 +61,7 @@ fn the_updater_gets_a_release_and_its_newest_signatures_from_the_coordinators() 
     };
     cluster.make_operator(&[])?;
     upgrade(false, "this certificate is read-only")?;
-    cluster.make_operator(&["--admin", "--name", "alice"])?;
+    cluster.make_operator(&["--admin"])?;
     upgrade(true, "sending the release to hv3")?;
 
     // The third coordinator misses the new signatures, and the first one loses its files.

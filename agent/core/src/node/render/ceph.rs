@@ -28,9 +28,15 @@ use crate::types::subject::Subject as _;
 pub const MONITORS_KEYRING: &str = "/run/trilith/ceph/monitors.keyring";
 /// The key that the monitors share, which `ceph-mon-prepare` copies into the store.
 const SHARED_KEY: &str = "/run/trilith/ceph/mon.keyring";
-/// The lines of ceph.conf with the list of monitors. Running daemons get it from the monitors, so that they do not
-/// restart when the coordinators change.
-const INITIAL: [&str; 2] = ["mon initial members = ", "mon host = "];
+/// The lines of ceph.conf that restart no daemon. Running daemons get the list of monitors from the monitors, and the agent
+/// changes existing pools itself.
+const INITIAL: [&str; 5] = [
+    "mon initial members = ",
+    "mon host = ",
+    "osd pool default size = ",
+    "osd pool default min size = ",
+    "osd crush chooseleaf type = ",
+];
 /// The levels of Ceph's default CRUSH hierarchy that a label can name (`ceph osd crush dump`, "types").
 const LEVELS: [&str; 9] =
     ["chassis", "rack", "row", "pdu", "pod", "room", "datacenter", "zone", "region"];

@@ -51,6 +51,7 @@ pub(super) fn plan(name: &str, desired: &DesiredPool, cluster: &Cluster, plan: &
     let Some(class) = class else {
         one(name, desired, None, cluster, plan);
         warn_of_mix(name, desired, cluster, plan);
+        plan.steps.extend(managers(desired, None, cluster));
         return;
     };
     let known = find(class).cloned().unwrap_or(Class { name: class.into(), osds: 0 });
@@ -58,14 +59,19 @@ pub(super) fn plan(name: &str, desired: &DesiredPool, cluster: &Cluster, plan: &
     for other in desired.classes.iter().filter(|other| other.name != class) {
         one(&format!("{name}-{}", other.name), desired, Some(other), cluster, plan);
     }
-    // Ceph's autoscaler ignores pools whose OSDs partly overlap those of another pool. So the managers' pool must not
-    // use every OSD.
-    let (managers, default) = MANAGERS;
-    let rule = Rule { domain: desired.domain.clone(), class: Some(class.to_owned()) }.name();
-    let there = cluster.pools.get(managers).is_some_and(|pool| pool.rule == default);
-    if there && cluster.classes.contains(class) {
-        plan.steps.push(Step::Set { pool: managers.into(), key: "crush_rule", value: rule });
+    if cluster.classes.contains(class) {
+        plan.steps.extend(managers(desired, Some(class), cluster));
     }
+}
+
+/// Gives the managers' pool the copies and the OSDs of the first pool, unless a person has given it another rule. With fewer
+/// copies, Ceph would not let a node restart; and its autoscaler ignores pools whose OSDs partly overlap those of another pool.
+fn managers(desired: &DesiredPool, class: Option<&str>, cluster: &Cluster) -> Vec<Step> {
+    let (name, default) = MANAGERS;
+    let rule = Rule { domain: desired.domain.clone(), class: class.map(str::to_owned) };
+    let pool =
+        cluster.pools.get(name).filter(|it| it.rule == default || it.rule.starts_with("by-"));
+    pool.map(|pool| copies(name, desired, &rule, pool)).unwrap_or_default()
 }
 
 /// Plans one pool on the OSDs of a class.
@@ -162,20 +168,27 @@ fn groups(osds: u32, size: u8) -> u32 {
     nearest.min(accepted).max(32)
 }
 
-/// The steps that bring an existing pool to its desired settings. They are ordered so that `min_size` never exceeds
-/// `size`, not even between two steps.
+/// The steps that bring an existing pool to its desired settings.
 fn mend(name: &str, desired: &DesiredPool, rule: &Rule, pool: &Pool) -> Vec<Step> {
+    let bulk = (!pool.bulk).then(|| Step::Set {
+        pool: name.to_owned(),
+        key: "bulk",
+        value: "true".into(),
+    });
+    let used = (!pool.applications.contains(APPLICATION)).then(|| Step::Use(name.to_owned()));
+    copies(name, desired, rule, pool).into_iter().chain(bulk).chain(used).collect()
+}
+
+/// The steps for the number and the places of a pool's copies. They are ordered so that `min_size` never exceeds `size`, not
+/// even between two steps.
+fn copies(name: &str, desired: &DesiredPool, rule: &Rule, pool: &Pool) -> Vec<Step> {
     let set = |key, wanted: String, is: &str| {
         (wanted != is).then(|| Step::Set { pool: name.to_owned(), key, value: wanted })
     };
     let size = set("size", desired.size.to_string(), &pool.size.to_string());
     let min_size = set("min_size", desired.min_size.to_string(), &pool.min_size.to_string());
     let numbers = if desired.min_size <= pool.size { [min_size, size] } else { [size, min_size] };
-    let rule = set("crush_rule", rule.name(), &pool.rule);
-    let bulk = set("bulk", true.to_string(), &pool.bulk.to_string());
-    let used = pool.applications.contains(APPLICATION);
-    let used = (!used).then(|| Step::Use(name.to_owned()));
-    numbers.into_iter().chain([rule, bulk, used]).flatten().collect()
+    numbers.into_iter().chain([set("crush_rule", rule.name(), &pool.rule)]).flatten().collect()
 }
 
 #[cfg(test)]
