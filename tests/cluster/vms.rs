@@ -18,6 +18,7 @@ use trilith_tests::scenarios::Scenarios;
 use crate::say;
 
 mod api; // tasks, events, repeated and concurrent requests
+mod blackout; // the whole cluster shuts down, on command or for its UPS
 mod boots; // boots without ZooKeeper, and two restarts at once
 mod busy; // moves of a VM that writes its memory all the time
 mod chaos; // random commands while daemons are killed

@@ -214,6 +214,13 @@ alerts:
 
 availability: {fencing: true, fence_after: 90s, boot_time: 20m}
 
+ups:
+  server: {address: 192.0.2.9, port: 3493, name: rack1, user: trilith, secret: ups}
+  attached: {node: 1, driver: nutdrv_qx, options: {offdelay: 180}}
+  command: shutdown.return
+  after: 10m
+  min_charge: 50
+
 history: {metrics: 90d, metrics_size: 8GiB, events: 180d}
 
 ssh:

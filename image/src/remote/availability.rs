@@ -1,4 +1,4 @@
-//! `trilith cluster availability`, `primary`, `hold` and `confirm-off`.
+//! `trilith cluster availability`, `primary`, `hold`, `confirm-off` and `shutdown`.
 
 use std::collections::BTreeMap;
 
@@ -7,6 +7,8 @@ use clap::{Args, Subcommand};
 use hyper::Method;
 use serde_json::json;
 use trilith_core::cluster::fencing::{Availability, Fence, Hold, NewHold};
+use trilith_core::cluster::shutdown::site::Progress;
+use trilith_core::cluster::shutdown::ups::Reading;
 use trilith_core::types::names::{NodeName, Period};
 
 use super::api::{Api, time};
@@ -21,11 +23,12 @@ pub(super) const HOLD: &str = "/v1/hold";
 /// The commands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Show the primary, failed nodes, and nodes that could not be fenced.
+    /// Show the primary, the UPS, failed nodes, and those that cannot be fenced.
     Availability(Output),
     Primary(Primary),
     Hold(HoldOptions),
     ConfirmOff(ConfirmOff),
+    Shutdown(super::shutdown::Options),
 }
 
 /// Show the coordinator that holds the floating addresses, or choose another.
@@ -83,6 +86,7 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
                 text,
             )
         }),
+        Command::Shutdown(options) => super::shutdown::run(options),
         Command::Hold(HoldOptions { length, output, end: _ }) => output.reach.with(|api| {
             match length.map(|length| NewHold { seconds: length.as_duration().as_secs() }) {
                 Some(hold) => api.change::<Hold>(&Method::PUT, HOLD, &hold).map(drop)?,
@@ -114,8 +118,18 @@ fn holder(state: &Availability) -> &str {
 }
 
 fn text(state: &Availability) -> String {
-    let Availability { hold, silent, fences, unprotected, bmcs, ill, primary: _, fencing_off: _ } =
-        state;
+    let Availability {
+        hold,
+        shutdown,
+        ups,
+        silent,
+        fences,
+        unprotected,
+        bmcs,
+        ill,
+        primary: _,
+        fencing_off: _,
+    } = state;
     let names =
         |names: &[NodeName]| names.iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ");
     let hold = hold.as_ref().map(|it| format!("until {}, by {}", time(it.until), it.creator));
@@ -134,9 +148,20 @@ fn text(state: &Availability) -> String {
         ("ill", reasons(ill)),
         ("power", reasons(bmcs)),
         ("hold", hold.unwrap_or_default()),
+        ("UPS", ups.as_ref().map(supply).unwrap_or_default()),
+        ("shutdown", shutdown.as_ref().map(Progress::text).unwrap_or_default()),
         ("silent", names(silent)),
         ("fenced", fences.join("\n")),
     ])
+}
+
+fn supply(ups: &Reading) -> String {
+    let nodes = if ups.can_cycle {
+        ""
+    } else {
+        "\nit takes no `ups.command`, so a power failure leaves the nodes on"
+    };
+    format!("{}{nodes}", ups.text())
 }
 
 fn reasons(nodes: &BTreeMap<NodeName, String>) -> String {

@@ -328,7 +328,11 @@ fn plan(view: &View, said: &Command, releases: Option<&Path>) -> Result<Exit> {
         for reason in &place.against {
             writeln!(text, "   cannot restart now: {reason}")?;
         }
-        for rule in view.health.vms.get(&place.node).into_iter().flat_map(|vms| &vms.broken) {
+        let vms = || view.health.vms.get(&place.node).into_iter();
+        for (name, why) in vms().flat_map(|vms| &vms.restarts) {
+            writeln!(text, "   restarts {name}, which cannot move: {why}")?;
+        }
+        for rule in vms().flat_map(|vms| &vms.broken) {
             writeln!(text, "   breaks a rule: {rule}")?;
         }
     }

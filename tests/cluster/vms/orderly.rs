@@ -18,9 +18,9 @@ use super::{LIKE, cluster, process, refused, runs, trilith, vm};
 use crate::say;
 
 /// The longest time for a boot or a shutdown of Debian without KVM.
-const SLOW: Duration = Duration::from_mins(10);
+pub(super) const SLOW: Duration = Duration::from_mins(10);
 /// Makes the guest add a line to a file at its next shutdown. Only an orderly end writes that line to the disk.
-const MARK: &str = "sudo systemd-run --remain-after-exit --property=Type=oneshot \
+pub(super) const MARK: &str = "sudo systemd-run --remain-after-exit --property=Type=oneshot \
     --property='ExecStop=/bin/sh -c \"echo orderly >>/var/ends\"' true";
 /// Starts a VM without a record, which ignores the power button.
 const STRANGER: &str = "echo \"<domain type='qemu'><name>stranger</name><memory unit='MiB'>16</memory>\
@@ -118,7 +118,7 @@ fn a_node_restarts_from_the_desk(lab: &Lab) -> Result<()> {
     Ok(())
 }
 
-fn goes_off(lab: &Lab, name: &str) -> Result<()> {
+pub(super) fn goes_off(lab: &Lab, name: &str) -> Result<()> {
     let node = lab.node(name)?;
     node.until("it is off", SLOW, || (!node.is_on()).then_some(()).context("it runs"))
 }

@@ -9,7 +9,7 @@
 //! | `fence-storm` | that time begins again when a node returns that fell silent with it |
 //! | `fence-needless` | a node that can have no QEMU is not fenced |
 //! | `power-early`, `power-drained` | no BMC cuts a server before `boot_time`, or while it is drained |
-//! | `vm-ended` | a guest ends only on request, with its node, or after a fault of `fence_after` |
+//! | `vm-ended` | a guest ends only on request, with its node, or after a fault of `fence_after`; never with the UPS's output |
 //! | `vm-stuck` | VMs start while the quorums hold, also beside a dead node or a stalled volume |
 //! | `all-well` | the overview does not show "All well" during a lasting problem |
 //! | `lost-change` | an acknowledged change stays |

@@ -56,13 +56,34 @@ pub struct Shape {
     /// Whether the nodes behave as in a large cluster, in which hypervisors follow only a part of the records.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_large: bool,
+    /// The UPS.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ups: Option<Ups>,
+}
+
+/// The kinds of UPS.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Ups {
+    /// The cluster only reads its state.
+    Reports,
+    /// The cluster may also switch its output off and on.
+    Switches,
 }
 
 impl Shape {
     /// Default settings, a BMC on each node, and OSDs on the first three.
     pub fn plain(nodes: u16) -> Self {
         let bmcs = (1..=nodes).collect();
-        Self { nodes, osds: nodes.min(3), bmcs, fence_after: 60, boot_time: 900, is_large: false }
+        Self {
+            nodes,
+            osds: nodes.min(3),
+            bmcs,
+            fence_after: 60,
+            boot_time: 900,
+            is_large: false,
+            ups: None,
+        }
     }
 
     /// The number of coordinators.
@@ -75,11 +96,18 @@ impl Shape {
         let Self { fence_after, boot_time, .. } = self;
         let coordinators: Vec<u16> = (1..=self.coordinators()).collect();
         let nodes: Vec<String> = (1..=self.nodes).map(|id| self.node(id)).collect();
+        let ups = match self.ups {
+            None => "",
+            Some(Ups::Reports) => "ups: {server: {address: 10.9.1.1}}\n",
+            Some(Ups::Switches) => {
+                "ups: {server: {address: 10.9.1.1, user: trilith, secret: ups}}\n"
+            }
+        };
         let text = format!(
             "version: 1\ncluster: {{name: sim, domain: sim.example.net}}\ncoordinators: {coordinators:?}\n\
              availability: {{fence_after: {fence_after}s, boot_time: {boot_time}s}}\n\
              update: {{source: 'https://releases.invalid/', trust: {FINGERPRINT}}}\n\
-             ceph: {{pool: {{size: {}}}}}{NETWORKS}nodes:\n{}\n{}\n",
+             ceph: {{pool: {{size: {}}}}}{NETWORKS}{ups}nodes:\n{}\n{}\n",
             self.osds.min(3),
             nodes.join("\n"),
             api::backup_settings(),

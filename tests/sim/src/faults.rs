@@ -177,6 +177,7 @@ fn nodes(fault: &Fault) -> Option<Vec<NodeId>> {
         | Fault::Slow { .. }
         | Fault::LoseAnswers { .. }
         | Fault::Stall { .. }
+        | Fault::Mains
         | Fault::LoseTarget => return Some(Vec::new()),
     };
     let mut seen = BTreeSet::new();
@@ -233,6 +234,7 @@ fn begin(fault: &Fault, nodes: &[NodeId]) -> Option<Vec<Undo>> {
             let disk = volumes::disk(&records().vm(vm)?.id, 0);
             knob(move |is_stalled| ceph::stall(&disk, is_stalled), true)
         }
+        Fault::Mains => knob(power::ups::fail, true),
         Fault::LoseTarget => knob(backups::cut, true),
         _ => begin_on_node(fault, *nodes.first()?)?,
     };

@@ -30,6 +30,7 @@ struct Operator {
     /// The number of requests that may end a guest, by the name of its VM.
     stops: BTreeMap<String, usize>,
     snapshots: u32,
+    has_shut_down: bool,
 }
 
 struct Request {
@@ -59,6 +60,11 @@ pub(crate) fn source(vm: u16) -> Option<NodeId> {
 /// The number of requests so far that may end the guest of a VM.
 pub(crate) fn stops(name: &str) -> usize {
     with(|it| it.stops.get(name).copied().unwrap_or_default())
+}
+
+/// Whether the operator has asked for a shutdown of the cluster, and so has to switch the servers on.
+pub(crate) fn has_shut_down() -> bool {
+    with(|it| it.has_shut_down)
 }
 
 /// The violation if the records or Ceph lack an acknowledged change.
@@ -92,6 +98,10 @@ pub(crate) async fn act(action: Action) -> Result<(), String> {
     let result = match action {
         Action::Upgrade => command(upgrade()).await,
         Action::Abort => command(Command::Abort).await,
+        Action::SwitchOn => {
+            world().servers.values().for_each(|server| server.power_on());
+            Ok(())
+        }
         _ => {
             let request = request(action).ok_or("its VM or its node does not exist")?;
             if request.change.is_some_and(|(fact, new)| !with(|it| it.ledger.send(fact, new))) {
@@ -167,15 +177,20 @@ fn request(action: Action) -> Option<Request> {
             Some(json!({"vms": []})),
             None,
         ),
-        Action::Upgrade | Action::Abort => None,
+        Action::Shutdown => new("PUT", "/v1/cluster/shutdown".into(), None, None),
+        Action::Upgrade | Action::Abort | Action::SwitchOn => None,
     }
 }
 
-/// The request for a VM with a disk and a network card. Each seventh one has no high availability.
+/// The request for a VM with a disk and a network card. Each seventh one has no high availability. With a UPS,
+/// there are two classes.
 pub(crate) fn creation(vm: u16) -> Value {
     let mut body = api::small_vm(&format!("vm{vm}"), MEMORY);
     body["spec"]["nics"] = json!([{"network": UPSTREAM}]);
     body["spec"]["ha"] = json!(!vm.is_multiple_of(7));
+    if world().config.settings.ups.is_some() {
+        body["spec"]["startup"] = json!({"class": vm % 2});
+    }
     body
 }
 
@@ -217,6 +232,7 @@ fn allow_end(action: Action) {
         Action::Stop { vm } | Action::Delete { vm } => {
             with(|it| *it.stops.entry(format!("vm{vm}")).or_default() += 1);
         }
+        Action::Shutdown => with(|it| it.has_shut_down = true),
         // A guest that was asked to shut down may still do so, long after the start.
         Action::Start { vm }
             if records().vm(vm).is_some_and(|it| it.place.start.is_some() && !should_run(it)) =>

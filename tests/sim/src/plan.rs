@@ -121,6 +121,8 @@ pub enum Fault {
     Refuse { node: Who },
     /// The target of the backups does not answer.
     LoseTarget,
+    /// The UPS has no mains power.
+    Mains,
 }
 
 /// A request of the operator.
@@ -160,6 +162,10 @@ pub enum Action {
     Upgrade,
     /// Aborts the rollout.
     Abort,
+    /// Shuts the whole cluster down.
+    Shutdown,
+    /// Switches all servers on.
+    SwitchOn,
 }
 
 /// The packets that a cut drops, as seen from its nodes.
@@ -236,7 +242,7 @@ impl Fault {
             Self::Slow { service, .. } | Self::LoseAnswers { service, .. } => {
                 *service == Service::Zookeeper
             }
-            Self::KillQemu { .. } | Self::Reboot { .. } | Self::Clock { .. } => false,
+            Self::KillQemu { .. } | Self::Reboot { .. } | Self::Clock { .. } | Self::Mains => false,
             other => !other.is_tolerable(),
         }
     }

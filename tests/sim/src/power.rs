@@ -1,4 +1,4 @@
-//! The services that the controller reaches over HTTPS: management controllers (BMCs) with Redfish, and Patroni.
+//! The services that the controller reaches itself: management controllers (BMCs) with Redfish, the UPS, and Patroni.
 
 use std::convert::Infallible;
 use std::io;
@@ -27,6 +27,7 @@ mod bmc; // Redfish, and the power of the servers
 mod patroni; // the leader of Postgres
 #[cfg(test)]
 mod tests;
+pub mod ups; // the UPS, and its NUT server
 
 pub use bmc::{cuts, identity, refuse};
 pub use patroni::{patroni_leader, patroni_role};
@@ -49,6 +50,10 @@ struct Services;
 impl Endpoints for Services {
     fn bmc(&self, host: &Host, _: u16) -> Boxed<io::Result<Stream>> {
         Box::pin(bmc::connect(Process::current().server.id, host.clone()))
+    }
+
+    fn ups(&self) -> Boxed<io::Result<Stream>> {
+        Box::pin(ups::connect(Process::current().server.id))
     }
 
     fn patroni(&self, address: SocketAddr) -> Boxed<io::Result<Stream>> {

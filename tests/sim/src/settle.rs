@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `node-missing` | each node is up and online for VMs, and one is the primary |
 //! | `vm-differs` | each VM has the QEMU that its record requires, and no other |
-//! | `unfinished` | each task, job, deletion, move and rollout ends |
+//! | `unfinished` | each task, job, deletion, move, rollout and shutdown ends |
 //! | `left-over` | no fence, blocked address, `noout`, snapshot of a backup, or volume or QEMU without a record stays |
 
 use std::time::Duration;
@@ -18,11 +18,11 @@ use trilith_core::cluster::vms::{Vm, Volumes};
 use trilith_core::types::vms::volumes;
 
 use crate::node::{self, Qemu};
-use crate::operator::{act, missing_release};
+use crate::operator::{act, has_shut_down, missing_release};
 use crate::plan::{Action, Who};
 use crate::truth::{Records, primaries, records, should_run};
 use crate::world::world;
-use crate::{ceph, cluster};
+use crate::{ceph, cluster, power};
 
 /// The time for the slowest work: a rollout gives a node up after 75 minutes, and a backup repeats a step for an hour.
 pub(crate) const LIMIT: Duration = Duration::from_hours(2);
@@ -62,6 +62,7 @@ pub(crate) async fn repair() {
         let suspended = records.vms.values().filter(|vm| vm.control.suspended);
         let numbers = suspended.filter_map(|vm| vm.name.as_str().strip_prefix("vm")?.parse().ok());
         actions.extend(numbers.map(|vm| Action::Resume { vm }));
+        actions.extend(has_shut_down().then_some(Action::SwitchOn));
         actions.extend(records.is_held().then_some(Action::EndHold));
         actions.extend(
             (missing_release(&records).is_some() && records.upgrading.is_none())
@@ -142,7 +143,18 @@ fn unfinished(records: &Records) -> Option<String> {
         let node = records.upgrading.map(|id| format!(" on n{id}")).unwrap_or_default();
         Some(format!("the rollout of release {} has not ended{node}", missing_release(records)?))
     };
-    records.vms.values().find_map(of_vm).or_else(task).or_else(job).or_else(rollout)
+    let shutdown = || match &records.shutdown {
+        Some(it) => Some(format!("the shutdown of the cluster is in the phase {:?}", it.phase)),
+        None => power::ups::is_pending().then(|| "the UPS is about to switch off".to_owned()),
+    };
+    records
+        .vms
+        .values()
+        .find_map(of_vm)
+        .or_else(task)
+        .or_else(job)
+        .or_else(rollout)
+        .or_else(shutdown)
 }
 
 fn left_over(records: &Records, qemus: &[Qemu]) -> Option<String> {

@@ -8,6 +8,7 @@ use serde::de::DeserializeOwned;
 use trilith_core::cluster::fencing::{Fence, Hold};
 use trilith_core::cluster::records::TREE;
 use trilith_core::cluster::rollout::{NodeUpgrade, Request};
+use trilith_core::cluster::shutdown::site::Shutdown;
 use trilith_core::cluster::vms::{NodeVms, Vm, Volumes};
 use trilith_core::config::cluster_file::NetworkName;
 use trilith_core::node::render::rollout::settings::TREE as ROLLOUT;
@@ -33,6 +34,7 @@ pub(crate) struct Records {
     pub(crate) fences: BTreeMap<NodeId, Fence>,
     pub(crate) drained: BTreeSet<NodeId>,
     pub(crate) hold: Option<Hold>,
+    pub(crate) shutdown: Option<Shutdown>,
     /// The node whose controller has the lock.
     pub(crate) decider: Option<NodeId>,
     pub(crate) rollout: Option<Request>,
@@ -101,6 +103,7 @@ impl Records {
             fences: all.of_nodes("fences"),
             drained: all.get(&format!("{TREE}/drained")).unwrap_or_default(),
             hold: all.get(&format!("{TREE}/hold")),
+            shutdown: all.get(&format!("{TREE}/shutdown")),
             decider: all.get(&format!("{TREE}/lock")),
             rollout: all.get(&format!("{ROLLOUT}/wish")),
             upgrading: upgrade.map(|it| it.node),
@@ -155,7 +158,7 @@ impl Truth {
             executing: node::vms::executing(),
             has_primary: !primaries().is_empty(),
             has_quorums: zookeeper::has_quorum() && ceph::has_quorum(),
-            is_held: records.is_held(),
+            is_held: records.is_held() || records.shutdown.is_some(),
             faults: faults::present(),
             records,
         }

@@ -76,9 +76,17 @@ pub struct Move {
     /// Whether the CPUs of the VM must keep their speed, even if the move fails because of it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub steady: bool,
+    /// Whether a rollout continues if the move fails, because the VM may restart.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub optional: bool,
 }
 
 impl Move {
+    /// A move without the settings of its VM, which the controller adds last.
+    pub fn new(vm: String, name: String, to: NodeName, number: Option<u64>) -> Self {
+        Self { vm, name, to, number, steady: false, optional: false }
+    }
+
     /// The text for [`State::doing`]. A shutdown takes only a new text for progress, and the percentages return in each
     /// round of a busy VM. So the text also has the bytes that were sent.
     pub fn doing(&self, percent: u64, sent: u64) -> String {
@@ -108,6 +116,9 @@ pub struct State {
     /// Why a VM could not be moved. The drain then stops for the rest of this rollout.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failed: Option<String>,
+    /// Why [optional](Move::optional) moves of this rollout have failed, by the UUID of the VM.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub refused: BTreeMap<String, String>,
     /// The moves that people have requested, by the UUID of the VM.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub moves: BTreeMap<String, Progress>,
@@ -131,7 +142,8 @@ impl State {
     #[must_use]
     pub fn with_activity(&self, request: &Request, doing: Option<String>) -> Self {
         let failed = self.failed.clone().filter(|_| self.rollout == request.rollout);
-        Self { rollout: request.rollout, doing, failed, moves: self.open_moves(request, None) }
+        let (refused, moves) = (self.refused_in(request.rollout), self.open_moves(request, None));
+        Self { rollout: request.rollout, doing, failed, refused, moves }
     }
 
     /// The state while a VM is copied. `sent` is in bytes.
@@ -141,7 +153,13 @@ impl State {
         let number = it.number.unwrap_or_default();
         let progress = Progress { number, percent: percent / 10 * 10, failed: None };
         let moves = self.open_moves(request, Some((it, progress)));
-        Self { rollout: request.rollout, doing, failed: None, moves }
+        Self {
+            rollout: request.rollout,
+            doing,
+            failed: None,
+            refused: self.refused_in(request.rollout),
+            moves,
+        }
     }
 
     /// The state after a VM could not be moved.
@@ -150,7 +168,15 @@ impl State {
         let number = it.number.unwrap_or_default();
         let progress = Progress { number, percent: 0, failed: Some(why.to_owned()) };
         let (rollout, moves) = (request.rollout, self.open_moves(request, Some((it, progress))));
-        Self { rollout, doing: None, failed: rollout.map(|_| it.failure(why)), moves }
+        let (mut refused, mut failed) =
+            (self.refused_in(rollout), rollout.map(|_| it.failure(why)));
+        refused.extend(failed.take_if(|_| it.optional).map(|why| (it.vm.clone(), why)));
+        Self { rollout, doing: None, failed, refused, moves }
+    }
+
+    /// [`Self::refused`], if it is about this rollout.
+    pub fn refused_in(&self, rollout: Option<u64>) -> BTreeMap<String, String> {
+        if self.rollout == rollout { self.refused.clone() } else { BTreeMap::new() }
     }
 
     /// The progress of the moves that people have requested, with a new one.
@@ -208,8 +234,10 @@ pub fn next<'a>(request: &'a Request, state: &State, seen: &BTreeMap<String, See
     if request.rollout.is_some() && state.rollout == request.rollout && state.failed.is_some() {
         return Next::Rest;
     }
+    let refused = state.refused_in(request.rollout);
     let first = |wanted: Seen| {
-        let mut open = request.moves.iter().filter(|it| !state.has_failed(it));
+        let is_open = |it: &&Move| !state.has_failed(it) && !refused.contains_key(&it.vm);
+        let mut open = request.moves.iter().filter(is_open);
         open.find(|it| seen.get(&it.vm) == Some(&wanted))
     };
     first(Seen::Busy)
@@ -224,7 +252,21 @@ mod tests {
 
     fn moves(name: &str) -> Move {
         let to = "n5".to_owned().try_into().unwrap();
-        Move { vm: format!("u-{name}"), name: name.into(), to, number: None, steady: false }
+        Move::new(format!("u-{name}"), name.into(), to, None)
+    }
+
+    #[test]
+    fn a_rollout_continues_after_the_failed_move_of_a_vm_that_may_restart() {
+        let (a, b) = (Move { optional: true, ..moves("a") }, moves("b"));
+        let request = Request { rollout: Some(4), moves: vec![a.clone(), b.clone()] };
+        let seen = [("u-a".to_owned(), Seen::Here), ("u-b".to_owned(), Seen::Here)].into();
+        let state = State::default().with_failure(&request, &a, "no");
+        let state = state.with_progress(&request, &b, 0, 0).with_activity(&request, None);
+        assert_eq!((&state.failed, next(&request, &state, &seen)), (&None, Next::Go(&b)));
+        assert!(
+            state.refused_in(Some(4)).contains_key("u-a") && state.refused_in(Some(5)).is_empty()
+        );
+        assert!(state.with_failure(&request, &b, "no").failed.is_some());
     }
 
     #[test]

@@ -141,6 +141,12 @@ pub struct Availability {
     /// The present hold.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hold: Option<Hold>,
+    /// The present shutdown of the whole cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shutdown: Option<super::shutdown::site::Progress>,
+    /// The state of the UPS; missing if no coordinator watches one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ups: Option<super::shutdown::ups::Reading>,
     /// The nodes that most coordinators miss.
     #[schema(value_type = Vec<String>)]
     pub silent: Vec<NodeName>,

@@ -20,6 +20,9 @@ pub struct Keepers {
     pub grants: BTreeMap<NodeId, bool>,
     /// The nodes whose fence has begun and is not complete. A complete one lasts as long as its node is away.
     pub fencing: BTreeSet<NodeId>,
+    /// Whether the whole cluster shuts down, or is not back yet.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_closing: bool,
 }
 
 impl Keepers {
@@ -50,6 +53,7 @@ impl Keepers {
             .filter(|(_, it)| it.storage.is_none() || it.network.or(it.power).is_none());
         Self {
             is_unknown: false,
+            is_closing: false,
             grants: works.map(|(id, works)| (id, works && !fences.contains_key(&id))).collect(),
             fencing: open.map(|(id, _)| *id).collect(),
         }
@@ -59,7 +63,12 @@ impl Keepers {
     pub fn against(&self, node: NodeId, name: impl Fn(NodeId) -> String) -> Vec<Problem> {
         let open = |id: &NodeId| problem(name(*id).as_str(), "its fence is not complete".into());
         let quorum = self.shortage(node, &name).map(|reason| problem("keepers", reason));
-        quorum.into_iter().chain(self.fencing.iter().map(open)).collect()
+        let closing = || problem("cluster", "its shutdown is not over".into());
+        quorum
+            .into_iter()
+            .chain(self.is_closing.then(closing))
+            .chain(self.fencing.iter().map(open))
+            .collect()
     }
 
     fn shortage(&self, node: NodeId, name: impl Fn(NodeId) -> String) -> Option<String> {

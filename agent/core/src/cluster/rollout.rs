@@ -296,6 +296,12 @@ impl View {
             && self.meant(request).all(|(_, member)| member.has(&request.version))
     }
 
+    /// The number of the rollout, if it is complete and may move VMs back now.
+    pub fn completed(&self) -> Option<u64> {
+        let request = self.request.as_ref().filter(|it| it.state == RequestState::Running)?;
+        (self.hours == Hours::Open && self.is_over(request)).then_some(request.number)
+    }
+
     /// Why the rollout has stopped: the nodes on which the release has failed, with the reasons.
     pub fn failures(&self, request: &Request) -> Vec<Problem> {
         let mut failures: Vec<Problem> = Vec::new();

@@ -19,8 +19,11 @@ use crate::types::names::{NodeId, NodeName, VmId};
 use crate::types::vms::{Ended, Orders, Power, RunState, SHUTDOWN_TIMEOUT, Seen};
 
 pub mod noout; // keeps Ceph from copying the data of a node that will be back
+pub mod nut; // the protocols of Network UPS Tools
+pub mod site; // the shutdown of the whole cluster
 #[cfg(test)]
 mod tests;
+pub mod ups; // the state of the UPS
 pub mod wait; // how long a node that shuts down waits for the cluster
 
 /// The unit that ends the VMs of a node.

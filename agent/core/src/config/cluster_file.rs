@@ -21,6 +21,7 @@ mod reserve; // CPUs and memory that are reserved for services
 mod settings; // Ceph, Postgres, ZooKeeper, Frr, Update, …: valid
 mod spots; // the position of every value
 mod tidy; // checks that hold for every map and list
+pub mod ups; // the UPS of the site
 mod vm_networks; // VmNetworks, Trunk: valid
 
 pub use document::{NotUtf8, decode};

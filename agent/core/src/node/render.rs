@@ -23,6 +23,7 @@ pub mod records; // accounts for the records of VMs
 pub mod rollout; // settings of the rollout controller
 pub mod ssh; // SSH access for operators
 mod tls; // a service's own copy of the node's certificate
+pub mod ups; // the driver of a UPS
 pub mod var; // the encryption of /var
 pub mod zookeeper; // zoo.cfg and its certificates
 
@@ -141,6 +142,7 @@ pub fn services(facts: Facts<'_>) -> Desired {
         patroni::desired(facts),
         keeper::desired(facts),
         networks::desired(facts),
+        ups::desired(facts),
         rollout::desired(facts),
         api::desired(facts),
         backups::desired(facts),

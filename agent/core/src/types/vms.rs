@@ -94,6 +94,9 @@ pub struct Spec {
     /// Whether its guest agent freezes the file systems for snapshots, backups and replication.
     #[serde(default = "yes", skip_serializing_if = "Clone::clone")]
     pub freeze: bool,
+    /// Whether an upgrade of its node shuts it down and starts it again if it cannot move, instead of waiting for a person.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub upgrade_restart: bool,
     /// Text for people. Every role can read it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub notes: String,
@@ -122,6 +125,7 @@ impl Spec {
             shutdown_timeout: None,
             throttle: true,
             freeze: true,
+            upgrade_restart: false,
             notes: String::new(),
         }
     }
@@ -134,8 +138,8 @@ impl Spec {
     /// Whether both descriptions give the same definition for libvirt.
     pub fn has_hardware_of(&self, other: &Self) -> bool {
         let Self { labels, placement, snapshots, startup, ha, notes, nics, .. } = other.clone();
-        let Self { shutdown_timeout, throttle, freeze, .. } = *other;
-        let own = Self { shutdown_timeout, throttle, freeze, ..self.clone() };
+        let Self { shutdown_timeout, throttle, freeze, upgrade_restart, .. } = *other;
+        let own = Self { shutdown_timeout, throttle, freeze, upgrade_restart, ..self.clone() };
         self.networks().eq(other.networks())
             && self.functions().eq(other.functions())
             && Self { nics, labels, placement, snapshots, startup, ha, notes, ..own } == *other

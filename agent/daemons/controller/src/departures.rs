@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 use trilith_core::cluster::drain::{Move, Request};
+use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::targets::Permits;
 use trilith_core::types::names::{NodeId, NodeName, VmId};
 
@@ -23,7 +24,11 @@ struct State {
     wanted: Option<Request>,
     /// `None`: the records were not read yet.
     permits: Option<Permits>,
+    /// The VMs that must not be slowed down, and those that may restart.
     steady: BTreeSet<String>,
+    optional: BTreeSet<String>,
+    /// The number of the last rollout, if it is complete.
+    completed: Option<u64>,
 }
 
 impl Departures {
@@ -37,15 +42,30 @@ impl Departures {
         state.write()
     }
 
-    /// Replaces the moves that may begin, and the VMs that must not be slowed down for them.
+    /// Replaces the moves that may begin, and the settings of their VMs.
     pub(crate) fn permit(
         &self,
         permits: Permits,
-        steady: BTreeSet<String>,
+        vms: &BTreeMap<VmId, Vm>,
     ) -> Result<(), HostError> {
+        let with = |has: fn(&Vm) -> bool| {
+            vms.values().filter(|vm| has(vm)).map(|vm| vm.id.to_string()).collect()
+        };
         let mut state = self.state();
-        (state.permits, state.steady) = (Some(permits), steady);
+        (state.steady, state.optional) =
+            (with(|vm| !vm.spec.throttle), with(|vm| vm.spec.upgrade_restart));
+        state.permits = Some(permits);
         state.write()
+    }
+
+    /// Notes the number of the last rollout, if it is complete.
+    pub(crate) fn complete(&self, rollout: Option<u64>) {
+        self.state().completed = rollout;
+    }
+
+    /// The value of [`Self::complete`].
+    pub(crate) fn completed(&self) -> Option<u64> {
+        self.state().completed
     }
 
     /// The VMs that should move, with their new nodes.
@@ -72,7 +92,8 @@ impl State {
         let Some(mut request) = self.wanted.clone() else { return host::stay() };
         request.moves.retain(|it| self.permits.as_ref().is_some_and(|permits| permits.allow(it)));
         for it in &mut request.moves {
-            it.steady = self.steady.contains(&it.vm);
+            (it.steady, it.optional) =
+                (self.steady.contains(&it.vm), self.optional.contains(&it.vm));
         }
         host::drain(&request)
     }

@@ -185,6 +185,7 @@ impl Rounds {
         } else {
             PERIOD
         };
+        self.departures.complete(view.completed());
         let next = next(me, &view);
         self.tell(next.to_string());
         if !matches!(next, Next::Do(Step::Move(_))) {
@@ -315,12 +316,20 @@ impl Rounds {
             self.silent.clear();
         }
         let keepers = crate::vms::keepers::last(&self.settings, self.news.borrow().as_ref());
-        let health = Health { keepers, ..Health::of(&nodes, ceph, self.settings.commits) };
+        let starting = self.news.borrow().iter().flat_map(|it| it.starting.clone()).collect();
+        let health =
+            Health { keepers, starting, ..Health::of(&nodes, ceph, self.settings.commits) };
         let hours = self.hours();
         let majors = seen.majors.as_ref().map(|(it, _)| it.clone()).unwrap_or_default();
         let view =
             View { request, hours, lock: seen.lock, upgrading, stranger, nodes, health, majors };
-        if needs_vms(&view) { view.with_vms([me], &self.records()) } else { view }
+        if !needs_vms(&view) {
+            return view;
+        }
+        // Without the state, a refused move is planned again, and the drain program skips it.
+        let rollout = view.request.as_ref().map(|it| it.number);
+        let refused = host::moves().unwrap_or_default().refused_in(rollout);
+        view.with_vms([me], &Records { refused, ..Records::clone(&self.records()) })
     }
 
     /// The latest records of VMs; none before they were read.

@@ -13,10 +13,12 @@ use trilith_host::Boxed;
 use trilith_host::net::Stream;
 use trilith_tls::Ends;
 
-/// The simulator's connections to services that need TLS on a real node.
+/// The simulator's connections to services that need TLS or DNS on a real node.
 pub trait Endpoints: Send + Sync {
     /// Connects to Redfish on a management controller.
     fn bmc(&self, host: &Host, port: u16) -> Boxed<io::Result<Stream>>;
+    /// Connects to the NUT server.
+    fn ups(&self) -> Boxed<io::Result<Stream>>;
     /// Connects to the REST API of Patroni.
     fn patroni(&self, address: SocketAddr) -> Boxed<io::Result<Stream>>;
 }

@@ -5,7 +5,7 @@
 //! This part has a session of its own, and waits for nothing that the rollout does: if one of them fails, the other
 //! continues. Only requests to move VMs are passed on to the rollout, which has priority ([`crate::rounds`]).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -29,6 +29,8 @@ use lead::Lead;
 use leases::Leases;
 use node::Node;
 use scope::Scope;
+use site::Member;
+use ups::Ups;
 
 mod absences; // `noout` for nodes that are away on purpose
 mod agent; // what the agent sees
@@ -46,13 +48,16 @@ mod networks; // the records of networks for this node, and its report about the
 mod node; // orders for the agent, and the report of this node
 mod ports; // whether the ports of VMs are open
 mod removed; // nodes that the cluster file no longer has
+mod repairs; // VMs that a rollout has restarted or displaced
 mod scope; // all records, or the part that concerns this node
+mod site; // the shutdown of the whole cluster
 mod stalls; // keeps Ceph and Postgres from waiting for silent nodes
 mod steps; // carries out what was decided
 mod stopping; // nodes that shut down
 mod stored; // the fences on the disk, for the keeper of the next boot
 mod tasks; // stores the results of tasks
 mod tree; // folders of the records, and who may change them
+mod ups; // the state of the UPS, and its command
 mod volumes; // removes deleted volumes
 mod watches; // VMs that have just regained their contact with Ceph
 mod work; // changes of volumes, which take time
@@ -76,14 +81,14 @@ pub(crate) async fn run(
     let Some(accounts) = settings.records.clone() else {
         requests.send_replace(Some(Requests::default()));
         // The rollout writes the request again in each round, and reports an error.
-        let _ = departures.permit(Permits::default(), BTreeSet::new());
+        let _ = departures.permit(Permits::default(), &BTreeMap::new());
         warn!(
             "no VMs: the node bundle is from an older release. `trilith apply` gives every node a new one"
         );
         return;
     };
     let (mut agent, mut leases) = (Agent::follow(), Leases::follow(&settings));
-    let mut contact = gateway::follow(&settings);
+    let (mut contact, mut ups) = (gateway::follow(&settings), Ups::follow(&settings));
     let (mut log, mut scope) = (Log::default(), Scope::new(&settings, &mut agent).await);
     if crate::demand::is_sparing(&settings) {
         // Until the records are read, the node may have VMs, and the rollout lacks their rules.
@@ -95,12 +100,13 @@ pub(crate) async fn run(
         let Err(error) = session(
             &settings,
             &accounts,
-            (&mut agent, &mut leases, &mut contact),
+            (&mut agent, &mut leases, &mut contact, &mut ups),
             (&requests, &mut log, &mut scope),
             &departures,
         )
         .await;
         leases.lose_session();
+        ups.lose_session();
         log.tell(&format!("no ZooKeeper session, connecting again: {error}"));
         pause(crate::demand::next_session(&settings)).await;
     }
@@ -118,19 +124,22 @@ async fn pause((urgent, latest): (Instant, Instant)) {
     }
 }
 
+/// The states that outlast a session.
+type Followed<'a> = (&'a mut Agent, &'a mut Leases, &'a mut watch::Receiver<Contact>, &'a mut Ups);
+
 /// Works until the session is over.
 async fn session(
     settings: &Settings,
     accounts: &Accounts,
-    (agent, leases, contact): (&mut Agent, &mut Leases, &mut watch::Receiver<Contact>),
+    (agent, leases, contact, ups): Followed<'_>,
     (requests, log, scope): (&watch::Sender<Option<Requests>>, &mut Log, &mut Scope),
     departures: &Departures,
 ) -> Result<Infallible, StoreError> {
     let store = connect(settings, accounts).await?;
     let mut cache = scope.read(&store).await?;
     let mut node = Node::new(settings, accounts, departures.clone());
-    let mut lead = accounts.writer.as_ref().map(|_| Lead::new(settings, accounts));
-    let mut vms = BTreeMap::new();
+    let mut lead = accounts.writer.as_ref().map(|_| Lead::new(settings, accounts, departures));
+    let (mut vms, mut member) = (BTreeMap::new(), Member::new(settings, accounts));
     loop {
         let (seen, gateway) = (agent.state(), *contact.borrow_and_update());
         scope.adjust(&mut cache, seen.as_ref(), gateway).await?;
@@ -141,15 +150,14 @@ async fn session(
         let is_mute =
             seen.is_none() && agent.age() >= settings.availability.fence_after.as_duration();
         let barred = &scope.foreign(&vms) | &leases.unnamed;
-        let mut updated = node.update(&store, &cache, &vms, (seen, keeper, &barred)).await;
-        if is_mute {
-            updated = updated.and(node.report_boot(&store, records).await);
-        }
+        let updated = node.update(&store, &cache, &vms, (seen, keeper, &barred)).await;
+        let updated = updated.and(node.report_boot(&store, records, is_mute).await);
         // An error that ends the session appears again below.
-        if let Err(error) = updated {
+        if let Err(error) = updated.and(member.update(&store, &cache, ups).await) {
             log.tell(&error.to_string());
         }
         node.requests.keepers = keepers::read(settings, records);
+        node.requests.starting = repairs::starting(settings, records, &vms);
         stopping::advise(settings, records, &vms);
         let period = if node.is_moving(&vms) { MOVES } else { PERIOD };
         crate::rounds::news::send(requests, settings, &node.requests, records);
@@ -168,6 +176,7 @@ async fn session(
             () = agent.changed() => {}
             () = leases.changed() => {}
             Ok(()) = contact.changed() => {}
+            () = ups.changed() => {}
             () = departures.changed() => {}
             () = crate::shutdown::asked() => {}
             () = node.ports.opened() => {}

@@ -84,6 +84,10 @@ pub(crate) struct Settings {
     /// and replication [default for new VMs: on]
     #[arg(long, value_name = "SWITCH", value_parser = switch())]
     freeze: Option<bool>,
+    /// Whether an upgrade shuts down and starts again a VM that cannot move,
+    /// instead of waiting for you [default for new VMs: off]
+    #[arg(long, value_name = "SWITCH", value_parser = switch())]
+    upgrade_restart: Option<bool>,
     /// Class from 0 to 9. Lower ones start first, and get room first after a
     /// failure [default for new VMs: 5]
     #[arg(long, value_name = "CLASS", value_parser = value_parser!(u8).range(0..=i64::from(LAST_CLASS)))]
@@ -124,6 +128,7 @@ impl Settings {
         spec.ha = self.ha.unwrap_or(spec.ha);
         spec.throttle = self.throttle.unwrap_or(spec.throttle);
         spec.freeze = self.freeze.unwrap_or(spec.freeze);
+        spec.upgrade_restart = self.upgrade_restart.unwrap_or(spec.upgrade_restart);
         if let Some(seconds) = self.shutdown_timeout {
             // Without the setting, older releases can handle the record again.
             spec.shutdown_timeout = (seconds != SHUTDOWN_TIMEOUT).then_some(seconds);

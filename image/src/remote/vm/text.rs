@@ -97,6 +97,7 @@ pub(crate) fn spec(spec: &Spec) -> Vec<(&'static str, String)> {
         ("shutdown", joined(spec.shutdown_timeout.map(shutdown))),
         ("throttle", joined((!spec.throttle).then_some("off: moves do not slow it down"))),
         ("freeze", joined((!spec.freeze).then_some("off: snapshots are as after a power failure"))),
+        ("upgrades", joined(spec.upgrade_restart.then_some("it restarts if it cannot move"))),
         ("only on", joined(&spec.placement.nodes)),
         ("node labels", labels(&spec.placement.labels)),
         ("spread group", joined(&spec.placement.spread)),

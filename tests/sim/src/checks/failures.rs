@@ -28,6 +28,8 @@ pub(super) struct Failures {
     boot_time: Duration,
     /// The time of the last look.
     last: Duration,
+    /// The time until which guests may shut down for the shutdown of the cluster.
+    closing: Duration,
     nodes: BTreeMap<NodeId, History>,
     /// The last silence of each node that has certainly been noticed, and the time by which its end was.
     returns: BTreeMap<NodeId, (Silence, Duration)>,
@@ -85,6 +87,9 @@ impl Failures {
             self.vms.entry(id.clone()).or_insert_with(|| (vm.name.to_string(), 0));
         }
         self.last = truth.now;
+        if truth.records.shutdown.is_some() {
+            self.closing = truth.now + AFTERMATH;
+        }
         let mut violations = Vec::new();
         for (id, fence) in &truth.records.fences {
             // A fence without a boot only takes stray addresses off the blocklist.
@@ -202,6 +207,9 @@ impl Failures {
     ) -> Option<String> {
         let (name, explained) = self.vms.get_mut(vm)?;
         if matches!(why, Why::Killed | Why::Abandoned) || *time <= self.nodes.get(node)?.excused {
+            return None;
+        }
+        if *why != Why::ServerDown && *time < self.closing {
             return None;
         }
         if *why != Why::ServerDown && *explained < stops(name) {

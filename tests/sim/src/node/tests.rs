@@ -8,10 +8,11 @@ use trilith_core::lifecycle::update;
 use trilith_host::fs::Durability;
 
 use super::*;
+use crate::truth::records;
 use crate::world::network::Disturbance;
 use crate::world::server::Power;
 use crate::world::simulate;
-use crate::{ceph, cluster, zookeeper};
+use crate::{api, ceph, cluster, operator, zookeeper};
 
 fn id(number: u16) -> NodeId {
     number.try_into().unwrap()
@@ -67,6 +68,31 @@ fn a_rollout_restarts_one_node_at_a_time_and_not_while_it_is_paused() {
         })
         .await;
         assert_eq!((releases(), ceph::flags()), ([Version::number(2)].into(), BTreeSet::new()));
+    });
+}
+
+#[test]
+fn a_rollout_restarts_a_vm_that_refuses_to_move_and_brings_a_pinned_one_back() {
+    run(3, async || {
+        for number in [1, 2] {
+            let mut vm = operator::creation(number);
+            vm["spec"]["placement"] = json!({"nodes": ["n1"]});
+            vm["spec"]["upgrade_restart"] = json!(number == 1);
+            let (code, answer) =
+                api::request(id(1), "POST", "/v1/vms", Some(vm), None).await.unwrap();
+            assert_eq!(code, 202, "{answer}");
+        }
+        let are_home =
+            async || qemus().iter().filter(|it| it.executes && it.node == id(1)).count() == 2;
+        until(3, are_home).await;
+        let fixed = records().vm(1).unwrap().id.clone();
+        vms::fix(fixed.clone());
+        command(id(1), upgrade(false)).await.unwrap();
+        until(20, is_over).await;
+        until(3, are_home).await;
+        let all: Vec<_> = ends().into_iter().map(|it| (it.vm, it.why)).collect();
+        assert_eq!(all, [(fixed, Why::Shutdown)]);
+        until(1, async || zookeeper::entries().contains_key(&format!("{TREE}/repaired"))).await;
     });
 }
 

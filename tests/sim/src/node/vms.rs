@@ -77,13 +77,15 @@ pub(super) struct Guests {
     pub(super) shutdown: State<RangeInclusive<u64>>,
     /// The time that the copy of the memory takes, in milliseconds.
     pub(super) migration: State<RangeInclusive<u64>>,
+    /// The VM whose QEMU refuses to move.
+    pub(super) fixed: State<Option<VmId>>,
     pub(super) ends: State<Vec<End>>,
 }
 
 impl Default for Guests {
     fn default() -> Self {
         let (shutdown, migration) = (State::new(1_000..=20_000), State::new(500..=10_000));
-        Self { shutdown, migration, ends: State::default() }
+        Self { shutdown, migration, fixed: State::default(), ends: State::default() }
     }
 }
 
@@ -128,6 +130,11 @@ pub fn set_guests(shutdown: RangeInclusive<u64>, migration: RangeInclusive<u64>)
     let guests = world().model::<Guests>();
     guests.shutdown.with(|range| *range = shutdown);
     guests.migration.with(|range| *range = migration);
+}
+
+/// Makes the QEMU of a VM refuse all migrations.
+pub fn fix(vm: VmId) {
+    world().model::<Guests>().fixed.with(|it| *it = Some(vm));
 }
 
 /// The QEMUs on all servers, each with its VM and the number of its start.

@@ -11,6 +11,7 @@ use super::{Action, Event, Fault, Plan, Service, Step, Way, Who};
 use crate::ceph;
 use crate::cluster::Shape;
 
+pub mod blackouts; // the whole site goes off
 mod rounds; // trials that each begin in a cluster at rest
 
 /// The seconds in which the episodes or rounds of a plan begin, for `ci/simulate`.
@@ -130,6 +131,9 @@ impl Style {
 
 /// The plan of a seed, whose episodes or rounds begin within so many seconds.
 pub fn generate(seed: u64, seconds: u64) -> Plan {
+    if seed >= blackouts::FIRST {
+        return blackouts::generate(seed);
+    }
     let mut rng = Rng::with_seed(seed);
     let has_rounds = Style::draw(&mut rng) == Style::Rounds;
     // Rounds need nodes that can fail without the loss of a quorum.
@@ -186,6 +190,7 @@ fn shape(rng: &mut Rng, nodes: u16) -> Shape {
         boot_time: pick(rng, &[660, 900]),
         // This draws no number, so the steps of a seed do not depend on it.
         is_large: nodes > 3 && rng.get_seed().is_multiple_of(2),
+        ups: None,
     }
 }
 

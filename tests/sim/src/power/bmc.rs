@@ -51,7 +51,7 @@ pub fn cuts() -> Vec<(NodeId, Duration)> {
 }
 
 /// Waits until a packet has passed between a node and the BMCs (`None`).
-async fn pass(from: Option<NodeId>, to: Option<NodeId>) {
+pub(super) async fn pass(from: Option<NodeId>, to: Option<NodeId>) {
     loop {
         if let Some(delay) = world().network.outside_delay(from, to) {
             return sleep(delay).await;

@@ -47,6 +47,20 @@ fn short_seeds_from_2000_break_no_rule() {
     seeds_pass(2000);
 }
 
+#[test]
+fn a_site_goes_off_with_its_ups_and_returns_although_the_decider_dies() {
+    let plan = "{seed: 1, vms: 2, cluster: {nodes: 3, osds: 3, bmcs: [], fence_after: 60, boot_time: 900, ups: switches},
+        steps: [{at: 0, lasts: 480000, fault: {kind: mains}},
+                {at: 304000, lasts: 400000, fault: {kind: power-cut, nodes: [decider], boot: 10}}]}";
+    let story = passes(&Plan::parse(plan).unwrap()).story;
+    let count = |text| story.iter().filter(|(_, line)| line.contains(text)).count();
+    assert_eq!(
+        (count("begins its poweroff"), count("the UPS switches its output")),
+        (2, 2),
+        "{story:#?}"
+    );
+}
+
 /// Each file in `plans/` has once broken a rule.
 #[test]
 fn stored_plans_break_no_rule() {

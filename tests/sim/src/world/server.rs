@@ -127,9 +127,9 @@ impl Server {
         drop(self.power.subscribe().wait_for(|now| *now != state).await);
     }
 
-    /// Switches it on, if it is off.
+    /// Switches it on, if it is off and has power.
     pub fn power_on(&self) {
-        if self.power() == Power::Off {
+        if self.power() == Power::Off && crate::power::ups::has_output() {
             let number = self.starts.with(|starts| {
                 *starts += 1;
                 *starts

@@ -58,6 +58,8 @@ pub const ROUTES: &[(&str, &str, Option<Role>)] = &[
     ("GET", "/v1/availability", Some(Role::Viewer)),
     ("PUT", "/v1/hold", Some(Role::Admin)),
     ("DELETE", "/v1/hold", Some(Role::Admin)),
+    ("PUT", "/v1/cluster/shutdown", Some(Role::Admin)),
+    ("DELETE", "/v1/cluster/shutdown", Some(Role::Admin)),
     ("GET", "/v1/vms", Some(Role::Viewer)),
     ("POST", "/v1/vms", Some(Role::Admin)),
     ("GET", "/v1/vms/{name}", Some(Role::Viewer)),

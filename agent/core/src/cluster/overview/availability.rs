@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::{Answers, Asked, Attention, Cause, Urgency};
+use crate::cluster::shutdown::site::Phase;
+use crate::cluster::shutdown::ups::Supply;
 use crate::types::names::NodeName;
 
 pub(super) fn problems(answers: &Answers) -> Vec<Attention> {
@@ -25,6 +27,15 @@ pub(super) fn problems(answers: &Answers) -> Vec<Attention> {
             hold.creator
         );
         Attention { expected: true, ..problem("hold", Urgency::Risk, &[], text, "hold --end") }
+    }));
+    all.extend(state.shutdown.iter().map(|it| {
+        let urgency = if it.phase == Phase::Return { Urgency::Risk } else { Urgency::Outage };
+        let problem = problem("shutdown", urgency, &[], it.text(), "availability");
+        Attention { expected: it.creator.is_some(), ..problem }
+    }));
+    all.extend(state.ups.iter().filter(|it| it.supply != Supply::Mains).map(|it| {
+        let urgency = if it.supply.has_failed() { Urgency::Risk } else { Urgency::Later };
+        problem("UPS", urgency, &[], format!("the UPS {}", it.text()), "availability")
     }));
     if let Some(text) = state.without_fencing() {
         let others = state.fencing_off.as_deref().unwrap_or_default();

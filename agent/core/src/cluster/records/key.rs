@@ -18,6 +18,9 @@ use crate::cluster::keeper::Handover;
 use crate::cluster::replicas::Replica;
 use crate::cluster::replicas::peers::Peer;
 use crate::cluster::shutdown::noout::Absences;
+use crate::cluster::shutdown::site::Shutdown;
+use crate::cluster::shutdown::ups::Reading;
+use crate::cluster::vms::placement::balance::Repaired;
 use crate::cluster::vms::snapshots::freezes::Results;
 use crate::cluster::vms::storage::jobs::Rollbacks;
 use crate::cluster::vms::tasks::Task;
@@ -91,6 +94,8 @@ kinds! {
     Rollbacks = "rollbacks",
     /// a number that changes whenever places are chosen.
     Places = "places",
+    /// the number of the last rollout after which VMs have returned to the nodes that their rules want.
+    Repaired = "repaired",
     /// the IDs of the nodes that are drained.
     Drained = "drained",
     /// the [`Absences`].
@@ -99,6 +104,10 @@ kinds! {
     Bmcs = "bmcs",
     /// the last [`Hold`].
     Hold = "hold",
+    /// the [`Shutdown`] of the whole cluster.
+    Shutdown = "shutdown",
+    /// ephemeral: the [`Reading`] of a coordinator, by its ID.
+    Ups = "ups/*",
     /// the last [`Handover`].
     Handover = "handover",
     /// ephemeral: the ID of the node whose controller decides.
@@ -257,10 +266,13 @@ keys! {
     fence(node: NodeId): Fence = Fence;
     rollbacks(): Rollbacks = Rollbacks;
     places(): Places = u64;
+    repaired(): Repaired = Repaired;
     drained(): Drained = BTreeSet<NodeId>;
     absences(): Absences = Absences;
     bmcs(): Bmcs = Problems;
     hold(): Hold = Hold;
+    shutdown(): Shutdown = Shutdown;
+    ups(node: NodeId): Ups = Reading;
     handover(): Handover = Handover;
     lock(): Lock = NodeId;
     share(node: NodeId): Share = BTreeSet<VmId>;

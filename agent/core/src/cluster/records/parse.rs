@@ -94,10 +94,13 @@ impl Snapshot {
             Kind::Fence => update.keyed(node(update.name)?, &mut self.fences),
             Kind::Rollbacks => update.plain(&mut self.rollbacks),
             Kind::Places => update.single(&mut self.places),
+            Kind::Repaired => update.plain(&mut self.repaired),
             Kind::Drained => update.single(&mut self.drained),
             Kind::Absences => update.single(&mut self.absences),
             Kind::Bmcs => update.plain(&mut self.bmcs),
             Kind::Hold => update.single(&mut self.hold),
+            Kind::Shutdown => update.single(&mut self.shutdown),
+            Kind::Ups => update.keyed(node(update.name)?, &mut self.ups),
             Kind::Handover => update.single(&mut self.handover),
             Kind::Lock => {
                 self.has_controller = entry.is_some();

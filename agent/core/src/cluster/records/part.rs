@@ -24,11 +24,12 @@ pub const SMALL: usize = 64;
 /// The format of the [`Summary`] and of the shares.
 const FORMAT: u16 = 1;
 /// The kinds of which a hypervisor follows all entries.
-const COMMON: [Kind; 13] = [
+const COMMON: [Kind; 14] = [
     Kind::Lock,
     Kind::Summary,
     Kind::Fence,
     Kind::Hold,
+    Kind::Shutdown,
     Kind::Handover,
     Kind::Drained,
     Kind::Revoked,

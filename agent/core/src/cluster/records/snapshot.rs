@@ -19,6 +19,9 @@ use crate::cluster::keeper::Handover;
 use crate::cluster::replicas::Replica;
 use crate::cluster::replicas::peers::Peer;
 use crate::cluster::shutdown::noout::Absences;
+use crate::cluster::shutdown::site::Shutdown;
+use crate::cluster::shutdown::ups::Reading;
+use crate::cluster::vms::placement::balance::Repaired;
 use crate::cluster::vms::snapshots::freezes::Results;
 use crate::cluster::vms::storage::jobs::Rollbacks;
 use crate::cluster::vms::tasks::Task;
@@ -136,6 +139,8 @@ pub struct Snapshot {
     pub alive: BTreeSet<NodeId>,
     /// The number that changes whenever places are chosen; `None`: it has no entry yet.
     pub places: Option<Versioned<u64>>,
+    /// The last rollout after which VMs have returned to the nodes that their rules want.
+    pub repaired: Repaired,
     /// The nodes that are drained; `None`: no node has ever been.
     pub drained: Option<Versioned<BTreeSet<NodeId>>>,
     /// The nodes that are away on purpose.
@@ -146,6 +151,10 @@ pub struct Snapshot {
     pub bmcs: Problems,
     /// The last hold, which may be over.
     pub hold: Option<Versioned<Hold>>,
+    /// The shutdown of the whole cluster, until it is back.
+    pub shutdown: Option<Versioned<Shutdown>>,
+    /// The state of the UPS, by the coordinators that watch it.
+    pub ups: Table<NodeId, Versioned<Reading>>,
     /// The last request for another primary.
     pub handover: Option<Versioned<Handover>>,
     /// The networks, with their tenants, groups, public addresses and ports. Clones share them as a whole.

@@ -144,6 +144,9 @@ fn begin(me: NodeId, view: &View, request: &Request, member: &Member) -> Next {
     if reasons.is_empty() {
         // Checked last: while other nodes come first, these reasons change with each of their restarts.
         reasons = safety::against(view, me);
+        // Such a VM may have restarted with the last node, and have its partner on this one.
+        let starting = view.health.starting.iter();
+        reasons.extend(starting.map(|name| problem("VMs", format!("{name} is not ready"))));
     }
     if !reasons.is_empty() {
         return Next::Wait(reasons);
@@ -186,11 +189,11 @@ fn others_are_ready(me: NodeId, view: &View, request: &Request) -> Vec<Problem> 
     view.meant(request).filter_map(reason).collect()
 }
 
-/// The step that moves VMs off this node; `None`: no VM runs here, or there is no other node. If a VM cannot be moved, the rollout stops, because
+/// The step that moves VMs off this node; `None`: no VM has to leave, or there is no other node. If a VM cannot be moved, the rollout stops, because
 /// an operator must look at it.
 fn moves(me: NodeId, view: &View, upgrading: &NodeUpgrade) -> Option<Step> {
-    let machines =
-        view.health.vms.get(&me).filter(|machines| machines.running > 0 && !view.is_alone())?;
+    let machines = view.health.vms.get(&me).filter(|_| !view.is_alone());
+    let machines = machines.filter(|it| usize::try_from(it.running) != Ok(it.restarts.len()))?;
     match view.member(me).and_then(|member| member.report.as_ref()).map(|report| &report.moving) {
         Some(Work::Refused(why)) => {
             Some(Step::Fail { request: upgrading.request, why: why.clone() })

@@ -22,6 +22,9 @@ pub struct Health {
     /// The keepers, and open fences.
     #[serde(skip_serializing_if = "crate::types::vms::is_default")]
     pub keepers: Keepers,
+    /// The VMs that the rollout may restart, and that are not ready.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub starting: BTreeSet<crate::types::names::VmName>,
     /// The VMs on each node whose libvirt answers.
     #[serde(rename = "machines")]
     pub vms: BTreeMap<NodeId, Vms>,
@@ -96,6 +99,9 @@ pub struct Vms {
     pub running: u32,
     /// Those that cannot move while they run, or have nowhere to go, with the reason.
     pub stuck: BTreeMap<String, String>,
+    /// Those of such VMs that may shut down with the node instead, with the reason.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub restarts: BTreeMap<String, String>,
     /// The target nodes of the other VMs.
     pub moves: Vec<Move>,
     /// The rules and reservations that these moves break, as sentences.

@@ -49,7 +49,7 @@ pub(super) fn vms(
         nodes.insert(*id, node);
         upgraded.extend(request.is_some_and(|it| member.has(&it.version)).then_some(*id));
     }
-    all.extend(rollout::plans(&sources, &nodes, &upgraded, &records.vms));
+    all.extend(rollout::plans(&sources, &nodes, &upgraded, records));
     all
 }
 

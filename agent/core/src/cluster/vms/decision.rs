@@ -20,6 +20,7 @@ use crate::types::names::{NodeId, VmId};
 use crate::types::vms::features::Features;
 use crate::types::vms::live::Control;
 use crate::types::vms::{Ended, Order, Orders, Power};
+pub use queue::last_started;
 use queue::{Queue, Wait};
 use search::{Found, Over, find};
 
@@ -106,6 +107,8 @@ pub struct View {
     pub stuck: BTreeMap<VmId, String>,
     /// The VMs that keep higher classes waiting or have done so, and since when: [`Self::next_leading`] of the last view.
     pub leading: BTreeMap<VmId, u64>,
+    /// Whether no VM may start, because the whole cluster shuts down.
+    pub is_closed: bool,
     /// The number of coordinators that must miss a node before its snapshots wait.
     pub witnesses: snapshots::Witnesses,
     /// The time, in seconds since 1970-01-01 UTC.
@@ -415,6 +418,9 @@ fn off(vm: &Vm, view: &View, wait: Option<Wait<'_>>) -> Option<Step> {
 
 /// The next step for a VM that should start now.
 fn permit(vm: &Vm, view: &View, wait: Option<Wait<'_>>) -> Option<Step> {
+    if view.is_closed {
+        return tell(vm, "it starts when the cluster is back from its shutdown");
+    }
     let node = view.nodes.get(&vm.place.node).filter(|node| node.stays());
     let Some(report) = node.and_then(|node| node.report.as_ref()) else {
         let name = name(vm.place.node, view);

@@ -14,6 +14,7 @@
 //! | 7 | cards with virtual functions |
 //! | 8 | replication, given Ethernet addresses. Nodes that know it also take and remove the snapshots of backups, and apply the domains, reservations and ACLs of networks |
 //! | 9 | the time for a shutdown, VMs that are never throttled or frozen, the targets of migrations. Nodes that know it also report the delivery of a request to shut down, and the result of a freeze |
+//! | 10 | VMs that restart in an upgrade. Nodes that know it also take part in the shutdown of the whole cluster |
 
 use std::collections::BTreeMap;
 
@@ -23,7 +24,7 @@ use crate::types::names::{NodeId, NodeName};
 use crate::types::vms::{Spec, is_default};
 
 /// The newest format that this release knows.
-pub const NEWEST: u16 = NINTH;
+pub const NEWEST: u16 = TENTH;
 /// The format that adds the trash, among others.
 pub const SECOND: u16 = 2;
 /// The format that adds volumes.
@@ -40,6 +41,8 @@ const SEVENTH: u16 = 7;
 pub const EIGHTH: u16 = 8;
 /// The format that adds the time for a shutdown, among others.
 pub const NINTH: u16 = 9;
+/// The format that adds the restart in an upgrade.
+pub const TENTH: u16 = 10;
 
 /// The lowest format that can hold a record.
 pub fn least(vm: &Vm) -> u16 {
@@ -63,6 +66,7 @@ pub fn least(vm: &Vm) -> u16 {
         shutdown_timeout,
         throttle,
         freeze,
+        upgrade_restart,
         notes,
     } = &vm.spec;
     let second = [
@@ -79,15 +83,15 @@ pub fn least(vm: &Vm) -> u16 {
         vm.origin.is_some(),
         vm.kept_until.is_some(),
     ];
-    let third = [!vm.attached.is_empty(), *tpm, !devices.is_empty(), limits.cpu > 0];
     let formats = [
-        (NINTH, &[shutdown_timeout.is_some(), !throttle, !freeze, !is_default(&vm.targets)][..]),
+        (TENTH, &[*upgrade_restart][..]),
+        (NINTH, &[shutdown_timeout.is_some(), !throttle, !freeze, !is_default(&vm.targets)]),
         (EIGHTH, &[vm.replicated.is_some(), nics.iter().any(|nic| nic.mac.is_some())]),
         (SEVENTH, &[vm.spec.functions().next().is_some()]),
         (SIXTH, &[vm.spec.has_ports(), !vm.keys.is_empty()]),
         (FIFTH, &[startup.port.is_some()]),
         (FOURTH, &[!is_default(startup), !ha]),
-        (THIRD, &third),
+        (THIRD, &[!vm.attached.is_empty(), *tpm, !devices.is_empty(), limits.cpu > 0]),
         (SECOND, &second),
     ];
     let highest = formats.into_iter().find(|(_, needs)| needs.contains(&true));

@@ -13,7 +13,7 @@
 //! A drained node gets no VMs: neither new ones nor others, also not from a rollout. If a VM has stayed there because its
 //! move has failed, the node may start it again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -26,7 +26,7 @@ use super::{Vm, Volumes};
 use crate::cluster::drain::{Move, Progress, State};
 use crate::cluster::keepers::Keepers;
 use crate::cluster::rollout::NodeUpgrade;
-use crate::types::names::{NodeId, NodeName, VmId};
+use crate::types::names::{NodeId, NodeName, VmId, VmName};
 use crate::types::vms::{Power, is_default};
 
 /// The request to move a VM.
@@ -65,6 +65,8 @@ pub struct Requests {
     pub moves: Vec<Move>,
     /// The keepers and fences, which the rollout needs from the same records.
     pub keepers: Keepers,
+    /// The VMs that the rollout may restart, and that are not ready.
+    pub starting: BTreeSet<VmName>,
     /// The rules and reservations, which the rollout keeps if it can.
     pub records: Arc<Records>,
 }
@@ -117,7 +119,7 @@ pub fn of_node(
     let request = |vm: &Vm| {
         let Moving { to, number, .. } = vm.open_move()?;
         let (id, name, to) = (vm.id.to_string(), vm.name.to_string(), names.get(to)?.clone());
-        Some(Move { vm: id, name, to, number: Some(*number), steady: false })
+        Some(Move::new(id, name, to, Some(*number)))
     };
     let mut moves: Vec<Move> = vms.values().filter(runs).filter_map(request).collect();
     moves.sort_by(|one, other| (one.number, &one.name).cmp(&(other.number, &other.name)));
@@ -223,6 +225,7 @@ mod tests {
             to: name(node),
             number: Some(7),
             steady: false,
+            optional: false,
         };
         let upgrade = |phase| NodeUpgrade {
             node: id(2),

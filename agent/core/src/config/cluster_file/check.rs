@@ -22,6 +22,7 @@ mod routing; // FRR
 mod services; // Ceph, Postgres, ZooKeeper, updates, logs
 mod subnets; // the subnets of a network, of its racks and of single nodes
 mod template; // values that are still those of `trilith cluster init`
+mod ups; // the UPS
 mod vm_networks; // trunks, VNIs and routed prefixes
 
 use std::cell::RefCell;
@@ -318,6 +319,7 @@ fn settings(
     let logging = services::logging(check, file);
     let metrics = services::metrics(check, file);
     Some(Settings {
+        ups: ups::values(check, file),
         survive: services::survive(check, file, nodes),
         move_bandwidth: services::move_bandwidth(check, file),
         backups: backups::values(check, file),

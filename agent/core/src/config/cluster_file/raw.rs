@@ -14,6 +14,7 @@ mod schemas; // the JSON Schema of plain values
 mod settings;
 #[cfg(test)]
 mod tests;
+mod ups;
 mod vm_networks;
 
 pub(super) use addresses::{Address, AddressV4, AddressV6, Prefix, SubnetV4, SubnetV6};
@@ -29,6 +30,7 @@ pub(super) use settings::{
     RawBfd, RawCeph, RawErasure, RawFrr, RawFrrPeer, RawLogRemote, RawLogging, RawMetrics,
     RawPatroni, RawPool, RawPostgres, RawUpdate, RawVms, RawWindow, RawZooKeeper,
 };
+pub(super) use ups::{RawAttachedUps, RawUpsServer};
 pub(super) use vm_networks::{RawTrunk, RawVmNetworks};
 
 use schemars::JsonSchema;
@@ -69,6 +71,8 @@ pub(super) struct RawFile {
     pub(super) vms: Given<RawVms>,
     /// Whether and when silent nodes are fenced and restarted.
     pub(super) availability: Given<availability::RawAvailability>,
+    /// The UPS that shuts the cluster down when the power fails. Default: none.
+    pub(super) ups: Given<ups::RawUps>,
     /// Links, numbers and addresses for the networks of VMs, which `trilith network create` makes.
     pub(super) vm_networks: Given<RawVmNetworks>,
     /// Targets and schedules of backups.

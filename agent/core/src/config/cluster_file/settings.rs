@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::availability::Policy;
 use super::monitoring::{Alerts, History};
+use super::ups::Ups;
 use super::{NetworkName, VmNetworks};
 use crate::types::backups::Backups;
 use crate::types::names::{
@@ -24,6 +25,9 @@ pub struct Settings {
     /// Whether and when silent nodes are fenced.
     #[serde(skip_serializing_if = "crate::types::vms::is_default")]
     pub availability: Policy,
+    /// The UPS.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ups: Option<Ups>,
     /// The data that a node sends in a second to move a VM; `None`: no limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub move_bandwidth: Option<ByteSize>,

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use super::Secret;
+use crate::config::cluster_file::ups::Ups;
 use crate::config::cluster_file::{Config, Node, Role};
 use crate::types::names::SecretName;
 
@@ -98,13 +99,14 @@ pub fn all_named(config: &Config) -> BTreeSet<SecretName> {
     controllers.map(|bmc| bmc.secret.clone()).chain(outlets).chain(required(config)).collect()
 }
 
-/// The passwords of the upstream routers, to which the coordinators connect, and the secrets of backups and alerts.
+/// The passwords of the upstream routers, to which the coordinators connect, and the secrets of backups, alerts and the UPS.
 fn required(config: &Config) -> BTreeSet<SecretName> {
     let routers = config.settings.frr.iter().flat_map(|frr| &frr.peers);
     routers
         .filter_map(|peer| peer.secret.clone())
         .chain(config.settings.backups.secrets().cloned())
         .chain(config.settings.alerts.secrets().cloned())
+        .chain(config.settings.ups.iter().filter_map(Ups::secret).cloned())
         .collect()
 }
 

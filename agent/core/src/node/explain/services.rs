@@ -82,6 +82,7 @@ pub(super) fn settings(config: &Config) -> Section {
         alerts: _,
         history: _,
         availability: _,
+        ups: _,
         pvc: _,
     } = &config.settings;
     let mut facts = vec![

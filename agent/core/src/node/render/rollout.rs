@@ -82,6 +82,7 @@ fn settings(facts: Facts<'_>) -> Settings {
         database: own.map(|_| format!("{NAMESPACE}{}", facts.config.name)),
         availability: facts.config.settings.availability,
         gateway: gateway(facts.node),
+        ups: super::ups::entry(facts),
         commits: Commits { synchronous: patroni.synchronous, max_lag: patroni.max_lag.bytes() },
         window: update.and_then(|update| update.window.clone()),
         fetch: update.map(fetch),

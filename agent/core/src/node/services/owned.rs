@@ -24,6 +24,7 @@ pub const UNITS: &[UnitName] = &[
     patroni::UNIT,
     prometheus::UNIT,
     rollout::UNIT,
+    ups::UNIT,
     var::UNIT,
     zookeeper::UNIT,
 ];
@@ -47,6 +48,8 @@ pub const FILES: &[&str] = &[
     journal::RSYSLOG,
     libvirt::CONFIG,
     libvirt::QEMU_CONFIG,
+    ups::CONFIG,
+    ups::DRIVER,
     zookeeper::CONFIG,
     zookeeper::ENVIRONMENT,
 ];
@@ -143,6 +146,20 @@ pub mod var {
 
     /// The folder of the request for a mirror.
     pub const MIRROR: &str = "/run/trilith/mirror";
+}
+
+/// The driver of a UPS.
+pub mod ups {
+    use super::UnitName;
+
+    /// The unit, on the node that the UPS is attached to.
+    pub const UNIT: UnitName = UnitName::fixed("trilith-ups.service");
+
+    /// The configuration of the driver.
+    pub const CONFIG: &str = "/etc/nut/ups.conf";
+
+    /// The name of the driver, for the unit.
+    pub const DRIVER: &str = "/etc/nut/driver.env";
 }
 
 /// chrony.

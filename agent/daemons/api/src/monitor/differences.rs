@@ -55,6 +55,8 @@ pub(super) fn all(
         fences: _,
         bmcs: _,
         hold: _,
+        shutdown: _,
+        ups: _,
         handover: _,
         // These require no state beyond that of the VMs.
         transaction: _,
@@ -65,6 +67,7 @@ pub(super) fn all(
         tokens: _,
         revoked: _,
         places: _,
+        repaired: _,
         drained: _,
         absences: _,
         shares: _,
@@ -77,15 +80,17 @@ pub(super) fn all(
     all.extend(vms.values().filter_map(|it| compare::ports(&it.value, networks)));
     all.extend(volumes.values().filter_map(|it| compare::volume(&it.value, now())));
     all.extend([stored(records, missing), backups(api, records), replication(records)].concat());
-    all.extend(snapshot.unreadable().iter().map(|path| {
-        let text = format!("the record {path} is damaged, or from a newer release");
-        Difference::new("records", Cause::Records, &text, "logs --unit trilith-api")
-    }));
+    all.extend(snapshot.unreadable().iter().map(|path| unreadable(path)));
     if !has_controller {
         let (text, command) = ("no controller manages the VMs", "logs --unit trilith-controller");
         all.push(Difference::new("controller", Cause::Quorum, text, command).lasting("", 0));
     }
     all
+}
+
+fn unreadable(path: &str) -> Difference {
+    let text = format!("the record {path} is damaged, or from a newer release");
+    Difference::new("records", Cause::Records, &text, "logs --unit trilith-api")
 }
 
 fn of_vms(api: &Api, records: &Records, mut views: Vec<VmView>) -> Vec<Difference> {

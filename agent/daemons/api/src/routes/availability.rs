@@ -1,4 +1,4 @@
-//! High availability: the primary, fenced nodes, and the hold.
+//! High availability: the primary, fenced nodes, the hold, and the shutdown of the cluster.
 
 use std::time::Duration;
 
@@ -7,9 +7,13 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use trilith_core::cluster::fencing::{self, Availability, Hold, NewHold};
 use trilith_core::cluster::records::Key;
+use trilith_core::cluster::shutdown::site::{self, Progress};
 use trilith_core::cluster::vms::api::Problem;
 use trilith_core::cluster::vms::changes::availability::{self as rules, view};
 use trilith_core::cluster::vms::changes::places::keepers;
+use trilith_core::cluster::vms::format::TENTH;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
 
 use crate::api::{Shared, now};
 use crate::call::Call;
@@ -19,6 +23,16 @@ use crate::request::{Path, Strict};
 
 /// The time in which a new primary must have reported.
 const PATIENCE: Duration = Duration::from_secs(5);
+
+/// The routes of this module.
+pub(super) fn routes() -> OpenApiRouter<Shared> {
+    OpenApiRouter::new()
+        .routes(routes!(get))
+        .routes(routes!(hand_over))
+        .routes(routes!(confirm_off))
+        .routes(routes!(hold, end_hold))
+        .routes(routes!(shut_down, cancel_shutdown))
+}
 
 /// Show the state of high availability.
 #[utoipa::path(
@@ -116,5 +130,44 @@ pub(crate) async fn hold(
 )]
 pub(crate) async fn end_hold(call: Call) -> Result<StatusCode, Failure> {
     call.write(|records| Ok(rules::end_hold(records))).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Shut the whole cluster down.
+///
+/// The VMs shut down in the reverse order of their starts, and then all nodes go off. When the servers are switched on again, the
+/// VMs start by themselves. `GET /v1/availability` shows the progress.
+#[utoipa::path(
+    put, path = "/v1/cluster/shutdown", tag = "nodes", operation_id = "shut_down_cluster",
+    responses(
+        (status = 200, description = "The shutdown has begun.", body = Progress),
+        (status = 409, description = "The nodes are going off already, or one runs an older release.", body = Problem, content_type = "application/problem+json"),
+    )
+)]
+pub(crate) async fn shut_down(call: Call) -> Result<Json<Progress>, Failure> {
+    let (api, creator) = (&call.api, call.client.name());
+    let before = api.records()?;
+    api.cluster(&before).require(TENTH)?;
+    // The nodes may go off before this one has read the new record.
+    let after = before.after(&site::request(&before, creator, now())?);
+    let progress = after.and_then(|it| Progress::of(&it, api.cluster(&before).names));
+    let progress =
+        progress.ok_or_else(|| Failure::conflict("a newer release has begun a shutdown"))?;
+    call.write(|records| Ok(site::request(records, creator, now())?)).await?;
+    Ok(Json(progress))
+}
+
+/// Cancel the shutdown of the cluster.
+///
+/// The VMs start again. After a shutdown, this ends the wait for the battery and for missing nodes.
+#[utoipa::path(
+    delete, path = "/v1/cluster/shutdown", tag = "nodes", operation_id = "cancel_cluster_shutdown",
+    responses(
+        (status = 204, description = "There is no shutdown any more."),
+        (status = 409, description = "The nodes are going off already.", body = Problem, content_type = "application/problem+json"),
+    )
+)]
+pub(crate) async fn cancel_shutdown(call: Call) -> Result<StatusCode, Failure> {
+    call.write(|records| Ok(site::cancel(records)?)).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -55,6 +55,7 @@ pub(super) struct Failures<'a> {
     pub(super) missed: BTreeSet<NodeId>,
     /// The protected ones of them, and the nodes that are fenced.
     pub(super) failed: BTreeSet<NodeId>,
+    /// Whether there is a hold, or a shutdown of the whole cluster.
     pub(super) is_held: bool,
 }
 
@@ -77,7 +78,7 @@ impl<'a> Failures<'a> {
             sessions: sessions.collect(),
             fences: &records.fences,
             failed: BTreeSet::new(),
-            is_held: is_held(records, now),
+            is_held: is_held(records, now) || records.shutdown.is_some(),
         };
         all.missed = fencing::missed(&all.nodes());
         all.failed = fencing::silent(&all.nodes());

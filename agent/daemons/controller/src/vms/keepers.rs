@@ -15,7 +15,8 @@ pub(super) fn read(settings: &Settings, records: &Snapshot) -> Keepers {
         (id, Node { coordinator: true, alive, report })
     });
     let fences = records.fences.iter().filter(|(id, _)| settings.nodes.contains_key(*id));
-    Keepers::of(&nodes.collect(), &fences.map(|(id, it)| (*id, it.value.clone())).collect())
+    let fences = fences.map(|(id, it)| (*id, it.value.clone())).collect();
+    Keepers { is_closing: records.shutdown.is_some(), ..Keepers::of(&nodes.collect(), &fences) }
 }
 
 /// The state that was read last. Only a coordinator waits for the first one: the records may not exist before it has

@@ -11,6 +11,8 @@ use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 use trilith_core::cluster::records::part::Publisher;
 use trilith_core::cluster::records::{Key, Snapshot, TREE, Transaction, Versioned};
+use trilith_core::cluster::shutdown::site::Phase;
+use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::decision::{View, next};
 use trilith_core::cluster::vms::placement::recovery::Recovery;
 use trilith_core::cluster::vms::snapshots::Witnesses;
@@ -24,11 +26,14 @@ use super::absences::Flags;
 use super::bmcs::Bmcs;
 use super::failures::{Failures, Stopwatch};
 use super::fences::Fences;
+use super::repairs::Repairs;
+use super::site::Director;
 use super::stalls::Stalls;
 use super::volumes::Removals;
 use super::work::{Job, Task, Work};
 use super::worker::Outcome;
 use super::{freezes, steps, stopping, tasks};
+use crate::departures::Departures;
 use crate::patroni::Election;
 
 /// The longest time between two decisions: some of them depend on the time.
@@ -55,6 +60,8 @@ pub(super) struct Lead {
     stalls: Stalls,
     bmcs: Bmcs,
     flags: Flags,
+    director: Director,
+    repairs: Repairs,
     election: Arc<Election>,
     /// The numbers of clients that have volumes open, for the next decision.
     open: BTreeMap<VmId, u64>,
@@ -76,7 +83,7 @@ pub(super) async fn wait(lead: Option<&mut Lead>) {
 }
 
 impl Lead {
-    pub(super) fn new(settings: &Settings, accounts: &Accounts) -> Self {
+    pub(super) fn new(settings: &Settings, accounts: &Accounts, departures: &Departures) -> Self {
         let members = settings.nodes.iter().map(|(id, it)| (*id, it.coordinator)).collect();
         let is_large = crate::demand::is_large(settings);
         Self {
@@ -94,6 +101,8 @@ impl Lead {
             stalls: Stalls::default(),
             bmcs: Bmcs::default(),
             flags: Flags::default(),
+            director: Director::new(settings),
+            repairs: Repairs::new(departures.clone()),
             election: Arc::new(Election::new(settings)),
             open: BTreeMap::new(),
             held: BTreeMap::new(),
@@ -111,6 +120,7 @@ impl Lead {
         let (nodes, records) = (Arc::clone(&self.nodes), cache.snapshot());
         let failures = Failures::read(&nodes, records, trilith_clock::time().confirmed);
         self.stopwatch.look(&failures);
+        self.director.look(records);
         if !self.lock(store, records, &failures.unfit(self.me)).await? {
             return Ok(());
         }
@@ -124,29 +134,25 @@ impl Lead {
             return steps::write(store, &changes, &self.access).await;
         }
         steps::write(store, &self.publisher.changes(records), &self.access).await?;
-        let drained = failures.drained.clone();
-        let (nodes, open) = (failures.views(), mem::take(&mut self.open));
-        let (vms, leading) = (freezes::all_vms(records), mem::take(&mut self.leading));
-        let (transaction, stuck) = (records.transaction, BTreeMap::new());
-        let (witnesses, now) =
-            (Witnesses::of(self.nodes.values().filter(|it| it.coordinator).count()), now());
-        let mut view =
-            View { vms, transaction, nodes, drained, open, stuck, leading, witnesses, now };
-        view.nodes.extend(super::removed::views(records, &self.nodes));
-        let Recovery { placed, stuck } = failures.recovery(&view, &view.drained);
-        let placed =
-            if placed.is_empty() { stopping::moves(&failures, &view, records) } else { placed };
-        view.stuck = stuck;
+        let mut view = self.view(&failures, records);
+        let (placed, repaired) = self.places(&failures, &mut view, records);
         self.work.protect(&view);
         self.leading = view.next_leading();
         let mut changes = self.fence(store, &failures, &view);
         changes.extend(steps::placed(&placed, versions, cache));
+        let (phase, requests) = self.director.round(&view, records);
+        changes
+            .extend(phase.into_iter().chain(steps::sort(requests, &view.vms, versions, records).0));
         if !changes.is_empty() {
             return steps::write(store, &changes, &self.access).await;
         }
         let mut results = [tasks::changes(records, &view), freezes::removals(records)].concat();
-        results.extend(self.bmcs.round(&self.nodes, &failures, records));
-        results.extend(self.flags.round(&self.nodes, &view, records));
+        results
+            .extend(self.bmcs.round(&self.nodes, &failures, records).into_iter().chain(repaired));
+        // The hour of an absence must not pass while the whole site is off.
+        if records.shutdown.as_ref().is_none_or(|it| it.value.phase != Phase::Nodes) {
+            results.extend(self.flags.round(&self.nodes, &view, records));
+        }
         let time = trilith_clock::time();
         let due = time.permit(next(&view), &view);
         let (changes, mut jobs) = steps::sort(due, &view.vms, versions, records);
@@ -157,6 +163,38 @@ impl Lead {
         steps::write(store, &self.removals.round(records, time.passed), &self.access).await?;
         results.extend(steps::progress(&self.work.rollbacks(), records));
         steps::write(store, &results, &self.access).await
+    }
+
+    fn view(&mut self, failures: &Failures<'_>, records: &Snapshot) -> View {
+        let mut nodes = failures.views();
+        nodes.extend(super::removed::views(records, &self.nodes));
+        View {
+            vms: freezes::all_vms(records),
+            transaction: records.transaction,
+            nodes,
+            drained: failures.drained.clone(),
+            open: mem::take(&mut self.open),
+            stuck: BTreeMap::new(),
+            leading: mem::take(&mut self.leading),
+            is_closed: self.director.is_closed(records),
+            witnesses: Witnesses::of(self.nodes.values().filter(|it| it.coordinator).count()),
+            now: now(),
+        }
+    }
+
+    /// The records with new nodes, for the most urgent reason; and the end of the repairs after a rollout.
+    fn places(
+        &mut self,
+        failures: &Failures<'_>,
+        view: &mut View,
+        records: &Snapshot,
+    ) -> (Vec<Vm>, Option<Transaction>) {
+        let Recovery { mut placed, stuck } = failures.recovery(view, &view.drained);
+        view.stuck = stuck;
+        if placed.is_empty() {
+            placed = stopping::moves(failures, view, records);
+        }
+        if placed.is_empty() { self.repairs.round(failures, view, records) } else { (placed, None) }
     }
 
     /// Begins the next steps of fences, and returns the changes of their records.

@@ -150,7 +150,11 @@ impl Node {
         &self,
         store: &Store,
         records: &Snapshot,
+        is_mute: bool,
     ) -> Result<(), NodeError> {
+        if !is_mute {
+            return Ok(());
+        }
         records.readable(&Key::report(self.id)).map_err(StoreError::from)?;
         let (last, boot) = (records.nodes.get(&self.id), host::boot()?);
         if let Some(report) = last.and_then(|last| last.clone().without_libvirt(boot)) {
@@ -175,8 +179,7 @@ impl Node {
     ) -> Result<Orders, HostError> {
         let permits =
             (!self.has_old_nodes(records)).then(|| Permits::of(vms, self.id, &self.names));
-        let steady = vms.values().filter(|vm| !vm.spec.throttle).map(|vm| vm.id.to_string());
-        self.departures.permit(permits.unwrap_or_default(), steady.collect())?;
+        self.departures.permit(permits.unwrap_or_default(), vms)?;
         // The drain program first shows a move in its state, and then begins it only if the request still has it.
         let is_quiet = host::moves().is_ok_and(|state| state.doing.is_none());
         let mut outdated = BTreeMap::new();

@@ -51,7 +51,9 @@ fn own(me: NodeId, records: &Snapshot) -> Option<Stopping> {
 /// Answers questions about the shutdown of this node. There is advice only once the cache has its report: then of two nodes
 /// that shut down at the same time, at least one knows of the other.
 pub(super) fn advise(settings: &Settings, records: &Snapshot, vms: &BTreeMap<VmId, Vm>) {
-    let has_vms = records.is_part || vms.values().any(|vm| vm.place.start.is_some());
+    let site = records.shutdown.as_ref().map(|it| &it.value);
+    let has_vms =
+        records.is_part || site.is_some() || vms.values().any(|vm| vm.place.start.is_some());
     crate::shutdown::answer(has_vms, || {
         // The question makes the next round read all records.
         if records.is_part {
@@ -61,7 +63,11 @@ pub(super) fn advise(settings: &Settings, records: &Snapshot, vms: &BTreeMap<VmI
         let (me, nodes) = (settings.node, &failures.views());
         let places = &failures.places(&failures.drained);
         let is_reported = nodes.get(&me).and_then(NodeView::stopping) == own(me, records);
-        is_reported.then(|| shutdown::advise(me, host::activates(), Cluster { vms, nodes, places }))
+        let alone = || shutdown::advise(me, host::activates(), Cluster { vms, nodes, places });
+        let mut advice = is_reported.then(alone)?;
+        // The others need the quorum to learn that they should go off.
+        advice.more_may_follow |= site.is_some_and(|it| it.awaits(nodes));
+        Some(advice)
     });
 }
 

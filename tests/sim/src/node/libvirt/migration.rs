@@ -174,6 +174,9 @@ async fn begin(link: Arc<Link>, vm: VmId) -> Answer<(Emulator, Domain)> {
     if domain.job.is_some() || !matches!(domain.run, Run::Running | Run::Suspended) {
         return Err("cannot migrate a domain that has a job, or is paused after an error".into());
     }
+    if world().model::<Guests>().fixed.with(|it| it.as_ref() == Some(&vm)) {
+        return Err("State blocked by non-migratable device".into());
+    }
     let job = Job::new(&link.libvirt, Phase::Waiting);
     old.with(|it| it.job = Some(job))?;
     let old = old.during(Some(job.number));

@@ -77,6 +77,7 @@ fn decisions(records: &Snapshot, seen: &BTreeMap<VmId, Seen>) -> String {
             to,
             number: None,
             steady: false,
+            optional: false,
         };
         permits.allow(&it)
     };

@@ -49,6 +49,9 @@ fn rewrite(it: &Snapshot, at: &Location) -> (Transaction, String) {
         Kind::Absences => put(&Key::absences(), &it.absences.as_ref().unwrap().value),
         Kind::Bmcs => put(&Key::bmcs(), &it.bmcs),
         Kind::Hold => put(&Key::hold(), &it.hold.as_ref().unwrap().value),
+        Kind::Shutdown => put(&Key::shutdown(), &it.shutdown.as_ref().unwrap().value),
+        Kind::Ups => put(&Key::ups(node()), only(&it.ups)),
+        Kind::Repaired => put(&Key::repaired(), &it.repaired),
         Kind::Handover => put(&Key::handover(), &it.handover.as_ref().unwrap().value),
         Kind::Lock => put(&Key::lock(), &it.lock.as_ref().unwrap().value),
         Kind::Share => put(&Key::share(node()), only(&it.shares)),
@@ -96,7 +99,7 @@ fn each_kind_is_written_back_to_the_same_path_and_bytes() {
     }
     // `trilith-pvc` has the samples of its two kinds.
     assert_eq!(kinds, Kind::all().collect::<BTreeSet<_>>());
-    assert_eq!(folders().len(), 24);
+    assert_eq!(folders().len(), 25);
 }
 
 #[test]
@@ -176,6 +179,7 @@ fn each_field_of_a_vm_needs_the_format_that_has_added_it() {
         (6, "/keys"),
         (8, "/replicated /spec/nics"),
         (9, "/targets /spec/shutdown_timeout /spec/throttle /spec/freeze"),
+        (10, "/spec/upgrade_restart"),
     ] {
         for pointer in pointers.split(' ') {
             assert_eq!(least(pointer, full.pointer(pointer).unwrap()), expected, "{pointer}");

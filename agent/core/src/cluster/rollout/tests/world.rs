@@ -182,6 +182,7 @@ impl World {
         });
         Health {
             keepers: crate::cluster::keepers::Keepers::default(),
+            starting: BTreeSet::new(),
             zookeeper: quorum.iter().map(server).collect(),
             ceph: Some(Ceph {
                 versions: None,

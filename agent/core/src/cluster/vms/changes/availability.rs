@@ -8,6 +8,8 @@ use crate::cluster::fencing::{
 };
 use crate::cluster::keeper::Handover;
 use crate::cluster::records::{Key, Refusal, Snapshot, Transaction};
+use crate::cluster::shutdown::site::Progress;
+use crate::cluster::shutdown::ups::Reading;
 use crate::types::names::NodeId;
 
 /// The state of high availability.
@@ -19,6 +21,8 @@ pub fn view(cluster: Cluster<'_>, now: u64) -> Availability {
     Availability {
         primary: fencing::primary(&nodes).and_then(name),
         hold: records.hold.as_ref().map(|it| it.value.clone()).filter(|it| now < it.until),
+        shutdown: Progress::of(records, cluster.names),
+        ups: Reading::of(records),
         silent: fencing::silent(&nodes).into_iter().filter_map(name).collect(),
         fences: nodes.keys().filter_map(fence).collect(),
         unprotected: unprotected.filter_map(|(id, _)| name(*id)).collect(),

@@ -3,7 +3,7 @@
 use super::Cluster;
 use crate::cluster::records::{Key, Refusal, Snapshot, Transaction};
 use crate::cluster::vms::api::check;
-use crate::cluster::vms::format::NINTH;
+use crate::cluster::vms::format::{NINTH, TENTH};
 use crate::cluster::vms::templates::Template;
 
 /// The template with this name.
@@ -17,7 +17,9 @@ pub fn save(cluster: Cluster<'_>, template: &Template) -> Result<Transaction, Re
     let spec = &template.options.spec;
     cluster.check(|known| check::new(spec, known))?;
     // An older node would answer with the template, but without these settings.
-    if spec.shutdown_timeout.is_some() || !spec.throttle || !spec.freeze {
+    if spec.upgrade_restart {
+        cluster.require(TENTH)?;
+    } else if spec.shutdown_timeout.is_some() || !spec.throttle || !spec.freeze {
         cluster.require(NINTH)?;
     }
     Ok(cluster.records.put(template))

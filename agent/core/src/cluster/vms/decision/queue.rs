@@ -69,8 +69,16 @@ impl<'a> Queue<'a> {
 }
 
 impl View {
+    /// The names of the VMs that should run and are not ready.
+    pub fn unready(&self) -> BTreeSet<VmName> {
+        coming(self).into_keys().cloned().collect()
+    }
+
     /// The value of [`View::leading`] for the next decision.
     pub fn next_leading(&self) -> BTreeMap<VmId, u64> {
+        if self.is_closed {
+            return BTreeMap::new();
+        }
         let coming = coming(self);
         let first = first_class(&coming, self);
         let since = |vm: &&Vm| {
@@ -81,6 +89,25 @@ impl View {
         };
         coming.values().filter_map(since).collect()
     }
+}
+
+/// Those of these VMs that would start last, and so shut down first. A VM has at least the class of those that it names.
+pub fn last_started<'a>(vms: impl Iterator<Item = &'a Vm>) -> BTreeSet<&'a VmId> {
+    let all: Coming<'a> = vms.map(|vm| (&vm.name, vm)).collect();
+    let named: BTreeMap<_, _> = all.values().map(|vm| (&vm.name, before(vm, &all))).collect();
+    let class = |vm: &Vm| {
+        let others = named.get(&vm.name).into_iter().flat_map(BTreeMap::values);
+        others.map(|it| it.spec.startup.class).fold(vm.spec.startup.class, u8::max)
+    };
+    let mut needed: BTreeSet<&VmName> = BTreeSet::new();
+    for (name, others) in &named {
+        let is_circle =
+            |other: &&VmName| named.get(*other).is_some_and(|it| it.contains_key(*name));
+        needed.extend(others.keys().copied().filter(|other| !is_circle(other)));
+    }
+    let last = all.values().map(|vm| class(vm)).max();
+    let is_last = |vm: &&Vm| Some(class(vm)) == last && !needed.contains(&vm.name);
+    all.values().copied().filter(is_last).map(|vm| &vm.id).collect()
 }
 
 /// The VMs that should run and are not ready, by their names.

@@ -35,6 +35,8 @@ pub struct Records {
     pub labels: BTreeMap<NodeId, BTreeMap<LabelKey, LabelValue>>,
     /// The names of each node's devices for VMs.
     pub devices: BTreeMap<NodeId, BTreeSet<LabelKey>>,
+    /// [`State::refused`](crate::cluster::drain::State::refused) of this node in the present rollout.
+    pub refused: BTreeMap<String, String>,
 }
 
 /// A VM that leaves the node.
@@ -83,16 +85,18 @@ const PREFERENCES: [Prefer; 5] = [
     Prefer { safe: true, upgraded: false, empty: true },
 ];
 
-/// The numbers of VMs that cannot move, of broken rules and reservations, and of VMs that are badly placed in their groups.
-type Cost = (usize, usize, usize);
+/// The numbers of VMs that cannot move, of those that restart, of broken rules and reservations, and of VMs that are badly placed
+/// in their groups.
+type Cost = ((usize, usize), usize, usize);
 
-/// The moves for each node in `sources`, as if it alone restarted. `nodes`: those that can get VMs. `vms`: all VMs on record.
+/// The moves for each node in `sources`, as if it alone restarted. `nodes`: those that can get VMs.
 pub(crate) fn plans(
     sources: &BTreeMap<NodeId, &Hosting>,
     nodes: &BTreeMap<NodeId, Node<'_>>,
     upgraded: &BTreeSet<NodeId>,
-    vms: &Table<VmId, Versioned<Vm>>,
+    records: &Records,
 ) -> BTreeMap<NodeId, Vms> {
+    let vms = &records.vms;
     let mut reporters: BTreeMap<&str, Vec<NodeId>> = BTreeMap::new();
     for (id, node) in nodes {
         for uuid in node.hosting.into_iter().flat_map(|hosting| hosting.vms.keys()) {
@@ -119,7 +123,7 @@ pub(crate) fn plans(
             all_targets(nodes, upgraded, vms, home)
         };
         others.retain(|it| it.reported.id != from);
-        all.insert(from, plan_of(own, &others, vms, elsewhere));
+        all.insert(from, plan_of(own, &others, records, elsewhere));
     }
     all
 }
@@ -149,7 +153,7 @@ fn all_targets<'a>(
 fn plan_of(
     own: &Hosting,
     targets: &[Target<'_>],
-    vms: &Table<VmId, Versioned<Vm>>,
+    Records { vms, refused, .. }: &Records,
     elsewhere: impl Fn(&str) -> Option<NodeId>,
 ) -> Vms {
     let spec = |vm: &hosting::Vm| Spec::new(u16::try_from(vm.cpus).unwrap_or(u16::MAX), vm.memory);
@@ -159,17 +163,28 @@ fn plan_of(
         let reported = Need { name, spec, whole, running };
         let recorded = record(uuid, vms).map_or(reported, |it| Need { running, ..Need::of(it) });
         let arrives = elsewhere(uuid.as_str());
-        Leaving { uuid, stuck: vm.stuck.as_ref(), arrives, recorded, reported }
+        Leaving {
+            uuid,
+            stuck: vm.stuck.as_ref().or(refused.get(uuid)),
+            arrives,
+            recorded,
+            reported,
+        }
     });
     let mut leaving: Vec<Leaving<'_>> = leaving.collect();
-    leaving.sort_by_key(|vm| (Reverse(vm.reported.spec.memory), vm.reported.name, vm.uuid));
+    // VMs that may restart get the room that the others leave.
+    leaving.sort_by_key(|Leaving { uuid, recorded, reported, .. }| {
+        (recorded.spec.upgrade_restart, Reverse(reported.spec.memory), reported.name, *uuid)
+    });
     cheapest(&leaving, targets)
 }
 
 /// The first of the plans with the lowest cost. A scope is tried only if it can lower that cost.
 fn cheapest<'a>(leaving: &[Leaving<'a>], targets: &[Target<'a>]) -> Vms {
-    let (mut best, mut lowest): (Vms, Cost) = (Vms::default(), (usize::MAX, 0, 0));
-    let stuck = leaving.iter().filter(|vm| vm.stuck.is_some()).count();
+    let (mut best, mut lowest): (Vms, Cost) = (Vms::default(), ((usize::MAX, 0), 0, 0));
+    let fixed = || leaving.iter().filter(|vm| vm.stuck.is_some());
+    let restarts = fixed().filter(|vm| vm.recorded.spec.upgrade_restart).count();
+    let stuck = (fixed().count() - restarts, restarts);
     for (scope, enough) in [
         (Scope::Groups, (stuck, 0, 0)),
         (Scope::Rules, (stuck, 0, usize::MAX)),
@@ -202,7 +217,9 @@ fn assign<'a>(
         let has_partners = targets.iter().any(|it| it.recorded.partners(vm.recorded.spec) > 0);
         let able = targets.iter_mut().filter(|it| vm.stuck.is_none() && it.can_have(vm));
         let Some(best) = able.min_by_key(|it| it.rank(vm, scope, prefer)) else {
-            plan.stuck.insert(name, vm.stuck.cloned().unwrap_or_else(|| refusal(vm, &targets)));
+            let list =
+                if vm.recorded.spec.upgrade_restart { &mut plan.restarts } else { &mut plan.stuck };
+            list.insert(name, vm.stuck.cloned().unwrap_or_else(|| refusal(vm, &targets)));
             continue;
         };
         let to = best.reported.node.name.clone();
@@ -215,9 +232,9 @@ fn assign<'a>(
             best.recorded.add(&vm.recorded, 0);
             best.reported.add(&vm.reported, 0);
         }
-        plan.moves.push(Move { vm: vm.uuid.to_owned(), name, to, number: None, steady: false });
+        plan.moves.push(Move::new(vm.uuid.to_owned(), name, to, None));
     }
-    let cost = (plan.stuck.len(), rules, plan.broken.len() - rules);
+    let cost = ((plan.stuck.len(), plan.restarts.len()), rules, plan.broken.len() - rules);
     (plan, cost)
 }
 

@@ -11,8 +11,8 @@ use crate::config::cluster_file::{BmcProtocol, PduAgent, Window};
 use crate::config::secrets::Secret;
 use crate::node::render::records::Accounts;
 use crate::types::names::{
-    DomainName, Fingerprint, Host, LabelKey, LabelValue, NodeId, NodeName, SecretName, Sha256,
-    Source,
+    DomainName, Fingerprint, Host, LabelKey, LabelValue, NodeId, NodeName, NutName, Period,
+    SecretName, Sha256, Source,
 };
 use crate::types::vms::is_default;
 
@@ -69,6 +69,9 @@ pub struct Settings {
     /// The gateway by which this node notices a loss of the upstream network.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gateway: Option<IpAddr>,
+    /// The UPS; `None`: this node does not watch one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ups: Option<UpsEntry>,
     /// Time window in which nodes may restart; `None`: at any time.
     pub window: Option<Window>,
     /// Source of releases; `None`: the controller cannot download releases.
@@ -148,6 +151,42 @@ pub struct Login {
     pub password: Option<Secret>,
 }
 
+/// The UPS of the site.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct UpsEntry {
+    /// The way to it.
+    pub source: UpsSource,
+    /// The command that switches its output off and on.
+    pub command: String,
+    /// The longest time on battery.
+    pub after: Option<Period>,
+    /// The charge from which VMs start again, in per cent.
+    pub min_charge: u8,
+}
+
+/// The way to a UPS.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "lowercase")]
+pub enum UpsSource {
+    /// A NUT server.
+    Server {
+        /// Its address.
+        address: Host,
+        /// Its TCP port.
+        port: u16,
+        /// The name of the UPS there.
+        name: NutName,
+        /// The user that may send commands, with its password.
+        login: Option<(NutName, Secret)>,
+    },
+    /// A driver on this node.
+    Driver {
+        /// The path of its socket.
+        socket: String,
+    },
+}
+
 /// Settings that the updater needs besides the version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -194,13 +233,14 @@ impl fmt::Debug for Settings {
             commits,
             availability,
             gateway,
+            ups,
             window,
             fetch,
         } = self;
         let mut all = f.debug_struct("Settings");
         all.field("node", node).field("nodes", nodes).field("keepers", keepers);
         all.field("records", records).field("relays", relays).field("availability", availability);
-        all.field("move_bandwidth", move_bandwidth).field("gateway", gateway);
+        all.field("move_bandwidth", move_bandwidth).field("gateway", gateway).field("ups", ups);
         all.field("patroni", patroni).field("database", database).field("commits", commits);
         all.field("window", window).field("fetch", fetch).finish_non_exhaustive()
     }

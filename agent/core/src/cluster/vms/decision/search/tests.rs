@@ -8,7 +8,7 @@ use crate::cluster::shutdown::Stopping;
 use crate::cluster::vms::Volumes;
 use crate::cluster::vms::decision::tests::{ID, id, node, started, view, written};
 use crate::cluster::vms::decision::{Step, next};
-use crate::cluster::vms::format::{EIGHTH, NEWEST};
+use crate::cluster::vms::format::{EIGHTH, NEWEST, NINTH};
 use crate::cluster::vms::moves::requested;
 use crate::cluster::vms::targets::{Permits, confirmed, inquiries, outdated, surplus};
 use crate::types::vms::Seen;
@@ -118,7 +118,7 @@ fn a_migration_begins_only_after_its_target_is_in_the_record() {
     let mut site = Site::new();
     site.store(requested(&site.vm(), id(2), 7));
     assert!(!site.may_move());
-    assert_eq!(site.settle().format, NEWEST);
+    assert_eq!(site.settle().format, NINTH);
     assert!(site.may_move() && Site::moving().may_move());
     site.sees(1, LEFT);
     site.sees(2, RunState::Running);

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use super::super::tests::{Cluster, GIB, spec};
-use super::super::{moves, place, recovery, takes};
+use super::super::{balance, moves, place, recovery, takes};
 use super::*;
 use crate::cluster::rollout::{Member, View};
 use crate::cluster::vms::Start;
@@ -296,4 +296,45 @@ fn room_for_the_whole_overhead_is_preferred_but_not_required() {
     expect(&[1024], &[3000, 1025, 1030], &["n3"]);
     expect(&[1024], &[3000, 1025, 1], &["n2"]);
     expect(&[1024, 601, 600], &[3000, 1025, 1210], &["n2", "n3", "n3"]);
+}
+
+#[test]
+fn vm_that_may_restart_leaves_the_room_to_others_and_blocks_nothing() {
+    let mut site = Site::new(&[64, 9]);
+    site.add(1, Spec { upgrade_restart: true, ..spec(8, false) }, Power::On);
+    site.add(1, spec(4, false), Power::On);
+    let plan = site.rollout();
+    assert_eq!(plan.moves.iter().map(|it| it.name.as_str()).collect::<Vec<_>>(), ["vm1"]);
+    assert!(plan.restarts.keys().eq(["vm0"]) && plan.stuck.is_empty(), "{plan:?}");
+}
+
+#[test]
+fn only_vms_with_broken_rules_move_back_after_a_rollout() {
+    let mut site = Site::new(&[64, 64]);
+    let back = site.add(1, pinned(4, &[2]), Power::On);
+    site.add(1, pinned(4, &[1, 2]), Power::On);
+    site.add(1, spec(16, false), Power::On);
+    assert!(balance::repairs(&site.nodes(), &site.vms, &[back.clone()].into()).is_empty());
+    assert_eq!(repairs(&site), [(back.clone(), id(2))].into());
+    let mut failed = requested(&site.vms[&back], id(2), 1);
+    failed.moving.as_mut().unwrap().failed = Some("no".into());
+    site.vms.insert(back, failed);
+    assert!(repairs(&site).is_empty());
+}
+
+fn repairs(site: &Site) -> BTreeMap<VmId, NodeId> {
+    balance::repairs(&site.nodes(), &site.vms, &BTreeSet::new())
+}
+
+#[test]
+fn a_group_is_spread_again_and_other_vms_make_room_for_a_pinned_one() {
+    let mut site = Site::new(&[64, 64, 64]);
+    for node in [1, 1, 2] {
+        site.add(node, spec(1, true), Power::On);
+    }
+    assert!(repairs(&site).into_values().eq([id(3)]));
+    let mut site = Site::new(&[64, 64, 64]);
+    let others = [24, 24].map(|memory| site.add(1, spec(memory, false), Power::On));
+    site.add(2, pinned(24, &[1]), Power::On);
+    assert_eq!(repairs(&site), [(others[0].clone(), id(3))].into());
 }

@@ -1,0 +1,25 @@
+//! Names and values of Network UPS Tools (NUT). They need no quotes in its protocols and files.
+
+use super::{require, text_value};
+
+text_value! {
+    /// A name in NUT: of a UPS, a user, a driver, an option or a command.
+    NutName: "string" like "^[A-Za-z0-9_][A-Za-z0-9._-]{0,47}$",
+    str::to_owned,
+    |name| require(
+        (1..=48).contains(&name.len())
+            && !name.starts_with(['.', '-'])
+            && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c)),
+        "this name has 1 to 48 letters, digits, '.', '_' and '-', and does not begin with '.' or '-'",
+    )
+}
+
+text_value! {
+    /// The value of an option of a NUT driver.
+    NutValue: ["string", "number"] like r#"^[^"\\#]{0,200}$"#,
+    str::to_owned,
+    |text| require(
+        text.len() <= 200 && text.chars().all(|c| (' '..='~').contains(&c) && !"\"\\#".contains(c)),
+        "this value has up to 200 ASCII characters, without '\"', '\\' and '#'",
+    )
+}
