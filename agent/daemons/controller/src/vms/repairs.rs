@@ -21,13 +21,15 @@ pub(super) fn starting(
     records: &Snapshot,
     vms: &BTreeMap<VmId, Vm>,
 ) -> BTreeSet<VmName> {
-    let vms = vms.iter().filter(|(_, vm)| vm.spec.upgrade_restart);
-    let vms: BTreeMap<VmId, Vm> = vms.map(|(id, vm)| (id.clone(), vm.clone())).collect();
+    let vms = vms.iter().filter(|(_, vm)| vm.spec.upgrade_restart && !vm.control.suspended);
+    let mut vms: BTreeMap<VmId, Vm> = vms.map(|(id, vm)| (id.clone(), vm.clone())).collect();
     if vms.is_empty() {
         return BTreeSet::new();
     }
-    let nodes = Failures::read(&settings.nodes, records, lead::now()).views();
-    View { vms, nodes, ..View::default() }.unready()
+    let failures = Failures::read(&settings.nodes, records, lead::now());
+    // The rollout waits for a missing node itself, unless it leaves that node out.
+    vms.retain(|_, vm| !failures.missed.contains(&vm.place.node));
+    View { vms, nodes: failures.views(), ..View::default() }.unready()
 }
 
 /// The moves after the last rollout.
@@ -57,8 +59,11 @@ impl Repairs {
             return (Vec::new(), None);
         };
         // The last node of the rollout may not be online for VMs yet.
-        let is_known =
-            |id| view.nodes.get(id).is_some_and(NodeView::stays) || failures.missed.contains(id);
+        let is_known = |id| {
+            view.nodes.get(id).is_some_and(NodeView::stays)
+                || failures.missed.contains(id)
+                || !failures.reports.contains_key(id)
+        };
         let moving = || view.vms.values().filter(|vm| vm.open_move().is_some());
         self.tried.extend(moving().map(|vm| vm.id.clone()));
         if failures.is_held {
