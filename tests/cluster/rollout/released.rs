@@ -1,5 +1,6 @@
 //! Tests a rollout from an earlier release, `TRILITH_OLD_IMAGE`, while VMs run.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -78,6 +79,12 @@ fn the_check_of_the_uki_refuses_a_release_without_a_list_of_drivers() -> Result<
 pub(crate) fn vms_run_on_through_a_rollout(lab: &Lab) -> Result<Vec<u64>> {
     let before = starts(lab)?;
     each_node_restarts_once(lab)?;
+    lab.node("n1")?.until("the group is spread again", PATIENCE, || {
+        let nodes = NAMES.into_iter().map(|name| Ok(vms::vm(lab, name)?.node));
+        let nodes: BTreeSet<_> = nodes.collect::<Result<_>>()?;
+        ensure!(nodes.len() == NAMES.len(), "{nodes:?}");
+        Ok(())
+    })?;
     ensure!(starts(lab)? == before, "the rollout has restarted a VM");
     Ok(before)
 }

@@ -70,9 +70,10 @@ fn a_site_goes_off_on_command_and_follows_an_attached_ups() -> Result<()> {
 fn a_site_outlasts_power_failures_with_a_nut_server() -> Result<()> {
     let lab = &site()?;
     let nut = Nut::start(lab)?;
+    name_ups(lab, SERVER)?;
     fs::write(nut.folder.path().join("password"), PASSWORD)?;
     run(lab.cluster().set_secret("ups")?.stdin(File::open(nut.folder.path().join("password"))?))?;
-    name_ups(lab, SERVER)?;
+    apply(lab)?;
     supply_is(lab, Supply::Mains)?;
 
     nut.report("OB", 3000)?;
@@ -144,8 +145,8 @@ impl Nut {
             fs::write(folder.path().join(name), text)?;
         }
         let script = "export NUT_CONFPATH=/mnt NUT_STATEPATH=/tmp NUT_ALTPIDPATH=/tmp; \
-                      /usr/lib/nut/dummy-ups -a ups -F -u root & driver=$!; \
-                      /usr/lib/nut/upsd -F -u root; kill $driver";
+                      setpriv --pdeathsig KILL /usr/lib/nut/dummy-ups -a ups -F -u root & \
+                      exec /usr/lib/nut/upsd -F -u root";
         let server = Program::start(lab.in_image("sh", folder.path()).args(["-c", script]))?;
         Ok(Self { folder, server })
     }
@@ -181,6 +182,7 @@ fn debian<'a>(lab: &'a Lab, folder: &TempDir) -> Result<(Program, Login<'a>)> {
 fn an_attached_ups_is_watched(lab: &Lab) -> Result<()> {
     let node = lab.node("n2")?;
     name_ups(lab, ATTACHED)?;
+    apply(lab)?;
     supply_is(lab, Supply::Unknown)?;
     fs::write(node.var().join("ups.dev"), device("OL", 3000))?;
     supply_is(lab, Supply::Mains)?;
@@ -203,8 +205,7 @@ fn an_attached_ups_is_watched(lab: &Lab) -> Result<()> {
 
 fn name_ups(lab: &Lab, section: &str) -> Result<()> {
     let section = serde_yaml::from_str(section)?;
-    lab.cluster().edit(|file| file["ups"] = section)?;
-    apply(lab).map(drop)
+    lab.cluster().edit(|file| file["ups"] = section)
 }
 
 fn until(lab: &Lab, what: &str, holds: impl FnMut() -> Result<()>) -> Result<()> {

@@ -35,9 +35,12 @@ fn every_answer_is_as_the_document_describes_it() -> Result<()> {
     )?;
     fs::write(folder.path().join("schemathesis.toml"), SETTINGS)?;
     let program = artifact::target().join("guests/python/bin/schemathesis");
-    // The stream of events never ends. The VM is deleted last.
+    // The stream of events never ends, and the cluster must stay on. The VM is deleted last.
     for [option, operations] in [
-        ["--exclude-operation-id-regex", "^(follow_events|delete_vm|trash_vm|change_vm)$"],
+        [
+            "--exclude-operation-id-regex",
+            "^(follow_events|shut_down_cluster|delete_vm|trash_vm|change_vm)$",
+        ],
         ["--include-operation-id-regex", "^(delete_vm|trash_vm|change_vm)$"],
     ] {
         let mut command = lab.outside(&program.to_string_lossy());
