@@ -106,7 +106,7 @@ fn grow(lab: &Lab, nodes: &Value) -> Result<()> {
     for name in ["machines", ".mgr"] {
         node.until("each server has a copy", PATIENCE, || {
             let pool = ceph::ask(&node, &format!("osd pool get {name} all"))?;
-            ensure!(pool["size"] == 3 && pool["crush_rule"] == "by-host-ssd", "{pool}");
+            ensure!(pool["size"] == 3 && pool["crush_rule"] == "by-host", "{pool}");
             Ok(())
         })?;
     }
