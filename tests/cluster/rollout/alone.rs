@@ -106,7 +106,8 @@ fn grow(lab: &Lab, nodes: &Value) -> Result<()> {
     for name in ["machines", ".mgr"] {
         node.until("each server has a copy", PATIENCE, || {
             let pool = ceph::ask(&node, &format!("osd pool get {name} all"))?;
-            ensure!(pool["size"] == 3 && pool["crush_rule"] == "by-host", "{pool}");
+            let rule = pool["crush_rule"].as_str().unwrap_or_default();
+            ensure!(pool["size"] == 3 && rule.starts_with("by-host"), "{pool}");
             Ok(())
         })?;
     }

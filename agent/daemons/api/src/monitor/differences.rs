@@ -173,7 +173,7 @@ mod tests {
     use serde_json::Value;
 
     /// The fields of answers that reach the overview.
-    const COMPARED: [&str; 9] = [
+    const COMPARED: [&str; 10] = [
         "Backup.problem",
         "BackupJob.problems",
         "Delivery.error",
@@ -181,6 +181,7 @@ mod tests {
         "PeerView.problem",
         "ReplicaView.alert",
         "ReplicaView.problem",
+        "UpsReading.problem",
         "VmView.problem",
         "VolumeView.problem",
     ];
