@@ -59,7 +59,7 @@ pub struct Shutdown {
 pub enum Phase {
     /// The VMs shut down, in the reverse order of their starts.
     Vms,
-    /// The UPS is told to switch its output off and on.
+    /// The coordinators send `ups.command`, which switches the output of the UPS off and on.
     Ups,
     /// The nodes go off.
     Nodes,
@@ -190,7 +190,7 @@ impl Progress {
         match self.phase {
             Phase::Vms if self.running == 0 => format!("all VMs are off, because {why}"),
             Phase::Vms => format!("the cluster shuts down, because {why}"),
-            Phase::Ups => "all VMs are off, and the UPS is told to switch off".into(),
+            Phase::Ups => "all VMs are off, and the cluster sends `ups.command`".into(),
             Phase::Nodes => "the nodes are going off".into(),
             Phase::Charging => "the VMs start when the UPS has mains power and `min_charge`".into(),
             Phase::Return if missing.is_empty() => "the cluster is back from its shutdown".into(),

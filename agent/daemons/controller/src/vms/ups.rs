@@ -1,4 +1,4 @@
-//! Watches the UPS, publishes its state, and tells it to switch off ([`trilith_core::cluster::shutdown::ups`]).
+//! Watches the UPS, publishes its state, and sends `ups.command` ([`trilith_core::cluster::shutdown::ups`]).
 
 use std::future::pending;
 use std::time::Duration;
