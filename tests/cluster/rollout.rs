@@ -12,6 +12,7 @@ pub(crate) mod released; // from an earlier release, with running VMs
 mod rolling; // rollouts over a whole cluster
 mod routine; // `trilith upgrade --build`
 mod trials; // releases that fail their health check
+mod witness; // two servers and a witness
 
 use std::time::Duration;
 

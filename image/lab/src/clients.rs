@@ -99,7 +99,8 @@ fn listen<T: DeserializeOwned>(stdout: ChildStdout, sender: &Sender<Result<T>>) 
 /// Writes addresses, certificate, passwords and keys into a client's folder. The client connects to the nodes in `all`.
 fn furnish(lab: &Lab, all: &[Container<'_>], folder: &Path) -> Result<()> {
     let coordinators = nodes(lab)?;
-    let node = coordinators.first().context("no coordinator")?;
+    let is_full = |it: &&Container<'_>| it.config().is_ok_and(|it| !it.witness);
+    let node = coordinators.iter().find(is_full).context("no coordinator")?;
     for (name, path) in [
         ("ceph.conf", "/etc/ceph/ceph.conf"),
         ("ceph.keyring", "/run/trilith/agent/ceph.client.admin.keyring"),

@@ -93,11 +93,19 @@ pub fn all_formed(lab: &Lab) -> Result<()> {
 /// Waits until exactly these coordinators form the quorums.
 pub fn formed(lab: &Lab, members: &[&str]) -> Result<()> {
     databases_serve(lab, members)?;
-    ceph::storage_serves(lab, members, members.len())
+    ceph::storage_serves(lab, members, servers(lab, members).len())
+}
+
+/// These nodes without the witness.
+pub fn servers<'a>(lab: &Lab, names: &[&'a str]) -> Vec<&'a str> {
+    let nodes = || lab.cluster().config().nodes.values();
+    let is_witness = |name: &str| nodes().any(|it| it.witness && it.name.as_str() == name);
+    names.iter().copied().filter(|name| !is_witness(name)).collect()
 }
 
 fn databases_serve(lab: &Lab, members: &[&str]) -> Result<()> {
     zookeeper_serves(lab, members)?;
+    let members = &servers(lab, members);
     // The agents are queried first, because each call of `patronictl` costs a second of CPU time.
     has_roles(lab, members, "patroni", "Postgres serves")?;
     let asked = lab.node(members.first().context("no member")?)?;

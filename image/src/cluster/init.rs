@@ -46,7 +46,7 @@ pub(crate) struct Options {
     /// Folder for cluster.yaml and secrets.age; created if it does not exist.
     #[arg(long, value_name = "DIR", default_value = ".")]
     output: PathBuf,
-    /// Number of servers in the example. A cluster can grow later.
+    /// Number of servers in the example; two get a witness. A cluster can grow later.
     #[arg(long, value_name = "N", default_value = "3")]
     servers: Servers,
     #[command(flatten)]
@@ -58,6 +58,8 @@ pub(crate) struct Options {
 enum Servers {
     #[value(name = "1")]
     One,
+    #[value(name = "2")]
+    Two,
     #[value(name = "3")]
     Three,
 }
@@ -78,6 +80,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<Exit> {
     let (key, public) = make::ssh_key(&format!("admin@{name}"))?;
     let text = match servers {
         Servers::One => for_one_server(&cluster_file(name, &public)),
+        Servers::Two => for_two_servers(&cluster_file(name, &public)),
         Servers::Three => cluster_file(name, &public),
     };
     let config = trilith_core::config::cluster_file::load(&text)
@@ -113,6 +116,23 @@ pub(super) fn for_one_server(example: &str) -> String {
         ("min_size: 400GB}\n", "min_size: 400GB}\n      count: 2\n"),
         (others, ceph),
     ];
+    changed(example, &changes)
+}
+
+/// Changes the example to two servers and their witness.
+pub(super) fn for_two_servers(example: &str) -> String {
+    let witness = "name: witness\n    witness: true # only votes: a mini PC or a VM elsewhere, with 2 GiB of memory and a system disk\n";
+    let ceph = "\n# Each server has one copy of all data. docs/small-sites.md describes what happens at failures.\n\
+                ceph: {pool: {size: 2}}\n\n# SSH keys";
+    let changes = [
+        ("three nodes that have", "two servers and a witness that have"),
+        ("name: hv3\n", witness),
+        ("\n# SSH keys", ceph),
+    ];
+    changed(example, &changes)
+}
+
+fn changed(example: &str, changes: &[(&str, &str)]) -> String {
     changes.iter().fold(example.to_owned(), |text, (old, new)| text.replacen(old, new, 1))
 }
 

@@ -211,6 +211,20 @@ fn the_example_cluster_file_has_no_errors() {
 }
 
 #[test]
+fn the_example_for_two_servers_has_a_witness_and_no_errors() {
+    let name = ClusterName::try_from("shop".to_owned()).unwrap();
+    let text = init::for_two_servers(&init::cluster_file(&name, &make::ssh_key("a").unwrap().1));
+    let checked = cluster_file::check(&text);
+    let reasons: Vec<&str> = checked.problems.iter().map(|it| it.reason.as_str()).collect();
+    let warnings = ["is the template's", "with two copies"];
+    assert!(reasons.iter().all(|it| warnings.iter().any(|text| it.contains(text))), "{reasons:#?}");
+    let config = checked.config.unwrap();
+    let kinds = config.nodes.values().map(|it| (it.witness, it.runs_vms, it.osds.len()));
+    assert!(kinds.eq([(false, true, 1), (false, true, 1), (true, false, 0)]));
+    assert!(config.pair().is_some() && text.contains("two servers and a witness"));
+}
+
+#[test]
 fn the_example_for_one_server_has_two_copies_and_no_errors() {
     let name = ClusterName::try_from("attic".to_owned()).unwrap();
     let text = init::for_one_server(&init::cluster_file(&name, &make::ssh_key("a").unwrap().1));

@@ -106,6 +106,7 @@ nodes:
     osds: [{disk: {kind: hdd}}, {system_size: 64GiB, class: hdd}]
     reserve: auto
     runs_vms: false
+    witness: false
     labels: {rack: r1}
     bmc:
       address: 192.0.2.101

@@ -129,7 +129,8 @@ async fn ask(path: &Path, config: &Config, [tls, api]: &[TlsConnector; 2]) -> Re
     let mut nodes = BTreeMap::new();
     for (node, coordinator, answer) in asking {
         let answer = answer.await.context("a request was interrupted")?;
-        nodes.insert(node.id, Asked { name: node.name.clone(), coordinator, answer });
+        let (name, witness) = (node.name.clone(), node.witness);
+        nodes.insert(node.id, Asked { name, coordinator, witness, answer });
     }
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();
     let list = list.await;

@@ -59,6 +59,9 @@ pub struct Shape {
     /// The UPS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ups: Option<Ups>,
+    /// Whether the third node is a witness.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub witness: bool,
 }
 
 /// The kinds of UPS.
@@ -83,6 +86,7 @@ impl Shape {
             boot_time: 900,
             is_large: false,
             ups: None,
+            witness: false,
         }
     }
 
@@ -119,6 +123,9 @@ impl Shape {
         let mut keys = vec![format!("id: {id}, name: n{id}")];
         if id <= self.osds {
             keys.push("osds: [{disk: {id: osd0}, class: ssd}]".to_owned());
+        }
+        if id == 3 && self.witness {
+            keys.push("witness: true".to_owned());
         }
         if self.bmcs.contains(&id) {
             let login = "user: trilith, secret: bmc, protocol: redfish";

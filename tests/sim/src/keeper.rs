@@ -95,6 +95,12 @@ pub fn holds_floating(node: NodeId) -> bool {
     addresses.0.borrow().iter().any(passes)
 }
 
+/// Whether a witness drops the packets of a node.
+pub fn ignores(witness: &Server, sender: NodeId) -> bool {
+    let is_sender = |address| world().owner(address).is_some_and(|(node, _)| node == sender);
+    witness.model::<Nftables>().ignores(is_sender)
+}
+
 /// The server of the calling process.
 fn server() -> Arc<Server> {
     Arc::clone(&Process::current().server)

@@ -17,6 +17,7 @@ use book::Book;
 use claim::Claim;
 use election::{Election, Situation};
 use vote::Voter;
+use witness::{Exclusion, Witness};
 
 mod book; // the leases of nodes that a coordinator has granted
 mod claim; // the answers to the requests for a lease
@@ -29,6 +30,7 @@ pub mod promise; // what a node does without a lease, and what it reports about 
 mod tests;
 pub mod vote; // the vote of a coordinator for the primary
 pub mod watches; // how long Ceph lacks the watches of a node after a fault
+pub mod witness; // whom the witness of two servers stops hearing
 
 /// The socket on which the controller sends [`Orders`] and reads the [`Status`], each as a line of JSON.
 pub const SOCKET: &str = "/run/trilith-keeper/keeper.sock";
@@ -119,6 +121,9 @@ pub enum Request {
     Renew {
         /// The number of the request.
         round: Round,
+        /// Whether this is one of two servers with a witness, and does not hear the other one.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        apart: bool,
     },
     /// Asks for the vote for the primary.
     Ask {
@@ -173,6 +178,8 @@ pub enum Action {
     Close,
     /// Send a request to all coordinators, also to this one.
     Send(Request),
+    /// Drop these packets from now on, and no others.
+    Exclude(Option<Exclusion>),
 }
 
 /// The part of the records in ZooKeeper that the keeper needs, and the health of its node.
@@ -254,12 +261,37 @@ impl Status {
     }
 }
 
+/// The part of a node in a cluster with a witness.
+#[derive(Debug, Default)]
+pub enum Seat {
+    /// It has none.
+    #[default]
+    Other,
+    /// It is one of the two servers, and this is the other one.
+    Beside(NodeId),
+    /// It is the witness; `None` while the list of coordinators changes.
+    Witness(Option<Witness>),
+}
+
+impl Seat {
+    /// The part of a node. `pair`: the two servers, if there are two and a witness.
+    pub fn of(me: NodeId, is_witness: bool, pair: &[NodeId]) -> Self {
+        match *pair {
+            _ if is_witness => Self::Witness(pair.try_into().ok().map(Witness::new)),
+            [first, other] | [other, first] if first == me => Self::Beside(other),
+            _ => Self::Other,
+        }
+    }
+}
+
 /// The keeper of one node.
 #[derive(Debug)]
 pub struct Keeper {
     me: Peer,
     /// Whether the links of the floating addresses work.
     pub fit: bool,
+    /// Its part in a cluster with a witness.
+    pub seat: Seat,
     /// `None`: the controller has not read the records in this boot yet.
     orders: Option<Orders>,
     /// The fences from before this boot, which count until then. Without them, no lease is granted.
@@ -296,6 +328,7 @@ impl Keeper {
             book: Book::new(nodes, now),
             me,
             fit: false,
+            seat: Seat::Other,
             orders: None,
             stored: None,
             claim: Claim::default(),
@@ -320,7 +353,14 @@ impl Keeper {
             self.renewal = now + Lease::Node.period();
             let round = self.claim.ask(now, Lease::Node.lasts());
             actions.extend(self.protected().map(|_| Action::Arm(Lease::Node, round)));
-            actions.push(Action::Send(Request::Renew { round }));
+            let apart = matches!(self.seat, Seat::Beside(other) if !self.book.hears(other, now));
+            actions.push(Action::Send(Request::Renew { round, apart }));
+        }
+        if let Seat::Witness(Some(witness)) = &mut self.seat {
+            let before = witness.present();
+            witness.advance(|node| self.book.hears(node, now), now);
+            actions
+                .extend((witness.present() != before).then(|| Action::Exclude(witness.present())));
         }
         actions
     }
@@ -332,7 +372,10 @@ impl Keeper {
             self.disputed = now + Lease::Node.binds();
         }
         match request {
-            Request::Renew { round } => {
+            Request::Renew { round, apart } => {
+                if let Seat::Witness(Some(witness)) = &mut self.seat {
+                    witness.note(from.node, apart);
+                }
                 let known = self.orders.as_ref().map(|it| &it.fenced).or(self.stored.as_ref());
                 let boot = known.map(|known| known.get(&from.node));
                 let fenced = boot.flatten() == Some(&from.boot);
@@ -455,7 +498,11 @@ impl Keeper {
     }
 
     fn is_fit(&self) -> bool {
-        self.fit && self.illness().is_none()
+        self.fit && self.illness().is_none() && !self.is_witness()
+    }
+
+    fn is_witness(&self) -> bool {
+        matches!(self.seat, Seat::Witness(_))
     }
 
     fn situation(&self, now: Millis) -> Situation {
@@ -463,7 +510,7 @@ impl Keeper {
         let others = reachable.clone().filter(|(node, (_, fit))| *fit && **node != self.me.node);
         Situation {
             has_majority: reachable.count() >= self.me.majority(),
-            is_barred: now < self.disputed || self.is_fenced,
+            is_barred: now < self.disputed || self.is_fenced || self.is_witness(),
             fit: self.is_fit(),
             must_yield: !self.fit || self.replaceable.is_some_and(|since| now >= since + STAYS_ILL),
             successors: others.map(|(node, _)| *node).collect(),

@@ -82,6 +82,8 @@ pub struct Asked {
     pub name: NodeName,
     /// Whether it is a coordinator.
     pub coordinator: bool,
+    /// Whether it is a witness.
+    pub witness: bool,
     /// Its answer.
     pub answer: Answer,
 }
@@ -143,6 +145,9 @@ pub struct Node {
     pub name: NodeName,
     /// Whether it is a coordinator.
     pub coordinator: bool,
+    /// Whether it is a witness, which only votes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub witness: bool,
     /// Its state.
     pub state: NodeState,
     /// Why it does not answer.
@@ -273,6 +278,7 @@ fn node(answers: &Answers, id: NodeId, asked: &Asked) -> Node {
         id,
         name: asked.name.clone(),
         coordinator: asked.coordinator,
+        witness: asked.witness,
         state: state(answers, id, status),
         silent,
         release: status.map(|status| status.version.clone()),

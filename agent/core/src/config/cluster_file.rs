@@ -92,6 +92,22 @@ impl Config {
     pub fn coordinator_nodes(&self) -> impl Iterator<Item = &Node> {
         self.coordinators.iter().filter_map(|id| self.nodes.get(id))
     }
+
+    /// The coordinators without the witness, by ID.
+    pub fn full_coordinators(&self) -> impl Iterator<Item = &Node> {
+        self.coordinator_nodes().filter(|node| !node.witness)
+    }
+
+    /// Whether this node is a witness.
+    pub fn is_witness(&self, id: NodeId) -> bool {
+        self.node(id).is_some_and(|node| node.witness)
+    }
+
+    /// The two servers among the coordinators, if the third one is a witness.
+    pub fn pair(&self) -> Option<[&Node; 2]> {
+        let servers = self.full_coordinators().collect::<Vec<_>>().try_into().ok();
+        servers.filter(|_| self.coordinators.len() == 3)
+    }
 }
 
 /// The result of a check of the cluster file.

@@ -176,12 +176,12 @@ pub fn keys(config: &Config, secrets: &NodeSecrets) -> keys::Desired {
     keys::Desired { generation: secrets.ceph.generation(), keys, lost: lost.collect() }
 }
 
-/// The Postgres cluster of Patroni. Only coordinators are members of it.
+/// The Postgres cluster of Patroni. Its members are the coordinators without the witness.
 pub fn patroni(config: &Config, id: NodeId, secrets: &NodeSecrets) -> patroni::Desired {
     let postgres = &config.settings.postgres;
     patroni::Desired {
         node: id,
-        members: config.coordinator_nodes().map(|node| (node.id, node.name.clone())).collect(),
+        members: config.full_coordinators().map(|node| (node.id, node.name.clone())).collect(),
         synchronous: postgres.patroni.synchronous,
         shared: render::patroni::dynamic(postgres),
         port: postgres.port,

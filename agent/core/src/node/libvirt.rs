@@ -218,7 +218,7 @@ impl Subject for Libvirt {
         }
         // A node that is itself a container or a VM serves for tests: without KVM its VMs are emulated, which is no
         // problem there.
-        if observed.host == Host::Hardware {
+        if observed.host == Host::Hardware && !desired.without_vms {
             plan.problems.extend(observed.without_kvm().map(|reason| problem("KVM", reason)));
         }
         plan

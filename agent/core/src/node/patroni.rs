@@ -46,7 +46,7 @@ pub struct Patroni;
 pub struct Desired {
     /// This node.
     pub node: NodeId,
-    /// All coordinators. Any other node has nothing to do.
+    /// The coordinators without the witness. Any other node has nothing to do.
     pub members: BTreeMap<NodeId, NodeName>,
     /// Whether a commit waits for a replica.
     pub synchronous: bool,

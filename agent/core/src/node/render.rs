@@ -86,7 +86,7 @@ impl<'a> Facts<'a> {
 
     /// The floating addresses of a network, if this node can hold them.
     fn floating(self, network: NetworkName) -> impl Iterator<Item = IpAddr> + use<'a> {
-        let network = self.config.networks.get(network).filter(|_| self.coordinates());
+        let network = self.config.networks.get(network).filter(|_| self.node.is_full_coordinator());
         network.into_iter().flat_map(|it| &it.subnets).filter_map(|subnet| subnet.floating)
     }
 

@@ -299,11 +299,11 @@ impl Rounds {
         let mut nodes = BTreeMap::new();
         let members = self.settings.nodes.iter().filter(|(id, _)| !seen.is_part || **id == me);
         let members: Vec<_> =
-            members.map(|(id, it)| (*id, it.name.clone(), it.coordinator)).collect();
-        for (id, name, coordinator) in members {
+            members.map(|(id, it)| (*id, it.name.clone(), it.coordinator, it.witness)).collect();
+        for (id, name, coordinator, witness) in members {
             let silent = if id == me { None } else { self.silence(id, seen) };
             let report = seen.reports.get(&id).cloned();
-            nodes.insert(id, Member { name, coordinator, report, silent });
+            nodes.insert(id, Member { name, coordinator, witness, report, silent });
         }
         let request = seen.request.as_ref().map(|(request, _)| request.clone());
         let upgrading = seen.upgrading.as_ref().map(|(upgrading, _)| upgrading.clone());

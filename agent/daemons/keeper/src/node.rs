@@ -1,7 +1,7 @@
 //! Carries out the decisions of [`Keeper`], in their order.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::IpAddr;
 use std::rc::Rc;
@@ -9,9 +9,10 @@ use std::rc::Rc;
 use anyhow::{Context as _, Result};
 use tokio::sync::{broadcast, watch};
 use trilith_core::cluster::keeper::filter::Table;
+use trilith_core::cluster::keeper::witness::{self, Exclusion};
 use trilith_core::cluster::keeper::{
     Action, Answer, Keeper, Lease, Millis, Orders, Path, Peer, Request, STORED_FENCES,
-    STORED_ORDERS, Status,
+    STORED_ORDERS, Seat, Status,
 };
 use trilith_core::node::render::keeper::Settings;
 use trilith_core::types::names::NodeId;
@@ -50,6 +51,8 @@ pub(crate) struct Node {
     has_guard: bool,
     /// The network of the requests that do not arrive over Ceph's, if that is known to be the cluster network.
     other_path: Option<Path>,
+    /// The addresses of the two servers of a witness.
+    pair: BTreeMap<NodeId, Vec<IpAddr>>,
     /// The first error. After it nothing is carried out, because an action may depend on the failed one.
     failure: Option<io::Error>,
 }
@@ -67,6 +70,8 @@ impl Node {
         let me = Peer { node: settings.node, boot, voters };
         let nodes: Vec<NodeId> = settings.names.keys().copied().collect();
         let mut keeper = Keeper::new(me.clone(), &nodes, wire::load(VOTE).ok(), now());
+        let pair: Vec<NodeId> = settings.pair.keys().copied().collect();
+        keeper.seat = Seat::of(settings.node, settings.witness, &pair);
         if let Ok(orders) = wire::load(STORED_ORDERS) {
             keeper.obey(orders, now());
         } else {
@@ -92,19 +97,21 @@ impl Node {
             links: Links::default(),
             has_guard: settings.guard,
             other_path: settings.storage.filter(|it| Some(it) != cluster).map(|_| Path::Cluster),
+            pair: settings.pair.clone(),
             failure: None,
         };
         let links = S::read_links(settings)?;
         node.attach(&links).context("cannot load the rules of nftables")?;
-        if settings.bridge {
-            // The table from before a change of the link.
-            node.nftables
-                .run(&Table::of_vms(false).remove())
-                .context("cannot remove a table of nftables")?;
-        }
+        node.remove_former_tables(settings).context("cannot remove a table of nftables")?;
         node.links = links.clone();
         node.set_links(links)?;
         Ok(node)
+    }
+
+    /// Removes the table from before a change of the link, and that of an earlier process of a witness.
+    fn remove_former_tables(&mut self, settings: &Settings) -> io::Result<()> {
+        let of_link = settings.bridge.then(|| Table::of_vms(false).remove());
+        self.nftables.run(&(of_link.unwrap_or_default() + &witness::rules(&[], false)))
     }
 
     /// Takes over the present interfaces. An interface that was created again has lost its rules.
@@ -241,12 +248,32 @@ impl Node {
             Action::Confirm(lease, round) => (lease, Table::confirm(round)),
             Action::Close => (Lease::Primary, Table::close()),
             Action::Send(request) => return self.send(request),
+            Action::Exclude(exclusion) => return self.exclude(exclusion),
         };
         match lease {
             Lease::Primary if self.addresses.is_empty() => Ok(()),
             Lease::Primary => self.nftables.change(&[Table::PRIMARY], &edits),
             Lease::Node => self.nftables.change(&self.vms, &edits),
         }
+    }
+
+    fn exclude(&mut self, exclusion: Option<Exclusion>) -> io::Result<()> {
+        let mut senders = self.pair.clone();
+        match exclusion {
+            Some(Exclusion::Server(id)) => {
+                log(format!("the servers do not reach each other: the witness ignores node {id}"));
+                senders.retain(|other, _| *other == id);
+            }
+            Some(Exclusion::Monitors) => {
+                log("the witness reaches only one server: it leaves Ceph's quorum to the two");
+            }
+            None => {
+                log("the witness listens to both servers again");
+                senders.clear();
+            }
+        }
+        let senders: Vec<IpAddr> = senders.into_values().flatten().collect();
+        self.nftables.run(&witness::rules(&senders, exclusion == Some(Exclusion::Monitors)))
     }
 
     fn send(&mut self, request: Request) -> io::Result<()> {

@@ -63,7 +63,8 @@ pub(crate) async fn answers(monitor: &Monitor) -> (Answers, BTreeMap<NodeId, Rec
             edition: status.bundle.edition.as_deref().and_then(Edition::parse),
             status: Box::new(status),
         });
-        nodes.insert(*id, Asked { name: node.name.clone(), coordinator: node.coordinator, answer });
+        let (name, coordinator, witness) = (node.name.clone(), node.coordinator, node.witness);
+        nodes.insert(*id, Asked { name, coordinator, witness, answer });
     }
     let present = monitor.coordinators().into_iter().filter(|id| observed.vitals.contains_key(id));
     let summary = |id| async move { Some((id, json(monitor.get(id, "/recorded")).await.ok()?)) };

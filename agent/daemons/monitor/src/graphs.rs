@@ -71,7 +71,9 @@ pub(crate) async fn read(
         "/prometheus?query={query}&start={}&end={end}&step={step}",
         times.first().unwrap_or(&end)
     );
-    let present = monitor.coordinators().into_iter().filter(|id| !monitor.is_away(*id));
+    let is_witness = |id| monitor.settings.nodes.get(&id).is_some_and(|it| it.witness);
+    let present =
+        monitor.coordinators().into_iter().filter(|id| !monitor.is_away(*id) && !is_witness(*id));
     let requests: Vec<_> =
         present.map(|id| json::<Answer>(monitor.get(id, &path).timeout(SLOW / 2))).collect();
     let (answers, errors): (Vec<_>, Vec<_>) =

@@ -128,6 +128,7 @@ async fn query(
         quorums.into_iter().find(|it| it.service == Service::Postgres).and_then(|it| it.leader);
     let mut nodes: Vec<_> =
         monitor.coordinators().iter().filter_map(|id| monitor.settings.nodes.get(id)).collect();
+    nodes.retain(|node| !node.witness);
     nodes.sort_by_key(|node| Some(&node.name) != leader.as_ref());
     for node in nodes {
         config.host(node.address.to_string());

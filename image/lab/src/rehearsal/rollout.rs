@@ -23,7 +23,7 @@ use crate::clients::watchers::Watchers;
 use crate::clients::writers::Writers;
 use crate::firmware::{Firmware, upgrade};
 use crate::lab::{Lab, now};
-use crate::quorums::coordinators;
+use crate::quorums::{coordinators, servers};
 
 /// The interval for checking whether a node is off or the next second can be shown.
 const PACE: Duration = Duration::from_millis(200);
@@ -68,7 +68,9 @@ impl<'a> Rollout<'a> {
         let absences =
             lab.inside(|| lab.names().into_iter().map(|name| watch(lab, name)).collect())?;
         let begin = now()?.as_secs();
-        let timeline = Timeline::new(coordinators(lab)?.len(), begin);
+        let all = coordinators(lab)?;
+        let witnesses = all.len() - servers(lab, &all).len();
+        let timeline = Timeline::new(all.len(), begin).with_witnesses(witnesses);
         let mut rollout = Self {
             lab,
             clients,

@@ -35,6 +35,8 @@ const ZOOKEEPER_ELECTION: usize = 5;
 pub struct Timeline {
     /// The number of coordinators.
     members: usize,
+    /// The number of witnesses among them, which have no Postgres.
+    witnesses: usize,
     /// The second in which the rollout began.
     begin: u64,
     seconds: BTreeMap<u64, Second>,
@@ -76,7 +78,13 @@ pub struct Lost {
 impl Timeline {
     /// A timeline for this number of coordinators, and a rollout that begins in this second.
     pub fn new(members: usize, begin: u64) -> Self {
-        Self { members, begin, seconds: BTreeMap::new() }
+        Self { members, witnesses: 0, begin, seconds: BTreeMap::new() }
+    }
+
+    /// The same with this number of witnesses among the coordinators.
+    #[must_use]
+    pub fn with_witnesses(self, witnesses: usize) -> Self {
+        Self { witnesses, ..self }
     }
 
     /// Adds an observation of a service.
@@ -127,7 +135,7 @@ impl Timeline {
         let line = format!(
             "{number:>5}  {:<11} {mons:<5} {osds:<6} {pgs:>3}  {:<15}{zookeeper:>17}{postgres:>6}{rbd:>6}  {}",
             keepers(seen.zookeeper.as_ref(), self.members),
-            database(seen.postgres.as_ref(), self.members),
+            database(seen.postgres.as_ref(), self.members - self.witnesses),
             seen.acts.unwrap_or_default(),
         );
         cut(line.trim_end(), WIDTH)
@@ -143,7 +151,7 @@ impl Timeline {
             let answer = seen.postgres.map_or(0, |it| it.answer);
             let gone = |wrote: bool, there: usize| !wrote && there * 2 <= self.members;
             leaderless.push(gone(zookeeper, serve).then_some(run));
-            lost.postgres += usize::from(gone(postgres, answer));
+            lost.postgres += usize::from(gone(postgres, answer + self.witnesses));
         }
         for gap in leaderless.split(Option::is_none) {
             let has_majority = gap.iter().flatten().all(|run| run * 2 > self.members);

@@ -115,7 +115,8 @@ impl Change<'_> {
             return unsettled(before, now, &[]);
         }
         let list = &self.after.coordinators;
-        let unfinished = if list.contains(&id) { unfinished(now, list) } else { None };
+        let is_witness = self.after.is_witness(id);
+        let unfinished = if list.contains(&id) { unfinished(now, list, is_witness) } else { None };
         // Nodes that are no coordinators accept the routing sessions of a new one only when they have the final list.
         unfinished.into_iter().chain(unsettled(before, now, &[Frr::NAME])).collect()
     }

@@ -52,7 +52,9 @@ async fn keep_renewing(mut stream: impl AsyncBufRead + AsyncWrite + Unpin) -> Re
 }
 
 async fn renew(stream: &mut (impl AsyncBufRead + AsyncWrite + Unpin)) -> Result<()> {
-    stream.write_all(format!("{}\n", json!(Request::Renew { round: 0 })).as_bytes()).await?;
+    stream
+        .write_all(format!("{}\n", json!(Request::Renew { round: 0, apart: false })).as_bytes())
+        .await?;
     stream.flush().await?;
     let answer = timeout(Duration::from_secs(3), stream.read_line(&mut String::new())).await??;
     ensure!(answer > 0, "the keeper has closed the connection");

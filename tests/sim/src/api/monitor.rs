@@ -209,7 +209,12 @@ fn gather(settings: &Settings, view: Option<View>) -> Answers {
         };
         nodes.insert(
             *id,
-            Asked { name: entry.name.clone(), coordinator: entry.coordinator, answer },
+            Asked {
+                name: entry.name.clone(),
+                coordinator: entry.coordinator,
+                witness: entry.witness,
+                answer,
+            },
         );
     }
     Answers {

@@ -13,7 +13,7 @@ use trilith_core::cluster::keeper::filter::{Edit, Table};
 use trilith_core::types::names::MacAddr;
 use trilith_keeper::Filter;
 
-use crate::world::State;
+use crate::world::{State, world};
 
 /// The ports of VMs on a bridge, as a rule names them.
 pub(super) const PORTS: &str = "vnet*";
@@ -40,6 +40,8 @@ struct Rules {
     jumps: Vec<(String, Source)>,
     cards: BTreeSet<MacAddr>,
     lease: Lease,
+    /// The senders whose packets the node does not receive.
+    ignored: Vec<IpAddr>,
 }
 
 /// The senders that a rule matches.
@@ -69,6 +71,11 @@ impl Nftables {
     pub(super) fn passes_address(&self, interface: &str, address: IpAddr) -> bool {
         !self.0.with(|all| all.iter().any(|it| it.drops(interface, Source::Address(address))))
     }
+
+    /// Whether the node drops all packets from an address for which this holds.
+    pub(super) fn ignores(&self, matches: impl Fn(IpAddr) -> bool) -> bool {
+        self.0.with(|all| all.iter().flat_map(|it| &it.ignored).copied().any(matches))
+    }
 }
 
 impl Filter for Nftables {
@@ -78,7 +85,11 @@ impl Filter for Nftables {
             let done = command(&mut all, line, &mut lines);
             done.ok_or_else(|| io::Error::other(format!("the model refuses `{line}`")))?;
         }
+        let before = self.ignores(|_| true);
         self.0.with(|present| *present = all);
+        if before || self.ignores(|_| true) {
+            world().network.wake();
+        }
         Ok(())
     }
 
@@ -108,14 +119,16 @@ fn command(all: &mut Vec<Rules>, line: &str, next: &mut Lines<'_>) -> Option<()>
     };
     match words[..] {
         [] => {}
-        ["table", family @ ("bridge" | "netdev"), name, ref rest @ ..] => {
+        ["table", family @ ("bridge" | "netdev" | "inet"), name, ref rest @ ..] => {
             if find(all, family, name).is_none() {
                 let (is_for_bridge, name) = (family == "bridge", name.to_owned());
                 all.push(Rules { is_for_bridge, name, ..Rules::default() });
             }
             let index = find(all, family, name)?;
-            if !rest.is_empty() {
-                all[index].define(next)?;
+            match (rest, family) {
+                ([], _) => {}
+                (_, "inet") => all[index].define_input(next)?,
+                _ => all[index].define(next)?,
             }
         }
         ["delete", "table", family, name] => {
@@ -144,6 +157,19 @@ impl Rules {
 
     fn drops(&self, interface: &str, source: Source) -> bool {
         self.jumps.iter().any(|it| it.1 == source && it.0 == interface) && !self.lease.passes()
+    }
+
+    /// Reads the table of a witness. The model of Ceph's monitors has no elections without end, so their rules do nothing.
+    fn define_input(&mut self, lines: &mut Lines<'_>) -> Option<()> {
+        lines.take(2).eq(["chain input {", "type filter hook input priority 0;"]).then_some(())?;
+        loop {
+            match lines.next()?.split(' ').collect::<Vec<_>>()[..] {
+                ["ip", "saddr", address, "drop"] => self.ignored.push(address.parse().ok()?),
+                ["ip", "saddr", _, "tcp", _, "3300", "drop"] => {}
+                ["}"] => return (lines.next()? == "}").then_some(()),
+                _ => return None,
+            }
+        }
     }
 
     /// Reads sets and chains up to the end of the table.

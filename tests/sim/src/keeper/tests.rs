@@ -9,8 +9,8 @@ use trilith_core::types::names::{NodeId, VmId};
 use trilith_host::net::Address;
 
 use super::nftables::{Nftables, PORTS};
-use super::{UNIT, can_send, holds_floating, qemu_starts, set_cable, stop, systemd};
-use crate::cluster::{config, start};
+use super::{UNIT, can_send, holds_floating, ignores, qemu_starts, set_cable, stop, systemd};
+use crate::cluster::{Shape, config, start};
 use crate::contract::nftables::{CARD, check};
 use crate::world::network::{Disturbance, connect};
 use crate::world::{simulate, world};
@@ -116,6 +116,32 @@ fn a_card_sends_only_with_a_lease() {
         sleep(Duration::from_secs(1)).await;
         assert!(can_send(id(4), &vm));
     });
+}
+
+#[test]
+fn the_witness_chooses_one_of_two_servers_that_are_apart() {
+    let run = async || {
+        start().await.unwrap();
+        sleep(Duration::from_secs(30)).await;
+        let ignored = || [1, 2].map(|it| ignores(&world().server(id(3)), id(it)));
+        for network in [None, Some(NetworkName::Storage), Some(NetworkName::Cluster)] {
+            let cut = Disturbance { from: Some(id(2)), to: Some(id(1)), network, delay: None };
+            world().network.disturb(cut);
+            assert!(primary_after(20_000).await.is_some());
+            assert_eq!(ignored(), [false, true], "{network:?}");
+            world().network.heal(cut);
+            assert!(primary_after(20_000).await.is_some());
+            assert_eq!(ignored(), [false, false], "{network:?}");
+        }
+        let cut = Disturbance { from: Some(id(1)), to: Some(id(2)), network: None, delay: None };
+        world().network.disturb(cut);
+        assert_eq!(primary_after(20_000).await, Some(id(1)));
+        world().network.disturb(Disturbance { to: None, ..cut });
+        assert_eq!(primary_after(20_000).await, Some(id(2)), "the other server takes over");
+        assert_eq!(ignored(), [false, false]);
+    };
+    let shape = Shape { osds: 2, witness: true, ..Shape::plain(3) };
+    simulate(shape.config().unwrap(), 1, run).unwrap();
 }
 
 #[test]

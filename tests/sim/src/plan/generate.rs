@@ -191,6 +191,7 @@ fn shape(rng: &mut Rng, nodes: u16) -> Shape {
         // This draws no number, so the steps of a seed do not depend on it.
         is_large: nodes > 3 && rng.get_seed().is_multiple_of(2),
         ups: None,
+        witness: false,
     }
 }
 

@@ -17,6 +17,7 @@ use trilith_host::net::{Address, Stream};
 use super::process::BUFFER;
 use super::server::{Power, Server};
 use super::{State, world};
+use crate::keeper;
 
 /// The time after which TCP gives up, with the nodes' value of `tcp_retries2`.
 const RETRIES: Duration = Duration::from_secs(102);
@@ -49,6 +50,7 @@ pub struct Route {
 pub struct Network {
     pub(super) addresses: BTreeMap<IpAddr, (NodeId, NetworkName)>,
     servers: BTreeMap<NodeId, Arc<Server>>,
+    witness: Option<NodeId>,
     disturbances: State<Vec<Disturbance>>,
     changed: watch::Sender<()>,
 }
@@ -80,6 +82,7 @@ impl Network {
         Self {
             addresses,
             servers,
+            witness: config.nodes.values().find(|it| it.witness).map(|it| it.id),
             disturbances: State::default(),
             changed: watch::Sender::default(),
         }
@@ -99,7 +102,8 @@ impl Network {
         self.wake();
     }
 
-    pub(super) fn wake(&self) {
+    /// Tells the watchers that packets may pass differently.
+    pub fn wake(&self) {
         self.changed.send_replace(());
     }
 
@@ -111,6 +115,9 @@ impl Network {
     /// The present delay of a packet; `None`: it is lost, or one of the servers is down.
     pub fn delay(&self, route: Route) -> Option<Duration> {
         if !(self.servers[&route.from].is_up() && self.servers[&route.to].is_up()) {
+            return None;
+        }
+        if self.witness == Some(route.to) && keeper::ignores(&self.servers[&route.to], route.from) {
             return None;
         }
         self.disturbances

@@ -70,6 +70,12 @@ pub fn describe(before: &Config, after: &Config, alive: &Alive<'_>) -> Vec<Strin
     let mut lines =
         vec![format!("coordinators change from {} to {}, one at a time:", names(old), names(new))];
     lines.extend(new.difference(old).map(|id| {
+        if after.is_witness(*id) {
+            let name = name(id);
+            return format!(
+                "{name} joins: it copies the data of ZooKeeper, and gets a Ceph monitor"
+            );
+        }
         format!(
             "{} joins: it copies the data of ZooKeeper and Postgres, and gets a Ceph monitor and a \
              manager",
@@ -78,7 +84,9 @@ pub fn describe(before: &Config, after: &Config, alive: &Alive<'_>) -> Vec<Strin
     }));
     lines.extend(old.difference(new).map(|id| {
         let name = name(id);
-        if alive.contains_key(id) {
+        if alive.contains_key(id) && before.is_witness(*id) {
+            format!("{name} leaves: its ZooKeeper and Ceph monitor stop")
+        } else if alive.contains_key(id) {
             format!(
                 "{name} leaves: its ZooKeeper, Postgres, Ceph monitor and manager stop; its OSDs \
                  and VMs stay"
@@ -102,20 +110,21 @@ pub(super) fn name(before: &Config, after: &Config, id: NodeId) -> String {
 }
 
 /// The first service of a coordinator that does not work; `None`: all work.
-pub(super) fn idle(status: &NodeStatus) -> Option<&'static str> {
+pub(super) fn idle(status: &NodeStatus, is_witness: bool) -> Option<&'static str> {
     let works = |subject: &str| {
-        status.subjects.get(subject).is_some_and(|subject| subject.details.role.is_some())
+        (is_witness && subject == Patroni::NAME)
+            || status.subjects.get(subject).is_some_and(|subject| subject.details.role.is_some())
     };
     SERVICES.into_iter().find(|(subject, _)| !works(subject)).map(|(_, service)| service)
 }
 
 /// Why the next step must wait for a coordinator that has this list; `None`: it works with the list.
-pub fn unfinished(status: &NodeStatus, list: &Coordinators) -> Option<String> {
+pub fn unfinished(status: &NodeStatus, list: &Coordinators, is_witness: bool) -> Option<String> {
     let ensemble = status.values(ZooKeeper::NAME).map(|values| &values.ensemble);
     if ensemble != Some(list) {
         return Some("ZooKeeper has not restarted with the new list yet".to_owned());
     }
-    if let Some(service) = idle(status) {
+    if let Some(service) = idle(status, is_witness) {
         return Some(format!("{service} does not work yet"));
     }
     // The monitor of the second coordinator must be removed before it stops: one of two monitors has no majority.
@@ -248,13 +257,14 @@ mod tests {
             status
         };
         let new = list(&[1, 2, 4]);
-        assert_eq!(unfinished(&status(&[1, 2, 4], 4, ""), &new), None);
-        let reason = unfinished(&status(&[1, 2, 3], 3, ""), &new).unwrap();
+        assert_eq!(unfinished(&status(&[1, 2, 4], 4, ""), &new, false), None);
+        let reason = unfinished(&status(&[1, 2, 3], 3, ""), &new, false).unwrap();
         assert!(reason.contains("has not restarted"), "{reason}");
-        let reason = unfinished(&status(&[1, 2, 4], 3, Patroni::NAME), &new).unwrap();
+        let reason = unfinished(&status(&[1, 2, 4], 3, Patroni::NAME), &new, false).unwrap();
         assert_eq!(reason, "Postgres does not work yet");
-        assert!(unfinished(&status(&[1], 2, ""), &list(&[1])).is_some(), "two monitors");
-        assert_eq!(unfinished(&status(&[1], 1, ""), &list(&[1])), None);
+        assert_eq!(unfinished(&status(&[1, 2, 4], 3, Patroni::NAME), &new, true), None);
+        assert!(unfinished(&status(&[1], 2, ""), &list(&[1]), false).is_some(), "two monitors");
+        assert_eq!(unfinished(&status(&[1], 1, ""), &list(&[1]), false), None);
     }
 
     #[test]

@@ -23,6 +23,7 @@ pub fn refusals(before: &Config, after: &Config, alive: &Alive<'_>) -> Vec<Probl
     }
     refusals.extend(new_layout(before, after, alive));
     refusals.extend(renamed(before, after));
+    refusals.extend(other_witness(before, after));
     refusals.extend(moved_monitors(before, after));
     refusals.extend(removed(before, after, alive));
     refusals
@@ -35,8 +36,9 @@ fn coordinators(before: &Config, after: &Config, alive: &Alive<'_>) -> Vec<Probl
     let reasons = old.union(new).filter_map(|id| Some((id, obstacle(before, after, alive, *id)?)));
     let mut refusals: Vec<Problem> =
         reasons.map(|(id, reason)| problem(&name(before, after, *id), reason)).collect();
-    let working = old.iter().filter(|id| alive.get(id).is_some_and(|it| idle(it).is_none()));
-    let (working, majority) = (working.count(), old.len() / 2 + 1);
+    let works =
+        |id: &&NodeId| alive.get(id).is_some_and(|it| idle(it, before.is_witness(**id)).is_none());
+    let (working, majority) = (old.iter().filter(works).count(), old.len() / 2 + 1);
     if working < majority {
         let reason = format!(
             "{working} of {} work, and {majority} are needed to change the list: start or repair \
@@ -63,7 +65,7 @@ fn obstacle(before: &Config, after: &Config, alive: &Alive<'_>, id: NodeId) -> O
             Some(reason.to_owned())
         }
         Some(status) if was_one && is_one => {
-            let service = idle(status)?;
+            let service = idle(status, before.is_witness(id))?;
             Some(format!("{service} does not work there: repair it before the list changes"))
         }
         Some(_) if was_one && after.node(id).is_none() => {
@@ -154,6 +156,15 @@ fn renamed<'a>(before: &'a Config, after: &'a Config) -> impl Iterator<Item = Pr
             problem(new.name.as_str(), reason)
         },
     )
+}
+
+/// A coordinator that becomes a witness would leave its database, OSDs and VMs behind.
+fn other_witness<'a>(before: &'a Config, after: &'a Config) -> impl Iterator<Item = Problem> + 'a {
+    before.full_coordinators().filter(|old| after.is_witness(old.id)).map(|old| {
+        let reason = "a coordinator cannot become a witness: add the witness as a new node, and then \
+                      write it into `coordinators` instead of this one";
+        problem(old.name.as_str(), reason.to_owned())
+    })
 }
 
 /// Ceph's monitors are known by their addresses.

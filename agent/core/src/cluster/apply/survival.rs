@@ -38,6 +38,9 @@ pub fn remaining(
     if rest.is_empty() {
         return Err("no coordinator would remain".to_owned());
     }
+    if rest.iter().all(|id| before.is_witness(*id)) {
+        return Err("only the witness would remain, and it has no disks of VMs".to_owned());
+    }
     let changes = rest != before.coordinators;
     if changes && rest.len() * 2 > before.coordinators.len() {
         return Err("most coordinators remain: replace the others with `trilith apply`".to_owned());

@@ -26,10 +26,11 @@ pub fn jobs_of<'a>(records: &'a Snapshot, target: &BackupName) -> Vec<&'a Job> {
     records.jobs.values().map(|it| &it.value).filter(|it| it.view.target == *target).collect()
 }
 
-/// The coordinators that answer.
+/// The coordinators that answer, without the witness. They do the work for backups and replicas.
 pub fn alive(cluster: Cluster<'_>) -> BTreeSet<NodeId> {
-    let is_coordinator =
-        |id: &NodeId| cluster.settings.nodes.get(id).is_some_and(|it| it.coordinator);
+    let is_coordinator = |id: &NodeId| {
+        cluster.settings.nodes.get(id).is_some_and(|it| it.coordinator && !it.witness)
+    };
     cluster.records.alive.iter().copied().filter(is_coordinator).collect()
 }
 

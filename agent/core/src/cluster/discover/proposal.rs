@@ -6,7 +6,7 @@ use super::disks::Disks;
 use super::sections::{Section, id, without_request};
 use super::table::model;
 use super::{Found, is_example, links};
-use crate::config::cluster_file::Config;
+use crate::config::cluster_file::{Config, Node};
 use crate::node::hardware_report::quoted;
 use crate::types::machine_marks::MachineMark;
 use crate::types::names::{IfName, NodeId, size};
@@ -38,8 +38,16 @@ pub fn propose(text: &str, config: &Config, found: &[Found]) -> Option<Proposal>
     let items = items.filter(|items| items.len() == config.nodes.len())?;
     let links = config.nodes.values().next().map(links::names).unwrap_or_default();
     let (mut free, mut names, mut new) = (free(config), Vec::new(), Vec::new());
+    let witness = witness(config, found);
     for server in found {
         let name = if let Some(node) = server.server.nodes(config).first() {
+            node.name.to_string()
+        } else if let Some((node, _)) = witness.filter(|(_, it)| *it == server) {
+            let head = format!("- id: {}\n  name: {}\n  witness: true", node.id, node.name);
+            let mut lines = entry(&head, &links, server, found);
+            // The rules for OSDs come last.
+            lines.truncate(lines.iter().take_while(|it| !it.starts_with("  osds:")).count());
+            new.push((node.id, lines));
             node.name.to_string()
         } else {
             let (id, name) = free.next()?;
@@ -48,6 +56,7 @@ pub fn propose(text: &str, config: &Config, found: &[Found]) -> Option<Proposal>
         };
         names.push(name);
     }
+    new.sort_by_key(|(id, _)| *id);
     let added = new.len();
     if new.is_empty() {
         return Some(Proposal { text: text.to_owned(), names, added });
@@ -73,10 +82,19 @@ pub fn propose(text: &str, config: &Config, found: &[Found]) -> Option<Proposal>
     Some(Proposal { text, names, added })
 }
 
+/// The witness of the template, and the new server with the least memory. `None`: there are not enough servers for all nodes
+/// of the template.
+fn witness<'a>(config: &'a Config, found: &'a [Found]) -> Option<(&'a Node, &'a Found)> {
+    let examples: Vec<&Node> = config.nodes.values().filter(|node| is_example(node)).collect();
+    let new: Vec<&Found> = found.iter().filter(|it| it.server.nodes(config).is_empty()).collect();
+    let node = examples.iter().find(|node| node.witness && new.len() >= examples.len())?;
+    Some((node, new.into_iter().rev().min_by_key(|it| it.server.memory)?))
+}
+
 /// The IDs and names for new nodes: those of the template's nodes, then the next ones. The ID of a
 /// former node is never used again.
 fn free(config: &Config) -> impl Iterator<Item = (NodeId, String)> {
-    let examples = config.nodes.values().filter(|node| is_example(node));
+    let examples = config.nodes.values().filter(|node| is_example(node) && !node.witness);
     let examples = examples.map(|node| (node.id, node.name.to_string()));
     let first = config.nodes.values().next().map_or("hv", |node| node.name.as_str());
     let stem = first.trim_end_matches(|c: char| c.is_ascii_digit());

@@ -53,6 +53,18 @@ fn golden_proposals() {
 }
 
 #[test]
+fn the_server_with_the_least_memory_becomes_the_witness() {
+    let mut found = found(include_str!("../../../plans/discover/three_equal_servers/servers.yaml"));
+    found[0].server.memory = 2 << 30;
+    let before = template().replace("name: hv3", "name: witness\n    witness: true");
+    let after = propose(&before, &load(&before).unwrap(), &found).unwrap();
+    assert_eq!(after.names, ["witness", "hv1", "hv2"]);
+    let witness = Section::find(&after.text, "nodes").unwrap().items().pop().unwrap();
+    assert!(witness.contains("witness: true") && witness.contains("system_disk"), "{witness}");
+    assert!(!witness.contains("osds"), "{witness}");
+}
+
+#[test]
 fn the_rest_of_the_cluster_file_stays() {
     let servers = include_str!("../../../plans/discover/three_equal_servers/servers.yaml");
     let (before, found) = (template(), found(servers));

@@ -128,6 +128,15 @@ impl Book {
         entry.is_told = is_told;
     }
 
+    /// Whether the requests of a node arrive, over each network that this coordinator has.
+    pub(super) fn hears(&self, node: NodeId, now: Millis) -> bool {
+        let is_recent = |at: Option<Millis>| at.is_some_and(|at| now < at + Lease::Node.binds());
+        self.nodes.get(&node).is_some_and(|entry| {
+            let mut paths = self.path_contacts.iter().zip(entry.paths);
+            is_recent(entry.heard) && paths.all(|(own, heard)| own.is_none() || is_recent(heard))
+        })
+    }
+
     /// Whether the last lease for this boot of a node is over.
     pub(super) fn has_ended(&self, node: NodeId, boot: &str, now: Millis) -> bool {
         let Some(entry) = self.nodes.get(&node) else { return false };

@@ -88,7 +88,7 @@ impl World {
                     self.sent
                         .extend(to.map(|to| (from, to, Message::Request(me.clone(), request))));
                 }
-                Action::Arm(..) | Action::Confirm(Lease::Node, _) => {}
+                Action::Arm(..) | Action::Confirm(Lease::Node, _) | Action::Exclude(_) => {}
             }
         }
     }
@@ -294,7 +294,7 @@ fn nobody_is_missed_while_a_switch_restarts() {
 #[test]
 fn coordinator_grants_no_lease_before_it_knows_the_fences() {
     let mut keeper = Keeper::new(peer(1, 3), &[], None, 0);
-    let answer = keeper.answer(&peer(4, 3), Request::Renew { round: 7 }, 10);
+    let answer = keeper.answer(&peer(4, 3), Request::Renew { round: 7, apart: false }, 10);
     assert_eq!(answer, Some(Answer::Lease { round: 7, granted: false, fenced: false, fit: false }));
 }
 
@@ -304,7 +304,9 @@ fn coordinator_that_has_booted_without_zookeeper_keeps_its_stored_fences() {
     keeper.stored = Some([(id(4), "b4".into())].into());
     let grants = |keeper: &mut Keeper| {
         [4, 5]
-            .map(|node| keeper.answer(&peer(node, 3), Request::Renew { round: 7 }, 10))
+            .map(|node| {
+                keeper.answer(&peer(node, 3), Request::Renew { round: 7, apart: false }, 10)
+            })
             .map(|answer| matches!(answer, Some(Answer::Lease { granted: true, .. })))
     };
     assert_eq!(grants(&mut keeper), [false, true]);
@@ -366,7 +368,7 @@ fn node_with_an_unreadable_fence_gets_no_lease_and_does_not_restart() {
     let mut keeper = Keeper::new(peer(1), &[id(1), id(2), id(3)], None, 0);
     keeper.obey(Orders { fenced: [(id(2), UNKNOWN_BOOT.into())].into(), ..Orders::default() }, 0);
     for (node, granted) in [(2, false), (3, true)] {
-        let answer = keeper.answer(&peer(node), Request::Renew { round: 1 }, 1);
+        let answer = keeper.answer(&peer(node), Request::Renew { round: 1, apart: false }, 1);
         assert_eq!(answer, Some(Answer::Lease { round: 1, granted, fenced: false, fit: false }));
     }
 }

@@ -148,7 +148,9 @@ pub(super) fn quorums(answers: &Answers) -> Vec<Quorum> {
 }
 
 fn quorum(service: Service, answers: &Answers) -> Quorum {
-    let coordinators = || answers.nodes.values().filter(|asked| asked.coordinator);
+    let runs =
+        |asked: &&Asked| asked.coordinator && !(asked.witness && service == Service::Postgres);
+    let coordinators = || answers.nodes.values().filter(runs);
     let member = |asked: &Asked| (asked.name.clone(), member(answers, service.subject(), asked));
     let members: BTreeMap<NodeName, MemberState> = coordinators().map(member).collect();
     let leads = |state: &MemberState| *state == MemberState::Serves(ServiceRole::Leader);

@@ -154,7 +154,16 @@ impl Case {
         let member = |id: u16| {
             let silent = self.silent.get(&id).filter(|_| !self.reached.contains(&id));
             let silent = silent.map(|why| Silence { why: why.clone(), seconds: 90 });
-            (node_id(id), Member { name: name(id), coordinator: id <= 3, report: None, silent })
+            (
+                node_id(id),
+                Member {
+                    name: name(id),
+                    coordinator: id <= 3,
+                    witness: false,
+                    report: None,
+                    silent,
+                },
+            )
         };
         (self.present().len() > 1).then(|| View {
             request: None,
@@ -170,7 +179,12 @@ impl Case {
 
     fn answers(&self, view: Option<View>) -> Answers {
         let asked = |id: u16| {
-            let asked = Asked { name: name(id), coordinator: id <= 3, answer: self.answer(id) };
+            let asked = Asked {
+                name: name(id),
+                coordinator: id <= 3,
+                witness: false,
+                answer: self.answer(id),
+            };
             (node_id(id), asked)
         };
         let states = [("running".to_owned(), 4 * usize::from(self.nodes))].into();

@@ -112,7 +112,11 @@ fn cut(line: &str) -> String {
 fn rows(nodes: &[&Node]) -> Vec<String> {
     let head = ["node", "state", "release", "role", "VMs", "free memory"].map(str::to_owned);
     let row = |node: &&Node| {
-        let role = if node.coordinator { "coordinator" } else { "hypervisor" };
+        let role = match (node.witness, node.coordinator) {
+            (true, _) => "witness",
+            (false, true) => "coordinator",
+            (false, false) => "hypervisor",
+        };
         [
             node.name.to_string(),
             node.state.word().into(),

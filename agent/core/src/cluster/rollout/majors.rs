@@ -130,6 +130,11 @@ fn coordinators(view: &View) -> impl Iterator<Item = (NodeId, &Member)> {
     view.nodes.iter().filter(|(_, it)| it.coordinator).map(|(id, it)| (*id, it))
 }
 
+/// The members of Postgres.
+fn databases(view: &View) -> impl Iterator<Item = (NodeId, &Member)> {
+    coordinators(view).filter(|(_, it)| it.is_full_coordinator())
+}
+
 fn name(view: &View, id: NodeId) -> String {
     view.member(id).map_or_else(|| format!("node {id}"), |member| member.name.to_string())
 }

@@ -20,6 +20,9 @@ pub struct Member {
     /// Whether it is one of the coordinators.
     #[serde(default)]
     pub coordinator: bool,
+    /// Whether it is a witness.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub witness: bool,
     /// Its last report; `None`: there is none yet.
     #[serde(rename = "word", default)]
     pub report: Option<NodeReport>,
@@ -145,6 +148,11 @@ pub enum Leads {
 }
 
 impl Member {
+    /// Whether it runs Postgres and a manager of Ceph.
+    pub fn is_full_coordinator(&self) -> bool {
+        self.coordinator && !self.witness
+    }
+
     /// Whether it runs this release or a newer one, and that release is proven.
     pub fn has(&self, version: &Version) -> bool {
         self.report.as_ref().is_some_and(|report| report.proven && report.running >= *version)

@@ -15,7 +15,7 @@ fn own(view: &View, me: NodeId) -> Vec<Problem> {
     }
     let Health { zookeeper, ceph, patroni, keepers: _, starting: _, vms: _ } = &view.health;
     let database = patroni.as_ref().and_then(|patroni| patroni.members.get(&me));
-    let away = matches!(database, None | Some(Database::Away));
+    let away = has_database(view, me) && matches!(database, None | Some(Database::Away));
     // If Ceph does not answer, nothing is known about the monitor.
     let out = ceph.as_ref().is_some_and(|ceph| !ceph.quorum.contains(&me));
     [
@@ -74,6 +74,10 @@ fn coordinators(view: &View) -> usize {
 
 fn coordinates(view: &View, me: NodeId) -> bool {
     view.member(me).is_some_and(|member| member.coordinator)
+}
+
+fn has_database(view: &View, id: NodeId) -> bool {
+    view.member(id).is_some_and(Member::is_full_coordinator)
 }
 
 /// Whether there are other coordinators. A single coordinator restarts without regard for quorums, because none can
@@ -200,7 +204,7 @@ pub(super) fn stop(ceph: &Ceph, me: NodeId) -> Option<Problem> {
 }
 
 fn patroni(view: &View, me: NodeId) -> Option<Problem> {
-    if !has_peers(view, me) {
+    if !has_peers(view, me) || !has_database(view, me) {
         return None;
     }
     let reason = match &view.health.patroni {
@@ -212,6 +216,8 @@ fn patroni(view: &View, me: NodeId) -> Option<Problem> {
         Some(patroni) if !patroni.members.values().any(|it| *it == Database::Leader) => {
             "it has no leader".into()
         }
+        // With a witness there is no other replica, and the leader continues alone.
+        Some(_) if others(view, me).any(|(_, it)| it.witness) => return None,
         // One of the remaining members must be able to replace the leader, and a commit needs a replica to wait for.
         Some(patroni) => {
             let others = patroni.members.iter().filter(|(id, _)| **id != me);

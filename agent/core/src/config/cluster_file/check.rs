@@ -24,6 +24,7 @@ mod subnets; // the subnets of a network, of its racks and of single nodes
 mod template; // values that are still those of `trilith cluster init`
 mod ups; // the UPS
 mod vm_networks; // trunks, VNIs and routed prefixes
+mod witness; // the small third coordinator of two servers
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
@@ -134,6 +135,7 @@ pub(super) fn check(check: Check<'_>, file: &RawFile) -> Option<Config> {
     let networks = networks::networks(check, file, &merged);
     let coordinators = coordinators(check, file, &merged, &networks);
     let nodes = nodes::nodes(check, file, &merged, &networks, &coordinators);
+    witness::witness(check, &merged, &coordinators);
     addresses::addresses(check, file, &merged, &networks);
     template::template(check, file, &merged, &networks);
     let settings = settings(check, file, &merged, &networks);

@@ -36,6 +36,7 @@ pub(super) struct MergedNode {
     pub(super) osds: List<RawOsd>,
     pub(super) reserve: RawReserve,
     pub(super) runs_vms: Given<bool>,
+    pub(super) witness: Given<bool>,
     pub(super) vm_devices: Given<Table<LabelKey, PciPath>>,
     pub(super) labels: BTreeMap<LabelKey, Given<LabelValue>>,
     pub(super) links: BTreeMap<IfName, MergedLink>,
@@ -67,6 +68,11 @@ pub(super) struct MergedNetwork {
 pub(super) type OwnAddress = RawNodeFamily<IpNet, IpAddr>;
 
 impl MergedNode {
+    /// Whether the node gets VMs.
+    pub(super) fn gets_vms(&self) -> bool {
+        self.runs_vms.get() != Some(&false) && self.witness.get() != Some(&true)
+    }
+
     /// The node's own keys for IPv4 or IPv6 on a network.
     pub(super) fn own(&self, network: NetworkName, v4: bool) -> Option<&OwnAddress> {
         self.networks.get(&network).map(|it| if v4 { &it.ipv4 } else { &it.ipv6 })
@@ -102,9 +108,13 @@ pub(super) fn merge(file: &RawFile) -> Vec<MergedNode> {
             encrypt_var: node.encrypt_var.or(&defaults.encrypt_var).clone(),
             network_boot_first: node.network_boot_first.or(&defaults.network_boot_first).clone(),
             wipe: node.wipe.clone(),
-            osds: node.osds.or(&defaults.osds).clone(),
+            osds: match node.witness.get() {
+                Some(true) => node.osds.clone(),
+                _ => node.osds.or(&defaults.osds).clone(),
+            },
             reserve: merge_reserve(node, &defaults),
             runs_vms: node.runs_vms.clone(),
+            witness: node.witness.clone(),
             vm_devices: node.vm_devices.clone(),
             labels: merge_labels(node, &defaults),
             links: merge_links(&file.links, &node.links),

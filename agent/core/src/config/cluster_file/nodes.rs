@@ -16,6 +16,7 @@ use crate::types::names::{
 
 /// The complete configuration of one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[expect(clippy::struct_excessive_bools, reason = "they are keys of the cluster file")]
 pub struct Node {
     /// The node's ID.
     pub id: NodeId,
@@ -50,6 +51,9 @@ pub struct Node {
     pub reserve: Reserve,
     /// Whether the node gets VMs.
     pub runs_vms: bool,
+    /// Whether the node, as a coordinator, only votes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub witness: bool,
     /// The PCI devices that VMs can get, by their names.
     pub vm_devices: BTreeMap<LabelKey, PciPath>,
     /// Labels for failure domains and placement.
@@ -61,6 +65,11 @@ pub struct Node {
 }
 
 impl Node {
+    /// Whether the node is a coordinator with all services, and so no witness.
+    pub fn is_full_coordinator(&self) -> bool {
+        self.role == Role::Coordinator && !self.witness
+    }
+
     /// The node's configuration on the network `name`.
     pub fn network(&self, name: NetworkName) -> Option<&NodeNetwork> {
         self.networks.iter().find(|net| net.carries(name))

@@ -55,7 +55,8 @@ pub(super) fn hardware(node: &Node) -> Section {
         facts.push(fact("osds", "none", "no rule is given"));
     }
     facts.extend(reserved(&node.reserve));
-    facts.extend((!node.runs_vms).then(|| fact("VMs", "none", "runs_vms is false")));
+    let because = if node.witness { "it is a witness" } else { "runs_vms is false" };
+    facts.extend((!node.runs_vms).then(|| fact("VMs", "none", because)));
     let devices = node.vm_devices.iter();
     facts.extend(devices.map(|(name, path)| fact(format!("device {name} for VMs"), path, "given")));
     let labels = node.labels.iter().map(|(key, value)| format!("{key}={value}"));

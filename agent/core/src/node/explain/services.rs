@@ -20,7 +20,7 @@ pub(super) fn services(config: &Config, node: &Node) -> Vec<Section> {
 
 fn quorums(config: &Config, node: &Node) -> Section {
     let number = node.id;
-    let facts = vec![
+    let mut facts = vec![
         fact("zookeeper myid", number, format!("node ID {number}")),
         fact(
             "zookeeper servers",
@@ -33,9 +33,13 @@ fn quorums(config: &Config, node: &Node) -> Section {
             peers(config, config.settings.ceph.public_network),
             format!("each coordinator on {}", config.settings.ceph.public_network),
         ),
-        fact("patroni member", &node.name, "the node's name"),
-        fact("patroni scope", &config.name, "the cluster's name"),
     ];
+    if node.witness {
+        facts.push(fact("patroni member", "none", "it is a witness"));
+    } else {
+        facts.push(fact("patroni member", &node.name, "the node's name"));
+        facts.push(fact("patroni scope", &config.name, "the cluster's name"));
+    }
     section("quorums", facts)
 }
 

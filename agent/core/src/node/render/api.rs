@@ -45,6 +45,7 @@ fn settings(facts: Facts<'_>) -> Settings {
     let entry = |node: &Node| NodeEntry {
         name: node.name.clone(),
         coordinator: node.role == Role::Coordinator,
+        witness: node.witness,
         without_vms: !node.runs_vms,
         addresses: operators::addresses(node),
         devices: node.vm_devices.keys().cloned().collect(),

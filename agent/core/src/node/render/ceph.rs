@@ -59,11 +59,13 @@ pub fn desired(facts: Facts<'_>) -> Desired {
     let restart = restart_lock::permit(crate::node::ceph::Ceph::NAME);
     let unit = || DesiredUnit::default().restarts_on(CONFIG).asks(&restart);
     if facts.coordinates() {
-        let key = format!("{SECRETS}/mgr.{}.keyring", facts.node.name);
         let monitor = unit().needs(crate::node::ceph::MONITOR_PERMIT).limited(before_others());
         // Monitors with different keys form no quorum, so they cannot restart one after the other.
         let monitor = monitor.reads(SHARED_KEY, OnChange::RestartAtOnce);
         desired.units.insert(MONITOR.of_node(&facts.node.name), monitor);
+    }
+    if facts.node.is_full_coordinator() {
+        let key = format!("{SECRETS}/mgr.{}.keyring", facts.node.name);
         // `ceph-mgr-prepare` reads the keyring of the monitors, but only for a new key of the manager.
         let manager =
             unit().reads(key, OnChange::RestartAtOnce).reads(MONITORS_KEYRING, OnChange::Nothing);
@@ -203,7 +205,7 @@ fn daemons(facts: Facts<'_>) -> String {
     format!(
         "
 [mon.{name}]
-public addr = v2:{own}:{port}/0
+public addr = v2:{own}:{port}/0{witness}
 
 [mgr]
 keyring = {SECRETS}/$name.keyring
@@ -230,9 +232,23 @@ keyring = {AGENT_SECRETS}/ceph.client.libvirt.keyring,{API}/ceph.client.libvirt.
 ",
         name = facts.node.name,
         port = ports::CEPH_MONITOR,
+        witness = for_witness(facts),
         memory = facts.node.reserve.osd_target(facts.size.memory),
         location = location(facts),
     )
+}
+
+/// Further settings of the monitors in a cluster with a witness, each after a line break.
+fn for_witness(Facts { config, node, .. }: Facts<'_>) -> String {
+    let hosts = config.nodes.values().filter(|it| !it.osds.is_empty()).count();
+    let settings = [
+        (node.witness, "\n# By default, its caches grow to 2 GiB.\nmon memory target = 536870912"),
+        (
+            hosts == 2 && config.nodes.values().any(|it| it.witness),
+            "\n# By default, two other servers must miss an OSD.\nmon osd min down reporters = 1",
+        ),
+    ];
+    settings.into_iter().filter_map(|(applies, text)| applies.then_some(text)).collect()
 }
 
 /// Every monitor's address for version 2 of the protocol.

@@ -126,7 +126,7 @@ fn is_one_segment(facts: Facts<'_>) -> bool {
 /// coordinators. The router of another subnet is for the coordinators there, unless it has `multihop`.
 pub(super) fn upstream(facts: Facts<'_>) -> Vec<&FrrPeer> {
     let own = || facts.node.network(NetworkName::Upstream).into_iter().flat_map(|it| &it.addresses);
-    let frr = facts.config.settings.frr.iter().filter(|_| facts.coordinates());
+    let frr = facts.config.settings.frr.iter().filter(|_| facts.node.is_full_coordinator());
     let is_near =
         |peer: &&FrrPeer| peer.multihop || own().any(|it| it.address.contains(&peer.address));
     frr.flat_map(|frr| &frr.peers).filter(is_near).collect()

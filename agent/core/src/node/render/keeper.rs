@@ -43,6 +43,12 @@ pub struct Settings {
     /// Whether the guard needs the time of each lease.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub guard: bool,
+    /// Whether this node is a witness, which is never the primary.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub witness: bool,
+    /// All addresses of the two servers, if the third coordinator is a witness.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub pair: BTreeMap<NodeId, Vec<IpAddr>>,
 }
 
 /// The keeper, on every node. It reads its settings only when it starts.
@@ -80,7 +86,13 @@ fn settings(facts: Facts<'_>) -> Settings {
     let link = node.network(NetworkName::Upstream).and_then(|it| node.links.get(&it.link));
     let (_, own) = addresses(node);
     let storage = address(node, config.settings.ceph.public_network);
+    let all = |node: &Node| {
+        let addresses = node.networks.iter().flat_map(|it| &it.addresses);
+        (node.id, addresses.map(|it| it.address.addr()).collect())
+    };
     Settings {
+        witness: node.witness,
+        pair: config.pair().into_iter().flatten().map(all).collect(),
         storage: storage.filter(|it| facts.coordinates() && own.len() > 1 && own.contains(it)),
         guard: has_devices(facts),
         node: node.id,

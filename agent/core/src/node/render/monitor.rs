@@ -64,6 +64,9 @@ pub struct Node {
     pub host: String,
     /// Whether it is a coordinator.
     pub coordinator: bool,
+    /// Whether it is a witness.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub witness: bool,
     /// Its address on the cluster network.
     pub address: IpAddr,
     /// Its address on the upstream network.
@@ -101,6 +104,7 @@ fn settings(facts: Facts<'_>) -> Settings {
             name: node.name.clone(),
             host: facts.full_name(node),
             coordinator: node.role == Role::Coordinator,
+            witness: node.witness,
             address: address(node, NetworkName::Cluster)?,
             upstream: address(node, NetworkName::Upstream),
         };

@@ -88,7 +88,7 @@ impl Settings {
         site.trunks.values_mut().filter(|_| !node.runs_vms).for_each(|trunk| trunk.functions = 0);
         Self {
             node: node.id,
-            coordinator: node.role == Role::Coordinator,
+            coordinator: node.is_full_coordinator(),
             nodes: config.nodes.values().filter_map(peer).collect(),
             site,
             trunks: trunks

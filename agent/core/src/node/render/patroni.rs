@@ -30,7 +30,7 @@ pub const RUNTIME: &str = "/run/patroni";
 /// Root of Patroni's tree in ZooKeeper.
 pub const NAMESPACE: &str = "/patroni/";
 
-/// Patroni on a coordinator; nothing on other nodes, which have no database accounts. It starts after ZooKeeper has a
+/// Patroni on a coordinator; nothing on a witness or on other nodes. It starts after ZooKeeper has a
 /// quorum, and reloads all changes while it runs.
 pub fn desired(facts: Facts<'_>) -> Desired {
     let (Some(accounts), Some(keeper)) =
@@ -38,6 +38,9 @@ pub fn desired(facts: Facts<'_>) -> Desired {
     else {
         return Desired::default();
     };
+    if facts.node.witness {
+        return Desired::default();
+    }
     let owner = Owner::new("postgres", "postgres");
     let mut desired = tls::apart(&facts.secrets.identity, SECRETS, &owner, &Names::USUAL);
     let towards_zookeeper =

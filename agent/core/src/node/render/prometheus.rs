@@ -14,9 +14,9 @@ use crate::node::var_space;
 /// The seconds between two samples.
 pub const INTERVAL: u64 = 15;
 
-/// Prometheus, on coordinators.
+/// Prometheus, on coordinators without the witness.
 pub fn desired(facts: Facts<'_>) -> Desired {
-    if !facts.coordinates() {
+    if !facts.node.is_full_coordinator() {
         return Desired::default();
     }
     let owner = Owner::new("prometheus", "prometheus");

@@ -51,6 +51,7 @@ fn settings(facts: Facts<'_>) -> Settings {
     let seat = |node: &Node| NodeEntry {
         name: node.name.clone(),
         coordinator: node.role == Role::Coordinator,
+        witness: node.witness,
         addresses: node
             .networks
             .iter()
@@ -78,7 +79,7 @@ fn settings(facts: Facts<'_>) -> Settings {
         records: Accounts::of(facts),
         move_bandwidth: facts.config.settings.move_bandwidth.map(|size| size.bytes() >> 20),
         relays: facts.secrets.libvirt_is_for_coordinators() && !facts.coordinates(),
-        patroni: own.map(|address| (address, PORT).into()),
+        patroni: own.filter(|_| !facts.node.witness).map(|address| (address, PORT).into()),
         database: own.map(|_| format!("{NAMESPACE}{}", facts.config.name)),
         availability: facts.config.settings.availability,
         gateway: gateway(facts.node),

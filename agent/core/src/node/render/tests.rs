@@ -21,6 +21,20 @@ const SAMPLES: [(&str, &str, &[u16]); 6] = [
     ("racks", include_str!("../../../../../tests/clusters/valid/racks.yaml"), &[1]),
 ];
 
+#[test]
+fn a_witness_runs_only_the_services_that_vote() {
+    let file = include_str!("../../../../../tests/clusters/warnings/witness.yaml");
+    let config = cluster_file::load(file).unwrap();
+    let units = |id: u16| {
+        let node = config.node(id.try_into().unwrap()).unwrap();
+        let desired = services(Facts::new(&config, node.id, &secrets(&config, node)).unwrap());
+        let names = desired.units.keys().map(|it| it.to_string().replace(node.name.as_str(), ""));
+        names.collect::<BTreeSet<_>>()
+    };
+    let missing = Vec::from_iter(&units(1) - &units(3));
+    assert_eq!(missing, ["ceph-mgr@.service", "patroni.service", "prometheus.service"]);
+}
+
 fn secret(name: impl std::fmt::Display) -> Secret {
     Secret::from(format!("secret-of-{name}"))
 }

@@ -54,7 +54,8 @@ impl Leases {
         let ((orders, to_send), (received, status)) =
             (watch::channel(None), watch::channel(Status::default()));
         let (session, (judged, ill)) = (Sender::new(false), watch::channel(None));
-        if let Some(own) = settings.nodes.get(&settings.node).filter(|own| own.coordinator) {
+        let own = settings.nodes.get(&settings.node);
+        if let Some(own) = own.filter(|own| own.coordinator && !own.witness) {
             task::spawn(health::watch(own.addresses.clone(), session.subscribe(), judged));
         }
         task::spawn(follow(to_send, ill, received));

@@ -99,8 +99,11 @@ impl Versions {
     /// failed with the new version.
     fn behind(&self, view: &View, to: Major) -> Vec<(Daemon, NodeId)> {
         let is_behind = |(daemon, id): &(Daemon, NodeId)| {
-            let is_expected =
-                *daemon != Daemon::Osd && view.member(*id).is_some_and(|it| it.coordinator);
+            let is_expected = view.member(*id).is_some_and(|it| match daemon {
+                Daemon::Mon => it.coordinator,
+                Daemon::Mgr => it.is_full_coordinator(),
+                Daemon::Osd => false,
+            });
             let version = self.daemons.get(daemon).and_then(|nodes| nodes.get(id));
             version.map_or(is_expected, |version| *version < to)
         };

@@ -6,7 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::postgres::{self, Phase};
-use super::{Majors, Service, ceph, coordinators, setup, state};
+use super::{Majors, Service, ceph, databases, setup, state};
 use crate::cluster::rollout::health::Database;
 use crate::cluster::rollout::{Member, RequestState, View};
 use crate::lifecycle::versions::{Daemon, Major};
@@ -111,7 +111,7 @@ pub fn available(view: &View, service: Service) -> Option<(Major, Major)> {
 pub(super) fn in_use(view: &View, service: Service) -> Option<Major> {
     let oldest = |member: &Member| match service {
         Service::Ceph => Daemon::ALL.into_iter().map(|it| setup(member).ceph(it)).min(),
-        Service::Postgresql => member.coordinator.then(|| setup(member).postgresql),
+        Service::Postgresql => member.is_full_coordinator().then(|| setup(member).postgresql),
     };
     view.nodes.values().filter(|it| it.report.is_some()).filter_map(oldest).min()
 }
@@ -158,7 +158,7 @@ fn healthy_leader(view: &View) -> Result<(NodeId, Major), Refusal> {
     let is_away = |(id, member): &(NodeId, &Member)| {
         postgres::role(view, *id) == Database::Away || setup(member).hold.is_some()
     };
-    if let Some((_, member)) = coordinators(view).find(is_away) {
+    if let Some((_, member)) = databases(view).find(is_away) {
         return Err(Refusal::Away(member.name.clone()));
     }
     let is_paused = view.health.patroni.as_ref().is_some_and(|it| it.paused);
@@ -184,7 +184,7 @@ fn back(view: &View) -> Result<Majors, Refusal> {
     let has_old =
         |member: &Member| state(member).is_some_and(|it| it.databases.contains_key(&upgrade.from));
     // The replicas lack the last seconds before the conversion.
-    let holders = coordinators(view).filter(|(_, member)| has_old(member)).map(|(id, _)| id);
+    let holders = databases(view).filter(|(_, member)| has_old(member)).map(|(id, _)| id);
     let source = holders.min_by_key(|id| *id != upgrade.source).ok_or(Refusal::NoOldDatabase)?;
     Ok(attempt(view, (upgrade.to, upgrade.from), source))
 }

@@ -6,7 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Action, Majors, Progress, Step, coordinators, name, state};
+use super::{Action, Majors, Progress, Step, databases, name, state};
 use crate::cluster::rollout::health::Database;
 use crate::cluster::rollout::{LOST, View};
 use crate::lifecycle::versions::{Hold, Major, Setup, State};
@@ -99,12 +99,12 @@ impl Upgrade {
             Phase::StartReplicas => !serves(*id),
             Phase::Done | Phase::Confirmed | Phase::Cancelled(_) => false,
         };
-        coordinators(view).map(|(id, _)| id).filter(is_awaited).collect()
+        databases(view).map(|(id, _)| id).filter(is_awaited).collect()
     }
 
     /// Why the attempt cannot succeed.
     fn obstacle(&self, view: &View) -> Option<String> {
-        let failure = coordinators(view).find_map(|(id, member)| {
+        let failure = databases(view).find_map(|(id, member)| {
             let lost = member.silent_for(LOST).map(|_| "it does not answer");
             let tried = |it: &&State| it.pending.and_then(|it| it.hold) == Some(self.hold(id));
             let failed = state(member).filter(tried).and_then(|it| it.failed.as_deref());
@@ -123,7 +123,7 @@ pub(super) fn role(view: &View, id: NodeId) -> Database {
 
 /// The member that reports that it leads.
 pub(super) fn leader(view: &View) -> Option<NodeId> {
-    coordinators(view).map(|(id, _)| id).find(|id| role(view, *id) == Database::Leader)
+    databases(view).map(|(id, _)| id).find(|id| role(view, *id) == Database::Leader)
 }
 
 /// The step of this node to the next phase, if that is due.

@@ -141,7 +141,7 @@ impl World {
             let name = NodeName::try_from(format!("n{node}")).unwrap();
             let silent = it.is_silent().then_some(silent);
             let coordinator = Self::coordinates(*node);
-            (*node, Member { name, coordinator, report: Some(report), silent })
+            (*node, Member { name, coordinator, witness: false, report: Some(report), silent })
         };
         let nodes: BTreeMap<NodeId, Member> = self.nodes.iter().map(member).collect();
         View {

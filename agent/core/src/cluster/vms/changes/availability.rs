@@ -38,7 +38,9 @@ pub fn view(cluster: Cluster<'_>, now: u64) -> Availability {
 
 /// Requests that the node with this ID and name becomes the primary.
 pub fn hand_over(cluster: Cluster<'_>, to: NodeId, name: &str) -> Result<Transaction, Refusal> {
-    if let Some(why) = objection(keepers(cluster).get(&to)) {
+    let is_witness = cluster.settings.nodes.get(&to).is_some_and(|it| it.witness);
+    let nodes = keepers(cluster);
+    if let Some(why) = is_witness.then_some("it is a witness").or(objection(nodes.get(&to))) {
         return Err(Refusal::Conflict(format!("{name} cannot be the primary: {why}")));
     }
     let number = cluster.records.handover.as_ref().map_or(1, |it| it.value.number.wrapping_add(1));

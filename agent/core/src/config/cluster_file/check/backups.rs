@@ -36,6 +36,9 @@ pub(super) fn compare(check: Check<'_>, file: &RawFile, config: &Config) {
                 "node {node} is no coordinator, and only those have the key of the backups"
             );
             check.tell(error(spot, reason).help("connect the disk to a coordinator"));
+        } else if let Some((node, spot)) = target.node.at().filter(|it| config.is_witness(*it.0)) {
+            let reason = format!("node {node} is a witness, which makes no backups");
+            check.tell(error(spot, reason).help("connect the disk to one of the two servers"));
         }
         let own = config.settings.backups.targets.get(name).filter(|it| it.from.is_none());
         if own.is_some_and(|it| !places.insert(it.location.to_string())) {

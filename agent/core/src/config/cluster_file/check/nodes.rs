@@ -79,7 +79,10 @@ fn one(
     let (id, osds) = (id?, osds?);
     let coordinator = coordinators.contains_key(&id);
     let role = if coordinator { Role::Coordinator } else { Role::Hypervisor };
-    let reserve = reserve(check, node, Reserve::automatic(role, &osds, osd_memory));
+    let witness = given_or(&node.witness, false);
+    // The services of a witness fit into the reserve for the system.
+    let needs = if witness { Role::Hypervisor } else { role };
+    let reserve = reserve(check, node, Reserve::automatic(needs, &osds, osd_memory));
     Some(Node {
         id,
         name: name?,
@@ -95,7 +98,8 @@ fn one(
         wipe,
         osds,
         reserve,
-        runs_vms: given_or(&node.runs_vms, true),
+        runs_vms: node.gets_vms(),
+        witness,
         vm_devices,
         labels: labels.collect(),
         links: links?,

@@ -97,7 +97,7 @@ fn price(check: Check<'_>, (size, min_size): (u8, u8), spot: Spot) {
     let (reason, help) = match (size, min_size) {
         (0 | 1, _) => return,
         (2, 1) => (
-            "with two copies, VMs write to a single one while a node restarts: if its disk fails then, these writes are lost",
+            "with two copies, VMs write to a single one while the other is away: if its disk fails then, these writes are lost",
             "write `size: 3` once three nodes have OSDs; `min_size: 2` would stop the disks of all VMs instead, and no \
              upgrade would begin",
         ),

@@ -31,7 +31,7 @@ const FIRST_FREE_PORT: u16 = 1024;
 /// The number of nodes whose VMs must have room on the others.
 pub(super) fn survive(check: Check<'_>, file: &RawFile, nodes: &[MergedNode]) -> u8 {
     let Some((count, spot)) = file.vms.get().and_then(|vms| vms.survive.at()) else { return 0 };
-    let hosts = nodes.iter().filter(|node| given_or(&node.runs_vms, true)).count();
+    let hosts = nodes.iter().filter(|node| node.gets_vms()).count();
     if *count > 1 {
         let reason = "this release reserves memory for at most one node";
         check.tell(error(spot, reason).help("write `survive: 1`"));

@@ -57,6 +57,10 @@ pub(in crate::config::cluster_file) struct RawNode {
     /// Whether the node gets VMs. A node for storage or for the quorums alone has `false`. Default: true.
     #[schemars(with = "YesOrNo")]
     pub(in crate::config::cluster_file) runs_vms: Given<bool>,
+    /// Whether the node is the small third coordinator of two servers. It votes, and has no VMs, OSDs or databases. Default:
+    /// false.
+    #[schemars(with = "YesOrNo")]
+    pub(in crate::config::cluster_file) witness: Given<bool>,
     /// PCI devices that VMs can get, each with a name and its address as `lspci` shows it. **The node loses a device while a VM
     /// has it**, so never name its own disk controllers or NICs. Default: none.
     pub(in crate::config::cluster_file) vm_devices: Given<Table<LabelKey, PciPath>>,

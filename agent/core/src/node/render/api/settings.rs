@@ -68,6 +68,9 @@ pub struct NodeEntry {
     pub name: NodeName,
     /// Whether it is a coordinator, which can change records.
     pub coordinator: bool,
+    /// Whether it is a witness.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub witness: bool,
     /// Whether the cluster file keeps VMs off it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub without_vms: bool,

@@ -86,6 +86,9 @@ pub struct NodeEntry {
     pub name: NodeName,
     /// Whether it is a coordinator.
     pub coordinator: bool,
+    /// Whether it is a witness.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub witness: bool,
     /// Its addresses on all core networks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub addresses: Vec<IpAddr>,
