@@ -84,6 +84,8 @@ fn encrypted_osds_survive_the_loss_of_a_disk_and_of_the_tpm() -> Result<()> {
     eventually(&node, "echo written | timeout 100 rados --pool machines put probe -")?;
     only_the_lockbox_gets_the_key(&node)?;
     say("only the lockbox gets the key");
+    the_monitors_alone_open_no_disk(&node)?;
+    say("OSDs of earlier releases and of other nodes need the key of this one");
     another_tpm_needs_the_operator(&node)?;
     say("the OSDs serve with another TPM");
     only_the_osd_of_the_system_disk_is_erased(&node, &cluster)?;
@@ -184,6 +186,36 @@ fn only_the_lockbox_gets_the_key(node: &Node<'_>) -> Result<()> {
     ))?;
     ensure!(found.lines().eq(["2", "0"]), "a key is in the header or the journal: {found}");
     Ok(())
+}
+
+fn the_monitors_alone_open_no_disk(node: &Node<'_>) -> Result<()> {
+    // `$parts`: the data and the metadata of the OSD on the SATA disk.
+    let keys = "set -e; cd /run; data=$(ls /dev/disk/by-id/ata-*OLD-part1); uuid=$(cryptsetup luksUUID $data)
+        parts=\"$data $(cryptsetup status trilith-osd-$uuid-db | sed -n 's/ *device: *//p')\"
+        quick='--batch-mode --pbkdf=pbkdf2 --pbkdf-force-iterations=1000'";
+    let opens = |file: &str| {
+        format!(
+            "{keys}; for it in $parts; do cryptsetup open --test-passphrase --key-file {file} $it && echo yes || echo no; done"
+        )
+    };
+    let is_bound = format!("test \"$({} | xargs)\" = 'no no'", opens("share"));
+    node.ssh(&format!(
+        "{keys}; printf %s \"$(ceph config-key get dm-crypt/osd/$uuid/luks)\" >share
+         cat share trilith/agent/osd.key >both; printf %sformer $(cat share) >former; {is_bound}"
+    ))?;
+    // The first is as an earlier release leaves it, and the second as another node does.
+    node.ssh(&format!(
+        "{keys}; set -- $parts
+         cryptsetup luksAddKey $quick --new-key-slot 0 --key-file both $1 share; cryptsetup luksKillSlot --key-file share $1 1
+         cryptsetup luksChangeKey $quick --key-slot 1 --key-file both $2 former; {REOPEN}
+         systemctl restart trilith-osd-keys"
+    ))?;
+    eventually(node, "grep 'needs the key of the node' /run/trilith/osds/disk-*/state")?;
+    node.ssh("echo former >/run/trilith/osds/node-key-$(cryptsetup luksUUID /dev/disk/by-id/ata-*OLD-part1)")?;
+    eventually(node, "test $(ls /var/lib/ceph/osd/*/ready | wc -l) = 2")?;
+    eventually(node, &format!("({is_bound})"))?;
+    ensure!(node.ssh(&opens("both"))? == "yes\nyes\n", "the key of this node does not open them");
+    osds_serve(node)
 }
 
 fn another_tpm_needs_the_operator(node: &Node<'_>) -> Result<()> {

@@ -101,7 +101,9 @@ impl ClusterSecrets {
                 // This includes the SSH host key, from which the key of a pending bundle follows.
                 self.nodes.retain(|id, _| !next.nodes.contains(id));
                 self.named.retain(|name, _| {
-                    next.nodes.iter().all(|id| *name != Entry::VarKey.of_node(*id))
+                    let own =
+                        |id: &NodeId| [Entry::VarKey, Entry::OsdKey].map(|it| it.of_node(*id));
+                    !next.nodes.iter().any(|id| own(id).contains(name))
                 });
                 self.set(Entry::VmEntity, newest.into());
                 for (used, other) in RECORDS.map(|(used, other)| (used.name(), other.name())) {

@@ -12,7 +12,7 @@ use trilith_core::config::cluster_file::Config;
 use trilith_core::config::secrets::Secret;
 use trilith_core::config::secrets::needs::{all_named, unfit};
 use trilith_core::config::secrets::services::Entry;
-use trilith_core::types::names::SecretName;
+use trilith_core::types::names::{NodeId, SecretName};
 
 use super::access::{Access, NAME, PASSPHRASE};
 use super::file::typed;
@@ -90,6 +90,8 @@ pub(crate) enum Shown {
     Postgres,
     /// Recovery key of each encrypted /var, behind the ID of its node.
     VarKeys,
+    /// Key of each node for its encrypted OSDs, behind the ID of the node.
+    OsdKeys,
 }
 
 /// Lists the names in the help, but accepts any text, because this argument may also be the cluster file.
@@ -275,13 +277,16 @@ fn shown(secrets: &ClusterSecrets, name: Shown) -> anyhow::Result<String> {
             line(key.ok_or_else(|| anyhow!("the secrets file has no key for client.admin"))?)
         }
         Shown::Postgres => line(&secrets.postgres.superuser),
-        Shown::VarKeys => {
-            let key = |id: &_| {
-                Some(format!("{id} {}", line(secrets.named.get(&Entry::VarKey.of_node(*id))?)))
-            };
-            let all: String = secrets.nodes.keys().filter_map(key).collect();
-            anyhow::ensure!(!all.is_empty(), "no node has got a bundle with `encrypt_var` yet");
-            all
-        }
+        Shown::VarKeys => of_nodes(secrets, Entry::VarKey, "`encrypt_var`")?,
+        Shown::OsdKeys => of_nodes(secrets, Entry::OsdKey, "encrypted OSDs")?,
     })
+}
+
+/// A line for each node that has this key, or had it before its removal. `cause`: what gives a node the key.
+fn of_nodes(secrets: &ClusterSecrets, entry: Entry, cause: &str) -> anyhow::Result<String> {
+    let line =
+        |id: NodeId| Some(format!("{id} {}\n", secrets.named.get(&entry.of_node(id))?.reveal()));
+    let all: String = (1..=u16::MAX).filter_map(|id| line(id.try_into().ok()?)).collect();
+    anyhow::ensure!(!all.is_empty(), "no node has got a bundle with {cause} yet");
+    Ok(all)
 }

@@ -7,6 +7,7 @@ use std::net::IpAddr;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use ring::hmac;
 use time::OffsetDateTime;
 use trilith_core::config::bundle::Edition;
 use trilith_core::config::cluster_file::{Config, Node, Role};
@@ -47,6 +48,10 @@ pub(super) fn complete(
         if node.encrypt_var {
             secrets.named.entry(Entry::VarKey.of_node(node.id)).or_insert(make::password()?);
         }
+        if node.osds.iter().any(|rule| rule.encrypted) {
+            let key = first_osd_key(secrets, node.id);
+            secrets.named.entry(Entry::OsdKey.of_node(node.id)).or_insert(key);
+        }
         let known = Secret::from(words(&all_addresses(secrets, node)));
         secrets.named.insert(Entry::Addresses.of_node(node.id), known);
         let names = CertificateNames::of(config, node);
@@ -55,6 +60,13 @@ pub(super) fn complete(
         }
     }
     Ok(())
+}
+
+/// The key of a node that has none yet. It is not random: with an older copy of the secrets file, all nodes would get other keys,
+/// and no encrypted OSD would start again. Nodes refuse a copy that has another authority.
+fn first_osd_key(secrets: &ClusterSecrets, node: NodeId) -> Secret {
+    let key = hmac::Key::new(hmac::HMAC_SHA256, secrets.authority.current.key.reveal().as_bytes());
+    BASE64_STANDARD.encode(hmac::sign(&key, format!("trilith osd key {node}").as_bytes())).into()
 }
 
 /// Replaces all of these certificates. Their names do not change.
@@ -182,6 +194,7 @@ pub(super) fn share(secrets: &ClusterSecrets, node: &Node) -> Vec<(SecretName, S
         own(Entry::Libvirt),
         own(Entry::Api),
         own(Entry::VarKey),
+        own(Entry::OsdKey),
         same(Entry::LibvirtUse),
         same(Entry::LibvirtClients),
         same(Entry::FormerAgent),

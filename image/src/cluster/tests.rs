@@ -211,6 +211,23 @@ fn the_example_cluster_file_has_no_errors() {
 }
 
 #[test]
+fn each_copy_of_the_secrets_file_gives_a_node_the_same_key_for_its_osds() {
+    let (config, plain) = secrets(HOMELAB);
+    assert_eq!(bundle(HOMELAB, &plain, 1).secrets.further(Entry::OsdKey), None);
+    let mut encrypted = config;
+    for rule in encrypted.nodes.values_mut().flat_map(|node| &mut node.osds) {
+        rule.encrypted = true;
+    }
+    let keys = |mut copy: ClusterSecrets| {
+        super::services::complete(&mut copy, &encrypted, NOW).unwrap();
+        [1, 2].map(|node| bundle(HOMELAB, &copy, node).secrets.further(Entry::OsdKey).cloned())
+    };
+    let [first, second] = keys(plain.clone());
+    assert!(first.is_some() && first != second);
+    assert_eq!(keys(plain), [first, second]);
+}
+
+#[test]
 fn the_example_for_two_servers_has_a_witness_and_no_errors() {
     let name = ClusterName::try_from("shop".to_owned()).unwrap();
     let text = init::for_two_servers(&init::cluster_file(&name, &make::ssh_key("a").unwrap().1));

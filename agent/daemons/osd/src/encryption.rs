@@ -1,4 +1,5 @@
-//! Encrypted OSDs, with LUKS2. Only the Ceph monitors store the passphrase. They give it to one entity, the OSD's lockbox.
+//! Encrypted OSDs, with LUKS2. The Ceph monitors store a share of the passphrase ([`crate::key_slots`]). They give it to one
+//! entity, the OSD's lockbox.
 //!
 //! The key of the lockbox is a token in the LUKS header, sealed by the TPM if the node has one. The token is written last,
 //! so a header without it is that of an incomplete OSD.
@@ -12,14 +13,19 @@ use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 use trilith_core::node::ceph::osds::FOLDER;
 use trilith_core::node::ceph::osds::label::encrypted;
+use trilith_core::node::services::owned::ceph::NODE_KEY;
 use trilith_disks::block::Device;
-use trilith_disks::exec;
+use trilith_disks::{exec, trial};
 
+use crate::key_slots::{BOTH, Header, QUICK, SHARE};
 use crate::make::random_uuid;
 use crate::{ceph, delete, disk};
 
 /// The arguments of systemd-creds for the key of a lockbox, from standard input to standard output.
 const CREDENTIAL: [&str; 3] = ["--name=trilith.lockbox", "-", "-"];
+
+/// The beginning of the names of decrypted devices.
+pub(crate) const MAPPINGS: &str = "trilith-osd-";
 
 /// The use of a partition for its OSD.
 #[derive(Clone, Copy)]
@@ -32,8 +38,8 @@ impl Role {
     /// The name and the path of the decrypted device.
     fn mapping(self, uuid: &str) -> (String, String) {
         let name = match self {
-            Self::Data => format!("trilith-osd-{uuid}"),
-            Self::Metadata => format!("trilith-osd-{uuid}-db"),
+            Self::Data => format!("{MAPPINGS}{uuid}"),
+            Self::Metadata => format!("{MAPPINGS}{uuid}-db"),
         };
         let path = format!("/dev/mapper/{name}");
         (name, path)
@@ -68,7 +74,7 @@ impl Role {
 
 /// The random keys of a new OSD.
 pub(crate) struct Keys {
-    /// The passphrase of its partitions.
+    /// The monitors' share of the passphrase of its partitions.
     pub(crate) disk: String,
     /// The key of its lockbox.
     pub(crate) lockbox: String,
@@ -88,10 +94,14 @@ impl Keys {
         };
         let what =
             ["luksFormat", "--batch-mode", "--type=luks2", "--key-file=-", "--uuid", &own, device];
-        // A random passphrase needs no slow derivation.
-        let how = ["--pbkdf=pbkdf2", "--pbkdf-force-iterations=1000"];
-        exec::tell("cryptsetup", &[&what[..], &how].concat(), &self.disk)?;
-        role.open(device, uuid, || Ok(self.disk.clone()))
+        let (slot, key) = lasting_key()?.map_or((SHARE, String::new()), |key| (BOTH, key));
+        let passphrase = format!("{}{key}", self.disk);
+        exec::tell(
+            "cryptsetup",
+            &[&what[..], &QUICK, &["--key-slot", slot]].concat(),
+            &passphrase,
+        )?;
+        role.open(device, uuid, || Ok(passphrase))
     }
 
     /// Completes the header of the partition with the data.
@@ -125,12 +135,12 @@ pub(crate) fn unlock(device: &str) -> Result<Option<String>> {
     if token(device)?.is_none() {
         return close(&uuid).map(|()| None);
     }
-    Role::Data.open(device, &uuid, || passphrase(device, &uuid)).map(Some)
+    Role::Data.open(device, &uuid, || passphrase(device, device, &uuid)).map(Some)
 }
 
 /// Opens the partition with the metadata of the OSD on the partition `data`.
 pub(crate) fn unlock_metadata(device: &str, data: &str, uuid: &str) -> Result<String> {
-    Role::Metadata.open(device, uuid, || passphrase(data, uuid))
+    Role::Metadata.open(device, uuid, || passphrase(device, data, uuid))
 }
 
 /// Closes the decrypted devices of an OSD, if it has any.
@@ -138,8 +148,35 @@ pub(crate) fn close(uuid: &str) -> Result<()> {
     Role::Data.close(uuid).and(Role::Metadata.close(uuid))
 }
 
-/// Gets the passphrase of an OSD. A key of the lockbox that an operator has put into a file replaces the token.
-fn passphrase(device: &str, uuid: &str) -> Result<String> {
+/// The LUKS header of a partition.
+pub(crate) fn header(device: &str) -> Header<'_> {
+    Header { device, folder: Path::new(FOLDER) }
+}
+
+/// The key of this node, unless it may still fall back to a release that does not know that key.
+pub(crate) fn lasting_key() -> Result<Option<String>> {
+    let is_done = ["is-active", "--quiet", "trilith-health-check.service"];
+    let stays = trial::counted()?.is_none() || exec::answer("systemctl", &is_done)?.is_some();
+    Ok(key_in(Path::new(NODE_KEY)).filter(|_| stays))
+}
+
+fn key_in(file: &Path) -> Option<String> {
+    Some(fs::read_to_string(file).ok()?.trim().to_owned()).filter(|key| !key.is_empty())
+}
+
+/// The passphrase of a partition of the OSD on the partition `data`. An operator puts the key of a former node into a file.
+fn passphrase(device: &str, data: &str, uuid: &str) -> Result<String> {
+    let given = Path::new(FOLDER).join(format!("node-key-{uuid}"));
+    let (own, former) = (key_in(Path::new(NODE_KEY)), key_in(&given));
+    let found =
+        header(device).passphrase(&share(data, uuid)?, own.as_deref(), former.as_deref())?;
+    found.with_context(|| {
+        format!("it needs the key of the node that it was last in; write that key from `trilith cluster secrets show osd-keys` to {}", given.display())
+    })
+}
+
+/// Gets the monitors' share for an OSD. A key of the lockbox that an operator has put into a file replaces the token.
+pub(crate) fn share(device: &str, uuid: &str) -> Result<String> {
     let given = Path::new(FOLDER).join(format!("lockbox-{uuid}"));
     if let Ok(lockbox) = fs::read_to_string(&given) {
         let passphrase = fetch(uuid, lockbox.trim())?;

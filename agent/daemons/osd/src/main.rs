@@ -5,11 +5,13 @@
 //! `ceph-mon-prepare` calls it for the decisions about lost monitors.
 
 mod activate; // prepares the OSD on a disk for its start
+mod binding; // makes encrypted OSDs need the key of the node
 mod ceph; // commands to the Ceph monitors
 mod crashes; // counts crashes of an OSD
 mod disk; // reads the content of a disk
 mod encryption; // LUKS, and the keys in the monitors
 mod folder; // the data folder of an OSD
+mod key_slots; // the passphrases in a LUKS header
 mod make; // creates an OSD
 mod monitors; // the monitors that continue alone, and the lost ones
 mod partitions; // partitions for OSDs and their metadata
@@ -41,6 +43,8 @@ enum Command {
     },
     /// Carry out the removals that `trilith node NODE disk replace` has requested.
     Remove,
+    /// Make the encrypted OSDs need the key of this node, now and whenever another one opens.
+    Bind,
     /// Count the end of an OSD if it was a crash; after too many the OSD stays down. For `ExecStopPost=`.
     Ended {
         /// The number of the OSD.
@@ -68,6 +72,7 @@ fn main() -> ExitCode {
     let done = match Cli::parse().command {
         Command::Activate { disk } => activate::run(&disk),
         Command::Remove => remove::run().map(|()| ExitCode::SUCCESS),
+        Command::Bind => binding::run().map(|never| match never {}),
         Command::Ended { number } => crashes::ended(number).map(|()| ExitCode::SUCCESS),
         Command::Survivors { file, monitors } => {
             monitors::confirmed(&file, &monitors).map(|()| ExitCode::SUCCESS)

@@ -34,7 +34,7 @@ const KNOWN: [Known; 2] = [
     Known {
         cve: "CVE-2026-50152",
         source: "ceph",
-        effect: "a Ceph key with read access to the monitors gets the passphrases of encrypted OSDs",
+        effect: "a Ceph key with read access to the monitors gets their part of the passphrases of encrypted OSDs",
         package: "ceph-mon",
         affected: CEPH,
     },

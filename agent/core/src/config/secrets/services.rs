@@ -52,6 +52,8 @@ pub enum Entry {
     PeerKey,
     /// The recovery key of the node's `/var`. It exists once the node has `encrypt_var`, and changes only with the server.
     VarKey,
+    /// The node's part of the passphrases of its OSDs. It exists once a rule has `encrypted`, and changes only with the server.
+    OsdKey,
     /// The edition of the last bundles ([`crate::config::bundle::Edition`]). It is stored only in the secrets file.
     Edition,
     /// The addresses at which operators have reached a node, the last ones first. They are stored only in the secrets
@@ -118,6 +120,7 @@ impl fmt::Display for Entry {
             Self::BackupKey => "backup-key",
             Self::PeerKey => "peer-key",
             Self::VarKey => "var-key",
+            Self::OsdKey => "osd-key",
             Self::Edition => "edition",
             Self::Addresses => "addresses",
         })

@@ -10,12 +10,13 @@ use super::{Facts, HEADER, before_others, bracketed, ports};
 use crate::config::cluster_file::{FailureDomain, NetworkName};
 use crate::config::secrets::Secret;
 use crate::config::secrets::replacement::VM_ENTITIES;
+use crate::config::secrets::services::Entry;
 use crate::node::ceph::osds;
 use crate::node::ceph::pools::Capabilities;
 use crate::node::quorum::restart_lock;
 use crate::node::services::owned::api::SECRETS as API;
 use crate::node::services::owned::ceph::{
-    AGENT_SECRETS, CONFIG, DISK, LOGIN, MANAGER, MONITOR, OSD, SECRETS,
+    AGENT_SECRETS, CONFIG, DISK, KEYS_UNIT, LOGIN, MANAGER, MONITOR, NODE_KEY, OSD, SECRETS,
 };
 use crate::node::services::owned::monitor::SECRETS as MONITORING;
 use crate::node::services::{
@@ -55,6 +56,10 @@ pub fn desired(facts: Facts<'_>) -> Desired {
     }
     if let Some(login) = Login::of(facts.secrets) {
         desired.files.insert(LOGIN.into(), File::new(format!("{}\n", serde_json::json!(login))));
+    }
+    if let Some(key) = facts.secrets.further(Entry::OsdKey) {
+        desired.files.insert(NODE_KEY.into(), File::secret(key.reveal(), Owner::default()));
+        desired.units.insert(KEYS_UNIT, DesiredUnit::default().reads(NODE_KEY, OnChange::Nothing));
     }
     let restart = restart_lock::permit(crate::node::ceph::Ceph::NAME);
     let unit = || DesiredUnit::default().restarts_on(CONFIG).asks(&restart);

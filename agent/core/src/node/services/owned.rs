@@ -10,6 +10,7 @@ use super::names::{Template, UnitName};
 pub const UNITS: &[UnitName] = &[
     api::UNIT,
     ssh::UNIT,
+    ceph::KEYS_UNIT,
     chrony::UNIT,
     firewall::UNIT,
     frr::UNIT,
@@ -107,7 +108,13 @@ pub mod api {
 
 /// Ceph.
 pub mod ceph {
-    use super::Template;
+    use super::{Template, UnitName};
+
+    /// The unit that makes encrypted OSDs need [`NODE_KEY`].
+    pub const KEYS_UNIT: UnitName = UnitName::fixed("trilith-osd-keys.service");
+
+    /// The node's part of the passphrases of its encrypted OSDs.
+    pub const NODE_KEY: &str = "/run/trilith/agent/osd.key";
 
     /// The monitors, named after their nodes.
     pub const MONITOR: Template = Template::fixed("ceph-mon@.service");
