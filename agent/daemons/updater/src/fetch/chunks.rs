@@ -79,7 +79,7 @@ impl Fetch<'_> {
     ) -> Result<()> {
         let reading = || format!("cannot read {}", old.path.display());
         let file = File::open(&old.path).await.with_context(reading)?;
-        let mut chunks = archive.chunker_config().new_chunker(file.take(old.size));
+        let mut chunks = trilith_chunks::split(archive.chunker_config(), file.take(old.size));
         let mut done = part.size.saturating_sub(bytes(output.chunks()));
         while !output.is_empty()
             && let Some(chunk) = chunks.next().await

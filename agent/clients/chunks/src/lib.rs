@@ -4,14 +4,17 @@
 //! all bytes in the crate that calls it, and without optimisation that loop takes minutes for one root.
 
 use std::collections::HashSet;
+use std::io;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use bitar::api::compress::{CreateArchiveOptions, create_archive};
 use bitar::archive_reader::IoReader;
 use bitar::chunker::{Config, FilterBits, FilterConfig};
-use bitar::{Archive, Compression, HashSum};
+use bitar::{Archive, Chunk, Compression, HashSum};
+use futures_util::Stream;
 use tokio::fs::File;
+use tokio::io::Take;
 
 /// Average size of a chunk in bytes. Smaller chunks save little more download, and each one needs an entry in the
 /// archive.
@@ -24,6 +27,15 @@ const NAME: usize = 16;
 /// zstd compression level of a chunk. Higher levels gain little for so few bytes, and need many MiB of memory for each
 /// chunk.
 const LEVEL: u32 = 3;
+
+/// The chunks of a part, each with its offset, as an archive with these settings would have them.
+#[inline(never)]
+pub fn split(
+    settings: &Config,
+    part: Take<File>,
+) -> Box<dyn Stream<Item = io::Result<(u64, Chunk)>> + Unpin + Send> {
+    settings.new_chunker(part)
+}
 
 /// Writes an archive with all chunks of a part of a release. It needs the same space again for temporary files in the
 /// folder.
