@@ -44,11 +44,13 @@ pub(super) fn complete(
             missing.insert(make::password()?);
         }
     }
+    // A rule only decides about new OSDs, and disks move between nodes.
+    let encrypts = config.nodes.values().flat_map(|node| &node.osds).any(|rule| rule.encrypted);
     for node in config.nodes.values() {
         if node.encrypt_var {
             secrets.named.entry(Entry::VarKey.of_node(node.id)).or_insert(make::password()?);
         }
-        if node.osds.iter().any(|rule| rule.encrypted) {
+        if encrypts && !node.osds.is_empty() {
             let key = first_osd_key(secrets, node.id);
             secrets.named.entry(Entry::OsdKey.of_node(node.id)).or_insert(key);
         }

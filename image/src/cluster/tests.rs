@@ -218,13 +218,15 @@ fn each_copy_of_the_secrets_file_gives_a_node_the_same_key_for_its_osds() {
     for rule in encrypted.nodes.values_mut().flat_map(|node| &mut node.osds) {
         rule.encrypted = true;
     }
-    let keys = |mut copy: ClusterSecrets| {
+    let bundles = |mut copy: ClusterSecrets| {
         super::services::complete(&mut copy, &encrypted, NOW).unwrap();
-        [1, 2].map(|node| bundle(HOMELAB, &copy, node).secrets.further(Entry::OsdKey).cloned())
+        [1, 2].map(|node| bundle(HOMELAB, &copy, node))
     };
-    let [first, second] = keys(plain.clone());
-    assert!(first.is_some() && first != second);
-    assert_eq!(keys(plain), [first, second]);
+    let ([first, second], [again, _]) = (bundles(plain.clone()), bundles(plain.clone()));
+    let without = bundle(HOMELAB, &plain, 1);
+    let follow = [&again, &second, &without].map(|it| it.loses_osds_of(&first).is_none());
+    assert_eq!(follow, [true, false, false]);
+    assert_eq!(first.loses_osds_of(&without), None);
 }
 
 #[test]

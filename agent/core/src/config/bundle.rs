@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::config::cluster_file::{self, Config};
 use crate::config::secrets::certificate::{Certificate, CertificateError};
 use crate::config::secrets::needs::{Needs, fill_in, unfit};
+use crate::config::secrets::services::Entry;
 use crate::config::secrets::{self, NodeSecrets, Secret};
 use crate::types::names::{NodeId, SecretName};
 use crate::types::problem::Problem;
@@ -100,6 +101,14 @@ struct AnyVersion {
 }
 
 impl Bundle {
+    /// Why this bundle must not follow another one on a running node: its encrypted OSDs would not start again.
+    pub fn loses_osds_of(&self, before: &Self) -> Option<&'static str> {
+        let [new, old] = [self, before].map(|it| it.secrets.further(Entry::OsdKey));
+        (old.is_some() && new != old).then_some(
+            "the bundle lacks the key of this node's encrypted OSDs: use the newest `trilith` and the newest secrets.age",
+        )
+    }
+
     /// Reads a bundle, and checks its signature and its content.
     pub fn parse(text: &str) -> Result<Self, BundleError> {
         let AnyVersion { version } = serde_yaml::from_str(text).map_err(|e| unreadable(&e))?;

@@ -8,6 +8,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use trilith_core::cluster::apply::TRIAL;
 use trilith_disks::block::Device;
 
 use crate::encryption::{self, MAPPINGS, header};
@@ -17,8 +18,10 @@ use crate::key_slots::SHARE;
 const PERIOD: Duration = Duration::from_secs(30);
 
 /// Runs until the unit stops.
-#[expect(clippy::disallowed_methods, reason = "see PERIOD")]
+#[expect(clippy::disallowed_methods, reason = "nothing reports these states")]
 pub(crate) fn run() -> Result<Infallible> {
+    // A bundle on trial may be taken back with its key, which stops this unit.
+    sleep(Duration::from_secs(2 * TRIAL));
     let mut done = BTreeSet::new();
     loop {
         let open = mappings();
@@ -29,7 +32,7 @@ pub(crate) fn run() -> Result<Infallible> {
             match bind(name, key) {
                 Ok(()) => drop(done.insert(name.clone())),
                 Err(error) => {
-                    eprintln!("{name} still opens without the key of this node: {error:#}")
+                    eprintln!("{name} still opens without the key of this node: {error:#}");
                 }
             }
         }

@@ -41,7 +41,7 @@ impl Header<'_> {
         own: Option<&str>,
         former: Option<&str>,
     ) -> Result<Option<String>> {
-        if self.has(SHARE)? {
+        if self.opens(SHARE, share)? {
             return Ok(Some(share.to_owned()));
         }
         let [own, former] = [own, former].map(|key| key.map(|key| format!("{share}{key}")));
@@ -56,13 +56,11 @@ impl Header<'_> {
 
     /// Makes a device that opens with the share alone need this key as well.
     pub(crate) fn bind(&self, share: &str, key: &str) -> Result<()> {
-        ensure!(self.opens(SHARE, share)?, "the monitors have another passphrase");
         let both = format!("{share}{key}");
-        if self.has(BOTH)? {
-            self.remove(BOTH, share)?;
+        if !self.opens(BOTH, &both)? {
+            ensure!(self.opens(SHARE, share)?, "the monitors have another passphrase");
+            self.add(BOTH, &both, share)?;
         }
-        self.add(BOTH, &both, share)?;
-        ensure!(self.opens(BOTH, &both)?, "the new passphrase does not work");
         self.remove(SHARE, &both)
     }
 
@@ -73,7 +71,11 @@ impl Header<'_> {
         Ok(exec::answer("cryptsetup", &test)?.is_some())
     }
 
+    /// Replaces what the slot has. An interrupted removal leaves a slot that opens nothing.
     fn add(&self, slot: &str, new: &str, present: &str) -> Result<()> {
+        if self.has(slot)? {
+            self.remove(slot, present)?;
+        }
         let (new, present) = (self.file(new)?, self.file(present)?);
         // With `--new-key-slot`, the present passphrase may be in any slot.
         let add = ["luksAddKey", "--batch-mode", "--new-key-slot", slot, "--key-file"];
@@ -134,6 +136,20 @@ mod tests {
             assert_eq!(header.passphrase("share", None, None).unwrap().as_deref(), Some("share"));
             header.bind("share", "key").unwrap();
             assert!(header.opens(BOTH, "sharekey").unwrap());
+        });
+    }
+
+    #[test]
+    fn a_slot_that_a_power_cut_has_left_wiped_is_ignored_and_removed() {
+        with_old_header(|header| {
+            header.add(BOTH, "sharekey", "share").unwrap();
+            let file = std::fs::File::options().write(true).open(header.device).unwrap();
+            // The area of the first slot follows the two copies of the header.
+            std::os::unix::fs::FileExt::write_all_at(&file, &[0; 4096], 32 << 10).unwrap();
+            let found = header.passphrase("share", Some("key"), None).unwrap();
+            assert_eq!(found.as_deref(), Some("sharekey"));
+            header.bind("share", "key").unwrap();
+            assert!(!header.has(SHARE).unwrap());
         });
     }
 

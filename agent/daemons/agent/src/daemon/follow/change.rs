@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 use trilith_core::cluster::apply::pending::Checks;
 use trilith_core::cluster::apply::{Configuration, Keep, Offer, TRIAL, TakenBack};
+use trilith_core::config::bundle::Bundle;
 use trilith_core::config::enrollment::Enrollment;
 use trilith_core::node::network::{self, Network};
 use trilith_core::node::reach::{self, Contact, Target};
@@ -112,6 +113,12 @@ impl Follower {
         };
         if found.edition <= current.edition {
             return conflict("this node has a newer bundle: run `trilith apply` again");
+        }
+        if let [Ok(new), Ok(old)] =
+            [&found.text, &current.text].map(|it| Bundle::parse(it.reveal()))
+            && let Some(reason) = new.loses_osds_of(&old)
+        {
+            return conflict(reason);
         }
         match bundle::objection(&found, memory).await {
             Some(reason) => conflict(&reason),
