@@ -40,10 +40,10 @@ pub struct Division {
 /// The device class of the OSDs that a rule creates. If the rule gives none, Ceph distinguishes only hard disks and
 /// other disks.
 fn class(given: Option<DiskKind>, disk: Option<DiskKind>) -> Option<DiskKind> {
-    given.or(match disk? {
-        DiskKind::Hdd => Some(DiskKind::Hdd),
-        DiskKind::Ssd | DiskKind::Nvme => Some(DiskKind::Ssd),
-    })
+    given.or(disk.map(|kind| match kind {
+        DiskKind::Hdd => DiskKind::Hdd,
+        DiskKind::Ssd | DiskKind::Nvme => DiskKind::Ssd,
+    }))
 }
 
 /// Assigns the OSDs of a cluster file to pools, by `ceph.pool.class` or by their device classes.
@@ -154,6 +154,7 @@ mod tests {
     fn class_without_a_rule_distinguishes_only_hard_disks() {
         assert_eq!(class(None, Some(DiskKind::Nvme)), Some(DiskKind::Ssd));
         assert_eq!(class(Some(DiskKind::Nvme), Some(DiskKind::Hdd)), Some(DiskKind::Nvme));
+        assert_eq!(class(Some(DiskKind::Hdd), None), Some(DiskKind::Hdd));
         assert_eq!(class(None, None), None);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Check, carries_osds, given_or};
+use super::{Check, Origin, carries_osds, given_or};
 use crate::config::cluster_file::device_classes::{self, Class, Division};
 use crate::config::cluster_file::given::Given;
 use crate::config::cluster_file::merge::MergedNode;
@@ -88,8 +88,14 @@ pub(super) fn erasure_fits(check: Check<'_>, file: &RawFile, config: &Config) ->
         Some(data) => format!("write `erasure: {{data: {data}, parity: 2}}`"),
         None => "remove `erasure`: it needs OSDs in at least 4 failure domains".to_owned(),
     };
-    check.tell(error(spot, reason).on_key().help(help));
-    false
+    let any = if device_classes::domains(config, None) >= usize::from(parts) {
+        "; or `pool: {class: any}` to use the OSDs of all classes"
+    } else {
+        ""
+    };
+    // Earlier releases ignored the `class` of a rule without `kind`, and counted all OSDs.
+    check.tell_new(error(spot, reason).on_key().help(help + any));
+    check.origin == Origin::Bundle
 }
 
 /// Warns of the risks of few copies, and of a `min_size` that equals `size`.
