@@ -20,18 +20,8 @@ use crate::{say, vms};
 
 #[test]
 fn one_server_is_upgraded_with_its_vm_and_grows_to_three() -> Result<()> {
-    let lab = &three_servers()?;
-    let all: Value = serde_yaml::from_str(&lab.cluster().text()?)?;
-    lab.cluster().edit(|file| file["nodes"] = vec![all["nodes"][0].clone()].into())?;
-    install(lab, "n1", FIRST)?;
-    let node = lab.node("n1")?;
-    node.wait(Wait::Converged, PATIENCE)?;
-    lab.cluster().make_operator(&["--admin"])?;
-    is_well(lab, "1 node, 0 VMs")?;
-    add_image(lab, "counter", &counter::disk())?;
-    trilith(lab, &format!("vm create c1 {COUNTER} --shutdown-timeout 5s"))?;
-    counts(lab)?;
-
+    let lab = &servers(|nodes| nodes.truncate(3))?;
+    let (all, node) = (begin_alone(lab)?, lab.node("n1")?);
     let (since, mut firmware) = (Instant::now(), Firmware::new(lab));
     firmware.off = vec!["n2".into(), "n3".into()];
     node.until("the server may restart", PATIENCE, || {
@@ -55,17 +45,30 @@ fn one_server_is_upgraded_with_its_vm_and_grows_to_three() -> Result<()> {
     is_well(lab, "1 node, 1 VM")?;
     say("the upgrade of one server", since);
 
-    grow(lab, &all["nodes"])?;
+    grow(lab, &all)?;
     trilith(lab, "vm move c1 --to n3")?;
     counts(lab)?;
     is_well(lab, "3 nodes, 1 VM")
 }
 
-/// Three servers with two disks each, and the settings of `trilith cluster init --servers 1`.
-fn three_servers() -> Result<Lab> {
+/// Starts the first server as the only node, with the VM `c1`. Returns the entries of all nodes.
+pub(super) fn begin_alone(lab: &Lab) -> Result<Value> {
+    let all: Value = serde_yaml::from_str(&lab.cluster().text()?)?;
+    lab.cluster().edit(|file| file["nodes"] = vec![all["nodes"][0].clone()].into())?;
+    install(lab, "n1", FIRST)?;
+    lab.node("n1")?.wait(Wait::Converged, PATIENCE)?;
+    lab.cluster().make_operator(&["--admin"])?;
+    is_well(lab, "1 node, 0 VMs")?;
+    add_image(lab, "counter", &counter::disk())?;
+    trilith(lab, &format!("vm create c1 {COUNTER} --shutdown-timeout 5s"))?;
+    counts(lab).map(|()| all["nodes"].clone())
+}
+
+/// The lab's nodes after a change, with two disks each and the settings of `trilith cluster init --servers 1`.
+pub(super) fn servers(change: impl FnOnce(&mut Vec<Value>)) -> Result<Lab> {
     let mut file: Value =
         serde_yaml::from_str(&fs::read_to_string(artifact::cluster("lab.yaml"))?)?;
-    file["nodes"].as_sequence_mut().context("no nodes")?.truncate(3);
+    change(file["nodes"].as_sequence_mut().context("no nodes")?);
     file["coordinators"] = vec![1].into();
     file["ceph"] = serde_yaml::from_str("{failure_domain: osd, pool: {size: 2}}")?;
     file["node_defaults"]["osds"] = serde_yaml::from_str(
@@ -78,7 +81,7 @@ fn three_servers() -> Result<Lab> {
     Ok(lab)
 }
 
-fn install(lab: &Lab, name: &str, release: &str) -> Result<()> {
+pub(super) fn install(lab: &Lab, name: &str, release: &str) -> Result<()> {
     lab.deliver_to(&lab.node(name)?)?;
     lab.install(name, &version(release)?)?;
     lab.boot_newest(name).map(drop)
@@ -116,7 +119,7 @@ fn grow(lab: &Lab, nodes: &Value) -> Result<()> {
 }
 
 /// Waits until the VM runs and counts.
-fn counts(lab: &Lab) -> Result<()> {
+pub(super) fn counts(lab: &Lab) -> Result<()> {
     lab.node("n1")?.until("the VM runs", PATIENCE, || {
         let vm = vms::vm(lab, "c1")?;
         ensure!(vm.state == ViewState::Running, "{vm:?}");
@@ -124,7 +127,7 @@ fn counts(lab: &Lab) -> Result<()> {
     })
 }
 
-fn is_well(lab: &Lab, expected: &str) -> Result<()> {
+pub(super) fn is_well(lab: &Lab, expected: &str) -> Result<()> {
     lab.node("n1")?.until("all is well", PATIENCE, || {
         let status = trilith(lab, "status")?;
         ensure!(status.contains(&format!("All well: {expected}")), "{status}");

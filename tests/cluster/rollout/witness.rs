@@ -4,16 +4,18 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use serde_yaml::Value;
 use trilith_tests::api::{COUNTER, prepare, trilith};
 use trilith_tests::artifact;
+use trilith_tests::command::run;
 use trilith_tests::failover::{Writer, is_ready, quick_lab, runs_elsewhere};
 use trilith_tests::firmware::{Firmware, upgrade};
 use trilith_tests::lab::{Container, Cut, Lab, Spec};
 use trilith_tests::quorums::{PATIENCE, all_formed, ceph, sql};
 use trilith_tests::scenarios::Scenarios;
 
-use super::has_releases;
 use super::rolling::{FIRST, SECOND, follow, version};
+use super::{alone, has_releases};
 use crate::say;
 use crate::vms::ha::has_recovered;
 use crate::vms::{count, process, vm};
@@ -64,6 +66,37 @@ fn two_servers_are_upgraded_while_their_vms_run() -> Result<()> {
     }
     ensure!(counts()?.iter().zip(before).all(|(now, before)| *now > before));
     restore(lab)
+}
+
+/// Takes the steps of docs/small-sites.md. The witness has a lower ID than the second server, so it joins first.
+#[test]
+fn one_server_grows_to_two_and_a_witness_and_then_to_three() -> Result<()> {
+    let lab = &alone::servers(|nodes| nodes[1]["witness"] = true.into())?;
+    let mut nodes = alone::begin_alone(lab)?.as_sequence().context("no nodes")?.clone();
+    let apply = |key: &str, value: Value, well: &str| {
+        lab.cluster().edit(|file| file[key] = value)?;
+        println!("{}", lab.inside(|| run(&mut lab.cluster().apply(&[])?))?);
+        alone::is_well(lab, well)
+    };
+    let add = |nodes: &[Value], new: &[&str], well: &str| {
+        lab.cluster().edit(|file| file["nodes"] = nodes.into())?;
+        for name in new {
+            alone::install(lab, name, FIRST)?;
+            let node = lab.node(name)?;
+            node.until("it answers", PATIENCE, || node.status())?;
+        }
+        apply("nodes", nodes.into(), well)
+    };
+    add(&nodes[..3], &["n2", "n3"], "3 nodes")?;
+    apply("coordinators", vec![1, 2, 3].into(), "3 nodes")?;
+    apply("ceph", serde_yaml::from_str("{pool: {size: 2}}")?, "3 nodes")?;
+    add(&nodes, &["n4"], "4 nodes")?;
+    apply("coordinators", vec![1, 3, 4].into(), "4 nodes")?;
+    lab.stop("n2")?;
+    nodes.remove(1);
+    lab.cluster().edit(|file| file["nodes"] = nodes.into())?;
+    apply("ceph", serde_yaml::from_str("{}")?, "3 nodes, 1 VM")?;
+    alone::counts(lab)
 }
 
 /// A cluster with one VM on each server.
@@ -138,8 +171,9 @@ fn is_unnoticed(lab: &Lab, fault: impl FnOnce() -> Result<()>) -> Result<()> {
 
 fn the_servers_are_apart(lab: &Lab) -> Result<()> {
     let cut = || lab.cut(Cut { node: "n1".into(), from: vec!["n2".into()], network: None });
-    continues_alone(lab, ("n2", "n1"), cut)?;
-    lab.node(WITNESS)?.shell("journalctl --unit trilith-keeper --grep 'ignores node 2'").map(drop)
+    let stored = lab.node(WITNESS)?.shell("cat /var/lib/trilith-witness/preference.json")?;
+    let prefers_first = serde_json::from_str::<serde_json::Value>(&stored)?["server"] == 1;
+    continues_alone(lab, if prefers_first { ("n2", "n1") } else { ("n1", "n2") }, cut)
 }
 
 /// After a fault, the other server takes writes and runs both VMs.

@@ -39,7 +39,8 @@ enum Duty {
 pub(crate) async fn run(api: Shared, addresses: Vec<IpAddr>) {
     let (mut handle, mut tasks, mut running) =
         (api.records.clone(), JoinSet::new(), BTreeMap::<Duty, AbortHandle>::new());
-    while api.is_coordinator() {
+    let is_witness = api.settings.nodes.get(&api.settings.node).is_some_and(|it| it.witness);
+    while api.is_coordinator() && !is_witness {
         let wanted =
             api.records.state().map(|it| duties(&api, &it, &addresses)).unwrap_or_default();
         // Steps end by themselves.

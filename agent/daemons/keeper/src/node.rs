@@ -9,7 +9,7 @@ use std::rc::Rc;
 use anyhow::{Context as _, Result};
 use tokio::sync::{broadcast, watch};
 use trilith_core::cluster::keeper::filter::Table;
-use trilith_core::cluster::keeper::witness::{self, Exclusion};
+use trilith_core::cluster::keeper::witness::{self, Exclusion, Preference};
 use trilith_core::cluster::keeper::{
     Action, Answer, Keeper, Lease, Millis, Orders, Path, Peer, Request, STORED_FENCES,
     STORED_ORDERS, Seat, Status,
@@ -53,6 +53,8 @@ pub(crate) struct Node {
     other_path: Option<Path>,
     /// The addresses of the two servers of a witness.
     pair: BTreeMap<NodeId, Vec<IpAddr>>,
+    /// What the witness has stored.
+    preference: Option<Preference>,
     /// The first error. After it nothing is carried out, because an action may depend on the failed one.
     failure: Option<io::Error>,
 }
@@ -60,6 +62,17 @@ pub(crate) struct Node {
 /// The time since the boot, also while the machine was suspended.
 pub(crate) fn now() -> Millis {
     clock::uptime().as_millis().try_into().unwrap_or_default()
+}
+
+fn seat(settings: &Settings) -> Seat {
+    let pair: Vec<NodeId> = settings.pair.keys().copied().collect();
+    let mut seat = Seat::of(settings.node, settings.witness, &pair);
+    if let Seat::Witness(Some(witness)) = &mut seat
+        && let Ok(stored) = wire::load(witness::STORED)
+    {
+        witness.remember(stored);
+    }
+    seat
 }
 
 impl Node {
@@ -70,8 +83,7 @@ impl Node {
         let me = Peer { node: settings.node, boot, voters };
         let nodes: Vec<NodeId> = settings.names.keys().copied().collect();
         let mut keeper = Keeper::new(me.clone(), &nodes, wire::load(VOTE).ok(), now());
-        let pair: Vec<NodeId> = settings.pair.keys().copied().collect();
-        keeper.seat = Seat::of(settings.node, settings.witness, &pair);
+        keeper.seat = seat(settings);
         if let Ok(orders) = wire::load(STORED_ORDERS) {
             keeper.obey(orders, now());
         } else {
@@ -98,6 +110,7 @@ impl Node {
             has_guard: settings.guard,
             other_path: settings.storage.filter(|it| Some(it) != cluster).map(|_| Path::Cluster),
             pair: settings.pair.clone(),
+            preference: None,
             failure: None,
         };
         let links = S::read_links(settings)?;
@@ -231,6 +244,18 @@ impl Node {
             Wanted { held: status.primary, links: self.links.floating.clone() },
         );
         publish(&self.status, status);
+        self.store_preference();
+    }
+
+    /// Only a witness waits for its disk. It has no VMs to freeze, and the servers are a majority without it.
+    fn store_preference(&mut self) {
+        let Seat::Witness(Some(witness)) = &self.keeper.seat else { return };
+        let preference = witness.preference();
+        if self.preference.replace(preference) != Some(preference)
+            && let Err(error) = wire::store(witness::STORED, &preference)
+        {
+            log(format!("cannot write {}: {error}", witness::STORED));
+        }
     }
 
     fn apply_all(&mut self, actions: Vec<Action>) -> io::Result<()> {

@@ -44,10 +44,9 @@ pub fn propose(text: &str, config: &Config, found: &[Found]) -> Option<Proposal>
             node.name.to_string()
         } else if let Some((node, _)) = witness.filter(|(_, it)| *it == server) {
             let head = format!("- id: {}\n  name: {}\n  witness: true", node.id, node.name);
-            let mut lines = entry(&head, &links, server, found);
+            let all = entry(&head, &links, server, found).into_iter();
             // The rules for OSDs come last.
-            lines.truncate(lines.iter().take_while(|it| !it.starts_with("  osds:")).count());
-            new.push((node.id, lines));
+            new.push((node.id, all.take_while(|it| !it.starts_with("  osds:")).collect()));
             node.name.to_string()
         } else {
             let (id, name) = free.next()?;

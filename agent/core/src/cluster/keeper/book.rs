@@ -37,6 +37,8 @@ struct Entry {
     paths: [Option<Millis>; 2],
     /// The time of the last request over Ceph's network, or of the first request of a later boot.
     over_storage: Option<Millis>,
+    /// The former time alone.
+    last_over_storage: Option<Millis>,
     /// The boot that has got the last lease, and when.
     granted: Option<(String, Millis)>,
     /// Whether the node has another list of coordinators, of which others may be a majority.
@@ -65,7 +67,7 @@ impl Book {
         let entry = self.nodes.entry(from).or_default();
         entry.paths[path as usize] = Some(now);
         if matches!(path, Path::Storage) {
-            entry.over_storage = Some(now);
+            (entry.over_storage, entry.last_over_storage) = (Some(now), Some(now));
             entry.storage.hear(now);
         }
     }
@@ -128,13 +130,13 @@ impl Book {
         entry.is_told = is_told;
     }
 
-    /// Whether the requests of a node arrive, over each network that this coordinator has.
+    /// Whether the requests of a node with the same list of coordinators arrive, also over Ceph's network if this coordinator has
+    /// it.
     pub(super) fn hears(&self, node: NodeId, now: Millis) -> bool {
         let is_recent = |at: Option<Millis>| at.is_some_and(|at| now < at + Lease::Node.binds());
-        self.nodes.get(&node).is_some_and(|entry| {
-            let mut paths = self.path_contacts.iter().zip(entry.paths);
-            is_recent(entry.heard) && paths.all(|(own, heard)| own.is_none() || is_recent(heard))
-        })
+        let has_storage = self.path_contacts[Path::Storage as usize].is_some();
+        let entry = self.nodes.get(&node).filter(|it| !it.disagrees);
+        entry.is_some_and(|it| is_recent(if has_storage { it.last_over_storage } else { it.heard }))
     }
 
     /// Whether the last lease for this boot of a node is over.

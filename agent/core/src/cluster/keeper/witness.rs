@@ -7,12 +7,17 @@
 use std::fmt::Write as _;
 use std::net::IpAddr;
 
+use serde::{Deserialize, Serialize};
+
 use super::Millis;
 use crate::node::render::ports::CEPH_MONITOR;
 use crate::types::names::NodeId;
 
 /// The time for which a way must be broken. Keepers that start need some seconds to connect.
 const PATIENCE: Millis = 10_000;
+
+/// The file with the [`Preference`], which outlives a boot.
+pub const STORED: &str = "/var/lib/trilith-witness/preference.json";
 
 /// The table of nftables.
 const TABLE: &str = "inet trilith-witness";
@@ -24,6 +29,15 @@ pub enum Exclusion {
     Server(NodeId),
     /// Those of Ceph's monitors, because it reaches only one server. The servers form the quorum.
     Monitors,
+}
+
+/// The server that continues if the two are apart.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Preference {
+    /// The last one to run without the other.
+    server: NodeId,
+    /// Whether they have reached each other since.
+    have_met: bool,
 }
 
 /// What the witness knows about the two servers.
@@ -52,6 +66,19 @@ impl Witness {
     pub fn new(servers: [NodeId; 2]) -> Self {
         let servers = servers.map(|id| Server { id, is_heard: false, is_apart: false });
         Self { servers, have_met: true, due: None, present: None }
+    }
+
+    /// What a later process must know.
+    pub fn preference(&self) -> Preference {
+        Preference { server: self.servers[0].id, have_met: self.have_met }
+    }
+
+    /// Takes over the preference of an earlier process.
+    pub fn remember(&mut self, Preference { server, have_met }: Preference) {
+        if self.servers.iter().any(|it| it.id == server) {
+            self.prefer(server);
+            self.have_met = have_met;
+        }
     }
 
     /// Notes what a node says about the other server.
@@ -124,18 +151,22 @@ mod tests {
     use crate::cluster::vms::decision::tests::id;
 
     /// The exclusion at the end of each phase. A phase has its seconds, and a letter for each server: `w` is well, `a` is apart
-    /// from the other one, and `-` is silent.
+    /// from the other one, and `-` is silent. A phase without seconds is a restart of the witness.
     fn after(phases: &[(u64, &str)]) -> Vec<Option<Exclusion>> {
         let (mut witness, mut now) = (Witness::new([1, 2].map(id)), 0);
         let mut pass = |(seconds, states): &(u64, &str)| {
             let state = |node: NodeId| states.as_bytes()[usize::from(u16::from(node)) - 1];
+            if *seconds == 0 {
+                let stored = witness.preference();
+                witness = Witness::new([1, 2].map(id));
+                witness.remember(stored);
+            }
             for _ in 0..*seconds {
                 now += 1000;
                 let out = witness.present();
                 let hears = |node| state(node) != b'-' && out != Some(Exclusion::Server(node));
-                for node in [1, 2].map(id).into_iter().filter(|it| hears(*it)) {
-                    witness.note(node, state(node) == b'a');
-                }
+                let senders = [1, 2].map(id).into_iter().filter(|it| hears(*it));
+                senders.for_each(|node| witness.note(node, state(node) == b'a'));
                 witness.advance(hears, now);
             }
             witness.present()
@@ -170,6 +201,12 @@ mod tests {
             first,
             "only one can confirm the other's silence"
         );
+    }
+
+    #[test]
+    fn the_server_that_boots_first_after_a_power_cut_does_not_win_with_old_data() {
+        let phases = [(5, "ww"), (60, "aa"), (0, ""), (60, "-a"), (60, "aa")];
+        assert_eq!(after(&phases).pop().unwrap(), Some(Exclusion::Server(id(2))));
     }
 
     #[test]

@@ -30,8 +30,9 @@ pub const MONITORS_KEYRING: &str = "/run/trilith/ceph/monitors.keyring";
 /// The key that the monitors share, which `ceph-mon-prepare` copies into the store.
 const SHARED_KEY: &str = "/run/trilith/ceph/mon.keyring";
 /// The lines of ceph.conf that restart no daemon. Running daemons get the list of monitors from the monitors, and the agent
-/// changes existing pools itself.
-const INITIAL: [&str; 5] = [
+/// changes existing pools itself. The number of reporters can wait: it changes while one server grows, whose OSDs must not stop.
+const INITIAL: [&str; 6] = [
+    "mon osd min down reporters = ",
     "mon initial members = ",
     "mon host = ",
     "osd pool default size = ",
@@ -243,15 +244,14 @@ keyring = {AGENT_SECRETS}/ceph.client.libvirt.keyring,{API}/ceph.client.libvirt.
     )
 }
 
-/// Further settings of the monitors in a cluster with a witness, each after a line break.
+/// Further settings of the monitors in a cluster with a witness, each after a line break. By default, the caches of a monitor
+/// grow to 2 GiB, and an OSD is down only if two other servers miss it.
 fn for_witness(Facts { config, node, .. }: Facts<'_>) -> String {
     let hosts = config.nodes.values().filter(|it| !it.osds.is_empty()).count();
+    let is_pair = hosts == 2 && config.nodes.values().any(|it| it.witness);
     let settings = [
-        (node.witness, "\n# By default, its caches grow to 2 GiB.\nmon memory target = 536870912"),
-        (
-            hosts == 2 && config.nodes.values().any(|it| it.witness),
-            "\n# By default, two other servers must miss an OSD.\nmon osd min down reporters = 1",
-        ),
+        (node.witness, "\nmon memory target = 536870912"),
+        (is_pair, "\nmon osd min down reporters = 1"),
     ];
     settings.into_iter().filter_map(|(applies, text)| applies.then_some(text)).collect()
 }

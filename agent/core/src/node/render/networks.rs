@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::tls::{self, Names};
 use super::{Facts, address};
-use crate::config::cluster_file::{Config, LinkKind, NetworkName, Node, Role, Trunk};
+use crate::config::cluster_file::{Config, LinkKind, NetworkName, Node, Trunk};
 use crate::node::desired::{selector, smaller_mtu};
 use crate::node::network::NicSelector;
 use crate::node::services::owned::networks::{SECRETS, UNIT};

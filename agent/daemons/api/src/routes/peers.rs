@@ -61,7 +61,7 @@ async fn invite(
         .settings
         .nodes
         .values()
-        .filter(|it| it.coordinator)
+        .filter(|it| it.coordinator && !it.witness)
         .flat_map(|it| &it.addresses)
         .take(ADDRESSES);
     let given = if request.addresses.is_empty() {

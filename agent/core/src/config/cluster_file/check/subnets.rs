@@ -178,7 +178,7 @@ pub(super) fn compare(check: Check<'_>, cores: &[Core], config: &Config) {
                 let mut own = node.network(core.name).into_iter().flat_map(|it| &it.addresses);
                 !own.any(|it| it.address.contains(&address))
             };
-            if let Some(Node { name, .. }) = config.coordinator_nodes().find(is_elsewhere) {
+            if let Some(Node { name, .. }) = config.full_coordinators().find(is_elsewhere) {
                 let reason = format!(
                     "coordinator {name} is not in {}, so it cannot hold {address}",
                     subnet.net

@@ -249,7 +249,8 @@ fn every_key_has_an_effect() {
         .replace("hdd}}", "hdd}, count: 8}")
         .replace("domain: rack", "domain: osd, erasure: {data: 4, parity: 2}");
     let mirrored = DEFAULTS.replace("var_disk", "system_disk: {kind: ssd}, mirror_disk");
-    let samples = texts().into_iter().map(|(_, text)| text).chain([coded, mirrored]);
+    let pair = include_str!("../../../../../../tests/clusters/warnings/witness.yaml").to_owned();
+    let samples = texts().into_iter().map(|(_, text)| text).chain([coded, mirrored, pair]);
     for text in [EVERY_KEY, DEFAULTS].map(str::to_owned).into_iter().chain(samples) {
         find_effects(&schema, &serde_yaml::from_str(&text).unwrap(), &mut missing);
     }
