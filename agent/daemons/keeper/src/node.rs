@@ -53,7 +53,7 @@ pub(crate) struct Node {
     other_path: Option<Path>,
     /// The addresses of the two servers of a witness.
     pair: BTreeMap<NodeId, Vec<IpAddr>>,
-    /// What the witness has stored.
+    /// The preference that the witness has stored.
     preference: Option<Preference>,
     /// The first error. After it nothing is carried out, because an action may depend on the failed one.
     failure: Option<io::Error>,

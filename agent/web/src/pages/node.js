@@ -31,7 +31,13 @@ const details = (node, judged, isPrimary) =>
   html`<div class="columns">
     ${[
       facts({
-        Role: isPrimary ? "coordinator, primary" : judged?.witness ? "witness" : node.coordinator ? "coordinator" : "hypervisor",
+        Role: isPrimary
+          ? "coordinator, primary"
+          : judged?.witness
+            ? "witness"
+            : node.coordinator
+              ? "coordinator"
+              : "hypervisor",
         "Node ID": node.id,
         Release: judged?.release,
         "Certificate ends": when(judged?.certificate_ends),
