@@ -247,12 +247,13 @@ impl Node {
         self.store_preference();
     }
 
-    /// Only a witness waits for its disk. It has no VMs to freeze, and the servers are a majority without it.
+    /// Only a witness waits for its disk. It has no VMs to freeze, and the preference rarely changes.
     fn store_preference(&mut self) {
         let Seat::Witness(Some(witness)) = &self.keeper.seat else { return };
         let preference = witness.preference();
         if self.preference.replace(preference) != Some(preference)
-            && let Err(error) = wire::store(witness::STORED, &preference)
+            && let Err(error) =
+                fs::replace_durably(witness::STORED, serde_json::json!(preference).to_string())
         {
             log(format!("cannot write {}: {error}", witness::STORED));
         }

@@ -38,7 +38,7 @@ pub(crate) fn load<T: DeserializeOwned>(path: impl AsRef<Path>) -> io::Result<T>
     Ok(serde_json::from_slice(&fs::read(path)?)?)
 }
 
-/// Replaces a file. It must be in memory, except on a witness.
+/// Replaces a file, which must be in memory.
 pub(crate) fn store(path: &str, value: &impl Serialize) -> io::Result<()> {
     fs::replace(path, serde_json::to_vec(value)?)
 }
