@@ -151,14 +151,18 @@ pub fn state(node: &Node<'_>) -> Result<Value> {
 /// Waits until the release is completely staged. Fails at once if the updater refuses it.
 pub fn wait_staged(node: &Node<'_>, version: &Version) -> Result<()> {
     let staged = node.console().until("the release is staged", STAGING, || {
-        let asked = Instant::now();
+        let (asked, mark) = (Instant::now(), node.console().mark());
         let state = state(node)?;
         let refused = refusal(&state);
         if refused.is_some() || state["staged"].as_str() == Some(version.as_str()) {
             return Ok(refused);
         }
-        // The updater has a low priority, so each question stops it on an emulated processor.
-        thread::sleep((asked.elapsed() * 10).min(Duration::from_secs(20)));
+        // Each question stops the updater on an emulated processor, for half a minute if it needs a new login. The console
+        // costs nothing.
+        let next = Instant::now() + (asked.elapsed() * 10).min(Duration::from_mins(4));
+        while Instant::now() < next && !node.console().since(mark).contains(" is staged") {
+            thread::sleep(Duration::from_millis(250));
+        }
         bail!("{state:?}")
     })?;
     staged.map_or(Ok(()), |why| bail!("{version} is refused: {why}"))
