@@ -17,7 +17,7 @@ use book::Book;
 use claim::Claim;
 use election::{Election, Situation};
 use vote::Voter;
-use witness::{Exclusion, Witness};
+use witness::{Exclusion, Seat};
 
 mod book; // the leases of nodes that a coordinator has granted
 mod claim; // the answers to the requests for a lease
@@ -30,7 +30,7 @@ pub mod promise; // what a node does without a lease, and what it reports about 
 mod tests;
 pub mod vote; // the vote of a coordinator for the primary
 pub mod watches; // how long Ceph lacks the watches of a node after a fault
-pub mod witness; // whom the witness of two servers stops hearing
+pub mod witness; // the packets that a witness drops in a partial network partition
 
 /// The socket on which the controller sends [`Orders`] and reads the [`Status`], each as a line of JSON.
 pub const SOCKET: &str = "/run/trilith-keeper/keeper.sock";
@@ -258,29 +258,6 @@ impl Status {
     pub fn lasting(mut self, stored: &Fenced) -> Self {
         self.refused.retain(|node, boot| stored.get(node) == Some(boot));
         self
-    }
-}
-
-/// The part of a node in a cluster with a witness.
-#[derive(Debug, Default)]
-pub enum Seat {
-    /// It has none.
-    #[default]
-    Other,
-    /// It is one of the two servers, and this is the other one.
-    Beside(NodeId),
-    /// It is the witness; `None` while the list of coordinators changes.
-    Witness(Option<Witness>),
-}
-
-impl Seat {
-    /// The part of a node. `pair`: the two servers, if there are two and a witness.
-    pub fn of(me: NodeId, is_witness: bool, pair: &[NodeId]) -> Self {
-        match *pair {
-            _ if is_witness => Self::Witness(pair.try_into().ok().map(Witness::new)),
-            [first, other] | [other, first] if first == me => Self::Beside(other),
-            _ => Self::Other,
-        }
     }
 }
 

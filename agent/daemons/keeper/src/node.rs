@@ -9,10 +9,10 @@ use std::rc::Rc;
 use anyhow::{Context as _, Result};
 use tokio::sync::{broadcast, watch};
 use trilith_core::cluster::keeper::filter::Table;
-use trilith_core::cluster::keeper::witness::{self, Exclusion, Preference};
+use trilith_core::cluster::keeper::witness::{self, Exclusion, Preference, Seat};
 use trilith_core::cluster::keeper::{
     Action, Answer, Keeper, Lease, Millis, Orders, Path, Peer, Request, STORED_FENCES,
-    STORED_ORDERS, Seat, Status,
+    STORED_ORDERS, Status,
 };
 use trilith_core::node::render::keeper::Settings;
 use trilith_core::types::names::NodeId;

@@ -14,7 +14,8 @@ use trilith_disks::block::Device;
 use crate::encryption::{self, MAPPINGS, header};
 use crate::key_slots::SHARE;
 
-/// The time between two looks at the open devices. Nothing reports a new one, or the end of a health check.
+/// The time between two looks at the open devices. Nothing reports a new one, or the end of a health check. It limits
+/// nothing: only headers change, whatever the size of the disk, and a failed step is repeated.
 const PERIOD: Duration = Duration::from_secs(30);
 
 /// Runs until the unit stops.

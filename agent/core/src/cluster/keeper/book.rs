@@ -37,7 +37,7 @@ struct Entry {
     paths: [Option<Millis>; 2],
     /// The time of the last request over Ceph's network, or of the first request of a later boot.
     over_storage: Option<Millis>,
-    /// The former time alone.
+    /// The time of the last request over Ceph's network, which no boot or fence changes.
     last_over_storage: Option<Millis>,
     /// The boot that has got the last lease, and when.
     granted: Option<(String, Millis)>,

@@ -1,6 +1,6 @@
-//! Decides whom the witness of two servers stops hearing, if one of the three ways among them is broken.
+//! Decides which packets the witness of two servers drops, if one of the three links among them is broken.
 //!
-//! Each of them then still has a majority, so no lease ends. But Ceph's monitors elect without end, and if the broken way is the
+//! Each of them then still has a majority, so no lease ends. But Ceph's monitors elect without end, and if the broken link is the
 //! one between the servers, no write reaches both of its copies. The witness turns such a fault into the loss of one member,
 //! which all services handle. It only drops packets, so safety does not depend on this.
 
@@ -13,7 +13,7 @@ use super::Millis;
 use crate::node::render::ports::CEPH_MONITOR;
 use crate::types::names::NodeId;
 
-/// The time for which a way must be broken. Keepers that start need some seconds to connect.
+/// The time for which a link must be broken. Keepers that start need some seconds to connect.
 const PATIENCE: Millis = 10_000;
 
 /// The file with the [`Preference`], which outlives a boot.
@@ -21,6 +21,28 @@ pub const STORED: &str = "/var/lib/trilith-witness/preference.json";
 
 /// The table of nftables.
 const TABLE: &str = "inet trilith-witness";
+
+/// The part of a node in a cluster with a witness.
+#[derive(Debug)]
+pub enum Seat {
+    /// It has none.
+    Other,
+    /// It is one of the two servers, and this is the other one.
+    Beside(NodeId),
+    /// It is the witness; `None` while the list of coordinators changes.
+    Witness(Option<Witness>),
+}
+
+impl Seat {
+    /// The part of a node. `pair`: the two servers, if there are two and a witness.
+    pub fn of(me: NodeId, is_witness: bool, pair: &[NodeId]) -> Self {
+        match *pair {
+            _ if is_witness => Self::Witness(pair.try_into().ok().map(Witness::new)),
+            [first, other] | [other, first] if first == me => Self::Beside(other),
+            _ => Self::Other,
+        }
+    }
+}
 
 /// The packets that the witness drops.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,7 +77,7 @@ pub struct Witness {
 #[derive(Debug, Clone, Copy)]
 struct Server {
     id: NodeId,
-    /// Whether the witness hears it over all networks.
+    /// Whether the witness hears it, also over Ceph's network.
     is_heard: bool,
     /// Whether it has last said that it does not hear the other server.
     is_apart: bool,
