@@ -25,6 +25,7 @@ pub mod program; // a program that runs during a test
 pub mod qmp; // QEMU's control socket
 pub mod receivers; // servers for mail, webhooks, traps and syslog
 pub mod release; // a small release
+pub mod routine; // `trilith upgrade --build` for a cluster in a network namespace
 pub mod scenarios; // the results of scenarios that share a boot
 pub mod server; // a web server with releases
 mod simulator; // a server of this host on the lab's upstream network

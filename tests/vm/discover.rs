@@ -36,7 +36,7 @@ fn three_blank_servers_and_one_medium_become_a_cluster() -> Result<()> {
     let start = Instant::now();
     let done = |what: &str| eprintln!("after {} s: {what}", start.elapsed().as_secs());
 
-    let cluster = Cluster::init("attic", folder.path())?;
+    let cluster = Cluster::init(folder.path(), &["attic"])?;
     let medium = cluster.file().with_file_name("medium.raw");
     run(cluster.usb(&artifact::image()?, &medium)?.arg("--discover"))?;
     done("the medium is written");

@@ -33,6 +33,7 @@ mod networks; // the networks of VMs, on the image's kernel
 mod nfs; // backups on an NFS share
 mod reinstall; // installation of another release on an installed node
 mod releases; // signing keys and releases, with the real tools
+mod routine; // the first upgrade of a new site, with one command
 mod samples; // the other sample files
 mod screen; // the status screen on the serial console
 mod site; // an image with an operator's own additions

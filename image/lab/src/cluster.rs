@@ -55,12 +55,12 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Creates a new cluster with `trilith cluster init`, in a folder that stays for [`Cluster::open`]. The SSH key is
-    /// the one in its secrets file.
-    pub fn init(name: &str, folder: &Path) -> Result<Self> {
+    /// Creates a new cluster with `trilith cluster init WORDS…`, in a folder that stays for [`Cluster::open`]. The SSH
+    /// key is the one in its secrets file.
+    pub fn init(folder: &Path, words: &[&str]) -> Result<Self> {
         fs::create_dir_all(folder).with_context(|| format!("cannot make {}", folder.display()))?;
         let mut init = Command::new(artifact::program("trilith")?);
-        init.args(["cluster", "init", name, "--recipient", &make_identity(folder)?]);
+        init.args(["cluster", "init", "--recipient", &make_identity(folder)?]).args(words);
         run(init.arg("--output").arg(folder))?;
         let cluster = Self::open(folder)?;
         let mut show = cluster.trilith(&["secrets", "show"])?;

@@ -2,16 +2,12 @@
 //! Archive, build, signatures and upload are real. The nodes download nothing, and boot their old root under the new version.
 
 use std::fs;
-use std::io;
-use std::net::{IpAddr, Ipv4Addr, Shutdown, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::Command;
 use std::thread;
-use std::time::Instant;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use tempfile::TempDir;
-use trilith_core::config::operators::{PORT, addresses};
 use trilith_core::lifecycle::update::source::{PATH, TIMESTAMP};
 use trilith_tests::artifact;
 use trilith_tests::clients::writers::Writers;
@@ -19,27 +15,29 @@ use trilith_tests::command::{attempt, run};
 use trilith_tests::firmware::{Firmware, upgrade};
 use trilith_tests::lab::{Lab, Spec};
 use trilith_tests::quorums::{PATIENCE, all_formed};
+use trilith_tests::routine::{Forward, ends};
 
 use super::rolling::{follow, version};
 
 /// The version of the image that `ci/test rollout-build` prepares.
 const OLD: &str = "2025.1.1-0";
-/// The address on this host that leads to the first node. The build needs the host's network.
-const DOOR: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 29, 81, 1));
 
 #[test]
 fn one_command_installs_the_fixes_of_debian_and_continues_after_interruptions() -> Result<()> {
     let folder = TempDir::new_in(artifact::target())?;
     let releases = folder.path();
-    let lab = &first_day()?;
+    let (forward, lab) = (Forward::open()?, &first_day()?);
+    lab.inside(|| forward.start(lab.cluster()))?;
+    let command = |words: &[&str]| -> Result<Command> {
+        let mut command = forward.upgrade(lab.cluster(), words)?;
+        command.arg("--releases").arg(releases);
+        Ok(command)
+    };
 
     // Without a tools tree for it, the rehearsal fails.
-    let mut failing = command(lab, releases, &["--rehearse"])?;
-    let text = ends(
-        failing.env("TRILITH_TOOLS", "/nonexistent"),
-        false,
-        "so the cluster is not upgraded",
-    )?;
+    let mut failing = command(&["--rehearse"])?;
+    failing.env("TRILITH_TOOLS", "/nonexistent");
+    let text = ends(failing, false, "so the cluster is not upgraded")?;
     ensure!(
         text.contains(&format!("updates since {OLD}")),
         "Debian has no updates since its point release"
@@ -52,21 +50,15 @@ fn one_command_installs_the_fixes_of_debian_and_continues_after_interruptions() 
 
     expire(lab, releases)?;
     let writers = Writers::start(lab)?;
-    let text =
-        ends(&mut command(lab, releases, &["--detach"])?, true, "is running (admin:upgrade)")?;
+    let text = ends(command(&["--detach"])?, true, "is running (admin:upgrade)")?;
     ensure!(text.contains("CVE-relevant") && text.contains("sending the release to n1"));
     ensure!(
         text.contains("image: unchanged") && published(releases)? == 2,
         "the build is repeated"
     );
-    let served = format!(
-        "python3 -c 'import http.client as h, socket as s; c = h.HTTPConnection(\"agent\"); c.sock = s.socket(s.AF_UNIX); \
-         c.sock.connect(\"/run/trilith/agent.sock\"); c.request(\"GET\", \"{PATH}/{TIMESTAMP}\"); print(c.getresponse().read().decode())'"
-    );
-    let served = lab.node("n4")?.shell(&served)?;
-    ensure!(served.trim() == fs::read_to_string(releases.join(TIMESTAMP))?.trim(), "{served}");
-    let mut following = command(lab, releases, &[])?;
-    let following = thread::spawn(move || ends(&mut following, true, "rollout: all nodes run"));
+    a_hypervisor_has_the_signatures(lab, releases)?;
+    let following = command(&[])?;
+    let following = thread::spawn(move || ends(following, true, "rollout: all nodes run"));
     let mut firmware = Firmware::new(lab);
     follow(&mut firmware, "the rollout is complete", |_, shown| shown.contains("all nodes run"))?;
     following.join().map_err(|_| anyhow!("a panic"))??;
@@ -75,10 +67,20 @@ fn one_command_installs_the_fixes_of_debian_and_continues_after_interruptions() 
         "writes are lost"
     );
 
-    ends(&mut command(lab, releases, &["--keep", "2"])?, true, "to build all the same")?;
+    ends(command(&["--keep", "2"])?, true, "to build all the same")?;
     firmware.restarted.sort();
     ensure!(firmware.restarted == lab.names() && published(releases)? == 2);
     status_has(lab, "All well")
+}
+
+fn a_hypervisor_has_the_signatures(lab: &Lab, releases: &Path) -> Result<()> {
+    let served = format!(
+        "python3 -c 'import http.client as h, socket as s; c = h.HTTPConnection(\"agent\"); c.sock = s.socket(s.AF_UNIX); \
+         c.sock.connect(\"/run/trilith/agent.sock\"); c.request(\"GET\", \"{PATH}/{TIMESTAMP}\"); print(c.getresponse().read().decode())'"
+    );
+    let served = lab.node("n4")?.shell(&served)?;
+    ensure!(served.trim() == fs::read_to_string(releases.join(TIMESTAMP))?.trim(), "{served}");
+    Ok(())
 }
 
 /// Waits until `trilith status` prints this text.
@@ -97,7 +99,8 @@ fn first_day() -> Result<Lab> {
     let recipient = identity.map_err(|reason| anyhow!(reason))?.to_public().to_string();
     let mut init = Command::new(artifact::program("trilith")?);
     init.args(["keys", "init", "--recipient", &recipient, "--keys"]);
-    let text = ends(init.arg(lab.cluster().file().with_file_name("keys")), true, "trust: ")?;
+    init.arg(lab.cluster().file().with_file_name("keys"));
+    let text = ends(init, true, "trust: ")?;
     let trust = text.split_whitespace().next_back().context("no trust")?;
     lab.cluster().edit(|file| {
         file["update"]["source"] = "cluster".into();
@@ -114,50 +117,7 @@ fn first_day() -> Result<Lab> {
         ensure!(!upgrade(&lab, &["2999", "--plan"])?.contains("not reported"));
         Ok(())
     })?;
-    open_door(&lab)?;
     Ok(lab)
-}
-
-/// Forwards connections from [`DOOR`] to the first node.
-fn open_door(lab: &Lab) -> Result<()> {
-    let listener = TcpListener::bind((DOOR, PORT))?;
-    let node = *addresses(lab.cluster().node(1)?).first().context("no upstream address")?;
-    let pass = |mut from: TcpStream, mut to: TcpStream| {
-        thread::spawn(move || {
-            let _broken = io::copy(&mut from, &mut to);
-            to.shutdown(Shutdown::Both)
-        });
-    };
-    let connect = move |near: TcpStream| -> io::Result<()> {
-        let far = TcpStream::connect((node, PORT))?;
-        pass(near.try_clone()?, far.try_clone()?);
-        pass(far, near);
-        Ok(())
-    };
-    // A new thread has the network of the one that starts it.
-    let accept = move || listener.incoming().for_each(|near| drop(near.and_then(connect)));
-    lab.inside(|| Ok(thread::spawn(accept))).map(drop)
-}
-
-fn command(lab: &Lab, releases: &Path, words: &[&str]) -> Result<Command> {
-    let mut command = lab.cluster().upgrade(words)?;
-    command
-        .args(["--build", "--level=1", "--address", &DOOR.to_string(), "--releases"])
-        .arg(releases);
-    command.arg("--identity").arg(lab.cluster().identity());
-    command.arg("--programs").arg(artifact::program("trilithd")?.with_file_name(""));
-    command.current_dir(artifact::repository()).env_remove("RUSTC_WORKSPACE_WRAPPER");
-    Ok(command)
-}
-
-/// Runs a command, which must end as expected and print this text. Returns its output.
-fn ends(command: &mut Command, succeeds: bool, expected: &str) -> Result<String> {
-    let begin = Instant::now();
-    let (success, text) = attempt(command)?;
-    println!("{text}");
-    crate::say(expected, begin);
-    ensure!(success == succeeds && text.contains(expected), "expected {expected:?}");
-    Ok(text)
 }
 
 /// Lets the signatures expire, as after a year without attention.
