@@ -31,12 +31,13 @@ impl Pulses {
         Pulse { question: self.question.subscribe(), answer }
     }
 
-    /// The loops that have not answered the last question.
+    /// The loops that have answered neither of the last two questions. One slow call can outlast a question, and several
+    /// loops with slow calls would otherwise never answer the same one.
     pub(crate) fn silent(&self) -> Vec<&'static str> {
         let asked = *self.question.borrow();
         self.answers
             .iter()
-            .filter(|(_, answer)| answer.get() != asked)
+            .filter(|(_, answer)| asked.wrapping_sub(answer.get()) > 1)
             .map(|(name, _)| *name)
             .collect()
     }

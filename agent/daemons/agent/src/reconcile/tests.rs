@@ -350,13 +350,16 @@ fn a_loop_answers_the_watchdog_while_it_waits_and_not_while_it_hangs() {
             tokio::time::sleep(Duration::from_millis(1)).await;
             pulses.silent()
         };
+        beat(&bench.pulses).await;
         assert!(beat(&bench.pulses).await.is_empty(), "waiting for the bundle");
         desired.send_replace(Some(items(&[1])));
         bench.until_converged("a").await;
+        beat(&bench.pulses).await;
         assert!(beat(&bench.pulses).await.is_empty(), "converged");
         host.world.borrow_mut().hangs = Some(NumberStep::Add(2));
         desired.send_replace(Some(items(&[1, 2])));
         tokio::time::sleep(Duration::from_secs(1)).await;
+        assert!(beat(&bench.pulses).await.is_empty(), "in a call that may still end");
         assert_eq!(beat(&bench.pulses).await, ["a"], "in a call that hangs");
     });
 }
