@@ -5,15 +5,18 @@
     reason = "a test ends by a panic; the exemption covers only #[test] functions"
 )]
 
-use std::fs;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
+use std::{fs, io};
 
 use serde_yaml::Value;
-use trilith_core::cluster::backups::State;
+use trilith_core::cluster::backups::{Header, State};
 use trilith_core::cluster::vms::{NodeVms, Vm, format};
 use trilith_core::config::bundle::Bundle;
 use trilith_core::config::secrets::services::{Entry, LibvirtUse};
+use trilith_core::types::backups::Keep;
+use trilith_repository::{BLOCK, Folder, Meter, Repository, Source, Store as _};
 
 fn released(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/released/511b983").join(name)
@@ -135,22 +138,105 @@ fn a_vm_keeps_its_format_and_its_node_counts_as_behind() {
 /// The second backup of `web` has only a changed sector, and shares the rest with the first one.
 #[test]
 fn backups_of_format_1_are_verified_and_extracted() {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = backups();
     let at = |name: &str| folder.path().join(name).display().to_string();
-    tar::Archive::new(fs::File::open(released("../d4acf36/backups.tar")).unwrap())
-        .unpack(&folder)
-        .unwrap();
     let key = released("../d4acf36/backup-key.txt").display().to_string();
     for words in
         [&["verify"][..], &["extract", "web", &at("web")], &["extract", "_state", &at("state")]]
     {
         trilith(&[&["backup", "open", &at("lab"), "--key", &key], words].concat());
     }
-    let mut disk: Vec<u8> = "first\n".bytes().cycle().take(1 << 20).collect();
-    disk[6000..6005].copy_from_slice(b"other");
-    disk.resize(5 << 20, 0);
-    assert!(fs::read(at("web/disk1.raw")).unwrap() == disk);
+    assert!(fs::read(at("web/disk1.raw")).unwrap() == Disk::of_the_sample().0);
     let state: State =
         serde_json::from_slice(&fs::read(at("state/records.json")).unwrap()).unwrap();
     assert_eq!(state.vms[0].name.as_str(), "web");
+}
+
+/// Unpacks the target with the folder `lab`.
+fn backups() -> tempfile::TempDir {
+    let folder = tempfile::tempdir().unwrap();
+    let archive = fs::File::open(released("../d4acf36/backups.tar")).unwrap();
+    tar::Archive::new(archive).unpack(&folder).unwrap();
+    folder
+}
+
+/// A disk without a base.
+struct Disk(Vec<u8>);
+
+impl Disk {
+    /// The disk of `web` in its last backup.
+    fn of_the_sample() -> Self {
+        let mut disk: Vec<u8> = "first\n".bytes().cycle().take(1 << 20).collect();
+        disk[6000..6005].copy_from_slice(b"other");
+        disk.resize(5 << 20, 0);
+        Self(disk)
+    }
+}
+
+impl Source for Disk {
+    fn size(&self) -> u64 {
+        self.0.len() as u64
+    }
+    fn allocated(&self) -> io::Result<BTreeSet<u64>> {
+        Ok([0, 1].into())
+    }
+    fn changed(&self) -> io::Result<Option<BTreeSet<u64>>> {
+        Ok(None)
+    }
+    fn unsettled(&self) -> io::Result<BTreeSet<u64>> {
+        Ok(BTreeSet::new())
+    }
+    fn read(&self, block: u64) -> io::Result<Vec<u8>> {
+        Ok(self.0.chunks(BLOCK).nth(block.try_into().unwrap()).unwrap().to_vec())
+    }
+    fn read_base(&self, _: u64) -> Option<Vec<u8>> {
+        None
+    }
+}
+
+#[test]
+fn backups_of_format_1_are_continued_and_pruned() {
+    let (folder, key) =
+        (backups(), fs::read_to_string(released("../d4acf36/backup-key.txt")).unwrap());
+    let store = || Folder(folder.path().join("lab"));
+    let repository = Repository::open(Box::new(store()), &key, Meter::default()).unwrap();
+    let old = repository.list(&["web".into()]).unwrap().pop().unwrap().id;
+    let header = Header {
+        created: old.created + 1,
+        job: "a".into(),
+        ..repository.seal(&old).unwrap().header
+    };
+    let (mut round, mut disk) = (repository.begin(header).unwrap(), Disk::of_the_sample());
+    disk.0[90_000] = 7;
+    round.copy("disk0", &disk).unwrap();
+    let seal = round.seal().unwrap();
+    repository.prune(&old.series, seal.header.schedule.as_ref(), Keep::default()).unwrap();
+    assert_eq!(repository.ids(&old.series).unwrap().len(), 1);
+    assert!(repository.reader(&seal, "disk0").unwrap().content().unwrap() == disk.0);
+    assert_eq!(
+        store().walk(&format!("data/{}", old.series)).count(),
+        4,
+        "an index, and a piece of each backup"
+    );
+}
+
+#[test]
+fn a_damaged_backup_is_extracted_only_on_request_and_with_a_list_of_the_losses() {
+    let (folder, key) = (backups(), released("../d4acf36/backup-key.txt"));
+    let at = |name: &str| folder.path().join(name);
+    let store = Folder(at("lab"));
+    let piece =
+        store.walk("data").flatten().find(|(path, _)| path.contains("/disk0/0/0-1-")).unwrap();
+    store.put(&piece.0, vec![0; 100]).unwrap();
+    let extract = |more: &[&str]| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_trilith"));
+        command.args(["backup", "open", "lab", "--key"]).arg(&key).args(["extract", "web", "web"]);
+        let output = command.args(more).current_dir(&folder).output().unwrap();
+        assert_eq!(output.status.code(), Some(1));
+        String::from_utf8(output.stderr).unwrap()
+    };
+    assert!(extract(&[]).contains("--salvage") && !at("web").exists());
+    assert!(extract(&["--salvage"]).contains("web/lost.txt") && at("web/seed.raw").exists());
+    let lost = fs::read_to_string(at("web/lost.txt")).unwrap();
+    assert_eq!(lost, "# file, first byte, number of bytes\ndisk1.raw 0 4194304\n");
 }

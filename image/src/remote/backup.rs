@@ -23,6 +23,7 @@ use choice::{Choice, table};
 
 mod choice; // lists backups, and chooses one
 mod disk; // a disk in a backup as a file
+mod extract; // writes the parts of a backup into files
 mod jobs; // follows and lists jobs
 mod mount; // mounts the file systems in a backup
 mod open; // reads backups without a cluster

@@ -1,6 +1,7 @@
 //! Seals, indexes and pieces, and the paths of their files.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 use trilith_core::cluster::backups::{BackupId, Header};
@@ -59,22 +60,89 @@ impl Link {
     }
 }
 
+/// An index or a piece, as its path describes it.
+pub(crate) struct File {
+    pub(crate) link: Link,
+    pub(crate) part: String,
+    pub(crate) page: u64,
+    /// The block and the depth of a piece; `None`: it is an index.
+    pub(crate) piece: Option<(u64, usize)>,
+}
+
+impl File {
+    /// `None`: the path is that of another file.
+    pub(crate) fn at(path: &str) -> Option<Self> {
+        let ["data", series, number, origin, part, page, name] =
+            path.split('/').collect::<Vec<_>>()[..]
+        else {
+            return None;
+        };
+        let ((created, job), (kind, hash)) = (origin.split_once('-')?, name.rsplit_once('-')?);
+        let from = format!("{series}.{number}.{created}.{job}").try_into().ok()?;
+        let piece = match kind.split_once('-') {
+            Some((block, depth)) => Some((block.parse().ok()?, depth.parse().ok()?)),
+            None => (kind == "index").then_some(None)?,
+        };
+        let link = Link { from, hash: hash.into() };
+        Some(Self { link, part: part.into(), page: page.parse().ok()?, piece })
+    }
+}
+
+/// The folders that have a file for each backup, or for some.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Kind {
+    Seal,
+    /// The result of the last verification.
+    Check,
+    /// The blocks that are damaged.
+    Losses,
+    /// The state of the VM's file systems.
+    Freeze,
+    /// The data of a deleted backup that is not removed yet.
+    Deletion,
+}
+
+impl Kind {
+    pub(crate) fn folder(self) -> &'static str {
+        match self {
+            Self::Seal => "seals",
+            Self::Check => "checks",
+            Self::Losses => "losses",
+            Self::Freeze => "freezes",
+            Self::Deletion => "deletions",
+        }
+    }
+
+    pub(crate) fn path(self, id: &BackupId) -> String {
+        format!("{}/{}/{id}", self.folder(), id.series)
+    }
+
+    /// The backup whose file has this path.
+    pub(crate) fn id(self, path: &str) -> Option<BackupId> {
+        BackupId::try_from(path.rsplit('/').next()?.to_owned())
+            .ok()
+            .filter(|id| self.path(id) == path)
+    }
+}
+
+impl Part {
+    /// The numbers of the blocks in a page.
+    pub(crate) fn blocks(&self, page: u64) -> Range<u64> {
+        let range = page * PAGE..(page + 1) * PAGE;
+        range.start..range.end.min(self.size.div_ceil(BLOCK as u64)).max(range.start)
+    }
+}
+
 /// The folder of the data that a backup has added.
 pub(crate) fn folder(BackupId { series, number, created, job }: &BackupId) -> String {
     format!("data/{series}/{number}/{created}-{job}")
 }
 
-pub(crate) fn seal_path(id: &BackupId) -> String {
-    format!("seals/{}/{id}", id.series)
-}
-
-/// The file with the result of the last verification.
-pub(crate) fn check_path(id: &BackupId) -> String {
-    format!("checks/{}/{id}", id.series)
-}
-
-pub(crate) fn freeze_path(id: &BackupId) -> String {
-    format!("freezes/{}/{id}", id.series)
+/// A short form of a path, for sets of millions of files that must stay. Two files with the same one would only waste space.
+pub(crate) fn fingerprint(path: &str) -> u64 {
+    u64::from_le_bytes(
+        blake3::hash(path.as_bytes()).as_bytes().first_chunk().copied().unwrap_or_default(),
+    )
 }
 
 /// The paths of all pieces in an index.
@@ -109,9 +177,25 @@ pub fn piece(new: &[u8], matches: impl Fn(usize, &[u8]) -> bool) -> Vec<u8> {
     piece
 }
 
-/// The number of sectors in a piece that take space. Discarded ones take next to none after the compression.
-pub(crate) fn weight(piece: &[u8]) -> usize {
-    piece[BITMAP..].chunks(SECTOR).filter(|sector| !is_empty(sector)).count()
+/// The sectors in a piece, without its bitmap.
+pub(crate) fn content(piece: &[u8]) -> &[u8] {
+    &piece[BITMAP..]
+}
+
+/// The number of sectors that take space. Discarded ones take next to none after the compression.
+pub(crate) fn weight(sectors: &[u8]) -> usize {
+    sectors.chunks(SECTOR).filter(|sector| !is_empty(sector)).count()
+}
+
+/// Whether a piece contains a sector.
+pub(crate) fn has_sector(piece: &[u8], at: usize) -> bool {
+    piece.get(at / 8).is_some_and(|byte| byte & 1 << (at % 8) != 0)
+}
+
+/// The number of sectors in a piece; `None`: it lacks the data of some.
+pub(crate) fn sectors(piece: &[u8]) -> Option<usize> {
+    let count = piece.get(..BITMAP)?.iter().map(|byte| byte.count_ones() as usize).sum();
+    (piece.len() >= BITMAP + count * SECTOR).then_some(count)
 }
 
 /// Applies a piece to a block; `None`: the piece is too short.
@@ -119,7 +203,7 @@ pub fn patch(block: &mut [u8], piece: &[u8]) -> Option<()> {
     let (bitmap, sectors) = piece.split_at_checked(BITMAP)?;
     let mut sectors = sectors.chunks_exact(SECTOR);
     for (_, sector) in
-        block.chunks_mut(SECTOR).enumerate().filter(|(at, _)| bitmap[at / 8] & 1 << (at % 8) != 0)
+        block.chunks_mut(SECTOR).enumerate().filter(|(at, _)| has_sector(bitmap, *at))
     {
         sector.copy_from_slice(sectors.next()?);
     }

@@ -3,20 +3,24 @@
 //! Each backup is complete by itself, and shares the unchanged data of the one before it. Its *seal* is written last, and
 //! covers all data by hashes. Data without a seal is never restored.
 
+mod catalog; // summaries of the backups of a series
 mod cipher; // hashes, compression and encryption
+mod damage; // the known damage of backups
 mod format; // seals, indexes and pieces
+mod free; // removes the data of deleted backups
+mod list; // lists backups
 mod pace; // threads, progress and the rate limit
-mod prune; // deletes backups and their data
-mod read; // lists and reads backups
+mod prune; // deletes backups
+mod read; // reads backups
 mod store; // folders and S3 stores
 #[cfg(test)]
 mod tests;
 mod verify; // checks all hashes
 mod write; // makes backups
 
-use std::io;
+use std::io::{self, ErrorKind};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -24,13 +28,17 @@ use cipher::Cipher;
 pub use format::{BLOCK, Part, SECTOR, Seal, difference, is_empty, padded, patch, piece};
 pub use pace::{Meter, THREADS, parallel};
 pub use read::Reader;
-pub use store::{Folder, S3, Store};
+pub use store::{Bucket, Folder, S3, Store, Walk};
 pub use write::{Round, Source};
 
 /// The file with the number of the format. It also shows whether a key is the right one.
 const MARKER: &str = "format";
 /// The only format.
 const FORMAT: u32 = 1;
+/// A file counts as damaged if it fails this often, while the store gives another one each time.
+const TRIES: usize = 3;
+/// The number of files in one request to delete.
+const BATCH: usize = 100;
 
 /// The backups of one cluster on one target. Threads may use it at the same time, but only one backup or deletion may run for
 /// each series.
@@ -57,6 +65,12 @@ pub enum Fault {
     /// This file has other content than was written.
     #[error("the file {0} is damaged")]
     Damaged(String),
+    /// The store cannot read this file, for this reason, although it can read others.
+    #[error("the file {0} cannot be read: {1}")]
+    Unreadable(String, String),
+    /// The new backup shares data with an older one, in which a verification has found this problem meanwhile.
+    #[error("it shares data with a damaged backup, which the next one replaces: {0}")]
+    Shared(String),
     /// The backup has no seal.
     #[error("there is no such backup")]
     Unsealed,
@@ -92,14 +106,40 @@ impl Repository {
     }
 
     fn get(&self, path: &str) -> Result<Vec<u8>> {
-        let file = match self.store.get(path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                bail!(Fault::Missing(path.into()))
-            }
-            file => file.with_context(|| format!("cannot read {path}"))?,
-        };
+        let file = self.request(path, || self.store.get(path))?;
         self.meter.wait(file.len() as u64);
         Ok(self.cipher.decrypt(path, file).ok_or_else(|| Fault::Damaged(path.into()))?)
+    }
+
+    /// Sends a request for a file. The error of a single file, as from a bad sector, is a [`Fault`].
+    fn request<T>(&self, path: &str, send: impl Fn() -> io::Result<T>) -> Result<T> {
+        let mut reason = String::new();
+        for _ in 0..TRIES {
+            let error = match send() {
+                Ok(answer) => return Ok(answer),
+                Err(error) => error,
+            };
+            ensure!(error.kind() != ErrorKind::NotFound, Fault::Missing(path.into()));
+            // A slow link can be enough for the small marker, and not for a block.
+            if path == MARKER
+                || error.kind() == ErrorKind::TimedOut
+                || self.store.get(MARKER).is_err()
+            {
+                return Err(error).with_context(|| format!("cannot read {path}"));
+            }
+            reason = error.to_string();
+        }
+        bail!(Fault::Unreadable(path.into(), reason))
+    }
+
+    /// Looks for a file without reading it. Returns the fault if there is one.
+    fn look(&self, path: &str) -> Result<Option<Fault>> {
+        let look = || self.store.has(path)?.then_some(()).ok_or(ErrorKind::NotFound.into());
+        Ok(intact(self.request(path, look))?.err())
+    }
+
+    fn has(&self, path: &str) -> Result<bool> {
+        Ok(!matches!(self.look(path)?, Some(Fault::Missing(_))))
     }
 
     fn save(&self, path: &str, value: &impl Serialize) -> Result<u64> {
@@ -111,19 +151,38 @@ impl Repository {
             .with_context(|| format!("cannot parse {path}, which may be from a newer release"))
     }
 
-    fn files(&self, folder: &str) -> Result<store::Files> {
-        self.store.list(folder).with_context(|| format!("cannot list {folder}"))
+    /// The paths and sizes of all files below a folder, one after the other: they can be millions.
+    fn walk<'a>(&'a self, folder: &'a str) -> impl Iterator<Item = Result<(String, u64)>> + 'a {
+        self.store.walk(folder).map(move |it| it.with_context(|| format!("cannot list {folder}")))
     }
 
-    fn remove(&self, paths: impl Iterator<Item = String>) -> Result<()> {
-        parallel(&paths.collect::<Vec<_>>(), |path| {
-            self.store.remove(path).with_context(|| format!("cannot delete {path}"))
+    fn remove(&self, paths: impl IntoIterator<Item = String>) -> Result<()> {
+        let paths = Vec::from_iter(paths);
+        parallel(&paths.chunks(BATCH).collect::<Vec<_>>(), |paths| {
+            self.store.remove(paths).with_context(|| format!("cannot delete {}", paths[0]))
         })
         .map(drop)
+    }
+
+    /// Removes the files below a folder whose paths match.
+    fn remove_below(&self, folder: &str, mut matches: impl FnMut(&str) -> bool) -> Result<()> {
+        let mut paths = Vec::new();
+        for file in self.walk(folder) {
+            paths.extend(Some(file?.0).filter(|path| matches(path)));
+            if paths.len() >= BATCH * THREADS {
+                self.remove(paths.drain(..))?;
+            }
+        }
+        self.remove(paths)
     }
 }
 
 /// Separates a [`Fault`] from the errors of a store that does not answer.
 fn intact<T>(result: Result<T>) -> Result<Result<T, Fault>> {
     result.map(Ok).or_else(|error| error.downcast().map(Err))
+}
+
+/// The kind of the error of a store.
+fn kind(error: &anyhow::Error) -> Option<ErrorKind> {
+    error.downcast_ref().map(io::Error::kind)
 }

@@ -1,80 +1,79 @@
-//! Deletes backups, and the data that no other one needs.
+//! Deletes backups. A deletion is recorded before the seal is removed, so its data is freed even after an interruption.
 //!
 //! A backup refers only to its own files and to those that its parent needs, and the retention keeps the newest backup. So it
 //! needs no lock against a backup that begins later.
 
 use std::collections::BTreeSet;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use trilith_core::cluster::backups::BackupId;
 use trilith_core::types::backups::Keep;
 use trilith_core::types::names::BackupName;
 
-use crate::{Repository, format, parallel};
+use crate::format::{Kind, Part, Seal};
+use crate::free::Remains;
+use crate::store::may_pass;
+use crate::{Fault, Repository, intact, kind};
 
 impl Repository {
     /// Applies a retention to the backups that a schedule has made of a series. Damaged ones do not count, so they never
     /// replace an intact one; they are deleted as if all counted.
     pub fn prune(&self, series: &str, schedule: Option<&BackupName>, keep: Keep) -> Result<()> {
-        let all = parallel(&self.ids(Some(series))?, |id| self.describe(id))?;
-        let all: Vec<_> =
-            all.iter().flatten().filter(|it| it.schedule.as_ref() == schedule).collect();
-        let mut expired: BTreeSet<&BackupId> = all.iter().map(|it| &it.id).collect();
-        for backups in [all.iter().copied().filter(|it| it.problem.is_none()).collect(), all] {
-            let kept = keep.keeps(&backups.iter().map(|it| it.id.created).collect::<Vec<_>>());
-            for (backup, _) in backups.iter().zip(kept).filter(|(_, is_kept)| *is_kept) {
-                expired.remove(&backup.id);
+        let (ids, damaged) = (self.ids(series)?, self.damaged(series)?);
+        let catalog = self.complete_catalog(series, &ids)?;
+        let is_own =
+            |id: &&BackupId| catalog.get(id).and_then(|it| it.schedule.as_ref()) == schedule;
+        let all = ids.iter().filter(is_own).collect::<Vec<_>>();
+        let is_good = |id: &&BackupId| catalog.contains_key(id) && !damaged.contains(id);
+        let mut expired = all.iter().copied().collect::<BTreeSet<_>>();
+        for backups in [all.iter().copied().filter(is_good).collect(), all] {
+            let kept = keep.keeps(&backups.iter().map(|id| id.created).collect::<Vec<_>>());
+            for (id, _) in backups.iter().zip(kept).filter(|(_, is_kept)| *is_kept) {
+                expired.remove(id);
             }
         }
-        self.delete(&Vec::from_iter(expired))
+        self.delete_all(series, expired)
     }
 
-    /// Deletes backups of one series. It is no error if they are gone.
-    pub fn delete(&self, ids: &[&BackupId]) -> Result<()> {
-        let Some(BackupId { series, number, .. }) = ids.iter().max() else { return Ok(()) };
-        for path in [format::seal_path, format::check_path, format::freeze_path] {
-            self.remove(ids.iter().map(|id| path(id)))?;
-        }
-        let (mut unused, left) = (self.files(&format!("data/{series}"))?, self.ids(Some(series))?);
-        // A higher number is that of a backup without a seal yet.
-        let highest = left.last().map_or(0, |id| id.number).max(*number);
-        unused.retain(|path, _| {
-            path.split('/')
-                .nth(2)
-                .and_then(|it| it.parse().ok())
-                .is_some_and(|it: u32| it <= highest)
-        });
-        let mut seen = BTreeSet::new();
-        for id in &left {
-            let needed = self.needs(id, &mut seen, |path| {
-                unused.remove(&path);
-            });
-            needed.with_context(|| {
-                format!("no space is freed until the backup {id} can be read or is deleted")
-            })?;
-        }
-        self.remove(unused.into_keys())
+    /// Deletes a backup. It is no error if it is gone.
+    pub fn delete(&self, id: &BackupId) -> Result<()> {
+        self.delete_all(&id.series, [id].into())
     }
 
-    /// Calls a function for each file that a backup needs, except for those of the indexes in `seen`.
-    fn needs(
-        &self,
-        id: &BackupId,
-        seen: &mut BTreeSet<String>,
-        mut each: impl FnMut(String),
-    ) -> Result<()> {
-        for (name, part) in self.seal(id)?.parts {
-            let pages: Vec<_> = part
-                .pages
-                .iter()
-                .filter(|(page, link)| seen.insert(link.index(&name, **page)))
-                .collect();
-            pages.iter().map(|(page, link)| link.index(&name, **page)).for_each(&mut each);
-            for pages in pages.chunks(crate::pace::THREADS) {
-                let indexes = parallel(pages, |(page, link)| self.index(&name, **page, link))?;
-                indexes.iter().flat_map(|index| format::pieces(&name, index)).for_each(&mut each);
+    /// Completes the interrupted deletions of all series, also of those that get no more backups. No backup of a VM may run.
+    pub fn complete_deletions(&self) -> Result<()> {
+        let all = self.series_with(Kind::Deletion)?;
+        all.iter().map(|series| self.free(series, Vec::new())).fold(Ok(()), Result::and)
+    }
+
+    fn delete_all(&self, series: &str, ids: BTreeSet<&BackupId>) -> Result<()> {
+        let mut unrecorded = Vec::new();
+        for id in ids {
+            let remains = match intact(self.seal(id))? {
+                Err(Fault::Unsealed) => continue,
+                Ok(seal) => self.remains(id, seal)?,
+                Err(_) => None,
+            };
+            let record = || self.save(&Kind::Deletion.path(id), &remains);
+            // Deletions must work on a full store, which can answer with any error.
+            let failure = match record() {
+                Err(error) if kind(&error).is_some_and(may_pass) => return Err(error),
+                recorded => recorded.err(),
+            };
+            self.remove([Kind::Seal.path(id)])?;
+            if failure.is_some() && record().is_err() {
+                unrecorded.push(id.clone());
             }
         }
-        Ok(())
+        self.free(series, unrecorded)
+    }
+
+    /// A lost index would look like one whose pieces are freed already, so it needs a sweep.
+    fn remains(&self, id: &BackupId, Seal { parts, .. }: Seal) -> Result<Remains> {
+        let damage = self.damage(id)?;
+        let lacks_index = |(name, part): (&String, &Part)| {
+            part.pages.keys().any(|page| damage.has_page(name, part, *page))
+        };
+        Ok((!damage.is_total() && !parts.iter().any(lacks_index)).then_some(parts))
     }
 }

@@ -1,16 +1,15 @@
 //! The places for the files of backups.
 
-use std::collections::BTreeMap;
 use std::io;
 
 mod folder; // a folder on a disk or an NFS share
 mod s3; // a bucket of an S3 store
 
 pub use folder::Folder;
-pub use s3::S3;
+pub use s3::{Bucket, S3};
 
-/// The size of files in bytes, by their paths.
-pub(crate) type Files = BTreeMap<String, u64>;
+/// The paths of files with their sizes in bytes, in any order. Files that have been listed may be removed meanwhile.
+pub type Walk<'a> = Box<dyn Iterator<Item = io::Result<(String, u64)>> + 'a>;
 
 /// A place for files. Paths are relative, with `/` between their names.
 pub trait Store: Send + Sync {
@@ -18,10 +17,14 @@ pub trait Store: Send + Sync {
     fn put(&self, path: &str, content: Vec<u8>) -> io::Result<()>;
     /// Reads a file. The error is `NotFound` only if the store answers that it has no such file.
     fn get(&self, path: &str) -> io::Result<Vec<u8>>;
-    /// The paths and sizes of all files below a folder, which may be missing.
-    fn list(&self, folder: &str) -> io::Result<Files>;
-    /// Removes a file, which may be missing.
-    fn remove(&self, path: &str) -> io::Result<()>;
+    /// Whether a file exists.
+    fn has(&self, path: &str) -> io::Result<bool>;
+    /// All files below a folder, which may be missing.
+    fn walk(&self, folder: &str) -> Walk<'_>;
+    /// The names of the folders in a folder, which may be missing.
+    fn folders(&self, folder: &str) -> io::Result<Vec<String>>;
+    /// Removes files, which may be missing.
+    fn remove(&self, paths: &[String]) -> io::Result<()>;
 }
 
 /// Returns `None` instead of the error for a missing file.
@@ -30,4 +33,10 @@ fn present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         result => result.map(Some),
     }
+}
+
+/// Whether an error means that the store is silent or busy.
+pub(crate) fn may_pass(kind: io::ErrorKind) -> bool {
+    use io::ErrorKind::{NotConnected, ResourceBusy, TimedOut};
+    matches!(kind, TimedOut | NotConnected | ResourceBusy)
 }

@@ -1,87 +1,177 @@
-//! Reads all data of backups, and compares it with its hashes.
+//! Reads all data of backups, each piece once.
+//!
+//! The newest backup of a series comes first, and each of its blocks is compared with its hash. Of each older one, only the
+//! files are read that the one before it in this order lacks. The tag of the encryption covers their content and their path.
 
-use anyhow::Result;
-use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+use anyhow::{Result, ensure};
 use trilith_core::cluster::backups::{Backup, BackupId};
 
-use crate::format::{self, Index, Seal};
-use crate::{Fault, Repository, intact, parallel};
+use crate::damage::Damage;
+use crate::format::{self, Index, Kind, Link, PAGE, Part, Seal};
+use crate::{Fault, Repository, THREADS, intact, parallel};
 
-/// The result of a verification.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Check {
-    /// In seconds since 1970-01-01 UTC.
-    pub(crate) time: u64,
-    pub(crate) problem: Option<String>,
+/// The backup that was verified last. Its intact files are not read again.
+struct Known {
+    seal: Seal,
+    damage: Damage,
+}
+
+/// The state of a page before its pieces are read.
+#[derive(Default)]
+struct Page {
+    /// The blocks that are known to be damaged, and why.
+    lost: BTreeSet<u64>,
+    problem: String,
+    blocks: Vec<Block>,
+}
+
+/// A block with pieces to read.
+struct Block {
+    number: u64,
+    links: Vec<Link>,
+    /// The number of its first pieces that the known backup has as well.
+    verified: usize,
 }
 
 impl Repository {
     /// Verifies all backups, and returns the damaged ones. With a `time`, each result is stored, and a verification with the
-    /// same time continues after it. The next backup shares no data with a damaged one.
+    /// same time continues after it. The next backup then sends the damaged blocks again.
     pub fn verify(&self, time: Option<u64>) -> Result<Vec<Backup>> {
-        let (mut damaged, mut good) = (Vec::new(), None);
-        let mut ids = self.ids(None)?;
-        ids.reverse();
+        let mut damaged = Vec::new();
+        for series in self.series()? {
+            damaged.extend(self.verify_series(&series, time)?);
+        }
+        damaged.sort_by(|one, other| one.id.cmp(&other.id));
+        Ok(damaged)
+    }
+
+    fn verify_series(&self, series: &str, time: Option<u64>) -> Result<Vec<Backup>> {
+        let (mut ids, mut known, mut damaged) = (self.ids(series)?, None, Vec::new());
+        let (mut newest, mut has_intact) = (ids.last().cloned(), false);
         while let Some(id) = ids.pop() {
-            let problem = self.verify_one(&id, time, &mut good)?;
-            if problem.is_none() {
-                continue;
+            let damage = self.verify_one(&id, time, &mut known)?;
+            has_intact |= damage.as_ref().is_some_and(|it| it.problem.is_none());
+            if let Some(Damage { problem: problem @ Some(_), .. }) = damage {
+                damaged
+                    .extend(self.describe(&id, None)?.map(|backup| Backup { problem, ..backup }));
             }
-            damaged.extend(self.describe(&id)?.map(|backup| Backup { problem, ..backup }));
-            // A backup that was made meanwhile can share the damaged data.
-            if ids.last().is_none_or(|next| next.series != id.series) {
-                ids.extend(
-                    self.ids(Some(&id.series))?.into_iter().rev().filter(|newer| *newer > id),
-                );
+            // A backup that was made meanwhile can share data that is damaged or not verified.
+            if !has_intact {
+                ids.extend(self.ids(series)?.into_iter().filter(|it| Some(it) > newest.as_ref()));
+                newest = newest.max(ids.last().cloned());
             }
         }
         Ok(damaged)
     }
 
-    /// Returns the problem of a backup. `good` is the last intact one, whose blocks are not read again.
+    /// Returns the damage of a backup; `None`: it was deleted meanwhile.
     fn verify_one(
         &self,
         id: &BackupId,
         time: Option<u64>,
-        good: &mut Option<Seal>,
-    ) -> Result<Option<String>> {
-        if let Some(check) = self.check(id)?.filter(|check| Some(check.time) == time) {
-            return Ok(check.problem);
-        }
-        let problem =
-            intact(self.read_all(id, good.as_ref()))?.map(|seal| *good = Some(seal)).err();
-        // The retention may have deleted the backup meanwhile.
-        if matches!(intact(self.seal(id))?, Err(Fault::Unsealed)) {
+        known: &mut Option<Known>,
+    ) -> Result<Option<Damage>> {
+        let is_done = self.check(id)?.is_some_and(|check| Some(check.time) == time);
+        let seal = intact(self.seal(id))?;
+        let damage = match &seal {
+            Err(Fault::Unsealed) => return Ok(None),
+            _ if is_done => self.damage(id)?,
+            Err(fault) => Damage::total(fault),
+            Ok(seal) => self.read_all(seal, known.as_ref())?,
+        };
+        if !self.has(&Kind::Seal.path(id))? {
             return Ok(None);
         }
-        let problem = problem.map(|fault| fault.to_string());
-        if let Some(time) = time {
-            self.save(&format::check_path(id), &Check { time, problem: problem.clone() })?;
+        if let Some(time) = time.filter(|_| !is_done) {
+            self.record(id, time, &damage)?;
         }
-        Ok(problem)
+        if let Some(seal) = seal.ok().filter(|_| !damage.is_total()) {
+            *known = Some(Known { seal, damage: damage.clone() });
+        }
+        Ok(Some(damage))
     }
 
-    fn read_all(&self, id: &BackupId, good: Option<&Seal>) -> Result<Seal> {
-        let seal = self.seal(id)?;
-        for (name, (page, link)) in
-            seal.parts.iter().flat_map(|(name, it)| it.pages.iter().map(move |it| (name, it)))
-        {
-            let known = match good.and_then(|good| good.parts.get(name)?.pages.get(page)) {
-                Some(known) if known == link => continue,
-                Some(known) => self.index(name, *page, known).unwrap_or_default(),
-                None => Index::new(),
+    fn read_all(&self, seal: &Seal, known: Option<&Known>) -> Result<Damage> {
+        let mut damage = Damage::default();
+        for (name, part) in &seal.parts {
+            self.read_part(name, part, known, &mut damage)?;
+        }
+        Ok(damage)
+    }
+
+    fn read_part(
+        &self,
+        name: &str,
+        part: &Part,
+        known: Option<&Known>,
+        damage: &mut Damage,
+    ) -> Result<()> {
+        for pages in part.pages.keys().collect::<Vec<_>>().chunks(4 * THREADS) {
+            let mut blocks = Vec::new();
+            for page in parallel(pages, |page| self.open_page((name, part), **page, known))? {
+                damage.add(name, page.lost, &page.problem);
+                blocks.extend(page.blocks);
+            }
+            let read = |it: &Block| {
+                Ok(intact(self.read_block(name, it))?.err().map(|fault| (it.number, fault)))
             };
-            let mut blocks = Vec::from_iter(self.index(name, *page, link)?);
-            blocks.retain(|(block, links)| known.get(block) != Some(links));
-            parallel(&blocks, |(block, links)| {
-                self.block(name, *block, links).map(|_| self.meter.advance(1))
-            })?;
+            for (block, fault) in parallel(&blocks, read)?.into_iter().flatten() {
+                damage.add(name, [block], &fault.to_string());
+            }
         }
-        Ok(seal)
+        Ok(())
     }
 
-    /// The result of the last verification of a backup.
-    pub(crate) fn check(&self, id: &BackupId) -> Result<Option<Check>> {
-        Ok(intact(self.load(&format::check_path(id)))?.ok())
+    /// Compares the index of a page with that of the known backup.
+    fn open_page(
+        &self,
+        (name, part): (&str, &Part),
+        page: u64,
+        known: Option<&Known>,
+    ) -> Result<Page> {
+        let (link, mut good) = (&part.pages[&page], Index::new());
+        let other =
+            known.and_then(|it| Some((&it.damage, it.seal.parts.get(name)?.pages.get(&page)?)));
+        if let Some((damage, other)) = other {
+            let lost = damage.blocks(name, page * PAGE..(page + 1) * PAGE);
+            if other == link {
+                return Ok(Page {
+                    lost,
+                    problem: damage.problem.clone().unwrap_or_default(),
+                    ..Page::default()
+                });
+            }
+            good = intact(self.index(name, page, other))?.unwrap_or_default();
+            good.retain(|block, _| !lost.contains(block));
+        }
+        let block = |(number, links): (u64, Vec<Link>)| {
+            let pairs = links.iter().zip(good.get(&number).into_iter().flatten());
+            let verified = pairs.take_while(|(one, other)| one == other).count();
+            (verified < links.len()).then_some(Block { number, links, verified })
+        };
+        Ok(match intact(self.index(name, page, link))? {
+            Ok(index) => {
+                Page { blocks: index.into_iter().filter_map(block).collect(), ..Page::default() }
+            }
+            Err(fault) => Page {
+                lost: part.blocks(page).collect(),
+                problem: fault.to_string(),
+                ..Page::default()
+            },
+        })
+    }
+
+    fn read_block(&self, name: &str, Block { number, links, verified }: &Block) -> Result<()> {
+        self.meter.advance(1);
+        if *verified == 0 {
+            return self.block(name, *number, links).map(drop);
+        }
+        for (depth, link) in links.iter().enumerate().skip(*verified) {
+            let path = link.piece(name, *number, depth);
+            ensure!(format::sectors(&self.get(&path)?).is_some(), Fault::Damaged(path));
+        }
+        Ok(())
     }
 }

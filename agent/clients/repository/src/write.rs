@@ -1,25 +1,27 @@
 //! Makes backups.
-//!
-//! The names of the files contain their hashes. So a backup that begins again finds all finished work in the list of its
-//! folder, and reads none of it again.
+
+mod chain; // the number of pieces of a block
+mod disk; // copies the changed blocks of a disk
+mod parent; // the backup whose data a new one shares
+mod tries; // the files of interrupted backups
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Result, ensure};
 use trilith_core::cluster::backups::{BackupId, Header};
 use trilith_core::cluster::vms::snapshots::freezes::Freeze;
 
+use self::parent::Parent;
+use self::tries::Tries;
+use crate::catalog::Entry;
 use crate::format::{
-    self, BLOCK, Index, Link, PAGE, Part, Seal, difference, is_empty, padded, weight,
+    self, BLOCK, Index, Kind, Link, PAGE, Part, Seal, difference, fingerprint, padded,
 };
-use crate::store::Files;
-use crate::{Fault, Repository, intact, parallel};
+use crate::{Fault, Repository};
 
-/// The most pieces of a block, each of which a restore must read.
-const DEEPEST: usize = 32;
-/// Each backup whose number is a multiple of this reads all blocks, in case the source has missed a change.
-const COMPARE: u32 = 30;
+/// Each block is [due](is_due) in one of so many backups.
+const COMPARE: u64 = 30;
 
 /// A disk that does not change. Its *base* is its content at about the time of the [parent](Round::parent).
 pub trait Source: Sync {
@@ -42,79 +44,59 @@ pub struct Round<'a> {
     repository: &'a Repository,
     id: BackupId,
     seal: Seal,
-    parent: Option<(BackupId, Seal)>,
-    /// The files of earlier tries.
-    found: Files,
-    /// The files in the folder of this backup that it needs.
-    needed: BTreeSet<String>,
+    freeze: Option<Freeze>,
+    /// The newest backup when this one began.
+    newest: Option<BackupId>,
+    parent: Option<Parent>,
+    tries: Tries,
+    /// The [fingerprints](fingerprint) of the files that it needs and its parent lacks.
+    needed: Vec<u64>,
+}
+
+/// Whether a backup reads a block in any case, because the source may have missed a change.
+fn is_due(block: u64, id: &BackupId) -> bool {
+    (block + u64::from(id.number)).is_multiple_of(COMPARE)
 }
 
 impl Repository {
     /// The backup of a series that a job has sealed already.
     pub fn sealed(&self, series: &str, job: &str) -> Result<Option<Seal>> {
-        self.ids(Some(series))?.iter().find(|id| id.job == job).map(|id| self.seal(id)).transpose()
+        self.ids(series)?.iter().find(|id| id.job == job).map(|id| self.seal(id)).transpose()
     }
 
-    /// Begins a backup. With the time and the job of an interrupted one, it continues that, and must get the same data.
-    /// Other unfinished backups of the series are removed.
+    /// Begins a backup. With the time and the job of an interrupted one, it continues that, and must get the same data. Of
+    /// other unfinished backups, it takes the blocks that have not changed since.
     pub fn begin(&self, header: Header) -> Result<Round<'_>> {
         let Header { series, created, job, .. } = header.clone();
-        let newest = self.ids(Some(&series))?.pop();
-        let number = newest.as_ref().map_or(1, |id| id.number + 1);
-        let all = self.files(&format!("data/{series}/{number}"))?;
+        let newest = self.ids(&series)?.pop();
+        // The files of a deleted backup may still be there, and must not look like those of a try.
+        let deleted = self.listed(Kind::Deletion, &series)?;
+        let number = deleted.keys().chain(&newest).map(|id| id.number).max().unwrap_or(0) + 1;
         let id = BackupId { series, number, created, job };
-        let parent = newest.map(|id| self.usable(id)).transpose()?.flatten();
-        // Pieces fit only the parent for which they were made, and a verification may have found it damaged since.
-        let note = format!("{}/parent-{}", format::folder(&id), parent.is_some());
-        let is_own =
-            |path: &str| all.contains_key(&note) && path.starts_with(&(format::folder(&id) + "/"));
-        let (found, stale): (Files, Files) =
-            all.clone().into_iter().partition(|(path, _)| is_own(path));
-        self.remove(stale.into_keys())?;
-        self.prepare()?;
-        self.put(&note, &[])?;
+        self.prepare().or_else(|error| {
+            if tries::make_room(self, &id, &error) { self.prepare() } else { Err(error) }
+        })?;
+        let parent = newest.clone().map(|it| Parent::open(self, it, &id)).transpose()?.flatten();
+        let base = serde_json::to_vec(&parent.as_ref().map(|it| (&it.id, &it.damage.losses)))?;
+        let tries = Tries::find(self, &id, &self.cipher.hash(&base))?;
         let seal = Seal { header, parts: BTreeMap::new(), added: 0 };
-        Ok(Round { repository: self, id, seal, parent, found, needed: BTreeSet::new() })
-    }
-
-    /// A backup with its seal, unless it is known to be damaged.
-    fn usable(&self, id: BackupId) -> Result<Option<(BackupId, Seal)>> {
-        let is_good = self.check(&id)?.is_none_or(|check| check.problem.is_none());
-        Ok(intact(self.seal(&id))?.ok().filter(|_| is_good).map(|seal| (id, seal)))
+        Ok(Round {
+            repository: self,
+            id,
+            seal,
+            freeze: None,
+            newest,
+            parent,
+            tries,
+            needed: Vec::new(),
+        })
     }
 }
 
 impl Round<'_> {
     /// The backup whose unchanged data this one shares.
     pub fn parent(&self) -> Option<&BackupId> {
-        self.parent.as_ref().map(|(id, _)| id)
-    }
-
-    /// Adds a disk. Only its changed sectors are written.
-    pub fn copy(&mut self, name: &str, source: &dyn Source) -> Result<()> {
-        let old = self.parent.as_ref().and_then(|(_, seal)| seal.parts.get(name)).cloned();
-        let trusts = old.as_ref().is_some_and(|old| old.size <= source.size())
-            && !self.id.number.is_multiple_of(COMPARE);
-        let (old, changed) =
-            (old.unwrap_or_default(), if trusts { source.changed()? } else { None });
-        let is_whole = changed.is_none();
-        let (blocks, mut pages) = match changed {
-            Some(changed) => (&changed | &old.unsettled, old.pages.clone()),
-            None => (source.allocated()?, BTreeMap::new()),
-        };
-        let blocks = Vec::from_iter(blocks);
-        self.repository.meter.expect(blocks.len());
-        for blocks in blocks.chunk_by(|one, other| one / PAGE == other / PAGE) {
-            let page = blocks[0] / PAGE;
-            let link = self.page((name, source), blocks, old.pages.get(&page), is_whole)?;
-            pages.remove(&page);
-            pages.extend(link.map(|link| (page, link)));
-        }
-        self.seal.parts.insert(
-            name.into(),
-            Part { size: source.size(), pages, unsettled: source.unsettled()? },
-        );
-        Ok(())
+        self.parent.as_ref().map(|it| &it.id)
     }
 
     /// Adds a file as a whole.
@@ -127,130 +109,71 @@ impl Round<'_> {
                 length => part.size += length as u64,
             }
             let data = padded(data);
-            let link = self.link(self.repository.cipher.hash(&data));
+            let link = self.link(&data);
             self.repository.put(&link.piece(name, block, 0), &difference(None, &data))?;
             self.repository.meter.advance(1);
             pages.entry(block / PAGE).or_default().insert(block, vec![link]);
         }
         for (page, index) in pages {
-            part.pages.insert(page, self.put_index(name, page, &index)?);
+            let link = self.put_index(name, page, &index)?;
+            self.needed.extend(self.own_files((name, page), &link, &index));
+            part.pages.insert(page, link);
         }
         self.seal.parts.insert(name.into(), part);
         Ok(())
     }
 
     /// Stores the state of the VM's file systems, for lists.
-    pub fn note(&self, freeze: Freeze) -> Result<()> {
-        self.repository.save(&format::freeze_path(&self.id), &freeze).map(drop)
+    pub fn note(&mut self, freeze: Freeze) -> Result<()> {
+        self.freeze = Some(freeze);
+        self.repository.save(&Kind::Freeze.path(&self.id), &freeze).map(drop)
     }
 
     /// Checks that the store has all new files and the parent, and makes the backup valid.
     pub fn seal(mut self) -> Result<Seal> {
-        let files = self.repository.files(&format::folder(&self.id))?;
-        if let Some(path) = self.needed.iter().find(|path| !files.contains_key(*path)) {
-            bail!(Fault::Missing(path.clone()));
+        let (repository, folder) = (self.repository, tries::folder(&self.id));
+        self.needed.sort_unstable();
+        self.needed.dedup();
+        let place = |path: &str| self.needed.binary_search(&fingerprint(path)).ok();
+        let mut is_there = vec![false; self.needed.len()];
+        for file in repository.walk(&folder) {
+            let (path, size) = file?;
+            if let Some(at) = place(&path) {
+                is_there[at] = true;
+                self.seal.added += size;
+            }
         }
-        if let Some(parent) = self.parent() {
-            self.repository.seal(parent).context("cannot read the backup before this one")?;
-        }
-        self.seal.added = files.values().sum();
-        self.repository.save(&format::seal_path(&self.id), &self.seal)?;
-        // The next deletion removes them if this fails.
-        let _ = self.repository.remove(files.into_keys().filter(|it| !self.needed.contains(it)));
+        ensure!(!is_there.contains(&false), Fault::Missing(format!("{folder}/…")));
+        self.parent.as_ref().map(|it| it.check(repository)).transpose()?;
+        let ids = repository.ids(&self.id.series)?;
+        ensure!(
+            ids.last() == self.newest.as_ref(),
+            "another program has changed the backups meanwhile"
+        );
+        repository.enter((&self.id, Entry::of(&self.seal, self.freeze)), self.parent(), &ids)?;
+        repository.save(&Kind::Seal.path(&self.id), &self.seal)?;
+        self.parent.as_ref().map(|it| it.confirm(repository, &self.id)).transpose()?;
+        // If this fails, the unused files of earlier tries stay until a sweep.
+        let _ = repository.remove_below(&folder, |path| place(path).is_none());
         Ok(self.seal)
     }
 
-    /// Copies blocks of one page, and returns its index unless it is empty. `is_whole`: all other blocks are empty.
-    fn page(
-        &mut self,
-        (name, source): (&str, &dyn Source),
-        blocks: &[u64],
-        old: Option<&Link>,
-        is_whole: bool,
-    ) -> Result<Option<Link>> {
-        let (page, repository) = (blocks[0] / PAGE, self.repository);
-        if let Some(link) = self.finished(|link| link.index(name, page)) {
-            self.need(name, page, &link, &repository.index(name, page, &link)?);
-            repository.meter.advance(blocks.len());
-            return Ok(Some(link));
-        }
-        let before = old.map(|link| repository.index(name, page, link)).transpose();
-        let before = before.context("cannot read the backup before this one; after `trilith backup verify`, a damaged one is not used")?.unwrap_or_default();
-        let mut index = if is_whole { Index::new() } else { before.clone() };
-        index.extend(parallel(blocks, |block| {
-            let links =
-                self.block((name, source), *block, before.get(block).map_or(&[], Vec::as_slice))?;
-            repository.meter.advance(1);
-            Ok((*block, links))
-        })?);
-        index.retain(|_, links| !links.is_empty());
-        if index == before {
-            return Ok(old.cloned());
-        }
-        (!index.is_empty()).then(|| self.put_index(name, page, &index)).transpose()
-    }
-
-    /// Copies a block that has these pieces in the parent, and returns its pieces.
-    fn block(
-        &self,
-        (name, source): (&str, &dyn Source),
-        block: u64,
-        old: &[Link],
-    ) -> Result<Vec<Link>> {
-        let finished = |depth| {
-            Some([&old[..depth], &[self.finished(|it| it.piece(name, block, depth))?]].concat())
-        };
-        if let Some(links) = (0..=old.len()).find_map(finished) {
-            return Ok(links);
-        }
-        let data = padded(source.read(block).with_context(|| format!("cannot read {name}"))?);
-        if is_empty(&data) {
-            return Ok(Vec::new());
-        }
-        let Repository { cipher, .. } = self.repository;
-        let link = self.link(cipher.hash(&data));
-        if old.last().is_some_and(|last| last.hash == link.hash) {
-            return Ok(old.to_vec());
-        }
-        // One piece replaces a long row of small ones.
-        let kept = if old.len() < DEEPEST { old } else { &old[..1] };
-        let base = kept.last().and_then(|last| {
-            let local =
-                source.read_base(block).map(padded).filter(|it| cipher.hash(it) == last.hash);
-            local.or_else(|| self.repository.block(name, block, kept).ok())
-        });
-        // A whole block frees the older pieces, so it may be a little larger.
-        let whole = difference(None, &data);
-        let change = base
-            .map(|base| difference(Some(&base), &data))
-            .filter(|it| weight(it) * 17 < weight(&whole) * 16);
-        let (kept, piece) = change.map_or((&[][..], whole), |change| (kept, change));
-        self.repository.put(&link.piece(name, block, kept.len()), &piece)?;
-        Ok([kept, &[link]].concat())
-    }
-
-    fn put_index(&mut self, name: &str, page: u64, index: &Index) -> Result<Link> {
+    fn put_index(&self, name: &str, page: u64, index: &Index) -> Result<Link> {
         let text = serde_json::to_vec(index)?;
-        let link = self.link(self.repository.cipher.hash(&text));
+        let link = self.link(&text);
         self.repository.put(&link.index(name, page), &text)?;
-        self.need(name, page, &link, index);
         Ok(link)
     }
 
-    fn need(&mut self, name: &str, page: u64, link: &Link, index: &Index) {
-        let (all, folder) =
-            (format::pieces(name, index).chain([link.index(name, page)]), format::folder(&self.id));
-        self.needed.extend(all.filter(|path| path.starts_with(&folder)));
+    /// The fingerprints of those files of a page that a try of this backup has written.
+    fn own_files(&self, (name, page): (&str, u64), link: &Link, index: &Index) -> Vec<u64> {
+        let folder = tries::folder(&self.id) + "/";
+        let all = format::pieces(name, index).chain([link.index(name, page)]);
+        all.filter(|path| path.starts_with(&folder)).map(|path| fingerprint(&path)).collect()
     }
 
-    fn link(&self, hash: String) -> Link {
-        Link { from: self.id.clone(), hash }
-    }
-
-    /// The file of an earlier try that has this path, with any hash.
-    fn finished(&self, path: impl Fn(&Link) -> String) -> Option<Link> {
-        let begin = path(&self.link(String::new()));
-        let (found, _) = self.found.range(begin.clone()..).next()?;
-        Some(self.link(found.strip_prefix(&begin)?.to_owned()))
+    /// The link to a new index or block with this content.
+    fn link(&self, content: &[u8]) -> Link {
+        Link { from: self.id.clone(), hash: self.repository.cipher.hash(content) }
     }
 }

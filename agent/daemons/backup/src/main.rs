@@ -102,11 +102,13 @@ fn run(line: &str, meter: Meter) -> Result<Value> {
         Order::Forget(names, kept) => json!(volumes::forget(&name, &names, &kept)?),
         Order::Store(header, files) => json!(store(&repository, *header, &files, dump)?),
         Order::Prune(series, schedule, keep) => {
-            json!(repository.prune(&series, schedule.as_ref(), keep)?)
+            repository.prune(&series, schedule.as_ref(), keep)?;
+            // This is the last order of a schedule.
+            json!((series == STATE).then(|| repository.complete_deletions()).transpose()?)
         }
         Order::Restore(id, parts) => json!(volumes::restore(&repository, &id, &parts)?),
         Order::Verify(time) => json!(repository.verify(Some(time))?),
-        Order::Delete(id) => json!(repository.delete(&[&id])?),
+        Order::Delete(id) => json!(repository.delete(&id)?),
     })
 }
 
@@ -131,6 +133,8 @@ fn failure(error: &anyhow::Error) -> Reply {
     };
     match (error.downcast_ref(), error.downcast_ref::<io::Error>().map(io::Error::kind)) {
         (Some(Fault::Unsealed), _) => Reply::Missing,
+        // A store can fail for single files during an outage, and a restore may have run for hours.
+        (Some(Fault::Unreadable(..)), _) => Reply::Failed(format!("{error:#}")),
         (Some(_), _)
         | (
             _,

@@ -5,20 +5,21 @@ use std::path::Path;
 use std::{fs, io};
 
 use anyhow::{Context as _, Result};
+use nix::errno::Errno;
 use nix::mount::{MsFlags, mount};
 use nix::unistd::{User, setgid, setgroups, setuid};
 use trilith_core::node::render::backups::{Access, Settings};
 use trilith_core::node::services::owned::backups::SETTINGS;
 use trilith_core::types::backups::Location;
-use trilith_core::types::names::BackupName;
-use trilith_repository::{Folder, Meter, Repository, S3, Store};
+use trilith_core::types::names::{BackupName, NfsShare};
+use trilith_repository::{Bucket, Folder, Meter, Repository, S3, Store};
 
 /// The mount point.
 const MOUNT: &str = "/mnt";
 /// The user of this process after the mount. It has the key for Ceph, and cannot read the settings or this process' memory.
 const USER: &str = "trilith-api";
 /// The options for NFS. A silent server gives an error after about a minute, and each file is written anew after an error.
-const NFS: &str = "vers=4.1,soft,timeo=200,retrans=2,lookupcache=positive";
+const NFS: &str = "soft,timeo=200,retrans=2,lookupcache=positive";
 /// `MS_NOSYMFOLLOW`: a link on the target must not lead to a file of the node.
 const NO_LINKS: MsFlags = MsFlags::from_bits_retain(256);
 /// The advice for a missing target or key.
@@ -45,13 +46,7 @@ pub(crate) fn open(access: &Access, meter: Meter) -> Result<Repository> {
     };
     let store: Box<dyn Store> = match &target.location {
         Location::Nfs(share) => {
-            let mut servers = (share.host(), 0)
-                .to_socket_addrs()
-                .with_context(|| format!("cannot find {}", share.host()))?;
-            let options =
-                format!("{NFS},addr={}", servers.next().context("the server has no address")?.ip());
-            attach(share.as_str(), "nfs4", &options)
-                .with_context(|| format!("cannot mount {share} with NFS 4.1"))?;
+            mount_share(share, |options| attach(share.as_str(), "nfs4", options))?;
             Box::new(Folder(folder))
         }
         Location::Disk(_, path) => {
@@ -65,18 +60,56 @@ pub(crate) fn open(access: &Access, meter: Meter) -> Result<Repository> {
             }
             Box::new(Folder(folder))
         }
-        Location::S3 { url, region, secret: _ } => Box::new(S3::new(
-            &format!("{url}/{cluster}"),
+        Location::S3 { url, region, secret: _ } => Box::new(S3::new(Bucket {
+            url: &format!("{url}/{cluster}"),
             region,
-            account.as_ref().context(APPLY)?.reveal(),
-        )?),
+            account: account.as_ref().context(APPLY)?.reveal(),
+            ..Bucket::default()
+        })?),
     };
     let dropped = setgroups(&[]).and_then(|()| setgid(user.gid)).and_then(|()| setuid(user.uid));
     dropped.context("cannot give up the rights of root")?;
     Repository::open(store, key.as_ref().context(APPLY)?.reveal(), meter)
 }
 
+/// Mounts a share from the first address of its server that works, with NFS 4.1 or else 4.0.
+fn mount_share(share: &NfsShare, attach: impl Fn(&str) -> io::Result<()>) -> Result<()> {
+    let servers = (share.host(), 0).to_socket_addrs();
+    let mut result = Err(io::Error::other("the server has no address"));
+    for server in servers.with_context(|| format!("cannot find {}", share.host()))? {
+        let with = |version: &str| attach(&format!("vers={version},{NFS},addr={}", server.ip()));
+        result = with("4.1").or_else(|error| match error.raw_os_error().map(Errno::from_raw) {
+            Some(Errno::EPROTONOSUPPORT) => with("4.0"),
+            _ => Err(error),
+        });
+        if result.is_ok() {
+            break;
+        }
+    }
+    result.with_context(|| format!("cannot mount {share} with NFS 4"))
+}
+
 /// Finds a user of the image.
 pub(crate) fn user(name: &str) -> Result<User> {
     User::from_name(name)?.with_context(|| format!("there is no user {name}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use super::*;
+
+    #[test]
+    fn only_a_server_without_nfs_4_1_is_asked_for_4_0() {
+        let share = "192.0.2.1:/backups".to_owned().try_into().unwrap();
+        for (error, versions) in [(Errno::EPROTONOSUPPORT, 2), (Errno::EACCES, 1)] {
+            let tried = RefCell::new(Vec::new());
+            let mounted = mount_share(&share, |options| {
+                tried.borrow_mut().push(options.to_owned());
+                if options.starts_with("vers=4.0,") { Ok(()) } else { Err(error.into()) }
+            });
+            assert_eq!((tried.borrow().len(), mounted.is_ok()), (versions, versions == 2));
+        }
+    }
 }

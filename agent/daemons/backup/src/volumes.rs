@@ -47,7 +47,7 @@ pub(crate) fn prepare(
     names: &[String],
     job: &str,
 ) -> Result<bool> {
-    let newest = repository.ids(Some(series))?.pop();
+    let newest = repository.ids(series)?.pop();
     if newest.as_ref().is_some_and(|id| id.job == job) {
         return Ok(true);
     }

@@ -1,22 +1,19 @@
 //! `trilith backup open`: reads backups without a cluster.
 
-use std::fs::{self, File};
-use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
-use std::path::{Path, PathBuf};
+use std::fs;
+use std::path::PathBuf;
 use std::sync::mpsc::{RecvTimeoutError, channel};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Subcommand};
 use trilith_core::types::backups::REGION;
 use trilith_core::types::names::size;
-use trilith_core::types::vms::volumes;
-use trilith_repository::{Folder, Meter, Repository, S3, SECTOR, Seal, Store, is_empty};
+use trilith_repository::{Bucket, Folder, Meter, Repository, S3, Store};
 
 use super::disk::Disk;
-use super::{Choice, mount, table};
+use super::{Choice, extract, mount, table};
 use crate::exit::{self, Exit};
-use crate::output;
 use crate::progress::Progress;
 use crate::remote::api::time;
 use crate::remote::show::print;
@@ -38,6 +35,12 @@ pub(crate) struct Options {
     /// Region of the S3 store.
     #[arg(long, value_name = "NAME", default_value = REGION, requires = "secret")]
     region: String,
+    /// File with the certificate of the S3 store's private authority, in PEM.
+    #[arg(long, value_name = "FILE", requires = "secret")]
+    authority: Option<PathBuf>,
+    /// Read a bucket with versions as it was at this time, such as 2026-12-24T18:00:00Z.
+    #[arg(long, value_name = "TIME", requires = "secret", value_parser = moment)]
+    as_of: Option<SystemTime>,
     #[command(subcommand)]
     command: Command,
 }
@@ -61,6 +64,9 @@ enum Command {
         /// New folder.
         #[arg(value_name = "DIR")]
         folder: PathBuf,
+        /// Write zeros for damaged data, and list it in lost.txt. The exit code is 1 if there is any.
+        #[arg(long)]
+        salvage: bool,
     },
     /// Mount the file systems of a disk read-only, until you press control-C.
     ///
@@ -92,8 +98,8 @@ pub(super) fn run(options: &Options) -> Result<Exit> {
         Command::List { name, json } => {
             return print(&*repository.list(name.as_slice())?, *json, table);
         }
-        Command::Extract { choice, folder } => {
-            watched(&meter, || extract(&repository, &seal(choice)?, folder))?;
+        Command::Extract { choice, folder, salvage } => {
+            watched(&meter, || extract::run(&repository, &seal(choice)?, folder, *salvage))?;
         }
         Command::Mount { choice, folder, disk } => {
             let seal = seal(choice)?;
@@ -121,7 +127,7 @@ pub(super) fn run(options: &Options) -> Result<Exit> {
 }
 
 fn open(
-    Options { place, key, secret, region, command: _ }: &Options,
+    Options { place, key, secret, region, authority, as_of, command: _ }: &Options,
     meter: Meter,
 ) -> Result<Repository> {
     // Editors on Windows add a byte order mark.
@@ -131,17 +137,20 @@ fn open(
             .with_context(|| format!("cannot read {}", path.display()))
     };
     let store: Box<dyn Store> = if place.contains("://") {
-        Box::new(S3::new(
-            place,
+        Box::new(S3::new(Bucket {
+            url: place,
             region,
-            &read(secret.as_ref().context("an S3 store needs --secret")?)?,
-        )?)
+            account: &read(secret.as_ref().context("an S3 store needs --secret")?)?,
+            authority: authority.as_ref().map(read).transpose()?.as_deref(),
+            as_of: *as_of,
+        })?)
     } else {
+        ensure!(as_of.is_none(), "only an S3 store has versions: leave out --as-of");
         Box::new(Folder(place.into()))
     };
     let repository = Repository::open(store, &read(key)?, meter)?;
     ensure!(
-        !repository.ids(None)?.is_empty(),
+        !repository.series()?.is_empty(),
         "it has no backups: the last part of its path must be the name of the cluster"
     );
     Ok(repository)
@@ -160,49 +169,10 @@ fn watched<T>(meter: &Meter, work: impl FnOnce() -> T) -> T {
     })
 }
 
-/// The folder gets its name when it is complete.
-fn extract(repository: &Repository, seal: &Seal, folder: &Path) -> Result<()> {
-    ensure!(!folder.exists(), "{} exists: name a new folder", folder.display());
-    let mut new = tempfile::Builder::new();
-    let new = new
-        .prefix("incomplete-")
-        .permissions(fs::Permissions::from_mode(0o700))
-        .tempdir_in(output::folder(folder));
-    let new = new.with_context(|| format!("cannot create {}", folder.display()))?;
-    if let Some(vm) = &seal.header.vm {
-        fs::write(new.path().join("vm.json"), serde_json::to_string_pretty(vm)? + "\n")?;
-    }
-    for part in seal.parts.keys() {
-        let (reader, name) = (repository.reader(seal, part)?, file_name(seal, part));
-        let file = File::create_new(new.path().join(&name))?;
-        file.set_len(reader.size())?;
-        reader.copy(
-            |_| None,
-            |at, data| {
-                let pieces = (at..).step_by(16 * SECTOR).zip(data.chunks(16 * SECTOR));
-                pieces
-                    .filter(|(_, it)| !is_empty(it))
-                    .try_for_each(|(at, it)| file.write_all_at(it, at))
-            },
-        )?;
-        file.sync_all()?;
-        exit::note(&format!("{}: {}", folder.join(name).display(), size(reader.size())));
-    }
-    Ok(fs::rename(new.path(), folder)?)
-}
-
-/// The name of the file for a part. Disks count from 1, as in all commands.
-fn file_name(seal: &Seal, part: &str) -> String {
-    let plain = part.replace('/', "_");
-    let Some(vm) = &seal.header.vm else { return plain };
-    let volume = vm
-        .volumes
-        .iter()
-        .find(|it| volumes::separate(&it.id) == part)
-        .map(|it| format!("volume-{}", it.name));
-    let disk = part
-        .strip_prefix("disk")
-        .and_then(|it| it.parse::<u8>().ok())
-        .map(|it| format!("disk{}", u16::from(it) + 1));
-    volume.or(disk).unwrap_or(plain) + ".raw"
+/// Reads a time in UTC. A day or a minute means its beginning.
+fn moment(text: &str) -> Result<SystemTime, &'static str> {
+    let whole =
+        ["", ":00", "T00:00:00"].map(|rest| format!("{}{rest}", text.trim_end_matches('Z')));
+    let time = whole.iter().find_map(|it| humantime::parse_rfc3339_weak(it).ok());
+    time.ok_or("write a time in UTC, such as 2026-12-24T18:00:00Z")
 }

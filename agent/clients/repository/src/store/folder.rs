@@ -1,11 +1,12 @@
 //! A folder on a disk or an NFS share.
 
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File, Metadata, Permissions};
 use std::io::{self, Read as _, Write as _};
+use std::iter::once;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use super::{Files, Store, present};
+use super::{Store, Walk, present};
 use crate::cipher::LARGEST;
 
 /// A folder, which is created with its first file.
@@ -35,25 +36,47 @@ impl Store for Folder {
         Ok(content)
     }
 
-    fn list(&self, folder: &str) -> io::Result<Files> {
-        let mut files = Files::new();
-        for entry in present(fs::read_dir(self.0.join(folder)))?.into_iter().flatten() {
-            let entry = entry?;
-            let path = format!("{folder}/{}", entry.file_name().display());
-            match present(entry.metadata())? {
-                Some(inner) if inner.is_dir() => files.extend(self.list(&path)?),
-                file => files.extend(file.map(|file| (path, file.len()))),
-            }
-        }
-        Ok(files)
+    fn has(&self, path: &str) -> io::Result<bool> {
+        fs::exists(self.0.join(path))
     }
 
-    fn remove(&self, path: &str) -> io::Result<()> {
-        present(fs::remove_file(self.0.join(path)))?;
-        // Empty folders go with their last file, except for those that all series share.
-        let mut folders = Path::new(path).ancestors().skip(1).filter(|it| it.iter().count() > 1);
-        let _is_in_use = folders.try_for_each(|folder| fs::remove_dir(self.0.join(folder)));
+    fn walk(&self, folder: &str) -> Walk<'_> {
+        let (folder, entries) = match self.entries(folder) {
+            Ok(entries) => (folder.to_owned(), entries),
+            Err(error) => return Box::new(once(Err(error))),
+        };
+        Box::new(entries.into_iter().flat_map(move |(name, it)| {
+            let path = format!("{folder}/{name}");
+            if it.is_dir() { self.walk(&path) } else { Box::new(once(Ok((path, it.len())))) }
+        }))
+    }
+
+    fn folders(&self, folder: &str) -> io::Result<Vec<String>> {
+        Ok(self.entries(folder)?.into_iter().filter(|(_, it)| it.is_dir()).map(|it| it.0).collect())
+    }
+
+    fn remove(&self, paths: &[String]) -> io::Result<()> {
+        for path in paths {
+            present(fs::remove_file(self.0.join(path)))?;
+            // Empty folders go with their last file, except for those that all series share.
+            let mut folders =
+                Path::new(path).ancestors().skip(1).filter(|it| it.iter().count() > 1);
+            let _is_in_use = folders.try_for_each(|folder| fs::remove_dir(self.0.join(folder)));
+        }
         Ok(())
+    }
+}
+
+impl Folder {
+    /// The names in a folder, with their kinds and sizes.
+    fn entries(&self, folder: &str) -> io::Result<Vec<(String, Metadata)>> {
+        let mut all = Vec::new();
+        for entry in present(fs::read_dir(self.0.join(folder)))?.into_iter().flatten() {
+            let entry = entry?;
+            let name = entry.file_name().display().to_string();
+            all.extend(present(entry.metadata())?.map(|it| (name, it)));
+        }
+        Ok(all)
     }
 }
 

@@ -1,219 +1,223 @@
-//! A bucket of an S3 store, with AWS Signature Version 4 in a header. The small libraries for it sign URLs, which servers log.
+//! A bucket of an S3 store.
 
+mod transport; // HTTP, with time limits and the meaning of failures
+mod versions; // reads a bucket as it was at an earlier time
+
+use std::error::Error;
 use std::io::{self, ErrorKind};
+use std::iter::{from_fn, once, successors};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Context as _, Result, ensure};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
-use reqwest::{Client, Method, RequestBuilder, StatusCode, Url, redirect};
-use ring::{digest, hmac};
-use roxmltree::{Document, Node};
+use anyhow::{Context as _, Result};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AwsCredential, Checksum};
+use object_store::path::Path;
+use object_store::{BackoffConfig, GetOptions, ObjectStore as _, ObjectStoreExt as _};
+use object_store::{PutPayload, RetryConfig, StaticCredentialProvider};
+use percent_encoding::percent_decode_str;
+use reqwest::Url;
 use tokio::runtime::Runtime;
-use trilith_core::types::names::hex;
 
-use super::{Files, Store};
-use crate::cipher::LARGEST;
+use self::transport::Transport;
+use self::versions::Past;
+use super::{Store, Walk, may_pass, present};
 
-/// The characters that a signature needs encoded.
-const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
-/// The headers that are signed.
-const SIGNED: &str = "host;x-amz-content-sha256;x-amz-date";
-/// The pauses between the tries of a request.
-const PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(2)];
-/// The time limit of a new connection.
-const CONNECT: Duration = Duration::from_secs(10);
-/// The time limit of a request. Eight blocks at a time take nearly as long at half a Mbit/s.
-const LIMIT: Duration = Duration::from_mins(10);
+/// The longest silence of a server. Failed requests are repeated for a little longer, so a silent one is sent twice.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// The address of a folder in a bucket, and the access to it.
+#[derive(Clone, Copy, Default)]
+pub struct Bucket<'a> {
+    /// `https://HOST/BUCKET/FOLDER`.
+    pub url: &'a str,
+    /// The region.
+    pub region: &'a str,
+    /// `ACCESS_KEY:SECRET_KEY`.
+    pub account: &'a str,
+    /// The certificates of the only authorities to trust, in PEM; `None`: those of this computer.
+    pub authority: Option<&'a str>,
+    /// Reads the versions that the files had at this time. Nothing can be changed then.
+    pub as_of: Option<SystemTime>,
+}
 
 /// A folder in a bucket.
 pub struct S3 {
-    server: Url,
-    bucket: String,
+    client: AmazonS3,
+    /// A client for stores that know neither checksums nor the deletion of several files in one request.
+    plain: AmazonS3,
+    /// Whether the store has refused a file with a checksum, and taken it without.
+    lacks_checksums: AtomicBool,
     /// The folder with a slash at its end, or nothing.
     prefix: String,
-    region: String,
-    access: String,
-    secret: String,
-    client: Client,
+    past: Option<Past>,
     runtime: Runtime,
 }
 
 impl S3 {
-    /// `url` is `https://HOST/BUCKET/FOLDER`, and `account` is `ACCESS_KEY:SECRET_KEY`. Sends no request.
-    pub fn new(url: &str, region: &str, account: &str) -> Result<Self> {
-        let server = Url::parse(url)?;
-        let path = percent_decode_str(server.path()).decode_utf8()?.into_owned();
+    /// Checks the settings. Sends no request.
+    pub fn new(bucket: Bucket<'_>) -> Result<Self> {
+        Self::with_patience(bucket, PATIENCE)
+    }
+
+    pub(crate) fn with_patience(bucket: Bucket<'_>, patience: Duration) -> Result<Self> {
+        let Bucket { url, region, account, authority, as_of } = bucket;
+        let url = Url::parse(url)?;
+        let path = percent_decode_str(url.path()).decode_utf8()?;
         let mut names = path.split('/').filter(|name| !name.is_empty());
+        let name = names.next().context("the address has no bucket")?;
         let (access, secret) = account
             .trim()
             .split_once(':')
             .context("the secret of an S3 store is ACCESS_KEY:SECRET_KEY")?;
-        // Without a default provider, reqwest would panic. An error means that there is one already.
-        let _present = rustls::crypto::ring::default_provider().install_default();
-        let client = Client::builder().no_proxy().redirect(redirect::Policy::none());
+        let account =
+            || AwsCredential { key_id: access.into(), secret_key: secret.into(), token: None };
+        let (server, transport) =
+            (url.origin().ascii_serialization(), Transport::new(authority, patience)?);
+        let backoff =
+            BackoffConfig { init_backoff: patience / 150, max_backoff: patience / 6, base: 2.0 };
+        let builder = AmazonS3Builder::new()
+            .with_endpoint(&server)
+            .with_allow_http(true)
+            .with_bucket_name(name)
+            .with_region(region)
+            // With these, the library never asks a metadata service for others.
+            .with_credentials(Arc::new(StaticCredentialProvider::new(account())))
+            .with_retry(RetryConfig {
+                backoff,
+                max_retries: usize::MAX,
+                retry_timeout: patience * 7 / 6,
+            })
+            .with_http_connector(transport.clone());
+        let bucket = Url::parse(&format!("{server}/{name}"))?;
         Ok(Self {
-            server,
-            bucket: names.next().context("the address has no bucket")?.into(),
+            // A bucket with Object Lock refuses files without a checksum. The signature needs this one anyway.
+            client: builder.clone().with_checksum_algorithm(Checksum::SHA256).build()?,
+            lacks_checksums: false.into(),
+            plain: builder.with_disable_bulk_delete(true).build()?,
             prefix: names.flat_map(|name| [name, "/"]).collect(),
-            region: region.into(),
-            access: access.into(),
-            secret: secret.into(),
-            client: client.connect_timeout(CONNECT).timeout(LIMIT).build()?,
+            past: as_of.map(|time| Past {
+                time,
+                bucket,
+                region: region.into(),
+                account: account(),
+                transport,
+            }),
             runtime: tokio::runtime::Builder::new_multi_thread()
-                .worker_threads(1)
+                .worker_threads(2)
                 .enable_all()
                 .build()?,
         })
     }
 
-    /// A signed request for a file, or for the bucket. `query` is encoded, and sorted by its keys.
-    fn request(
-        &self,
-        method: Method,
-        file: Option<&str>,
-        query: &str,
-        body: Vec<u8>,
-    ) -> RequestBuilder {
-        let path = format!(
-            "/{}{}",
-            self.bucket,
-            file.map(|it| format!("/{}{it}", self.prefix)).unwrap_or_default()
-        );
-        let (path, mut url) = (encoded(&path).replace("%2F", "/"), self.server.clone());
-        url.set_path(&path);
-        url.set_query(Some(query).filter(|it| !it.is_empty()));
-        let sha256 = |data: &[u8]| hex(digest::digest(&digest::SHA256, data).as_ref());
-        let time = humantime::format_rfc3339_seconds(SystemTime::now())
-            .to_string()
-            .replace(['-', ':'], "");
-        let (content, scope) =
-            (sha256(&body), format!("{time:.8}/{}/s3/aws4_request", self.region));
-        let headers = format!(
-            "host:{}\nx-amz-content-sha256:{content}\nx-amz-date:{time}\n",
-            url.authority()
-        );
-        let request =
-            sha256(format!("{method}\n{path}\n{query}\n{headers}\n{SIGNED}\n{content}").as_bytes());
-        let text = format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{request}");
-        let sign = |key: Vec<u8>, text: &str| {
-            hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), text.as_bytes()).as_ref().to_vec()
-        };
-        let signature = hex(&scope
-            .split('/')
-            .chain([&*text])
-            .fold(format!("AWS4{}", self.secret).into(), sign));
-        let proof = format!(
-            "AWS4-HMAC-SHA256 Credential={}/{scope}, SignedHeaders={SIGNED}, Signature={signature}",
-            self.access
-        );
-        let request = self.client.request(method, url).header("authorization", proof);
-        request.header("x-amz-content-sha256", content).header("x-amz-date", time).body(body)
+    fn key(&self, path: &str) -> io::Result<Path> {
+        Path::parse(format!("{}{path}", self.prefix))
+            .map_err(|it| io::Error::new(ErrorKind::InvalidInput, it))
     }
 
-    /// Sends a request, and repeats it after an error that may pass. Stores refuse some requests even when all is well.
-    fn send(&self, request: RequestBuilder) -> io::Result<Vec<u8>> {
-        for (pause, copy) in PAUSES.into_iter().filter_map(|it| Some((it, request.try_clone()?))) {
-            match self.send_once(copy) {
-                #[expect(clippy::disallowed_methods, reason = "gives a busy store time")]
-                Err(error) if error.kind() == ErrorKind::Other => std::thread::sleep(pause),
-                answer => return answer,
-            }
-        }
-        self.send_once(request)
+    fn run<T>(&self, request: impl Future<Output = object_store::Result<T>>) -> io::Result<T> {
+        self.runtime.block_on(request).map_err(|error| cause(&error))
     }
 
-    fn send_once(&self, request: RequestBuilder) -> io::Result<Vec<u8>> {
-        let answer = self.runtime.block_on(exchange(request));
-        let (status, body) = answer.map_err(|error| {
-            io::Error::other(format!(
-                "no answer from {}: {}",
-                self.server.authority(),
-                error.root_cause()
-            ))
-        })?;
-        if status.is_success() {
-            return Ok(body);
-        }
-        let body = String::from_utf8_lossy(&body);
-        let document = Document::parse(&body).ok();
-        let code =
-            document.as_ref().and_then(|it| text(it.root_element(), "Code")).unwrap_or_default();
-        let (kind, advice) = match (code, status.as_u16()) {
-            ("NoSuchKey", _) => (ErrorKind::NotFound, ""),
-            ("NoSuchBucket", _) => (ErrorKind::InvalidInput, ": create the bucket"),
-            ("QuotaExceeded", _) | (_, 507) => (ErrorKind::StorageFull, ""),
-            (_, 301 | 401 | 403) => (
-                ErrorKind::PermissionDenied,
-                ": check the address, the region, the keys and the clocks",
-            ),
-            _ => (ErrorKind::Other, ""),
-        };
-        Err(io::Error::new(kind, format!("the S3 store answers {status} {code:.80?}{advice}")))
+    fn read(&self, path: &str, options: GetOptions) -> io::Result<Vec<u8>> {
+        let key = self.key(path)?;
+        let version =
+            self.past.as_ref().map(|past| self.runtime.block_on(past.version(key.as_ref())));
+        let options = options.with_version(version.transpose()?);
+        self.run(async { self.client.get_opts(&key, options).await?.bytes().await }).map(Vec::from)
+    }
+
+    /// The key of a file that may be changed.
+    fn changeable(&self, path: &str) -> io::Result<Path> {
+        if self.past.is_some() { Err(ErrorKind::ReadOnlyFilesystem.into()) } else { self.key(path) }
+    }
+
+    fn relative(&self, key: &str) -> io::Result<String> {
+        key.strip_prefix(&self.prefix).map(str::to_owned).ok_or_else(transport::no_list)
     }
 }
 
 impl Store for S3 {
     fn put(&self, path: &str, content: Vec<u8>) -> io::Result<()> {
-        self.send(self.request(Method::PUT, Some(path), "", content)).map(drop)
-    }
-
-    fn get(&self, path: &str) -> io::Result<Vec<u8>> {
-        self.send(self.request(Method::GET, Some(path), "", Vec::new()))
-    }
-
-    fn list(&self, folder: &str) -> io::Result<Files> {
-        let (mut files, mut token) = (Files::new(), String::new());
-        let unknown = || io::Error::other("the S3 store has sent no valid list");
-        loop {
-            let query = format!(
-                "{token}list-type=2&prefix={}",
-                encoded(&format!("{}{folder}/", self.prefix))
-            );
-            let answer = self.send(self.request(Method::GET, None, &query, Vec::new()))?;
-            let list = str::from_utf8(&answer)
-                .ok()
-                .and_then(|it| Document::parse(it).ok())
-                .ok_or_else(unknown)?;
-            let list = list.root_element();
-            for file in list.children().filter(|it| it.has_tag_name("Contents")) {
-                let path = text(file, "Key")
-                    .and_then(|it| it.strip_prefix(&self.prefix))
-                    .ok_or_else(unknown)?;
-                files.insert(
-                    path.into(),
-                    text(file, "Size").and_then(|it| it.parse().ok()).ok_or_else(unknown)?,
-                );
+        let (key, content) = (self.changeable(path)?, PutPayload::from(content));
+        let put = |client: &AmazonS3| self.run(client.put(&key, content.clone())).map(drop);
+        if self.lacks_checksums.load(Relaxed) {
+            return put(&self.plain);
+        }
+        match put(&self.client) {
+            Err(error) if error.kind() == ErrorKind::Other => {
+                put(&self.plain).map(|()| self.lacks_checksums.store(true, Relaxed)).or(Err(error))
             }
-            // With a part of the seals, a deletion would remove the data of the others.
-            if text(list, "IsTruncated") == Some("false") {
-                return Ok(files);
-            }
-            token = format!(
-                "continuation-token={}&",
-                encoded(text(list, "NextContinuationToken").ok_or_else(unknown)?)
-            );
+            done => done,
         }
     }
 
-    fn remove(&self, path: &str) -> io::Result<()> {
-        super::present(self.send(self.request(Method::DELETE, Some(path), "", Vec::new())))
-            .map(drop)
+    fn get(&self, path: &str) -> io::Result<Vec<u8>> {
+        self.read(path, GetOptions::new())
+    }
+
+    fn has(&self, path: &str) -> io::Result<bool> {
+        // The answer to HEAD would not tell a missing file from a missing bucket.
+        Ok(present(self.read(path, GetOptions::new().with_range(Some(0..1_u64))))?.is_some())
+    }
+
+    fn walk(&self, folder: &str) -> Walk<'_> {
+        if let Some(past) = &self.past {
+            return match self.runtime.block_on(past.files(&format!("{}{folder}/", self.prefix))) {
+                Ok(files) => {
+                    let files = files.into_iter().filter_map(|(key, it)| Some((key, it.size?)));
+                    Box::new(files.map(|(key, size)| Ok((self.relative(&key)?, size))))
+                }
+                Err(error) => Box::new(once(Err(error))),
+            };
+        }
+        let mut files = match self.key(folder) {
+            Ok(key) => self.client.list(Some(&key)),
+            Err(error) => return Box::new(once(Err(error))),
+        };
+        let files = from_fn(move || self.run(files.try_next()).transpose());
+        Box::new(
+            files.map(|file| {
+                file.and_then(|it| Ok((self.relative(it.location.as_ref())?, it.size)))
+            }),
+        )
+    }
+
+    fn folders(&self, folder: &str) -> io::Result<Vec<String>> {
+        if self.past.is_some() {
+            let name = |path: &str| {
+                Some(path.strip_prefix(folder)?.strip_prefix('/')?.split_once('/')?.0.to_owned())
+            };
+            let names =
+                self.walk(folder).map(|file| Ok(name(&file?.0))).filter_map(Result::transpose);
+            let mut names = names.collect::<io::Result<Vec<_>>>()?;
+            names.dedup();
+            return Ok(names);
+        }
+        let list = self.run(self.client.list_with_delimiter(Some(&self.key(folder)?)))?;
+        Ok(list.common_prefixes.iter().filter_map(Path::filename).map(str::to_owned).collect())
+    }
+
+    fn remove(&self, paths: &[String]) -> io::Result<()> {
+        let keys =
+            paths.iter().map(|path| self.changeable(path)).collect::<io::Result<Vec<_>>>()?;
+        let together = self.client.delete_stream(stream::iter(keys.clone()).map(Ok).boxed());
+        match self.run(together.try_collect::<Vec<_>>()) {
+            Err(error) if !may_pass(error.kind()) => {
+                keys.iter().try_for_each(|key| present(self.run(self.plain.delete(key))).map(drop))
+            }
+            done => done.map(drop),
+        }
     }
 }
 
-async fn exchange(request: RequestBuilder) -> Result<(StatusCode, Vec<u8>)> {
-    let (mut answer, mut body) = (request.send().await?, Vec::new());
-    while let Some(chunk) = answer.chunk().await? {
-        body.extend_from_slice(&chunk);
-        ensure!(body.len() as u64 <= LARGEST, "the answer is too long");
-    }
-    Ok((answer.status(), body))
-}
-
-fn encoded(text: &str) -> String {
-    utf8_percent_encode(text, RESERVED).to_string()
-}
-
-fn text<'a>(node: Node<'a, '_>, name: &str) -> Option<&'a str> {
-    node.children().find(|it| it.has_tag_name(name))?.text()
+/// The error of the [`Transport`] within one of the library.
+fn cause(error: &(dyn Error + 'static)) -> io::Error {
+    let own =
+        successors(Some(error), |it| (*it).source()).find_map(|it| it.downcast_ref::<io::Error>());
+    own.map_or_else(
+        || io::Error::other(error.to_string()),
+        |it| io::Error::new(it.kind(), it.to_string()),
+    )
 }

@@ -24,7 +24,7 @@ pub(in crate::config::cluster_file) struct RawBackups {
 #[serde(default, deny_unknown_fields)]
 #[schemars(rename = "BackupTarget")]
 pub(in crate::config::cluster_file) struct RawTarget {
-    /// Share of a server with NFS 4.1 or newer. Default: none.
+    /// Share of a server with NFS 4. Default: none.
     pub(in crate::config::cluster_file) nfs: Given<NfsShare>,
     /// Disk or partition of `node`, with an ext4 file system. Default: none.
     pub(in crate::config::cluster_file) disk: Given<DiskPath>,
