@@ -14,6 +14,7 @@ pub(crate) use setup::Setup;
 mod faults; // random faults during backups
 mod setup; // the cluster and its targets
 mod site; // S3, schedules, single files and a lost site
+mod stores; // real S3 servers with HTTPS and Object Lock
 
 /// The scenarios of [`crate::promises`]. They need a cluster without VMs, and each uses the backups of those before.
 pub(crate) fn a_vm_returns_bit_by_bit(all: &mut Scenarios, it: &Setup) {

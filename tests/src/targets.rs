@@ -1,4 +1,4 @@
-//! Real servers as targets of backups: Ceph's `radosgw` with a cluster of its own, and NFS-Ganesha. Each runs in the network
+//! Real servers as targets of backups: Ceph's `radosgw` with a cluster of its own, `MinIO`, and NFS-Ganesha. Each runs in the network
 //! namespace of the calling thread, and ends with its value.
 
 use std::io::{BufRead as _, BufReader};
@@ -11,6 +11,8 @@ use crate::artifact;
 
 /// The port of the S3 store.
 pub const PORT: u16 = 7480;
+/// Its port for HTTPS, if its folder has `public.crt` and `private.key`.
+pub const TLS_PORT: u16 = 7443;
 /// Its account.
 pub const ACCOUNT: &str = "tester:a-secret/with+signs";
 
@@ -22,6 +24,11 @@ impl Server {
     /// Starts an S3 store without buckets. Its data is in memory.
     pub fn s3(folder: &Path) -> Result<Self> {
         Self::start(include_str!("targets/s3"), folder)
+    }
+
+    /// Starts another kind of S3 store, only with HTTPS.
+    pub fn minio(folder: &Path) -> Result<Self> {
+        Self::start(include_str!("targets/minio"), folder)
     }
 
     /// Starts an NFS server that has this folder as `/backups`.
@@ -40,7 +47,8 @@ impl Server {
         command
             .args(["sh", "-ec", &format!("{script}\necho ready; exec cat")])
             .env("ACCOUNT", ACCOUNT)
-            .env("PORT", PORT.to_string());
+            .env("PORT", PORT.to_string())
+            .env("TLS_PORT", TLS_PORT.to_string());
         let mut server = Self(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?);
         let output = BufReader::new(server.0.stdout.as_mut().context("no output")?);
         ensure!(
