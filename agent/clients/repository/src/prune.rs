@@ -50,8 +50,9 @@ impl Repository {
         let mut unrecorded = Vec::new();
         for id in ids {
             let remains = match intact(self.seal(id))? {
-                Err(Fault::Unsealed) => continue,
+                Err(Fault::Unsealed) if self.has(&Kind::Deletion.path(id))? => continue,
                 Ok(seal) => self.remains(id, seal)?,
+                // Without a seal, an earlier try may have left its data.
                 Err(_) => None,
             };
             let record = || self.save(&Kind::Deletion.path(id), &remains);

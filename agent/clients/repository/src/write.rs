@@ -22,6 +22,8 @@ use crate::{Fault, Repository};
 
 /// Each block is [due](is_due) in one of so many backups.
 const COMPARE: u64 = 30;
+/// The error of a backup that has met another writer.
+const OVERTAKEN: &str = "another program has changed the backups meanwhile";
 
 /// A disk that does not change. Its *base* is its content at about the time of the [parent](Round::parent).
 pub trait Source: Sync {
@@ -72,7 +74,10 @@ impl Repository {
         // The files of a deleted backup may still be there, and must not look like those of a try.
         let deleted = self.listed(Kind::Deletion, &series)?;
         let number = deleted.keys().chain(&newest).map(|id| id.number).max().unwrap_or(0) + 1;
-        let id = BackupId { series, number, created, job };
+        let mut id = BackupId { series, number, created, job };
+        while tries::is_taken(self, &id)? {
+            id.number += 1;
+        }
         self.prepare().or_else(|error| {
             if tries::make_room(self, &id, &error) { self.prepare() } else { Err(error) }
         })?;
@@ -146,15 +151,12 @@ impl Round<'_> {
         ensure!(!is_there.contains(&false), Fault::Missing(format!("{folder}/…")));
         self.parent.as_ref().map(|it| it.check(repository)).transpose()?;
         let ids = repository.ids(&self.id.series)?;
-        ensure!(
-            ids.last() == self.newest.as_ref(),
-            "another program has changed the backups meanwhile"
-        );
+        ensure!(ids.last() == self.newest.as_ref(), OVERTAKEN);
         repository.enter((&self.id, Entry::of(&self.seal, self.freeze)), self.parent(), &ids)?;
         repository.save(&Kind::Seal.path(&self.id), &self.seal)?;
         self.parent.as_ref().map(|it| it.confirm(repository, &self.id)).transpose()?;
         // If this fails, the unused files of earlier tries stay until a sweep.
-        let _ = repository.remove_below(&folder, |path| place(path).is_none());
+        let _ = tries::remove(repository, &self.id, |path| place(path).is_none());
         Ok(self.seal)
     }
 

@@ -38,7 +38,7 @@ fn changes_that_the_source_has_missed_are_found_within_thirty_backups() {
 #[test]
 fn an_interrupted_backup_cannot_be_restored_and_continues_with_the_missing_blocks() {
     let (site, disk) = (Site::new(), Disk::with(0..12, 1));
-    assert!(site.failing(16, || site.back_up(&disk, 1)).is_err() && site.ids().is_empty());
+    assert!(site.failing(18, || site.back_up(&disk, 1)).is_err() && site.ids().is_empty());
     let (id, sent) = ("vm.1.1.1".to_owned().try_into().unwrap(), site.files("data/vm/1/1-1").len());
     assert!(matches!(intact(site.restore(&id)), Ok(Err(Fault::Unsealed))) && sent > 6);
     assert_eq!(count(&disk.reads, || site.back_up(&disk, 1).unwrap()), 12 - sent as u64);

@@ -149,3 +149,29 @@ fn the_requests_of_a_night_do_not_grow_with_the_number_of_backups() {
     });
     assert_eq!(requests[0], requests[1]);
 }
+
+#[test]
+fn a_new_backup_leaves_the_data_of_one_alone_whose_seal_is_away() {
+    let site = Site::new();
+    let sources = history(&site, 1..3, 1);
+    fs::rename(site.at("seals"), site.at("away")).unwrap();
+    site.back_up(&Disk::with([0], 1), 3).unwrap();
+    for id in sources.keys().map(|time| format!("vm/vm.{time}.{time}.{time}")) {
+        fs::rename(site.at("away").join(&id), site.at("seals").join(&id)).unwrap();
+    }
+    site.repository.delete(&site.newest()).unwrap();
+    all_are_whole(&site, &sources);
+}
+
+#[test]
+fn of_two_writers_only_one_seals_and_keeps_its_data() {
+    let (site, disk) = (Site::new(), Disk::with([0], 1));
+    let mut late = site.repository.begin(header("vm", 1)).unwrap();
+    site.back_up(&disk, 2).unwrap();
+    late.copy("disk0", &disk).unwrap();
+    *site.control.is_full.lock().unwrap() = true;
+    late.copy("disk1", &disk).unwrap_err();
+    *site.control.is_full.lock().unwrap() = false;
+    late.seal().unwrap_err();
+    assert!(site.ids().len() == 1 && site.restore(&site.newest()).unwrap() == disk.blocks);
+}

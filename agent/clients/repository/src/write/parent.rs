@@ -32,6 +32,14 @@ impl Parent {
         let mut it = Self { id, seal, damage };
         if it.finds_loss(repository, |block| is_due(block, new))? {
             it.finds_loss(repository, |_| true)?;
+            // A verification may have found more meanwhile.
+            let stored = repository.damage(&it.id)?;
+            if stored.is_total() {
+                return Ok(None);
+            }
+            for (part, blocks) in stored.losses {
+                it.damage.add(&part, blocks, "");
+            }
             repository.record(&it.id, new.created, &it.damage)?;
         }
         Ok(Some(it))

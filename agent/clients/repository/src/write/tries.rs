@@ -4,9 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 
-use anyhow::Result;
-use trilith_core::cluster::backups::BackupId;
+use anyhow::{Result, ensure};
+use trilith_core::cluster::backups::{BackupId, FILES};
 
+use super::OVERTAKEN;
 use crate::Repository;
 use crate::format::{self, File, Link};
 
@@ -21,34 +22,70 @@ pub(super) struct Found {
     pub(super) pieces: BTreeMap<u64, Vec<(usize, Link)>>,
 }
 
-/// The folder with all tries of a backup.
+/// The folder with all tries of a backup. Those of [`FILES`] can run at the same time, so each has its own.
 pub(super) fn folder(id: &BackupId) -> String {
-    format!("data/{}/{}", id.series, id.number)
+    if id.series == FILES {
+        format::folder(id)
+    } else {
+        format!("data/{}/{}", id.series, id.number)
+    }
+}
+
+/// Whether a file marks its folder as that of an unfinished backup. Earlier releases have used the second name.
+fn is_note(path: &str) -> bool {
+    path.rsplit('/')
+        .next()
+        .is_some_and(|name| name.starts_with("base-") || name.starts_with("parent-"))
+}
+
+/// Whether the folder of a backup has the files of one that was sealed. Its seal may return, as while a person copies files
+/// back, or it was deleted because these files are damaged.
+pub(super) fn is_taken(repository: &Repository, id: &BackupId) -> Result<bool> {
+    let (folder, mut has_files) = (folder(id), false);
+    for file in repository.walk(&folder) {
+        if is_note(&file?.0) {
+            return Ok(false);
+        }
+        has_files = true;
+    }
+    Ok(has_files)
+}
+
+/// Removes files of the tries of a backup, unless another program has sealed one of them meanwhile.
+pub(super) fn remove(
+    repository: &Repository,
+    id: &BackupId,
+    matches: impl FnMut(&str) -> bool,
+) -> Result<()> {
+    let is_rival = |other: &BackupId| other.number >= id.number && other != id;
+    ensure!(!repository.ids(&id.series)?.iter().any(is_rival), OVERTAKEN);
+    repository.remove_below(&folder(id), matches)
 }
 
 /// Removes the other tries of a backup if this error shows that the store is still full. They could block it for ever. Returns
 /// whether it has done that.
 pub(super) fn make_room(repository: &Repository, id: &BackupId, error: &anyhow::Error) -> bool {
     let own = format::folder(id) + "/";
-    let is_other = |path: &str| !path.starts_with(&own) && File::at(path).is_some();
     matches!(crate::kind(error), Some(ErrorKind::StorageFull | ErrorKind::QuotaExceeded))
-        && repository.remove_below(&folder(id), is_other).is_ok()
+        && remove(repository, id, |path| !path.starts_with(&own) && !is_note(path)).is_ok()
 }
 
 impl Tries {
     /// Finds the earlier tries. `base` identifies the usable data of the parent. Indexes and pieces with changes fit only the
     /// base for which they were made, so they are removed if it has changed.
     pub(super) fn find(repository: &Repository, id: &BackupId, base: &str) -> Result<Self> {
-        let (folder, mut all) = (folder(id), BTreeMap::<_, BTreeSet<_>>::new());
-        let note = format!("{folder}/base-{base}");
-        let fits = repository.has(&note)?;
-        repository.remove_below(&folder, |path| {
+        let (note, mut all) =
+            (format!("{}/base-{base}", folder(id)), BTreeMap::<_, BTreeSet<_>>::new());
+        let (fits, mut outdated) = (repository.look(&note)?.is_none(), Vec::new());
+        remove(repository, id, |path| {
+            outdated.extend((is_note(path) && path != note).then(|| path.to_owned()));
             let file = File::at(path).filter(|it| fits || matches!(it.piece, Some((_, 0))));
-            let Some(File { link, part, page, piece: _ }) = file else { return path != note };
+            let Some(File { link, part, page, piece: _ }) = file else { return !is_note(path) };
             all.entry((part, page)).or_default().insert(format::folder(&link.from));
             false
         })?;
         repository.put(&note, &[])?;
+        repository.remove(outdated)?;
         Ok(Self(all))
     }
 
