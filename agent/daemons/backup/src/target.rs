@@ -107,7 +107,7 @@ mod tests {
             let tried = RefCell::new(Vec::new());
             let mounted = mount_share(&share, |options| {
                 tried.borrow_mut().push(options.to_owned());
-                if options.starts_with("vers=4.0,") { Ok(()) } else { Err(error.into()) }
+                options.starts_with("vers=4.0,").then_some(()).ok_or(error.into())
             });
             assert_eq!((tried.borrow().len(), mounted.is_ok()), (versions, versions == 2));
         }
