@@ -221,6 +221,7 @@ impl Repository {
     /// The fingerprints of an index and its pieces; `None`: it cannot be read.
     fn fingerprints(&self, name: &str, page: u64, link: &Link) -> Result<Option<Vec<u64>>> {
         let Ok(index) = intact(self.index(name, page, link))? else { return Ok(None) };
+        self.meter.advance(1);
         let paths = format::pieces(name, &index).chain([link.index(name, page)]);
         Ok(Some(paths.map(|it| fingerprint(&it)).collect()))
     }

@@ -48,7 +48,7 @@ pub struct Repository {
     meter: Meter,
 }
 
-/// The errors that another try does not mend.
+/// The errors that are due to the files, and not to a store that fails as a whole.
 #[derive(Debug, thiserror::Error)]
 pub enum Fault {
     /// The key does not open the backups.

@@ -24,7 +24,8 @@ use self::transport::Transport;
 use self::versions::Past;
 use super::{Store, Walk, may_pass, present};
 
-/// The longest silence of a server. Failed requests are repeated for a little longer, so a silent one is sent twice.
+/// The longest silence of a server for a small file. Failed requests are repeated for a little longer, so a silent one is sent
+/// twice. After a longer outage, such as a reboot of the store, the job begins the work again.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The address of a folder in a bucket, and the access to it.

@@ -6,7 +6,7 @@ use trilith_core::types::backups::Keep;
 
 use super::site::{Blocks, Disk, Site, count, header, keep};
 use crate::format::Kind;
-use crate::{BLOCK, Fault, intact};
+use crate::{BLOCK, Fault, Folder, Meter, Repository, intact};
 
 /// A disk with three small blocks in its first page and one in the second, after its first backup.
 fn saved() -> (Site, Disk) {
@@ -157,4 +157,25 @@ fn the_retention_keeps_an_intact_backup_beside_a_damaged_one() {
     assert_eq!(site.ids().iter().map(|id| id.number).collect::<Vec<_>>(), [2, 3]);
     let reads = count(&site.control.requests, || site.repository.damaged("vm"));
     assert_eq!(reads, 2, "the listing shows which results have no problem");
+}
+
+#[test]
+fn a_backup_is_marked_and_fails_if_damage_is_found_just_before_its_seal() {
+    let (site, mut disk) = saved();
+    flip(&site, &site.file("/0/1-0-"));
+    let other = Repository::open(Box::new(Folder(site.at(""))), "key", Meter::default()).unwrap();
+    let verify = move || assert_eq!(other.verify(Some(2)).unwrap().len(), 1);
+    *site.control.before_seal.lock().unwrap() = Some(Box::new(verify));
+    assert!(matches!(intact(site.back_up(&disk, 2)), Ok(Err(Fault::Shared(_)))));
+    assert_eq!(site.repository.damaged("vm").unwrap().len(), 2);
+    assert!(site.night(&mut disk, 3) < PIECE + 1000);
+    assert!(site.restore(&site.newest()).unwrap() == disk.blocks);
+}
+
+#[test]
+fn the_search_for_lost_files_reports_progress() {
+    let (site, _) = saved();
+    let before = site.repository.meter.progress().done;
+    site.repository.begin(header("vm", 2)).unwrap();
+    assert!(site.repository.meter.progress().done > before);
 }

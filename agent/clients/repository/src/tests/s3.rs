@@ -29,7 +29,7 @@ fn store(
                 "HTTP/1.1 {status} -\r\nconnection: close\r\netag: a\r\ncontent-length: {}",
                 body.len()
             );
-            write!(client.get_mut(), "{head}\r\n\r\n{body}").unwrap();
+            let _may_have_left = write!(client.get_mut(), "{head}\r\n\r\n{body}");
         }
     });
     let bucket = Bucket { url: &url, region: "here", account: "a:b", ..Bucket::default() };
@@ -124,4 +124,14 @@ fn a_store_that_refuses_checksums_gets_none_after_the_first() {
     });
     (0..2).for_each(|_| store.put("file", vec![1]).unwrap());
     assert_eq!(*refused.lock().unwrap(), 1);
+}
+
+#[test]
+fn a_listing_may_take_longer_than_a_small_file() {
+    let store = store(Duration::from_secs(3), |_| {
+        let (_open, never) = std::sync::mpsc::channel::<()>();
+        never.recv_timeout(Duration::from_secs(4)).err().map(|_| (200, EMPTY))
+    });
+    assert!(store.walk("seals").next().is_none());
+    assert_eq!(store.get("file").unwrap_err().kind(), ErrorKind::TimedOut);
 }

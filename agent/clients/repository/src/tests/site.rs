@@ -35,6 +35,8 @@ pub(super) struct Control {
     pub(super) unreadable: Mutex<BTreeSet<String>>,
     /// Whether it takes no files.
     pub(super) is_full: Mutex<bool>,
+    /// Runs just before the next seal is stored.
+    pub(super) before_seal: Mutex<Option<Box<dyn FnOnce() + Send>>>,
     pub(super) requests: AtomicU64,
     pub(super) bytes_read: AtomicU64,
     pub(super) bytes_written: AtomicU64,
@@ -120,6 +122,11 @@ impl Flaky {
 
 impl Store for Flaky {
     fn put(&self, path: &str, content: Vec<u8>) -> io::Result<()> {
+        if let Some(work) =
+            self.1.before_seal.lock().unwrap().take_if(|_| path.starts_with("seals/"))
+        {
+            work();
+        }
         if *self.1.is_full.lock().unwrap() {
             return Err(io::ErrorKind::StorageFull.into());
         }

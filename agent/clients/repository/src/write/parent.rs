@@ -53,10 +53,13 @@ impl Parent {
     ) -> Result<bool> {
         let mut finds = false;
         for (name, part) in &self.seal.parts {
+            // This takes minutes for a large disk, and only work with progress is repeated through a long outage.
+            repository.meter.expect(part.pages.len());
             let look = |(page, link): &(&u64, &Link)| {
                 let known = self.damage.blocks(name, part.blocks(**page));
                 let is_new = |block: &u64| !known.contains(block);
                 let index = intact(repository.index(name, **page, link))?;
+                repository.meter.advance(1);
                 let blocks = part.blocks(**page).filter(is_new);
                 let all = |fault: Fault| Ok((blocks.collect(), fault.to_string()));
                 let is_open = |block: u64| is_new(&block) && is_wanted(block);

@@ -19,6 +19,8 @@ use crate::store::may_pass;
 
 /// The bytes per second of the slowest upload, whose progress cannot be seen: one of eight at half a Mbit/s.
 const SLOWEST: u64 = 8000;
+/// A listing or a deletion may take so many times as long as other requests. The work of the store grows with its files.
+const MANY_FILES: u32 = 20;
 
 #[derive(Debug, Clone)]
 pub(super) struct Transport {
@@ -58,8 +60,10 @@ impl Transport {
 
     async fn exchange(&self, request: HttpRequest) -> Result<(HttpResponse, Vec<u8>)> {
         let upload = Duration::from_secs(request.body().content_length() as u64 / SLOWEST);
+        let is_for_many = request.uri().query().is_some_and(|it| !it.starts_with("versionId="));
+        let limit = upload + self.patience * if is_for_many { MANY_FILES } else { 1 };
         let sent = self.client.execute(request.map(Body::wrap).try_into()?);
-        let (mut answer, mut body) = (timeout(self.patience + upload, sent).await??, Vec::new());
+        let (mut answer, mut body) = (timeout(limit, sent).await??, Vec::new());
         while let Some(chunk) = timeout(self.patience, answer.chunk()).await?? {
             body.extend_from_slice(&chunk);
             ensure!(body.len() as u64 <= LARGEST, "the answer is too long");
