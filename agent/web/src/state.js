@@ -8,7 +8,7 @@ export const live = {
   /** @type {Map<string, Api["VolumeView"]>} */ volumes: new Map(),
   /** @type {Map<string, Api["Image"]>} */ images: new Map(),
   /** @type {Map<string, Api["NodeView"]>} */ nodes: new Map(),
-  /** @type {Map<string, Api["Task"]>} */ tasks: new Map(),
+  /** @type {Map<string, Api["TaskView"]>} */ tasks: new Map(),
 };
 
 export const state = {

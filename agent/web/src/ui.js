@@ -97,6 +97,12 @@ export const bar = (total, ...parts) =>
     ${parts.map((part) => html`<i .style=${`width:${Math.min(100, (100 * part) / (total || 1))}%`}></i>`)}
   </div>`;
 
+/** The present step and the failures of a job of backups. @param {Api["BackupJob"]} job */
+export function jobProgress(job) {
+  const done = job.finished ? nothing : bar(job.progress.total, job.progress.done);
+  return html`<div class="prose">${done} ${job.detail} ${note(job.problems.join("\n"))}</div>`;
+}
+
 /** A command line with a button that copies it. @param {string} line */
 export function command(line) {
   const copy = () =>

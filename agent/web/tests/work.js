@@ -141,5 +141,7 @@ await run({
     await act(page, "Restore web3");
     await page.goto("/#/vms");
     await see(row(page, "web3-restored"), /^off$/);
+    await page.goto("/#/tasks");
+    await see(row(page, "backups: back up web3"), /^done$/);
   },
 });

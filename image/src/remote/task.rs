@@ -1,12 +1,14 @@
-//! `trilith task`: requested changes of VMs, with their progress and results.
+//! `trilith task`: requested changes of VMs and jobs of backups, with their progress and results.
 
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 use hyper::Method;
-use trilith_core::cluster::vms::tasks::{Item, Task, TaskList, TaskState};
+use trilith_core::cluster::vms::tasks::view::TaskView;
+use trilith_core::cluster::vms::tasks::{Item, TaskList, TaskState};
 use trilith_core::types::names::VmName;
 
 use super::api::{Api, time};
+use super::poll::poll;
 use super::show::{self, Output, print};
 use super::vm;
 use crate::exit::Exit;
@@ -15,16 +17,16 @@ use crate::progress::Progress;
 /// The path of all tasks in the API.
 const TASKS: &str = "/v1/tasks";
 
-/// Show requested changes of VMs, wait for them or cancel them.
+/// Show changes of VMs and jobs of backups, wait for them or cancel them.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// List the newest tasks.
     List(ListOptions),
-    /// Show the progress or the result for each VM of a task.
+    /// Show the progress or the result of a task.
     Show(One),
     /// Wait for the end of a task. The exit code is 0 if it is done.
     Wait(One),
-    /// Cancel the moves of a task, and its starts that have not begun.
+    /// Cancel a job of backups, or the moves of a task and its starts that have not begun.
     Cancel(One),
 }
 
@@ -42,7 +44,7 @@ pub(crate) struct ListOptions {
 
 #[derive(Debug, Args)]
 pub(crate) struct One {
-    /// ID of the task, or its beginning.
+    /// ID of the task or the job, or its beginning.
     id: String,
     #[command(flatten)]
     output: Output,
@@ -60,21 +62,26 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
             output.reach.with(|api| print(&find(api, id)?, output.json, full))
         }
         Command::Wait(One { id, output }) => output.reach.with(|api| {
-            let task = find(api, id).and_then(|task| wait(api, task))?;
-            print(&task, output.json, full)?;
-            Ok(if task.state == TaskState::Done { Exit::Ok } else { Exit::Failed })
+            let view = find(api, id).and_then(|view| wait(api, view))?;
+            print(&view, output.json, full)?;
+            Ok(if view.task.state == TaskState::Done { Exit::Ok } else { Exit::Failed })
         }),
         Command::Cancel(One { id, output }) => output.reach.with(|api| {
-            let path = format!("{TASKS}/{}", find(api, id)?.id);
-            print(&api.change(&Method::DELETE, &path, &())?, output.json, full)
+            let path = format!("{TASKS}/{}", find(api, id)?.task.id);
+            let view: TaskView = api.change(&Method::DELETE, &path, &())?;
+            // A job ends when it has cleaned up.
+            let view = if view.job.is_some() { wait(api, view)? } else { view };
+            print(&view, output.json, full)
         }),
     }
 }
 
-/// Finds a task by the beginning of its ID.
-fn find(api: &mut Api, id: &str) -> Result<Task> {
+/// Finds a task by the beginning of its ID, or of that of its job.
+fn find(api: &mut Api, id: &str) -> Result<TaskView> {
     let TaskList { mut tasks } = api.get(TASKS)?;
-    tasks.retain(|task| task.id.as_str().starts_with(id));
+    tasks.retain(|TaskView { task, job }| {
+        task.id.as_str().starts_with(id) || job.as_ref().is_some_and(|it| it.id.starts_with(id))
+    });
     match tasks.pop() {
         None => bail!("there is no task {id}; `trilith task list` shows the newest"),
         Some(task) if tasks.is_empty() => Ok(task),
@@ -85,23 +92,29 @@ fn find(api: &mut Api, id: &str) -> Result<Task> {
 /// Waits for the task of a VM with this action, if one is running. Returns whether there was one; its failure is an error.
 pub(super) fn complete(api: &mut Api, vm: &str, action: &str) -> Result<bool> {
     let TaskList { tasks } = api.get(&format!("{TASKS}?vm={vm}"))?;
-    let found = tasks.into_iter().find(|it| it.state == TaskState::Running && it.action == action);
-    let Some(task) = found else { return Ok(false) };
-    let items = wait(api, task)?.items;
+    let fits = |it: &TaskView| it.task.state == TaskState::Running && it.task.action == action;
+    let Some(view) = tasks.into_iter().find(fits) else { return Ok(false) };
+    let items = wait(api, view)?.task.items;
     items.iter().find(|it| it.state != TaskState::Done).map_or(Ok(true), |it| bail!(line(it)))
 }
 
 /// Waits for the end of a task, and prints the changes on the way.
-fn wait(api: &mut Api, mut task: Task) -> Result<Task> {
-    let progress = Progress::start();
-    while task.state == TaskState::Running {
-        let next: Task = api.get(&format!("{TASKS}/{}?wait=1", task.id))?;
-        for item in next.items.iter().filter(|item| !task.items.contains(item)) {
-            progress.step(&line(item));
+fn wait(api: &mut Api, mut view: TaskView) -> Result<TaskView> {
+    let (progress, path) = (Progress::start(), format!("{TASKS}/{}?wait=1", view.task.id));
+    while view.task.state == TaskState::Running {
+        // A job can take hours, so an election must not end the wait.
+        let next: TaskView = if view.job.is_some() { poll(api, &path)? } else { api.get(&path)? };
+        let shown = lines(&view);
+        for new in lines(&next).iter().filter(|it| !shown.contains(it)) {
+            progress.step(new);
         }
-        task = next;
+        view = next;
     }
-    Ok(task)
+    Ok(view)
+}
+
+fn lines(view: &TaskView) -> Vec<String> {
+    view.task.items.iter().map(line).chain(view.job_lines()).collect()
 }
 
 fn line(Item { name, state, detail, .. }: &Item) -> String {
@@ -112,29 +125,32 @@ fn line(Item { name, state, detail, .. }: &Item) -> String {
     }
 }
 
-fn state(task: &Task) -> String {
+fn state(TaskView { task, job }: &TaskView) -> String {
     match task.state {
-        TaskState::Running => {
+        TaskState::Running if job.is_none() => {
             format!("running, {} of {} finished", task.finished(), task.items.len())
         }
         state => state.to_string(),
     }
 }
 
-fn list(tasks: &[Task]) -> String {
-    let row = |task: &Task| {
+fn list(tasks: &[TaskView]) -> String {
+    let row = |view: &TaskView| {
+        let task = &view.task;
         let id = format!("{:.8}", task.id.as_str());
-        [id, time(task.created), task.creator.clone(), state(task), task.action.clone()]
+        [id, time(task.created), task.creator.clone(), state(view), task.action.clone()]
     };
     show::list(["ID", "requested", "by", "state", "action"], tasks.iter().map(row), "no tasks")
 }
 
-fn full(task: &Task) -> String {
+fn full(view: &TaskView) -> String {
+    let TaskView { task, job } = view;
     show::fields([
         ("action", task.action.clone()),
-        ("state", state(task)),
+        ("state", state(view)),
         ("requested", format!("{} by {}", time(task.created), task.creator)),
         ("ID", task.id.to_string()),
-        ("VMs", task.items.iter().map(|item| line(item) + "\n").collect()),
+        ("job", job.as_ref().map(|it| format!("{} on {}", it.id, it.target)).unwrap_or_default()),
+        (if job.is_some() { "detail" } else { "VMs" }, lines(view).join("\n")),
     ])
 }

@@ -80,7 +80,8 @@ fn a_cancel_aborts_the_copy(lab: &Lab, from: &str, to: &str) -> Result<()> {
     let before = process(lab, &vm(lab, "busy")?)?;
     let node = begin(lab, from, to)?;
     let TaskList { tasks } = serde_json::from_value(ask(lab, "n1", "/v1/tasks", &[])?.1)?;
-    let task = tasks.iter().find(|it| it.state == TaskState::Running).context("no task runs")?;
+    let running = tasks.iter().find(|it| it.task.state == TaskState::Running);
+    let task = &running.context("no task runs")?.task;
     let since = Instant::now();
     trilith(lab, &format!("task cancel {}", task.id))?;
     node.until("the copy is aborted", SOON, || {

@@ -16,7 +16,6 @@ use trilith_core::cluster::vms::api::view::{Nodes, Revision};
 use trilith_core::cluster::vms::api::{ViewState, VmView};
 use trilith_core::cluster::vms::changes::Cluster;
 use trilith_core::cluster::vms::snapshots::Witnesses;
-use trilith_core::cluster::vms::tasks::Task;
 use trilith_core::node::render::api::settings::{NodeEntry, Settings};
 use trilith_core::node::vms::definition::macs;
 use trilith_core::types::names::{NodeId, NodeName, VmId, VmName};
@@ -125,11 +124,6 @@ impl Api {
     /// The state from which core derives changes.
     pub(crate) fn cluster<'a>(&'a self, records: &'a Snapshot) -> Cluster<'a> {
         Cluster { records, settings: &self.settings, names: &self.names }
-    }
-
-    /// A task with its present progress.
-    pub(crate) fn task(&self, records: &Records, task: &Task) -> Task {
-        task.advanced(|id| Some(&records.vm(id)?.value), self.nodes(records))
     }
 
     /// The nodes with their reports.

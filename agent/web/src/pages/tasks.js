@@ -2,21 +2,24 @@
 import { change } from "../api.js";
 import { filterBox, filtered } from "../forms.js";
 import { live } from "../state.js";
-import { button, card, heading, html, loaded, names, nothing, progress, table, when } from "../ui.js";
+import { button, card, heading, html, jobProgress, loaded, names, nothing, progress, table, when } from "../ui.js";
 
-/** @param {Api["Task"]} task @returns {Action} */
-const cancel = ({ id }) => ({
+/** @param {Api["TaskView"]} task @returns {Action} */
+const cancel = ({ id, job }) => ({
   verb: "Cancel task",
-  text: "The starts and moves that have not begun are cancelled.",
+  text: job
+    ? "The backups that are complete stay. A restore removes what it has written."
+    : "The starts and moves that have not begun are cancelled.",
   command: () => ["task", "cancel", id],
   changes: () => [change("delete", "/v1/tasks/{id}", { id })],
 });
 
-/** @param {Api["Task"]} task */
+/** @param {Api["TaskView"]} task */
 const vms = (task) => task.items.map((it) => it.name);
 
-/** @param {Api["Task"]} task */
-function details({ items }) {
+/** @param {Api["TaskView"]} task */
+function details({ items, job }) {
+  if (job) return jobProgress(job);
   const open = items.filter((it) => it.state !== "done");
   const lines = open.map((it) => html`<p class="prose">${it.name}: ${it.detail || it.state}</p>`);
   const summary = `${items.length - open.length} of ${items.length} done`;

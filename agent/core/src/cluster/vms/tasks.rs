@@ -10,6 +10,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use self::view::TaskView;
 use super::api::view::{Nodes, Revision, refused_change};
 use super::api::{ViewState, VmView};
 use super::{FORMAT, Vm, Volumes, moves};
@@ -18,6 +19,7 @@ use crate::types::vms::Power;
 
 #[cfg(test)]
 mod tests;
+pub mod view; // tasks and jobs of backups, as clients see them
 
 /// The number of VMs in all finished tasks that are kept.
 const KEPT: usize = 1000;
@@ -50,7 +52,7 @@ pub struct Task {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TaskList {
     /// The tasks.
-    pub tasks: Vec<Task>,
+    pub tasks: Vec<TaskView>,
 }
 
 /// The part of a task for one VM.

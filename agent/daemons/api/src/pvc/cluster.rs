@@ -6,7 +6,8 @@ use std::time::UNIX_EPOCH;
 
 use serde_json::{Value, json};
 use trilith_core::cluster::fencing::{Availability, LONGEST_HOLD};
-use trilith_core::cluster::vms::tasks::{Task, TaskList, TaskState};
+use trilith_core::cluster::vms::tasks::view::TaskView;
+use trilith_core::cluster::vms::tasks::{TaskList, TaskState};
 use trilith_core::types::names::TaskId;
 
 use super::ask::progress;
@@ -172,6 +173,7 @@ async fn tasks(ask: Ask) -> Answer {
     let TaskList { tasks } = ask.get("/v1/tasks?state=running").await?;
     let active: Value = tasks
         .iter()
+        .map(|it| &it.task)
         .map(|it| json!({"id": it.id, "name": it.action, "args": [], "kwargs": {"by": it.creator}}))
         .collect();
     Ok(json!({"active": {ask.node(): active}, "reserved": {}, "scheduled": {}}))
@@ -180,15 +182,17 @@ async fn tasks(ask: Ask) -> Answer {
 async fn task(ask: Ask) -> Answer {
     let id = TaskId::try_from(ask.name(0).to_owned())
         .map_err(|_| Failure::missing("task", ask.name(0)))?;
-    let task: Task = ask.get(&format!("/v1/tasks/{id}")).await?;
+    let view: TaskView = ask.get(&format!("/v1/tasks/{id}")).await?;
+    let task = &view.task;
     let state = match task.state {
         TaskState::Running => "RUNNING",
         TaskState::Done => "SUCCESS",
         TaskState::Failed | TaskState::Cancelled => "FAILURE",
     };
-    Ok(
-        json!({"state": state, "current": task.finished(), "total": task.items.len().max(1), "status": progress(&task)}),
-    )
+    let total = task.items.len().max(1);
+    let current = if task.state == TaskState::Running { task.finished() } else { total };
+    let lines = [vec![progress(task)], view.job_lines()].concat();
+    Ok(json!({"state": state, "current": current, "total": total, "status": lines.join("; ")}))
 }
 
 /// The definitions of all VMs, networks and volumes, as JSON in a JSON string.

@@ -17,6 +17,7 @@ use tokio::time::timeout;
 use trilith_core::cluster::records::Snapshot;
 use trilith_core::cluster::vms::api::events::Log;
 use trilith_core::cluster::vms::changes::volumes;
+use trilith_core::cluster::vms::tasks;
 
 use super::nodes;
 use crate::access::refused;
@@ -91,12 +92,12 @@ pub(crate) async fn follow(api: Shared) {
 }
 
 /// All objects in JSON, by their paths.
-fn objects(api: &Api, records: &Records) -> BTreeMap<String, String> {
+pub(super) fn objects(api: &Api, records: &Records) -> BTreeMap<String, String> {
     fn object(kind: &str, name: &str, value: &impl Serialize) -> (String, String) {
         // Plain values can always be serialised.
         (format!("/v1/{kind}/{name}"), serde_json::to_string(value).unwrap_or_default())
     }
-    let Snapshot { trash, images, templates, tasks, .. } = &records.snapshot;
+    let Snapshot { trash, images, templates, .. } = &records.snapshot;
     let mut all = BTreeMap::new();
     all.extend(
         api.listed(records).iter().map(|vm| (format!("/v1/vms/{}", vm.name), vm.json.clone())),
@@ -105,7 +106,8 @@ fn objects(api: &Api, records: &Records) -> BTreeMap<String, String> {
     all.extend(trash.iter().map(|(id, vm)| object("trash", id.as_str(), &api.view(records, vm))));
     all.extend(images.iter().map(|(name, image)| object("images", name.as_str(), &image.value)));
     all.extend(templates.iter().map(|(name, it)| object("templates", name, &it.value)));
-    all.extend(tasks.iter().map(|(id, task)| object("tasks", id, &api.task(records, &task.value))));
+    let tasks = tasks::view::list(api.cluster(records), None);
+    all.extend(tasks.iter().map(|it| object("tasks", it.task.id.as_str(), it)));
     let nodes = api.settings.nodes.keys().filter_map(|id| nodes::view(api, records, *id).ok());
     all.extend(nodes.map(|node| object("nodes", node.name.as_str(), &node)));
     all

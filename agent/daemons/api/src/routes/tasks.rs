@@ -1,19 +1,20 @@
-//! `/v1/tasks`: requested changes of VMs, with their progress and results.
+//! `/v1/tasks`: requested changes of VMs and jobs of backups, with their progress and results.
 
 #![expect(unused_qualifications, reason = "utoipa's macro qualifies the types of parameters")]
 
-use std::cmp::Reverse;
 use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
 use serde::Deserialize;
+use trilith_core::cluster::backups::changes as jobs;
 use trilith_core::cluster::vms::changes::cancel as rules;
-use trilith_core::cluster::vms::tasks::{Task, TaskList, TaskState};
+use trilith_core::cluster::vms::tasks::view::{self, TaskView};
+use trilith_core::cluster::vms::tasks::{TaskList, TaskState};
 use utoipa::IntoParams;
 
 use super::vms::list::patience;
-use crate::api::{Api, Shared};
+use crate::api::{Api, Shared, now};
 use crate::call::Call;
 use crate::failure::Failure;
 use crate::records::{self, Records};
@@ -46,7 +47,7 @@ pub(crate) struct Wait {
 
 /// List the tasks.
 ///
-/// Finished tasks are kept for the last 1000 changes of a VM.
+/// Finished tasks are kept for the last 1000 changes of a VM. Each job of backups is a task as well.
 #[utoipa::path(
     get, path = "/v1/tasks", tag = "tasks", operation_id = "list_tasks", params(Filter),
     responses((status = 200, description = "The tasks, the newest first.", body = TaskList))
@@ -56,34 +57,29 @@ pub(crate) async fn list(
     Params(Filter { state, vm, limit }): Params<Filter>,
 ) -> Result<Json<TaskList>, Failure> {
     let records = api.records()?;
-    let mut tasks: Vec<_> = records.tasks.values().collect();
-    tasks.sort_by_key(|task| Reverse(task.created));
-    let tasks = tasks.into_iter().map(|task| api.task(&records, &task.value)).filter(|task| {
-        let has = |name: &String| task.items.iter().any(|item| item.name.as_str() == name);
-        state.is_none_or(|state| state == task.state) && vm.as_ref().is_none_or(has)
-    });
+    let tasks = view::list(api.cluster(&records), vm.as_deref()).into_iter();
+    let tasks = tasks.filter(|it| state.is_none_or(|state| state == it.task.state));
     Ok(Json(TaskList { tasks: tasks.take(limit.unwrap_or(usize::MAX)).collect() }))
 }
 
 /// Show a task.
 #[utoipa::path(
     get, path = "/v1/tasks/{id}", tag = "tasks", operation_id = "get_task",
-    params(("id" = String, Path, description = "The ID of the task."), Wait),
-    responses((status = 200, description = "The task.", body = Task))
+    params(("id" = String, Path, description = "The ID of the task, or of its job."), Wait),
+    responses((status = 200, description = "The task.", body = TaskView))
 )]
 pub(crate) async fn get(
     State(api): State<Shared>,
     Path(id): Path<String>,
     Params(Wait { wait }): Params<Wait>,
-) -> Result<Json<Task>, Failure> {
+) -> Result<Json<TaskView>, Failure> {
     finished(&api, &id, patience(wait)).await.map(Json)
 }
 
 /// Returns a task after its end, or after this time.
-pub(super) async fn finished(api: &Api, id: &str, patience: Duration) -> Result<Task, Failure> {
-    let present =
-        |records: &Records| rules::find(records, id).map(|it| api.task(records, &it.value));
-    let state = |state: &records::State| Some(present(state.as_ref().ok()?).ok()?.state);
+pub(super) async fn finished(api: &Api, id: &str, patience: Duration) -> Result<TaskView, Failure> {
+    let present = |records: &Records| view::find(api.cluster(records), id);
+    let state = |state: &records::State| Some(present(state.as_ref().ok()?).ok()?.task.state);
     api.records.wait(ARRIVES, |records| state(records).is_some()).await;
     api.records.wait(patience, |records| state(records) != Some(TaskState::Running)).await;
     Ok(present(&*api.records()?)?)
@@ -92,14 +88,21 @@ pub(super) async fn finished(api: &Api, id: &str, patience: Duration) -> Result<
 /// Cancel a task.
 ///
 /// VMs that wait for their start stay off, and those that move stay on their nodes, unless the copy ends within the
-/// next second. Other work that has begun is completed.
+/// next second. Other work that has begun is completed. A job of backups ends when it has cleaned up.
 #[utoipa::path(
     delete, path = "/v1/tasks/{id}", tag = "tasks", operation_id = "cancel_task",
-    params(("id" = String, Path, description = "The ID of the task.")),
-    responses((status = 200, description = "The task.", body = Task))
+    params(("id" = String, Path, description = "The ID of the task, or of its job.")),
+    responses((status = 200, description = "The task.", body = TaskView))
 )]
-pub(crate) async fn cancel(call: Call, Path(id): Path<String>) -> Result<Json<Task>, Failure> {
+pub(crate) async fn cancel(call: Call, Path(id): Path<String>) -> Result<Json<TaskView>, Failure> {
+    let before = call.records()?;
+    if let Some(job) = view::find(call.api.cluster(&before), &id)?.job {
+        call.write(|records| Ok(jobs::cancel(records, &job.id, now())?)).await?;
+        return finished(&call.api, &id, Duration::ZERO).await.map(Json);
+    }
     call.write(|records| Ok(rules::task(call.api.cluster(records), &id)?)).await?;
     let records = call.records()?;
-    Ok(Json(rules::cancelled(call.api.cluster(&records), &rules::find(&records, &id)?.value).0))
+    let (task, _) =
+        rules::cancelled(call.api.cluster(&records), &rules::find(&records, &id)?.value);
+    Ok(Json(TaskView { task, job: None }))
 }

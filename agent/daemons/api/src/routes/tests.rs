@@ -25,6 +25,7 @@ use crate::records::{Handle, Records};
 mod access; // roles, tokens, revoked operators
 mod changes; // plans, versions, repeated requests, nodes of older releases
 mod pvc; // the adapter for PVC's API
+mod tasks; // jobs of backups among the tasks
 mod tickets; // tickets for consoles
 mod volumes; // volumes and their VMs
 mod web; // files, cookies, origins and WebSockets of browsers

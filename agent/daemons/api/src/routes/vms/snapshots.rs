@@ -168,7 +168,7 @@ async fn begin(
 /// Waits for the end of an operation.
 async fn finish(api: &Api, begun: &Changed) -> Result<(), Failure> {
     let Some(id) = begun.task.as_ref().map(|task| task.id.as_str()) else { return Ok(()) };
-    let item = tasks::finished(api, id, PATIENCE).await.ok().and_then(|mut task| task.items.pop());
+    let item = tasks::finished(api, id, PATIENCE).await.ok().and_then(|mut it| it.task.items.pop());
     match item.map(|item| (item.state, item.detail)) {
         Some((TaskState::Done, _)) => Ok(()),
         Some((TaskState::Failed, reason)) => Err(Failure::internal(reason)),
