@@ -18,6 +18,7 @@ pub const ROUTES: &[(&str, &str, Option<Role>)] = &[
     ("POST", "/v1/targets/{target}/backups/{id}/restore", Some(Role::Admin)),
     ("POST", "/v1/targets/{target}/backups/{id}/records", Some(Role::Owner)),
     ("POST", "/v1/targets/{target}/verify", Some(Role::Admin)),
+    ("PUT", "/v1/targets/{target}/owner", Some(Role::Admin)),
     ("PUT", "/v1/targets/{target}/files", Some(Role::Owner)),
     ("GET", "/v1/jobs", Some(Role::Viewer)),
     ("GET", "/v1/jobs/{id}", Some(Role::Viewer)),
@@ -190,6 +191,21 @@ mod tests {
         assert_eq!(rows.len(), ROUTES.len());
         assert_eq!(least("HEAD", "/v1/vms"), Some(Role::Viewer));
         assert_eq!(least("GET", "/v2"), Some(Role::Owner));
+    }
+
+    #[test]
+    fn jobs_need_the_same_roles_as_tasks() {
+        for (method, rest) in [("GET", ""), ("GET", "/{id}"), ("DELETE", "/{id}")] {
+            let role = |kind: &str| least(method, &format!("/v1/{kind}{rest}"));
+            assert_eq!(role("jobs"), role("tasks"), "{method} {rest}");
+        }
+    }
+
+    /// A restore with `replace` takes the disks of a VM away.
+    #[test]
+    fn restore_needs_the_right_to_delete_a_vm() {
+        let restore = least("POST", "/v1/targets/{target}/backups/{id}/restore");
+        assert!(restore >= least("DELETE", "/v1/vms/{name}"));
     }
 
     #[test]
