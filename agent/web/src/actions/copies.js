@@ -6,7 +6,8 @@ import { button } from "../ui.js";
 
 /** The button for a backup of one VM, or of any. */
 export function backUp(vm = "") {
-  const choices = (watch("/v1/targets", {}, 60).data?.targets ?? []).filter((it) => !it.read_only).map((it) => it.name);
+  const targets = watch("/v1/targets", {}, 60).data?.targets ?? [];
+  const choices = targets.filter((it) => !it.read_only && !it.foreign).map((it) => it.name);
   /** @type {Action} */
   const action = {
     verb: "Back up",

@@ -4,33 +4,84 @@ import { change } from "../api.js";
 import { size } from "../format.js";
 import { NAME, options } from "../forms.js";
 import { live, param, refresh, watch } from "../state.js";
-import { badge, bar, button, card, empty, heading, html, note, nothing, progress, shown, table, when } from "../ui.js";
+import {
+  badge,
+  button,
+  card,
+  empty,
+  heading,
+  html,
+  jobProgress,
+  note,
+  nothing,
+  progress,
+  shown,
+  table,
+  when,
+} from "../ui.js";
 
 /** The time of a backup, from its ID `SERIES.NUMBER.TIME.JOB`. @param {Api["Backup"]} backup */
 const taken = (backup) => +backup.id.split(".")[2];
 /** The same for the option `--at`. @param {Api["Backup"]} backup */
 const at = (backup) => new Date(taken(backup) * 1000).toISOString().replace(".000", "");
 
+/** @type {Field} */
+const START = { name: "start", label: "Start it", type: "checkbox" };
+/** @type {Field} */
+const POOL = { name: "pool", label: "Pool", hint: "its former one" };
+/** A restore can find damage before a verification does, so each one has this field. @type {Field} */
+const SALVAGE = { name: "salvage", label: "If it is damaged, restore what is left", type: "checkbox" };
+
+/** The kind and the name of the object in a backup, those of its kind, and its fields. @param {Api["Backup"]} backup */
+function content(backup) {
+  const [kind, own] = backup.name.split("/");
+  if (!own) return { kind: "VM", own: backup.name, all: live.vms, fields: [START] };
+  if (kind === "volume") return { kind, own, all: live.volumes, fields: [POOL] };
+  return { kind, own, all: live.images, fields: [] };
+}
+
 /** @param {string} target @param {Api["Backup"]} backup @returns {Action} */
-const restore = (target, backup) => ({
-  verb: "Restore",
-  object: backup.name,
-  text: "This creates a VM from the backup. No existing VM changes.",
-  fields: [
-    { ...NAME, value: backup.name + (live.vms.has(backup.name) ? "-restored" : "") },
-    { name: "start", label: "Start it", type: "checkbox" },
-  ],
-  command: ({ name, start }) => [
-    "backup",
-    "restore",
-    backup.name,
-    ...options({ at: at(backup), as: name !== backup.name && name, start: !!start, target }),
-  ],
-  changes({ name, start }) {
-    const body = { name: name === backup.name ? undefined : name, start: !!start };
-    return [change("post", "/v1/targets/{target}/backups/{id}/restore", { target, id: backup.id }, body)];
-  },
-});
+function restore(target, backup) {
+  const { kind, own, all, fields } = content(backup);
+  return {
+    verb: "Restore",
+    object: backup.name,
+    text: `This creates a new ${kind} from the backup. No existing ${kind} changes.`,
+    fields: [{ ...NAME, value: own + (all.has(own) ? "-restored" : "") }, ...fields, SALVAGE],
+    command({ name, pool, start, salvage }) {
+      const chosen = { at: at(backup), as: name !== own && name, pool, start: !!start, salvage: !!salvage, target };
+      return ["backup", "restore", backup.name, ...options(chosen)];
+    },
+    changes({ name, pool, start, salvage }) {
+      const body = { name: name === own ? undefined : name, pool: pool || undefined, start: !!start };
+      // A coordinator with an older release refuses the field, even if it is false.
+      return [request(target, backup, { ...body, salvage: salvage ? true : undefined })];
+    },
+  };
+}
+
+/** @param {string} target @param {Api["Backup"]} backup @param {Api["RestoreBackup"]} body */
+const request = (target, { id }, body) =>
+  change("post", "/v1/targets/{target}/backups/{id}/restore", { target, id }, body);
+
+/** The button that restores a VM in place, if that VM exists. @param {string} target @param {Api["Backup"]} backup */
+function replace(target, backup) {
+  const [series] = backup.id.split(".");
+  const vm = [...live.vms.values()].find((it) => it.id === series);
+  if (!vm) return nothing;
+  return button({
+    verb: "Replace",
+    object: `${vm.name} with this backup`,
+    text: "The VM must be off. It gets the disks of the backup, and its present disks go to the trash.",
+    danger: true,
+    fields: [START, SALVAGE],
+    command({ start, salvage }) {
+      const chosen = { at: at(backup), replace: true, start: !!start, salvage: !!salvage, target };
+      return ["backup", "restore", backup.name, ...options(chosen)];
+    },
+    changes: ({ start, salvage }) => [request(target, backup, { replace: true, start: !!start, salvage: !!salvage })],
+  });
+}
 
 /** @param {string} target @param {Api["Backup"]} backup @returns {Action} */
 const remove = (target, backup) => ({
@@ -51,6 +102,18 @@ const verify = (target) => ({
   changes: () => [change("post", "/v1/targets/{target}/verify", { target })],
 });
 
+/** @param {string} target @returns {Action} */
+const takeOver = (target) => ({
+  verb: "Take over",
+  object: target,
+  text:
+    "This cluster then writes to the target, and its schedules delete old backups there. " +
+    "The other installation can no longer make backups on it. Do not do this in a recovery drill.",
+  danger: true,
+  command: () => ["backup", "take-over", "--target", target],
+  changes: () => [change("put", "/v1/targets/{target}/owner", { target })],
+});
+
 /** @param {Api["BackupJob"]} job @returns {Action} */
 const cancel = ({ id, action }) => ({
   verb: "Cancel job",
@@ -60,8 +123,13 @@ const cancel = ({ id, action }) => ({
 });
 
 /** @param {Api["TargetView"]} view */
-function backups({ name: target, read_only }) {
+function backups({ name: target, read_only, foreign }) {
   const name = param("name");
+  const actions = (/** @type {Api["Backup"]} */ it) => [
+    replace(target, it),
+    button(restore(target, it), !it.name.startsWith("_")),
+    button(remove(target, it), !read_only && !foreign),
+  ];
   const list = shown(watch("/v1/targets/{target}/backups", { target, name }, 300), (list) =>
     table(
       `Backups on ${target}`,
@@ -74,12 +142,14 @@ function backups({ name: target, read_only }) {
         ["Added", (it) => size(it.added)],
         ["Freeze", (it) => it.freeze ?? ""],
         ["Verified", (it) => (it.problem ? [badge("damaged"), note(it.problem, "bad")] : when(it.verified))],
-        ["", (it) => [button(restore(target, it), !it.name.startsWith("_")), button(remove(target, it), !read_only)]],
+        ["", actions],
       ],
       "No backups.",
     ),
   );
-  return card(`${name ? "All" : "Newest"} on ${target}`, list, button(verify(target)));
+  const owner = note(foreign && "Another installation of this cluster owns this target, so it is only read.");
+  const buttons = [foreign ? button(takeOver(target), !read_only) : nothing, button(verify(target))];
+  return card(`${name ? "All" : "Newest"} on ${target}`, [owner, list], buttons);
 }
 
 /** The IDs of the jobs that had ended at the last drawing. @type {string | undefined} */
@@ -99,21 +169,17 @@ function jobs(list) {
       ["State", (it) => progress(it.state)],
       ["Target", (it) => it.target],
       ["Started", (it) => [when(it.created), ` by ${it.creator}`]],
-      [
-        "Progress",
-        (it) =>
-          html`<div class="prose">
-            ${it.finished ? nothing : bar(it.progress.total, it.progress.done)} ${it.detail}
-            ${note(it.problems.join("\n"))}
-          </div>`,
-      ],
+      ["Progress", jobProgress],
       ["", (it) => (it.state === "running" ? button(cancel(it)) : nothing)],
     ],
   );
 }
 
+/** Only the name of a VM fits into the dialog for a backup. @param {string} name */
+const title = (name) => heading(name ? `Backups of ${name}` : "Backups", backUp(name.includes("/") ? "" : name));
+
 export default () => [
-  heading(param("name") ? `Backups of ${param("name")}` : "Backups", backUp(param("name"))),
+  title(param("name")),
   shown(watch("/v1/targets", {}, 60), ({ targets }) =>
     targets.length
       ? targets.map(backups)
