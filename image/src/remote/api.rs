@@ -9,7 +9,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use http_body_util::Full;
 use hyper::body::{Body, Bytes, Incoming};
@@ -34,7 +34,8 @@ use trilith_core::config::operators;
 use trilith_core::config::secrets::Secret;
 use url::Url;
 
-use super::node::{agent, credential};
+use super::node::agent::{self, broken};
+use super::node::credential;
 use super::token::file::token;
 use crate::cluster::{Access, Cluster, file};
 use crate::exit::Exit;
@@ -395,20 +396,6 @@ fn limit_silence(stream: &TcpStream) -> io::Result<()> {
     let (socket, pause) = (SockRef::from(stream), Duration::from_secs(5));
     socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(pause).with_interval(pause))?;
     socket.set_tcp_user_timeout(Some(SILENCE))
-}
-
-/// Describes the end of a connection before the answer. With TLS 1.3, a node refuses a client certificate only after
-/// the handshake is complete for the client (RFC 8446).
-fn broken(error: hyper::Error) -> anyhow::Error {
-    let cause = error.source().and_then(|cause| cause.downcast_ref::<io::Error>());
-    let is_refused = cause
-        .and_then(io::Error::get_ref)
-        .is_some_and(<dyn Error + Send + Sync>::is::<rustls::Error>);
-    anyhow!(error).context(if is_refused {
-        "the node does not accept the operator certificate; `trilith cluster operator` creates a new one"
-    } else {
-        "the connection was closed; if this happens again, the operator certificate may have expired"
-    })
 }
 
 impl Refusal {

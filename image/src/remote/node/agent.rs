@@ -1,5 +1,6 @@
 //! The connection to the agent of a node, over mutual TLS with an operator certificate.
 
+use std::error::Error;
 use std::fmt;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -33,6 +34,13 @@ const CONNECT: Duration = Duration::from_secs(5);
 /// Timeout of an answer. Disks may take half a minute to report their health.
 const ANSWER: Duration = Duration::from_mins(1);
 
+/// The description of an error of TLS.
+const REFUSED: &str = "the node does not accept the operator certificate, which has expired or belongs to another cluster; \
+                       `trilith cluster operator` creates a new one";
+/// The description of a connection that ends without a reason. An agent that restarts causes this, and so does a revoked
+/// certificate.
+const CLOSED: &str = "the connection was closed; only if this happens every time, the node does not accept the operator certificate";
+
 /// A connection to a node's agent.
 pub(crate) struct Agent {
     runtime: Runtime,
@@ -63,7 +71,7 @@ impl fmt::Display for Refusal {
     }
 }
 
-impl std::error::Error for Refusal {}
+impl Error for Refusal {}
 
 impl Agent {
     /// Connects to the first address that answers. The node's certificate must have the name `host`.
@@ -177,7 +185,7 @@ pub(crate) async fn dial(
     let name = ServerName::try_from(host.to_owned())?;
     let stream = reach(addresses, limit).await?;
     let talk = timeout(limit, tls.connect(name, stream)).await;
-    talk.context("the TLS handshake timed out")?.map_err(refused)
+    talk.context("the TLS handshake timed out")?.map_err(failed_handshake)
 }
 
 /// The addresses with the port for operators.
@@ -195,9 +203,7 @@ pub(crate) async fn get(sender: &mut Sender, host: &str, path: &str) -> Result<B
 /// Sends a request, and returns the answer if the node accepts the request.
 async fn send(sender: &mut Sender, request: Request<Full<Bytes>>) -> Result<Response<Incoming>> {
     let answer = timeout(ANSWER, sender.send_request(request)).await;
-    let answer = answer
-        .context("the node did not answer in time")?
-        .map_err(|error| refused(io::Error::other(error)))?;
+    let answer = answer.context("the node did not answer in time")?.map_err(broken)?;
     let code = answer.status();
     if code.is_success() {
         return Ok(answer);
@@ -207,13 +213,27 @@ async fn send(sender: &mut Sender, request: Request<Full<Bytes>>) -> Result<Resp
     Err(Refusal { code, why }.into())
 }
 
-/// Converts an error after the TLS handshake. With TLS 1.3, a node refuses a client certificate only after the
-/// handshake is complete for the client (RFC 8446).
-fn refused(error: io::Error) -> anyhow::Error {
-    anyhow!(error).context(
-        "the node does not accept the operator certificate, which has expired or belongs to another cluster; \
-         `trilith cluster operator` creates a new one",
-    )
+/// Describes a failed TLS handshake.
+fn failed_handshake(error: io::Error) -> anyhow::Error {
+    let text = if is_of_tls(&error) {
+        REFUSED
+    } else {
+        "the connection was closed during the TLS handshake"
+    };
+    anyhow!(error).context(text)
+}
+
+/// Describes the end of a connection before the answer. With TLS 1.3, a node refuses a client certificate only after
+/// the handshake is complete for the client (RFC 8446).
+pub(crate) fn broken(error: hyper::Error) -> anyhow::Error {
+    let cause = error.source().and_then(|cause| cause.downcast_ref::<io::Error>());
+    let text = if cause.is_some_and(is_of_tls) { REFUSED } else { CLOSED };
+    anyhow!(error).context(text)
+}
+
+/// Whether an error comes from TLS, and not from the connection below it.
+fn is_of_tls(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(<dyn Error + Send + Sync>::is::<rustls::Error>)
 }
 
 /// Connects to the first address that answers within the limit. TCP keepalive detects a node that
@@ -259,4 +279,27 @@ fn tls(credential: &Secret) -> Result<Arc<ClientConfig>> {
     let key =
         PrivateKeyDer::from_pem_slice(text).context("the operator file contains no private key")?;
     Ok(Arc::new(config.with_client_auth_cert(own.to_vec(), key)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::release::block_on;
+
+    #[test]
+    fn a_closed_connection_is_not_reported_as_a_refused_certificate() {
+        let alert = rustls::Error::AlertReceived(rustls::AlertDescription::CertificateExpired);
+        assert_eq!(failed_handshake(io::Error::other(alert)).to_string(), REFUSED);
+        let reset = failed_handshake(io::ErrorKind::ConnectionReset.into());
+        assert!(!reset.to_string().contains("certificate"), "{reset}");
+        let answer = block_on(async {
+            let (near, far) = tokio::io::duplex(1024);
+            let mut sender: Sender = trilith_http::connect(near).await?;
+            drop(far);
+            get(&mut sender, "n1", "/").await
+        });
+        let error = answer.unwrap_err();
+        assert_eq!(error.to_string(), CLOSED);
+        assert!(error.is::<hyper::Error>(), "an upload is repeated only after such an error");
+    }
 }
