@@ -138,17 +138,20 @@ fn start(
     outcome: &Outcome,
     without: BTreeSet<NodeId>,
 ) -> Result<()> {
-    match outcome {
-        Outcome::Done(_) => Ok(()),
-        Outcome::UnderWay(version) => upload(way, releases, version),
-        Outcome::Ready(version) => {
-            ensure_served(update, releases, version)?;
-            let said = Command::Upgrade { version: version.clone(), again: false, without };
-            super::plan(&way.view()?, &said, Some(releases))?;
-            upload(way, releases, version)?;
-            super::send(way, &said)
-        }
+    let (Outcome::UnderWay(version) | Outcome::Ready(version)) = outcome else { return Ok(()) };
+    let view = way.outlast(Way::view)?;
+    if matches!(outcome, Outcome::UnderWay(_)) {
+        return way.outlast(|way| upload(way, releases, version));
     }
+    ensure_served(update, releases, version)?;
+    let said = Command::Upgrade { version: version.clone(), again: false, without };
+    super::plan(&view, &said, Some(releases))?;
+    way.outlast(|way| upload(way, releases, version))?;
+    way.outlast(|way| match super::send(way, &said) {
+        // If only the answer was lost, the cluster refuses the repeated command.
+        Err(error) if !plan::has_begun(&view, &way.view()?, version) => Err(error),
+        _ => Ok(()),
+    })
 }
 
 /// Shows an unfinished rollout once. One that lasts too long is an error, because no newer fixes are installed meanwhile.

@@ -21,11 +21,12 @@ pub(super) fn upload(way: &Way<'_>, releases: &Path, version: &Version) -> Resul
     let update = way.cluster.config.settings.update.as_ref();
     let Some(update) = update.filter(|it| it.source == Source::Cluster) else { return Ok(()) };
     let (listing, progress) = (listing(releases, &update.trust, version)?, Progress::start());
-    let sent = way.tell_all(|node, agent| send(agent, (releases, &listing), &progress, node));
+    let sent = way.tell_all(|node, agent| send(way, agent, (releases, &listing), &progress, node));
     sent.with_context(|| format!("cannot send {version} to the cluster"))
 }
 
 fn send(
+    way: &Way<'_>,
     agent: &mut Agent,
     (folder, listing): (&Path, &Listing),
     progress: &Progress,
@@ -53,6 +54,7 @@ fn send(
             file.read_exact_at(&mut piece, offset).with_context(unreadable)?;
             let (target, length) = (format!("{PATH}/{digest}/{offset}"), piece.len());
             agent.post(&target, "application/octet-stream", piece)?;
+            way.advance();
             if let Some(bytes) = &mut bytes {
                 bytes.add(length);
             }

@@ -1,9 +1,11 @@
 //! The connection to the agents of the coordinators.
 
+use std::cell::Cell;
 use std::net::IpAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, anyhow, bail};
+use tokio::time::error::Elapsed;
 use trilith_core::cluster::rollout::View;
 use trilith_core::config::cluster_file::Node;
 use trilith_core::config::operators;
@@ -16,8 +18,13 @@ use crate::remote::node::agent::{Agent, Refusal};
 
 /// Interval between two requests for the state of the rollout.
 const PERIOD: Duration = Duration::from_secs(2);
-/// Number of failed requests in a row before giving up. A single coordinator can take half an hour to restart.
-const PATIENCE: u32 = 900;
+/// The longest time without progress. A single coordinator can take half an hour to restart, and may need a second try.
+const PATIENCE: Duration = Duration::from_mins(75);
+
+/// No coordinator has done its part, but one of them may do it later.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Unanswered(String);
 
 /// The connection to a coordinator.
 pub(super) struct Way<'a> {
@@ -25,19 +32,52 @@ pub(super) struct Way<'a> {
     operator: Secret,
     address: Option<IpAddr>,
     agent: Option<Agent>,
+    /// The time of the last progress.
+    advanced: Cell<Instant>,
 }
 
 impl<'a> Way<'a> {
     /// `address` replaces those of the coordinators in the cluster file.
     pub(super) fn new(cluster: &'a Cluster, operator: Secret, address: Option<IpAddr>) -> Self {
-        Self { cluster, operator, address, agent: None }
+        Self { cluster, operator, address, agent: None, advanced: Cell::new(Instant::now()) }
+    }
+
+    /// Repeats a step while the coordinators cannot answer, until it has made no progress for [`PATIENCE`].
+    pub(super) fn outlast<T>(&mut self, step: impl Fn(&mut Self) -> Result<T>) -> Result<T> {
+        self.advance();
+        let mut is_first = true;
+        loop {
+            let error = match step(self) {
+                Err(error) if is_repeated(&error, self.advanced.get().elapsed()) => error,
+                result => return result,
+            };
+            if std::mem::take(&mut is_first) {
+                exit::note(&format!("waiting for the cluster: {error:#}"));
+            }
+            // The nodes do not announce their return.
+            std::thread::sleep(PERIOD);
+        }
+    }
+
+    /// Notes that a long step has made progress.
+    pub(super) fn advance(&self) {
+        self.advanced.set(Instant::now());
     }
 
     /// Does something with each coordinator, which gets its name. It fails only if it does for all of them.
-    pub(super) fn tell_all(&self, tell: impl Fn(&str, &mut Agent) -> Result<()>) -> Result<()> {
-        let (mut errors, mut has_worked) = (Vec::new(), false);
+    pub(super) fn tell_all(
+        &self,
+        mut tell: impl FnMut(&str, &mut Agent) -> Result<()>,
+    ) -> Result<()> {
+        let (mut errors, mut has_worked, mut may_work) = (Vec::new(), false, false);
+        let mut is_reached = false;
         for node in self.cluster.config.coordinator_nodes() {
-            match self.reach(node).and_then(|mut agent| tell(node.name.as_str(), &mut agent)) {
+            let told = self.reach(node).and_then(|mut agent| {
+                is_reached = true;
+                tell(node.name.as_str(), &mut agent)
+                    .inspect_err(|it| may_work |= is_interruption(it))
+            });
+            match told {
                 Ok(()) => has_worked = true,
                 Err(error) => errors.push(format!("node {}: {error:#}", node.name)),
             }
@@ -46,7 +86,15 @@ impl<'a> Way<'a> {
                 return Ok(());
             }
         }
-        ensure!(has_worked, "{}", errors.join("\n  "));
+        if !has_worked {
+            let text = errors.join("\n  ");
+            // A coordinator that is off does not delay the refusal of the others.
+            return Err(if may_work || !is_reached {
+                Unanswered(text).into()
+            } else {
+                anyhow!(text)
+            });
+        }
         for error in errors {
             exit::note(&format!("left out: {error}"));
         }
@@ -84,12 +132,12 @@ impl<'a> Way<'a> {
         &mut self,
         mut show: impl FnMut(&View) -> Result<Option<Exit>>,
     ) -> Result<Exit> {
-        let mut failures = 0;
+        self.advance();
         loop {
             match self.view().map(|view| show(&view)) {
                 Ok(Ok(Some(exit))) => return Ok(exit),
-                Ok(Ok(None)) => failures = 0,
-                Err(_) if failures < PATIENCE => failures += 1,
+                Ok(Ok(None)) => self.advance(),
+                Err(_) if self.advanced.get().elapsed() < PATIENCE => {}
                 Err(error) | Ok(Err(error)) => return Err(error),
             }
             // The nodes do not announce changes.
@@ -102,6 +150,18 @@ impl<'a> Way<'a> {
         serde_json::from_slice(&self.ask(|agent| agent.get(PATH))?)
             .context("cannot read the answer: use a `trilith` of the release that the nodes run")
     }
+}
+
+/// Whether a step is repeated after this error and this time without progress.
+fn is_repeated(error: &anyhow::Error, idle: Duration) -> bool {
+    error.is::<Unanswered>() && idle < PATIENCE
+}
+
+/// Whether a connection has broken, or its coordinator cannot answer at the moment.
+fn is_interruption(error: &anyhow::Error) -> bool {
+    error.is::<hyper::Error>()
+        || error.is::<Elapsed>()
+        || error.downcast_ref::<Refusal>().is_some_and(Refusal::is_of_this_node)
 }
 
 /// Whether another coordinator may answer: this one is not reachable, or cannot answer at the moment.
@@ -121,12 +181,11 @@ fn first<T>(answers: impl Iterator<Item = (String, Result<T>)>) -> Result<T> {
     if errors.is_empty() {
         bail!("the cluster file has no coordinators");
     }
-    bail!("no coordinator can answer:\n  {}", errors.join("\n  "))
+    Err(Unanswered(format!("no coordinator can answer:\n  {}", errors.join("\n  "))).into())
 }
 
 #[cfg(test)]
 mod tests {
-    use anyhow::anyhow;
     use hyper::StatusCode;
 
     use super::*;
@@ -148,6 +207,20 @@ mod tests {
         let expected = "no coordinator can answer:\n  node n1: the node refused the request (503 Service Unavailable): \
                         no session\n  node n2: no answer";
         assert_eq!(all, expected);
+    }
+
+    #[test]
+    fn a_slow_reboot_is_outlasted_but_a_refusal_or_a_local_error_is_final() {
+        let repeats = |answer: Result<u8>, minutes| {
+            let error = first(std::iter::once(("n1".to_owned(), answer))).unwrap_err();
+            is_repeated(&error.context("cannot send"), Duration::from_mins(minutes))
+        };
+        assert!(repeats(Err(anyhow!("no answer")), 40));
+        assert!(!repeats(Err(anyhow!("no answer")), 75));
+        assert!(!repeats(refused(StatusCode::CONFLICT, "it is paused"), 0));
+        assert!(is_interruption(&refused(StatusCode::SERVICE_UNAVAILABLE, "busy").unwrap_err()));
+        assert!(!is_interruption(&refused(StatusCode::CONFLICT, "no room").unwrap_err()));
+        assert!(!is_interruption(&anyhow!("cannot read a file")));
     }
 
     #[test]

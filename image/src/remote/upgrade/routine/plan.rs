@@ -123,6 +123,12 @@ impl<'a> Facts<'a> {
     }
 }
 
+/// Whether a rollout to this release has begun between two states of the cluster.
+pub(super) fn has_begun(before: &View, after: &View, version: &Version) -> bool {
+    let last = before.request.as_ref().map(|it| it.number);
+    after.request.as_ref().is_some_and(|it| it.version == *version && Some(it.number) != last)
+}
+
 /// Returns the version after `newest`. It is `TODAY-1` if the site's versions are dates; else the last number grows.
 pub(super) fn next_version(newest: &Version, today: &str) -> Result<Version> {
     let dated: Version = format!("{today}-1").parse()?;

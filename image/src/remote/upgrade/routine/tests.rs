@@ -3,7 +3,7 @@ use std::fmt::Write as _;
 use trilith_core::cluster::rollout::View;
 use trilith_core::types::names::Channel;
 
-use super::plan::{check_site, next_version};
+use super::plan::{check_site, has_begun, next_version};
 use super::*;
 use crate::release::publisher::Published;
 
@@ -153,4 +153,12 @@ fn additions_are_never_dropped_without_a_decision() {
     let accepts = |has_site, is_decided| check_site(&version("1"), has_site, is_decided).is_ok();
     assert!(accepts(Some(false), false) && accepts(Some(true), true) && accepts(None, true));
     assert!(!accepts(Some(true), false) && !accepts(None, false));
+}
+
+#[test]
+fn a_rollout_whose_answer_was_lost_counts_as_begun() {
+    let view = |request| decide(&[(1, "1")], request, &[], |it| Ok(it.view.clone())).unwrap();
+    let begun = |before, after| has_begun(&view(before), &view(after), &version("2"));
+    assert!(begun("", "2 running"));
+    assert!(!begun("", "") && !begun("", "3 running") && !begun("2 aborted", "2 aborted"));
 }
