@@ -11,12 +11,19 @@ use trilith_core::lifecycle::update::source::{File, Listing, TIMESTAMP};
 use trilith_core::types::names::Sha256;
 use trilith_core::types::version::Version;
 
+use super::repository::DESCRIPTIONS;
 use super::{channel, files};
 use crate::build::hex;
 
 /// Lists the metadata, all manifests and the downloads of a release, after verifying the signatures. Chunks are left out: they
-/// are as large as the whole files, and save nothing on the cluster's own network.
-pub(crate) fn listing(folder: &Path, trust: &Sha256, version: &Version) -> Result<Listing> {
+/// are as large as the whole files, and save nothing on the cluster's own network. The descriptions of this release and of
+/// the `running` ones are added, for the recovery of a lost folder.
+pub(crate) fn listing(
+    folder: &Path,
+    trust: &Sha256,
+    version: &Version,
+    running: &[&Version],
+) -> Result<Listing> {
     let signed = channel::read_folder(folder, trust)?;
     let all = &signed.targets().signed.targets;
     let targets: BTreeMap<_, _> = all.iter().map(|(name, it)| (name.raw(), it)).collect();
@@ -34,6 +41,11 @@ pub(crate) fn listing(folder: &Path, trust: &Sha256, version: &Version) -> Resul
     for name in manifests.chain(downloads(&manifest)) {
         let deleted = || format!("the images of {version} are deleted: name a newer version");
         files.extend([entry(name, targets.get(name).with_context(deleted)?)?]);
+    }
+    for release in running.iter().copied().chain([version]) {
+        for name in DESCRIPTIONS.map(|end| format!("{}.{end}", release.label())) {
+            files.extend(targets.get(name.as_str()).map(|it| entry(&name, it)).transpose()?);
+        }
     }
     let roots =
         (1..=signed.root().signed.version.get()).map(|it| format!("metadata/{it}.root.json"));

@@ -70,6 +70,14 @@ impl<'a> Publisher<'a> {
         self.repository.releases().into_iter().map(describe).collect()
     }
 
+    /// Takes over a copy of a lost folder; see [`Repository::recover`]. [`Self::refresh`] publishes it.
+    pub(crate) fn recover(
+        &mut self,
+        fetch: impl FnMut(&str) -> Result<Option<Vec<u8>>>,
+    ) -> Result<()> {
+        self.repository.recover(fetch)
+    }
+
     /// Signs the published metadata again, even if they have expired.
     pub(crate) fn refresh(&mut self) -> Result<()> {
         if let Some(reminder) = self.repository.reminder()? {

@@ -1,5 +1,7 @@
 //! The signed metadata of a folder of releases (The Update Framework, specification 1.0, with consistent snapshots).
 
+mod recovery; // replaces a lost folder
+
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fs::{self, File};
 use std::num::NonZeroU64;
@@ -58,7 +60,7 @@ impl Lifetimes {
 
 /// The name endings of the files that describe a release. They stay when it is pruned, so that nodes that run it can still
 /// be upgraded.
-const DESCRIPTIONS: [&str; 3] = ["yaml", "packages.txt", "spdx.json"];
+pub(super) const DESCRIPTIONS: [&str; 3] = ["yaml", "packages.txt", "spdx.json"];
 
 /// A folder of releases, locked against other `trilith release` commands.
 pub(crate) struct Repository {
@@ -74,6 +76,39 @@ struct Published {
     targets: Signed<Targets>,
     snapshot: Snapshot,
     timestamp: Timestamp,
+}
+
+impl Published {
+    /// Reads metadata, which must be signed with keys that one of the roots names. `read` returns a file by its name.
+    fn load(roots: &[Root], mut read: impl FnMut(&str) -> Result<Vec<u8>>) -> Result<Self> {
+        let name = "timestamp.json";
+        let timestamp = verified::<Timestamp>(name, &read(name)?, None, roots)?.signed;
+        let told =
+            timestamp.meta.get("snapshot.json").context("timestamp.json names no snapshot")?;
+        let name = format!("{}.snapshot.json", told.version);
+        let snapshot =
+            verified::<Snapshot>(&name, &read(&name)?, told.hashes.as_ref(), roots)?.signed;
+        let told = snapshot.meta.get("targets.json").context("the snapshot names no targets")?;
+        let name = format!("{}.targets.json", told.version);
+        let targets = verified(&name, &read(&name)?, told.hashes.as_ref(), roots)?;
+        Ok(Self { targets, snapshot, timestamp })
+    }
+}
+
+/// Parses a file of metadata, and verifies its digest and its signature.
+fn verified<T: Role + Serialize + DeserializeOwned>(
+    name: &str,
+    text: &[u8],
+    hashes: Option<&Hashes>,
+    roots: &[Root],
+) -> Result<Signed<T>> {
+    let known = hashes.is_none_or(|hashes| Sha256::digest(text)[..] == hashes.sha256[..]);
+    ensure!(known, "{name} was changed after it was signed");
+    let role: Signed<T> = serde_json::from_slice(text)
+        .with_context(|| format!("cannot read the metadata in {name}"))?;
+    let ours = roots.iter().any(|root| root.verify_role(&role).is_ok());
+    ensure!(ours, "{name} is not signed by any of these keys");
+    Ok(role)
 }
 
 impl Repository {
@@ -120,34 +155,11 @@ impl Repository {
         let roots: Result<Vec<Signed<Root>>, _> =
             roots.map(|it| serde_json::from_slice(it)).collect();
         let roots = roots.context("cannot read a root of the keys")?;
-        let timestamp: Signed<Timestamp> = self.read("timestamp.json", None, &roots)?;
-        let timestamp = timestamp.signed;
-        let told =
-            timestamp.meta.get("snapshot.json").context("timestamp.json names no snapshot")?;
-        let snapshot: Signed<Snapshot> =
-            self.read(&format!("{}.snapshot.json", told.version), told.hashes.as_ref(), &roots)?;
-        let told =
-            snapshot.signed.meta.get("targets.json").context("the snapshot names no targets")?;
-        let targets =
-            self.read(&format!("{}.targets.json", told.version), told.hashes.as_ref(), &roots)?;
-        Ok(Published { targets, snapshot: snapshot.signed, timestamp })
-    }
-
-    fn read<T: Role + Serialize + DeserializeOwned>(
-        &self,
-        name: &str,
-        hashes: Option<&Hashes>,
-        roots: &[Signed<Root>],
-    ) -> Result<Signed<T>> {
-        let path = self.metadata(name);
-        let text = fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
-        let known = hashes.is_none_or(|hashes| Sha256::digest(&text)[..] == hashes.sha256[..]);
-        ensure!(known, "{name} was changed after it was signed");
-        let role: Signed<T> = serde_json::from_slice(&text)
-            .with_context(|| format!("cannot read the metadata in {name}"))?;
-        let ours = roots.iter().any(|root| root.signed.verify_role(&role).is_ok());
-        ensure!(ours, "{name} is not signed by any of these keys");
-        Ok(role)
+        let roots: Vec<Root> = roots.into_iter().map(|it| it.signed).collect();
+        Published::load(&roots, |name| {
+            let path = self.metadata(name);
+            fs::read(&path).with_context(|| format!("cannot read {}", path.display()))
+        })
     }
 
     /// Returns all releases, from the oldest version to the newest.

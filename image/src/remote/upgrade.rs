@@ -187,8 +187,8 @@ fn provide(way: &mut Way<'_>, said: &Command, releases: &Path) -> Result<()> {
     let view = way.view()?;
     // Before the upload, which would replace the release of a rollout that is under way.
     let version = requested(&view, said)?.version;
-    let is_known = view.request.is_some_and(|it| it.version == version);
-    if is_known && !releases.is_dir() { Ok(()) } else { upload(way, releases, &version) }
+    let is_known = view.request.as_ref().is_some_and(|it| it.version == version);
+    if is_known && !releases.is_dir() { Ok(()) } else { upload(way, &view, releases, &version) }
 }
 
 /// Returns the request that a command would make, or the cluster's refusal.

@@ -68,6 +68,8 @@ fn one_command_installs_the_fixes_of_debian_and_continues_after_interruptions() 
     );
 
     ends(command(&["--keep", "2"])?, true, "to build all the same")?;
+    fs::remove_dir_all(releases)?;
+    ends(command(&["--recover"])?, true, "to build all the same")?;
     firmware.restarted.sort();
     ensure!(firmware.restarted == lab.names() && published(releases)? == 2);
     status_has(lab, "All well")

@@ -20,7 +20,8 @@ use trilith_core::types::names::{NodeId, Source};
 use trilith_core::types::version::Version;
 
 use self::plan::{Course, Facts};
-use super::{Options, Way, upload};
+use super::upload::{recover, upload};
+use super::{Options, Way};
 use crate::build::{self, Successor};
 use crate::cluster::{Cluster, config, operator};
 use crate::exit::{self, Exit};
@@ -53,6 +54,10 @@ pub(super) struct BuildOptions {
     /// With --build: run `trilith rehearse` first, and go on only if it passes.
     #[arg(long)]
     rehearse: bool,
+    /// With --build: replace a lost folder of releases by the signed part of it
+    /// that the coordinators have.
+    #[arg(long)]
+    recover: bool,
     /// With --build: delete the images of all but the N newest releases in the
     /// channel, unless a node of this cluster runs them [default: keep all]
     #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(2..))]
@@ -92,18 +97,13 @@ pub(super) fn run(
     }
     let releases = &options.releases(file);
     let keys = options.routine.keys.clone().unwrap_or_else(|| keys::beside(file, &update.trust));
-    let mut publisher =
-        Publisher::open((releases, &keys), options.access.unlock(), update, options.routine.level)?;
-    if options.releases.is_none() {
-        // The folder of the cluster file may be in git.
-        let path = releases.join(".gitignore");
-        write_public(&path, b"*\n").with_context(|| format!("cannot write {}", path.display()))?;
-    }
-    // First of all, because a rollout that waits for weeks needs valid signatures as well.
-    publisher.refresh()?;
+    let mut publisher = open(options, (releases, &keys), update)?;
     let operator = admin(options, file, cluster)?;
     let mut way = Way::new(cluster, operator, options.address);
     let view = way.view()?;
+    if options.routine.recover {
+        recover(&way, &mut publisher)?;
+    }
     let facts =
         Facts { view: &view, without, channel: &update.channel, published: publisher.releases() };
     let course = facts.course(wanted)?;
@@ -131,6 +131,23 @@ pub(super) fn run(
     }
 }
 
+/// Opens the folder of releases, and renews its signatures: a rollout that waits for weeks needs valid ones as well.
+fn open<'a>(
+    options: &Options,
+    (releases, keys): (&Path, &'a Path),
+    update: &'a Update,
+) -> Result<Publisher<'a>> {
+    let mut publisher =
+        Publisher::open((releases, keys), options.access.unlock(), update, options.routine.level)?;
+    if options.releases.is_none() {
+        // The folder of the cluster file may be in git.
+        let path = releases.join(".gitignore");
+        write_public(&path, b"*\n").with_context(|| format!("cannot write {}", path.display()))?;
+    }
+    publisher.refresh()?;
+    Ok(publisher)
+}
+
 /// Brings a release to the nodes, and starts its rollout unless that is under way.
 fn start(
     way: &mut Way<'_>,
@@ -141,12 +158,12 @@ fn start(
     let (Outcome::UnderWay(version) | Outcome::Ready(version)) = outcome else { return Ok(()) };
     let view = way.outlast(Way::view)?;
     if matches!(outcome, Outcome::UnderWay(_)) {
-        return way.outlast(|way| upload(way, releases, version));
+        return way.outlast(|way| upload(way, &view, releases, version));
     }
     ensure_served(update, releases, version)?;
     let said = Command::Upgrade { version: version.clone(), again: false, without };
     super::plan(&view, &said, Some(releases))?;
-    way.outlast(|way| upload(way, releases, version))?;
+    way.outlast(|way| upload(way, &view, releases, version))?;
     way.outlast(|way| match super::send(way, &said) {
         // If only the answer was lost, the cluster refuses the repeated command.
         Err(error) if !plan::has_begun(&view, &way.view()?, version) => Err(error),
@@ -276,7 +293,7 @@ impl Routine<'_> {
             ensure!(
                 self.publisher.provide(build, &builds)?,
                 "{name} runs a build of {} that is neither in {} nor below {}: run this command where you have run `trilith \
-                 build`, or publish that build with `trilith release`",
+                 build`, or publish that build with `trilith release`; if the folder of releases is lost, add --recover",
                 build.0,
                 self.releases.display(),
                 self.target.display()

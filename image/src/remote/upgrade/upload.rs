@@ -1,4 +1,4 @@
-//! Sends a release to the coordinators of a cluster that is its own source of releases.
+//! Sends a release to the coordinators of a cluster that is its own source of releases, and recovers a lost folder from them.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -6,6 +6,8 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
+use hyper::StatusCode;
+use trilith_core::cluster::rollout::View;
 use trilith_core::lifecycle::update::source::{Listing, Missing, PATH, PIECE};
 use trilith_core::types::names::Source;
 use trilith_core::types::version::Version;
@@ -14,15 +16,42 @@ use super::way::Way;
 use crate::exit;
 use crate::progress::Progress;
 use crate::release::listing::listing;
-use crate::remote::node::agent::Agent;
+use crate::release::publisher::Publisher;
+use crate::remote::node::agent::{Agent, Refusal};
 
 /// Sends what the coordinators lack of a release and its signatures. Does nothing if the cluster has another source.
-pub(super) fn upload(way: &Way<'_>, releases: &Path, version: &Version) -> Result<()> {
+pub(super) fn upload(way: &Way<'_>, view: &View, releases: &Path, version: &Version) -> Result<()> {
     let update = way.cluster.config.settings.update.as_ref();
     let Some(update) = update.filter(|it| it.source == Source::Cluster) else { return Ok(()) };
-    let (listing, progress) = (listing(releases, &update.trust, version)?, Progress::start());
+    let reports = view.nodes.values().filter_map(|it| it.report.as_ref());
+    let running: Vec<&Version> = reports.map(|it| &it.running).collect();
+    let listing = listing(releases, &update.trust, version, &running)?;
+    let progress = Progress::start();
     let sent = way.tell_all(|node, agent| send(way, agent, (releases, &listing), &progress, node));
     sent.with_context(|| format!("cannot send {version} to the cluster"))
+}
+
+/// Fills an empty folder of releases with the newest metadata and descriptions that a coordinator has.
+pub(super) fn recover(way: &Way<'_>, publisher: &mut Publisher<'_>) -> Result<()> {
+    if !publisher.releases().is_empty() {
+        exit::note(
+            "--recover does nothing, because the folder has releases: if it is outdated, move it away",
+        );
+        return Ok(());
+    }
+    way.tell_all(|_, agent| publisher.recover(|path| fetch(agent, path))).context(
+        "cannot recover the folder of releases from the coordinators (see docs/upgrade.md)",
+    )?;
+    publisher.refresh()
+}
+
+/// Downloads a file from a coordinator. Returns `None` if the coordinator does not have it.
+fn fetch(agent: &mut Agent, path: &str) -> Result<Option<Vec<u8>>> {
+    let is_missing = |refusal: &Refusal| refusal.code == StatusCode::NOT_FOUND;
+    match agent.get(&format!("{PATH}/{path}")) {
+        Err(error) if error.downcast_ref::<Refusal>().is_some_and(is_missing) => Ok(None),
+        answer => answer.map(|it| Some(it.to_vec())),
+    }
 }
 
 fn send(
