@@ -8,6 +8,7 @@ mod monitoring; // alerts and the history
 mod network; // links, networks, addresses
 mod pvc; // PVC's clients and names
 mod services; // server numbers, names, routing, settings
+mod ups; // the UPS of the site
 mod vm_networks; // trunks, tunnels and exits for the networks of VMs
 
 use std::fmt;
@@ -57,6 +58,7 @@ pub fn explain(config: &Config, id: NodeId) -> Option<Explanation> {
     sections.extend(pvc::pvc(&config.settings.pvc));
     sections.extend(backups::backups(&config.settings.backups));
     sections.push(hardware::hardware(node));
+    sections.extend(config.settings.ups.as_ref().map(|it| ups::ups(it, node)));
     sections.extend(services::services(config, node));
     sections.extend(host::services(config, id));
     sections.push(services::settings(config));
