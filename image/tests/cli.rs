@@ -282,6 +282,25 @@ fn a_new_cluster_has_all_secrets_for_its_bundles() {
     assert!(said(&kept).contains("--not-formed"), "{}", said(&kept));
 }
 
+/// The missing certificate ends the command after it has opened the keys, directly before its first connection.
+#[test]
+fn the_command_of_the_timer_opens_the_keys_without_a_terminal() {
+    let secrets = Secrets::new("timer", "valid/homelab.yaml");
+    let (attic, recipient) = (secrets.at("attic"), secrets.recipient.as_str());
+    assert_eq!(
+        code(&["cluster", "init", "attic", "--output", &attic, "--recipient", recipient]),
+        0
+    );
+    let unit = include_str!("../package/trilith-upgrade@.service");
+    let line = unit.lines().find_map(|it| it.strip_prefix("ExecStart=/usr/bin/trilith ")).unwrap();
+    let options = "--cluster attic/cluster.yaml --identity identity --keep 4 --operator none.pem";
+    let mut command = Command::new(env!("CARGO_BIN_EXE_trilith"));
+    command.args(line.replace("$OPTIONS", options).split(' ')).current_dir(&secrets.folder);
+    let output = command.env_clear().stdin(Stdio::null()).output().unwrap();
+    assert!(said(&output).contains("cannot read none.pem"), "{}", said(&output));
+    assert!(secrets.folder.join("attic/releases/.gitignore").exists());
+}
+
 #[test]
 fn a_closed_pipe_ends_the_command_like_sigpipe() {
     let (reader, writer) = std::io::pipe().unwrap();
