@@ -35,6 +35,12 @@ pub(super) struct ListEntry {
 /// The flag `RBD_SNAP_CREATE_SKIP_QUIESCE`: do not ask the clients of a volume to prepare for a snapshot.
 pub(super) const SKIP_QUIESCE: u32 = 1;
 
+/// `LIBRADOS_OP_FLAG_FADVISE_SEQUENTIAL` and `_NOCACHE`: copies must not displace the data of VMs from the caches of OSDs.
+pub(super) const BULK: c_int = 0x8 | 0x40;
+
+/// `RBD_FLAG_OBJECT_MAP_INVALID` and `RBD_FLAG_FAST_DIFF_INVALID`.
+pub(super) const INVALID_MAP: u64 = 0b11;
+
 /// A snapshot of a group in a list (`rbd_group_snap_info_t`). The name belongs to librbd.
 #[repr(C)]
 #[derive(Clone, Copy)]
@@ -176,8 +182,15 @@ unsafe extern "C" {
     -> c_int;
     pub(super) fn rbd_close(image: Image) -> c_int;
     pub(super) fn rbd_get_size(image: Image, size: *mut u64) -> c_int;
+    pub(super) fn rbd_get_flags(image: Image, flags: *mut u64) -> c_int;
     pub(super) fn rbd_resize(image: Image, size: u64) -> c_int;
-    pub(super) fn rbd_snap_create(image: Image, name: *const c_char) -> c_int;
+    pub(super) fn rbd_snap_create2(
+        image: Image,
+        name: *const c_char,
+        flags: u32,
+        each: Progress,
+        argument: *mut c_void,
+    ) -> c_int;
     pub(super) fn rbd_snap_remove(image: Image, name: *const c_char) -> c_int;
     pub(super) fn rbd_snap_list(
         image: Image,
@@ -228,17 +241,19 @@ unsafe extern "C" {
         watchers: Watchers,
         max_watchers: *mut size_t,
     ) -> c_int;
-    pub(super) fn rbd_read(
+    pub(super) fn rbd_read2(
         image: Image,
         offset: u64,
         length: size_t,
         buffer: *mut c_char,
+        flags: c_int,
     ) -> ssize_t;
-    pub(super) fn rbd_write(
+    pub(super) fn rbd_write2(
         image: Image,
         offset: u64,
         length: size_t,
         buffer: *const c_char,
+        flags: c_int,
     ) -> ssize_t;
     pub(super) fn rbd_write_zeroes(
         image: Image,

@@ -10,10 +10,11 @@ use ceph::rados::{rados_conf_set, rados_ioctx_t};
 use trilith_core::node::services::owned::ceph::CONFIG;
 use trilith_core::types::vms::volumes::POOL;
 
-use super::library::{self, Image, ListEntry, Options, bytes, done};
+use super::library::{self, BULK, Image, ListEntry, Options, bytes, done};
 pub use meter::Meter;
 
 mod groups; // groups of volumes, and their snapshots
+mod maps; // finds and rebuilds invalid object maps
 mod meter; // the progress of long calls
 mod replicas; // locks, metadata and whole objects of a volume
 mod snapshots; // reads snapshots, and lists their differences
@@ -260,8 +261,11 @@ impl Volume<'_> {
     /// Creates a snapshot. Fails if the name is taken (`AlreadyExists`) or the pool is full (`StorageFull`).
     pub fn snapshot(&self, snapshot: &str) -> io::Result<()> {
         let name = CString::new(snapshot)?;
-        // SAFETY: the volume is open, and the name ends with a zero and outlives the call.
-        let taken = done(unsafe { library::rbd_snap_create(self.image, name.as_ptr()) });
+        let (each, meter) = self.pool.meter.callback();
+        // SAFETY: the volume is open, the name ends with a zero, and it and the meter outlive the call.
+        let taken = done(unsafe {
+            library::rbd_snap_create2(self.image, name.as_ptr(), library::SKIP_QUIESCE, each, meter)
+        });
         let exists =
             taken.as_ref().err().is_none_or(|it| it.kind() == io::ErrorKind::AlreadyExists);
         // In a full pool, librbd reports success for a snapshot without an object map, which can never be cloned.
@@ -295,13 +299,17 @@ impl Volume<'_> {
     /// Reads data from this position, and returns its length. It is shorter than `data` at the end of the volume.
     pub fn read(&self, from: u64, data: &mut [u8]) -> io::Result<usize> {
         // SAFETY: the volume is open, and librbd writes at most `data.len()` bytes to `data`.
-        bytes(unsafe { library::rbd_read(self.image, from, data.len(), data.as_mut_ptr().cast()) })
+        bytes(unsafe {
+            library::rbd_read2(self.image, from, data.len(), data.as_mut_ptr().cast(), BULK)
+        })
     }
 
     /// Writes data at this position, and waits until Ceph has it.
     pub fn write(&self, to: u64, data: &[u8]) -> io::Result<()> {
         // SAFETY: the volume is open, and librbd reads `data.len()` bytes of `data` before it returns.
-        bytes(unsafe { library::rbd_write(self.image, to, data.len(), data.as_ptr().cast()) })?;
+        bytes(unsafe {
+            library::rbd_write2(self.image, to, data.len(), data.as_ptr().cast(), BULK)
+        })?;
         Ok(())
     }
 

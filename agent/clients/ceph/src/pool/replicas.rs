@@ -5,17 +5,29 @@ use std::io::{self, ErrorKind};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::{ORDER, Volume, text};
-use crate::library::{self, done};
+use crate::library::{self, BULK, bytes, done};
 
 impl Volume<'_> {
     /// Reads an object by its number. The last one may be shorter, and later ones are empty.
     pub fn object(&self, number: u64) -> io::Result<Vec<u8>> {
-        let at = number << ORDER;
-        let mut data =
-            vec![0; self.size()?.saturating_sub(at).min(1 << ORDER).try_into().unwrap_or(0)];
-        if !data.is_empty() && self.read(at, &mut data)? != data.len() {
+        self.range(number << ORDER, 1 << ORDER)
+    }
+
+    /// Reads this number of bytes from a position, or fewer at the end of the volume.
+    pub fn range(&self, at: u64, length: usize) -> io::Result<Vec<u8>> {
+        let length = length.min(self.size()?.saturating_sub(at).try_into().unwrap_or(usize::MAX));
+        let mut data = Vec::<u8>::with_capacity(length);
+        if length == 0 {
+            return Ok(data);
+        }
+        let start = data.as_mut_ptr().cast();
+        // SAFETY: the volume is open, and `data` has room for the `length` bytes that librbd writes at most.
+        let read = bytes(unsafe { library::rbd_read2(self.image, at, length, start, BULK) })?;
+        if read != length {
             return Err(ErrorKind::UnexpectedEof.into());
         }
+        // SAFETY: librbd has written all these bytes, with zeros for holes.
+        unsafe { data.set_len(length) };
         Ok(data)
     }
 
@@ -44,25 +56,27 @@ impl Volume<'_> {
         if code == -libc::EINVAL { Ok(()) } else { done(code) }
     }
 
-    /// Looks up each object, and enters those that exist in the object map. It is no error if there is no map.
-    pub fn rebuild_object_map(&self) -> io::Result<()> {
-        let (each, meter) = self.pool.meter.callback();
-        // SAFETY: the volume is open, and the meter outlives the call.
-        let code = unsafe { library::rbd_rebuild_object_map(self.image, each, meter) };
-        if code == -libc::EINVAL { Ok(()) } else { done(code) }
-    }
-
-    /// Reads an entry of the metadata with less than 256 bytes. A missing one is empty.
+    /// Reads an entry of the metadata. A missing one is empty.
     pub fn metadata(&self, key: &str) -> io::Result<String> {
-        let (key, mut value) = (CString::new(key)?, [0; 256]);
-        let mut length = value.len();
-        // SAFETY: the volume is open, the key ends with a zero, and librbd writes at most `length` bytes to `value`, with a
-        // zero at their end.
-        let code = unsafe {
-            library::rbd_metadata_get(self.image, key.as_ptr(), value.as_mut_ptr(), &raw mut length)
-        };
-        (code != -libc::ENOENT).then(|| done(code)).transpose()?;
-        Ok(text(value.as_ptr()))
+        let (key, mut length) = (CString::new(key)?, 256_usize);
+        loop {
+            let mut value = vec![0; length + 1];
+            // SAFETY: the volume is open, the key ends with a zero, and librbd writes at most `length` bytes to `value`, with
+            // a zero after them.
+            let code = unsafe {
+                library::rbd_metadata_get(
+                    self.image,
+                    key.as_ptr(),
+                    value.as_mut_ptr(),
+                    &raw mut length,
+                )
+            };
+            // After ERANGE, `length` is the needed length.
+            if code != -libc::ERANGE {
+                (code != -libc::ENOENT).then(|| done(code)).transpose()?;
+                return Ok(text(value.as_ptr()));
+            }
+        }
     }
 
     /// Writes an entry of the metadata.

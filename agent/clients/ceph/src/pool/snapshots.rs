@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{CString, c_int, c_void};
+use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 use std::{io, ptr};
 
@@ -10,14 +11,16 @@ use trilith_core::cluster::backups::snapshots::target;
 use super::{Mode, ORDER, Pool, Volume, text};
 use crate::library::{self, GroupOrigin, SnapshotEntry, done};
 
+/// A function that gets each changed range of bytes.
+type Report<'a> = &'a mut (dyn FnMut(Range<u64>) + Send);
+
 impl Pool {
     /// Opens a volume as it was at its own snapshot with this name, or at that of a group; `None`: there is none. Nothing
     /// reports a later removal of the snapshot, after which reads can return zeros.
     pub fn volume_at(&self, name: &str, snapshot: &str) -> io::Result<Option<Volume<'_>>> {
         let Some(volume) = self.volume(name, Mode::Read)? else { return Ok(None) };
         let Some(id) = volume.snapshots()?.remove(snapshot) else { return Ok(None) };
-        // SAFETY: the volume is open.
-        done(unsafe { library::rbd_snap_set_by_id(volume.image, id) })?;
+        volume.select(id)?;
         Ok(Some(volume))
     }
 
@@ -39,6 +42,12 @@ impl Pool {
 }
 
 impl Volume<'_> {
+    /// Makes all further calls refer to the snapshot with this ID.
+    pub(super) fn select(&self, id: u64) -> io::Result<()> {
+        // SAFETY: the volume is open.
+        done(unsafe { library::rbd_snap_set_by_id(self.image, id) })
+    }
+
     /// Whether a snapshot of a backup or of a group is in Ceph's trash. Without clones, its removal was interrupted,
     /// and it would take space for ever.
     fn is_half_removed(&self, id: u64) -> bool {
@@ -53,6 +62,11 @@ impl Volume<'_> {
 
     /// The IDs of all snapshots, by name. Those of a group have the name that they have there.
     pub fn snapshots(&self) -> io::Result<BTreeMap<String, u64>> {
+        Ok(self.snapshot_list()?.into_iter().collect())
+    }
+
+    /// The names and IDs of all snapshots.
+    pub(super) fn snapshot_list(&self) -> io::Result<Vec<(String, u64)>> {
         let mut count: c_int = 64;
         let mut list = loop {
             let mut list = vec![
@@ -94,34 +108,56 @@ impl Volume<'_> {
     /// The numbers of the objects that were written or discarded since an older snapshot, which is not one of a group.
     /// Without a snapshot, all objects that exist, also in the image that the volume was cloned from.
     pub fn changes(&self, since: Option<&str>) -> io::Result<BTreeSet<u64>> {
+        let mut objects = BTreeSet::new();
+        self.compare(since, 0..self.size()?, !self.is_under_repair()?, &mut |it| {
+            objects.extend(it.start >> ORDER..it.end.div_ceil(1 << ORDER));
+        })?;
+        Ok(objects)
+    }
+
+    /// The bytes of an object that may differ from such a snapshot, as positions in the volume. This costs one request to an
+    /// OSD, which reads no data.
+    pub fn extents(&self, since: &str, object: u64) -> io::Result<Vec<Range<u64>>> {
+        let (mut all, end) = (Vec::new(), self.size()?.min((object + 1) << ORDER));
+        self.compare(Some(since), object << ORDER..end, false, &mut |it| all.push(it))?;
+        Ok(all)
+    }
+
+    /// Reports the changes in a range of bytes. `uses_maps`: as whole objects, from the object maps if they are valid.
+    fn compare(
+        &self,
+        since: Option<&str>,
+        range: Range<u64>,
+        uses_maps: bool,
+        report: Report<'_>,
+    ) -> io::Result<()> {
         unsafe extern "C" fn note(
             at: u64,
             length: usize,
             _exists: c_int,
-            objects: *mut c_void,
+            report: *mut c_void,
         ) -> c_int {
-            // SAFETY: this is the address of `objects` below, which outlives all calls.
-            let objects = unsafe { &*objects.cast::<Mutex<BTreeSet<u64>>>() };
-            let range = at >> ORDER..(at + length as u64).div_ceil(1 << ORDER);
-            objects.lock().unwrap_or_else(PoisonError::into_inner).extend(range);
+            // SAFETY: this is the address of `report` below, which outlives all calls.
+            let report = unsafe { &*report.cast::<Mutex<Report<'_>>>() };
+            let mut report = report.lock().unwrap_or_else(PoisonError::into_inner);
+            (*report)(at..at + length as u64);
             0
         }
-        let (since, mut objects) =
-            (since.map(CString::new).transpose()?, Mutex::new(BTreeSet::<u64>::new()));
-        let (from, size) = (since.as_ref().map_or(ptr::null(), |it| it.as_ptr()), self.size()?);
+        let since = since.map(CString::new).transpose()?;
+        let mut report: Mutex<Report<'_>> = Mutex::new(report);
+        let from = since.as_ref().map_or(ptr::null(), |it| it.as_ptr());
         // SAFETY: the volume is open, the name ends with a zero, and librbd calls `note` only before it returns.
         done(unsafe {
             library::rbd_diff_iterate2(
                 self.image,
                 from,
-                0,
-                size,
+                range.start,
+                range.end.saturating_sub(range.start),
                 1,
-                1,
+                uses_maps.into(),
                 note,
-                (&raw mut objects).cast(),
+                (&raw mut report).cast(),
             )
-        })?;
-        Ok(objects.into_inner().unwrap_or_else(PoisonError::into_inner))
+        })
     }
 }
