@@ -57,7 +57,7 @@ fn the_speed_on_a_line_is_measured() -> Result<()> {
 #[test]
 fn speed_bytes_and_times_are_measured() -> Result<()> {
     let pair = filled(3)?;
-    [speed, bytes, times]
+    [speed, bytes, reads, times]
         .iter()
         .try_for_each(|it| it(&pair))
         .inspect_err(|_| pair.iter().for_each(Site::report))
@@ -84,7 +84,8 @@ fn speed([attic, cellar]: &Pair) -> Result<()> {
     let full = seconds(|| attic.run("vm replicate a --to cellar --every 1h"))?;
     let empty = seconds(|| attic.replica("sync a"))?;
     println!(
-        "figure: 1 GiB: export to a pipe {pipe:.1} s, into an import in the peer {import:.1} s; first round {full:.1} s, one without changes {empty:.1} s"
+        "figure: 1 GiB: export to a pipe {pipe:.1} s, into an import in the peer {import:.1} s; first round {full:.1} s, one without changes {empty:.1} s; ratio to the import {:.2}",
+        import / full
     );
     Ok(())
 }
@@ -103,6 +104,31 @@ fn bytes([attic, _]: &Pair) -> Result<()> {
             sent / f64::from(count * length)
         );
     }
+    Ok(())
+}
+
+/// The bytes that the OSDs of both clusters have returned to clients. Unlike the statistics of pools, these counters do not lag.
+fn returned(pair: &Pair) -> Result<u64> {
+    let mut sum = 0;
+    for site in pair {
+        let node = site.node()?;
+        for osd in node.shell("ceph osd ls")?.lines() {
+            let text = node.shell(&format!("ceph tell osd.{osd} perf dump -f json"))?;
+            let all: serde_json::Value = serde_json::from_str(&text)?;
+            sum += all["osd"]["op_out_bytes"].as_u64().ok_or(anyhow!("no counter"))?;
+        }
+    }
+    Ok(sum)
+}
+
+fn reads(pair @ [attic, _]: &Pair) -> Result<()> {
+    attic.change("a", "for at in range(512): d[1].write(urandom(4096), at * 2 * M + at * 4096)")?;
+    let before = returned(pair)?;
+    attic.replica("sync a")?;
+    let ratio = f64::from(u32::try_from((returned(pair)? - before) / 4096)?) / 512.0;
+    println!("figure: 512 changes of 4096 bytes: {ratio:.1} times as many are read from Ceph");
+    ensure!((1.0..=20.0).contains(&ratio), "{ratio}");
+    ensure!(attic.replica("sync a --check")?.alert.is_none());
     Ok(())
 }
 

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{ErrorKind, Write};
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
@@ -14,19 +15,25 @@ use trilith_core::cluster::vms::snapshots::Snapshot;
 use trilith_core::types::vms::volumes;
 use trilith_repository::parallel;
 
-use crate::round::{Disk, Original, Sender};
+use crate::round::{Disk, Frozen, Original, Sender};
 use crate::{Missing, exists, unless};
 
 /// The time in which Ceph notices that a killed process has no volumes open any more.
 const CLOSED: Duration = Duration::from_mins(1);
 
 impl Disk for Volume<'_> {
-    fn read(&self, block: u64) -> Result<Vec<u8>> {
-        Ok(self.object(block)?)
+    fn read(&self, at: u64, length: usize) -> Result<Vec<u8>> {
+        Ok(self.range(at, length)?)
     }
 
     fn changes(&self, since: Option<&str>) -> Result<BTreeSet<u64>> {
         Ok(Volume::changes(self, since)?)
+    }
+}
+
+impl Frozen for Volume<'_> {
+    fn extents(&self, since: &str, block: u64) -> Result<Vec<Range<u64>>> {
+        Ok(Volume::extents(self, since, block)?)
     }
 }
 
@@ -44,7 +51,9 @@ pub(crate) fn snapshot(pool: &Pool, seal: &Seal, waits: bool) -> Result<BTreeMap
             )]
             std::thread::sleep(Duration::from_millis(100));
         }
-        volume.snapshot(&seal.name).with_context(|| format!("cannot take a snapshot of {part}"))?;
+        // A VM that is off for its move must not wait for a repair.
+        let taken = if waits { volume.snapshot(&seal.name) } else { volume.take_base(&seal.name) };
+        taken.with_context(|| format!("cannot take a snapshot of {part}"))?;
         Ok(((*part).clone(), volume.size()?))
     })?;
     Ok(sizes.into_iter().collect())
@@ -79,9 +88,9 @@ pub(crate) fn send(
     for (number, it @ (part, size)) in parts.iter().enumerate() {
         let (disk, base) =
             (frozen(it)?, |snapshot: &str| Ok(pool.volume_at(&name(part), snapshot)?));
-        sender
-            .part(number, &Original { disk, size: **size, base: &base, check: *check })
-            .with_context(|| format!("cannot send {part}"))?;
+        let original =
+            Original { disk, size: **size, base: &base, next: &seal.name, check: *check };
+        sender.part(number, &original).with_context(|| format!("cannot send {part}"))?;
     }
     // A snapshot that was deleted meanwhile has given zeros.
     parallel(&parts, |it| frozen(it).map(drop))?;

@@ -15,6 +15,8 @@ use crate::{STOPS, exists, unless};
 
 /// The entry of a volume's metadata with the name of the last round, and the number of its first block that is not stored yet.
 const PROGRESS: &str = "trilith.round";
+/// The entry with the name of a round, and its note.
+const NOTE: &str = "trilith.note";
 /// The entry with the volume and the seal that a VM's volume was made from.
 const ORIGIN: &str = "trilith.origin";
 
@@ -58,8 +60,8 @@ pub(crate) fn open<'a>(
 }
 
 impl Disk for Part<'_> {
-    fn read(&self, block: u64) -> Result<Vec<u8>> {
-        Ok(self.volume.object(block)?)
+    fn read(&self, at: u64, length: usize) -> Result<Vec<u8>> {
+        Ok(self.volume.range(at, length)?)
     }
 
     fn changes(&self, since: Option<&str>) -> Result<BTreeSet<u64>> {
@@ -97,10 +99,21 @@ impl Replica for Part<'_> {
             .context("cannot write the replica")
     }
 
+    fn note(&self) -> Result<String> {
+        let entry = self.volume.metadata(NOTE)?;
+        let own = entry.split_once(' ').filter(|it| Some(it.0) == self.base);
+        Ok(own.map_or("", |it| it.1).to_owned())
+    }
+
+    fn set_note(&self, note: &str) -> Result<()> {
+        let entry = format!("{} {note}", self.round);
+        self.volume.set_metadata(NOTE, &entry).context("cannot write the replica")
+    }
+
     fn seal(&self) -> Result<()> {
         // The snapshot of an interrupted try may lack its list of objects.
         unless(ErrorKind::NotFound, self.volume.remove_snapshot(self.round))?;
-        self.volume.snapshot(self.round).context("cannot take a snapshot of the replica")
+        self.volume.take_base(self.round).context("cannot take a snapshot of the replica")
     }
 }
 

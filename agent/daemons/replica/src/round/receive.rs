@@ -1,14 +1,16 @@
 //! The standby of a round.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::sync::Mutex;
 
 use anyhow::{Context as _, Result, ensure};
 use blake3::Hash;
-use trilith_repository::{BLOCK, SECTOR, THREADS, is_empty, padded, parallel, patch};
+use trilith_repository::{BLOCK, SECTOR, THREADS, is_empty, parallel, patch};
 
-use super::wire::{self, END, Message, Request, Response};
+use super::extents::{self, Extent, LONGEST_NOTE, WHOLE};
+use super::wire::{self, END, EXTENDED, Message, Request, Response};
 use super::{Disk, locked};
 
 /// The volume that receives a part. It has the size of that part.
@@ -21,6 +23,10 @@ pub(crate) trait Replica: Disk {
     fn stored(&self) -> Result<u64>;
     /// Makes all written data safe, and then notes that the blocks before this number are complete.
     fn store(&self, blocks: u64) -> Result<()>;
+    /// The note of the round that has made the newest seal; empty if there is none.
+    fn note(&self) -> Result<String>;
+    /// Stores the note of this round.
+    fn set_note(&self, note: &str) -> Result<()>;
     /// Takes the snapshot of this round.
     fn seal(&self) -> Result<()>;
 }
@@ -88,17 +94,28 @@ fn carry_out(
         Request::Open(number) => {
             let (it, _) = part(number)?;
             let bitmap = wire::bitmap(&[it.changes(None)?, it.changes(it.base())?])?;
-            return Ok((Response::Opened(it.base().map(str::to_owned), it.stored()?), bitmap));
+            let opened =
+                if message.number < EXTENDED { Response::Opened } else { Response::Extended };
+            return Ok((opened(it.base().map(str::to_owned), it.stored()?), bitmap));
         }
         Request::Block(number, at, hash) => {
-            return block(part(number)?, (*at, hash.parse()?), &message.data()?);
+            return block(part(number)?, (*at, hash.parse()?), WHOLE, &message.data()?);
         }
+        Request::Extents(number, at, hash, list) => {
+            ensure!(extents::are_valid(list), "a block has invalid extents");
+            return block(part(number)?, (*at, hash.parse()?), list, &message.data()?);
+        }
+        Request::Note(number) => return Ok((Response::Done, part(number)?.0.note()?.into_bytes())),
         Request::Checkpoint(number, before, digest) => {
             let (it, done) = part(number)?;
             ensure!(
                 wire::digest(&mut locked(done), *before) == *digest,
                 "other blocks have arrived than were sent"
             );
+            let note = String::from_utf8(message.data()?)?;
+            if (1..=LONGEST_NOTE).contains(&note.len()) {
+                it.set_note(&note)?;
+            }
             it.store(*before)?;
         }
         Request::Seal => {}
@@ -109,33 +126,52 @@ fn carry_out(
 fn block(
     (disk, done): &Part<impl Replica>,
     (number, hash): (u64, Hash),
+    extents: &[Extent],
     piece: &[u8],
 ) -> Result<(Response, Vec<u8>)> {
-    let (start, old) = (
-        number.checked_mul(BLOCK as u64).context("a block has an invalid number")?,
-        disk.read(number)?,
-    );
-    ensure!(!old.is_empty(), "a block is outside of its disk");
-    let mut new = padded(old.clone());
-    ensure!(piece.is_empty() || patch(&mut new, piece).is_some(), "a block is incomplete");
+    let (old, inside) = extents::read(disk, number, extents)?;
+    ensure!(inside > 0, "a block is outside of its disk");
+    let new = patched(&old, piece).context("a block is incomplete")?;
     if blake3::hash(&new) != hash {
-        return Ok((
-            Response::Differs,
-            padded(old).chunks(SECTOR).flat_map(|it| wire::sector(&hash, it)).collect(),
-        ));
+        let sectors = old.chunks(SECTOR).flat_map(|it| wire::sector(&hash, it));
+        return Ok((Response::Differs, sectors.collect()));
     }
-    new.truncate(old.len());
+    let (mut places, mut from) = (Vec::new(), 0);
+    for (first, end) in extents {
+        let to = inside.min(from + (end - first) * SECTOR);
+        let at = number * BLOCK as u64 + (first * SECTOR) as u64;
+        places.push((at, &old[from..to], &new[from..to]));
+        from = to;
+    }
+    let changed = parallel(&places, |(at, old, new)| replace(disk, *at, old, new))?;
+    locked(done).insert(number, hash);
+    Ok((if changed.contains(&true) { Response::Done } else { Response::Equal }, Vec::new()))
+}
+
+/// Applies a piece, without a copy if it has no sectors or all. `None`: it is too short.
+fn patched<'a>(old: &'a [u8], piece: &'a [u8]) -> Option<Cow<'a, [u8]>> {
+    if let Some(bitmap) = piece.len().checked_sub(old.len()) {
+        return Some(Cow::Borrowed(&piece[bitmap..]));
+    }
+    let mut new = Cow::Borrowed(old);
+    if !piece.is_empty() {
+        patch(new.to_mut().as_mut_slice(), piece)?;
+    }
+    Some(new)
+}
+
+/// Writes the sectors from the first to the last one that differs. Returns whether any does.
+fn replace(disk: &impl Replica, at: u64, old: &[u8], new: &[u8]) -> Result<bool> {
     let differs = || old.chunks(SECTOR).zip(new.chunks(SECTOR)).map(|(old, new)| old != new);
     let changed = differs().position(|it| it).zip(differs().rposition(|it| it));
     match changed {
         // Only a whole block frees its object.
-        _ if is_empty(&new) => disk.write(start, &new)?,
+        _ if !new.is_empty() && is_empty(new) => disk.write(at, new)?,
         Some((first, last)) => disk.write(
-            start + (first * SECTOR) as u64,
+            at + (first * SECTOR) as u64,
             &new[first * SECTOR..new.len().min((last + 1) * SECTOR)],
         )?,
         None => {}
     }
-    locked(done).insert(number, hash);
-    Ok((if changed.is_some() { Response::Done } else { Response::Equal }, Vec::new()))
+    Ok(changed.is_some())
 }

@@ -10,11 +10,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail, ensure};
 use blake3::Hash;
-use trilith_core::cluster::replicas::orders::{Check, Sent};
-use trilith_repository::{BLOCK, Meter, difference, is_empty, padded, parallel, piece};
+use trilith_core::cluster::replicas::orders::Sent;
+use trilith_repository::{Meter, parallel, piece};
 
-use super::wire::{self, END, Message, Request, Response};
-use super::{Disk, locked};
+use super::extents::{self, Extent, WHOLE};
+use super::plan::{Original, Plan};
+use super::wire::{self, END, EXTENDED, Message, Request, Response};
+use super::{Frozen, locked};
 
 /// The time between two checkpoints.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -22,24 +24,15 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// The requests without a response, or the reason why no more responses come.
 type Waiting = Mutex<Result<BTreeMap<u64, mpsc::Sender<Message<Response>>>, String>>;
 
-/// A part at the moment of a round.
-pub(crate) struct Original<'a, D> {
-    pub(crate) disk: D,
-    /// Its size in bytes.
-    pub(crate) size: u64,
-    /// Opens its snapshot for an earlier seal.
-    pub(crate) base: &'a (dyn Fn(&str) -> Result<Option<D>> + Sync),
-    pub(crate) check: Check,
-}
-
 /// The connection to the standby. Several threads have a request under way.
 pub(crate) struct Sender<'a, W> {
     output: Mutex<W>,
     waiting: Arc<Waiting>,
     meter: &'a Meter,
-    requests: AtomicU64,
+    /// The number of the next request.
+    pub(super) requests: AtomicU64,
     bytes: AtomicU64,
-    differences: u64,
+    differences: AtomicU64,
     time: Duration,
 }
 
@@ -66,54 +59,48 @@ impl<'a, W: Write + Send> Sender<'a, W> {
             output: output.into(),
             waiting,
             meter,
-            requests: 0.into(),
+            requests: EXTENDED.into(),
             bytes: 0.into(),
-            differences: 0,
+            differences: 0.into(),
             time: Duration::ZERO,
         }
     }
 
     /// Sends the part with this number.
-    pub(crate) fn part<D: Disk>(&mut self, part: usize, original: &Original<'_, D>) -> Result<()> {
-        let (Original { disk, size, check, .. }, opened) =
-            (original, self.ask(&Request::Open(part), &[])?);
-        let Response::Opened(name, from) = &opened.header else {
+    pub(crate) fn part<D: Frozen>(
+        &mut self,
+        part: usize,
+        original: &Original<'_, D>,
+    ) -> Result<()> {
+        let opened = self.ask(&Request::Open(part), &[])?;
+        let (Response::Opened(name, from) | Response::Extended(name, from)) = &opened.header else {
             bail!("the peer has not opened it")
         };
-        let (count, begin) = (size.div_ceil(BLOCK as u64), Instant::now());
-        let ([theirs, written], own) = (wire::sets(&opened.data()?, count), disk.changes(None)?);
-        let (all, base) =
-            (&own | &theirs, name.as_deref().map(original.base).transpose()?.flatten());
-        let changed = if base.is_some() { disk.changes(name.as_deref())? } else { all.clone() };
-        // The seal is a moment newer than its snapshot here, so it can have a block that has come and gone since.
-        let suspects = &(&changed | &written) | &(&theirs - &own);
-        let is_due = |it: &u64| it >= from && (suspects.contains(it) || check.includes(*it, count));
-        let blocks: Vec<u64> = all.into_iter().filter(is_due).collect();
+        let (is_extended, begin) =
+            (matches!(opened.header, Response::Extended(..)), Instant::now());
+        let note = if is_extended && name.is_some() {
+            extents::parse(&self.ask(&Request::Note(part), &[])?.data()?)
+        } else {
+            None
+        };
+        let plan = Plan::new(original, name.as_deref(), &opened.data()?, note)?;
+        let blocks = plan.blocks(*from);
         let state = Mutex::new(Unconfirmed {
             left: blocks.iter().copied().collect(),
             done: BTreeMap::new(),
             due: Some(begin + PERIOD),
         });
         self.meter.expect(blocks.len());
-        let surprises = parallel(&blocks, |block| {
-            let data = padded(disk.read(*block)?);
-            let guess = match &base {
-                _ if !theirs.contains(block) => difference(None, &data),
-                _ if is_empty(&data) => piece(&data, |_, _| true),
-                Some(base) if changed.contains(block) && !written.contains(block) => {
-                    difference(Some(&padded(base.read(*block)?)), &data)
-                }
-                _ => Vec::new(),
-            };
-            let (hash, was_equal) = self.block((part, *block), &data, &guess)?;
-            self.note(part, &state, (*block, hash))?;
-            Ok(u64::from(!was_equal && !suspects.contains(block)))
+        parallel(&blocks, |block| {
+            let hash = self.block(part, &plan, *block)?;
+            self.advance(part, &plan, &state, (*block, hash))
         })?;
+        let note = is_extended.then(|| extents::note(&original.disk, original.next)).flatten();
+        plan.confirm()?;
         self.tell(
             &Request::Checkpoint(part, END, wire::digest(&mut locked(&state).done, END)),
-            &[],
+            note.unwrap_or_default().as_bytes(),
         )?;
-        self.differences += surprises.iter().sum::<u64>();
         self.time += begin.elapsed();
         Ok(())
     }
@@ -124,19 +111,39 @@ impl<'a, W: Write + Send> Sender<'a, W> {
         Ok(Sent {
             bytes: self.bytes.into_inner(),
             millis: self.time.as_millis().try_into()?,
-            differences: self.differences,
+            differences: self.differences.into_inner(),
         })
     }
 
-    /// Sends a block, first with the sectors that probably differ. Returns its hash, and whether the standby had it already.
-    fn block(
+    /// Sends the changes of a block, and compares the rest if its check is due. Returns the hash in the last request.
+    fn block(&self, part: usize, plan: &Plan<'_, impl Frozen>, block: u64) -> Result<Hash> {
+        let (disk, extents) = (&plan.original.disk, plan.extents(block)?);
+        let (data, _) = extents::read(disk, block, &extents)?;
+        let guess = plan.guess(block, &extents, &data)?;
+        let (mut hash, was_equal) = self.sectors((part, block), &extents, &data, &guess)?;
+        let mut is_expected = was_equal || plan.suspects(block);
+        if extents != WHOLE && plan.checks(block) {
+            let (data, _) = extents::read(disk, block, WHOLE)?;
+            (hash, is_expected) = self.sectors((part, block), WHOLE, &data, &[])?;
+        }
+        self.differences.fetch_add(u64::from(!is_expected), Ordering::Relaxed);
+        Ok(hash)
+    }
+
+    /// Sends extents, first with the sectors that probably differ. Returns their hash, and whether the standby had them already.
+    fn sectors(
         &self,
         (part, block): (usize, u64),
+        extents: &[Extent],
         data: &[u8],
         guess: &[u8],
     ) -> Result<(Hash, bool)> {
         let hash = blake3::hash(data);
-        let request = Request::Block(part, block, hash.to_string());
+        let request = if extents == WHOLE {
+            Request::Block(part, block, hash.to_string())
+        } else {
+            Request::Extents(part, block, hash.to_string(), extents.to_vec())
+        };
         let response = self.ask(&request, guess)?;
         if response.header == Response::Differs {
             let theirs = response.data()?;
@@ -146,17 +153,18 @@ impl<'a, W: Write + Send> Sender<'a, W> {
                 &piece(data, |at, sector| theirs.get(at) != Some(&wire::sector(&hash, sector))),
             )?;
         }
-        self.meter.advance(1);
         Ok((hash, response.header == Response::Equal))
     }
 
     /// Counts a block as done, and sends a checkpoint if one is due.
-    fn note(
+    fn advance(
         &self,
         part: usize,
+        plan: &Plan<'_, impl Frozen>,
         state: &Mutex<Unconfirmed>,
         (block, hash): (u64, Hash),
     ) -> Result<()> {
+        self.meter.advance(1);
         let mut it = locked(state);
         it.left.remove(&block);
         it.done.insert(block, hash);
@@ -164,6 +172,7 @@ impl<'a, W: Write + Send> Sender<'a, W> {
         if it.due.take_if(|due| *due <= Instant::now()).is_some() {
             let digest = wire::digest(&mut it.done, before);
             drop(it);
+            plan.confirm()?;
             self.tell(&Request::Checkpoint(part, before, digest), &[])?;
             locked(state).due = Some(Instant::now() + PERIOD);
         }

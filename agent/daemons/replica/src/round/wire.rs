@@ -1,7 +1,7 @@
 //! The messages of a round. Each is two lengths of four bytes, a header in JSON, and data. A response has the number of its request.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Read;
+use std::io::{Cursor, Read};
 
 use anyhow::{Context as _, Result, ensure};
 use blake3::Hash;
@@ -9,12 +9,17 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use trilith_repository::BLOCK;
 
+use super::extents::Extent;
+
 /// The most bytes of data in a message, also after decompression.
 const LARGEST: usize = 2 * BLOCK;
 /// The longest header in bytes.
 const LONGEST: usize = 16 << 10;
 /// The number in the last checkpoint of a part.
 pub(super) const END: u64 = u64::MAX;
+/// The number of the first request of a source that can read [`Response::Extended`]. Older releases count from 0, and accept
+/// any number.
+pub(super) const EXTENDED: u64 = 1 << 32;
 
 /// A message of the source. Parts are counted in the order of their names.
 #[derive(Debug, Serialize, Deserialize)]
@@ -23,8 +28,13 @@ pub(super) enum Request {
     Open(usize),
     /// The part, the number and the hash of a block. The data is empty, or a piece with some of its sectors.
     Block(usize, u64, String),
-    /// The part, a number, and the [`digest`] of the blocks before that number since the last checkpoint.
+    /// The part, a number, and the [`digest`] of the blocks before that number since the last checkpoint. The data of the last
+    /// one may be a note ([`super::extents`]).
     Checkpoint(usize, u64, String),
+    /// Like [`Self::Block`], for a shorter block that consists of these extents.
+    Extents(usize, u64, String, Vec<Extent>),
+    /// Asks for the note of a part's newest seal, as the data of [`Response::Done`].
+    Note(usize),
     /// All parts are complete.
     Seal,
 }
@@ -34,6 +44,8 @@ pub(super) enum Request {
 pub(super) enum Response {
     /// The name of the part's newest seal, and the number in the last checkpoint. The data is a [`bitmap`].
     Opened(Option<String>, u64),
+    /// The same from a standby that accepts [`Request::Extents`] and [`Request::Note`].
+    Extended(Option<String>, u64),
     /// The block had this hash already.
     Equal,
     /// The block would have another hash. The data has the [`sector`] hash of each of its sectors.
@@ -56,10 +68,18 @@ pub(super) struct Message<T> {
 /// The bytes of a message.
 pub(super) fn encode(number: u64, header: &impl Serialize, data: &[u8]) -> Result<Vec<u8>> {
     let header = serde_json::to_vec(&(number, header))?;
+    let mut message = [&u32::try_from(header.len())?.to_be_bytes()[..], &[0; 4], &header].concat();
+    if data.is_empty() {
+        return Ok(message);
+    }
+    message.reserve(zstd::zstd_safe::compress_bound(data.len()));
+    let mut rest = Cursor::new(message);
+    rest.set_position(8 + header.len() as u64);
     // Higher levels are slower than most links.
-    let data = if data.is_empty() { Vec::new() } else { zstd::bulk::compress(data, 1)? };
-    let lengths = [u32::try_from(header.len())?, u32::try_from(data.len())?].map(u32::to_be_bytes);
-    Ok([lengths.as_flattened(), &header, &data].concat())
+    let length = zstd::bulk::Compressor::new(1)?.compress_to_buffer(data, &mut rest)?;
+    let mut message = rest.into_inner();
+    message[4..8].copy_from_slice(&u32::try_from(length)?.to_be_bytes());
+    Ok(message)
 }
 
 impl<T: DeserializeOwned> Message<T> {
