@@ -26,8 +26,8 @@ const REPORT: Duration = Duration::from_secs(3);
 static LONG: Semaphore = Semaphore::const_new(2);
 /// The permits for the last rounds of moves.
 static LAST: Semaphore = Semaphore::const_new(2);
-/// The permits for all other rounds.
-static SHORT: Semaphore = Semaphore::const_new(3);
+/// The permits for all other rounds. With the long ones, they are the eight that a standby of any release accepts.
+static SHORT: Semaphore = Semaphore::const_new(6);
 
 /// Sends the open round, or a new one.
 pub(super) async fn round(task: &Task<'_>) -> Result<(), WorkError> {
