@@ -177,6 +177,40 @@ pub fn piece(new: &[u8], matches: impl Fn(usize, &[u8]) -> bool) -> Vec<u8> {
     piece
 }
 
+/// Calls `write` with the first piece of a block as slices, which saves the copy that [`difference`] makes.
+pub(crate) fn first_piece<T>(block: &[u8], write: impl FnOnce(&[&[u8]]) -> T) -> T {
+    let (mut bitmap, mut slices) = ([0_u8; BITMAP], Vec::<&[u8]>::new());
+    for (at, sector) in block.chunks(SECTOR).enumerate().filter(|(_, it)| !is_empty(it)) {
+        bitmap[at / 8] |= 1 << (at % 8);
+        slices.push(sector);
+    }
+    slices.insert(0, &bitmap);
+    write(&slices)
+}
+
+/// A block while its pieces are applied. It has the layout of a piece with all sectors, so such a piece is not copied.
+pub(crate) struct Patched(Vec<u8>);
+
+impl Patched {
+    pub(crate) fn zeros() -> Self {
+        Self(vec![0; BITMAP + BLOCK])
+    }
+
+    /// Applies a piece to a block, or to zeros; `None`: the piece is too short.
+    pub(crate) fn apply(old: Option<Self>, piece: Vec<u8>) -> Option<Self> {
+        if sectors(&piece)? == BLOCK / SECTOR {
+            return Some(Self(piece));
+        }
+        let mut block = old.unwrap_or_else(Self::zeros);
+        patch(&mut block.0[BITMAP..], &piece)?;
+        Some(block)
+    }
+
+    pub(crate) fn data(&self) -> &[u8] {
+        &self.0[BITMAP..][..BLOCK]
+    }
+}
+
 /// The sectors in a piece, without its bitmap.
 pub(crate) fn content(piece: &[u8]) -> &[u8] {
     &piece[BITMAP..]
@@ -211,7 +245,11 @@ pub fn patch(block: &mut [u8], piece: &[u8]) -> Option<()> {
 }
 
 /// Fills the last block of a part with zeros.
-pub fn padded(mut data: Vec<u8>) -> Vec<u8> {
-    data.append(&mut vec![0; BLOCK - data.len()]);
-    data
+pub fn padded(data: Vec<u8>) -> Vec<u8> {
+    if data.len() >= BLOCK {
+        return data;
+    }
+    let mut block = vec![0; BLOCK];
+    block[..data.len()].copy_from_slice(&data);
+    block
 }

@@ -4,11 +4,13 @@
 //! covers all data by hashes. Data without a seal is never restored.
 
 mod catalog; // summaries of the backups of a series
-mod cipher; // hashes, compression and encryption
+mod cipher; // hashes and encryption
 mod damage; // the known damage of backups
 mod format; // seals, indexes and pieces
+mod frame; // compression
 mod free; // removes the data of deleted backups
 mod list; // lists backups
+mod marker; // the key and the owner of a target
 mod pace; // threads, progress and the rate limit
 mod prune; // deletes backups
 mod read; // reads backups
@@ -19,6 +21,8 @@ mod verify; // checks all hashes
 mod write; // makes backups
 
 use std::io::{self, ErrorKind};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use serde::Serialize;
@@ -26,15 +30,12 @@ use serde::de::DeserializeOwned;
 
 use cipher::Cipher;
 pub use format::{BLOCK, Part, SECTOR, Seal, difference, is_empty, padded, patch, piece};
+use marker::MARKER;
 pub use pace::{Meter, THREADS, parallel};
 pub use read::Reader;
 pub use store::{Bucket, Folder, S3, Store, Walk};
 pub use write::{Round, Source};
 
-/// The file with the number of the format. It also shows whether a key is the right one.
-const MARKER: &str = "format";
-/// The only format.
-const FORMAT: u32 = 1;
 /// A file counts as damaged if it fails this often, while the store gives another one each time.
 const TRIES: usize = 3;
 /// The number of files in one request to delete.
@@ -46,6 +47,10 @@ pub struct Repository {
     store: Box<dyn Store>,
     cipher: Cipher,
     meter: Meter,
+    /// Whether [`Self::prepare`] has succeeded.
+    is_prepared: AtomicBool,
+    /// The path of a large file that the store has delivered.
+    large: OnceLock<String>,
 }
 
 /// The errors that are due to the files, and not to a store that fails as a whole.
@@ -59,6 +64,11 @@ pub enum Fault {
     /// A newer release has written them.
     #[error("these backups have format {0}, which needs a newer release")]
     Format(u32),
+    /// The target has another [owner](Repository::owner).
+    #[error(
+        "another installation of this cluster owns the target: if that one is gone for good, run `trilith backup take-over`"
+    )]
+    Foreign,
     /// This file is missing.
     #[error("the file {0} is missing")]
     Missing(String),
@@ -77,38 +87,51 @@ pub enum Fault {
 }
 
 impl Repository {
-    /// Opens the backups in a store, which may be empty. `meter` gets the progress, and limits the rate.
+    /// Opens the backups in a store, which may be empty, and writes nothing. `meter` gets the progress, and limits the rate.
     ///
     /// # Errors
     /// The store does not answer, or has another key or format ([`Fault`]).
     pub fn open(store: Box<dyn Store>, key: &str, meter: Meter) -> Result<Self> {
-        let repository = Self { store, cipher: Cipher::new(key.trim()), meter };
-        match repository.load(MARKER).map_err(anyhow::Error::downcast) {
-            Ok(FORMAT) | Err(Ok(Fault::Missing(_))) => Ok(repository),
-            Ok(other) => bail!(Fault::Format(other)),
-            Err(Ok(_)) => bail!(Fault::Key),
-            Err(Err(error)) => Err(error),
-        }
-    }
-
-    /// Writes the file that binds the store to the key, which also shows that the store takes data.
-    pub fn prepare(&self) -> Result<()> {
-        self.save(MARKER, &FORMAT).map(drop)
+        let (is_prepared, large) = (AtomicBool::new(false), OnceLock::new());
+        let repository = Self { store, cipher: Cipher::new(key), meter, is_prepared, large };
+        repository.has_present_marker()?;
+        Ok(repository)
     }
 
     /// Writes a file, and returns its size in bytes.
     fn put(&self, path: &str, content: &[u8]) -> Result<u64> {
+        if self.cipher.has_former() && !self.is_prepared.load(Relaxed) {
+            self.prepare()?;
+        }
+        self.send(path, &[content], true)
+    }
+
+    /// Writes a file from slices. Unless it must be durable, it is only [staged](Store::stage).
+    fn send(&self, path: &str, content: &[&[u8]], is_durable: bool) -> Result<u64> {
         let file = self.cipher.encrypt(path, content)?;
         let size = file.len() as u64;
         self.meter.wait(size);
-        self.store.put(path, file).with_context(|| format!("cannot write {path}"))?;
+        let done =
+            if is_durable { self.store.put(path, file) } else { self.store.stage(path, file) };
+        done.with_context(|| format!("cannot write {path}"))?;
         Ok(size)
     }
 
     fn get(&self, path: &str) -> Result<Vec<u8>> {
         let file = self.request(path, || self.store.get(path))?;
         self.meter.wait(file.len() as u64);
-        Ok(self.cipher.decrypt(path, file).ok_or_else(|| Fault::Damaged(path.into()))?)
+        if file.len() >= BLOCK / 4 {
+            self.large.get_or_init(|| path.to_owned());
+        }
+        self.decrypt(path, file)
+    }
+
+    fn decrypt(&self, path: &str, file: Vec<u8>) -> Result<Vec<u8>> {
+        if let Some(content) = self.cipher.decrypt(path, file) {
+            return Ok(content);
+        }
+        self.check_key()?;
+        bail!(Fault::Damaged(path.into()))
     }
 
     /// Sends a request for a file. The error of a single file, as from a bad sector, is a [`Fault`].
@@ -121,10 +144,9 @@ impl Repository {
             };
             ensure!(error.kind() != ErrorKind::NotFound, Fault::Missing(path.into()));
             // A slow link can be enough for the small marker, and not for a block.
-            if path == MARKER
-                || error.kind() == ErrorKind::TimedOut
-                || self.store.get(MARKER).is_err()
-            {
+            let is_slow = error.kind() == ErrorKind::TimedOut;
+            let other = if is_slow { self.large.get().map(String::as_str) } else { Some(MARKER) };
+            if path == MARKER || other.is_none_or(|it| it == path || self.store.get(it).is_err()) {
                 return Err(error).with_context(|| format!("cannot read {path}"));
             }
             reason = error.to_string();

@@ -7,7 +7,7 @@ use std::ops::Range;
 use anyhow::{Context as _, Result, ensure};
 use trilith_core::cluster::backups::BackupId;
 
-use crate::format::{self, BLOCK, Index, Kind, Link, PAGE, Part, Seal};
+use crate::format::{self, BLOCK, Index, Kind, Link, PAGE, Part, Patched, Seal};
 use crate::{Fault, Repository, intact, parallel};
 
 /// A disk or a file in a sealed backup.
@@ -39,21 +39,19 @@ impl Repository {
     pub(crate) fn index(&self, name: &str, page: u64, link: &Link) -> Result<Index> {
         let path = link.index(name, page);
         let text = self.get(&path)?;
-        ensure!(self.cipher.hash(&text) == link.hash, Fault::Damaged(path));
+        ensure!(self.cipher.matches(&text, &link.hash), Fault::Damaged(path));
         Ok(serde_json::from_slice(&text)?)
     }
 
-    pub(crate) fn block(&self, name: &str, block: u64, links: &[Link]) -> Result<Vec<u8>> {
-        let mut data = vec![0; BLOCK];
+    pub(crate) fn block(&self, name: &str, block: u64, links: &[Link]) -> Result<Patched> {
+        let mut patched = None;
         for (depth, link) in links.iter().enumerate() {
             let path = link.piece(name, block, depth);
-            let fits = format::patch(&mut data, &self.get(&path)?).is_some();
-            ensure!(
-                fits && (depth + 1 < links.len() || self.cipher.hash(&data) == link.hash),
-                Fault::Damaged(path)
-            );
+            patched = Patched::apply(patched, self.get(&path)?)
+                .filter(|it| depth + 1 < links.len() || self.cipher.matches(it.data(), &link.hash));
+            ensure!(patched.is_some(), Fault::Damaged(path));
         }
-        Ok(data)
+        Ok(patched.unwrap_or_else(Patched::zeros))
     }
 }
 
@@ -72,11 +70,8 @@ impl Reader<'_> {
             .get(&page)
             .map(|link| repository.index(self.name, page, link))
             .transpose()?;
-        repository.block(
-            self.name,
-            block,
-            &index.and_then(|mut it| it.remove(&block)).unwrap_or_default(),
-        )
+        let links = index.and_then(|mut it| it.remove(&block)).unwrap_or_default();
+        Ok(repository.block(self.name, block, &links)?.data().to_vec())
     }
 
     /// The blocks that are not empty.
@@ -98,8 +93,8 @@ impl Reader<'_> {
         let Repository { meter, cipher, .. } = self.repository;
         meter.expect(self.blocks()?.len());
         let copy = |(block, links): &(u64, Vec<Link>)| {
-            let hash = present(*block).map(|data| cipher.hash(&format::padded(data)));
-            if hash.as_ref() != links.last().map(|it| &it.hash) {
+            let old = present(*block).map(format::padded).zip(links.last());
+            if !old.is_some_and(|(data, link)| cipher.matches(&data, &link.hash)) {
                 self.pass(*block, links, &write)?;
             }
             meter.advance(1);
@@ -116,6 +111,10 @@ impl Reader<'_> {
         &self,
         write: impl Fn(u64, &[u8]) -> io::Result<()> + Sync,
     ) -> Result<Vec<Range<u64>>> {
+        let counts = parallel(&Vec::from_iter(&self.part.pages), |(page, link)| {
+            Ok(intact(self.repository.index(self.name, **page, link))?.map_or(0, |it| it.len()))
+        })?;
+        self.repository.meter.expect(counts.into_iter().sum());
         let mut lost = Vec::new();
         for (page, link) in &self.part.pages {
             let Ok(index) = intact(self.repository.index(self.name, *page, link))? else {
@@ -141,10 +140,9 @@ impl Reader<'_> {
         links: &[Link],
         write: impl Fn(u64, &[u8]) -> io::Result<()>,
     ) -> Result<()> {
-        let (at, mut data) =
-            (block * BLOCK as u64, self.repository.block(self.name, block, links)?);
-        data.truncate(self.size().saturating_sub(at).try_into()?);
-        write(at, &data).with_context(|| format!("cannot write {}", self.name))
+        let (at, patched) = (block * BLOCK as u64, self.repository.block(self.name, block, links)?);
+        let length = usize::try_from(self.size().saturating_sub(at))?.min(BLOCK);
+        write(at, &patched.data()[..length]).with_context(|| format!("cannot write {}", self.name))
     }
 
     /// Reads everything into memory.

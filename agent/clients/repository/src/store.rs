@@ -15,6 +15,14 @@ pub type Walk<'a> = Box<dyn Iterator<Item = io::Result<(String, u64)>> + 'a>;
 pub trait Store: Send + Sync {
     /// Writes a file, which appears whole or not at all, and survives a power failure once this has returned.
     fn put(&self, path: &str, content: Vec<u8>) -> io::Result<()>;
+    /// Like [`Self::put`], but a power failure can remove the file until the next `put` or [`Self::settle`] in its folder.
+    fn stage(&self, path: &str, content: Vec<u8>) -> io::Result<()> {
+        self.put(path, content)
+    }
+    /// Lets the staged files in a folder survive a power failure.
+    fn settle(&self, _folder: &str) -> io::Result<()> {
+        Ok(())
+    }
     /// Reads a file. The error is `NotFound` only if the store answers that it has no such file.
     fn get(&self, path: &str) -> io::Result<Vec<u8>>;
     /// Whether a file exists.

@@ -14,6 +14,7 @@ use super::*;
 mod cost; // the work follows the change
 mod damage; // damage is found, salvaged and repaired
 mod deletions; // deletions free all unused data, and no other
+mod keys; // replaced keys, and the owner
 mod s3; // faults of S3 stores
 mod site; // disks in memory, and a folder that fails
 

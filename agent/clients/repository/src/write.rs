@@ -16,7 +16,7 @@ use self::parent::Parent;
 use self::tries::Tries;
 use crate::catalog::Entry;
 use crate::format::{
-    self, BLOCK, Index, Kind, Link, PAGE, Part, Seal, difference, fingerprint, padded,
+    self, BLOCK, Index, Kind, Link, PAGE, Part, Seal, fingerprint, first_piece, padded,
 };
 use crate::{Fault, Repository};
 
@@ -78,12 +78,16 @@ impl Repository {
         while tries::is_taken(self, &id)? {
             id.number += 1;
         }
-        self.prepare().or_else(|error| {
-            if tries::make_room(self, &id, &error) { self.prepare() } else { Err(error) }
+        let start = || -> Result<(Option<Parent>, Tries)> {
+            self.prepare()?;
+            let parent =
+                newest.clone().map(|it| Parent::open(self, it, &id)).transpose()?.flatten();
+            let base = serde_json::to_vec(&parent.as_ref().map(|it| (&it.id, &it.damage.losses)))?;
+            Ok((parent, Tries::find(self, &id, &self.cipher.hash(&base))?))
+        };
+        let (parent, tries) = start().or_else(|error| {
+            if tries::make_room(self, &id, &error) { start() } else { Err(error) }
         })?;
-        let parent = newest.clone().map(|it| Parent::open(self, it, &id)).transpose()?.flatten();
-        let base = serde_json::to_vec(&parent.as_ref().map(|it| (&it.id, &it.damage.losses)))?;
-        let tries = Tries::find(self, &id, &self.cipher.hash(&base))?;
         let seal = Seal { header, parts: BTreeMap::new(), added: 0 };
         Ok(Round {
             repository: self,
@@ -115,7 +119,7 @@ impl Round<'_> {
             }
             let data = padded(data);
             let link = self.link(&data);
-            self.repository.put(&link.piece(name, block, 0), &difference(None, &data))?;
+            first_piece(&data, |it| self.put_piece(&link.piece(name, block, 0), it))?;
             self.repository.meter.advance(1);
             pages.entry(block / PAGE).or_default().insert(block, vec![link]);
         }
@@ -160,7 +164,14 @@ impl Round<'_> {
         Ok(self.seal)
     }
 
+    /// The index of the page follows in the same folder, and makes the piece durable.
+    fn put_piece(&self, path: &str, piece: &[&[u8]]) -> Result<()> {
+        self.repository.send(path, piece, false).map(drop)
+    }
+
     fn put_index(&self, name: &str, page: u64, index: &Index) -> Result<Link> {
+        // A backup can take days, and must not continue with a key that was replaced meanwhile.
+        self.repository.check_key()?;
         let text = serde_json::to_vec(index)?;
         let link = self.link(&text);
         self.repository.put(&link.index(name, page), &text)?;

@@ -1,7 +1,7 @@
 //! A folder on a disk or an NFS share.
 
 use std::fs::{self, File, Metadata, Permissions};
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::iter::once;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -9,31 +9,46 @@ use std::path::{Path, PathBuf};
 use super::{Store, Walk, present};
 use crate::cipher::LARGEST;
 
+/// The error of NFS for a file or a folder that another client has replaced or removed during its use.
+const STALE: ErrorKind = ErrorKind::StaleNetworkFileHandle;
+
 /// A folder, which is created with its first file.
 #[derive(Debug)]
 pub struct Folder(pub PathBuf);
 
 impl Store for Folder {
     fn put(&self, path: &str, content: Vec<u8>) -> io::Result<()> {
+        self.stage(path, content)?;
+        self.settle(path.rsplit_once('/').map_or("", |(folder, _)| folder))
+    }
+
+    fn stage(&self, path: &str, content: Vec<u8>) -> io::Result<()> {
         let path = self.0.join(path);
         let folder = path.parent().unwrap_or(&self.0);
-        create(folder)?;
-        // The files are encrypted, and other users must be able to copy them.
-        let mut file = tempfile::Builder::new()
-            .permissions(Permissions::from_mode(0o644))
-            .tempfile_in(folder)?;
+        // A deletion can remove the folder while it is empty.
+        let mut file = again(&[STALE, ErrorKind::NotFound], || {
+            create(folder)?;
+            // The files are encrypted, and other users must be able to copy them.
+            tempfile::Builder::new().permissions(Permissions::from_mode(0o644)).tempfile_in(folder)
+        })?;
         file.as_file_mut().write_all(&content)?;
         file.as_file().sync_all()?;
         file.persist(&path)?;
-        File::open(folder)?.sync_all()
+        Ok(())
+    }
+
+    fn settle(&self, folder: &str) -> io::Result<()> {
+        present(File::open(self.0.join(folder)))?.map_or(Ok(()), |it| it.sync_all())
     }
 
     fn get(&self, path: &str) -> io::Result<Vec<u8>> {
-        let file = File::open(self.0.join(path))?;
-        let mut content =
-            Vec::with_capacity(file.metadata()?.len().min(LARGEST).try_into().unwrap_or(0));
-        file.take(LARGEST).read_to_end(&mut content)?;
-        Ok(content)
+        again(&[STALE], || {
+            let file = File::open(self.0.join(path))?;
+            let mut content =
+                Vec::with_capacity(file.metadata()?.len().min(LARGEST).try_into().unwrap_or(0));
+            file.take(LARGEST).read_to_end(&mut content)?;
+            Ok(content)
+        })
     }
 
     fn has(&self, path: &str) -> io::Result<bool> {
@@ -41,7 +56,7 @@ impl Store for Folder {
     }
 
     fn walk(&self, folder: &str) -> Walk<'_> {
-        let (folder, entries) = match self.entries(folder) {
+        let (folder, entries) = match again(&[STALE], || self.entries(folder)) {
             Ok(entries) => (folder.to_owned(), entries),
             Err(error) => return Box::new(once(Err(error))),
         };
@@ -52,7 +67,8 @@ impl Store for Folder {
     }
 
     fn folders(&self, folder: &str) -> io::Result<Vec<String>> {
-        Ok(self.entries(folder)?.into_iter().filter(|(_, it)| it.is_dir()).map(|it| it.0).collect())
+        let all = again(&[STALE], || self.entries(folder))?;
+        Ok(all.into_iter().filter(|(_, it)| it.is_dir()).map(|it| it.0).collect())
     }
 
     fn remove(&self, paths: &[String]) -> io::Result<()> {
@@ -78,6 +94,12 @@ impl Folder {
         }
         Ok(all)
     }
+}
+
+/// Tries some work up to three times while it fails with one of these errors.
+fn again<T>(kinds: &[ErrorKind], work: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    let retry = |error: io::Error| if kinds.contains(&error.kind()) { work() } else { Err(error) };
+    work().or_else(retry).or_else(retry)
 }
 
 /// Creates a folder with those above it, each durably.

@@ -179,3 +179,25 @@ fn the_search_for_lost_files_reports_progress() {
     site.repository.begin(header("vm", 2)).unwrap();
     assert!(site.repository.meter.progress().done > before);
 }
+
+#[test]
+fn a_file_that_times_out_is_damage_only_while_a_large_one_arrives() {
+    let (site, mut disk) = saved();
+    site.control.silent.lock().unwrap().insert(site.file("/0/index-"));
+    assert!(intact(site.repository.verify(Some(2))).is_err());
+    site.back_up_as("aa", &Disk::full(1), 1).unwrap();
+    assert_eq!(damaged(&site, 3), [1]);
+    let site = Site { repository: site.open("key").unwrap(), ..site };
+    site.night(&mut disk, 4);
+    assert!(site.restore(&site.newest()).unwrap() == disk.blocks);
+}
+
+#[test]
+fn a_salvage_reports_its_total() {
+    let (site, _) = saved();
+    let repository = site.open("key").unwrap();
+    let seal = repository.seal(&site.newest()).unwrap();
+    repository.reader(&seal, "disk0").unwrap().salvage(|_, _| Ok(())).unwrap();
+    let progress = repository.meter.progress();
+    assert_eq!([progress.done, progress.total], [4 * BLOCK as u64; 2]);
+}

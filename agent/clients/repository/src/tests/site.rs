@@ -33,6 +33,8 @@ pub(super) struct Control {
     left: AtomicI64,
     /// The files with a bad sector.
     pub(super) unreadable: Mutex<BTreeSet<String>>,
+    /// The files whose requests time out.
+    pub(super) silent: Mutex<BTreeSet<String>>,
     /// Whether it takes no files.
     pub(super) is_full: Mutex<bool>,
     /// Runs just before the next seal is stored.
@@ -139,6 +141,9 @@ impl Store for Flaky {
         if self.1.unreadable.lock().unwrap().contains(path) {
             return Err(io::Error::from_raw_os_error(5));
         }
+        if self.1.silent.lock().unwrap().contains(path) {
+            return Err(io::ErrorKind::TimedOut.into());
+        }
         let content = self.run(|| self.0.get(path))?;
         self.1.bytes_read.fetch_add(content.len() as u64, Relaxed);
         Ok(content)
@@ -161,7 +166,14 @@ impl Store for Flaky {
 }
 
 pub(super) fn header(series: &str, created: u64) -> Header {
-    Header { series: series.into(), created, job: created.to_string(), schedule: None, vm: None }
+    Header {
+        series: series.into(),
+        created,
+        job: created.to_string(),
+        schedule: None,
+        vm: None,
+        object: None,
+    }
 }
 
 impl Site {
@@ -171,6 +183,12 @@ impl Site {
         let store = Flaky(Folder(folder.path().into()), Arc::clone(&control));
         let repository = Repository::open(Box::new(store), "key", Meter::default()).unwrap();
         Self { folder, control, repository }
+    }
+
+    /// Opens the same store with a key.
+    pub(super) fn open(&self, key: &str) -> Result<Repository> {
+        let store = Flaky(Folder(self.folder.path().into()), Arc::clone(&self.control));
+        Repository::open(Box::new(store), key, Meter::default())
     }
 
     /// Does some work with a store that fails after this number of requests.

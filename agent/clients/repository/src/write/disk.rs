@@ -8,7 +8,7 @@ use super::chain::{self, Plan};
 use super::tries::{self, Found};
 use super::{Round, Source, is_due};
 use crate::format::{
-    self, Index, Link, PAGE, Part, difference, has_sector, is_empty, padded, weight,
+    self, Index, Link, PAGE, Part, difference, first_piece, has_sector, is_empty, padded, weight,
 };
 use crate::parallel;
 
@@ -127,15 +127,19 @@ impl Disk<'_> {
             return Ok(Vec::new());
         }
         let link = round.link(&data);
-        if old.last().is_some_and(|last| last.hash == link.hash) {
+        let cipher = &round.repository.cipher;
+        let is_same = |it: &Link| it.hash == link.hash || cipher.matches_former(&data, &it.hash);
+        if old.last().is_some_and(is_same) {
             return Ok(old.to_vec());
         }
-        if let Some(links) = earlier(&|it| it.hash == link.hash) {
+        if let Some(links) = earlier(&is_same) {
             return Ok(links);
         }
-        let (kept, piece) =
-            self.change(block, old, &data, limit).unwrap_or_else(|| (0, difference(None, &data)));
-        round.repository.put(&link.piece(name, block, kept), &piece)?;
+        let Some((kept, piece)) = self.change(block, old, &data, limit) else {
+            first_piece(&data, |it| round.put_piece(&link.piece(name, block, 0), it))?;
+            return Ok(vec![link]);
+        };
+        round.put_piece(&link.piece(name, block, kept), &[piece.as_slice()])?;
         Ok([&old[..kept], &[link]].concat())
     }
 
@@ -153,11 +157,11 @@ impl Disk<'_> {
             .source
             .read_base(block)
             .map(padded)
-            .filter(|it| repository.cipher.hash(it) == last.hash);
-        let mut piece = difference(
-            Some(&local.or_else(|| repository.block(self.name, block, old).ok())?),
-            data,
-        );
+            .filter(|it| repository.cipher.matches(it, &last.hash));
+        let mut piece = match local {
+            Some(base) => difference(Some(&base), data),
+            None => difference(Some(repository.block(self.name, block, old).ok()?.data()), data),
+        };
         // A whole block frees the older pieces, so it may be a little larger.
         let whole = weight(data);
         let is_small = |piece: &[u8]| weight(format::content(piece)) * 17 < whole * 16;

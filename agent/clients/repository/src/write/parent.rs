@@ -53,8 +53,10 @@ impl Parent {
     ) -> Result<bool> {
         let mut finds = false;
         for (name, part) in &self.seal.parts {
+            let mut pages = Vec::from_iter(&part.pages);
+            pages.retain(|(page, _)| !self.damage.has_page(name, part, **page));
             // This takes minutes for a large disk, and only work with progress is repeated through a long outage.
-            repository.meter.expect(part.pages.len());
+            repository.meter.expect(pages.len());
             let look = |(page, link): &(&u64, &Link)| {
                 let known = self.damage.blocks(name, part.blocks(**page));
                 let is_new = |block: &u64| !known.contains(block);
@@ -65,7 +67,7 @@ impl Parent {
                 let is_open = |block: u64| is_new(&block) && is_wanted(block);
                 index.map_or_else(all, |index| missing(repository, name, &index, is_open))
             };
-            for (blocks, problem) in parallel(&Vec::from_iter(&part.pages), look)? {
+            for (blocks, problem) in parallel(&pages, look)? {
                 finds |= !blocks.is_empty();
                 self.damage.add(name, blocks, &problem);
             }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use trilith_core::cluster::backups::{BackupId, FILES};
 
 use super::OVERTAKEN;
@@ -92,7 +92,10 @@ impl Tries {
     pub(super) fn page(&self, repository: &Repository, part: &str, page: u64) -> Result<Found> {
         let mut found = Found::default();
         for folder in self.0.get(&(part.into(), page)).into_iter().flatten() {
-            for file in repository.walk(&format!("{folder}/{part}/{page}")) {
+            let folder = format!("{folder}/{part}/{page}");
+            // The try may have ended before its index.
+            repository.store.settle(&folder).with_context(|| format!("cannot sync {folder}"))?;
+            for file in repository.walk(&folder) {
                 found.add(&file?.0);
             }
         }
