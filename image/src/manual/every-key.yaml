@@ -173,6 +173,21 @@ backups:
     nas2: {nfs: "[2001:db8::5]:/backups"}
     usb: {disk: /dev/disk/by-label/backups, node: 3}
     cloud: {s3: "https://s3.example.net/backups", region: eu-central-1, secret: s3-cloud, verify: false}
+    past: {s3: "https://s3.example.net/backups", region: eu-central-1, secret: s3-cloud, as_of: "2026-12-24T18:00:00Z"}
+    private:
+      s3: "https://store.example.net/backups"
+      secret: s3-cloud
+      authority: |
+        -----BEGIN CERTIFICATE-----
+        MIIBeTCCAR+gAwIBAgIUc+Os1IuaBtt6sBZJGWJf5Gm//qMwCgYIKoZIzj0EAwIw
+        EjEQMA4GA1UEAwwHZXhhbXBsZTAeFw0yNjEyMzExNTI2MjBaFw00NjEyMjYxNTI2
+        MjBaMBIxEDAOBgNVBAMMB2V4YW1wbGUwWTATBgcqhkjOPQIBBggqhkjOPQMBBwNC
+        AAQGF6bvihJpHvMaX9F49vUYIQjGbVfK4zgDThZBZj7p9VQhoNvEZBhr+SxB9jA0
+        J1OI/jdQ54m958t2gsnOyeuxo1MwUTAdBgNVHQ4EFgQUM1ontv13BkpC3qtg1VDZ
+        ibxYUCcwHwYDVR0jBBgwFoAUM1ontv13BkpC3qtg1VDZibxYUCcwDwYDVR0TAQH/
+        BAUwAwEB/zAKBggqhkjOPQQDAgNIADBFAiEAsw8epy0dR5VETwV4vkOJxrtgYwFN
+        nDADA8J6dAxV36MCIDvVpaEUqpEMEZkdLa3QsqP0h4a4GF1o3TBjij8QQFAl
+        -----END CERTIFICATE-----
     other: {nfs: "nas.example.net:/backups", from: cellar, key: cellar-backup-key}
   schedules:
     nightly:
@@ -181,6 +196,7 @@ backups:
       every: 1d
       at: "02:00"
       keep: {last: 3, daily: 7, weekly: 4, monthly: 6}
+      prove: true
 
 frr:
   asn: 4200000030

@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use serde::{Deserialize, Serialize};
 
 use super::names::{BackupName, ClusterName, DiskPath, HttpUrl, LabelKey, LabelValue};
-use super::names::{NfsShare, NodeId, SecretName};
+use super::names::{Certificates, NfsShare, NodeId, SecretName, UtcTime};
 
 /// A day in seconds.
 pub const DAY: u64 = 86_400;
@@ -34,6 +34,12 @@ pub struct Target {
     pub verify: Option<u64>,
     /// The other cluster whose backups these are, with the secret that has its key. They are only read.
     pub from: Option<(ClusterName, SecretName)>,
+    /// The only authorities to trust for an S3 store; `None`: those of the image.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub authority: Option<Certificates>,
+    /// The time whose versions of the files in an S3 store are read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub as_of: Option<UtcTime>,
 }
 
 /// The address of a target.
@@ -68,6 +74,9 @@ pub struct Schedule {
     pub at: u64,
     /// The backups that stay.
     pub keep: Keep,
+    /// Whether after each run, one of its VMs in turn is restored without network, booted and removed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub prove: bool,
 }
 
 /// The retention of a schedule. A backup stays if any of the numbers keeps it. Periods without a backup do not count.
@@ -88,6 +97,13 @@ impl Backups {
     pub fn secrets(&self) -> impl Iterator<Item = &SecretName> {
         let keys = self.targets.values().filter_map(|it| Some(&it.from.as_ref()?.1));
         keys.chain(self.targets.values().filter_map(|it| it.location.secret()))
+    }
+}
+
+impl Target {
+    /// Whether it is only read: it has the backups of another cluster, or those of an earlier time.
+    pub fn is_read_only(&self) -> bool {
+        self.from.is_some() || self.as_of.is_some()
     }
 }
 
@@ -174,7 +190,8 @@ mod tests {
     #[test]
     fn a_weekly_schedule_is_due_on_sundays_at_its_time() {
         let (to, labels) = ("nas".to_owned().try_into().unwrap(), BTreeMap::new());
-        let schedule = Schedule { to, labels, every: 7 * DAY, at: 7200, keep: Keep::DEFAULT };
+        let schedule =
+            Schedule { to, labels, every: 7 * DAY, at: 7200, keep: Keep::DEFAULT, prove: false };
         let due = SUNDAY + 7200;
         assert_eq!([due - 1, due, due + DAY].map(|it| schedule.due(it)), [due - 7 * DAY, due, due]);
     }

@@ -8,7 +8,7 @@
 
 mod access; // TokenName, PersonName
 mod alerts; // ReceiverName, MailAddress, SnmpUser
-mod backups; // BackupName, NfsShare, DiskPath
+mod backups; // BackupName, NfsShare, DiskPath, Certificates, UtcTime
 mod digests; // Sha256
 mod hardware; // PciPath, DriverName, DiskId, Wwn, HardwareUuid, HardwareSerial, EndorsementKey
 mod hosts; // NodeName, ClusterName, DomainName, Host, Endpoint, HttpUrl
@@ -23,7 +23,7 @@ mod words; // Label keys and values, Channel
 
 pub use access::{PersonName, TokenName};
 pub use alerts::{MailAddress, ReceiverName, SnmpUser};
-pub use backups::{BackupName, DiskPath, NfsShare};
+pub use backups::{BackupName, Certificates, DiskPath, NfsShare, UtcTime};
 pub use digests::{Fingerprint, RootHash, Sha256, hex};
 pub use hardware::{
     DiskId, DriverName, EndorsementKey, HardwareSerial, HardwareUuid, PciPath, Wwn,

@@ -11,7 +11,7 @@ use nix::unistd::{User, setgid, setgroups, setuid};
 use trilith_core::node::render::backups::{Access, Settings};
 use trilith_core::node::services::owned::backups::SETTINGS;
 use trilith_core::types::backups::Location;
-use trilith_core::types::names::{BackupName, NfsShare};
+use trilith_core::types::names::{BackupName, Certificates, NfsShare, UtcTime};
 use trilith_repository::{Bucket, Folder, Meter, Repository, S3, Store};
 
 /// The mount point.
@@ -52,7 +52,7 @@ pub(crate) fn open(access: &Access, meter: Meter) -> Result<Repository> {
         Location::Disk(_, path) => {
             attach(path.as_str(), "ext4", "")
                 .with_context(|| format!("cannot mount {path} as ext4"))?;
-            if target.from.is_none() {
+            if !target.is_read_only() {
                 let made = fs::create_dir_all(&folder).and_then(|()| {
                     std::os::unix::fs::lchown(&folder, Some(user.uid.as_raw()), None)
                 });
@@ -64,7 +64,8 @@ pub(crate) fn open(access: &Access, meter: Meter) -> Result<Repository> {
             url: &format!("{url}/{cluster}"),
             region,
             account: account.as_ref().context(APPLY)?.reveal(),
-            ..Bucket::default()
+            authority: target.authority.as_ref().map(Certificates::as_str),
+            as_of: target.as_of.as_ref().map(UtcTime::time),
         })?),
     };
     let dropped = setgroups(&[]).and_then(|()| setgid(user.gid)).and_then(|()| setuid(user.uid));

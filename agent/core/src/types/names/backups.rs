@@ -1,6 +1,9 @@
 //! Names and addresses for backups.
 
 use std::net::IpAddr;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use x509_parser::pem::Pem;
 
 use super::hosts::is_label;
 use super::{nearest, require, text_value};
@@ -57,4 +60,40 @@ text_value! {
             .is_some_and(|(_, name)| !name.is_empty() && !name.contains(|it: char| it == '/' || it.is_control())),
         "a disk needs a path that stays the same at each boot, such as /dev/disk/by-label/backups",
     )
+}
+
+text_value! {
+    /// One or more X.509 certificates in PEM, with their line breaks.
+    Certificates: "string" like "-----BEGIN CERTIFICATE-----",
+    |text| text.trim().to_owned(),
+    |text| require(
+        are_certificates(text),
+        "this is no certificate in PEM; write `|`, and below it all lines of the certificate's file, indented",
+    )
+}
+
+fn are_certificates(text: &str) -> bool {
+    let blocks: Result<Vec<Pem>, _> = Pem::iter_from_buffer(text.as_bytes()).collect();
+    let is_valid = |it: &Pem| it.label == "CERTIFICATE" && it.parse_x509().is_ok();
+    blocks.is_ok_and(|all| !all.is_empty() && all.iter().all(is_valid))
+}
+
+text_value! {
+    /// A time in UTC, such as `2026-12-24T18:00:00Z`. A day or a minute means its beginning.
+    UtcTime: "string" like "^[0-9]{4}-[0-9]{2}-[0-9]{2}",
+    |text| moment(text).map_or_else(|| text.to_owned(), |it| humantime::format_rfc3339(it).to_string()),
+    |text| require(moment(text).is_some(), "this is no time in UTC, such as 2026-12-24T18:00:00Z")
+}
+
+impl UtcTime {
+    /// The value as a time of the system's clock.
+    pub fn time(&self) -> SystemTime {
+        moment(&self.0).unwrap_or(UNIX_EPOCH)
+    }
+}
+
+fn moment(text: &str) -> Option<SystemTime> {
+    let whole =
+        ["", ":00", "T00:00:00"].map(|rest| format!("{}{rest}", text.trim_end_matches('Z')));
+    whole.iter().find_map(|it| humantime::parse_rfc3339_weak(it).ok())
 }

@@ -40,7 +40,7 @@ pub(super) fn compare(check: Check<'_>, file: &RawFile, config: &Config) {
             let reason = format!("node {node} is a witness, which makes no backups");
             check.tell(error(spot, reason).help("connect the disk to one of the two servers"));
         }
-        let own = config.settings.backups.targets.get(name).filter(|it| it.from.is_none());
+        let own = config.settings.backups.targets.get(name).filter(|it| !it.is_read_only());
         if own.is_some_and(|it| !places.insert(it.location.to_string())) {
             check.tell(
                 error(spot, "another target is at the same place")
@@ -49,14 +49,16 @@ pub(super) fn compare(check: Check<'_>, file: &RawFile, config: &Config) {
         }
     }
     for (to, spot) in entries(&raw.schedules).filter_map(|(_, (it, _))| it.to.at()) {
-        let reason = match entries(&raw.targets).find(|(name, _)| *name == to) {
-            None => format!("there is no target {to}"),
+        let (reason, key) = match entries(&raw.targets).find(|(name, _)| *name == to) {
+            None => (format!("there is no target {to}"), "from"),
             Some((_, (it, _))) if !it.from.is_absent() => {
-                format!("{to} has the backups of another cluster")
+                (format!("{to} has the backups of another cluster"), "from")
             }
+            Some((_, (it, _))) if !it.as_of.is_absent() => (format!("{to} is only read"), "as_of"),
             Some(_) => continue,
         };
-        check.tell(error(spot, reason).help("name an entry of `backups.targets` without `from`"));
+        let help = format!("name an entry of `backups.targets` without `{key}`");
+        check.tell(error(spot, reason).help(help));
     }
 }
 
@@ -70,10 +72,17 @@ fn spot<T>(value: &Given<T>) -> Option<Spot> {
 
 fn target(check: Check<'_>, (raw, place): (&RawTarget, Spot)) -> Option<Target> {
     let (is_own, verifies) = (raw.from.is_absent(), given_or(&raw.verify, true));
+    let is_past = is_own && !raw.as_of.is_absent();
+    let is_plain = raw.s3.get().is_some_and(|it| it.as_str().starts_with("http:"));
     for (key, is_idle, condition) in [
         (spot(&raw.node), raw.disk.is_absent(), "without `disk`"),
         (spot(&raw.region), raw.s3.is_absent(), "without `s3`"),
         (spot(&raw.secret), raw.s3.is_absent(), "without `s3`"),
+        (spot(&raw.authority), raw.s3.is_absent() || is_plain, "without an `s3` with https"),
+        (spot(&raw.as_of), raw.s3.is_absent(), "without `s3`"),
+        (spot(&raw.rate), is_past, "with `as_of`"),
+        (spot(&raw.verify), is_past, "with `as_of`"),
+        (spot(&raw.verify_every), is_past && verifies, "with `as_of`"),
         (spot(&raw.key), is_own, "without `from`"),
         (spot(&raw.rate), !is_own, "with `from`"),
         (spot(&raw.verify), !is_own, "with `from`"),
@@ -93,12 +102,15 @@ fn target(check: Check<'_>, (raw, place): (&RawTarget, Spot)) -> Option<Target> 
             check.need(&raw.key, place, "key", "write `key: NAME`, the name of a secret")?,
         ))
     });
-    let verify = (is_own && verifies).then_some(seconds(check, &raw.verify_every, 30 * DAY));
+    let verify =
+        (is_own && !is_past && verifies).then_some(seconds(check, &raw.verify_every, 30 * DAY));
     Some(Target {
         location: location(check, raw, place)?,
         rate: raw.rate.get().map(|it| it.bytes()),
         verify,
         from,
+        authority: raw.authority.get().cloned(),
+        as_of: raw.as_of.get().cloned(),
     })
 }
 
@@ -146,6 +158,7 @@ fn schedule(check: Check<'_>, (raw, spot): (&RawSchedule, Spot)) -> Option<Sched
             weekly: given_or(&it.weekly, 0),
             monthly: given_or(&it.monthly, 0),
         }),
+        prove: given_or(&raw.prove, false),
         to: check.need(
             &raw.to,
             spot,
@@ -164,4 +177,35 @@ fn seconds(check: Check<'_>, period: &Given<Period>, default: u64) -> u64 {
         );
     }
     seconds
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::config::cluster_file::load;
+
+    const FILE: &str = include_str!("../../../../../../image/src/manual/every-key.yaml");
+
+    #[test]
+    fn a_target_of_an_earlier_time_shares_its_place_and_is_only_read() {
+        let config = load(FILE).unwrap();
+        let [now, past] = ["cloud", "past"].map(|it| &config.settings.backups.targets[it]);
+        assert_eq!(now.location, past.location);
+        assert!(!now.is_read_only() && past.is_read_only() && past.verify.is_none());
+        let stored = serde_json::to_string(now).unwrap();
+        assert!(!stored.contains("as_of") && !stored.contains("authority"));
+    }
+
+    #[test]
+    fn wrong_uses_of_as_of_and_authority_are_refused() {
+        for (right, wrong) in [
+            ("to: nas1", "to: past"),
+            ("as_of:", "rate: 1MB, as_of:"),
+            ("rate: 50MB, verify_every: 7d", "as_of: 2026-12-24"),
+            ("2026-12-24T18:00:00Z", "yesterday"),
+            ("https://store.", "http://store."),
+            ("-----BEGIN CERTIFICATE-----", "authority.pem"),
+        ] {
+            assert!(load(&FILE.replace(right, wrong)).is_err(), "{wrong}");
+        }
+    }
 }

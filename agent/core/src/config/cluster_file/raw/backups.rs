@@ -6,6 +6,7 @@ use serde::Deserialize;
 use super::schemas::YesOrNo;
 use crate::config::cluster_file::given::{Given, Table};
 use crate::types::names::{BackupName, ByteSize, ClusterName, DiskPath, HttpUrl, LabelKey};
+use crate::types::names::{Certificates, UtcTime};
 use crate::types::names::{LabelValue, NfsShare, NodeId, Period, SecretName, TimeOfDay};
 
 /// Targets and schedules of backups.
@@ -36,6 +37,10 @@ pub(in crate::config::cluster_file) struct RawTarget {
     pub(in crate::config::cluster_file) region: Given<BackupName>,
     /// Name of the secret with `ACCESS_KEY:SECRET_KEY`, which `trilith cluster secrets set` stores. Required with `s3`.
     pub(in crate::config::cluster_file) secret: Given<SecretName>,
+    /// Certificate of the S3 store's private authority. No other one is trusted then. Default: those of the image.
+    pub(in crate::config::cluster_file) authority: Given<Certificates>,
+    /// Time as of which a bucket with versions is read, for a restore after an attack. The target is then only read. Default: none.
+    pub(in crate::config::cluster_file) as_of: Given<UtcTime>,
     /// Most bytes per second that a backup sends, or a verification reads; at least 100KB. Default: no limit.
     pub(in crate::config::cluster_file) rate: Given<ByteSize>,
     /// Whether the cluster reads all backups regularly, and checks their hashes. Default: true.
@@ -64,6 +69,9 @@ pub(in crate::config::cluster_file) struct RawSchedule {
     pub(in crate::config::cluster_file) at: Given<TimeOfDay>,
     /// Backups of this schedule that stay. Default: the last 3, 7 daily, 4 weekly and 6 monthly ones.
     pub(in crate::config::cluster_file) keep: Given<RawKeep>,
+    /// Whether after each run, one of its VMs in turn is restored without network, booted and removed. Default: false.
+    #[schemars(with = "YesOrNo")]
+    pub(in crate::config::cluster_file) prove: Given<bool>,
 }
 
 /// The retention of a schedule. A backup stays if any of the numbers keeps it.
