@@ -92,6 +92,9 @@ impl ClusterSecrets {
             }
             Step::Passwords => {
                 self.replace_passwords()?;
+                if next.nodes.iter().any(|id| self.was_coordinator(config, *id)) {
+                    self.replace_backup_key()?;
+                }
                 self.replace_ceph_keys(kind, now)?;
                 self.authority.last = None;
                 self.authority.next = Some(authority::new(config.name.as_str(), now)?);
@@ -106,11 +109,7 @@ impl ClusterSecrets {
                     !next.nodes.iter().any(|id| own(id).contains(name))
                 });
                 self.set(Entry::VmEntity, newest.into());
-                for (used, other) in RECORDS.map(|(used, other)| (used.name(), other.name())) {
-                    let new = self.named.remove(&other);
-                    let old = new.and_then(|new| self.named.insert(used, new));
-                    self.named.extend(old.map(|old| (other, old)));
-                }
+                self.switch_records();
             }
             Step::Authority => {
                 self.authority.last = None;
@@ -126,6 +125,28 @@ impl ClusterSecrets {
         self.set(Entry::Replacement, serde_json::to_string(next)?.into());
         // This creates the keys that were removed, and the certificates of a new authority.
         make::complete(self, config, now)
+    }
+
+    /// Whether a node is or was a coordinator. The key of its manager stays in the secrets file.
+    pub(super) fn was_coordinator(&self, config: &Config, id: NodeId) -> bool {
+        config.node(id).is_none_or(|it| self.ceph.keys.contains_key(&format!("mgr.{}", it.name)))
+    }
+
+    /// Replaces the key of the backups, if there is one. The new key begins with the old one, so it opens older files too.
+    pub(super) fn replace_backup_key(&mut self) -> Result<()> {
+        if let Some(key) = self.named.get_mut(&Entry::BackupKey.name()) {
+            *key = Secret::from(format!("{} {}", key.reveal(), make::password()?.reveal()));
+        }
+        Ok(())
+    }
+
+    /// Exchanges the two passwords of each account for the records of VMs.
+    fn switch_records(&mut self) {
+        for (used, other) in RECORDS.map(|(used, other)| (used.name(), other.name())) {
+            let new = self.named.remove(&other);
+            let old = new.and_then(|new| self.named.insert(used, new));
+            self.named.extend(old.map(|old| (other, old)));
+        }
     }
 
     fn replace_passwords(&mut self) -> Result<()> {

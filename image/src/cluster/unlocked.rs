@@ -59,13 +59,18 @@ impl Unlocked<'_> {
         Ok(pair.with_authority(&self.secrets.authority))
     }
 
-    /// Saves the secrets, and returns the key of the backups.
-    pub(crate) fn backup_key(&mut self) -> anyhow::Result<Secret> {
+    /// Returns the key of the backups, or a new one in its place, without saving it yet.
+    pub(crate) fn backup_key(&mut self, replace: bool) -> anyhow::Result<Secret> {
+        if replace {
+            self.secrets.replace_backup_key()?;
+        }
         let key = self.secrets.named.get(&Entry::BackupKey.name()).cloned();
-        let key = key.context(
-            "there is no key yet: add a target to `backups.targets` in the cluster file",
-        )?;
-        self.vault.save(&self.secrets).map(|()| key)
+        key.context("there is no key yet: add a target to `backups.targets` in the cluster file")
+    }
+
+    /// Saves the secrets.
+    pub(crate) fn save(&self) -> anyhow::Result<()> {
+        self.vault.save(&self.secrets)
     }
 
     /// Returns the addresses at which a node may be reached: the present ones, and former ones.
@@ -121,10 +126,9 @@ impl Unlocked<'_> {
         self.vault.save(&self.secrets)
     }
 
-    /// Whether a node is or was a coordinator. The key of its manager stays in the secrets file.
+    /// Whether a node is or was a coordinator.
     pub(crate) fn was_coordinator(&self, id: NodeId) -> bool {
-        let node = self.cluster.config.node(id);
-        node.is_none_or(|node| self.secrets.ceph.keys.contains_key(&format!("mgr.{}", node.name)))
+        self.secrets.was_coordinator(&self.cluster.config, id)
     }
 
     /// Returns the hash of the keys that Ceph's monitors should have.

@@ -92,3 +92,18 @@ fn only_the_keys_of_ceph_change_and_later_ones_keep_their_type() {
     assert!(rest.named.remove(&Entry::VmEntity.name()).is_some());
     assert_eq!(rest, all[0]);
 }
+
+#[test]
+fn only_the_loss_of_a_coordinator_replaces_the_key_of_the_backups() {
+    let config =
+        cluster_file::load(include_str!("../../../../tests/clusters/valid/eight.yaml")).unwrap();
+    let mut secrets = make::cluster(&config, Vec::new(), NOW).unwrap();
+    for (is_coordinator, words) in [(false, 1), (true, 2)] {
+        secrets.set(Entry::BackupKey, "first".to_owned().into());
+        let id = config.nodes.keys().find(|id| config.coordinators.contains(*id) == is_coordinator);
+        let next = Replacement { nodes: [*id.unwrap()].into(), step: Step::Passwords };
+        secrets.replace(&next, KeyType::Aes, &config, NOW).unwrap();
+        let key: Vec<_> = secrets.named[&Entry::BackupKey.name()].reveal().split(' ').collect();
+        assert_eq!((key[0], key.len()), ("first", words));
+    }
+}

@@ -46,7 +46,7 @@ pub enum Entry {
     OperatorAuthority,
     /// The same for the authority that will sign next. Nodes already trust it.
     NextOperatorAuthority,
-    /// The key that encrypts backups, on coordinators only. It exists from the first target on, and never changes.
+    /// The key that encrypts backups, on coordinators only. It exists from the first target on. A replacement adds a word.
     BackupKey,
     /// The secret from which the key for connections with peer clusters follows, on coordinators only.
     PeerKey,

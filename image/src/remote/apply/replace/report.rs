@@ -14,6 +14,10 @@ use crate::cluster::replacement::Replacement;
 /// (`auth_service_ticket_ttl`). Ceph 18 has no command that ends them earlier.
 const TICKETS: Duration = Duration::from_hours(3);
 
+/// The first thing to do after the key of the backups was replaced.
+const NEW_KEY: &str = "Store the NEW key of the backups at another site (`trilith backup key --output FILE`): your copy no \
+                       longer opens them. Coordinators need this release to use it.\n  ";
+
 /// The steps that remain, and their effects.
 pub(super) fn plan(config: &Config, state: &Replacement) -> String {
     let steps = state.remaining().map(|(_, about)| about);
@@ -52,9 +56,11 @@ impl Remains {
             self.was_coordinator.then(|| self.of_coordinator(config)).into_iter().flatten(),
         );
         let names = names(config, nodes);
+        let has_new_key = self.was_coordinator && !config.settings.backups.targets.is_empty();
+        let key = if has_new_key { NEW_KEY } else { "" };
         format!(
             "The nodes refuse the keys, passwords and certificates that {names} had.\n\nStill valid:\n  {}\n\n\
-             Next:\n  Commit the secrets file: earlier copies no longer reach the nodes.\n  \
+             Next:\n  {key}Commit the secrets file: earlier copies no longer reach the nodes.\n  \
              Give other operators new certificates (`trilith cluster operator`), and programs and browsers the new \
              authority (`trilith cluster secrets show authority`).\n  \
              Install a new server as {names} from a new medium, or remove the node from the cluster file.\n",
@@ -74,7 +80,7 @@ impl Remains {
             ),
             (
                 !config.settings.backups.targets.is_empty(),
-                "the key of the backups: for ever, so keep their targets closed",
+                "the old key of the backups: for the data that was backed up until now, so keep their targets closed",
             ),
             (
                 true,
