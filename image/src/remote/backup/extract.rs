@@ -28,9 +28,7 @@ pub(super) fn run(
         .permissions(fs::Permissions::from_mode(0o700))
         .tempdir_in(output::folder(folder));
     let new = new.with_context(|| format!("cannot create {}", folder.display()))?;
-    if let Some(vm) = &seal.header.vm {
-        fs::write(new.path().join("vm.json"), serde_json::to_string_pretty(vm)? + "\n")?;
-    }
+    write_records(seal, new.path())?;
     let mut lost = Vec::new();
     for part in seal.parts.keys() {
         let (reader, name) = (repository.reader(seal, part)?, file_name(seal, part));
@@ -71,6 +69,17 @@ pub(super) fn run(
     Ok(())
 }
 
+/// Writes the records of a VM, a volume or an image.
+fn write_records(seal: &Seal, folder: &Path) -> Result<()> {
+    if let Some(vm) = &seal.header.vm {
+        fs::write(folder.join("vm.json"), serde_json::to_string_pretty(vm)? + "\n")?;
+    }
+    if let Some(object) = &seal.header.object {
+        fs::write(folder.join("record.json"), serde_json::to_string_pretty(object)? + "\n")?;
+    }
+    Ok(())
+}
+
 fn with_advice(error: anyhow::Error) -> anyhow::Error {
     if error.is::<Fault>() {
         error.context("the backup is damaged; --salvage writes all that is left")
@@ -82,7 +91,9 @@ fn with_advice(error: anyhow::Error) -> anyhow::Error {
 /// The name of the file for a part. Disks count from 1, as in all commands.
 fn file_name(seal: &Seal, part: &str) -> String {
     let plain = part.replace('/', "_");
-    let Some(vm) = &seal.header.vm else { return plain };
+    let Some(vm) = &seal.header.vm else {
+        return if seal.header.object.is_some() { plain + ".raw" } else { plain };
+    };
     let volume = vm
         .volumes
         .iter()

@@ -8,8 +8,8 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Subcommand};
 use trilith_core::types::backups::REGION;
-use trilith_core::types::names::size;
-use trilith_repository::{Bucket, Folder, Meter, Repository, S3, Store};
+use trilith_core::types::names::{BadValue, UtcTime, size};
+use trilith_repository::{Bucket, Folder, Meter, Repository, S3, Seal, Store};
 
 use super::disk::Disk;
 use super::{Choice, extract, mount, table};
@@ -58,6 +58,7 @@ enum Command {
     /// Write the disks of a VM into a new folder, as raw images.
     ///
     /// The name _files gives the cluster file and the secrets file, and _state the records and the dump of Postgres.
+    /// A volume without a VM is volume/NAME, and an image is image/NAME.
     Extract {
         #[command(flatten)]
         choice: Choice,
@@ -103,12 +104,7 @@ pub(super) fn run(options: &Options) -> Result<Exit> {
         }
         Command::Mount { choice, folder, disk } => {
             let seal = seal(choice)?;
-            let (part, _) = seal
-                .header
-                .vm
-                .as_ref()
-                .context("this is no backup of a VM: extract it")?
-                .disk(disk)?;
+            let part = part(&seal, disk)?;
             // The store is opened again when the signals are delayed, which its threads inherit.
             drop(repository);
             mount::run(|| Disk::new(open(options, meter)?, seal, part), folder)?;
@@ -124,6 +120,17 @@ pub(super) fn run(options: &Options) -> Result<Exit> {
         }
     }
     Ok(Exit::Ok)
+}
+
+/// The part with a disk of a VM, or the only one of a volume or an image.
+fn part(seal: &Seal, disk: &str) -> Result<String> {
+    if let Some(vm) = &seal.header.vm {
+        return Ok(vm.disk(disk)?.0);
+    }
+    let only = seal.parts.keys().next().filter(|_| seal.header.object.is_some());
+    let only = only.context("this is no backup of a VM, a volume or an image: extract it")?;
+    ensure!(disk == "1", "this backup has only one disk: leave out --disk");
+    Ok(only.clone())
 }
 
 fn open(
@@ -169,10 +176,6 @@ fn watched<T>(meter: &Meter, work: impl FnOnce() -> T) -> T {
     })
 }
 
-/// Reads a time in UTC. A day or a minute means its beginning.
-fn moment(text: &str) -> Result<SystemTime, &'static str> {
-    let whole =
-        ["", ":00", "T00:00:00"].map(|rest| format!("{}{rest}", text.trim_end_matches('Z')));
-    let time = whole.iter().find_map(|it| humantime::parse_rfc3339_weak(it).ok());
-    time.ok_or("write a time in UTC, such as 2026-12-24T18:00:00Z")
+fn moment(text: &str) -> Result<SystemTime, BadValue> {
+    UtcTime::try_from(text.to_owned()).map(|it| it.time())
 }
