@@ -39,11 +39,11 @@ const PIECE: u64 = 64 << 10;
 /// An error response.
 type Refusal = (StatusCode, String);
 
-/// The routes for operators.
+/// The routes for operators. They read files like nodes, to recover a lost folder of releases.
 pub(crate) fn for_operators(store: Store) -> Router {
     Router::new()
         .route(PATH, post(offer))
-        .route(&format!("{PATH}/{{digest}}/{{offset}}"), post(receive))
+        .route(&format!("{PATH}/{{digest}}/{{offset}}"), post(receive).get(serve))
         .route(fixes::PATH, post(note_fixes))
         .with_state(store)
         .layer(middleware::from_fn(only_admins))
@@ -51,9 +51,6 @@ pub(crate) fn for_operators(store: Store) -> Router {
 
 /// The routes for the other nodes.
 pub(crate) fn for_nodes(store: Store) -> Router {
-    let serve = async |State(store), Path((folder, name)): Path<(String, String)>, headers| {
-        give(store, format!("{folder}/{name}"), headers).await
-    };
     Router::new().route(&format!("{PATH}/{{folder}}/{{name}}"), get(serve)).with_state(store)
 }
 
@@ -98,6 +95,14 @@ async fn receive(
 
 async fn note_fixes(State(store): State<Store>, Json(fixes): Json<Fixes>) -> Result<(), Refusal> {
     blocking(move || store.note_fixes(&fixes)).await
+}
+
+async fn serve(
+    State(store): State<Store>,
+    Path((folder, name)): Path<(String, String)>,
+    headers: HeaderMap,
+) -> Result<Response, Refusal> {
+    give(store, format!("{folder}/{name}"), headers).await
 }
 
 /// Serves a file of this node's store, or a range of it.

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::types::names::Sha256;
 
 /// The API path to which an operator posts a [`Listing`]. The answer is [`Missing`]. Below it, `/DIGEST/OFFSET` takes a piece
-/// of a file from an operator, and `/FOLDER/NAME` serves a file to nodes.
+/// of a file from an operator, and `/FOLDER/NAME` serves a file to nodes and operators.
 pub const PATH: &str = "/v1/source";
 /// The largest piece of an upload, in bytes.
 pub const PIECE: u64 = 1 << 20;
@@ -76,7 +76,8 @@ pub struct Plan {
 pub enum Refusal {
     /// Nodes would refuse its metadata.
     #[error(
-        "the cluster has version {0} of the metadata, and this folder only version {1}: name the folder of the last upgrade with --releases"
+        "the cluster has version {0} of the metadata, and this folder only version {1}: name the folder of the last upgrade with --releases, or \
+         move this one away and run `trilith upgrade --build --recover`"
     )]
     Older(u64, u64),
     /// So many MiB are lacking.
