@@ -9,6 +9,7 @@ use std::thread;
 use anyhow::{Result, anyhow};
 use clap::{Parser, ValueEnum as _};
 
+mod backups; // speed and memory of backups and restores
 mod boot; // power-on to converged, compared with a bare Debian
 mod build; // full build, rebuild, sizes
 mod check; // the check of a cluster file with a thousand nodes
@@ -20,6 +21,7 @@ mod netboot; // network boot to converged, compared with a disk
 mod networkd; // the same network as configuration of systemd-networkd
 mod node; // configuration to converged, in a running node
 mod quorums; // power-on to all quorums, and the cost of the agents then
+mod replicas; // the first round of a replica
 mod rollout; // lost quorums and writers' pauses during a rollout
 mod services; // time to notice and restart a killed service
 mod table; // the output table
@@ -41,6 +43,15 @@ struct Options {
     /// The size of the cluster for `fifty`, `simulated` and `scale`, instead of 50 and 1000.
     #[arg(long, value_parser = clap::value_parser!(u16).range(4..4000))]
     nodes: Option<u16>,
+    /// Run only these parts of `backups`; by default all.
+    #[arg(long, value_enum, value_delimiter = ',')]
+    parts: Vec<backups::Part>,
+    /// GiB of random data for `backups` and `replicas`. The lab's disks have no room for more than the default.
+    #[arg(long, default_value_t = 4)]
+    gib: u32,
+    /// Run one job whose memory `backups` measures.
+    #[arg(long, value_enum, hide = true)]
+    job: Option<backups::memory::Job>,
 }
 
 /// A group of benchmarks that run together.
@@ -79,6 +90,10 @@ enum Group {
     Vms,
     /// Handover and failure of the primary, and recovery of VMs, in a cluster in containers.
     Failover,
+    /// Backups and restores, compared with `rbd export` and `rbd import`; their memory.
+    Backups,
+    /// The first round of a replica, compared with `rbd export` into `rbd import`.
+    Replicas,
     /// Sizes of the build results.
     Sizes,
 }
@@ -94,6 +109,9 @@ fn main() -> ExitCode {
 }
 
 fn run(options: &Options) -> Result<()> {
+    if let Some(job) = options.job {
+        return backups::memory::work(job, options.gib);
+    }
     let wanted = |group: &&Group| options.groups.is_empty() || options.groups.contains(group);
     let mut table = Table::new();
     let mut groups: Vec<&Group> = Group::value_variants().iter().filter(wanted).collect();
@@ -107,7 +125,7 @@ fn run(options: &Options) -> Result<()> {
 }
 
 fn measure(table: &mut Table, group: Group, options: &Options) -> Result<()> {
-    let Options { rounds, nodes, groups: _ } = *options;
+    let Options { rounds, nodes, gib, .. } = *options;
     match group {
         Group::Sizes => build::sizes(table),
         Group::Check => check::thousand_nodes(table, rounds),
@@ -121,6 +139,8 @@ fn measure(table: &mut Table, group: Group, options: &Options) -> Result<()> {
         Group::Quorums => quorums::figures(table, rounds),
         Group::Vms => vms::figures(table, rounds),
         Group::Failover => failover::figures(table, rounds),
+        Group::Backups => backups::figures(table, &options.parts, gib),
+        Group::Replicas => replicas::figures(table, gib),
         Group::Thousand => thousand::figures(table),
         Group::Fifty => growth::real(table, nodes.unwrap_or(50)),
         Group::Simulated => growth::simulated(table, nodes.unwrap_or(1000)),

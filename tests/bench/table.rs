@@ -1,7 +1,5 @@
 //! Prints benchmark results: each line as soon as it is known, and the whole table at the end.
 
-use std::fmt::Write;
-
 /// The results so far.
 pub(crate) struct Table(String);
 
@@ -12,10 +10,17 @@ impl Table {
 
     /// Adds a result, with the project's own limit if there is one.
     pub(crate) fn add(&mut self, what: &str, figure: &str, limit: &str) {
-        let mut line = format!("{what:<58} {figure:>24}");
-        if !limit.is_empty() {
-            let _infallible = write!(line, "   (at most {limit})");
-        }
+        let note = if limit.is_empty() { String::new() } else { format!("   (at most {limit})") };
+        self.print(what, figure, &note);
+    }
+
+    /// Adds a ratio with its lower limit.
+    pub(crate) fn add_at_least(&mut self, what: &str, ratio: f64, limit: f64) {
+        self.print(what, &format!("{ratio:.2}"), &format!("   (at least {limit})"));
+    }
+
+    fn print(&mut self, what: &str, figure: &str, note: &str) {
+        let line = format!("{what:<58} {figure:>24}{note}");
         println!("{line}");
         self.0.push_str(&line);
         self.0.push('\n');

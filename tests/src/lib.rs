@@ -21,6 +21,7 @@ pub mod medium; // corrupts a boot medium
 pub mod netboot; // nodes that boot from the network
 pub mod node; // a node that boots the image with a bundle
 pub mod operator; // keys and releases
+pub mod pair; // two clusters whose gateways are connected
 pub mod program; // a program that runs during a test
 pub mod qmp; // QEMU's control socket
 pub mod receivers; // servers for mail, webhooks, traps and syslog
@@ -36,5 +37,6 @@ pub mod uki; // takes UKIs apart and rebuilds them
 #[cfg(test)]
 mod units; // rules for the systemd units of the image
 pub mod upgrade; // upgrade requests to one node, and their results
+pub mod workers; // watches the processes of `trilith-backup`
 
 pub use trilith_lab::{artifact, clients, command, firmware, lab, network, quorums, rehearsal};
