@@ -2,7 +2,6 @@
 
 use anyhow::{Result, ensure};
 use trilith_tests::api::{COUNTER, add_image};
-use trilith_tests::command::output;
 use trilith_tests::counter;
 use trilith_tests::program::Program;
 use trilith_tests::quorums::{PATIENCE, within};
@@ -11,6 +10,7 @@ use trilith_tests::scenarios::Scenarios;
 use crate::vms::{count, refused, vm};
 pub(crate) use setup::Setup;
 
+mod everything; // volumes, images, restores in place, proofs and a new key
 mod faults; // random faults during backups
 mod setup; // the cluster and its targets
 mod site; // S3, schedules, single files and a lost site
@@ -107,8 +107,7 @@ fn damage_is_found_and_never_restored(it: &Setup) -> Result<()> {
     refused(&it.lab, "backup restore z --as broken", "is damaged")?;
     refused(&it.lab, "vm show broken", "there is no")?;
     refused(&it.lab, "backup verify", "of z is damaged")?;
-    let status = it.lab.inside(|| output(&mut it.lab.cluster().operate(&["status"])?))?;
-    ensure!(String::from_utf8(status.stdout)?.contains("backups on usb: `verify` has failed"));
+    ensure!(it.status()?.contains("backups on usb: `verify` has failed"));
     it.job("create")?;
     it.job("restore-disk z mended --disk 2")?;
     ensure!(
@@ -122,10 +121,12 @@ fn damage_is_found_and_never_restored(it: &Setup) -> Result<()> {
 fn nothing_remains(it: &Setup) -> Result<()> {
     it.run("vm delete --yes --purge b c z")?;
     it.run("volume delete --yes --purge data data-{2..4} old mended")?;
-    ["b", "c", "z", "_state"]
-        .iter()
-        .try_for_each(|name| it.job(&format!("delete {name} --all --yes")).map(drop))?;
-    let left = it.on_disk("find . -type f; timeout 60 rbd ls machines")?;
-    ensure!(left == "./format\nimage-counter\nimage-filled\n", "{left}");
+    let mut names: Vec<String> = it.list("--target usb")?.into_iter().map(|it| it.name).collect();
+    names.sort();
+    let all = "_state b c image/counter image/filled volume/data volume/old z";
+    ensure!(names.join(" ") == all, "{names:?}");
+    names.iter().try_for_each(|name| it.job(&format!("delete {name} --all --yes")).map(drop))?;
+    let left = it.on_disk("find . -type f | sort; timeout 60 rbd ls machines")?;
+    ensure!(left == "./format\n./owner\nimage-counter\nimage-filled\n", "{left}");
     Ok(())
 }

@@ -17,10 +17,15 @@ use trilith_tests::targets::Server;
 
 /// Gives an order, and returns the last reply.
 fn order(node: &Node<'_>, order: &Value) -> Result<String> {
+    order_as(node, "first", order)
+}
+
+/// The same for the installation with this ID.
+fn order_as(node: &Node<'_>, installation: &str, order: &Value) -> Result<String> {
     let client = format!(
         "import socket,sys; s=socket.socket(socket.AF_UNIX); s.connect('{SOCKET}'); s.sendall(sys.stdin.buffer.read()); print(list(s.makefile())[-1])"
     );
-    node.ssh(&format!("echo '{}' | python3 -c \"{client}\"", json!(["nas", order])))
+    node.ssh(&format!("echo '{}' | python3 -c \"{client}\"", json!(["nas", order, installation])))
 }
 
 #[test]
@@ -39,10 +44,18 @@ fn a_node_stores_verifies_and_deletes_backups_on_a_share() -> Result<()> {
     let refused = order(&node, &store(1))?;
     ensure!(refused.contains("cannot write format: Permission denied"), "{refused}");
     chown(&folder, Some(436), None)?;
-    for work in [store(1), store(2), json!({"Delete": "_files.1.1.a"}), json!({"Verify": 3})] {
+    for work in [
+        json!("TakeOver"),
+        store(1),
+        store(2),
+        json!({"Delete": "_files.1.1.a"}),
+        json!({"Verify": 3}),
+    ] {
         let reply: Value = serde_json::from_str(&order(&node, &work)?)?;
         reply.get("Done").with_context(|| format!("{work}: {reply}"))?;
     }
+    let refused = order_as(&node, "second", &store(3))?;
+    ensure!(refused.contains("take-over"), "{refused}");
     ensure!(
         !node.ssh("cat /proc/mounts")?.contains("nfs4")
             && !folder.path().join("home/data/_files/1").exists()

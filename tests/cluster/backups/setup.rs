@@ -10,11 +10,12 @@ use trilith_core::cluster::backups::Backup;
 use trilith_core::cluster::backups::jobs::JobView;
 use trilith_tests::api::prepare;
 use trilith_tests::artifact;
-use trilith_tests::command::run;
+use trilith_tests::command::{attempt, run};
 use trilith_tests::lab::{Lab, Spec};
 use trilith_tests::quorums::{PATIENCE, start, within};
 use trilith_tests::targets::{ACCOUNT, PORT, Server};
 
+use super::stores::CERTIFICATES;
 use crate::site::Site;
 
 /// The disk of n3 that is the target `usb`.
@@ -73,18 +74,25 @@ impl Setup {
     pub(super) fn start_s3(&mut self) -> Result<String> {
         let (folder, bucket) = (self.at("radosgw"), format!("http://10.30.0.254:{PORT}/backups"));
         fs::create_dir(&folder)?;
+        run(Command::new("sh").args(["-ec", CERTIFICATES]).current_dir(&folder))?;
         self.s3 = Some(self.lab.inside(|| Server::s3(&folder))?);
-        let options = "--silent --fail-with-body --noproxy * --aws-sigv4 aws:amz:us-east-1:s3 --header x-amz-content-sha256:UNSIGNED-PAYLOAD";
-        within(PATIENCE, || {
-            run(self
-                .lab
-                .outside("curl")
-                .args(options.split(' '))
-                .args(["--user", ACCOUNT, "-XPUT", &bucket]))
-            .map(drop)
-        })?;
+        within(PATIENCE, || self.put(&[&bucket]))?;
         fs::write(self.at("s3"), ACCOUNT)?;
         Ok(bucket + "/site")
+    }
+
+    /// Switches on the versions of the bucket.
+    pub(super) fn keep_versions(&self) -> Result<()> {
+        let rule = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+        let url = format!("http://10.30.0.254:{PORT}/backups?versioning=");
+        self.put(&["-H", "content-type:text/xml", "-d", rule, &url])
+    }
+
+    /// Sends a PUT request to the S3 store, with these arguments of curl.
+    fn put(&self, words: &[&str]) -> Result<()> {
+        let options = "--silent --fail-with-body --noproxy * --aws-sigv4 aws:amz:us-east-1:s3 --header x-amz-content-sha256:UNSIGNED-PAYLOAD";
+        let mut curl = self.lab.outside("curl");
+        run(curl.args(options.split(' ')).args(["--user", ACCOUNT, "-XPUT"]).args(words)).map(drop)
     }
 
     /// Stores the file with this name as a secret.
@@ -120,6 +128,15 @@ impl Setup {
         serde_json::from_str::<Vec<JobView>>(&self.run(&format!("backup {line} --json"))?)?
             .pop()
             .context("no job")
+    }
+
+    pub(super) fn jobs(&self) -> Result<Vec<JobView>> {
+        Ok(serde_json::from_str(&self.run("backup jobs --json")?)?)
+    }
+
+    /// The output of `trilith status`, which fails if there is a problem.
+    pub(super) fn status(&self) -> Result<String> {
+        Ok(self.lab.inside(|| attempt(&mut self.lab.cluster().operate(&["status"])?))?.1)
     }
 
     pub(super) fn list(&self, line: &str) -> Result<Vec<Backup>> {

@@ -1,14 +1,19 @@
 //! Scheduled backups in an S3 store, a single file from them, and the recovery of a lost site as `docs/recovery.md` describes it.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::process::Command;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
+use trilith_core::cluster::vms::tasks::TaskState;
+use trilith_core::types::backups::REGION;
+use trilith_repository::{Bucket, S3, Store as _};
 use trilith_tests::api::{COUNTER, prepare};
 use trilith_tests::command::run;
 use trilith_tests::program::Program;
 use trilith_tests::quorums::{PATIENCE, database_leader, sql, start, within};
+use trilith_tests::targets::ACCOUNT;
 
 use super::Setup;
 use crate::say;
@@ -42,11 +47,13 @@ fn a_lost_site_returns_from_an_s3_store() -> Result<()> {
     for name in it.lab.names() {
         it.lab.kill(name).and_then(|()| it.lab.wipe(name))?;
     }
+    let stored = files(it, &url)?;
     a_single_file_needs_no_cluster(it, &place)?;
     recover(it, &place)?;
     let after = look(it)?;
     ensure!(after == before, "{before}\n{after}");
     count(&it.lab, "web")?;
+    only_the_owner_writes(it, &url, &stored)?;
     another_cluster_only_reads(it, &url)
 }
 
@@ -119,6 +126,48 @@ fn recover(it: &Setup, place: &str) -> Result<()> {
     within(PATIENCE, || count(lab, "web").map(drop))?;
     say("figure: from empty servers to a running VM", since);
     Ok(())
+}
+
+/// All files of the cluster in the store. The encryption gives a file other bytes each time that it is written.
+fn files(it: &Setup, url: &str) -> Result<BTreeMap<String, Vec<u8>>> {
+    it.lab.inside(|| {
+        let store = S3::new(Bucket { url, region: REGION, account: ACCOUNT, ..Bucket::default() })?;
+        let mut all = BTreeMap::new();
+        for file in store.walk("lab") {
+            let (path, _) = file?;
+            all.insert(path.clone(), store.get(&path)?);
+        }
+        ensure!(all.contains_key("lab/format"), "{:?}", all.keys());
+        Ok(all)
+    })
+}
+
+/// The recovered cluster is another installation, as in a drill. Its schedule has been due since the last restore.
+fn only_the_owner_writes(it: &Setup, url: &str, before: &BTreeMap<String, Vec<u8>>) -> Result<()> {
+    let lab = &it.lab;
+    refused(lab, "backup create web", "take-over")?;
+    refused(lab, "backup delete web --all --yes", "take-over")?;
+    lab.inside(|| run(&mut lab.cluster().apply(&[])?))?;
+    within(PATIENCE, || {
+        let status = it.status()?;
+        ensure!(status.contains("take-over"), "{status}");
+        Ok(())
+    })?;
+    let after = files(it, url)?;
+    let paths = before.keys().chain(after.keys());
+    let changed: Vec<_> = paths.filter(|path| before.get(*path) != after.get(*path)).collect();
+    ensure!(changed.is_empty(), "it has changed {changed:#?}");
+    let jobs = it.run("backup jobs")?;
+    ensure!(!jobs.contains("schedule often"), "{jobs}");
+    it.run("backup take-over --yes")?;
+    it.job("create web")?;
+    within(PATIENCE, || {
+        let (jobs, status) = (it.jobs()?, it.status()?);
+        let has_run =
+            jobs.iter().any(|job| job.action == "schedule often" && job.state == TaskState::Done);
+        ensure!(has_run && !status.contains("take-over"), "{jobs:?}\n{status}");
+        Ok(())
+    })
 }
 
 /// The servers become a new cluster, with another name and other secrets.

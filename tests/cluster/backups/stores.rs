@@ -16,11 +16,11 @@ use trilith_tests::network::Network;
 use trilith_tests::quorums::{PATIENCE, within};
 use trilith_tests::targets::{ACCOUNT, Server, TLS_PORT};
 
-/// Creates an authority, and the certificate of a server on the loopback interface.
-const CERTIFICATES: &str = "new='req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes'
+/// Creates an authority, and the certificate of a server on the loopback interface or at the lab's gateway.
+pub(super) const CERTIFICATES: &str = "new='req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes'
     openssl $new -subj /CN=authority -keyout authority.key -out authority.pem
     openssl $new -subj /CN=store -keyout private.key -out public.crt -CA authority.pem -CAkey authority.key \
-        -addext basicConstraints=CA:false -addext subjectAltName=IP:127.0.0.1";
+        -addext basicConstraints=CA:false -addext subjectAltName=IP:127.0.0.1,IP:10.30.0.254";
 
 /// Creates the bucket `$1`, whose versions cannot be deleted for a day.
 const LOCKED: &str = r#"rule='<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>'\
@@ -104,6 +104,7 @@ fn fill(repository: &Repository) -> Result<()> {
             job,
             schedule: None,
             vm: None,
+            object: None,
         })?;
         round.add("letter", letter(number).as_slice())?;
         round.seal()?;
@@ -114,7 +115,7 @@ fn fill(repository: &Repository) -> Result<()> {
 }
 
 /// Waits for the beginning of a second, and returns it.
-fn next_second() -> Result<String> {
+pub(super) fn next_second() -> Result<String> {
     let second = SystemTime::UNIX_EPOCH.elapsed()?.as_secs() + 1;
     let has_begun = || {
         (SystemTime::UNIX_EPOCH.elapsed()? > Duration::from_secs(second))
