@@ -138,7 +138,7 @@ fn a_vm_keeps_its_format_and_its_node_counts_as_behind() {
 /// The second backup of `web` has only a changed sector, and shares the rest with the first one.
 #[test]
 fn backups_of_format_1_are_verified_and_extracted() {
-    let folder = backups();
+    let folder = backups("d4acf36");
     let at = |name: &str| folder.path().join(name).display().to_string();
     let key = released("../d4acf36/backup-key.txt").display().to_string();
     for words in
@@ -153,9 +153,9 @@ fn backups_of_format_1_are_verified_and_extracted() {
 }
 
 /// Unpacks the target with the folder `lab`.
-fn backups() -> tempfile::TempDir {
+fn backups(commit: &str) -> tempfile::TempDir {
     let folder = tempfile::tempdir().unwrap();
-    let archive = fs::File::open(released("../d4acf36/backups.tar")).unwrap();
+    let archive = fs::File::open(released(&format!("../{commit}/backups.tar"))).unwrap();
     tar::Archive::new(archive).unpack(&folder).unwrap();
     folder
 }
@@ -169,6 +169,16 @@ impl Disk {
         let mut disk: Vec<u8> = "first\n".bytes().cycle().take(1 << 20).collect();
         disk[6000..6005].copy_from_slice(b"other");
         disk.resize(5 << 20, 0);
+        Self(disk)
+    }
+
+    /// The disk of `web` in the sample of 800ff9b3. Each night changes a sector of the first block, and all of the second.
+    fn of_night(night: u8) -> Self {
+        let mut disk = b"first\n".repeat(1 << 20);
+        for it in 1..=night {
+            disk[usize::from(it) * 8192] = it;
+        }
+        disk[BLOCK..].fill(night);
         Self(disk)
     }
 }
@@ -197,7 +207,7 @@ impl Source for Disk {
 #[test]
 fn backups_of_format_1_are_continued_and_pruned() {
     let (folder, key) =
-        (backups(), fs::read_to_string(released("../d4acf36/backup-key.txt")).unwrap());
+        (backups("d4acf36"), fs::read_to_string(released("../d4acf36/backup-key.txt")).unwrap());
     let store = || Folder(folder.path().join("lab"));
     let repository = Repository::open(Box::new(store()), &key, Meter::default()).unwrap();
     let old = repository.list(&["web".into()]).unwrap().pop().unwrap().id;
@@ -222,7 +232,7 @@ fn backups_of_format_1_are_continued_and_pruned() {
 
 #[test]
 fn a_damaged_backup_is_extracted_only_on_request_and_with_a_list_of_the_losses() {
-    let (folder, key) = (backups(), released("../d4acf36/backup-key.txt"));
+    let (folder, key) = (backups("d4acf36"), released("../d4acf36/backup-key.txt"));
     let at = |name: &str| folder.path().join(name);
     let store = Folder(at("lab"));
     let piece =
@@ -239,4 +249,49 @@ fn a_damaged_backup_is_extracted_only_on_request_and_with_a_list_of_the_losses()
     assert!(extract(&["--salvage"]).contains("web/lost.txt") && at("web/seed.raw").exists());
     let lost = fs::read_to_string(at("web/lost.txt")).unwrap();
     assert_eq!(lost, "# file, first byte, number of bytes\ndisk1.raw 0 4194304\n");
+}
+
+/// A schedule has run for five nights, and has kept four backups. A verification followed the fourth night, and the upload of
+/// the sixth has no seal.
+#[test]
+fn a_target_of_800ff9b3_is_restored_continued_and_pruned() {
+    let folder = backups("800ff9b3");
+    let key = fs::read_to_string(released("../800ff9b3/backup-key.txt")).unwrap();
+    let store = || Folder(folder.path().join("lab"));
+    let repository = Repository::open(Box::new(store()), &key, Meter::default()).unwrap();
+    let old = repository.list(&["web".into()]).unwrap();
+    assert!(old.iter().map(|it| it.verified.is_some()).eq([true, true, true, false]));
+    let header = repository.seal(&old[3].id).unwrap().header;
+    let assert_nights = |nights: &[u8]| {
+        let ids = repository.ids(&header.series).unwrap();
+        assert_eq!(ids.len(), nights.len());
+        for (id, night) in ids.iter().zip(nights) {
+            let seal = repository.seal(id).unwrap();
+            let content = repository.reader(&seal, "disk0").unwrap().content().unwrap();
+            assert!(content == Disk::of_night(*night).0, "night {night}");
+        }
+        assert_eq!(repository.verify(None).unwrap(), []);
+    };
+    let files = |part: &str| -> Vec<String> {
+        let (store, data) = (store(), format!("data/{}", header.series));
+        store.walk(&data).map(|it| it.unwrap().0).filter(|path| path.contains(part)).collect()
+    };
+    assert_nights(&[2, 3, 4, 5]);
+    let mut uploaded = files("/disk0/0/1-");
+    uploaded.retain(|path| path.contains("/6/"));
+
+    let next = Header { created: header.created + 2 * 86_400, job: "a".into(), ..header.clone() };
+    let mut round = repository.begin(next).unwrap();
+    assert_eq!(round.parent(), Some(&old[3].id));
+    round.copy("disk0", &Disk::of_night(6)).unwrap();
+    round.seal().unwrap();
+    for (last, nights) in [(3, &[4, 5, 6][..]), (1, &[6][..])] {
+        let keep = Keep { last, ..Keep::default() };
+        repository.prune(&header.series, header.schedule.as_ref(), keep).unwrap();
+        assert_nights(nights);
+    }
+    assert_eq!(files("/disk0/0/1-"), uploaded, "the second block is that of the unfinished upload");
+    assert_eq!(files("/index-").len(), 1);
+    repository.delete(&repository.ids(&header.series).unwrap()[0]).unwrap();
+    assert_eq!(files("/"), Vec::<String>::new());
 }
