@@ -310,6 +310,7 @@ fn flow(value: &Value) -> String {
             let entries = all.iter().map(|(key, value)| format!("{}: {}", flow(key), flow(value)));
             format!("{{{}}}", entries.collect::<Vec<_>>().join(", "))
         }
+        Value::String(text) if text.contains('\n') => text.replace('\n', " "),
         // Some YAML parsers read times and MAC addresses without quotes as numbers.
         Value::String(text) if text.contains(':') => format!("\"{text}\""),
         plain => serde_yaml::to_string(plain).unwrap().trim_end().replace('\'', "\""),

@@ -1,7 +1,7 @@
 //! `trilith backup`: makes, lists and restores backups.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
@@ -15,9 +15,8 @@ use trilith_core::config::secrets::Secret;
 
 use super::api::{Api, Refusal, time};
 use super::show::{Output, print};
-use crate::cluster::{Access, Cluster, file};
+use crate::cluster::Cluster;
 use crate::exit::{self, Exit};
-use crate::output::NewFiles;
 use crate::terminal::confirmed;
 use choice::{Choice, table};
 
@@ -25,6 +24,7 @@ mod choice; // lists backups, and chooses one
 mod disk; // a disk in a backup as a file
 mod extract; // writes the parts of a backup into files
 mod jobs; // follows and lists jobs
+mod key; // exports and replaces the key
 mod mount; // mounts the file systems in a backup
 mod open; // reads backups without a cluster
 mod restore; // restores VMs, disks and whole clusters
@@ -37,20 +37,10 @@ const RESTART: Duration = Duration::from_secs(30);
 /// The targets and schedules are in the section `backups` of the cluster file.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Write the key of the backups to a file. Keep it away from the cluster.
-    Key {
-        /// New file for the key.
-        #[arg(long, value_name = "FILE")]
-        output: PathBuf,
-        /// Cluster file.
-        #[arg(long, value_name = "FILE", default_value = file::NAME)]
-        cluster: PathBuf,
-        #[command(flatten)]
-        access: Access,
-    },
+    Key(key::Options),
     /// Back up VMs now. These backups stay until you delete them.
     Create {
-        /// Names of the VMs [default: all, and the state of the cluster]
+        /// Names of the VMs [default: all, with all volumes, images and the state of the cluster]
         #[arg(value_name = "NAME")]
         names: Vec<String>,
         #[command(flatten)]
@@ -81,6 +71,16 @@ pub(crate) enum Command {
         yes: bool,
         #[command(flatten)]
         work: Work,
+    },
+    /// Become the owner of a target that another installation of this cluster has used.
+    ///
+    /// Do this after the recovery of a lost site, and never in a drill.
+    TakeOver {
+        /// Do not ask.
+        #[arg(long)]
+        yes: bool,
+        #[command(flatten)]
+        place: Place,
     },
     /// List running and recent jobs, with their failures.
     Jobs(Output),
@@ -114,7 +114,7 @@ pub(crate) struct Work {
 /// Runs a command.
 pub(crate) fn run(command: &Command) -> Result<Exit> {
     match command {
-        Command::Key { output, cluster, access } => key(cluster, access, output),
+        Command::Key(options) => key::run(options),
         Command::Create { names, work } => match super::vm::names::expand(names) {
             Ok(vms) => work.run(|api, it| {
                 Ok(vec![api.change(
@@ -151,6 +151,7 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
             );
             ids.iter().map(|id| api.change(&Method::DELETE, &path(target, id), &())).collect()
         }),
+        Command::TakeOver { yes, place } => place.with(|api, it| take_over(api, it, *yes)),
         Command::Jobs(output) => jobs::list(output),
         Command::Wait(one) => jobs::wait(one),
         Command::Cancel(one) => jobs::cancel(one),
@@ -185,7 +186,7 @@ fn show(api: &mut Api, target: &str, name: Option<&str>, json: bool) -> Result<E
     let all = list(api, target, name)?;
     print(&*all, json, table)?;
     if name.is_none()
-        && api.config().settings.backups.targets.get(target).is_some_and(|it| it.from.is_none())
+        && api.config().settings.backups.targets.get(target).is_some_and(|it| !it.is_read_only())
     {
         let (VmList { vms }, saved) =
             (api.get("/v1/vms")?, all.iter().map(|it| &*it.id.series).collect::<BTreeSet<_>>());
@@ -201,21 +202,14 @@ fn show(api: &mut Api, target: &str, name: Option<&str>, json: bool) -> Result<E
     Ok(Exit::Ok)
 }
 
-fn key(file: &Path, access: &Access, output: &Path) -> Result<Exit> {
-    let cluster = match Cluster::read(file)? {
-        Ok(cluster) => cluster,
-        Err(exit) => return Ok(exit),
-    };
-    let key = match cluster.unlock(access)? {
-        Ok(mut unlocked) => unlocked.backup_key()?,
-        Err(exit) => return Ok(exit),
-    };
-    let mut files = NewFiles::begin();
-    files.private(output, format!("{}\n", key.reveal()).as_bytes())?;
-    files.keep();
+fn take_over(api: &mut Api, target: &str, yes: bool) -> Result<Exit> {
+    let warning = format!(
+        "The other installation will make no more backups on {target}, and this one will delete its old ones."
+    );
+    anyhow::ensure!(yes || confirmed(&warning)?, "nothing has changed");
+    api.store(&format!("/v1/targets/{target}/owner"), &())?;
     exit::note(&format!(
-        "{} opens all backups of this cluster: keep it at another site, and out of git",
-        output.display()
+        "this installation owns {target}: run `trilith apply` to store its files there"
     ));
     Ok(Exit::Ok)
 }
@@ -234,7 +228,7 @@ pub(crate) fn store_files(cluster: Cluster, admin: Secret, secrets: &Path) -> Re
     let may_restart = |error: &anyhow::Error| {
         error.downcast_ref::<Refusal>().is_none_or(|it| it.code == StatusCode::NOT_FOUND)
     };
-    for (name, _) in targets.iter().filter(|(_, it)| it.from.is_none()) {
+    for (name, _) in targets.iter().filter(|(_, it)| !it.is_read_only()) {
         let note = loop {
             match api.store(&format!("/v1/targets/{name}/files"), &files) {
                 // Nothing reports that the API has started.

@@ -5,52 +5,19 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use serde_yaml::Value;
 use trilith_core::cluster::replicas::api::{ReplicaState, ReplicaView};
-use trilith_tests::api::prepare;
-use trilith_tests::artifact;
 use trilith_tests::command::{output, run};
-use trilith_tests::lab::{Lab, Spec};
-use trilith_tests::quorums::{PATIENCE, start};
+use trilith_tests::pair::connected;
+use trilith_tests::quorums::PATIENCE;
 
 use crate::site::Site;
-
-const NAT: &str =
-    "table ip nat { chain out { type nat hook postrouting priority 100; oifname peer masquerade; };
-    chain in { type filter hook forward priority 0; iifname peer ct state new drop; }; }";
 
 /// `attic` and `cellar`.
 pub(super) type Pair = [Site; 2];
 
-/// Starts two clusters with this number of nodes. A single node has four OSDs, and the pool `machines-ec-2-2`.
+/// Starts the clusters of [`connected`].
 pub(super) fn unpaired(nodes: usize) -> Result<Pair> {
-    let folder = tempfile::tempdir_in(artifact::target())?;
-    let site = |name: &str, subnet: &str| {
-        let (spec, cluster) = (Spec::sample()?, folder.path().join(name));
-        let mut file: Value =
-            serde_yaml::from_str(&fs::read_to_string(&spec.cluster)?.replace("10.30.", subnet))?;
-        file["cluster"]["name"] = name.into();
-        file["nodes"].as_sequence_mut().context("no nodes")?.truncate(nodes);
-        file["links"]["lan"] = serde_yaml::from_str("bridge: {ports: []}")?;
-        file["vm_networks"] = serde_yaml::from_str("trunks: {lan: {link: lan}}")?;
-        if nodes == 1 {
-            let osd = |at| {
-                serde_yaml::from_str::<Value>(&format!("{{disk: {{id: lab-osd{at}}}, class: ssd}}"))
-            };
-            file["node_defaults"]["osds"] = (0..4).map(osd).collect::<Result<_, _>>()?;
-            file["ceph"] =
-                serde_yaml::from_str("{failure_domain: osd, erasure: {data: 2, parity: 2}}")?;
-            (file["coordinators"], file["postgres"]["patroni"]["synchronous"]) =
-                (vec![1].into(), false.into());
-        }
-        fs::write(&cluster, serde_yaml::to_string(&file)?)?;
-        let lab = Lab::tied_as(name, &Spec { cluster, ..spec })?;
-        start(&lab, &lab.names()).and_then(|()| prepare(&lab)).map(|()| Site { lab })
-    };
-    let (attic, cellar) = (site("attic", "10.30.")?, site("cellar", "10.31.")?);
-    attic.lab.connect(&cellar.lab)?;
-    run(attic.lab.outside("nft").arg(NAT))?;
-    Ok([attic, cellar])
+    Ok(connected(nodes)?.map(|lab| Site { lab }))
 }
 
 /// The same with clusters that are peers, and permit moves.

@@ -3,7 +3,7 @@
 //! A backup has the number of the content of each volume. The model takes the locks that base snapshots need, but keeps no
 //! such snapshots. Nothing damages a backup, and the dump of Postgres always succeeds.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -13,6 +13,7 @@ use tokio::time::sleep;
 use trilith_core::cluster::backups::orders::{Reply, Request, SOCKET};
 use trilith_core::cluster::backups::{Backup, BackupId, Header};
 use trilith_core::cluster::vms::snapshots::Snapshot;
+use trilith_core::types::names::NodeId;
 use trilith_host::net::{Address, Stream};
 use trilith_host::task::spawn_local;
 
@@ -79,6 +80,16 @@ pub fn cut(is_cut: bool) {
     with(|target| target.is_cut = is_cut);
 }
 
+/// Replaces the owner of the target, as another installation or an earlier release would leave it.
+pub fn set_owner(owner: Option<&str>) {
+    with(|target| target.owner = owner.map(str::to_owned));
+}
+
+/// The nodes that have copied a VM.
+pub fn senders() -> BTreeSet<NodeId> {
+    with(|target| target.senders.clone())
+}
+
 async fn run() -> Result<()> {
     let mut connections = Process::current().server.listen(Address::Unix(SOCKET.into()));
     while let Some(stream) = connections.recv().await {
@@ -92,9 +103,10 @@ async fn run() -> Result<()> {
 async fn serve(stream: Stream) -> Result<()> {
     let (input, mut output) = split(stream);
     let mut lines = BufReader::new(input).lines();
-    let (_, order): Request = serde_json::from_str(&lines.next_line().await?.unwrap_or_default())?;
+    let Request(_, order, installation) =
+        serde_json::from_str(&lines.next_line().await?.unwrap_or_default())?;
     let worker = Worker::new();
-    let mut work = Box::pin(worker.carry_out(order));
+    let mut work = Box::pin(worker.carry_out(order, installation));
     loop {
         let reply = tokio::select! {
             biased;

@@ -265,6 +265,11 @@ unsafe extern "C" {
     pub(super) fn rbd_flush(image: Image) -> c_int;
     pub(super) fn rbd_group_create(pool: rados_ioctx_t, name: *const c_char) -> c_int;
     pub(super) fn rbd_group_remove(pool: rados_ioctx_t, name: *const c_char) -> c_int;
+    pub(super) fn rbd_group_rename(
+        pool: rados_ioctx_t,
+        from: *const c_char,
+        to: *const c_char,
+    ) -> c_int;
     pub(super) fn rbd_group_image_add(
         group_pool: rados_ioctx_t,
         group: *const c_char,

@@ -6,7 +6,7 @@ use std::ptr;
 use std::sync::Arc;
 
 use ceph::ceph::{IoCtx, Rados, connect_to_ceph};
-use ceph::rados::{rados_conf_set, rados_ioctx_t};
+use ceph::rados::{rados_conf_set, rados_ioctx_t, rados_remove};
 use trilith_core::node::services::owned::ceph::CONFIG;
 use trilith_core::types::vms::volumes::POOL;
 
@@ -142,6 +142,13 @@ impl Pool {
         let (from, to) = (CString::new(from)?, CString::new(to)?);
         // SAFETY: the pool's context is open, and both names end with a zero and outlive the call.
         done(unsafe { library::rbd_rename(self.context(), from.as_ptr(), to.as_ptr()) })
+    }
+
+    /// Removes the object that leads from a name to a volume. An interrupted rename leaves one for a name that is not listed.
+    pub fn free_name(&self, name: &str) -> io::Result<()> {
+        let object = CString::new(format!("rbd_id.{name}"))?;
+        // SAFETY: the pool's context is open, and the name ends with a zero and outlives the call.
+        done(unsafe { rados_remove(self.context(), object.as_ptr()) })
     }
 
     /// The names of all volumes.

@@ -33,7 +33,7 @@ pub(crate) struct Entry {
 impl Entry {
     pub(crate) fn of(Seal { header, parts, added }: &Seal, freeze: Option<Freeze>) -> Self {
         Self {
-            name: header.name().into(),
+            name: header.name(),
             schedule: header.schedule.clone(),
             freeze,
             size: parts.values().map(|it| it.size).sum(),

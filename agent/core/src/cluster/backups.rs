@@ -1,8 +1,9 @@
 //! Backups of VMs and of the cluster's own state. Times are in seconds since 1970-01-01 UTC.
 //!
 //! Only the target has the list of its backups, so nothing is lost with the cluster. ZooKeeper has the [`jobs`]. The API of
-//! one coordinator runs the jobs of a target, and gives each step to `trilith-backup` as one of the [`orders`].
+//! each coordinator runs its share of them, and gives each step to `trilith-backup` as one of the [`orders`].
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -18,9 +19,13 @@ use crate::types::networks::{self, Port};
 
 pub mod api; // requests and answers of the API
 pub mod changes; // the rules for changes of jobs
+pub mod copies; // shares a job among the coordinators
 pub mod inventory; // the backups that a target must have
+pub mod items; // the VMs, volumes and images of a job
 pub mod jobs; // backups, restores and verifications with their progress
 pub mod orders; // requests to `trilith-backup`
+pub mod owner; // the installation that may write to a target
+pub mod proof; // boots a restored VM
 pub mod restore; // the records for a restored VM
 pub mod snapshots; // the snapshots that backups read
 #[cfg(test)]
@@ -37,7 +42,7 @@ pub const RECORDS: &str = "records.json";
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct BackupId {
-    /// The ID of the VM, [`STATE`] or [`FILES`].
+    /// The ID of the VM, the [series](items::Object::series) of a volume or an image, [`STATE`] or [`FILES`].
     pub series: String,
     /// One more than that of the newest backup before it.
     pub number: u32,
@@ -58,8 +63,11 @@ pub struct Header {
     pub job: String,
     /// The schedule whose retention deletes it; `None`: only people do.
     pub schedule: Option<BackupName>,
-    /// The VM, unless it is a backup of the cluster's state or files.
+    /// The VM, in a backup of one.
     pub vm: Option<SavedVm>,
+    /// The volume or the image, in a backup of one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub object: Option<items::Object>,
 }
 
 /// The records of a VM in a backup.
@@ -85,6 +93,9 @@ pub struct State {
     pub templates: Vec<Template>,
     /// The people whose certificates are revoked.
     pub revoked: Vec<RevokedOperator>,
+    /// The names of the images and of the volumes without a VM, by their series.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub objects: BTreeMap<String, String>,
 }
 
 /// A backup in a list.
@@ -93,7 +104,7 @@ pub struct Backup {
     /// Its ID: `SERIES.NUMBER.TIME.JOB`, with the ID of the VM and the time in seconds since 1970-01-01 UTC.
     #[schema(value_type = String)]
     pub id: BackupId,
-    /// The name that the VM had; `_state` for the records and Postgres; `_files` for cluster file and secrets file.
+    /// The name that the VM had; `volume/NAME`; `image/NAME`; `_state` for the records and Postgres; `_files` for cluster file and secrets file.
     pub name: String,
     /// The schedule that has made it.
     #[schema(value_type = Option<String>)]
@@ -113,8 +124,9 @@ pub struct Backup {
 
 impl Header {
     /// The name by which people choose the backup.
-    pub fn name(&self) -> &str {
-        self.vm.as_ref().map_or(&self.series, |vm| vm.record.name.as_str())
+    pub fn name(&self) -> String {
+        let vm = self.vm.as_ref().map(|vm| vm.record.name.to_string());
+        vm.or(self.object.as_ref().map(items::Object::name)).unwrap_or_else(|| self.series.clone())
     }
 }
 

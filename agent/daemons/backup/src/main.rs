@@ -12,11 +12,12 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
 use trilith_core::cluster::backups::orders::{Order, Reply, Request};
 use trilith_core::cluster::backups::{Header, RECORDS, STATE};
+use trilith_core::types::names::BackupName;
 use trilith_repository::{Fault, Meter, Repository};
 
 use postgres::Dump;
@@ -61,25 +62,49 @@ fn stop() {
 }
 
 fn run(line: &str, meter: Meter) -> Result<Value> {
-    let (name, order): Request = serde_json::from_str(line)?;
+    let Request(name, order, installation) = serde_json::from_str(line)?;
     let access = target::settings(&name)?;
-    meter.limit(
-        access
-            .target
-            .rate
-            .filter(|_| matches!(order, Order::Copy(..) | Order::Store(..) | Order::Verify(_))),
+    let is_limited = matches!(
+        order,
+        Order::Copy(..) | Order::CopyObject(_) | Order::Store(..) | Order::Verify(_)
     );
+    meter.limit(access.target.rate.filter(|_| is_limited));
     let has_dump = matches!(&order, Order::Store(header, _) if header.series == STATE);
     let dump = has_dump.then(|| Dump::start(access.postgres)).transpose()?;
-    let is_question = matches!(
-        order,
-        Order::List(_) | Order::Survey | Order::Describe(_) | Order::State(_) | Order::Restore(..)
-    );
-    anyhow::ensure!(
-        is_question || access.target.from.is_none(),
-        "the backups of another cluster are only read"
-    );
-    let repository = target::open(&access, meter)?;
+    ensure!(!order.writes() || !access.target.is_read_only(), "this target is only read");
+    let target = Opened { repository: target::open(&access, meter)?, name, installation };
+    if order.writes() && order != Order::TakeOver {
+        target.check_owner()?;
+    }
+    carry_out(&target, order, dump)
+}
+
+/// A target, with the ID of the installation that uses it.
+struct Opened {
+    repository: Repository,
+    name: BackupName,
+    installation: Option<String>,
+}
+
+impl Opened {
+    /// The owner. After damage of that file, the API decides anew.
+    fn owner(&self) -> Result<Option<String>> {
+        self.repository.owner().or_else(|error| match error.downcast_ref() {
+            Some(Fault::Damaged(_) | Fault::Unreadable(..)) => Ok(None),
+            _ => Err(error),
+        })
+    }
+
+    /// Fails if another installation owns the target.
+    fn check_owner(&self) -> Result<()> {
+        let owner = self.owner()?;
+        ensure!(owner.is_none() || owner == self.installation, Fault::Foreign);
+        Ok(())
+    }
+}
+
+fn carry_out(target: &Opened, order: Order, dump: Option<Dump>) -> Result<Value> {
+    let Opened { repository, name, installation } = target;
     Ok(match order {
         Order::List(wanted) => json!(repository.list(&wanted)?),
         Order::Survey => json!(repository.survey()?),
@@ -94,21 +119,31 @@ fn run(line: &str, meter: Meter) -> Result<Value> {
             serde_json::from_slice(&repository.reader(&repository.seal(&id)?, RECORDS)?.content()?)?
         }
         Order::Prepare(series, volumes, job) => {
-            json!(volumes::prepare(&repository, (&name, &series), &volumes, &job)?)
+            json!(volumes::prepare(repository, (name, &series), &volumes, &job)?)
         }
         Order::Copy(header, snapshot) => {
-            json!(volumes::copy(&repository, &name, *header, &snapshot)?)
+            json!(volumes::copy(target, *header, &snapshot)?)
         }
-        Order::Forget(names, kept) => json!(volumes::forget(&name, &names, &kept)?),
-        Order::Store(header, files) => json!(store(&repository, *header, &files, dump)?),
+        Order::CopyObject(header) => json!(volumes::copy_object(target, *header)?),
+        Order::Changed(names, base) => json!(volumes::have_changed(&names, &base)?),
+        Order::Forget(names, kept) => json!(volumes::forget(name, &names, &kept)?),
+        Order::Store(header, files) => json!(store(repository, *header, &files, dump)?),
         Order::Prune(series, schedule, keep) => {
             repository.prune(&series, schedule.as_ref(), keep)?;
             // This is the last order of a schedule.
             json!((series == STATE).then(|| repository.complete_deletions()).transpose()?)
         }
-        Order::Restore(id, parts) => json!(volumes::restore(&repository, &id, &parts)?),
+        Order::Restore(id, parts) => json!(volumes::restore(repository, &id, &parts)?),
+        Order::Salvage(id, parts) => json!(volumes::salvage(repository, &id, &parts)?),
         Order::Verify(time) => json!(repository.verify(Some(time))?),
         Order::Delete(id) => json!(repository.delete(&id)?),
+        Order::Owner => json!(target.owner()?),
+        Order::TakeOver => {
+            json!(
+                repository
+                    .set_owner(installation.as_ref().context("ZooKeeper does not answer")?)?
+            )
+        }
     })
 }
 

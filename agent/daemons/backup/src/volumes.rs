@@ -6,13 +6,16 @@ use std::sync::Mutex;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use trilith_ceph::pool::{Mode, ORDER, Pool, Volume};
-use trilith_core::cluster::backups::orders::Destination;
+use trilith_core::cluster::backups::items::{DATA, Object};
+use trilith_core::cluster::backups::orders::{Destination, Lost};
 use trilith_core::cluster::backups::restore::SEED;
 use trilith_core::cluster::backups::{BackupId, Header, snapshots};
 use trilith_core::cluster::vms::snapshots::Snapshot;
 use trilith_core::types::names::{BackupName, VmId};
 use trilith_core::types::vms::volumes;
-use trilith_repository::{BLOCK, Reader, Repository, Source, parallel};
+use trilith_repository::{BLOCK, Repository, Source, parallel};
+
+use crate::Opened;
 
 const _: () = assert!(BLOCK == 1 << ORDER);
 
@@ -58,8 +61,8 @@ pub(crate) fn prepare(
     let _changing = CHANGING.lock();
     parallel(names, |name| {
         keep_base(&pool, name, target, &kept)?;
-        let taken =
-            exists(pool.volume(name, Mode::Write))?.snapshot(&snapshots::name(target, job, series));
+        let taken = exists(pool.volume(name, Mode::Write))?
+            .take_base(&snapshots::name(target, job, series));
         taken.with_context(|| format!("cannot take a snapshot of {name}"))
     })?;
     Ok(false)
@@ -77,12 +80,8 @@ fn is_outdated(snapshot: &str, target: &BackupName, kept: &str) -> bool {
 }
 
 /// Copies the snapshot of a VM, and returns the added bytes.
-pub(crate) fn copy(
-    repository: &Repository,
-    target: &BackupName,
-    header: Header,
-    snapshot: &Snapshot,
-) -> Result<u64> {
+pub(crate) fn copy(opened: &Opened, header: Header, snapshot: &Snapshot) -> Result<u64> {
+    let Opened { repository, name: target, .. } = opened;
     let (pool, vm) = (pool()?, VmId::try_from(header.series.clone())?);
     let frozen = |part: &str| exists(pool.volume_at(&volumes::part(&vm, part), &snapshot.label()));
     let own = snapshot.name.as_str();
@@ -104,12 +103,47 @@ pub(crate) fn copy(
         round.copy(SEED, &Frozen { size: volume.size()?, volume, base: None, next: None })?;
         // A snapshot that was deleted meanwhile, with its VM, has given zeros.
         snapshot.volumes.iter().try_for_each(|part| frozen(part).map(drop))?;
+        opened.check_owner()?;
         if let Some(freeze) = snapshot.freeze {
             round.note(freeze)?;
         }
         round.seal()?
     };
     Ok(seal.added)
+}
+
+/// Copies a volume from the base of this job, or an image from its only snapshot. Returns the added bytes.
+pub(crate) fn copy_object(opened: &Opened, header: Header) -> Result<u64> {
+    let Opened { repository, name: target, .. } = opened;
+    if let Some(seal) = repository.sealed(&header.series, &header.job)? {
+        return Ok(seal.added);
+    }
+    let object = header.object.clone().context("the order names no volume")?;
+    let snapshot = |job: &str| match object {
+        Object::Volume(_) => snapshots::name(target, job, &object.series()),
+        Object::Image(_) => volumes::SNAPSHOT.to_owned(),
+    };
+    let (pool, name, own) = (pool()?, object.volume(), snapshot(&header.job));
+    let frozen = || exists(pool.volume_at(&name, &own));
+    let volume = frozen()?;
+    let (id, mut round) = (volume.snapshots()?.remove(&own), repository.begin(header)?);
+    let parent = round.parent().map(|id| snapshot(&id.job)).unwrap_or_default();
+    let base = pool.volume_at(&name, &parent)?.map(|base| (parent.as_str(), base));
+    round.copy(DATA, &Frozen { size: volume.size()?, volume, base, next: None })?;
+    // A snapshot that was deleted meanwhile has given zeros, and another one may have its name now.
+    exists(Ok(
+        Some(frozen()?).filter(|it| it.snapshots().is_ok_and(|all| all.get(&own) == id.as_ref()))
+    ))?;
+    opened.check_owner()?;
+    Ok(round.seal()?.added)
+}
+
+/// Whether one of these volumes has changed since its base.
+pub(crate) fn have_changed(names: &[String], base: &str) -> Result<bool> {
+    let pool = pool()?;
+    let changes =
+        parallel(names, |name| Ok(exists(pool.volume(name, Mode::Read))?.changes(Some(base))?))?;
+    Ok(changes.iter().any(|it| !it.is_empty()))
 }
 
 /// Removes the bases of earlier backups. Unlike a copy, this needs the locks of the volumes.
@@ -126,7 +160,7 @@ pub(crate) fn restore(repository: &Repository, id: &BackupId, parts: &[Destinati
     for destination in parts {
         let reader = repository.reader(&seal, &destination.part)?;
         all.push((
-            open(&pool, destination, &reader)
+            open(&pool, destination, reader.size(), || reader.blocks())
                 .with_context(|| format!("cannot create {}", destination.volume))?,
             reader,
         ));
@@ -142,21 +176,46 @@ pub(crate) fn restore(repository: &Repository, id: &BackupId, parts: &[Destinati
     Ok(())
 }
 
-/// Opens a volume that has the size of a part, and no data where the part has none.
+/// Writes the intact blocks of parts into empty volumes, and returns the others.
+pub(crate) fn salvage(
+    repository: &Repository,
+    id: &BackupId,
+    parts: &[Destination],
+) -> Result<Lost> {
+    let (pool, seal, mut all) = (pool()?, repository.seal(id)?, Vec::new());
+    for it in parts {
+        let reader = repository.reader(&seal, &it.part)?;
+        let volume = open(&pool, it, reader.size(), || Ok(BTreeSet::new()));
+        all.push((
+            &it.part,
+            volume.with_context(|| format!("cannot create {}", it.volume))?,
+            reader,
+        ));
+    }
+    let mut lost = Lost::new();
+    for (part, volume, reader) in &all {
+        lost.insert((*part).clone(), reader.salvage(|at, data| volume.write(at, data))?);
+        volume.flush()?;
+    }
+    Ok(lost)
+}
+
+/// Opens a volume with this size that has no data outside of `blocks`.
 fn open<'a>(
     pool: &'a Pool,
     Destination { volume: name, pool: data, part: _ }: &Destination,
-    reader: &Reader<'_>,
+    size: u64,
+    blocks: impl Fn() -> Result<BTreeSet<u64>>,
 ) -> Result<Volume<'a>> {
     if let Some(old) = pool.volume(name, Mode::Write)? {
         ensure!(old.watchers()? <= 1, "an earlier try still has it open");
-        if old.size()? == reader.size() && old.changes(None)?.is_subset(&reader.blocks()?) {
+        if old.size()? == size && old.changes(None)?.is_subset(&blocks()?) {
             return Ok(old);
         }
     }
     pool.remove(name)
         .or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })?;
-    pool.create(name, reader.size(), data.as_deref())?;
+    pool.create(name, size, data.as_deref())?;
     Ok(exists(pool.volume(name, Mode::Write))?)
 }
 

@@ -11,7 +11,7 @@ use crate::remote::show;
 /// The options that choose a backup.
 #[derive(Debug, Args)]
 pub(crate) struct Choice {
-    /// Name or ID of the VM.
+    /// Name or ID of the VM; or volume/NAME, or image/NAME.
     pub(super) name: String,
     /// Time of the backup as the list shows it, or its beginning for the last one of that day or hour. Without it,
     /// commands that read take the newest.

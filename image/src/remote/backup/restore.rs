@@ -3,9 +3,7 @@
 use anyhow::{Context as _, Result};
 use clap::Args;
 use hyper::Method;
-use trilith_core::cluster::backups::api::{
-    MissingVm, RestoreBackup, RestoreDisk, RestoredState, path,
-};
+use trilith_core::cluster::backups::api::{RestoreBackup, RestoreDisk, RestoredState, path};
 use trilith_core::cluster::backups::jobs::JobView;
 use trilith_core::cluster::backups::{BackupId, STATE};
 use trilith_core::types::names::{VmName, VolumeName};
@@ -15,9 +13,9 @@ use super::{Choice, Work, list};
 use crate::exit::{self, Exit};
 use crate::remote::api::{Api, time};
 
-/// Restore a VM with its disks and volumes.
+/// Restore a VM with its disks and volumes, or volume/NAME, or image/NAME.
 ///
-/// It returns with its name and its addresses, so it must not exist any more. With --as, it becomes a new VM, like a clone.
+/// It returns with its name and its addresses, so it must not exist any more, unless you give --replace. With --as, it becomes a new VM, like a clone.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
@@ -25,6 +23,12 @@ pub(crate) struct Options {
     /// Name for a copy.
     #[arg(long = "as", value_name = "NAME", value_parser = |it: &str| VmName::try_from(it.to_owned()))]
     copy: Option<VmName>,
+    /// Replace the disks and the description of the VM, which must be off. Its present disks stay in the trash for a week.
+    #[arg(long, conflicts_with = "copy")]
+    replace: bool,
+    /// Restore all that is left of a damaged backup, and list the lost bytes.
+    #[arg(long)]
+    salvage: bool,
     /// Start it.
     #[arg(long)]
     start: bool,
@@ -48,13 +52,17 @@ pub(crate) struct DiskOptions {
     /// Pool for the volume [default: that of the disk]
     #[arg(long, value_name = "NAME")]
     pool: Option<String>,
+    /// Restore all that is left of a damaged backup, and list the lost bytes.
+    #[arg(long)]
+    salvage: bool,
     #[command(flatten)]
     work: Work,
 }
 
-/// Restore a whole cluster: its networks, templates and VMs.
+/// Restore a whole cluster: its networks, templates, images, volumes and VMs.
 ///
-/// Each VM that the cluster lacks returns from its newest intact backup. The command can run again.
+/// Each VM that the cluster lacks returns from its newest intact backup. The command can run again. A new installation only reads the
+/// target until `trilith backup take-over`.
 #[derive(Debug, Args)]
 pub(crate) struct RecoverOptions {
     /// Use the backup of _state from this time, and no later backups of VMs.
@@ -87,22 +95,38 @@ impl Changes {
     fn request(&self, name: Option<VmName>, start: bool) -> RestoreBackup {
         RestoreBackup {
             name,
-            disk: None,
             pool: self.pool.clone(),
             network: self.network.clone(),
             anywhere: self.anywhere,
             start,
+            ..RestoreBackup::default()
         }
     }
 }
 
-pub(super) fn vm(Options { choice, copy, start, changes, work }: &Options) -> Result<Exit> {
-    one(choice, work, &changes.request(copy.clone(), *start))
+pub(super) fn vm(
+    Options { choice, copy, replace, salvage, start, changes, work }: &Options,
+) -> Result<Exit> {
+    one(
+        choice,
+        work,
+        &RestoreBackup {
+            replace: *replace,
+            salvage: *salvage,
+            ..changes.request(copy.clone(), *start)
+        },
+    )
 }
 
-pub(super) fn disk(DiskOptions { choice, volume, disk, pool, work }: &DiskOptions) -> Result<Exit> {
+pub(super) fn disk(
+    DiskOptions { choice, volume, disk, pool, salvage, work }: &DiskOptions,
+) -> Result<Exit> {
     let disk = Some(RestoreDisk { from: disk.clone(), volume: volume.clone() });
-    one(choice, work, &RestoreBackup { disk, pool: pool.clone(), ..RestoreBackup::default() })
+    one(
+        choice,
+        work,
+        &RestoreBackup { disk, pool: pool.clone(), salvage: *salvage, ..RestoreBackup::default() },
+    )
 }
 
 fn one(choice: &Choice, work: &Work, request: &RestoreBackup) -> Result<Exit> {
@@ -133,7 +157,7 @@ pub(super) fn cluster(
             target,
             Some(STATE),
         )?)?;
-        let RestoredState { records, missing } =
+        let RestoredState { records, missing, objects } =
             api.change(&Method::POST, &format!("{}/records", path(target, &state)), &())?;
         let result = if records {
             "are restored"
@@ -141,26 +165,47 @@ pub(super) fn cluster(
             "are left out, because the cluster has VMs or networks"
         };
         exit::note(&format!("the networks and templates from {} {result}", time(state.created)));
-        let mut restore = |vm: &MissingVm| {
-            let mut all = list(api, target, Some(vm.id.as_str()))?;
-            all.retain(|it| {
-                it.problem.is_none() && (at.is_none() || it.id.created <= state.created)
-            });
-            let id = all.pop().context("it has no intact backup on this target")?.id;
-            begin(
-                api,
-                target,
-                (vm.name.as_str(), &id),
-                &changes.request(None, *start && vm.power == Power::On),
-            )
-        };
-        let jobs = missing.iter().map(|vm| {
-            restore(vm).map_err(|it| left.push(format!("{} is not restored: {it:#}", vm.name)))
+        let objects = objects.into_iter().map(|(series, name)| {
+            let pool = changes.pool.clone().filter(|_| name.starts_with("volume/"));
+            (series, name, RestoreBackup { pool, ..RestoreBackup::default() })
         });
-        Ok(jobs.filter_map(Result::ok).collect())
+        let vms = missing.iter().map(|vm| {
+            (
+                vm.id.to_string(),
+                vm.name.to_string(),
+                changes.request(None, *start && vm.power == Power::On),
+            )
+        });
+        let (mut jobs, until) = (Vec::new(), at.as_ref().map_or(u64::MAX, |_| state.created));
+        for (series, name, request) in objects.chain(vms) {
+            match newest(api, target, (&series, &name), until, &request) {
+                Ok(job) => jobs.extend(job),
+                Err(error) => left.push(format!("{name} is not restored: {error:#}")),
+            }
+        }
+        Ok(jobs)
     })?;
     for line in &left {
         exit::note(line);
     }
     Ok(if left.is_empty() { exit } else { Exit::Failed })
+}
+
+/// Restores the newest intact backup of a series up to a time. Schedules with labels leave out all volumes and images, so one
+/// of those without any backup is no failure.
+fn newest(
+    api: &mut Api,
+    target: &str,
+    (series, name): (&str, &str),
+    until: u64,
+    request: &RestoreBackup,
+) -> Result<Option<JobView>> {
+    let all = list(api, target, Some(series))?;
+    if all.is_empty() && name.contains('/') {
+        exit::note(&format!("{name} is not restored: it has no backup on this target"));
+        return Ok(None);
+    }
+    let intact = all.iter().rfind(|it| it.problem.is_none() && it.id.created <= until);
+    let id = &intact.context("it has no intact backup on this target")?.id;
+    begin(api, target, (name, id), request).map(Some)
 }

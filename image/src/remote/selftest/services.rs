@@ -101,7 +101,7 @@ pub(super) fn configured(api: &Api) -> Vec<Target> {
     all.map(|(number, (name, target))| Target {
         number,
         name: name.to_string(),
-        obstacle: target.from.is_some().then_some(Reason::ReadOnly),
+        obstacle: target.is_read_only().then_some(Reason::ReadOnly),
     })
     .collect()
 }

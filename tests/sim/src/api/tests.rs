@@ -2,6 +2,7 @@ use std::collections::BTreeSet;
 
 use trilith_core::cluster::backups::api::path;
 use trilith_core::cluster::backups::{BackupId, STATE};
+use trilith_core::config::cluster_file::Config;
 use trilith_core::types::names::VmId;
 use trilith_core::types::vms::volumes;
 
@@ -9,6 +10,8 @@ use super::*;
 use crate::world::network::Disturbance;
 use crate::world::simulate;
 use crate::{backups, ceph, cluster, node, zookeeper};
+
+mod jobs;
 
 const MEMORY: u64 = 256 << 20;
 const SECOND: Duration = Duration::from_secs(1);
@@ -19,13 +22,17 @@ fn id(node: u16) -> NodeId {
 
 /// Runs a test on a cluster of three coordinators and a hypervisor, which breaks no promise meanwhile.
 fn on_cluster(seed: u64, test: impl AsyncFnOnce() + Send) {
+    with_config(cluster::config(4), seed, test);
+}
+
+fn with_config(config: Config, seed: u64, test: impl AsyncFnOnce() + Send) {
     let main = async move || {
         cluster::start().await.unwrap();
         all_is_well().await;
         test().await;
         world().violations.with(|all| all.clone())
     };
-    let violations = simulate(cluster::config(4), seed, main).unwrap();
+    let violations = simulate(config, seed, main).unwrap();
     assert!(violations.is_empty(), "{violations:?}");
 }
 

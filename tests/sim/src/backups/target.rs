@@ -1,11 +1,11 @@
 //! The backups on the target: their numbers, their lists and their retention.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use trilith_core::cluster::backups::{Backup, BackupId, FILES, Header};
 use trilith_core::cluster::vms::snapshots::Snapshot;
 use trilith_core::types::backups::Keep;
-use trilith_core::types::names::BackupName;
+use trilith_core::types::names::{BackupName, NodeId};
 
 use super::{Part, Stored};
 
@@ -15,6 +15,8 @@ pub(super) type Parts = BTreeMap<String, Part>;
 #[derive(Default)]
 pub(super) struct Target {
     pub(super) is_cut: bool,
+    pub(super) owner: Option<String>,
+    pub(super) senders: BTreeSet<NodeId>,
     pub(super) sealed: BTreeMap<BackupId, Stored>,
     /// The unfinished backup of each series.
     begun: BTreeMap<String, (BackupId, Parts)>,
@@ -67,7 +69,7 @@ impl Target {
         let size = sizes.chain(files.values().map(|it| it.len() as u64)).sum();
         let backup = Backup {
             id: id.clone(),
-            name: header.name().to_owned(),
+            name: header.name(),
             schedule: header.schedule.clone(),
             freeze: snapshot.as_ref().and_then(|it| it.freeze),
             size,

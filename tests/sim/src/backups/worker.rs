@@ -9,7 +9,9 @@ use std::time::Duration;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
 use tokio::time::sleep;
+use trilith_core::cluster::backups::items::{DATA, Object};
 use trilith_core::cluster::backups::orders::{Destination, Order, Progress, Reply};
+use trilith_core::cluster::backups::owner::FOREIGN;
 use trilith_core::cluster::backups::restore::SEED;
 use trilith_core::cluster::backups::{BackupId, Header, RECORDS};
 use trilith_core::cluster::vms::snapshots::Snapshot;
@@ -42,10 +44,29 @@ impl Worker {
         Self { process: Process::current(), progress: Cell::default() }
     }
 
-    pub(super) async fn carry_out(&self, order: Order) -> Done<Value> {
+    pub(super) async fn carry_out(
+        &self,
+        order: Order,
+        installation: Option<String>,
+    ) -> Done<Value> {
         sleep(world().millis(20..=300)).await;
         self.reach_target().await?;
+        let owner = with(|target| target.owner.clone());
+        if order == Order::TakeOver {
+            with(|target| target.owner = installation);
+        } else if order.writes() && owner.is_some() && owner != installation {
+            return Err(refused(FOREIGN));
+        }
+        self.answer(order).await
+    }
+
+    async fn answer(&self, order: Order) -> Done<Value> {
         Ok(match order {
+            Order::Owner => with(|target| json!(target.owner)),
+            Order::TakeOver => Value::Null,
+            Order::CopyObject(header) => json!(self.copy_object(*header).await?),
+            Order::Changed(names, _) => json!(names.iter().any(|it| has_changed(it))),
+            Order::Salvage(id, parts) => self.restore(&id, &parts).await.map(|()| json!({}))?,
             Order::List(wanted) => with(|target| json!(target.list(&wanted))),
             Order::Survey => with(|target| json!(target.survey())),
             Order::Describe(id) => {
@@ -133,8 +154,24 @@ impl Worker {
             parts.entry(name).and_modify(|it| it.in_snapshot = last.content);
         }
         self.reach_target().await?;
+        with(|target| target.senders.insert(self.process.server.id));
         world().note(format_args!("backup {} of {} is stored", id.number, header.name()));
         Ok(with(|target| target.seal((id, parts), header, Some(snapshot), BTreeMap::new())))
+    }
+
+    /// Copies a volume or an image, and returns the added bytes.
+    async fn copy_object(&self, header: Header) -> Done<u64> {
+        if with(|it| it.series(&header.series).iter().any(|it| it.id.job == header.job)) {
+            return Ok(0);
+        }
+        let volume = header.object.as_ref().map(Object::volume).unwrap_or_default();
+        reach(&volume).await?;
+        let image = ceph::image(&volume).ok_or_else(|| refused("the volume was deleted"))?;
+        let part =
+            Part { volume, size: image.size, content: image.content, in_snapshot: image.content };
+        let round = with(|target| target.begin(&header, [(DATA.to_owned(), part)].into()));
+        self.transfer(image.size).await?;
+        Ok(with(|target| target.seal(round, header, None, BTreeMap::new())))
     }
 
     /// Writes parts of a backup into new volumes, or into those of an interrupted try.
@@ -170,6 +207,14 @@ impl Worker {
         }
         Ok(())
     }
+}
+
+/// Whether a restored volume was written to, so that no backup has its content.
+fn has_changed(volume: &str) -> bool {
+    let content = ceph::image(volume).map(|it| it.content);
+    with(|it| {
+        it.sealed.values().flat_map(|it| it.parts.values()).all(|it| Some(it.content) != content)
+    })
 }
 
 fn failed(reason: impl Display) -> Reply {

@@ -79,6 +79,7 @@ impl Pool {
             | Command::Extend { volume, .. }
             | Command::Write { volume, .. }
             | Command::Fill { volume, .. }
+            | Command::Rename { from: volume, .. }
             | Command::Remove { volume }
             | Command::Watchers { volume }
             | Command::Snapshot { volume }
@@ -108,6 +109,7 @@ impl Pool {
             Command::RemoveAll { prefix } => self.list(prefix),
             Command::Group { name, command } => self.locks_in_group(name, command),
             Command::Fill { .. }
+            | Command::Rename { .. }
             | Command::Watchers { .. }
             | Command::List { .. }
             | Command::Size { .. } => Vec::new(),
@@ -134,7 +136,7 @@ impl Pool {
                 let all = self.groups.get(group).into_iter().flat_map(|it| it.snapshots.values());
                 all.flat_map(BTreeMap::keys).cloned().collect()
             }
-            GroupCommand::List => Vec::new(),
+            GroupCommand::List | GroupCommand::Rename { .. } => Vec::new(),
         }
     }
 
@@ -173,6 +175,9 @@ impl Pool {
                 self.images.entry(volume.clone()).or_default().size = *size;
                 self.change(volume);
             }
+            Command::Rename { from, volume } => {
+                self.rename(from, volume).map_err(failed("rename", from))?
+            }
             Command::Remove { volume } => self.remove(volume, watchers(volume))?,
             Command::RemoveAll { prefix } => {
                 self.list(prefix).iter().try_for_each(|it| self.remove(it, watchers(it)))?;
@@ -188,6 +193,23 @@ impl Pool {
             Command::Group { name, command } => return self.in_group(name, command),
         }
         Ok(Value::Null)
+    }
+
+    fn rename(&mut self, from: &str, to: &str) -> Result<(), String> {
+        if self.images.contains_key(to) {
+            return Ok(());
+        }
+        let image = self.images.remove(from).ok_or(MISSING)?;
+        self.images.insert(to.into(), image);
+        for group in self.groups.values_mut() {
+            let member = group.members.take(from).map(|_| to.to_owned());
+            group.members.extend(member);
+            for sizes in group.snapshots.values_mut() {
+                let size = sizes.remove(from).map(|size| (to.to_owned(), size));
+                sizes.extend(size);
+            }
+        }
+        Ok(())
     }
 
     fn extend(&mut self, name: &str, size: u64) -> Result<(), String> {
@@ -253,6 +275,11 @@ impl Pool {
                     self.drop_snapshot(name, snapshot);
                 }
                 self.groups.remove(name);
+            }
+            GroupCommand::Rename { to } if self.groups.contains_key(to) => {}
+            GroupCommand::Rename { to } => {
+                let group = self.groups.remove(name).map(|it| (to.clone(), it));
+                self.groups.extend(group);
             }
             GroupCommand::List => return Ok(snapshots.into()),
         }

@@ -110,6 +110,10 @@ fn snapshots() -> Vec<Case> {
     let back =
         |name: &str| group(GroupCommand::Rollback { snapshot: name.into(), members: members() });
     let list = |names: Value| (group(GroupCommand::List), Ok(names));
+    let rename = |from: &str, to: &str| Command::Rename { from: from.into(), volume: to.into() };
+    let regroup = |from: &str, to: &str| {
+        done(Command::Group { name: from.into(), command: GroupCommand::Rename { to: to.into() } })
+    };
     let delete = || done(group(GroupCommand::Drop { snapshot: "monday".into() }));
     vec![
         list(json!([])),
@@ -117,6 +121,16 @@ fn snapshots() -> Vec<Case> {
         done(Command::Extend { volume: DISK.into(), size: 20 * MIB }),
         done(take()),
         list(json!(["monday"])),
+        done(rename(COPY, "other-disk")),
+        done(rename(COPY, "other-disk")),
+        done(rename(DISK, "other-disk")),
+        size("other-disk", Some(16 * MIB)),
+        (rename(COPY, "third"), Err("it does not exist")),
+        done(rename("other-disk", COPY)),
+        regroup(GROUP, "other"),
+        regroup(GROUP, "other"),
+        list(json!([])),
+        regroup("other", GROUP),
         (back("sunday"), Err("it does not exist")),
         done(back("monday")),
         size(DISK, Some(12 * MIB)),

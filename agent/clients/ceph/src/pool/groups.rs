@@ -27,6 +27,13 @@ impl Pool {
         done(unsafe { library::rbd_group_remove(self.context(), name.as_ptr()) })
     }
 
+    /// Renames a group. Fails if it does not exist (`NotFound`), or if the name is taken (`AlreadyExists`).
+    pub fn rename_group(&self, from: &str, to: &str) -> io::Result<()> {
+        let (from, to) = (CString::new(from)?, CString::new(to)?);
+        // SAFETY: the pool's context is open, and both names end with a zero and outlive the call.
+        done(unsafe { library::rbd_group_rename(self.context(), from.as_ptr(), to.as_ptr()) })
+    }
+
     /// Adds a volume to a group. It may be there already.
     pub fn join(&self, group: &str, volume: &str) -> io::Result<()> {
         let (group, volume) = (CString::new(group)?, CString::new(volume)?);

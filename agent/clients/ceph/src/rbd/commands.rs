@@ -127,6 +127,9 @@ fn carry_out(pool: &Pool, command: &Command) -> Result<Value, String> {
             fill(pool, volume, *size, data).map_err(failed("create", volume))?;
         }
         Command::Group { name, command } => return groups::carry_out(pool, name, command),
+        Command::Rename { from, volume } => {
+            rename(pool, from, volume).map_err(failed("rename", from))?
+        }
         Command::Remove { volume } => remove(pool, volume).map_err(failed("remove", volume))?,
         Command::RemoveAll { prefix } => {
             for volume in list(pool, prefix)? {
@@ -212,6 +215,19 @@ fn copy(pool: &Pool, from: &str, name: &str, size: u64, data: Option<&str>) -> i
     unless(ErrorKind::NotFound, origin.remove_snapshot(SNAPSHOT))?;
     origin.snapshot(SNAPSHOT)?;
     clone(pool, from, name, size, data).and(origin.remove_snapshot(SNAPSHOT))
+}
+
+/// librbd renames in three steps. Only the second one changes the list, so that decides whether an earlier try has succeeded.
+fn rename(pool: &Pool, from: &str, to: &str) -> io::Result<()> {
+    let names = pool.names()?;
+    let has = |name: &str| names.iter().any(|it| it == name);
+    match (has(from), has(to)) {
+        (_, true) => Ok(()),
+        (false, false) => Err(ErrorKind::NotFound.into()),
+        (true, false) => {
+            unless(ErrorKind::NotFound, pool.free_name(to)).and_then(|()| pool.rename(from, to))
+        }
+    }
 }
 
 /// The result of a call for which this kind of error is a success.

@@ -1,12 +1,14 @@
 //! Requests and answers of the API for backups.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::jobs::JobView;
 use super::{Backup, BackupId};
 use crate::types::names::{VmId, VmName, VolumeName};
-use crate::types::vms::Power;
+use crate::types::vms::{Power, is_default};
 
 /// A list of backups, the oldest of each VM first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -25,14 +27,15 @@ pub struct JobList {
 /// A request for backups, which stay until a person deletes them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CreateBackups {
-    /// The names of up to 200 VMs; empty: all VMs, and the state of the cluster.
+    /// The names of up to 200 VMs; empty: all VMs, volumes and images, and the state of the cluster.
     #[schema(value_type = Vec<String>)]
     pub vms: Vec<VmName>,
 }
 
-/// A request to restore a VM, or one of its disks.
+/// A request to restore a VM, one of its disks, a volume or an image.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "the options of a request")]
 pub struct RestoreBackup {
     /// The name of a copy, which is a new VM like a clone. Without it, the VM returns with its name, ID and addresses.
     #[schema(value_type = Option<String>)]
@@ -47,6 +50,12 @@ pub struct RestoreBackup {
     pub anywhere: bool,
     /// Whether the VM starts.
     pub start: bool,
+    /// Whether it replaces the present disks and description of the VM, which must be off. Those disks go to the trash.
+    #[serde(skip_serializing_if = "is_default")]
+    pub replace: bool,
+    /// Whether damaged blocks become zeros. The job then fails with a list of them, and its result stays.
+    #[serde(skip_serializing_if = "is_default")]
+    pub salvage: bool,
 }
 
 /// A disk that becomes a new volume.
@@ -75,6 +84,9 @@ pub struct RestoredState {
     pub records: bool,
     /// The VMs that this cluster neither has nor is restoring.
     pub missing: Vec<MissingVm>,
+    /// The same for images and volumes without a VM: their names in lists of backups, by their IDs.
+    #[serde(default)]
+    pub objects: BTreeMap<String, String>,
 }
 
 /// A VM that a cluster had at the time of a backup.

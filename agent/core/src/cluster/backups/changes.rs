@@ -2,13 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use super::jobs::{self, AUTOMATIC, Job, Work, has_data};
+use super::jobs::{self, AUTOMATIC, Job, Purpose, Queue, Work, has_data};
+use super::{items, owner};
 use crate::cluster::records::{Key, Refusal, Snapshot, Transaction};
+use crate::cluster::vms::Vm;
 use crate::cluster::vms::api::check::MOST;
 use crate::cluster::vms::changes::Cluster;
-use crate::cluster::vms::format::EIGHTH;
+use crate::cluster::vms::format::{EIGHTH, ELEVENTH};
 use crate::types::names::{BackupName, NodeId, VmName};
 
+pub mod replace; // restores in place
+pub mod request; // the job for a requested restore
 pub mod restore; // restores of VMs, disks and records
 #[cfg(test)]
 mod tests;
@@ -53,12 +57,16 @@ pub fn backup(records: &Snapshot, vms: &[VmName]) -> Result<(String, Work), Refu
 
 /// Creates a job that a person requests.
 pub fn submit(cluster: Cluster<'_>, job: &Job) -> Result<Transaction, Refusal> {
-    cluster.require(EIGHTH)?;
+    cluster.require(if job.purpose == Purpose::Plain && !job.salvages {
+        EIGHTH
+    } else {
+        ELEVENTH
+    })?;
     if cluster.records.jobs.values().filter(|it| it.value.is_open()).count() >= OPEN {
         return Err(Refusal::conflict(format!("{OPEN} jobs are waiting: try again later")));
     }
     let reserved = if let Work::Restore(_, plan) = &job.work {
-        restore::reserve(cluster, plan)?
+        restore::reserve(cluster, plan, &job.purpose)?
     } else {
         Transaction::default()
     };
@@ -75,6 +83,30 @@ pub fn cancel(records: &Snapshot, id: &str, now: u64) -> Result<Transaction, Ref
         job.finish(now);
     }
     Ok(records.put(&job))
+}
+
+/// The jobs of a queue that this node may take or continue, in this order.
+pub fn runnable<'a>(cluster: Cluster<'a>, target: &BackupName, queue: Queue) -> Vec<&'a Job> {
+    let (mut all, node) = (jobs_of(cluster.records, target), Some(cluster.settings.node));
+    all.retain(|it| it.is_open() && it.work.queue() == queue);
+    let Some(target) = cluster.settings.backups.targets.get(target) else { return Vec::new() };
+    if all.is_empty() || cluster.require(EIGHTH).is_err() {
+        return Vec::new();
+    }
+    let alive = alive(cluster);
+    let is_own = |job: &Job| jobs::runner(target, Some(job), &alive) == node;
+    if queue != Queue::Restore || cluster.require(ELEVENTH).is_err() {
+        return jobs::first(queue, &all).into_iter().filter(|it| is_own(it)).collect();
+    }
+    // A VM would lose a CD that is not there yet.
+    let images: Vec<_> = all.iter().filter_map(|it| Some(&it.restores_image()?.name)).collect();
+    let waits = |vm: &Vm| vm.spec.iso.as_ref().is_some_and(|it| images.contains(&it));
+    let helps = target.location.node().is_none() && alive.contains(&cluster.settings.node);
+    all.retain(|it| {
+        (is_own(it) || helps && it.node.is_none()) && !it.restores().is_some_and(waits)
+    });
+    all.sort_by_key(|it| (it.node.is_none(), it.view.created, &it.view.id));
+    all
 }
 
 /// Gives a job to this node, unless it has changed.
@@ -98,9 +130,10 @@ pub fn schedule(cluster: Cluster<'_>, now: u64, new_id: fn() -> String) -> Trans
     if alive(cluster).first() != Some(&cluster.settings.node) {
         return changes;
     }
-    let has_vms = jobs::has_vms(records.vms.values().map(|it| &it.value));
-    for target in settings.targets.keys() {
-        if let Some(work) = jobs::due(settings, target, &jobs_of(records, target), has_vms, now) {
+    let is_in_use = items::is_in_use(cluster);
+    for target in settings.targets.keys().filter(|it| is_in_use && !owner::is_foreign(records, it))
+    {
+        if let Some(work) = jobs::due(settings, target, &jobs_of(records, target), now) {
             changes.push(records.put(&Job::new(new_id(), target.clone(), work, (AUTOMATIC, now))));
         }
     }

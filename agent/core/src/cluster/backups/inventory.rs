@@ -9,14 +9,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::jobs::{Job, Queue, Work};
-use super::{Backup, BackupId};
+use super::{Backup, BackupId, items};
 use crate::cluster::history::line;
 use crate::cluster::overview::differences::Difference;
 use crate::cluster::overview::{Cause, Urgency};
 use crate::cluster::vms::FORMAT;
+use crate::cluster::vms::changes::Cluster;
 use crate::cluster::vms::snapshots::freezes::Freeze;
 use crate::cluster::vms::tasks::TaskState;
-use crate::types::backups::{Backups, Target};
+use crate::types::backups::{Backups, DAY, Target};
 use crate::types::names::BackupName;
 
 /// The seconds that the first listing of a target may take.
@@ -72,7 +73,7 @@ impl Inventory {
     /// The record that applies to a target. Another cluster deletes its own backups without notice.
     pub fn of(target: &Target, stored: Option<&Self>) -> Self {
         let location = target.location.to_string();
-        let stored = stored.filter(|it| it.location == location && target.from.is_none());
+        let stored = stored.filter(|it| it.location == location && !target.is_read_only());
         let series = stored.map(|it| it.series.clone()).unwrap_or_default();
         let count = stored.map(|it| it.count.clone()).unwrap_or_default();
         Self { format: FORMAT, location, series, count, problem: None }
@@ -164,6 +165,38 @@ pub fn compare(name: &BackupName, inventory: Option<&Inventory>) -> Option<Diffe
             .so(Urgency::Later, "that backup may be as after a power failure")
     });
     certain.map(|text| new(&text)).or(silent).or(unfrozen)
+}
+
+/// The items of a schedule whose newest good backup is older than its period, whatever the jobs report. They become a problem
+/// after another period.
+pub fn outdated(cluster: Cluster<'_>, name: &BackupName, now: u64) -> Option<Difference> {
+    let schedule = cluster.settings.backups.schedules.get(name)?;
+    let inventory = &cluster.records.inventories.get(schedule.to.as_str())?.value;
+    let mut late = Vec::new();
+    for (series, item) in items::of(cluster, &Work::Schedule(name.clone())) {
+        let good =
+            inventory.series.get(&series).filter(|it| it.damage.is_none() && it.missed.is_none());
+        let time = good.map(|it| it.id.created).filter(|it| *it < now + DAY);
+        if time.is_none_or(|it| it + schedule.every < now) {
+            late.push((time.unwrap_or(item.created()), time.is_some(), item.name()));
+        }
+    }
+    let (since, has_one, first) = late.iter().min()?;
+    let others = if late.len() > 1 {
+        format!(", and {} more are late", late.len() - 1)
+    } else {
+        String::new()
+    };
+    let age = if *has_one {
+        format!(" from the last {} hours", (now - since) / 3600)
+    } else {
+        String::new()
+    };
+    let text = format!("backups on {}: {first} has no good backup{age}{others}", schedule.to);
+    let command = format!("backup list --target {}", schedule.to);
+    let it = Difference::new(&format!("age {name}"), Cause::Backups, &text, &command);
+    // The job that is due needs some time as well.
+    Some(it.lasting(&format!("{first} {since}"), schedule.every + 3600))
 }
 
 /// The schedules that are due and have no job, whatever keeps them. Each may miss one period.

@@ -5,14 +5,16 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::BackupId;
-use super::orders::Progress;
+use super::changes::replace::Swap;
+use super::copies::Copies;
+use super::orders::{Lost, Progress};
 use super::restore::Restore;
-use crate::cluster::selftest::guest;
+use super::{BackupId, proof};
 use crate::cluster::vms::tasks::TaskState;
-use crate::cluster::vms::{Vm, Volumes};
+use crate::cluster::vms::{Image, Vm, Volumes};
 use crate::types::backups::{Backups, DAY, Target};
 use crate::types::names::{BackupName, NodeId, VmId, VmName};
+use crate::types::vms::is_default;
 
 /// The creator of scheduled jobs.
 pub const AUTOMATIC: &str = "the cluster file";
@@ -24,6 +26,8 @@ const KEPT: usize = 100;
 const RECENT: u64 = 600;
 /// Maximum of failures that a job lists.
 const LISTED: usize = 20;
+/// Seconds until a failed schedule is tried again. Each further pause in the same period is four times as long.
+const RETRY: u64 = 900;
 
 /// The record of a job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,10 +38,37 @@ pub struct Job {
     pub work: Work,
     /// The node that has begun it last.
     pub node: Option<NodeId>,
-    /// The last VM that is finished. VMs are copied in the order of their IDs.
+    /// The last VM that a release before format 11 has finished, in the order of their IDs.
     pub after: Option<VmId>,
     /// Whether a person has cancelled it. Its node then cleans up, and ends it.
     pub is_cancelled: bool,
+    /// The progress of a backup that has begun.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copies: Option<Copies>,
+    /// The use of restored data.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub purpose: Purpose,
+    /// Whether a restore leaves out damaged blocks.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub salvages: bool,
+    /// Whether a proof has its result, and only cleans up.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_proved: bool,
+}
+
+/// The use of restored data. All but the first need format 11 on all nodes.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Purpose {
+    /// It becomes a new VM or a new volume.
+    #[default]
+    Plain,
+    /// It becomes this image.
+    Image(Image),
+    /// It [replaces](super::changes::replace) the disks of its VM.
+    Replacement(Option<Swap>),
+    /// It is the [`proof`] of this schedule.
+    Proof(BackupName),
 }
 
 /// A backup, a restore, a verification or a deletion.
@@ -90,7 +121,7 @@ pub enum Work {
     Verify,
 }
 
-/// The queues of a target. Each runs one job at a time, so no deletion runs beside a backup.
+/// The queues of a target. Only restores run several at a time, so no deletion runs beside a backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Queue {
     /// Backups and deletions.
@@ -135,7 +166,17 @@ impl Job {
             creator: by.0.into(),
             starts: None,
         };
-        let mut job = Self { view, work, node: None, after: None, is_cancelled: false };
+        let mut job = Self {
+            view,
+            work,
+            node: None,
+            after: None,
+            is_cancelled: false,
+            copies: None,
+            purpose: Purpose::Plain,
+            salvages: false,
+            is_proved: false,
+        };
         job.view.starts = job.restores().filter(|vm| !vm.is_off()).map(|vm| vm.name.clone());
         job
     }
@@ -149,6 +190,37 @@ impl Job {
     pub fn restores(&self) -> Option<&Vm> {
         let Work::Restore(_, restore) = &self.work else { return None };
         restore.vm.as_ref().filter(|_| self.is_open())
+    }
+
+    /// The backup that a restore reads.
+    pub fn reads(&self) -> Option<&BackupId> {
+        if let Work::Restore(id, _) = &self.work { Some(id) } else { None }
+    }
+
+    /// The image that it is restoring.
+    pub fn restores_image(&self) -> Option<&Image> {
+        let Purpose::Image(image) = &self.purpose else { return None };
+        self.is_open().then_some(image)
+    }
+
+    /// Whether it is the proof of a schedule.
+    pub fn is_proof(&self) -> bool {
+        matches!(self.purpose, Purpose::Proof(_))
+    }
+
+    /// Notes the losses of a salvage as its failures, in place of those of an earlier try.
+    pub fn lose(&mut self, lost: &Lost) {
+        (self.view.failures, self.view.problems) = (0, Vec::new());
+        for (part, ranges) in lost {
+            for line in ranges.chunks(12) {
+                let line: Vec<_> =
+                    line.iter().map(|it| format!("{}-{}", it.start, it.end - 1)).collect();
+                self.fail(&format!(
+                    "{part}: these bytes are lost, and now zeros: {}",
+                    line.join(", ")
+                ));
+            }
+        }
     }
 
     /// Notes the failure of a step.
@@ -170,36 +242,10 @@ impl Job {
             (Some(now), String::new(), Progress::default());
     }
 
-    /// The next VM to copy. VMs without disks and volumes have nothing to copy.
-    pub fn next_vm<'a>(
-        &self,
-        settings: &Backups,
-        vms: impl Iterator<Item = &'a Vm>,
-    ) -> Option<&'a Vm> {
-        let is_wanted = |vm: &&Vm| match &self.work {
-            Work::Backup(ids) if !ids.is_empty() => ids.contains(&vm.id),
-            // The VM of a test is deleted soon.
-            _ if guest::is_of_a_test(vm) => false,
-            Work::Schedule(name) => {
-                settings.schedules.get(name).is_some_and(|it| it.includes(&vm.spec.labels))
-            }
-            Work::Backup(_) => true,
-            Work::Delete(_) | Work::Restore(..) | Work::Verify => false,
-        };
-        let left = vms.filter(|vm| Some(&vm.id) > self.after.as_ref() && has_data(vm));
-        left.filter(is_wanted).min_by_key(|vm| &vm.id)
+    /// Whether a person has named its VMs. It then leaves out the state of the cluster, and fails if one is deleted.
+    pub fn names_vms(&self) -> bool {
+        matches!(&self.work, Work::Backup(ids) if !ids.is_empty())
     }
-
-    /// Whether the failed copy of a VM fails the job. `vm`: its present record. A VM that was deleted meanwhile counts only
-    /// if a person has named it.
-    pub fn misses(&self, vm: Option<&Vm>) -> bool {
-        vm.is_some_and(has_data) || matches!(&self.work, Work::Backup(ids) if !ids.is_empty())
-    }
-}
-
-/// Whether a cluster has VMs, for [`due`]. Those of a test do not count: new servers are tested before a recovery.
-pub fn has_vms<'a>(mut vms: impl Iterator<Item = &'a Vm>) -> bool {
-    vms.any(|vm| !guest::is_of_a_test(vm))
 }
 
 /// Whether a VM has disks or volumes to copy.
@@ -221,26 +267,34 @@ pub fn first<'a>(queue: Queue, jobs: &[&'a Job]) -> Option<&'a Job> {
     open.min_by_key(|job| (job.node.is_none(), job.view.created, &job.view.id))
 }
 
+/// The finished jobs with this work since a time, the oldest first. A time far after `now` is from a clock that was wrong.
+pub fn tries<'a>(jobs: &[&'a Job], work: &Work, since: u64, now: u64) -> Vec<&'a Job> {
+    let mut all = jobs.to_vec();
+    all.retain(|it| {
+        it.work == *work && !it.is_open() && (since..now + DAY).contains(&it.view.created)
+    });
+    all.sort_by_key(|it| it.view.created);
+    all
+}
+
 /// The work that is due on a target with these jobs, with its description.
-///
-/// A cluster without VMs, or with unfinished restores, may be recovering from a disaster. Its empty state must not replace the
-/// last good one, so it gets no scheduled backups.
 pub fn due(
     settings: &Backups,
     target: &BackupName,
     jobs: &[&Job],
-    has_vms: bool,
     now: u64,
 ) -> Option<(String, Work)> {
-    // A time far in the future is from a clock that was wrong.
     let has_run = |work: &Work, since: u64| {
-        jobs.iter().any(|it| {
-            it.work == *work && (it.is_open() || (since..now + DAY).contains(&it.view.created))
-        })
+        let tries = tries(jobs, work, since, now);
+        let stands = |Job { view, .. }: &Job| {
+            let pause = RETRY << (2 * (tries.len().min(4) - 1));
+            *work == Work::Verify
+                || view.state != TaskState::Failed
+                || view.finished.is_some_and(|end| now < end + pause)
+        };
+        jobs.iter().any(|it| it.work == *work && it.is_open())
+            || tries.last().copied().is_some_and(stands)
     };
-    if !has_vms || first(Queue::Restore, jobs).is_some() {
-        return None;
-    }
     let schedules = settings.schedules.iter().filter(|(_, it)| it.to == *target);
     let schedules = schedules
         .map(|(name, it)| (format!("schedule {name}"), Work::Schedule(name.clone()), it.due(now)));
@@ -259,9 +313,14 @@ pub fn expired<'a>(jobs: impl Iterator<Item = &'a Job>, now: u64) -> Vec<&'a Job
     let mut finished: Vec<&Job> = jobs.filter(|job| !job.is_open()).collect();
     finished.sort_by_key(|job| std::cmp::Reverse(job.view.finished));
     let mut seen = BTreeSet::new();
-    finished.retain(|Job { work, view, .. }| {
-        !(matches!(work, Work::Schedule(_) | Work::Verify)
-            && seen.insert((&view.target, &view.action)))
+    finished.retain(|Job { work, view, purpose, .. }| {
+        let regular = match purpose {
+            Purpose::Proof(schedule) => Some(schedule.as_str()),
+            Purpose::Plain | Purpose::Image(_) | Purpose::Replacement(_) => {
+                matches!(work, Work::Schedule(_) | Work::Verify).then_some(view.action.as_str())
+            }
+        };
+        !regular.is_some_and(|name| seen.insert((&view.target, *purpose == Purpose::Plain, name)))
     });
     finished
         .into_iter()
@@ -270,7 +329,7 @@ pub fn expired<'a>(jobs: impl Iterator<Item = &'a Job>, now: u64) -> Vec<&'a Job
         .collect()
 }
 
-/// The schedules and verifications whose last job has failed, and the jobs that have taken more than a day, for people. `jobs`
+/// The schedules, proofs and verifications whose last job has failed, and the jobs that have taken more than a day, for people. `jobs`
 /// has the oldest one first.
 pub fn problems(settings: &Backups, jobs: &[JobView], now: u64) -> Vec<String> {
     let schedules =
@@ -281,8 +340,15 @@ pub fn problems(settings: &Backups, jobs: &[JobView], now: u64) -> Vec<String> {
     let last = regular.filter_map(|(to, action)| {
         jobs.iter().rfind(|it| it.target == *to && it.action == action && has_result(it))
     });
-    let failed =
-        last.filter_map(|job| Some((job, format!("has failed: {}", job.problems.first()?))));
+    let proved: BTreeSet<_> =
+        settings.schedules.values().filter(|it| it.prove).map(|it| &it.to).collect();
+    let proofs = proved.into_iter().filter_map(|to| {
+        jobs.iter()
+            .rfind(|it| it.target == *to && it.action.starts_with(proof::ACTION) && has_result(it))
+    });
+    let failed = last
+        .chain(proofs)
+        .filter_map(|job| Some((job, format!("has failed: {}", job.problems.first()?))));
     let late = jobs
         .iter()
         .filter(|it| it.finished.is_none() && it.creator == AUTOMATIC && it.created + DAY < now);

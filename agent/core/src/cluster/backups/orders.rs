@@ -2,6 +2,7 @@
 //! [`Reply`]s, each a line of JSON, and ends when the connection is closed.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -15,8 +16,9 @@ use crate::types::names::BackupName;
 /// The socket, which the API may use.
 pub const SOCKET: &str = "/run/trilith-backup.sock";
 
-/// An order with the name of its target.
-pub type Request = (BackupName, Order);
+/// The name of a target, an order, and the [ID](super::owner::id) of this installation.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Request(pub BackupName, pub Order, #[serde(default)] pub Option<String>);
 
 /// One piece of work. Each can be repeated after an interruption.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +35,10 @@ pub enum Order {
     Prepare(String, Vec<String>, String),
     /// Copies the snapshot of a VM. Returns the added bytes.
     Copy(Box<Header>, Snapshot),
+    /// Copies the volume or the image in the header. Returns the added bytes.
+    CopyObject(Box<Header>),
+    /// Returns whether one of these volumes has changed since its base snapshot with this name.
+    Changed(Vec<String>, String),
     /// Removes the base snapshots for this target from these volumes, except for one.
     Forget(Vec<String>, String),
     /// Stores files, each in base64. The series of the state also gets a dump of Postgres. Returns the added bytes, and
@@ -42,10 +48,44 @@ pub enum Order {
     Prune(String, Option<BackupName>, Keep),
     /// Writes parts of a backup into new volumes.
     Restore(BackupId, Vec<Destination>),
+    /// The same, with zeros for damaged blocks. Returns the [`Lost`] bytes.
+    Salvage(BackupId, Vec<Destination>),
     /// Reads all backups that have no result with this time yet. Returns the damaged ones.
     Verify(u64),
     /// Deletes a backup.
     Delete(BackupId),
+    /// Returns the ID of the installation that owns the target, if that is known.
+    Owner,
+    /// Makes this installation the owner.
+    TakeOver,
+}
+
+/// The damaged ranges of each part, in bytes.
+pub type Lost = BTreeMap<String, Vec<Range<u64>>>;
+
+impl Order {
+    /// Whether it changes the target, or prepares that.
+    pub fn writes(&self) -> bool {
+        match self {
+            Self::List(_)
+            | Self::Survey
+            | Self::Describe(_)
+            | Self::State(_)
+            | Self::Changed(..)
+            | Self::Forget(..)
+            | Self::Restore(..)
+            | Self::Salvage(..)
+            | Self::Owner => false,
+            Self::Prepare(..)
+            | Self::Copy(..)
+            | Self::CopyObject(_)
+            | Self::Store(..)
+            | Self::Prune(..)
+            | Self::Verify(_)
+            | Self::Delete(_)
+            | Self::TakeOver => true,
+        }
+    }
 }
 
 /// The volume that gets a part of a backup.

@@ -75,7 +75,7 @@ impl Planner<'_> {
     pub fn plan(&self) -> Result<Restore, BadValue> {
         let mut plan = Restore { vm: None, volumes: Vec::new(), parts: Vec::new() };
         if let Some(RestoreDisk { from, volume }) = &self.request.disk {
-            if (RestoreBackup { disk: None, pool: None, ..self.request.clone() })
+            if (RestoreBackup { disk: None, pool: None, salvage: false, ..self.request.clone() })
                 != RestoreBackup::default()
             {
                 return Err(BadValue(

@@ -10,7 +10,6 @@ use crate::cluster::networks::sample::{CLUSTER, Sample};
 use crate::config::cluster_file;
 use crate::types::backups::{Backups, DAY};
 use crate::types::names::NodeId;
-use crate::types::vms::Disk;
 
 /// A day at 03:00.
 const NOW: u64 = 20_000 * DAY + 3 * 3600;
@@ -108,18 +107,16 @@ fn the_id_of_a_backup_cannot_name_another_folder() {
 }
 
 #[test]
-fn a_schedule_runs_once_in_its_period_and_not_during_a_recovery() {
+fn a_schedule_runs_once_in_its_period_also_beside_a_restore() {
     let nightly = Work::Schedule(name("nightly"));
-    let due = |all: &[&Job], has_vms| {
-        jobs::due(&settings(), &name("nas"), all, has_vms, NOW).map(|it| it.1)
-    };
+    let due = |all: &[&Job]| jobs::due(&settings(), &name("nas"), all, NOW).map(|it| it.1);
     for created in [NOW - 3601, NOW + 2 * DAY] {
-        assert_eq!(due(&[&done(nightly.clone(), created)], true), Some(nightly.clone()));
+        assert_eq!(due(&[&done(nightly.clone(), created)]), Some(nightly.clone()));
     }
-    assert_eq!(due(&[&job(nightly.clone(), 0)], true), None);
+    assert_eq!(due(&[&job(nightly.clone(), 0)]), None);
     let today = done(nightly, NOW - 3600);
-    assert_eq!(due(&[&today, &done(Work::Verify, NOW - 31 * DAY)], true), Some(Work::Verify));
-    assert_eq!(due(&[&today, &done(Work::Verify, NOW - 29 * DAY)], true), None);
+    assert_eq!(due(&[&today, &done(Work::Verify, NOW - 31 * DAY)]), Some(Work::Verify));
+    assert_eq!(due(&[&today, &done(Work::Verify, NOW - 29 * DAY)]), None);
     let restore = job(
         Work::Restore(
             "a.1.2.b".to_owned().try_into().unwrap(),
@@ -127,39 +124,22 @@ fn a_schedule_runs_once_in_its_period_and_not_during_a_recovery() {
         ),
         NOW,
     );
-    assert_eq!((due(&[], false), due(&[&restore], true)), (None, None));
+    assert_eq!(due(&[&restore]), Some(today.work));
 }
 
 #[test]
-fn a_schedule_takes_each_vm_with_its_labels_and_a_disk_once() {
-    let (mut vms, mut job) = (Sample::full().vms, job(Work::Schedule(name("nightly")), NOW));
-    for at in 0..3 {
-        vms[at].spec.disks.push(Disk::new(512));
-        vms[at + 1].spec.labels.clone_from(&settings().schedules["nightly"].labels);
+fn a_failed_schedule_is_tried_again_after_growing_pauses() {
+    let (mut all, mut now) = (Vec::new(), NOW);
+    for pause in [900, 3600, 4 * 3600] {
+        let mut failed = job(Work::Schedule(name("nightly")), now);
+        failed.fail("it is full");
+        failed.finish(now);
+        all.push(failed);
+        now += pause;
+        let is_due =
+            |now| jobs::due(&settings(), &name("nas"), &Vec::from_iter(&all), now).is_some();
+        assert_eq!([now - 1, now].map(is_due), [false, true]);
     }
-    for expected in [Some(&vms[1]), Some(&vms[2]), None] {
-        assert_eq!(job.next_vm(&settings(), vms.iter().rev()), expected);
-        job.after = expected.map(|vm| vm.id.clone());
-    }
-}
-
-#[test]
-fn the_vm_of_a_cluster_test_begins_no_schedule_and_is_copied_only_by_name() {
-    let mut vm = Sample::full().vms.remove(0);
-    vm.spec.disks.push(Disk::new(512));
-    vm.spec.labels.clone_from(&settings().schedules["nightly"].labels);
-    vm.name = "trilith-test-0123abcd".to_owned().try_into().unwrap();
-    let copies = |vm: &Vm| {
-        let named = Work::Backup([vm.id.clone()].into());
-        [Work::Schedule(name("nightly")), Work::Backup([].into()), named]
-            .map(|work| job(work, NOW).next_vm(&settings(), [vm].into_iter()).is_some())
-    };
-    assert_eq!(copies(&vm), [true; 3], "the name alone is no proof");
-    assert!(jobs::has_vms([&vm].into_iter()));
-    let (key, value) = ("trilith-test".to_owned(), "0123abcd".to_owned());
-    vm.spec.labels.insert(key.try_into().unwrap(), value.try_into().unwrap());
-    assert_eq!(copies(&vm), [false, false, true]);
-    assert!(!jobs::has_vms([&vm].into_iter()));
 }
 
 #[test]
@@ -181,7 +161,7 @@ fn old_jobs_expire_except_the_last_one_of_each_schedule() {
 
 #[test]
 fn a_failed_schedule_is_a_problem_until_it_succeeds() {
-    let work = jobs::due(&settings(), &name("nas"), &[], true, NOW).unwrap();
+    let work = jobs::due(&settings(), &name("nas"), &[], NOW).unwrap();
     let [mut failed, mut next] = [1, 2]
         .map(|id| Job::new(id.to_string(), name("nas"), work.clone(), (jobs::AUTOMATIC, NOW)));
     failed.fail("it is full");

@@ -12,6 +12,7 @@ use crate::cluster::access::operators::RevokedOperator;
 use crate::cluster::access::tokens::Token;
 use crate::cluster::backups::inventory::Inventory;
 use crate::cluster::backups::jobs::Job;
+use crate::cluster::backups::owner::Installation;
 use crate::cluster::fencing::bmc::Problems;
 use crate::cluster::fencing::{Fence, Hold};
 use crate::cluster::keeper::Handover;
@@ -76,6 +77,8 @@ kinds! {
     Job = "jobs/*",
     /// the [`Inventory`] of a target of backups.
     Inventory = "target-*",
+    /// the [`Installation`].
+    Installation = "installation",
     /// a [`Peer`].
     Peer = "peers/*",
     /// a [`Replica`], by the ID of its VM.
@@ -261,6 +264,7 @@ keys! {
     vm_name(name: &VmName): Name = VmId;
     freezes(vm: &str): Freezes = Results;
     inventory(target: &str): Inventory = Inventory;
+    installation(): Installation = Installation;
     report(node: NodeId): Report = NodeVms;
     alive(node: NodeId): Alive = ();
     fence(node: NodeId): Fence = Fence;

@@ -86,6 +86,7 @@ impl Snapshot {
             Kind::Task => update.named(&mut self.tasks),
             Kind::Job => update.named(&mut self.jobs),
             Kind::Inventory => update.named(&mut self.inventories),
+            Kind::Installation => update.single(&mut self.installation),
             Kind::Peer => update.named(&mut self.peers),
             Kind::Replica => update.named(&mut self.replicas),
             Kind::Token => update.keyed(update.key()?, &mut self.tokens),

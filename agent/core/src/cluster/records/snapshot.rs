@@ -13,6 +13,7 @@ use crate::cluster::access::operators::RevokedOperator;
 use crate::cluster::access::tokens::Token;
 use crate::cluster::backups::inventory::Inventory;
 use crate::cluster::backups::jobs::{Job, JobView};
+use crate::cluster::backups::owner::Installation;
 use crate::cluster::fencing::bmc::Problems;
 use crate::cluster::fencing::{Fence, Hold};
 use crate::cluster::keeper::Handover;
@@ -111,6 +112,8 @@ pub struct Snapshot {
     pub jobs: Table<String, Versioned<Job>>,
     /// The targets of backups, by their names.
     pub inventories: Table<String, Versioned<Inventory>>,
+    /// The identity by which this cluster owns targets.
+    pub installation: Option<Versioned<Installation>>,
     /// Whether a controller has the lock.
     pub has_controller: bool,
     /// The node whose controller has the lock.

@@ -8,6 +8,7 @@ use super::api::check::Known;
 use super::api::view::Nodes;
 use super::tasks::{self, Goal, Task};
 use super::{Vm, format};
+use crate::cluster::backups::changes::replace::permits;
 use crate::cluster::networks::ports::check_macs;
 use crate::cluster::records::{Key, Refusal, Snapshot, Transaction};
 use crate::node::render::api::settings::Settings;
@@ -154,6 +155,7 @@ impl<'a> Cluster<'a> {
     }
 
     fn write(self, vm: &mut Vm) -> Result<Transaction, Refusal> {
+        permits(self.records, vm)?;
         let least = format::least(vm);
         if vm.format > format::NEWEST {
             let reason = format!("{} needs a newer release than this node has", vm.name);

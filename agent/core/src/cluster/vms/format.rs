@@ -15,6 +15,7 @@
 //! | 8 | replication, given Ethernet addresses. Nodes that know it also take and remove the snapshots of backups, and apply the domains, reservations and ACLs of networks |
 //! | 9 | the time for a shutdown, VMs that are never throttled or frozen, the targets of migrations. Nodes that know it also report the delivery of a request to shut down, and the result of a freeze |
 //! | 10 | VMs that restart in an upgrade. Nodes that know it also take part in the shutdown of the whole cluster |
+//! | 11 | nothing. Nodes that know it share the jobs of backups, back up volumes and images, restore in place, salvage and prove |
 
 use std::collections::BTreeMap;
 
@@ -24,7 +25,7 @@ use crate::types::names::{NodeId, NodeName};
 use crate::types::vms::{Spec, is_default};
 
 /// The newest format that this release knows.
-pub const NEWEST: u16 = TENTH;
+pub const NEWEST: u16 = ELEVENTH;
 /// The format that adds the trash, among others.
 pub const SECOND: u16 = 2;
 /// The format that adds volumes.
@@ -43,6 +44,8 @@ pub const EIGHTH: u16 = 8;
 pub const NINTH: u16 = 9;
 /// The format that adds the restart in an upgrade.
 pub const TENTH: u16 = 10;
+/// The format of the nodes that share the jobs of backups.
+pub const ELEVENTH: u16 = 11;
 
 /// The lowest format that can hold a record.
 pub fn least(vm: &Vm) -> u16 {

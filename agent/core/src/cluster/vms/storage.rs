@@ -90,6 +90,13 @@ pub enum Command {
         /// Its content in base64. The rest of the volume is empty.
         data: String,
     },
+    /// Give a volume another name. If a volume has that name, nothing changes, and it is no error.
+    Rename {
+        /// Its present name.
+        from: String,
+        /// Its new name.
+        volume: String,
+    },
     /// Remove a volume. It is an error if it is open, and none if it does not exist.
     Remove {
         /// Its name.

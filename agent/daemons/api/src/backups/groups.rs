@@ -38,9 +38,18 @@ pub(crate) async fn protected<T>(
 ) -> Result<T, Stop> {
     let is_safe =
         |it: &Records| it.vm(id).is_none_or(|vm| answers(it, &vm.value, witnesses).is_ok());
+    guarded(records, is_safe, work).await
+}
+
+/// The same with any condition.
+pub(super) async fn guarded<T>(
+    records: &Handle,
+    is_safe: impl Fn(&Records) -> bool + Sync,
+    work: impl Future<Output = T>,
+) -> Result<T, Stop> {
     tokio::select! {
         biased;
-        () = records.wait(Duration::MAX, |state| !state.as_deref().is_ok_and(is_safe)) => {}
+        () = records.wait(Duration::MAX, |state| !state.as_deref().is_ok_and(&is_safe)) => {}
         done = work => return Ok(done),
     }
     records.state().map_err(|reason| Stop::lost(Refusal::unavailable(reason)))?;

@@ -1,19 +1,21 @@
 //! Lists the targets, and keeps their [`Inventory`].
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use trilith_core::cluster::backups::Backup;
 use trilith_core::cluster::backups::changes::{alive, jobs_of};
 use trilith_core::cluster::backups::inventory::{Inventory, writers};
 use trilith_core::cluster::backups::jobs::{self, AUTOMATIC};
 use trilith_core::cluster::backups::orders::Order;
+use trilith_core::cluster::backups::owner::is_foreign;
+use trilith_core::cluster::backups::{Backup, items};
 use trilith_core::cluster::records::Key;
 use trilith_core::cluster::vms::FORMAT;
 use trilith_core::types::backups::Location;
 use trilith_core::types::names::BackupName;
 
-use super::{PERIOD, worker};
+use super::{PERIOD, owner, worker};
 use crate::api::{Shared, now};
 use crate::records::{Records, Writer};
 use crate::work::WorkError;
@@ -39,6 +41,12 @@ pub(super) async fn watch(api: Shared, name: BackupName) {
             jobs::runner(target, None, &alive(api.cluster(&records))) == Some(api.settings.node);
         let begin = Instant::now();
         if is_own && (begin >= next || last != known) {
+            if !target.is_read_only()
+                && let Ok(stored) = worker::ask(&api, &name, &Order::Owner).await
+            {
+                // The listing reports a target that fails.
+                let _ = owner::settle(&writer, &name, stored).await;
+            }
             let listed = update(&writer, &name, None).await;
             let pause = listed.map_or(PAUSE / 2, |_| pause.max(begin.elapsed() * REST));
             (next, known) = (Instant::now() + pause, last);
@@ -57,15 +65,18 @@ pub(super) async fn update(
     loop {
         let before = version(&*writer.records()?);
         let earlier = writers(&jobs_of(&*writer.records()?, name), complete);
-        let list = worker::ask::<(Vec<Backup>, usize)>(name, &Order::Survey).await;
+        let list = worker::ask::<(Vec<Backup>, usize)>(&writer.api, name, &Order::Survey).await;
         let records = writer.records()?;
         // Another listing was stored meanwhile, and may be newer than this one.
         if version(&records) != before {
             continue;
         }
         let stored = records.inventories.get(name.as_str()).map(|it| &it.value);
-        let mut new = Inventory::of(target, stored);
-        let has_vm = |series: &str| records.vms.keys().any(|id| id.as_str() == series);
+        let mut new = Inventory::of(target, stored.filter(|_| !is_foreign(&records, name)));
+        let objects = items::objects(writer.api.cluster(&records));
+        let vms = records.vms.keys().map(ToString::to_string);
+        let present: BTreeSet<_> = vms.chain(objects.iter().map(items::Object::series)).collect();
+        let has_vm = |series: &str| present.contains(series);
         match &list {
             Ok((list, _)) => new.follow(list, &jobs_of(&records, name), has_vm, now()),
             Err(error) => new.fail(&error.to_string()),

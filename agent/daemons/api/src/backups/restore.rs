@@ -3,7 +3,8 @@
 use tokio::time::{Instant, sleep};
 use trilith_core::cluster::backups::BackupId;
 use trilith_core::cluster::backups::changes::restore::{complete, discard};
-use trilith_core::cluster::backups::orders::Order;
+use trilith_core::cluster::backups::jobs::Purpose;
+use trilith_core::cluster::backups::orders::{Lost, Order};
 use trilith_core::cluster::backups::restore::{Restore, SEED};
 use trilith_core::cluster::records::Refusal;
 use trilith_core::cluster::vms::api::SeedRequest;
@@ -12,29 +13,51 @@ use trilith_core::cluster::vms::tasks::Goal;
 use trilith_core::types::vms::volumes;
 
 use super::run::{CLOSED, Run};
+use super::{proof, replace};
 use crate::api::now;
 use crate::records::Records;
 use crate::work::{Stop, WorkError};
 use crate::{programs, seed};
 
-/// Writes the data, and ends the job together with the new records. After a failure, nothing remains.
+/// Restores the data, puts it to its use, and ends the job.
 pub(super) async fn run(run: &Run, id: &BackupId, plan: &Restore) -> Result<(), Stop> {
-    let records = run.writer.records().map_err(Stop::lost)?;
-    if plan.vm.as_ref().is_some_and(|vm| records.vm(&vm.id).is_some()) {
-        return Err(Stop::failed(Refusal::conflict("the VM exists already")));
+    let exists = run.writer.records().map_err(Stop::lost).map(|records| {
+        plan.vm.as_ref().is_some_and(|vm| records.vm(&vm.id).is_some())
+            || run.job.restores_image().is_some_and(|it| records.images.contains_key(&it.name))
+    })?;
+    match (&run.job.purpose, &plan.vm) {
+        (Purpose::Replacement(swap), Some(vm)) => {
+            if swap.is_none() {
+                create(run, id, plan).await?;
+            }
+            replace::conclude(run, vm).await
+        }
+        (Purpose::Proof(_), Some(vm)) => {
+            if !exists && !run.job.is_proved {
+                create(run, id, plan).await?;
+            }
+            proof::conclude(run, vm, plan).await
+        }
+        _ if exists => Err(Stop::failed(Refusal::conflict("it exists already"))),
+        _ => create(run, id, plan).await,
     }
-    let done = write(run, id, plan).await;
+}
+
+/// Writes the data, and then the new records. After a failure, nothing remains.
+async fn create(run: &Run, id: &BackupId, plan: &Restore) -> Result<(), Stop> {
+    let done = Box::pin(write(run, id, plan)).await;
     if matches!(done, Ok(()) | Err(Stop::Lost(_))) {
         return done;
     }
     let discarded =
         |records: &Records| discard(run.writer.api.cluster(records), &run.job.view.id, plan);
     run.writer.write(discarded).await.map_err(Stop::lost)?;
-    let names = plan
-        .parts
-        .iter()
-        .map(|it| it.volume.clone())
-        .chain(plan.vm.iter().map(|vm| volumes::seed(&vm.id)));
+    let names = plan.parts.iter().map(|it| it.volume.clone()).chain(
+        plan.vm
+            .iter()
+            .filter(|_| run.job.purpose != Purpose::Replacement(None))
+            .map(|vm| volumes::seed(&vm.id)),
+    );
     let commands: Vec<Command> = names.map(|volume| Command::Remove { volume }).collect();
     let end = Instant::now() + CLOSED;
     while let Err(error) = programs::volumes(&commands).await {
@@ -55,17 +78,46 @@ pub(super) async fn run(run: &Run, id: &BackupId, plan: &Restore) -> Result<(), 
 }
 
 async fn write(run: &Run, id: &BackupId, plan: &Restore) -> Result<(), Stop> {
-    run.order::<()>("writing the disks", &Order::Restore(id.clone(), plan.parts.clone())).await?;
+    let (detail, parts) = ("writing the disks", plan.parts.clone());
+    // An earlier image with this name may have left its snapshot.
+    change_image(run, |volume| Command::Remove { volume }).await?;
+    if run.job.salvages {
+        let lost: Lost = run.order(detail, &Order::Salvage(id.clone(), parts)).await?;
+        run.update(|job| job.lose(&lost)).await.map_err(Stop::lost)?;
+    } else {
+        run.order::<()>(detail, &Order::Restore(id.clone(), parts)).await?;
+    }
+    change_image(run, |volume| Command::Snapshot { volume }).await?;
     write_seed(plan).await.map_err(Stop::failed)?;
+    if let Some(vm) = plan.vm.as_ref().filter(|_| run.job.is_proof()) {
+        proof::mark(run, vm, plan).await?;
+    }
     run.check()?;
     let (writer, job) = (&run.writer, &run.job.view);
     let draft = |records: &Records| complete(writer.api.cluster(records), &job.id, plan, now());
     let made = match &plan.vm {
+        Some(vm) if run.job.purpose == Purpose::Replacement(None) => {
+            replace::begin(run, vm, plan).await
+        }
         Some(vm) => writer.change((&job.action, Goal::of(vm.power)), draft).await,
         None => writer.write(|records| Ok(draft(records)?.also)).await,
     };
     // ZooKeeper may have carried out a transaction that it has not confirmed.
     made.map_err(|it| if it.is_refusal() { Stop::Failed(it) } else { Stop::Lost(it) })
+}
+
+/// Carries out a command for the image that a job restores, if there is one. A killed process may still have it open.
+async fn change_image(run: &Run, command: fn(String) -> Command) -> Result<(), Stop> {
+    let Some(image) = run.job.restores_image() else { return Ok(()) };
+    let end = Instant::now() + CLOSED;
+    while let Err(error) = programs::volumes(&[command(volumes::image(&image.name))]).await {
+        if Instant::now() > end {
+            return Err(Stop::Failed(WorkError::failed(error.to_string())));
+        }
+        run.pause(super::PERIOD).await;
+        run.check()?;
+    }
+    Ok(())
 }
 
 /// Gives a copy of a VM its own first settings.

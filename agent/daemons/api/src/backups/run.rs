@@ -6,14 +6,17 @@ use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 use tracing::{info, warn};
 use trilith_core::cluster::backups::Backup;
-use trilith_core::cluster::backups::changes::{own, take};
+use trilith_core::cluster::backups::changes::{find, own, take};
+use trilith_core::cluster::backups::copies::{Copies, Lane};
 use trilith_core::cluster::backups::jobs::{Job, Work};
 use trilith_core::cluster::backups::orders::{Order, Progress, Reply};
-use trilith_core::cluster::records::Refusal;
+use trilith_core::cluster::records::{Refusal, Transaction};
 
+use super::groups::guarded;
 use super::worker::{self, Worker};
-use super::{copy, inventory, restore};
+use super::{copy, inventory, owner, proof, restore};
 use crate::api::{Shared, now};
+use crate::permits::Permits;
 use crate::records::{Records, Writer};
 use crate::work::{Stop, WorkError};
 
@@ -28,10 +31,15 @@ pub(super) const CLOSED: Duration = Duration::from_secs(90);
 /// The longest pause between two tries.
 const PAUSE: Duration = Duration::from_secs(30);
 
+/// The changes of jobs on this node take turns, because all lanes write the same record.
+static WRITES: Permits = Permits(1);
+
 /// A job, as it was when this node took it.
 pub(super) struct Run {
     pub(super) writer: Writer,
     pub(super) job: Job,
+    /// The lane and the series, if this is the work on one item.
+    pub(super) claim: Option<(Lane, String)>,
 }
 
 /// Takes a job and runs it to its end.
@@ -39,24 +47,24 @@ pub(super) struct Run {
 /// # Errors
 /// The job is interrupted, and stays open.
 pub(super) async fn run(api: &Shared, job: Job) -> Result<(), WorkError> {
-    let run = Run { writer: Writer::new(api, &job.view.creator), job };
+    let run = Run::new(api, job);
     let (job, view) = (&run.job, &run.job.view);
     // This also proves that the copy of the records is not behind.
-    run.writer.write(|records| take(api.cluster(records), job)).await?;
+    match run.write(|records| take(api.cluster(records), job)).await {
+        // Another node was faster, or a lane has changed the record.
+        Err(error) if error.is_refusal() => return Ok(()),
+        taken => taken?,
+    }
     api.records
         .wait(PATIENCE, |state| state.as_ref().is_ok_and(|it| run.present(it).is_ok()))
         .await;
     info!("job {} runs: {} ({})", view.id, view.action, view.target);
     let done = match &job.work {
-        Work::Schedule(_) | Work::Backup(_) => {
-            let copied = copy::all(&run).await;
-            if copied.is_ok() {
-                // The new backups are on record before the job ends. A failure is stored in the same record.
-                let _ = inventory::update(&run.writer, &view.target, Some(view.id.as_str())).await;
-            }
-            copied
-        }
-        Work::Delete(id) => run.order("deleting", &Order::Delete(id.clone())).await,
+        Work::Schedule(_) | Work::Backup(_) => back_up(&run).await,
+        Work::Delete(id) => match owns(&run).await {
+            Ok(()) => run.order("deleting", &Order::Delete(id.clone())).await,
+            stopped => stopped,
+        },
         Work::Verify => verify(&run).await,
         // Its last transaction ends the job.
         Work::Restore(id, plan) => match restore::run(&run, id, plan).await {
@@ -72,7 +80,45 @@ pub(super) async fn run(api: &Shared, job: Job) -> Result<(), WorkError> {
     run.update(|job| job.finish(now())).await
 }
 
+/// Fails unless this installation owns the target.
+async fn owns(run: &Run) -> Result<(), Stop> {
+    let stored = run.order("opening the target", &Order::Owner).await?;
+    let owns = owner::require(&run.writer, &run.job.view.target, stored).await;
+    run.check()?;
+    owns.map_err(Stop::failed)
+}
+
+/// Lets the lanes of all nodes copy the items, and then copies the state of the cluster.
+async fn back_up(run: &Run) -> Result<(), Stop> {
+    let (api, view) = (&run.writer.api, &run.job.view);
+    if run.job.copies.is_none() {
+        owns(run).await?;
+        let begin = |records: &Records| {
+            let job = run.present(records)?;
+            let copies =
+                job.copies.clone().or_else(|| Some(Copies::begin(api.cluster(records), &job)));
+            Ok(records.put(&Job { copies, ..job }))
+        };
+        run.write(begin).await.map_err(Stop::lost)?;
+    }
+    // An earlier release drops the claims when it cancels a job.
+    let is_over = |job: Job| job.has_copied() || job.is_cancelled && job.copies.is_none();
+    run.while_own(async {
+        let is_over = |records: &Records| run.present(records).is_ok_and(is_over);
+        api.records.wait(Duration::MAX, |state| state.as_deref().is_ok_and(is_over)).await;
+        run.check()
+    })
+    .await?;
+    if !run.job.names_vms() {
+        copy::state(run).await?;
+    }
+    // The new backups are on record before the job ends. A failure is stored in the same record.
+    let _ = inventory::update(&run.writer, &view.target, Some(view.id.as_str())).await;
+    proof::begin(run).await
+}
+
 async fn verify(run: &Run) -> Result<(), Stop> {
+    owns(run).await?;
     let damaged: Vec<Backup> =
         run.order("reading all backups", &Order::Verify(run.job.view.created)).await?;
     for Backup { id, name, problem, .. } in damaged {
@@ -88,10 +134,54 @@ async fn verify(run: &Run) -> Result<(), Stop> {
     Ok(())
 }
 
+fn taken() -> Refusal {
+    Refusal::unavailable("another node has taken it over, or ZooKeeper is away")
+}
+
 impl Run {
-    /// The present record, while the job is open and belongs to this node.
+    pub(super) fn new(api: &Shared, job: Job) -> Self {
+        Self { writer: Writer::new(api, &job.view.creator), job, claim: None }
+    }
+
+    /// The present record, while the job is open, and it or the item belongs to this node.
     pub(super) fn present(&self, records: &Records) -> Result<Job, Refusal> {
-        own(self.writer.api.cluster(records), &self.job.view.id)
+        let id = &self.job.view.id;
+        let Some((lane, series)) = &self.claim else {
+            return own(self.writer.api.cluster(records), id);
+        };
+        let job = find(records, id)?;
+        let claimed = job.copies.as_ref().and_then(|it| it.of(*lane));
+        let is_own = job.is_open() && claimed.is_some_and(|(it, _)| it == series);
+        is_own.then_some(job).ok_or_else(taken)
+    }
+
+    /// Whether the work may go on.
+    pub(super) fn goes_on(&self, records: &Records) -> bool {
+        self.present(records).is_ok_and(|job| !job.is_cancelled)
+    }
+
+    /// Waits for this time, or until the work must stop.
+    pub(super) async fn pause(&self, time: Duration) {
+        let records = &self.writer.api.records;
+        records.wait(time, |state| !state.as_ref().is_ok_and(|it| self.goes_on(it))).await;
+    }
+
+    /// Aborts work as soon as this node loses it.
+    pub(super) async fn while_own<T>(
+        &self,
+        work: impl Future<Output = Result<T, Stop>>,
+    ) -> Result<T, Stop> {
+        let is_own = |records: &Records| self.present(records).is_ok();
+        guarded(&self.writer.api.records, is_own, work).await.map_err(|_| Stop::lost(taken()))?
+    }
+
+    /// Carries out a transaction that changes the record.
+    pub(super) async fn write(
+        &self,
+        make: impl Fn(&Records) -> Result<Transaction, Refusal> + Send + Sync,
+    ) -> Result<(), WorkError> {
+        let _turn = WRITES.acquire().await;
+        self.writer.write(make).await
     }
 
     /// The present record, while the work may go on.
@@ -111,7 +201,7 @@ impl Run {
             edit(&mut job);
             Ok(records.put(&job))
         };
-        self.writer.write(change).await
+        self.write(change).await
     }
 
     /// Notes the failure of a step.
@@ -122,9 +212,8 @@ impl Run {
 
     /// Shows the present step in the record.
     pub(super) async fn report(&self, detail: &str, progress: Progress) -> Result<(), Stop> {
-        self.update(|job| (job.view.detail, job.view.progress) = (detail.into(), progress))
-            .await
-            .map_err(Stop::lost)
+        let series = self.claim.as_ref().map(|(_, series)| series.as_str());
+        self.update(|job| job.report(series, detail, progress)).await.map_err(Stop::lost)
     }
 
     /// Carries out an order, and tries it again after failures that may pass.
@@ -133,8 +222,14 @@ impl Run {
         detail: &str,
         order: &Order,
     ) -> Result<T, Stop> {
-        let patience =
-            if matches!(order, Order::Restore(..) | Order::Copy(..)) { CLOSED } else { PATIENCE };
+        let patience = if matches!(
+            order,
+            Order::Restore(..) | Order::Salvage(..) | Order::Copy(..) | Order::CopyObject(_)
+        ) {
+            CLOSED
+        } else {
+            PATIENCE
+        };
         let (mut end, mut pause, mut most) = (Instant::now() + patience, Duration::from_secs(1), 0);
         loop {
             let (reply, progress) = self.attempt(detail, order).await?;
@@ -152,9 +247,7 @@ impl Run {
                 }
                 last => return worker::result(&self.job.view.target, last).map_err(Stop::failed),
             }
-            let goes_on =
-                |records: &Records| self.present(records).is_ok_and(|job| !job.is_cancelled);
-            self.writer.api.records.wait(pause, |state| !state.as_deref().is_ok_and(goes_on)).await;
+            self.pause(pause).await;
             pause = PAUSE.min(pause * 2);
         }
     }
@@ -162,16 +255,20 @@ impl Run {
     /// Tries an order once, and returns its last reply and its last progress.
     async fn attempt(&self, detail: &str, order: &Order) -> Result<(Reply, Progress), Stop> {
         let (mut progress, mut reported) = (Progress::default(), Instant::now());
-        self.check()?;
-        self.report(detail, progress).await?;
-        let mut worker = Worker::start(&self.job.view.target, order).await;
+        // All lanes together report as often as a single one.
+        let lanes = |job: Job| {
+            job.copies.and_then(|it| u32::try_from(it.running()).ok()).unwrap_or(1).max(1)
+        };
+        if lanes(self.check()?) == 1 || matches!(order, Order::Copy(..) | Order::CopyObject(_)) {
+            self.report(detail, progress).await?;
+        }
+        let mut worker = Worker::start(&self.writer.api, &self.job.view.target, order).await;
         loop {
             match worker.next().await {
                 Reply::Progress(new) => progress = new,
                 last => return Ok((last, progress)),
             }
-            self.check()?;
-            if reported.elapsed() >= REPORT {
+            if reported.elapsed() >= REPORT * lanes(self.check()?) {
                 self.report(detail, progress).await?;
                 reported = Instant::now();
             }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use serde_json::{Value, json};
+use trilith_core::cluster::backups::copies::Outcome;
 use trilith_core::cluster::backups::jobs::{Job, Work};
 use trilith_core::cluster::drain::Progress;
 use trilith_core::cluster::records::{self, Key};
@@ -15,9 +16,9 @@ use trilith_core::types::names::{NodeId, VmId};
 
 use super::groups::protected;
 use super::run::Run;
-use super::{busy, copy};
+use super::{busy, lanes};
 use crate::api::Api;
-use crate::records::{Handle, Records, Writer};
+use crate::records::{Handle, Records};
 use crate::work::{Stop, WorkError};
 
 fn id() -> VmId {
@@ -140,49 +141,7 @@ fn on_first_node(handle: Handle, job: Job) -> Run {
     let nodes = json!({"1": {"name": "hv1", "coordinator": true, "addresses": ["10.0.0.1"]}});
     let settings = json!({"cluster": "attic", "node": 1, "nodes": nodes, "zookeeper": []});
     let api = Api::new(serde_json::from_value(settings).unwrap(), None, handle);
-    Run { writer: Writer::new(&api, "admin"), job }
-}
-
-/// Runs [`job`] with records that are replaced after 50 minutes. Returns its result, and each position that it has stored.
-async fn back_up(before: Records, after: Records) -> (Result<(), Stop>, Vec<Option<VmId>>) {
-    let (sender, handle, mut written) = Handle::recording(with_job(before, &job()));
-    let run = on_first_node(handle, job());
-    let after = Arc::new(after);
-    let change = async {
-        tokio::time::sleep(Duration::from_mins(50)).await;
-        sender.send(Ok(after)).unwrap();
-    };
-    let (done, ()) = tokio::join!(Box::pin(copy::all(&run)), change);
-    let mut positions = Vec::new();
-    while let Ok(records::Operation { action: records::Action::Replace { data, .. }, .. }) =
-        written.try_recv()
-    {
-        let job: Job = serde_json::from_slice(&data).unwrap();
-        assert_eq!(job.view.failures, 0, "{:?}", job.view.problems);
-        positions.push(job.after);
-    }
-    (done, positions)
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_position_of_a_job_stays_before_a_postponed_vm() {
-    for before in [rolling_back(0), moving(Some(id()), true)] {
-        let deleted = with_job(Records::default(), &job());
-        let (done, positions) = Box::pin(back_up(before, deleted)).await;
-        assert!(done.is_ok());
-        assert_eq!(positions, [None, Some(id())]);
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_job_that_is_cancelled_or_taken_over_leaves_its_postponed_vm_unfinished() {
-    let cancelled = with_job(rolling_back(0), &Job { is_cancelled: true, ..job() });
-    let (done, positions) = Box::pin(back_up(rolling_back(0), cancelled)).await;
-    assert!(matches!((done, &positions[..]), (Err(Stop::Cancelled), [None])));
-    let node = Some(NodeId::try_from(2_u16).unwrap());
-    let taken = with_job(rolling_back(0), &Job { node, ..job() });
-    let (done, positions) = Box::pin(back_up(rolling_back(0), taken)).await;
-    assert!(matches!((done, &positions[..]), (Err(Stop::Lost(_)), [None])));
+    Run::new(&api, job)
 }
 
 #[tokio::test(start_paused = true)]
@@ -200,18 +159,22 @@ async fn a_backup_waits_for_a_late_node_that_reports() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_vm_that_is_deleted_during_its_backup_fails_only_a_job_that_names_it() {
-    let vm = records(&json!({})).vms[&id()].value.clone();
-    let nightly = Job { work: Work::Schedule("nightly".to_owned().try_into().unwrap()), ..job() };
-    for (job, present, fails) in [
-        (nightly.clone(), Records::default(), false),
-        (nightly, records(&json!({})), true),
-        (job(), Records::default(), true),
+async fn a_failed_copy_is_postponed_once_and_counts_only_while_its_vm_is_wanted() {
+    let all = Job { work: Work::Backup([].into()), ..job() };
+    let helped = Job { node: Some(NodeId::try_from(2_u16).unwrap()), ..job() };
+    let failed = || Outcome::Failed("web01: gone".into());
+    for (job, present, is_last, expected) in [
+        (all.clone(), Records::default(), false, Outcome::Done),
+        (all, records(&json!({})), false, failed()),
+        (job(), Records::default(), false, failed()),
+        (helped, records(&json!({})), false, Outcome::Postponed),
+        (job(), rolling_back(0), false, Outcome::Postponed),
+        (job(), moving(Some(id()), true), false, Outcome::Postponed),
+        (job(), rolling_back(0), true, failed()),
     ] {
-        let (_sender, handle, mut written) = Handle::recording(with_job(present, &job));
+        let (_sender, handle) = Handle::changing(with_job(present, &job));
         let (run, done) =
             (on_first_node(handle, job), Err(Stop::Failed(WorkError::failed("gone"))));
-        assert!(Box::pin(copy::note(&run, &vm, done)).await.is_ok());
-        assert_eq!(written.try_recv().is_ok(), fails);
+        assert_eq!(lanes::outcome(&run, (id().as_str(), "web01"), is_last, done), Ok(expected));
     }
 }

@@ -7,9 +7,11 @@ use serde_json::json;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::time::timeout;
 use trilith_core::cluster::backups::orders::{Order, Reply, SOCKET};
+use trilith_core::cluster::backups::owner;
 use trilith_core::types::names::BackupName;
 use trilith_host::net::{Stream, connect_unix};
 
+use crate::api::Api;
 use crate::permits::Permits;
 use crate::work::WorkError;
 
@@ -22,10 +24,11 @@ static QUESTIONS: Permits = Permits(4);
 pub(super) struct Worker(std::io::Result<Lines<BufReader<Stream>>>);
 
 impl Worker {
-    pub(super) async fn start(target: &BackupName, order: &Order) -> Self {
+    pub(super) async fn start(api: &Api, target: &BackupName, order: &Order) -> Self {
+        let id = api.records.state().ok().and_then(|it| owner::id(&it).map(str::to_owned));
         let connect = async {
             let mut stream = connect_unix(SOCKET).await?;
-            stream.write_all(format!("{}\n", json!((target, order))).as_bytes()).await?;
+            stream.write_all(format!("{}\n", json!((target, order, id))).as_bytes()).await?;
             Ok(BufReader::new(stream).lines())
         };
         Self(connect.await)
@@ -45,11 +48,13 @@ impl Worker {
 
 /// Carries out a short order for a client.
 pub(crate) async fn ask<T: DeserializeOwned>(
+    api: &Api,
     target: &BackupName,
     order: &Order,
 ) -> Result<T, WorkError> {
     let answer = async {
-        let (_permit, mut worker) = (QUESTIONS.acquire().await, Worker::start(target, order).await);
+        let (_permit, mut worker) =
+            (QUESTIONS.acquire().await, Worker::start(api, target, order).await);
         loop {
             match worker.next().await {
                 Reply::Progress(_) => {}

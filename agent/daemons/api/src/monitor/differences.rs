@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::watch::Sender;
 use tokio::time::{sleep, timeout};
-use trilith_core::cluster::backups::inventory;
+use trilith_core::cluster::backups::{inventory, items, owner};
 use trilith_core::cluster::overview::differences::{Difference, records as compare};
 use trilith_core::cluster::overview::{Cause, Urgency};
 use trilith_core::cluster::records::Snapshot;
@@ -49,6 +49,7 @@ pub(super) fn all(
         images: _,
         jobs: _,
         inventories: _,
+        installation: _,
         peers: _,
         replicas: _,
         // The summary has these as the state of high availability.
@@ -120,15 +121,22 @@ fn backups(api: &Api, records: &Records) -> Vec<Difference> {
     let settings = &api.settings.backups;
     // A coordinator with an earlier release lists no targets.
     let is_listed = api.cluster(records).require(NINTH).is_ok();
-    let targets = settings.targets.keys().filter_map(|name| {
+    let targets = settings.targets.iter().filter_map(|(name, target)| {
+        if owner::is_foreign(records, name) && !target.is_read_only() {
+            return Some(owner::difference(name));
+        }
         let stored = records.inventories.get(name.as_str()).map(|it| &it.value);
         inventory::compare(name, stored).filter(|_| stored.is_some() || is_listed)
     });
     let jobs: Vec<_> = records.jobs.values().map(|it| &it.value).collect();
-    let late = inventory::overdue(settings, &jobs, now());
+    let (cluster, mut active) = (api.cluster(records), settings.clone());
+    active
+        .schedules
+        .retain(|_, it| items::is_in_use(cluster) && !owner::is_foreign(records, &it.to));
+    let late = inventory::overdue(&active, &jobs, now());
+    let old = active.schedules.keys().filter_map(|name| inventory::outdated(cluster, name, now()));
     let stuck = settings.targets.keys().flat_map(|name| compare::jobs(name, &jobs));
-    // A cluster without VMs gets no scheduled backups.
-    targets.chain(stuck).chain(late.into_iter().filter(|_| !records.vms.is_empty())).collect()
+    targets.chain(stuck).chain(late).chain(old).collect()
 }
 
 fn replication(records: &Records) -> Vec<Difference> {

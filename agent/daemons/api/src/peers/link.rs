@@ -32,7 +32,7 @@ const HEAD_START: Duration = Duration::from_secs(1);
 /// Time limit of an answer.
 const ANSWER: Duration = Duration::from_secs(40);
 /// Maximum of rounds that a node receives at the same time. Each takes up to 300 MiB.
-const RECEIVES: usize = 8;
+const RECEIVES: usize = 12;
 
 /// The connections of this node. Peers are known here by their keys.
 pub(crate) struct Links {

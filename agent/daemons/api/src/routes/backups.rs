@@ -16,15 +16,16 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::api::{Api, Shared, now};
-use crate::backups::new_id;
 use crate::backups::worker::ask;
+use crate::backups::{new_id, owner};
 use crate::call::Call;
 use crate::failure::Failure;
+use crate::records::Writer;
 use crate::request::{Params, Path, Strict};
 
 mod jobs; // the jobs with their progress
 mod restore; // restores of VMs, disks and records
-mod targets; // the list of targets
+mod targets; // the targets and their owners
 
 /// The retention of the cluster file and the secrets file.
 const VERSIONS: Keep = Keep { last: 20, ..Keep::DEFAULT };
@@ -41,6 +42,7 @@ struct Filter {
 pub(super) fn routes() -> OpenApiRouter<Shared> {
     OpenApiRouter::new()
         .routes(routes!(targets::list))
+        .routes(routes!(targets::take_over))
         .routes(routes!(list, create))
         .routes(routes!(delete))
         .routes(routes!(verify))
@@ -73,7 +75,7 @@ async fn list(
     // The VM may have got its name after its last backup.
     let id = name.as_ref().and_then(|name| Some(records.vm_named(name).ok()?.value.id.to_string()));
     Ok(Json(BackupList {
-        backups: ask(target, &Order::List(name.into_iter().chain(id).collect())).await?,
+        backups: ask(&api, target, &Order::List(name.into_iter().chain(id).collect())).await?,
     }))
 }
 
@@ -154,10 +156,13 @@ async fn files(
             job: new_id(),
             schedule: None,
             vm: None,
+            object: None,
         };
         let files = [("cluster.yaml".into(), cluster), ("secrets.age".into(), secrets)].into();
-        ask::<IgnoredAny>(target, &Order::Store(header.into(), files)).await?;
-        ask::<()>(target, &Order::Prune(FILES.into(), None, VERSIONS)).await?;
+        let stored = ask(&call.api, target, &Order::Owner).await?;
+        owner::require(&Writer::new(&call.api, call.client.name()), target, stored).await?;
+        ask::<IgnoredAny>(&call.api, target, &Order::Store(header.into(), files)).await?;
+        ask::<()>(&call.api, target, &Order::Prune(FILES.into(), None, VERSIONS)).await?;
     }
     Ok(StatusCode::NO_CONTENT)
 }
@@ -181,12 +186,13 @@ fn readable<'a>(api: &'a Api, name: &str, uri: &Uri) -> Result<&'a BackupName, F
 
 /// The same for a change.
 fn writable<'a>(call: &'a Call, name: &str) -> Result<&'a BackupName, Failure> {
-    match call.api.settings.backups.targets.get(name).and_then(|it| it.from.as_ref()) {
-        Some((cluster, _)) => Err(Failure::conflict(format!(
-            "{name} has the backups of the cluster {cluster}, and is only read"
-        ))),
-        None => readable(&call.api, name, &call.uri),
-    }
+    let target = call.api.settings.backups.targets.get(name);
+    let reason = match target.filter(|it| it.is_read_only()).map(|it| &it.from) {
+        None => return readable(&call.api, name, &call.uri),
+        Some(Some((cluster, _))) => format!("has the backups of the cluster {cluster}"),
+        Some(None) => "shows an earlier state of its bucket".to_owned(),
+    };
+    Err(Failure::conflict(format!("{name} {reason}, and is only read")))
 }
 
 fn parse(id: String) -> Result<BackupId, Failure> {
@@ -196,7 +202,10 @@ fn parse(id: String) -> Result<BackupId, Failure> {
 
 /// Creates a job of the client.
 async fn submit(call: &Call, target: &BackupName, work: (String, Work)) -> Created {
-    let job = Job::new(new_id(), target.clone(), work, (call.client.name(), now()));
+    store(call, Job::new(new_id(), target.clone(), work, (call.client.name(), now()))).await
+}
+
+async fn store(call: &Call, job: Job) -> Created {
     call.write(|records| Ok(changes::submit(call.api.cluster(records), &job)?)).await?;
     Ok((if call.plan { StatusCode::OK } else { StatusCode::CREATED }, Json(job.view)))
 }

@@ -36,6 +36,10 @@ pub(super) fn carry_out(pool: &Pool, group: &str, command: &GroupCommand) -> Res
             let done = unless(ErrorKind::NotFound, pool.remove_group(group));
             done.map_err(failed("remove the snapshots of", group))?;
         }
+        GroupCommand::Rename { to } => {
+            let done = unless(ErrorKind::NotFound, pool.rename_group(group, to));
+            unless(ErrorKind::AlreadyExists, done).map_err(failed("rename", group))?;
+        }
         GroupCommand::List => {
             let mut names =
                 pool.group_snapshots(group).map_err(failed("list the snapshots of", group))?;

@@ -48,6 +48,7 @@ fn volume(command: &Command) -> Option<&str> {
         | Command::Extend { volume, .. }
         | Command::Write { volume, .. }
         | Command::Fill { volume, .. }
+        | Command::Rename { volume, .. }
         | Command::Remove { volume }
         | Command::Watchers { volume }
         | Command::Snapshot { volume }
@@ -62,9 +63,9 @@ fn volume(command: &Command) -> Option<&str> {
 fn needs(command: &Command, other: &str) -> bool {
     let is_own = |own: &str| own.starts_with(other) || other.starts_with(own);
     match command {
-        Command::Clone { from, volume, .. } | Command::Copy { from, volume, .. } => {
-            other == from || is_own(volume)
-        }
+        Command::Clone { from, volume, .. }
+        | Command::Copy { from, volume, .. }
+        | Command::Rename { from, volume } => other == from || is_own(volume),
         Command::List { prefix } => other.starts_with(prefix),
         _ => volume(command).is_some_and(is_own),
     }

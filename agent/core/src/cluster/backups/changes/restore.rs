@@ -1,12 +1,15 @@
 //! The rules for restores. A VM gets its record only after all of its data.
 
-use super::own;
+use super::{own, replace};
+use crate::cluster::access::changes::revocations;
 use crate::cluster::backups::State;
+use crate::cluster::backups::items::{self, Object};
+use crate::cluster::backups::jobs::{Purpose, Work};
 use crate::cluster::backups::restore::Restore;
 use crate::cluster::records::{Key, Kind, Refusal, Snapshot, Transaction};
 use crate::cluster::vms::api::check;
 use crate::cluster::vms::changes::volumes::is_free;
-use crate::cluster::vms::changes::{Cluster, Draft, places};
+use crate::cluster::vms::changes::{Cluster, Draft, images, places};
 use crate::cluster::vms::volume::Volume;
 use crate::cluster::vms::{PURGED, Vm};
 
@@ -38,10 +41,18 @@ pub fn placed(cluster: Cluster<'_>, vm: &Vm) -> Result<Vm, Refusal> {
 }
 
 /// Checks a restore, and reserves the names of its volumes. Of two restores of one VM, only one passes.
-pub(super) fn reserve(cluster: Cluster<'_>, plan: &Restore) -> Result<Transaction, Refusal> {
+pub(super) fn reserve(
+    cluster: Cluster<'_>,
+    plan: &Restore,
+    purpose: &Purpose,
+) -> Result<Transaction, Refusal> {
     let known = cluster.records;
+    if let Purpose::Image(image) = purpose {
+        images::is_free(known, &image.name)?;
+    }
     if let Some(vm) = &plan.vm {
-        placed(cluster, vm)?;
+        let check = if *purpose == Purpose::Replacement(None) { replace::checked } else { placed };
+        check(cluster, vm)?;
         if known.replicas.contains_key(vm.id.as_str()) {
             return Err(Refusal::conflict(format!(
                 "{} has a replica here: promote or remove that, or restore a copy with `--as NAME`",
@@ -68,7 +79,7 @@ pub fn is_restoring(known: &Snapshot, vm: &Vm) -> bool {
         .any(|it| it.id == vm.id || it.name == vm.name)
 }
 
-/// Ends the job with this ID, together with the new records.
+/// Writes the new records, and ends the job with this ID unless it is a proof.
 pub fn complete(
     cluster: Cluster<'_>,
     id: &str,
@@ -80,8 +91,13 @@ pub fn complete(
     if also.len() < plan.volumes.len() {
         return Err(Refusal::conflict("one of its new volumes was deleted"));
     }
-    job.is_cancelled = false;
-    job.finish(now);
+    if let Some(image) = job.restores_image() {
+        also.push(Transaction::create(image));
+    }
+    if !job.is_proof() {
+        job.is_cancelled = false;
+        job.finish(now);
+    }
     let vm = plan.vm.as_ref().map(|vm| placed(cluster, vm)).transpose()?;
     also.extend([records.put(&job), places::chosen(records)]);
     also.extend(vm.iter().map(|vm| Key::vm_name(&vm.name).put(&vm.id, None)));
@@ -90,18 +106,61 @@ pub fn complete(
 
 /// Deletes the new volumes of a job that has failed. The write of the job proves that no other node has finished it.
 pub fn discard(cluster: Cluster<'_>, id: &str, plan: &Restore) -> Result<Transaction, Refusal> {
-    let volumes = edit(cluster.records, plan, |it| it.kept_until = Some(PURGED));
-    Ok(volumes.and(cluster.records.put(&own(cluster, id)?)))
+    Ok(discard_volumes(cluster.records, plan).and(cluster.records.put(&own(cluster, id)?)))
+}
+
+/// Deletes the new volumes of a restore for good.
+pub fn discard_volumes(records: &Snapshot, plan: &Restore) -> Transaction {
+    edit(records, plan, |it| it.kept_until = Some(PURGED))
 }
 
 /// Changes the records of those new volumes that are not deleted.
 fn edit(records: &Snapshot, plan: &Restore, edit: fn(&mut Volume)) -> Transaction {
     let change = |new: &Volume| {
-        let mut own = records.volumes.get(new.name.as_str()).filter(|it| it.value == *new)?.clone();
+        let mut own = records
+            .volumes
+            .get(new.name.as_str())
+            .filter(|it| it.value.id == new.id && it.value.kept_until.is_none())?
+            .clone();
         edit(&mut own.value);
         Some(Transaction::replace(&own.value, own.version))
     };
     plan.volumes.iter().filter_map(change).collect()
+}
+
+/// The records for a backup of the cluster's state. They include all that is being restored, so that a backup during a
+/// recovery is as complete as the one before it.
+pub fn saved(cluster: Cluster<'_>) -> State {
+    let records = cluster.records;
+    let mut vms: Vec<Vm> = items::lasting(cluster).cloned().collect();
+    let mut objects = items::objects(cluster);
+    for job in records.jobs.values().map(|it| &it.value).filter(|it| it.is_open()) {
+        objects.extend(job.restores_image().cloned().map(Object::Image));
+        if let (Work::Restore(_, plan), Purpose::Plain) = (&job.work, &job.purpose) {
+            vms.extend(plan.vm.clone());
+            let alone = plan.volumes.iter().filter(|_| plan.vm.is_none());
+            objects.extend(alone.cloned().map(Object::Volume));
+        }
+    }
+    State {
+        vms,
+        networks: (*records.networks).clone(),
+        templates: records.templates.values().map(|it| it.value.clone()).collect(),
+        revoked: revocations(records),
+        objects: objects.iter().map(|it| (it.series(), it.name())).collect(),
+    }
+}
+
+/// Whether a cluster has or is restoring a volume or an image, by its series or its name in lists of backups.
+pub fn has_object(known: &Snapshot, series: &str, name: &str) -> bool {
+    let restored = known.jobs.values().filter_map(|it| it.value.restores_image());
+    let images = known.images.values().map(|it| &it.value).chain(restored);
+    let volumes = known.volumes.values().map(|it| Object::Volume(it.value.clone()));
+    images
+        .cloned()
+        .map(Object::Image)
+        .chain(volumes)
+        .any(|it| it.name() == name || it.series() == series)
 }
 
 /// Whether a cluster has neither VMs nor networks.
@@ -127,7 +186,6 @@ pub fn state(known: &Snapshot, state: &State) -> Transaction {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::access::changes::revocations;
     use crate::cluster::access::operators::RevokedOperator;
 
     #[test]
@@ -135,7 +193,7 @@ mod tests {
         let mut known = Snapshot::default();
         known.set_unreadable(&Key::<RevokedOperator>::named("bob"));
         let (networks, revoked) = ((*known.networks).clone(), revocations(&known));
-        let saved = State { vms: Vec::new(), networks, templates: Vec::new(), revoked };
+        let saved = State { networks, revoked, ..State::default() };
         assert_eq!(state(&Snapshot::default(), &saved).len(), 1);
         assert!(is_empty(&known) && state(&known, &saved).is_empty());
         known.set_unreadable(&Key::<Vm>::named("c7453ec8-ba63-47fc-b2bd-7cc688c96c41"));

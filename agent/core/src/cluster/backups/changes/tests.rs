@@ -38,8 +38,11 @@ fn vm_is_restored_once_and_gets_its_record_with_the_end_of_the_job() {
     let backup = BackupId { series: vm().id.to_string(), number: 1, created: 7, job: "0".into() };
     let first = job("1", Work::Restore(backup, plan.clone().into()));
     world.commit(&submit(world.cluster(), &first).unwrap());
-    let refusal = |world: &World| restore::reserve(world.cluster(), &plan).unwrap_err().to_string();
+    let refusal = |world: &World| {
+        restore::reserve(world.cluster(), &plan, &Purpose::Plain).unwrap_err().to_string()
+    };
     assert!(refusal(&world).starts_with("web01 is being restored"));
+    assert_eq!(restore::saved(world.cluster()).vms, [vm()]);
     assert!(restore::complete(world.cluster(), "1", &plan, 9).is_err());
     world.commit(&take(world.cluster(), &first).unwrap());
     let draft = restore::complete(world.cluster(), "1", &plan, 9).unwrap();

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Difference;
+use crate::cluster::backups::copies::Copies;
 use crate::cluster::backups::jobs::{Job, Queue, first};
 use crate::cluster::backups::orders::Progress;
 use crate::cluster::overview::{Cause, Urgency};
@@ -310,17 +311,21 @@ pub fn lost(
 /// The jobs that the queues of a target run now, of all `jobs`. They are problems if they make no progress.
 pub fn jobs(target: &BackupName, jobs: &[&Job]) -> Vec<Difference> {
     let own: Vec<&Job> = jobs.iter().copied().filter(|it| it.view.target == *target).collect();
-    let difference = |queue: Queue| {
-        let Job { view, node, .. } = first(queue, &own)?;
+    let difference = |Job { view, node, copies, .. }: &Job| {
         // Some steps count no bytes, such as the wait for a VM that moves.
         let is_uncounted = node.is_some() && view.progress == Progress::default();
         let text =
             format!("backups on {target}: `{}` makes no progress: {}", view.action, view.detail);
-        let kind = format!("{} {} {}", view.id, view.progress.done, view.detail);
+        // Lanes that are stuck still take turns in showing their steps.
+        let lanes = copies.as_ref().filter(|it| it.running() > 1).map(Copies::position);
+        let step = lanes.as_ref().unwrap_or(&view.detail);
+        let kind = format!("{} {} {step}", view.id, view.progress.done);
         let it = Difference::new(&format!("jobs {target}"), Cause::Backups, &text, "backup jobs");
-        Some(it.lasting(&kind, if is_uncounted { DAY } else { HOUR }))
+        it.lasting(&kind, if is_uncounted { DAY } else { HOUR })
     };
-    [Queue::Write, Queue::Restore, Queue::Verify].into_iter().filter_map(difference).collect()
+    let firsts = [Queue::Write, Queue::Restore, Queue::Verify].map(|queue| first(queue, &own));
+    let runs = |it: &&Job| it.is_open() && it.node.is_some() || firsts.contains(&Some(*it));
+    own.iter().copied().filter(runs).map(difference).collect()
 }
 
 /// A peer that does not answer.

@@ -36,6 +36,7 @@ fn rewrite(it: &Snapshot, at: &Location) -> (Transaction, String) {
         Kind::Task => record(&it.tasks),
         Kind::Job => record(&it.jobs),
         Kind::Inventory => put(&Key::inventory(name), only(&it.inventories)),
+        Kind::Installation => put(&Key::installation(), &it.installation.as_ref().unwrap().value),
         Kind::Peer => record(&it.peers),
         Kind::Replica => record(&it.replicas),
         Kind::Token => record(&it.tokens),
@@ -148,7 +149,8 @@ fn fields_and_values_of_a_format_of_vms_never_change() {
             (serde_json::from_str::<Vm>(&read("vm.json")).unwrap(), read("fields.txt"));
         assert_eq!(format::least(&vm), vm.format);
         assert_eq!(serde_json::to_string(&vm).unwrap(), read("vm.json").trim());
-        if vm.format < format::NEWEST {
+        // Format 11 adds nothing to the record.
+        if vm.format < format::TENTH {
             return frozen;
         }
         has_newest.set(true);

@@ -5,6 +5,7 @@ use std::slice;
 
 use super::moves::check_start;
 use super::{Cluster, Draft, places};
+use crate::cluster::backups::changes::replace::permits;
 use crate::cluster::records::{Key, Refusal, Snapshot, Transaction, Versioned};
 use crate::cluster::vms::api::{ChangeVm, Fault, check};
 use crate::cluster::vms::format::THIRD;
@@ -26,7 +27,7 @@ pub fn resting<'a>(records: &'a Snapshot, name: &str) -> Result<&'a Versioned<Vm
             "the disks of {name} are changing: try again later"
         )));
     }
-    Ok(vm)
+    permits(records, &vm.value).map(|()| vm)
 }
 
 /// Refuses new hardware for a VM that moves.

@@ -16,6 +16,11 @@ pub fn is_free(records: &Snapshot, name: &ImageName) -> Result<(), Refusal> {
     if records.images.contains_key(name) {
         return Err(Refusal::Conflict(format!("there is an image {name} already")));
     }
+    if records.jobs.values().filter_map(|it| it.value.restores_image()).any(|it| it.name == *name) {
+        return Err(Refusal::Conflict(format!(
+            "the image {name} is being restored: see `trilith backup jobs`"
+        )));
+    }
     Ok(())
 }
 

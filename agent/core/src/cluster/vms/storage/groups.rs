@@ -25,6 +25,11 @@ pub enum GroupCommand {
         /// Its name.
         snapshot: String,
     },
+    /// Give the group another name. It is no error if it does not exist, or if a group has that name.
+    Rename {
+        /// The new name.
+        to: String,
+    },
     /// List the names of all snapshots.
     List,
     /// Remove the group with all snapshots. Its volumes stay. It is no error if it does not exist.

@@ -1,27 +1,27 @@
 //! Restores of VMs, disks and records.
 
-use std::collections::BTreeMap;
-
 use axum::Json;
 use trilith_core::cluster::backups::api::{MissingVm, RestoreBackup, RestoredState};
-use trilith_core::cluster::backups::changes::restore::{is_empty, is_restoring, state};
+use trilith_core::cluster::backups::changes::request::Requested;
+use trilith_core::cluster::backups::changes::restore::{has_object, is_empty, is_restoring, state};
 use trilith_core::cluster::backups::jobs::{JobView, Work};
 use trilith_core::cluster::backups::orders::Order;
-use trilith_core::cluster::backups::restore::Planner;
-use trilith_core::cluster::backups::{Header, STATE, State};
+use trilith_core::cluster::backups::{STATE, State};
 use trilith_core::cluster::vms::api::Fault;
 
-use super::{Created, parse, readable, submit};
+use super::{Created, parse, readable, store};
 use crate::api::now;
 use crate::backups::worker::ask;
+use crate::backups::{new_id, new_uuid};
 use crate::call::Call;
 use crate::failure::Failure;
 use crate::pools;
 use crate::request::{Optional, Path};
+use crate::routes::images::upload::is_idle;
 
-/// Restore a VM, or one of its disks.
+/// Restore a VM, one of its disks, a volume or an image.
 ///
-/// Nothing that exists is replaced. The VM appears when the job is done.
+/// Without `replace`, nothing that exists changes. The result appears when the job is done.
 #[utoipa::path(
     post, path = "/v1/targets/{target}/backups/{id}/restore", tag = "backups", operation_id = "restore_backup",
     params(
@@ -40,34 +40,19 @@ pub(super) async fn restore(
     Optional(request): Optional<RestoreBackup>,
 ) -> Created {
     let (target, id) = (readable(&call.api, &target, &call.uri)?, parse(id)?);
-    let (header, sizes): (Header, BTreeMap<String, u64>) =
-        ask(target, &Order::Describe(id.clone())).await?;
-    let (saved, known) =
-        (header.vm.ok_or_else(|| Failure::conflict("this is no backup of a VM"))?, call.records()?);
-    let plan = Planner {
-        request: &request,
-        saved: &saved,
-        sizes: &sizes,
-        networks: &known.networks,
-        has_volume: &|name| known.volumes.contains_key(name),
-        keeps_ids: false,
-        random: &|| trilith_host::uuid().to_string(),
-        by: (call.client.name(), now()),
-    }
-    .plan()
-    .map_err(|error| Failure::bad(error.0))?;
-    let pools = pools::read(&known).await?;
-    if let Some(reason) = plan.parts.iter().find_map(|it| pools.lacks(it.pool.as_ref()?)) {
+    let backup = &ask(&call.api, target, &Order::Describe(id.clone())).await?;
+    let (known, by) = (call.records()?, (call.client.name(), now()));
+    let requested = Requested { records: &known, request: &request, backup, random: new_uuid, by };
+    let (job, pools) = (requested.job(new_id(), target, id)?, pools::read(&known).await?);
+    if let Work::Restore(_, plan) = &job.work
+        && let Some(reason) = plan.parts.iter().find_map(|it| pools.lacks(it.pool.as_ref()?))
+    {
         return Err(Failure::wrong(vec![Fault::new("/pool", reason)]));
     }
-    let new =
-        request.name.map(String::from).or(request.disk.map(|it| format!("volume {}", it.volume)));
-    let action = format!(
-        "restore {}{}",
-        saved.record.name,
-        new.map(|it| format!(" as {it}")).unwrap_or_default()
-    );
-    submit(&call, target, (action, Work::Restore(id, plan.into()))).await
+    if let Some(image) = job.restores_image() {
+        is_idle(&image.name).await?;
+    }
+    store(&call, job).await
 }
 
 /// Restore the records of a cluster.
@@ -89,12 +74,13 @@ pub(super) async fn records(
     if id.series != STATE {
         return Err(Failure::conflict(format!("this is no backup of {STATE}")));
     }
-    let saved: State = ask(target, &Order::State(id)).await?;
+    let saved: State = ask(&call.api, target, &Order::State(id)).await?;
     let before = call.records()?;
     call.write(|known| Ok(state(known, &saved))).await?;
-    let mut vms = saved.vms;
+    let State { mut vms, mut objects, .. } = saved;
+    objects.retain(|series, name| !has_object(&before, series, name));
     vms.retain(|vm| before.vm(&vm.id).is_none() && !is_restoring(&before, vm));
     let missing =
         vms.into_iter().map(|vm| MissingVm { id: vm.id, name: vm.name, power: vm.power }).collect();
-    Ok(Json(RestoredState { records: is_empty(&before), missing }))
+    Ok(Json(RestoredState { records: is_empty(&before), missing, objects }))
 }

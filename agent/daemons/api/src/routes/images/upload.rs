@@ -64,7 +64,9 @@ async fn add(
         Busy::By(user) => Failure::conflict(format!("{user} is adding this image")),
         Busy::Others => Failure::away("this node is receiving other files: try again later"),
     })?;
-    begin(&volumes).await?;
+    is_idle(&name).await?;
+    // An earlier upload may have left its volumes.
+    remove(&volumes).await.map_err(|error| storage(&error))?;
     let stored = store(upload, &volumes).await;
     if stored.is_err()
         && let Err(error) = remove(&volumes).await
@@ -86,14 +88,15 @@ async fn store(upload: Upload, volumes: &[String; 2]) -> Result<(u64, Sha256), F
     Ok(stored)
 }
 
-/// Removes what remains from an earlier upload. Another node that is adding the same image has its volume open.
-async fn begin(volumes: &[String; 2]) -> Result<(), Failure> {
-    let watchers = volumes.clone().map(|volume| Command::Watchers { volume });
+/// Refuses a name that another node is adding an image with. That node has one of its volumes open.
+pub(crate) async fn is_idle(name: &ImageName) -> Result<(), Failure> {
+    let watchers =
+        [volumes::upload(name), volumes::image(name)].map(|volume| Command::Watchers { volume });
     let open = programs::volumes(&watchers).await.map_err(|error| storage(&error))?;
     if open.iter().any(|count| count.as_u64() != Some(0)) {
         return Err(Failure::conflict("another node is adding this image"));
     }
-    remove(volumes).await.map_err(|error| storage(&error))
+    Ok(())
 }
 
 async fn remove(volumes: &[String; 2]) -> Result<(), ProgramError> {
