@@ -40,7 +40,7 @@ pub(crate) enum StoreError {
 #[derive(Debug, Clone)]
 pub(crate) struct Store {
     folder: PathBuf,
-    /// The listing that is being sent. The lock is held during each change.
+    /// The last offered listing, whose stored files are verified. The lock is held during each change.
     offered: Arc<Mutex<Listing>>,
 }
 
@@ -73,9 +73,8 @@ impl Store {
         let Plan { remove, missing } = self.stored()?.plan(listing)?;
         if missing.is_empty() {
             self.write(LISTING, listing)?;
-        } else {
-            offered.clone_from(listing);
         }
+        offered.clone_from(listing);
         remove.iter().try_for_each(|it| self.remove(it))?;
         Ok(missing)
     }
@@ -254,6 +253,8 @@ mod tests {
         assert_eq!(served(&store).unwrap(), "newer");
         assert_eq!(store.stored().unwrap().complete, [name.clone()].into());
         fs::write(store.path(&name), "never").unwrap();
+        assert!(store.offer(&new).unwrap().is_empty(), "a repeated offer reads no files");
+        let new = Listing { sent: 3, ..new };
         assert_eq!(store.offer(&new).unwrap(), [(name, 0)].into(), "the disk has damaged it");
     }
 
