@@ -25,6 +25,8 @@ impl Repository {
         let mut listed = std::mem::take(&mut copy.targets.signed.targets);
         listed.retain(|name, _| DESCRIPTIONS.iter().any(|end| name.raw().ends_with(*end)));
         for (name, target) in listed {
+            // Without a separator, `..` is only a part of the file name, which begins with the digest.
+            ensure!(!name.raw().contains('/'), "the target {} is not a file name", name.raw());
             let path = format!("targets/{}.{}", hex(&target.hashes.sha256), name.raw());
             let Some(content) = fetch(&path)? else { continue };
             let is_intact = Sha256::digest(&content)[..] == target.hashes.sha256[..];

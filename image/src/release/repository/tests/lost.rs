@@ -43,6 +43,20 @@ fn a_node_accepts_a_folder_that_is_recovered_from_the_newest_copy() {
 }
 
 #[test]
+fn a_target_with_a_path_in_its_name_is_refused() {
+    let world = World::new();
+    world.release("1.0", &LONG);
+    let mut repository = world.repository();
+    let mut list = repository.next_targets(&LONG).unwrap();
+    let target = list.targets.values().next().unwrap().clone();
+    list.targets.insert(tough::TargetName::new("a/../b.yaml").unwrap(), target);
+    block_on(repository.publish(Some(list), &world.online, &LONG)).unwrap();
+    fs::rename(world.at("releases"), world.at("copy")).unwrap();
+    let error = recover(&world, &["nothing"]).unwrap_err().to_string();
+    assert!(error.contains("is not a file name"), "{error}");
+}
+
+#[test]
 fn a_copy_with_a_damaged_file_or_a_replaced_key_is_not_signed_again() {
     let mut world = lose();
     let error = recover(&world, &["1.1.yaml"]).unwrap_err().to_string();
