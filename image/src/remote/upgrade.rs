@@ -20,11 +20,12 @@ use trilith_core::cluster::rollout::{Next, Request, RequestState, View, next, or
 use trilith_core::config::cluster_file::Config;
 use trilith_core::config::secrets::Secret;
 use trilith_core::lifecycle::update::fixes::{self, Fixes};
+use trilith_core::lifecycle::update::source::TIMESTAMP;
 use trilith_core::node::render::rollout::settings::PATH;
 use trilith_core::types::names::{NodeId, RootHash, Source};
 use trilith_core::types::version::Version;
 
-use self::upload::upload;
+use self::upload::Upload;
 use self::way::Way;
 use super::node::credential;
 use crate::cluster::{Access, Cluster, ClusterOption, config, nodes};
@@ -188,7 +189,10 @@ fn provide(way: &mut Way<'_>, said: &Command, releases: &Path) -> Result<()> {
     // Before the upload, which would replace the release of a rollout that is under way.
     let version = requested(&view, said)?.version;
     let is_known = view.request.as_ref().is_some_and(|it| it.version == version);
-    if is_known && !releases.is_dir() { Ok(()) } else { upload(way, &view, releases, &version) }
+    if is_known && !releases.join(TIMESTAMP).exists() {
+        return Ok(());
+    }
+    Upload::new(way, &view, releases, &version)?.send(way)
 }
 
 /// Returns the request that a command would make, or the cluster's refusal.

@@ -214,7 +214,7 @@ async fn send(sender: &mut Sender, request: Request<Full<Bytes>>) -> Result<Resp
 }
 
 /// Describes a failed TLS handshake.
-fn failed_handshake(error: io::Error) -> anyhow::Error {
+pub(crate) fn failed_handshake(error: io::Error) -> anyhow::Error {
     let text = if is_of_tls(&error) {
         REFUSED
     } else {
@@ -229,6 +229,11 @@ pub(crate) fn broken(error: hyper::Error) -> anyhow::Error {
     let cause = error.source().and_then(|cause| cause.downcast_ref::<io::Error>());
     let text = if cause.is_some_and(is_of_tls) { REFUSED } else { CLOSED };
     anyhow!(error).context(text)
+}
+
+/// Whether a request has failed because a certificate was not accepted.
+pub(crate) fn is_of_certificate(error: &anyhow::Error) -> bool {
+    error.chain().any(|it| it.to_string() == REFUSED)
 }
 
 /// Whether an error comes from TLS, and not from the connection below it.

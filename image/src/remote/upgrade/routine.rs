@@ -20,7 +20,7 @@ use trilith_core::types::names::{NodeId, Source};
 use trilith_core::types::version::Version;
 
 use self::plan::{Course, Facts};
-use super::upload::{recover, upload};
+use super::upload::{Upload, recover};
 use super::{Options, Way};
 use crate::build::{self, Successor};
 use crate::cluster::{Cluster, config, operator};
@@ -102,7 +102,7 @@ pub(super) fn run(
     let mut way = Way::new(cluster, operator, options.address);
     let view = way.view()?;
     if options.routine.recover {
-        recover(&way, &mut publisher)?;
+        recover(&way, &view, without, &mut publisher)?;
     }
     let facts =
         Facts { view: &view, without, channel: &update.channel, published: publisher.releases() };
@@ -157,13 +157,14 @@ fn start(
 ) -> Result<()> {
     let (Outcome::UnderWay(version) | Outcome::Ready(version)) = outcome else { return Ok(()) };
     let view = way.outlast(Way::view)?;
+    let upload = Upload::new(way, &view, releases, version)?;
     if matches!(outcome, Outcome::UnderWay(_)) {
-        return way.outlast(|way| upload(way, &view, releases, version));
+        return way.outlast(|way| upload.send(way));
     }
     ensure_served(update, releases, version)?;
     let said = Command::Upgrade { version: version.clone(), again: false, without };
     super::plan(&view, &said, Some(releases))?;
-    way.outlast(|way| upload(way, &view, releases, version))?;
+    way.outlast(|way| upload.send(way))?;
     way.outlast(|way| match super::send(way, &said) {
         // If only the answer was lost, the cluster refuses the repeated command.
         Err(error) if !plan::has_begun(&view, &way.view()?, version) => Err(error),
@@ -261,6 +262,7 @@ impl Routine<'_> {
             }
             Course::Build(version) => {
                 let [_, newest] = self.facts.running()?;
+                self.check_rehearsal()?;
                 make(self.successor(newest, version.clone())?)?;
                 self.publish(version, newest)?
             }
@@ -320,6 +322,7 @@ impl Routine<'_> {
         // That a newer release has all fixes says nothing about the nodes.
         *fixes = Some(report.fixes()).filter(|it| base <= *running || !it.security.is_empty());
         if report.is_outdated() {
+            self.check_rehearsal()?;
             make(successor)?;
             let old = package_list::read(self.releases, &base, Packages::parse)?;
             if old != package_list::read(&self.target.join(BUILDS), &version, Packages::parse)? {
@@ -361,12 +364,18 @@ impl Routine<'_> {
         Ok(Outcome::Ready(version))
     }
 
+    /// Checks that a rehearsal, if there is to be one, has the image to start from.
+    fn check_rehearsal(&self) -> Result<()> {
+        if self.options.rehearse { self.facts.check_rehearsal() } else { Ok(()) }
+    }
+
     /// Rehearses the upgrade from the oldest running release, if the operator has asked for that.
     fn rehearse(&self, version: &Version) -> Result<()> {
         let [oldest, _] = self.facts.running()?;
         if !self.options.rehearse || oldest >= version {
             return Ok(());
         }
+        self.check_rehearsal()?;
         let passed = rehearse::passes(
             self.file,
             [oldest, version],

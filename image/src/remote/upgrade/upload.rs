@@ -1,15 +1,15 @@
 //! Sends a release to the coordinators of a cluster that is its own source of releases, and recovers a lost folder from them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use hyper::StatusCode;
-use trilith_core::cluster::rollout::View;
-use trilith_core::lifecycle::update::source::{Listing, Missing, PATH, PIECE};
-use trilith_core::types::names::Source;
+use trilith_core::cluster::rollout::{RequestState, View};
+use trilith_core::lifecycle::update::source::{Listing, Missing, PATH, PIECE, TIMESTAMP};
+use trilith_core::types::names::{NodeId, Source};
 use trilith_core::types::version::Version;
 
 use super::way::Way;
@@ -19,30 +19,86 @@ use crate::release::listing::listing;
 use crate::release::publisher::Publisher;
 use crate::remote::node::agent::{Agent, Refusal};
 
-/// Sends what the coordinators lack of a release and its signatures. Does nothing if the cluster has another source.
-pub(super) fn upload(way: &Way<'_>, view: &View, releases: &Path, version: &Version) -> Result<()> {
-    let update = way.cluster.config.settings.update.as_ref();
-    let Some(update) = update.filter(|it| it.source == Source::Cluster) else { return Ok(()) };
-    let reports = view.nodes.values().filter_map(|it| it.report.as_ref());
-    let running: Vec<&Version> = reports.map(|it| &it.running).collect();
-    let listing = listing(releases, &update.trust, version, &running)?;
-    let progress = Progress::start();
-    let sent = way.tell_all(|node, agent| send(way, agent, (releases, &listing), &progress, node));
-    sent.with_context(|| format!("cannot send {version} to the cluster"))
+/// A release and its signatures. All attempts offer the same listing, because an agent verifies its files for each new one.
+pub(super) struct Upload<'a> {
+    releases: &'a Path,
+    version: &'a Version,
+    /// `None` if the cluster has another source.
+    listing: Option<Listing>,
+}
+
+impl<'a> Upload<'a> {
+    pub(super) fn new(
+        way: &Way<'_>,
+        view: &View,
+        releases: &'a Path,
+        version: &'a Version,
+    ) -> Result<Self> {
+        let update = way.cluster.config.settings.update.as_ref();
+        let update = update.filter(|it| it.source == Source::Cluster);
+        let reports = view.nodes.values().filter_map(|it| it.report.as_ref());
+        let running: Vec<&Version> = reports.map(|it| &it.running).collect();
+        let listing =
+            update.map(|it| listing(releases, &it.trust, version, &running)).transpose()?;
+        Ok(Self { releases, version, listing })
+    }
+
+    /// Sends what the coordinators lack.
+    pub(super) fn send(&self, way: &Way<'_>) -> Result<()> {
+        let Some(listing) = &self.listing else { return Ok(()) };
+        let progress = Progress::start();
+        let sent =
+            way.tell_all(|node, agent| send(way, agent, (self.releases, listing), &progress, node));
+        sent.with_context(|| format!("cannot send {} to the cluster", self.version))
+    }
 }
 
 /// Fills an empty folder of releases with the newest metadata and descriptions that a coordinator has.
-pub(super) fn recover(way: &Way<'_>, publisher: &mut Publisher<'_>) -> Result<()> {
+pub(super) fn recover(
+    way: &Way<'_>,
+    view: &View,
+    without: &BTreeSet<NodeId>,
+    publisher: &mut Publisher<'_>,
+) -> Result<()> {
     if !publisher.releases().is_empty() {
         exit::note(
             "--recover does nothing, because the folder has releases: if it is outdated, move it away",
         );
         return Ok(());
     }
-    way.tell_all(|_, agent| publisher.recover(|path| fetch(agent, path))).context(
+    ensure_no_rollout(view)?;
+    let needed = way.cluster.config.coordinator_nodes().filter(|it| !without.contains(&it.id));
+    let mut unread: Vec<&str> = needed.map(|it| it.name.as_str()).collect();
+    let told = way.tell_all(|node, agent| {
+        let has_copy = fetch(agent, TIMESTAMP)?.is_some();
+        if has_copy {
+            publisher.recover(|path| fetch(agent, path))?;
+        }
+        unread.retain(|it| *it != node);
+        ensure!(has_copy, "it has no releases");
+        Ok(())
+    });
+    told.context(
         "cannot recover the folder of releases from the coordinators (see docs/upgrade.md)",
     )?;
+    if !unread.is_empty() {
+        let risk = format!("the copy on {} was not read, and may be newer", unread.join(", "));
+        // With --address, the operator has chosen one coordinator.
+        ensure!(way.address.is_some(), "{risk}: repeat the command, or add --without NODE");
+        exit::note(&risk);
+    }
     publisher.refresh()
+}
+
+/// Refuses a recovery during a rollout, which could not be resumed from a folder without images.
+pub(super) fn ensure_no_rollout(view: &View) -> Result<()> {
+    ensure!(
+        view.request
+            .as_ref()
+            .is_none_or(|it| it.state == RequestState::Aborted || view.is_over(it)),
+        "a rollout is unfinished: let it end or abort it before --recover"
+    );
+    Ok(())
 }
 
 /// Downloads a file from a coordinator. Returns `None` if the coordinator does not have it.

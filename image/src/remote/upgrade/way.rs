@@ -14,7 +14,7 @@ use trilith_core::node::render::rollout::settings::PATH;
 
 use crate::cluster::Cluster;
 use crate::exit::{self, Exit};
-use crate::remote::node::agent::{Agent, Refusal};
+use crate::remote::node::agent::{Agent, Refusal, is_of_certificate};
 
 /// Interval between two requests for the state of the rollout.
 const PERIOD: Duration = Duration::from_secs(2);
@@ -26,11 +26,16 @@ const PATIENCE: Duration = Duration::from_mins(75);
 #[error("{0}")]
 struct Unanswered(String);
 
+/// All coordinators refuse the certificate.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Rejected(String);
+
 /// The connection to a coordinator.
 pub(super) struct Way<'a> {
     pub(super) cluster: &'a Cluster,
     operator: Secret,
-    address: Option<IpAddr>,
+    pub(super) address: Option<IpAddr>,
     agent: Option<Agent>,
     /// The time of the last progress.
     advanced: Cell<Instant>,
@@ -51,9 +56,7 @@ impl<'a> Way<'a> {
                 Err(error) if is_repeated(&error, self.advanced.get().elapsed()) => error,
                 result => return result,
             };
-            if std::mem::take(&mut is_first) {
-                exit::note(&format!("waiting for the cluster: {error:#}"));
-            }
+            note_wait(&mut is_first, &error);
             // The nodes do not announce their return.
             std::thread::sleep(PERIOD);
         }
@@ -70,13 +73,14 @@ impl<'a> Way<'a> {
         mut tell: impl FnMut(&str, &mut Agent) -> Result<()>,
     ) -> Result<()> {
         let (mut errors, mut has_worked, mut may_work) = (Vec::new(), false, false);
-        let mut is_reached = false;
+        let (mut is_reached, mut is_rejected) = (false, true);
         for node in self.cluster.config.coordinator_nodes() {
             let told = self.reach(node).and_then(|mut agent| {
                 is_reached = true;
                 tell(node.name.as_str(), &mut agent)
                     .inspect_err(|it| may_work |= is_interruption(it))
             });
+            is_rejected &= told.as_ref().is_err_and(is_of_certificate);
             match told {
                 Ok(()) => has_worked = true,
                 Err(error) => errors.push(format!("node {}: {error:#}", node.name)),
@@ -89,7 +93,9 @@ impl<'a> Way<'a> {
         if !has_worked {
             let text = errors.join("\n  ");
             // A coordinator that is off does not delay the refusal of the others.
-            return Err(if may_work || !is_reached {
+            return Err(if is_rejected {
+                Rejected(text).into()
+            } else if may_work || !is_reached {
                 Unanswered(text).into()
             } else {
                 anyhow!(text)
@@ -133,11 +139,19 @@ impl<'a> Way<'a> {
         mut show: impl FnMut(&View) -> Result<Option<Exit>>,
     ) -> Result<Exit> {
         self.advance();
+        let mut is_first = true;
         loop {
             match self.view().map(|view| show(&view)) {
                 Ok(Ok(Some(exit))) => return Ok(exit),
-                Ok(Ok(None)) => self.advance(),
-                Err(_) if self.advanced.get().elapsed() < PATIENCE => {}
+                Ok(Ok(None)) => {
+                    self.advance();
+                    is_first = true;
+                }
+                Err(error)
+                    if !error.is::<Rejected>() && self.advanced.get().elapsed() < PATIENCE =>
+                {
+                    note_wait(&mut is_first, &error);
+                }
                 Err(error) | Ok(Err(error)) => return Err(error),
             }
             // The nodes do not announce changes.
@@ -149,6 +163,13 @@ impl<'a> Way<'a> {
     pub(super) fn view(&mut self) -> Result<View> {
         serde_json::from_slice(&self.ask(|agent| agent.get(PATH))?)
             .context("cannot read the answer: use a `trilith` of the release that the nodes run")
+    }
+}
+
+/// Prints the first error of a wait.
+fn note_wait(is_first: &mut bool, error: &anyhow::Error) {
+    if std::mem::take(is_first) {
+        exit::note(&format!("waiting for the cluster: {error:#}"));
     }
 }
 
@@ -171,8 +192,9 @@ fn passes_by(error: &anyhow::Error) -> bool {
 
 /// Returns the first answer. If no coordinator can answer, the error has the reason of each.
 fn first<T>(answers: impl Iterator<Item = (String, Result<T>)>) -> Result<T> {
-    let mut errors = Vec::new();
+    let (mut errors, mut is_rejected) = (Vec::new(), true);
     for (name, answer) in answers {
+        is_rejected &= answer.as_ref().is_err_and(is_of_certificate);
         match answer {
             Err(error) if passes_by(&error) => errors.push(format!("node {name}: {error:#}")),
             answer => return answer,
@@ -181,7 +203,8 @@ fn first<T>(answers: impl Iterator<Item = (String, Result<T>)>) -> Result<T> {
     if errors.is_empty() {
         bail!("the cluster file has no coordinators");
     }
-    Err(Unanswered(format!("no coordinator can answer:\n  {}", errors.join("\n  "))).into())
+    let text = format!("no coordinator can answer:\n  {}", errors.join("\n  "));
+    Err(if is_rejected { Rejected(text).into() } else { Unanswered(text).into() })
 }
 
 #[cfg(test)]
@@ -189,6 +212,7 @@ mod tests {
     use hyper::StatusCode;
 
     use super::*;
+    use crate::remote::node::agent::failed_handshake;
 
     fn refused(code: StatusCode, why: &str) -> Result<u8> {
         Err(Refusal { code, why: why.into() }.into())
@@ -221,6 +245,20 @@ mod tests {
         assert!(is_interruption(&refused(StatusCode::SERVICE_UNAVAILABLE, "busy").unwrap_err()));
         assert!(!is_interruption(&refused(StatusCode::CONFLICT, "no room").unwrap_err()));
         assert!(!is_interruption(&anyhow!("cannot read a file")));
+    }
+
+    #[test]
+    fn a_certificate_is_given_up_only_if_all_coordinators_refuse_it() {
+        let expired = || {
+            let alert = rustls::Error::AlertReceived(rustls::AlertDescription::CertificateExpired);
+            failed_handshake(std::io::Error::other(alert))
+        };
+        let with = |other: anyhow::Error| {
+            first::<u8>([other, expired()].into_iter().map(|it| (String::new(), Err(it))))
+                .unwrap_err()
+        };
+        assert!(with(expired()).is::<Rejected>());
+        assert!(with(anyhow!("no answer")).is::<Unanswered>());
     }
 
     #[test]

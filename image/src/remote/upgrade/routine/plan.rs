@@ -101,6 +101,16 @@ impl<'a> Facts<'a> {
         Ok(oldest < version)
     }
 
+    /// Checks that the oldest running release is not pruned. One that is not published yet gets published with its image.
+    pub(super) fn check_rehearsal(&self) -> Result<()> {
+        let [oldest, _] = self.running()?;
+        ensure!(
+            self.published.iter().all(|it| it.version != *oldest || it.is_whole),
+            "the folder of releases has no image of the running release {oldest}: leave out --rehearse"
+        );
+        Ok(())
+    }
+
     /// Returns the newest version that is in use, on a node or in any channel.
     pub(super) fn newest(&self) -> Result<Version> {
         let [_, running] = self.running()?;

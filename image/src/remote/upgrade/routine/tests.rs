@@ -6,6 +6,7 @@ use trilith_core::types::names::Channel;
 use super::plan::{check_site, has_begun, next_version};
 use super::*;
 use crate::release::publisher::Published;
+use crate::remote::upgrade::upload::ensure_no_rollout;
 
 fn version(text: &str) -> Version {
     text.parse().unwrap()
@@ -103,6 +104,22 @@ fn a_named_version_is_built_only_once_and_must_be_newer() {
     assert_eq!(course("5"), Ok(Course::Build(version("5"))));
     assert!(course("4").unwrap_err().contains("are deleted"));
     assert!(course("2").unwrap_err().contains("name a newer version"));
+}
+
+#[test]
+fn no_folder_is_recovered_during_a_rollout() {
+    let allows =
+        |request| decide(&[(1, "1")], request, &[], |it| ensure_no_rollout(it.view)).is_ok();
+    assert!(allows("") && allows("1 running") && allows("2 aborted"));
+    assert!(!allows("2 running") && !allows("2 paused"));
+}
+
+#[test]
+fn a_rehearsal_needs_the_image_of_the_running_release() {
+    let allows = |release: &str| {
+        decide(&[(1, "2")], "", &[release], |it| Ok(it.check_rehearsal().is_ok())).unwrap()
+    };
+    assert!(allows("2 stable") && allows("-1 stable") && !allows("-2 stable"));
 }
 
 #[test]
