@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, Shutdown, TcpListener, TcpStream};
 use std::os::fd::AsRawFd as _;
 use std::process::{self, Command};
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use trilith_core::config::operators::{PORT, addresses};
@@ -42,7 +42,8 @@ impl Forward {
             });
         };
         let connect = move |near: TcpStream| -> io::Result<()> {
-            let far = TcpStream::connect((node, PORT))?;
+            // Shorter than the timeout of the command, so that its attempts do not queue up while the node is off.
+            let far = TcpStream::connect_timeout(&(node, PORT).into(), Duration::from_secs(3))?;
             pass(near.try_clone()?, far.try_clone()?);
             pass(far, near);
             Ok(())

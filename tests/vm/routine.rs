@@ -1,6 +1,8 @@
 //! Tests the first upgrade of a site that follows the README: `trilith cluster init`, a stick with the packages of Debian's
 //! last point release, and then `trilith upgrade --build`.
 
+use std::time::Duration;
+
 use anyhow::{Context as _, Result, ensure};
 use tempfile::TempDir;
 use trilith_tests::artifact;
@@ -49,15 +51,19 @@ fn one_command_upgrades_an_installed_server_on_its_first_day() -> Result<()> {
     let (before, old) = (identity(&node)?, upgrade::running(&node)?);
 
     forward.start(&cluster)?;
-    let text = ends(forward.upgrade(&cluster, &[])?, true, "rollout: all nodes run ")?;
+    let text = ends(forward.upgrade(&cluster, &[])?, true, "rollout: all nodes run ")
+        .inspect_err(|_| print_journal(&node))?;
     ensure!(text.contains(&format!("updates since {old}")) && text.contains("CVE-"));
     let new = text.split_whitespace().next_back().context("no output")?.parse()?;
     let ended = upgrade::look(&node)?;
     ensure!(ended.running != old && ended.rests_on(&new) && ended.failed.is_empty(), "{ended}");
     ensure!(identity(&node)? == before, "the node has another identity");
     all.check("its services run again", serves(&node));
-    let again = ends(forward.upgrade(&cluster, &[])?, true, "to build all the same");
+    let again = node.console().until("the command finds no fix", Duration::from_mins(10), || {
+        ends(forward.upgrade(&cluster, &[])?, true, "to build all the same")
+    });
     all.check("no fix is left", again);
+    ensure!(upgrade::running(&node)? == ended.running, "the node was upgraded twice");
     all.finish()
 }
 
@@ -72,6 +78,13 @@ fn one_server(folder: &TempDir) -> Result<Cluster> {
         file["update"]["trial"] = "40m".into();
     })?;
     Ok(cluster)
+}
+
+fn print_journal(node: &Node<'_>) {
+    for unit in ["trilithd", "trilith-update", "trilith-controller"] {
+        let journal = node.ssh(&format!("journalctl --lines 200 --unit {unit}"));
+        eprintln!("{unit}:\n{}", journal.unwrap_or_else(|error| format!("{error:#}")));
+    }
 }
 
 fn serves(node: &Node<'_>) -> Result<()> {
