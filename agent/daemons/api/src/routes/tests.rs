@@ -3,10 +3,10 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 use std::sync::Arc;
 
-use axum::Extension;
 use axum::body::{Body, to_bytes};
 use axum::http::header::{CONTENT_TYPE, ETAG, LOCATION};
 use axum::http::{HeaderMap, Method, Request, StatusCode};
+use axum::{Extension, Router};
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
 use serde_json::{Value, json};
@@ -120,13 +120,22 @@ async fn send_to(
     right: Option<Right>,
     request: Request<Body>,
 ) -> (StatusCode, HeaderMap, Value) {
+    answer_of(all(api), right, request).await
+}
+
+async fn answer_of(
+    routes: Router,
+    right: Option<Right>,
+    mut request: Request<Body>,
+) -> (StatusCode, HeaderMap, Value) {
     let operator = right.map(|right| Operator { name: "admin:alice".into(), right });
     let client = Client {
         from: Ipv4Addr::LOCALHOST.into(),
         identity: operator.map(Identity::from),
         identified: Arc::default(),
     };
-    let routes = TowerToHyperService::new(all(api).layer(Extension(client)));
+    request.extensions_mut().insert(client);
+    let routes = TowerToHyperService::new(routes);
     let (parts, body) = routes.call(request).await.unwrap().into_parts();
     let body = to_bytes(body, usize::MAX).await.unwrap();
     (parts.status, parts.headers, serde_json::from_slice(&body).unwrap_or_default())

@@ -51,16 +51,17 @@ fn every_route_has_a_row_in_the_table_of_roles() {
 /// The node is no coordinator, so it carries out no change.
 #[tokio::test]
 async fn each_role_may_use_exactly_the_routes_of_the_table() {
+    let (records, texts) = with_tokens();
+    let routes = all(api(2, records));
     for (method, path) in operations() {
         let least = least(&method, &path);
         let uri = path.replace("{name}", "web01");
-        let (_, texts) = with_tokens();
         let roles =
             Role::ALL.into_iter().zip(&texts).map(|(role, text)| (Some(role), bearer(text)));
         for (role, request) in roles.chain([(None, Request::builder())]) {
             let request =
                 request.method(method.as_str()).uri(uri.as_str()).body(Body::from("null"));
-            let (status, _, _) = send(2, with_tokens().0, None, request.unwrap()).await;
+            let (status, _, _) = answer_of(routes.clone(), None, request.unwrap()).await;
             let refused = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&status);
             assert_eq!(!refused, role >= least, "{role:?}: {method} {path}: {status}");
         }
