@@ -31,7 +31,7 @@ fn a_vm_moves_between_two_clusters_and_survives_a_split() -> Result<()> {
         ("only changes are sent", only_changes_are_sent),
         ("a parent that Ceph has left is removed", a_parent_that_ceph_has_left_is_removed),
         ("a changed replica is repaired", a_changed_replica_is_mended),
-        ("invalid object maps are rebuilt", invalid_object_maps_are_rebuilt),
+        ("invalid object maps are reported", invalid_object_maps_are_reported),
         ("a move loses nothing", a_move_loses_nothing),
         ("a split ends with one running copy", a_split_ends_with_one_running_copy),
         ("the way back needs no full copy", the_way_back_needs_no_full_copy),
@@ -119,7 +119,7 @@ fn a_changed_replica_is_mended([attic, cellar]: &Pair) -> Result<()> {
 }
 
 /// The VM runs. The flags of the volume and of its base are set as librbd does after a failed update of a map.
-fn invalid_object_maps_are_rebuilt([attic, _]: &Pair) -> Result<()> {
+fn invalid_object_maps_are_reported([attic, _]: &Pair) -> Result<()> {
     attic.change(
         "a",
         "import struct
@@ -128,12 +128,11 @@ for snap in [2 ** 64 - 2] + [it['id'] for it in d[1].list_snaps()]:
     io.execute(header, 'rbd', 'set_flags', struct.pack('<3Q', 3, 3, snap))
 io.notify(header)",
     )?;
-    attic.change("a", "assert d[1].flags() == 3")?;
+    attic.replica("sync a")?;
     ensure!(attic.replica("sync a --check")?.alert.is_none());
-    let valid = "assert not d[1].flags() and not dict(d[1].metadata_list()).get('trilith.repair')
-for it in d[1].list_snaps():
-    if it['name'].startswith('replica.'): d[1].set_snap(it['name']); assert not d[1].flags()";
-    until(|| attic.change("a", valid)).map(drop)
+    attic.change("a", "assert d[1].flags() == 3")?;
+    until(|| attic.node()?.shell("journalctl --boot --grep 'has an invalid object [m]ap'"))
+        .map(drop)
 }
 
 fn a_move_loses_nothing([attic, cellar]: &Pair) -> Result<()> {

@@ -51,7 +51,7 @@ pub(crate) fn snapshot(pool: &Pool, seal: &Seal, waits: bool) -> Result<BTreeMap
             )]
             std::thread::sleep(Duration::from_millis(100));
         }
-        // A VM that is off for its move must not wait for a repair.
+        // A VM that is off for its move must not wait for the check of the object maps.
         let taken = if waits { volume.snapshot(&seal.name) } else { volume.take_base(&seal.name) };
         taken.with_context(|| format!("cannot take a snapshot of {part}"))?;
         Ok(((*part).clone(), volume.size()?))

@@ -109,7 +109,7 @@ impl Volume<'_> {
     /// Without a snapshot, all objects that exist, also in the image that the volume was cloned from.
     pub fn changes(&self, since: Option<&str>) -> io::Result<BTreeSet<u64>> {
         let mut objects = BTreeSet::new();
-        self.compare(since, 0..self.size()?, !self.is_under_repair()?, &mut |it| {
+        self.compare(since, 0..self.size()?, true, &mut |it| {
             objects.extend(it.start >> ORDER..it.end.div_ceil(1 << ORDER));
         })?;
         Ok(objects)
