@@ -49,7 +49,7 @@ impl Key {
         format!("replaced/{}", blake3::keyed_hash(&self.marks, &[]))
     }
 
-    fn hash(&self, data: &[u8]) -> String {
+    pub(crate) fn hash(&self, data: &[u8]) -> String {
         blake3::keyed_hash(&self.hashes, data).to_string()
     }
 

@@ -83,7 +83,7 @@ impl Repository {
             let parent =
                 newest.clone().map(|it| Parent::open(self, it, &id)).transpose()?.flatten();
             let base = serde_json::to_vec(&parent.as_ref().map(|it| (&it.id, &it.damage.losses)))?;
-            Ok((parent, Tries::find(self, &id, &self.cipher.hash(&base))?))
+            Ok((parent, Tries::find(self, &id, &base)?))
         };
         let (parent, tries) = start().or_else(|error| {
             if tries::make_room(self, &id, &error) { start() } else { Err(error) }

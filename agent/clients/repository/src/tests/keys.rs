@@ -73,6 +73,17 @@ fn a_running_backup_stops_and_continues_with_the_new_key() {
 }
 
 #[test]
+fn a_new_key_keeps_the_changes_of_an_unfinished_backup() {
+    for job in [2, 3] {
+        let (mut site, mut disk) = changed();
+        site.repository.begin(header("vm", 2)).unwrap().copy("disk0", &disk).unwrap();
+        site.repository = site.open("key b").unwrap();
+        assert!(count(&site.control.bytes_written, || site.night(&mut disk, job)) < SECTOR as u64);
+        assert!(site.restore(&site.newest()).unwrap() == disk.blocks);
+    }
+}
+
+#[test]
 fn a_target_that_an_earlier_release_has_begun_with_a_new_key_is_continued() {
     let (mut site, mut disk) = (Site::new(), Disk::with([0], 1));
     site.repository.cipher = Cipher { former: Vec::new(), ..Cipher::new("key b") };

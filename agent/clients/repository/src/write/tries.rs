@@ -9,6 +9,7 @@ use trilith_core::cluster::backups::{BackupId, FILES};
 
 use super::OVERTAKEN;
 use crate::Repository;
+use crate::cipher::Key;
 use crate::format::{self, File, Link};
 
 /// The tries that have left files, by part and page.
@@ -73,10 +74,14 @@ pub(super) fn make_room(repository: &Repository, id: &BackupId, error: &anyhow::
 impl Tries {
     /// Finds the earlier tries. `base` identifies the usable data of the parent. Indexes and pieces with changes fit only the
     /// base for which they were made, so they are removed if it has changed.
-    pub(super) fn find(repository: &Repository, id: &BackupId, base: &str) -> Result<Self> {
-        let (note, mut all) =
-            (format!("{}/base-{base}", folder(id)), BTreeMap::<_, BTreeSet<_>>::new());
-        let (fits, mut outdated) = (repository.look(&note)?.is_none(), Vec::new());
+    pub(super) fn find(repository: &Repository, id: &BackupId, base: &[u8]) -> Result<Self> {
+        let note_of = |key: &Key| format!("{}/base-{}", folder(id), key.hash(base));
+        let note = note_of(&repository.cipher.present);
+        let mut fits = repository.look(&note)?.is_none();
+        for key in &repository.cipher.former {
+            fits = fits || repository.look(&note_of(key))?.is_none();
+        }
+        let (mut all, mut outdated) = (BTreeMap::<_, BTreeSet<_>>::new(), Vec::new());
         remove(repository, id, |path| {
             outdated.extend((is_note(path) && path != note).then(|| path.to_owned()));
             let file = File::at(path).filter(|it| fits || matches!(it.piece, Some((_, 0))));
