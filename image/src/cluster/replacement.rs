@@ -92,9 +92,6 @@ impl ClusterSecrets {
             }
             Step::Passwords => {
                 self.replace_passwords()?;
-                if next.nodes.iter().any(|id| self.was_coordinator(config, *id)) {
-                    self.replace_backup_key()?;
-                }
                 self.replace_ceph_keys(kind, now)?;
                 self.authority.last = None;
                 self.authority.next = Some(authority::new(config.name.as_str(), now)?);

@@ -1,5 +1,6 @@
 //! `trilith apply`: brings a changed cluster file to the running nodes.
 
+pub(crate) mod backup_key; // only new releases get a replaced key of the backups
 mod coordinators; // changes the list of coordinators step by step
 mod hold; // no fence while links change
 mod install; // installs servers that wait to be found
@@ -117,6 +118,7 @@ fn apply(cluster: &Cluster, unlocked: &mut Unlocked<'_>, options: &Options) -> R
     };
     if let Some(change) = &change {
         config::print(&change.text())?;
+        change.check_backup_key(unlocked)?;
         if !change.refusals.is_empty() {
             return Ok(Exit::Failed);
         }

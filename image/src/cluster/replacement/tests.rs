@@ -94,16 +94,10 @@ fn only_the_keys_of_ceph_change_and_later_ones_keep_their_type() {
 }
 
 #[test]
-fn only_the_loss_of_a_coordinator_replaces_the_key_of_the_backups() {
-    let config =
-        cluster_file::load(include_str!("../../../../tests/clusters/valid/eight.yaml")).unwrap();
-    let mut secrets = make::cluster(&config, Vec::new(), NOW).unwrap();
-    for (is_coordinator, words) in [(false, 1), (true, 2)] {
-        secrets.set(Entry::BackupKey, "first".to_owned().into());
-        let id = config.nodes.keys().find(|id| config.coordinators.contains(*id) == is_coordinator);
-        let next = Replacement { nodes: [*id.unwrap()].into(), step: Step::Passwords };
-        secrets.replace(&next, KeyType::Aes, &config, NOW).unwrap();
-        let key: Vec<_> = secrets.named[&Entry::BackupKey.name()].reveal().split(' ').collect();
-        assert_eq!((key[0], key.len()), ("first", words));
-    }
+fn a_new_key_of_the_backups_begins_with_the_old_one() {
+    let mut secrets = make::cluster(&cluster_file::load(LAB).unwrap(), Vec::new(), NOW).unwrap();
+    secrets.set(Entry::BackupKey, "first".to_owned().into());
+    secrets.replace_backup_key().unwrap();
+    let key: Vec<_> = secrets.named[&Entry::BackupKey.name()].reveal().split(' ').collect();
+    assert_eq!((key[0], key.len()), ("first", 2));
 }

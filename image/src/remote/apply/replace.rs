@@ -18,6 +18,7 @@ use trilith_core::types::names::NodeId;
 use trilith_core::types::status::NodeStatus;
 use trilith_core::types::subject::Subject as _;
 
+use super::backup_key::BackupKey;
 use super::nodes::{Way, each};
 use super::{Change, back_up, until};
 use crate::cluster::replacement::{Replacement, Step};
@@ -72,13 +73,16 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
         Err(exit) => return Ok(exit),
     };
     let state = begin(&cluster, &mut unlocked, &named, options.force)?;
+    let change = Change::find(&cluster, &unlocked)?;
+    let key = BackupKey::of(&change, &mut unlocked, &state);
     if options.plan {
-        Change::find(&cluster, &unlocked)?.check(&state.nodes)?;
-        return config::print(&report::plan(&cluster.config, &state)).map(|()| Exit::Ok);
+        change.check(&state.nodes)?;
+        return config::print(&report::plan(&cluster.config, &state, key)).map(|()| Exit::Ok);
     }
-    let old = carry_out(&cluster, &mut unlocked, &state)?;
+    let old = carry_out(&cluster, &mut unlocked, &state, key)?;
     let remains = report::Remains {
         was_coordinator: state.nodes.iter().any(|id| unlocked.was_coordinator(*id)),
+        key,
         old,
         now: SystemTime::now(),
     };
@@ -114,15 +118,24 @@ fn carry_out(
     cluster: &Cluster,
     unlocked: &mut Unlocked<'_>,
     state: &Replacement,
+    key: BackupKey,
 ) -> Result<BTreeSet<String>> {
     let (progress, mut old) = (Progress::start(), BTreeSet::new());
     for (step, about) in state.remaining() {
         if step > state.step {
             unlocked.replace(&Replacement { nodes: state.nodes.clone(), step }, KeyType::Aes)?;
+            if step == Step::Passwords && key == BackupKey::Replaced {
+                unlocked.backup_key(true)?;
+            }
         }
         let change = Change::find(cluster, unlocked)?;
         change.check(&state.nodes)?;
         progress.step(&about);
+        if let Some(advice) = key.advice().filter(|_| step == state.step.max(Step::Passwords)) {
+            // The key that the operator is told to store must be in the file.
+            unlocked.save()?;
+            exit::note(advice);
+        }
         change.deliver(unlocked, &progress)?;
         if matches!(step, Step::Passwords | Step::CephKeys | Step::Disks) {
             old = until(&progress, "Ceph has the new keys", || change.old_keys(unlocked))?;

@@ -8,6 +8,7 @@ use clap::Args;
 use crate::cluster::{Access, Cluster, file};
 use crate::exit::{self, Exit};
 use crate::output::NewFiles;
+use crate::remote::apply::backup_key;
 
 /// Write the key of the backups to a file. Keep it away from the cluster.
 #[derive(Debug, Args)]
@@ -35,6 +36,9 @@ pub(super) fn run(Options { output, replace, cluster, access }: &Options) -> Res
         Err(exit) => return Ok(exit),
     };
     let key = unlocked.backup_key(*replace)?;
+    if *replace {
+        backup_key::check(&cluster, &unlocked)?;
+    }
     // The secrets file gets a new key only if its copy exists.
     let mut files = NewFiles::begin();
     files.private(output, format!("{}\n", key.reveal()).as_bytes())?;
@@ -46,8 +50,8 @@ pub(super) fn run(Options { output, replace, cluster, access }: &Options) -> Res
     ));
     if *replace {
         exit::note(
-            "the key is replaced, and its earlier copies will no longer open the targets. All coordinators must run this \
-             release; commit the secrets file, and run `trilith apply`",
+            "the key is replaced, and its earlier copies will no longer open the targets. Commit the secrets \
+             file, and run `trilith apply`",
         );
     }
     Ok(Exit::Ok)

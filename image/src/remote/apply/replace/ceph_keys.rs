@@ -6,7 +6,7 @@ use anyhow::{Result, anyhow, bail};
 use clap::Args;
 use trilith_core::cluster::apply::replacement::key_type;
 
-use super::{carry_out, report};
+use super::{BackupKey, carry_out, report};
 use crate::cluster::replacement::{Replacement, Step};
 use crate::cluster::{Access, Cluster, ClusterOption, Unlocked, config};
 use crate::exit::Exit;
@@ -54,7 +54,7 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
         )?;
         return Ok(Exit::Ok);
     }
-    let old = carry_out(&cluster, &mut unlocked, &state)?;
+    let old = carry_out(&cluster, &mut unlocked, &state, BackupKey::Safe)?;
     unlocked.end_replacement()?;
     config::print(
         "Ceph has new keys. Commit the secrets file, and write new media for diskless nodes.\n",

@@ -8,18 +8,16 @@ use trilith_core::config::secrets::needs::all_named;
 use trilith_core::node::ceph::keys::LOCKBOX;
 use trilith_core::types::names::NodeId;
 
+use super::BackupKey;
 use crate::cluster::replacement::Replacement;
 
 /// The longest life of a key with which Ceph signs tickets. OSDs accept three such keys, and the monitors create one each hour
 /// (`auth_service_ticket_ttl`). Ceph 18 has no command that ends them earlier.
 const TICKETS: Duration = Duration::from_hours(3);
 
-/// The first thing to do after the key of the backups was replaced.
-const NEW_KEY: &str = "Store the NEW key of the backups at another site (`trilith backup key --output FILE`): your copy no \
-                       longer opens them. Coordinators need this release to use it.\n  ";
-
 /// The steps that remain, and their effects.
-pub(super) fn plan(config: &Config, state: &Replacement) -> String {
+pub(super) fn plan(config: &Config, state: &Replacement, key: BackupKey) -> String {
+    let key = key.advice().map(|it| format!("{it}\n")).unwrap_or_default();
     let steps = state.remaining().map(|(_, about)| about);
     let spare = config.spare_coordinators(&state.nodes) > Some(0);
     let pause =
@@ -28,7 +26,7 @@ pub(super) fn plan(config: &Config, state: &Replacement) -> String {
         "{}\nThe OSDs of {} can never start again, and Ceph recreates their copies.\n\
          ZooKeeper restarts in steps 2 to 4. {pause}.\n\
          BGP sessions restart in step 2, and managed networks pause meanwhile.\n\
-         Each running VM moves once before step 5.\n",
+         Each running VM moves once before step 5.\n{key}",
         steps.collect::<Vec<_>>().join("\n"),
         names(config, &state.nodes),
     )
@@ -38,6 +36,8 @@ pub(super) fn plan(config: &Config, state: &Replacement) -> String {
 pub(super) struct Remains {
     /// Whether one of the servers ever had the secrets of a coordinator.
     pub(super) was_coordinator: bool,
+    /// What has happened to the key of the backups.
+    pub(super) key: BackupKey,
     /// The entities of Ceph that still have an old key.
     pub(super) old: BTreeSet<String>,
     /// The end of the replacement.
@@ -56,8 +56,7 @@ impl Remains {
             self.was_coordinator.then(|| self.of_coordinator(config)).into_iter().flatten(),
         );
         let names = names(config, nodes);
-        let has_new_key = self.was_coordinator && !config.settings.backups.targets.is_empty();
-        let key = if has_new_key { NEW_KEY } else { "" };
+        let key = self.key.advice().map(|it| format!("{it}\n  ")).unwrap_or_default();
         format!(
             "The nodes refuse the keys, passwords and certificates that {names} had.\n\nStill valid:\n  {}\n\n\
              Next:\n  {key}Commit the secrets file: earlier copies no longer reach the nodes.\n  \
@@ -78,8 +77,9 @@ impl Remains {
                 self.old.iter().any(|it| it.starts_with(LOCKBOX)),
                 "the monitors' keys of encrypted OSDs: until these OSDs are created anew",
             ),
+            (self.key == BackupKey::Kept, "the key of the backups: until you replace it"),
             (
-                !config.settings.backups.targets.is_empty(),
+                self.key == BackupKey::Replaced,
                 "the old key of the backups: for the data that was backed up until now, so keep their targets closed",
             ),
             (
@@ -114,13 +114,23 @@ mod tests {
     use trilith_core::config::cluster_file::load;
 
     use super::*;
+    use crate::cluster::replacement::Step;
+
+    #[test]
+    fn the_plan_says_what_happens_to_the_key_of_the_backups() {
+        let config = load(include_str!("../../../../../tests/clusters/valid/bonds.yaml")).unwrap();
+        let state = Replacement { nodes: BTreeSet::new(), step: Step::Firewall };
+        assert!(plan(&config, &state, BackupKey::Replaced).contains("NEW key"));
+        assert!(plan(&config, &state, BackupKey::Kept).contains("NOT replaced"));
+        assert!(!plan(&config, &state, BackupKey::Safe).contains("backups"));
+    }
 
     #[test]
     fn only_a_coordinator_had_the_passwords_of_routers_and_all_keys_of_ceph() {
         let config = load(include_str!("../../../../../tests/clusters/valid/bonds.yaml")).unwrap();
         for was_coordinator in [false, true] {
             let old = ["osd.7".into(), "client.kubernetes".into()].into();
-            let remains = Remains { was_coordinator, old, now: SystemTime::UNIX_EPOCH };
+            let remains = Remains { was_coordinator, key: BackupKey::Safe, old, now: SystemTime::UNIX_EPOCH };
             let text = remains.text(&config, &config.coordinators);
             assert!(text.contains("until 1970-01-01T03:00:00Z"), "{text}");
             for part in
