@@ -93,7 +93,7 @@ pub struct State {
     pub templates: Vec<Template>,
     /// The people whose certificates are revoked.
     pub revoked: Vec<RevokedOperator>,
-    /// The names of the images and of the volumes without a VM, by their series.
+    /// The names of the images and the volumes, by their series.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub objects: BTreeMap<String, String>,
 }

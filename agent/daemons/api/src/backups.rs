@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use tracing::warn;
-use trilith_core::cluster::backups::changes::{alive, runnable, schedule};
+use trilith_core::cluster::backups::changes::{alive, runnable, schedule, stranded};
 use trilith_core::cluster::backups::jobs::{self, AUTOMATIC, Job, Queue};
 use trilith_core::cluster::backups::orders::Order;
 use trilith_core::cluster::backups::snapshots::DIGITS;
@@ -43,6 +43,7 @@ pub(crate) fn start(api: &Shared) {
         return;
     }
     spawn(keep_schedules(Arc::clone(api)));
+    spawn(complete_swaps(Arc::clone(api)));
     for (name, target) in &api.settings.backups.targets {
         spawn(inventory::watch(Arc::clone(api), name.clone()));
         lanes::start(api, name, target);
@@ -92,6 +93,19 @@ async fn may_take(api: &Shared, job: &Job) -> bool {
     let runner = |target| jobs::runner(target, Some(job), &alive(api.cluster(&records)));
     api.settings.backups.targets.get(name).and_then(runner) == Some(api.settings.node)
         || worker::ask::<Option<String>>(api, name, &Order::Owner).await.is_ok()
+}
+
+async fn complete_swaps(api: Shared) {
+    let next = |state: &State| stranded(api.cluster(state.as_ref().ok()?)).cloned();
+    loop {
+        api.records.wait(Duration::from_hours(1), |state| next(state).is_some()).await;
+        let Some(job) = next(&api.records.state()) else { continue };
+        if let Err(error) = Box::pin(run::run(&api, job)).await {
+            warn!("a restore in place is interrupted: {error}");
+        }
+        // Nothing reports that ZooKeeper or Ceph take changes again.
+        sleep(PERIOD).await;
+    }
 }
 
 async fn keep_schedules(api: Shared) {

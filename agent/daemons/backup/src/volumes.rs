@@ -127,7 +127,10 @@ pub(crate) fn copy_object(opened: &Opened, header: Header) -> Result<u64> {
     let frozen = || exists(pool.volume_at(&name, &own));
     let volume = frozen()?;
     let (id, mut round) = (volume.snapshots()?.remove(&own), repository.begin(header)?);
-    let parent = round.parent().map(|id| snapshot(&id.job)).unwrap_or_default();
+    // An image that was added again can differ from its last backup, as after a salvage.
+    let is_same =
+        |id: &&BackupId| !matches!(&object, Object::Image(it) if it.created >= id.created);
+    let parent = round.parent().filter(is_same).map(|id| snapshot(&id.job)).unwrap_or_default();
     let base = pool.volume_at(&name, &parent)?.map(|base| (parent.as_str(), base));
     round.copy(DATA, &Frozen { size: volume.size()?, volume, base, next: None })?;
     // A snapshot that was deleted meanwhile has given zeros, and another one may have its name now.

@@ -20,7 +20,11 @@ pub(super) enum BackupKey {
 }
 
 impl BackupKey {
-    pub(super) fn of(change: &Change<'_>, unlocked: &mut Unlocked<'_>, state: &Replacement) -> Self {
+    pub(super) fn of(
+        change: &Change<'_>,
+        unlocked: &mut Unlocked<'_>,
+        state: &Replacement,
+    ) -> Self {
         let is_known = state.nodes.iter().any(|id| unlocked.was_coordinator(*id));
         if !is_known || unlocked.backup_key(false).is_err() {
             return Self::Safe;

@@ -157,31 +157,39 @@ pub(super) fn cluster(
             target,
             Some(STATE),
         )?)?;
-        let RestoredState { records, missing, objects } =
-            api.change(&Method::POST, &format!("{}/records", path(target, &state)), &())?;
+        let ask = |api: &mut Api| -> Result<RestoredState> {
+            api.change(&Method::POST, &format!("{}/records", path(target, &state)), &())
+        };
+        let RestoredState { records, missing, objects } = ask(api)?;
         let result = if records {
             "are restored"
         } else {
             "are left out, because the cluster has VMs or networks"
         };
         exit::note(&format!("the networks and templates from {} {result}", time(state.created)));
-        let objects = objects.into_iter().map(|(series, name)| {
-            let pool = changes.pool.clone().filter(|_| name.starts_with("volume/"));
-            (series, name, RestoreBackup { pool, ..RestoreBackup::default() })
-        });
-        let vms = missing.iter().map(|vm| {
-            (
-                vm.id.to_string(),
-                vm.name.to_string(),
-                changes.request(None, *start && vm.power == Power::On),
-            )
-        });
         let (mut jobs, until) = (Vec::new(), at.as_ref().map_or(u64::MAX, |_| state.created));
-        for (series, name, request) in objects.chain(vms) {
-            match newest(api, target, (&series, &name), until, &request) {
+        let mut restore =
+            |api: &mut Api, series: &str, name: &str, request: &RestoreBackup| match newest(
+                api,
+                target,
+                (series, name),
+                until,
+                request,
+            ) {
                 Ok(job) => jobs.extend(job),
                 Err(error) => left.push(format!("{name} is not restored: {error:#}")),
-            }
+            };
+        // VMs need their CDs, and bring most of the volumes.
+        for (series, name) in objects.iter().filter(|(_, name)| name.starts_with("image/")) {
+            restore(api, series, name, &RestoreBackup::default());
+        }
+        for vm in &missing {
+            let request = changes.request(None, *start && vm.power == Power::On);
+            restore(api, vm.id.as_str(), vm.name.as_str(), &request);
+        }
+        let request = RestoreBackup { pool: changes.pool.clone(), ..RestoreBackup::default() };
+        for (series, name) in ask(api)?.objects.iter().filter(|it| it.1.starts_with("volume/")) {
+            restore(api, series, name, &request);
         }
         Ok(jobs)
     })?;
@@ -191,8 +199,8 @@ pub(super) fn cluster(
     Ok(if left.is_empty() { exit } else { Exit::Failed })
 }
 
-/// Restores the newest intact backup of a series up to a time. Schedules with labels leave out all volumes and images, so one
-/// of those without any backup is no failure.
+/// Restores the newest intact backup of a series up to a time. Schedules with labels leave out all volumes and images, so with
+/// only such schedules, one of those without any backup is no failure.
 fn newest(
     api: &mut Api,
     target: &str,
@@ -201,7 +209,9 @@ fn newest(
     request: &RestoreBackup,
 ) -> Result<Option<JobView>> {
     let all = list(api, target, Some(series))?;
-    if all.is_empty() && name.contains('/') {
+    let mut schedules = api.config().settings.backups.schedules.values();
+    let includes_all = schedules.any(|it| it.to.as_str() == target && it.labels.is_empty());
+    if all.is_empty() && !includes_all && name.contains('/') {
         exit::note(&format!("{name} is not restored: it has no backup on this target"));
         return Ok(None);
     }

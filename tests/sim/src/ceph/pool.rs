@@ -176,7 +176,7 @@ impl Pool {
                 self.change(volume);
             }
             Command::Rename { from, volume } => {
-                self.rename(from, volume).map_err(failed("rename", from))?
+                self.rename(from, volume).map_err(failed("rename", from))?;
             }
             Command::Remove { volume } => self.remove(volume, watchers(volume))?,
             Command::RemoveAll { prefix } => {

@@ -128,7 +128,7 @@ fn carry_out(pool: &Pool, command: &Command) -> Result<Value, String> {
         }
         Command::Group { name, command } => return groups::carry_out(pool, name, command),
         Command::Rename { from, volume } => {
-            rename(pool, from, volume).map_err(failed("rename", from))?
+            rename(pool, from, volume).map_err(failed("rename", from))?;
         }
         Command::Remove { volume } => remove(pool, volume).map_err(failed("remove", volume))?,
         Command::RemoveAll { prefix } => {
@@ -219,15 +219,12 @@ fn copy(pool: &Pool, from: &str, name: &str, size: u64, data: Option<&str>) -> i
 
 /// librbd renames in three steps. Only the second one changes the list, so that decides whether an earlier try has succeeded.
 fn rename(pool: &Pool, from: &str, to: &str) -> io::Result<()> {
-    let names = pool.names()?;
-    let has = |name: &str| names.iter().any(|it| it == name);
-    match (has(from), has(to)) {
-        (_, true) => Ok(()),
-        (false, false) => Err(ErrorKind::NotFound.into()),
-        (true, false) => {
-            unless(ErrorKind::NotFound, pool.free_name(to)).and_then(|()| pool.rename(from, to))
-        }
-    }
+    let is_listed = |name: &str| pool.names().map(|all| all.iter().any(|it| it == name));
+    let free = |name: &str| {
+        let is_left = size(pool, name)?.is_some() && !is_listed(name)?;
+        if is_left { pool.free_name(name) } else { Ok(()) }
+    };
+    if is_listed(to)? { free(from) } else { free(to).and_then(|()| pool.rename(from, to)) }
 }
 
 /// The result of a call for which this kind of error is a success.

@@ -109,6 +109,17 @@ pub fn runnable<'a>(cluster: Cluster<'a>, target: &BackupName, queue: Queue) -> 
     all
 }
 
+/// A swap that this node should complete, because its target is gone, or the node of its disk.
+pub fn stranded(cluster: Cluster<'_>) -> Option<&Job> {
+    cluster.records.jobs.values().map(|it| &it.value).filter(|it| it.swaps()).find(|job| {
+        let (target, alive) =
+            (cluster.settings.backups.targets.get(&job.view.target), alive(cluster));
+        let runner = target.and_then(|it| jobs::runner(it, Some(job), &alive));
+        runner.is_none_or(|it| !alive.contains(&it))
+            && alive.first() == Some(&cluster.settings.node)
+    })
+}
+
 /// Gives a job to this node, unless it has changed.
 pub fn take(cluster: Cluster<'_>, job: &Job) -> Result<Transaction, Refusal> {
     let found = cluster.records.jobs.get(&job.view.id).filter(|it| it.value == *job);
@@ -138,7 +149,8 @@ pub fn schedule(cluster: Cluster<'_>, now: u64, new_id: fn() -> String) -> Trans
         }
     }
     let all = records.jobs.values().map(|it| &it.value);
-    let is_left = |it: &&Job| it.is_open() && !settings.targets.contains_key(&it.view.target);
+    let is_left =
+        |it: &&Job| it.is_open() && !it.swaps() && !settings.targets.contains_key(&it.view.target);
     for mut job in all.clone().filter(is_left).cloned() {
         job.fail("the cluster file no longer has its target");
         job.finish(now);

@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use super::changes::{alive, jobs_of};
 use super::items;
@@ -38,6 +39,10 @@ pub struct Copies {
     open: BTreeMap<String, Claim>,
     /// The items that have failed.
     failed: BTreeSet<String>,
+    /// The [`terms`] with which the job has begun.
+    terms: String,
+    /// Whether this job or an earlier try has stored the state of the cluster. Further ones would displace older days.
+    pub has_state: bool,
 }
 
 /// An item that is not finished.
@@ -46,6 +51,8 @@ struct Claim {
     lane: Option<Lane>,
     is_postponed: bool,
     progress: Progress,
+    /// A count that the lane raises regularly. A node can be online without its API.
+    beats: u64,
 }
 
 /// The result of a lane for an item.
@@ -73,17 +80,18 @@ impl Copies {
             let since = cluster.settings.backups.schedules.get(name)?.due(job.view.created);
             let all = jobs_of(cluster.records, &job.view.target);
             let earlier = tries(&all, &job.work, since, job.view.created);
-            let last = earlier.iter().rev().find_map(|it| it.copies.as_ref())?;
+            // An earlier release does not record which VMs have failed.
+            let last = earlier.last().filter(|it| it.after.is_none())?.copies.as_ref()?;
             let left = last.failed.iter().chain(last.open.keys());
             let open = left.map(|it| (it.clone(), Claim::default())).collect();
-            (last.failed.len() < RECORDED).then(|| Self {
-                cursor: last.cursor.clone(),
+            (last.failed.len() < RECORDED && last.terms == terms(cluster, job)).then(|| Self {
                 open,
                 failed: BTreeSet::new(),
+                ..last.clone()
             })
         };
         let cursor = Some(job.after.as_ref().map(ToString::to_string).unwrap_or_default());
-        rest().unwrap_or(Self { cursor, ..Self::default() })
+        rest().unwrap_or(Self { cursor, terms: terms(cluster, job), ..Self::default() })
     }
 
     /// The series that a lane has claimed, and whether it was postponed.
@@ -111,6 +119,14 @@ enum Next<'a> {
     After(&'a str),
 }
 
+/// A hash of the target and the schedule of a job. Nodes get a new cluster file one after the other.
+fn terms(cluster: Cluster<'_>, job: &Job) -> String {
+    let all = &cluster.settings.backups;
+    let schedule =
+        if let Work::Schedule(name) = &job.work { all.schedules.get(name) } else { None };
+    items::fingerprint(&json!((all.targets.get(&job.view.target), schedule)).to_string())
+}
+
 /// The nodes that work on a job. A limit of the rate needs a single sender.
 fn crew(cluster: Cluster<'_>, job: &Job) -> BTreeSet<NodeId> {
     let target = cluster.settings.backups.targets.get(&job.view.target);
@@ -125,7 +141,8 @@ fn next<'a>(cluster: Cluster<'_>, job: &'a Job, lane: Lane) -> Option<Next<'a>> 
     if let Some((series, _)) = copies.of(lane) {
         return Some(Next::Open(series));
     }
-    let (leads, has_share) = (job.node == Some(lane.0), lane.1 * crew.len() < LANES);
+    let leads = job.node == Some(lane.0);
+    let has_share = lane.1 * crew.len() < LANES && (leads || copies.terms == terms(cluster, job));
     let is_free = |it: &Claim| match it.lane {
         // After a cancellation, its snapshot must still be deleted.
         Some((node, _)) => leads && !crew.contains(&node),
@@ -173,6 +190,25 @@ impl Job {
             Outcome::Failed(reason) => {
                 copies.failed.extend((copies.failed.len() < RECORDED).then(|| series.to_owned()));
                 self.fail(reason);
+            }
+        }
+        self.report(Some(series), "copying", Progress::default());
+    }
+
+    /// Notes that the lane of an item still works.
+    pub fn beat(&mut self, series: &str) {
+        if let Some(claim) = self.copies.as_mut().and_then(|it| it.open.get_mut(series)) {
+            claim.beats += 1;
+        }
+    }
+
+    /// Postpones the items of other nodes that have had no [beat](Self::beat) since an earlier state of the job.
+    pub fn evict(&mut self, earlier: &Self) {
+        let Some((now, then)) = self.copies.as_mut().zip(earlier.copies.as_ref()) else { return };
+        for (series, claim) in &mut now.open {
+            let is_away = claim.lane.is_some_and(|(node, _)| Some(node) != self.node);
+            if is_away && then.open.get(series) == Some(claim) {
+                *claim = Claim::postponed();
             }
         }
     }

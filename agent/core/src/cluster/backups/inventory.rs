@@ -196,7 +196,7 @@ pub fn outdated(cluster: Cluster<'_>, name: &BackupName, now: u64) -> Option<Dif
     let command = format!("backup list --target {}", schedule.to);
     let it = Difference::new(&format!("age {name}"), Cause::Backups, &text, &command);
     // The job that is due needs some time as well.
-    Some(it.lasting(&format!("{first} {since}"), schedule.every + 3600))
+    Some(it.lasting("", schedule.every + 3600))
 }
 
 /// The schedules that are due and have no job, whatever keeps them. Each may miss one period.

@@ -49,9 +49,7 @@ impl Object {
         match self {
             Self::Volume(it) => it.id.to_string(),
             Self::Image(it) => {
-                let hash = digest(&SHA256, format!("{} {}", it.name, it.sha256).as_bytes());
-                let bytes = hash.as_ref().first_chunk().copied().unwrap_or_default();
-                let digits = format!("{:032x}", u128::from_be_bytes(bytes));
+                let digits = fingerprint(&format!("{} {}", it.name, it.sha256));
                 [0..8, 8..12, 12..16, 16..20, 20..32].map(|range| &digits[range]).join("-")
             }
         }
@@ -83,6 +81,12 @@ impl Item<'_> {
             Self::Object(Object::Image(it)) => it.created,
         }
     }
+}
+
+/// A hash of a text, in 32 hexadecimal digits.
+pub(super) fn fingerprint(text: &str) -> String {
+    let bytes = digest(&SHA256, text.as_bytes()).as_ref().first_chunk().copied();
+    format!("{:032x}", u128::from_be_bytes(bytes.unwrap_or_default()))
 }
 
 /// All VMs but those of a test or a proof, which are deleted soon.

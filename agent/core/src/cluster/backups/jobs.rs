@@ -203,6 +203,11 @@ impl Job {
         self.is_open().then_some(image)
     }
 
+    /// Whether it is renaming the disks of a VM. That must be completed, and needs no target.
+    pub fn swaps(&self) -> bool {
+        self.is_open() && matches!(self.purpose, Purpose::Replacement(Some(_)))
+    }
+
     /// Whether it is the proof of a schedule.
     pub fn is_proof(&self) -> bool {
         matches!(self.purpose, Purpose::Proof(_))

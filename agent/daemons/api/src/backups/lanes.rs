@@ -1,10 +1,11 @@
 //! The lanes of this node, which copy the items of jobs ([`trilith_core::cluster::backups::copies`]).
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tracing::warn;
 use trilith_core::cluster::backups::changes::{find, jobs_of};
 use trilith_core::cluster::backups::copies::{LANES, Lane, Outcome};
@@ -24,6 +25,8 @@ use crate::work::{Stop, WorkError};
 
 /// The number of lanes of a target that move data at the same time. Each takes about 200 MiB.
 const TRANSFERS: usize = 3;
+/// The time between two signs of life of a lane.
+const BEAT: Duration = Duration::from_mins(1);
 /// Each lane waits this much longer for a claim than the one before it, so that a few items go to different nodes.
 const STAGGER: Duration = Duration::from_millis(10);
 
@@ -87,10 +90,39 @@ async fn step(mut run: Run, lane: Lane, transfers: &Semaphore) -> Result<bool, W
     if !is_last && !job.is_cancelled && must_wait(&run, series) {
         return run.update(|job| job.release(series, &Outcome::Postponed)).await.map(|()| true);
     }
-    let done = run.while_own(Box::pin(item(&run, series, is_last, transfers))).await;
+    let done = tokio::select! {
+        biased;
+        done = run.while_own(Box::pin(item(&run, series, is_last, transfers))) => done,
+        never = beat(&run, series) => match never {},
+    };
     let has_failed = matches!(done, Err(Stop::Failed(_)));
     let outcome = outcome(&run, (series, &name), is_last, done)?;
     run.update(|job| job.release(series, &outcome)).await.map(|()| !has_failed)
+}
+
+async fn beat(run: &Run, series: &str) -> Infallible {
+    loop {
+        sleep(BEAT).await;
+        // The leader waits for several beats.
+        let _ = run.update(|job| job.beat(series)).await;
+    }
+}
+
+/// Waits on the leader until all items are copied, and takes those of silent lanes back.
+pub(super) async fn lead(run: &Run) -> Result<(), Stop> {
+    // An earlier release drops the claims when it cancels a job.
+    let is_over = |job: &Job| job.has_copied() || job.is_cancelled && job.copies.is_none();
+    let waits = |records: &Records| run.present(records).is_ok_and(|job| !is_over(&job));
+    loop {
+        let job = run.writer.records().and_then(|it| run.present(&it)).map_err(Stop::lost)?;
+        if is_over(&job) {
+            return Ok(());
+        }
+        let ends = run.writer.api.records.wait(Duration::MAX, |it| !it.as_deref().is_ok_and(waits));
+        if timeout(5 * BEAT, ends).await.is_err() {
+            run.update(|it| it.evict(&job)).await.map_err(Stop::lost)?;
+        }
+    }
 }
 
 /// The consequence of a try. `is_last`: the item was postponed before.

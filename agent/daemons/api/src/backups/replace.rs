@@ -38,17 +38,21 @@ pub(super) async fn begin(run: &Run, vm: &Vm, plan: &Restore) -> Result<(), Work
     run.writer.change((&job.action, Goal::of(Power::Off)), draft).await
 }
 
-/// Renames the volumes, and ends the job. Only a person can give that up.
+/// Renames the volumes, and ends the job. A person can cancel that only if Ceph refuses it.
 pub(super) async fn conclude(run: &Run, vm: &Vm) -> Result<(), Stop> {
     run.report("exchanging the disks", Progress::default()).await?;
     let job = run.writer.records().and_then(|it| run.present(&it)).map_err(Stop::lost)?;
     let Purpose::Replacement(Some(swap)) = &job.purpose else {
         return Err(Stop::lost(Refusal::unavailable("the records of this node are behind")));
     };
-    if let Err(error) = rename(swap, vm).await {
+    if let Err(error) = run.while_own(async { Ok(rename(swap, vm).await) }).await? {
         let reason = format!("the disks are not all exchanged: {error}");
         run.report(&reason, Progress::default()).await?;
-        let stop = if job.is_cancelled { Stop::Failed } else { Stop::Lost };
+        let stop = if job.is_cancelled && matches!(error, programs::ProgramError::Refused(_)) {
+            Stop::Failed
+        } else {
+            Stop::Lost
+        };
         return Err(stop(WorkError::failed(reason)));
     }
     let complete =

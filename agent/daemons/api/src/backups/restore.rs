@@ -110,7 +110,8 @@ async fn write(run: &Run, id: &BackupId, plan: &Restore) -> Result<(), Stop> {
 async fn change_image(run: &Run, command: fn(String) -> Command) -> Result<(), Stop> {
     let Some(image) = run.job.restores_image() else { return Ok(()) };
     let end = Instant::now() + CLOSED;
-    while let Err(error) = programs::volumes(&[command(volumes::image(&image.name))]).await {
+    let commands = [command(volumes::image(&image.name))];
+    while let Err(error) = run.while_own(async { Ok(programs::volumes(&commands).await) }).await? {
         if Instant::now() > end {
             return Err(Stop::Failed(WorkError::failed(error.to_string())));
         }

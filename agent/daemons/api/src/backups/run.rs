@@ -14,7 +14,7 @@ use trilith_core::cluster::records::{Refusal, Transaction};
 
 use super::groups::guarded;
 use super::worker::{self, Worker};
-use super::{copy, inventory, owner, proof, restore};
+use super::{copy, inventory, lanes, owner, proof, restore};
 use crate::api::{Shared, now};
 use crate::permits::Permits;
 use crate::records::{Records, Writer};
@@ -101,20 +101,17 @@ async fn back_up(run: &Run) -> Result<(), Stop> {
         };
         run.write(begin).await.map_err(Stop::lost)?;
     }
-    // An earlier release drops the claims when it cancels a job.
-    let is_over = |job: Job| job.has_copied() || job.is_cancelled && job.copies.is_none();
-    run.while_own(async {
-        let is_over = |records: &Records| run.present(records).is_ok_and(is_over);
-        api.records.wait(Duration::MAX, |state| state.as_deref().is_ok_and(is_over)).await;
-        run.check()
-    })
-    .await?;
-    if !run.job.names_vms() {
+    lanes::lead(run).await?;
+    let needs_state = !run.check()?.copies.is_some_and(|it| it.has_state) && !run.job.names_vms();
+    if needs_state {
         copy::state(run).await?;
+        proof::begin(run).await?;
+        let note = |job: &mut Job| job.copies.iter_mut().for_each(|it| it.has_state = true);
+        run.update(note).await.map_err(Stop::lost)?;
     }
     // The new backups are on record before the job ends. A failure is stored in the same record.
     let _ = inventory::update(&run.writer, &view.target, Some(view.id.as_str())).await;
-    proof::begin(run).await
+    Ok(())
 }
 
 async fn verify(run: &Run) -> Result<(), Stop> {

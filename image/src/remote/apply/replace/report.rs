@@ -130,7 +130,8 @@ mod tests {
         let config = load(include_str!("../../../../../tests/clusters/valid/bonds.yaml")).unwrap();
         for was_coordinator in [false, true] {
             let old = ["osd.7".into(), "client.kubernetes".into()].into();
-            let remains = Remains { was_coordinator, key: BackupKey::Safe, old, now: SystemTime::UNIX_EPOCH };
+            let remains =
+                Remains { was_coordinator, key: BackupKey::Safe, old, now: SystemTime::UNIX_EPOCH };
             let text = remains.text(&config, &config.coordinators);
             assert!(text.contains("until 1970-01-01T03:00:00Z"), "{text}");
             for part in

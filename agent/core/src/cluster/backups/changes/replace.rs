@@ -116,7 +116,8 @@ pub fn begin(
     (random, now): (&dyn Fn() -> String, u64),
 ) -> Result<Draft, Refusal> {
     let (records, mut job) = (cluster.records, own(cluster, id)?);
-    let new = plan.vm.as_ref().ok_or_else(|| Refusal::conflict("the plan has no VM"))?;
+    let new = plan.vm.as_ref().filter(|_| !job.is_cancelled);
+    let new = new.ok_or_else(|| Refusal::conflict("it was cancelled"))?;
     let (old, mut vm) = (present(records, new)?, checked(cluster, new)?);
     // The controller must not touch the volumes yet.
     (vm.power, vm.volumes, vm.spec.snapshots) = (Power::Off, Volumes::Ready, None);
@@ -153,7 +154,7 @@ pub fn begin(
         }
         swap.arriving.push((it.volume.clone(), volumes::part(&vm.id, &it.part)));
     }
-    (job.purpose, job.is_cancelled) = (Purpose::Replacement(Some(swap)), false);
+    job.purpose = Purpose::Replacement(Some(swap));
     Ok(Draft { vms: vec![vm], also: also.and(records.put(&job)) })
 }
 

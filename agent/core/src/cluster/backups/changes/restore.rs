@@ -142,6 +142,10 @@ pub fn saved(cluster: Cluster<'_>) -> State {
             objects.extend(alone.cloned().map(Object::Volume));
         }
     }
+    // The last backup of a VM lacks a volume that was attached since.
+    let attached = items::lasting(cluster).flat_map(|vm| &vm.attached);
+    let attached = attached.filter_map(|it| records.volumes.get(it.name.as_str()));
+    objects.extend(attached.map(|it| Object::Volume(it.value.clone())));
     State {
         vms,
         networks: (*records.networks).clone(),

@@ -185,3 +185,22 @@ fn proofs_take_the_vms_in_turn() {
         world.commit(&Transaction::create(&job));
     }
 }
+
+#[test]
+fn a_node_with_another_cluster_file_does_not_help() {
+    let mut world = site(ELEVENTH, 1);
+    let job = begun(&world, NOW);
+    world.settings.backups.schedules.clear();
+    assert!(!job.needs(world.cluster(), (id(2), 0)));
+}
+
+#[test]
+fn the_leader_takes_the_item_of_a_silent_lane() {
+    let world = site(ELEVENTH, 2);
+    let mut job = begun(&world, NOW);
+    let [silent, working] = [0, 1].map(|lane| claim(&world, &mut job, (id(2), lane)).unwrap());
+    let earlier = job.clone();
+    job.beat(&working);
+    job.evict(&earlier);
+    assert_eq!([0, 1].map(|lane| claim(&world, &mut job, (id(1), lane))), [Some(silent), None]);
+}
