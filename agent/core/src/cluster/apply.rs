@@ -61,6 +61,9 @@ pub struct Configuration {
     /// The bundle that the node has taken back last, since its agent started.
     #[serde(default)]
     pub taken_back: Option<TakenBack>,
+    /// The newest [format](super::vms::format) that the node knows; 0: one before the eleventh.
+    #[serde(default)]
+    pub format: u16,
 }
 
 /// A bundle that a node has taken back.
@@ -130,6 +133,7 @@ impl Configuration {
             secrets: bundle.secrets.fingerprint(),
             on_trial: false,
             taken_back: None,
+            format: super::vms::format::NEWEST,
         }
     }
 }
