@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tokio::sync::{mpsc, watch};
-use trilith_core::cluster::records::{Operation, Snapshot};
+use trilith_core::cluster::records::Snapshot;
 use trilith_host::task::spawn;
 
 use super::{ChangeError, Handle, Order, Records, State};
@@ -24,22 +24,6 @@ impl Handle {
     pub(crate) fn changing(records: Records) -> (watch::Sender<State>, Self) {
         let (sender, state) = watch::channel(Ok(Arc::new(records)));
         (sender, Self { state, orders: mpsc::channel(1).0, demand: None })
-    }
-
-    /// Like [`Self::changing`], but each transaction succeeds without any effect. The test receives its operations.
-    pub(crate) fn recording(
-        records: Records,
-    ) -> (watch::Sender<State>, Self, mpsc::UnboundedReceiver<Operation>) {
-        let (sender, state) = watch::channel(Ok(Arc::new(records)));
-        let (orders, mut received) = mpsc::channel::<Order>(1);
-        let (log, written) = mpsc::unbounded_channel();
-        spawn(async move {
-            while let Some(Order { changes, done, .. }) = received.recv().await {
-                let _ = changes.operations().iter().try_for_each(|it| log.send(it.clone()).ok());
-                let _ = done.send(Ok(()));
-            }
-        });
-        (sender, Self { state, orders, demand: None }, written)
     }
 
     /// Records that transactions change as in ZooKeeper.
