@@ -8,7 +8,7 @@ use super::Change;
 use crate::cluster::replacement::{Replacement, Step};
 use crate::cluster::{Cluster, Unlocked};
 
-/// What the replacement of servers does with the key.
+/// The effect of a replacement of servers on the key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum BackupKey {
     /// The servers did not have it.
@@ -33,7 +33,7 @@ impl BackupKey {
         if was_kept || !change.old_coordinators().is_empty() { Self::Kept } else { Self::Replaced }
     }
 
-    /// What the operator must know and do.
+    /// The advice for the operator.
     pub(super) fn advice(self) -> Option<&'static str> {
         match self {
             Self::Safe => None,
