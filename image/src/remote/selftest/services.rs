@@ -95,13 +95,18 @@ pub(super) fn receivers(api: &mut Api, report: &mut Report) {
     }
 }
 
-/// The targets of the cluster file.
-pub(super) fn configured(api: &Api) -> Vec<Target> {
+/// The targets of the cluster file. Those of another installation are only read.
+pub(super) fn configured(api: &mut Api) -> Vec<Target> {
+    let known: serde_json::Value = api.get("/v1/targets").unwrap_or_default();
+    let is_foreign = |name: &str| {
+        let mut all = known["targets"].as_array().into_iter().flatten();
+        all.any(|it| it["name"] == name && it["foreign"] == true)
+    };
     let all = (1..).zip(&api.config().settings.backups.targets);
     all.map(|(number, (name, target))| Target {
         number,
         name: name.to_string(),
-        obstacle: target.is_read_only().then_some(Reason::ReadOnly),
+        obstacle: (target.is_read_only() || is_foreign(name.as_str())).then_some(Reason::ReadOnly),
     })
     .collect()
 }
