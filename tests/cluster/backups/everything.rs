@@ -205,24 +205,46 @@ fn a_schedule_proves_itself(it: &Setup) -> Result<()> {
     })
 }
 
-/// The target is copied to the operator's folder, where the file `key` keeps the old key.
+fn write_key(it: &Setup, option: &str) -> Result<String> {
+    let (new, identity) = (it.at("new-key"), it.lab.cluster().identity());
+    it.run(&format!(
+        "backup key{option} --output {} --identity {}",
+        new.display(),
+        identity.display()
+    ))
+}
+
 fn the_key_is_replaced(it: &Setup) -> Result<()> {
+    only_the_new_key_opens_all(it, || {
+        write_key(it, " --replace")?;
+        it.apply(&format!("targets: {{usb: {{disk: {DISK}, node: 3}}}}"))
+    })
+}
+
+#[test]
+fn the_key_of_a_stolen_coordinator_is_replaced() -> Result<()> {
+    let it = &Setup::start()?;
+    only_the_new_key_opens_all(it, || {
+        it.lab.kill("n2")?;
+        let mut command = it.lab.cluster().operate(&["cluster", "replace-node", "n2"])?;
+        command.arg("--identity").arg(it.lab.cluster().identity());
+        ensure!(it.lab.inside(|| Ok(command.status()?))?.success());
+        write_key(it, "").map(drop)
+    })
+}
+
+/// The target is copied to the operator's folder, where the file `key` keeps the old key.
+fn only_the_new_key_opens_all(it: &Setup, replace: impl Fn() -> Result<()>) -> Result<()> {
     create(it, "early")?;
     create(it, "late")?;
     it.job("create early")?;
-    let (new, identity) = (it.at("new-key"), it.lab.cluster().identity());
-    it.run(&format!(
-        "backup key --replace --output {} --identity {}",
-        new.display(),
-        identity.display()
-    ))?;
-    it.apply(&format!("targets: {{usb: {{disk: {DISK}, node: 3}}}}"))?;
+    replace()?;
     it.job("create late")?;
     it.on_disk("cp -r . /var/target")?;
     std::os::unix::fs::symlink(it.lab.node("n3")?.var().join("target"), it.at("target"))?;
     let (opens, text) = attempt(&mut it.open("target extract late stolen")?)?;
     ensure!(!opens && text.contains("key"), "the old key and a new backup: {text}");
-    fs::rename(new, it.at("key"))?;
+    fs::rename(it.at("new-key"), it.at("key"))?;
     for name in ["early", "late"] {
         run(&mut it.open(&format!("target extract {name} {name}"))?)?;
     }

@@ -152,7 +152,8 @@ fn a_killed_restore_continues_and_a_cancelled_one_leaves_nothing(
         anyhow::Ok(job.id)
     };
     let id = begin("b")?;
-    node.shell("pkill -KILL -x trilith-backup")?;
+    let killed = it.lab.nodes().filter(|node| node.shell("pkill -KILL -x trilith-backup").is_ok());
+    ensure!(killed.count() > 0, "no coordinator runs the restore");
     nft("delete table inet slow")?;
     it.job(&format!("wait {id}"))?;
     let (source, copy) = (it.digests(&it.disks("a")?[1..])?, it.digests(&it.disks("b")?)?);
