@@ -93,9 +93,12 @@ pub struct State {
     pub templates: Vec<Template>,
     /// The people whose certificates are revoked.
     pub revoked: Vec<RevokedOperator>,
-    /// The names of the images and the volumes, by their series.
+    /// The names of the images and of the volumes without a VM, by their series.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub objects: BTreeMap<String, String>,
+    /// The same for the other volumes. The last backup of a VM lacks one that was attached since.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub attached: BTreeMap<String, String>,
 }
 
 /// A backup in a list.

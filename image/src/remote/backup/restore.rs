@@ -92,6 +92,11 @@ struct Changes {
 }
 
 impl Changes {
+    fn of_object(&self, name: &str) -> RestoreBackup {
+        let pool = self.pool.clone().filter(|_| name.starts_with("volume/"));
+        RestoreBackup { pool, ..RestoreBackup::default() }
+    }
+
     fn request(&self, name: Option<VmName>, start: bool) -> RestoreBackup {
         RestoreBackup {
             name,
@@ -160,7 +165,7 @@ pub(super) fn cluster(
         let ask = |api: &mut Api| -> Result<RestoredState> {
             api.change(&Method::POST, &format!("{}/records", path(target, &state)), &())
         };
-        let RestoredState { records, missing, objects } = ask(api)?;
+        let RestoredState { records, missing, objects, .. } = ask(api)?;
         let result = if records {
             "are restored"
         } else {
@@ -168,28 +173,21 @@ pub(super) fn cluster(
         };
         exit::note(&format!("the networks and templates from {} {result}", time(state.created)));
         let (mut jobs, until) = (Vec::new(), at.as_ref().map_or(u64::MAX, |_| state.created));
-        let mut restore =
-            |api: &mut Api, series: &str, name: &str, request: &RestoreBackup| match newest(
-                api,
-                target,
-                (series, name),
-                until,
-                request,
-            ) {
-                Ok(job) => jobs.extend(job),
-                Err(error) => left.push(format!("{name} is not restored: {error:#}")),
-            };
-        // VMs need their CDs, and bring most of the volumes.
-        for (series, name) in objects.iter().filter(|(_, name)| name.starts_with("image/")) {
-            restore(api, series, name, &RestoreBackup::default());
+        let mut restore = |api: &mut Api, item: (&str, &str), request: &RestoreBackup| {
+            let begun = newest(api, target, item, until, request).map(|job| jobs.extend(job));
+            begun.map_err(|it| left.push(format!("{} is not restored: {it:#}", item.1))).is_ok()
+        };
+        for (series, name) in &objects {
+            restore(api, (series, name), &changes.of_object(name));
         }
+        let mut has_all = true;
         for vm in &missing {
             let request = changes.request(None, *start && vm.power == Power::On);
-            restore(api, vm.id.as_str(), vm.name.as_str(), &request);
+            has_all &= restore(api, (vm.id.as_str(), vm.name.as_str()), &request);
         }
-        let request = RestoreBackup { pool: changes.pool.clone(), ..RestoreBackup::default() };
-        for (series, name) in ask(api)?.objects.iter().filter(|it| it.1.starts_with("volume/")) {
-            restore(api, series, name, &request);
+        // A VM that is left may have a newer state of such a volume.
+        for (series, name) in ask(api)?.attached.iter().filter(|_| has_all) {
+            restore(api, (series, name), &changes.of_object(name));
         }
         Ok(jobs)
     })?;

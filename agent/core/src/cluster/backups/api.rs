@@ -84,9 +84,12 @@ pub struct RestoredState {
     pub records: bool,
     /// The VMs that this cluster neither has nor is restoring.
     pub missing: Vec<MissingVm>,
-    /// The same for images and volumes: their names in lists of backups, by their IDs.
+    /// The same for images and volumes without a VM: their names in lists of backups, by their IDs.
     #[serde(default)]
     pub objects: BTreeMap<String, String>,
+    /// The same for attached volumes, most of which return with their VMs.
+    #[serde(default)]
+    pub attached: BTreeMap<String, String>,
 }
 
 /// A VM that a cluster had at the time of a backup.

@@ -94,6 +94,9 @@ pub fn runnable<'a>(cluster: Cluster<'a>, target: &BackupName, queue: Queue) -> 
         return Vec::new();
     }
     let alive = alive(cluster);
+    all.retain(|it| {
+        !it.swaps() || it.node == node || it.node.is_none_or(|it| !alive.contains(&it))
+    });
     let is_own = |job: &Job| jobs::runner(target, Some(job), &alive) == node;
     if queue != Queue::Restore || cluster.require(ELEVENTH).is_err() {
         return jobs::first(queue, &all).into_iter().filter(|it| is_own(it)).collect();
@@ -114,9 +117,10 @@ pub fn stranded(cluster: Cluster<'_>) -> Option<&Job> {
     cluster.records.jobs.values().map(|it| &it.value).filter(|it| it.swaps()).find(|job| {
         let (target, alive) =
             (cluster.settings.backups.targets.get(&job.view.target), alive(cluster));
-        let runner = target.and_then(|it| jobs::runner(it, Some(job), &alive));
-        runner.is_none_or(|it| !alive.contains(&it))
-            && alive.first() == Some(&cluster.settings.node)
+        let node = cluster.settings.node;
+        let holder = job.node.filter(|it| alive.contains(it)).or(alive.first().copied());
+        holder == Some(node)
+            && target.is_none_or(|it| it.location.node().is_some_and(|it| it != node))
     })
 }
 

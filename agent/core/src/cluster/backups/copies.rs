@@ -41,7 +41,7 @@ pub struct Copies {
     failed: BTreeSet<String>,
     /// The [`terms`] with which the job has begun.
     terms: String,
-    /// Whether this job or an earlier try has stored the state of the cluster. Further ones would displace older days.
+    /// Whether this job or an earlier try has stored the state of the cluster. One for each failed try would displace older days.
     pub has_state: bool,
 }
 

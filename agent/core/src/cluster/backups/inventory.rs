@@ -177,7 +177,7 @@ pub fn outdated(cluster: Cluster<'_>, name: &BackupName, now: u64) -> Option<Dif
         let good =
             inventory.series.get(&series).filter(|it| it.damage.is_none() && it.missed.is_none());
         let time = good.map(|it| it.id.created).filter(|it| *it < now + DAY);
-        if time.is_none_or(|it| it + schedule.every < now) {
+        if time.unwrap_or(item.created()) + schedule.every < now {
             late.push((time.unwrap_or(item.created()), time.is_some(), item.name()));
         }
     }

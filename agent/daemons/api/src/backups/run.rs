@@ -102,9 +102,13 @@ async fn back_up(run: &Run) -> Result<(), Stop> {
         run.write(begin).await.map_err(Stop::lost)?;
     }
     lanes::lead(run).await?;
-    let needs_state = !run.check()?.copies.is_some_and(|it| it.has_state) && !run.job.names_vms();
-    if needs_state {
+    let job = run.check()?;
+    let is_first = !job.copies.as_ref().is_some_and(|it| it.has_state);
+    // A recovery to a certain time takes no backup that is later than its state.
+    if !job.names_vms() && (is_first || job.view.failures == 0) {
         copy::state(run).await?;
+    }
+    if !job.names_vms() && is_first {
         proof::begin(run).await?;
         let note = |job: &mut Job| job.copies.iter_mut().for_each(|it| it.has_state = true);
         run.update(note).await.map_err(Stop::lost)?;

@@ -142,16 +142,16 @@ pub fn saved(cluster: Cluster<'_>) -> State {
             objects.extend(alone.cloned().map(Object::Volume));
         }
     }
-    // The last backup of a VM lacks a volume that was attached since.
     let attached = items::lasting(cluster).flat_map(|vm| &vm.attached);
     let attached = attached.filter_map(|it| records.volumes.get(it.name.as_str()));
-    objects.extend(attached.map(|it| Object::Volume(it.value.clone())));
+    let entry = |it: Object| (it.series(), it.name());
     State {
         vms,
         networks: (*records.networks).clone(),
         templates: records.templates.values().map(|it| it.value.clone()).collect(),
         revoked: revocations(records),
-        objects: objects.iter().map(|it| (it.series(), it.name())).collect(),
+        objects: objects.into_iter().map(entry).collect(),
+        attached: attached.map(|it| entry(Object::Volume(it.value.clone()))).collect(),
     }
 }
 

@@ -50,3 +50,14 @@ fn vm_is_restored_once_and_gets_its_record_with_the_end_of_the_job() {
     assert!(!find(&world.records, "1").unwrap().is_open());
     assert!(refusal(&world).starts_with("there is a VM web01 already"));
 }
+
+#[test]
+fn swap_without_a_target_is_completed() {
+    let mut world = World::new(ELEVENTH);
+    let swap = serde_json::json!({"former": vm().id, "leaving": [], "arriving": []});
+    let purpose = Purpose::Replacement(serde_json::from_value(swap).unwrap());
+    let job = Job { purpose, ..job("1", Work::Verify) };
+    world.commit(&Transaction::create(&job));
+    world.commit(&schedule(world.cluster(), 9, String::new));
+    assert_eq!(stranded(world.cluster()), Some(&job));
+}

@@ -77,10 +77,12 @@ pub(super) async fn records(
     let saved: State = ask(&call.api, target, &Order::State(id)).await?;
     let before = call.records()?;
     call.write(|known| Ok(state(known, &saved))).await?;
-    let State { mut vms, mut objects, .. } = saved;
-    objects.retain(|series, name| !has_object(&before, series, name));
+    let State { mut vms, mut objects, mut attached, .. } = saved;
+    for all in [&mut objects, &mut attached] {
+        all.retain(|series, name| !has_object(&before, series, name));
+    }
     vms.retain(|vm| before.vm(&vm.id).is_none() && !is_restoring(&before, vm));
     let missing =
         vms.into_iter().map(|vm| MissingVm { id: vm.id, name: vm.name, power: vm.power }).collect();
-    Ok(Json(RestoredState { records: is_empty(&before), missing, objects }))
+    Ok(Json(RestoredState { records: is_empty(&before), missing, objects, attached }))
 }
