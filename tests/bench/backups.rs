@@ -125,6 +125,7 @@ fn speed(table: &mut Table, lab: &Lab, gib: u32, peaks: &mut Peaks) -> Result<()
     })?;
     let backup = measure(table, Job::Backup, "backup create large")?;
     table.add_at_least("  speed against the export", export / backup, 0.7);
+    timed(table, ("  the next one, without changes", ""), || trilith(lab, "backup create large"))?;
     let import = timed(table, ("rbd import of that file", ""), || {
         on_target("rbd import --no-progress plain machines/plain")
     })?;
