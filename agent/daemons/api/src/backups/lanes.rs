@@ -24,7 +24,7 @@ use crate::records::{Records, State};
 use crate::work::{Stop, WorkError};
 
 /// The number of lanes of a target that move data at the same time. Each takes about 200 MiB.
-const TRANSFERS: usize = 3;
+const TRANSFERS: usize = 2;
 /// The time between two signs of life of a lane.
 const BEAT: Duration = Duration::from_mins(1);
 /// Each lane waits this much longer for a claim than the one before it, so that a few items go to different nodes.
