@@ -2,9 +2,9 @@
 //!
 //! Copies never rebuild a map: librbd can make a wrong one if the volume is written, flattened or loses a snapshot meanwhile.
 
-use std::io::{self, ErrorKind};
+use std::io;
 
-use super::{Mode, Volume};
+use super::Volume;
 use crate::library::{self, INVALID_MAP, done};
 
 impl Volume<'_> {
@@ -12,7 +12,7 @@ impl Volume<'_> {
     pub fn take_base(&self, snapshot: &str) -> io::Result<()> {
         self.snapshot(snapshot)?;
         // The new snapshot has the flags of the volume. A failed check must not stop the copy.
-        if self.has_invalid_snapshot().unwrap_or(false) {
+        if self.has_invalid_map().unwrap_or(false) {
             let line = c"the volume %s has an invalid object map, which slows its copies: rebuild it as docs/replication.md describes";
             // SAFETY: both texts end with a zero, and the format takes one text.
             unsafe { libc::syslog(libc::LOG_WARNING, line.as_ptr(), self.name.as_ptr()) };
@@ -26,19 +26,6 @@ impl Volume<'_> {
         // SAFETY: the volume is open, and the meter outlives the call.
         let code = unsafe { library::rbd_rebuild_object_map(self.image, each, meter) };
         if code == -libc::EINVAL { Ok(()) } else { done(code) }
-    }
-
-    /// The removal of a snapshot with an invalid map invalidates the next map, so the fault does not end with the snapshot.
-    fn has_invalid_snapshot(&self) -> io::Result<bool> {
-        let other = self.pool.open_volume(self.name.clone(), None, Mode::Read)?;
-        let other = other.ok_or(ErrorKind::NotFound)?;
-        for (_, id) in other.snapshot_list()? {
-            other.select(id)?;
-            if other.has_invalid_map()? {
-                return Ok(true);
-            }
-        }
-        Ok(false)
     }
 
     fn has_invalid_map(&self) -> io::Result<bool> {

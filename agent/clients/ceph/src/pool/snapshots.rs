@@ -43,7 +43,7 @@ impl Pool {
 
 impl Volume<'_> {
     /// Makes all further calls refer to the snapshot with this ID.
-    pub(super) fn select(&self, id: u64) -> io::Result<()> {
+    fn select(&self, id: u64) -> io::Result<()> {
         // SAFETY: the volume is open.
         done(unsafe { library::rbd_snap_set_by_id(self.image, id) })
     }
@@ -62,11 +62,6 @@ impl Volume<'_> {
 
     /// The IDs of all snapshots, by name. Those of a group have the name that they have there.
     pub fn snapshots(&self) -> io::Result<BTreeMap<String, u64>> {
-        Ok(self.snapshot_list()?.into_iter().collect())
-    }
-
-    /// The names and IDs of all snapshots.
-    pub(super) fn snapshot_list(&self) -> io::Result<Vec<(String, u64)>> {
         let mut count: c_int = 64;
         let mut list = loop {
             let mut list = vec![
