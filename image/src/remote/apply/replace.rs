@@ -132,7 +132,7 @@ fn carry_out(
         change.check(&state.nodes)?;
         progress.step(&about);
         if let Some(advice) = key.advice().filter(|_| step == state.step.max(Step::Passwords)) {
-            // The key that the operator is told to store must be in the file.
+            // Save the new key first: the advice asks the operator to export it from the secrets file.
             unlocked.save()?;
             exit::note(advice);
         }

@@ -23,7 +23,7 @@ use crate::api::Shared;
 use crate::records::{Records, State};
 use crate::work::{Stop, WorkError};
 
-/// The number of lanes of a target that move data at the same time. Each takes about 200 MiB.
+/// The number of lanes of a target that move data at the same time. Together they should stay below 512 MiB.
 const TRANSFERS: usize = 2;
 /// The time between two signs of life of a lane.
 const BEAT: Duration = Duration::from_mins(1);
