@@ -99,24 +99,28 @@ async fn run() -> Result<()> {
     Ok(())
 }
 
-/// Carries out the order of one connection. The work ends with the connection.
+/// Carries out the orders of one connection. The work ends with the connection.
 async fn serve(stream: Stream) -> Result<()> {
     let (input, mut output) = split(stream);
     let mut lines = BufReader::new(input).lines();
-    let Request(_, order, installation) =
-        serde_json::from_str(&lines.next_line().await?.unwrap_or_default())?;
-    let worker = Worker::new();
-    let mut work = Box::pin(worker.carry_out(order, installation));
-    loop {
-        let reply = tokio::select! {
-            biased;
-            _ = lines.next_line() => return Ok(()),
-            done = &mut work => done.map_or_else(|failure| failure, Reply::Done),
-            () = sleep(PERIOD) => Reply::Progress(worker.progress.get()),
-        };
-        output.write_all(format!("{}\n", json!(reply)).as_bytes()).await?;
-        if !matches!(reply, Reply::Progress(_)) {
-            return Ok(());
+    while let Some(line) = lines.next_line().await? {
+        let Request(_, order, installation) = serde_json::from_str(&line)?;
+        let (worker, is_step) = (Worker::new(), order.is_step());
+        let mut work = Box::pin(worker.carry_out(order, installation));
+        loop {
+            let reply = tokio::select! {
+                biased;
+                _ = lines.next_line() => return Ok(()),
+                done = &mut work => done.map_or_else(|failure| failure, Reply::Done),
+                () = sleep(PERIOD) => Reply::Progress(worker.progress.get()),
+            };
+            output.write_all(format!("{}\n", json!(reply)).as_bytes()).await?;
+            match reply {
+                Reply::Progress(_) => {}
+                Reply::Done(_) if is_step => break,
+                _ => return Ok(()),
+            }
         }
     }
+    Ok(())
 }

@@ -32,6 +32,11 @@ impl Meter {
         self.state().limit = rate.map(|rate| (rate.max(1), Instant::now()));
     }
 
+    /// Forgets the progress of earlier work.
+    pub fn reset(&self) {
+        self.state().progress = Progress::default();
+    }
+
     /// The progress so far.
     pub fn progress(&self) -> Progress {
         self.state().progress

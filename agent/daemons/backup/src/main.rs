@@ -1,4 +1,4 @@
-//! `trilith-backup`: carries out one order of the API ([`trilith_core::cluster::backups::orders`]).
+//! `trilith-backup`: carries out orders of the API ([`trilith_core::cluster::backups::orders`]).
 //!
 //! It begins as root, to read the keys and to mount the target, and gives up these rights before it reads any backup.
 
@@ -8,7 +8,7 @@ mod volumes; // copies volumes from and to Ceph
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Write as _};
-use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread;
 use std::time::Duration;
 
@@ -27,29 +27,52 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// Seconds for which a change of snapshots can delay the end.
 const GRACE: u32 = 10;
 
+/// A message to the main thread.
+enum Event {
+    /// A line from the API.
+    Request(String),
+    /// The result of a [step](Order::is_step).
+    Step(Value),
+    /// The last reply.
+    End(Reply),
+    /// The end of the connection. The work ends with it, because another process may continue it.
+    Closed,
+}
+
 fn main() {
-    let (meter, (sender, replies)) = (Meter::default(), channel());
-    let (work, closed) = (meter.clone(), sender.clone());
-    let line = io::stdin().lines().next().and_then(Result::ok).unwrap_or_default();
+    let (meter, (results, events), (requests, lines)) = (Meter::default(), channel(), channel());
+    let (work, input) = (meter.clone(), results.clone());
     thread::spawn(move || {
-        sender.send(Some(run(&line, work).map_or_else(|it| failure(&it), Reply::Done)))
+        let last = run(&lines, &work, |value| drop(results.send(Event::Step(value))));
+        results.send(Event::End(last.map_or_else(|it| failure(&it), Reply::Done)))
     });
-    // The work ends with the connection, because another process may continue it.
     thread::spawn(move || {
-        let _ = io::copy(&mut io::stdin(), &mut io::sink());
-        closed.send(None)
+        let all = io::stdin().lines().map_while(Result::ok).map(Event::Request);
+        all.chain([Event::Closed]).try_for_each(|it| input.send(it))
     });
-    loop {
-        let reply = match replies.recv_timeout(PERIOD) {
-            Ok(Some(reply)) => reply,
-            Err(RecvTimeoutError::Timeout) => Reply::Progress(meter.progress()),
-            Ok(None) | Err(RecvTimeoutError::Disconnected) => return stop(),
-        };
-        if writeln!(io::stdout(), "{}", json!(reply)).is_err() {
-            return stop();
-        }
-        if !matches!(reply, Reply::Progress(_)) {
+    while let Ok(Event::Request(line)) = events.recv() {
+        meter.reset();
+        if requests.send(line).is_err() || !answer(&events, &meter) {
             return;
+        }
+    }
+}
+
+/// Writes the replies to one order. Returns whether another one may follow.
+fn answer(events: &Receiver<Event>, meter: &Meter) -> bool {
+    let send = |reply: Reply| writeln!(io::stdout(), "{}", json!(reply)).is_ok();
+    loop {
+        match events.recv_timeout(PERIOD) {
+            Ok(Event::Step(value)) => return send(Reply::Done(value)),
+            Ok(Event::End(reply)) => {
+                send(reply);
+                return false;
+            }
+            Err(RecvTimeoutError::Timeout) if send(Reply::Progress(meter.progress())) => {}
+            Ok(Event::Request(_) | Event::Closed) | Err(_) => {
+                stop();
+                return false;
+            }
         }
     }
 }
@@ -61,22 +84,31 @@ fn stop() {
     let _ = nix::sys::signal::raise(nix::sys::signal::SIGTERM);
 }
 
-fn run(line: &str, meter: Meter) -> Result<Value> {
-    let Request(name, order, installation) = serde_json::from_str(line)?;
+/// Carries out steps, whose results go to `report`, and a last order.
+fn run(lines: &Receiver<String>, meter: &Meter, report: impl Fn(Value)) -> Result<Value> {
+    let next = || anyhow::Ok(serde_json::from_str::<Request>(&lines.recv()?)?);
+    let Request(name, mut order, installation) = next()?;
     let access = target::settings(&name)?;
-    let is_limited = matches!(
-        order,
-        Order::Copy(..) | Order::CopyObject(_) | Order::Store(..) | Order::Verify(_)
-    );
-    meter.limit(access.target.rate.filter(|_| is_limited));
     let has_dump = matches!(&order, Order::Store(header, _) if header.series == STATE);
     let dump = has_dump.then(|| Dump::start(access.postgres)).transpose()?;
-    ensure!(!order.writes() || !access.target.is_read_only(), "this target is only read");
-    let target = Opened { repository: target::open(&access, meter)?, name, installation };
-    if order.writes() && order != Order::TakeOver {
-        target.check_owner()?;
+    let target = Opened { repository: target::open(&access, meter.clone())?, name, installation };
+    loop {
+        let is_limited = order.is_copy() || matches!(order, Order::Store(..) | Order::Verify(_));
+        meter.limit(access.target.rate.filter(|_| is_limited));
+        ensure!(!order.writes() || !access.target.is_read_only(), "this target is only read");
+        if order.writes() && order != Order::TakeOver {
+            target.check_owner()?;
+        }
+        if !order.is_step() {
+            return carry_out(&target, order, dump);
+        }
+        report(carry_out(&target, order, None)?);
+        let Request(name, following, _) = next()?;
+        // Another mount and a dump need the rights of root.
+        let is_possible = name == target.name && !matches!(following, Order::Store(..));
+        ensure!(is_possible, "this order needs a new connection");
+        order = following;
     }
-    carry_out(&target, order, dump)
 }
 
 /// A target, with the ID of the installation that uses it.

@@ -1,5 +1,6 @@
-//! Requests to `trilith-backup`. systemd starts it for each connection to [`SOCKET`]. It reads one [`Request`] and writes
-//! [`Reply`]s, each a line of JSON, and ends when the connection is closed.
+//! Requests to `trilith-backup`. systemd starts it for each connection to [`SOCKET`]. It reads a [`Request`] and writes
+//! [`Reply`]s, each a line of JSON. It ends when the connection is closed, and after an order that has failed or is no
+//! [step](Order::is_step).
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -64,6 +65,17 @@ pub enum Order {
 pub type Lost = BTreeMap<String, Vec<Range<u64>>>;
 
 impl Order {
+    /// Whether it is a step in the backup of one item. The process then waits for another order with the same target, because
+    /// its start and its mount take longer than most steps.
+    pub fn is_step(&self) -> bool {
+        self.is_copy() || matches!(self, Self::Prepare(..) | Self::Forget(..))
+    }
+
+    /// Whether it copies volumes to the target.
+    pub fn is_copy(&self) -> bool {
+        matches!(self, Self::Copy(..) | Self::CopyObject(_))
+    }
+
     /// Whether it changes the target, or prepares that.
     pub fn writes(&self) -> bool {
         match self {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
+use tokio::sync::Mutex;
 use tokio::time::Instant;
 use tracing::{info, warn};
 use trilith_core::cluster::backups::Backup;
@@ -40,6 +41,8 @@ pub(super) struct Run {
     pub(super) job: Job,
     /// The lane and the series, if this is the work on one item.
     pub(super) claim: Option<(Lane, String)>,
+    /// The process that has done the last step of the item.
+    idle: Mutex<Option<Worker>>,
 }
 
 /// Takes a job and runs it to its end.
@@ -141,7 +144,12 @@ fn taken() -> Refusal {
 
 impl Run {
     pub(super) fn new(api: &Shared, job: Job) -> Self {
-        Self { writer: Writer::new(api, &job.view.creator), job, claim: None }
+        Self {
+            writer: Writer::new(api, &job.view.creator),
+            job,
+            claim: None,
+            idle: Mutex::default(),
+        }
     }
 
     /// The present record, while the job is open, and it or the item belongs to this node.
@@ -223,14 +231,8 @@ impl Run {
         detail: &str,
         order: &Order,
     ) -> Result<T, Stop> {
-        let patience = if matches!(
-            order,
-            Order::Restore(..) | Order::Salvage(..) | Order::Copy(..) | Order::CopyObject(_)
-        ) {
-            CLOSED
-        } else {
-            PATIENCE
-        };
+        let opens = order.is_copy() || matches!(order, Order::Restore(..) | Order::Salvage(..));
+        let patience = if opens { CLOSED } else { PATIENCE };
         let (mut end, mut pause, mut most) = (Instant::now() + patience, Duration::from_secs(1), 0);
         loop {
             let (reply, progress) = self.attempt(detail, order).await?;
@@ -260,13 +262,24 @@ impl Run {
         let lanes = |job: Job| {
             job.copies.and_then(|it| u32::try_from(it.running()).ok()).unwrap_or(1).max(1)
         };
-        if lanes(self.check()?) == 1 || matches!(order, Order::Copy(..) | Order::CopyObject(_)) {
+        if lanes(self.check()?) == 1 || order.is_copy() {
             self.report(detail, progress).await?;
         }
-        let mut worker = Worker::start(&self.writer.api, &self.job.view.target, order).await;
+        let (api, target) = (&self.writer.api, &self.job.view.target);
+        let idle = self.idle.lock().await.take();
+        let mut worker = match idle {
+            Some(worker) => worker.give(api, target, order).await,
+            None => Worker::start(api, target, order).await,
+        };
+        let stays = self.claim.is_some() && order.is_step();
         loop {
             match worker.next().await {
                 Reply::Progress(new) => progress = new,
+                // A process that has moved data would keep its buffers.
+                done @ Reply::Done(_) if stays && progress.done == 0 => {
+                    *self.idle.lock().await = Some(worker);
+                    return Ok((done, progress));
+                }
                 last => return Ok((last, progress)),
             }
             if reported.elapsed() >= REPORT * lanes(self.check()?) {

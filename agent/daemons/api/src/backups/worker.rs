@@ -25,13 +25,19 @@ pub(super) struct Worker(std::io::Result<Lines<BufReader<Stream>>>);
 
 impl Worker {
     pub(super) async fn start(api: &Api, target: &BackupName, order: &Order) -> Self {
+        let lines = connect_unix(SOCKET).await.map(|stream| BufReader::new(stream).lines());
+        Self(lines).give(api, target, order).await
+    }
+
+    /// Gives an order to a process that is new, or has done a [step](Order::is_step).
+    pub(super) async fn give(self, api: &Api, target: &BackupName, order: &Order) -> Self {
         let id = api.records.state().ok().and_then(|it| owner::id(&it).map(str::to_owned));
-        let connect = async {
-            let mut stream = connect_unix(SOCKET).await?;
-            stream.write_all(format!("{}\n", json!((target, order, id))).as_bytes()).await?;
-            Ok(BufReader::new(stream).lines())
+        let send = async {
+            let (mut lines, line) = (self.0?, format!("{}\n", json!((target, order, id))));
+            lines.get_mut().write_all(line.as_bytes()).await?;
+            Ok(lines)
         };
-        Self(connect.await)
+        Self(send.await)
     }
 
     pub(super) async fn next(&mut self) -> Reply {
