@@ -85,7 +85,33 @@ ceph.open_ioctx('machines').execute('rbd_header.' + d[1].id(), 'rbd', 'snapshot_
         it.change("a", "for it in d: s = list(it.list_snaps()); assert len(s) == 2, s")?;
     }
     run(&mut it.open(&format!("{url}/lab --secret s3 verify"))?)?;
-    a_killed_restore_continues_and_a_cancelled_one_leaves_nothing(it, &url)
+    a_killed_restore_continues_and_a_cancelled_one_leaves_nothing(it, &url)?;
+    a_vm_that_is_off_may_roll_back_or_start_during_its_backup(it, &url)
+}
+
+fn a_vm_that_is_off_may_roll_back_or_start_during_its_backup(it: &Setup, url: &str) -> Result<()> {
+    let digest = || anyhow::Ok(it.digests(&it.disks("b")?[1..])?.remove(0));
+    let stored = |meanwhile: &dyn Fn() -> Result<()>| {
+        let job = it.job("create b --target cloud --detach")?;
+        it.lab.node("n1")?.until("it copies", PATIENCE, || {
+            it.job("jobs")?.detail.contains("copying").then_some(()).context("not yet")
+        })?;
+        meanwhile()?;
+        it.job(&format!("wait {}", job.id))?;
+        fs::remove_dir_all(it.at("copy"))?;
+        run(&mut it.open(&format!("{url}/lab --secret s3 extract b copy"))?)?;
+        sh(&format!("sha256sum {}", it.at("copy/disk2.raw").display()))
+    };
+    let write = || it.change("b", "d[1].write(urandom(32 * M), 0)").map(drop);
+    it.run("vm snapshot b first")?;
+    write()?;
+    let found = stored(&|| it.run("vm rollback b first --yes").map(drop))?;
+    ensure!(found.starts_with(&digest()?), "the backup lacks the rollback");
+    write()?;
+    let before = digest()?;
+    let found = stored(&|| it.run("vm start b").and_then(|_| write()))?;
+    ensure!(found.starts_with(&before), "the backup has later writes");
+    Ok(())
 }
 
 /// Applies a fault, and waits until the VM has a new backup.

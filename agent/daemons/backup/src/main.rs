@@ -154,7 +154,10 @@ fn carry_out(target: &Opened, order: Order, dump: Option<Dump>) -> Result<Value>
             json!(volumes::prepare(repository, (name, &series), &volumes, &job)?)
         }
         Order::Copy(header, snapshot) => {
-            json!(volumes::copy(target, *header, &snapshot)?)
+            json!(volumes::copy(target, *header, &snapshot, &snapshot.label())?)
+        }
+        Order::CopyBases(header, snapshot) => {
+            json!(volumes::copy(target, *header, &snapshot, snapshot.name.as_str())?)
         }
         Order::CopyObject(header) => json!(volumes::copy_object(target, *header)?),
         Order::Changed(names, base) => json!(volumes::have_changed(&names, &base)?),

@@ -79,11 +79,23 @@ fn is_outdated(snapshot: &str, target: &BackupName, kept: &str) -> bool {
     snapshots::target(snapshot) == Some(target.as_str()) && snapshot != kept
 }
 
-/// Copies the snapshot of a VM, and returns the added bytes.
-pub(crate) fn copy(opened: &Opened, header: Header, snapshot: &Snapshot) -> Result<u64> {
+/// Fails unless a volume still has the snapshot with this name and ID. One that was deleted during a copy has given zeros, and
+/// another one may have its name now.
+fn still_has(pool: &Pool, name: &str, snapshot: &str, id: Option<u64>) -> io::Result<()> {
+    let volume = exists(pool.volume(name, Mode::Read))?;
+    let is_same = id.is_some() && volume.snapshots()?.remove(snapshot) == id;
+    exists(Ok(is_same.then_some(volume))).map(drop)
+}
+
+/// Copies the snapshot of a VM, which has the name `source` in Ceph. Returns the added bytes.
+pub(crate) fn copy(
+    opened: &Opened,
+    header: Header,
+    snapshot: &Snapshot,
+    source: &str,
+) -> Result<u64> {
     let Opened { repository, name: target, .. } = opened;
     let (pool, vm) = (pool()?, VmId::try_from(header.series.clone())?);
-    let frozen = |part: &str| exists(pool.volume_at(&volumes::part(&vm, part), &snapshot.label()));
     let own = snapshot.name.as_str();
     let seal = if let Some(seal) = repository.sealed(&header.series, &header.job)? {
         seal
@@ -93,16 +105,19 @@ pub(crate) fn copy(opened: &Opened, header: Header, snapshot: &Snapshot) -> Resu
             .parent()
             .map(|id| snapshots::name(target, &id.job, &id.series))
             .unwrap_or_default();
+        let mut copied = Vec::new();
         for part in &snapshot.volumes {
-            let (name, volume) = (volumes::part(&vm, part), frozen(part)?);
+            let name = volumes::part(&vm, part);
+            let volume = exists(pool.volume_at(&name, source))?;
             let base = pool.volume_at(&name, &parent)?.map(|base| (parent.as_str(), base));
-            let next = pool.volume_at(&name, own)?.map(|_| own);
+            let ids = volume.snapshots()?;
+            let next = (source != own && ids.contains_key(own)).then_some(own);
             round.copy(part, &Frozen { size: volume.size()?, volume, base, next })?;
+            copied.push((name, ids.get(source).copied()));
         }
         let volume = exists(pool.volume(&volumes::seed(&vm), Mode::Read))?;
         round.copy(SEED, &Frozen { size: volume.size()?, volume, base: None, next: None })?;
-        // A snapshot that was deleted meanwhile, with its VM, has given zeros.
-        snapshot.volumes.iter().try_for_each(|part| frozen(part).map(drop))?;
+        copied.iter().try_for_each(|(name, id)| still_has(&pool, name, source, *id))?;
         opened.check_owner()?;
         if let Some(freeze) = snapshot.freeze {
             round.note(freeze)?;
@@ -124,8 +139,7 @@ pub(crate) fn copy_object(opened: &Opened, header: Header) -> Result<u64> {
         Object::Image(_) => volumes::SNAPSHOT.to_owned(),
     };
     let (pool, name, own) = (pool()?, object.volume(), snapshot(&header.job));
-    let frozen = || exists(pool.volume_at(&name, &own));
-    let volume = frozen()?;
+    let volume = exists(pool.volume_at(&name, &own))?;
     let (id, mut round) = (volume.snapshots()?.remove(&own), repository.begin(header)?);
     // An image that was added again can differ from its last backup, as after a salvage.
     let is_same =
@@ -133,10 +147,7 @@ pub(crate) fn copy_object(opened: &Opened, header: Header) -> Result<u64> {
     let parent = round.parent().filter(is_same).map(|id| snapshot(&id.job)).unwrap_or_default();
     let base = pool.volume_at(&name, &parent)?.map(|base| (parent.as_str(), base));
     round.copy(DATA, &Frozen { size: volume.size()?, volume, base, next: None })?;
-    // A snapshot that was deleted meanwhile has given zeros, and another one may have its name now.
-    exists(Ok(
-        Some(frozen()?).filter(|it| it.snapshots().is_ok_and(|all| all.get(&own) == id.as_ref()))
-    ))?;
+    still_has(&pool, &name, &own, id)?;
     opened.check_owner()?;
     Ok(round.seal()?.added)
 }

@@ -30,6 +30,9 @@ use crate::world::world;
 /// The result of a step, or the last reply.
 type Done<T> = Result<T, Reply>;
 
+/// Finds the content that a volume has in a snapshot.
+type Source = fn(&str, &Snapshot) -> Option<u64>;
+
 /// The most seconds that a copy takes.
 const LONGEST: u64 = 30;
 
@@ -80,11 +83,14 @@ impl Worker {
                 let is_sealed =
                     with(|it| it.series(&series).last().is_some_and(|it| it.id.job == job));
                 if !is_sealed {
-                    self.change_bases(names).await?;
+                    self.take_bases(names).await?;
                 }
                 json!(is_sealed)
             }
-            Order::Copy(header, snapshot) => json!(self.copy(*header, snapshot).await?),
+            Order::Copy(header, snapshot) => json!(self.copy(*header, snapshot, in_group).await?),
+            Order::CopyBases(header, snapshot) => {
+                json!(self.copy(*header, snapshot, in_base).await?)
+            }
             Order::Forget(names, _) => self.change_bases(names).await.map(Value::from)?,
             Order::Store(header, files) => {
                 let round = with(|target| target.begin(&header, Parts::new()));
@@ -130,6 +136,14 @@ impl Worker {
         Ok(())
     }
 
+    async fn take_bases(&self, names: Vec<String>) -> Done<()> {
+        self.change_bases(names.clone()).await?;
+        let content = |name: String| ceph::image(&name).map(|it| (name, it.content));
+        let bases: Vec<_> = names.into_iter().filter_map(content).collect();
+        with(|target| target.bases.extend(bases));
+        Ok(())
+    }
+
     async fn change_bases(&self, names: Vec<String>) -> Done<()> {
         for name in &names {
             reach(name).await?;
@@ -138,7 +152,7 @@ impl Worker {
     }
 
     /// Copies the snapshot of a VM, and returns the added bytes.
-    async fn copy(&self, header: Header, snapshot: Snapshot) -> Done<u64> {
+    async fn copy(&self, header: Header, snapshot: Snapshot, source: Source) -> Done<u64> {
         let sealed = with(|target| {
             let all = target.series(&header.series);
             all.iter().find(|it| it.id.job == header.job).map(|it| it.added)
@@ -147,10 +161,10 @@ impl Worker {
             return Ok(added);
         }
         let vm = VmId::try_from(header.series.clone()).map_err(failed)?;
-        let first = read(&vm, &snapshot).await?;
+        let first = read(&vm, &snapshot, source).await?;
         let (id, mut parts) = with(|target| target.begin(&header, first));
         self.transfer(parts.values().map(|it| it.size).sum()).await?;
-        for (name, last) in read(&vm, &snapshot).await? {
+        for (name, last) in read(&vm, &snapshot, source).await? {
             parts.entry(name).and_modify(|it| it.in_snapshot = last.content);
         }
         self.reach_target().await?;
@@ -235,16 +249,24 @@ fn records(stored: &Stored) -> Done<Value> {
     serde_json::from_slice(&BASE64_STANDARD.decode(file).map_err(failed)?).map_err(failed)
 }
 
+fn in_group(volume: &str, snapshot: &Snapshot) -> Option<u64> {
+    ceph::image(volume)?.snapshots.get(&snapshot.label()).copied()
+}
+
+fn in_base(volume: &str, _: &Snapshot) -> Option<u64> {
+    with(|target| target.bases.get(volume).copied())
+}
+
 /// Reads the volumes of a snapshot, and the seed volume, which has no snapshots.
-async fn read(vm: &VmId, snapshot: &Snapshot) -> Done<Parts> {
-    let (label, mut parts) = (snapshot.label(), Parts::new());
+async fn read(vm: &VmId, snapshot: &Snapshot, source: Source) -> Done<Parts> {
+    let mut parts = Parts::new();
     let deleted = || refused("the volume or its snapshot was deleted");
     for name in snapshot.volumes.iter().map(String::as_str).chain([SEED]) {
         let volume = volumes::part(vm, name);
         reach(&volume).await?;
         let image = ceph::image(&volume).ok_or_else(deleted)?;
-        let content = if name == SEED { Some(&image.content) } else { image.snapshots.get(&label) };
-        let content = *content.ok_or_else(deleted)?;
+        let content = if name == SEED { Some(image.content) } else { source(&volume, snapshot) };
+        let content = content.ok_or_else(deleted)?;
         let part = Part { volume, size: image.size, content, in_snapshot: content };
         parts.insert(name.to_owned(), part);
     }

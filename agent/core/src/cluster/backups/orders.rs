@@ -36,6 +36,8 @@ pub enum Order {
     Prepare(String, Vec<String>, String),
     /// Copies the snapshot of a VM. Returns the added bytes.
     Copy(Box<Header>, Snapshot),
+    /// The same from the bases with the name of this snapshot, which were taken while the VM was off.
+    CopyBases(Box<Header>, Snapshot),
     /// Copies the volume or the image in the header. Returns the added bytes.
     CopyObject(Box<Header>),
     /// Returns whether one of these volumes has changed since its base snapshot with this name.
@@ -73,7 +75,7 @@ impl Order {
 
     /// Whether it copies volumes to the target.
     pub fn is_copy(&self) -> bool {
-        matches!(self, Self::Copy(..) | Self::CopyObject(_))
+        matches!(self, Self::Copy(..) | Self::CopyBases(..) | Self::CopyObject(_))
     }
 
     /// Whether it changes the target, or prepares that.
@@ -90,6 +92,7 @@ impl Order {
             | Self::Owner => false,
             Self::Prepare(..)
             | Self::Copy(..)
+            | Self::CopyBases(..)
             | Self::CopyObject(_)
             | Self::Store(..)
             | Self::Prune(..)

@@ -3,10 +3,13 @@
 //! A backup reads a snapshot of the VM's group, which has all volumes at the same moment, and is deleted afterwards. Ceph 18
 //! cannot list the changes since such a snapshot. So each volume gets an ordinary one just before, its *base*, which stays
 //! until the next backup to the same target. Both have the same name.
+//!
+//! The bases of a VM that is off have the same moment already, so its backup reads them and needs no other snapshot.
 
+use crate::cluster::records::{self, Key, Refusal, Transaction};
 use crate::cluster::vms::Vm;
 use crate::cluster::vms::snapshots::Snapshot;
-use crate::types::names::{BackupName, BadValue};
+use crate::types::names::{BackupName, BadValue, VmId};
 use crate::types::vms::volumes;
 
 /// The number of hexadecimal digits in the ID of a job, and at the end of the name of a snapshot.
@@ -33,4 +36,23 @@ pub fn new(vm: &Vm, name: String, now: u64) -> Result<Snapshot, BadValue> {
     let attached = vm.attached.iter().filter(|it| !it.leaving);
     snapshot.volumes.extend(attached.map(|it| volumes::separate(&it.id)));
     Ok(snapshot)
+}
+
+/// The version of the record of a VM that is off and does not roll back. Nothing writes to its volumes while that version lasts.
+pub fn at_rest(records: &records::Snapshot, id: &VmId) -> Option<i32> {
+    records
+        .vms
+        .get(id)
+        .filter(|it| it.value.is_off() && !it.value.rolls_back())
+        .map(|it| it.version)
+}
+
+/// A transaction that succeeds only if a VM is still [at rest](at_rest) with this version, also if `records` are behind.
+pub fn still_at_rest(
+    records: &records::Snapshot,
+    id: &VmId,
+    version: i32,
+) -> Result<Transaction, Refusal> {
+    let vm = records.vms.get(id).filter(|it| it.version == version);
+    Ok(Key::of(&vm.ok_or_else(|| Refusal::conflict("the VM has changed"))?.value).check(version))
 }

@@ -10,8 +10,10 @@ use trilith_core::cluster::backups::items::{self, Object};
 use trilith_core::cluster::backups::jobs::{Job, Work};
 use trilith_core::cluster::backups::orders::Order;
 use trilith_core::cluster::backups::{Header, RECORDS, STATE, snapshots};
+use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::changes::snapshot::{answers, saved};
 use trilith_core::cluster::vms::changes::volumes::may_grow;
+use trilith_core::cluster::vms::snapshots::freezes::Freeze;
 use trilith_core::cluster::vms::snapshots::{Action, Snapshot};
 use trilith_core::types::names::{BackupName, VmId};
 use trilith_core::types::vms::volumes;
@@ -29,16 +31,21 @@ pub(super) async fn vm(
     name: &str,
     transfers: &Semaphore,
 ) -> Result<(), Stop> {
-    let copied = copy(run, id, name, transfers).await;
+    let mut backup = VmBackup { run, id, name, transfers, rest: None, is_clean: false };
+    let mut copied = backup.copy().await;
+    // A rollback removes the bases.
+    if matches!(copied, Err(Stop::Failed(_))) && backup.rest.is_some() && !backup.rests().await? {
+        copied = backup.copy().await;
+    }
     if matches!(copied, Err(Stop::Lost(_))) {
         return copied;
     }
-    let is_own = |records: &Records| run.present(records).map(drop);
-    let cleaned = delete(&run.writer, id, run.job.view.target.as_str(), &is_own).await;
-    if matches!(cleaned, Err(Stop::Lost(_))) {
-        return cleaned;
+    if !backup.is_clean {
+        let is_own = |records: &Records| run.present(records).map(drop);
+        let cleaned = delete(&run.writer, id, run.job.view.target.as_str(), &is_own).await;
+        copied = if matches!(cleaned, Err(Stop::Lost(_))) { cleaned } else { copied.and(cleaned) };
     }
-    copied.and(cleaned)?;
+    copied?;
     prune(run, id.as_str(), name).await
 }
 
@@ -80,51 +87,99 @@ async fn turn<'a>(run: &Run, transfers: &'a Semaphore) -> Result<SemaphorePermit
     }
 }
 
-async fn copy(run: &Run, id: &VmId, name: &str, transfers: &Semaphore) -> Result<(), Stop> {
-    run.check()?;
-    let (job, vm) = (&run.job.view, idle(&run.writer, id, |vm| vm.open_move().is_none()).await?);
-    let new = snapshots::new(&vm, snapshots::name(&job.target, &job.id, id.as_str()), 0);
-    let new = new.map_err(|error| Stop::Failed(WorkError::failed(error.0)))?;
-    let found =
-        existing(&vm).await.map_err(Stop::failed)?.into_iter().find(|it| it.name == new.name);
-    let mut snapshot = if let Some(found) = found {
-        found
-    } else {
-        answers(&*run.writer.records().map_err(Stop::lost)?, &vm, run.writer.api.witnesses)
+/// The backup of one VM.
+struct VmBackup<'a> {
+    run: &'a Run,
+    id: &'a VmId,
+    name: &'a str,
+    transfers: &'a Semaphore,
+    /// The version with which the VM was [at rest](snapshots::at_rest) before it got its bases.
+    rest: Option<i32>,
+    /// Whether its group is known to have no snapshot for this target.
+    is_clean: bool,
+}
+
+impl VmBackup<'_> {
+    async fn copy(&mut self) -> Result<(), Stop> {
+        let Self { run, id, .. } = *self;
+        run.check()?;
+        // The version must not be newer than the record.
+        self.rest = snapshots::at_rest(&*run.writer.records().map_err(Stop::lost)?, id);
+        let (job, vm) =
+            (&run.job.view, idle(&run.writer, id, |vm| vm.open_move().is_none()).await?);
+        let new = snapshots::new(&vm, snapshots::name(&job.target, &job.id, id.as_str()), 0);
+        let new = new.map_err(|error| Stop::Failed(WorkError::failed(error.0)))?;
+        let mut all = existing(&vm).await.map_err(Stop::failed)?;
+        all.retain(|it| snapshots::target(it.name.as_str()) == Some(job.target.as_str()));
+        self.is_clean = all.is_empty();
+        let mut snapshot = if let Some(found) = all.into_iter().find(|it| it.name == new.name) {
+            found
+        } else {
+            if self.prepare(&vm, &new).await? {
+                return Ok(());
+            }
+            let new = Snapshot { created: now(), ..new };
+            if self.rests().await? {
+                let bases = Snapshot { freeze: Some(Freeze::Stopped), ..new };
+                return self.send(vm, bases, Order::CopyBases).await;
+            }
+            self.is_clean = false;
+            operate(&run.writer, id, Action::Take, &new, &|it| run.present(it).map(drop)).await?;
+            new
+        };
+        self.rest = None;
+        snapshot.freeze = freeze(&run.writer.api, id, &snapshot, PATIENCE).await;
+        self.send(vm, snapshot, Order::Copy).await
+    }
+
+    /// Takes the bases. Returns true if the job has sealed its backup already.
+    async fn prepare(&self, vm: &Vm, snapshot: &Snapshot) -> Result<bool, Stop> {
+        let (Self { run, id, name, .. }, api) = (self, &self.run.writer.api);
+        answers(&*run.writer.records().map_err(Stop::lost)?, vm, api.witnesses)
             .map_err(Stop::failed)?;
-        let names = new.volumes.iter().map(|part| volumes::part(id, part)).collect();
-        let prepare = Order::Prepare(id.to_string(), names, job.id.clone());
+        let order = Order::Prepare(id.to_string(), self.volumes(snapshot), run.job.view.id.clone());
         let detail = format!("{name}: taking a snapshot");
-        if protected(
-            &run.writer.api.records,
-            run.writer.api.witnesses,
-            id,
-            run.order::<bool>(&detail, &prepare),
-        )
-        .await??
-        {
-            return Ok(());
+        protected(&api.records, api.witnesses, id, run.order(&detail, &order)).await?
+    }
+
+    /// Asks ZooKeeper whether the VM has been at rest all the time.
+    async fn rests(&self) -> Result<bool, Stop> {
+        let Some(version) = self.rest else { return Ok(false) };
+        let check = |records: &Records| {
+            let job = records.put(&self.run.present(records)?);
+            Ok(snapshots::still_at_rest(records, self.id, version)?.and(job))
+        };
+        match self.run.write(check).await {
+            Err(error) if error.is_refusal() => Ok(false),
+            done => done.map(|()| true).map_err(Stop::lost),
         }
-        let new = Snapshot { created: now(), ..new };
-        operate(&run.writer, id, Action::Take, &new, &|it| run.present(it).map(drop))
+    }
+
+    /// Copies a snapshot with this kind of order, and removes the earlier bases.
+    async fn send(
+        &self,
+        vm: Vm,
+        snapshot: Snapshot,
+        order: fn(Box<Header>, Snapshot) -> Order,
+    ) -> Result<(), Stop> {
+        let (Self { run, id, name, transfers, .. }, api) = (self, &self.run.writer.api);
+        let vm = Some(saved(vm, &snapshot, &*run.writer.records().map_err(Stop::lost)?));
+        let header = Header { created: snapshot.created, vm, ..header(run, id.as_str()) };
+        let forget = Order::Forget(self.volumes(&snapshot), snapshot.name.to_string());
+        let (copy, turn) = (order(header.into(), snapshot), turn(run, transfers).await?);
+        let added: u64 = run.order(&format!("{name}: copying"), &copy).await?;
+        drop(turn);
+        run.update(|job| job.view.added += added).await.map_err(Stop::lost)?;
+        let detail = format!("{name}: deleting old snapshots");
+        // The backup is complete. After an abort, the next one removes these snapshots.
+        protected(&api.records, api.witnesses, id, run.order(&detail, &forget))
             .await
-            .map(|()| new)?
-    };
-    snapshot.freeze = freeze(&run.writer.api, id, &snapshot, PATIENCE).await;
-    let saved = saved(vm, &snapshot, &*run.writer.records().map_err(Stop::lost)?);
-    let header = Header { created: snapshot.created, vm: Some(saved), ..header(run, id.as_str()) };
-    let names = snapshot.volumes.iter().map(|part| volumes::part(id, part)).collect();
-    let forget = Order::Forget(names, snapshot.name.to_string());
-    let turn = turn(run, transfers).await?;
-    let added: u64 =
-        run.order(&format!("{name}: copying"), &Order::Copy(header.into(), snapshot)).await?;
-    drop(turn);
-    run.update(|job| job.view.added += added).await.map_err(Stop::lost)?;
-    let detail = format!("{name}: deleting old snapshots");
-    // The backup is complete. After an abort, the next one removes these snapshots.
-    protected(&run.writer.api.records, run.writer.api.witnesses, id, run.order(&detail, &forget))
-        .await
-        .unwrap_or(Ok(()))
+            .unwrap_or(Ok(()))
+    }
+
+    fn volumes(&self, snapshot: &Snapshot) -> Vec<String> {
+        snapshot.volumes.iter().map(|part| volumes::part(self.id, part)).collect()
+    }
 }
 
 /// Copies the records and Postgres.
