@@ -60,6 +60,12 @@ pub fn isolate(job: &mut Job, schedule: &BackupName, original: &str) {
     }
 }
 
+/// The minutes for the boot of a VM with disks of so many bytes. Without its network, a system waits for several timeouts, and
+/// it may check its file systems, for which it gets an hour per TiB.
+pub fn boot_minutes(bytes: u64) -> u64 {
+    20 + (bytes >> 30) * 60 / 1024
+}
+
 /// The state of a VM that runs.
 pub fn running<'a>(records: &'a Snapshot, id: &VmId) -> Option<&'a Seen> {
     let place = &records.vms.get(id)?.value.place;
@@ -99,4 +105,12 @@ pub fn finish(
     let mut job = own(cluster, id)?;
     job.finish(now);
     Ok(discard_volumes(cluster.records, plan).and(cluster.records.put(&job)))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_large_vm_has_time_to_check_its_file_systems() {
+        assert_eq!([10 << 30, 4 << 40].map(super::boot_minutes), [20, 260]);
+    }
 }

@@ -19,8 +19,6 @@ use crate::api::now;
 use crate::records::Records;
 use crate::work::{Stop, WorkError};
 
-/// The time for a boot. Without its network, a system waits for several timeouts.
-const BOOT: Duration = Duration::from_mins(20);
 /// The time for which a proof waits until its VM has released its volumes.
 const REMOVAL: Duration = Duration::from_mins(10);
 
@@ -83,7 +81,10 @@ pub(super) async fn conclude(run: &Run, vm: &Vm, plan: &Restore) -> Result<(), S
 
 /// Waits for the guest agent. If the original has none, a write to a disk counts too.
 async fn boot(run: &Run, vm: &Vm, plan: &Restore) -> Result<(), Stop> {
-    let (view, detail, end) = (&run.job.view, "booting", Instant::now() + BOOT);
+    let own = vm.spec.disks.iter().map(|it| it.size);
+    let minutes = proof::boot_minutes(own.chain(plan.volumes.iter().map(|it| it.size)).sum());
+    let (view, detail) = (&run.job.view, "booting");
+    let end = Instant::now() + Duration::from_mins(minutes);
     let original = run.job.reads().and_then(|id| VmId::try_from(id.series.clone()).ok());
     let records = || run.writer.records().map_err(Stop::lost);
     let needs_agent = records().map(|it| original.is_some_and(|id| proof::has_agent(&it, &id)))?;
@@ -107,7 +108,6 @@ async fn boot(run: &Run, vm: &Vm, plan: &Restore) -> Result<(), Stop> {
         Some(_) => "has neither a guest agent nor written to a disk",
     };
     Err(Stop::Failed(WorkError::failed(format!(
-        "after {} minutes, the copy {reason}: restore it with `--as NAME --network none --start`, and look at its screen",
-        BOOT.as_secs() / 60
+        "after {minutes} minutes, the copy {reason}: restore it with `--as NAME --network none --start`, and look at its screen"
     ))))
 }
