@@ -192,5 +192,5 @@ fn a_killed_restore_continues_and_a_cancelled_one_leaves_nothing(
     let before = node.shell("rbd ls machines")?;
     it.job(&format!("cancel {}", begin("c")?))?;
     ensure!(node.shell("rbd ls machines")? == before);
-    Ok(())
+    nft("delete table inet slow")
 }
