@@ -115,8 +115,9 @@ fn objects(lab: &Lab) -> Result<String> {
         "timeout 120 rbd trash ls --all machines && timeout 120 rados ls --pool machines | \
          grep -E '^rbd_(data|header|id|object_map)' | sort",
     )?;
-    let files =
-        format!("mount {DISK} /mnt; find /mnt -type f ! -name format ! -path '*_files*' | sort");
+    // The cluster writes these files without a test, and at any time.
+    let others = "! -name format ! -name owner ! -path '*_files*'";
+    let files = format!("mount {DISK} /mnt; find /mnt -type f {others} | sort");
     Ok(all + &run(lab.node("n3")?.command("unshare")?.args(["--mount", "sh", "-ec", &files]))?)
 }
 
