@@ -2,7 +2,7 @@
 
 use std::sync::{Condvar, Mutex, PoisonError};
 
-use trilith_core::cluster::vms::storage::Command;
+use trilith_core::cluster::vms::storage::{Command, GroupCommand};
 
 /// The volumes of the commands that run now.
 #[derive(Default)]
@@ -48,11 +48,14 @@ fn volume(command: &Command) -> Option<&str> {
         | Command::Extend { volume, .. }
         | Command::Write { volume, .. }
         | Command::Fill { volume, .. }
-        | Command::Rename { volume, .. }
         | Command::Remove { volume }
         | Command::Watchers { volume }
         | Command::Snapshot { volume }
         | Command::Size { volume } => Some(volume),
+        // A rename is about two names. All names begin with the empty one, so it runs alone.
+        Command::Rename { .. } | Command::Group { command: GroupCommand::Rename { .. }, .. } => {
+            Some("")
+        }
         Command::Group { name, .. } | Command::RemoveAll { prefix: name } => Some(name),
         Command::List { .. } => None,
     }
@@ -63,18 +66,16 @@ fn volume(command: &Command) -> Option<&str> {
 fn needs(command: &Command, other: &str) -> bool {
     let is_own = |own: &str| own.starts_with(other) || other.starts_with(own);
     match command {
-        Command::Clone { from, volume, .. }
-        | Command::Copy { from, volume, .. }
-        | Command::Rename { from, volume } => other == from || is_own(volume),
-        Command::List { prefix } => other.starts_with(prefix),
+        Command::Clone { from, volume, .. } | Command::Copy { from, volume, .. } => {
+            other == from || is_own(volume)
+        }
+        Command::List { prefix } => other.is_empty() || other.starts_with(prefix),
         _ => volume(command).is_some_and(is_own),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use trilith_core::cluster::vms::storage::GroupCommand;
-
     use super::*;
 
     #[test]
