@@ -5,6 +5,7 @@ import { FLOATING, act, button, confirm, json, prepare, row, run, see, shell, si
 
 let page;
 const gone = (name) => button(page, name).waitFor({ state: "detached" });
+const done = (job) => see(row(page, job), /^done$/, 300_000);
 
 await run({
   async "a VM with a CD is created like its command line would"() {
@@ -56,6 +57,30 @@ await run({
     await act(page, "Verify usb");
     await act(page, "Delete this backup of web3");
     await gone("Restore web3");
+  },
+  async "a volume and an image are restored, and a VM in place"() {
+    shell("trilith volume create spare --size 8MiB");
+    await act(page, "Back up");
+    await done("back up everything");
+    await act(page, "Restore volume/spare", { name: "spare2", pool: "machines" });
+    await done("restore volume/spare as spare2");
+    await act(page, "Restore image/echo", { name: "echo2", salvage: true });
+    await done("restore image/echo as echo2");
+    await act(page, "Replace web3 with this backup");
+    await done("restore web3 in place");
+    assert(json("vm trash").some((it) => it.name === "web3"));
+  },
+  async "a target is taken over"() {
+    // The lab has no second installation, so the browser gets a prepared list.
+    const targets = [{ name: "usb", read_only: false, foreign: true }];
+    await page.route("**/v1/targets", (it) => it.fulfill({ json: { targets } }));
+    await page.reload();
+    await see(page, "Another installation");
+    assert(await button(page, "Back up").isDisabled());
+    await prepare(page, "Take over usb");
+    await page.unroute("**/v1/targets");
+    await confirm(page);
+    await gone("Take over usb");
   },
   async "the page goes on after the floating address has moved"() {
     const next = json("cluster availability").primary === "n2" ? "n3" : "n2";
