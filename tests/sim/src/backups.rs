@@ -1,7 +1,7 @@
 //! A model of `trilith-backup` at its socket, with one target on the upstream network.
 //!
 //! A backup has the number of the content of each volume. The model takes the locks that base snapshots need, but keeps only
-//! their content. Nothing damages a backup, and the dump of Postgres always succeeds.
+//! the newest one. Nothing damages a backup, and the dump of Postgres always succeeds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -119,6 +119,15 @@ pub fn set_content(name: &str, content: u64) {
     });
 }
 
+/// Gives a volume its base for a job. Returns false if it has that already, or is missing.
+pub fn take_base(name: &str, job: &str) -> bool {
+    with(|ceph| {
+        let image = ceph.pool.images.get_mut(name);
+        let lacking = image.filter(|it| it.base.as_ref().is_none_or(|(own, _)| own != job));
+        lacking.map(|it| it.base = Some((job.to_owned(), it.content))).is_some()
+    })
+}
+
 /// Takes the locks of volumes and releases them again, as a change of their snapshots does.
 ///
 /// # Errors

@@ -7,7 +7,7 @@ use std::sync::Mutex;
 use anyhow::{Context as _, Result, anyhow, ensure};
 use trilith_ceph::pool::{Mode, ORDER, Pool, Volume};
 use trilith_core::cluster::backups::items::{DATA, Object};
-use trilith_core::cluster::backups::orders::{Destination, Lost};
+use trilith_core::cluster::backups::orders::{Destination, Lost, Prepared};
 use trilith_core::cluster::backups::restore::SEED;
 use trilith_core::cluster::backups::{BackupId, Header, snapshots};
 use trilith_core::cluster::vms::snapshots::Snapshot;
@@ -43,34 +43,40 @@ fn exists(volume: io::Result<Option<Volume<'_>>>) -> io::Result<Volume<'_>> {
     })
 }
 
-/// Takes the base snapshots for a job, and removes those of failed jobs. Returns true if the job has sealed its backup already.
+/// Takes the base snapshots for a job, and removes those of failed jobs.
 pub(crate) fn prepare(
     repository: &Repository,
     (target, series): (&BackupName, &str),
     names: &[String],
     job: &str,
-) -> Result<bool> {
+) -> Result<Prepared> {
     let newest = repository.ids(series)?.pop();
     if newest.as_ref().is_some_and(|id| id.job == job) {
-        return Ok(true);
+        return Ok(Prepared::Sealed);
     }
     let (pool, kept) = (
         pool()?,
         newest.map(|id| snapshots::name(target, &id.job, &id.series)).unwrap_or_default(),
     );
-    let _changing = CHANGING.lock();
-    parallel(names, |name| {
-        keep_base(&pool, name, target, &kept)?;
-        let taken = exists(pool.volume(name, Mode::Write))?
-            .take_base(&snapshots::name(target, job, series));
-        taken.with_context(|| format!("cannot take a snapshot of {name}"))
+    let (own, _changing) = (snapshots::name(target, job, series), CHANGING.lock());
+    let fresh = parallel(names, |name| {
+        keep_bases(&pool, name, target, &[&kept, &own])?;
+        let volume = exists(pool.volume(name, Mode::Write))?;
+        // The first call removes a snapshot that an interrupted try has left incomplete.
+        match volume.take_base(&own).or_else(|_| volume.take_base(&own)) {
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(false),
+            taken => {
+                taken.map(|()| true).with_context(|| format!("cannot take a snapshot of {name}"))
+            }
+        }
     })?;
-    Ok(false)
+    Ok(if fresh.contains(&false) { Prepared::Kept } else { Prepared::Fresh })
 }
 
 /// Removes all other bases that a volume has for a target.
-fn keep_base(pool: &Pool, name: &str, target: &BackupName, kept: &str) -> Result<()> {
-    let removed = pool.remove_bases(name, |it| is_outdated(it, target, kept));
+fn keep_bases(pool: &Pool, name: &str, target: &BackupName, kept: &[&str]) -> Result<()> {
+    let removed =
+        pool.remove_bases(name, |it| kept.iter().all(|kept| is_outdated(it, target, kept)));
     removed.with_context(|| format!("cannot remove the snapshots of earlier backups from {name}"))
 }
 
@@ -164,7 +170,7 @@ pub(crate) fn have_changed(names: &[String], base: &str) -> Result<bool> {
 pub(crate) fn forget(target: &BackupName, names: &[String], kept: &str) -> Result<()> {
     let pool = pool()?;
     let _changing = CHANGING.lock();
-    parallel(names, |name| keep_base(&pool, name, target, kept)).map(drop)
+    parallel(names, |name| keep_bases(&pool, name, target, &[kept])).map(drop)
 }
 
 /// Writes parts of a backup into new volumes, or into those of an interrupted try. All are open from the beginning, so no

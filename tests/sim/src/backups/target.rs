@@ -18,8 +18,6 @@ pub(super) struct Target {
     pub(super) owner: Option<String>,
     pub(super) senders: BTreeSet<NodeId>,
     pub(super) sealed: BTreeMap<BackupId, Stored>,
-    /// The content of the newest base of each volume.
-    pub(super) bases: BTreeMap<String, u64>,
     /// The unfinished backup of each series.
     begun: BTreeMap<String, (BackupId, Parts)>,
 }

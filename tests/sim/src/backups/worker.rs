@@ -10,7 +10,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 use trilith_core::cluster::backups::items::{DATA, Object};
-use trilith_core::cluster::backups::orders::{Destination, Order, Progress, Reply};
+use trilith_core::cluster::backups::orders::{Destination, Order, Prepared, Progress, Reply};
 use trilith_core::cluster::backups::owner::FOREIGN;
 use trilith_core::cluster::backups::restore::SEED;
 use trilith_core::cluster::backups::{BackupId, Header, RECORDS};
@@ -79,14 +79,7 @@ impl Worker {
                 json!((header, sizes))
             }
             Order::State(id) => records(&find(&id)?)?,
-            Order::Prepare(series, names, job) => {
-                let is_sealed =
-                    with(|it| it.series(&series).last().is_some_and(|it| it.id.job == job));
-                if !is_sealed {
-                    self.take_bases(names).await?;
-                }
-                json!(is_sealed)
-            }
+            Order::Prepare(series, names, job) => json!(self.prepare(&series, names, &job).await?),
             Order::Copy(header, snapshot) => json!(self.copy(*header, snapshot, in_group).await?),
             Order::CopyBases(header, snapshot) => {
                 json!(self.copy(*header, snapshot, in_base).await?)
@@ -136,12 +129,13 @@ impl Worker {
         Ok(())
     }
 
-    async fn take_bases(&self, names: Vec<String>) -> Done<()> {
+    async fn prepare(&self, series: &str, mut names: Vec<String>, job: &str) -> Done<Prepared> {
+        if with(|it| it.series(series).last().is_some_and(|it| it.id.job == job)) {
+            return Ok(Prepared::Sealed);
+        }
         self.change_bases(names.clone()).await?;
-        let content = |name: String| ceph::image(&name).map(|it| (name, it.content));
-        let bases: Vec<_> = names.into_iter().filter_map(content).collect();
-        with(|target| target.bases.extend(bases));
-        Ok(())
+        names.retain(|name| !ceph::take_base(name, job));
+        Ok(if names.is_empty() { Prepared::Fresh } else { Prepared::Kept })
     }
 
     async fn change_bases(&self, names: Vec<String>) -> Done<()> {
@@ -254,7 +248,7 @@ fn in_group(volume: &str, snapshot: &Snapshot) -> Option<u64> {
 }
 
 fn in_base(volume: &str, _: &Snapshot) -> Option<u64> {
-    with(|target| target.bases.get(volume).copied())
+    ceph::image(volume)?.base.map(|(_, content)| content)
 }
 
 /// Reads the volumes of a snapshot, and the seed volume, which has no snapshots.

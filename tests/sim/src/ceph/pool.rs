@@ -18,6 +18,8 @@ pub struct Image {
     pub content: u64,
     /// The content at each of its snapshots. Those of a group have the name that they have there.
     pub snapshots: BTreeMap<String, u64>,
+    /// The job and the content of its newest base for backups.
+    pub base: Option<(String, u64)>,
     /// Whether a rollback has begun and not ended.
     pub is_rolling_back: bool,
     /// The size at its snapshot [`SNAPSHOT`].

@@ -203,7 +203,7 @@ fn overwrite(
         }
         ceph.pool.change(name);
         if let Some(image) = ceph.pool.images.get_mut(name) {
-            image.is_rolling_back = true;
+            (image.is_rolling_back, image.base) = (true, None);
         }
     }
     Ok(())

@@ -32,7 +32,7 @@ pub enum Order {
     Describe(BackupId),
     /// Returns the [`State`](super::State) in a backup.
     State(BackupId),
-    /// Gives the volumes of a series their base snapshots for a job. Returns true if the job has sealed its backup already.
+    /// Gives the volumes of a series their base snapshots for a job. Returns [`Prepared`].
     Prepare(String, Vec<String>, String),
     /// Copies the snapshot of a VM. Returns the added bytes.
     Copy(Box<Header>, Snapshot),
@@ -61,6 +61,18 @@ pub enum Order {
     Owner,
     /// Makes this installation the owner.
     TakeOver,
+}
+
+/// The result of [`Order::Prepare`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Prepared {
+    /// All bases are new.
+    Fresh,
+    /// Some are from an earlier try of the job. They stay, because that try may still seal its backup, and a base that is newer
+    /// than its backup would hide changes from the next one.
+    Kept,
+    /// The job has sealed its backup already.
+    Sealed,
 }
 
 /// The damaged ranges of each part, in bytes.

@@ -6,6 +6,7 @@
 //!
 //! The bases of a VM that is off have the same moment already, so its backup reads them and needs no other snapshot.
 
+use super::changes::replace::permits;
 use crate::cluster::records::{self, Key, Refusal, Transaction};
 use crate::cluster::vms::Vm;
 use crate::cluster::vms::snapshots::Snapshot;
@@ -38,13 +39,11 @@ pub fn new(vm: &Vm, name: String, now: u64) -> Result<Snapshot, BadValue> {
     Ok(snapshot)
 }
 
-/// The version of the record of a VM that is off and does not roll back. Nothing writes to its volumes while that version lasts.
+/// The version of the record of a VM that is off, and is neither rolled back nor restored. Nothing changes its volumes while
+/// that version lasts.
 pub fn at_rest(records: &records::Snapshot, id: &VmId) -> Option<i32> {
-    records
-        .vms
-        .get(id)
-        .filter(|it| it.value.is_off() && !it.value.rolls_back())
-        .map(|it| it.version)
+    let rests = |vm: &Vm| vm.is_off() && !vm.rolls_back() && permits(records, vm).is_ok();
+    records.vms.get(id).filter(|it| rests(&it.value)).map(|it| it.version)
 }
 
 /// A transaction that succeeds only if a VM is still [at rest](at_rest) with this version, also if `records` are behind.
@@ -53,6 +52,6 @@ pub fn still_at_rest(
     id: &VmId,
     version: i32,
 ) -> Result<Transaction, Refusal> {
-    let vm = records.vms.get(id).filter(|it| it.version == version);
+    let vm = records.vms.get(id).filter(|_| at_rest(records, id) == Some(version));
     Ok(Key::of(&vm.ok_or_else(|| Refusal::conflict("the VM has changed"))?.value).check(version))
 }

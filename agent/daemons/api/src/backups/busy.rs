@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use trilith_core::cluster::backups::changes::replace::permits;
 use trilith_core::cluster::keeper::watches::LONGEST;
 use trilith_core::cluster::vms::Volumes;
 use trilith_core::cluster::vms::changes::snapshot::answers;
@@ -16,11 +17,11 @@ use crate::records::{Handle, Records};
 /// The longest time without progress. The controller begins a rollback again after the same time.
 const STALLED: Duration = Duration::from_hours(1);
 
-/// Whether a VM rolls back, moves, or has its disks prepared, as after a rollback.
+/// Whether a VM rolls back, moves, or has its disks replaced or prepared, as after a rollback.
 pub(super) fn is_busy(records: &Records, id: &VmId) -> bool {
     records.vms.get(id).map(|it| &it.value).is_some_and(|vm| {
         let is_prepared = vm.volumes == Volumes::Wanted && vm.problem.is_none();
-        is_prepared || vm.rolls_back() || vm.open_move().is_some()
+        is_prepared || vm.rolls_back() || vm.open_move().is_some() || permits(records, vm).is_err()
     })
 }
 

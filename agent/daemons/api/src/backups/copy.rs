@@ -1,6 +1,7 @@
 //! Backups of VMs, volumes, images and the cluster's state. Each step looks at Ceph and the target first, so any node can continue a job.
 
-use std::time::Duration;
+use std::pin::pin;
+use std::slice;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::json;
@@ -8,7 +9,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use trilith_core::cluster::backups::changes::{jobs_of, restore};
 use trilith_core::cluster::backups::items::{self, Object};
 use trilith_core::cluster::backups::jobs::{Job, Work};
-use trilith_core::cluster::backups::orders::Order;
+use trilith_core::cluster::backups::orders::{Order, Prepared};
 use trilith_core::cluster::backups::{Header, RECORDS, STATE, snapshots};
 use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::changes::snapshot::{answers, saved};
@@ -18,8 +19,9 @@ use trilith_core::cluster::vms::snapshots::{Action, Snapshot};
 use trilith_core::types::names::{BackupName, VmId};
 use trilith_core::types::vms::volumes;
 
+use super::busy;
 use super::groups::{PATIENCE, all as existing, delete, freeze, guarded, idle, operate, protected};
-use super::run::Run;
+use super::run::{IDLE, Run};
 use crate::api::now;
 use crate::records::Records;
 use crate::work::{Stop, WorkError};
@@ -35,6 +37,7 @@ pub(super) async fn vm(
     let mut copied = backup.copy().await;
     // A rollback removes the bases.
     if matches!(copied, Err(Stop::Failed(_))) && backup.rest.is_some() && !backup.rests().await? {
+        busy::wait(&run.writer.api.records, slice::from_ref(id), |it| run.goes_on(it)).await;
         copied = backup.copy().await;
     }
     if matches!(copied, Err(Stop::Lost(_))) {
@@ -62,7 +65,7 @@ pub(super) async fn object(run: &Run, series: &str, transfers: &Semaphore) -> Re
         |it: &Records| volume.iter().all(|volume| may_grow(api.cluster(it), volume).is_ok());
     if volume.is_some() {
         let prepare = Order::Prepare(series.into(), bases.clone(), job.id.clone());
-        guarded(&api.records, is_safe, run.order::<bool>(&detail, &prepare)).await??;
+        guarded(&api.records, is_safe, run.order::<Prepared>(&detail, &prepare)).await??;
     }
     let header = Header { object: Some(object), ..header(run, series) };
     let added: u64 = run.order(&detail, &Order::CopyObject(header.into())).await?;
@@ -77,12 +80,13 @@ pub(super) async fn object(run: &Run, series: &str, transfers: &Semaphore) -> Re
 
 /// Waits until this node may move more data.
 async fn turn<'a>(run: &Run, transfers: &'a Semaphore) -> Result<SemaphorePermit<'a>, Stop> {
+    let mut permit = pin!(transfers.acquire());
     loop {
         run.check()?;
         tokio::select! {
             biased;
-            Ok(permit) = transfers.acquire() => return Ok(permit),
-            () = run.pause(Duration::MAX) => {}
+            permit = &mut permit => return permit.map_err(|it| Stop::Failed(WorkError::failed(it.to_string()))),
+            () = run.pause(IDLE) => run.dismiss().await,
         }
     }
 }
@@ -115,11 +119,12 @@ impl VmBackup<'_> {
         let mut snapshot = if let Some(found) = all.into_iter().find(|it| it.name == new.name) {
             found
         } else {
-            if self.prepare(&vm, &new).await? {
+            let prepared = self.prepare(&vm, &new).await?;
+            if prepared == Prepared::Sealed {
                 return Ok(());
             }
             let new = Snapshot { created: now(), ..new };
-            if self.rests().await? {
+            if prepared == Prepared::Fresh && self.rests().await? {
                 let bases = Snapshot { freeze: Some(Freeze::Stopped), ..new };
                 return self.send(vm, bases, Order::CopyBases).await;
             }
@@ -132,8 +137,8 @@ impl VmBackup<'_> {
         self.send(vm, snapshot, Order::Copy).await
     }
 
-    /// Takes the bases. Returns true if the job has sealed its backup already.
-    async fn prepare(&self, vm: &Vm, snapshot: &Snapshot) -> Result<bool, Stop> {
+    /// Takes the bases.
+    async fn prepare(&self, vm: &Vm, snapshot: &Snapshot) -> Result<Prepared, Stop> {
         let (Self { run, id, name, .. }, api) = (self, &self.run.writer.api);
         answers(&*run.writer.records().map_err(Stop::lost)?, vm, api.witnesses)
             .map_err(Stop::failed)?;

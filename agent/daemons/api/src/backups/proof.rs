@@ -6,7 +6,7 @@ use tokio::time::Instant;
 use trilith_core::cluster::backups::changes::request::Requested;
 use trilith_core::cluster::backups::changes::submit;
 use trilith_core::cluster::backups::jobs::{AUTOMATIC, Work};
-use trilith_core::cluster::backups::orders::{Order, Progress};
+use trilith_core::cluster::backups::orders::{Order, Prepared, Progress};
 use trilith_core::cluster::backups::restore::Restore;
 use trilith_core::cluster::backups::{Backup, proof, snapshots};
 use trilith_core::cluster::vms::Vm;
@@ -59,7 +59,7 @@ fn disks(plan: &Restore) -> Vec<String> {
 /// Takes snapshots of the restored disks, which show later whether the VM has written.
 pub(super) async fn mark(run: &Run, vm: &Vm, plan: &Restore) -> Result<(), Stop> {
     let order = Order::Prepare(vm.id.to_string(), disks(plan), run.job.view.id.clone());
-    run.order::<bool>("preparing the boot", &order).await.map(drop)
+    run.order::<Prepared>("preparing the boot", &order).await.map(drop)
 }
 
 /// Waits for the boot, removes the VM, and ends the job.

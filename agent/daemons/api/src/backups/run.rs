@@ -29,6 +29,8 @@ const PATIENCE: Duration = Duration::from_secs(20);
 const LONG_PATIENCE: Duration = Duration::from_hours(1);
 /// The time in which Ceph notices that a killed process has no volumes open any more.
 pub(super) const CLOSED: Duration = Duration::from_secs(90);
+/// The time for which a process waits for its turn to copy. Its keys and its rate are those from its start.
+pub(super) const IDLE: Duration = Duration::from_secs(10);
 /// The longest pause between two tries.
 const PAUSE: Duration = Duration::from_secs(30);
 
@@ -173,6 +175,11 @@ impl Run {
     pub(super) async fn pause(&self, time: Duration) {
         let records = &self.writer.api.records;
         records.wait(time, |state| !state.as_ref().is_ok_and(|it| self.goes_on(it))).await;
+    }
+
+    /// Ends the process that waits for the next step.
+    pub(super) async fn dismiss(&self) {
+        *self.idle.lock().await = None;
     }
 
     /// Aborts work as soon as this node loses it.
