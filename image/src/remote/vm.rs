@@ -4,7 +4,9 @@ mod console; // the serial console
 mod create; // new VMs
 pub(super) mod description; // options for new VMs
 pub(super) mod export; // disks as files
+mod files; // text files in any encoding
 mod follow; // waits for states
+mod keys; // public SSH keys
 pub(super) mod moves; // moves to other nodes
 pub(super) mod names; // names on the command line
 mod screen; // screen and keyboard
@@ -13,6 +15,7 @@ pub(super) mod settings; // options for new and changed VMs
 mod snapshots; // snapshots
 pub(super) mod text; // VMs as text
 mod trash; // deleted VMs
+mod user_data; // files for cloud-init
 
 use std::collections::BTreeMap;
 

@@ -1,20 +1,20 @@
 //! `trilith vm create` and `trilith vm clone`: create VMs from an image or from another VM.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::Result;
 use clap::Args;
 use hyper::Method;
 use trilith_core::cluster::vms::api::{CreateVms, SeedRequest, VmList, VmView};
 use trilith_core::cluster::vms::templates::TemplateOptions;
-use trilith_core::types::names::{NodeName, SshKey, VmName};
+use trilith_core::types::names::{NodeName, VmName};
 use trilith_core::types::vms::Power;
 
 use super::description::Description;
 use super::follow::{Goal, Outcome, follow};
+use super::keys::Keys;
 use super::settings::Settings;
-use super::{VMS, end, names, one, path, print};
+use super::{VMS, end, names, one, path, print, user_data};
 use crate::exit::{self, Exit};
 use crate::remote::api::{Api, Reach};
 use crate::remote::pool;
@@ -82,10 +82,11 @@ struct New {
 
 /// Runs `trilith vm create`.
 pub(super) fn run(Options { description, new }: &Options) -> Result<Exit> {
-    let keys = description.keys()?;
-    new.create(&description.settings, None, |api, names, on| {
-        let options = description.resolve(api, &group(names), on, keys)?;
-        if options.ssh_keys.is_empty() && new.user_data.is_none() && options.spec.iso.is_none() {
+    let Keys { plain, with_options } = Keys::read(&description.ssh_key)?;
+    new.create(&description.settings, None, &with_options, |api, names, on| {
+        let options = description.resolve(api, &group(names), on, plain)?;
+        let has_keys = !options.ssh_keys.is_empty() || !with_options.is_empty();
+        if !has_keys && new.user_data.is_none() && options.spec.iso.is_none() {
             exit::note("without --ssh-key, nobody can log in to the VMs over SSH");
         }
         Ok(options)
@@ -94,8 +95,8 @@ pub(super) fn run(Options { description, new }: &Options) -> Result<Exit> {
 
 /// Runs `trilith vm clone`.
 pub(super) fn clone(CloneOptions { from, ssh_key, settings, new }: &CloneOptions) -> Result<Exit> {
-    let ssh_keys = all_keys(ssh_key)?;
-    new.create(settings, Some(from.clone()), |api, _, on| {
+    let Keys { plain: ssh_keys, with_options } = Keys::read(ssh_key)?;
+    new.create(settings, Some(from.clone()), &with_options, |api, _, on| {
         let VmView { mut spec, .. } = api.get(&path(from))?;
         settings.apply(&mut spec, on);
         // The origin keeps its addresses.
@@ -110,14 +111,16 @@ impl New {
         &self,
         settings: &Settings,
         from: Option<VmName>,
+        keys_with_options: &[String],
         describe: impl FnOnce(&mut Api, &[VmName], &[NodeName]) -> Result<TemplateOptions>,
     ) -> Result<Exit> {
         let names = match names::expand(&self.names) {
             Ok(names) => names,
             Err(reason) => return Ok(exit::usage(&reason)),
         };
-        let user_data = self.user_data.as_deref().map(read).transpose()?;
-        let network_config = self.network_config.as_deref().map(read).transpose()?;
+        let user_data = self.user_data.as_deref().map(user_data::read).transpose()?;
+        let user_data = user_data::with_keys(user_data, keys_with_options)?;
+        let network_config = self.network_config.as_deref().map(user_data::text).transpose()?;
         self.reach.with(|api| {
             let TemplateOptions { spec, ssh_keys } = match settings.nodes(&self.reach, api) {
                 Ok(on) => describe(api, &names, &on)?,
@@ -142,33 +145,11 @@ impl New {
     }
 }
 
-/// Reads the public SSH keys in several files.
-pub(super) fn all_keys(paths: &[PathBuf]) -> Result<Vec<SshKey>> {
-    Ok(paths.iter().map(|path| keys(path)).collect::<Result<Vec<_>>>()?.concat())
-}
-
 /// Returns the name of the group of VMs that run on different nodes: the first name without its number.
 fn group(names: &[VmName]) -> String {
     let first = names.first().map(VmName::as_str).unwrap_or_default();
     let stem = first.trim_end_matches(|c: char| c.is_ascii_digit()).trim_end_matches('-');
     if stem.is_empty() { first.to_owned() } else { stem.to_owned() }
-}
-
-/// Reads the public SSH keys in a file, which may also be an `authorized_keys` file.
-fn keys(path: &Path) -> Result<Vec<SshKey>> {
-    let (text, file) = (read(path)?, path.display());
-    if text.contains("PRIVATE KEY") {
-        bail!("{file} is a private key, which must stay on this computer: use {file}.pub");
-    }
-    let lines = text.lines().map(str::trim).filter(|it| !it.is_empty() && !it.starts_with('#'));
-    let keys = lines.map(|line| SshKey::try_from(line.to_owned()));
-    let keys: Vec<SshKey> = keys.collect::<Result<_, _>>().with_context(|| file.to_string())?;
-    ensure!(!keys.is_empty(), "{file} has no SSH key");
-    Ok(keys)
-}
-
-fn read(path: &Path) -> Result<String> {
-    fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
 }
 
 #[cfg(test)]
@@ -180,18 +161,5 @@ mod tests {
         for (name, expected) in [("web01", "web"), ("db-1", "db"), ("mail", "mail"), ("7", "7")] {
             assert_eq!(group(&[VmName::try_from(name.to_owned()).unwrap()]), expected);
         }
-    }
-
-    #[test]
-    fn a_private_key_is_refused_with_the_name_of_the_public_one() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("id_ed25519");
-        let error = |text: &str| {
-            fs::write(&path, text).unwrap();
-            keys(&path).unwrap_err().to_string()
-        };
-        let private = error("-----BEGIN OPENSSH PRIVATE KEY-----\n");
-        assert!(private.ends_with(&format!("use {}.pub", path.display())), "{private}");
-        assert!(error("# none\n").ends_with("has no SSH key"));
     }
 }

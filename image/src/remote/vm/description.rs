@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use trilith_core::cluster::vms::Image;
@@ -11,7 +11,7 @@ use trilith_core::types::names::NetName;
 use trilith_core::types::names::{ImageName, NodeName, SshKey, TemplateName};
 use trilith_core::types::vms::{Disk, Firmware, Nic, Spec, UPSTREAM};
 
-use super::create::all_keys;
+use super::keys::Keys;
 use super::settings::{Settings, disk, image};
 use crate::remote::api::{Api, is_missing};
 use crate::remote::network::{self, card};
@@ -39,7 +39,7 @@ pub(crate) struct Description {
     disk: Vec<Disk>,
     /// File with public SSH keys that may log in; may be repeated.
     #[arg(long, value_name = "FILE")]
-    ssh_key: Vec<PathBuf>,
+    pub(super) ssh_key: Vec<PathBuf>,
     /// Firmware [default: uefi]
     #[arg(long, value_parser = firmware())]
     firmware: Option<Firmware>,
@@ -65,12 +65,17 @@ pub(crate) struct Description {
 }
 
 impl Description {
-    /// Reads the SSH keys.
+    /// Reads the SSH keys for a template.
     pub(crate) fn keys(&self) -> Result<Vec<SshKey>> {
-        all_keys(&self.ssh_key)
+        let Keys { plain, with_options } = Keys::read(&self.ssh_key)?;
+        ensure!(
+            with_options.is_empty(),
+            "a template cannot save an SSH key with options: give the key to `trilith vm create`"
+        );
+        Ok(plain)
     }
 
-    /// Combines the options with their template. `group`: the name for VMs that are spread; `keys`: [`Self::keys`].
+    /// Combines the options with their template. `group`: the name for VMs that are spread; `keys`: those without options.
     pub(crate) fn resolve(
         &self,
         api: &mut Api,
@@ -98,7 +103,8 @@ impl Description {
             spec.placement.spread = Some(group.to_owned());
         }
         self.settings.apply(&mut spec, nodes);
-        Ok(TemplateOptions { spec, ssh_keys: if keys.is_empty() { ssh_keys } else { keys } })
+        let ssh_keys = if self.ssh_key.is_empty() { ssh_keys } else { keys };
+        Ok(TemplateOptions { spec, ssh_keys })
     }
 
     /// Returns the disks. The first one begins with the image. `saved`: those of the template.

@@ -16,6 +16,7 @@ use trilith_core::types::vms::{Boot, Disk, SHUTDOWN_TIMEOUT, Schedule, Spec};
 
 use super::label;
 use crate::cluster::nodes;
+use crate::exit;
 use crate::remote::api::{Api, Reach};
 
 /// The number of snapshots that a schedule keeps without an option.
@@ -27,7 +28,7 @@ pub(crate) struct Settings {
     #[arg(long, value_name = "NUMBER", value_parser = value_parser!(u16).range(1..))]
     cpus: Option<u16>,
     /// Memory [default for new VMs: 2GiB]
-    #[arg(long, value_name = "SIZE", value_parser = size)]
+    #[arg(long, value_name = "SIZE", value_parser = memory)]
     memory: Option<ByteSize>,
     /// Image for the CD drive, such as an installer.
     #[arg(long, value_name = "IMAGE", value_parser = image)]
@@ -171,9 +172,24 @@ pub(super) fn key(text: &str) -> Result<LabelKey, BadValue> {
     LabelKey::try_from(text.to_owned())
 }
 
-/// Parses a size on the command line, as in the cluster file.
+/// Parses a size on the command line. A letter alone is a power of 1024, as in QEMU and systemd.
 pub(crate) fn size(text: &str) -> Result<ByteSize, String> {
+    let mut text = text.trim().replace(char::is_whitespace, " ").replace(',', ".");
+    if text.ends_with(['K', 'M', 'G', 'T', 'k', 'm', 'g', 't']) {
+        text.push_str("iB");
+    }
     serde_json::from_value(text.into()).map_err(|error| error.to_string())
+}
+
+/// Parses the size of memory on the command line, with a note if its unit is a power of 1000.
+fn memory(text: &str) -> Result<ByteSize, String> {
+    let bytes = size(text)?;
+    let short = text.trim().trim_end_matches(['B', 'b']);
+    if size(short).is_ok_and(|binary| binary != bytes) {
+        let shown = trilith_core::types::names::size(bytes.bytes());
+        exit::note(&format!("{text} of memory is {shown}; write {short}iB for powers of 1024"));
+    }
+    Ok(bytes)
 }
 
 /// Parses a new disk on the command line: its size, and after `@` its pool.
@@ -239,11 +255,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_are_written_as_in_the_cluster_file() {
+    fn sizes_are_written_as_in_the_cluster_file_or_as_for_qemu() {
         assert_eq!(size("4GiB").unwrap().bytes(), 4 << 30);
         assert_eq!(disk("1GiB@machines"), Ok(Disk::new(1 << 30)));
         assert_eq!(disk("1GiB@machines-hdd").unwrap().pool(), "machines-hdd");
-        assert!(size("4G").unwrap_err().ends_with("write 4GiB or 4GB"));
+        for (text, same) in [("20G", "20GiB"), (" 512m", "512MiB"), ("1,5\u{a0}TB", "1500GB")] {
+            assert_eq!(size(text).unwrap(), size(same).unwrap());
+        }
+        assert_eq!(memory("4GB").unwrap().bytes(), 4_000_000_000);
+        for unclear in ["4096", "1,024M", "1.500 TB", "G", "-1G"] {
+            assert!(size(unclear).is_err(), "{unclear}");
+        }
         assert_eq!(["0", "1MiB", "1MiB/s"].map(bandwidth), [Ok(0), Ok(1 << 20), Ok(1 << 20)]);
     }
 
