@@ -6,6 +6,7 @@ pub(super) mod description; // options for new VMs
 pub(super) mod export; // disks as files
 mod files; // text files in any encoding
 mod follow; // waits for states
+mod import; // VMs of other hypervisors
 mod keys; // public SSH keys
 pub(super) mod moves; // moves to other nodes
 pub(super) mod names; // names on the command line
@@ -83,6 +84,7 @@ pub(crate) enum Command {
     Rollback(snapshots::RollbackOptions),
     DeleteSnapshot(snapshots::DeleteOptions),
     Export(export::Options),
+    Import(import::Options),
     Replicate(super::replica::ReplicateOptions),
     Delete(trash::DeleteOptions),
     /// List the deleted VMs that can be restored.
@@ -171,6 +173,7 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
         Command::Rollback(options) => snapshots::roll_back(options),
         Command::DeleteSnapshot(options) => snapshots::delete(options),
         Command::Export(options) => export::run(options),
+        Command::Import(options) => import::run(options),
         Command::Replicate(options) => super::replica::replicate(options),
         Command::Delete(options) => trash::delete(options),
         Command::Trash(output) => trash::list(output),

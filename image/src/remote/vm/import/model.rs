@@ -1,0 +1,227 @@
+//! The description of a VM that all readers fill. It is also the output of `--describe --json`.
+
+use std::str::FromStr;
+
+use anyhow::{Context as _, Result};
+use serde::Serialize;
+use trilith_core::types::names::MacAddr;
+use trilith_core::types::vms::Firmware;
+use uuid::Uuid;
+
+/// Parts of the names of settings whose values can be secrets.
+const SECRETS: &str = "passw secret token key guestinfo encryption ovfenv args";
+
+/// Parts of the names that hypervisors have for Linux.
+const LINUX: &str = "linux l24 l26 ubuntu debian rhel redhat centos fedora sles suse photon coreos \
+    rocky oracle gentoo flatcar";
+
+/// A VM of another hypervisor.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct Vm {
+    /// The name in the source, which need not be valid in Trilith.
+    pub(super) name: Option<String>,
+    pub(super) cpus: u32,
+    /// In bytes.
+    pub(super) memory: u64,
+    pub(super) firmware: Firmware,
+    pub(super) secure_boot: bool,
+    pub(super) tpm: bool,
+    pub(super) os: Option<Os>,
+    /// The SMBIOS UUID, with its bytes in the order of the source.
+    pub(super) uuid: Option<String>,
+    pub(super) disks: Vec<Drive>,
+    pub(super) cds: Vec<Drive>,
+    pub(super) cards: Vec<Card>,
+    /// The settings and devices for which there is no field.
+    pub(super) other: Vec<Setting>,
+}
+
+/// A disk or a CD drive.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct Drive {
+    /// The name of the device in the source, such as `scsi0:1`.
+    pub(super) id: String,
+    /// The file or volume as the source names it. It is unchecked, and can lead anywhere.
+    pub(super) file: Option<String>,
+    /// The capacity in bytes.
+    pub(super) size: Option<u64>,
+    pub(super) bus: Option<Bus>,
+    /// The position in the boot order; the lowest is first.
+    pub(super) boot: Option<u32>,
+}
+
+/// A network card.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct Card {
+    /// The name of the device in the source, such as `net0`.
+    pub(super) id: String,
+    /// See [`card_model`].
+    pub(super) model: Option<String>,
+    pub(super) address: Option<MacAddr>,
+    /// The port group, bridge or network.
+    pub(super) network: Option<String>,
+    pub(super) vlan: Option<u16>,
+    /// The position in the boot order; the lowest is first.
+    pub(super) boot: Option<u32>,
+}
+
+/// A setting in the terms of the source.
+#[derive(Debug, Serialize)]
+pub(super) struct Setting {
+    pub(super) name: String,
+    pub(super) value: String,
+}
+
+/// The kind of a guest's OS.
+#[derive(Debug, Clone, Copy, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Os {
+    Linux,
+    Windows,
+    Other,
+}
+
+/// The bus of a drive, in the order in which drives are listed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Bus {
+    Ide,
+    Scsi,
+    Virtio,
+    Sata,
+    Nvme,
+}
+
+impl Vm {
+    /// Records a setting for which there is no field.
+    pub(super) fn add_other(&mut self, name: &str, value: &str) {
+        let is_secret = has_any(name, SECRETS) || has_any(value, "passw secret");
+        let value = if is_secret { "(hidden)" } else { value };
+        self.other.push(Setting { name: name.to_owned(), value: value.to_owned() });
+    }
+
+    /// Sets the UUID from 32 hex digits with any separators.
+    pub(super) fn set_uuid(&mut self, text: Option<&str>) {
+        let Some(text) = text else { return };
+        match Uuid::parse_str(&text.replace([' ', '-', '{', '}'], "")) {
+            Ok(uuid) => self.uuid = Some(uuid.to_string()),
+            Err(_) => self.add_other("uuid", text),
+        }
+    }
+
+    /// Adds a card with its Ethernet address. Templates have placeholders instead of addresses.
+    pub(super) fn add_card(&mut self, mut card: Card, address: Option<&str>) {
+        card.address = address.and_then(|it| MacAddr::try_from(it.to_owned()).ok());
+        if let (None, Some(text)) = (card.address, address) {
+            self.add_other(&format!("{}.address", card.id), text);
+        }
+        self.cards.push(card);
+    }
+
+    /// Sets the boot order. Each word is the ID of a device, or a kind, which stands for its first device.
+    pub(super) fn boot_from<'a>(&mut self, words: impl IntoIterator<Item = &'a str>) {
+        let mut position = 0;
+        for word in words.into_iter().take(256) {
+            if let Some(boot) = self.boot_of(word.trim()).filter(|it| it.is_none()) {
+                position += 1;
+                *boot = Some(position);
+            }
+        }
+    }
+
+    fn boot_of(&mut self, word: &str) -> Option<&mut Option<u32>> {
+        match word.to_ascii_lowercase().as_str() {
+            "disk" | "hd" | "hdd" | "harddisk" => self.disks.first_mut().map(|it| &mut it.boot),
+            "cdrom" | "dvd" => self.cds.first_mut().map(|it| &mut it.boot),
+            "net" | "network" | "ethernet" => self.cards.first_mut().map(|it| &mut it.boot),
+            _ => {
+                let drives = self.disks.iter_mut().chain(&mut self.cds);
+                let cards = self.cards.iter_mut().map(|it| (&it.id, &mut it.boot));
+                let mut all = drives.map(|it| (&it.id, &mut it.boot)).chain(cards);
+                all.find(|(id, _)| id.eq_ignore_ascii_case(word)).map(|(_, boot)| boot)
+            }
+        }
+    }
+}
+
+impl Os {
+    /// Classifies the name that a hypervisor has for an OS.
+    pub(super) fn of(name: &str) -> Self {
+        if has_any(name, "darwin solaris") {
+            Self::Other
+        } else if has_any(name, "win wxp w2k wvista longhorn") {
+            Self::Windows
+        } else if has_any(name, LINUX) {
+            Self::Linux
+        } else {
+            Self::Other
+        }
+    }
+}
+
+impl Bus {
+    /// Returns the bus with this name.
+    pub(super) fn named(name: &str) -> Option<Self> {
+        match name {
+            "ide" => Some(Self::Ide),
+            "scsi" => Some(Self::Scsi),
+            "virtio" => Some(Self::Virtio),
+            "sata" => Some(Self::Sata),
+            "nvme" => Some(Self::Nvme),
+            _ => None,
+        }
+    }
+}
+
+/// Whether a text contains one of the words, in upper or lower case.
+pub(super) fn has_any(text: &str, words: &str) -> bool {
+    let text = text.to_ascii_lowercase();
+    words.split(' ').any(|it| text.contains(it))
+}
+
+/// Returns the name that libvirt has for the model of a card.
+pub(super) fn card_model(name: &str) -> String {
+    match name.to_ascii_lowercase().as_str() {
+        "vlance" | "pcnet32" | "am79c970a" | "am79c973" => "pcnet",
+        "82540em" | "82543gc" | "82545em" => "e1000",
+        other if other.starts_with("virtio") => "virtio",
+        other => other,
+    }
+    .to_owned()
+}
+
+/// Returns the firmware with this name. Every source has a BIOS by default.
+pub(super) fn firmware(name: Option<&str>) -> Firmware {
+    if name.is_some_and(|it| has_any(it, "efi ovmf aavmf edk2")) {
+        Firmware::Uefi
+    } else {
+        Firmware::Bios
+    }
+}
+
+/// Whether a switch is on.
+pub(super) fn is_on(value: &str) -> bool {
+    ["1", "true", "yes", "on"].iter().any(|it| value.eq_ignore_ascii_case(it))
+}
+
+/// Splits the name of a device such as `scsi10`.
+pub(super) fn numbered(id: &str) -> Option<(&str, u16)> {
+    let (kind, digits) = id.split_at(id.find(|it: char| it.is_ascii_digit())?);
+    Some((kind, digits.parse().ok().filter(|_| digits.len() <= 5)?))
+}
+
+/// Parses the whole number in a setting.
+pub(super) fn number<T: FromStr>(name: &str, text: &str) -> Result<T> {
+    let parsed = text.trim().parse().ok();
+    parsed.with_context(|| format!("{name} is \"{text:.40}\", which is no valid number"))
+}
+
+/// Multiplies the number in a setting with the bytes of its unit.
+pub(super) fn bytes(name: &str, text: &str, unit: u64) -> Result<u64> {
+    number::<u64>(name, text)?.checked_mul(unit).with_context(|| format!("{name} is too large"))
+}
+
+/// Returns the exponent of a unit by its first letter: 0 for bytes, 1 for kilobytes and so on.
+pub(super) fn exponent(unit: &str) -> Option<u32> {
+    u32::try_from("bkmgtpe".find(unit.chars().next()?.to_ascii_lowercase())?).ok()
+}

@@ -1,0 +1,90 @@
+//! Formats descriptions. Text from a file must not control the terminal.
+
+use std::fmt::Debug;
+
+use anyhow::Result;
+use trilith_core::types::names::size;
+
+use super::model::{Card, Drive, Vm};
+use crate::remote::show;
+
+/// The most characters in a line for people.
+const LONGEST: usize = 1000;
+
+/// Escapes control characters, and those that change the direction of text, as JSON does.
+fn escape(text: &str) -> String {
+    let mut safe = String::new();
+    for letter in text.chars() {
+        if letter.is_control()
+            || matches!(letter, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+        {
+            let code = format!("\\u{:04x}", u32::from(letter));
+            safe.push_str(&code);
+        } else {
+            safe.push(letter);
+        }
+    }
+    safe
+}
+
+/// Returns a text as one safe line of limited length.
+pub(super) fn escaped(text: &str) -> String {
+    match text.char_indices().nth(LONGEST) {
+        Some((end, _)) => escape(&text[..end]) + "…",
+        None => escape(text),
+    }
+}
+
+/// Formats VMs as a list in JSON.
+pub(super) fn json(vms: &[Vm]) -> Result<String> {
+    Ok(serde_json::to_string_pretty(vms)?.lines().map(|line| escape(line) + "\n").collect())
+}
+
+/// Formats VMs for people.
+pub(super) fn all(vms: &[Vm]) -> String {
+    vms.iter().map(one).collect::<Vec<_>>().join("\n")
+}
+
+fn one(vm: &Vm) -> String {
+    let switch = |on: bool| if on { "yes" } else { "no" }.to_owned();
+    let other = match vm.other.len() {
+        0 => String::new(),
+        count => format!("{count}, which --json lists"),
+    };
+    show::fields([
+        ("name", escaped(vm.name.as_deref().unwrap_or_default())),
+        ("CPUs", vm.cpus.to_string()),
+        ("memory", size(vm.memory)),
+        ("firmware", word(vm.firmware)),
+        ("Secure Boot", switch(vm.secure_boot)),
+        ("TPM", switch(vm.tpm)),
+        ("OS", vm.os.map(word).unwrap_or_default()),
+        ("UUID", vm.uuid.clone().unwrap_or_default()),
+        ("disks", vm.disks.iter().map(drive).collect()),
+        ("CDs", vm.cds.iter().map(drive).collect()),
+        ("cards", vm.cards.iter().map(card).collect()),
+        ("other settings", other),
+    ])
+}
+
+/// Returns the name of a variant in lower case.
+fn word(variant: impl Debug) -> String {
+    format!("{variant:?}").to_lowercase()
+}
+
+fn drive(drive: &Drive) -> String {
+    let file = drive.file.as_deref().unwrap_or("no file").to_owned();
+    device(&drive.id, [Some(file), drive.size.map(size), drive.bus.map(word)], drive.boot)
+}
+
+fn card(card: &Card) -> String {
+    let vlan = card.vlan.map(|it| format!("VLAN {it}"));
+    let parts = [card.model.clone(), card.address.map(String::from), card.network.clone(), vlan];
+    device(&card.id, parts, card.boot)
+}
+
+fn device<const N: usize>(id: &str, parts: [Option<String>; N], boot: Option<u32>) -> String {
+    let boot = boot.map(|it| format!("boot order {it}"));
+    let parts: Vec<String> = parts.into_iter().flatten().chain(boot).collect();
+    escaped(&format!("{id}: {}", parts.join(", "))) + "\n"
+}
