@@ -82,10 +82,10 @@ struct New {
 
 /// Runs `trilith vm create`.
 pub(super) fn run(Options { description, new }: &Options) -> Result<Exit> {
-    let Keys { plain, with_options } = Keys::read(&description.ssh_key)?;
-    new.create(&description.settings, None, &with_options, |api, names, on| {
+    let Keys { plain, for_user_data } = Keys::read(&description.ssh_key)?;
+    new.create(&description.settings, None, &for_user_data, |api, names, on| {
         let options = description.resolve(api, &group(names), on, plain)?;
-        let has_keys = !options.ssh_keys.is_empty() || !with_options.is_empty();
+        let has_keys = !options.ssh_keys.is_empty() || !for_user_data.is_empty();
         if !has_keys && new.user_data.is_none() && options.spec.iso.is_none() {
             exit::note("without --ssh-key, nobody can log in to the VMs over SSH");
         }
@@ -95,8 +95,8 @@ pub(super) fn run(Options { description, new }: &Options) -> Result<Exit> {
 
 /// Runs `trilith vm clone`.
 pub(super) fn clone(CloneOptions { from, ssh_key, settings, new }: &CloneOptions) -> Result<Exit> {
-    let Keys { plain: ssh_keys, with_options } = Keys::read(ssh_key)?;
-    new.create(settings, Some(from.clone()), &with_options, |api, _, on| {
+    let Keys { plain: ssh_keys, for_user_data } = Keys::read(ssh_key)?;
+    new.create(settings, Some(from.clone()), &for_user_data, |api, _, on| {
         let VmView { mut spec, .. } = api.get(&path(from))?;
         settings.apply(&mut spec, on);
         // The origin keeps its addresses.
@@ -111,7 +111,7 @@ impl New {
         &self,
         settings: &Settings,
         from: Option<VmName>,
-        keys_with_options: &[String],
+        keys: &[String],
         describe: impl FnOnce(&mut Api, &[VmName], &[NodeName]) -> Result<TemplateOptions>,
     ) -> Result<Exit> {
         let names = match names::expand(&self.names) {
@@ -119,7 +119,7 @@ impl New {
             Err(reason) => return Ok(exit::usage(&reason)),
         };
         let user_data = self.user_data.as_deref().map(user_data::read).transpose()?;
-        let user_data = user_data::with_keys(user_data, keys_with_options)?;
+        let user_data = user_data::with_keys(user_data, keys)?;
         let network_config = self.network_config.as_deref().map(user_data::text).transpose()?;
         self.reach.with(|api| {
             let TemplateOptions { spec, ssh_keys } = match settings.nodes(&self.reach, api) {

@@ -67,15 +67,15 @@ pub(crate) struct Description {
 impl Description {
     /// Reads the SSH keys for a template.
     pub(crate) fn keys(&self) -> Result<Vec<SshKey>> {
-        let Keys { plain, with_options } = Keys::read(&self.ssh_key)?;
+        let Keys { plain, for_user_data } = Keys::read(&self.ssh_key)?;
         ensure!(
-            with_options.is_empty(),
-            "a template cannot save an SSH key with options: give the key to `trilith vm create`"
+            for_user_data.is_empty(),
+            "a template cannot save an ECDSA key or a key with options: give the key to `trilith vm create`"
         );
         Ok(plain)
     }
 
-    /// Combines the options with their template. `group`: the name for VMs that are spread; `keys`: those without options.
+    /// Combines the options with their template. `group`: the name for VMs that are spread; `keys`: those that the API takes.
     pub(crate) fn resolve(
         &self,
         api: &mut Api,

@@ -8,6 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use trilith_core::types::names::SshKey;
 
 use super::files;
+use crate::exit;
 
 /// The options of a key in sshd(8), without `no-`. sshd ignores a key with any other.
 const OPTIONS: &str = "agent-forwarding cert-authority command environment expiry-time from \
@@ -17,10 +18,10 @@ const OPTIONS: &str = "agent-forwarding cert-authority command environment expir
 /// The keys in the files of `--ssh-key`.
 #[derive(Debug, Default)]
 pub(super) struct Keys {
-    /// The keys without options.
+    /// The keys that the API takes.
     pub(super) plain: Vec<SshKey>,
-    /// Lines of `authorized_keys` with options. The API takes them only as user data.
-    pub(super) with_options: Vec<String>,
+    /// Lines of `authorized_keys` with options or an ECDSA key. The API takes them only as user data.
+    pub(super) for_user_data: Vec<String>,
 }
 
 impl Keys {
@@ -76,11 +77,19 @@ impl Keys {
             words.iter().position(|it| it.starts_with("AAAA")).is_none_or(|at| at < 2),
             "the text before the type of the key is no list of options that sshd accepts"
         );
-        let key = SshKey::try_from(words.join(" "))?;
-        if has_options {
-            self.with_options.push(format!("{first} {}", key.as_str()));
-        } else {
-            self.plain.push(key);
+        let is_ecdsa = matches!(words.as_slice(), [kind, body, ..]
+            if kind.contains("ecdsa-sha2-") && key_type(body).as_deref() == Some(*kind));
+        let text = words.join(" ");
+        match SshKey::try_from(text.clone()) {
+            Err(error) if !is_ecdsa => return Err(error.into()),
+            _ if has_options => {
+                exit::note(
+                    "with `disable_root: false`, cloud-init also gives root the SSH keys, without their options",
+                );
+                self.for_user_data.push(format!("{first} {text}"));
+            }
+            Ok(key) => self.plain.push(key),
+            Err(_) => self.for_user_data.push(text),
         }
         Ok(())
     }
@@ -118,12 +127,17 @@ fn rfc4716<'a>(lines: impl Iterator<Item = &'a str>) -> Result<String> {
     bail!("the key is cut short: the line END SSH2 PUBLIC KEY is missing")
 }
 
-/// Returns the type at the beginning of a key in base64.
+/// Returns the type at the beginning of a key in base64. `None`: a field is cut short.
 fn key_type(body: &str) -> Option<String> {
     let bytes = STANDARD.decode(body).ok()?;
-    let (length, rest) = bytes.split_first_chunk::<4>()?;
-    let length = usize::try_from(u32::from_be_bytes(*length)).ok()?;
-    String::from_utf8(rest.get(..length)?.to_vec()).ok()
+    let (mut rest, mut kind) = (bytes.as_slice(), None);
+    while !rest.is_empty() {
+        let (length, data) = rest.split_first_chunk::<4>()?;
+        let (field, after) =
+            data.split_at_checked(usize::try_from(u32::from_be_bytes(*length)).ok()?)?;
+        (rest, kind) = (after, kind.or(Some(field)));
+    }
+    String::from_utf8(kind?.to_vec()).ok()
 }
 
 #[cfg(test)]
@@ -154,7 +168,14 @@ mod tests {
         let line = format!(r#"no-X11-forwarding,command="echo  \"a, b\"" ssh-ed25519 {BODY} me"#);
         let keys = parse(&line).unwrap();
         assert!(keys.plain.is_empty());
-        assert_eq!(keys.with_options, [line]);
+        assert_eq!(keys.for_user_data, [line]);
+    }
+
+    #[test]
+    fn a_whole_ecdsa_key_is_taken() {
+        let line = "ecdsa-sha2-nistp256 AAAAE2VjZHNhLXNoYTItbmlzdHAyNTYAAAAIbmlzdHAyNTYAAABBBKeD1Db0inSO1uAsrMsuFNEnHjKiurWIv1PAtj3rKpTItY5QBCLZuL5Jz8xOJ32TQRsyVibr9KFMcUS4fpbVcHc= me";
+        assert_eq!(parse(line).unwrap().for_user_data, [line]);
+        assert!(parse(&line[..100]).is_err());
     }
 
     #[test]

@@ -97,9 +97,6 @@ pub(super) fn with_keys(given: Option<String>, keys: &[String]) -> Result<Option
     if keys.is_empty() {
         return Ok(given);
     }
-    exit::note(
-        "with `disable_root: false`, cloud-init also gives root the SSH keys, without their options",
-    );
     let settings = format!("{HEADER}\nssh_authorized_keys:\n{}", serde_yaml::to_string(keys)?);
     let Some(given) = given else {
         // The API sets these two for a VM without user data.
