@@ -20,6 +20,7 @@ use crate::types::vms::{Attached, Power, Seen, Spec, is_default};
 pub mod api; // requests and answers of the API
 pub mod changes; // the rules for changes that people request
 pub mod decision; // what the controller does next
+pub mod extents; // a disk without its holes
 pub mod format; // records that older releases cannot handle
 pub mod image_file; // the format of an uploaded disk image
 pub mod moves; // requests to move VMs, and drained nodes

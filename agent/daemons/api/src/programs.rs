@@ -193,6 +193,12 @@ fn bytes_read(process: u32) -> Option<u64> {
     counters.lines().find_map(|line| line.strip_prefix("rchar: "))?.parse().ok()
 }
 
+/// The position up to which a volume has the upload with this key; `None`: it has no part of it.
+pub(crate) async fn position(volume: &str, key: &str) -> Result<Option<u64>, ProgramError> {
+    let text = timeout(LIMIT, output(PROGRAM, &[USER, "position", volume, key])).await;
+    Ok(text.map_err(|_| ProgramError::Late(LIMIT))??.trim().parse().ok())
+}
+
 /// Writes the content of a volume.
 pub(crate) struct Import {
     running: Running,
@@ -205,6 +211,11 @@ impl Import {
     /// Creates a volume of this size, or begins to overwrite it.
     pub(crate) fn start(volume: &str, size: u64) -> Result<Self, ProgramError> {
         Self::with(&[USER, "import", volume, &size.to_string()])
+    }
+
+    /// Begins to write the extents of the upload with this key to a volume that exists.
+    pub(crate) fn receive(volume: &str, key: &str) -> Result<Self, ProgramError> {
+        Self::with(&[USER, "receive", volume, key])
     }
 
     /// Begins to apply an export of Ceph, which leads from the snapshot `base` or from no data to another snapshot.
@@ -251,9 +262,10 @@ impl Export {
     /// The most bytes in one piece.
     const PIECE: usize = 64 << 10;
 
-    /// Begins to read a volume.
-    pub(crate) fn start(volume: &str) -> Result<Self, ProgramError> {
-        let (running, _, output) = Running::start(PROGRAM, &[USER, "export", volume])?;
+    /// Begins to read a volume: as extents, or byte for byte.
+    pub(crate) fn start(volume: &str, is_sparse: bool) -> Result<Self, ProgramError> {
+        let task = if is_sparse { "send" } else { "export" };
+        let (running, _, output) = Running::start(PROGRAM, &[USER, task, volume])?;
         Ok(Self { running, output })
     }
 

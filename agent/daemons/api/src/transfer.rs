@@ -2,4 +2,5 @@
 
 pub(crate) mod download; // a volume as the body of an answer
 pub(crate) mod patient; // bodies that are read to their end
+pub(crate) mod sparse; // uploads without holes, which can continue
 pub(crate) mod upload; // the body of a request as a volume

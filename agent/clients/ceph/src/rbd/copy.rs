@@ -13,9 +13,9 @@ use super::pool::{Mode, ORDER, Pool};
 /// The length of one read or write in bytes: an object of the volume.
 const PIECE: usize = 1 << ORDER;
 /// The number of reads or writes that run at the same time.
-const AT_ONCE: usize = 6;
+pub(super) const AT_ONCE: usize = 6;
 /// The time between two messages about the progress.
-const PERIOD: Duration = Duration::from_secs(1);
+pub(super) const PERIOD: Duration = Duration::from_secs(1);
 
 /// Fills a volume of this size from the input. The rest, and pieces with only zeros, take no space in Ceph.
 pub(crate) fn import(pool: &Pool, name: &str, size: u64) -> io::Result<()> {
@@ -49,7 +49,7 @@ pub(crate) fn import(pool: &Pool, name: &str, size: u64) -> io::Result<()> {
     writeln!(output, "{at}")
 }
 
-fn result<T>(work: ScopedJoinHandle<'_, io::Result<T>>) -> io::Result<T> {
+pub(super) fn result<T>(work: ScopedJoinHandle<'_, io::Result<T>>) -> io::Result<T> {
     work.join().unwrap_or_else(|_| Err(io::Error::other("a thread has panicked")))
 }
 

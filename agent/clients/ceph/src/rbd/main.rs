@@ -8,6 +8,8 @@
 //! - `trilith-rbd USER import VOLUME SIZE` fills a volume from its input. Each second, it prints how many bytes it has
 //!   read.
 //! - `trilith-rbd USER export VOLUME` writes the content of a volume to its output.
+//! - `trilith-rbd USER send VOLUME` and `receive VOLUME KEY` copy only the extents with data, and `position VOLUME KEY`
+//!   prints how much of the upload with this key is stored.
 //! - `trilith-rbd USER patch VOLUME SNAPSHOT [BASE]` applies an export of Ceph from its input, up to this snapshot.
 //! - `trilith-rbd USER mirror VOLUME FILE` keeps a small file in a volume, until it gets SIGTERM.
 //!
@@ -18,6 +20,7 @@ mod commands; // carries out commands
 mod copy; // copies whole volumes from the input or to the output
 mod mirror; // keeps a small file in a volume
 mod patch; // applies Ceph's exports
+mod sparse; // copies volumes without their holes
 
 use std::env;
 use std::io::{self, Write as _};
@@ -37,6 +40,9 @@ enum Task<'a> {
     Jobs,
     Import(&'a str, u64),
     Export(&'a str),
+    Send(&'a str),
+    Receive(&'a str, &'a str),
+    Position(&'a str, &'a str),
     Mirror(&'a str, &'a Path),
     Patch(&'a str, &'a str, Option<&'a str>),
 }
@@ -45,7 +51,7 @@ fn main() -> ExitCode {
     let arguments: Vec<String> = env::args().skip(1).collect();
     let Some((user, task)) = parse(&arguments) else {
         complain(
-            "usage: trilith-rbd USER [jobs | import VOLUME SIZE | export VOLUME | mirror VOLUME FILE | patch VOLUME SNAPSHOT [BASE]]",
+            "usage: trilith-rbd USER [jobs | import VOLUME SIZE | export VOLUME | send VOLUME | receive VOLUME KEY | position VOLUME KEY | mirror VOLUME FILE | patch VOLUME SNAPSHOT [BASE]]",
         );
         return USAGE.into();
     };
@@ -84,6 +90,13 @@ fn run(pool: &Pool, task: &Task<'_>) -> Result<(), String> {
         Task::Patch(volume, snapshot, base) => {
             patch::run(pool, volume, snapshot, base).map_err(|error| error.to_string())
         }
+        Task::Send(volume) => {
+            sparse::send(pool, volume).map_err(|error| format!("cannot copy {volume}: {error}"))
+        }
+        Task::Receive(volume, key) => sparse::receive(pool, volume, key)
+            .map_err(|error| format!("cannot fill {volume}: {error}")),
+        Task::Position(volume, key) => sparse::position(pool, volume, key)
+            .map_err(|error| format!("cannot look at {volume}: {error}")),
         Task::Export(volume) => {
             copy::export(pool, volume).map_err(|error| format!("cannot copy {volume}: {error}"))
         }
@@ -97,6 +110,9 @@ fn parse(arguments: &[String]) -> Option<(&str, Task<'_>)> {
         [word] if word == "jobs" => Task::Jobs,
         [word, volume, size] if word == "import" => Task::Import(volume, size.parse().ok()?),
         [word, volume] if word == "export" => Task::Export(volume),
+        [word, volume] if word == "send" => Task::Send(volume),
+        [word, volume, key] if word == "receive" => Task::Receive(volume, key),
+        [word, volume, key] if word == "position" => Task::Position(volume, key),
         [word, volume, file] if word == "mirror" => Task::Mirror(volume, Path::new(file)),
         [word, volume, snapshot, base @ ..] if word == "patch" && base.len() < 2 => {
             Task::Patch(volume, snapshot, base.first().map(String::as_str))

@@ -6,6 +6,10 @@
 use serde::Deserialize;
 use serde_json::Value;
 
+pub use kind::Kind;
+
+mod kind; // what a file is
+
 /// The number of bytes at the beginning of a file from which its format is recognised.
 pub const HEAD: usize = 512;
 /// The size of a raw image is a multiple of this number of bytes.
@@ -40,19 +44,23 @@ impl Format {
     /// # Errors
     /// The reason why the file is no usable image, with advice.
     pub fn of(head: &[u8], size: u64) -> Result<Self, String> {
-        if let Some((_, reason)) = UNUSABLE.iter().find(|((at, magic), _)| has(head, *at, magic)) {
-            return Err((*reason).to_owned());
-        }
-        if has(head, 0, b"QFI\xfb") {
-            return qcow2(head);
-        }
-        if has(head, 0, b"KDMV") {
-            // Without a capacity, the file describes a disk whose data is in other files.
-            let inside = number(head, 12).is_some_and(|capacity| capacity != [0; 8]);
-            return if inside { Ok(Self::Vmdk) } else { Err(SEVERAL_FILES.to_owned()) };
-        }
-        if has(head, 0, b"vhdxfile") {
-            return Ok(Self::Vhdx);
+        let other = |what: &str| {
+            Err(format!("the file {what}: use `trilith image add` or `trilith volume import`"))
+        };
+        match Kind::of(head) {
+            Kind::Disk("qcow2") => return qcow2(head),
+            Kind::Disk("vmdk") if has(head, 0, b"KDMV") => {
+                // Without a capacity, the file describes a disk whose data is in other files.
+                let inside = number(head, 12).is_some_and(|capacity| capacity != [0; 8]);
+                return if inside { Ok(Self::Vmdk) } else { Err(SEVERAL_FILES.to_owned()) };
+            }
+            Kind::Disk("vhdx") => return Ok(Self::Vhdx),
+            Kind::Disk(driver) => return other(&format!("has the format {driver}")),
+            Kind::Compressed(program) => return other(&format!("is compressed with {program}")),
+            Kind::Archive(format) => return other(&format!("is a {format} archive")),
+            Kind::Descriptor => return Err(SEVERAL_FILES.to_owned()),
+            Kind::Other(what) => return Err(format!("the file is {what}, not a disk")),
+            Kind::Unknown => {}
         }
         if size == 0 || !size.is_multiple_of(SECTOR) {
             let rule = format!("and a raw image has a multiple of {SECTOR} bytes");
@@ -65,28 +73,6 @@ impl Format {
 /// The advice for an image that consists of several files.
 const SEVERAL_FILES: &str =
     "the image refers to other files: convert it to a single one with `qemu-img convert -O qcow2`";
-/// The advice for a compressed file.
-const COMPRESSED: &str = "the file is compressed: decompress it first";
-
-/// Files that are no usable images: the position and bytes by which they are recognised, and the reason.
-const UNUSABLE: [((usize, &[u8]), &str); 10] = [
-    ((0, b"\x1f\x8b"), COMPRESSED),
-    ((0, b"\xfd7zXZ\0"), COMPRESSED),
-    ((0, b"\x28\xb5\x2f\xfd"), COMPRESSED),
-    ((0, b"BZh"), COMPRESSED),
-    ((0, b"PK\x03\x04"), COMPRESSED),
-    ((257, b"ustar"), "the file is a tar archive, such as an OVA: send only the disk image in it"),
-    ((0, b"# Disk Descriptor"), SEVERAL_FILES),
-    (
-        (0, b"COWD"),
-        "the image has an old VMware format: convert it with `qemu-img convert -O qcow2`",
-    ),
-    (
-        (64, b"\x7f\x10\xda\xbe"),
-        "the image has VirtualBox's format: convert it with `qemu-img convert -O qcow2`",
-    ),
-    ((0, b"conectix"), "the image has the format VHD: convert it with `qemu-img convert -O qcow2`"),
-];
 
 fn has(head: &[u8], at: usize, magic: &[u8]) -> bool {
     head.get(at..).is_some_and(|rest| rest.starts_with(magic))
@@ -203,6 +189,7 @@ mod tests {
         for head in [b"\x1f\x8b\x08".to_vec(), tar, qcow2_file(1, 0, 0), b"QFI\xfb".to_vec()] {
             assert!(Format::of(&head, 4096).is_err(), "{head:?}");
         }
+        assert!(Format::of(b"VMA\0", 4096).unwrap_err().contains("Proxmox"));
         assert!(Format::of(b"hello", 5).is_err() && Format::of(b"", 0).is_err());
     }
 

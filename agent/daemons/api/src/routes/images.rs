@@ -46,13 +46,17 @@ pub(crate) async fn get(
 
 /// Delete an image.
 ///
-/// VMs that were created from it stay. It must not be in the CD drive of a VM.
+/// VMs that were created from it stay. It must not be in the CD drive of a VM. This also removes an interrupted upload.
 #[utoipa::path(
     delete, path = "/v1/images/{name}", tag = "images", operation_id = "delete_image",
     params(("name" = String, Path, description = "The name of the image.")),
     responses((status = 204, description = "The image is deleted."))
 )]
 pub(crate) async fn delete(call: Call, Path(name): Path<String>) -> Result<StatusCode, Failure> {
+    let is_missing = find(&call.records()?.snapshot, &name).is_err();
+    if is_missing && upload::abandon(&call, &name).await? {
+        return Ok(StatusCode::NO_CONTENT);
+    }
     let image = find(&call.records()?.snapshot, &name)?.value.name.clone();
     call.write(|records| Ok(images::delete(records, &image)?)).await?;
     if call.plan {

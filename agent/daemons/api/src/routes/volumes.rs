@@ -5,7 +5,7 @@ mod rename; // new names
 pub(super) mod trash; // deleted volumes
 
 use axum::extract::State;
-use axum::http::Uri;
+use axum::http::{HeaderMap, Uri};
 use axum::response::Response;
 use axum::{Extension, Json};
 use trilith_core::cluster::vms::api::Problem;
@@ -109,6 +109,7 @@ pub(crate) async fn resize(
 /// Read a volume that no VM has.
 ///
 /// The answer is the raw content. If the volume is attached or changed meanwhile, the connection ends before the last byte.
+/// With `Accept: application/vnd.trilith.extents`, the answer has only the extents with data.
 #[utoipa::path(
     get, path = "/v1/volumes/{name}/content", tag = "volumes", operation_id = "export_volume",
     params(("name" = String, Path, description = "The name of the volume.")),
@@ -123,6 +124,7 @@ pub(crate) async fn export(
     Path(name): Path<String>,
     Extension(client): Extension<Client>,
     uri: Uri,
+    headers: HeaderMap,
 ) -> Result<Response, Failure> {
     // Only coordinators have a key for Ceph.
     api.may_change(&uri)?;
@@ -130,7 +132,7 @@ pub(crate) async fn export(
     let found = ready(&records, &name)?;
     unused(&records, &found.value)?;
     let (volume, version) = (volumes::separate(&found.value.id), (found.created, found.version));
-    download::answer((api, client), (volume, found.value.size), move |records| {
+    download::answer((api, client), &headers, (volume, found.value.size), move |records| {
         find(records, &name).is_ok_and(|now| (now.created, now.version) == version)
     })
 }

@@ -21,7 +21,7 @@ use crate::failure::Failure;
 use crate::programs::{self, Import, ProgramError, USER};
 
 /// The longest time without new data from the client.
-const IDLE: Duration = Duration::from_mins(2);
+pub(super) const IDLE: Duration = Duration::from_mins(2);
 
 /// A file while it arrives.
 pub(crate) struct Upload {
@@ -103,9 +103,16 @@ impl Upload {
     }
 }
 
-async fn create(volume: &str, size: u64, pool: Option<String>) -> Result<(), Failure> {
+pub(super) async fn create(volume: &str, size: u64, pool: Option<String>) -> Result<(), Failure> {
     let create = Command::Create { volume: volume.to_owned(), size, pool };
     programs::volumes(&[create]).await.map(drop).map_err(|error| storage(&error))
+}
+
+/// Whether a program on any node has one of the volumes of an upload open.
+pub(crate) async fn is_open(volumes: &[String; 2]) -> Result<bool, Failure> {
+    let watchers = volumes.clone().map(|volume| Command::Watchers { volume });
+    let open = programs::volumes(&watchers).await.map_err(|error| storage(&error))?;
+    Ok(open.iter().any(|count| count.as_u64() != Some(0)))
 }
 
 /// The uploaded file, which is hashed while it arrives.
@@ -134,7 +141,7 @@ impl File {
 }
 
 /// Converts an image from volume to volume. Returns the size of its disk in bytes.
-async fn convert(
+pub(super) async fn convert(
     format: Format,
     from: &str,
     (to, pool): (&str, Option<String>),

@@ -15,11 +15,12 @@ use trilith_core::types::vms::volumes;
 
 use crate::api::now;
 use crate::call::Call;
-use crate::claims::Busy;
+use crate::claims::{Busy, Claim};
 use crate::failure::Failure;
 use crate::programs::{self, ProgramError};
 use crate::request::Path;
-use crate::transfer::upload::{Upload, storage};
+use crate::transfer::sparse::{Sparse, is_interrupted};
+use crate::transfer::upload::{Upload, is_open, storage};
 
 /// Add an image.
 ///
@@ -28,12 +29,15 @@ use crate::transfer::upload::{Upload, storage};
     put, path = "/v1/images/{name}", tag = "images", operation_id = "add_image",
     params(
         ("name" = String, Path, description = "The name of the new image."),
+        ("Trilith-Upload" = Option<String>, Header, description = "`DIGEST SIZE KIND`: the body consists of extents, and the upload can continue. With `plan`, the answer is 204 with `Trilith-Offset`."),
+        ("Trilith-Offset" = Option<String>, Header, description = "The position in the file at which such an upload continues."),
         ("Digest" = Option<String>, Header, description = "The SHA-256 that the file must have, as `sha-256=BASE64` (RFC 3230)."),
     ),
     request_body(content = Vec<u8>, content_type = "application/octet-stream", description = "The file."),
     responses(
         (status = 201, description = "The image.", body = Image),
         (status = 204, description = "With `plan`: the name is free."),
+        (status = 423, description = "With `Trilith-Upload`: an earlier request is still running.", body = Problem, content_type = "application/problem+json"),
         (status = 411, description = "The header `Content-Length` is missing.", body = Problem, content_type = "application/problem+json"),
         (status = 400, description = "The file is no usable image.", body = Problem, content_type = "application/problem+json"),
         (status = 409, description = "There is such an image already.", body = Problem, content_type = "application/problem+json"),
@@ -47,59 +51,96 @@ pub(crate) async fn put(
 ) -> Result<Response, Failure> {
     let name = ImageName::try_from(name).map_err(|error| Failure::bad(error.to_string()))?;
     images::is_free(&call.records()?.snapshot, &name)?;
+    let volumes = names(&name);
+    if let Some(mut sparse) = Sparse::of(&headers)? {
+        let claim = sparse.begin(&call, &volumes).await?;
+        if call.plan {
+            return Ok(sparse.planned());
+        }
+        let is_new = sparse.stored.is_none();
+        let fill = async move { sparse.store(body, &volumes, None).await };
+        return Call::finish(add(call, name, claim, is_new, fill)).await;
+    }
     if call.plan {
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
-    let image = Call::finish(add(call, name, Upload::new(&headers, body)?)).await?;
-    Ok((StatusCode::CREATED, Json(image)).into_response())
+    let upload = Upload::new(&headers, body)?;
+    let claim = claim(&call, &name).await?;
+    let fill = async move { upload.store(&volumes, None).await };
+    Call::finish(add(call, name, claim, true, fill)).await
 }
 
-async fn add(
-    Call { api, client, .. }: Call,
-    name: ImageName,
-    upload: Upload,
-) -> Result<Image, Failure> {
-    let (creator, volumes) = (client.name(), [volumes::upload(&name), volumes::image(&name)]);
-    let _claim = api.uploads.claim(&volumes[1], creator).map_err(|busy| match busy {
+/// The volumes for the file and for the image.
+fn names(name: &ImageName) -> [String; 2] {
+    [volumes::upload(name), volumes::image(name)]
+}
+
+async fn claim(call: &Call, name: &ImageName) -> Result<Claim<String>, Failure> {
+    let claim = call.api.uploads.claim(&volumes::image(name), call.client.name());
+    let claim = claim.map_err(|busy| match busy {
         Busy::By(user) => Failure::conflict(format!("{user} is adding this image")),
         Busy::Others => Failure::away("this node is receiving other files: try again later"),
     })?;
-    is_idle(&name).await?;
+    is_idle(name).await.map(|()| claim)
+}
+
+/// Lets `fill` write the volume and return its size and digest, and creates the record.
+async fn add(
+    call: Call,
+    name: ImageName,
+    _claim: Claim<String>,
+    is_new: bool,
+    fill: impl Future<Output = Result<(u64, Sha256), Failure>>,
+) -> Result<Response, Failure> {
+    // Another upload may have ended since the request began.
+    images::is_free(&call.records()?.snapshot, &name)?;
+    let volumes = names(&name);
     // An earlier upload may have left its volumes.
-    remove(&volumes).await.map_err(|error| storage(&error))?;
-    let stored = store(upload, &volumes).await;
-    if stored.is_err()
+    remove(&volumes[usize::from(!is_new)..]).await.map_err(|error| storage(&error))?;
+    let stored = match fill.await {
+        Ok(stored) => snapshot(volumes::image(&name)).await.map(|()| stored),
+        failed => failed,
+    };
+    if stored.as_ref().is_err_and(|failure| !is_interrupted(failure))
         && let Err(error) = remove(&volumes).await
     {
         warn!("the next upload of the image {name} removes its volumes: {error}");
     }
-    let (size, sha256) = stored?;
-    let image =
-        Image { format: FORMAT, name, size, sha256, created: now(), creator: creator.into() };
-    api.records.change(Transaction::create(&image)).await?;
-    Ok(image)
+    let ((size, sha256), creator) = (stored?, call.client.name().to_owned());
+    let image = Image { format: FORMAT, name, size, sha256, created: now(), creator };
+    call.api.records.change(Transaction::create(&image)).await?;
+    Ok((StatusCode::CREATED, Json(image)).into_response())
 }
 
-/// Stores the file, and makes the snapshot that disks are cloned from.
-async fn store(upload: Upload, volumes: &[String; 2]) -> Result<(u64, Sha256), Failure> {
-    let stored = upload.store(volumes, None).await?;
-    let snapshot = Command::Snapshot { volume: volumes[1].clone() };
-    programs::volumes(&[snapshot]).await.map_err(|error| storage(&error))?;
-    Ok(stored)
+/// Makes the snapshot that disks are cloned from.
+async fn snapshot(volume: String) -> Result<(), Failure> {
+    programs::volumes(&[Command::Snapshot { volume }])
+        .await
+        .map(drop)
+        .map_err(|error| storage(&error))
+}
+
+/// Removes the data of an interrupted upload, and returns whether there was one.
+pub(super) async fn abandon(call: &Call, name: &str) -> Result<bool, Failure> {
+    let Ok(name) = ImageName::try_from(name.to_owned()) else { return Ok(false) };
+    let size = programs::volumes(&[Command::Size { volume: volumes::upload(&name) }]).await;
+    let exists = size.is_ok_and(|all| all.iter().any(serde_json::Value::is_u64));
+    if exists && !call.plan {
+        let _claim = claim(call, &name).await?;
+        remove(&[volumes::upload(&name)]).await.map_err(|error| storage(&error))?;
+    }
+    Ok(exists)
 }
 
 /// Refuses a name that another node is adding an image with. That node has one of its volumes open.
 pub(crate) async fn is_idle(name: &ImageName) -> Result<(), Failure> {
-    let watchers =
-        [volumes::upload(name), volumes::image(name)].map(|volume| Command::Watchers { volume });
-    let open = programs::volumes(&watchers).await.map_err(|error| storage(&error))?;
-    if open.iter().any(|count| count.as_u64() != Some(0)) {
+    if is_open(&names(name)).await? {
         return Err(Failure::conflict("another node is adding this image"));
     }
     Ok(())
 }
 
-async fn remove(volumes: &[String; 2]) -> Result<(), ProgramError> {
-    let remove = volumes.clone().map(|volume| Command::Remove { volume });
+async fn remove(volumes: &[String]) -> Result<(), ProgramError> {
+    let remove: Vec<_> = volumes.iter().map(|it| Command::Remove { volume: it.clone() }).collect();
     programs::volumes(&remove).await.map(drop)
 }

@@ -2,7 +2,7 @@
 
 use axum::Extension;
 use axum::extract::State;
-use axum::http::Uri;
+use axum::http::{HeaderMap, Uri};
 use axum::response::Response;
 use trilith_core::cluster::vms::api::Problem;
 use trilith_core::cluster::vms::changes::edit::resting;
@@ -18,6 +18,7 @@ use crate::transfer::download;
 /// Read a disk of a VM that is off.
 ///
 /// The answer is the raw content. If the VM starts or changes meanwhile, the connection ends before the last byte.
+/// With `Accept: application/vnd.trilith.extents`, the answer has only the extents with data.
 #[utoipa::path(
     get, path = "/v1/vms/{name}/disks/{number}", tag = "vms", operation_id = "export_disk",
     params(
@@ -35,6 +36,7 @@ pub(crate) async fn export(
     Path((name, number)): Path<(String, usize)>,
     Extension(client): Extension<Client>,
     uri: Uri,
+    headers: HeaderMap,
 ) -> Result<Response, Failure> {
     // Only coordinators have a key for Ceph.
     api.may_change(&uri)?;
@@ -44,7 +46,7 @@ pub(crate) async fn export(
     let disk = number.checked_sub(1).and_then(|at| Some((at, vm.value.spec.disks.get(at)?)));
     let (at, disk) = disk.ok_or_else(|| Failure::missing("disk", &number.to_string()))?;
     let (id, version) = (vm.value.id.clone(), vm.version);
-    download::answer((api, client), (volumes::disk(&id, at), disk.size), move |records| {
+    download::answer((api, client), &headers, (volumes::disk(&id, at), disk.size), move |records| {
         records.vm(&id).is_some_and(|vm| vm.version == version)
     })
 }

@@ -5,12 +5,13 @@ use std::time::Duration;
 use axum::Json;
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse as _, Response};
 use trilith_core::cluster::vms::api::check::SECTOR;
 use trilith_core::cluster::vms::api::{Fault, Problem};
 use trilith_core::cluster::vms::changes::volumes::{self as rules, is_free};
 use trilith_core::cluster::vms::format::THIRD;
 use trilith_core::cluster::vms::storage::Command;
-use trilith_core::cluster::vms::volume::{CreateVolume, Volume, VolumeView};
+use trilith_core::cluster::vms::volume::{CreateVolume, Volume, VolumeState, VolumeView};
 use trilith_core::cluster::vms::{FORMAT, PURGED};
 use trilith_core::types::names::VolumeName;
 use trilith_core::types::vms::volumes::{self, POOL};
@@ -20,6 +21,7 @@ use crate::call::Call;
 use crate::failure::Failure;
 use crate::records::{State, random_id};
 use crate::request::{Path, Strict};
+use crate::transfer::sparse::{Sparse, is_interrupted};
 use crate::transfer::upload::{Upload, storage};
 use crate::{pools, programs};
 
@@ -67,6 +69,8 @@ pub(crate) async fn create(call: Call, Strict(request): Strict<CreateVolume>) ->
     put, path = "/v1/volumes/{name}/content", tag = "volumes", operation_id = "import_volume",
     params(
         ("name" = String, Path, description = "The name of the new volume."),
+        ("Trilith-Upload" = Option<String>, Header, description = "`DIGEST SIZE KIND`: the body consists of extents, and the upload can continue. With `plan`, the answer is 204 with `Trilith-Offset`."),
+        ("Trilith-Offset" = Option<String>, Header, description = "The position in the file at which such an upload continues."),
         ("Digest" = Option<String>, Header, description = "The SHA-256 that the file must have, as `sha-256=BASE64` (RFC 3230)."),
         ("Trilith-Pool" = Option<String>, Header, description = "The pool of its data; without one, it is `machines`."),
     ),
@@ -74,6 +78,8 @@ pub(crate) async fn create(call: Call, Strict(request): Strict<CreateVolume>) ->
     responses(
         (status = 200, description = "With `plan`: the name is free.", body = VolumeView),
         (status = 201, description = "The volume.", body = VolumeView),
+        (status = 204, description = "With `plan` and `Trilith-Upload`: the upload can begin or continue."),
+        (status = 423, description = "With `Trilith-Upload`: an earlier request is still running.", body = Problem, content_type = "application/problem+json"),
         (status = 411, description = "The header `Content-Length` is missing.", body = Problem, content_type = "application/problem+json"),
         (status = 409, description = "The name is in use.", body = Problem, content_type = "application/problem+json"),
     )
@@ -83,9 +89,12 @@ pub(crate) async fn import(
     Path(name): Path<String>,
     headers: HeaderMap,
     body: Body,
-) -> Created {
+) -> Result<Response, Failure> {
     let name = VolumeName::try_from(name).map_err(|error| Failure::bad(error.to_string()))?;
     let pool = headers.get(POOL_HEADER).map(|pool| String::from_utf8_lossy(pool.as_bytes()).into());
+    if let Some(sparse) = Sparse::of(&headers)? {
+        return Call::finish(import_sparse(call, name, pool, sparse, body)).await;
+    }
     let new = begin(&call, name, pool).await?;
     let (names, pool) = ([volumes::import(&new.id), volumes::separate(&new.id)], new.data_pool());
     let claim = call.api.uploads.claim(&names[1], call.client.name());
@@ -94,10 +103,45 @@ pub(crate) async fn import(
     let upload = Upload::new(&headers, body);
     let fill = async move {
         let (_claim, (size, _)) = (claim, upload?.store(&names, pool).await?);
-        let ([_, volume], size) = (names, size.next_multiple_of(SECTOR));
-        run(Command::Extend { volume, size }).await.map(|()| size)
+        extend(names, size).await
     };
-    Call::finish(carry_out(call, new, fill)).await
+    Ok(Call::finish(carry_out(call, new, fill)).await?.into_response())
+}
+
+/// Creates a volume from extents, or continues the incomplete one that has a part of the same file.
+async fn import_sparse(
+    call: Call,
+    name: VolumeName,
+    pool: Option<String>,
+    mut sparse: Sparse,
+    body: Body,
+) -> Result<Response, Failure> {
+    let earlier = call.records()?.volumes.get(name.as_str()).map(|it| it.value.clone());
+    let earlier = earlier.filter(|it| it.state() == VolumeState::Incomplete);
+    let new = match earlier.filter(|it| it.pool == pool.as_deref().unwrap_or(POOL)) {
+        Some(earlier) => earlier,
+        None => begin(&call, name, pool).await?,
+    };
+    let (names, pool) = ([volumes::import(&new.id), volumes::separate(&new.id)], new.data_pool());
+    let _claim = sparse.begin(&call, &names).await?;
+    if sparse.stored.is_none() {
+        call.write(|records| Ok(rules::create(records, &new)?)).await?;
+    }
+    if call.plan {
+        return Ok(sparse.planned());
+    }
+    let filled = match sparse.store(body, &names, pool).await {
+        Ok((size, _)) => extend(names, size).await,
+        Err(failure) if is_interrupted(&failure) => return Err(failure),
+        Err(failure) => Err(failure),
+    };
+    Ok(conclude(call, new, filled).await?.into_response())
+}
+
+/// Extends an imported volume to whole sectors, and returns its size.
+async fn extend([_, volume]: [String; 2], size: u64) -> Result<u64, Failure> {
+    let size = size.next_multiple_of(SECTOR);
+    run(Command::Extend { volume, size }).await.map(|()| size)
 }
 
 /// Checks the name and the pool of a new volume, and returns its first record.
@@ -140,7 +184,12 @@ async fn carry_out(
         return Ok((StatusCode::OK, Json(new.view(None))));
     }
     call.write(|records| Ok(rules::create(records, &new)?)).await?;
-    let size = match fill.await {
+    conclude(call, new, fill.await).await
+}
+
+/// Completes the record of a volume with its size, or removes the volume.
+async fn conclude(call: Call, new: Volume, filled: Result<u64, Failure>) -> Created {
+    let size = match filled {
         Ok(size) => size,
         Err(failure) => return Err(discard(&call, &new, failure).await),
     };

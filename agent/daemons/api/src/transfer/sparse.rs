@@ -1,0 +1,159 @@
+//! An upload that consists of [`extents`], and can continue on any coordinator. Its progress is in the metadata of the
+//! volume that receives it.
+
+use axum::body::Body;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse as _, Response};
+use futures_util::StreamExt as _;
+use tokio::time::timeout;
+use trilith_core::cluster::vms::api::check::{SECTOR, is_disk_size};
+use trilith_core::cluster::vms::extents;
+use trilith_core::cluster::vms::image_file::{Format, HEAD};
+use trilith_core::cluster::vms::storage::Command;
+use trilith_core::types::names::Sha256;
+
+use super::patient::patient;
+use super::upload::{IDLE, convert, create, is_open, storage};
+use crate::call::Call;
+use crate::claims::{Busy, Claim};
+use crate::failure::Failure;
+use crate::programs::{self, Export, Import};
+
+/// The file that a client announces.
+pub(crate) struct Sparse {
+    /// Identifies the content. The node does not verify it, because it may see only a part.
+    digest: Sha256,
+    size: u64,
+    is_raw: bool,
+    /// The client leaves out the data before this position.
+    from: u64,
+    /// The position up to which earlier requests have stored this file.
+    pub(crate) stored: Option<u64>,
+}
+
+impl Sparse {
+    /// Reads the headers; `None`: the body is a plain file.
+    pub(crate) fn of(headers: &HeaderMap) -> Result<Option<Self>, Failure> {
+        let text = |name: &str| headers.get(name).map(|it| it.to_str().unwrap_or_default());
+        let Some(upload) = text(extents::UPLOAD) else { return Ok(None) };
+        Self::parse(upload, text(extents::OFFSET).unwrap_or("0")).map(Some).ok_or_else(|| {
+            Failure::bad(
+                "`Trilith-Upload` or `Trilith-Offset` is malformed, or no disk can have this size",
+            )
+        })
+    }
+
+    fn parse(upload: &str, from: &str) -> Option<Self> {
+        let words: Vec<&str> = upload.split(' ').collect();
+        let [digest, size, kind @ ("raw" | "file")] = words[..] else { return None };
+        let (digest, size) = (Sha256::try_from(digest.to_owned()).ok()?, size.parse::<u64>().ok()?);
+        let (is_raw, from) = (kind == "raw", from.parse().ok()?);
+        let padded = if is_raw { size } else { size.checked_next_multiple_of(SECTOR)? };
+        is_disk_size(padded).then_some(Self { digest, size, is_raw, from, stored: None })
+    }
+
+    fn key(&self) -> String {
+        format!("{}-{}-{}", self.digest, self.size, self.is_raw)
+    }
+
+    /// Takes the volume for the file and that for the disk, and looks for an earlier part of this file.
+    pub(crate) async fn begin(
+        &mut self,
+        call: &Call,
+        volumes: &[String; 2],
+    ) -> Result<Claim<String>, Failure> {
+        let locked = || Failure::new(StatusCode::LOCKED, "another upload has this name");
+        let claim = call.api.uploads.claim(&volumes[1], call.client.name());
+        let claim = claim.map_err(|busy| match busy {
+            Busy::By(_) => locked(),
+            Busy::Others => Failure::away("this node is receiving other files: try again later"),
+        })?;
+        if is_open(volumes).await? {
+            return Err(locked());
+        }
+        let stored = programs::position(&volumes[0], &self.key()).await;
+        self.stored = stored.map_err(|error| storage(&error))?;
+        if self.from > self.stored.unwrap_or_default() {
+            return Err(Failure::conflict("the earlier part of the file is gone: send it again"));
+        }
+        Ok(claim)
+    }
+
+    /// The answer to a request with `plan`.
+    pub(crate) fn planned(&self) -> Response {
+        let offset = [(extents::OFFSET, self.stored.unwrap_or_default().to_string())];
+        (StatusCode::NO_CONTENT, offset).into_response()
+    }
+
+    /// Like [`super::upload::Upload::store`].
+    pub(crate) async fn store(
+        self,
+        body: Body,
+        [uploaded, target]: &[String; 2],
+        pool: Option<String>,
+    ) -> Result<(u64, Sha256), Failure> {
+        let body = patient(body);
+        if self.stored.is_none() {
+            create(uploaded, self.size, pool.clone()).await?;
+        }
+        let mut import = Import::receive(uploaded, &self.key()).map_err(|error| storage(&error))?;
+        let passed = pass(body, &mut import).await;
+        // The program ends by itself, so that it saves its progress and closes the volume.
+        passed.and(import.end().await.map_err(|error| storage(&error)))?;
+        let (size, last) = if self.is_raw {
+            (self.size, Command::Rename { from: uploaded.clone(), volume: target.clone() })
+        } else {
+            let format = Format::of(&head(uploaded).await?, self.size).map_err(Failure::bad)?;
+            let size = convert(format, uploaded, (target, pool)).await?;
+            (size, Command::Remove { volume: uploaded.clone() })
+        };
+        programs::volumes(&[last]).await.map_err(|error| storage(&error))?;
+        Ok((size, self.digest))
+    }
+}
+
+/// Whether the volumes of an upload must stay after this failure, so that it can continue.
+pub(crate) fn is_interrupted(failure: &Failure) -> bool {
+    matches!(failure, Failure::Refused { status: StatusCode::REQUEST_TIMEOUT, .. })
+}
+
+/// Passes a body to the program, until either ends.
+async fn pass(body: Body, import: &mut Import) -> Result<(), Failure> {
+    let broken = || Failure::new(StatusCode::REQUEST_TIMEOUT, "the upload was interrupted");
+    let mut body = body.into_data_stream();
+    while let Some(data) = timeout(IDLE, body.next()).await.map_err(|_| broken())? {
+        let data = data.map_err(|_| broken())?;
+        if import.write(&data).await.is_err() {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Reads the bytes that show the format. They come from Ceph, because any extent may have overwritten them.
+async fn head(volume: &str) -> Result<Vec<u8>, Failure> {
+    let mut export = Export::start(volume, false).map_err(|error| storage(&error))?;
+    let mut head = Vec::new();
+    while head.len() < HEAD {
+        let Some((data, rest)) = export.next().await.map_err(|error| storage(&error))? else {
+            break;
+        };
+        head.extend_from_slice(&data);
+        export = rest;
+    }
+    Ok(head)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_announcement_of_a_possible_disk_is_accepted() {
+        let parse = |rest: &str| Sparse::parse(&format!("{} {rest}", "a".repeat(64)), "0");
+        assert!(parse("512 raw").is_some() && parse("513 file").is_some());
+        for rest in ["513 raw", "0 file", "18446744073709551615 file", "512 vdi", "512"] {
+            assert!(parse(rest).is_none(), "{rest}");
+        }
+    }
+}
