@@ -12,6 +12,7 @@ pub(crate) mod image; // images for VMs
 pub(crate) mod network; // networks of VMs
 pub(crate) mod node; // inspects a node
 pub(crate) mod operator; // revokes certificates of people
+pub(crate) mod packed; // decompresses files
 pub(crate) mod peer; // pairs clusters
 mod poll; // follows objects without events
 pub(crate) mod pool; // the space for the disks of VMs

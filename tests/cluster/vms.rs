@@ -50,6 +50,7 @@ mod switches; // Redfish and PDUs
 pub(crate) mod tpm; // the state of a TPM in Ceph
 mod truth; // the status while the cluster differs from its records
 mod twice; // moves during which nodes fail, and removed nodes
+mod uploads; // formats of disks, interrupted uploads, and holes
 mod volumes; // volumes that are no part of a VM
 
 /// The programs that manage VMs on a node. None of them is QEMU.

@@ -48,6 +48,13 @@ impl Large {
         written.with_context(|| format!("cannot write {}", self.path.display()))
     }
 
+    /// Appends a hole up to this position.
+    pub(crate) fn skip_to(&mut self, at: u64) -> Result<()> {
+        ensure!(at >= self.length, "the data for {} is out of order", self.path.display());
+        self.length = at;
+        self.append(&[])
+    }
+
     /// Gives the complete file its name.
     pub(crate) fn keep(self) -> Result<()> {
         let Self { file, path, length: _ } = self;
@@ -58,7 +65,8 @@ impl Large {
     }
 }
 
-fn write_sparse(file: &File, mut at: u64, data: &[u8]) -> io::Result<()> {
+/// Writes data to a new part of a file, except for blocks of zeros.
+pub(crate) fn write_sparse(file: &File, mut at: u64, data: &[u8]) -> io::Result<()> {
     for block in data.chunks(BLOCK) {
         if *block != [0; BLOCK][..block.len()] {
             file.write_all_at(block, at)?;

@@ -14,7 +14,7 @@ use clap::Args;
 use http_body_util::Full;
 use hyper::body::{Body, Bytes, Incoming};
 use hyper::header::{
-    AUTHORIZATION, CONNECTION, CONTENT_TYPE, HOST, HeaderValue, IF_MATCH, LOCATION, UPGRADE,
+    ACCEPT, AUTHORIZATION, CONNECTION, CONTENT_TYPE, HOST, HeaderValue, IF_MATCH, LOCATION, UPGRADE,
 };
 use hyper::{Method, Request, Response, StatusCode};
 use jiff::Timestamp;
@@ -29,6 +29,7 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use trilith_core::cluster::vms::api::{PORT, Problem};
+use trilith_core::cluster::vms::extents;
 use trilith_core::config::cluster_file::{Config, Node};
 use trilith_core::config::operators;
 use trilith_core::config::secrets::Secret;
@@ -252,11 +253,24 @@ impl Api {
         read(&self.whole(answer)?)
     }
 
-    /// Sends a GET request for a file, and returns the body of the answer. It works only within [`Api::block_on`].
-    pub(crate) fn download(&mut self, path: &str) -> Result<Incoming> {
-        let request =
-            |host: &str| Ok(Request::get(path).header(HOST, host).body(Full::<Bytes>::default())?);
-        Ok(self.request(ANSWER, request)?.into_body())
+    /// Asks at which position an upload with these headers continues; `None`: the node takes no extents.
+    pub(crate) fn offset(&mut self, path: &str, headers: &[(&str, String)]) -> Result<Option<u64>> {
+        let answer = self.request(ANSWER, |host| {
+            let request = Request::put(format!("{path}?plan=true")).header(HOST, host);
+            let request = headers.iter().fold(request, |it, (name, value)| it.header(*name, value));
+            Ok(request.body(Full::<Bytes>::default())?)
+        })?;
+        Ok(number(&answer, extents::OFFSET))
+    }
+
+    /// Sends a GET request for a disk. Returns the size of the disk if the answer consists of extents, and the body, which
+    /// works only within [`Api::block_on`].
+    pub(crate) fn download(&mut self, path: &str) -> Result<(Option<u64>, Incoming)> {
+        let answer = self.request(ANSWER, |host| {
+            let request = Request::get(path).header(HOST, host).header(ACCEPT, extents::MEDIA_TYPE);
+            Ok(request.body(Full::<Bytes>::default())?)
+        })?;
+        Ok((number(&answer, extents::SIZE), answer.into_body()))
     }
 
     /// Changes the protocol of a connection, and returns the connection. It works only within [`Api::block_on`].
@@ -389,6 +403,10 @@ where
         return Ok(Reply::Unable(refusal.text));
     }
     Err(refusal.into())
+}
+
+fn number(answer: &Response<Incoming>, header: &str) -> Option<u64> {
+    answer.headers().get(header)?.to_str().ok()?.parse().ok()
 }
 
 /// Lets the kernel end a connection after [`SILENCE`].

@@ -1,13 +1,13 @@
 //! `trilith image`: the images from which VMs are created.
 
-mod ova; // the disks in an OVA
+mod disk; // finds the disk in a file
+mod part; // sections of files, and temporary files
+mod send; // uploads that can continue
 pub(super) mod source; // the file of a new image
 
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
 use clap::{Args, Subcommand};
 use serde::de::DeserializeOwned;
 use trilith_core::cluster::vms::Image;
@@ -15,7 +15,7 @@ use trilith_core::cluster::vms::api::ImageList;
 use trilith_core::node::diagnosis::table;
 use trilith_core::types::names::{BadValue, ImageName, size};
 
-use super::api::{Api, Reach, time};
+use super::api::{Api, Reach, is_missing, time};
 use super::pool;
 use super::show::{Output, print};
 use crate::build::hex;
@@ -23,7 +23,9 @@ use crate::cluster::config;
 use crate::exit::{self, Exit};
 use crate::progress::Progress;
 use crate::terminal::confirmed;
-use source::{Checksum, Source};
+use disk::Disk;
+use part::Scratch;
+use source::Checksum;
 
 /// The path of all images in the API.
 const IMAGES: &str = "/v1/images";
@@ -43,10 +45,10 @@ pub(crate) enum Command {
 
 /// Add an image from a file or a web server.
 ///
-/// The file is the disk of a VM in the format raw, qcow2, VMDK or VHDX, such as
-/// the cloud images that most Linux distributions publish, an ISO image, or an
-/// OVA. This computer downloads it and sends it to the cluster, so the nodes need
-/// no access to the Internet.
+/// The file is an ISO image or a disk in any format that QEMU reads, also
+/// compressed or in an archive such as an OVA. This computer downloads it and
+/// sends it to the cluster, so the nodes need no access to the Internet. After an
+/// interruption, the same command continues the upload.
 #[derive(Debug, Args)]
 pub(crate) struct AddOptions {
     /// Name of the new image, such as `debian-13`.
@@ -67,9 +69,12 @@ pub(crate) struct DiskFile {
     /// File, or its address on a web server.
     #[arg(value_name = "FILE|URL")]
     from: String,
-    /// Name of the disk in an OVA that has several.
+    /// Name of the disk in an archive that has several.
     #[arg(long, value_name = "NAME")]
     disk: Option<String>,
+    /// Take the file as a raw disk, byte for byte, whatever it contains.
+    #[arg(long, conflicts_with = "disk")]
+    raw: bool,
     #[command(flatten)]
     checksum: Checksum,
 }
@@ -79,15 +84,21 @@ impl DiskFile {
     pub(super) fn send<T: DeserializeOwned>(
         &self,
         api: &mut Api,
-        (path, mut headers): (&str, Vec<(&str, String)>),
+        place: send::Place<'_>,
         progress: Progress,
     ) -> Result<T> {
-        let Self { from, disk, checksum } = self;
         pool::warn(api);
-        let source = Source::open(from, disk.as_deref(), checksum, progress)
-            .with_context(|| from.clone())?;
-        headers.push(("digest", format!("sha-256={}", BASE64_STANDARD.encode(source.sha256()))));
-        api.upload(path, &headers, || source.body(progress))
+        let scratch = Scratch::new()?;
+        let disk = self.open(&scratch, progress).with_context(|| self.from.clone())?;
+        send::send(api, place, &disk, progress)
+    }
+
+    fn open(&self, scratch: &Scratch, progress: Progress) -> Result<Disk> {
+        let file = source::open(&self.from, &self.checksum, scratch, progress)?;
+        if self.raw {
+            return Ok(Disk { part: file.0, is_raw: true });
+        }
+        Disk::find(file, self.disk.as_deref(), scratch, progress)
     }
 }
 
@@ -164,7 +175,14 @@ fn add(api: &mut Api, options: &AddOptions) -> Result<Exit> {
 
 fn delete(api: &mut Api, options: &DeleteOptions) -> Result<Exit> {
     let DeleteOptions { one: OneOptions { name, json, reach: _ }, yes } = options;
-    let image: Image = api.get(&path(name))?;
+    let image: Image = match api.get(&path(name)) {
+        Err(error) if is_missing(&error) => {
+            api.delete(&path(name))?;
+            exit::note(&format!("the interrupted upload of {name} is removed"));
+            return Ok(Exit::Ok);
+        }
+        found => found?,
+    };
     if !yes && !confirmed(&format!("The image {name} ({}) will be deleted.", size(image.size)))? {
         exit::note("nothing is deleted");
         return Ok(Exit::Failed);

@@ -1,22 +1,21 @@
 //! The file of a new image: a local one, or one from a web server.
 
-use std::env;
 use std::fs::File;
-use std::io::{self, ErrorKind, Read as _, Seek as _, SeekFrom, Write as _};
-use std::path::{Path, PathBuf};
+use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::path::Path;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use anyhow::{Context as _, Error, Result, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use hyper::body::{Body, Bytes, Frame, SizeHint};
 use reqwest::Client;
 use sha2::{Digest as _, Sha256, Sha512};
-use trilith_core::cluster::vms::image_file::{Format, HEAD};
 use url::Url;
 
-use super::ova;
+use super::disk::Beside;
+use super::part::{NO_ROOM, Part, Scratch};
 use crate::build::hex;
 use crate::output::large::{Large, interruptible};
 use crate::progress::{self, Progress};
@@ -40,13 +39,14 @@ pub(super) struct Checksum {
 }
 
 impl Checksum {
-    /// Reads this number of bytes, and compares them with the expected digest. Returns their SHA-256.
-    fn verify(&self, file: &mut File, size: u64, progress: Progress) -> Result<[u8; 32]> {
+    /// Compares a file with the expected digest. Returns its SHA-256.
+    pub(super) fn verify(&self, part: &Part, progress: Progress) -> Result<[u8; 32]> {
+        let (mut file, size) = (part.reader(0)?.into_inner(), part.size);
         let (mut sha256, mut sha512) = (Sha256::new(), Sha512::new());
         let (mut read, mut piece) = (progress.bytes("checking", size), vec![0; PIECE]);
         let mut left = size;
         while left > 0 {
-            let count = fill(file, &mut piece, left)?;
+            let count = fill(&mut file, &mut piece, left)?;
             sha256.update(&piece[..count]);
             if self.sha512.is_some() {
                 sha512.update(&piece[..count]);
@@ -65,55 +65,27 @@ impl Checksum {
     }
 }
 
-/// A disk image that was read once: a whole file, or a part of an OVA.
-pub(super) struct Source {
-    file: File,
-    /// The position of the image in the file, in bytes.
-    start: u64,
-    size: u64,
-    sha256: [u8; 32],
-}
-
-impl Source {
-    /// Opens a file, or downloads it, and checks it. `disk`: the name of the disk in an OVA.
-    pub(super) fn open(
-        from: &str,
-        disk: Option<&str>,
-        checksum: &Checksum,
-        progress: Progress,
-    ) -> Result<Self> {
-        let mut file = if is_url(from) { temporary(from, progress)? } else { File::open(from)? };
-        // This also works for disks, whose metadata have no size.
-        let whole = file.seek(SeekFrom::End(0))?;
-        ensure!(whole > 0, "the file is empty");
-        let (start, size) = ova::find(&mut file, disk)?.unwrap_or((0, whole));
-        ensure!(start.saturating_add(size) <= whole, "the file is incomplete");
-        // Before it is sent for nothing: the API refuses such a file as well.
-        let mut head = Vec::new();
-        file.seek(SeekFrom::Start(start))?;
-        (&file).take(size.min(HEAD as u64)).read_to_end(&mut head)?;
-        Format::of(&head, size).map_err(Error::msg)?;
-        file.rewind()?;
-        let mut sha256 = checksum.verify(&mut file, whole, progress)?;
-        if size != whole {
-            // The publisher's digest is that of the OVA, and the cluster gets only the disk.
-            file.seek(SeekFrom::Start(start))?;
-            sha256 = Checksum::default().verify(&mut file, size, progress)?;
-        }
-        Ok(Self { file, start, size, sha256 })
+/// Opens a file, or downloads it, and compares it with the expected digest.
+pub(super) fn open(
+    from: &str,
+    checksum: &Checksum,
+    scratch: &Scratch,
+    progress: Progress,
+) -> Result<(Part, Beside)> {
+    let (part, beside) = if is_url(from) {
+        let path = scratch.path();
+        let mut file = File::create(&path).context(NO_ROOM)?;
+        block_on(download(from, progress, |piece| file.write_all(piece).context(NO_ROOM)))?;
+        (Part::whole(&path)?, Beside::Nothing)
+    } else {
+        let path = Path::new(from);
+        ensure!(!path.is_dir(), "this is a folder: name the disk in it");
+        (Part::whole(path)?, Beside::file(path)?)
+    };
+    if checksum.sha256.is_some() || checksum.sha512.is_some() {
+        checksum.verify(&part, progress)?;
     }
-
-    /// The SHA-256 of the image.
-    pub(super) fn sha256(&self) -> [u8; 32] {
-        self.sha256
-    }
-
-    /// Returns the image as the body of a request.
-    pub(super) fn body(&self, progress: Progress) -> Result<Upload> {
-        let mut file = self.file.try_clone()?;
-        file.seek(SeekFrom::Start(self.start))?;
-        Ok(Upload { file, left: self.size, sent: progress.bytes("sending", self.size), progress })
-    }
+    Ok((part, beside))
 }
 
 /// A file as the body of a request.
@@ -127,8 +99,11 @@ pub(crate) struct Upload {
 impl Upload {
     /// Opens a file to send all of it.
     pub(crate) fn open(path: &Path, progress: Progress) -> Result<Self> {
-        let file = File::open(path)?;
-        let left = file.metadata()?.len();
+        Self::of(&Part::whole(path)?, progress)
+    }
+
+    pub(super) fn of(part: &Part, progress: Progress) -> Result<Self> {
+        let (file, left) = (part.reader(0)?.into_inner(), part.size);
         Ok(Self { file, left, sent: progress.bytes("sending", left), progress })
     }
 }
@@ -189,20 +164,9 @@ pub(super) fn fetch(from: &str, checksum: &Checksum, to: &Path) -> Result<[u8; 3
     block_on(interruptible(async {
         let mut file = Large::begin(to)?;
         download(from, progress, |piece| file.append(piece)).await?;
-        let mut stored = File::open(file.temporary())?;
-        let size = stored.metadata()?.len();
-        let sha256 = checksum.verify(&mut stored, size, progress)?;
+        let sha256 = checksum.verify(&Part::whole(file.temporary())?, progress)?;
         file.keep().map(|()| sha256)
     }))
-}
-
-/// Downloads a file to a temporary one, which has no name and so never remains.
-fn temporary(from: &str, progress: Progress) -> Result<File> {
-    let mut file = tempfile::tempfile_in(large()).context("cannot create a temporary file")?;
-    block_on(download(from, progress, |piece| {
-        file.write_all(piece).context("cannot write a temporary file; TMPDIR names its folder")
-    }))?;
-    Ok(file)
 }
 
 /// Downloads a file, and passes each piece to `store`.
@@ -230,12 +194,6 @@ async fn download(
     Ok(())
 }
 
-/// Returns the folder for large temporary files (file-hierarchy(7)). /tmp is often in memory.
-fn large() -> PathBuf {
-    let usual = Path::new("/var/tmp");
-    if env::var_os("TMPDIR").is_none() && usual.is_dir() { usual.into() } else { env::temp_dir() }
-}
-
 /// Parses a digest with this number of hexadecimal digits.
 fn digest<const DIGITS: usize>(text: &str) -> Result<String, String> {
     let is_valid = text.len() == DIGITS && text.bytes().all(|byte| byte.is_ascii_hexdigit());
@@ -246,50 +204,29 @@ fn digest<const DIGITS: usize>(text: &str) -> Result<String, String> {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-
     use http_body_util::BodyExt as _;
 
     use super::*;
 
-    fn open(content: &[u8], checksum: &Checksum) -> Result<Source> {
-        let folder = tempfile::tempdir()?;
-        let path = folder.path().join("image");
-        fs::write(&path, content)?;
-        Source::open(path.to_str().context("no text")?, None, checksum, Progress::start())
-    }
-
     #[test]
-    fn a_file_is_sent_whole_with_its_length() {
-        let content = vec![7; PIECE + 512];
-        let none = Checksum { sha256: None, sha512: None };
-        let source = open(&content, &none).unwrap();
-        let body = source.body(Progress::start()).unwrap();
-        assert_eq!(body.size_hint().exact(), Some(content.len() as u64));
+    fn a_section_of_a_file_is_sent_with_its_length() {
+        let (scratch, content) = (Scratch::new().unwrap(), b"abc".repeat(PIECE));
+        let whole = scratch.store(content.as_slice()).unwrap();
+        let part = Part { start: 1, size: whole.size - 2, ..whole };
+        let body = Upload::of(&part, Progress::start()).unwrap();
+        assert_eq!(body.size_hint().exact(), Some(part.size));
         let sent = block_on(async { Ok(body.collect().await?.to_bytes()) });
-        assert_eq!(sent.unwrap(), content);
+        assert_eq!(sent.unwrap(), content[1..content.len() - 1]);
     }
 
     #[test]
-    fn only_the_disk_of_an_ova_is_sent_and_the_digest_is_that_of_the_whole_file() {
-        let disk = [b"KDMV".as_slice(), &[1; 1020]].concat();
-        let ova = ova::tests::archive(&[("a.ovf", b"<Envelope/>"), ("a.vmdk", &disk)]);
-        let checksum = Checksum { sha256: Some(hex(&Sha256::digest(&ova))), sha512: None };
-        let source = open(&ova, &checksum).unwrap();
-        assert_eq!(source.sha256(), <[u8; 32]>::from(Sha256::digest(&disk)));
-        let body = source.body(Progress::start()).unwrap();
-        assert_eq!(block_on(async { Ok(body.collect().await?.to_bytes()) }).unwrap(), disk);
-        assert!(open(&ova[..2000], &Checksum::default()).is_err(), "the download was cut off");
-    }
-
-    #[test]
-    fn a_wrong_file_is_refused_before_it_is_sent() {
-        let refusal = |content: &[u8], sha256: Option<String>| {
-            let checksum = Checksum { sha256, sha512: None };
-            open(content, &checksum).err().unwrap().to_string()
-        };
-        assert_eq!(refusal(b"", None), "the file is empty");
-        assert!(refusal(b"\xfd7zXZ\0", None).contains("compressed"));
-        assert!(refusal(&[0; 512], Some("0".repeat(64))).contains("its digest is "));
+    fn a_file_with_another_digest_is_refused() {
+        let scratch = Scratch::new().unwrap();
+        let file = scratch.store(b"a".as_slice()).unwrap().path;
+        let fits = ["a", "b"].map(|it| {
+            let checksum = Checksum { sha256: Some(hex(&Sha256::digest(it))), sha512: None };
+            open(file.to_str().unwrap(), &checksum, &scratch, Progress::start()).is_ok()
+        });
+        assert_eq!(fits, [true, false]);
     }
 }

@@ -7,8 +7,9 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::{Args, value_parser};
 use http_body_util::BodyExt as _;
-use hyper::body::{Body as _, Incoming};
+use hyper::body::{Body as _, Bytes, Incoming};
 use tokio::time::timeout;
+use trilith_core::cluster::vms::extents::{self, HEADER};
 use trilith_core::types::names::VmName;
 
 use super::{one, path};
@@ -21,6 +22,8 @@ use crate::remote::api::Reach;
 /// The formats, by QEMU's names, which are also the usual extensions of files.
 const FORMATS: [&str; 4] = [RAW, "qcow2", "vmdk", "vhdx"];
 const RAW: &str = "raw";
+const INCOMPLETE: &str =
+    "the disk is incomplete: it was used or changed meanwhile, or the connection broke; try again";
 /// The longest time without data. The API gives up earlier.
 const SILENCE: Duration = Duration::from_mins(3);
 
@@ -70,9 +73,12 @@ pub(crate) fn copy(path: &str, Target { output, format, reach }: &Target) -> Res
     }
     reach.with(|api| {
         let progress = Progress::start();
-        let body = api.download(path)?;
+        let (size, body) = api.download(path)?;
         api.block_on(interruptible(async {
-            let raw = receive(body, output, progress).await?;
+            let raw = match size {
+                Some(size) => receive_sparse(body, size, output, progress).await?,
+                None => receive(body, output, progress).await?,
+            };
             if format == RAW {
                 return raw.keep();
             }
@@ -91,24 +97,60 @@ fn format_of(path: &Path) -> &'static str {
     FORMATS.into_iter().find(is_named).unwrap_or(RAW)
 }
 
-/// Writes the raw disk.
+/// Writes the raw disk, from a node of a release that knows no extents.
 async fn receive(mut body: Incoming, output: &Path, progress: Progress) -> Result<Large> {
     let mut file = Large::begin(output)?;
     let size = body.size_hint().exact().context("the node has not named the size of the disk")?;
     let mut received = progress.bytes("receiving", size);
-    while let Some(frame) =
-        timeout(SILENCE, body.frame()).await.context("the node sends no more data")?
-    {
-        // A body that is shorter than its `Content-Length` ends with an error.
-        let frame = frame.map_err(|_| {
-            anyhow!("the disk is incomplete: it was used or changed meanwhile, or the connection broke; try again")
-        })?;
-        if let Some(data) = frame.data_ref() {
-            file.append(data)?;
-            received.add(data.len());
-        }
+    while let Some(data) = next(&mut body).await? {
+        file.append(&data)?;
+        received.add(data.len());
     }
     Ok(file)
+}
+
+/// Writes the raw disk of this size from its extents.
+async fn receive_sparse(
+    mut body: Incoming,
+    size: u64,
+    output: &Path,
+    progress: Progress,
+) -> Result<Large> {
+    let (mut file, mut received) = (Large::begin(output)?, progress.bytes("receiving", size));
+    let (mut rest, mut end) = (Bytes::new(), 0);
+    loop {
+        let header = take(&mut body, &mut rest, HEADER).await?;
+        let extent =
+            extents::parse(header.as_slice().try_into()?, size).map_err(anyhow::Error::msg)?;
+        let (at, length) = extent.unwrap_or((size, 0));
+        file.skip_to(at)?;
+        file.append(&take(&mut body, &mut rest, length).await?)?;
+        received.add(usize::try_from(at - end)? + length);
+        end = at + length as u64;
+        if extent.is_none() {
+            return Ok(file);
+        }
+    }
+}
+
+/// Reads exactly this number of bytes. `rest` has those that have arrived already.
+async fn take(body: &mut Incoming, rest: &mut Bytes, length: usize) -> Result<Vec<u8>> {
+    let mut data = Vec::with_capacity(length);
+    while data.len() < length {
+        if rest.is_empty() {
+            *rest = next(body).await?.context(INCOMPLETE)?;
+        }
+        let count = rest.len().min(length - data.len());
+        data.extend_from_slice(&rest.split_to(count));
+    }
+    Ok(data)
+}
+
+/// The next bytes; `None` at the end. A body that is shorter than its `Content-Length` ends with an error.
+async fn next(body: &mut Incoming) -> Result<Option<Bytes>> {
+    let frame = timeout(SILENCE, body.frame()).await.context("the node sends no more data")?;
+    let frame = frame.transpose().map_err(|_| anyhow!(INCOMPLETE))?;
+    Ok(frame.map(|it| it.into_data().unwrap_or_default()))
 }
 
 /// Converts a raw disk. qemu-img shows its own progress.

@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result};
 use clap::Args;
 use hyper::Method;
-use trilith_core::cluster::vms::volume::{CreateVolume, VolumeView};
+use trilith_core::cluster::vms::volume::{CreateVolume, VolumeState, VolumeView};
 use trilith_core::types::names::{ByteSize, ImageName, VolumeName};
 
 use super::{One, VOLUMES, list, name, path};
@@ -40,7 +40,8 @@ pub(crate) struct CloneOptions {
 
 /// Create a volume from a file or a web server.
 ///
-/// The file is a disk in the format raw, qcow2, VMDK or VHDX, or an OVA.
+/// It takes the same files as `trilith image add`. After an interruption, the
+/// same command continues the upload.
 #[derive(Debug, Args)]
 pub(crate) struct ImportOptions {
     #[command(flatten)]
@@ -83,7 +84,10 @@ pub(super) fn import(ImportOptions { one, file, pool }: &ImportOptions) -> Resul
         // Before a file is downloaded and sent for nothing.
         let (name, size) = (one.name.clone(), Some(1 << 20));
         let request = CreateVolume { name, size, pool: pool.clone(), from: None, image: None };
-        api.change::<VolumeView>(&Method::POST, &format!("{VOLUMES}?plan=true"), &request)?;
+        let earlier = api.get::<VolumeView>(&path(&one.name));
+        if !earlier.is_ok_and(|it| it.state == VolumeState::Incomplete) {
+            api.change::<VolumeView>(&Method::POST, &format!("{VOLUMES}?plan=true"), &request)?;
+        }
         let headers = pool.iter().map(|pool| ("trilith-pool", pool.clone())).collect();
         let path = format!("{}/content", path(&one.name));
         file.send::<VolumeView>(api, (&path, headers), Progress::start()).map(drop)

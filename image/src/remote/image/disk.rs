@@ -1,0 +1,102 @@
+//! Finds the disk in a file, checks it, and brings it into a form that the cluster reads.
+
+mod archive; // the files in an archive
+mod qemu; // checks and converts the formats of hypervisors
+mod raw; // recognises raw disks
+#[cfg(test)]
+mod tests;
+mod vmdk; // descriptors
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use trilith_core::cluster::vms::image_file::Kind;
+
+use super::part::{Part, Scratch};
+use crate::progress::Progress;
+use crate::remote::packed::decompressed;
+
+/// The most layers of compressions and archives. An archive can contain itself.
+const LAYERS: usize = 8;
+
+/// A file for the cluster.
+pub(super) struct Disk {
+    pub(super) part: Part,
+    /// Otherwise, the cluster converts it.
+    pub(super) is_raw: bool,
+}
+
+/// The files that a disk may refer to.
+pub(super) enum Beside {
+    Nothing,
+    /// Those in and below this canonical path.
+    Folder(PathBuf),
+    /// Those of an archive, by their paths from the folder of the disk.
+    Members(Vec<(PathBuf, Part)>),
+}
+
+impl Beside {
+    /// The files in the folder of this one.
+    pub(super) fn file(path: &Path) -> Result<Self> {
+        let path = std::path::absolute(path)?;
+        Ok(Self::Folder(path.parent().unwrap_or(&path).canonicalize()?))
+    }
+
+    fn find(&self, name: &str) -> Result<Part> {
+        let found = match self {
+            Self::Nothing => None,
+            Self::Folder(folder) => {
+                let path = folder.join(name).canonicalize().ok();
+                let path = path.filter(|it| it.starts_with(folder) && it.is_file());
+                path.as_deref().map(Part::whole).transpose()?
+            }
+            Self::Members(all) => {
+                let name = Path::new(name.trim_start_matches("./"));
+                all.iter().find(|it| it.0 == name).map(|it| it.1.clone())
+            }
+        };
+        found.with_context(|| {
+            format!("the disk needs the file {name:?}, which is missing or outside of its folder")
+        })
+    }
+}
+
+impl Disk {
+    /// Unpacks a file. `wanted`: the name of the disk in an archive.
+    pub(super) fn find(
+        (mut part, mut beside): (Part, Beside),
+        mut wanted: Option<&str>,
+        scratch: &Scratch,
+        progress: Progress,
+    ) -> Result<Self> {
+        for _ in 0..LAYERS {
+            match part.kind()? {
+                Kind::Compressed(program) => {
+                    progress.step(&format!("decompressing with {program}"));
+                    part = scratch.store(decompressed(part.reader(0)?)?)?;
+                }
+                Kind::Archive(format) => {
+                    progress.step(&format!("reading the {format} archive"));
+                    let members = archive::members(&part, format, scratch)?;
+                    (part, beside) = archive::choose(&members, &mut wanted)?;
+                }
+                _ if wanted.is_some() => bail!("the file is no archive: leave out --disk"),
+                Kind::Disk(_) | Kind::Descriptor => {
+                    return qemu::Reader { beside, scratch }.disk(part, progress);
+                }
+                Kind::Other(what) => {
+                    ensure!(raw::needs(&part)?.is_some(), "the file is {what}, not a disk");
+                    return raw::disk(part);
+                }
+                Kind::Unknown => return raw::disk(part),
+            }
+        }
+        bail!("the file has too many layers of archives and compression")
+    }
+}
+
+/// A little-endian number of at most eight bytes; 0 beyond the end.
+fn little(data: &[u8], at: usize, length: usize) -> u64 {
+    let bytes = data.get(at..at + length).unwrap_or_default();
+    bytes.iter().rev().fold(0, |sum, byte| (sum << 8) | u64::from(*byte))
+}

@@ -1,0 +1,129 @@
+//! Files, sections of files, and a folder for temporary ones.
+
+use std::cell::Cell;
+use std::env;
+use std::fs::{File, Permissions};
+use std::io::{Read, Seek as _, SeekFrom, Take};
+use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+use anyhow::{Context as _, Result};
+use tempfile::TempDir;
+use trilith_core::cluster::vms::image_file::Kind;
+
+use crate::output::large::write_sparse;
+
+/// The beginning of the message for a file that was a disk once.
+pub(super) const DAMAGED: &str = "the file is damaged or incomplete";
+/// The message if a temporary file does not fit.
+pub(super) const NO_ROOM: &str = "cannot write a temporary file; TMPDIR names its folder";
+
+/// A file, or a section of it. Positions and sizes are in bytes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Part {
+    /// Absolute, so that no program takes it for an option or a protocol.
+    pub(super) path: PathBuf,
+    pub(super) start: u64,
+    pub(super) size: u64,
+}
+
+impl Part {
+    pub(super) fn whole(path: &Path) -> Result<Self> {
+        // This also works for disks, whose metadata have no size.
+        let size = File::open(path)?.seek(SeekFrom::End(0))?;
+        Ok(Self { path: path.canonicalize()?, start: 0, size })
+    }
+
+    pub(super) fn is_whole(&self) -> bool {
+        Self::whole(&self.path).is_ok_and(|whole| whole == *self)
+    }
+
+    /// Opens it to read from a position to its end.
+    pub(super) fn reader(&self, at: u64) -> Result<Take<File>> {
+        let (mut file, at) = (File::open(&self.path)?, at.min(self.size));
+        file.seek(SeekFrom::Start(self.start + at))?;
+        Ok(file.take(self.size - at))
+    }
+
+    /// Reads this number of bytes, or fewer at the end.
+    pub(super) fn read(&self, at: u64, length: usize) -> Result<Vec<u8>> {
+        let mut data = Vec::with_capacity(length);
+        self.reader(at)?.take(length as u64).read_to_end(&mut data)?;
+        Ok(data)
+    }
+
+    /// The last sector.
+    pub(super) fn tail(&self) -> Result<Vec<u8>> {
+        self.read(self.size.saturating_sub(512), 512)
+    }
+
+    /// What it is. A DMG and a fixed VHD have their header at the end.
+    pub(super) fn kind(&self) -> Result<Kind> {
+        let tail = self.tail()?;
+        Ok(match Kind::of(&self.read(0, 4096)?) {
+            // The end of these may be data of the guest.
+            kind @ Kind::Disk(_) => kind,
+            _ if tail.starts_with(b"koly\0\0\0\x04") => Kind::Disk("dmg"),
+            Kind::Unknown | Kind::Other(_) if tail.starts_with(b"conectix") => Kind::Disk("vpc"),
+            kind => kind,
+        })
+    }
+}
+
+/// A folder for large temporary files.
+pub(super) struct Scratch {
+    folder: TempDir,
+    count: Cell<u32>,
+    /// Removes the folder when its input closes, so also if this program is killed.
+    cleaner: Child,
+}
+
+impl Scratch {
+    pub(super) fn new() -> Result<Self> {
+        // /tmp is often in memory (file-hierarchy(7)).
+        let usual = env::var_os("TMPDIR").unwrap_or_else(|| "/var/tmp".into());
+        let mut builder = tempfile::Builder::new();
+        builder.prefix("trilith-").permissions(Permissions::from_mode(0o700));
+        let folder = builder.tempdir_in(usual).or_else(|_| builder.tempdir()).context(NO_ROOM)?;
+        let mut sh = Command::new("/bin/sh");
+        sh.args(["-c", r#"read -r _; chmod -R u+rwX "$0"; rm -rf "$0""#]).arg(folder.path());
+        sh.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).process_group(0);
+        Ok(Self { folder, count: Cell::new(0), cleaner: sh.spawn().context("cannot start sh")? })
+    }
+
+    /// A path that is not in use.
+    pub(super) fn path(&self) -> PathBuf {
+        self.folder.path().join(self.count.replace(self.count.get() + 1).to_string())
+    }
+
+    /// Writes a file. Its zeros take no space.
+    pub(super) fn store(&self, mut input: impl Read) -> Result<Part> {
+        let (path, mut size, mut piece) = (self.path(), 0, vec![0; 1 << 20]);
+        let file = File::create(&path).context(NO_ROOM)?;
+        while let count @ 1.. = input.read(&mut piece).context(DAMAGED)? {
+            write_sparse(&file, size, &piece[..count]).context(NO_ROOM)?;
+            size += count as u64;
+        }
+        file.set_len(size).context(NO_ROOM)?;
+        Part::whole(&path)
+    }
+
+    /// A file with a plain name and just this content, for other programs.
+    pub(super) fn link(&self, part: &Part) -> Result<PathBuf> {
+        if !part.is_whole() {
+            return Ok(self.store(part.reader(0)?)?.path);
+        }
+        let path = self.path();
+        symlink(&part.path, &path).context(NO_ROOM)?;
+        Ok(path)
+    }
+}
+
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        // This closes its input.
+        let _ended = self.cleaner.wait();
+    }
+}

@@ -1,0 +1,234 @@
+//! Sends a disk without its holes, and continues after an interruption.
+
+use std::cell::Cell;
+use std::fs::File;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use http_body_util::StreamBody;
+use hyper::StatusCode;
+use hyper::body::{Bytes, Frame};
+use nix::errno::Errno;
+use nix::unistd::{Whence, lseek};
+use ring::digest::{Context, SHA256};
+use serde::de::DeserializeOwned;
+use trilith_core::cluster::vms::extents::{self, BLOCK, LONGEST};
+use trilith_core::cluster::vms::image_file::{Format, HEAD};
+
+use super::disk::Disk;
+use super::part::Part;
+use super::source::{Checksum, Upload};
+use crate::build::hex;
+use crate::progress::Progress;
+use crate::remote::api::{Api, Refusal};
+
+/// The most bytes of holes that are hashed. A TiB of zeros would take a quarter of an hour.
+const HOLES: u64 = 8 << 30;
+/// The longest time for tries without progress. A node needs two minutes to give up a broken connection.
+const PATIENCE: Duration = Duration::from_mins(5);
+/// The time between two tries.
+const PAUSE: Duration = Duration::from_secs(3);
+
+/// A path of the API, and further headers.
+pub(crate) type Place<'a> = (&'a str, Vec<(&'a str, String)>);
+
+/// A file that was read once.
+struct Survey {
+    part: Part,
+    /// The size in bytes, with the rest of the last sector of a raw disk.
+    size: u64,
+    /// The position, the length and the checksum of each extent.
+    extents: Vec<(u64, usize, [u8; 8])>,
+    /// The SHA-256 of the file; with more than [`HOLES`], the BLAKE3 of its size and extents.
+    digest: String,
+}
+
+/// Sends a disk and reads the answer.
+pub(super) fn send<T: DeserializeOwned>(
+    api: &mut Api,
+    (path, plain): Place<'_>,
+    disk: &Disk,
+    progress: Progress,
+) -> Result<T> {
+    let survey = Arc::new(Survey::of(disk, progress)?);
+    let (mut headers, kind) = (plain.clone(), if disk.is_raw { "raw" } else { "file" });
+    headers.push((extents::UPLOAD, format!("{} {} {kind}", survey.digest, survey.size)));
+    let (reached, mut failed) = (Cell::new(0), None);
+    loop {
+        let (is_sent, before) = (Arc::new(AtomicBool::new(false)), reached.get());
+        let tried = api.offset(path, &headers).and_then(|from| {
+            let Some(from) = from else { return Ok(None) };
+            reached.set(from);
+            let headers = [headers.clone(), vec![(extents::OFFSET, from.to_string())]].concat();
+            let all = || frames(Arc::clone(&survey), from, Arc::clone(&is_sent), progress);
+            let body = || Ok(StreamBody::new(futures_util::stream::iter(all())));
+            api.upload::<T, _>(path, &headers, body).map(Some)
+        });
+        let error = match tried {
+            Ok(Some(answer)) => return Ok(answer),
+            Ok(None) => return whole(api, (path, plain), disk, progress),
+            Err(error) => error,
+        };
+        let passes = [StatusCode::LOCKED, StatusCode::REQUEST_TIMEOUT];
+        let refusal = error.downcast_ref::<Refusal>();
+        // A node that has all data finishes its work without the client.
+        if refusal.map_or(is_sent.load(Ordering::Relaxed), |it| !passes.contains(&it.code)) {
+            return Err(error);
+        }
+        failed = failed.filter(|_| reached.get() <= before);
+        if failed.get_or_insert_with(Instant::now).elapsed() > PATIENCE {
+            return Err(error.context("the upload is interrupted: the same command continues it"));
+        }
+        progress.step(&format!("trying again: {}", error.root_cause()));
+        thread::sleep(PAUSE);
+    }
+}
+
+/// Sends every byte, to a node of a release that knows no extents.
+fn whole<T: DeserializeOwned>(
+    api: &mut Api,
+    (path, mut headers): Place<'_>,
+    Disk { part, is_raw }: &Disk,
+    progress: Progress,
+) -> Result<T> {
+    let is_clear = !is_raw || Format::of(&part.read(0, HEAD)?, part.size) == Ok(Format::Raw);
+    ensure!(is_clear, "the nodes would not take this file as a raw disk: upgrade them");
+    let sha256 = Checksum::default().verify(part, progress)?;
+    headers.push(("digest", format!("sha-256={}", BASE64_STANDARD.encode(sha256))));
+    api.upload(path, &headers, || Upload::of(part, progress))
+}
+
+/// The stream from a position on. Sets `is_over` at its end, and if the file fails.
+fn frames(
+    survey: Arc<Survey>,
+    from: u64,
+    is_over: Arc<AtomicBool>,
+    progress: Progress,
+) -> impl Iterator<Item = Result<Frame<Bytes>>> + Send {
+    if from > 0 {
+        progress.step(&format!("continuing at {} MiB", from >> 20));
+    }
+    let first = survey.extents.partition_point(|it| it.0 + it.1 as u64 <= from);
+    let mut sent =
+        progress.bytes("sending", survey.extents[first..].iter().map(|it| it.1 as u64).sum());
+    (first..=survey.extents.len()).map(move |number| -> Result<Frame<Bytes>> {
+        is_over.store(true, Ordering::Relaxed);
+        let Some(&(at, length, sum)) = survey.extents.get(number) else {
+            progress.step("the cluster completes the disk");
+            return Ok(Frame::data(Bytes::copy_from_slice(&extents::header(survey.size, 0))));
+        };
+        let data = survey.part.read(at, length)?;
+        ensure!(blake3::hash(&data).as_bytes().starts_with(&sum), "the file has changed meanwhile");
+        is_over.store(false, Ordering::Relaxed);
+        sent.add(length);
+        Ok(Frame::data([&extents::header(at, length)[..], &data[..]].concat().into()))
+    })
+}
+
+impl Survey {
+    fn of(Disk { part, is_raw }: &Disk, progress: Progress) -> Result<Self> {
+        ensure!(part.size > 0, "the file is empty");
+        let size = if *is_raw { part.size.next_multiple_of(512) } else { part.size };
+        let pieces = allocated(part)?;
+        let total: u64 = pieces.iter().map(|it| it.1 as u64).sum();
+        let mut plain = (part.size - total <= HOLES).then(|| Context::new(&SHA256));
+        let (mut read, mut sparse) = (progress.bytes("reading", total), blake3::Hasher::new());
+        let (mut found, mut end, zeros) = (Vec::new(), 0, vec![0; BLOCK]);
+        for (at, length) in pieces.into_iter().chain([(part.size, 0)]) {
+            let data = part.read(at, length)?;
+            ensure!(data.len() == length, "the file has become shorter");
+            if let Some(plain) = &mut plain {
+                let hole = usize::try_from(at - end)?;
+                (0..hole)
+                    .step_by(BLOCK)
+                    .for_each(|it| plain.update(&zeros[..BLOCK.min(hole - it)]));
+                plain.update(&data);
+            }
+            for range in extents::filled(&data) {
+                let (at, length) = (at + range.start as u64, range.len());
+                let sum = blake3::hash(&data[range]);
+                sparse.update(&extents::header(at, length)).update(sum.as_bytes());
+                found.push((at, length, <[u8; 8]>::try_from(&sum.as_bytes()[..8])?));
+            }
+            end = at + length as u64;
+            read.add(length);
+        }
+        let sparse = sparse.update(&extents::header(size, 0)).finalize();
+        let digest = plain.map_or_else(|| hex(sparse.as_bytes()), |it| hex(it.finish().as_ref()));
+        Ok(Self { part: part.clone(), size, extents: found, digest })
+    }
+}
+
+/// The positions and lengths of the blocks that the file system stores. No piece spans two objects in Ceph.
+fn allocated(part: &Part) -> Result<Vec<(u64, usize)>> {
+    let (file, block) = (File::open(&part.path)?, BLOCK as u64);
+    let seek = |at: u64, whence| -> nix::Result<u64> {
+        let found = lseek(&file, (part.start + at).cast_signed(), whence)?;
+        Ok(found.cast_unsigned().saturating_sub(part.start).max(at))
+    };
+    let (mut all, mut at) = (Vec::<(u64, usize)>::new(), 0);
+    while at < part.size {
+        let data = match seek(at, Whence::SeekData) {
+            Err(Errno::ENXIO) => break,
+            // Block devices do not list their holes.
+            found => found.unwrap_or(at),
+        };
+        let hole = seek(data, Whence::SeekHole).unwrap_or(part.size).max(data + 1);
+        let end = hole.next_multiple_of(block).min(part.size);
+        at = data - data % block;
+        while at < end {
+            let next = (at + 1).next_multiple_of(LONGEST as u64).min(end);
+            let (length, is_inside) =
+                (usize::try_from(next - at)?, !at.is_multiple_of(LONGEST as u64));
+            match all.last_mut() {
+                Some(last) if is_inside && last.0 + last.1 as u64 == at => last.1 += length,
+                _ => all.push((at, length)),
+            }
+            at = next;
+        }
+    }
+    Ok(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::FileExt as _;
+
+    use tempfile::NamedTempFile;
+
+    use super::*;
+
+    /// A file with two bytes of data, which lie in different objects.
+    fn survey(size: u64) -> (NamedTempFile, Arc<Survey>) {
+        let file = NamedTempFile::new().unwrap();
+        file.as_file().set_len(size).unwrap();
+        file.as_file().write_all_at(b"ab", (4 << 20) - 1).unwrap();
+        let disk = Disk { part: Part::whole(file.path()).unwrap(), is_raw: true };
+        (file, Arc::new(Survey::of(&disk, Progress::start()).unwrap()))
+    }
+
+    #[test]
+    fn only_the_missing_data_of_an_unchanged_file_is_sent() {
+        let (file, survey) = survey(1 << 40);
+        let lengths = |from| -> Result<Vec<usize>> {
+            let all = frames(Arc::clone(&survey), from, Arc::default(), Progress::start());
+            all.map(|it| Ok(it?.into_data().unwrap().len() - extents::HEADER)).collect()
+        };
+        assert_eq!(lengths(0).unwrap(), [BLOCK, BLOCK, 0]);
+        assert_eq!(lengths(4 << 20).unwrap(), [BLOCK, 0]);
+        file.as_file().write_all_at(b"c", 4 << 20).unwrap();
+        assert!(lengths(0).is_err());
+    }
+
+    #[test]
+    fn the_digest_of_a_usual_file_includes_its_holes() {
+        let (_file, survey) = survey(5_000_001);
+        let sha256 = Checksum::default().verify(&survey.part, Progress::start()).unwrap();
+        assert_eq!((&survey.digest, survey.size), (&hex(&sha256), 5_000_192));
+    }
+}
