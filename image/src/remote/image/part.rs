@@ -59,7 +59,7 @@ impl Part {
         self.read(self.size.saturating_sub(512), 512)
     }
 
-    /// What it is. A DMG and a fixed VHD have their header at the end.
+    /// Recognises its type. A DMG and a fixed VHD have their header at the end.
     pub(super) fn kind(&self) -> Result<Kind> {
         let tail = self.tail()?;
         Ok(match Kind::of(&self.read(0, 4096)?) {

@@ -2,7 +2,7 @@
 
 use super::has;
 
-/// What a file is.
+/// The type of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// Compressed data, with the program that reads it.
