@@ -14,6 +14,9 @@ pub const LABEL: &str = "CIDATA";
 /// The first line of user data in YAML.
 const CLOUD_CONFIG: &str = "#cloud-config";
 
+/// The first lines of other formats that begin in the same way. Their content is a list.
+const LISTS: [&str; 2] = ["#cloud-config-archive", "#cloud-config-jsonp"];
+
 /// User data if the person gives none. The VM may have no access to a package server.
 const USER_DATA: &str = "#cloud-config\npackage_update: false\nssh_pwauth: false\n";
 
@@ -53,7 +56,7 @@ pub fn files(seed: Seed<'_>) -> Result<Vec<(&'static str, String)>, SeedError> {
         "instance-id": seed.id, "local-hostname": seed.name, "public-keys": keys,
     });
     let user_data = seed.user_data.unwrap_or(USER_DATA);
-    if user_data.starts_with(CLOUD_CONFIG) {
+    if user_data.starts_with(CLOUD_CONFIG) && !LISTS.iter().any(|it| user_data.starts_with(it)) {
         check("user_data", user_data)?;
     }
     let mut files =
@@ -121,9 +124,14 @@ mod tests {
 
     #[test]
     fn user_data_of_a_person_stays_as_it_is() {
-        for text in
-            ["#!/bin/sh\necho: [", "#cloud-config\npackages: [vim]\n", "#cloud-config\n", ""]
-        {
+        for text in [
+            "#!/bin/sh\necho: [",
+            "#cloud-config\npackages: [vim]\n",
+            "#cloud-config\n",
+            "#cloud-config-archive\n- content: '#!/bin/sh'\n",
+            "#cloud-config-jsonp\n[]\n",
+            "",
+        ] {
             let files = made("web1", &[], Some(text), Some("version: 2")).unwrap();
             assert_eq!(files[1], ("user-data", text.to_owned()));
             assert_eq!(files[2], ("network-config", "version: 2".to_owned()));
