@@ -14,7 +14,8 @@ use crate::exit;
 const HEADER: &str = "#cloud-config";
 
 /// The beginnings of the formats of cloud-init that need LF as line end, in lower case.
-const UNIX: [&str; 5] = ["#!", "#cloud-", "#include", "#part-handler", "## template:"];
+const UNIX: [&str; 6] =
+    ["#!", HEADER, "#cloud-boothook", "#include", "#part-handler", "## template:"];
 
 /// The beginnings of a MIME message.
 const MIME: [&str; 2] = ["content-type:", "mime-version:"];
@@ -125,6 +126,8 @@ mod tests {
         for (text, repaired) in [
             ("packages: [vim]\r\n", "#cloud-config\npackages: [vim]\n"),
             ("---\n# Cloud-Config\nnew: 1", "#cloud-config\n---\n# Cloud-Config\nnew: 1"),
+            ("#cloud-init\nruncmd: []", "#cloud-config\n#cloud-init\nruncmd: []"),
+            ("#cloud-config-archive\r\n- a\r\n", "#cloud-config-archive\n- a\n"),
             ("\r\n#!/bin/sh\r\ndate\r\n", "#!/bin/sh\ndate\n"),
         ] {
             assert_eq!(repair(text).unwrap().unwrap(), repaired);
