@@ -31,6 +31,11 @@ impl Keys {
         for path in paths {
             keys.add_file(path, &files::text(&files::read(path)?))?;
         }
+        if keys.for_user_data.iter().any(|line| options(line).is_some()) {
+            exit::note(
+                "with `disable_root: false`, cloud-init also gives root the SSH keys, without their options",
+            );
+        }
         Ok(keys)
     }
 
@@ -66,13 +71,8 @@ impl Keys {
 
     /// Adds a line of `authorized_keys`.
     fn add_line(&mut self, line: &str) -> Result<()> {
-        let first = unquoted_split(line, char::is_whitespace).next().unwrap_or_default();
-        let has_options = unquoted_split(first, |it| it == ',').all(|option| {
-            let name = option.split('=').next().unwrap_or_default().to_ascii_lowercase();
-            OPTIONS.split(' ').any(|it| it == name.trim_start_matches("no-"))
-        });
-        let rest = if has_options { &line[first.len()..] } else { line };
-        let words: Vec<&str> = rest.split_whitespace().collect();
+        let first = options(line).unwrap_or_default();
+        let words: Vec<&str> = line[first.len()..].split_whitespace().collect();
         ensure!(
             words.iter().position(|it| it.starts_with("AAAA")).is_none_or(|at| at < 2),
             "the text before the type of the key is no list of options that sshd accepts"
@@ -82,17 +82,22 @@ impl Keys {
         let text = words.join(" ");
         match SshKey::try_from(text.clone()) {
             Err(error) if !is_ecdsa => return Err(error.into()),
-            _ if has_options => {
-                exit::note(
-                    "with `disable_root: false`, cloud-init also gives root the SSH keys, without their options",
-                );
-                self.for_user_data.push(format!("{first} {text}"));
-            }
+            _ if !first.is_empty() => self.for_user_data.push(format!("{first} {text}")),
             Ok(key) => self.plain.push(key),
             Err(_) => self.for_user_data.push(text),
         }
         Ok(())
     }
+}
+
+/// Returns the options at the beginning of a line of `authorized_keys`.
+fn options(line: &str) -> Option<&str> {
+    let first = unquoted_split(line, char::is_whitespace).next()?;
+    let is_known = |option: &str| {
+        let name = option.split('=').next().unwrap_or_default().to_ascii_lowercase();
+        OPTIONS.split(' ').any(|it| it == name.trim_start_matches("no-"))
+    };
+    unquoted_split(first, |it| it == ',').all(is_known).then_some(first)
 }
 
 /// Splits a text at the separators that are not in double quotes.
