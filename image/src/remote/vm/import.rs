@@ -86,7 +86,7 @@ fn read(mut input: impl Read) -> Result<Vec<Vm>> {
     ensure!(!vms.is_empty(), "the description has no VM");
     for vm in &vms {
         ensure!(vm.cpus > 0, "the description gives a VM no CPU");
-        ensure!(vm.memory > 0, "the description gives a VM no memory: it may be cut short");
+        ensure!(vm.memory > 0, "the description gives a VM no memory");
     }
     Ok(vms)
 }
@@ -118,8 +118,12 @@ fn parse(bytes: &[u8]) -> Result<Vec<Vm>> {
         match xml::kind(root) {
             "Envelope" => ovf::read(root)?,
             "domain" => vec![libvirt::read(root)?],
-            // The state of a running domain and a snapshot contain the domain.
-            _ => vec![libvirt::read(xml::find(root, "domain").context(UNKNOWN)?)?],
+            // The state of a running domain, a snapshot and a test host contain domains.
+            _ => {
+                ensure!(xml::find(root, "domain").is_some(), UNKNOWN);
+                let domains = xml::children(root).filter(|it| xml::kind(*it) == "domain");
+                domains.map(libvirt::read).collect::<Result<Vec<Vm>>>()?
+            }
         }
     } else if content.lines().count() > MOST_LINES {
         bail!("a configuration may have at most {MOST_LINES} lines");

@@ -179,12 +179,13 @@ pub(super) fn has_any(text: &str, words: &str) -> bool {
     words.split(' ').any(|it| text.contains(it))
 }
 
-/// Returns the name that libvirt has for the model of a card.
+/// Returns the name that libvirt has for the model of a card. Red Hat numbers the models from 1 to 3.
 pub(super) fn card_model(name: &str) -> String {
     match name.to_ascii_lowercase().as_str() {
         "vlance" | "pcnet32" | "am79c970a" | "am79c973" => "pcnet",
-        "82540em" | "82543gc" | "82545em" => "e1000",
-        other if other.starts_with("virtio") => "virtio",
+        "82540em" | "82543gc" | "82545em" | "2" => "e1000",
+        "1" => "rtl8139",
+        other if other == "3" || other.starts_with("virtio") => "virtio",
         other => other,
     }
     .to_owned()

@@ -13,11 +13,12 @@ type Settings<'a> = BTreeMap<&'a str, &'a str>;
 /// The beginnings of the models of cards.
 const MODELS: [&str; 7] = ["virtio", "e1000", "vmxnet3", "rtl8139", "ne2k", "pcnet", "i825"];
 
-/// Whether a text is such a configuration.
+/// Whether a text is such a configuration. Indented keys belong to YAML.
 pub(super) fn recognises(text: &str) -> bool {
-    let known = ["cores", "sockets", "ostype", "smbios1", "scsihw", "bootdisk", "vmgenid"];
+    let known =
+        ["memory", "cores", "sockets", "ostype", "smbios1", "scsihw", "bootdisk", "vmgenid"];
     let is_device = |(kind, _): (&str, u16)| kind == "net" || Bus::named(kind).is_some();
-    let mut keys = text.lines().filter_map(|it| Some(it.split_once(':')?.0.trim()));
+    let mut keys = text.lines().filter_map(|it| Some(it.split_once(':')?.0));
     keys.any(|key| known.contains(&key) || numbered(key).is_some_and(is_device))
 }
 

@@ -178,6 +178,13 @@ fn an_ova_and_the_oldest_ovf_give_the_same_vm() {
 }
 
 #[test]
+fn rare_forms_are_read() {
+    assert_eq!(read(format!("<node>{LIBVIRT}{LIBVIRT}</node>").as_bytes()).unwrap().len(), 2);
+    assert_eq!(described(OVF.replace("E1000E", "3").as_bytes())[0]["cards"][0]["model"], "virtio");
+    assert_eq!(described(b"name: a\nmemory: 64")[0]["memory"], 64_u64 << 20);
+}
+
+#[test]
 fn a_backup_names_its_disks_and_is_checked() {
     let mut bytes = vma();
     let disks = read(bytes.as_slice()).unwrap().remove(0).disks;
@@ -194,6 +201,7 @@ fn other_files_are_refused_with_the_cause() {
     for (source, cause) in [
         ("", "empty"),
         ("<html/>", "no description"),
+        ("cpu:\n  cores: 2", "no description"),
         ("KDMV\0\0\0\0", "image add"),
         ("<Envelope/>", "no VM"),
         ("<!DOCTYPE domain [<!ENTITY a 'b'>]><domain/>", "DTD"),
@@ -222,11 +230,8 @@ fn control_characters_are_escaped() {
 fn mutated_sources_never_panic_or_control_the_terminal() {
     let pieces: Vec<&str> =
         " 0 18446744073709551615 ^ | \" ' = , : . < \n € \u{9b}".split(' ').collect();
-    let mut state = 1_u64;
-    let mut below = |limit: usize| {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        usize::try_from(state >> 33).unwrap() % limit
-    };
+    let mut random = fastrand::Rng::with_seed(1);
+    let mut below = |limit: usize| random.usize(..limit);
     let sources: [Vec<u8>; 6] =
         [VMX.into(), PROXMOX.into(), LIBVIRT.into(), OVF.into(), ova(), vma()];
     for source in sources.iter().cycle().take(1200) {
