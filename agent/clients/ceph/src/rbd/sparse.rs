@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Write as _};
 use std::os::fd::AsFd as _;
+use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::thread;
 use std::time::Instant;
 
@@ -73,8 +74,19 @@ pub(crate) fn send(pool: &Pool, name: &str) -> io::Result<()> {
     // `Stdout` would search the data for line ends.
     let mut output = File::from(io::stdout().as_fd().try_clone_to_owned()?);
     thread::scope(|scope| {
+        let ((give, list), mut sent) = (sync_channel(1), 0_u64);
+        scope.spawn(move || give.send(volume.changes(None)));
+        // Without a valid object map, the list takes minutes for each TiB, and readers limit the silence.
+        let mut objects = loop {
+            match list.recv_timeout(PERIOD) {
+                Err(RecvTimeoutError::Timeout) => {}
+                listed => break listed.map_err(io::Error::other)??,
+            }
+            write(&mut output, sent << ORDER, &volume.object(sent)?)?;
+            sent += 1;
+        };
         let read = |number: u64| (number << ORDER, scope.spawn(move || volume.object(number)));
-        let mut rest = volume.changes(None)?.into_iter().map(read);
+        let mut rest = objects.split_off(&sent).into_iter().map(read);
         let mut reads: VecDeque<_> = rest.by_ref().take(AT_ONCE).collect();
         while let Some((at, first)) = reads.pop_front() {
             write(&mut output, at, &result(first)?)?;
