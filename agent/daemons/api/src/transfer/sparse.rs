@@ -62,7 +62,6 @@ impl Sparse {
         call: &Call,
         volumes: &[String; 2],
     ) -> Result<Claim<String>, Failure> {
-        let locked = || Failure::new(StatusCode::LOCKED, "another upload has this name");
         let claim = call.api.uploads.claim(&volumes[1], call.client.name());
         let claim = claim.map_err(|busy| match busy {
             Busy::By(_) => locked(),
@@ -100,21 +99,34 @@ impl Sparse {
         let passed = pass(body, &mut import).await;
         // The program ends by itself, so that it saves its progress and closes the volume.
         passed.and(import.end().await.map_err(|error| storage(&error)))?;
-        let (size, last) = if self.is_raw {
-            (self.size, Command::Rename { from: uploaded.clone(), volume: target.clone() })
-        } else {
-            let format = Format::of(&head(uploaded).await?, self.size).map_err(Failure::bad)?;
-            let size = convert(format, uploaded, (target, pool)).await?;
-            (size, Command::Remove { volume: uploaded.clone() })
-        };
-        programs::volumes(&[last]).await.map_err(|error| storage(&error))?;
+        if self.is_raw {
+            let rename = Command::Rename { from: uploaded.clone(), volume: target.clone() };
+            programs::volumes(&[rename]).await.map_err(|error| storage(&error))?;
+            self.confirm(target).await?;
+            return Ok((self.size, self.digest));
+        }
+        let format = Format::of(&head(uploaded).await?, self.size).map_err(Failure::bad)?;
+        let size = convert(format, uploaded, (target, pool)).await?;
+        self.confirm(uploaded).await?;
+        let remove = Command::Remove { volume: uploaded.clone() };
+        programs::volumes(&[remove]).await.map_err(|error| storage(&error))?;
         Ok((size, self.digest))
+    }
+
+    /// Refuses a volume with another file. Between two programs, an upload on another node can replace it.
+    async fn confirm(&self, volume: &str) -> Result<(), Failure> {
+        let stored = programs::position(volume, &self.key()).await;
+        stored.map_err(|error| storage(&error))?.map(drop).ok_or_else(locked)
     }
 }
 
-/// Whether the volumes of an upload must stay after this failure, so that it can continue.
+fn locked() -> Failure {
+    Failure::new(StatusCode::LOCKED, "another upload has this name")
+}
+
+/// Whether the volumes of an upload must stay after this failure, so that it or another one can continue.
 pub(crate) fn is_interrupted(failure: &Failure) -> bool {
-    matches!(failure, Failure::Refused { status: StatusCode::REQUEST_TIMEOUT, .. })
+    matches!(failure, Failure::Refused { status: StatusCode::REQUEST_TIMEOUT | StatusCode::LOCKED, .. })
 }
 
 /// Passes a body to the program, until either ends.

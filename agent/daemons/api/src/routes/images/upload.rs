@@ -102,6 +102,7 @@ async fn add(
         failed => failed,
     };
     if stored.as_ref().is_err_and(|failure| !is_interrupted(failure))
+        && call.records().is_ok_and(|it| images::is_free(&it.snapshot, &name).is_ok())
         && let Err(error) = remove(&volumes).await
     {
         warn!("the next upload of the image {name} removes its volumes: {error}");
