@@ -62,7 +62,7 @@ impl Reader<'_> {
             Kind::Disk("vpc")
                 if little(&part.tail()?, 63, 1) == 2 && part.read(0, 8)? != b"conectix" =>
             {
-                let size = little(&part.tail()?, 48, 8).swap_bytes();
+                let size = big(&part.tail()?, 48);
                 ensure!(size <= part.size.saturating_sub(512), "{DAMAGED}: the VHD is too short");
                 Ok(Some(Part { size, ..part.clone() }))
             }
@@ -177,6 +177,7 @@ fn check_header(part: &Part, driver: &str) -> Result<()> {
     ensure!(head.len() == HEAD, "{DAMAGED}: it has only {} bytes", head.len());
     match driver {
         "qcow2" if head[7] > 2 && head[79] & 4 != 0 => return Err(Error::msg(SEVERAL)),
+        "qcow2" => return check_compressed(part, &head),
         "vmdk" => {
             ensure!(!is_hollow(&head), SEVERAL);
             let at = little(&head, 28, 8).saturating_mul(512);
@@ -187,7 +188,6 @@ fn check_header(part: &Part, driver: &str) -> Result<()> {
         }
         "vpc" if head[63] == 4 => bail!("the VHD has only differences: merge it with its parent"),
         "qcow" => {
-            let big = |data: &[u8], at| little(data, at, 8).swap_bytes();
             let tables = big(&head, 24).div_ceil(1 << head[32].saturating_add(head[33]).min(63));
             let length = usize::try_from(tables.min(1 << 22))? * 8;
             let first = part.read(big(&head, 40), length)?;
@@ -197,6 +197,28 @@ fn check_header(part: &Part, driver: &str) -> Result<()> {
         _ => {}
     }
     Ok(())
+}
+
+/// Refuses a qcow2 file that ends within a compressed cluster (QEMU's docs/interop/qcow2.txt). QEMU would decompress zeros
+/// in place of the rest, often without an error.
+fn check_compressed(part: &Part, head: &[u8]) -> Result<()> {
+    let (bits, tables) = (head[23], big(head, 36) >> 32);
+    ensure!((9..=21).contains(&bits) && tables <= (1 << 22), DAMAGED);
+    let (shift, step) = (70 - bits, if head[7] > 2 && head[79] & 0x10 != 0 { 16 } else { 8 });
+    let last_sector = |entry: u64| entry % (1_u64 << shift) / 512 + ((entry << 2) >> (shift + 2));
+    let first = part.read(big(head, 40), usize::try_from(tables)? * 8)?;
+    for at in first.chunks(8).map(|it| big(it, 0) & 0x00ff_ffff_ffff_fe00).filter(|at| *at > 0) {
+        let second = part.read(at, 1 << bits)?;
+        let mut compressed = second.chunks(step).filter(|it| it[0] & 0x40 != 0);
+        let is_whole = compressed.all(|it| last_sector(big(it, 0)) <= part.size / 512);
+        ensure!(is_whole, "{DAMAGED}: it ends within its compressed data");
+    }
+    Ok(())
+}
+
+/// A big-endian number of eight bytes; 0 beyond the end.
+fn big(data: &[u8], at: usize) -> u64 {
+    little(data, at, 8).swap_bytes()
 }
 
 /// QEMU's options for one file, without its backing file.

@@ -11,6 +11,7 @@ to() { qemu-img convert -f raw -O "${@:2}" raw "$1"; }
 
 cp raw good-raw
 for format in qcow qcow2 qed vdi vmdk parallels; do to "good-$format" "$format"; done
+to good-compressed qcow2 -c
 to good-vhdx vhdx -o block_size=1M
 to good-vhd vpc -o force_size=on
 to good-fixed vpc -o force_size=on,subformat=fixed
