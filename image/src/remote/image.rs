@@ -148,7 +148,10 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
             Ok(Exit::Ok)
         }
         Command::List(options) => options.reach.with(|api| {
-            let ImageList { images } = api.get(IMAGES)?;
+            let ImageList { images, .. } = api.get(IMAGES)?;
+            if !options.json {
+                note_uploads(api);
+            }
             print(images.as_slice(), options.json, list)
         }),
         Command::Show(options) => options.reach.with(|api| {
@@ -159,9 +162,19 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
     }
 }
 
+/// Names the unfinished uploads, if Ceph answers.
+fn note_uploads(api: &mut Api) {
+    let all: ImageList = api.get(&format!("{IMAGES}?uploads=true")).unwrap_or_default();
+    for name in all.uploads {
+        exit::note(&format!(
+            "the upload of {name} is unfinished: if it was given up, `trilith image delete {name}` frees its space"
+        ));
+    }
+}
+
 fn add(api: &mut Api, options: &AddOptions) -> Result<Exit> {
     let AddOptions { name, file, json, reach: _ } = options;
-    let ImageList { images } = api.get(IMAGES)?;
+    let ImageList { images, .. } = api.get(IMAGES)?;
     // Before a file is downloaded and sent for nothing.
     if images.iter().any(|image| image.name == *name) {
         exit::note(&format!("there is an image {name} already: choose another name or delete it"));

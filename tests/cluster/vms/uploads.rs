@@ -36,6 +36,7 @@ fn disks_arrive_in_any_form_and_without_their_holes() -> Result<()> {
     node.until("it stores volumes", PATIENCE, || trilith(lab, "volume create first --size 1MiB"))?;
     all.check("formats", each_form_arrives(lab, at));
     all.check("an interruption", an_upload_continues(lab, at));
+    all.check("an abandoned upload", an_abandoned_upload_is_listed(lab));
     all.check("holes", holes_cost_nothing(lab, at));
     all.finish()
 }
@@ -103,6 +104,14 @@ fn an_upload_continues(lab: &Lab, at: &Path) -> Result<()> {
     let said = String::from_utf8_lossy(&second.stderr);
     ensure!(second.status.success() && said.contains("continuing at"), "{said}");
     has(lab, at, "cut", "cut")
+}
+
+fn an_abandoned_upload_is_listed(lab: &Lab) -> Result<()> {
+    lab.node("n1")?.shell("timeout 60 rbd create --size 1M machines/upload-left")?;
+    let (_, list) = ask(lab, "n1", "/v1/images?uploads=true", &[])?;
+    ensure!(list["uploads"][0] == "left", "{list}");
+    trilith(lab, "image delete --yes left")?;
+    refused(lab, "image delete --yes left", "there is no image")
 }
 
 fn holes_cost_nothing(lab: &Lab, at: &Path) -> Result<()> {

@@ -13,6 +13,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use trilith_core::cluster::vms::storage::{Command, GroupCommand, PROGRAM};
 use trilith_core::node::ceph::pools::answer::Reply;
+use trilith_core::types::vms::volumes;
 use trilith_host::program::{Child, Program, Reader, Writer};
 use trilith_host::task::spawn;
 use trilith_host::{Boxed, fs};
@@ -37,7 +38,7 @@ const LEAST: u64 = 4 << 20;
 /// Maximum length of an error message, in bytes.
 const LONGEST: u64 = 4096;
 
-/// Limits the programs that list snapshots. Every role can start them, and each has dozens of threads.
+/// Limits the programs that list snapshots or uploads. Every role can start them, and each has dozens of threads.
 static LISTS: Permits = Permits(6);
 /// The same for questions to the monitors.
 static QUESTIONS: Permits = Permits(4);
@@ -112,8 +113,10 @@ async fn discard(mut output: Reader) {
 /// # Errors
 /// One of them is refused, or the program fails. The others may have been carried out.
 pub(crate) async fn volumes(commands: &[Command]) -> Result<Vec<Value>, ProgramError> {
-    let lists =
-        commands.iter().all(|it| matches!(it, Command::Group { command: GroupCommand::List, .. }));
+    let lists = commands.iter().all(|it| {
+        matches!(it, Command::Group { command: GroupCommand::List, .. })
+            || matches!(it, Command::List { prefix } if prefix == volumes::UPLOAD)
+    });
     let _turn = if lists { Some(turn(&LISTS, LIMIT).await?) } else { None };
     let (running, input, output) = Running::start(PROGRAM, &[USER])?;
     let ((), answers) = tokio::try_join!(send(commands, input), receive(output))?;

@@ -50,7 +50,7 @@ fn vms(api: &mut Api, is_meant: impl Fn(&str) -> bool) -> Result<Vec<VmView>> {
 
 /// Their images.
 fn images(api: &mut Api, is_meant: impl Fn(&str) -> bool) -> Result<Vec<Image>> {
-    let ImageList { mut images } = api.get("/v1/images")?;
+    let ImageList { mut images, .. } = api.get("/v1/images")?;
     let hash = hex(&Sha256::digest(guest::disk()));
     images.retain(|it| {
         guest::run_in(it.name.as_str()).is_some_and(&is_meant) && it.sha256.to_string() == hash

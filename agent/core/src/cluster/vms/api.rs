@@ -285,6 +285,9 @@ impl fmt::Display for ViewState {
 pub struct ImageList {
     /// The images.
     pub images: Vec<Image>,
+    /// With `uploads=true`: the names of running and interrupted uploads, whose data takes space.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub uploads: Vec<String>,
 }
 
 /// A list of nodes, sorted by ID.

@@ -60,7 +60,10 @@ pub fn image(name: &ImageName) -> String {
     format!("image-{name}")
 }
 
+/// The beginning of the names that [`upload`] returns.
+pub const UPLOAD: &str = "upload-";
+
 /// The data of an image that is being added.
 pub fn upload(name: &ImageName) -> String {
-    format!("upload-{name}")
+    format!("{UPLOAD}{name}")
 }

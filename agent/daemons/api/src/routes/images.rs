@@ -2,9 +2,13 @@
 
 pub(super) mod upload; // new images
 
+use std::time::Duration;
+
 use axum::Json;
 use axum::extract::State;
-use axum::http::StatusCode;
+use axum::http::{StatusCode, Uri};
+use serde_json::Value;
+use tokio::time::timeout;
 use trilith_core::cluster::vms::Image;
 use trilith_core::cluster::vms::api::{ImageList, Problem};
 use trilith_core::cluster::vms::changes::images::{self, find};
@@ -17,14 +21,29 @@ use crate::failure::Failure;
 use crate::programs;
 use crate::request::Path;
 
+/// The longest wait for the list of uploads.
+const LISTED: Duration = Duration::from_secs(5);
+
 /// List the images.
 #[utoipa::path(
     get, path = "/v1/images", tag = "images", operation_id = "list_images",
+    params(("uploads" = Option<bool>, Query, description = "Whether to ask Ceph for unfinished uploads too.")),
     responses((status = 200, description = "All images, sorted by name.", body = ImageList))
 )]
-pub(crate) async fn list(State(api): State<Shared>) -> Result<Json<ImageList>, Failure> {
-    let records = api.records()?;
-    Ok(Json(ImageList { images: records.images.values().map(|it| it.value.clone()).collect() }))
+pub(crate) async fn list(State(api): State<Shared>, uri: Uri) -> Result<Json<ImageList>, Failure> {
+    let images = api.records()?.images.values().map(|it| it.value.clone()).collect();
+    if uri.query() != Some("uploads=true") {
+        return Ok(Json(ImageList { images, uploads: Vec::new() }));
+    }
+    // Only coordinators have a key for Ceph.
+    api.may_change(&uri)?;
+    let question = [Command::List { prefix: volumes::UPLOAD.to_owned() }];
+    let answers = timeout(LISTED, programs::volumes(&question)).await;
+    let answers = answers.unwrap_or(Err(programs::ProgramError::Late(LISTED)));
+    let answers = answers.map_err(|error| Failure::internal(error.to_string()))?;
+    let names = answers.iter().filter_map(Value::as_array).flatten();
+    let uploads = names.filter_map(|it| it.as_str()?.strip_prefix(volumes::UPLOAD));
+    Ok(Json(ImageList { images, uploads: uploads.map(str::to_owned).collect() }))
 }
 
 /// Show an image.
