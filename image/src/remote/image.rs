@@ -15,6 +15,7 @@ use trilith_core::cluster::vms::api::ImageList;
 use trilith_core::node::diagnosis::table;
 use trilith_core::types::names::{BadValue, ImageName, size};
 
+pub(super) use self::send::Digest;
 use super::api::{Api, Reach, is_missing, time};
 use super::pool;
 use super::show::{Output, print};
@@ -85,12 +86,13 @@ impl DiskFile {
         &self,
         api: &mut Api,
         place: send::Place<'_>,
+        digest: Digest,
         progress: Progress,
     ) -> Result<T> {
         pool::warn(api);
         let scratch = Scratch::new()?;
         let disk = self.open(&scratch, progress).with_context(|| self.from.clone())?;
-        send::send(api, place, &disk, progress)
+        send::send(api, place, &disk, digest, progress)
     }
 
     fn open(&self, scratch: &Scratch, progress: Progress) -> Result<Disk> {
@@ -181,7 +183,7 @@ fn add(api: &mut Api, options: &AddOptions) -> Result<Exit> {
         return Ok(Exit::Failed);
     }
     let progress = Progress::start();
-    let image: Image = file.send(api, (&path(name), Vec::new()), progress)?;
+    let image: Image = file.send(api, (&path(name), Vec::new()), Digest::Sha256, progress)?;
     progress.step(&format!("{name} is ready"));
     print(&image, *json, full)
 }

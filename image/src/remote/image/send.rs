@@ -27,8 +27,6 @@ use crate::build::hex;
 use crate::progress::Progress;
 use crate::remote::api::{Api, Refusal};
 
-/// The most bytes of holes that are hashed. A TiB of zeros would take a quarter of an hour.
-const HOLES: u64 = 8 << 30;
 /// The longest time for tries without progress. A node needs two minutes to give up a broken connection.
 const PATIENCE: Duration = Duration::from_mins(5);
 /// The time between two tries.
@@ -37,6 +35,15 @@ const PAUSE: Duration = Duration::from_secs(3);
 /// A path of the API, and further headers.
 pub(crate) type Place<'a> = (&'a str, Vec<(&'a str, String)>);
 
+/// The digest that identifies an upload.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Digest {
+    /// The SHA-256 of the whole file, which the record of an image keeps.
+    Sha256,
+    /// A hash of the size and the extents. It takes no time for holes.
+    Extents,
+}
+
 /// A file that was read once.
 struct Survey {
     part: Part,
@@ -44,7 +51,6 @@ struct Survey {
     size: u64,
     /// The position, the length and the checksum of each extent.
     extents: Vec<(u64, usize, [u8; 8])>,
-    /// The SHA-256 of the file; with more than [`HOLES`], the BLAKE3 of its size and extents.
     digest: String,
 }
 
@@ -53,9 +59,10 @@ pub(super) fn send<T: DeserializeOwned>(
     api: &mut Api,
     (path, plain): Place<'_>,
     disk: &Disk,
+    digest: Digest,
     progress: Progress,
 ) -> Result<T> {
-    let survey = Arc::new(Survey::of(disk, progress)?);
+    let survey = Arc::new(Survey::of(disk, digest, progress)?);
     let (mut headers, kind) = (plain.clone(), if disk.is_raw { "raw" } else { "file" });
     headers.push((extents::UPLOAD, format!("{} {} {kind}", survey.digest, survey.size)));
     let (reached, mut failed) = (Cell::new(0), None);
@@ -131,12 +138,13 @@ fn frames(
 }
 
 impl Survey {
-    fn of(Disk { part, is_raw }: &Disk, progress: Progress) -> Result<Self> {
+    fn of(Disk { part, is_raw }: &Disk, digest: Digest, progress: Progress) -> Result<Self> {
         ensure!(part.size > 0, "the file is empty");
         let size = if *is_raw { part.size.next_multiple_of(512) } else { part.size };
         let pieces = allocated(part)?;
-        let total: u64 = pieces.iter().map(|it| it.1 as u64).sum();
-        let mut plain = (part.size - total <= HOLES).then(|| Context::new(&SHA256));
+        let mut plain = (digest == Digest::Sha256).then(|| Context::new(&SHA256));
+        let total =
+            if plain.is_some() { part.size } else { pieces.iter().map(|it| it.1 as u64).sum() };
         let (mut read, mut sparse) = (progress.bytes("reading", total), blake3::Hasher::new());
         let (mut found, mut end, zeros) = (Vec::new(), 0, vec![0; BLOCK]);
         for (at, length) in pieces.into_iter().chain([(part.size, 0)]) {
@@ -144,9 +152,8 @@ impl Survey {
             ensure!(data.len() == length, "the file has become shorter");
             if let Some(plain) = &mut plain {
                 let hole = usize::try_from(at - end)?;
-                (0..hole)
-                    .step_by(BLOCK)
-                    .for_each(|it| plain.update(&zeros[..BLOCK.min(hole - it)]));
+                let lengths = (0..hole).step_by(BLOCK).map(|it| BLOCK.min(hole - it));
+                lengths.inspect(|it| read.add(*it)).for_each(|it| plain.update(&zeros[..it]));
                 plain.update(&data);
             }
             for range in extents::filled(&data) {
@@ -204,17 +211,17 @@ mod tests {
     use super::*;
 
     /// A file with two bytes of data, which lie in different objects.
-    fn survey(size: u64) -> (NamedTempFile, Arc<Survey>) {
+    fn survey(size: u64, digest: Digest) -> (NamedTempFile, Arc<Survey>) {
         let file = NamedTempFile::new().unwrap();
         file.as_file().set_len(size).unwrap();
         file.as_file().write_all_at(b"ab", (4 << 20) - 1).unwrap();
         let disk = Disk { part: Part::whole(file.path()).unwrap(), is_raw: true };
-        (file, Arc::new(Survey::of(&disk, Progress::start()).unwrap()))
+        (file, Arc::new(Survey::of(&disk, digest, Progress::start()).unwrap()))
     }
 
     #[test]
     fn only_the_missing_data_of_an_unchanged_file_is_sent() {
-        let (file, survey) = survey(1 << 40);
+        let (file, survey) = survey(1 << 40, Digest::Extents);
         let lengths = |from| -> Result<Vec<usize>> {
             let all = frames(Arc::clone(&survey), from, Arc::default(), Progress::start());
             all.map(|it| Ok(it?.into_data().unwrap().len() - extents::HEADER)).collect()
@@ -226,8 +233,8 @@ mod tests {
     }
 
     #[test]
-    fn the_digest_of_a_usual_file_includes_its_holes() {
-        let (_file, survey) = survey(5_000_001);
+    fn the_digest_of_an_image_includes_its_holes() {
+        let (_file, survey) = survey(5_000_001, Digest::Sha256);
         let sha256 = Checksum::default().verify(&survey.part, Progress::start()).unwrap();
         assert_eq!((&survey.digest, survey.size), (&hex(&sha256), 5_000_192));
     }

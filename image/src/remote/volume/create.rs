@@ -9,7 +9,7 @@ use trilith_core::types::names::{ByteSize, ImageName, VolumeName};
 use super::{One, VOLUMES, list, name, path};
 use crate::exit::{self, Exit};
 use crate::progress::Progress;
-use crate::remote::image::DiskFile;
+use crate::remote::image::{Digest, DiskFile};
 use crate::remote::pool;
 use crate::remote::show::{Output, print};
 use crate::remote::vm::{names, settings};
@@ -90,7 +90,7 @@ pub(super) fn import(ImportOptions { one, file, pool }: &ImportOptions) -> Resul
         }
         let headers = pool.iter().map(|pool| ("trilith-pool", pool.clone())).collect();
         let path = format!("{}/content", path(&one.name));
-        file.send::<VolumeView>(api, (&path, headers), Progress::start()).map(drop)
+        file.send::<VolumeView>(api, (&path, headers), Digest::Extents, Progress::start()).map(drop)
     })
 }
 

@@ -126,7 +126,10 @@ fn locked() -> Failure {
 
 /// Whether the volumes of an upload must stay after this failure, so that it or another one can continue.
 pub(crate) fn is_interrupted(failure: &Failure) -> bool {
-    matches!(failure, Failure::Refused { status: StatusCode::REQUEST_TIMEOUT | StatusCode::LOCKED, .. })
+    matches!(
+        failure,
+        Failure::Refused { status: StatusCode::REQUEST_TIMEOUT | StatusCode::LOCKED, .. }
+    )
 }
 
 /// Passes a body to the program, until either ends.

@@ -15,7 +15,7 @@ to good-compressed qcow2 -c
 to good-vhdx vhdx -o block_size=1M
 to good-vhd vpc -o force_size=on
 to good-fixed vpc -o force_size=on,subformat=fixed
-for program in gzip bzip2 xz zstd lz4; do "$program" -1 <raw >"good-$program"; done
+for program in gzip bzip2 xz zstd lz4 lzop; do "$program" -1 <raw >"good-$program"; done
 zip -q - good-vdi >good-zip
 for file in good-*; do
     size=$(stat --format=%s "$file")
@@ -36,6 +36,7 @@ qemu-img create -q -f qcow2 -F raw -b raw good-overlay
 qemu-img create -q -f vmdk -F vmdk -b monolithicFlat good-snapshot
 { head -c 1M raw | gzip && tail -c 1M raw | gzip && echo signature; } >good-members
 echo '<Envelope/>' >ovf
+bsdtar --format=7zip -cf good-7z good-qcow2
 tar -cf good-ova ovf good-stream
 tar -czf good-box ovf good-qcow2
 tar -cf good-inner ovf good-gzip
