@@ -146,14 +146,12 @@ impl Survey {
         let total =
             if plain.is_some() { part.size } else { pieces.iter().map(|it| it.1 as u64).sum() };
         let (mut read, mut sparse) = (progress.bytes("reading", total), blake3::Hasher::new());
-        let (mut found, mut end, zeros) = (Vec::new(), 0, vec![0; BLOCK]);
+        let (mut found, mut end) = (Vec::new(), 0);
         for (at, length) in pieces.into_iter().chain([(part.size, 0)]) {
             let data = part.read(at, length)?;
             ensure!(data.len() == length, "the file has become shorter");
             if let Some(plain) = &mut plain {
-                let hole = usize::try_from(at - end)?;
-                let lengths = (0..hole).step_by(BLOCK).map(|it| BLOCK.min(hole - it));
-                lengths.inspect(|it| read.add(*it)).for_each(|it| plain.update(&zeros[..it]));
+                hash_hole(plain, usize::try_from(at - end)?, |it| read.add(it));
                 plain.update(&data);
             }
             for range in extents::filled(&data) {
@@ -168,6 +166,15 @@ impl Survey {
         let sparse = sparse.update(&extents::header(size, 0)).finalize();
         let digest = plain.map_or_else(|| hex(sparse.as_bytes()), |it| hex(it.finish().as_ref()));
         Ok(Self { part: part.clone(), size, extents: found, digest })
+    }
+}
+
+/// Adds so many zeros to a hash, and reports each piece.
+fn hash_hole(hash: &mut Context, size: usize, mut report: impl FnMut(usize)) {
+    let zeros = vec![0; BLOCK];
+    for length in (0..size).step_by(BLOCK).map(|at| BLOCK.min(size - at)) {
+        hash.update(&zeros[..length]);
+        report(length);
     }
 }
 
