@@ -177,7 +177,7 @@ fn check_header(part: &Part, driver: &str) -> Result<()> {
     ensure!(head.len() == HEAD, "{DAMAGED}: it has only {} bytes", head.len());
     match driver {
         "qcow2" if head[7] > 2 && head[79] & 4 != 0 => return Err(Error::msg(SEVERAL)),
-        "qcow2" => return check_compressed(part, &head),
+        "qcow2" => return check_tables(part, &head),
         "vmdk" => {
             ensure!(!is_hollow(&head), SEVERAL);
             let at = little(&head, 28, 8).saturating_mul(512);
@@ -199,16 +199,21 @@ fn check_header(part: &Part, driver: &str) -> Result<()> {
     Ok(())
 }
 
-/// Refuses a qcow2 file that ends within a compressed cluster (QEMU's docs/interop/qcow2.txt). QEMU would decompress zeros
-/// in place of the rest, often without an error.
-fn check_compressed(part: &Part, head: &[u8]) -> Result<()> {
+/// Refuses a qcow2 file that lacks a table or a part of a compressed cluster (QEMU's docs/interop/qcow2.txt). QEMU would read
+/// zeros in place of the rest, often without an error.
+fn check_tables(part: &Part, head: &[u8]) -> Result<()> {
     let (bits, tables) = (head[23], big(head, 36) >> 32);
     ensure!((9..=21).contains(&bits) && tables <= (1 << 22), DAMAGED);
     let (shift, step) = (70 - bits, if head[7] > 2 && head[79] & 0x10 != 0 { 16 } else { 8 });
     let last_sector = |entry: u64| entry % (1_u64 << shift) / 512 + ((entry << 2) >> (shift + 2));
-    let first = part.read(big(head, 40), usize::try_from(tables)? * 8)?;
+    let table = |at: u64, length: usize| -> Result<Vec<u8>> {
+        let data = part.read(at, length)?;
+        ensure!(data.len() == length, "{DAMAGED}: it ends before its tables");
+        Ok(data)
+    };
+    let first = table(big(head, 40), usize::try_from(tables)? * 8)?;
     for at in first.chunks(8).map(|it| big(it, 0) & 0x00ff_ffff_ffff_fe00).filter(|at| *at > 0) {
-        let second = part.read(at, 1 << bits)?;
+        let second = table(at, 1 << bits)?;
         let mut compressed = second.chunks(step).filter(|it| it[0] & 0x40 != 0);
         let is_whole = compressed.all(|it| last_sector(big(it, 0)) <= part.size / 512);
         ensure!(is_whole, "{DAMAGED}: it ends within its compressed data");

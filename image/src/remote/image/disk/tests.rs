@@ -28,20 +28,18 @@ fn each_form_gives_the_same_disk_and_other_files_are_refused_with_a_reason() {
         let found = content(&folder.path().join(name), wanted);
         found.map(|it| it == raw).map_err(|error| format!("{error:#}"))
     };
-    let refuses = |name: &str, word: &str| {
-        let found = read(name, None);
-        assert!(found.as_ref().is_err_and(|it| it.contains(word)), "{name}: {found:?}");
+    let refuses = |name: &str, word: &str| read(name, None).is_err_and(|it| it.contains(word));
+    let is_wrong = |name: &String| match name.split('-').collect::<Vec<_>>()[..] {
+        ["good", ..] => read(name, None) != Ok(true),
+        ["bad", word, ..] => !refuses(name, word),
+        _ => false,
     };
-    for entry in fs::read_dir(&folder).unwrap() {
-        let name = entry.unwrap().file_name().into_string().unwrap();
-        match name.split('-').collect::<Vec<_>>()[..] {
-            ["good", ..] => assert_eq!(read(&name, None), Ok(true), "{name}"),
-            ["bad", word, ..] => refuses(&name, word),
-            _ => {}
-        }
-    }
+    let names =
+        fs::read_dir(&folder).unwrap().map(|it| it.unwrap().file_name().into_string().unwrap());
+    let wrong: Vec<_> = names.filter(is_wrong).map(|name| (read(&name, None), name)).collect();
+    assert!(wrong.is_empty(), "{wrong:?}");
     for name in ["relative", "absolute", "linked", "overlay"] {
-        refuses(&format!("inner/{name}"), "outside of its folder");
+        assert!(refuses(&format!("inner/{name}"), "outside of its folder"), "{name}");
     }
     assert_eq!(read("bad-choose-two", Some("good-vdi")), Ok(true));
     assert!(read("good-ova", Some("other")).is_err() && read("raw", Some("raw")).is_err());
