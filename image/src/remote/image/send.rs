@@ -27,8 +27,8 @@ use crate::build::hex;
 use crate::progress::Progress;
 use crate::remote::api::{Api, Refusal};
 
-/// The longest time for tries without progress. A node needs two minutes to give up a broken connection.
-const PATIENCE: Duration = Duration::from_mins(5);
+/// The longest time for tries without progress. A single server may be rebooting.
+const PATIENCE: Duration = Duration::from_mins(15);
 /// The time between two tries.
 const PAUSE: Duration = Duration::from_secs(3);
 
@@ -92,6 +92,7 @@ pub(super) fn send<T: DeserializeOwned>(
             return Err(error.context("the upload is interrupted: the same command continues it"));
         }
         progress.step(&format!("trying again: {}", error.root_cause()));
+        // Without a connection, no node can announce that it is ready again.
         thread::sleep(PAUSE);
     }
 }
