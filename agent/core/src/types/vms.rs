@@ -13,11 +13,15 @@ use utoipa::ToSchema;
 use crate::types::names::{ImageName, LabelKey, LabelValue, NodeName, VmId, VmName};
 use crate::types::names::{MacAddr, NetName, VolumeId, VolumeName};
 use crate::types::networks::functions::Sriov;
+pub use disk::Disk;
 use features::Features;
+use hardware::{CardModel, Hardware, Unfiltered};
 use live::{Control, Live};
 use startup::Startup;
 
+mod disk; // a disk of a VM
 pub mod features; // features of CPUs
+pub mod hardware; // buses, models of cards, the board
 pub mod live; // requests to a running VM, and its answers
 pub mod startup; // the order in which VMs start
 pub mod volumes; // the names of volumes in Ceph
@@ -97,6 +101,15 @@ pub struct Spec {
     /// Whether an upgrade of its node shuts it down and starts it again if it cannot move, instead of waiting for a person.
     #[serde(default, skip_serializing_if = "is_default")]
     pub upgrade_restart: bool,
+    /// Its board and the settings of its firmware.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub hardware: Hardware,
+    /// Whether requests to delete it or one of its disks are refused.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub protect: bool,
+    /// Whether other VMs may take its memory while it is off. Then a start can fail for lack of room.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub release_memory: bool,
     /// Text for people. Every role can read it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub notes: String,
@@ -126,6 +139,9 @@ impl Spec {
             throttle: true,
             freeze: true,
             upgrade_restart: false,
+            hardware: Hardware::default(),
+            protect: false,
+            release_memory: false,
             notes: String::new(),
         }
     }
@@ -145,6 +161,15 @@ impl Spec {
             && Self { nics, labels, placement, snapshots, startup, ha, notes, ..own } == *other
     }
 
+    /// The disks with their numbers, from which their addresses and their names in commands follow.
+    pub fn numbered_disks(&self) -> impl Iterator<Item = (usize, &Disk)> {
+        self.disks.iter().scan(0, |next, disk| {
+            let number = disk.number.map_or(*next, usize::from);
+            *next = number + 1;
+            Some((number, disk))
+        })
+    }
+
     /// The network of each card.
     pub fn networks(&self) -> impl Iterator<Item = &str> {
         self.nics.iter().map(|nic| nic.network.as_str())
@@ -161,9 +186,10 @@ impl Spec {
         self.networks().any(|network| network != UPSTREAM)
     }
 
-    /// The images of the disks and of the CD.
+    /// The images of the disks and of the CDs.
     pub fn images(&self) -> impl Iterator<Item = &ImageName> {
-        self.disks.iter().filter_map(|disk| disk.image.as_ref()).chain(&self.iso)
+        let disks = self.disks.iter().filter_map(|disk| disk.image.as_ref());
+        disks.chain(&self.iso).chain(&self.hardware.second_iso)
     }
 }
 
@@ -212,32 +238,6 @@ fn yes() -> bool {
     true
 }
 
-/// A disk of a VM, which is a volume in Ceph.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Disk {
-    /// Size in bytes; at least that of the image.
-    pub size: u64,
-    /// The image that the disk begins with; without one, it is empty.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<String>)]
-    pub image: Option<ImageName>,
-    /// The pool of its data, which cannot change later; without one, it is `machines`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub pool: Option<String>,
-}
-
-impl Disk {
-    /// An empty disk in the pool `machines`. `size` is in bytes.
-    pub fn new(size: u64) -> Self {
-        Self { size, image: None, pool: None }
-    }
-
-    /// The name of the pool of its data.
-    pub fn pool(&self) -> &str {
-        self.pool.as_deref().unwrap_or(volumes::POOL)
-    }
-}
-
 /// A volume that is attached to a VM. Unlike a disk, it is no part of the VM, and stays when the VM is deleted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Attached {
@@ -272,10 +272,19 @@ pub struct Nic {
     /// How it gets a virtual function of the trunk of its network; missing: it is a port of a bridge.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sriov: Option<Sriov>,
-    /// Its Ethernet address, which begins with `52:`; missing: it follows from the ID of the VM.
+    /// Its Ethernet address, which must be unicast; missing: it follows from the ID of the VM.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub mac: Option<MacAddr>,
+    /// Its model.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub model: CardModel,
+    /// Makes it the port of a router. Only admins may give one, and only in a bridged network.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unfiltered: Option<Unfiltered>,
+    /// Whether its cable is unplugged.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub down: bool,
 }
 
 impl Nic {
@@ -287,6 +296,9 @@ impl Nic {
             addresses: Vec::new(),
             sriov: None,
             mac: None,
+            model: CardModel::default(),
+            unfiltered: None,
+            down: false,
         }
     }
 }

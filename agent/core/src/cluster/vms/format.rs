@@ -25,7 +25,7 @@ use crate::types::names::{NodeId, NodeName};
 use crate::types::vms::{Spec, is_default};
 
 /// The newest format that this release knows.
-pub const NEWEST: u16 = ELEVENTH;
+pub const NEWEST: u16 = TWELFTH;
 /// The format that adds the trash, among others.
 pub const SECOND: u16 = 2;
 /// The format that adds volumes.
@@ -46,6 +46,8 @@ pub const NINTH: u16 = 9;
 pub const TENTH: u16 = 10;
 /// The format of the nodes that share the jobs of backups.
 pub const ELEVENTH: u16 = 11;
+/// The format that adds the choice of hardware, and operations with single disks.
+pub const TWELFTH: u16 = 12;
 
 /// The lowest format that can hold a record.
 pub fn least(vm: &Vm) -> u16 {
