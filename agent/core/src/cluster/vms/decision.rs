@@ -378,7 +378,8 @@ fn ended(vm: &Vm, over: &Over<'_>, now: u64) -> Vm {
     if *over == Over::Ended(Ended::Shutdown) && vm.history.stop.is_none() && vm.power == Power::On {
         next.power = Power::Off;
     }
-    (next.place.start, next.control) = (None, Control::default());
+    next.place.start = None;
+    next.control = Control { generation: vm.control.generation, ..Control::default() };
     next.attached.retain(|it| !it.leaving);
     next
 }

@@ -18,6 +18,9 @@ pub struct Control {
     pub resets: u64,
     /// Whether its CPUs stand still.
     pub suspended: bool,
+    /// The source of its generation ID. It changes when its disks return to an earlier state, and outlasts its starts.
+    #[serde(skip_serializing_if = "is_default")]
+    pub generation: u64,
 }
 
 /// The requests that were carried out. libvirt stores this with the running VM, so it survives a restart of the agent
