@@ -16,7 +16,7 @@ pub struct Disk {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub image: Option<ImageName>,
-    /// The pool of its data, which cannot change later; without one, it is `machines`.
+    /// The pool of its data; without one, it is `machines`. Only a move of the disk changes it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pool: Option<String>,
     /// Its bus.
@@ -28,17 +28,29 @@ pub struct Disk {
     /// Its number, which stays when other disks are removed; missing: one more than the disk before it, from 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub number: Option<u8>,
+    /// The copy that has its data since its last move to another pool. The cluster sets it, and changes must keep it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub copy: u32,
 }
 
 impl Disk {
-    /// The name of its volume in Ceph. `number` is from [`Spec::numbered_disks`].
+    /// The name of its volume in Ceph. `number` is from [`super::Spec::numbered_disks`].
     pub fn volume(&self, vm: &VmId, number: usize) -> String {
-        volumes::disk(vm, number)
+        volumes::part(vm, &self.part(number))
+    }
+
+    /// Its name in snapshots, backups and replicas, such as `disk0`, or `disk0-1` after a move.
+    pub fn part(&self, number: usize) -> String {
+        match self.copy {
+            0 => format!("disk{number}"),
+            copy => format!("disk{number}-{copy}"),
+        }
     }
 
     /// An empty disk in the pool `machines`. `size` is in bytes.
     pub fn new(size: u64) -> Self {
-        Self { size, image: None, pool: None, bus: Bus::default(), serial: None, number: None }
+        let bus = Bus::default();
+        Self { size, image: None, pool: None, bus, serial: None, number: None, copy: 0 }
     }
 
     /// The name of the pool of its data.

@@ -7,7 +7,7 @@ pub const POOL: &str = "machines";
 /// The snapshot of an image that disks are cloned from.
 pub const SNAPSHOT: &str = "image";
 
-/// A disk of a VM, counted from 0.
+/// A disk of a VM that was never moved, counted from 0. See [`super::Disk::volume`].
 pub fn disk(vm: &VmId, number: usize) -> String {
     format!("vm-{vm}-disk{number}")
 }
