@@ -5,6 +5,7 @@ pub mod architecture; // amd64 and arm64
 pub mod backoff; // pauses between tries that grow
 pub mod backups; // targets and schedules of backups
 pub mod machine_marks; // which properties of a machine distinguish it from all others
+pub mod microsoft; // Microsoft's certificates for Secure Boot
 pub mod names; // small validated values: `NodeId`, `IfName`, `VlanId`, `Mtu`, …
 pub mod networks; // the records of the networks of VMs
 pub mod problem; // why a part of the node differs from its desired state

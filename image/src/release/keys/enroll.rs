@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 use clap::Args;
+use trilith_core::types::microsoft;
 
 use super::store::{Offline, Online};
 use super::{Folders, write_public};
@@ -15,19 +16,6 @@ use crate::exit::Exit;
 use crate::release::files;
 use crate::release::sign::Bench;
 
-/// Microsoft's certificates, from its repository `microsoft/secureboot_objects` (`PreSignedObjects`, under the licence
-/// beside them). The firmware of network cards and storage controllers is signed with the UEFI ones. Without them such
-/// a card may not work, and the server may not start. Those of 2011 have expired, but firmware ignores the date, and
-/// much firmware is signed with them alone.
-const MICROSOFT_KEK: [&str; 2] =
-    [include_str!("microsoft/kek-2011.pem"), include_str!("microsoft/kek-2023.pem")];
-const MICROSOFT_DB: [&str; 5] = [
-    include_str!("microsoft/uefi-2011.pem"),
-    include_str!("microsoft/uefi-2023.pem"),
-    include_str!("microsoft/option-rom-2023.pem"),
-    include_str!("microsoft/windows-2011.pem"),
-    include_str!("microsoft/windows-2023.pem"),
-];
 /// Microsoft's owner UUID in Secure Boot variables (`microsoft/secureboot_objects`, README).
 const MICROSOFT: &str = "77fa9abd-0359-4d32-bd60-28f4e78f784b";
 
@@ -131,8 +119,8 @@ fn lists<'a>(
         all.iter().filter(move |_| microsoft).map(|certificate| (MICROSOFT, *certificate))
     };
     let mut kek = vec![(owner, offline.kek.certificate.as_str())];
-    kek.extend(theirs(&MICROSOFT_KEK));
+    kek.extend(theirs(&microsoft::KEK));
     let mut db: Vec<_> = online.db.iter().map(|pair| (owner, pair.certificate.as_str())).collect();
-    db.extend(theirs(&MICROSOFT_DB));
+    db.extend(theirs(&microsoft::DB));
     [("PK", vec![(owner, offline.pk.certificate.as_str())]), ("KEK", kek), ("db", db)]
 }

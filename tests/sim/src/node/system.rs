@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use trilith_core::cluster::shutdown::Action;
+use trilith_core::cluster::vms::certificates;
 use trilith_core::config::cluster_file::NetworkName;
 use trilith_core::types::names::NodeId;
 use trilith_core::types::networks::catalog::REPORT;
@@ -58,7 +59,7 @@ fn load(server: &Server) {
     for name in
         ["OVMF/OVMF_VARS_4M", "OVMF/OVMF_VARS_4M.ms", "AAVMF/AAVMF_VARS", "AAVMF/AAVMF_VARS.ms"]
     {
-        write(&format!("/usr/share/{name}.fd"), "variables".to_owned());
+        server.write(format!("/usr/share/{name}.fd"), certificates::sample(), Durability::Cached);
     }
     // `trilith-network` has no problems, and no load balancers.
     write(REPORT, "{}".to_owned());

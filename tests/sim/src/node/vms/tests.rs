@@ -99,6 +99,27 @@ fn a_suspended_vm_keeps_one_qemu_if_the_client_of_its_move_ends_after_the_arriva
     })?
 }
 
+#[test]
+fn only_a_vm_that_is_off_gets_certificates_and_it_starts_afterwards() -> Result<()> {
+    simulate(cluster::config(1), 6, async || {
+        cluster::start().await?;
+        let mut new = api::small_vm("one", 1 << 30);
+        new["power"] = json!("off");
+        new["spec"]["firmware"] = json!("uefi");
+        new["spec"]["secure_boot"] = json!(true);
+        post("/v1/vms", new).await?;
+        // The controller creates the volumes meanwhile.
+        sleep(Duration::from_secs(30)).await;
+        post("/v1/vms/one/enroll", json!({})).await?;
+        let start = Some(json!({"power": "on"}));
+        api::request(id(1), "PATCH", "/v1/vms/one", start, None).await.map_err(Error::msg)?;
+        settled(|_| true).await?;
+        let refusal = post("/v1/vms/one/enroll", json!({})).await.unwrap_err().to_string();
+        assert!(refusal.contains("is not off"), "{refusal}");
+        anyhow::Ok(())
+    })?
+}
+
 fn has_just_arrived() -> bool {
     world().story.with(|all| all.iter().rev().take(20).any(|(_, it)| it.ends_with("has arrived")))
 }
