@@ -13,6 +13,7 @@ mod backups; // speed and memory of backups and restores
 mod boot; // power-on to converged, compared with a bare Debian
 mod build; // full build, rebuild, sizes
 mod check; // the check of a cluster file with a thousand nodes
+mod disks; // QEMU's driver for Ceph, compared with `rbd bench`
 mod failover; // times from a failure until addresses and VMs are back
 mod growth; // clusters of fifty real and a thousand simulated nodes
 mod idle; // the resources of an idle agent
@@ -88,6 +89,8 @@ enum Group {
     Rollout,
     /// Creation and moves of VMs, compared with libvirt alone; the API with a thousand VMs.
     Vms,
+    /// QEMU's driver for Ceph with and without tcmalloc, compared with `rbd bench`.
+    Disks,
     /// Handover and failure of the primary, and recovery of VMs, in a cluster in containers.
     Failover,
     /// Backups and restores, compared with `rbd export` and `rbd import`; their memory.
@@ -138,6 +141,7 @@ fn measure(table: &mut Table, group: Group, options: &Options) -> Result<()> {
         Group::Netboot => netboot::figures(table, rounds),
         Group::Quorums => quorums::figures(table, rounds),
         Group::Vms => vms::figures(table, rounds),
+        Group::Disks => disks::figures(table, rounds),
         Group::Failover => failover::figures(table, rounds),
         Group::Backups => backups::figures(table, &options.parts, gib),
         Group::Replicas => replicas::figures(table, gib),
