@@ -1,10 +1,11 @@
-//! Tests what VMs need from the kernel of their node, and containers do not have: AppArmor, limits of CPU time, and PCI
-//! devices behind an IOMMU. The cluster has one node.
+//! Tests what VMs need from the kernel of their node, and containers do not have: AppArmor, limits of CPU time, USB
+//! devices, and PCI devices behind an IOMMU. The cluster has one node.
 
 use std::fs;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use serde_json::json;
 use tempfile::TempDir;
 use trilith_tests::api::COUNTER;
 use trilith_tests::cluster::Cluster;
@@ -27,16 +28,31 @@ const USUAL: [&str; 4] = [
     "vm set two --cpus 2 --memory 1152MiB --add-card upstream",
 ];
 
+/// A PCI device, a USB device by its product, and one by its port.
+const DEVICES: &str = "--device spare --device tablet --device port";
+
+/// Commands on the node that examine the VM with these devices, each with a part of its output.
+const FACTS: [(&str, &str); 6] = [
+    ("cat /var/log/libvirt/qemu/one.console.log", "alive 00001"),
+    ("cat /proc/$(cat /run/libvirt/qemu/one.pid)/attr/current", "(enforce)"),
+    ("grep -o 'lib[^/]*$' /proc/$(cat /run/libvirt/qemu/one.pid)/maps | uniq", "libtcmalloc"),
+    ("virsh qemu-monitor-command one --hmp info pci", "1234:11e8"),
+    ("virsh qemu-monitor-command one --hmp info usb", "PenPartner"),
+    ("virsh qemu-monitor-command one --hmp info usb", "QEMU USB Mouse"),
+];
+
 #[test]
 fn a_vm_is_confined_and_limited_and_has_a_device_of_its_node() -> Result<()> {
     let network = Network::isolate()?;
     let cluster = Cluster::sample(&artifact::cluster("../warnings/one-server.yaml"))?;
+    name_usb_devices(&cluster)?;
     let mut spec = Node::spec(&network, &cluster, 1)?;
     spec.disks = vec![Disk::of(artifact::image()?), Disk::empty("DATA", Bus::Nvme, 20)];
     (spec.bundle, spec.drop_ins) = (Some(cluster.bundle(1)?), vec![LESS_COMPILING]);
     (spec.memory, spec.cores, spec.iommu) = (8192, 2, true);
     let mut node = Node::switch_on(Hardware::assemble(spec)?, &cluster, 1)?;
     node.wait_booted()?;
+    plug_in_usb_devices(&mut node)?;
     cluster.make_operator(&["--admin"])?;
     let trilith = |line: &str| run(&mut cluster.operate(&line.split(' ').collect::<Vec<_>>())?);
     let folder = TempDir::new()?;
@@ -46,7 +62,7 @@ fn a_vm_is_confined_and_limited_and_has_a_device_of_its_node() -> Result<()> {
         ensure!(trilith("pool list --json")?.contains("machines"));
         trilith(&format!("image add counter {}", image.display()))
     })?;
-    let create = format!("vm create one {COUNTER} --tpm --device spare --cpu-limit 90 --detach");
+    let create = format!("vm create one {COUNTER} --tpm {DEVICES} --cpu-limit 90 --detach");
     node.console().until("the node has room", SLOW, || trilith(&create))?;
     let shows = |command: &str, expected: &str| {
         node.console().until(command, SLOW, || {
@@ -55,9 +71,7 @@ fn a_vm_is_confined_and_limited_and_has_a_device_of_its_node() -> Result<()> {
             Ok(())
         })
     };
-    shows("cat /var/log/libvirt/qemu/one.console.log", "alive 00001")?;
-    shows("cat /proc/$(cat /run/libvirt/qemu/one.pid)/attr/current", "(enforce)")?;
-    shows("virsh qemu-monitor-command one --hmp info pci", "1234:11e8")?;
+    FACTS.into_iter().try_for_each(|(command, expected)| shows(command, expected))?;
     let kvm = node.ssh("trilithd status --subject libvirt | grep kvm:")?;
     ensure!(!kvm.contains("not permitted"), "{kvm}");
     eprintln!("{kvm}");
@@ -76,9 +90,29 @@ fn a_vm_is_confined_and_limited_and_has_a_device_of_its_node() -> Result<()> {
     the_power_button_gives_a_vm_its_time(&mut node)
 }
 
+fn name_usb_devices(cluster: &Cluster) -> Result<()> {
+    cluster.edit(|file| {
+        let devices = &mut file["nodes"][0]["vm_devices"];
+        devices["tablet"] = "056a:0000".into();
+        devices["port"] = "1-3".into();
+    })
+}
+
+fn plug_in_usb_devices(node: &mut Node<'_>) -> Result<()> {
+    for (driver, port) in [("usb-wacom-tablet", "2"), ("usb-mouse", "3")] {
+        let device = json!({"driver": driver, "bus": "usb.0", "port": port});
+        node.machine().qmp().command("device_add", &device)?;
+    }
+    node.console().until("the node has the USB devices", Duration::from_mins(3), || {
+        let found = node.ssh("grep . /sys/bus/usb/devices/*/product")?;
+        ensure!(found.contains("PenPartner") && found.contains("/1-3/"), "{found}");
+        Ok(())
+    })
+}
+
 /// Unlike in a container, QEMU has a scope of its own, which systemd must not stop first. This VM ignores the request.
 pub(crate) fn the_power_button_gives_a_vm_its_time(node: &mut Node<'_>) -> Result<()> {
-    node.machine().qmp().command("system_powerdown", &serde_json::json!({}))?;
+    node.machine().qmp().command("system_powerdown", &json!({}))?;
     let asked = "journalctl --boot --unit trilith-shutdown --grep 'asking two'";
     node.console().until("the VM is asked to shut down", SLOW, || node.ssh(asked))?;
     let state = node.ssh("systemctl is-active 'machine-*two.scope'")?;

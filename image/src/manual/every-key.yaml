@@ -117,7 +117,7 @@ nodes:
     name: hv2
     match: {serial: 7XKQ2N3}
     system_disk: {id: nvme-SAMSUNG_MZQL21T9HCJR-00A07_S64GNX0R401234}
-    vm_devices: {gpu: "0000:41:00.0"}
+    vm_devices: {gpu: "0000:41:00.0", dongle: "0403:6001", front: "1-2"}
     labels: {rack: r2}
   - id: 3
     name: hv3

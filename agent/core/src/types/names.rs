@@ -10,7 +10,7 @@ mod access; // TokenName, PersonName
 mod alerts; // ReceiverName, MailAddress, SnmpUser
 mod backups; // BackupName, NfsShare, DiskPath, Certificates, UtcTime
 mod digests; // Sha256
-mod hardware; // PciPath, DriverName, DiskId, Wwn, HardwareUuid, HardwareSerial, EndorsementKey
+mod hardware; // PciPath, VmDevice, DriverName, DiskId, Wwn, HardwareUuid, HardwareSerial, EndorsementKey
 mod hosts; // NodeName, ClusterName, DomainName, Host, Endpoint, HttpUrl
 mod nearest; // the valid name that is most like an invalid one
 mod networks; // NetName, Span
@@ -26,7 +26,7 @@ pub use alerts::{MailAddress, ReceiverName, SnmpUser};
 pub use backups::{BackupName, Certificates, DiskPath, NfsShare, UtcTime};
 pub use digests::{Fingerprint, RootHash, Sha256, hex};
 pub use hardware::{
-    DiskId, DriverName, EndorsementKey, HardwareSerial, HardwareUuid, PciPath, Wwn,
+    DiskId, DriverName, EndorsementKey, HardwareSerial, HardwareUuid, PciPath, VmDevice, Wwn,
 };
 pub(crate) use hardware::{is_device_name, is_uuid};
 pub use hosts::{ClusterName, DomainName, Endpoint, Host, HttpUrl, NodeName, Source};

@@ -160,7 +160,7 @@ impl Host {
             None => Outcome::NotTested(Reason::NotYet),
             Some(works) => hardware(works, Fault::NoKvm),
         };
-        let is_needed = self.has_functions || !node.vm_devices.is_empty();
+        let is_needed = self.has_functions || node.vm_devices.values().any(|it| it.pci().is_some());
         let iommu = match hardware(self.has_iommu, Fault::NoIommu) {
             Outcome::Failed(_) if !is_needed => Outcome::NotTested(Reason::IommuUnused),
             outcome => outcome,

@@ -13,7 +13,7 @@ use super::raw::{
     RawNodeDefaults, RawNodeFamily, RawNodeNetwork, RawOsd, RawOutlet, RawReserve, RawVlan,
 };
 use super::spots::Spot;
-use crate::types::names::{IfName, LabelKey, LabelValue, Mtu, NodeId, NodeName, PciPath};
+use crate::types::names::{IfName, LabelKey, LabelValue, Mtu, NodeId, NodeName, VmDevice};
 
 /// One node with the cluster's defaults merged in.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ pub(super) struct MergedNode {
     pub(super) reserve: RawReserve,
     pub(super) runs_vms: Given<bool>,
     pub(super) witness: Given<bool>,
-    pub(super) vm_devices: Given<Table<LabelKey, PciPath>>,
+    pub(super) vm_devices: Given<Table<LabelKey, VmDevice>>,
     pub(super) labels: BTreeMap<LabelKey, Given<LabelValue>>,
     pub(super) links: BTreeMap<IfName, MergedLink>,
     pub(super) networks: BTreeMap<NetworkName, MergedNetwork>,

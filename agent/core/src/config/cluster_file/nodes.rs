@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::{Bmc, Link, NetworkName, NodeNetwork, Outlet, Reserve};
 use crate::types::names::{
     ByteSize, Count, DiskId, EndorsementKey, HardwareSerial, HardwareUuid, IfName, LabelKey,
-    LabelValue, MacAddr, NodeId, NodeName, PciPath, Wwn,
+    LabelValue, MacAddr, NodeId, NodeName, VmDevice, Wwn,
 };
 
 /// The complete configuration of one node.
@@ -54,8 +54,8 @@ pub struct Node {
     /// Whether the node, as a coordinator, only votes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub witness: bool,
-    /// The PCI devices that VMs can get, by their names.
-    pub vm_devices: BTreeMap<LabelKey, PciPath>,
+    /// The PCI and USB devices that VMs can get, by their names.
+    pub vm_devices: BTreeMap<LabelKey, VmDevice>,
     /// Labels for failure domains and placement.
     pub labels: BTreeMap<LabelKey, LabelValue>,
     /// All links of the node, by name.

@@ -18,6 +18,44 @@ text_value! {
 }
 
 text_value! {
+    /// A device for VMs: a PCI address as `lspci` shows it (`41:00.0`), vendor and product of a USB
+    /// device (`0403:6001`), or a USB port as below /sys/bus/usb/devices (`1-2`, behind a hub `1-2.3`).
+    VmDevice: "string" like
+    r"^((pci[@-])?([0-9A-Fa-f]{4}:)?[0-9A-Fa-f]{2}:[0-9A-Fa-f]{2}\.[0-7]|[0-9A-Fa-f]{4}:[0-9A-Fa-f]{4}|[1-9][0-9]*-[1-9][0-9]*(\.[1-9][0-9]*)*)$",
+    |text| if usb_port(text).is_some() { text.to_owned() } else { pci_path(text) },
+    |text| require(
+        is_pci_path(text) || usb_product(text).or(usb_port(text)).is_some(),
+        "a device is a PCI address such as 41:00.0, a USB vendor:product such as 0403:6001, or a USB port such as 1-2",
+    )
+}
+
+impl VmDevice {
+    /// Its address; `None`: it is a USB device.
+    pub fn pci(&self) -> Option<PciPath> {
+        is_pci_path(&self.0).then(|| PciPath(self.0.clone()))
+    }
+
+    /// Vendor and product in hex, if they identify it.
+    pub fn usb_product(&self) -> Option<(&str, &str)> {
+        usb_product(&self.0)
+    }
+
+    /// Bus and port, if they identify it.
+    pub fn usb_port(&self) -> Option<(&str, &str)> {
+        usb_port(&self.0)
+    }
+}
+
+fn usb_product(text: &str) -> Option<(&str, &str)> {
+    text.split_once(':').filter(|(vendor, product)| is_hex(vendor, 4) && is_hex(product, 4))
+}
+
+fn usb_port(text: &str) -> Option<(&str, &str)> {
+    let is_number = |part: &str| !part.starts_with(['0', '+']) && part.parse::<u8>().is_ok();
+    text.split_once('-').filter(|(bus, port)| is_number(bus) && port.split('.').all(is_number))
+}
+
+text_value! {
     /// A kernel driver's name, as /sys/class/net/NAME/device/driver shows: `ixgbe`, `virtio_net`.
     DriverName: "string" like "^[A-Za-z0-9_-]+$",
     str::to_owned,

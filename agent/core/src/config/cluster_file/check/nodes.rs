@@ -15,7 +15,7 @@ use crate::config::cluster_file::spots::Spot;
 use crate::config::cluster_file::{
     Link, LinkKind, Match, MtuFrom, NetworkName, NicChoice, Node, NodeNetwork, Reserve, Role,
 };
-use crate::types::names::{ByteSize, IfName, LabelKey, NodeId, PciPath};
+use crate::types::names::{ByteSize, IfName, LabelKey, NodeId, VmDevice};
 
 /// Checks all nodes. Returns `None` after reporting an error.
 pub(super) fn nodes(
@@ -112,12 +112,12 @@ fn vm_devices(
     check: Check<'_>,
     node: &MergedNode,
     links: Option<&BTreeMap<IfName, Link>>,
-) -> BTreeMap<LabelKey, PciPath> {
-    let mut devices: BTreeMap<LabelKey, PciPath> = BTreeMap::new();
+) -> BTreeMap<LabelKey, VmDevice> {
+    let mut devices: BTreeMap<LabelKey, VmDevice> = BTreeMap::new();
     for (name, path) in node.vm_devices.get().into_iter().flat_map(Table::entries) {
         let Some((path, spot)) = path.at() else { continue };
-        let nic = LinkKind::Nic(NicChoice::Path(path.clone()));
-        let link = links.into_iter().flatten().find(|(_, link)| link.kind == nic);
+        let nic = path.pci().map(|path| LinkKind::Nic(NicChoice::Path(path)));
+        let link = links.into_iter().flatten().find(|(_, link)| nic.as_ref() == Some(&link.kind));
         let link = link.map(|(name, _)| format!("the link {name}"));
         let other = devices.iter().find(|(_, other)| *other == path);
         if let Some(user) = link.or(other.map(|(name, _)| format!("the device {name}"))) {

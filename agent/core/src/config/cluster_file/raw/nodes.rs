@@ -9,7 +9,7 @@ use crate::config::cluster_file::given::{Given, OrAuto, Table};
 use crate::config::cluster_file::{BmcProtocol, DiskKind, NetworkName, PduAgent, Transport};
 use crate::types::names::{
     ByteSize, Count, DiskId, DiskSize, EndorsementKey, Fingerprint, HardwareSerial, HardwareUuid,
-    Host, IfName, LabelKey, LabelValue, MacAddr, Mtu, NodeId, NodeName, PciPath, SecretName, Wwn,
+    Host, IfName, LabelKey, LabelValue, MacAddr, Mtu, NodeId, NodeName, SecretName, VmDevice, Wwn,
 };
 
 /// A node.
@@ -61,9 +61,9 @@ pub(in crate::config::cluster_file) struct RawNode {
     /// false.
     #[schemars(with = "YesOrNo")]
     pub(in crate::config::cluster_file) witness: Given<bool>,
-    /// PCI devices that VMs can get, each with a name and its address as `lspci` shows it. **The node loses a device while a VM
+    /// PCI and USB devices that VMs can get, each with a name. **The node loses a device while a VM
     /// has it**, so never name its own disk controllers or NICs. Default: none.
-    pub(in crate::config::cluster_file) vm_devices: Given<Table<LabelKey, PciPath>>,
+    pub(in crate::config::cluster_file) vm_devices: Given<Table<LabelKey, VmDevice>>,
     /// Labels of the node, such as its rack. `ceph.failure_domain` can name one. Default: none.
     pub(in crate::config::cluster_file) labels: Given<Table<LabelKey, LabelValue>>,
     /// Links of this node, or differences from the `links` of the cluster. Default: the links of the cluster.
