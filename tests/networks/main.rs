@@ -13,6 +13,7 @@ mod migrations; // live migrations of a real QEMU
 mod moves; // VMs that move, and changes while packets flow
 mod namespace; // a network namespace with its own /run
 mod paths; // packets between VMs, and security groups
+mod routers; // unfiltered ports, foreign addresses and rate limits
 mod services; // DHCP, DNS, NTP and metadata
 mod traffic; // servers, connections and frames
 mod world; // the nodes, the router, the records and the VMs
@@ -32,9 +33,8 @@ macro_rules! named {
 }
 
 /// Runs the checks whose name contains a word of `TRILITH_CHECKS`, or all, also after one has failed.
-fn run(checks: &[(&str, Check)]) -> Result<()> {
+fn run(mut world: World, checks: &[(&str, Check)]) -> Result<()> {
     let wanted = std::env::var("TRILITH_CHECKS").unwrap_or_default();
-    let mut world = World::start()?;
     let mut failed: Vec<&str> = Vec::new();
     for (name, check) in
         checks.iter().filter(|(name, _)| wanted.split(',').any(|it| name.contains(it)))
@@ -54,39 +54,59 @@ fn run(checks: &[(&str, Check)]) -> Result<()> {
 
 #[test]
 fn invariants() -> Result<()> {
-    run(&named![
-        paths::silent_vms_on_hypervisors_reach_each_other_without_a_third_node,
-        paths::tenants_with_the_same_addresses_stay_apart,
-        paths::groups_pass_only_what_their_rules_allow,
-        guards::a_vm_reaches_no_core_address_and_no_other_port_of_its_node,
-        guards::forged_frames_never_leave_their_port,
-        services::the_own_node_answers_dhcp_once_also_without_records,
-        services::the_gateway_answers_dns_ntp_and_metadata,
-        bridged::a_vlan_connects_vms_and_hosts_but_not_the_node,
-        exits::nat_keeps_tenants_apart,
-        acl::rules_apply_in_their_order_and_only_across_the_border,
-        exits::a_routed_network_is_reached_through_each_coordinator,
-        exits::public_addresses_and_forwarded_ports_follow_their_vm,
-        exits::a_load_balancer_uses_its_healthy_members,
-        moves::no_packet_is_lost_by_restarts_or_new_networks,
-        moves::foreign_objects_stay_and_own_ones_return,
-        moves::nodes_follow_a_move_before_bgp_does,
-        moves::streams_and_entries_survive_moves_of_a_silent_vm,
-    ])
+    run(
+        World::start()?,
+        &named![
+            paths::silent_vms_on_hypervisors_reach_each_other_without_a_third_node,
+            paths::tenants_with_the_same_addresses_stay_apart,
+            paths::groups_pass_only_what_their_rules_allow,
+            guards::a_vm_reaches_no_core_address_and_no_other_port_of_its_node,
+            guards::forged_frames_never_leave_their_port,
+            services::the_own_node_answers_dhcp_once_also_without_records,
+            services::the_gateway_answers_dns_ntp_and_metadata,
+            bridged::a_vlan_connects_vms_and_hosts_but_not_the_node,
+            exits::nat_keeps_tenants_apart,
+            acl::rules_apply_in_their_order_and_only_across_the_border,
+            exits::a_routed_network_is_reached_through_each_coordinator,
+            exits::public_addresses_and_forwarded_ports_follow_their_vm,
+            exits::a_load_balancer_uses_its_healthy_members,
+            moves::no_packet_is_lost_by_restarts_or_new_networks,
+            moves::foreign_objects_stay_and_own_ones_return,
+            moves::nodes_follow_a_move_before_bgp_does,
+            moves::streams_and_entries_survive_moves_of_a_silent_vm,
+        ],
+    )
 }
 
 #[test]
 fn figures() -> Result<()> {
-    run(&named![
-        figures::new_port,
-        figures::gap_of_a_move,
-        figures::throughput,
-        figures::lost_way,
-        figures::many_networks
-    ])
+    run(
+        World::start()?,
+        &named![
+            figures::new_port,
+            figures::gap_of_a_move,
+            figures::throughput,
+            figures::lost_way,
+            figures::many_networks
+        ],
+    )
 }
 
 #[test]
 fn migrations() -> Result<()> {
-    run(&named![migrations::a_stream_survives_live_migrations_under_closed_rules])
+    run(World::start()?, &named![migrations::a_stream_survives_live_migrations_under_closed_rules])
+}
+
+#[test]
+fn routers() -> Result<()> {
+    run(
+        routers::world()?,
+        &named![
+            routers::a_router_passes_two_vlans_and_serves_dhcp,
+            routers::only_a_router_sends_from_any_address_and_only_into_its_vlans,
+            routers::a_silent_router_is_reached_in_its_vlans_after_a_move,
+            routers::a_rate_limit_drops_the_excess,
+            routers::vms_fall_silent_when_the_lease_ends,
+        ],
+    )
 }

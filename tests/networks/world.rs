@@ -94,9 +94,8 @@ pub(crate) fn name(text: &str) -> Result<NetName> {
 }
 
 impl World {
-    /// Starts the nodes. The tenant `default` has the networks `front` and `back`, and `other` has `twin` with the addresses
-    /// of `front`. `a` runs on node 4, `b` and `c` on node 5, and `x` and `y` are the twins of `a` and `b`.
-    pub(crate) fn start() -> Result<Self> {
+    /// Starts the nodes without networks. Only managed networks need FRR.
+    pub(crate) fn empty(has_frr: bool) -> Result<Self> {
         let mut world = Self {
             site: Site::default(),
             records: Records::default(),
@@ -107,7 +106,17 @@ impl World {
             programs: Vec::new(),
         };
         world.start_router()?;
-        NODES.into_iter().try_for_each(|id| world.start_node(id))?;
+        if has_frr {
+            world.programs.extend(start_frr(&world.router, ROUTER)?);
+        }
+        NODES.into_iter().try_for_each(|id| world.start_node(id, has_frr))?;
+        Ok(world)
+    }
+
+    /// Starts the nodes. The tenant `default` has the networks `front` and `back`, and `other` has `twin` with the addresses
+    /// of `front`. `a` runs on node 4, `b` and `c` on node 5, and `x` and `y` are the twins of `a` and `b`.
+    pub(crate) fn start() -> Result<Self> {
+        let mut world = Self::empty(true)?;
         world.records.add_tenant(&name("other")?)?;
         let subnets = |number: u8| json!([{"net": format!("10.{number}.0.0/24")}, {"net": format!("fd00:{number}::/64")}]);
         world.network("front", json!({"subnets": subnets(1)}))?;
@@ -139,7 +148,7 @@ impl World {
         Ok(world)
     }
 
-    fn start_router(&mut self) -> Result<()> {
+    fn start_router(&self) -> Result<()> {
         let switches = ["up0", "cl0", "trunk0"]
             .map(|it| format!("link add name {it} up type bridge mcast_snooping 0\n"))
             .concat();
@@ -151,12 +160,10 @@ impl World {
         for family in ["ipv4", "ipv6"] {
             self.router.write_sysctl(&format!("net/{family}/fib_multipath_hash_policy"), "1")?;
         }
-        self.router.enter(|| traffic::serve("outside", 80))?;
-        self.programs.extend(start_frr(&self.router, ROUTER)?);
-        Ok(())
+        self.router.enter(|| traffic::serve("outside", 80))
     }
 
-    fn start_node(&mut self, id: u16) -> Result<()> {
+    fn start_node(&mut self, id: u16, has_frr: bool) -> Result<()> {
         let Bundle { node, config, secrets, .. } =
             Bundle::parse(&std::fs::read_to_string(format!("node-{id}.yaml"))?)?;
         let host = Namespace::new()?;
@@ -184,7 +191,9 @@ impl World {
         }
         host.write("/run/nftables.conf", &files[firewall::CONFIG].content)?;
         host.sh("nft -f /run/nftables.conf; mkdir /run/trilith-network /run/trilith-controller")?;
-        self.programs.extend(start_frr(&host, &files[frr::CONFIG].content)?);
+        if has_frr {
+            self.programs.extend(start_frr(&host, &files[frr::CONFIG].content)?);
+        }
         self.programs.push(host.start("./trilith-responder", LOG)?);
         self.nodes.insert(id, host);
         self.site = Site::of(&config);
@@ -281,7 +290,14 @@ impl World {
     /// Starts a VM whose record the nodes do not have yet.
     pub(crate) fn prepare(&mut self, vm: &str, network: &str, node: u16) -> Result<()> {
         let record = self.record(vm, network, node)?;
-        let (mac, os) = (definition::mac(&record.id, 0), Namespace::new()?);
+        self.boot(vm, record)
+    }
+
+    /// The same for a record with any first card.
+    pub(crate) fn boot(&mut self, vm: &str, record: Vm) -> Result<()> {
+        self.records.connect(&record)?;
+        let (network, node) = (record.spec.nics[0].network.as_str(), u16::from(record.place.node));
+        let (mac, os) = (definition::macs(&record.id, &record.spec)[0], Namespace::new()?);
         let (addresses, network) =
             (self.records.ports[&mac].addresses.clone(), &self.records.networks[network]);
         let mtu = self.site.mtu(network).context("no MTU")?;
@@ -320,7 +336,10 @@ impl World {
         let (from, tap) = (guest.node, names::port(guest.mac));
         self.cable(guest, to)?;
         self.listens(to, &tap)?;
-        let line = format!("connections of {}", guest.mac);
+        let line = match guest.record.spec.nics[0].unfiltered {
+            Some(_) => format!("{} has arrived", guest.mac),
+            None => format!("connections of {}", guest.mac),
+        };
         let copies = || self.nodes[&to].read(LOG).map(|log| log.matches(&line).count());
         let before = copies()?;
         let cable = guest.os.enter(|| Frames::open(&format!("to{to}")))?;

@@ -67,6 +67,11 @@ fn migrations_lose_no_stream() -> Result<()> {
     inside("migrations")
 }
 
+#[test]
+fn routers_pass_vlans_and_are_fenced() -> Result<()> {
+    inside("routers")
+}
+
 fn inside(test: &str) -> Result<()> {
     let network = Network::isolate()?;
     let cluster = Cluster::sample(&artifact::cluster("homelab.yaml"))?;

@@ -1,10 +1,11 @@
 //! Parses the definition of a VM in libvirt's XML (formatdomain), as far as a VM of Trilith can have it.
 
 use roxmltree::{Document, Node};
+use trilith_core::cluster::networks::cards::bad_address;
 use trilith_core::node::vms::definition::{mac, macs};
 use trilith_core::types::architecture::Architecture;
 use trilith_core::types::names::{BadValue, MacAddr, VmId};
-use trilith_core::types::vms::{CARD_PREFIX, Firmware, Nic, Spec};
+use trilith_core::types::vms::{Firmware, Nic, Spec};
 
 use crate::names::{self, Names};
 
@@ -130,10 +131,10 @@ impl Domain {
         for (number, nic) in nics.iter_mut().enumerate() {
             let (derived, mut before) = (mac(id, number), old.nics.iter().zip(macs(id, old)));
             let own = nic.mac.unwrap_or(derived);
-            if let Some((same, _)) =
-                before.find(|(it, mac)| *mac == own && it.network == nic.network)
-            {
-                nic.clone_from(same);
+            match before.find(|(_, mac)| *mac == own) {
+                Some((same, _)) if same.network == nic.network => nic.clone_from(same),
+                Some((same, _)) => (nic.model, nic.down) = (same.model, same.down),
+                None => {}
             }
             nic.mac = (own != derived).then_some(own);
         }
@@ -253,7 +254,7 @@ impl Devices {
         let text = attribute(card, "mac", "address");
         let mac = text
             .and_then(|it| MacAddr::try_from(it.to_owned()).ok())
-            .filter(|it| it.0[0] == CARD_PREFIX);
+            .filter(|it| bad_address(*it).is_none());
         self.obstacles.extend(
             text.filter(|_| mac.is_none()).map(|it| format!("the Ethernet address {it:?}")),
         );

@@ -62,7 +62,7 @@ fn wrong_definitions_and_missing_hardware_are_refused() {
     for (from, to, reason) in [
         ("bus='scsi'", "bus='ide'", "on the bus"),
         ("type='virtio'", "type='e1000'", "e1000"),
-        ("52:54", "00:16", "00:16:00"),
+        ("52:54", "01:16", "01:16:00"),
         ("<devices>", "<devices><hostdev/>", "<hostdev>"),
         ("/dev/shm/vhostmd0", "/srv/disk", "outside of Ceph"),
         ("32768", "99999999999999999", "<memory>"),

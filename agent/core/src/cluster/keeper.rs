@@ -191,6 +191,9 @@ pub struct Orders {
     /// The VMs that stand still without a lease, with the addresses of their network cards; `None`: this node cannot be
     /// fenced, and its VMs need no lease.
     pub protected: Option<BTreeMap<VmId, Vec<MacAddr>>>,
+    /// The links of their unfiltered ports, whose frames need the lease with any source address.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub unfiltered: BTreeSet<String>,
     /// The VMs with PCI devices that a node with a watchdog ends without a lease ([`guard`]).
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub guarded: BTreeSet<VmId>,
@@ -426,6 +429,11 @@ impl Keeper {
     /// The VMs that need the lease of this node.
     pub fn protected(&self) -> Option<&BTreeMap<VmId, Vec<MacAddr>>> {
         self.orders.as_ref()?.protected.as_ref()
+    }
+
+    /// The links of their unfiltered ports.
+    pub fn unfiltered(&self) -> impl Iterator<Item = &String> {
+        self.orders.iter().flat_map(|orders| &orders.unfiltered)
     }
 
     /// The VMs that stay frozen although the lease is back, because they may have started elsewhere.

@@ -4,6 +4,7 @@
 //! the VMs to a catalog, from which `trilith-network` sets up the kernel.
 
 pub mod api; // requests and answers of the API
+pub mod cards; // checks the settings of cards
 pub mod changes; // creates and removes tenants, networks, groups and public addresses
 pub mod explain; // the way of a packet
 mod join; // joins the records with the VMs

@@ -7,6 +7,8 @@
 //!
 //! No record says where a port is. It is *active* on the node that has its static forwarding entry. An interface that
 //! appears for an incoming migration *waits* until its first frame, which QEMU sends when the VM continues.
+//!
+//! An unfiltered port has a VLAN link on its interface for each tagged VLAN, which is a port of that VLAN's bridge.
 
 mod acl; // the ACLs of networks at their ports
 pub mod announcements; // verifies that FRR announces the active ports
@@ -17,6 +19,7 @@ pub mod kernel; // links, routes and entries, and the steps that change them
 mod layout; // the desired state of the kernel
 pub mod names; // names of links, and numbers of tables and marks
 pub mod notices; // redirects the other nodes when a VM arrives
+mod rates; // rate limits of ports
 mod router; // rules for routed packets: exits and public addresses
 pub mod ruleset; // tables of nftables, and the commands that change them
 mod scope; // the tenants, networks and ports on this node

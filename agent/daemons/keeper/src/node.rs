@@ -143,12 +143,19 @@ impl Node {
         let upstream = links.upstream.as_ref().map(|link| link.name.as_str());
         let vms: String = self.vms.iter().map(|table| table.for_vms(upstream)).collect();
         self.keeper.hurry();
-        self.nftables.run(&(primary + &vms + &self.cards()))
+        self.nftables.run(&(primary + &vms + &self.cards(links)))
     }
 
-    fn cards(&self) -> String {
-        let cards = || self.keeper.protected().into_iter().flat_map(|vms| vms.values().flatten());
-        self.vms.iter().map(|table| table.set_cards(cards()) + "\n").collect()
+    /// The commands that name the VMs. The node's own frames must pass its link also if a card has the same address, or it
+    /// might never get a lease. The kernel does not bring such a macvtap interface up.
+    fn cards(&self, links: &Links) -> String {
+        let own = links.upstream.as_ref().and_then(|link| link.hardware?.addr());
+        let fill = |table: &Table| {
+            let cards = self.keeper.protected().into_iter().flat_map(|vms| vms.values().flatten());
+            table.set_cards(cards.filter(|it| table.is_for_bridge() || Some(it.0) != own)) + "\n"
+        };
+        let all: String = self.vms.iter().map(fill).collect();
+        all + &Table::of_vms(true).set_unfiltered(self.keeper.unfiltered()) + "\n"
     }
 
     /// Does what is due, and returns what should happen to the VMs.
@@ -201,12 +208,13 @@ impl Node {
 
     /// Takes over the orders of the controller.
     pub(crate) fn obey(&mut self, orders: Orders) {
-        let has_cards = self.keeper.protected() == orders.protected.as_ref();
+        let has_cards = self.keeper.protected() == orders.protected.as_ref()
+            && self.keeper.unfiltered().eq(&orders.unfiltered);
         let stored = wire::store(PATIENCE, &orders.guard)
             .and_then(|()| wire::store(STORED_ORDERS, &orders))
             .and_then(|()| wire::store(GUARDED, &orders.guarded));
         let actions = self.keeper.obey(orders, now());
-        let cards = if has_cards { Ok(()) } else { self.nftables.run(&self.cards()) };
+        let cards = if has_cards { Ok(()) } else { self.nftables.run(&self.cards(&self.links)) };
         self.failure = self.failure.take().or(stored.and(cards).err());
         self.carry_out(actions);
     }

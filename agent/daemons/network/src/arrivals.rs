@@ -12,7 +12,8 @@ use nix::ifaddrs::getifaddrs;
 use nix::libc::PACKET_OUTGOING;
 use nix::net::if_::if_indextoname;
 use nix::sys::socket::{
-    AddressFamily, LinkAddr, SockFlag, SockProtocol, SockType, bind, recvfrom, socket,
+    AddressFamily, LinkAddr, MsgFlags, SockFlag, SockProtocol, SockType, bind, recvfrom, sendto,
+    socket,
 };
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
@@ -72,9 +73,12 @@ impl Arrivals {
             };
             let _ = heard.send(&mac.0);
             eprintln!("{mac} has arrived");
+            let arrival = newest.borrow().clone();
+            if let Err(error) = announce(&socket, mac, &arrival.vlans) {
+                eprintln!("cannot announce {mac} in its tagged VLANs: {error}");
+            }
             // Closing a packet socket waits for all processors.
             tokio::task::spawn_blocking(move || drop(socket));
-            let arrival = newest.borrow().clone();
             spawn_local(Rc::clone(&peers).fetch(mac, arrival.clone()));
             for (node, notice) in arrival.notices {
                 spawn_local(Rc::clone(&peers).notify(node, notice));
@@ -92,6 +96,25 @@ async fn activate(index: u32, arrival: &RefCell<Arrival>) -> Result<OwnedFd> {
         kernel.apply(&step).with_context(|| format!("cannot {step}"))?;
     }
     Ok(socket)
+}
+
+/// Makes the bridges and the switches of tagged VLANs learn the new place of a card, by a RARP request (RFC 903).
+fn announce(socket: &OwnedFd, mac: MacAddr, vlans: &[(String, String)]) -> io::Result<()> {
+    if vlans.is_empty() {
+        return Ok(());
+    }
+    let request = [0x80, 0x35, 0, 1, 8, 0, 6, 4, 0, 3];
+    let parts: [&[u8]; 7] = [&[0xff; 6], &mac.0, &request, &mac.0, &[0; 4], &mac.0, &[0; 22]];
+    let (frame, mut kernel) = (parts.concat(), Kernel::open()?);
+    let links: BTreeMap<String, LinkAddr> = getifaddrs()?
+        .filter_map(|it| Some((it.interface_name, *it.address?.as_link_addr()?)))
+        .collect();
+    for (port, trunk) in vlans {
+        kernel.learn(port, mac)?;
+        let link = links.get(trunk).ok_or(io::ErrorKind::NotFound)?;
+        sendto(socket.as_raw_fd(), &frame, link, MsgFlags::empty())?;
+    }
+    Ok(())
 }
 
 async fn first_frame(index: usize) -> io::Result<OwnedFd> {

@@ -144,6 +144,7 @@ impl Passes {
             self.host.kernel.observe().context("cannot read the links and routes")?;
         let mut problems = functions::provide(&self.settings, &observed);
         problems.extend(self.host.audit());
+        problems.extend(self.host.apply(&observed.multicast_steps()));
         let Some(catalog) = &self.catalog else {
             return Ok(Outcome { problems, ..Outcome::default() });
         };

@@ -10,7 +10,7 @@ use trilith_core::types::names::MacAddr;
 use trilith_keeper::Filter;
 
 /// The card of the VM, at the port `vnet0` of a bridge.
-pub const CARD: MacAddr = MacAddr([0x52, 0, 0, 0, 0, 1]);
+pub const CARD: MacAddr = MacAddr([0, 0x50, 0x56, 0, 0, 1]);
 
 /// Checks a kernel without tables. `passes`: whether a frame of [`CARD`] passes within so many seconds.
 pub async fn check(filter: &mut impl Filter, passes: impl Fn(u8) -> bool) -> Result<()> {
@@ -45,5 +45,9 @@ pub async fn check(filter: &mut impl Filter, passes: impl Fn(u8) -> bool) -> Res
     ensure!(!passes(1), "a new table has no lease");
     filter.run(&table.set_cards([].iter()))?;
     ensure!(passes(10), "the card needs no lease any more");
+    filter.run(&table.set_unfiltered(["vnet0".to_owned()].iter()))?;
+    ensure!(!passes(1), "an unfiltered port needs the lease with any address");
+    filter.change(&[table], &lease(14))?;
+    ensure!(passes(3), "the unfiltered port has the lease");
     Ok(())
 }

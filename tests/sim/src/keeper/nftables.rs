@@ -39,6 +39,7 @@ struct Rules {
     /// The frames that jump to the chain `lease`, each with its interface.
     jumps: Vec<(String, Source)>,
     cards: BTreeSet<MacAddr>,
+    unfiltered: BTreeSet<String>,
     lease: Lease,
     /// The senders whose packets the node does not receive.
     ignored: Vec<IpAddr>,
@@ -48,6 +49,8 @@ struct Rules {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Source {
     Cards,
+    /// All senders behind the links in the set `unfiltered`.
+    Unfiltered,
     Address(IpAddr),
 }
 
@@ -62,7 +65,10 @@ impl Nftables {
     /// Whether a frame of this card passes a table at an interface.
     pub(super) fn passes_card(&self, table: Table, interface: &str, card: MacAddr) -> bool {
         let drops = |it: &Rules| {
-            it.is(table) && it.cards.contains(&card) && it.drops(interface, Source::Cards)
+            let is_named =
+                it.unfiltered.iter().any(|link| link.starts_with(interface.trim_end_matches('*')));
+            let by_address = it.cards.contains(&card) && it.drops(interface, Source::Cards);
+            it.is(table) && (by_address || (is_named && it.drops("", Source::Unfiltered)))
         };
         !self.0.with(|all| all.iter().any(drops))
     }
@@ -145,6 +151,14 @@ fn command(all: &mut Vec<Rules>, line: &str, next: &mut Lines<'_>) -> Option<()>
                 all[index].cards.insert(MacAddr::try_from((*card).to_owned()).ok()?);
             }
         }
+        ["flush", "set", "bridge", name, "unfiltered"] => {
+            let index = find(all, "bridge", name)?;
+            all[index].unfiltered.clear();
+        }
+        ["add", "element", "bridge", name, "unfiltered", "{", ref links @ .., "}"] => {
+            let index = find(all, "bridge", name)?;
+            all[index].unfiltered.extend(links.iter().map(|it| it.trim_matches('"').to_owned()));
+        }
         _ => return None,
     }
     Some(())
@@ -179,6 +193,7 @@ impl Rules {
                 "}" => return Some(()),
                 "set armed { type mark; flags timeout; }"
                 | "map confirmed { type mark : mark; }"
+                | "set unfiltered { type ifname; }"
                 | "set cards { type ether_addr; }" => {}
                 "chain lease {" => lines.by_ref().take(LEASE.len()).eq(LEASE).then_some(())?,
                 line => self.hook(line.strip_prefix("chain ")?.split_once('{')?.1)?,
@@ -195,7 +210,10 @@ impl Rules {
                 ["type", "filter", "hook", "egress", "device", name, "priority", _] => {
                     device = Some(name.to_owned());
                 }
-                ["iifname", name, "ether", "saddr", "@cards", "jump", "lease"] => {
+                ["iifname", "@unfiltered", "jump", "lease"] => {
+                    self.jumps.push((String::new(), Source::Unfiltered));
+                }
+                ["iifname", name, .., "ether", "saddr", "@cards", "jump", "lease"] => {
                     self.jumps.push((name.to_owned(), Source::Cards));
                 }
                 ["ether", "saddr", "@cards", "jump", "lease"] => {

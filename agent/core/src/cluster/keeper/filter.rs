@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 use std::net::IpAddr;
 
 use super::{Lease, Millis, Round};
-use crate::node::vm_networks::names::PORTS;
+use crate::node::vm_networks::names::from_ports;
 use crate::types::names::MacAddr;
 
 /// The table of one lease.
@@ -71,7 +71,9 @@ impl Table {
         let rule = "ether saddr @cards jump lease;";
         let chains = if self.bridge {
             format!(
-                "chain ports {{ type filter hook prerouting priority 0; iifname \"vnet*\" {rule} iifname \"{PORTS}\" {rule} }}\n"
+                "set unfiltered {{ type ifname; }}\nchain ports {{ type filter hook prerouting priority 0; \
+                 iifname \"vnet*\" {rule} {} {rule} iifname @unfiltered jump lease; }}\n",
+                from_ports()
             )
         } else {
             egress(interface.as_slice(), rule)
@@ -81,9 +83,18 @@ impl Table {
 
     /// Names the network cards of the VMs that need the lease.
     pub fn set_cards<'a>(self, cards: impl Iterator<Item = &'a MacAddr>) -> String {
-        let cards = cards.map(ToString::to_string).collect::<Vec<_>>().join(", ");
-        let add = (!cards.is_empty()).then(|| format!("add element {self} cards {{ {cards} }}"));
-        format!("flush set {self} cards\n{}", add.unwrap_or_default())
+        self.fill("cards", cards.map(ToString::to_string))
+    }
+
+    /// Names the links whose frames need the lease with any source address. Only the table for bridges has them.
+    pub fn set_unfiltered<'a>(self, links: impl Iterator<Item = &'a String>) -> String {
+        self.fill("unfiltered", links.map(|link| format!("\"{link}\"")))
+    }
+
+    fn fill(self, set: &str, elements: impl Iterator<Item = String>) -> String {
+        let all = elements.collect::<Vec<_>>().join(", ");
+        let add = (!all.is_empty()).then(|| format!("add element {self} {set} {{ {all} }}"));
+        format!("flush set {self} {set}\n{}", add.unwrap_or_default())
     }
 
     /// Starts the timer of a request.

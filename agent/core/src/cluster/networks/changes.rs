@@ -127,9 +127,9 @@ impl Records {
 
     /// Removes a network without ports. `vms` includes those in the trash.
     pub fn remove_network(&mut self, name: &NetName, vms: &[&Vm]) -> Result<(), Refusal> {
-        self.networks.remove(name).ok_or_else(|| Missing("network", name.to_string()))?;
         let user =
-            vms.iter().find(|vm| vm.spec.nics.iter().any(|nic| nic.network == name.as_str()));
+            vms.iter().find(|vm| vm.spec.nics.iter().any(|nic| self.reaches(nic, name.as_str())));
+        self.networks.remove(name).ok_or_else(|| Missing("network", name.to_string()))?;
         unused(name, user.map(|vm| card_of(vm)))
     }
 

@@ -22,6 +22,8 @@ impl Catalog {
                 name: vm.name.clone(),
                 groups: nic.groups.clone(),
                 sriov: nic.sriov,
+                unfiltered: nic.unfiltered.clone(),
+                rate: nic.rate,
                 keys: vm.keys.clone(),
                 node: vm.place.start.as_ref().map(|_| vm.place.node),
                 healthy: BTreeSet::new(),

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use super::cards::tap_address;
 use crate::cluster::records::Refusal::{self, Conflict, Wrong};
 use crate::cluster::vms::Vm;
 use crate::node::vms::definition::macs;
 use crate::types::names::MacAddr;
 use crate::types::networks::addresses::{hosts, is_host};
-use crate::types::networks::{Kind, Network, Port, Records, Subnet};
+use crate::types::networks::{Kind, Network, Port, Public, Records, Subnet, Target};
 use crate::types::vms::{Nic, UPSTREAM};
 
 /// Maximum of ports. One node may have all of them.
@@ -23,6 +24,7 @@ impl Records {
     /// A card names something that does not exist, or an address that is not free. The caller discards the records.
     pub fn connect(&mut self, vm: &Vm) -> Result<(), Refusal> {
         let cards: Vec<_> = vm.spec.nics.iter().zip(macs(&vm.id, &vm.spec)).collect();
+        cards.iter().try_for_each(|(nic, mac)| self.keep_publics(nic, *mac))?;
         self.ports.retain(|_, it| {
             it.vm != vm.id
                 || cards
@@ -58,6 +60,25 @@ impl Records {
                 .insert(mac, Port { mac, number, vm: vm.id.clone(), card, network, addresses });
         }
         Ok(())
+    }
+
+    /// Refuses another network for a card if a public address could no longer lead to the card.
+    fn keep_publics(&self, nic: &Nic, mac: MacAddr) -> Result<(), Refusal> {
+        if self.ports.get(&mac).is_none_or(|old| old.network.as_str() == nic.network) {
+            return Ok(());
+        }
+        let network = self.networks.get(nic.network.as_str()).filter(|it| it.is_managed());
+        let fits = |public: &Public| {
+            let is_alike = |it: &Subnet| it.net.addr().is_ipv4() == public.address.is_ipv4();
+            network.is_some_and(|it| it.tenant == public.tenant && it.subnets.iter().any(is_alike))
+        };
+        let lost = self.publics.values().find(|it| it.target == Target::Port(mac) && !fits(it));
+        lost.map_or(Ok(()), |it| {
+            Err(Conflict(format!(
+                "the public address {} cannot lead to a card in {}: delete it first",
+                it.name, nic.network
+            )))
+        })
     }
 
     /// One address in each subnet for a card without a port.
@@ -105,6 +126,7 @@ impl Records {
         if nic.sriov.is_some() {
             check_function(nic, network)?;
         }
+        self.check_port(nic, network)?;
         nic.groups.iter().try_for_each(|group| self.group_of(&network.tenant, group))?;
         let mut families = BTreeSet::new();
         for address in nic.addresses.iter().copied() {
@@ -141,6 +163,13 @@ pub fn check_macs(changed: &[&Vm], all: &[&Vm]) -> Result<(), Refusal> {
             }
         }
     }
+    for (mac, vm) in &used {
+        if let Some((tap, other)) = used.get_key_value(&tap_address(*mac)) {
+            return Err(Conflict(format!(
+                "{other} has the Ethernet address {tap}, which a node uses for the card {mac} of {vm}: change one of the two"
+            )));
+        }
+    }
     Ok(())
 }
 
@@ -155,6 +184,9 @@ fn check_function(nic: &Nic, network: &Network) -> Result<(), Refusal> {
         )
     } else if !nic.groups.is_empty() {
         "the node cannot filter a virtual function: leave out the security groups".to_owned()
+    } else if nic.unfiltered.is_some() || nic.rate != 0 {
+        "a virtual function has no unfiltered port and no rate limit: use an ordinary card"
+            .to_owned()
     } else {
         return Ok(());
     };

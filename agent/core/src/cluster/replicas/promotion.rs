@@ -4,7 +4,7 @@ use super::peers::Peer;
 use super::{Replica, Seal};
 use crate::cluster::backups::SavedVm;
 use crate::types::names::{BadValue, VmName};
-use crate::types::vms::{Placement, volumes};
+use crate::types::vms::{Placement, UPSTREAM, volumes};
 
 /// The name of a network that removes a card.
 pub const NO_NETWORK: &str = "none";
@@ -66,6 +66,7 @@ impl Replica {
             Placement { labels: own.labels, nodes: own.nodes, ..spec.placement.clone() };
         (spec.iso, spec.startup.port) =
             (former.and_then(|it| it.iso.clone()), former.and_then(|it| it.startup.port));
+        spec.hardware.second_iso = former.and_then(|it| it.hardware.second_iso.clone());
         for (at, nic) in spec.nics.iter_mut().enumerate() {
             let mapped = if seal.is_own {
                 Some(&nic.network)
@@ -76,8 +77,15 @@ impl Replica {
                 let (theirs, name) = (nic.network.escape_default(), &peer.name);
                 BadValue(format!("the network {theirs} of {name} has no mapping: run `trilith peer set {name} --network {theirs}=NAME`"))
             })?;
-            nic.sriov =
-                former.and_then(|it| it.nics.get(at).filter(|it| it.network == nic.network)?.sriov);
+            let before =
+                former.and_then(|it| it.nics.get(at).filter(|it| it.network == nic.network));
+            nic.sriov = before.and_then(|it| it.sriov);
+            // Only an admin of this cluster gives an unfiltered port, and a drill must stay in its network.
+            nic.unfiltered =
+                before.filter(|_| network.is_none()).and_then(|it| it.unfiltered.clone());
+            if nic.sriov.is_some() || nic.network == UPSTREAM {
+                nic.rate = 0;
+            }
         }
         Ok(saved)
     }

@@ -5,12 +5,13 @@ use super::Facts;
 use super::ceph::keyring;
 use super::records::Accounts;
 use super::tls::{self, Names};
-use crate::config::cluster_file::{NetworkName, Node, Role};
+use crate::config::cluster_file::{LinkKind, NetworkName, NicChoice, Node, Role};
 use crate::config::operators;
 use crate::config::secrets::services::Entry;
 use crate::node::libvirt::ENTITY;
 use crate::node::services::owned::api::{SECRETS, UNIT};
 use crate::node::services::{Desired, DesiredUnit, File, Owner};
+use crate::types::names::{MacAddr, NodeName};
 use crate::types::networks::Site;
 use settings::{NodeEntry, OPERATORS, SETTINGS, Settings};
 
@@ -41,6 +42,14 @@ pub fn desired(facts: Facts<'_>) -> Desired {
     desired
 }
 
+/// The Ethernet addresses by which the cluster file recognises a node or its NICs.
+fn macs(node: &Node) -> impl Iterator<Item = (MacAddr, NodeName)> {
+    let nics = node.links.values().filter_map(|link| {
+        if let LinkKind::Nic(NicChoice::Mac(mac)) = &link.kind { Some(mac) } else { None }
+    });
+    nics.chain(&node.matches.macs).map(move |mac| (*mac, node.name.clone()))
+}
+
 fn settings(facts: Facts<'_>) -> Settings {
     let entry = |node: &Node| NodeEntry {
         name: node.name.clone(),
@@ -55,6 +64,7 @@ fn settings(facts: Facts<'_>) -> Settings {
         cluster: facts.config.name.clone(),
         node: facts.node.id,
         nodes: facts.config.nodes.values().map(|node| (node.id, entry(node))).collect(),
+        macs: facts.config.nodes.values().flat_map(macs).collect(),
         floating: facts.floating(NetworkName::Upstream).collect(),
         survive: facts.config.settings.survive,
         site: Site::of(facts.config),

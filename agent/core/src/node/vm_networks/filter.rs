@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::answers::METADATA;
-use super::names::{self, LOCAL, PORTS};
+use super::names::{self, LOCAL, TAGGED};
 use super::ruleset::{FAMILIES, Family, Table};
 use super::scope::{Local, Scope};
 use crate::types::names::NetName;
@@ -20,13 +20,17 @@ use crate::types::networks::{Group, Kind, Tenant};
 const DISCOVERY: &str = "nd-neighbor-solicit, nd-neighbor-advert, nd-router-solicit, mld-listener-report, \
     mld2-listener-report, mld-listener-done";
 
+/// Drops a frame with a VLAN tag. The kernel has removed the permitted tags of an unfiltered port before.
+const NO_TAG: &str = "ether type { 0x8100, 0x88a8 } drop";
+
 /// Frames from a VM. The responder has read DHCP requests before the bridge sees them. 0x8035 is the frame with which QEMU
 /// announces a VM that has moved. In a managed network, any link-local address but that of the gateway may be used for
 /// neighbour discovery; in a bridged one it could be the router's.
 fn from_vm() -> String {
     format!(
-        "iifname . ether saddr != @cards drop
-        ether type {{ 0x8100, 0x88a8 }} drop
+        "{NO_TAG}
+        iifname @unfiltered return
+        iifname . ether saddr != @cards drop
         iifname . arp saddr ether != @cards drop
         udp dport {{ 68, 546 }} drop
         udp sport 67 drop
@@ -50,7 +54,7 @@ impl<'a> Scope<'a> {
     pub(super) fn filter(&self) -> Table {
         let mut table = Table::default();
         table.declare("cards", "type ifname . ether_addr");
-        for set in ["unchecked", "bridged", "guarded"] {
+        for set in ["unchecked", "bridged", "guarded", "unfiltered"] {
             table.declare(set, "type ifname");
         }
         for Family { v, .. } in FAMILIES {
@@ -59,7 +63,8 @@ impl<'a> Scope<'a> {
         }
         table.hook("guard", "filter hook prerouting priority -300");
         self.shortcuts(&mut table);
-        table.rules("guard", format!("iifname \"{PORTS}\" jump from_vm"));
+        table.rules("guard", format!("{} jump from_vm", names::from_ports()));
+        table.rules("guard", format!("iifname \"{TAGGED}*\" {NO_TAG}"));
         table.rules("from_vm", from_vm());
         let rule =
             "iifname != @bridged icmpv6 taddr fe80::/10 iifname . icmpv6 taddr != @gateway6 return";
@@ -67,6 +72,8 @@ impl<'a> Scope<'a> {
         // The node itself is not in a bridged network.
         table.hook("to_node", "filter hook input priority 0");
         table.rules("to_node", "iifname @bridged drop\niifname \"tr-vlan*\" drop");
+        table.rules("to_node", format!("iifname \"{TAGGED}*\" drop"));
+        self.rates(&mut table);
         for local in self.ports.values() {
             add_port(local, &mut table);
         }
@@ -239,6 +246,7 @@ fn add_port(local: &Local<'_>, table: &mut Table) {
     let sets = [
         ("unchecked", network.subnets.is_empty()),
         ("bridged", !network.is_managed()),
+        ("unfiltered", local.is_unfiltered()),
         ("guarded", !card.groups.is_empty()),
     ];
     for (set, _) in sets.into_iter().filter(|(_, is_member)| *is_member) {

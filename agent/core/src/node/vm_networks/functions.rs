@@ -87,7 +87,7 @@ pub fn reserve(
     cards: impl FnOnce(&NetName) -> Option<Card>,
 ) -> Result<(Reservation, Vec<Step>), String> {
     let member = catalog.member(mac).filter(|it| it.port.vm == *vm && it.card.sriov == Some(mode));
-    let Member { network, .. } =
+    let Member { network, port, .. } =
         member.ok_or_else(|| format!("the records of this VM have no card {mac} with {mode}"))?;
     let (Kind::Bridged { trunk, vlan: Some(vlan) }, Some(mtu)) =
         (&network.kind, settings.site.mtu(network))
@@ -110,8 +110,8 @@ pub fn reserve(
             Step::Unbind,
             Step::Restrict(mac, *vlan),
             Step::Bind,
-            Step::Prepare(names::function(mac), mtu),
-            Step::Macvtap(names::port(mac), names::function(mac)),
+            Step::Prepare(names::function(port.number), mtu),
+            Step::Macvtap(names::port(mac), names::function(port.number)),
         ],
     };
     Ok((Reservation { vm: vm.clone(), trunk: trunk.clone(), number, pci, vlan: *vlan }, steps))

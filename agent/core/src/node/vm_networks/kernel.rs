@@ -25,6 +25,8 @@ pub struct Observed {
     pub tunnel_ends: BTreeMap<String, BTreeSet<IpAddr>>,
     /// The waiting ports that have sent a frame.
     pub heard: BTreeSet<MacAddr>,
+    /// The links that receive the frames of all multicast groups.
+    pub all_multicast: BTreeSet<String>,
 }
 
 /// A link in the kernel.
@@ -144,6 +146,8 @@ pub enum Step {
     Quiet(String, bool),
     /// Bring a link up.
     Up(String),
+    /// Make a link receive the frames of all multicast groups.
+    AllMulticast(String),
     /// Add an object.
     Add(Object),
     /// Make the kernel report an entry again, which stays in use.
@@ -155,6 +159,8 @@ pub enum Step {
 pub struct Desired {
     /// The links, by name.
     pub links: BTreeMap<String, Link>,
+    /// The interfaces of VMs at which the bridge learns addresses, and to which it floods frames for unknown cards.
+    pub learning: BTreeSet<String>,
     /// The objects.
     pub objects: BTreeSet<Object>,
 }
@@ -174,16 +180,18 @@ pub fn plan(desired: &Desired, observed: &Observed) -> Vec<Step> {
         }
     }
     let mut links: Vec<_> = desired.links.iter().collect();
-    links.sort_by_key(|(_, link)| &link.kind);
+    // The link of a tagged VLAN needs its interface to be up, with its MTU.
+    links.sort_by_key(|(name, link)| (name.starts_with(names::TAGGED), &link.kind));
     for (name, link) in links {
-        configure(name, link, observed.links.get(name).filter(|seen| fits(name, seen)), &mut steps);
+        let seen = observed.links.get(name).filter(|seen| fits(name, seen));
+        configure(name, link, seen, desired.learning.contains(name), &mut steps);
     }
     steps.extend(desired.objects.difference(&observed.objects).cloned().map(Step::Add));
     steps
 }
 
 /// Plans the steps for one link. Its parameters come before it is used, so an interruption leaves none out.
-fn configure(name: &str, link: &Link, seen: Option<&Seen>, steps: &mut Vec<Step>) {
+fn configure(name: &str, link: &Link, seen: Option<&Seen>, learns: bool, steps: &mut Vec<Step>) {
     let own = || name.to_owned();
     steps.extend(seen.is_none().then(|| Step::Create(own(), link.kind.clone())));
     let is_down = seen.is_none_or(|seen| !seen.is_up);
@@ -198,7 +206,12 @@ fn configure(name: &str, link: &Link, seen: Option<&Seen>, steps: &mut Vec<Step>
     steps.extend(mtu.map(|mtu| Step::Mtu(own(), mtu)));
     steps.extend(moves.then(|| Step::Master(own(), link.master.clone())));
     let is_tunnel = matches!(link.kind, Kind::Tunnel(..));
-    if (is_tunnel || link.kind == Kind::Other) && (moves || seen.is_none_or(|seen| seen.learns)) {
+    if learns && !moves && seen.is_some_and(|seen| !seen.learns) {
+        // A port that joins a bridge has the default settings.
+        steps.extend([Step::Master(own(), None), Step::Master(own(), link.master.clone())]);
+    }
+    let is_quiet = is_tunnel || (link.kind == Kind::Other && !learns);
+    if is_quiet && (moves || seen.is_none_or(|seen| seen.learns)) {
         steps.push(Step::Quiet(own(), is_tunnel));
     }
     steps.extend(is_down.then(|| Step::Up(own())));
@@ -222,6 +235,13 @@ fn parameters(kind: &Kind) -> &'static [(&'static str, &'static str)] {
 }
 
 impl Observed {
+    /// The steps for the cards that share the upstream link. Macvtap does not learn the multicast groups of a VM.
+    pub fn multicast_steps(&self) -> Vec<Step> {
+        let shared = self.links.keys().filter(|name| name.starts_with(names::SHARED));
+        let deaf = shared.filter(|name| !self.all_multicast.contains(*name));
+        deaf.cloned().map(Step::AllMulticast).collect()
+    }
+
     /// The name of the one link that matches all given criteria.
     pub fn find(&self, wanted: &NicSelector) -> Option<&str> {
         let NicSelector { name, mac, pci, driver } = wanted;
@@ -291,6 +311,7 @@ impl fmt::Display for Step {
             Self::Master(name, Some(master)) => write!(f, "connect {name} to {master}"),
             Self::Master(name, None) => write!(f, "disconnect {name}"),
             Self::Quiet(name, _) => write!(f, "stop learning at {name}"),
+            Self::AllMulticast(name) => write!(f, "pass all multicast to {name}"),
             Self::Up(name) => write!(f, "bring {name} up"),
         }
     }

@@ -36,6 +36,12 @@ impl<'a> Scope<'a> {
             };
             let link = Link { kind: Kind::Other, mtu: Some(*mtu), master: Some(bridge.clone()) };
             desired.links.insert(local.name.clone(), link);
+            for tagged in &local.tagged {
+                let kind = Kind::Vlan(local.name.clone(), tagged.id);
+                let master = Some(names::lan(tagged.network.number));
+                desired.links.insert(tagged.name.clone(), Link { kind, mtu: Some(*mtu), master });
+            }
+            desired.learning.extend(local.is_unfiltered().then(|| local.name.clone()));
             desired.objects.extend(if local.is_active { self.entries(local) } else { Vec::new() });
         }
         // FRR announces a prefix once it has a route, so a coordinator gets no packets before it can pass them on.

@@ -7,8 +7,10 @@ use crate::types::names::{MacAddr, hex};
 
 /// The pattern for all links of the networks of VMs.
 pub const ALL: &str = crate::types::networks::LINKS;
-/// The pattern for the interfaces of VMs. Their Ethernet addresses begin with 0x52.
-pub const PORTS: &str = "tr-52*";
+/// The beginning of the names of the links for the tagged VLANs of unfiltered ports.
+pub const TAGGED: &str = "tr-t";
+/// The beginning of libvirt's names for interfaces that share the upstream link.
+pub const SHARED: &str = "macvtap";
 /// The link group of the links that `trilith-network` has created (`IFLA_GROUP`).
 pub const GROUP: u32 = 0x7473;
 /// The protocol of its routes, rules and neighbours. Neither the kernel nor FRR has assigned it.
@@ -21,6 +23,16 @@ pub const PERMITTED: u32 = 1 << 30;
 /// The bit of a mark for packets that the node itself sends to a VM.
 pub(super) const LOCAL: u32 = 1 << 31;
 
+/// The match of nftables for the frames from the interfaces of VMs, which libvirt has created.
+pub fn from_ports() -> String {
+    format!("iifname \"{ALL}\" iifgroup != {GROUP}")
+}
+
+/// The link for a tagged VLAN of the port with this number.
+pub fn tagged(port: u16, vlan: u16) -> String {
+    format!("{TAGGED}{port}-{vlan}")
+}
+
 /// The interface of the card with this address.
 pub fn port(mac: MacAddr) -> String {
     format!("tr-{}", hex(&mac.0))
@@ -29,12 +41,12 @@ pub fn port(mac: MacAddr) -> String {
 /// The address of the card with this interface; `None`: it is another link.
 pub fn mac(link: &str) -> Option<MacAddr> {
     let mac = MacAddr::try_from(link.strip_prefix("tr-")?.to_owned()).ok()?;
-    (mac.0[0] == crate::types::vms::CARD_PREFIX && port(mac) == link).then_some(mac)
+    (port(mac) == link).then_some(mac)
 }
 
-/// The interface of the virtual function below the card with this address.
-pub fn function(MacAddr([_, rest @ ..]): MacAddr) -> String {
-    format!("tr-vf{}", hex(&rest))
+/// The interface of the virtual function below the port with this number.
+pub fn function(port: u16) -> String {
+    format!("tr-vf{port}")
 }
 
 /// The VRF of a tenant.

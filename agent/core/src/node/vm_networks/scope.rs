@@ -53,6 +53,28 @@ pub(super) struct Local<'a> {
     pub(super) index: Option<u32>,
     /// Whether this node should have its entries.
     pub(super) is_active: bool,
+    /// Its tagged VLANs.
+    pub(super) tagged: Vec<Tagged<'a>>,
+}
+
+/// A tagged VLAN of an unfiltered port.
+#[derive(Debug)]
+pub(super) struct Tagged<'a> {
+    /// The name of its link.
+    pub(super) name: String,
+    pub(super) id: u16,
+    pub(super) network: &'a Network,
+}
+
+impl Local<'_> {
+    pub(super) fn is_unfiltered(&self) -> bool {
+        self.member.card.unfiltered.is_some() && !self.member.network.is_managed()
+    }
+
+    /// The names of its interface and of the links of its tagged VLANs.
+    pub(super) fn links(&self) -> impl Iterator<Item = &String> {
+        self.tagged.iter().map(|it| &it.name).chain([&self.name])
+    }
 }
 
 /// What to do when a waiting port sends its first frame.
@@ -70,6 +92,8 @@ pub struct Arrival {
     pub zone: u16,
     /// Its addresses; empty: they are unknown, so all connections of the zone are copied.
     pub addresses: Vec<IpAddr>,
+    /// For each tagged VLAN, the link at the port and the link at the trunk. QEMU announces a card only without a tag.
+    pub vlans: Vec<(String, String)>,
 }
 
 impl<'a> Scope<'a> {
@@ -90,7 +114,9 @@ impl<'a> Scope<'a> {
         };
         let mut ports: Vec<Local<'a>> =
             catalog.members().filter_map(|it| scope.local(it)).collect();
-        let used: BTreeSet<&NetName> = ports.iter().map(|it| &it.member.network.name).collect();
+        let tagged = ports.iter().flat_map(|it| &it.tagged).map(|it| &it.network.name);
+        let used: BTreeSet<&NetName> =
+            ports.iter().map(|it| &it.member.network.name).chain(tagged).collect();
         let records = &catalog.records;
         // Packets from outside arrive at any coordinator.
         let is_entry = |it: &Network| settings.coordinator && it.exit() == Some(Exit::Routed);
@@ -116,6 +142,9 @@ impl<'a> Scope<'a> {
             }
         }
         ports.retain(|it| scope.networks.contains_key(&it.member.network.name));
+        for local in &mut ports {
+            local.tagged.retain(|it| scope.networks.contains_key(&it.network.name));
+        }
         scope.ports = ports.into_iter().map(|it| (it.member.port.mac, it)).collect();
         scope
     }
@@ -132,12 +161,22 @@ impl<'a> Scope<'a> {
                 || (is_placed && !observed.remote.contains_key(&mac)));
         // The interface of a card with macvtap is no port of a bridge.
         let is_bridged = member.card.sriov != Some(Sriov::Macvtap);
-        (is_bridged && (is_placed || index.is_some())).then_some(Local {
+        (is_bridged && (is_placed || index.is_some())).then(|| Local {
             member,
             name,
             index,
             is_active,
+            tagged: self.tagged(member),
         })
+    }
+
+    fn tagged(&self, member: Member<'a>) -> Vec<Tagged<'a>> {
+        let catalog = self.catalog;
+        let find = |id: u16| {
+            let network = catalog.records.beside(member.network, id)?;
+            Some(Tagged { name: names::tagged(member.port.number, id), id, network })
+        };
+        member.card.unfiltered.iter().flat_map(|it| &it.vlans).copied().filter_map(find).collect()
     }
 
     fn place(&self, network: &'a Network) -> Result<Placed<'a>, String> {
@@ -165,6 +204,7 @@ impl<'a> Scope<'a> {
             let placed = card.node.filter(|id| *id != self.settings.node);
             let placed = placed.and_then(|id| Some(self.settings.nodes.get(&id)?.address));
             let from = self.observed.remote.get(&port.mac).copied().flatten().or(placed);
+            let links = |it: &Tagged<'a>| (it.name.clone(), names::vlan(it.network.number));
             let arrival = Arrival {
                 index: local.index.filter(|_| !local.is_active)?,
                 entries: self.entries(local),
@@ -172,6 +212,7 @@ impl<'a> Scope<'a> {
                 from: from.filter(|_| network.is_managed() || !card.groups.is_empty()),
                 zone: self.catalog.records.zone(network),
                 addresses: port.addresses.clone(),
+                vlans: local.tagged.iter().map(links).collect(),
             };
             Some((port.mac, arrival))
         };

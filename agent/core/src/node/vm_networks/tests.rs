@@ -64,6 +64,7 @@ impl Node {
                 (seen.link.master, seen.learns) = (master, learns);
             }
             Step::Quiet(name, _) => self.link(&name).learns = false,
+            Step::AllMulticast(name) => assert!(self.kernel.all_multicast.insert(name)),
             Step::Up(name) => self.link(&name).is_up = true,
         }
     }
@@ -203,6 +204,37 @@ fn the_card_with_a_way_out_gets_the_default_route() {
     let names: Vec<Vec<&String>> =
         answers.tenants.values().map(|tenant| tenant.names.keys().collect()).collect();
     assert!(names.iter().any(|names| *names == ["twin.twin.internal"]), "{names:?}");
+}
+
+#[test]
+fn an_unfiltered_port_learns_and_has_only_the_vlans_that_the_cluster_file_permits() {
+    let mut sample = Sample::full();
+    sample.network("lab", json!({"trunk": "lan", "vlan": 101})).unwrap();
+    let (mut node, mac) = (Node::new(&sample, 4), sample.mac("pc"));
+    node.add(&names::port(mac), Kind::Other);
+    node.converge(&sample);
+    sample.vm("pc", 4, json!([{"network": "office", "unfiltered": {"vlans": [101]}}])).unwrap();
+    node.converge(&sample);
+    assert!(node.link(&names::port(mac)).learns);
+    let link = names::tagged(sample.records.ports[&mac].number, 101);
+    let bridge = names::lan(sample.records.networks["lab"].number);
+    assert_eq!(node.link(&link).link.master, Some(bridge));
+    let fenced = sample.records.unfiltered_links(sample.vms.iter());
+    assert_eq!(fenced, BTreeSet::from([names::port(mac), link.clone()]));
+    node.settings.site.trunks.get_mut("lan").unwrap().vlans =
+        serde_json::from_value(json!(["99-100"])).unwrap();
+    node.converge(&sample);
+    assert!(!node.kernel.links.contains_key(&link));
+}
+
+#[test]
+fn only_cards_on_the_shared_link_get_all_multicast() {
+    let mut node = Node::new(&Sample::empty(), 4);
+    node.add("macvtap3", Kind::Other);
+    let step = || Step::AllMulticast("macvtap3".into());
+    assert_eq!(node.kernel.multicast_steps(), [step()]);
+    node.apply(step());
+    assert_eq!(node.kernel.multicast_steps(), []);
 }
 
 proptest! {

@@ -9,6 +9,8 @@ use utoipa::ToSchema;
 use super::functions::Sriov;
 use super::{Kind, Named, Network, Port, Public, Records, Service, Site, Target, Transport};
 use crate::types::names::{MacAddr, NetName, NodeId, SshKey, VmName};
+use crate::types::vms::hardware::Unfiltered;
+use crate::types::vms::is_default;
 
 /// The file in which `trilith-controller` writes the [`Catalog`] for its node, in JSON.
 pub const FILE: &str = "/run/trilith-controller/networks.json";
@@ -43,6 +45,12 @@ pub struct Card {
     /// How it gets a virtual function.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sriov: Option<Sriov>,
+    /// Makes its port that of a router.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unfiltered: Option<Unfiltered>,
+    /// The most bytes per second in each direction; 0: no limit.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rate: u64,
 }
 
 /// What a node reports about the networks of its VMs.
@@ -108,6 +116,15 @@ impl Catalog {
             matches!(public.target, Target::Port(_)) || it.card.healthy.contains(&public.name)
         });
         all
+    }
+}
+
+impl Records {
+    /// The other bridged network with this VLAN on the trunk of a network.
+    pub fn beside(&self, network: &Network, vlan: u16) -> Option<&Network> {
+        let Kind::Bridged { trunk, .. } = &network.kind else { return None };
+        let kind = Kind::Bridged { trunk: trunk.clone(), vlan: Some(vlan) };
+        self.networks.values().find(|it| it.kind == kind && it.name != network.name)
     }
 }
 

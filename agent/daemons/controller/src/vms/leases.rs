@@ -100,7 +100,9 @@ impl Leases {
         let confirmed = reports.map(|it| it.keeper.is_some_and(|keeper| keeper.fencing_off));
         let can_fence = self.can_fence(records) && promise.needs_lease(confirmed);
         let guarded = vms.values().filter(|vm| can_fence && vm.spec.ha && !vm.is_protected());
+        let leased = vms.values().filter(|vm| can_fence && vm.is_protected());
         let orders = Orders {
+            unfiltered: records.networks.unfiltered_links(leased),
             guarded: guarded.map(|vm| vm.id.clone()).collect(),
             guard: promise.guard(),
             fenced,

@@ -5,15 +5,13 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use trilith_core::cluster::drain::STATE;
-use trilith_core::node::vm_networks::names;
+use trilith_core::node::vm_networks::names::{self, SHARED};
 use trilith_core::types::names::MacAddr;
 use trilith_core::types::vms::CARD_PREFIX;
 
 use super::samples::{entries, read};
 
-/// The beginning of libvirt's names for interfaces that share the upstream link.
-const SHARED: &str = "macvtap";
-/// The same for interfaces in the upstream bridge.
+/// The beginning of libvirt's names for interfaces in the upstream bridge.
 const BRIDGED: &str = "vnet";
 
 /// Whether each QEMU is stopped or frozen, by the ID of its VM. Reading a command line can wait for its process.
@@ -48,13 +46,16 @@ pub(super) fn ports(root: &Path) -> BTreeSet<MacAddr> {
     entries(root.join("sys/class/net")).into_iter().filter_map(port).collect()
 }
 
-/// The card of an interface in the upstream network. libvirt gives a tap the card's address with another first byte.
+/// The card of an interface in the upstream network. libvirt gives a tap the card's address with another first byte, so
+/// that byte is unknown, and reported as [`CARD_PREFIX`].
 fn upstream(name: &str, link: &Path) -> Option<MacAddr> {
     if !name.starts_with(SHARED) && !name.starts_with(BRIDGED) {
         return None;
     }
     let MacAddr(mut bytes) = MacAddr::try_from(read(link.join("address"))).ok()?;
-    bytes[0] = CARD_PREFIX;
+    if name.starts_with(BRIDGED) {
+        bytes[0] = CARD_PREFIX;
+    }
     Some(MacAddr(bytes))
 }
 

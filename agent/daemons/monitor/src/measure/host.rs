@@ -55,7 +55,7 @@ pub(super) fn measure(root: &Path, all: &mut Samples, rates: &mut Rates, vitals:
 fn links(root: &Path, all: &mut Samples) {
     for (link, folder) in entries(root.join("sys/class/net")) {
         if link == "lo"
-            || ["vnet", "macvtap"].iter().any(|it| link.starts_with(it))
+            || ["vnet", names::SHARED, names::TAGGED].iter().any(|it| link.starts_with(it))
             || names::mac(&link).is_some()
             || !folder.is_dir()
         {

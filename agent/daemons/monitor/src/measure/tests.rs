@@ -147,7 +147,7 @@ fn stopped_and_frozen_qemus_and_connected_ports_are_found() {
 #[test]
 fn upstream_cards_are_found_by_their_addresses() {
     let root = tree(&[
-        ("sys/class/net/macvtap0/address", "52:00:00:00:00:01\n"),
+        ("sys/class/net/macvtap0/address", "00:50:00:00:00:01\n"),
         ("sys/class/net/macvtap1/address", "52:00:00:00:00:02\n"),
         ("sys/class/net/macvtap1/operstate", "down\n"),
         ("sys/class/net/vnet0/address", "fe:00:00:00:00:03\n"),
@@ -157,7 +157,7 @@ fn upstream_cards_are_found_by_their_addresses() {
         ("sys/class/net/eth0/master/mtu", "1500\n"),
     ]);
     let found = json!(guests::ports(root.path()));
-    assert_eq!(found, json!(["52:00:00:00:00:01", "52:00:00:00:00:03"]));
+    assert_eq!(found, json!(["00:50:00:00:00:01", "52:00:00:00:00:03"]));
 }
 
 #[test]

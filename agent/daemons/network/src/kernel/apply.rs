@@ -59,11 +59,8 @@ impl Kernel {
                 ];
                 self.set(link(name, [LinkAttribute::LinkInfo(port)]))
             }
-            Step::Up(name) => {
-                let mut message = link(name, []);
-                (message.header.flags, message.header.change_mask) = (LinkFlags::Up, LinkFlags::Up);
-                self.set(message)
-            }
+            Step::Up(name) => self.set_flags(name, LinkFlags::Up),
+            Step::AllMulticast(name) => self.set_flags(name, LinkFlags::Allmulti),
             Step::Add(Object::Station(mac)) => self.take_over(*mac),
             // FRR would add its own entry again if it saw it deleted, so it is replaced.
             Step::Add(it @ Object::Neighbour(..)) => {
@@ -73,16 +70,11 @@ impl Kernel {
             Step::Repeat(it) => self.repeat(it),
             Step::Remove(it) => object(it, false).and_then(|message| self.change(&message, 0)),
         };
-        let is_gone = |error: &io::Error| {
-            let errno = Errno::from_raw(error.raw_os_error().unwrap_or_default());
-            matches!(errno, Errno::ENOENT | Errno::ESRCH | Errno::ENODEV | Errno::EADDRNOTAVAIL)
-        };
         match (done, step) {
-            (Err(error), Step::Remove(_) | Step::Delete(_) | Step::Repeat(_))
-                if is_gone(&error) =>
-            {
-                Ok(())
-            }
+            (
+                Err(error),
+                Step::Remove(_) | Step::Delete(_) | Step::Repeat(_) | Step::AllMulticast(_),
+            ) if is_gone(&error) => Ok(()),
             (done, _) => done,
         }
     }
@@ -90,10 +82,16 @@ impl Kernel {
     /// Adds a static forwarding entry. An entry that is replaced keeps FRR's flag `extern_learn`, and FRR would not announce
     /// it. With `NTF_USE`, the bridge first moves the entry as if it had learned it, which clears the flag.
     fn take_over(&mut self, mac: MacAddr) -> io::Result<()> {
+        self.learn(&names::port(mac), mac)?;
+        self.change(&Message::NewNeighbour(station(mac)?), NLM_F_CREATE | NLM_F_REPLACE)
+    }
+
+    /// Makes a bridge learn the address of a card at this link, as from a frame.
+    pub(crate) fn learn(&mut self, link: &str, mac: MacAddr) -> io::Result<()> {
         let mut learned = station(mac)?;
+        learned.header.ifindex = index(link)?;
         learned.header.flags |= NeighbourFlags::Use;
-        let both = [learned, station(mac)?].map(Message::NewNeighbour);
-        both.iter().try_for_each(|message| self.change(message, NLM_F_CREATE | NLM_F_REPLACE))
+        self.change(&Message::NewNeighbour(learned), NLM_F_CREATE | NLM_F_REPLACE)
     }
 
     /// Sends the frames for a port to this node, with the same entries that FRR writes.
@@ -125,9 +123,20 @@ impl Kernel {
         both.iter().try_for_each(|message| self.change(message, NLM_F_REPLACE))
     }
 
+    pub(super) fn set_flags(&mut self, name: &str, flags: LinkFlags) -> io::Result<()> {
+        let mut message = link(name, []);
+        (message.header.flags, message.header.change_mask) = (flags, flags);
+        self.set(message)
+    }
+
     pub(super) fn set(&mut self, link: LinkMessage) -> io::Result<()> {
         self.change(&Message::NewLink(link), 0)
     }
+}
+
+fn is_gone(error: &io::Error) -> bool {
+    let errno = Errno::from_raw(error.raw_os_error().unwrap_or_default());
+    matches!(errno, Errno::ENOENT | Errno::ESRCH | Errno::ENODEV | Errno::EADDRNOTAVAIL)
 }
 
 pub(super) fn index(link: &str) -> io::Result<u32> {

@@ -90,8 +90,6 @@ impl Kernel {
         for (family, key, value) in DEAF {
             fs::write(format!("/proc/sys/net/{family}/conf/{name}/{key}"), value)?;
         }
-        let (mut message, flags) = (link(name, []), LinkFlags::Up | more);
-        (message.header.flags, message.header.change_mask) = (flags, flags);
-        self.set(message)
+        self.set_flags(name, LinkFlags::Up | more)
     }
 }

@@ -51,8 +51,10 @@ impl Kernel {
         let name = |link: &LinkMessage| find!(link.attributes, LinkAttribute::IfName(name) => name.clone());
         let names: Names =
             links.clone().filter_map(|link| Some((link.header.index, name(link)?))).collect();
+        let open = links.clone().filter(|link| link.header.flags.contains(LinkFlags::Allmulti));
+        let all_multicast = open.filter_map(name).collect();
         let links = links.filter_map(|link| Some((name(link)?, seen(link, &names)))).collect();
-        let mut observed = Observed { links, ..Observed::default() };
+        let mut observed = Observed { links, all_multicast, ..Observed::default() };
         for request in requests() {
             for message in self.dump(&request)? {
                 note(&message, &names, &mut observed);

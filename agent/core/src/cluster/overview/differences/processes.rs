@@ -14,7 +14,7 @@ use crate::node::vms::definition::macs;
 use crate::node::vms::orders::Vms;
 use crate::types::names::{MacAddr, NodeId, NodeName, VmName};
 use crate::types::subject::Subject as _;
-use crate::types::vms::{Power, RunState, Seen, UPSTREAM};
+use crate::types::vms::{CARD_PREFIX, Power, RunState, Seen, UPSTREAM};
 
 /// The QEMU that the record of a VM permits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -165,7 +165,12 @@ fn lacking(
     let seen = all.iter().find(|it| it.node == node && it.runs())?.seen;
     seen.filter(|it| it.live.done.error.is_none() && !it.live.done.control.suspended)?;
     let (found, has_upstream) = (vitals?.ports.as_ref()?, vitals?.has_upstream_ports);
-    let upstream = vm.upstream.iter().filter(|_| has_upstream);
+    // The monitor cannot see the first byte of the address of a card in the upstream bridge.
+    let is_bridged = |MacAddr(mut bytes): MacAddr| {
+        bytes[0] = CARD_PREFIX;
+        found.contains(&MacAddr(bytes))
+    };
+    let upstream = vm.upstream.iter().filter(|it| has_upstream && !is_bridged(**it));
     let port = vm.ports.iter().chain(upstream).find(|it| !found.contains(it))?;
     Some(
         new(format!("has no network: its port {port} is not connected on {host}"))

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::config::secrets::Secret;
 use crate::node::render::records::Accounts;
 use crate::types::backups::Backups;
-use crate::types::names::{ClusterName, LabelKey, LabelValue, NodeId, NodeName};
+use crate::types::names::{ClusterName, LabelKey, LabelValue, MacAddr, NodeId, NodeName};
 use crate::types::networks::Site;
 use crate::types::pvc::Pvc;
 use crate::types::vms::is_default;
@@ -28,6 +28,9 @@ pub struct Settings {
     pub node: NodeId,
     /// Every node of the cluster.
     pub nodes: BTreeMap<NodeId, NodeEntry>,
+    /// The Ethernet addresses of nodes that the cluster file names. No VM may have them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub macs: BTreeMap<MacAddr, NodeName>,
     /// The floating addresses at which this node answers while it is the primary.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub floating: Vec<IpAddr>,

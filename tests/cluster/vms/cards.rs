@@ -1,0 +1,83 @@
+//! Tests cards with the Ethernet addresses of other hypervisors: multicast, moves and fencing. Tagged VLANs need the image's
+//! kernel, and are in `tests/networks`.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use tempfile::NamedTempFile;
+use trilith_tests::api::{COUNTER, prepare, trilith};
+use trilith_tests::failover::ready;
+use trilith_tests::lab::{Container, Lab, Spec};
+use trilith_tests::quorums::start;
+
+use super::ha::cut_off;
+use super::{SOON, node, refused, vm};
+
+/// The address of the card in `upstream`.
+const SHARED: &str = "005056000001";
+/// The address of the card with an unfiltered port.
+const ROUTER: &str = "bc2411000002";
+
+#[test]
+fn foreign_cards_get_multicast_move_and_are_fenced() -> Result<()> {
+    let lab = &cluster()?;
+    trilith(lab, "network create office --trunk lan")?;
+    let like = COUNTER.replace("none", "upstream");
+    let cards = format!("--network office --mac 1={SHARED} --mac 2={ROUTER} --unfiltered 2=on");
+    trilith(lab, &format!("vm create fw {like} {cards}"))?;
+    refused(lab, &format!("vm create two {like} --mac {ROUTER}"), "fw has the Ethernet address")?;
+    refused(lab, &format!("vm create two {like} --mac 52:54:00:30:02:00"), "the node n2 has")?;
+    let first = node(lab, &vm(lab, "fw")?)?;
+    let second = lab.node(if first.name() == "n4" { "n3" } else { "n4" })?;
+    is_connected(&first, &second)?;
+    trilith(lab, &format!("vm move fw --to {}", second.name()))?;
+    is_connected(&second, &first)?;
+    ready(lab)?;
+    let fenced = second.shell("nft list set bridge trilith-vms unfiltered")?;
+    ensure!(fenced.contains(ROUTER), "the keeper lacks the port: {fenced}");
+    second.until("the frames of the card pass", SOON, || send(&second, SHARED, 1))?;
+    cut_off(lab, second.name())?;
+    second.until("the kernel drops them", SOON, || {
+        ensure!(send(&second, SHARED, 1).is_err(), "they pass");
+        send(&second, "020000000009", 1)
+    })
+}
+
+/// The lab's cluster with a trunk without VLANs.
+fn cluster() -> Result<Lab> {
+    let (spec, file) = (Spec::sample()?, NamedTempFile::new()?);
+    let trunk =
+        "\nvm_networks: {trunks: {lan: {link: br1}}}\nlinks:\n  br1: {bridge: {ports: []}}\n";
+    fs::write(&file, fs::read_to_string(&spec.cluster)?.replace("\nlinks:\n", trunk))?;
+    let lab = Lab::tied(&Spec { cluster: file.path().to_owned(), ..spec })?;
+    start(&lab, &lab.names())?;
+    prepare(&lab).map(|()| lab)
+}
+
+/// Sends frames from an address to the multicast group of VRRP, on the upstream link of a node.
+fn send(node: &Container<'_>, from: &str, count: u64) -> Result<()> {
+    let line = format!(
+        "python3 -c \"import socket; s = socket.socket(socket.AF_PACKET, socket.SOCK_RAW); s.bind(('vm-upstream', 0)); \
+         [s.send(bytes.fromhex('01005e000012{from}' + '88b5' * 24)) for _ in range({count})]\""
+    );
+    node.shell(&line).map(drop)
+}
+
+/// Waits until the port is in its bridge, and the other card gets a group that its silent OS has not joined.
+fn is_connected(own: &Container<'_>, other: &Container<'_>) -> Result<()> {
+    own.until("the bridge learns at the port", SOON, || {
+        let port = own.shell(&format!("ip -details link show tr-{ROUTER}"))?;
+        ensure!(port.contains("master br1") && port.contains("learning on"), "{port}");
+        Ok(())
+    })?;
+    let received = || -> Result<u64> {
+        Ok(own.shell("cat /sys/class/net/macvtap*/statistics/rx_packets")?.trim().parse()?)
+    };
+    own.until("the card gets multicast", SOON, || {
+        let before = received()?;
+        send(other, "020000000009", 200)?;
+        let count = received()? - before;
+        ensure!(count >= 200, "it has got {count} of 200 frames");
+        Ok(())
+    })
+}
