@@ -54,11 +54,11 @@ fn cluster() -> Result<Lab> {
     prepare(&lab).map(|()| lab)
 }
 
-/// Sends frames from an address to the multicast group of VRRP, on the upstream link of a node.
+/// Sends frames from an address to the multicast group of a static IPv6 address, on the upstream link of a node.
 fn send(node: &Container<'_>, from: &str, count: u64) -> Result<()> {
     let line = format!(
         "python3 -c \"import socket; s = socket.socket(socket.AF_PACKET, socket.SOCK_RAW); s.bind(('vm-upstream', 0)); \
-         [s.send(bytes.fromhex('01005e000012{from}' + '88b5' * 24)) for _ in range({count})]\""
+         [s.send(bytes.fromhex('3333ff123456{from}' + '88b5' * 24)) for _ in range({count})]\""
     );
     node.shell(&line).map(drop)
 }
