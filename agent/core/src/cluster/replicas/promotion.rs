@@ -50,8 +50,8 @@ impl Replica {
     ) -> Result<SavedVm, BadValue> {
         let (mut saved, former) = (seal.vm.clone(), self.former_spec.as_ref());
         let spec = &mut saved.record.spec;
-        for (at, disk) in spec.disks.iter_mut().enumerate() {
-            disk.pool = self.pools.get(&format!("disk{at}")).cloned();
+        for ((at, _), disk) in seal.vm.record.spec.numbered_disks().zip(&mut spec.disks) {
+            disk.pool = self.pools.get(&disk.part(at)).cloned();
         }
         for volume in &mut saved.volumes {
             volume.pool = self
