@@ -101,7 +101,7 @@ fn describe(site: &Site) -> Result<(String, String)> {
         1.try_into()?,
     );
     records.connect(&vm)?;
-    let processor = Processor { kvm: true, hidden: &Features::default() };
+    let processor = Processor { kvm: true, hidden: &Features::default(), address_bits: 46 };
     let whole =
         definition(&vm.id, &order, &Desired::default(), processor).map_err(anyhow::Error::msg)?;
     let cards = whole.find("<interface").zip(whole.rfind("</interface>"));

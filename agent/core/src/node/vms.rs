@@ -13,17 +13,24 @@ use crate::types::status::hosting::Vm;
 
 pub mod arrival; // checks the definition of a VM that arrives from another node
 pub mod board; // hardware that depends on the architecture
+mod cards; // network cards in the definition
 pub mod cpu; // CPU models in libvirt's descriptions
 pub mod definition; // the definition of a VM for libvirt
+mod drives; // disks and CD drives in the definition
 pub mod functions; // cards with virtual functions (SR-IOV)
+mod identity; // SMBIOS and the generation ID
 pub mod late; // steps whose call of libvirt has outlasted its time limit
 pub mod live; // changes of running VMs
 pub mod login; // the Ceph user of VMs after a replacement of the keys
 pub mod machine_types; // versions of QEMU's virtual hardware
+pub mod mirror; // copies a disk of a running VM to another pool
 pub mod orders; // starts and stops the VMs that the controller has ordered
+mod pci; // the addresses of devices
+mod resources; // CPUs, memory and clock in the definition
 mod scsi; // the addresses of disks
 #[cfg(test)]
 mod tests;
+pub mod usb; // USB devices of the node
 
 /// Error in a description.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

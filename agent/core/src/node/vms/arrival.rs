@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use roxmltree::{Document, Node};
 
-use super::{VmError, definition};
+use super::{VmError, definition, identity};
 use crate::node::vm_networks::names;
 use crate::types::architecture::Architecture;
 use crate::types::names::{MacAddr, VmId};
@@ -36,13 +36,15 @@ const FILES: [&str; 5] = [
     "/usr/share/seabios/",
 ];
 
-/// The permitted children of `<domain>`, besides `<metadata>` and the argument of QEMU for the screen.
+/// The permitted children of `<domain>`, besides `<metadata>` and our own arguments of QEMU.
 const PARTS: &str = "name uuid genid title description maxMemory memory currentMemory memtune blkiotune vcpu vcpus \
     iothreads iothreadids cputune numatune resource sysinfo os features cpu clock on_poweroff on_reboot on_crash pm \
     devices seclabel";
 /// The permitted children of `<devices>`.
 const DEVICES: &str = "emulator disk controller interface serial console channel input hub graphics sound audio video \
     watchdog memballoon rng panic tpm memory";
+/// The permitted children of a card in a network of VMs.
+const PORT: &str = "mac target model driver link boot teaming alias address";
 
 /// Describes the first part of a definition that would give the VM access to its node; `None`: there is none. The
 /// definition must be in the form in which libvirt prints it.
@@ -52,7 +54,8 @@ const DEVICES: &str = "emulator disk controller interface serial console channel
 pub fn objection(xml: &str) -> Result<Option<String>, VmError> {
     let document = Document::parse(xml)?;
     let parts = document.root_element().children().filter(Node::is_element);
-    let mut checked = parts.filter(|part| !part.has_tag_name("metadata") && !is_screen(*part));
+    let mut checked =
+        parts.filter(|part| !part.has_tag_name("metadata") && !is_own_command_line(*part));
     let refused = checked.find_map(|part| part.descendants().find(|it| !is_harmless(*it)));
     Ok(refused.and_then(|it| xml.get(it.range())?.lines().next().map(str::to_owned)))
 }
@@ -66,13 +69,23 @@ pub fn is_unknown(xml: &str, known: &BTreeSet<VmId>) -> bool {
     definition::start(xml).is_some() && id().is_none_or(|id| !known.contains(&id))
 }
 
-/// Whether this is the argument of QEMU with which [`super::definition`] adds the screen for the API.
-fn is_screen(part: Node<'_, '_>) -> bool {
-    let values: Vec<_> =
-        part.children().filter(Node::is_element).map(|it| it.attribute("value")).collect();
-    let [Some("-vnc"), Some(screen)] = values[..] else { return false };
+/// Whether these are the arguments of QEMU with which [`super::definition`] adds the screen for the API, and a UUID.
+fn is_own_command_line(part: Node<'_, '_>) -> bool {
+    let arguments = part.children().filter(Node::is_element);
+    let values: Vec<_> = arguments
+        .map(|it| it.attribute("value").filter(|_| it.tag_name().name() == "arg"))
+        .collect();
+    let [Some("-vnc"), Some(screen), rest @ ..] = values.as_slice() else { return false };
+    let is_rest_harmless = match rest {
+        [] => true,
+        [Some("-smbios"), Some(option)] => {
+            option.strip_prefix(identity::UUID_OPTION).is_some_and(identity::is_uuid)
+        }
+        _ => false,
+    };
     let socket = screen.strip_prefix("unix:").and_then(|it| it.strip_suffix(",id=api"));
     part.tag_name().name() == "commandline"
+        && is_rest_harmless
         && socket.is_some_and(|socket| !socket.contains(',') && is_below(socket, SOCKETS))
 }
 
@@ -116,8 +129,7 @@ fn is_port(card: Node<'_, '_>) -> bool {
     let mut parts = card.children().filter(Node::is_element);
     card.attribute("type") == Some("ethernet")
         && mac.is_some_and(|mac| value("target", "dev").and_then(names::mac) == Some(mac))
-        && parts
-            .all(|part| has_word("mac target model teaming alias address", part.tag_name().name()))
+        && parts.all(|part| has_word(PORT, part.tag_name().name()))
 }
 
 fn has_harmless_paths(element: Node<'_, '_>, parent: Node<'_, '_>) -> bool {
@@ -156,12 +168,16 @@ mod tests {
     use crate::node::vms::definition::{Processor, definition};
     use crate::types::vms::features::Features;
 
-    /// A definition with UEFI, a TPM, an ISO image and a network card.
+    /// A definition with UEFI, a TPM, an ISO image, network cards and all settings of the board.
     fn ordered() -> String {
         let vm = "00000000-0000-4000-8000-000000000001".to_owned().try_into().unwrap();
-        let order = "{name: web1, start: 3, power: on, spec: {memory: 2147483648, tpm: true, iso: a, nics: [{network: upstream}, {network: front}, {network: a, sriov: macvtap}, {network: b, sriov: hostdev}]}}";
+        let order = "{name: web1, start: 3, power: on, spec: {memory: 2147483648, tpm: true, iso: a, cpus: 2, \
+            hardware: {revision: 2, os: windows, clock: Europe/Berlin, second_iso: b, netboot: first, cpu_model: EPYC, \
+            no_nesting: true, smbios: {serial: a, uuid: 564d0000-0000-0000-0000-00000000abcd}}, \
+            disks: [{size: 512, bus: sata}, {size: 512, bus: virtio}], \
+            nics: [{network: c, model: vmxnet3, down: true}, {network: upstream}, {network: front}, {network: a, sriov: macvtap}, {network: b, sriov: hostdev}]}}";
         let desired = "{secret: s, upstream: {link: eth0, bridge: false}}";
-        let processor = Processor { kvm: true, hidden: &Features::default() };
+        let processor = Processor { kvm: true, hidden: &Features::default(), address_bits: 46 };
         let (order, desired) =
             (serde_yaml::from_str(order).unwrap(), serde_yaml::from_str(desired).unwrap());
         definition(&vm, &order, &desired, processor).unwrap()
@@ -215,6 +231,10 @@ mod tests {
             ("<os>", "<sysinfo type='fwcfg'><entry file='/etc/shadow'/></sysinfo><os>"),
             ("<os>", "<qemu:capabilities/><os>"),
             ("</qemu:commandline>", "<qemu:env name='LD_PRELOAD' value='a'/></qemu:commandline>"),
+            ("00abcd", "00abcd,serial=a"),
+            ("type=1,", "type=11,"),
+            ("'-smbios'", "'-name'"),
+            ("<qemu:arg value='-smbios'", "<qemu:env name='A' value='-smbios'"),
             (",id=api", ",id=other,id=api"),
         ];
         for (old, new) in devices.into_iter().chain(others.map(|(old, new)| (old, new.into()))) {

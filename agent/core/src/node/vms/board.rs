@@ -2,9 +2,12 @@
 
 use crate::types::architecture::Architecture;
 use crate::types::vms::Spec;
+use crate::types::vms::hardware::FIRST_REVISION;
 
 /// The hardware of all VMs of one architecture, as parts of libvirt's definition.
 pub(super) struct Board {
+    /// Whether it is a PC. Only PCs have SATA, vmxnet3, CPU models, nested VMs, Hyper-V and a generation ID.
+    pub(super) is_pc: bool,
     /// The start tag and the model of the CPU under KVM.
     pub(super) cpu: &'static str,
     /// The same without KVM.
@@ -13,8 +16,10 @@ pub(super) struct Board {
     pub(super) cpu_growth: u16,
     /// The number of PCI Express ports for the devices that every VM has, and for four network cards that are added while it runs.
     pub(super) ports: usize,
-    /// The bus of the CD drive, for which every installer has a driver, and the drive's number on it.
-    pub(super) drive: (&'static str, u8),
+    /// The bus of the CD drives, for which every installer has a driver.
+    pub(super) drive_bus: &'static str,
+    /// The places of the two CD drives on it.
+    pub(super) drives: [&'static str; 2],
     /// The graphics card, with keyboard and mouse unless the machine type has them.
     pub(super) video: &'static str,
     /// The device with which an OS reports its crash.
@@ -39,11 +44,13 @@ pub(super) struct Uefi {
 }
 
 const AMD64: Board = Board {
+    is_pc: true,
     cpu: "<cpu mode='host-model'>",
     emulated_cpu: "<cpu mode='host-model'>",
     cpu_growth: 4,
     ports: 8,
-    drive: ("sata", 0),
+    drive_bus: "sata",
+    drives: ["target='0' unit='0'", "target='0' unit='1'"],
     video: "<video><model type='vga'/></video>",
     panic: "<panic model='isa'/>",
     tpm: "tpm-crb",
@@ -64,11 +71,13 @@ const AMD64: Board = Board {
 
 /// KVM on arm64 has no CPU models, and QEMU can add no CPUs. The machine has no sleep states.
 const ARM64: Board = Board {
+    is_pc: false,
     cpu: "<cpu mode='host-passthrough'>",
     emulated_cpu: "<cpu mode='custom'><model>neoverse-n1</model>",
     cpu_growth: 1,
     ports: 11,
-    drive: ("scsi", 255),
+    drive_bus: "scsi",
+    drives: ["target='255' unit='0'", "target='254' unit='0'"],
     video: "<video><model type='virtio'/></video><input type='keyboard' bus='virtio'/><input type='tablet' bus='virtio'/>",
     panic: "<panic model='pvpanic'/>",
     tpm: "tpm-tis",
@@ -99,6 +108,11 @@ impl Board {
     pub(super) fn uefi(&self, spec: &Spec) -> &Uefi {
         if spec.secure_boot { &self.secure } else { &self.plain }
     }
+}
+
+/// Whether a VM has the standard devices of revision 2.
+pub(super) fn is_revised(spec: &Spec) -> bool {
+    spec.hardware.revision > FIRST_REVISION
 }
 
 /// The file with the initial variables of a VM's firmware. libvirt does not write them into a volume, and the firmware

@@ -7,6 +7,12 @@ use super::child;
 use super::definition::escaped;
 use crate::types::vms::features::{Features, VENDOR};
 
+/// The beginning of the features that stand for a width of physical addresses, as in `address-bits:46`. A CPU has those of all
+/// smaller widths too. So a VM gets the smallest width of all nodes, and moves to no node with less.
+pub(super) const WIDTH: &str = "address-bits:";
+/// The widths that VMs get, in bits. OVMF distrusts QEMU's default of 40, and 46 bits address 64 TiB.
+const WIDTHS: [u8; 4] = [39, 42, 43, 46];
+
 /// A CPU as libvirt describes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cpu {
@@ -36,9 +42,14 @@ impl Cpu {
     fn read(cpu: Node<'_, '_>) -> Option<Self> {
         let text = |name| child(cpu, name).and_then(|node| node.text());
         let vendor = text("vendor").map(|vendor| format!("{VENDOR}{vendor}"));
+        let address = child(cpu, "maxphysaddr");
+        let bits =
+            address.and_then(|it| it.attribute("bits").or(it.attribute("limit"))?.parse().ok());
+        let others: Vec<String> =
+            widths(bits.unwrap_or(0)).map(|(_, name)| name).chain(vendor).collect();
         Some(Self {
             model: text("model")?.to_owned(),
-            added: features(cpu, "require").chain(vendor.as_deref()).collect(),
+            added: features(cpu, "require").chain(others.iter().map(String::as_str)).collect(),
             removed: features(cpu, "disable").collect(),
         })
     }
@@ -57,6 +68,25 @@ impl Cpu {
 /// The features of a model, from libvirt's expanded description of it.
 pub fn of_model(expanded: &str) -> Option<Features> {
     Some(features(Document::parse(expanded).ok()?.root_element(), "require").collect())
+}
+
+/// The width of physical addresses in `/proc/cpuinfo`, where libvirt reads it too; `None`: it is not there.
+pub fn address_bits(cpuinfo: &str) -> Option<u8> {
+    cpuinfo.split_once(" bits physical")?.0.rsplit_once(' ')?.1.parse().ok()
+}
+
+/// The largest width of addresses that a node with `own` bits has in common with the others; `None`: it is unknown.
+pub(super) fn common_width(own: u8, hidden: &Features) -> Option<u8> {
+    let common = widths(own).filter(|(_, name)| hidden.names().all(|it| it != name.as_str()));
+    common.map(|(bits, _)| bits).max()
+}
+
+/// The widths up to this one, with the names of their features.
+fn widths(most: u8) -> impl Iterator<Item = (u8, String)> {
+    WIDTHS
+        .into_iter()
+        .filter(move |bits| *bits <= most)
+        .map(|bits| (bits, format!("{WIDTH}{bits}")))
 }
 
 /// The names of the features with this policy.
@@ -85,6 +115,20 @@ mod tests {
         assert_eq!(node, Cpu::of_vm(&format!("<domain><cpu mode='custom'>{PARTS}</cpu></domain>")));
         let features = node.unwrap().features(&of_model(MODEL).unwrap());
         assert_eq!(features.names().collect::<Vec<_>>(), ["erms", "sse2", "vendor:AMD"]);
+    }
+
+    #[test]
+    fn a_vm_gets_the_smallest_address_width_and_needs_it_on_the_next_node() {
+        let of = |width: &str| {
+            let xml = format!("<domain><cpu>{PARTS}<maxphysaddr {width}/></cpu></domain>");
+            Cpu::of_vm(&xml).unwrap().features(&Features::default())
+        };
+        let (wide, narrow, unknown) = (of("limit='52'"), of("limit='45'"), of(""));
+        let own = address_bits("address sizes\t: 52 bits physical, 57 bits virtual").unwrap();
+        let common = [&wide, &narrow, &unknown].map(|it| common_width(own, &wide.uncommon([it])));
+        assert_eq!(common, [Some(46), Some(43), None]);
+        assert!(of("bits='43'").without(&narrow).is_empty());
+        assert_eq!(of("bits='46'").without(&narrow).to_string(), "a CPU with address-bits:46");
     }
 
     #[test]

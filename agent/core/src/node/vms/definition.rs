@@ -6,41 +6,20 @@
 use ring::digest::{SHA256, digest};
 use roxmltree::Document;
 
-use super::board::{Board, Uefi};
-use super::child;
-use super::login;
-use super::orders::{Desired, SHARED_LINK, Upstream};
-use super::scsi;
-use crate::node::vm_networks::names;
+use super::board::{Board, Uefi, is_revised};
+use super::orders::Desired;
+use super::{cards, child, drives, identity, pci, resources, usb};
 use crate::types::architecture::Architecture;
-use crate::types::names::{MacAddr, PciPath, VmId, VmName};
-use crate::types::networks::functions::Sriov;
+use crate::types::names::{MacAddr, PciPath, VmDevice, VmId};
 use crate::types::vms::features::Features;
-use crate::types::vms::{Attached, Boot, Firmware, Limits, Nic, Order, Spec, UPSTREAM};
-use crate::types::vms::{CARD_PREFIX, console, screen, volumes};
-
-/// The beginning of the alias of a card with a given Ethernet address. Cards that a person adds with virsh lack it.
-pub(super) const GIVEN: &str = "ua-given-";
+use crate::types::vms::hardware::{Bus, CardModel, Os};
+use crate::types::vms::{CARD_PREFIX, Firmware, Order, Spec, console, screen, volumes};
 
 /// The XML namespace of the element that contains the number of a VM's start.
 const NAMESPACE: &str = "https://trilith.dev/vm";
 
-/// The factor by which the memory can grow while a VM runs. An OS reserves tables for all that it may get.
-const GROWTH: u64 = 4;
-/// The most memory that can be added to a running VM, in bytes. Small processors can address no more than 512 GiB.
-const MOST_ADDED: u64 = 64 << 30;
-/// The least memory of a VM that can grow while it runs, in bytes. Linux reserves 64 MiB for the chance.
-const LEAST_GROWING: u64 = 1 << 30;
-
-/// The most CPUs that a running VM can get. An OS reserves memory for each one that it may get.
-const MOST_GROWING_CPUS: u16 = 64;
 /// The CPU time for one per cent of a CPU, in microseconds of each period of the kernel's scheduler (100 ms).
 pub const QUOTA: u64 = 1000;
-/// The number of the disk in the first slot for volumes, above those of the VM's own disks.
-const FIRST_SLOT: usize = 52;
-
-/// The name of the CD drive in libvirt, which no disk has.
-const DRIVE: &str = "sdzz";
 
 /// The folder of libvirt's logs, of which the agent removes the oldest ([`crate::node::var_space`]).
 const LOGS: &str = "/var/log/libvirt/qemu";
@@ -52,6 +31,8 @@ pub struct Processor<'a> {
     pub kvm: bool,
     /// The features that VMs do not get, because other nodes lack them.
     pub hidden: &'a Features,
+    /// The width of the node's physical addresses; 0: it is unknown.
+    pub address_bits: u8,
 }
 
 /// Defines a VM for its start on this node.
@@ -62,99 +43,90 @@ pub fn definition(
     vm: &VmId,
     order: &Order,
     desired: &Desired,
-    Processor { kvm, hidden }: Processor<'_>,
+    processor: Processor<'_>,
 ) -> Result<String, String> {
-    let Order { name, start, spec, attached: _, power: _, control: _, freeze: _ } = order;
-    let (architecture, board) = (desired.architecture, Board::of(desired.architecture));
-    let firmware = match spec.firmware {
-        Firmware::Uefi => uefi(vm, spec, desired),
-        Firmware::Bios if architecture == Architecture::Amd64 => String::new(),
-        Firmware::Bios => {
-            return Err(format!("{architecture} has no BIOS: create the VM with UEFI"));
-        }
-    };
+    let Order { name, start, spec, .. } = order;
+    let architecture = desired.architecture;
+    check(spec, architecture)?;
+    let board = Board::of(architecture);
     // The screen for the API is an argument of QEMU, because libvirt would require a node's certificate on its socket.
     Ok(format!(
         "<domain type='{kind}' xmlns:qemu='http://libvirt.org/schemas/domain/qemu/1.0'>
   <name>{name}</name>
   <uuid>{vm}</uuid>
-  <metadata><trilith:vm xmlns:trilith='{NAMESPACE}' start='{start}'/></metadata>{resources}
-  <os>
-    <type arch='{processor}' machine='{machine}'>hvm</type>{firmware}
-  </os>
-  <features>{features}</features>
-  <clock offset='utc'/>
+  <metadata><trilith:vm xmlns:trilith='{NAMESPACE}' start='{start}'/></metadata>{resources}{machine}
   <on_poweroff>destroy</on_poweroff>
   <on_reboot>restart</on_reboot>
   <on_crash>destroy</on_crash>{sleep}
   <devices>
-    <emulator>{emulator}</emulator>{own}{common}
+    <emulator>{emulator}</emulator>{own}{controllers}{common}
   </devices>
-  <qemu:commandline><qemu:arg value='-vnc'/><qemu:arg value='unix:{screen},id=api'/></qemu:commandline>
+  <qemu:commandline><qemu:arg value='-vnc'/><qemu:arg value='unix:{screen},id=api'/>{arguments}</qemu:commandline>
 </domain>
 ",
-        kind = if kvm { "kvm" } else { "qemu" },
+        kind = if processor.kvm { "kvm" } else { "qemu" },
         name = escaped(name.as_str()),
-        resources = resources(spec, board, Processor { kvm, hidden }),
-        processor = architecture.processor(),
-        machine = architecture.machine(),
+        resources = resources::elements(spec, board, processor),
+        machine = machine(vm, order, desired, processor.kvm),
         emulator = architecture.emulator(),
-        features = board.uefi(spec).features,
         sleep = board.sleep,
         own = own_devices(vm, order, desired)?,
-        common = common_devices(vm, name, board),
+        controllers = controllers(spec, desired),
+        common = common_devices(vm, order, board),
         screen = screen(vm),
+        arguments = identity::arguments(&spec.hardware.smbios)?,
     ))
 }
 
-/// The CPUs and the memory, with room for more. All CPUs are cores of one processor, because Windows uses at most two
-/// processors.
-fn resources(spec: &Spec, board: &Board, Processor { kvm, hidden }: Processor<'_>) -> String {
-    let (memory, cpus) = (spec.memory.div_ceil(1024), spec.cpus);
-    let cores = cpus.saturating_mul(board.cpu_growth).min(MOST_GROWING_CPUS).max(cpus);
-    let mut lines = vec![
-        format!("<memory unit='KiB'>{memory}</memory>"),
-        format!("<vcpu current='{cpus}'>{cores}</vcpu>"),
+/// Refuses the hardware that an architecture lacks.
+fn check(spec: &Spec, architecture: Architecture) -> Result<(), String> {
+    let of_pcs = [
+        (spec.firmware == Firmware::Bios, "BIOS: create the VM with UEFI"),
+        (spec.disks.iter().any(|it| it.bus == Bus::Sata), "SATA: choose another --bus"),
+        (
+            spec.nics.iter().any(|it| it.model == CardModel::Vmxnet3),
+            "vmxnet3: choose another --card-model",
+        ),
+        (spec.hardware.cpu_model.is_some(), "CPU models: use --cpu-model auto"),
     ];
-    let disable = |name| format!("<feature policy='disable' name='{}'/>", escaped(name));
-    let mut cpu = format!("<topology sockets='1' cores='{cores}' threads='1'/>");
-    cpu.extend(hidden.names().map(disable));
-    if spec.memory >= LEAST_GROWING {
-        let most = memory.saturating_mul(GROWTH).min(memory + (MOST_ADDED >> 10));
-        lines.push(format!("<maxMemory slots='16' unit='KiB'>{most}</maxMemory>"));
-        let last = cores.saturating_sub(1);
-        let cell = format!("<cell id='0' cpus='0-{last}' memory='{memory}' unit='KiB'/>");
-        cpu.extend(["<numa>", &cell, "</numa>"]);
-    }
-    if spec.limits.cpu > 0 {
-        let quota = u64::from(spec.limits.cpu) * QUOTA;
-        lines.push(format!("<cputune><global_quota>{quota}</global_quota></cputune>"));
-    }
-    let mode = if kvm { board.cpu } else { board.emulated_cpu };
-    lines.push(format!("{mode}{cpu}</cpu>"));
-    lines.iter().flat_map(|line| ["\n  ", line]).collect()
+    let lacking = of_pcs.iter().find(|(is_used, _)| *is_used && !Board::of(architecture).is_pc);
+    lacking.map_or(Ok(()), |(_, part)| Err(format!("{architecture} has no {part}")))
+}
+
+/// The identity, the type, the firmware, the features and the clock of the machine.
+fn machine(vm: &VmId, Order { spec, control, .. }: &Order, desired: &Desired, kvm: bool) -> String {
+    let board = Board::of(desired.architecture);
+    let has_hyper_v = kvm && board.is_pc && spec.hardware.os == Os::Windows;
+    let generation =
+        (board.is_pc && is_revised(spec)).then(|| identity::generation(vm, control.generation));
+    let sysinfo = identity::sysinfo(&spec.hardware.smbios);
+    let firmware = match spec.firmware {
+        Firmware::Uefi => uefi(vm, spec, desired),
+        Firmware::Bios => String::new(),
+    };
+    format!(
+        "{generation}{sysinfo}
+  <os>
+    <type arch='{processor}' machine='{machine}'>hvm</type>{firmware}{smbios}
+  </os>
+  <features>{features}{hyper_v}</features>
+  {clock}",
+        generation = generation.unwrap_or_default(),
+        processor = desired.architecture.processor(),
+        machine = desired.architecture.machine(),
+        smbios = if sysinfo.is_empty() { "" } else { "\n    <smbios mode='sysinfo'/>" },
+        features = board.uefi(spec).features,
+        hyper_v = if has_hyper_v { resources::HYPER_V } else { "" },
+        clock = resources::clock(spec, has_hyper_v),
+    )
 }
 
 /// The devices that depend on the description of a VM, and its PCIe ports.
 fn own_devices(vm: &VmId, order: &Order, desired: &Desired) -> Result<String, String> {
-    let Order { spec, attached, .. } = order;
-    let board = Board::of(desired.architecture);
-    let mut devices = "\n    <controller type='pci' model='pcie-root'/>".to_owned();
-    devices += &"\n    <controller type='pci' model='pcie-root-port'/>"
-        .repeat(board.ports + spec.nics.len() + spec.functions().count() + spec.devices.len());
-    devices += scsi::bridge(spec.disks.len());
-    for number in 0..spec.disks.len() {
-        let boot = if number == 0 { boot(spec, Boot::Disk) } else { String::new() };
-        let more = scsi::own(number) + &boot + &iotune(spec.limits);
-        devices += &disk(&volumes::disk(vm, number), number, &more, desired);
-    }
-    let more = scsi::target(scsi::SEED) + "\n      <readonly/>";
-    devices += &disk(&volumes::seed(vm), spec.disks.len(), &more, desired);
-    devices.extend(attached.iter().map(|it| volume(it, spec, desired)));
-    devices += &drive(spec, desired);
-    for (nic, mac) in spec.nics.iter().zip(macs(vm, spec)) {
-        devices += &card(nic, mac, desired.upstream.as_ref())?;
-    }
+    let (spec, board) = (&order.spec, Board::of(desired.architecture));
+    let mut devices = pci::controllers(spec, board);
+    devices += &drives::all(vm, order, desired);
+    devices += &cards::all(vm, spec, desired.upstream.as_ref())?;
     for name in &spec.devices {
         let address = desired.devices.get(name).and_then(host_device);
         devices += &address.ok_or_else(|| format!("its node has no device {name} for VMs"))?;
@@ -165,9 +137,10 @@ fn own_devices(vm: &VmId, order: &Order, desired: &Desired) -> Result<String, St
     Ok(devices + if spec.tpm { &tpm } else { "" })
 }
 
-/// A PCI device of the node. libvirt takes it from its driver while the VM runs.
-fn host_device(path: &PciPath) -> Option<String> {
-    let address = pci_address(path)?;
+/// A device of the node. libvirt takes it from its driver while the VM runs.
+fn host_device(device: &VmDevice) -> Option<String> {
+    let Some(path) = device.pci() else { return usb::element(device) };
+    let address = pci_address(&path)?;
     Some(format!(
         "
     <hostdev mode='subsystem' type='pci' managed='yes'>
@@ -183,40 +156,32 @@ pub(super) fn pci_address(path: &PciPath) -> Option<String> {
     Some(format!("domain='0x{domain}' bus='0x{bus}' slot='0x{slot}' function='0x{function}'"))
 }
 
-/// The place of a device in the boot order.
-fn boot(spec: &Spec, device: Boot) -> String {
-    let order: &[Boot] = if spec.boot.is_empty() { &[Boot::Disk, Boot::Cd] } else { &spec.boot };
-    let place = order.iter().position(|other| *other == device);
-    place.map(|place| format!("\n      <boot order='{}'/>", place + 1)).unwrap_or_default()
+/// The place of a device in the boot order, from 1; `None`: the VM does not boot from it.
+pub(super) fn boot_order(place: Option<usize>) -> String {
+    place.map(|place| format!("\n      <boot order='{place}'/>")).unwrap_or_default()
 }
 
-/// The limits of a disk.
-pub(super) fn iotune(Limits { iops, bandwidth, cpu: _ }: Limits) -> String {
-    if (iops, bandwidth) == (0, 0) {
-        return String::new();
-    }
-    format!(
-        "\n      <iotune><total_iops_sec>{iops}</total_iops_sec>\
-         <total_bytes_sec>{bandwidth}</total_bytes_sec></iotune>"
-    )
-}
-
-/// The CD drive, with or without a medium.
-pub(super) fn drive(spec: &Spec, desired: &Desired) -> String {
-    let (bus, target) = Board::of(desired.architecture).drive;
-    let source = spec.iso.as_ref().map(|image| source(&volumes::image(image), desired));
-    format!(
-        "
-    <disk type='{kind}' device='cdrom'>
-      <driver name='qemu' type='raw'/>{source}
-      <target dev='{DRIVE}' bus='{bus}'/>
-      <address type='drive' controller='0' bus='0' target='{target}' unit='0'/>
-      <readonly/>{boot}
-    </disk>",
-        kind = if source.is_some() { "network" } else { "file" },
-        source = source.unwrap_or_default(),
-        boot = boot(spec, Boot::Cd),
-    )
+/// The controllers for USB and SCSI, and the tablet of a PC, which keeps the pointer of the OS under that of the viewer.
+fn controllers(spec: &Spec, desired: &Desired) -> String {
+    let has_tablet = is_revised(spec) && Board::of(desired.architecture).is_pc;
+    let usb = if has_tablet || usb::is_used(spec, desired) {
+        format!(
+            "<controller type='usb' model='qemu-xhci' ports='15'>{}</controller>",
+            pci::slot(pci::USB)
+        )
+    } else {
+        "<controller type='usb' model='none'/>".to_owned()
+    };
+    let scsi = if is_revised(spec) {
+        let slot = pci::slot(pci::SCSI);
+        format!(
+            "<controller type='scsi' model='virtio-scsi'><driver iothread='1'/>{slot}</controller>"
+        )
+    } else {
+        "<controller type='scsi' model='virtio-scsi'/>".to_owned()
+    };
+    let tablet = if has_tablet { "\n    <input type='tablet' bus='usb'/>" } else { "" };
+    format!("\n    {usb}\n    {scsi}{tablet}")
 }
 
 /// The devices that every VM has.
@@ -224,11 +189,12 @@ pub(super) fn drive(spec: &Spec, desired: &Desired) -> String {
 /// The machine type q35 has a watchdog of its own, which resets the VM if its OS uses it. libvirt's socket of the screen is in
 /// a folder that only root and QEMU can read. The socket of the console keeps its owner, so that it gets the
 /// group of its folder.
-fn common_devices(vm: &VmId, name: &VmName, Board { video, panic, .. }: &Board) -> String {
+fn common_devices(vm: &VmId, Order { name, spec, .. }: &Order, board: &Board) -> String {
+    let Board { video, panic, .. } = board;
+    // QEMU ignores the reports while a PCI device of the node can write into the memory.
+    let reporting = if is_revised(spec) { " freePageReporting='on'" } else { "" };
     format!(
         "
-    <controller type='usb' model='none'/>
-    <controller type='scsi' model='virtio-scsi'/>
     <serial type='unix'>
       <source mode='bind' path='{console}'><seclabel model='dac' relabel='no'/></source>
       <log file='{LOGS}/{name}.console.log' append='on'/>
@@ -238,7 +204,7 @@ fn common_devices(vm: &VmId, name: &VmName, Board { video, panic, .. }: &Board) 
     <graphics type='vnc'><listen type='socket'/></graphics>
     {video}
     <rng model='virtio'><backend model='random'>/dev/urandom</backend></rng>
-    <memballoon model='virtio'/>
+    <memballoon model='virtio'{reporting}/>
     {panic}",
         console = escaped(&console(vm)),
         name = escaped(name.as_str()),
@@ -274,93 +240,13 @@ pub fn mac(vm: &VmId, card: usize) -> MacAddr {
 
 /// UEFI, with its variables in a volume of the VM.
 fn uefi(vm: &VmId, spec: &Spec, desired: &Desired) -> String {
-    let source = source(&volumes::firmware(vm), desired);
+    let source = drives::source(&volumes::firmware(vm), desired);
     let Uefi { code, secure, .. } = Board::of(desired.architecture).uefi(spec);
     format!(
         "
     <loader readonly='yes'{secure} type='pflash'>{code}</loader>
     <nvram type='network'>{source}</nvram>"
     )
-}
-
-/// A disk with the name for this number, and with further elements.
-pub(super) fn disk(volume: &str, number: usize, more: &str, desired: &Desired) -> String {
-    format!(
-        "
-    <disk type='network' device='disk'>
-      <driver name='qemu' type='raw' cache='none' discard='unmap' error_policy='stop' rerror_policy='stop'/>
-      {source}
-      <target dev='{name}' bus='scsi'/>{more}
-    </disk>",
-        source = source(volume, desired),
-        name = disk_name(number),
-    )
-}
-
-/// An attached volume. Its name is its serial number, by which the OS finds it.
-pub(super) fn volume(it: &Attached, spec: &Spec, desired: &Desired) -> String {
-    let (number, name) = (FIRST_SLOT + usize::from(it.slot), escaped(it.name.as_str()));
-    let mut more =
-        format!("\n      <serial>{name}</serial>{}{}", scsi::target(number), iotune(spec.limits));
-    if it.slot == 0 && spec.disks.is_empty() && !spec.boot.is_empty() {
-        more += &boot(spec, Boot::Disk);
-    }
-    disk(&volumes::separate(&it.id), number, &more, desired)
-}
-
-/// A volume in Ceph, with the key for it.
-fn source(volume: &str, desired: &Desired) -> String {
-    let auth = match &desired.user {
-        Some(user) => login::element(user, login::SECRET),
-        None => login::element("libvirt", &desired.secret),
-    };
-    format!("<source protocol='rbd' name='{}/{}'>{auth}</source>", volumes::POOL, escaped(volume))
-}
-
-/// The name of a disk as Linux counts them: `sda` to `sdz`, then `sdaa`.
-fn disk_name(number: usize) -> String {
-    let mut name = if number < 26 { "sd".to_owned() } else { disk_name(number / 26 - 1) };
-    name.extend(('a'..='z').nth(number % 26));
-    name
-}
-
-/// A network card. In an upstream network without a bridge, it shares the link of the node (macvtap): then the VM reaches all machines on the
-/// network except its own node.
-pub(super) fn card(nic: &Nic, mac: MacAddr, upstream: Option<&Upstream>) -> Result<String, String> {
-    let alias =
-        nic.mac.map(|_| format!("<alias name='{GIVEN}{}'/>", names::port(mac))).unwrap_or_default();
-    if nic.network != UPSTREAM {
-        // libvirt only creates the interface. `trilith-network` connects it once its rules are in force.
-        let (managed, teaming) = match nic.sriov {
-            None => ("", ""),
-            // The hook `qemu.d/functions` creates this interface.
-            Some(Sriov::Macvtap) => (" managed='no'", ""),
-            Some(Sriov::Hostdev) => ("", "\n      <teaming type='persistent'/>"),
-        };
-        return Ok(format!(
-            "
-    <interface type='ethernet'>
-      <mac address='{mac}'/>
-      <target dev='{}'{managed}/>
-      <model type='virtio'/>{alias}{teaming}
-    </interface>",
-            names::port(mac)
-        ));
-    }
-    let Upstream { link, bridge, .. } = upstream.ok_or("this node has no upstream network")?;
-    let (kind, source) = if *bridge {
-        ("bridge", format!("bridge='{}'", escaped(link.as_str())))
-    } else {
-        ("direct", format!("dev='{SHARED_LINK}' mode='bridge'"))
-    };
-    Ok(format!(
-        "
-    <interface type='{kind}'>
-      <mac address='{mac}'/>
-      <source {source}/>
-      <model type='virtio'/>{alias}
-    </interface>"
-    ))
 }
 
 /// Escapes the characters with a meaning in XML.
@@ -410,7 +296,12 @@ mod tests {
                     Ok(case) => case,
                     Err(error) => return format!("{error}\n"),
                 };
-            match definition(&id(), &order, &desired, Processor { kvm, hidden: &hidden }) {
+            match definition(
+                &id(),
+                &order,
+                &desired,
+                Processor { kvm, hidden: &hidden, address_bits: 48 },
+            ) {
                 Ok(xml) => {
                     let vm = Vm::read(&xml, |_| false).unwrap();
                     assert_eq!((vm.stuck, start(&xml)), (None, Some(order.start)), "{xml}");
@@ -441,8 +332,8 @@ mod tests {
 
     #[test]
     fn disks_are_named_as_by_linux_and_texts_are_escaped() {
-        let names = [0, 25, 26, 51, 52].map(disk_name);
-        assert_eq!(names, ["sda", "sdz", "sdaa", "sdaz", "sdba"]);
+        let names = [0, 25, 26, 51, 52].map(drives::letters);
+        assert_eq!(names, ["a", "z", "aa", "az", "ba"]);
         assert_eq!(escaped("<a b='\"&\"'>"), "&lt;a b=&apos;&quot;&amp;&quot;&apos;&gt;");
     }
 }

@@ -10,14 +10,16 @@ use std::net::IpAddr;
 use roxmltree::{Document, Node};
 use serde::{Deserialize, Serialize};
 
-use super::definition::{self, GIVEN, card, disk, drive, escaped, iotune, mac, macs};
+use super::definition::{self, escaped};
 use super::orders::Desired;
-use super::{child, cpus, functions, memory, scsi};
+use super::{child, cpus, drives, functions, memory, scsi};
 use crate::types::names::{MacAddr, VmId};
 use crate::types::networks::functions::Reservations;
 use crate::types::vms::live::{Control, Done, Live};
-use crate::types::vms::{Limits, Nic, Order, Power, Spec, UPSTREAM, volumes};
+use crate::types::vms::{Limits, Order, Power, Spec, volumes};
+pub use network::Card;
 
+mod network; // changes of network cards
 #[cfg(test)]
 mod tests;
 
@@ -30,9 +32,6 @@ pub const FROZEN: u64 = 30;
 /// Maximum of reported addresses of a VM. Its OS must not be able to fill the report of its node.
 const ADDRESSES: usize = 8;
 
-/// Maximum of network cards of a VM.
-const CARDS: usize = 16;
-
 /// The present hardware of a running VM.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -43,8 +42,10 @@ pub struct Hardware {
     pub quota: Option<u64>,
     /// The Ethernet addresses of the network cards.
     pub cards: BTreeSet<String>,
-    /// Those of them that the description of the VM has given.
-    pub given: BTreeSet<String>,
+    /// The details of these cards, by their addresses.
+    pub interfaces: BTreeMap<String, Card>,
+    /// The numbers of the PCIe ports without a device.
+    pub free_ports: BTreeSet<usize>,
     /// The memory in bytes.
     pub memory: u64,
     /// libvirt's name of each disk, by its volume.
@@ -53,14 +54,16 @@ pub struct Hardware {
     pub seed: Option<usize>,
     /// Whether its OS has suspended it to RAM, which is possible if an earlier release has started it.
     pub asleep: bool,
-    /// The volume in the CD drive.
-    pub cd: Option<String>,
+    /// The volume in each CD drive, by libvirt's name of the drive.
+    pub media: BTreeMap<String, Option<String>>,
     /// Whether a command has paused the VM.
     pub paused: bool,
     /// libvirt's number of the QEMU process.
     pub process: u32,
     /// The standby cards that have no virtual function beside them.
     pub standby: BTreeSet<MacAddr>,
+    /// The copy of a disk that QEMU makes.
+    pub mirror: Option<super::mirror::Job>,
 }
 
 /// A request to the guest agent of a VM within the last [`FROZEN`] seconds.
@@ -88,6 +91,8 @@ pub enum Action {
     Resume,
     /// End the sleep of the OS.
     Wake,
+    /// Take a step in the move of a disk. The text describes it.
+    Mirror(super::mirror::Call, String),
     /// Store that the file systems may be frozen, freeze them, then store [`Done`] with the result.
     Freeze,
     /// Thaw the file systems, then store [`Done`] with the result.
@@ -110,8 +115,10 @@ pub enum Edit {
     Cpus(u16),
     /// Set the limit of CPU time, as in [`Hardware::quota`].
     Quota(Option<u64>),
-    /// Give the CD drive this definition.
+    /// Give a CD drive this definition.
     Medium(String),
+    /// Give a network card this definition, which has another state of its link.
+    Link(String),
     /// Announce the size of a disk to the VM, and set its limits.
     Disk {
         /// libvirt's name of it.
@@ -150,12 +157,16 @@ pub(super) fn next(
     if let Some(change) = thaw(vm.live, vm.recent, order).filter(|_| !vm.hardware.paused) {
         return Some(change);
     }
+    let mirror = super::mirror::next((vm.id, vm.hardware), done, order, desired);
+    if mirror.is_some() || done.is_held() {
+        return mirror;
+    }
     let answers = vm.live.agent && !vm.hardware.paused;
     let freeze = order.and_then(|order| order.freeze.clone());
     if answers && !done.frozen && freeze.is_some() && freeze != done.freeze {
         return Some((Action::Freeze, Done { frozen: true, freeze, held: None, ..done.clone() }));
     }
-    let order @ Order { control: Control { changes, resets, suspended }, power, .. } = order?;
+    let order @ Order { control: Control { changes, resets, suspended, .. }, power, .. } = order?;
     // A suspended VM cannot shut down.
     let suspended = *suspended && *power == Power::On;
     let mut next = done.clone();
@@ -217,9 +228,13 @@ fn edits(vm: Running<'_>, order: &Order, desired: &Desired) -> Vec<Edit> {
     edits.extend((quota != now.quota).then_some(Edit::Quota(quota)));
     edits.extend(disks(vm, spec, desired));
     edits.extend(attached(now, order, desired));
-    edits.extend(network_cards(vm, spec, desired));
-    if spec.iso.as_ref().map(volumes::image) != now.cd {
-        edits.push(Edit::Medium(drive(spec, desired)));
+    edits.extend(network::edits(vm, spec, desired));
+    let medium = |drive: &str| now.media.get(drive).cloned().flatten();
+    if spec.iso.as_ref().map(volumes::image) != medium(drives::FIRST_DRIVE) {
+        edits.push(Edit::Medium(drives::first_drive(spec, desired)));
+    }
+    if spec.hardware.second_iso.as_ref().map(volumes::image) != medium(drives::SECOND_DRIVE) {
+        edits.push(Edit::Medium(drives::second_drive(spec, desired)));
     }
     edits
 }
@@ -232,14 +247,21 @@ fn present(now: &Hardware, volume: &str, size: u64, limits: Limits) -> Option<Ed
 
 /// The changes of the VM's own disks.
 fn disks(vm: Running<'_>, spec: &Spec, desired: &Desired) -> Vec<Edit> {
-    let edits = spec.disks.iter().enumerate().map(|(number, wanted)| {
-        let volume = volumes::disk(vm.id, number);
+    let used: BTreeSet<&str> = vm.hardware.disks.values().filter_map(|it| it.get(2..)).collect();
+    let mut free =
+        (0..drives::FIRST_SLOT).filter(|it| !used.contains(drives::letters(*it).as_str()));
+    let edits = spec.numbered_disks().map(|(number, wanted)| {
+        let volume = wanted.volume(vm.id, number);
         present(vm.hardware, &volume, wanted.size, spec.limits).unwrap_or_else(|| {
             let is_taken = vm.hardware.seed == Some(number);
-            let address = if is_taken { scsi::target(number + 1) } else { scsi::own(number) };
-            let more = address + &iotune(spec.limits);
-            // The seed volume has taken one of libvirt's names, which the OS does not see.
-            Edit::Attach(disk(&volume, number + 1, &more, desired))
+            let address = if is_taken {
+                scsi::target(number + 1)
+            } else {
+                drives::address(wanted.bus, number)
+            };
+            let more = [drives::serial(wanted, number), address, drives::iotune(spec.limits)];
+            let name = (wanted.bus, free.next().unwrap_or_default());
+            Edit::Attach(drives::disk(&volume, name, &more.concat(), spec, desired))
         })
     });
     edits.collect()
@@ -260,28 +282,9 @@ fn attached(now: &Hardware, order: &Order, desired: &Desired) -> Vec<Edit> {
     let limits = order.spec.limits;
     let others = order.attached.iter().map(|it| {
         let present = present(now, &volumes::separate(&it.id), it.size, limits);
-        present.unwrap_or_else(|| Edit::Attach(definition::volume(it, &order.spec, desired)))
+        present.unwrap_or_else(|| Edit::Attach(drives::volume(it, &order.spec, desired)))
     });
     removals.chain(others).collect()
-}
-
-/// The changes that remove and add network cards. Cards that a person has added stay.
-fn network_cards(vm: Running<'_>, spec: &Spec, desired: &Desired) -> Vec<Edit> {
-    let (wanted, present, upstream) =
-        (macs(vm.id, spec), &vm.hardware.cards, desired.upstream.as_ref());
-    let is_own = |it: &&String| {
-        vm.hardware.given.contains(*it)
-            || (0..CARDS).any(|card| mac(vm.id, card).to_string() == **it)
-    };
-    let removals = present.iter().filter(is_own).filter_map(|mark| {
-        let mac = MacAddr::try_from(mark.clone()).ok().filter(|mac| !wanted.contains(mac))?;
-        let definition = card(&Nic::new(UPSTREAM), mac, upstream).ok()?;
-        Some(Edit::Detach { definition, mark: mark.clone() })
-    });
-    let new = spec.nics.iter().zip(&wanted).filter(|(_, mac)| !present.contains(&mac.to_string()));
-    removals
-        .chain(new.filter_map(|(nic, mac)| card(nic, *mac, upstream).ok().map(Edit::Attach)))
-        .collect()
 }
 
 /// Parses libvirt's description of a running VM; `None`: it is invalid.
@@ -296,10 +299,14 @@ pub fn read(xml: &str) -> Option<(Live, Hardware)> {
     let done = root.descendants().find(|node| node.has_tag_name((NAMESPACE, "done")));
     let done = done.and_then(|done| serde_json::from_str(done.text()?).ok());
     let mut live = Live { done: done.unwrap_or_default(), ..Live::default() };
-    for device in child(root, "devices")?.children() {
+    let devices = child(root, "devices")?;
+    hardware.free_ports = network::free_ports(devices);
+    for device in devices.children() {
         let target = |name| child(device, "target").and_then(|target| target.attribute(name));
         match (device.tag_name().name(), device.attribute("device")) {
-            ("disk", Some("cdrom")) => hardware.cd = volume(device),
+            ("disk", Some("cdrom")) => {
+                hardware.media.extend(target("dev").map(|name| (name.to_owned(), volume(device))));
+            }
             ("disk", _) => {
                 hardware.disks.extend(volume(device).zip(target("dev").map(Into::into)));
                 hardware.seed =
@@ -308,9 +315,7 @@ pub fn read(xml: &str) -> Option<(Live, Hardware)> {
             ("interface", _) => {
                 let mac = child(device, "mac").and_then(|mac| mac.attribute("address"));
                 hardware.cards.extend(mac.map(str::to_owned));
-                let alias =
-                    child(device, "alias").and_then(|it| it.attribute("name")?.strip_prefix(GIVEN));
-                hardware.given.extend(alias.and(mac).map(str::to_owned));
+                hardware.interfaces.extend(mac.map(str::to_owned).zip(Card::read(device, xml)));
                 hardware.standby.extend(functions::lone_standby(device));
             }
             ("channel", _) => live.agent |= target("state") == Some("connected"),
@@ -319,6 +324,7 @@ pub fn read(xml: &str) -> Option<(Live, Hardware)> {
     }
     let ids = hardware.disks.keys().filter_map(|volume| volume.strip_prefix(volumes::SEPARATE));
     live.volumes = ids.filter_map(|id| id.to_owned().try_into().ok()).collect();
+    hardware.mirror = super::mirror::read(root);
     Some((live, hardware))
 }
 
@@ -356,6 +362,7 @@ impl fmt::Display for Action {
             Self::Suspend => "suspend",
             Self::Resume => "resume",
             Self::Wake => "wake",
+            Self::Mirror(_, text) => text.as_str(),
             Self::Freeze => "freeze the file systems of",
             Self::Thaw => "thaw the file systems of",
         })

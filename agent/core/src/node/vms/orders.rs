@@ -15,7 +15,7 @@ use super::definition::{Processor, definition};
 use super::live::{self, Action, Hardware, Recent, Running};
 use crate::node::libvirt::StorageSecret;
 use crate::types::architecture::Architecture;
-use crate::types::names::{IfName, LabelKey, PciPath, VmId, VmName};
+use crate::types::names::{IfName, LabelKey, VmDevice, VmId, VmName};
 use crate::types::networks::functions::Reservations;
 use crate::types::status::{Details, Values};
 use crate::types::subject::{OnFailure, Plan, Subject};
@@ -53,9 +53,9 @@ pub struct Desired {
     /// The link of the upstream network.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub upstream: Option<Upstream>,
-    /// The PCI devices that VMs can get, by their names.
+    /// The PCI and USB devices that VMs can get, by their names.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub devices: BTreeMap<LabelKey, PciPath>,
+    pub devices: BTreeMap<LabelKey, VmDevice>,
 }
 
 impl Desired {
@@ -104,6 +104,8 @@ pub struct Observed {
     pub asked: BTreeMap<VmId, u64>,
     /// Whether VMs run under KVM.
     pub kvm: bool,
+    /// The width of the node's physical addresses; 0: it is unknown.
+    pub address_bits: u8,
     /// The hardware of the VMs that run and can be changed now. A VM cannot be changed while it moves.
     pub hardware: BTreeMap<VmId, Hardware>,
     /// The VMs whose memory was copied to another node by a migration that was then interrupted. They are paused.
@@ -178,6 +180,8 @@ impl Subject for Vms {
             !seen.state.has_qemu() && orders.get(*vm).is_none_or(|order| order.start > seen.start)
         });
         steps.extend(over.map(|(vm, _)| Step::Forget(vm.clone())));
+        let processor =
+            Processor { kvm: observed.kvm, hidden, address_bits: observed.address_bits };
         steps.extend(orders.iter().filter_map(|(vm, order)| match domains.get(vm) {
             Some(seen) if seen.state.has_qemu() => stop(vm, order, seen, observed),
             Some(seen) if seen.start >= order.start => None,
@@ -186,7 +190,7 @@ impl Subject for Vms {
                 let stopped = RunState::Ended { why: Ended::Stopped };
                 Some(Step::Note(vm.clone(), Seen::new(order.start, stopped)))
             }
-            _ => Some(start(vm, order, desired, Processor { kvm: observed.kvm, hidden })),
+            _ => Some(start(vm, order, desired, processor)),
         }));
         if observed.awaits_key {
             steps.retain(|it| {

@@ -8,7 +8,7 @@ use roxmltree::Node;
 use super::child;
 
 /// The number of disks without an address that libvirt puts on each controller.
-const UNITS: usize = 7;
+pub(super) const UNITS: usize = 7;
 
 /// The target of the seed. Linux finds it after the disks and before the volumes, and no added disk needs its address.
 pub(super) const SEED: usize = 17;
@@ -18,16 +18,9 @@ pub(super) fn target(number: usize) -> String {
     format!("\n      <address type='drive' controller='0' target='{number}'/>")
 }
 
-/// The address and the serial number of the VM's disk with this number.
-pub(super) fn own(number: usize) -> String {
-    let address =
-        format!("\n      <address type='drive' controller='0' target='0' unit='{number}'/>");
-    match (number / UNITS, number % UNITS) {
-        (0, _) => address,
-        (controller, unit) => {
-            format!("\n      <serial>drive-scsi{controller}-0-{unit}</serial>{address}")
-        }
-    }
+/// The serial number of the VM's disk with this number, unless it has a given one.
+pub(super) fn serial(number: usize) -> Option<String> {
+    (number >= UNITS).then(|| format!("drive-scsi{}-0-{}", number / UNITS, number % UNITS))
 }
 
 /// The number of the disk whose place a device in libvirt's description has; `None`: it has a target for itself.
@@ -35,10 +28,4 @@ pub(super) fn place(disk: Node<'_, '_>) -> Option<usize> {
     let number =
         |name| child(disk, "address")?.attribute(name)?.parse::<u16>().ok().map(usize::from);
     (number("target")? == 0).then_some(number("controller")? * UNITS + number("unit")?)
-}
-
-/// The PCI bridge of a VM with this number of disks. Earlier releases had a second controller behind it. It takes the first
-/// PCIe port, so without it the network cards of such a VM would get other addresses and names.
-pub(super) fn bridge(disks: usize) -> &'static str {
-    if disks < UNITS { "" } else { "\n    <controller type='pci' model='pcie-to-pci-bridge'/>" }
 }

@@ -13,9 +13,11 @@ use tokio::time::Instant;
 use tracing::warn;
 use trilith_core::cluster::vms::stops::Delivery;
 use trilith_core::node::libvirt::Kvm;
+use trilith_core::node::vms::cpu;
 use trilith_core::node::vms::late::LateSteps;
 use trilith_core::node::vms::live::{Action, FROZEN, Recent};
 use trilith_core::node::vms::orders::{Desired, Observed, Starts, Step, Vms, left};
+use trilith_core::node::vms::usb;
 use trilith_core::types::names::VmId;
 use trilith_core::types::networks::functions::{self, Reservations};
 use trilith_core::types::vms::{ORDERS, Orders, Power, RunState, Seen};
@@ -38,6 +40,7 @@ mod domains; // the states of VMs in libvirt
 mod guests; // the addresses of VMs
 mod link; // the name of the upstream link in definitions of VMs
 mod live; // changes of running VMs
+mod mirror; // copies of disks
 
 /// The agent's notes about starts, in JSON. They are in memory, because they are valid for one boot.
 const STARTS: &str = "/run/trilith/vms.json";
@@ -64,6 +67,8 @@ pub(crate) struct OrderedVms {
     /// The steps that have outlasted [`LIMIT`].
     late: LateSteps<Detached>,
     prober: Prober,
+    /// The width of the node's physical addresses; 0: it is unknown.
+    address_bits: u8,
     /// Watches the orders and the daemon's socket.
     files: Watched,
     /// The time of the last request to shut down.
@@ -81,6 +86,7 @@ pub(crate) struct OrderedVms {
     /// The last request to each guest agent, with the time of its end.
     recent: BTreeMap<VmId, (Recent, Instant)>,
     guests: Guests,
+    gauges: mirror::Gauges,
 }
 
 /// A failed observation or step.
@@ -101,10 +107,13 @@ impl OrderedVms {
     pub(crate) fn new() -> Self {
         let mut worker = Worker::new(address());
         (worker.limit, worker.logs) = (LIMIT, false);
+        let cpuinfo = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
         Self {
+            address_bits: cpu::address_bits(&cpuinfo).unwrap_or_default(),
             delivered: BTreeMap::new(),
             shutdowns: Calls::new(address(), worker.news()),
             freezes: Calls::new(address(), worker.news()),
+            gauges: mirror::Gauges::new(Calls::new(address(), worker.news())),
             worker,
             late: LateSteps::default(),
             prober: Prober::default(),
@@ -140,6 +149,7 @@ impl OrderedVms {
             starts,
             asked: asked.collect(),
             kvm,
+            address_bits: self.address_bits,
             hardware: hardware.unwrap_or_default(),
             stranded,
             recent,
@@ -224,6 +234,7 @@ impl OrderedVms {
                 if found.moves || found.states.values().any(|seen| seen.live.done.frozen) {
                     self.again = Some(Instant::now() + SOON);
                 }
+                self.again = self.gauges.follow(&mut found)?.or(self.again);
                 self.add_addresses(&mut found.states);
                 Ok(Some(found))
             }
@@ -256,7 +267,7 @@ impl OrderedVms {
         match step {
             Step::Note(vm, seen) => note(vm, seen.clone()),
             Step::Start { vm, start, definition, name: _ } => {
-                self.start(vm, *start, definition.clone()).await
+                self.start(vm, *start, definition).await
             }
             Step::Forget(vm) => self.change(vm, |domain| domain.undefine_flags(EVERYTHING)).await,
             Step::Abandon(vm) => self.change(vm, abandon).await,
@@ -282,9 +293,13 @@ impl OrderedVms {
 
     /// Defines and starts a VM. An error of libvirt is a result of the start, not of this step: it is noted, and the
     /// controller decides when to try again.
-    async fn start(&mut self, vm: &VmId, start: u64, xml: String) -> Result<(), VmsError> {
+    async fn start(&mut self, vm: &VmId, start: u64, xml: &str) -> Result<(), VmsError> {
         // A start that is noted and then not even tried would be lost.
         self.worker.is_free()?;
+        let xml = match usb::resolved(xml, |path| std::fs::read_to_string(path).ok()) {
+            Ok(xml) => xml,
+            Err(error) => return note(vm, Seen::new(start, RunState::Failed { error })),
+        };
         note(vm, left(start))?;
         self.requests = self.requests.saturating_add(2);
         let create = move |connect: &Connect| Domain::define_xml(connect, &xml)?.create().map(drop);

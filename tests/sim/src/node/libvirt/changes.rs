@@ -55,6 +55,7 @@ impl Libvirt {
                 emulator.take_guest()?;
                 emulator.store(done).await
             }
+            Action::Mirror(call, _) => emulator.mirror(call, done).await,
             Action::Wake => Err("the guest is not suspended to RAM".to_owned()),
             Action::Freeze => {
                 emulator.store(Done { freeze: None, ..done.clone() }).await?;
@@ -85,7 +86,7 @@ impl Emulator {
         Ok(())
     }
 
-    async fn store(&self, done: Done) -> Answer<()> {
+    pub(super) async fn store(&self, done: Done) -> Answer<()> {
         self.idle().await?;
         self.with(|it| it.done = done)
     }
@@ -100,7 +101,7 @@ impl Emulator {
     }
 
     /// Stops or continues the CPUs.
-    async fn switch(&self, from: Run, to: Run) -> Answer<()> {
+    pub(super) async fn switch(&self, from: Run, to: Run) -> Answer<()> {
         self.idle().await?;
         self.thawed().await?;
         self.change(|it| {
@@ -138,20 +139,21 @@ impl Emulator {
 fn apply(hardware: &mut Hardware, edit: &Edit) {
     match edit {
         Edit::Attach(xml) => {
-            let Hardware { disks, cards, given, .. } = device(xml);
+            let Hardware { disks, cards, interfaces, .. } = device(xml);
             hardware.disks.extend(disks);
             hardware.cards.extend(cards);
-            hardware.given.extend(given);
+            hardware.interfaces.extend(interfaces);
             hardware.memory += dimm(xml).unwrap_or_default();
         }
         Edit::Detach { mark, definition: _ } => {
             hardware.disks.remove(mark);
             hardware.cards.remove(mark);
-            hardware.given.remove(mark);
+            hardware.interfaces.remove(mark);
         }
         Edit::Cpus(number) => hardware.cpus = usize::from(*number),
         Edit::Quota(quota) => hardware.quota = *quota,
-        Edit::Medium(xml) => hardware.cd = device(xml).cd,
+        Edit::Medium(xml) => hardware.media.extend(device(xml).media),
+        Edit::Link(xml) => hardware.interfaces.extend(device(xml).interfaces),
         // No observation shows the size or the limits of a disk.
         Edit::Disk { .. } => {}
     }

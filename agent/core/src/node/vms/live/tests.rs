@@ -6,8 +6,8 @@ use crate::node::vms::arrival::objection;
 use crate::node::vms::definition::{Processor, mac};
 use crate::node::vms::orders::{Step, Vms};
 use crate::types::subject::Subject as _;
-use crate::types::vms::Disk;
 use crate::types::vms::features::Features;
+use crate::types::vms::{Disk, Nic, UPSTREAM};
 
 fn id() -> VmId {
     VmId::try_from("2f1f7a5e-0d1c-4c56-9a53-5a1d6ab0c0aa".to_owned()).unwrap()
@@ -26,7 +26,7 @@ impl Case {
         let spec = json!({"memory": 1 << 30, "disks": [{"size": 512}], "iso": "setup"});
         let order = json!({"name": "web1", "start": 1, "power": "on", "spec": spec});
         let order = serde_json::from_value(order).unwrap();
-        let processor = Processor { kvm: true, hidden: &Features::default() };
+        let processor = Processor { kvm: true, hidden: &Features::default(), address_bits: 46 };
         let xml = definition(&id(), &order, &Desired::default(), processor).unwrap();
         let (live, hardware) = read(&xml).unwrap();
         Self { order, live: Live { agent: true, ..live }, hardware, recent: None }
@@ -73,11 +73,11 @@ fn cpus_cards_and_volumes_are_added_and_only_cards_and_volumes_are_removed() {
     let volume = json!([{"id": id(), "name": "data", "size": 512, "slot": 1}]);
     large.attached = serde_json::from_value(volume).unwrap();
     let changes = |from: &Order, to: &Order| {
-        let processor = Processor { kvm: true, hidden: &Features::default() };
+        let processor = Processor { kvm: true, hidden: &Features::default(), address_bits: 46 };
         let (live, mut hardware) =
             read(&definition(&id(), from, &desired, processor).unwrap()).unwrap();
         // A person has added this card with virsh.
-        hardware.cards.insert("52:54:00:aa:bb:cc".into());
+        hardware.interfaces.insert("52:54:00:aa:bb:cc".into(), Card::default());
         assert_eq!(live.volumes.len(), from.attached.len());
         let vm = Running { id: &id(), live: &live, hardware: &hardware, recent: None };
         let mut edits = edits(vm, to, &desired);
@@ -181,7 +181,7 @@ fn a_sleeping_vm_is_woken() {
 fn with_disks(count: usize) -> (Order, String) {
     let mut order = Case::new().order;
     order.spec.disks = vec![Disk::new(512); count];
-    let processor = Processor { kvm: true, hidden: &Features::default() };
+    let processor = Processor { kvm: true, hidden: &Features::default(), address_bits: 46 };
     let xml = definition(&id(), &order, &Desired::default(), processor).unwrap();
     (order, xml)
 }
@@ -243,7 +243,7 @@ fn each_qemu_process_gets_its_virtual_function_once_and_can_still_move() {
     let cards = json!([{"network": "a", "sriov": "hostdev"}, {"network": "b", "sriov": "macvtap"}]);
     let mut order = Case::new().order;
     order.spec.nics = serde_json::from_value(cards).unwrap();
-    let processor = Processor { kvm: true, hidden: &Features::default() };
+    let processor = Processor { kvm: true, hidden: &Features::default(), address_bits: 46 };
     let xml = definition(&id(), &order, &Desired::default(), processor).unwrap();
     let (vm, cards) = functions::cards(&xml).unwrap();
     assert!(
@@ -280,4 +280,64 @@ fn each_qemu_process_gets_its_virtual_function_once_and_can_still_move() {
         stuck(&with).is_none()
             && stuck(&with.replace("<teaming type='persistent'/>", "")).is_some()
     );
+}
+
+/// The changes from one description to another, without those of sizes and limits. The PCIe ports 9 and 10 are free.
+fn differences(from: &str, to: &str) -> Vec<Edit> {
+    let order = |spec: &str| -> Order {
+        let text = format!("{{name: a, start: 1, power: on, spec: {{memory: 1048576, {spec}}}}}");
+        serde_yaml::from_str(&text).unwrap()
+    };
+    let desired: Desired = serde_yaml::from_str("{upstream: {link: br0, bridge: true}}").unwrap();
+    let processor = Processor { kvm: true, hidden: &Features::default(), address_bits: 46 };
+    let ports = [9, 10, 11].map(|it| format!("<controller index='{it}' model='pcie-root-port'/>"));
+    let more = ports.concat() + "<rng><address type='pci' bus='0x0b'/></rng></devices>";
+    let xml = definition(&id(), &order(from), &desired, processor).unwrap();
+    let (live, hardware) = read(&xml.replace("</devices>", &more)).unwrap();
+    let vm = Running { id: &id(), live: &live, hardware: &hardware, recent: None };
+    let mut edits = edits(vm, &order(to), &desired);
+    edits.retain(|edit| !matches!(edit, Edit::Disk { .. }));
+    edits
+}
+
+#[test]
+fn a_change_of_the_link_keeps_the_queues_with_which_the_card_has_started() {
+    let edits = differences(
+        "cpus: 2, hardware: {revision: 2}, nics: [{network: a, down: true}]",
+        "cpus: 3, hardware: {revision: 2}, nics: [{network: a}]",
+    );
+    let [Edit::Cpus(3), Edit::Link(card)] = &edits[..] else { panic!("{edits:#?}") };
+    assert!(card.contains("queues='2'") && card.contains("'up'") && !card.contains("down"));
+}
+
+#[test]
+fn a_card_is_plugged_again_only_if_it_enters_or_leaves_the_upstream_network() {
+    let [one, other, upstream] =
+        ["a", "b", UPSTREAM].map(|it| format!("nics: [{{network: {it}, model: vmxnet3}}]"));
+    assert_eq!(differences(&one, &other), []);
+    for edits in [differences(&one, &upstream), differences(&upstream, &one)] {
+        let [Edit::Detach { mark, .. }, Edit::Attach(card)] = &edits[..] else {
+            panic!("{edits:#?}")
+        };
+        assert!(card.contains(mark) && card.contains("bus='10'"), "{card}");
+    }
+}
+
+#[test]
+fn each_cd_drive_changes_only_its_own_medium() {
+    let both = "iso: a, hardware: {second_iso: b}";
+    for (to, drive) in [("iso: a", "'sdzy'"), ("hardware: {second_iso: b}", "'sdzz'")] {
+        let edits = differences(both, to);
+        assert!(matches!(&edits[..], [Edit::Medium(it)] if it.contains(drive)), "{edits:#?}");
+    }
+}
+
+#[test]
+fn a_disk_that_fills_a_gap_gets_its_own_address_and_a_free_name() {
+    let edits = differences(
+        "disks: [{size: 512}, {size: 512, number: 2}]",
+        "disks: [{size: 512}, {size: 512, serial: new}, {size: 512}]",
+    );
+    let [Edit::Attach(disk)] = &edits[..] else { panic!("{edits:#?}") };
+    assert!(["-disk1'", "'sdd'", "unit='1'", ">new<"].iter().all(|it| disk.contains(it)), "{disk}");
 }

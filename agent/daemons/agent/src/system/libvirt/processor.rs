@@ -7,7 +7,7 @@ use trilith_core::node::vms;
 use trilith_core::node::vms::cpu::{self, Cpu};
 use trilith_core::types::architecture::Architecture;
 use trilith_core::types::status::hosting::MachineVersion;
-use trilith_core::types::vms::features::Features;
+use trilith_core::types::vms::features::{Features, VENDOR};
 use virt::connect::Connect;
 use virt::sys::VIR_CONNECT_BASELINE_CPU_EXPAND_FEATURES;
 
@@ -43,7 +43,10 @@ impl Processor {
     /// The features of the node that the VM with this description does not have; `None`: they are unknown.
     pub(super) fn unused(&mut self, connect: &Connect, description: &str) -> Option<Features> {
         let used = self.expand(connect, &Cpu::of_vm(description)?)?;
-        Some(self.features.without(&used))
+        // A VM of the cluster with a given model names no vendor, but KVM shows its OS that of the node.
+        let is_ordered = || vms::definition::start(description).is_some();
+        let others = self.features.without(&used);
+        Some(others.names().filter(|name| !(name.starts_with(VENDOR) && is_ordered())).collect())
     }
 
     /// All features of a CPU.

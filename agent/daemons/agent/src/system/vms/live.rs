@@ -10,10 +10,7 @@ use virt::sys::{self, VIR_DOMAIN_AFFECT_LIVE as LIVE};
 /// Carries out a change, and stores that it is done. Hardware that QEMU refuses is no error of the node.
 pub(super) fn change(vm: &Domain, action: &Action, done: Done) -> Result<(), Error> {
     match action {
-        Action::Edit(edits) => {
-            let errors: Vec<String> = edits.iter().filter_map(|one| refusal(vm, one)).collect();
-            store(vm, &Done { error: errors.into_iter().next(), ..done })
-        }
+        Action::Edit(edits) => store(vm, &Done { error: first_refusal(vm, edits), ..done }),
         Action::Reset => store(vm, &done).and_then(|()| vm.reset()).map(drop),
         Action::Suspend => store(vm, &done).and_then(|()| vm.suspend()).map(drop),
         Action::Resume => {
@@ -22,6 +19,7 @@ pub(super) fn change(vm: &Domain, action: &Action, done: Done) -> Result<(), Err
             }
             store(vm, &done)
         }
+        Action::Mirror(call, _) => super::mirror::change(vm, call, done),
         Action::Wake => vm.pm_wakeup(0).map(drop),
         Action::Freeze => {
             // The controller takes the snapshot as soon as its name is stored.
@@ -37,6 +35,24 @@ pub(super) fn change(vm: &Domain, action: &Action, done: Done) -> Result<(), Err
             thawed.and(stored)
         }
     }
+}
+
+/// Tries all changes of the hardware, and returns the reason of the first failure.
+fn first_refusal(vm: &Domain, edits: &[Edit]) -> Option<String> {
+    let (mut first, mut kept) = (None, Vec::<&str>::new());
+    for one in edits {
+        // The VM must not get a second card with the address of one that its OS has kept.
+        if matches!(one, Edit::Attach(xml) if kept.iter().any(|mark| xml.contains(&format!("'{mark}'"))))
+        {
+            continue;
+        }
+        let error = refusal(vm, one);
+        if let (Some(_), Edit::Detach { mark, .. }) = (&error, one) {
+            kept.push(mark);
+        }
+        first = first.or(error);
+    }
+    first
 }
 
 /// Changes the hardware, and returns the reason if that has failed.
@@ -63,6 +79,7 @@ fn edit(vm: &Domain, edit: &Edit) -> Result<(), Error> {
             let limit = SchedulerInfo { global_bw, ..SchedulerInfo::default() };
             vm.set_scheduler_parameters_flags(&limit, LIVE).map(drop)
         }
+        Edit::Link(xml) => vm.update_device_flags(xml, LIVE).map(drop),
         // The OS may have locked the tray.
         Edit::Medium(xml) => {
             vm.update_device_flags(xml, LIVE | sys::VIR_DOMAIN_DEVICE_MODIFY_FORCE).map(drop)
@@ -83,7 +100,7 @@ fn store_result(vm: &Domain, done: &Done) -> Result<(), Error> {
     if super::domains::has_job(vm) { Ok(()) } else { store(vm, done) }
 }
 
-fn store(vm: &Domain, done: &Done) -> Result<(), Error> {
+pub(super) fn store(vm: &Domain, done: &Done) -> Result<(), Error> {
     let kind = sys::VIR_DOMAIN_METADATA_ELEMENT.cast_signed();
     vm.set_metadata(kind, Some(&live::element(done)), Some("done"), Some(NAMESPACE), LIVE).map(drop)
 }
