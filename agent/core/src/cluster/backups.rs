@@ -6,7 +6,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
+use serde::ser::SerializeMap;
+use serde::{Deserialize, Serialize, Serializer};
 use utoipa::ToSchema;
 
 use crate::cluster::access::operators::RevokedOperator;
@@ -53,7 +54,7 @@ pub struct BackupId {
 }
 
 /// Everything in a backup but the content of its parts.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Header {
     /// See [`BackupId::series`].
     pub series: String,
@@ -64,10 +65,29 @@ pub struct Header {
     /// The schedule whose retention deletes it; `None`: only people do.
     pub schedule: Option<BackupName>,
     /// The VM, in a backup of one.
+    #[serde(alias = "vm12")]
     pub vm: Option<SavedVm>,
     /// The volume or the image, in a backup of one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub object: Option<items::Object>,
+}
+
+/// Releases before format 12 do not look at the format of a saved VM, and would restore it with other hardware. So newer
+/// records have a key that they do not find.
+impl Serialize for Header {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self { series, created, job, schedule, vm, object } = self;
+        let is_new = vm.as_ref().is_some_and(|it| it.record.format >= super::vms::format::TWELFTH);
+        let mut map = serializer.serialize_map(None)?;
+        map.serialize_entry("series", series)?;
+        map.serialize_entry("created", created)?;
+        map.serialize_entry("job", job)?;
+        map.serialize_entry("schedule", schedule)?;
+        map.serialize_entry(if is_new { "vm12" } else { "vm" }, vm)?;
+        if let Some(object) = object {
+            map.serialize_entry("object", object)?;
+        }
+        map.end()
+    }
 }
 
 /// The records of a VM in a backup.

@@ -60,13 +60,13 @@ pub struct Spec {
     /// Where the VM may run.
     #[serde(default, skip_serializing_if = "Placement::is_empty")]
     pub placement: Placement,
-    /// Whether UEFI starts only systems that Microsoft or Debian have signed. It is chosen when the VM is created.
+    /// Whether UEFI starts only systems that Microsoft or Debian have signed. A change resets the variables of UEFI.
     #[serde(default, skip_serializing_if = "is_default")]
     pub secure_boot: bool,
     /// Whether it has a TPM 2.0, whose state is stored in Ceph. A TPM can be added, but not removed.
     #[serde(default, skip_serializing_if = "is_default")]
     pub tpm: bool,
-    /// The PCI devices that it gets from its node, by their names in `vm_devices` of the cluster file.
+    /// The PCI and USB devices that it gets from its node, by their names in `vm_devices` of the cluster file.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     #[schema(value_type = Vec<String>)]
     pub devices: BTreeSet<LabelKey>,
@@ -104,7 +104,7 @@ pub struct Spec {
     /// Its board and the settings of its firmware.
     #[serde(default, skip_serializing_if = "is_default")]
     pub hardware: Hardware,
-    /// Whether requests to delete it or one of its disks are refused.
+    /// Whether requests are refused that delete or overwrite it or one of its disks.
     #[serde(default, skip_serializing_if = "is_default")]
     pub protect: bool,
     /// Whether other VMs may take its memory while it is off. Then a start can fail for lack of room.
@@ -151,12 +151,23 @@ impl Spec {
         self.shutdown_timeout.unwrap_or(SHUTDOWN_TIMEOUT)
     }
 
+    /// The revision of the hardware of a VM on record.
+    pub fn revision(&self) -> u8 {
+        self.hardware.revision.max(hardware::FIRST_REVISION)
+    }
+
     /// Whether both descriptions give the same definition for libvirt.
     pub fn has_hardware_of(&self, other: &Self) -> bool {
         let Self { labels, placement, snapshots, startup, ha, notes, nics, .. } = other.clone();
         let Self { shutdown_timeout, throttle, freeze, upgrade_restart, .. } = *other;
-        let own = Self { shutdown_timeout, throttle, freeze, upgrade_restart, ..self.clone() };
+        let mut own = Self { shutdown_timeout, throttle, freeze, upgrade_restart, ..self.clone() };
+        (own.protect, own.release_memory) = (other.protect, other.release_memory);
+        if own.revision() == other.revision() {
+            own.hardware.revision = other.hardware.revision;
+        }
+        let card = |nic: &Nic| (nic.model, nic.down);
         self.networks().eq(other.networks())
+            && self.nics.iter().map(card).eq(other.nics.iter().map(card))
             && self.functions().eq(other.functions())
             && Self { nics, labels, placement, snapshots, startup, ha, notes, ..own } == *other
     }
@@ -189,7 +200,12 @@ impl Spec {
     /// The images of the disks and of the CDs.
     pub fn images(&self) -> impl Iterator<Item = &ImageName> {
         let disks = self.disks.iter().filter_map(|disk| disk.image.as_ref());
-        disks.chain(&self.iso).chain(&self.hardware.second_iso)
+        disks.chain(self.cds())
+    }
+
+    /// The images in the CD drives.
+    pub fn cds(&self) -> impl Iterator<Item = &ImageName> {
+        self.iso.iter().chain(&self.hardware.second_iso)
     }
 }
 
@@ -285,6 +301,9 @@ pub struct Nic {
     /// Whether its cable is unplugged.
     #[serde(default, skip_serializing_if = "is_default")]
     pub down: bool,
+    /// The most bytes per second in each direction, in a network of VMs; 0: no limit.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rate: u64,
 }
 
 impl Nic {
@@ -299,11 +318,12 @@ impl Nic {
             model: CardModel::default(),
             unfiltered: None,
             down: false,
+            rate: 0,
         }
     }
 }
 
-/// The first byte of the Ethernet address of every card. The nodes recognise the links of cards by it.
+/// The first byte of the Ethernet addresses that follow from the ID of a VM. Releases before format 12 know no others.
 pub const CARD_PREFIX: u8 = 0x52;
 
 /// The name by which a card is connected to the upstream network of the nodes.
@@ -415,6 +435,9 @@ pub struct Order {
     /// The snapshot that waits until the file systems of the VM are frozen.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub freeze: Option<String>,
+    /// The disk that moves to another pool.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mirror: Option<live::MirrorOrder>,
 }
 
 /// A VM as its node sees it.

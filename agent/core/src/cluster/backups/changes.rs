@@ -103,7 +103,7 @@ pub fn runnable<'a>(cluster: Cluster<'a>, target: &BackupName, queue: Queue) -> 
     }
     // A VM would lose a CD that is not there yet.
     let images: Vec<_> = all.iter().filter_map(|it| Some(&it.restores_image()?.name)).collect();
-    let waits = |vm: &Vm| vm.spec.iso.as_ref().is_some_and(|it| images.contains(&it));
+    let waits = |vm: &Vm| vm.spec.cds().any(|it| images.contains(&it));
     let helps = target.location.node().is_none() && alive.contains(&cluster.settings.node);
     all.retain(|it| {
         (is_own(it) || helps && it.node.is_none()) && !it.restores().is_some_and(waits)

@@ -115,7 +115,8 @@ impl Workload {
         let mut all = Self { without_room, free_memory, cpus, disks: volumes, ..Self::default() };
         for (vm, view, has_copy) in vms {
             *all.states.entry(view.shown_state()).or_default() += 1;
-            *all.memory.entry(vm.destination()).or_default() += vm.spec.memory;
+            *all.memory.entry(vm.destination()).or_default() +=
+                if vm.holds_memory() { vm.spec.memory } else { 0 };
             all.promised_cpus += u64::from(vm.spec.cpus);
             all.disks += vm.spec.disks.iter().map(|disk| disk.size).sum::<u64>();
             all.without_copy.extend((!has_copy).then(|| vm.name.to_string()));

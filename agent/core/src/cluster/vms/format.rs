@@ -16,13 +16,14 @@
 //! | 9 | the time for a shutdown, VMs that are never throttled or frozen, the targets of migrations. Nodes that know it also report the delivery of a request to shut down, and the result of a freeze |
 //! | 10 | VMs that restart in an upgrade. Nodes that know it also take part in the shutdown of the whole cluster |
 //! | 11 | nothing. Nodes that know it share the jobs of backups, back up volumes and images, restore in place, salvage and prove |
+//! | 12 | the choice of hardware, any Ethernet address, unfiltered ports, protection, released memory, generations, operations with single disks |
 
 use std::collections::BTreeMap;
 
 use super::{FORMAT, NodeVms, Vm};
 use crate::cluster::records::Table;
 use crate::types::names::{NodeId, NodeName};
-use crate::types::vms::{Spec, is_default};
+use crate::types::vms::{CARD_PREFIX, Disk, Nic, Spec, is_default};
 
 /// The newest format that this release knows.
 pub const NEWEST: u16 = TWELFTH;
@@ -51,6 +52,28 @@ pub const TWELFTH: u16 = 12;
 
 /// The lowest format that can hold a record.
 pub fn least(vm: &Vm) -> u16 {
+    let second = [
+        !is_default(&vm.control),
+        vm.moving.as_ref().is_some_and(|moving| !is_default(&moving.fallback)),
+        vm.origin.is_some(),
+        vm.kept_until.is_some(),
+    ];
+    let own = highest(&[
+        (
+            TWELFTH,
+            &[vm.stale_variables, vm.enrolls, vm.control.generation > 0, vm.disk_work.is_some()],
+        ),
+        (NINTH, &[!is_default(&vm.targets)]),
+        (EIGHTH, &[vm.replicated.is_some()]),
+        (SIXTH, &[!vm.keys.is_empty()]),
+        (THIRD, &[!vm.attached.is_empty()]),
+        (SECOND, &second),
+    ]);
+    own.max(of_spec(&vm.spec))
+}
+
+/// The lowest format that can hold a description.
+pub fn of_spec(spec: &Spec) -> u16 {
     let Spec {
         cpus: _,
         memory: _,
@@ -72,8 +95,11 @@ pub fn least(vm: &Vm) -> u16 {
         throttle,
         freeze,
         upgrade_restart,
+        hardware,
+        protect,
+        release_memory,
         notes,
-    } = &vm.spec;
+    } = spec;
     let second = [
         placement.together.is_some(),
         disks.iter().any(|disk| disk.pool.is_some()),
@@ -83,24 +109,41 @@ pub fn least(vm: &Vm) -> u16 {
         !is_default(limits),
         snapshots.is_some(),
         !notes.is_empty(),
-        !is_default(&vm.control),
-        vm.moving.as_ref().is_some_and(|moving| !is_default(&moving.fallback)),
-        vm.origin.is_some(),
-        vm.kept_until.is_some(),
     ];
-    let formats = [
-        (TENTH, &[*upgrade_restart][..]),
-        (NINTH, &[shutdown_timeout.is_some(), !throttle, !freeze, !is_default(&vm.targets)]),
-        (EIGHTH, &[vm.replicated.is_some(), nics.iter().any(|nic| nic.mac.is_some())]),
-        (SEVENTH, &[vm.spec.functions().next().is_some()]),
-        (SIXTH, &[vm.spec.has_ports(), !vm.keys.is_empty()]),
+    let has_new_devices = disks.iter().any(is_new_disk) || nics.iter().any(is_new_card);
+    highest(&[
+        (TWELFTH, &[!is_default(hardware), *protect, *release_memory, has_new_devices]),
+        (TENTH, &[*upgrade_restart]),
+        (NINTH, &[shutdown_timeout.is_some(), !throttle, !freeze]),
+        (EIGHTH, &[nics.iter().any(|nic| nic.mac.is_some())]),
+        (SEVENTH, &[spec.functions().next().is_some()]),
+        (SIXTH, &[spec.has_ports()]),
         (FIFTH, &[startup.port.is_some()]),
         (FOURTH, &[!is_default(startup), !ha]),
-        (THIRD, &[!vm.attached.is_empty(), *tpm, !devices.is_empty(), limits.cpu > 0]),
+        (THIRD, &[*tpm, !devices.is_empty(), limits.cpu > 0]),
         (SECOND, &second),
-    ];
-    let highest = formats.into_iter().find(|(_, needs)| needs.contains(&true));
-    highest.map_or(FORMAT, |(format, _)| format)
+    ])
+}
+
+/// The first of these formats for which a condition holds.
+fn highest(formats: &[(u16, &[bool])]) -> u16 {
+    formats.iter().find(|(_, needs)| needs.contains(&true)).map_or(FORMAT, |(format, _)| *format)
+}
+
+/// Whether a disk needs [`TWELFTH`].
+fn is_new_disk(disk: &Disk) -> bool {
+    *disk != Disk { image: disk.image.clone(), pool: disk.pool.clone(), ..Disk::new(disk.size) }
+}
+
+/// Whether a card needs [`TWELFTH`].
+fn is_new_card(nic: &Nic) -> bool {
+    let Nic { network: _, groups: _, addresses: _, sriov: _, mac, model, unfiltered, down, rate } =
+        nic;
+    mac.is_some_and(|mac| mac.0[0] != CARD_PREFIX)
+        || !is_default(model)
+        || unfiltered.is_some()
+        || *down
+        || *rate > 0
 }
 
 /// The nodes of the cluster file whose last report is from a release that does not know this format.

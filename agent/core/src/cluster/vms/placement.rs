@@ -1,7 +1,9 @@
 //! Chooses the nodes for the VMs of a request, before any of them is created.
 //!
 //! Every VM on record keeps its memory, devices and virtual functions on its node, also while it is off: so each one can start
-//! again. VMs of a group are spread over the nodes or kept together, and other VMs go where most memory is free. Nodes whose
+//! again. Only a VM with `release_memory` gives up its memory, and gets a node anew with the request to start.
+//!
+//! VMs of a group are spread over the nodes or kept together, and other VMs go where most memory is free. Nodes whose
 //! CPUs were busy in the last hour come last.
 //!
 //! Moves, drains, recovery and rollouts use the same filter and account of memory, each with its own ranking.
@@ -72,6 +74,20 @@ impl fmt::Display for NoRoom {
 
 impl Error for NoRoom {}
 
+impl Vm {
+    /// Whether its memory counts on its node.
+    pub fn holds_memory(&self) -> bool {
+        !self.spec.release_memory || !self.stays_off()
+    }
+
+    /// Whether only a new request can start it. A VM whose move to another cluster fails starts again without one.
+    pub(super) fn stays_off(&self) -> bool {
+        self.is_off()
+            && self.history.stop.as_ref().is_none_or(|stop| !stop.restart)
+            && self.replicated.as_ref().is_none_or(|it| !it.is_locked)
+    }
+}
+
 /// The memory by which a VM can grow on its node, in bytes. `spec`: its new description.
 ///
 /// # Errors
@@ -103,7 +119,16 @@ pub fn place(
     nodes: &BTreeMap<NodeId, Node<'_>>,
     vms: &BTreeMap<VmId, Vm>,
 ) -> Result<Vec<NodeId>, NoRoom> {
-    let memory = overhead::whole(spec, 0);
+    place_with((spec, overhead::whole(spec, 0)), count, nodes, vms)
+}
+
+/// Like [`place`], for VMs that each need this memory in bytes.
+pub(super) fn place_with(
+    (spec, memory): (&Spec, u64),
+    count: usize,
+    nodes: &BTreeMap<NodeId, Node<'_>>,
+    vms: &BTreeMap<VmId, Vm>,
+) -> Result<Vec<NodeId>, NoRoom> {
     let need = Need { name: "", spec, whole: memory, running: None };
     let mut accounts = account::all(nodes, vms.values(), |vm| Some(vm.destination()));
     let mut places = Vec::new();

@@ -82,6 +82,8 @@ pub(crate) async fn accept<'a>(
         if replica.seals.iter().any(|it| it.name == seal.name) {
             return Err(Refusal::unavailable("another node has sealed the round meanwhile"));
         }
+        // An older node would drop fields from the seals.
+        writer.api.cluster(records).require(seal.vm.record.format)?;
         replica.choose_pools(peer, seal);
         Ok(records.put(&replica))
     })

@@ -50,6 +50,7 @@ pub(crate) async fn put(
     Strict(options): Strict<TemplateOptions>,
 ) -> Result<Json<Template>, Failure> {
     let name = TemplateName::try_from(name).map_err(|error| Failure::bad(error.to_string()))?;
+    super::vms::edit::check_clock(&options.spec)?;
     let creator = call.client.name().to_owned();
     let template = Template { format: FORMAT, name, options, created: now(), creator };
     call.write(|records| Ok(templates::save(call.api.cluster(records), &template)?)).await?;

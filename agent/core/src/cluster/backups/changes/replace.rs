@@ -64,6 +64,7 @@ pub fn present<'a>(records: &'a Snapshot, new: &Vm) -> Result<&'a Vm, Refusal> {
     };
     let name = records.vms.get(&new.id).ok_or_else(gone)?.value.name.as_str();
     let vm = &edit::resting(records, name)?.value;
+    edit::unprotected(vm)?;
     let mut origins = records.vms.values().filter_map(|it| it.value.origin.as_ref());
     if vm.queued_snapshot().is_some() || origins.any(|it| it.vm == vm.id) {
         return Err(Refusal::conflict(format!("the disks of {name} are in use: try again later")));
@@ -121,6 +122,8 @@ pub fn begin(
     let (old, mut vm) = (present(records, new)?, checked(cluster, new)?);
     // The controller must not touch the volumes yet.
     (vm.power, vm.volumes, vm.spec.snapshots) = (Power::Off, Volumes::Ready, None);
+    // It keeps its room for the start after the swap.
+    vm.spec.release_memory &= new.power != Power::On;
     let former = former(old, random().try_into()?, now + KEPT);
     let leave = |it: &String| {
         Some((it.clone(), volumes::part(&former.id, it.strip_prefix(&volumes::all(&old.id))?)))
@@ -164,6 +167,7 @@ fn former(old: &Vm, id: VmId, until: u64) -> Vm {
     (vm.power, vm.volumes, vm.kept_until) = (Power::Off, Volumes::Deleted, Some(until));
     (vm.created, vm.creator) = (old.created, old.creator.clone());
     vm.spec.nics.clear();
+    vm.spec.hardware.netboot = None;
     Vm { format: format::least(&vm), ..vm }
 }
 
@@ -174,6 +178,8 @@ pub fn complete(cluster: Cluster<'_>, id: &str, now: u64) -> Result<Transaction,
         let mut vm = records.vms.get(&new.id)?.value.clone();
         (vm.power, vm.volumes) = (new.power, Volumes::Wanted);
         vm.spec.snapshots.clone_from(&new.spec.snapshots);
+        vm.spec.release_memory = new.spec.release_memory;
+        crate::cluster::vms::changes::revision::settle(&mut vm.spec);
         let freezes = records.delete(&Key::freezes(vm.id.as_str()));
         Some(records.put(&Vm { format: format::least(&vm), ..vm }).and(freezes))
     });

@@ -11,7 +11,7 @@ use crate::cluster::vms::api::check;
 use crate::cluster::vms::changes::volumes::is_free;
 use crate::cluster::vms::changes::{Cluster, Draft, images, places};
 use crate::cluster::vms::volume::Volume;
-use crate::cluster::vms::{PURGED, Vm};
+use crate::cluster::vms::{PURGED, Vm, format};
 
 /// Checks a restored VM like a new one, and chooses its node. It loses a CD that this cluster does not have.
 pub fn placed(cluster: Cluster<'_>, vm: &Vm) -> Result<Vm, Refusal> {
@@ -31,11 +31,20 @@ pub fn placed(cluster: Cluster<'_>, vm: &Vm) -> Result<Vm, Refusal> {
     // A node never repeats the number of a start, and a VM with this ID may have run there. Each start takes a transaction.
     vm.place.starts = cluster.records.transaction.unsigned_abs();
     vm.spec.iso.take_if(|iso| !cluster.records.images.contains_key(iso));
+    vm.spec.hardware.second_iso.take_if(|iso| !cluster.records.images.contains_key(iso));
+    vm.spec.hardware.netboot.take_if(|_| vm.spec.nics.is_empty());
+    // An older node would drop settings from the plan.
+    cluster.require(format::of_spec(&vm.spec))?;
     cluster.check(|known| check::new(&vm.spec, known))?;
     (*cluster.records.networks).clone().connect(&vm)?;
-    vm.place.node = places::choose(cluster, (&vm.spec, 1), &places::vms(cluster.records))?
-        .pop()
-        .unwrap_or(vm.place.node);
+    vm.place.node = places::choose_for(
+        cluster,
+        (&vm.spec, 1),
+        vm.holds_memory(),
+        &places::vms(cluster.records),
+    )?
+    .pop()
+    .unwrap_or(vm.place.node);
     places::keep_reserve(cluster, std::slice::from_ref(&vm))?;
     Ok(vm)
 }

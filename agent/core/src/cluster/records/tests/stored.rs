@@ -149,8 +149,7 @@ fn fields_and_values_of_a_format_of_vms_never_change() {
             (serde_json::from_str::<Vm>(&read("vm.json")).unwrap(), read("fields.txt"));
         assert_eq!(format::least(&vm), vm.format);
         assert_eq!(serde_json::to_string(&vm).unwrap(), read("vm.json").trim());
-        // Format 11 adds nothing to the record.
-        if vm.format < format::TENTH {
+        if vm.format < format::NEWEST {
             return frozen;
         }
         has_newest.set(true);
@@ -191,4 +190,9 @@ fn each_field_of_a_vm_needs_the_format_that_has_added_it() {
     assert_eq!(least("/spec/startup", &json!({"after": ["db"]})), 4);
     assert_eq!(least("/spec/nics", &json!([{"network": "front"}])), 6);
     assert_eq!(least("/spec/nics", &json!([{"network": "front", "sriov": "macvtap"}])), 7);
+    for (field, value) in
+        [("mac", json!("00:50:56:00:00:01")), ("unfiltered", json!({})), ("rate", json!(1))]
+    {
+        assert_eq!(least("/spec/nics", &json!([{"network": "front", field: value}])), 12);
+    }
 }

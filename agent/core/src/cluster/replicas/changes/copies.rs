@@ -56,7 +56,7 @@ pub(super) fn isolated(
         Some(NO_NETWORK),
     )?;
     let spec = &mut saved.record.spec;
-    (spec.labels, spec.snapshots, spec.startup) = Default::default();
+    (spec.labels, spec.snapshots, spec.startup, spec.protect) = Default::default();
     for it in &mut saved.volumes {
         it.name = format!("{:.20}-{suffix}", it.name.as_str()).try_into()?;
     }
@@ -143,7 +143,7 @@ pub fn created(
     Ok(Draft { vms: vec![vm], also })
 }
 
-/// Deletes a copy with this VM, unless a person has renamed it.
+/// Deletes a copy with this VM, unless a person has renamed or protected it.
 pub fn delete(
     cluster: Cluster<'_>,
     it: &mut Edit,
@@ -159,7 +159,7 @@ pub fn delete(
         .get(&planned.id)
         .map(|it| &it.value)
         .filter(|it| it.volumes != Volumes::Deleted);
-    if vm.is_none_or(|it| it.name == planned.name && it.replicated.is_none()) {
+    if vm.is_none_or(|it| it.name == planned.name && it.replicated.is_none() && !it.spec.protect) {
         let mut deleted = vm.map(|it| Vm { volumes: Volumes::Deleted, ..it.clone() });
         it.also = purge(cluster.records, &planned.id, &copy.plan.volumes);
         it.also.push(cluster.replace(deleted.as_mut_slice())?);

@@ -4,12 +4,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{CreateVms, Fault};
+use crate::cluster::networks::cards;
 use crate::cluster::vms::snapshots::schedule;
 use crate::cluster::vms::{Image, stops};
+use crate::types::architecture::Architecture;
 use crate::types::names::{ImageName, NodeName, VmName, size};
 use crate::types::networks::Records;
 use crate::types::vms::startup::{LAST_CLASS, is_of_a_vm};
-use crate::types::vms::{CARD_PREFIX, Disk, Firmware, LEAST_MEMORY, Nic, Schedule, Spec, UPSTREAM};
+use crate::types::vms::{Disk, Firmware, LEAST_MEMORY, Schedule, Spec};
+
+pub use hardware::is_zone_name;
+
+mod hardware; // buses, models of cards, the board
 
 /// Maximum of VMs in one request: their records are written in one transaction, which ZooKeeper limits to 1 MB.
 pub const MOST: usize = 200;
@@ -43,14 +49,19 @@ pub struct Known<'a> {
 
 /// The wrong values in a request for new VMs. `origin`: the description of the VM that they are clones of.
 pub fn create(request: &CreateVms, origin: Option<&Spec>, known: Known<'_>) -> Vec<Fault> {
-    let CreateVms { names, spec, seed, power: _, from: _ } = request;
+    let CreateVms { names, spec, seed, .. } = request;
     let mut faults = list(names);
     faults.extend(origin.map_or_else(|| new(spec, known), |origin| change(origin, spec, known)));
     if origin.is_none() {
         faults.extend(unknown(spec.startup.after.iter().filter(|it| !names.contains(it)), known));
     }
-    if origin.is_some_and(|origin| origin.firmware != spec.firmware) {
-        faults.push(Fault::new("/spec/firmware", "a clone has the firmware of its origin"));
+    if origin.is_some_and(|origin| {
+        (origin.firmware, origin.secure_boot) != (spec.firmware, spec.secure_boot)
+    }) {
+        faults.push(Fault::new(
+            "/spec/firmware",
+            "a clone has the firmware of its origin: change it afterwards",
+        ));
     }
     if origin.is_some_and(|origin| !origin.tpm) && spec.tpm {
         faults.push(Fault::new(
@@ -96,9 +107,7 @@ pub fn change(old: &Spec, new: &Spec, known: Known<'_>) -> Vec<Fault> {
     }
     let mut faults = spec(new, present, known);
     faults.extend(unknown(new.startup.after.difference(&old.startup.after), known));
-    if old.secure_boot != new.secure_boot {
-        faults.push(Fault::new("/spec/secure_boot", "this is chosen when a VM is created"));
-    }
+    faults.extend(hardware::other_volume(old, new));
     if old.tpm && !new.tpm {
         faults.push(Fault::new("/spec/tpm", "a TPM cannot be removed: its keys may be needed"));
     }
@@ -139,14 +148,17 @@ pub fn needs_stop(old: &Spec, new: &Spec) -> Option<&'static str> {
             "other addresses",
         ),
         (old.functions().ne(new.functions()), "other virtual functions"),
-        (new.firmware != old.firmware, "another firmware"),
+        (new.firmware != old.firmware || new.secure_boot != old.secure_boot, "another firmware"),
         (new.tpm != old.tpm, "a TPM"),
         (new.devices != old.devices, "other devices of its node"),
         (new.boot != old.boot, "another boot order"),
         // A node that is cut off would not learn of it, and the VM would run on after a fence.
         (new.ha && !old.ha, "high availability"),
     ];
-    parts.into_iter().find_map(|(differs, part)| differs.then_some(part))
+    parts
+        .into_iter()
+        .chain(hardware::differences(old, new))
+        .find_map(|(differs, part)| differs.then_some(part))
 }
 
 /// The wrong values among the optional settings of a VM.
@@ -185,8 +197,12 @@ fn settings(spec: &Spec, known: Known<'_>) -> Vec<Fault> {
     ];
     let broken = rules.into_iter().filter(|(is_broken, ..)| *is_broken);
     let broken = broken.map(|(_, field, rule)| Fault::new(format!("/spec{field}"), rule));
-    let missing = spec.iso.iter().filter(|image| !known.images.contains_key(image));
-    broken.chain(missing.map(|image| Fault::new("/spec/iso", no_image(image)))).collect()
+    let cds = [("/spec/iso", &spec.iso), ("/spec/hardware/second_iso", &spec.hardware.second_iso)];
+    let missing = cds.into_iter().filter_map(|(pointer, image)| {
+        let image = image.as_ref().filter(|image| !known.images.contains_key(image))?;
+        Some(Fault::new(pointer, no_image(image)))
+    });
+    broken.chain(missing).collect()
 }
 
 /// The wrong value in the schedule of snapshots.
@@ -209,6 +225,11 @@ pub fn no_image(image: &ImageName) -> String {
     format!("there is no image {image}: add it with `trilith image add`")
 }
 
+/// The reason why a VM with `protect` is neither deleted nor overwritten.
+pub fn protected(name: &VmName) -> String {
+    format!("{name} is protected: run `trilith vm set {name} --protect=off` first")
+}
+
 /// Whether a disk or a volume can have this size in bytes.
 pub fn is_disk_size(bytes: u64) -> bool {
     (1..=LARGEST_DISK).contains(&bytes) && bytes.is_multiple_of(SECTOR)
@@ -218,6 +239,7 @@ pub fn is_disk_size(bytes: u64) -> bool {
 fn spec(spec: &Spec, present: usize, known: Known<'_>) -> Vec<Fault> {
     let mut faults = settings(spec, known);
     faults.extend(snapshots(spec));
+    faults.extend(hardware::faults(spec, Architecture::NATIVE));
     faults.extend(stops::fault("/spec/shutdown_timeout", spec.shutdown_timeout));
     let mut wrong = |pointer: String, reason: String| faults.push(Fault::new(pointer, reason));
     if spec.cpus == 0 {
@@ -239,7 +261,7 @@ fn spec(spec: &Spec, present: usize, known: Known<'_>) -> Vec<Fault> {
         }
     }
     for (at, nic) in spec.nics.iter().enumerate() {
-        if let Some(reason) = bad_card(nic, known) {
+        if let Some(reason) = cards::fault(nic, known.networks) {
             wrong(format!("/spec/nics/{at}/network"), reason);
         }
     }
@@ -259,7 +281,7 @@ pub fn odd_size() -> String {
 
 /// The wrong field of a disk, and the reason.
 fn bad_disk(disk: &Disk, known: Known<'_>) -> Option<(&'static str, String)> {
-    let Disk { size: bytes, image, pool: _ } = disk;
+    let Disk { size: bytes, image, .. } = disk;
     if !is_disk_size(*bytes) {
         return Some(("size", odd_size()));
     }
@@ -272,16 +294,4 @@ fn bad_disk(disk: &Disk, known: Known<'_>) -> Option<(&'static str, String)> {
         }
         Some(_) => None,
     }
-}
-
-/// Why a card does not fit to its network.
-fn bad_card(nic: &Nic, known: Known<'_>) -> Option<String> {
-    if nic.mac.is_some_and(|mac| mac.0[0] != CARD_PREFIX) {
-        return Some(format!("the Ethernet address of a card begins with {CARD_PREFIX:x}:"));
-    }
-    if nic.network != UPSTREAM {
-        return known.networks.check_card(nic).err().map(|refusal| refusal.to_string());
-    }
-    let reason = "a card in `upstream` has no groups, given addresses or virtual function: use a network from `trilith network create`";
-    (*nic != Nic { mac: nic.mac, ..Nic::new(UPSTREAM) }).then(|| reason.to_owned())
 }

@@ -25,7 +25,7 @@ fn id(number: u16) -> NodeId {
 }
 
 fn spec() -> Spec {
-    let disk = Disk { size: 20 << 30, image: Some(text("debian-13")), pool: None };
+    let disk = Disk { image: Some(text("debian-13")), ..Disk::new(20 << 30) };
     Spec { disks: vec![disk], nics: vec![Nic::new(UPSTREAM)], ..Spec::new(1, 4 << 30) }
 }
 
@@ -188,6 +188,7 @@ fn faults(change: impl FnOnce(&mut CreateVms)) -> Vec<Fault> {
         seed: SeedRequest::default(),
         power: Power::On,
         from: None,
+        snapshot: None,
     };
     change(&mut request);
     let name: ImageName = text("debian-13");

@@ -4,15 +4,28 @@ use std::collections::BTreeMap;
 use std::slice;
 
 use super::moves::check_start;
-use super::{Cluster, Draft, places};
+use super::{Cluster, Draft, places, revision};
 use crate::cluster::backups::changes::replace::permits;
 use crate::cluster::records::{Key, Refusal, Snapshot, Transaction, Versioned};
 use crate::cluster::vms::api::{ChangeVm, Fault, check};
 use crate::cluster::vms::format::THIRD;
 use crate::cluster::vms::placement::overhead::growth;
-use crate::cluster::vms::{Vm, Volumes, placement, stops};
+use crate::cluster::vms::{Vm, Volumes, format, moves, placement, stops};
 use crate::types::names::{NodeId, VmId, VmName, size};
-use crate::types::vms::{Placement, Power, Spec};
+use crate::types::vms::{Firmware, Placement, Power, Spec};
+
+impl Vm {
+    /// The record after its volumes were prepared. A VM with BIOS gets its new variables when it returns to UEFI.
+    #[must_use]
+    pub fn with_fresh_variables(&self) -> Self {
+        let mut next = self.clone();
+        if next.stale_variables && next.spec.firmware == Firmware::Uefi {
+            next.stale_variables = false;
+            next.format = format::least(&next);
+        }
+        next
+    }
+}
 
 /// Finds a VM whose disks can be copied: it is off, and they do not change.
 pub fn resting<'a>(records: &'a Snapshot, name: &str) -> Result<&'a Versioned<Vm>, Refusal> {
@@ -22,7 +35,10 @@ pub fn resting<'a>(records: &'a Snapshot, name: &str) -> Result<&'a Versioned<Vm
             "{name} is not off: stop it with `trilith vm stop {name}`"
         )));
     }
-    if vm.value.volumes != Volumes::Ready || vm.value.rolls_back() {
+    if vm.value.volumes != Volumes::Ready
+        || vm.value.rolls_back()
+        || vm.value.open_disk_work().is_some()
+    {
         return Err(Refusal::conflict(format!(
             "the disks of {name} are changing: try again later"
         )));
@@ -44,6 +60,21 @@ pub fn remains(vm: &Vm) -> Result<(), Refusal> {
         return Err(Refusal::conflict(format!("{} is being deleted", vm.name)));
     }
     Ok(())
+}
+
+/// Refuses to delete or overwrite a VM with `protect`, or one of its disks.
+pub fn unprotected(vm: &Vm) -> Result<(), Refusal> {
+    if vm.spec.protect {
+        return Err(Refusal::conflict(check::protected(&vm.name)));
+    }
+    Ok(())
+}
+
+/// Refuses a new record that deletes a VM with `protect`, or returns it to a snapshot.
+pub(super) fn keep_protected(records: &Snapshot, new: &Vm) -> Result<(), Refusal> {
+    let Some(old) = records.vm(&new.id).map(|it| &it.value) else { return Ok(()) };
+    let deletes = new.volumes == Volumes::Deleted && old.volumes != Volumes::Deleted;
+    if deletes || (new.rolls_back() && !old.rolls_back()) { unprotected(old) } else { Ok(()) }
 }
 
 /// Refuses a wrong time for a shutdown.
@@ -76,7 +107,10 @@ pub fn verbs(change: &ChangeVm) -> String {
 pub fn changed(cluster: Cluster<'_>, vm: &Vm, change: &ChangeVm) -> Result<Draft, Refusal> {
     let (mut next, mut also) = (vm.clone(), Transaction::default());
     if let Some(spec) = &change.spec {
-        describe(cluster, &mut next, spec)?;
+        describe(cluster, &mut next, &revision::completed(&vm.spec, spec))?;
+    }
+    let is_released = !next.holds_memory();
+    if change.spec.is_some() || (is_released && change.power == Some(Power::On)) {
         also.push(places::chosen(cluster.records));
     }
     if let Some(name) = &change.name {
@@ -94,7 +128,11 @@ pub fn changed(cluster: Cluster<'_>, vm: &Vm, change: &ChangeVm) -> Result<Draft
         None => {}
     }
     if change.power == Some(Power::On) {
-        check_start(cluster, vm)?;
+        if is_released {
+            next = with_room(cluster, &next)?;
+        } else {
+            check_start(cluster, vm)?;
+        }
         // After crashes, a person does not wait for the end of the pause.
         next.history.failures = 0;
         next.control.suspended = false;
@@ -103,8 +141,24 @@ pub fn changed(cluster: Cluster<'_>, vm: &Vm, change: &ChangeVm) -> Result<Draft
 }
 
 /// The record of a VM with the request to restart it.
-pub fn restarted(cluster: Cluster<'_>, vm: &Vm, timeout: Option<u64>) -> Result<Vm, Refusal> {
-    check_start(cluster, vm).map(|()| stops::requested(vm, timeout, true))
+pub fn restarted(cluster: Cluster<'_>, vm: &Vm, timeout: Option<u64>) -> Result<Draft, Refusal> {
+    let next = stops::requested(vm, timeout, true);
+    if vm.holds_memory() {
+        return check_start(cluster, vm).map(|()| next.into());
+    }
+    Ok(Draft { vms: vec![with_room(cluster, &next)?], also: places::chosen(cluster.records) })
+}
+
+/// The record of a VM that takes its memory again, on a node that has it. The transaction needs [`places::chosen`].
+fn with_room(cluster: Cluster<'_>, vm: &Vm) -> Result<Vm, Refusal> {
+    let node = place(cluster, vm, &vm.spec).map_err(|why| {
+        Refusal::conflict(format!(
+            "{} has released its memory and cannot start: {why}. Give it less memory, or make room on a node",
+            vm.name
+        ))
+    })?;
+    let next = moves::requested(vm, node, 0);
+    places::keep_reserve(cluster, slice::from_ref(&next)).map(|()| next)
 }
 
 /// Replaces the description of a VM. If it is off and needs more room, or other nodes, it gets a new place.
@@ -112,16 +166,19 @@ fn describe(cluster: Cluster<'_>, vm: &mut Vm, spec: &Spec) -> Result<(), Refusa
     cluster.check(|known| check::change(&vm.spec, spec, known))?;
     let has_same_rules = (&vm.spec.placement, &vm.spec.devices) == (&spec.placement, &spec.devices)
         && vm.spec.functions().eq(spec.functions());
+    let reclaims = !vm.holds_memory() && !spec.release_memory;
     // A VM may shrink even on a node that is too full afterwards.
     let fits = has_same_rules && spec.cpus <= vm.spec.cpus && growth(vm, spec) == 0;
     let differs = !vm.spec.has_hardware_of(spec) || check::needs_stop(&vm.spec, spec).is_some();
     if vm.place.start.is_some() && differs {
         check_running(cluster, vm, spec)?;
         vm.control.changes += 1;
-    } else if vm.place.start.is_none() && !fits {
+    } else if vm.place.start.is_none() && (reclaims || !fits) {
         vm.place.node = place(cluster, vm, spec)?;
     }
-    if (&vm.spec.disks, vm.spec.firmware, vm.spec.tpm) != (&spec.disks, spec.firmware, spec.tpm) {
+    vm.stale_variables |= vm.spec.secure_boot != spec.secure_boot;
+    let firmware = |it: &Spec| (it.firmware, it.secure_boot, it.tpm);
+    if vm.spec.disks != spec.disks || firmware(&vm.spec) != firmware(spec) {
         // The controller creates the volumes that are missing, and extends the others.
         (vm.volumes, vm.history.failures) = (Volumes::Wanted, 0);
     }
@@ -158,16 +215,16 @@ pub(super) fn place(cluster: Cluster<'_>, vm: &Vm, spec: &Spec) -> Result<NodeId
     let others = cluster.records.vms.iter().filter(|(id, _)| **id != vm.id);
     let others: BTreeMap<VmId, Vm> =
         others.map(|(id, other)| (id.clone(), other.value.clone())).collect();
-    let nodes = &spec.placement.nodes;
+    let (nodes, holds) = (&spec.placement.nodes, !spec.release_memory || !vm.stays_off());
     let present = cluster.settings.nodes.get(&vm.place.node).map(|node| &node.name);
     if let Some(present) = present.filter(|name| nodes.is_empty() || nodes.contains(name)) {
         let placement = Placement { nodes: vec![present.clone()], ..spec.placement.clone() };
         let here = Spec { placement, ..spec.clone() };
-        if places::choose(cluster, (&here, 1), &others).is_ok() {
+        if places::choose_for(cluster, (&here, 1), holds, &others).is_ok() {
             return Ok(vm.place.node);
         }
     }
-    let chosen = places::choose(cluster, (spec, 1), &others)?;
+    let chosen = places::choose_for(cluster, (spec, 1), holds, &others)?;
     Ok(chosen.first().copied().unwrap_or(vm.place.node))
 }
 

@@ -50,10 +50,21 @@ pub fn vms(records: &Snapshot) -> BTreeMap<VmId, Vm> {
 /// Chooses a node for each of several VMs with the same description. `all`: the VMs that take memory.
 pub fn choose(
     cluster: Cluster<'_>,
-    (spec, count): (&Spec, usize),
+    wanted: (&Spec, usize),
     all: &BTreeMap<VmId, Vm>,
 ) -> Result<Vec<NodeId>, Refusal> {
-    let chosen = placement::place(spec, count, &nodes(cluster), all);
+    choose_for(cluster, wanted, true, all)
+}
+
+/// Like [`choose`], also for VMs that do not [hold their memory](Vm::holds_memory).
+pub fn choose_for(
+    cluster: Cluster<'_>,
+    (spec, count): (&Spec, usize),
+    holds_memory: bool,
+    all: &BTreeMap<VmId, Vm>,
+) -> Result<Vec<NodeId>, Refusal> {
+    let memory = if holds_memory { placement::overhead::whole(spec, 0) } else { 0 };
+    let chosen = placement::place_with((spec, memory), count, &nodes(cluster), all);
     chosen.map_err(|no_room| Refusal::conflict(no_room.to_string()))
 }
 

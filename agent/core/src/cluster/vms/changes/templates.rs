@@ -3,7 +3,7 @@
 use super::Cluster;
 use crate::cluster::records::{Key, Refusal, Snapshot, Transaction};
 use crate::cluster::vms::api::check;
-use crate::cluster::vms::format::{NINTH, TENTH};
+use crate::cluster::vms::format;
 use crate::cluster::vms::templates::Template;
 
 /// The template with this name.
@@ -16,12 +16,8 @@ pub fn find<'a>(records: &'a Snapshot, name: &str) -> Result<&'a Template, Refus
 pub fn save(cluster: Cluster<'_>, template: &Template) -> Result<Transaction, Refusal> {
     let spec = &template.options.spec;
     cluster.check(|known| check::new(spec, known))?;
-    // An older node would answer with the template, but without these settings.
-    if spec.upgrade_restart {
-        cluster.require(TENTH)?;
-    } else if spec.shutdown_timeout.is_some() || !spec.throttle || !spec.freeze {
-        cluster.require(NINTH)?;
-    }
+    // An older node would answer with the template, but without the settings that it does not know.
+    cluster.require(format::of_spec(spec))?;
     Ok(cluster.records.put(template))
 }
 

@@ -10,6 +10,7 @@ use crate::cluster::vms::{NodeVms, Start};
 use crate::types::vms::Spec;
 
 mod requests;
+mod settings;
 
 const TASK: &str = "5f0c1d52-7a53-4f0e-8d1b-2a9c3e4b5d60";
 

@@ -25,6 +25,7 @@ pub fn restored(cluster: Cluster<'_>, id: &str, name: Option<&VmName>) -> Result
     (vm.volumes, vm.power) = (Volumes::Wanted, Power::Off);
     (vm.history, vm.moving) = (History::default(), None);
     vm.spec.iso.take_if(|image| !records.images.contains_key(image));
+    vm.spec.hardware.second_iso.take_if(|image| !records.images.contains_key(image));
     vm.spec.placement.nodes.retain(|node| cluster.names.values().any(|name| name == node));
     vm.place.node = edit::place(cluster, &vm, &vm.spec)?;
     let also = edit::take_name(records, &vm)?.and(places::chosen(records));

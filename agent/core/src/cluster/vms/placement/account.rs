@@ -17,7 +17,7 @@ use crate::types::vms::features::Features;
 pub(super) struct Need<'a> {
     pub(super) name: &'a str,
     pub(super) spec: &'a Spec,
-    /// Its memory with the whole [`overhead`], in bytes.
+    /// Its memory with the whole [`overhead`], in bytes; 0: it has released its memory.
     pub(super) whole: u64,
     /// The report of its node and its entry there, if it must move while it runs.
     pub(super) running: Option<(&'a Hosting, &'a hosting::Vm)>,
@@ -77,13 +77,14 @@ pub(super) enum Objection<'a> {
 impl<'a> Need<'a> {
     /// The need of a VM on record that does not have to move while it runs.
     pub(super) fn of(vm: &'a Vm) -> Self {
-        let whole = overhead::whole(&vm.spec, vm.attached.len());
+        let whole =
+            if vm.holds_memory() { overhead::whole(&vm.spec, vm.attached.len()) } else { 0 };
         Self { name: vm.name.as_str(), spec: &vm.spec, whole, running: None }
     }
 
     /// The memory that the VM takes, in bytes. It may still run with more than its description has.
     pub(super) fn takes(&self) -> u64 {
-        takes(self.spec).max(self.running.map_or(0, |(_, vm)| vm.takes()))
+        takes(self.spec).min(self.whole).max(self.running.map_or(0, |(_, vm)| vm.takes()))
     }
 
     /// The reason why the VM cannot move, from the reason of each node.

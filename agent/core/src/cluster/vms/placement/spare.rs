@@ -63,7 +63,7 @@ fn reserve_with<'a>(
     extra: Extra,
 ) -> (u64, BTreeMap<NodeId, u64>) {
     let mut guests: Guests<'_> = nodes.keys().map(|id| (*id, Vec::new())).collect();
-    for vm in vms.filter(|vm| vm.volumes != Volumes::Deleted) {
+    for vm in vms.filter(|vm| vm.volumes != Volumes::Deleted && vm.holds_memory()) {
         guests.entry(vm.destination()).or_default().push(vm);
     }
     // As in a drain, the largest VM is placed first.
@@ -194,6 +194,25 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn released_memory_counts_nowhere(
+            rooms in prop::collection::vec(0_u64..24, 2..5),
+            sizes in prop::collection::vec(1_u64..6, 0..8),
+            memory in 1_u64..64,
+        ) {
+            let cluster = Cluster::new(&rooms);
+            let nodes = cluster.nodes();
+            let (vms, _) = fill(&nodes, &sizes);
+            let (mut idle, mut all) = (Vm { spec: spec(memory, false), ..vm(Power::Off) }, vms.clone());
+            idle.spec.release_memory = true;
+            all.insert(idle.id.clone(), idle.clone());
+            prop_assert_eq!(reserve(&nodes, all.values()), reserve(&nodes, vms.values()));
+            let new = spec(2, false);
+            prop_assert_eq!(place(&new, 3, &nodes, &all), place(&new, 3, &nodes, &vms));
+            let moves = drain(idle.place.node, &nodes, &all);
+            prop_assert!(moves.stuck.is_empty() && moves.targets.contains_key(&idle.id));
+        }
+
         #[test]
         fn every_node_can_be_drained_with_the_accepted_vms(
             rooms in prop::collection::vec(0_u64..24, 2..5),

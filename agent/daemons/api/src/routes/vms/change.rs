@@ -19,7 +19,8 @@ use crate::routes::pools;
 ///
 /// `power` starts and stops it. `spec` replaces its description: a running VM is `changing` until it has the new
 /// hardware. Present disks can grow, and more can follow. `name` renames a VM that is off. With `If-Match`, the
-/// change is made only if nobody else has changed the VM since.
+/// change is made only if nobody else has changed the VM since. A `spec` without `hardware.revision` keeps the choices of
+/// hardware that it leaves out, and also `protect` and `release_memory`.
 #[utoipa::path(
     patch, path = "/v1/vms/{name}", tag = "vms", operation_id = "change_vm",
     params(
@@ -41,6 +42,7 @@ pub(crate) async fn change(
     check_request(&change)?;
     if let Some(spec) = &change.spec {
         client.may(least("PATCH", "/v1/vms/{name}#/spec"))?;
+        edit::check_clock(spec)?;
         pools::check(&*call.records()?, spec).await?;
     }
     if change.name.is_some() {

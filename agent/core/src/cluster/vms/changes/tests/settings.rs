@@ -1,0 +1,182 @@
+//! Revisions, older clients, protection and released memory.
+
+use proptest::prelude::*;
+use serde_json::{Value, from_value, json};
+
+use super::{World, vm};
+use crate::cluster::backups::{Header, SavedVm};
+use crate::cluster::records::{Refusal, Transaction};
+use crate::cluster::vms::changes::{edit, revision, trash};
+use crate::cluster::vms::format::{ELEVENTH, TWELFTH};
+use crate::cluster::vms::snapshots::{Action, Snapshot, begun};
+use crate::cluster::vms::storage::{self, Command};
+use crate::cluster::vms::{Start, Vm, Volumes, decision};
+use crate::types::vms::{Power, Spec};
+
+fn spec(fields: &str) -> Spec {
+    serde_yaml::from_str(&format!("{{memory: 1073741824, {fields}}}")).unwrap()
+}
+
+fn off(fields: &str) -> Vm {
+    Vm { spec: spec(fields), power: Power::Off, volumes: Volumes::Ready, ..vm() }
+}
+
+fn with(vms: &mut [Vm]) -> World {
+    let mut world = World::new(TWELFTH);
+    world.commit(&world.cluster().replace(vms).unwrap());
+    world
+}
+
+fn patch(world: &World, at: usize, change: Value) -> Result<Transaction, Refusal> {
+    let vm = world.records.all_vms()[at];
+    let mut draft = edit::changed(world.cluster(), vm, &from_value(change).unwrap())?;
+    Ok(draft.also.and(world.cluster().replace(&mut draft.vms)?))
+}
+
+/// The record after a request with another description.
+fn described(vm: Vm, fields: &str) -> Result<Vm, Refusal> {
+    let mut world = with(&mut [vm]);
+    world.commit(&patch(&world, 0, json!({"spec": spec(fields)}))?);
+    Ok(world.records.all_vms()[0].clone())
+}
+
+#[test]
+fn only_new_vms_in_an_upgraded_cluster_get_the_newest_revision() {
+    let plain = spec("");
+    for (format, origin, expected) in
+        [(ELEVENTH, None, 0), (TWELFTH, None, 2), (TWELFTH, Some(&plain), 0)]
+    {
+        let new = revision::of_new(World::new(format).cluster(), &plain, origin);
+        assert_eq!(new.hardware.revision, expected);
+    }
+}
+
+#[test]
+fn each_new_setting_waits_for_all_nodes_and_survives_an_old_client() {
+    let (disk, card) = ("disks: [{size: 512}]", "nics: [{network: upstream}]");
+    for (new, known) in [
+        ("protect: true", ""),
+        ("release_memory: true", ""),
+        ("hardware: {revision: 2}", ""),
+        ("hardware: {os: windows, clock: Asia/Tokyo, no_seed: true, smbios: {sku: a}}", ""),
+        ("disks: [{size: 512, bus: virtio, serial: a}]", disk),
+        ("disks: [{size: 512, number: 3, copy: 1}]", disk),
+        ("nics: [{network: upstream, model: e1000e, down: true}]", card),
+    ] {
+        assert!(World::new(ELEVENTH).accept(off(new)).is_err(), "{new}");
+        let mut expected = spec(new);
+        expected.hardware.revision = expected.revision();
+        assert_eq!(described(off(new), known).unwrap().spec, expected);
+    }
+    let back = described(off("protect: true, hardware: {revision: 2}"), "hardware: {revision: 1}")
+        .unwrap();
+    assert_eq!((back.format, back.spec), (1, spec("")));
+}
+
+#[test]
+fn a_request_cannot_choose_the_volume_of_a_disk() {
+    for disks in
+        ["{size: 512, number: 1}", "{size: 512, copy: 1}", "{size: 512}, {size: 512, number: 5}"]
+    {
+        let result = described(off("disks: [{size: 512}]"), &format!("disks: [{disks}]"));
+        assert!(matches!(result, Err(Refusal::Faults(_))), "{disks}");
+    }
+}
+
+#[test]
+fn a_running_vm_gets_only_some_changes() {
+    let mut running = Vm { power: Power::On, ..off("nics: [{network: upstream}]") };
+    running.place.start = Some(Start { boot: "b".into(), number: 1 });
+    for (card, rest, changes) in [
+        ("", "protect: true, hardware: {revision: 1}", Some(0)),
+        (", down: true", "", Some(1)),
+        (", model: e1000e", "", None),
+        ("", "secure_boot: true", None),
+        ("", "hardware: {revision: 2}", None),
+    ] {
+        let fields = format!("nics: [{{network: upstream{card}}}], {rest}");
+        let after = described(running.clone(), &fields);
+        assert_eq!(after.ok().map(|it| it.control.changes), changes, "{fields}");
+    }
+}
+
+#[test]
+fn variables_are_replaced_once_after_a_switch_of_secure_boot() {
+    let mut vm = off("");
+    for (fields, replaces) in
+        [("secure_boot: true", true), ("firmware: bios", false), ("", true), ("tpm: true", false)]
+    {
+        vm = described(vm, fields).unwrap();
+        let writes =
+            storage::create(&vm, b"vars").iter().any(|it| matches!(it, Command::Write { .. }));
+        assert_eq!((vm.volumes, writes), (Volumes::Wanted, replaces), "{fields}");
+        vm = decision::created(&vm);
+    }
+}
+
+#[test]
+fn a_protected_vm_is_neither_deleted_nor_rolled_back() {
+    for protect in [true, false] {
+        let vm = off(&format!("protect: {protect}, disks: [{{size: 512}}]"));
+        let world = with(&mut [vm.clone()]);
+        let snapshot = Snapshot::new(&vm, "monday".to_owned().try_into().unwrap(), 7);
+        let results = [
+            world.accept(trash::deleted(&vm, 9)),
+            world.accept(begun(&vm, Action::Rollback, snapshot)),
+            world.accept(Vm { volumes: Volumes::Deleted, ..vm }),
+        ];
+        assert_eq!(results.map(|it| it.is_err()), [protect; 3]);
+    }
+}
+
+#[test]
+fn older_releases_find_no_vm_in_a_backup_whose_settings_they_would_drop() {
+    for format in [ELEVENTH, TWELFTH] {
+        let saved =
+            SavedVm { record: Vm { format, ..vm() }, ports: Vec::new(), volumes: Vec::new() };
+        let header: Header =
+            from_value(json!({"series": "a", "created": 7, "job": "b", "vm": saved})).unwrap();
+        assert_eq!(json!(header).get("vm").is_some(), format == ELEVENTH);
+        assert_eq!(from_value::<Header>(json!(header)).unwrap(), header);
+    }
+}
+
+/// A request for a VM with 5 GiB: each node has room for one.
+fn request(kind: u8) -> Value {
+    let spec = |release: bool| json!({"memory": 5_u64 << 30, "release_memory": release, "hardware": {"revision": 2}});
+    match kind {
+        0 => json!({"power": "on"}),
+        1 => json!({"power": "off"}),
+        2 => json!({"spec": spec(true)}),
+        3 => json!({"spec": spec(false)}),
+        _ => json!({"spec": spec(true), "power": "on"}),
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
+    #[test]
+    fn simultaneous_requests_never_take_the_same_released_memory(
+        rounds in prop::collection::vec([(0_usize..4, 0_u8..5), (0_usize..4, 0_u8..5)], 1..10),
+    ) {
+        let mut world = with(&mut [1, 2, 3, 4].map(|number| Vm {
+            id: format!("00000000-0000-4000-8000-{number:012}").try_into().unwrap(),
+            spec: Spec { memory: 5 << 30, ..spec("release_memory: true") },
+            ..off("")
+        }));
+        let holders = |world: &World| {
+            let all = world.records.all_vms().into_iter();
+            all.filter(|it| it.holds_memory()).map(|it| it.place.node).collect::<Vec<_>>()
+        };
+        for round in rounds {
+            let results = round.map(|(at, kind)| patch(&world, at, request(kind)));
+            prop_assert!(holders(&world).len() == 2 || results.iter().all(Result::is_ok));
+            for transaction in results.iter().flatten() {
+                world.records = world.records.after(transaction).unwrap_or(world.records);
+            }
+            let nodes = holders(&world);
+            prop_assert!(nodes.len() < 2 || (nodes.len() == 2 && nodes[0] != nodes[1]));
+        }
+    }
+}
