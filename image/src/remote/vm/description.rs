@@ -4,15 +4,14 @@ use std::path::PathBuf;
 
 use anyhow::{Result, bail, ensure};
 use clap::Args;
-use clap::builder::{PossibleValuesParser, TypedValueParser};
 use trilith_core::cluster::vms::Image;
 use trilith_core::cluster::vms::templates::{Template, TemplateOptions};
 use trilith_core::types::names::NetName;
 use trilith_core::types::names::{ImageName, NodeName, SshKey, TemplateName};
-use trilith_core::types::vms::{Disk, Firmware, Nic, Spec, UPSTREAM};
+use trilith_core::types::vms::{Disk, Nic, Spec, UPSTREAM};
 
 use super::keys::Keys;
-use super::settings::{Settings, disk, image};
+use super::settings::{Settings, cards_like, disk, disks_like, image};
 use crate::remote::api::{Api, is_missing};
 use crate::remote::network::{self, card};
 use crate::remote::template;
@@ -27,7 +26,7 @@ const EMPTY_DISK: u64 = 32 << 30;
 #[derive(Debug, Args)]
 pub(crate) struct Description {
     /// Image that the first disk begins with.
-    #[arg(long, value_name = "IMAGE", value_parser = image, required_unless_present_any = ["template", "iso"])]
+    #[arg(long, value_name = "IMAGE", value_parser = image, required_unless_present_any = ["template", "iso", "boot"])]
     image: Option<ImageName>,
     /// Template with the options that are not given here.
     #[arg(long, value_name = "TEMPLATE", value_parser = template::name)]
@@ -40,12 +39,6 @@ pub(crate) struct Description {
     /// File with public SSH keys that may log in; may be repeated.
     #[arg(long, value_name = "FILE")]
     pub(super) ssh_key: Vec<PathBuf>,
-    /// Firmware [default: uefi]
-    #[arg(long, value_parser = firmware())]
-    firmware: Option<Firmware>,
-    /// Start only systems that Microsoft or Debian have signed.
-    #[arg(long)]
-    secure_boot: bool,
     /// Network of a card; may be repeated. It is one from `trilith network list`,
     /// `none`, or `upstream`, where the VMs are neighbours of the nodes. Addresses
     /// after `=` are given to the card. NETWORK:macvtap and NETWORK:hostdev use a
@@ -91,10 +84,9 @@ impl Description {
             },
         };
         spec.disks = self.disks(api, &spec.disks)?;
-        spec.firmware = self.firmware.unwrap_or(spec.firmware);
-        spec.secure_boot |= self.secure_boot;
         if !self.network.is_empty() {
-            spec.nics = self.network.iter().filter(|nic| nic.network != "none").cloned().collect();
+            spec.nics = cards_like(&spec.nics, &self.network);
+            spec.nics.retain(|nic| nic.network != "none");
         }
         for nic in &mut spec.nics {
             nic.groups.extend(self.security_group.iter().cloned());
@@ -102,7 +94,10 @@ impl Description {
         if self.spread || spec.placement.spread.is_some() {
             spec.placement.spread = Some(group.to_owned());
         }
-        self.settings.apply(&mut spec, nodes);
+        self.settings.preset(&mut spec);
+        // The keys are in the seed.
+        spec.hardware.no_seed &= self.ssh_key.is_empty();
+        self.settings.apply(&mut spec, nodes)?;
         let ssh_keys = if self.ssh_key.is_empty() { ssh_keys } else { keys };
         Ok(TemplateOptions { spec, ssh_keys })
     }
@@ -110,7 +105,8 @@ impl Description {
     /// Returns the disks. The first one begins with the image. `saved`: those of the template.
     fn disks(&self, api: &mut Api, saved: &[Disk]) -> Result<Vec<Disk>> {
         let image = self.image.clone().or_else(|| saved.first()?.image.clone());
-        let mut disks = if self.disk.is_empty() { saved.to_vec() } else { self.disk.clone() };
+        let mut disks =
+            if self.disk.is_empty() { saved.to_vec() } else { disks_like(saved, &self.disk) };
         let least = match &image {
             Some(image) if self.disk.is_empty() => image_size(api, image)?,
             None if disks.is_empty() => EMPTY_DISK,
@@ -132,10 +128,4 @@ fn image_size(api: &mut Api, name: &ImageName) -> Result<u64> {
         }
         image => Ok(image?.size),
     }
-}
-
-/// Parses the firmware on the command line.
-fn firmware() -> impl TypedValueParser<Value = Firmware> {
-    let words = PossibleValuesParser::new(["uefi", "bios"]);
-    words.map(|word| if word == "bios" { Firmware::Bios } else { Firmware::Uefi })
 }

@@ -1,6 +1,6 @@
 //! `trilith vm set` and `trilith vm rename`: change VMs that exist.
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use hyper::Method;
 use trilith_core::cluster::vms::api::check::needs_stop;
@@ -9,7 +9,7 @@ use trilith_core::types::names::{ByteSize, LabelKey, NodeName};
 use trilith_core::types::vms::{Disk, Nic, Spec};
 
 use super::follow::{Goal, Outcome, follow};
-use super::settings::{Settings, disk, key, size};
+use super::settings::{Settings, cards_like, disk, disks_like, key, size};
 use super::{Several, ShowOptions, end, one, path, print};
 use crate::exit::{self, Exit};
 use crate::remote::api::{Api, is_outdated};
@@ -20,8 +20,10 @@ const TRIES: usize = 5;
 /// Change CPUs, memory, disks, network cards, limits, labels and nodes of VMs.
 ///
 /// Running VMs get most changes at once. They must be off for fewer CPUs, less
-/// memory, another boot order, a TPM and devices of the node.
-/// Disks can grow, but not shrink.
+/// memory, a TPM, devices of the node, and another firmware, boot order, bus,
+/// model or network. Disks can grow, but not shrink. Beside --add-disk or
+/// --add-card, options such as --bus and --mac are for the new devices.
+#[expect(clippy::struct_excessive_bools, reason = "flags of a command line")]
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
@@ -49,6 +51,9 @@ pub(crate) struct Options {
     /// Take the image out of the CD drive.
     #[arg(long, conflicts_with = "iso")]
     eject: bool,
+    /// Take the image out of the second CD drive.
+    #[arg(long, conflicts_with = "second_iso")]
+    eject_second: bool,
     /// Key of a label to remove; may be repeated.
     #[arg(long, value_name = "KEY", value_parser = key)]
     remove_label: Vec<LabelKey>,
@@ -104,6 +109,7 @@ impl Options {
             remove_card,
             remove_device,
             eject,
+            eject_second,
             remove_label,
             anywhere,
         } = self;
@@ -114,6 +120,7 @@ impl Options {
             && *settings == Settings::default()
             && !remove_card
             && !eject
+            && !eject_second
             && !anywhere
     }
 
@@ -157,23 +164,28 @@ impl Options {
     fn edit(&self, vm: &VmView, on: &[NodeName]) -> Result<Spec> {
         let mut spec = vm.spec.clone();
         for (number, size) in &self.disk_size {
-            let disk = spec.disks.get_mut(number.saturating_sub(1));
+            let at = spec.numbered_disks().position(|(own, _)| own + 1 == *number);
+            let disk = at.and_then(|at| spec.disks.get_mut(at));
             let disk = disk.ok_or_else(|| anyhow!("{} has no disk {number}", vm.name))?;
             disk.size = size.bytes();
         }
-        spec.disks.extend_from_slice(&self.add_disk);
-        spec.nics.extend_from_slice(&self.add_card);
+        spec.disks.extend(disks_like(&vm.spec.disks, &self.add_disk));
+        spec.nics.extend(cards_like(&vm.spec.nics, &self.add_card));
         if self.remove_card && spec.nics.pop().is_none() {
             bail!("{} has no network card", vm.name);
         }
         spec.devices.retain(|name| !self.remove_device.contains(name));
         spec.labels.retain(|key, _| !self.remove_label.contains(key));
         spec.iso.take_if(|_| self.eject);
+        spec.hardware.second_iso.take_if(|_| self.eject_second);
         if self.anywhere {
             spec.placement.nodes.clear();
             spec.placement.labels.clear();
         }
-        self.settings.apply(&mut spec, on);
+        let added = (self.add_disk.len(), self.add_card.len());
+        self.settings
+            .apply_with(&mut spec, on, added)
+            .with_context(|| format!("cannot change {}", vm.name))?;
         Ok(spec)
     }
 }
@@ -189,6 +201,7 @@ fn disk_size(text: &str) -> Result<(usize, ByteSize), String> {
 #[cfg(test)]
 mod tests {
     use clap::Parser;
+    use serde_json::json;
 
     use super::super::tests::vm;
     use super::*;
@@ -218,6 +231,37 @@ mod tests {
         let labelled = VmView { spec: new, ..old };
         let new = options("--remove-label a").edit(&labelled, &[]).unwrap();
         assert_eq!(new.labels.keys().map(LabelKey::as_str).collect::<Vec<_>>(), ["b"]);
+    }
+
+    #[test]
+    fn hardware_is_set_and_taken_back() {
+        let old = vm("web1", ViewState::Off);
+        let set = "--bus sata --serial A1 --card-model e1000e --mac 00-50-56-00-00-01 --unfiltered 1=7,9-10 --link down \
+                   --smbios sku=a=b --clock Asia/Tokyo --cpu-model EPYC --nesting off --no-seed --second-iso tools \
+                   --os windows --secure-boot --protect --release-memory";
+        let spec = options(set).edit(&old, &[]).unwrap();
+        let card = json!({"network": "upstream", "mac": "00:50:56:00:00:01", "model": "e1000e", "unfiltered": {"vlans": [7, 9, 10]}, "down": true});
+        let board = json!({"os": "windows", "clock": "Asia/Tokyo", "second_iso": "tools", "no_seed": true, "smbios": {"sku": "a=b"}, "cpu_model": "EPYC", "no_nesting": true});
+        assert_eq!((json!(spec.nics[0]), json!(spec.hardware)), (card, board));
+        assert!(spec.secure_boot && spec.protect && spec.release_memory);
+        let back = "--bus scsi --serial 1= --card-model virtio --mac auto --unfiltered off --link up --smbios sku= --clock utc \
+                    --cpu-model auto --nesting on --seed --eject-second --os other --secure-boot=off --protect=off \
+                    --release-memory=off";
+        assert_eq!(options(back).edit(&VmView { spec, ..old.clone() }, &[]).unwrap(), old.spec);
+    }
+
+    #[test]
+    fn options_find_their_disks_after_a_removal() {
+        let mut old = vm("web1", ViewState::Off);
+        old.spec.disks[0].number = Some(2);
+        let edit = |line: &str| options(line).edit(&old, &[]);
+        let new = edit("--disk-size 3=9G --add-disk 1G --bus sata --boot disk4,network").unwrap();
+        let disks: Vec<_> = new.disks.iter().map(|it| (it.size >> 30, it.bus)).collect();
+        assert_eq!(json!(disks), json!([[9, "scsi"], [1, "sata"]]));
+        assert_eq!(json!(new.hardware), json!({"boot_disk": 3, "netboot": "last"}));
+        for wrong in ["--bus 1=sata", "--link 2=down", "--boot cd,network,disk"] {
+            assert!(edit(wrong).is_err(), "{wrong}");
+        }
     }
 
     #[test]

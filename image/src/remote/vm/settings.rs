@@ -10,14 +10,20 @@ use trilith_core::cluster::vms::stops::TIMEOUTS;
 use trilith_core::types::names::{
     BadValue, ByteSize, ImageName, LabelKey, LabelValue, NodeName, Period, VmName,
 };
+use trilith_core::types::networks::functions::Sriov;
 use trilith_core::types::vms::startup::{LAST_CLASS, Ready};
 use trilith_core::types::vms::volumes::POOL;
-use trilith_core::types::vms::{Boot, Disk, SHUTDOWN_TIMEOUT, Schedule, Spec};
+use trilith_core::types::vms::{Disk, Nic, SHUTDOWN_TIMEOUT, Schedule, Spec};
 
 use super::label;
 use crate::cluster::nodes;
 use crate::exit;
 use crate::remote::api::{Api, Reach};
+use board::Board;
+use devices::Devices;
+
+mod board; // firmware, boot order, CPU and clock
+mod devices; // single disks and cards
 
 /// The number of snapshots that a schedule keeps without an option.
 const KEPT: u16 = 7;
@@ -33,9 +39,6 @@ pub(crate) struct Settings {
     /// Image for the CD drive, such as an installer.
     #[arg(long, value_name = "IMAGE", value_parser = image)]
     iso: Option<ImageName>,
-    /// Devices to boot from, in this order [default for new VMs: disk,cd]
-    #[arg(long, value_name = "DEVICES", value_delimiter = ',', value_parser = boot())]
-    boot: Vec<Boot>,
     /// Limit of reads and writes per second for each disk; 0 is no limit.
     #[arg(long, value_name = "NUMBER")]
     iops_limit: Option<u32>,
@@ -48,7 +51,7 @@ pub(crate) struct Settings {
     /// Add a TPM 2.0, which Windows 11 needs. It cannot be removed.
     #[arg(long)]
     tpm: bool,
-    /// PCI device of the node, by its name in `vm_devices` of the cluster file; may
+    /// PCI or USB device of the node, by its name in `vm_devices` of the cluster file; may
     /// be repeated. A VM with such a device must be off to move.
     #[arg(long, value_name = "NAME", value_parser = key)]
     device: Vec<LabelKey>,
@@ -108,6 +111,17 @@ pub(crate) struct Settings {
     /// Notes for people. Every role can read them.
     #[arg(long, value_name = "TEXT")]
     notes: Option<String>,
+    /// Refuse to delete or overwrite the VMs and their disks, until --protect=off.
+    #[arg(long, value_name = "SWITCH", value_parser = switch(), num_args = 0..=1, require_equals = true, default_missing_value = "on")]
+    protect: Option<bool>,
+    /// Let other VMs have the memory while these are off. A start then needs a
+    /// node with room.
+    #[arg(long, value_name = "SWITCH", value_parser = switch(), num_args = 0..=1, require_equals = true, default_missing_value = "on")]
+    release_memory: Option<bool>,
+    #[command(flatten)]
+    board: Board,
+    #[command(flatten)]
+    devices: Devices,
 }
 
 impl Settings {
@@ -117,8 +131,25 @@ impl Settings {
         self.on.iter().map(|one| Ok(nodes::find(config, file, one)?.name.clone())).collect()
     }
 
+    /// Gives a new VM the defaults for its OS, which [`Self::apply`] can override.
+    pub(super) fn preset(&self, spec: &mut Spec) {
+        self.board.preset(spec);
+    }
+
     /// Changes the parts of a description that the options name. `nodes`: the result of [`Self::nodes`].
-    pub(super) fn apply(&self, spec: &mut Spec, nodes: &[NodeName]) {
+    pub(super) fn apply(&self, spec: &mut Spec, nodes: &[NodeName]) -> anyhow::Result<()> {
+        self.apply_with(spec, nodes, (0, 0))
+    }
+
+    /// Like [`Self::apply`]. `added`: the numbers of disks and of cards that the same command has added.
+    pub(super) fn apply_with(
+        &self,
+        spec: &mut Spec,
+        nodes: &[NodeName],
+        added: (usize, usize),
+    ) -> anyhow::Result<()> {
+        spec.protect = self.protect.unwrap_or(spec.protect);
+        spec.release_memory = self.release_memory.unwrap_or(spec.release_memory);
         spec.cpus = self.cpus.unwrap_or(spec.cpus);
         spec.memory = self.memory.map_or(spec.memory, ByteSize::bytes);
         spec.iso = self.iso.clone().or(spec.iso.take());
@@ -153,13 +184,29 @@ impl Settings {
         if let Some(notes) = &self.notes {
             spec.notes.clone_from(notes);
         }
-        if !self.boot.is_empty() {
-            spec.boot.clone_from(&self.boot);
-        }
         if !nodes.is_empty() {
             spec.placement.nodes = nodes.to_vec();
         }
+        self.board.apply(spec)?;
+        self.devices.apply(spec, added)
     }
+}
+
+/// These new disks, on the bus of the first one in a description. Its OS may have no driver for another bus.
+pub(super) fn disks_like(present: &[Disk], new: &[Disk]) -> Vec<Disk> {
+    let bus = present.first().map(|disk| disk.bus).unwrap_or_default();
+    new.iter().map(|disk| Disk { bus, ..disk.clone() }).collect()
+}
+
+/// The same for the model of new cards. A `hostdev` has its own.
+pub(super) fn cards_like(present: &[Nic], new: &[Nic]) -> Vec<Nic> {
+    let like = |nic: &Nic| {
+        present
+            .first()
+            .filter(|_| nic.sriov != Some(Sriov::Hostdev))
+            .map_or(nic.model, |it| it.model)
+    };
+    new.iter().map(|nic| Nic { model: like(nic), ..nic.clone() }).collect()
 }
 
 /// Parses the name of an image on the command line.
@@ -227,12 +274,6 @@ fn switch() -> impl TypedValueParser<Value = bool> {
     PossibleValuesParser::new(["on", "off"]).map(|word| word == "on")
 }
 
-/// Parses a boot device on the command line.
-fn boot() -> impl TypedValueParser<Value = Boot> {
-    let words = PossibleValuesParser::new(["disk", "cd"]);
-    words.map(|word| if word == "cd" { Boot::Cd } else { Boot::Disk })
-}
-
 /// Parses the names of VMs on the command line.
 fn names(text: &str) -> Result<BTreeSet<VmName>, BadValue> {
     text.split_terminator(',').map(|name| VmName::try_from(name.trim().to_owned())).collect()
@@ -274,7 +315,8 @@ mod tests {
         let mut spec = Spec::new(1, 1 << 30);
         for (text, stored) in [("10m", Some(600)), ("90s", None)] {
             Settings { shutdown_timeout: timeout(text).ok(), ..Settings::default() }
-                .apply(&mut spec, &[]);
+                .apply(&mut spec, &[])
+                .unwrap();
             assert_eq!(spec.shutdown_timeout, stored);
         }
         assert!(timeout("0s").is_err() && timeout("2d").is_err());
@@ -286,7 +328,8 @@ mod tests {
         let mut set = |every: &str, keep_snapshots| {
             let snapshot_every = Some(interval(every).unwrap());
             Settings { snapshot_every, keep_snapshots, ..Settings::default() }
-                .apply(&mut spec, &[]);
+                .apply(&mut spec, &[])
+                .unwrap();
             spec.snapshots.map(|it| (it.every, it.keep))
         };
         assert_eq!(set("1h", None), Some((3600, 7)));

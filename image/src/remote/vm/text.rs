@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use trilith_core::cluster::vms::api::{MoveView, NodeView, VmView};
 use trilith_core::types::names::{LabelKey, LabelValue, NodeName, Period, size};
 use trilith_core::types::vms::startup::{Ready, Startup, USUAL_CLASS};
-use trilith_core::types::vms::{Boot, Disk, Firmware, Limits, Nic, Schedule, Spec};
+use trilith_core::types::vms::{Firmware, Limits, Schedule, Spec};
 
 use crate::remote::api::time;
 use crate::remote::show;
+
+mod hardware; // disks, cards and the board
 
 /// Formats VMs as a table, followed by their problems.
 pub(super) fn list(vms: &[VmView]) -> String {
@@ -70,13 +72,13 @@ pub(crate) fn spec(spec: &Spec) -> Vec<(&'static str, String)> {
         Firmware::Uefi => "UEFI",
         Firmware::Bios => "BIOS",
     };
-    let boot = spec.boot.iter().map(|device| if *device == Boot::Cd { "CD" } else { "disk" });
-    vec![
+    let first = [
         ("CPUs", spec.cpus.to_string()),
         ("memory", size(spec.memory)),
         ("disks", disks(spec)),
         ("CD", joined(&spec.iso)),
-        ("networks", joined(spec.nics.iter().map(network))),
+        ("second CD", joined(&spec.hardware.second_iso)),
+        ("networks", joined(spec.nics.iter().map(hardware::card))),
         (
             "security groups",
             joined(
@@ -89,7 +91,10 @@ pub(crate) fn spec(spec: &Spec) -> Vec<(&'static str, String)> {
         ("firmware", firmware.to_owned()),
         ("TPM", joined(spec.tpm.then_some("2.0"))),
         ("devices", joined(&spec.devices)),
-        ("boot order", joined(boot)),
+    ];
+    let last = [
+        ("protected", joined(spec.protect.then_some("it cannot be deleted or overwritten"))),
+        ("while off", joined(spec.release_memory.then_some("other VMs can have its memory"))),
         ("limits", limits(spec.limits)),
         ("snapshots", joined(spec.snapshots.map(schedule))),
         ("start", startup(&spec.startup)),
@@ -104,7 +109,8 @@ pub(crate) fn spec(spec: &Spec) -> Vec<(&'static str, String)> {
         ("together with", joined(&spec.placement.together)),
         ("labels", labels(&spec.labels)),
         ("notes", spec.notes.clone()),
-    ]
+    ];
+    first.into_iter().chain(hardware::board(spec)).chain(last).collect()
 }
 
 fn limits(Limits { iops, bandwidth, cpu }: Limits) -> String {
@@ -151,9 +157,9 @@ pub(super) fn loss(vm: &VmView) -> String {
 
 /// The sizes and images of all disks.
 pub(crate) fn disks(spec: &Spec) -> String {
-    joined(spec.disks.iter().map(|Disk { size: bytes, image, pool }| {
-        let pool = joined(pool.iter().map(|pool| format!(" in {pool}")));
-        size(*bytes) + &pool + &joined(image.iter().map(|image| format!(" from image {image}")))
+    let has_gaps = spec.numbered_disks().enumerate().any(|(at, (number, _))| at != number);
+    joined(spec.numbered_disks().map(|(number, disk)| {
+        joined(has_gaps.then(|| format!("{}: ", number + 1))) + &hardware::disk(disk)
     }))
 }
 
@@ -168,11 +174,6 @@ fn node(vm: &VmView) -> String {
 /// Joins items with commas.
 pub(crate) fn joined(items: impl IntoIterator<Item: ToString>) -> String {
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
-}
-
-/// The network of a card, as `--network` takes it.
-fn network(nic: &Nic) -> String {
-    nic.sriov.map_or_else(|| nic.network.clone(), |mode| format!("{}:{mode}", nic.network))
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use hyper::Method;
 use trilith_core::cluster::vms::PURGED;
+use trilith_core::cluster::vms::api::check::protected;
 use trilith_core::cluster::vms::api::{
     About, RestoreVm, TRASH, TrashVm, ViewState, VmList, VmView,
 };
@@ -72,6 +73,9 @@ pub(super) fn delete(DeleteOptions { several, keep, purge, yes }: &DeleteOptions
     let keep =
         u32::try_from(keep.as_duration().as_secs()).context("the time of --keep is too long")?;
     several.carry_out(|api, vms| {
+        if let Some(vm) = vms.iter().find(|vm| vm.spec.protect) {
+            anyhow::bail!(protected(&vm.name));
+        }
         let is_kept = !purge && api.get::<About>("/v1")?.can.iter().any(|word| word == TRASH);
         if !purge && !is_kept {
             exit::note("there is no trash until all nodes are upgraded");
