@@ -182,12 +182,13 @@ fn request(action: Action) -> Option<Request> {
     }
 }
 
-/// The request for a VM with a disk and a network card. Each seventh one has no high availability. With a UPS,
-/// there are two classes.
+/// The request for a VM with a disk and a network card. Each seventh one has no high availability. Each fifth one
+/// releases its memory. With a UPS, there are two classes.
 pub(crate) fn creation(vm: u16) -> Value {
     let mut body = api::small_vm(&format!("vm{vm}"), MEMORY);
     body["spec"]["nics"] = json!([{"network": UPSTREAM}]);
     body["spec"]["ha"] = json!(!vm.is_multiple_of(7));
+    body["spec"]["release_memory"] = json!(vm.is_multiple_of(5));
     if world().config.settings.ups.is_some() {
         body["spec"]["startup"] = json!({"class": vm % 2});
     }
