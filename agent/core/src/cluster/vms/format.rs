@@ -58,11 +58,16 @@ pub fn least(vm: &Vm) -> u16 {
         vm.origin.is_some(),
         vm.kept_until.is_some(),
     ];
+    let twelfth = [
+        vm.stale_variables,
+        vm.enrolls,
+        vm.control.generation > 0,
+        vm.disk_work.is_some(),
+        !vm.temporary.is_empty(),
+        vm.origin.as_ref().is_some_and(|origin| origin.snapshot.is_some()),
+    ];
     let own = highest(&[
-        (
-            TWELFTH,
-            &[vm.stale_variables, vm.enrolls, vm.control.generation > 0, vm.disk_work.is_some()],
-        ),
+        (TWELFTH, &twelfth),
         (NINTH, &[!is_default(&vm.targets)]),
         (EIGHTH, &[vm.replicated.is_some()]),
         (SIXTH, &[!vm.keys.is_empty()]),
