@@ -185,7 +185,7 @@ fn ssh(root: &Variable<'_>) -> String {
             let Some(key) = item.text() else { continue };
             if removed.iter().any(|it| same(it, &key)) {
                 item.reject("The inventory also lists these SSH keys as removed.");
-            } else if SshKey::try_from(key.clone()).is_err() {
+            } else if SshKey::try_from(key.clone()).ok().as_ref().is_none_or(SshKey::is_ecdsa) {
                 item.reject("Only valid public SSH keys without options are converted.");
             } else if !keys.iter().any(|it| same(it, &key)) {
                 keys.push(key);

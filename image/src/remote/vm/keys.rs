@@ -20,7 +20,7 @@ const OPTIONS: &str = "agent-forwarding cert-authority command environment expir
 pub(super) struct Keys {
     /// The keys that the API takes.
     pub(super) plain: Vec<SshKey>,
-    /// Lines of `authorized_keys` with options or an ECDSA key. The API takes them only as user data.
+    /// Lines of `authorized_keys` with options. The API takes them only as user data.
     pub(super) for_user_data: Vec<String>,
 }
 
@@ -77,14 +77,11 @@ impl Keys {
             words.iter().position(|it| it.starts_with("AAAA")).is_none_or(|at| at < 2),
             "the text before the type of the key is no list of options that sshd accepts"
         );
-        let is_ecdsa = matches!(words.as_slice(), [kind, body, ..]
-            if kind.contains("ecdsa-sha2-") && key_type(body).as_deref() == Some(*kind));
-        let text = words.join(" ");
-        match SshKey::try_from(text.clone()) {
-            Err(error) if !is_ecdsa => return Err(error.into()),
-            _ if !first.is_empty() => self.for_user_data.push(format!("{first} {text}")),
-            Ok(key) => self.plain.push(key),
-            Err(_) => self.for_user_data.push(text),
+        let key = SshKey::try_from(words.join(" "))?;
+        if first.is_empty() {
+            self.plain.push(key);
+        } else {
+            self.for_user_data.push(format!("{first} {key}"));
         }
         Ok(())
     }
@@ -179,7 +176,7 @@ mod tests {
     #[test]
     fn a_whole_ecdsa_key_is_taken() {
         let line = "ecdsa-sha2-nistp256 AAAAE2VjZHNhLXNoYTItbmlzdHAyNTYAAAAIbmlzdHAyNTYAAABBBKeD1Db0inSO1uAsrMsuFNEnHjKiurWIv1PAtj3rKpTItY5QBCLZuL5Jz8xOJ32TQRsyVibr9KFMcUS4fpbVcHc= me";
-        assert_eq!(parse(line).unwrap().for_user_data, [line]);
+        assert!(parse(line).unwrap().plain[0].is_ecdsa());
         assert!(parse(&line[..100]).is_err());
     }
 

@@ -145,6 +145,10 @@ pub(super) fn check(check: Check<'_>, file: &RawFile) -> Option<Config> {
     let dns_servers = dns_servers(check, file);
     warn_of_names(check, &time_servers, &dns_servers);
     let ssh_keys = check.distinct(&file.ssh.get().cloned().unwrap_or_default().keys, "the key");
+    // A node that falls back to an older release could not read its bundle.
+    for (_, spot) in ssh_keys.iter().filter(|(key, _)| key.is_ecdsa()) {
+        check.tell(error(*spot, "nodes take no ECDSA keys").help("use ssh-ed25519"));
+    }
     if check.problems.borrow().has_errors() {
         return None;
     }

@@ -1,5 +1,8 @@
 //! Names of secrets, and public SSH keys.
 
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+
 use super::{BadValue, require, text_value};
 
 text_value! {
@@ -27,6 +30,43 @@ impl SecretName {
     }
 }
 
+impl SshKey {
+    /// Whether it is an ECDSA key. Releases before format 12 cannot parse a file or a record with one.
+    pub fn is_ecdsa(&self) -> bool {
+        is_ecdsa(self.as_str())
+    }
+}
+
+/// Whether a line is a whole ECDSA key (RFC 5656, 3.1). That of a security key also names an application.
+fn is_ecdsa(key: &str) -> bool {
+    let mut words = key.split(' ');
+    let kind = words.next().unwrap_or_default();
+    let (curve, length, count) = match kind {
+        "ecdsa-sha2-nistp256" => ("nistp256", 65, 3),
+        "ecdsa-sha2-nistp384" => ("nistp384", 97, 3),
+        "ecdsa-sha2-nistp521" => ("nistp521", 133, 3),
+        "sk-ecdsa-sha2-nistp256@openssh.com" => ("nistp256", 65, 4),
+        _ => return false,
+    };
+    let bytes = BASE64_STANDARD.decode(words.next().unwrap_or_default()).unwrap_or_default();
+    let all = fields(&bytes).unwrap_or_default();
+    all.len() == count
+        && all.starts_with(&[kind.as_bytes(), curve.as_bytes()])
+        && all.get(2).is_some_and(|point| point.len() == length)
+}
+
+/// Splits a key into its fields, each of which follows its length. `None`: one is cut short.
+fn fields(mut rest: &[u8]) -> Option<Vec<&[u8]>> {
+    let mut all = Vec::new();
+    while !rest.is_empty() {
+        let (length, data) = rest.split_first_chunk::<4>()?;
+        let (field, after) = data.split_at_checked(u32::from_be_bytes(*length).try_into().ok()?)?;
+        all.push(field);
+        rest = after;
+    }
+    Some(all)
+}
+
 fn is_secret_name(name: &str) -> bool {
     let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     (1..=63).contains(&name.len())
@@ -42,7 +82,7 @@ fn check_ssh_key(key: &str) -> Result<(), BadValue> {
     require(!key.contains(['\n', '\r']), "an SSH key must be one line")?;
     require(!key.starts_with("ssh-dss"), "OpenSSH refuses DSA keys; use ssh-ed25519")?;
     require(
-        ssh_key::PublicKey::from_openssh(key).is_ok(),
+        ssh_key::PublicKey::from_openssh(key).is_ok() || is_ecdsa(key),
         "a public SSH key consists of type, base64 and a comment, such as 'ssh-ed25519 AAAA… me@host'",
     )
 }
