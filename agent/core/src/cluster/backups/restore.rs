@@ -11,9 +11,11 @@ use crate::cluster::vms::volume::{self, Volume};
 use crate::cluster::vms::{FORMAT, Vm};
 use crate::types::names::{BadValue, VolumeName};
 use crate::types::networks::{Port, Records};
+use crate::types::vms::hardware::FIRST_REVISION;
+use crate::types::vms::live::Control;
 use crate::types::vms::{Nic, Placement, Power, volumes};
 
-/// The part with the first settings of a VM for cloud-init. It never changes, so no snapshot has it.
+/// The part with the first settings of a VM for cloud-init. The VM never writes it, so no snapshot has it.
 pub const SEED: &str = "seed";
 
 /// The plan of a restore.
@@ -53,9 +55,10 @@ impl SavedVm {
     /// # Errors
     /// There is no such disk. The message lists all.
     pub fn disk(&self, wanted: &str) -> Result<(String, &str), BadValue> {
-        let disks = self.record.spec.disks.iter().enumerate();
-        let disks = disks.map(|(at, it)| ((at + 1).to_string(), format!("disk{at}"), it.pool()));
-        let all = disks.chain(
+        let disks = self.record.spec.numbered_disks();
+        let disks = disks.map(|(at, it)| ((at + 1).to_string(), it.part(at), it.pool()));
+        let disks: Vec<_> = disks.collect();
+        let all = disks.into_iter().chain(
             self.volumes
                 .iter()
                 .map(|it| (it.name.to_string(), volumes::separate(&it.id), it.pool.as_str())),
@@ -91,7 +94,7 @@ impl Planner<'_> {
             !part.starts_with(volumes::SEPARATE) && (part != SEED || self.request.name.is_none())
         };
         for (part, size) in self.sizes.iter().filter(|(part, _)| is_own(part)) {
-            let number = part.strip_prefix("disk").and_then(|it| it.parse::<usize>().ok());
+            let number = vm.spec.numbered_disks().position(|(at, it)| it.part(at) == *part);
             let pool = number.and_then(|it| vm.spec.disks.get_mut(it)).and_then(|disk| {
                 let pool =
                     self.request.pool.clone().or(disk.pool.take()).filter(|it| it != volumes::POOL);
@@ -155,6 +158,11 @@ impl Planner<'_> {
 
     fn vm(&self) -> Result<Vm, BadValue> {
         let (old, request) = (&self.saved.record, self.request);
+        if old.format > crate::cluster::vms::format::NEWEST {
+            return Err(BadValue(
+                "this VM needs a newer release: upgrade the cluster first".into(),
+            ));
+        }
         let (id, name) = match &request.name {
             Some(name) => ((self.random)().try_into()?, name.clone()),
             None => (old.id.clone(), old.name.clone()),
@@ -170,7 +178,14 @@ impl Planner<'_> {
         if request.anywhere {
             (spec.placement, spec.devices) = (Placement::default(), [].into());
         }
+        if request.name.is_some() {
+            spec.drop_identity_of(&old.spec);
+            spec.protect = false;
+        }
+        let generation =
+            if spec.hardware.revision > FIRST_REVISION { self.generation() } else { 0 };
         Ok(Vm {
+            control: Control { generation, ..Control::default() },
             power: if request.start { Power::On } else { Power::Off },
             created: self.by.1,
             creator: self.by.0.to_owned(),
@@ -179,11 +194,19 @@ impl Planner<'_> {
         })
     }
 
+    /// A new generation: the last 48 bits of a UUID. A count could repeat one that the VM has had since the backup.
+    fn generation(&self) -> u64 {
+        let uuid = (self.random)();
+        uuid.rsplit('-').next().and_then(|it| u64::from_str_radix(it, 16).ok()).unwrap_or_default()
+    }
+
     /// A card gets its former addresses if its network has them free, unless the VM is a copy.
     fn card(&self, card: usize, nic: &Nic) -> Option<Nic> {
         match self.request.network.as_deref().unwrap_or(&nic.network) {
             "none" => return None,
-            other if other != nic.network => return Some(Nic::new(other)),
+            other if other != nic.network => {
+                return Some(Nic { model: nic.model, ..Nic::new(other) });
+            }
             _ => {}
         }
         let port =

@@ -254,3 +254,22 @@ fn a_failed_freeze_is_a_difference_while_its_vm_exists() {
         assert_eq!(inventory::compare(&name("nas"), Some(&it)).is_some(), differs);
     }
 }
+
+#[test]
+fn a_restored_vm_gets_a_random_generation_if_its_hardware_has_one() {
+    for (revision, generation) in [(0, 0), (2, 0xabc)] {
+        let mut record = Sample::full().vms.remove(1);
+        (record.spec.hardware.revision, record.control.generation) = (revision, 7);
+        let planner = Planner {
+            request: &serde_json::from_value(json!({})).unwrap(),
+            saved: &SavedVm { record, ports: Vec::new(), volumes: Vec::new() },
+            sizes: &BTreeMap::new(),
+            networks: &networks::Records::default(),
+            has_volume: &|_| false,
+            keeps_ids: false,
+            random: &|| "11111111-0000-4000-8000-000000000abc".to_owned(),
+            by: ("alice", NOW),
+        };
+        assert_eq!(planner.plan().unwrap().vm.unwrap().control.generation, generation);
+    }
+}
