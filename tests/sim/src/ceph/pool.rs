@@ -22,6 +22,8 @@ pub struct Image {
     pub base: Option<(String, u64)>,
     /// Whether a rollback has begun and not ended.
     pub is_rolling_back: bool,
+    /// The data of the last command that has written it, in base64.
+    data: String,
     /// The size at its snapshot [`SNAPSHOT`].
     cloned_size: u64,
     /// The node and the nonce of the client with the exclusive lock.
@@ -75,14 +77,22 @@ impl Pool {
             {
                 vec![from.clone(), volume.clone()]
             }
+            Command::Duplicate { from, volume, .. } if !self.images.contains_key(volume) => {
+                from.split('@').take(1).map(str::to_owned).chain([volume.clone()]).collect()
+            }
             Command::Create { volume, .. }
             | Command::Clone { volume, .. }
             | Command::Copy { volume, .. }
+            | Command::Duplicate { volume, .. }
+            | Command::Read { volume }
+            | Command::Replace { volume, .. }
+            | Command::Transfer { volume, .. }
             | Command::Extend { volume, .. }
             | Command::Write { volume, .. }
             | Command::Fill { volume, .. }
             | Command::Rename { from: volume, .. }
             | Command::Remove { volume }
+            | Command::Enroll { volume }
             | Command::Watchers { volume }
             | Command::Snapshot { volume }
             | Command::Size { volume } => vec![volume.clone()],
@@ -101,17 +111,22 @@ impl Pool {
             Command::Create { volume, size, .. }
             | Command::Clone { volume, size, .. }
             | Command::Copy { volume, size, .. }
+            | Command::Duplicate { volume, size, .. }
             | Command::Extend { volume, size } => {
                 let grows = self.images.get(volume).is_some_and(|it| it.size < *size);
                 grows.then(|| volume.clone()).into_iter().collect()
             }
             Command::Write { volume, .. }
+            | Command::Replace { volume, .. }
             | Command::Remove { volume }
+            | Command::Enroll { volume }
             | Command::Snapshot { volume } => vec![volume.clone()],
             Command::RemoveAll { prefix } => self.list(prefix),
             Command::Group { name, command } => self.locks_in_group(name, command),
             Command::Fill { .. }
+            | Command::Transfer { .. }
             | Command::Rename { .. }
+            | Command::Read { .. }
             | Command::Watchers { .. }
             | Command::List { .. }
             | Command::Size { .. } => Vec::new(),
@@ -138,6 +153,7 @@ impl Pool {
                 let all = self.groups.get(group).into_iter().flat_map(|it| it.snapshots.values());
                 all.flat_map(BTreeMap::keys).cloned().collect()
             }
+            GroupCommand::Leave { volume } => vec![volume.clone()],
             GroupCommand::List | GroupCommand::Rename { .. } => Vec::new(),
         }
     }
@@ -165,21 +181,26 @@ impl Pool {
                 let cloned = self.derive(origin, volume, *size);
                 cloned.map_err(|reason| format!("cannot clone {from} to {volume}: {reason}"))?;
             }
-            Command::Copy { from, volume, size, .. } => {
-                let origin = self.images.get(from).map(|it| (it.size, it.content));
-                self.derive(origin, volume, *size).map_err(failed("copy", from))?;
+            Command::Copy { from, volume, size, .. }
+            | Command::Duplicate { from, volume, size, .. } => {
+                self.derive(self.source(from), volume, *size).map_err(failed("copy", from))?;
+            }
+            Command::Read { volume } => return self.read(volume).map_err(failed("read", volume)),
+            Command::Replace { volume, old, data } => {
+                self.replace(volume, old, data).map_err(failed("write", volume))?;
             }
             Command::Extend { volume, size } => {
                 self.extend(volume, *size).map_err(failed("extend", volume))?;
             }
             Command::Fill { volume, .. } if self.images.contains_key(volume) => {}
-            Command::Write { volume, size, .. } | Command::Fill { volume, size, .. } => {
-                self.images.entry(volume.clone()).or_default().size = *size;
-                self.change(volume);
+            Command::Write { volume, size, data } | Command::Fill { volume, size, data } => {
+                self.write(volume, *size, data);
             }
+            Command::Enroll { volume } => self.change(volume),
             Command::Rename { from, volume } => {
                 self.rename(from, volume).map_err(failed("rename", from))?;
             }
+            Command::Transfer { from, volume } => self.transfer(from, volume)?,
             Command::Remove { volume } => self.remove(volume, watchers(volume))?,
             Command::RemoveAll { prefix } => {
                 self.list(prefix).iter().try_for_each(|it| self.remove(it, watchers(it)))?;
@@ -188,13 +209,47 @@ impl Pool {
                 self.freeze(volume).map_err(failed("make a snapshot of", volume))?;
             }
             Command::Watchers { volume } => return Ok(watchers(volume).into()),
-            Command::Size { volume } => {
-                return Ok(json!(self.images.get(volume).map(|it| it.size)));
-            }
+            Command::Size { volume } => return Ok(json!(self.source(volume).map(|it| it.0))),
             Command::List { prefix } => return Ok(self.list(prefix).into()),
             Command::Group { name, command } => return self.in_group(name, command),
         }
         Ok(Value::Null)
+    }
+
+    /// The size and the content of `VOLUME` or `VOLUME@SNAPSHOT`.
+    fn source(&self, name: &str) -> Option<(u64, u64)> {
+        let Some((name, snapshot)) = name.split_once('@') else {
+            return self.images.get(name).map(|it| (it.size, it.content));
+        };
+        let size = self.groups.values().find_map(|it| it.snapshots.get(snapshot)?.get(name))?;
+        Some((*size, *self.images.get(name)?.snapshots.get(snapshot)?))
+    }
+
+    fn read(&self, name: &str) -> Result<Value, String> {
+        Ok(self.images.get(name).ok_or(MISSING)?.data.as_str().into())
+    }
+
+    fn write(&mut self, name: &str, size: u64, data: &str) {
+        let image = self.images.entry(name.to_owned()).or_default();
+        (image.size, image.data) = (size, data.to_owned());
+        self.change(name);
+    }
+
+    fn replace(&mut self, name: &str, old: &str, data: &str) -> Result<(), String> {
+        let image = self.images.get(name).ok_or(MISSING)?;
+        let size = (image.data == old).then_some(image.size).ok_or("it has changed meanwhile")?;
+        self.write(name, size, data);
+        Ok(())
+    }
+
+    fn transfer(&mut self, from: &str, to: &str) -> Result<(), String> {
+        let content = self.images.get(from).ok_or(MISSING)?.content;
+        let target = self.images.get_mut(to).ok_or(MISSING)?;
+        // A late repetition writes nothing.
+        if target.content == 0 {
+            target.content = content;
+        }
+        Ok(())
     }
 
     fn rename(&mut self, from: &str, to: &str) -> Result<(), String> {
@@ -282,6 +337,10 @@ impl Pool {
             GroupCommand::Rename { to } => {
                 let group = self.groups.remove(name).map(|it| (to.clone(), it));
                 self.groups.extend(group);
+            }
+            GroupCommand::Leave { volume } => {
+                self.groups.entry(name.to_owned()).and_modify(|it| _ = it.members.remove(volume));
+                self.images.entry(volume.clone()).and_modify(|it| it.base = None);
             }
             GroupCommand::List => return Ok(snapshots.into()),
         }

@@ -79,6 +79,8 @@ fn creation() -> Vec<Case> {
     let clone = |size| Command::Clone { from: IMAGE.into(), volume: DISK.into(), size, pool: None };
     let create = |size| Command::Create { volume: DISK.into(), size, pool: None };
     let fill = |size| Command::Fill { volume: IMAGE.into(), size, data: "AQI=".into() };
+    let replace =
+        || Command::Replace { volume: IMAGE.into(), old: "AQI=".into(), data: "Aw==".into() };
     vec![
         size(DISK, None),
         (Command::Watchers { volume: DISK.into() }, Ok(json!(0))),
@@ -86,6 +88,9 @@ fn creation() -> Vec<Case> {
         done(fill(2 * MIB)),
         done(fill(4 * MIB)),
         size(IMAGE, Some(2 * MIB)),
+        done(replace()),
+        (replace(), Err("it has changed meanwhile")),
+        (Command::Read { volume: IMAGE.into() }, Ok(json!("Aw=="))),
         done(Command::Write { volume: IMAGE.into(), size: 8 * MIB, data: "AQI=".into() }),
         (clone(8 * MIB), Err("it does not exist")),
         // A command for the origin would not wait for a clone, but this one does.
@@ -102,6 +107,11 @@ fn creation() -> Vec<Case> {
         size(IMAGE, None),
         (Command::List { prefix: GROUP.into() }, Ok(json!([DISK, COPY]))),
     ]
+}
+
+fn duplicate(snapshot: &str) -> Command {
+    let (from, volume) = (format!("{DISK}@{snapshot}"), format!("{GROUP}-duplicate"));
+    Command::Duplicate { from, volume, size: 12 * MIB, pool: None }
 }
 
 fn snapshots() -> Vec<Case> {
@@ -121,6 +131,10 @@ fn snapshots() -> Vec<Case> {
         done(Command::Extend { volume: DISK.into(), size: 20 * MIB }),
         done(take()),
         list(json!(["monday"])),
+        size(&format!("{DISK}@monday"), Some(12 * MIB)),
+        (duplicate("sunday"), Err("it does not exist")),
+        done(duplicate("monday")),
+        done(duplicate("monday")),
         done(rename(COPY, "other-disk")),
         done(rename(COPY, "other-disk")),
         done(rename(DISK, "other-disk")),

@@ -24,6 +24,19 @@ impl Pool {
         Ok(Some(volume))
     }
 
+    /// Opens `VOLUME` or `VOLUME@SNAPSHOT` for reading; `None`: there is none.
+    pub fn source(&self, name: &str) -> io::Result<Option<Volume<'_>>> {
+        match name.split_once('@') {
+            Some((volume, snapshot)) => self.volume_at(volume, snapshot),
+            None => self.volume(name, Mode::Read),
+        }
+    }
+
+    /// Checks after the last read that a [source](Self::source) still exists. A snapshot loses its name before its data.
+    pub fn confirm(&self, name: &str) -> io::Result<()> {
+        self.source(name)?.map(drop).ok_or_else(|| io::Error::other("it was deleted meanwhile"))
+    }
+
     /// Removes those base snapshots of backups whose names match, and completes interrupted removals. The volume may be missing.
     pub fn remove_bases(&self, name: &str, matches: impl Fn(&str) -> bool) -> io::Result<()> {
         let Some(volume) = self.volume(name, Mode::Write)? else { return Ok(()) };

@@ -18,9 +18,12 @@ use trilith_core::types::vms::volumes::SNAPSHOT;
 use super::pool::{Mode, Pool, Volume};
 use order::{Order, Turn};
 
+mod content; // reads and copies data
 mod groups; // groups of volumes
 pub(crate) mod jobs; // lists of commands that do not wait for each other
 mod order; // which commands may run at the same time
+mod transfer; // copies a volume into another pool
+mod variables; // the UEFI variables of VMs
 
 /// Maximum of commands that wait for their answer to be written.
 const AT_ONCE: usize = 8;
@@ -105,6 +108,7 @@ fn write(answers: &Receiver<Receiver<Reply>>) -> io::Result<()> {
 }
 
 /// Carries out one command and returns its answer.
+#[expect(clippy::too_many_lines, reason = "one short arm for each command")]
 fn carry_out(pool: &Pool, command: &Command) -> Result<Value, String> {
     match command {
         Command::Create { volume, size, pool: data } => {
@@ -117,6 +121,16 @@ fn carry_out(pool: &Pool, command: &Command) -> Result<Value, String> {
         Command::Copy { from, volume, size, pool: data } => {
             copy(pool, from, volume, *size, data.as_deref()).map_err(failed("copy", from))?;
         }
+        Command::Duplicate { from, volume, size, pool: data } => {
+            content::duplicate(pool, from, volume, *size, data.as_deref())
+                .map_err(failed("copy", from))?;
+        }
+        Command::Read { volume } => {
+            return content::read(pool, volume).map(Value::from).map_err(failed("read", volume));
+        }
+        Command::Replace { volume, old, data } => {
+            content::replace(pool, volume, old, data).map_err(failed("write", volume))?;
+        }
         Command::Extend { volume, size } => {
             grow(pool, volume, *size).map_err(failed("extend", volume))?;
         }
@@ -126,6 +140,8 @@ fn carry_out(pool: &Pool, command: &Command) -> Result<Value, String> {
         Command::Fill { volume, size, data } => {
             fill(pool, volume, *size, data).map_err(failed("create", volume))?;
         }
+        Command::Transfer { from, volume } => transfer::carry_out(pool, from, volume)?,
+        Command::Enroll { volume } => variables::enroll(pool, volume)?,
         Command::Group { name, command } => return groups::carry_out(pool, name, command),
         Command::Rename { from, volume } => {
             rename(pool, from, volume).map_err(failed("rename", from))?;
@@ -173,7 +189,7 @@ fn reason(error: &io::Error) -> String {
 }
 
 fn size(pool: &Pool, name: &str) -> io::Result<Option<u64>> {
-    pool.volume(name, Mode::Read)?.map(|volume| volume.size()).transpose()
+    pool.source(name)?.map(|volume| volume.size()).transpose()
 }
 
 fn watchers(pool: &Pool, name: &str) -> io::Result<usize> {

@@ -8,7 +8,7 @@ use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
 use super::commands;
-use super::pool::{Mode, ORDER, Pool};
+use super::pool::{ORDER, Pool};
 
 /// The length of one read or write in bytes: an object of the volume.
 const PIECE: usize = 1 << ORDER;
@@ -55,7 +55,7 @@ pub(super) fn result<T>(work: ScopedJoinHandle<'_, io::Result<T>>) -> io::Result
 
 /// Writes the content of a volume to the output.
 pub(crate) fn export(pool: &Pool, name: &str) -> io::Result<()> {
-    let volume = pool.volume(name, Mode::Read)?;
+    let volume = pool.source(name)?;
     let volume = volume.ok_or_else(|| io::Error::other("it does not exist"))?;
     let size = volume.size()?;
     // `Stdout` would search the data for line ends.
@@ -69,8 +69,12 @@ pub(crate) fn export(pool: &Pool, name: &str) -> io::Result<()> {
         let mut rest = (0..size).step_by(PIECE).map(|at| scope.spawn(move || read(at)));
         let mut reads: VecDeque<_> = rest.by_ref().take(AT_ONCE).collect();
         while let Some(first) = reads.pop_front() {
-            output.write_all(&result(first)?)?;
+            let piece = result(first)?;
             reads.extend(rest.next());
+            if reads.is_empty() {
+                pool.confirm(name)?;
+            }
+            output.write_all(&piece)?;
         }
         Ok(())
     })

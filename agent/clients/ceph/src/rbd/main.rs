@@ -7,7 +7,8 @@
 //!   ([`trilith_core::cluster::vms::storage::jobs`]).
 //! - `trilith-rbd USER import VOLUME SIZE` fills a volume from its input. Each second, it prints how many bytes it has
 //!   read.
-//! - `trilith-rbd USER export VOLUME` writes the content of a volume to its output.
+//! - `trilith-rbd USER export VOLUME` writes the content of a volume to its output. It and `send` also read
+//!   `VOLUME@SNAPSHOT`.
 //! - `trilith-rbd USER send VOLUME` and `receive VOLUME KEY` copy only the extents with data, and `position VOLUME KEY`
 //!   prints how much of the upload with this key is stored.
 //! - `trilith-rbd USER patch VOLUME SNAPSHOT [BASE]` applies an export of Ceph from its input, up to this snapshot.

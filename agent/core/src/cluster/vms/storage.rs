@@ -7,6 +7,7 @@ use base64::prelude::BASE64_STANDARD;
 use serde::{Deserialize, Serialize};
 
 use super::Vm;
+use super::snapshots::Snapshot;
 use crate::node::vms::board::flash_size;
 use crate::types::names::VmId;
 use crate::types::vms::{Firmware, volumes};
@@ -65,6 +66,40 @@ pub enum Command {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pool: Option<String>,
     },
+    /// Like [`Command::Clone`], but copy the data, so that the new volume is independent.
+    Duplicate {
+        /// The other volume, from [`at_snapshot`].
+        from: String,
+        /// The name of the new volume.
+        volume: String,
+        /// Its size in bytes.
+        size: u64,
+        /// The pool of its data; `None`: that of the volume itself.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pool: Option<String>,
+    },
+    /// Read a volume of at most 4 MiB, in base64 and without the zeros at its end.
+    Read {
+        /// Its name.
+        volume: String,
+    },
+    /// Replace the content of such a volume in one step. It is an error if it has changed since it was read.
+    Replace {
+        /// Its name.
+        volume: String,
+        /// The answer to [`Command::Read`].
+        old: String,
+        /// Its new content, in the same form.
+        data: String,
+    },
+    /// Copy the data of a volume that does not change into a new one of its size. Holes stay holes. It continues after an
+    /// interruption, and never writes again after its end.
+    Transfer {
+        /// The name of the other volume.
+        from: String,
+        /// The name of the new volume.
+        volume: String,
+    },
     /// Extend a volume that exists. It is no error if it has this size.
     Extend {
         /// Its name.
@@ -89,6 +124,11 @@ pub enum Command {
         size: u64,
         /// Its content in base64. The rest of the volume is empty.
         data: String,
+    },
+    /// Add the missing [`certificates`](super::certificates) to a volume with UEFI variables, in one write.
+    Enroll {
+        /// Its name.
+        volume: String,
     },
     /// Give a volume another name. If a volume has that name, nothing changes, and it is no error.
     Rename {
@@ -136,44 +176,65 @@ pub enum Command {
     },
 }
 
+/// The name of a volume as it was at a snapshot, for [`Command::Size`], [`Command::Duplicate`] and exports.
+pub fn at_snapshot(volume: &str, snapshot: &Snapshot) -> String {
+    format!("{volume}@{}", snapshot.label())
+}
+
 /// The commands that create the volumes of a VM, except the seed volume, which the API has written. `variables`: the
 /// content of the file [`variables`], which is less than a MiB. Repeated commands only create what is missing, and extend disks
 /// that are too small.
 pub fn create(vm: &Vm, variables: &[u8]) -> Vec<Command> {
-    let disks = vm.spec.disks.iter().enumerate().map(|(number, disk)| {
-        let (volume, size, pool) = (volumes::disk(&vm.id, number), disk.size, disk.pool.clone());
-        match (&vm.origin, &disk.image) {
-            (Some(origin), _) if number < origin.disks => {
-                Command::Copy { from: volumes::disk(&origin.vm, number), volume, size, pool }
+    let inherited = vm.origin.as_ref().map_or(0, |origin| origin.disks);
+    let disks = vm.spec.numbered_disks().enumerate().map(|(at, (number, disk))| {
+        let (volume, size, pool) = (disk.volume(&vm.id, number), disk.size, disk.pool.clone());
+        match &disk.image {
+            _ if at < inherited => {
+                let copy = from_origin(vm, &volume, size, pool.clone());
+                copy.unwrap_or(Command::Create { volume, size, pool })
             }
-            (_, Some(image)) => Command::Clone { from: volumes::image(image), volume, size, pool },
-            (_, None) => Command::Create { volume, size, pool },
+            Some(image) => Command::Clone { from: volumes::image(image), volume, size, pool },
+            None => Command::Create { volume, size, pool },
         }
     });
-    let volume = volumes::firmware(&vm.id);
-    let size = flash_size(variables);
-    let firmware = (vm.spec.firmware == Firmware::Uefi).then(|| match &vm.origin {
-        Some(origin) => {
-            Command::Copy { from: volumes::firmware(&origin.vm), volume, size, pool: None }
-        }
-        None => Command::Fill { volume, size, data: BASE64_STANDARD.encode(variables) },
+    let firmware = (vm.spec.firmware == Firmware::Uefi).then(|| {
+        let (volume, size) = (volumes::firmware(&vm.id), flash_size(variables));
+        let copy = from_origin(vm, &volume, size, None);
+        copy.unwrap_or_else(|| Command::Fill {
+            volume,
+            size,
+            data: BASE64_STANDARD.encode(variables),
+        })
     });
-    disks.chain(firmware).chain(vm.spec.tpm.then(|| tpm(vm))).collect()
+    let renewed = (firmware.is_some() && vm.stale_variables).then(|| Command::Write {
+        volume: volumes::firmware(&vm.id),
+        size: flash_size(variables),
+        data: BASE64_STANDARD.encode(variables),
+    });
+    disks.chain(firmware).chain(renewed).chain(vm.spec.tpm.then(|| tpm(vm))).collect()
 }
 
 /// The command that creates the volume for the state of a TPM. In an empty one, the TPM makes new keys.
 fn tpm(vm: &Vm) -> Command {
-    let (volume, size, pool) = (volumes::tpm(&vm.id), TPM_SIZE, None);
-    match &vm.origin {
-        Some(origin) => Command::Copy { from: volumes::tpm(&origin.vm), volume, size, pool },
-        None => Command::Create { volume, size, pool },
-    }
+    let (volume, size) = (volumes::tpm(&vm.id), TPM_SIZE);
+    from_origin(vm, &volume, size, None).unwrap_or(Command::Create { volume, size, pool: None })
+}
+
+/// The command that creates a volume of a clone; `None`: the VM is no clone, or the snapshot does not have this volume.
+fn from_origin(vm: &Vm, volume: &str, size: u64, pool: Option<String>) -> Option<Command> {
+    let (origin, part) = (vm.origin.as_ref()?, volume.strip_prefix(&volumes::all(&vm.id))?);
+    let (from, volume) = (volumes::part(&origin.vm, part), volume.to_owned());
+    let Some(snapshot) = &origin.snapshot else {
+        return Some(Command::Copy { from, volume, size, pool });
+    };
+    let command = Command::Duplicate { from: at_snapshot(&from, snapshot), volume, size, pool };
+    snapshot.volumes.iter().any(|it| it == part).then_some(command)
 }
 
 /// The commands that show whether some QEMU runs the VM: the sum of the answers is 0 if none does. The seed volume is left
 /// out, because a client that only reads a volume is not counted. A VM with BIOS may have no other volume.
 pub fn watchers(vm: &Vm) -> Vec<Command> {
-    let disks = (0..vm.spec.disks.len()).map(|number| volumes::disk(&vm.id, number));
+    let disks = vm.spec.numbered_disks().map(|(number, disk)| disk.volume(&vm.id, number));
     let firmware = (vm.spec.firmware == Firmware::Uefi).then(|| volumes::firmware(&vm.id));
     let tpm = vm.spec.tpm.then(|| volumes::tpm(&vm.id));
     let attached = vm.attached.iter().map(|it| volumes::separate(&it.id));
@@ -221,11 +282,26 @@ mod tests {
     }
 
     #[test]
+    fn a_clone_copies_only_the_disks_that_its_snapshot_has() {
+        let mut vm = vm(Power::Off);
+        vm.spec.disks = vec![Disk { number: Some(2), ..Disk::new(9) }];
+        let snapshot = Some(Snapshot::new(&vm, "monday".to_owned().try_into().unwrap(), 7));
+        vm.spec.disks.push(Disk::new(7));
+        vm.origin = Some(super::super::Origin { vm: vm.id.clone(), disks: 2, snapshot });
+        let name = |rest: &str| format!("vm-{ID}-{rest}");
+        let created = json!([
+            {"duplicate": {"from": name("disk2@monday:7:disk2"), "volume": name("disk2"), "size": 9}},
+            {"create": {"volume": name("disk3"), "size": 7}},
+        ]);
+        assert_eq!(json!(create(&vm, &[])), created);
+    }
+
+    #[test]
     fn each_volume_of_a_vm_is_created_and_watched() {
         let mut vm = vm(Power::On);
         let image = Some("debian-13".to_owned().try_into().unwrap());
         vm.spec.disks =
-            vec![Disk { size: 9, image, pool: Some("machines-hdd".into()) }, Disk::new(7)];
+            vec![Disk { image, pool: Some("machines-hdd".into()), ..Disk::new(9) }, Disk::new(7)];
         vm.spec.firmware = Firmware::Uefi;
         let name = |rest: &str| format!("vm-{ID}-{rest}");
         let created = json!([

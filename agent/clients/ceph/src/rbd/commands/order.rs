@@ -45,9 +45,14 @@ fn volume(command: &Command) -> Option<&str> {
         Command::Create { volume, .. }
         | Command::Clone { volume, .. }
         | Command::Copy { volume, .. }
+        | Command::Duplicate { volume, .. }
+        | Command::Read { volume }
+        | Command::Replace { volume, .. }
+        | Command::Transfer { volume, .. }
         | Command::Extend { volume, .. }
         | Command::Write { volume, .. }
         | Command::Fill { volume, .. }
+        | Command::Enroll { volume }
         | Command::Remove { volume }
         | Command::Watchers { volume }
         | Command::Snapshot { volume }

@@ -30,6 +30,11 @@ pub enum GroupCommand {
         /// The new name.
         to: String,
     },
+    /// Take a volume out of the group, and remove its bases of backups and replicas. Both may be missing.
+    Leave {
+        /// Its name.
+        volume: String,
+    },
     /// List the names of all snapshots.
     List,
     /// Remove the group with all snapshots. Its volumes stay. It is no error if it does not exist.
