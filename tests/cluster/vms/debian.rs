@@ -41,7 +41,9 @@ fn a_cloud_image_boots_grows_and_moves_without_a_lost_write() -> Result<()> {
     login.text_is_typed()?;
     login.make_freezes_slow()?;
     login.it_moves_while_it_writes()?;
-    login.a_snapshot_has_data_that_was_not_written_yet()?;
+    let other = login.change_the_key()?;
+    login.a_snapshot_has_data_that_was_not_written_yet(&other)?;
+    login.the_former_key_is_refused(&other)?;
     let secure = Login::wait(&lab, "secure", login.key)?;
     secure.expect("od -An -j4 -tu1 /sys/firmware/efi/efivars/SecureBoot-*", "1")
 }
@@ -169,7 +171,25 @@ impl<'a> Login<'a> {
         Ok(())
     }
 
-    fn a_snapshot_has_data_that_was_not_written_yet(&self) -> Result<()> {
+    /// Gives the running VM an ECDSA key and user data. Returns the login for its next boot, which expects the same host key.
+    fn change_the_key(&self) -> Result<Self> {
+        let (key, script) = (self.key.with_file_name("other"), self.key.with_file_name("script"));
+        run(Command::new("ssh-keygen").args(["-q", "-t", "ecdsa", "-N", "", "-f"]).arg(&key))?;
+        fs::copy(self.key.with_extension("hosts"), key.with_extension("hosts"))?;
+        fs::write(&script, "#!/bin/sh\necho changed >/run/seed\n")?;
+        trilith(self.lab, &format!("vm seed web1 --ssh-key {}.pub", key.display()))?;
+        trilith(self.lab, &format!("vm seed web1 --user-data {}", script.display()))?;
+        Ok(Self { lab: self.lab, key, address: self.address })
+    }
+
+    fn the_former_key_is_refused(&self, other: &Self) -> Result<()> {
+        self.lab.node("n1")?.until("the user data has run", BOOT, || other.run("cat /run/seed"))?;
+        other.expect("cut -d ' ' -f 1 .ssh/authorized_keys | xargs", "ecdsa-sha2-nistp256")?;
+        ensure!(self.run("true").is_err(), "the former key still logs in");
+        Ok(())
+    }
+
+    fn a_snapshot_has_data_that_was_not_written_yet(&self, next: &Self) -> Result<()> {
         self.run("echo 0 | sudo tee /proc/sys/vm/dirty_writeback_centisecs; echo before >note")?;
         let (since, taken) = (Instant::now(), trilith(self.lab, "vm snapshot web1 first")?);
         ensure!(taken.contains("frozen") && since.elapsed().as_secs() >= 20, "{taken}");
@@ -179,7 +199,7 @@ impl<'a> Login<'a> {
         say("its OS has shut down", since);
         trilith(self.lab, "vm rollback --yes web1 first")?;
         trilith(self.lab, "vm start web1 secure")?;
-        self.lab.node("n1")?.until("it has booted", BOOT, || self.run("true"))?;
-        self.expect("cat note", "before")
+        self.lab.node("n1")?.until("it has booted", BOOT, || next.run("true"))?;
+        next.expect("cat note", "before")
     }
 }

@@ -10,12 +10,14 @@ use tracing::warn;
 use trilith_core::cluster::records::Refusal;
 use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::api::{Fault, SeedRequest};
+use trilith_core::cluster::vms::seed::change::{ChangeSeed, Files};
 use trilith_core::cluster::vms::seed::{LABEL, Seed, files};
 use trilith_core::cluster::vms::storage::{Command, only_seeds};
 use trilith_core::types::names::VmId;
 use trilith_core::types::vms::volumes;
 
 use crate::api::Shared;
+use crate::failure::Failure;
 use crate::programs;
 
 /// The size of the volume in bytes.
@@ -47,6 +49,43 @@ pub(crate) fn commands(vms: &[Vm], request: &SeedRequest) -> Result<Vec<Command>
         Ok(Command::Write { volume: volumes::seed(&vm.id), size: SIZE as u64, data })
     };
     vms.iter().map(command).collect()
+}
+
+/// Changes the files on the volume of a VM, which may run. `plan`: only checks the change.
+pub(crate) async fn change(vm: &Vm, request: &ChangeSeed, plan: bool) -> Result<(), Failure> {
+    let volume = volumes::seed(&vm.id);
+    let answers = programs::volumes(&[Command::Read { volume: volume.clone() }]).await;
+    let answer = answers.map_err(failed)?.pop().unwrap_or_default();
+    let old: String = serde_json::from_value(answer).map_err(failed)?;
+    let before = read(BASE64_STANDARD.decode(&old).map_err(failed)?).map_err(failed)?;
+    let after = request.files(vm, &before, &trilith_host::uuid().to_string())?;
+    let list: Vec<_> = after.iter().map(|(name, text)| (name.as_str(), text.clone())).collect();
+    let data = BASE64_STANDARD.encode(image(&list).map_err(failed)?);
+    if !plan && after != before {
+        programs::volumes(&[Command::Replace { volume, old, data }]).await.map_err(failed)?;
+    }
+    Ok(())
+}
+
+fn failed(error: impl std::fmt::Display) -> Failure {
+    Failure::internal(format!("cannot change the settings for cloud-init: {error}"))
+}
+
+/// The files in the result of [`image`]. The volume of a VM from PVC is empty.
+fn read(mut disk: Vec<u8>) -> io::Result<Files> {
+    let mut files = Files::new();
+    if disk.is_empty() {
+        return Ok(files);
+    }
+    disk.resize(SIZE, 0);
+    let system = FileSystem::new(Cursor::new(disk), FsOptions::new())?;
+    for entry in system.root_dir().iter() {
+        let entry = entry?;
+        if entry.is_file() {
+            files.insert(entry.file_name(), io::read_to_string(entry.to_file())?);
+        }
+    }
+    Ok(files)
 }
 
 /// Removes the volumes of VMs that were not created.
@@ -116,6 +155,8 @@ mod tests {
         let files = [("meta-data", "{}\n".to_owned()), ("network-config", "x".repeat(200 << 10))];
         let made = image(&files).unwrap();
         assert_eq!(made, image(&files).unwrap());
+        let named = files.clone().map(|(name, text)| (name.to_owned(), text));
+        assert_eq!(read(made.clone()).unwrap(), Files::from(named));
         let mut disk = made;
         disk.resize(SIZE, 0);
         let system = FileSystem::new(Cursor::new(disk), FsOptions::new()).unwrap();

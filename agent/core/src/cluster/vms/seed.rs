@@ -8,6 +8,8 @@ use serde_yaml::Value;
 
 use crate::types::names::{SshKey, VmId, VmName};
 
+pub mod change; // other settings for a VM that exists
+
 /// The label of the file system on the seed volume.
 pub const LABEL: &str = "CIDATA";
 

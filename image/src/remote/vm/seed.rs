@@ -1,0 +1,63 @@
+//! `trilith vm seed`: changes the settings of a VM for cloud-init.
+
+use std::path::PathBuf;
+
+use anyhow::{Result, ensure};
+use clap::Args;
+use hyper::Method;
+use trilith_core::cluster::vms::api::VmView;
+use trilith_core::cluster::vms::seed::change::ChangeSeed;
+use trilith_core::types::names::VmName;
+
+use super::keys::Keys;
+use super::{one, path, print, user_data};
+use crate::exit::{self, Exit};
+use crate::remote::api::Reach;
+
+/// Change the SSH keys, the user data or the network configuration of a VM.
+///
+/// Parts that are not named stay. At the next boot, cloud-init sets the VM up
+/// again, and also runs its user data again. The SSH host keys stay.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Name of the VM.
+    #[arg(value_parser = one)]
+    name: VmName,
+    /// File with public SSH keys that replace the present ones; may be repeated.
+    #[arg(long, value_name = "FILE", required_unless_present_any = ["user_data", "network_config"])]
+    ssh_key: Vec<PathBuf>,
+    /// File with user data for cloud-init; an empty file removes the user data.
+    #[arg(long, value_name = "FILE")]
+    user_data: Option<PathBuf>,
+    /// File with the network configuration for cloud-init; an empty file selects
+    /// DHCP.
+    #[arg(long, value_name = "FILE")]
+    network_config: Option<PathBuf>,
+    /// Print the VM in JSON.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    reach: Reach,
+}
+
+/// Runs the command.
+pub(super) fn run(options: &Options) -> Result<Exit> {
+    let Keys { plain, for_user_data } = Keys::read(&options.ssh_key)?;
+    ensure!(
+        for_user_data.is_empty(),
+        "a key with options is part of the user data: list it there under `ssh_authorized_keys`"
+    );
+    let change = ChangeSeed {
+        ssh_keys: (!plain.is_empty()).then_some(plain),
+        user_data: options.user_data.as_deref().map(user_data::read).transpose()?,
+        network_config: options.network_config.as_deref().map(user_data::text).transpose()?,
+    };
+    options.reach.with(|api| {
+        let vm: VmView =
+            api.change(&Method::PATCH, &format!("{}/seed", path(&options.name)), &change)?;
+        exit::note(
+            "cloud-init applies changes at the next boot, and then runs the user data again",
+        );
+        print(&[vm], options.json)
+    })
+}
