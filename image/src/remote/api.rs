@@ -217,6 +217,11 @@ impl Api {
         read(&self.whole(answer)?)
     }
 
+    /// Sends a POST request in JSON for long work. Returns the body, which works only within [`Api::block_on`].
+    pub(crate) fn begin(&mut self, path: &str, work: &impl Serialize) -> Result<Incoming> {
+        self.send(&Method::POST, path, &serde_json::to_vec(work)?.into()).map(Response::into_body)
+    }
+
     /// Sends a PUT request without a body.
     pub(crate) fn put(&mut self, path: &str) -> Result<()> {
         self.ask(&Method::PUT, path, &Bytes::new()).map(drop)
@@ -292,12 +297,16 @@ impl Api {
     }
 
     fn ask(&mut self, method: &Method, path: &str, body: &Bytes) -> Result<Bytes> {
-        let answer = self.request(ANSWER, |host| {
+        let answer = self.send(method, path, body)?;
+        self.whole(answer)
+    }
+
+    fn send(&mut self, method: &Method, path: &str, body: &Bytes) -> Result<Response<Incoming>> {
+        self.request(ANSWER, |host| {
             let request = Request::builder().method(method).uri(path).header(HOST, host);
             let request = request.header(CONTENT_TYPE, "application/json");
             Ok(request.body(Full::new(body.clone()))?)
-        })?;
-        self.whole(answer)
+        })
     }
 
     fn whole(&self, answer: Response<Incoming>) -> Result<Bytes> {

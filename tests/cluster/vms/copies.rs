@@ -19,7 +19,6 @@ pub(super) fn clones_and_deleted_vms_keep_their_data(lab: &Lab) -> Result<()> {
     let written = content(lab, &origin)?;
     trilith(lab, "vm snapshot o1")?;
     trilith(lab, "vm clone o1 k{1,2}")?;
-    refused(lab, "vm clone k1 k3", "trilith vm stop k1")?;
 
     trilith(lab, "vm delete --yes k1 k2")?;
     trilith(lab, "vm rename o1 k1")?;

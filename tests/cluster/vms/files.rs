@@ -34,7 +34,6 @@ pub(super) fn an_exported_disk_returns_in_an_ova(lab: &Lab) -> Result<()> {
     trilith(lab, &format!("image add ova {}/x.ova", folder.path().display()))?;
     trilith(lab, &format!("vm create x2 {}", LIKE.replace("counter", "ova")))?;
     count(lab, "x2")?;
-    refused(lab, &export("running.img").replace("x1 ", "x2 "), "trilith vm stop x2")?;
     the_shell_completes_names(lab)?;
     trilith(lab, "vm delete --yes --purge x1 x2")?;
     trilith(lab, "image delete --yes ova").map(drop)

@@ -96,7 +96,8 @@ impl Api {
     /// A VM with its present state.
     pub(crate) fn view(&self, records: &Records, vm: &Versioned<Vm>) -> VmView {
         let mut view = VmView::new(&vm.value, revision(vm), self.nodes(records));
-        view.rollback = records.rollbacks.get(&view.id).copied().filter(|_| vm.value.rolls_back());
+        let restores = vm.value.rolls_back() || vm.value.copied_snapshot().is_some();
+        view.rollback = records.rollbacks.get(&view.id).copied().filter(|_| restores);
         view.version.extend(view.rollback.map(|percent| percent.to_string()));
         let cards = if view.spec.has_ports() { macs(&view.id, &view.spec) } else { Vec::new() };
         let ports = cards.iter().filter_map(|mac| records.networks.ports.get(mac));

@@ -5,16 +5,16 @@ use std::path::PathBuf;
 use anyhow::Result;
 use clap::Args;
 use hyper::Method;
-use trilith_core::cluster::vms::api::{CreateVms, SeedRequest, VmList, VmView};
+use trilith_core::cluster::vms::api::{About, COPIES, CreateVms, SeedRequest, VmList, VmView};
 use trilith_core::cluster::vms::templates::TemplateOptions;
-use trilith_core::types::names::{NodeName, VmName};
-use trilith_core::types::vms::Power;
+use trilith_core::types::names::{NodeName, SnapshotName, SshKey, VmName};
+use trilith_core::types::vms::{Power, Spec};
 
 use super::description::Description;
 use super::follow::{Goal, Outcome, follow};
 use super::keys::Keys;
 use super::settings::Settings;
-use super::{VMS, end, names, one, path, print, user_data};
+use super::{VMS, end, names, one, path, print, snapshots, user_data};
 use crate::exit::{self, Exit};
 use crate::remote::api::{Api, Reach};
 use crate::remote::pool;
@@ -32,16 +32,20 @@ pub(crate) struct Options {
     new: New,
 }
 
-/// Create VMs with the disks of a VM that is off.
+/// Create VMs with the disks of another VM or of its snapshot.
 ///
-/// A clone shares the unchanged blocks, so it needs neither time nor space for
-/// a copy. It stays if the other VM is deleted. cloud-init gives it its own host
-/// name and SSH host keys.
+/// A clone of a VM that is off shares the unchanged blocks, so it needs neither
+/// time nor space for a copy. A clone of a running VM or of a snapshot gets a
+/// copy. Both stay if the other VM is deleted. cloud-init gives a clone its own
+/// host name and SSH host keys.
 #[derive(Debug, Args)]
 pub(crate) struct CloneOptions {
     /// Name of the VM to clone.
     #[arg(value_parser = one)]
     from: VmName,
+    /// Snapshot to clone [default: the present content]
+    #[arg(long, value_parser = snapshots::name)]
+    snapshot: Option<SnapshotName>,
     /// File with further public SSH keys that may log in; may be repeated.
     #[arg(long, value_name = "FILE")]
     ssh_key: Vec<PathBuf>,
@@ -83,10 +87,11 @@ struct New {
 /// Runs `trilith vm create`.
 pub(super) fn run(Options { description, new }: &Options) -> Result<Exit> {
     let Keys { plain, for_user_data } = Keys::read(&description.ssh_key)?;
-    new.create(&description.settings, None, &for_user_data, |api, names, on| {
+    new.create(&description.settings, (None, None), &for_user_data, |api, names, on| {
         let options = description.resolve(api, &group(names), on, plain)?;
         let has_keys = !options.ssh_keys.is_empty() || !for_user_data.is_empty();
-        if !has_keys && new.user_data.is_none() && options.spec.iso.is_none() {
+        let needs_keys = options.spec.iso.is_none() && !options.spec.hardware.no_seed;
+        if !has_keys && new.user_data.is_none() && needs_keys {
             exit::note("without --ssh-key, nobody can log in to the VMs over SSH");
         }
         Ok(options)
@@ -94,13 +99,15 @@ pub(super) fn run(Options { description, new }: &Options) -> Result<Exit> {
 }
 
 /// Runs `trilith vm clone`.
-pub(super) fn clone(CloneOptions { from, ssh_key, settings, new }: &CloneOptions) -> Result<Exit> {
+pub(super) fn clone(
+    CloneOptions { from, snapshot, ssh_key, settings, new }: &CloneOptions,
+) -> Result<Exit> {
     let Keys { plain: ssh_keys, for_user_data } = Keys::read(ssh_key)?;
-    new.create(settings, Some(from.clone()), &for_user_data, |api, _, on| {
-        let VmView { mut spec, .. } = api.get(&path(from))?;
-        settings.apply(&mut spec, on);
-        // The origin keeps its addresses.
-        spec.nics.iter_mut().for_each(|nic| (nic.addresses, nic.mac) = (Vec::new(), None));
+    new.create(settings, (Some(from.clone()), snapshot.clone()), &for_user_data, |api, _, on| {
+        let VmView { spec: origin, .. } = api.get(&path(from))?;
+        let mut spec = Spec { protect: false, ..origin.clone() };
+        spec.drop_identity_of(&origin);
+        settings.apply(&mut spec, on)?;
         Ok(TemplateOptions { spec, ssh_keys })
     })
 }
@@ -110,7 +117,7 @@ impl New {
     fn create(
         &self,
         settings: &Settings,
-        from: Option<VmName>,
+        (from, snapshot): (Option<VmName>, Option<SnapshotName>),
         keys: &[String],
         describe: impl FnOnce(&mut Api, &[VmName], &[NodeName]) -> Result<TemplateOptions>,
     ) -> Result<Exit> {
@@ -119,16 +126,25 @@ impl New {
             Err(reason) => return Ok(exit::usage(&reason)),
         };
         let user_data = self.user_data.as_deref().map(user_data::read).transpose()?;
-        let user_data = user_data::with_keys(user_data, keys)?;
         let network_config = self.network_config.as_deref().map(user_data::text).transpose()?;
         self.reach.with(|api| {
-            let TemplateOptions { spec, ssh_keys } = match settings.nodes(&self.reach, api) {
+            let TemplateOptions { spec, mut ssh_keys } = match settings.nodes(&self.reach, api) {
                 Ok(on) => describe(api, &names, &on)?,
                 Err(reason) => return Ok(exit::usage(&reason)),
             };
+            let mut keys = keys.to_vec();
+            // Older releases take ECDSA keys only as user data.
+            if ssh_keys.iter().any(SshKey::is_ecdsa) && !knows_copies(api)? {
+                keys.extend(ssh_keys.extract_if(.., |it| it.is_ecdsa()).map(|it| it.to_string()));
+            }
+            let user_data = user_data::with_keys(user_data, &keys)?;
+            let has_seed = user_data.is_some() || network_config.is_some() || !ssh_keys.is_empty();
+            if has_seed && spec.hardware.no_seed {
+                exit::note("the VMs have no disk with the settings for cloud-init: --seed adds it");
+            }
             let seed = SeedRequest { ssh_keys, user_data, network_config };
             let power = if self.stopped { Power::Off } else { Power::On };
-            self.send(api, &CreateVms { names, spec, seed, power, from })
+            self.send(api, &CreateVms { names, spec, seed, power, from, snapshot })
         })
     }
 
@@ -143,6 +159,11 @@ impl New {
         let Outcome { vms, failed } = follow(api, vms, goal)?;
         end(vms, &failed, self.json)
     }
+}
+
+/// Whether the cluster has the feature [`COPIES`].
+pub(super) fn knows_copies(api: &mut Api) -> Result<bool> {
+    Ok(api.get::<About>("/v1")?.can.iter().any(|it| it == COPIES))
 }
 
 /// Returns the name of the group of VMs that run on different nodes: the first name without its number.

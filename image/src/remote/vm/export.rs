@@ -8,16 +8,21 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::{Args, value_parser};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Bytes, Incoming};
+use jiff::Timestamp;
 use tokio::time::timeout;
+use trilith_core::cluster::vms::api::{ViewState, VmView};
 use trilith_core::cluster::vms::extents::{self, HEADER};
-use trilith_core::types::names::VmName;
+use trilith_core::cluster::vms::snapshots::{NewSnapshot, Snapshot};
+use trilith_core::types::names::{SnapshotName, VmName};
+use trilith_core::types::vms::volumes;
 
-use super::{one, path};
+use super::create::knows_copies;
+use super::{one, path, snapshots};
 use crate::exec;
-use crate::exit::Exit;
+use crate::exit::{self, Exit};
 use crate::output::large::{Large, interruptible};
 use crate::progress::Progress;
-use crate::remote::api::Reach;
+use crate::remote::api::{Api, Reach};
 
 /// The formats, by QEMU's names, which are also the usual extensions of files.
 const FORMATS: [&str; 4] = [RAW, "qcow2", "vmdk", "vhdx"];
@@ -27,12 +32,11 @@ const INCOMPLETE: &str =
 /// The longest time without data. The API gives up earlier.
 const SILENCE: Duration = Duration::from_mins(3);
 
-/// Copy a disk of a VM that is off to a file.
+/// Copy a disk of a VM or of its snapshot to a file.
 ///
 /// `trilith image add` reads the file, and so do other hypervisors. Formats other
-/// than raw need qemu-img on this computer, and for a moment twice the space. To
-/// copy a VM that must run on, stop it only for `trilith vm clone --stopped`, and
-/// export the clone.
+/// than raw need qemu-img on this computer, and for a moment twice the space. A VM
+/// that runs gets a temporary snapshot.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     /// Name of the VM.
@@ -41,6 +45,13 @@ pub(crate) struct Options {
     /// Number of the disk.
     #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = value_parser!(u8).range(1..))]
     disk: u8,
+    /// Copy all disks as they were at one moment. The files get their numbers:
+    /// web.qcow2 becomes web-1.qcow2 and web-2.qcow2.
+    #[arg(long, conflicts_with = "disk")]
+    all_disks: bool,
+    /// Snapshot to copy [default: the present content]
+    #[arg(long, value_parser = snapshots::name)]
+    snapshot: Option<SnapshotName>,
     #[command(flatten)]
     target: Target,
 }
@@ -59,35 +70,103 @@ pub(crate) struct Target {
 }
 
 /// Runs the command.
-pub(super) fn run(Options { name, disk, target }: &Options) -> Result<Exit> {
-    copy(&format!("{}/disks/{disk}", path(name)), target)
+pub(super) fn run(options: &Options) -> Result<Exit> {
+    let Options { name, disk, all_disks, snapshot, target } = options;
+    let format = target.checked_format()?;
+    target.reach.with(|api| {
+        let vm: VmView = api.get(&path(name))?;
+        if vm.state == ViewState::Off && snapshot.is_none() && !all_disks {
+            let source = format!("{}/disks/{disk}", path(name));
+            return save(api, &[(source, target.output.clone())], format);
+        }
+        // An older node would ignore the snapshot, and send the present content.
+        ensure!(
+            knows_copies(api)?,
+            "this cluster only exports single disks of VMs that are off: upgrade it, or run `trilith vm stop {name}`"
+        );
+        if let Some(snapshot) = snapshot {
+            let found = snapshots::find(api, name, snapshot)?;
+            return save(api, &options.files(&vm, &found), format);
+        }
+        let own = snapshots::name(&format!("export-{}", Timestamp::now().as_millisecond()))?;
+        let taken = snapshots::taken(api, name, &NewSnapshot { name: own, temporary: true })?;
+        let saved = save(api, &options.files(&vm, &taken), format);
+        if api.delete(&format!("{}/{}", snapshots::all(name), taken.name)).is_err() {
+            exit::note("the cluster deletes the temporary snapshot by itself");
+        }
+        saved
+    })
+}
+
+impl Options {
+    /// The path in the API and the file for each disk that is copied from a snapshot.
+    fn files(&self, vm: &VmView, snapshot: &Snapshot) -> Vec<(String, PathBuf)> {
+        let source =
+            |disk: usize| format!("{}/disks/{disk}?snapshot={}", path(&vm.name), snapshot.name);
+        let output = &self.target.output;
+        if !self.all_disks {
+            return vec![(source(self.disk.into()), output.clone())];
+        }
+        let has =
+            |name: String| snapshot.volumes.iter().any(|it| volumes::part(&vm.id, it) == name);
+        let disks = vm.spec.numbered_disks().filter(|(at, disk)| has(disk.volume(&vm.id, *at)));
+        disks.map(|(at, _)| (source(at + 1), numbered(output, at + 1))).collect()
+    }
+}
+
+/// Inserts a number before the extension of a file.
+fn numbered(file: &Path, number: usize) -> PathBuf {
+    let mut name = file.file_stem().unwrap_or_default().to_owned();
+    name.push(format!("-{number}"));
+    if let Some(extension) = file.extension() {
+        name.push(".");
+        name.push(extension);
+    }
+    file.with_file_name(name)
+}
+
+impl Target {
+    /// The format, if this computer can write it.
+    fn checked_format(&self) -> Result<&str> {
+        let format = self.format.as_deref().unwrap_or_else(|| format_of(&self.output));
+        if format != RAW {
+            exec::output(Command::new("qemu-img").arg("--version")).with_context(|| {
+                format!("{format} needs qemu-img: install qemu-utils, or use --format raw")
+            })?;
+        }
+        Ok(format)
+    }
 }
 
 /// Copies the raw content at a path of the API to a file.
-pub(crate) fn copy(path: &str, Target { output, format, reach }: &Target) -> Result<Exit> {
-    let format = format.as_deref().unwrap_or_else(|| format_of(output));
-    if format != RAW {
-        exec::output(Command::new("qemu-img").arg("--version")).with_context(|| {
-            format!("{format} needs qemu-img: install qemu-utils, or use --format raw")
-        })?;
-    }
-    reach.with(|api| {
-        let progress = Progress::start();
+pub(crate) fn copy(path: &str, target: &Target) -> Result<Exit> {
+    let format = target.checked_format()?;
+    target.reach.with(|api| save(api, &[(path.to_owned(), target.output.clone())], format))
+}
+
+/// Copies paths of the API to files. All are received first, because a temporary snapshot stays only while it is read.
+fn save(api: &mut Api, files: &[(String, PathBuf)], format: &str) -> Result<Exit> {
+    let (progress, mut received) = (Progress::start(), Vec::new());
+    files.iter().try_for_each(|(_, output)| Large::begin(output).map(drop))?;
+    for (path, output) in files {
         let (size, body) = api.download(path)?;
-        api.block_on(interruptible(async {
-            let raw = match size {
-                Some(size) => receive_sparse(body, size, output, progress).await?,
-                None => receive(body, output, progress).await?,
-            };
-            if format == RAW {
-                return raw.keep();
+        let raw = api.block_on(interruptible(async {
+            match size {
+                Some(size) => receive_sparse(body, size, output, progress).await,
+                None => receive(body, output, progress).await,
             }
-            progress.step(&format!("converting to {format}"));
-            convert(&raw, output, format).await?.keep()
         }))?;
+        received.push((raw, output));
+    }
+    for (mut file, output) in received {
+        if format != RAW {
+            progress.step(&format!("converting to {format}"));
+            file = api.block_on(interruptible(convert(&file, output, format)))?;
+        }
+        file.keep()?;
         progress.step(&format!("{} is complete", output.display()));
-        Ok(Exit::Ok)
-    })
+    }
+    Ok(Exit::Ok)
 }
 
 /// The format that the name of a file suggests.
@@ -147,7 +226,7 @@ async fn take(body: &mut Incoming, rest: &mut Bytes, length: usize) -> Result<Ve
 }
 
 /// The next bytes; `None` at the end. A body that is shorter than its `Content-Length` ends with an error.
-async fn next(body: &mut Incoming) -> Result<Option<Bytes>> {
+pub(super) async fn next(body: &mut Incoming) -> Result<Option<Bytes>> {
     let frame = timeout(SILENCE, body.frame()).await.context("the node sends no more data")?;
     let frame = frame.transpose().map_err(|_| anyhow!(INCOMPLETE))?;
     Ok(frame.map(|it| it.into_data().unwrap_or_default()))

@@ -67,17 +67,20 @@ pub(crate) struct DeleteOptions {
 pub(super) fn take(options: &TakeOptions) -> Result<Exit> {
     with(&options.vm, |api, vm| {
         let name = options.snapshot.clone().map_or_else(now, Ok)?;
-        let action = format!("take snapshot {name} of {vm}");
-        let snapshot =
-            match api.change(&Method::POST, &all(vm), &NewSnapshot { name: name.clone() }) {
-                // A freeze can take longer than the API waits.
-                Err(error) if is_internal(&error) && task::complete(api, vm.as_str(), &action)? => {
-                    find(api, vm, &name)?
-                }
-                answer => answer?,
-            };
-        print(&[snapshot], options.vm.json)
+        print(&[taken(api, vm, &NewSnapshot { name, temporary: false })?], options.vm.json)
     })
+}
+
+/// Takes a snapshot, and waits until it exists.
+pub(super) fn taken(api: &mut Api, vm: &VmName, request: &NewSnapshot) -> Result<Snapshot> {
+    let action = format!("take snapshot {} of {vm}", request.name);
+    match api.change(&Method::POST, &all(vm), request) {
+        // A freeze can take longer than the API waits.
+        Err(error) if is_internal(&error) && task::complete(api, vm.as_str(), &action)? => {
+            find(api, vm, &request.name)
+        }
+        answer => answer,
+    }
 }
 
 fn is_internal(error: &anyhow::Error) -> bool {
@@ -146,7 +149,7 @@ fn with(
     }
 }
 
-fn find(api: &mut Api, vm: &VmName, name: &SnapshotName) -> Result<Snapshot> {
+pub(super) fn find(api: &mut Api, vm: &VmName, name: &SnapshotName) -> Result<Snapshot> {
     let SnapshotList { snapshots } = api.get(&all(vm))?;
     match snapshots.into_iter().find(|snapshot| snapshot.name == *name) {
         Some(found) => Ok(found),
@@ -188,7 +191,7 @@ fn disks(snapshot: &Snapshot) -> usize {
 }
 
 /// The path of all snapshots of a VM in the API.
-fn all(vm: &VmName) -> String {
+pub(super) fn all(vm: &VmName) -> String {
     format!("{}/snapshots", path(vm))
 }
 
@@ -199,7 +202,7 @@ fn now() -> Result<SnapshotName> {
 }
 
 /// Parses the name of a snapshot on the command line.
-fn name(text: &str) -> Result<SnapshotName, BadValue> {
+pub(super) fn name(text: &str) -> Result<SnapshotName, BadValue> {
     SnapshotName::try_from(text.to_owned())
 }
 

@@ -11,7 +11,10 @@ use crate::world::network::Disturbance;
 use crate::world::simulate;
 use crate::{backups, ceph, cluster, node, zookeeper};
 
+mod copies;
+mod disks;
 mod jobs;
+mod room;
 
 const MEMORY: u64 = 256 << 20;
 const SECOND: Duration = Duration::from_secs(1);

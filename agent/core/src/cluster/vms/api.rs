@@ -13,7 +13,7 @@ use super::Image;
 use super::moves::Fallback;
 pub use crate::config::operators::API_PORT as PORT;
 use crate::types::names::{ClusterName, INSTEAD, LabelKey, LabelValue, NodeId, NodeName};
-use crate::types::names::{SshKey, VmId, VmName, VolumeName};
+use crate::types::names::{ImageName, SnapshotName, SshKey, VmId, VmName, VolumeName};
 use crate::types::vms::{Power, Spec, is_default};
 
 pub mod check; // whether a request can be carried out at all
@@ -30,6 +30,8 @@ pub const SCREEN: &str = "trilith-screen";
 pub const TRASH: &str = "trash";
 /// The word in [`About::can`] for a cluster whose nodes all accept a time for a shutdown.
 pub const TIMEOUTS: &str = "timeouts";
+/// The word in [`About::can`] for a cluster whose nodes all copy running VMs and snapshots, and take ECDSA keys.
+pub const COPIES: &str = "copies";
 /// The media type of an error (RFC 9457).
 pub const PROBLEM: &str = "application/problem+json";
 
@@ -45,7 +47,7 @@ pub struct About {
     /// The release that the node runs; missing if it was not booted from an image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub release: Option<String>,
-    /// What the node can do: `vms`, `images`, `consoles`, `screens`, `events`, `tasks`, `templates`; `trash`, `volumes` and `timeouts` if
+    /// What the node can do: `vms`, `images`, `consoles`, `screens`, `events`, `tasks`, `templates`; `trash`, `volumes`, `timeouts` and `copies` if
     /// all nodes know them; and on coordinators `changes`. Other nodes redirect changes to a coordinator.
     pub can: Vec<String>,
 }
@@ -64,10 +66,38 @@ pub struct CreateVms {
     /// Whether the VMs start at once.
     #[serde(default)]
     pub power: Power,
-    /// A VM that is off, whose disks the new VMs begin with. `spec` must have its disks and its firmware.
+    /// A VM whose disks the new VMs begin with. `spec` must have its disks and its firmware.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub from: Option<VmName>,
+    /// The snapshot of `from` that the new VMs begin with; missing: its present content.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub snapshot: Option<SnapshotName>,
+}
+
+/// A request to make an image from a disk of a VM.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct CaptureImage {
+    /// The name of the new image.
+    #[schema(value_type = String)]
+    pub name: ImageName,
+    /// The snapshot to copy; missing: the present content.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub snapshot: Option<SnapshotName>,
+}
+
+/// A line of the answer to a request for such an image.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum CaptureNews {
+    /// The part of the disk that is copied.
+    Percent(u64),
+    /// The complete image.
+    Image(Image),
+    /// The reason of the failure.
+    Error(String),
 }
 
 /// A request to move a VM or a volume to the trash.
@@ -205,7 +235,7 @@ pub struct VmView {
     /// Its requested move to another node, until that is over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moving: Option<MoveView>,
-    /// The progress of its return to a snapshot, in percent.
+    /// The progress of its return to a snapshot, or of a clone that copies one, in percent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollback: Option<u8>,
     /// When it was created, in seconds since 1970-01-01 UTC.

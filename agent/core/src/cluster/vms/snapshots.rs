@@ -11,10 +11,12 @@ use super::decision::{self, Step, View};
 use super::storage::{Command, GroupCommand};
 use super::{NodeVms, Vm, Volumes};
 use crate::types::names::{NodeId, SnapshotName};
-use crate::types::vms::{Firmware, volumes};
+use crate::types::vms::hardware::FIRST_REVISION;
+use crate::types::vms::{Firmware, is_default, volumes};
 
 pub mod freezes; // frozen file systems
 pub mod schedule; // snapshots at regular times
+pub mod temporary; // snapshots that are deleted after their use
 
 /// A snapshot of a VM. Its name in Ceph contains all fields but `freeze`, so nothing else has to store them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -44,6 +46,9 @@ pub struct NewSnapshot {
     /// Its name.
     #[schema(value_type = String)]
     pub name: SnapshotName,
+    /// Whether the cluster deletes it once no export, image or clone has used it for 10 to 15 minutes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub temporary: bool,
 }
 
 /// An operation with a snapshot of a VM.
@@ -135,7 +140,7 @@ pub fn refusal(vm: &Vm, action: Action) -> Option<String> {
         Volumes::Ready if action == Action::Take && vm.spec.disks.is_empty() => {
             Some(format!("{name} has no disks"))
         }
-        Volumes::Ready => None,
+        Volumes::Ready => vm.disks_are_busy(),
     }
 }
 
@@ -169,8 +174,16 @@ pub fn commands(vm: &Vm) -> Vec<Command> {
 /// has been extended since the snapshot has its former size.
 #[must_use]
 pub fn done(vm: &Vm) -> Vm {
-    let volumes = if vm.rolls_back() { Volumes::Wanted } else { vm.volumes };
-    Vm { snapshot: None, volumes, ..vm.clone() }
+    let mut next = vm.clone();
+    if let Some(Operation { action: Action::Delete, snapshot, .. }) = next.snapshot.take() {
+        next.temporary.retain(|it| it.snapshot != snapshot);
+    }
+    if vm.rolls_back() {
+        next.volumes = Volumes::Wanted;
+        // Each restore begins at a random number, so counting never repeats one.
+        next.control.generation += u64::from(vm.spec.hardware.revision > FIRST_REVISION);
+    }
+    next
 }
 
 /// The record after the operation has failed. A rollback is tried again, because some of the disks may have their former
@@ -189,12 +202,15 @@ pub fn failed(vm: &Vm, reason: &str, now: u64) -> Vm {
 
 /// The step for a snapshot that is taken or deleted, which can happen while the VM runs.
 pub(super) fn next(vm: &Vm, view: &View) -> Option<Step> {
-    if let Some(next) = freezes::dropped(vm).or_else(|| freezes::ended(vm, view)) {
+    let noted = freezes::dropped(vm).or_else(|| freezes::ended(vm, view));
+    if let Some(next) = noted.or_else(|| temporary::expired(vm, view)) {
         return Some(Step::Write(Box::new(next)));
     }
     let operation = vm.snapshot.as_ref().filter(|operation| operation.error.is_none())?;
     let is_due = operation.action != Action::Rollback && vm.volumes == Volumes::Ready;
-    let waits = freezes::is_awaited(vm, &operation.snapshot, view);
+    let copies = |it: &Vm| it.needs(vm, &operation.snapshot) && it.history.failures == 0;
+    let waits = freezes::is_awaited(vm, &operation.snapshot, view)
+        || (operation.action == Action::Delete && view.vms.values().any(copies));
     (is_due && is_safe(vm, view) && !waits).then(|| {
         match freezes::noted(vm, &operation.snapshot, view) {
             Some(next) if operation.action == Action::Take => Step::Write(Box::new(next)),
@@ -251,7 +267,7 @@ pub(super) fn freeze(vm: &Vm) -> Option<String> {
 
 /// The volumes that snapshots of a VM can have, without the beginning of their names.
 fn parts(vm: &Vm) -> Vec<String> {
-    let disks = (0..vm.spec.disks.len()).map(|number| volumes::disk(&vm.id, number));
+    let disks = vm.spec.numbered_disks().map(|(number, disk)| disk.volume(&vm.id, number));
     let start = volumes::all(&vm.id);
     let names =
         disks.chain([volumes::firmware(&vm.id)]).chain(vm.spec.tpm.then(|| volumes::tpm(&vm.id)));
@@ -310,6 +326,18 @@ mod tests {
         assert!(rolled.rolls_back() && rolled.history.failures == 1, "{rolled:?}");
         assert_eq!(refusal(&rolled, Action::Rollback), None);
         assert!(refusal(&rolled, Action::Take).is_some());
+    }
+
+    #[test]
+    fn a_rollback_renews_the_generation_of_vms_that_have_one() {
+        for (revision, action, generation) in
+            [(0, Action::Rollback, 0), (2, Action::Take, 0), (2, Action::Rollback, 1)]
+        {
+            let mut vm = vm(Power::Off);
+            vm.spec.hardware.revision = revision;
+            let next = done(&begun(&vm, action, Snapshot::new(&vm, name("monday"), 7)));
+            assert_eq!(next.control.generation, generation);
+        }
     }
 
     #[test]

@@ -2,8 +2,8 @@
 
 use axum::Json;
 use axum::extract::State;
-use trilith_core::cluster::vms::api::{About, TIMEOUTS, TRASH};
-use trilith_core::cluster::vms::format::{NINTH, SECOND, THIRD};
+use trilith_core::cluster::vms::api::{About, COPIES, TIMEOUTS, TRASH};
+use trilith_core::cluster::vms::format::{NINTH, SECOND, THIRD, TWELFTH};
 
 use crate::api::Shared;
 use crate::failure::Failure;
@@ -12,7 +12,8 @@ use crate::failure::Failure;
 const EVERYWHERE: [&str; 7] =
     ["vms", "images", "consoles", "screens", "events", "tasks", "templates"];
 /// The features that need a format of records on all nodes.
-const NEWER: [(&str, u16); 3] = [(TRASH, SECOND), ("volumes", THIRD), (TIMEOUTS, NINTH)];
+const NEWER: [(&str, u16); 4] =
+    [(TRASH, SECOND), ("volumes", THIRD), (TIMEOUTS, NINTH), (COPIES, TWELFTH)];
 /// What only coordinators can do.
 const CHANGES: &str = "changes";
 

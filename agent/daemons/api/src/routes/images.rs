@@ -1,5 +1,6 @@
 //! `/v1/images`: the images from which disks of VMs are cloned.
 
+pub(super) mod capture; // images from VMs
 pub(super) mod upload; // new images
 
 use std::time::Duration;
@@ -14,6 +15,8 @@ use trilith_core::cluster::vms::api::{ImageList, Problem};
 use trilith_core::cluster::vms::changes::images::{self, find};
 use trilith_core::cluster::vms::storage::Command;
 use trilith_core::types::vms::volumes;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
 
 use crate::api::Shared;
 use crate::call::Call;
@@ -23,6 +26,14 @@ use crate::request::Path;
 
 /// The longest wait for the list of uploads.
 const LISTED: Duration = Duration::from_secs(5);
+
+/// The routes for images.
+pub(super) fn routes() -> OpenApiRouter<Shared> {
+    OpenApiRouter::new()
+        .routes(routes!(list))
+        .routes(routes!(get, upload::put, delete))
+        .routes(routes!(capture::post))
+}
 
 /// List the images.
 #[utoipa::path(

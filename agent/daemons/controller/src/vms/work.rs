@@ -6,7 +6,7 @@ use std::time::Duration;
 use trilith_core::cluster::vms::decision::View;
 use trilith_core::cluster::vms::storage::jobs::{Request, Rollbacks};
 use trilith_core::cluster::vms::storage::{self, Command};
-use trilith_core::cluster::vms::{Vm, Volumes, snapshots};
+use trilith_core::cluster::vms::{Vm, Volumes, certificates, snapshots};
 
 use super::watches::Watches;
 use super::worker::{Outcome, Worker};
@@ -48,11 +48,14 @@ enum Lane {
     Rollback,
     /// Removes volumes.
     Removal,
+    /// Copies snapshots for clones.
+    Copy,
 }
 
 impl Job {
     fn lane(&self) -> Lane {
         match self.task {
+            Task::Create if self.vm.copied_snapshot().is_some() => Lane::Copy,
             Task::Create | Task::Count => Lane::Quick,
             Task::Snapshot if self.vm.rolls_back() => Lane::Rollback,
             Task::Snapshot => Lane::Snapshot,
@@ -76,7 +79,7 @@ impl Job {
             Lane::Quick if self.task == Task::Count => Duration::from_secs(20),
             Lane::Quick => Duration::from_mins(1),
             Lane::Snapshot => Duration::from_mins(10),
-            Lane::Rollback | Lane::Removal => Duration::from_hours(1),
+            Lane::Rollback | Lane::Removal | Lane::Copy => Duration::from_hours(1),
         }
     }
 
@@ -86,7 +89,11 @@ impl Job {
                 let path = storage::variables(&self.vm.spec);
                 let variables = trilith_host::fs::read(path)
                     .map_err(|error| format!("cannot read {path}: {error}"))?;
-                storage::create(&self.vm, &variables)
+                let variables = certificates::initial(&self.vm.spec, variables)
+                    .map_err(|error| format!("cannot use {path}: {error}"))?;
+                let mut commands = storage::create(&self.vm, &variables);
+                commands.extend(certificates::command(&self.vm));
+                commands
             }
             Task::Count => storage::watchers(&self.vm),
             Task::Snapshot => snapshots::commands(&self.vm),
@@ -97,7 +104,7 @@ impl Job {
 
 /// The worker of each [`Lane`]. Their processes end with this value.
 pub(super) struct Work {
-    workers: [Worker<Job>; 4],
+    workers: [Worker<Job>; 5],
     watches: Watches,
 }
 
@@ -105,7 +112,7 @@ impl Default for Work {
     fn default() -> Self {
         // Each job is a thread. To create a VM, it also holds the variables of the firmware: 1 MB.
         let mut work =
-            Self { workers: [16, 8, 8, 8].map(Worker::new), watches: Watches::default() };
+            Self { workers: [16, 8, 8, 8, 4].map(Worker::new), watches: Watches::default() };
         work.workers[Lane::Quick as usize].lease = Some(UNPROTECTED);
         work.workers[Lane::Snapshot as usize].lease = Some(UNPROTECTED);
         work
@@ -154,12 +161,13 @@ impl Work {
 
     /// Waits until a job has ended. Cancel-safe.
     pub(super) async fn finished(&mut self) {
-        let [quick, snapshots, rollbacks, removals] = &mut self.workers;
+        let [quick, snapshots, rollbacks, removals, copies] = &mut self.workers;
         tokio::select! {
             () = quick.finished() => {}
             () = snapshots.finished() => {}
             () = rollbacks.finished() => {}
             () = removals.finished() => {}
+            () = copies.finished() => {}
         }
     }
 
@@ -168,9 +176,10 @@ impl Work {
         self.workers.iter_mut().flat_map(Worker::news).collect()
     }
 
-    /// The rollbacks that make progress.
+    /// The rollbacks and the copies of snapshots that make progress.
     pub(super) fn rollbacks(&self) -> Rollbacks {
-        let running = self.of(Lane::Rollback).jobs.running();
+        let running =
+            self.of(Lane::Rollback).jobs.running().chain(self.of(Lane::Copy).jobs.running());
         running.filter_map(|(job, percent)| Some((job.vm.id.clone(), percent?))).collect()
     }
 

@@ -50,7 +50,8 @@ impl VmView {
     pub fn new(record: &Vm, revision: Revision, nodes: Nodes<'_>) -> Self {
         let (node, seen) = place(record, nodes);
         let live = live(record, node, nodes);
-        let done = live.map(|live| live.done.control).unwrap_or_default();
+        let mut done = live.map(|live| live.done.control).unwrap_or_default();
+        done.generation = record.control.generation;
         let state = match state(record, seen) {
             ViewState::Running if done.suspended => ViewState::Paused,
             state => state,
@@ -109,7 +110,9 @@ impl VmView {
             }
             Some(MoveView { to, percent: None }) => format!(", will move to {to}"),
             None if self.changing => ", is being changed".to_owned(),
-            None => self.rollback.map(|it| format!(", rolls back: {it} %")).unwrap_or_default(),
+            None => {
+                self.rollback.map(|it| format!(", restores a snapshot: {it} %")).unwrap_or_default()
+            }
         };
         let problem = self.problem.as_ref().map(|problem| format!(": {problem}"));
         format!("{}{node}{moves}{}", self.shown_state(), problem.unwrap_or_default())

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use super::edit::resting;
 use super::{Cluster, Draft, places};
 use crate::cluster::records::{Key, Refusal, Snapshot};
 use crate::cluster::vms::api::{CreateVms, Fault, check};
-use crate::cluster::vms::{Origin, Vm};
+use crate::cluster::vms::{Vm, snapshots};
 use crate::types::names::{VmId, VmName};
+use crate::types::vms::Power;
+
+mod clones; // the origin of clones
 
 /// The action of the task.
 pub fn action(names: &[VmName]) -> String {
@@ -18,25 +20,31 @@ pub fn action(names: &[VmName]) -> String {
     }
 }
 
-/// Checks the request and chooses nodes for all VMs.
+/// Checks the request and chooses nodes for all VMs. `snapshot`: the one that the request names.
 pub fn draft(
     cluster: Cluster<'_>,
     request: &CreateVms,
+    snapshot: Option<&snapshots::Snapshot>,
     ids: &[VmId],
     (creator, now): (&str, u64),
 ) -> Result<Draft, Refusal> {
     let records = cluster.records;
-    let origin = request.from.as_ref().map(|name| resting(records, name.as_str())).transpose()?;
+    let origin = request.from.as_ref().map(|name| records.vm_named(name.as_str())).transpose()?;
+    let request = &completed(cluster, request, origin.map(|vm| &vm.value))?;
     cluster.check(|known| check::create(request, origin.map(|vm| &vm.value.spec), known))?;
     check_names(request, records)?;
-    let nodes = places::choose(cluster, (&request.spec, ids.len()), &places::vms(records))?;
+    let unique = ids.first().map(VmId::as_str).unwrap_or_default();
+    let origin = origin.map(|vm| clones::origin(cluster, vm, snapshot, (unique, now)));
+    let (origin, of_origin) = origin.transpose()?.unzip();
+    let holds = request.power == Power::On || !request.spec.release_memory;
+    let nodes =
+        places::choose_for(cluster, (&request.spec, ids.len()), holds, &places::vms(records))?;
     let vms = request.names.iter().zip(ids).zip(nodes).map(|((name, id), node)| Vm {
         power: request.power,
         created: now,
         keys: if request.spec.has_ports() { request.seed.ssh_keys.clone() } else { Vec::new() },
         creator: creator.to_owned(),
-        origin: origin
-            .map(|vm| Origin { vm: vm.value.id.clone(), disks: vm.value.spec.disks.len() }),
+        origin: origin.clone(),
         ..Vm::new(id.clone(), name.clone(), request.spec.clone(), node)
     });
     let vms: Vec<Vm> = vms.collect();
@@ -44,9 +52,24 @@ pub fn draft(
     let images = request.spec.images().filter_map(|name| records.images.get(name));
     let mut also = places::chosen(records);
     also.extend(images.map(|image| Key::of(&image.value).check(image.version)));
-    also.extend(origin.map(|vm| Key::of(&vm.value).check(vm.version)));
+    also.extend(of_origin);
     also.extend(vms.iter().map(|vm| Key::vm_name(&vm.name).put(&vm.id, None)));
     Ok(Draft { vms, also })
+}
+
+/// The request with the description that the VMs get.
+fn completed(
+    cluster: Cluster<'_>,
+    request: &CreateVms,
+    origin: Option<&Vm>,
+) -> Result<CreateVms, Refusal> {
+    let mut spec = super::revision::of_new(cluster, &request.spec, origin.map(|vm| &vm.spec));
+    if let Some(origin) = origin {
+        spec.drop_identity_of(&origin.spec);
+    } else if request.snapshot.is_some() {
+        return Err(Refusal::Faults(vec![Fault::new("/snapshot", "this needs `from`")]));
+    }
+    Ok(CreateVms { spec, ..request.clone() })
 }
 
 /// Refuses names that are in use.

@@ -28,12 +28,12 @@ pub fn is_free(records: &Snapshot, name: &ImageName) -> Result<(), Refusal> {
 pub fn delete(records: &Snapshot, image: &ImageName) -> Result<Transaction, Refusal> {
     let user = records.vms.values().map(|vm| &vm.value).find(|vm| match vm.volumes {
         Volumes::Wanted => vm.spec.images().any(|used| used == image),
-        Volumes::Ready => vm.spec.iso.as_ref() == Some(image),
+        Volumes::Ready => vm.spec.cds().any(|used| used == image),
         Volumes::Deleted => false,
     });
     if let Some(vm) = user {
         return Err(Refusal::Conflict(format!(
-            "{0} needs the image: wait until its disks are ready, or eject it with `trilith vm set {0} --eject`",
+            "{0} needs the image: wait until its disks are ready, or eject it with `trilith vm set {0} --eject` or `--eject-second`",
             vm.name
         )));
     }

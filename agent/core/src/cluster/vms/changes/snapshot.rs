@@ -1,10 +1,12 @@
 //! Operations with the snapshots of VMs, for people, backups and replication.
 
+use super::Cluster;
 use crate::cluster::backups::SavedVm;
 use crate::cluster::backups::snapshots::target;
-use crate::cluster::records::{self, Refusal};
+use crate::cluster::records::{self, Refusal, Transaction};
 use crate::cluster::vms::Vm;
 use crate::cluster::vms::snapshots::freezes::Freeze;
+use crate::cluster::vms::snapshots::temporary::{kept, unused};
 use crate::cluster::vms::snapshots::{Action, Snapshot, Witnesses, begun, has_contact, refusal};
 use crate::types::names::{SnapshotName, VmId};
 use crate::types::vms::volumes;
@@ -37,6 +39,51 @@ pub fn requested(
     }
 }
 
+/// Begins to take a temporary snapshot, which stays until this time and as long as clones need it.
+pub fn take_temporary(
+    cluster: Cluster<'_>,
+    vm: &Vm,
+    snapshot: &Snapshot,
+    until: u64,
+) -> Result<Transaction, Refusal> {
+    let next = kept(requested(vm, Action::Take, snapshot, false)?, snapshot, until);
+    if let Some(reason) = vm.refuses(&next) {
+        return Err(Refusal::Conflict(reason));
+    }
+    cluster.replace(&mut [next])
+}
+
+/// Changes the time until which a snapshot stays, if it is a temporary one.
+pub fn keep_temporary(
+    cluster: Cluster<'_>,
+    id: &VmId,
+    snapshot: &Snapshot,
+    until: u64,
+) -> Result<Transaction, Refusal> {
+    let vm = cluster.records.vm(id).filter(|it| it.value.has_temporary(snapshot));
+    cluster.replace(vm.map(|it| kept(it.value.clone(), snapshot, until)).as_mut_slice())
+}
+
+/// Refuses the removal of a snapshot that a clone is copying.
+pub fn check_unused(
+    records: &records::Snapshot,
+    vm: &Vm,
+    snapshot: &Snapshot,
+) -> Result<(), Refusal> {
+    records.vms.values().find(|it| it.value.needs(vm, snapshot)).map_or(Ok(()), |clone| {
+        Err(Refusal::conflict(format!(
+            "the clone {} is copying this snapshot: wait until its disks are ready",
+            clone.value.name
+        )))
+    })
+}
+
+/// Whether the controller is taking or deleting a temporary snapshot of a VM, or is about to.
+pub fn is_cleaning(records: &records::Snapshot, vm: &Vm, now: u64) -> bool {
+    vm.queued_snapshot().is_some_and(|it| vm.has_temporary(&it.snapshot))
+        || unused(vm, now, |it| check_unused(records, vm, it).is_err()).is_some()
+}
+
 /// Finds a VM that can begin an operation for a backup or a replica.
 pub fn ready<'a>(records: &'a records::Snapshot, id: &VmId) -> Result<&'a Vm, Refusal> {
     let vm = &records.vms.get(id).ok_or_else(|| Refusal::conflict("it was deleted"))?.value;
@@ -61,6 +108,7 @@ pub fn silent() -> Refusal {
 pub fn saved(mut record: Vm, snapshot: &Snapshot, records: &records::Snapshot) -> SavedVm {
     record.spec.disks.truncate(snapshot.volumes.iter().filter(|it| it.starts_with("disk")).count());
     record.forget_targets();
+    record.temporary.clear();
     let volume = |part: &String| {
         records.volumes.values().map(|it| &it.value).find(|it| volumes::separate(&it.id) == *part)
     };

@@ -59,7 +59,7 @@ pub(crate) async fn put(
         }
         let is_new = sparse.stored.is_none();
         let fill = async move { sparse.store(body, &volumes, None).await };
-        return Call::finish(add(call, name, claim, is_new, fill)).await;
+        return Call::finish(store(call, name, claim, is_new, fill)).await.map(created);
     }
     if call.plan {
         return Ok(StatusCode::NO_CONTENT.into_response());
@@ -67,7 +67,11 @@ pub(crate) async fn put(
     let upload = Upload::new(&headers, body)?;
     let claim = claim(&call, &name).await?;
     let fill = async move { upload.store(&volumes, None).await };
-    Call::finish(add(call, name, claim, true, fill)).await
+    Call::finish(store(call, name, claim, true, fill)).await.map(created)
+}
+
+fn created(image: Image) -> Response {
+    (StatusCode::CREATED, Json(image)).into_response()
 }
 
 /// The volumes for the file and for the image.
@@ -75,7 +79,7 @@ fn names(name: &ImageName) -> [String; 2] {
     [volumes::upload(name), volumes::image(name)]
 }
 
-async fn claim(call: &Call, name: &ImageName) -> Result<Claim<String>, Failure> {
+pub(super) async fn claim(call: &Call, name: &ImageName) -> Result<Claim<String>, Failure> {
     let claim = call.api.uploads.claim(&volumes::image(name), call.client.name());
     let claim = claim.map_err(|busy| match busy {
         Busy::By(user) => Failure::conflict(format!("{user} is adding this image")),
@@ -85,13 +89,13 @@ async fn claim(call: &Call, name: &ImageName) -> Result<Claim<String>, Failure> 
 }
 
 /// Lets `fill` write the volume and return its size and digest, and creates the record.
-async fn add(
+pub(super) async fn store(
     call: Call,
     name: ImageName,
     _claim: Claim<String>,
     is_new: bool,
     fill: impl Future<Output = Result<(u64, Sha256), Failure>>,
-) -> Result<Response, Failure> {
+) -> Result<Image, Failure> {
     // Another upload may have ended since the request began.
     images::is_free(&call.records()?.snapshot, &name)?;
     let volumes = names(&name);
@@ -110,7 +114,7 @@ async fn add(
     let ((size, sha256), creator) = (stored?, call.client.name().to_owned());
     let image = Image { format: FORMAT, name, size, sha256, created: now(), creator };
     call.api.records.change(Transaction::create(&image)).await?;
-    Ok((StatusCode::CREATED, Json(image)).into_response())
+    Ok(image)
 }
 
 /// Makes the snapshot that disks are cloned from.

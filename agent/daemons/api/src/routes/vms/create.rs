@@ -5,11 +5,12 @@ use axum::response::Response;
 use tokio::time::Instant;
 use trilith_core::cluster::vms::api::{CreateVms, Problem, VmList, check};
 use trilith_core::cluster::vms::changes::create as rules;
+use trilith_core::cluster::vms::snapshots::Snapshot;
 use trilith_core::cluster::vms::tasks::Goal;
 use trilith_core::types::names::VmId;
 use trilith_host::task::spawn;
 
-use super::edit;
+use super::{edit, snapshots};
 use crate::api::now;
 use crate::call::Call;
 use crate::failure::Failure;
@@ -39,10 +40,9 @@ pub(crate) async fn create(
     if let Some(earlier) = call.earlier(&*call.records()?, &action)? {
         return Ok(earlier.all());
     }
+    super::edit::check_clock(&request.spec)?;
     pools::check(&*call.records()?, &request.spec).await?;
-    if let Some(origin) = &request.from {
-        edit::settled(&call.api, origin.as_str()).await;
-    }
+    let snapshot = origin(&call, &request).await?;
     let ids = request.names.iter().take(check::MOST).map(|_| random_id());
     let ids = ids.collect::<Result<Vec<VmId>, _>>()?;
     let begin = Instant::now();
@@ -51,7 +51,7 @@ pub(crate) async fn create(
             return Err(Failure::internal("Ceph answers too slowly: no VM was created"));
         }
         let by = (call.client.name(), now());
-        Ok(rules::draft(call.api.cluster(records), &request, &ids, by)?)
+        Ok(rules::draft(call.api.cluster(records), &request, snapshot.as_ref(), &ids, by)?)
     };
     let seeds = seed::commands(&make(&*call.records()?)?.vms, &request.seed)?;
     let written = if call.plan { Ok(Vec::new()) } else { programs::volumes(&seeds).await };
@@ -72,4 +72,13 @@ pub(crate) async fn create(
         spawn(seed::remove_leftovers(call.api));
     }
     Ok(created?.all())
+}
+
+/// Waits a moment until the origin of clones is ready, and returns the snapshot that the request names.
+async fn origin(call: &Call, request: &CreateVms) -> Result<Option<Snapshot>, Failure> {
+    let Some(name) = &request.from else { return Ok(None) };
+    edit::settled(&call.api, name.as_str()).await;
+    snapshots::cleaned(&call.api, name.as_str()).await;
+    let records = call.records()?;
+    snapshots::named(&records.vm_named(name.as_str())?.value, request.snapshot.as_ref()).await
 }

@@ -2,51 +2,70 @@
 
 use axum::Extension;
 use axum::extract::State;
-use axum::http::{HeaderMap, Uri};
+use axum::http::request::Parts;
 use axum::response::Response;
+use serde::Deserialize;
 use trilith_core::cluster::vms::api::Problem;
 use trilith_core::cluster::vms::changes::edit::resting;
-use trilith_core::types::vms::volumes;
+use trilith_core::types::names::SnapshotName;
 
-use super::edit;
+use super::{edit, snapshots};
 use crate::api::Shared;
 use crate::door::Client;
 use crate::failure::Failure;
-use crate::request::Path;
+use crate::records::Writer;
+use crate::request::{Params, Path};
 use crate::transfer::download;
+use crate::transfer::moment::{Moment, disk};
 
-/// Read a disk of a VM that is off.
+#[derive(Deserialize)]
+pub(crate) struct Query {
+    snapshot: Option<SnapshotName>,
+}
+
+/// Read a disk of a VM or of its snapshot.
 ///
-/// The answer is the raw content. If the VM starts or changes meanwhile, the connection ends before the last byte.
+/// The answer is the raw content. A VM that runs gets a temporary snapshot for it. The connection ends before the last
+/// byte if a VM that was off starts or changes meanwhile, or if the snapshot is deleted.
 /// With `Accept: application/vnd.trilith.extents`, the answer has only the extents with data.
 #[utoipa::path(
     get, path = "/v1/vms/{name}/disks/{number}", tag = "vms", operation_id = "export_disk",
     params(
         ("name" = String, Path, description = "The name of the VM."),
         ("number" = usize, Path, minimum = 1, description = "The number of the disk, from 1."),
+        ("snapshot" = Option<String>, Query, description = "The snapshot to read; missing: the present content."),
     ),
     responses(
         (status = 200, description = "The disk.", body = Vec<u8>, content_type = "application/octet-stream"),
         (status = 307, description = "A coordinator answers: `Location` has its URL."),
-        (status = 409, description = "The VM is not off.", body = Problem, content_type = "application/problem+json"),
+        (status = 409, description = "The disks of the VM are changing.", body = Problem, content_type = "application/problem+json"),
     )
 )]
 pub(crate) async fn export(
     State(api): State<Shared>,
     Path((name, number)): Path<(String, usize)>,
     Extension(client): Extension<Client>,
-    uri: Uri,
-    headers: HeaderMap,
+    Params(query): Params<Query>,
+    request: Parts,
 ) -> Result<Response, Failure> {
+    let Parts { uri, headers, .. } = request;
     // Only coordinators have a key for Ceph.
     api.may_change(&uri)?;
     edit::settled(&api, &name).await;
     let records = api.records()?;
-    let vm = resting(&records, &name)?;
-    let disk = number.checked_sub(1).and_then(|at| Some((at, vm.value.spec.disks.get(at)?)));
-    let (at, disk) = disk.ok_or_else(|| Failure::missing("disk", &number.to_string()))?;
-    let (id, version) = (vm.value.id.clone(), vm.version);
-    download::answer((api, client), &headers, (volumes::disk(&id, at), disk.size), move |records| {
-        records.vm(&id).is_some_and(|vm| vm.version == version)
+    let vm = &records.vm_named(&name)?.value;
+    let (volume, size) = disk(vm, number)?;
+    if vm.is_off() && query.snapshot.is_none() {
+        let (id, version) = (vm.id.clone(), resting(&records, &name)?.version);
+        return download::answer((api, client), &headers, (volume, size), move |records| {
+            records.vm(&id).is_some_and(|vm| vm.version == version)
+        });
+    }
+    let snapshot = snapshots::named(vm, query.snapshot.as_ref()).await?;
+    let moment = Moment::of(Writer::new(&api, client.name()), vm, &volume, snapshot).await?;
+    // `trilith-rbd` checks that the snapshot has lasted.
+    download::answer((api, client), &headers, (moment.source.clone(), moment.size), move |_| {
+        let _held = &moment;
+        true
     })
 }

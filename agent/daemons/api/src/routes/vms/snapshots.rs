@@ -7,8 +7,12 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
+use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::api::{Problem, VmView};
-use trilith_core::cluster::vms::changes::snapshot::{check_name, freeze_of, requested};
+use trilith_core::cluster::vms::changes::snapshot::{
+    check_name, check_unused, freeze_of, is_cleaning, requested,
+};
+use trilith_core::cluster::vms::snapshots::temporary::{LEASE, kept};
 use trilith_core::cluster::vms::snapshots::{Action, NewSnapshot, Snapshot, SnapshotList};
 use trilith_core::cluster::vms::tasks::{Goal, TaskState};
 use trilith_core::types::names::SnapshotName;
@@ -18,7 +22,7 @@ use crate::api::{Api, Shared, now};
 use crate::backups::groups::{freeze, known};
 use crate::call::{Call, Changed};
 use crate::failure::Failure;
-use crate::records::retry;
+use crate::records::{Records, retry};
 use crate::request::{Path, Strict};
 use crate::routes::tasks;
 
@@ -27,6 +31,9 @@ const PATIENCE: Duration = Duration::from_secs(45);
 
 /// The longest wait for the result of a freeze after that.
 const THAW: Duration = Duration::from_secs(10);
+
+/// The longest wait until a temporary snapshot is out of the way.
+const CLEANED: Duration = Duration::from_secs(10);
 
 /// List the snapshots of a VM.
 #[utoipa::path(
@@ -73,7 +80,8 @@ pub(crate) async fn take(
     Strict(request): Strict<NewSnapshot>,
 ) -> Result<Response, Failure> {
     check_name(&request.name)?;
-    let (begun, mut snapshot) = begin(&call, &name, Action::Take, &request.name).await?;
+    let (begun, mut snapshot) =
+        begin(&call, &name, Action::Take, &request.name, request.temporary).await?;
     finish(&call.api, &begun).await?;
     if let Some(vm) = begun.vms.first() {
         snapshot.freeze = freeze(&call.api, &vm.id, &snapshot, THAW).await;
@@ -95,7 +103,7 @@ pub(crate) async fn delete(
     call: Call,
     Path((name, snapshot)): Path<(String, String)>,
 ) -> Result<Response, Failure> {
-    let (begun, _) = begin(&call, &name, Action::Delete, &parse(snapshot)?).await?;
+    let (begun, _) = begin(&call, &name, Action::Delete, &parse(snapshot)?, false).await?;
     finish(&call.api, &begun).await?;
     Ok(begun.with_task(StatusCode::NO_CONTENT.into_response()))
 }
@@ -119,7 +127,7 @@ pub(crate) async fn roll_back(
     Path((name, snapshot)): Path<(String, String)>,
 ) -> Result<Response, Failure> {
     settled(&call.api, &name).await;
-    let (mut begun, _) = begin(&call, &name, Action::Rollback, &parse(snapshot)?).await?;
+    let (mut begun, _) = begin(&call, &name, Action::Rollback, &parse(snapshot)?, false).await?;
     if !call.plan {
         // A long one continues after the answer, and the VM has the reason of a failure.
         let _ = finish(&call.api, &begun).await;
@@ -127,6 +135,23 @@ pub(crate) async fn roll_back(
         begun.vms = vec![call.api.view(&records, records.vm_named(&name)?)];
     }
     begun.one()
+}
+
+/// Finds the snapshot that a request may name.
+pub(crate) async fn named(
+    vm: &Vm,
+    name: Option<&SnapshotName>,
+) -> Result<Option<Snapshot>, Failure> {
+    let Some(name) = name else { return Ok(None) };
+    let found = known(vm).await?.into_iter().find(|it| it.name == *name);
+    found.map(Some).ok_or_else(|| Failure::missing("snapshot", name.as_str()))
+}
+
+/// Waits a moment if the temporary snapshot of an earlier request would get another operation refused.
+pub(crate) async fn cleaned(api: &Api, name: &str) {
+    let is_busy =
+        |it: &Records| it.vm_named(name).is_ok_and(|vm| is_cleaning(it, &vm.value, now()));
+    api.records.wait(CLEANED, |state| !state.as_deref().is_ok_and(is_busy)).await;
 }
 
 /// Parses the name of a snapshot in a path.
@@ -141,12 +166,14 @@ async fn begin(
     name: &str,
     action: Action,
     wanted: &SnapshotName,
+    is_temporary: bool,
 ) -> Result<(Changed, Snapshot), Failure> {
     let text = match action {
         Action::Take => format!("take snapshot {wanted} of {name}"),
         Action::Delete => format!("delete snapshot {wanted} of {name}"),
         Action::Rollback => format!("roll {name} back to {wanted}"),
     };
+    cleaned(&call.api, name).await;
     retry(|| async {
         let records = call.records()?;
         let vm = records.vm_named(name)?;
@@ -159,6 +186,10 @@ async fn begin(
         call.expect(vm)?;
         // The version of the record also proves that no snapshot was taken or deleted since Ceph has answered.
         let next = requested(&vm.value, action, &snapshot, exists)?;
+        let next = if is_temporary { kept(next, &snapshot, now() + LEASE) } else { next };
+        if action == Action::Delete {
+            check_unused(&records, &vm.value, &snapshot)?;
+        }
         let begun = call.attempt(&records, (&text, Goal::Snapshot), next.into()).await?;
         Ok(begun.map(|begun| (begun, snapshot)))
     })

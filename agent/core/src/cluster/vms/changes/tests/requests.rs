@@ -34,7 +34,7 @@ fn new_vms_need_free_names_and_room_that_nobody_else_has_taken() {
         let spec = json!({"memory": gib << 30, "disks": [{"size": 1 << 30}]});
         let request: CreateVms = from_value(json!({"names": [name], "spec": spec})).unwrap();
         let new = format!("00000000-0000-4000-8000-{gib:012}").try_into().unwrap();
-        create::draft(world.cluster(), &request, &[new], ("alice", 7))
+        create::draft(world.cluster(), &request, None, &[new], ("alice", 7))
     };
     assert!(matches!(create("web01", 1), Err(Refusal::Taken(faults)) if faults.len() == 1));
     assert!(matches!(create("web02", 9), Err(Refusal::Conflict(_))));
@@ -59,7 +59,7 @@ fn only_a_vm_that_is_off_gets_another_name() {
 #[test]
 fn a_cut_cancels_a_restart() {
     let (world, change) = (with(&off()), from_value(json!({"power": "cut"})).unwrap());
-    let restarting = edit::restarted(world.cluster(), &off(), None).unwrap();
+    let restarting = edit::restarted(world.cluster(), &off(), None).unwrap().vms.remove(0);
     let cut = edit::changed(world.cluster(), &restarting, &change).unwrap().vms.remove(0);
     let restarts = |vm: Vm| vm.history.stop.is_some_and(|stop| stop.restart);
     assert_eq!([restarting, cut].map(restarts), [true, false]);

@@ -1,0 +1,96 @@
+//! Temporary snapshots, from which clones, exports and images get the disks of a running VM.
+//!
+//! The record of the VM lists each one from before it is taken until it is deleted. Readers renew its time. The controller
+//! deletes it when that time is over and no clone needs it, so none remains after a client or a node has failed.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::{Action, Snapshot, begun, refusal};
+use crate::cluster::vms::decision::View;
+use crate::cluster::vms::{Vm, Volumes};
+
+/// Seconds for which a temporary snapshot stays without a renewal.
+pub const LEASE: u64 = 900;
+/// Seconds between two attempts to delete one.
+const AGAIN: u64 = 60;
+/// A time that is more seconds ahead than this is from a clock that was wrong.
+const FARTHEST: u64 = 86_400;
+
+/// A snapshot that the cluster deletes after its use.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Temporary {
+    /// The snapshot.
+    pub snapshot: Snapshot,
+    /// The time until which it stays at least, in seconds since 1970-01-01 UTC.
+    pub until: u64,
+}
+
+impl Vm {
+    /// The snapshot of its origin that a new clone is still copying.
+    pub fn copied_snapshot(&self) -> Option<&Snapshot> {
+        self.origin.as_ref().filter(|_| self.volumes == Volumes::Wanted)?.snapshot.as_ref()
+    }
+
+    /// Whether it is a clone that still needs this snapshot of another VM.
+    pub fn needs(&self, origin: &Self, snapshot: &Snapshot) -> bool {
+        self.copied_snapshot() == Some(snapshot)
+            && self.origin.as_ref().is_some_and(|it| it.vm == origin.id)
+    }
+
+    /// Whether this snapshot is among its temporary ones.
+    pub fn has_temporary(&self, snapshot: &Snapshot) -> bool {
+        self.temporary.iter().any(|it| it.snapshot == *snapshot)
+    }
+}
+
+/// The record of a VM in which a snapshot is temporary, and stays until this time.
+#[must_use]
+pub fn kept(mut vm: Vm, snapshot: &Snapshot, until: u64) -> Vm {
+    vm.temporary.retain(|it| it.snapshot != *snapshot);
+    vm.temporary.push(Temporary { snapshot: snapshot.clone(), until });
+    vm
+}
+
+/// The first temporary snapshot of a VM whose time is over, and which `is_needed` denies.
+pub fn unused(vm: &Vm, now: u64, is_needed: impl Fn(&Snapshot) -> bool) -> Option<&Snapshot> {
+    let over = vm.temporary.iter().filter(|it| it.until <= now || it.until - now > FARTHEST);
+    over.map(|it| &it.snapshot).find(|it| !is_needed(it))
+}
+
+/// The record with the operation that deletes an unused snapshot, if one can begin.
+pub(super) fn expired(vm: &Vm, view: &View) -> Option<Vm> {
+    let snapshot = unused(vm, view.now, |it| view.vms.values().any(|clone| clone.needs(vm, it)))?;
+    let next = || kept(begun(vm, Action::Delete, snapshot.clone()), snapshot, view.now + AGAIN);
+    refusal(vm, Action::Delete).is_none().then(next)
+}
+
+/// Whether a clone must wait until the snapshot of its origin is taken.
+pub fn is_awaited(clone: &Vm, view: &View) -> bool {
+    let origin = clone.origin.as_ref().and_then(|it| view.vms.get(&it.vm));
+    let queued = origin.filter(|it| it.volumes != Volumes::Deleted).and_then(Vm::queued_snapshot);
+    queued.is_some_and(|it| {
+        it.action == Action::Take && clone.copied_snapshot() == Some(&it.snapshot)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{done, failed};
+    use super::*;
+    use crate::cluster::vms::decision::tests::vm;
+    use crate::types::vms::Power;
+
+    #[test]
+    fn snapshot_is_deleted_after_its_time_and_forgotten_only_then() {
+        let off = vm(Power::Off);
+        let snapshot = Snapshot::new(&off, "export".to_owned().try_into().unwrap(), 7);
+        let at = |vm: &Vm, now| expired(vm, &View { now, ..View::default() });
+        let taking = kept(begun(&off, Action::Take, snapshot.clone()), &snapshot, 100);
+        assert_eq!((at(&taking, 100), at(&done(&taking), 99)), (None, None));
+        let refused = failed(&at(&done(&taking), 100).unwrap(), "Ceph refuses", 100);
+        assert_eq!(at(&refused, 101), None);
+        assert_eq!(done(&at(&refused, 100 + AGAIN).unwrap()), off);
+        assert!(at(&kept(off, &snapshot, u64::MAX), 100).is_some(), "a clock was ahead");
+    }
+}

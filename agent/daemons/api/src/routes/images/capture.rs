@@ -1,0 +1,140 @@
+//! Makes an image from a disk of a VM. The data is copied, so the image does not depend on the VM.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::StatusCode;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::{IntoResponse as _, Response};
+use futures_util::stream::unfold;
+use serde_json::json;
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+use tracing::warn;
+use trilith_core::cluster::replicas::peers::fingerprint;
+use trilith_core::cluster::vms::Image;
+use trilith_core::cluster::vms::api::{CaptureImage, CaptureNews, Problem};
+use trilith_core::cluster::vms::changes::images;
+use trilith_core::cluster::vms::storage::Command;
+use trilith_core::types::names::{ImageName, Sha256};
+use trilith_core::types::vms::volumes;
+use trilith_host::task::spawn;
+
+use super::upload::{claim, store};
+use crate::call::Call;
+use crate::failure::Failure;
+use crate::programs::{self, Export, Import, ProgramError};
+use crate::request::{Path, Strict};
+use crate::routes::vms::snapshots::named;
+use crate::transfer::moment::{Moment, disk};
+use crate::transfer::upload::storage;
+
+/// The time between two lines with the progress.
+const PERIOD: Duration = Duration::from_secs(5);
+
+/// A running copy.
+struct Capture {
+    work: JoinHandle<Result<Image, Failure>>,
+    name: ImageName,
+    /// The key of its upload, which also identifies the image.
+    key: String,
+    /// The size of the disk in bytes.
+    size: u64,
+    /// The position up to which the disk is copied.
+    copied: u64,
+}
+
+/// Make an image from a disk of a VM.
+///
+/// The VM may run. The answer has a line of JSON every few seconds, and the last one has the image or the error. The work
+/// continues if the client disconnects.
+#[utoipa::path(
+    post, path = "/v1/vms/{name}/disks/{number}/image", tag = "images", operation_id = "capture_image",
+    params(
+        ("name" = String, Path, description = "The name of the VM."),
+        ("number" = usize, Path, minimum = 1, description = "The number of the disk, from 1."),
+    ),
+    request_body = CaptureImage,
+    responses(
+        (status = 200, description = "The progress, and then the result.", body = CaptureNews, content_type = "application/x-ndjson"),
+        (status = 204, description = "With `plan`: the name is free."),
+        (status = 409, description = "There is such an image already.", body = Problem, content_type = "application/problem+json"),
+    )
+)]
+pub(crate) async fn post(
+    call: Call,
+    Path((name, number)): Path<(String, usize)>,
+    Strict(request): Strict<CaptureImage>,
+) -> Result<Response, Failure> {
+    let records = call.records()?;
+    let found = records.vm_named(&name)?;
+    call.expect(found)?;
+    images::is_free(&records, &request.name)?;
+    let (vm, name, writer) = (found.value.clone(), request.name, call.writer()?);
+    let (volume, size) = disk(&vm, number)?;
+    let snapshot = named(&vm, request.snapshot.as_ref()).await?;
+    if call.plan {
+        return Ok(StatusCode::NO_CONTENT.into_response());
+    }
+    let claim = claim(&call, &name).await?;
+    let key = fingerprint(trilith_host::uuid().as_bytes());
+    let (image, digest) = (name.clone(), Sha256::try_from(key.clone())?);
+    let work = spawn(async move {
+        let fill = Box::pin(async {
+            let moment = Moment::of(writer, &vm, &volume, snapshot).await?;
+            copy(&moment, &image, &digest.to_string()).await.map_err(|error| storage(&error))?;
+            Ok::<_, Failure>((moment.size, digest.clone()))
+        });
+        let stored = store(call, image.clone(), claim, true, fill).await;
+        stored.inspect_err(|error| warn!("cannot make the image {image}: {error}"))
+    });
+    let first = Some(Capture { work, name, key, size, copied: 0 });
+    let lines = unfold(first, |capture: Option<Capture>| async move {
+        let (news, rest) = capture?.news().await;
+        Some((Ok::<_, Infallible>(format!("{}\n", json!(news))), rest))
+    });
+    Ok(([(CONTENT_TYPE, "application/x-ndjson")], Body::from_stream(lines)).into_response())
+}
+
+impl Capture {
+    /// Waits for the next line, and returns the copy unless it has ended.
+    async fn news(mut self) -> (CaptureNews, Option<Self>) {
+        if let Ok(ended) = timeout(PERIOD, &mut self.work).await {
+            let ended =
+                ended.unwrap_or_else(|_| Err(Failure::internal("the copy was interrupted")));
+            let failed = |error: Failure| CaptureNews::Error(error.to_string());
+            return (ended.map_or_else(failed, CaptureNews::Image), None);
+        }
+        let position = programs::position(&volumes::upload(&self.name), &self.key).await;
+        self.copied = position.ok().flatten().unwrap_or(self.copied);
+        (CaptureNews::Percent(self.copied * 100 / self.size.max(1)), Some(self))
+    }
+}
+
+/// Fills the volume of an image as an upload does.
+async fn copy(from: &Moment, name: &ImageName, key: &str) -> Result<(), ProgramError> {
+    let (upload, volume) = (volumes::upload(name), volumes::image(name));
+    let create = Command::Create { volume: upload.clone(), size: from.size, pool: None };
+    programs::volumes(&[create]).await?;
+    let mut import = Import::receive(&upload, key)?;
+    let passed = pass(&from.source, &mut import).await;
+    // The program ends by itself, so that it closes the volume.
+    let ended = import.end().await;
+    passed.and(ended)?;
+    programs::volumes(&[Command::Rename { from: upload, volume: volume.clone() }]).await?;
+    // Between two programs, an upload on another node can replace the volume.
+    let stored = programs::position(&volume, key).await?;
+    stored.map(drop).ok_or_else(|| ProgramError::Refused("another upload has this name".into()))
+}
+
+async fn pass(source: &str, import: &mut Import) -> Result<(), ProgramError> {
+    let mut export = Export::start(source, true)?;
+    while let Some((data, rest)) = export.next().await? {
+        if import.write(&data).await.is_err() {
+            break;
+        }
+        export = rest;
+    }
+    Ok(())
+}
