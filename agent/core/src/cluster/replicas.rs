@@ -280,9 +280,7 @@ impl Seal {
     pub fn new(vm: SavedVm, name: String, created: u64) -> Self {
         let mut sizes: BTreeMap<String, u64> =
             vm.parts().into_keys().map(|part| (part, 0)).collect();
-        sizes.extend(
-            vm.record.spec.disks.iter().enumerate().map(|(at, it)| (format!("disk{at}"), it.size)),
-        );
+        sizes.extend(vm.record.spec.numbered_disks().map(|(at, it)| (it.part(at), it.size)));
         sizes.extend(vm.volumes.iter().map(|it| (volumes::separate(&it.id), it.size)));
         Self { name, created, vm, sizes, is_own: true, sent: 0 }
     }

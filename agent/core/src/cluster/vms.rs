@@ -18,8 +18,10 @@ use crate::types::vms::live::Control;
 use crate::types::vms::{Attached, Power, Seen, Spec, is_default};
 
 pub mod api; // requests and answers of the API
+pub mod certificates; // Microsoft's certificates in the UEFI variables of a VM
 pub mod changes; // the rules for changes that people request
 pub mod decision; // what the controller does next
+pub mod disks; // disks that move to another pool, or leave their VM
 pub mod extents; // a disk without its holes
 pub mod format; // records that older releases cannot handle
 pub mod image_file; // the format of an uploaded disk image
@@ -60,6 +62,9 @@ pub struct Vm {
     pub targets: targets::Targets,
     /// Progress of its volumes.
     pub volumes: Volumes,
+    /// Whether its UEFI variables must be replaced when its volumes are prepared, because Secure Boot was switched.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub stale_variables: bool,
     /// The volumes that are attached to it. No other record of a VM has them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub attached: Vec<Attached>,
@@ -73,6 +78,9 @@ pub struct Vm {
     /// The operation with a snapshot that is under way, or the last one if it has failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<snapshots::Operation>,
+    /// Its snapshots that the controller deletes after their use.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub temporary: Vec<snapshots::temporary::Temporary>,
     /// The state of the file systems in its snapshots. It has an entry of its own, which the controller adds for its decisions.
     #[serde(skip)]
     pub freezes: snapshots::freezes::Results,
@@ -99,9 +107,16 @@ pub struct Vm {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<String>)]
     pub keys: Vec<SshKey>,
+    /// Whether the controller has yet to add Microsoft's certificates of 2023 to its UEFI variables.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub enrolls: bool,
     /// Its permission to start, if it has a replica in another cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replicated: Option<super::replicas::Replicated>,
+    /// The operation with one of its disks that is under way, or the last one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    pub disk_work: Option<Box<disks::Work>>,
 }
 
 /// The value of [`Vm::kept_until`] from which on a VM cannot be restored.
@@ -115,6 +130,9 @@ pub struct Origin {
     pub vm: VmId,
     /// The number of its disks.
     pub disks: usize,
+    /// The snapshot that the clone copies; missing: the VM is off, and both share their blocks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot: Option<snapshots::Snapshot>,
 }
 
 impl Vm {
@@ -129,11 +147,13 @@ impl Vm {
             place: Place { node, start: None, starts: 0 },
             targets: targets::Targets::default(),
             volumes: Volumes::Wanted,
+            stale_variables: false,
             attached: Vec::new(),
             created: 0,
             creator: String::new(),
             moving: None,
             snapshot: None,
+            temporary: Vec::new(),
             freezes: Vec::new(),
             scheduled: 0,
             problem: None,
@@ -142,7 +162,9 @@ impl Vm {
             origin: None,
             kept_until: None,
             keys: Vec::new(),
+            enrolls: false,
             replicated: None,
+            disk_work: None,
         }
     }
 
@@ -216,7 +238,7 @@ pub struct Image {
     pub name: ImageName,
     /// The size of a disk with this image in bytes.
     pub size: u64,
-    /// SHA-256 of the file that was added.
+    /// SHA-256 of the file that was added; a random value for an image from a VM.
     #[schema(value_type = String)]
     pub sha256: Sha256,
     /// When it was added, in seconds since 1970-01-01 UTC.

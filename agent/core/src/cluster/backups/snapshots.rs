@@ -42,7 +42,12 @@ pub fn new(vm: &Vm, name: String, now: u64) -> Result<Snapshot, BadValue> {
 /// The version of the record of a VM that is off, and is neither rolled back nor restored. Nothing changes its volumes while
 /// that version lasts.
 pub fn at_rest(records: &records::Snapshot, id: &VmId) -> Option<i32> {
-    let rests = |vm: &Vm| vm.is_off() && !vm.rolls_back() && permits(records, vm).is_ok();
+    let rests = |vm: &Vm| {
+        vm.is_off()
+            && !vm.rolls_back()
+            && vm.open_disk_work().is_none()
+            && permits(records, vm).is_ok()
+    };
     records.vms.get(id).filter(|it| rests(&it.value)).map(|it| it.version)
 }
 

@@ -30,7 +30,7 @@ impl SavedVm {
     /// The names of all parts, each with its pool.
     pub fn parts(&self) -> BTreeMap<String, &str> {
         let spec = &self.record.spec;
-        let disks = spec.disks.iter().enumerate().map(|(at, it)| (format!("disk{at}"), it.pool()));
+        let disks = spec.numbered_disks().map(|(at, it)| (it.part(at), it.pool()));
         let attached = self.volumes.iter().map(|it| (volumes::separate(&it.id), it.pool.as_str()));
         let small = [(SEED, true), ("uefi", spec.firmware == Firmware::Uefi), ("tpm", spec.tpm)];
         let small = small.into_iter().filter(|it| it.1).map(|it| (it.0.to_owned(), volumes::POOL));

@@ -69,7 +69,9 @@ fn main(replica: &Replica, vm: Option<&Vm>, now: u64) -> Option<Step> {
     let is_old =
         replica.seals.last().is_none_or(|it| now.abs_diff(it.created) >= replica.terms.every);
     match replica.stage() {
-        _ if vm.volumes != Volumes::Ready || vm.rolls_back() => None,
+        _ if vm.volumes != Volumes::Ready || vm.rolls_back() || vm.open_disk_work().is_some() => {
+            None
+        }
         Some(Stage::Ready) => Some(Step::Stop),
         Some(Stage::Last { .. }) => vm.is_off().then_some(Step::Send),
         Some(Stage::Copying(_)) => Some(Step::Send),
@@ -83,6 +85,7 @@ fn is_calm(vm: &Vm) -> bool {
         && vm.volumes == Volumes::Ready
         && vm.problem.is_none()
         && vm.open_move().is_none()
+        && vm.open_disk_work().is_none()
         && !vm.rolls_back()
 }
 

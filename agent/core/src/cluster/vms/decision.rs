@@ -13,7 +13,7 @@ use utoipa::ToSchema;
 
 use super::format::{self, NEWEST};
 use super::targets::{self, Targets};
-use super::{NodeVms, PURGED, Place, Start, Vm, Volumes, moves, snapshots, volume};
+use super::{NodeVms, PURGED, Place, Start, Vm, Volumes, disks, moves, snapshots, volume};
 use crate::cluster::fencing::Fence;
 use crate::types::backoff::Backoff;
 use crate::types::names::{NodeId, VmId};
@@ -225,8 +225,8 @@ pub fn orders(vms: &BTreeMap<VmId, Vm>, node: NodeId, boot: &str, hidden: Featur
         let (control, freeze) = (Control { changes, ..vm.control }, snapshots::freeze(vm));
         let freeze = freeze.filter(|_| vm.targets.nodes.is_empty());
         let attached = vm.attached.iter().filter(|it| !it.leaving).cloned().collect();
-        let (start, power) = (start.number, vm.power);
-        let order = Order { name, start, power, spec, attached, control, freeze };
+        let (start, power, mirror) = (start.number, vm.power, disks::order(vm));
+        let order = Order { name, start, power, spec, attached, control, freeze, mirror };
         Some((vm.id.clone(), order))
     };
     let vms = vms.values().filter_map(order).collect();
@@ -242,8 +242,16 @@ pub fn restarted(vm: &Vm) -> Vm {
 /// The record after the volumes were created.
 #[must_use]
 pub fn created(vm: &Vm) -> Vm {
+    let vm = &vm.with_fresh_variables();
     let history = History { stop: vm.history.stop.clone(), ..History::default() };
-    Vm { volumes: Volumes::Ready, history, problem: None, origin: None, ..vm.clone() }
+    Vm {
+        volumes: Volumes::Ready,
+        history,
+        problem: None,
+        origin: None,
+        enrolls: false,
+        ..vm.clone()
+    }
 }
 
 /// The record after a failure. The next try follows after a pause, which grows.
@@ -255,10 +263,15 @@ pub fn failed(vm: &Vm, reason: &str, now: u64) -> Vm {
 fn with_failure(vm: &Vm, reason: Option<String>, now: u64) -> Vm {
     let failures = vm.history.failures.saturating_add(1);
     let history = History { stop: vm.history.stop.clone(), failures, failed: now, reason };
-    Vm { problem: history.reason.clone(), history, ..vm.clone() }
+    // Variables that cannot get new certificates must not keep a VM from starting.
+    let enrolls = vm.enrolls && vm.power != Power::On;
+    Vm { problem: history.reason.clone(), history, enrolls, ..vm.clone() }
 }
 
 fn decide(vm: &Vm, view: &View, wait: Option<Wait<'_>>, twins: &[NodeId]) -> Option<Step> {
+    if let Some(next) = disks::followed(vm, view) {
+        return Some(Step::Write(Box::new(next)));
+    }
     match find(vm, view) {
         Found::Silent(node) if let Some(why) = view.stuck.get(&vm.id) => {
             let name = name(node, view);
@@ -272,8 +285,11 @@ fn decide(vm: &Vm, view: &View, wait: Option<Wait<'_>>, twins: &[NodeId]) -> Opt
         Found::UnderWay => {
             let is_due = vm.volumes == Volumes::Wanted && !pauses(vm, view.now);
             let grows = is_due && snapshots::is_safe(vm, view);
-            let next = moves::followed(under_way(vm, view), view);
-            let changed = change(vm, volume::released(targets::followed(next, view, twins), view));
+            let mut next = moves::followed(under_way(vm, view), view);
+            if !disks::is_mirrored(vm, view) {
+                next = targets::followed(next, view, twins);
+            }
+            let changed = change(vm, volume::released(next, view));
             changed.or_else(|| grows.then(|| Step::Create(vm.id.clone())))
         }
         Found::DiskError => {
@@ -386,6 +402,10 @@ fn ended(vm: &Vm, over: &Over<'_>, now: u64) -> Vm {
 
 /// The next step for a VM that is off.
 fn off(vm: &Vm, view: &View, wait: Option<Wait<'_>>) -> Option<Step> {
+    if disks::holds_up(vm) {
+        let starts = vm.power == Power::On && vm.volumes != Volumes::Deleted;
+        return if starts { tell(vm, disks::AWAITED) } else { change(vm, vm.clone()) };
+    }
     if vm.volumes == Volumes::Deleted && !vm.attached.is_empty() {
         return change(vm, Vm { attached: Vec::new(), ..vm.clone() });
     }
@@ -400,6 +420,7 @@ fn off(vm: &Vm, view: &View, wait: Option<Wait<'_>>) -> Option<Step> {
     }
     let pauses = pauses(vm, view.now);
     match vm.volumes {
+        Volumes::Wanted if snapshots::temporary::is_awaited(vm, view) => return None,
         Volumes::Wanted => return (!pauses).then(|| Step::Create(vm.id.clone())),
         Volumes::Ready if !vm.rolls_back() => {}
         // No program may use volumes that are removed or get another content.
@@ -470,7 +491,9 @@ fn settled(vm: &Vm, view: &View) -> Vm {
 fn is_being_cloned(vm: &Vm, view: &View) -> bool {
     view.vms.values().any(|clone| {
         let is_clone = clone.origin.as_ref().is_some_and(|origin| origin.vm == vm.id);
-        is_clone && clone.volumes == Volumes::Wanted && clone.history.failures == 0
+        // Only the removal of the VM changes a snapshot.
+        let matters = clone.copied_snapshot().is_none() || vm.volumes == Volumes::Deleted;
+        is_clone && matters && clone.volumes == Volumes::Wanted && clone.history.failures == 0
     })
 }
 

@@ -13,6 +13,7 @@ use utoipa::ToSchema;
 use self::view::TaskView;
 use super::api::view::{Nodes, Revision, refused_change};
 use super::api::{ViewState, VmView};
+use super::disks::{self, Work};
 use super::{FORMAT, Vm, Volumes, moves};
 use crate::types::names::{NodeId, TaskId, VmId, VmName};
 use crate::types::vms::Power;
@@ -154,6 +155,7 @@ impl Task {
         let mut next = self.clone();
         for item in next.open() {
             (item.state, item.detail) = match find(&item.vm) {
+                Some(vm) if let Some(work) = self.disk_work(vm) => work.progress(),
                 Some(vm) => progress(item, vm, self.created, nodes),
                 None if matches!(item.goal, Goal::Trashed | Goal::Removed) => {
                     (TaskState::Done, String::new())
@@ -164,7 +166,7 @@ impl Task {
         next.summed()
     }
 
-    /// Cancels moves, and starts that have not begun: the VMs stay on their nodes, or off. A node aborts a migration
+    /// Cancels moves of VMs and disks, and starts that have not begun: the VMs stay on their nodes, or off. A node aborts a migration
     /// without a request. Returns the task and the new records of these VMs.
     pub fn cancelled<'a>(
         &self,
@@ -178,6 +180,8 @@ impl Task {
                 vms.push(Vm { power: Power::Off, ..vm.clone() });
             } else if item.goal == Goal::Moved && vm.open_move().is_some() {
                 vms.push(moves::requested(vm, vm.place.node, 0));
+            } else if self.disk_work(vm).is_some_and(Work::is_revocable) {
+                vms.push(disks::abandoned(vm, "the move was cancelled"));
             } else {
                 continue;
             }
@@ -189,6 +193,10 @@ impl Task {
     /// The number of items that have a result.
     pub fn finished(&self) -> usize {
         self.items.iter().filter(|item| item.state != TaskState::Running).count()
+    }
+
+    fn disk_work<'a>(&self, vm: &'a Vm) -> Option<&'a Work> {
+        vm.disk_work.as_deref().filter(|it| it.task == self.id)
     }
 
     fn open(&mut self) -> impl Iterator<Item = &mut Item> {

@@ -44,6 +44,53 @@ pub struct Done {
     /// The boot of the node and the number of the QEMU process there that has got its virtual functions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub plugged: Option<String>,
+    /// The copy of a disk that moves to another pool.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    pub mirror: Option<Box<Mirror>>,
+}
+
+impl Done {
+    /// Whether the VM must stay suspended, because its record may name another copy of a disk than QEMU uses.
+    pub fn is_held(&self) -> bool {
+        self.mirror.as_ref().is_some_and(|it| matches!(it.phase, Phase::Held | Phase::Switched))
+    }
+}
+
+/// The request to copy a disk of a running VM, and to keep the copy equal.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MirrorOrder {
+    /// The present volume.
+    pub from: String,
+    /// The new volume. No other request has it.
+    pub to: String,
+    /// Whether QEMU should change to the new volume.
+    pub switches: bool,
+}
+
+/// The answer to a [`MirrorOrder`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Mirror {
+    /// The new volume.
+    pub to: String,
+    /// The progress.
+    pub phase: Phase,
+}
+
+/// The progress of a [`Mirror`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Phase {
+    /// QEMU copies the data.
+    Begun,
+    /// Both volumes are equal, and get each write.
+    Ready,
+    /// The VM is being suspended, and QEMU changes to the new volume.
+    Held,
+    /// QEMU uses the new volume. The VM is suspended, so both are still equal.
+    Switched,
+    /// QEMU keeps the present volume for good, for this reason.
+    Failed(String),
 }
 
 /// Details of a running VM.
@@ -73,4 +120,7 @@ pub struct Live {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<String>)]
     pub volumes: Vec<VolumeId>,
+    /// The copied part of a disk that moves to another pool, in per cent.
+    #[serde(skip_serializing_if = "is_default")]
+    pub mirrored: u8,
 }

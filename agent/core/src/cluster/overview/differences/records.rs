@@ -61,6 +61,7 @@ pub fn vms(all: &[(&Vm, VmView)], nodes: Nodes<'_>, now: u64) -> Vec<Difference>
             stated(vm, view),
             unconfirmed(vm, nodes),
             unfrozen(vm),
+            disk_work(vm),
         ];
         found.map(|it| Some(it?.on(&view.node)))
     };
@@ -86,6 +87,14 @@ fn unmanaged(vm: &Vm, nodes: Nodes<'_>) -> Option<Difference> {
 /// The seconds that Ceph may need for the disks of a VM.
 fn disk_time(vm: &Vm) -> u64 {
     vm.spec.disks.iter().map(|it| it.size / RATE).sum()
+}
+
+/// A disk that moves or leaves. Each per cent has its own timer.
+fn disk_work(vm: &Vm) -> Option<Difference> {
+    let work = vm.open_disk_work()?;
+    let seconds = if work.problem.is_some() { 0 } else { (work.to.size / RATE).min(HOUR) };
+    let text = format!("makes no progress: {}", work.progress().1);
+    Some(Difference::of_vm(vm.name.as_str(), &text).lasting(&text, seconds))
 }
 
 /// Any state but the requested one.
@@ -283,7 +292,7 @@ pub fn needed<'a>(
 ) -> BTreeMap<String, (&'static str, &'a str)> {
     let mut all = BTreeMap::new();
     for vm in vms.filter(|it| it.volumes == Volumes::Ready && !it.rolls_back()) {
-        let disks = (0..vm.spec.disks.len()).map(|number| volumes::disk(&vm.id, number));
+        let disks = vm.spec.numbered_disks().map(|(number, disk)| disk.volume(&vm.id, number));
         let firmware = (vm.spec.firmware == Firmware::Uefi).then(|| volumes::firmware(&vm.id));
         let names = disks.chain(firmware).chain(vm.spec.tpm.then(|| volumes::tpm(&vm.id)));
         all.extend(names.map(|it| (it, ("VM", vm.name.as_str()))));

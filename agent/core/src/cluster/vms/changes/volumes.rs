@@ -61,10 +61,12 @@ pub fn unused(records: &Snapshot, volume: &Volume) -> Result<(), Refusal> {
 
 /// Refuses a name that is in use.
 pub fn is_free(records: &Snapshot, name: &VolumeName) -> Result<(), Refusal> {
-    let Some(other) = records.volumes.get(name.as_str()) else { return Ok(()) };
+    let mut coming = records.all_vms().into_iter().filter_map(Vm::released_disk);
+    let other = records.volumes.get(name.as_str()).map(|it| &it.value);
+    let Some(other) = other.or_else(|| coming.find(|it| it.name == *name)) else { return Ok(()) };
     Err(Refusal::Conflict(format!(
         "there is a volume {name} already ({}): choose another name, or remove it with `trilith volume delete --purge {name}`",
-        other.value.state()
+        other.state()
     )))
 }
 

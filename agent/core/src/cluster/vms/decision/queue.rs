@@ -56,6 +56,7 @@ impl<'a> Queue<'a> {
             let is_held = matches!(vm.problem.as_deref(), Some(OPEN | STALLED))
                 || pauses(vm, view.now)
                 || vm.rolls_back()
+                || super::disks::holds_up(vm)
                 || vm.awaited_peer().is_some();
             *busy += usize::from(!is_held);
             None

@@ -339,7 +339,7 @@ fn a_vm_does_not_start_before_its_clone_has_its_disks() {
     let origin = vm(Power::On);
     let mut view = view(&origin, [node(1, "boot1", None)]);
     let id = VmId::try_from(ID.replace('1', "2")).unwrap();
-    let origin = Some(Origin { vm: origin.id, disks: 1 });
+    let origin = Some(Origin { vm: origin.id, disks: 1, snapshot: None });
     let clone = Vm { id: id.clone(), origin, volumes: Volumes::Wanted, ..vm(Power::Off) };
     view.vms.insert(id.clone(), clone.clone());
     assert_eq!(next(&view), [Step::Create(id.clone())]);
