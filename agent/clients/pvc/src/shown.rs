@@ -43,7 +43,7 @@ impl Domain {
     /// The definition of a VM with its own disks, which are named like `vms/web1_sda`.
     pub fn of(id: &VmId, name: &VmName, spec: &Spec, names: &Names) -> Self {
         let name = labels::name(spec, name);
-        let disks = spec.disks.iter().enumerate();
+        let disks = spec.numbered_disks();
         let disks =
             disks.map(|(at, it)| format!("{}/{name}_{}", names.shown_pool(it.pool()), device(at)));
         let cards = spec.networks().zip(macs(id, spec)).map(|(network, mac)| Card {

@@ -36,7 +36,7 @@ pub(crate) struct Call {
     pub(crate) uri: Uri,
     /// The header `If-Match`.
     expected: Option<String>,
-    task: TaskId,
+    pub(crate) task: TaskId,
 }
 
 #[derive(Deserialize)]

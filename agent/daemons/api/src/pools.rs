@@ -8,8 +8,10 @@ use crate::records::Records;
 
 /// Asks Ceph for the pools.
 pub(crate) async fn read(records: &Records) -> Result<PoolList, Refusal> {
-    let vms = records.vms.values().chain(records.trash.values());
-    let disks = vms.flat_map(|vm| &vm.value.spec.disks).map(|disk| (disk.pool(), disk.size));
+    let vms = records.all_vms();
+    let copies = vms.iter().filter_map(|vm| vm.open_disk_work()).filter(|it| it.is_revocable());
+    let disks = vms.iter().flat_map(|vm| &vm.spec.disks).chain(copies.map(|it| &it.to));
+    let disks = disks.map(|disk| (disk.pool(), disk.size));
     let volumes = records.volumes.values().map(|it| (it.value.pool.as_str(), it.value.size));
     let sizes: Vec<(&str, u64)> = disks.chain(volumes).collect();
     let list = programs::monitors(QUESTION).await;

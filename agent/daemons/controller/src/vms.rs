@@ -35,6 +35,7 @@ use ups::Ups;
 mod absences; // `noout` for nodes that are away on purpose
 mod agent; // what the agent sees
 pub(crate) mod bmcs; // checks management controllers and PDUs
+mod disks; // disks that move to another pool, or leave their VM
 mod evidence; // what BMCs, PDUs and Ceph know about silent and fenced nodes
 mod failures; // the nodes that have failed, and new nodes for their VMs
 mod fences; // shuts failed nodes out of Ceph, switches them off, and admits them again

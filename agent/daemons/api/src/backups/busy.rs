@@ -21,7 +21,8 @@ const STALLED: Duration = Duration::from_hours(1);
 pub(super) fn is_busy(records: &Records, id: &VmId) -> bool {
     records.vms.get(id).map(|it| &it.value).is_some_and(|vm| {
         let is_prepared = vm.volumes == Volumes::Wanted && vm.problem.is_none();
-        is_prepared || vm.rolls_back() || vm.open_move().is_some() || permits(records, vm).is_err()
+        let moves = vm.open_move().is_some() || vm.open_disk_work().is_some();
+        is_prepared || vm.rolls_back() || moves || permits(records, vm).is_err()
     })
 }
 
@@ -43,7 +44,8 @@ pub(super) async fn wait(
 ) -> bool {
     let is_over = |it: &Records| !goes_on(it) || !ids.iter().all(|id| is_busy(it, id));
     let signs = |it: &Records| -> BTreeSet<_> {
-        ids.iter().map(|id| (id.clone(), it.rollbacks.get(id).copied())).collect()
+        let disk = |id: &VmId| Some(it.vms.get(id)?.value.open_disk_work()?.percent);
+        ids.iter().map(|id| (id.clone(), it.rollbacks.get(id).copied(), disk(id))).collect()
     };
     let moves = |it: &Records| ids.iter().any(|id| move_advances(it, id));
     let (mut seen, mut was_moving, mut end) = (BTreeSet::new(), false, Instant::now() + STALLED);

@@ -24,6 +24,7 @@ use trilith_zookeeper::{Access, Cache, Store, StoreError};
 
 use super::absences::Flags;
 use super::bmcs::Bmcs;
+use super::disks::Disks;
 use super::failures::{Failures, Stopwatch};
 use super::fences::Fences;
 use super::repairs::Repairs;
@@ -55,6 +56,7 @@ pub(super) struct Lead {
     rests: Option<Instant>,
     work: Work,
     removals: Removals,
+    disks: Disks,
     stopwatch: Stopwatch,
     fences: Fences,
     stalls: Stalls,
@@ -96,6 +98,7 @@ impl Lead {
             rests: None,
             work: Work::default(),
             removals: Removals::default(),
+            disks: Disks::default(),
             stopwatch: Stopwatch::new(settings.availability),
             fences: Fences::default(),
             stalls: Stalls::default(),
@@ -161,6 +164,7 @@ impl Lead {
         self.work.start(jobs);
         steps::write(store, &changes, &self.access).await?;
         steps::write(store, &self.removals.round(records, time.passed), &self.access).await?;
+        results.extend(self.disks.round(records));
         results.extend(steps::progress(&self.work.rollbacks(), records));
         steps::write(store, &results, &self.access).await
     }
@@ -249,7 +253,7 @@ impl Lead {
     fn stop(&mut self) {
         (self.work, self.removals, self.holds) = (Work::default(), Removals::default(), false);
         (self.fences, self.stalls, self.bmcs) = Default::default();
-        self.flags = Flags::default();
+        (self.flags, self.disks) = (Flags::default(), Disks::default());
         self.open.clear();
         self.leading.clear();
     }

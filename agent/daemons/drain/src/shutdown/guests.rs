@@ -9,6 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use trilith_core::node::vms::live;
 use trilith_core::node::vms::orders::AGAIN;
 use trilith_core::types::vms::SHUTDOWN_TIMEOUT;
 use trilith_libvirt::abort_job;
@@ -160,6 +161,10 @@ fn ask(vm: &Domain, way: sys::virDomainShutdownFlagValues) -> Result<bool, Error
         return abort_job(vm).map(|()| false);
     }
     let (state, reason) = vm.get_state()?;
+    // The agent stores this mark before it suspends the VM, so it is read after the state.
+    if live::read(&vm.get_xml_desc(0)?).is_some_and(|(it, _)| it.done.is_held()) {
+        return Ok(false);
+    }
     match (state, reason.cast_unsigned()) {
         // A VM that is paused for another reason may run on another node.
         (sys::VIR_DOMAIN_PAUSED, sys::VIR_DOMAIN_PAUSED_USER) => _ = vm.resume()?,

@@ -40,6 +40,9 @@ pub(super) fn carry_out(pool: &Pool, group: &str, command: &GroupCommand) -> Res
             let done = unless(ErrorKind::NotFound, pool.rename_group(group, to));
             unless(ErrorKind::AlreadyExists, done).map_err(failed("rename", group))?;
         }
+        GroupCommand::Leave { volume } => {
+            release(pool, group, volume).map_err(failed("release", volume))?;
+        }
         GroupCommand::List => {
             let mut names =
                 pool.group_snapshots(group).map_err(failed("list the snapshots of", group))?;
@@ -98,6 +101,12 @@ fn remove(pool: &Pool, group: &str, snapshot: &str) -> io::Result<()> {
     let complete =
         |all: Vec<String>| all.iter().try_for_each(|it| pool.remove_bases(it, |_| false));
     unless(ErrorKind::NotFound, pool.members(group).and_then(complete))
+}
+
+fn release(pool: &Pool, group: &str, volume: &str) -> io::Result<()> {
+    unless(ErrorKind::NotFound, pool.remove_group_snapshot(group, UNFINISHED))?;
+    unless(ErrorKind::NotFound, leave(pool, group, |it| it == volume))?;
+    pool.remove_bases(volume, |_| true)
 }
 
 /// Gives a group exactly the volumes of a snapshot, because Ceph makes and restores snapshots only of the whole group.

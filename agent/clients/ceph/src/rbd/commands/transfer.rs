@@ -1,0 +1,63 @@
+//! Copies a volume into a new one, which shares no data with it.
+
+use std::io::{self, ErrorKind};
+use std::thread;
+
+use trilith_core::cluster::vms::extents;
+
+use super::{failed, open};
+use crate::copy::result;
+use crate::pool::{Mode, ORDER, Pool, Volume};
+
+/// The entry in the metadata of the new volume with the number of the next object, or [`COMPLETE`].
+const ENTRY: &str = "trilith.transfer";
+const COMPLETE: &str = "complete";
+/// The number of objects in memory.
+const AT_ONCE: usize = 4;
+/// The number of objects that each thread copies between two changes of [`ENTRY`].
+const SHARE: usize = 32;
+
+/// Copies the objects that are still missing.
+pub(super) fn carry_out(pool: &Pool, from: &str, to: &str) -> Result<(), String> {
+    copy(pool, from, to).map_err(failed("copy", from))
+}
+
+fn copy(pool: &Pool, from: &str, to: &str) -> io::Result<()> {
+    let target = open(pool, to)?;
+    // A VM may use a complete copy. Until then, the lock cuts off the process of a former controller.
+    if target.metadata(ENTRY)? != COMPLETE {
+        target.lock()?;
+    }
+    let next = target.metadata(ENTRY)?;
+    if next == COMPLETE {
+        return Ok(());
+    }
+    let next: u64 = next.parse().unwrap_or_default();
+    let source = pool.volume(from, Mode::Read)?.ok_or(ErrorKind::NotFound)?;
+    let all: Vec<u64> = source.changes(None)?.into_iter().collect();
+    pool.meter.begin(all.len() as u64);
+    let (copied, rest) = all.split_at(all.partition_point(|it| *it < next));
+    for _ in copied {
+        pool.meter.step();
+    }
+    let share = &|objects: &[u64]| {
+        objects.iter().try_for_each(|it| object(&source, &target, *it).map(|()| pool.meter.step()))
+    };
+    for batch in rest.chunks(AT_ONCE * SHARE) {
+        target.set_metadata(ENTRY, &batch[0].to_string())?;
+        thread::scope(|scope| {
+            let threads: Vec<_> =
+                batch.chunks(SHARE).map(|it| scope.spawn(move || share(it))).collect();
+            threads.into_iter().try_for_each(result)
+        })?;
+        target.flush()?;
+    }
+    target.set_metadata(ENTRY, COMPLETE)
+}
+
+fn object(source: &Volume<'_>, target: &Volume<'_>, number: u64) -> io::Result<()> {
+    let (data, at) = (source.object(number)?, number << ORDER);
+    extents::filled(&data)
+        .into_iter()
+        .try_for_each(|it| target.write(at + it.start as u64, &data[it]))
+}

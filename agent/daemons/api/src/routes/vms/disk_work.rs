@@ -1,0 +1,135 @@
+//! Moves a disk to another pool, or takes it from its VM.
+
+use axum::response::Response;
+use trilith_core::cluster::vms::Vm;
+use trilith_core::cluster::vms::api::{Fault, Problem, TrashVm, VmView};
+use trilith_core::cluster::vms::changes::disks::{DetachDisk, Fate, MoveDisk, Wish, requested};
+use trilith_core::cluster::vms::pools::Pool;
+use trilith_core::cluster::vms::storage::Command;
+use trilith_core::cluster::vms::tasks::Goal;
+use trilith_core::types::names::VolumeId;
+
+use super::edit::settled;
+use crate::api::now;
+use crate::backups::groups;
+use crate::call::Call;
+use crate::failure::Failure;
+use crate::records::{Records, random_id, retry};
+use crate::request::{Path, Strict};
+use crate::{pools, programs};
+
+/// Move a disk to another pool.
+///
+/// The VM may run. The task shows the progress, and can be cancelled until the copy is complete.
+#[utoipa::path(
+    post, path = "/v1/vms/{name}/disks/{number}/move", tag = "vms", operation_id = "move_disk",
+    params(
+        ("name" = String, Path, description = "The name of the VM."),
+        ("number" = usize, Path, minimum = 1, description = "The number of the disk, from 1."),
+    ),
+    request_body = MoveDisk,
+    responses(
+        (status = 202, description = "The task has begun.", body = VmView),
+        (status = 409, description = "The VM has snapshots or a replica, or is in the wrong state.", body = Problem, content_type = "application/problem+json"),
+    )
+)]
+pub(crate) async fn relocate(
+    call: Call,
+    Path((name, number)): Path<(String, usize)>,
+    Strict(MoveDisk { pool }): Strict<MoveDisk>,
+) -> Result<Response, Failure> {
+    begin(&call, &name, number, &Fate::Pool(pool)).await
+}
+
+/// Turn a disk of a VM that is off into a volume.
+///
+/// The other disks keep their numbers.
+#[utoipa::path(
+    post, path = "/v1/vms/{name}/disks/{number}/detach", tag = "vms", operation_id = "detach_disk",
+    params(
+        ("name" = String, Path, description = "The name of the VM."),
+        ("number" = usize, Path, minimum = 1, description = "The number of the disk, from 1."),
+    ),
+    request_body = DetachDisk,
+    responses(
+        (status = 202, description = "The task has begun.", body = VmView),
+        (status = 409, description = "The VM has snapshots or a replica, or is in the wrong state.", body = Problem, content_type = "application/problem+json"),
+    )
+)]
+pub(crate) async fn detach(
+    call: Call,
+    Path((name, number)): Path<(String, usize)>,
+    Strict(DetachDisk { volume }): Strict<DetachDisk>,
+) -> Result<Response, Failure> {
+    begin(&call, &name, number, &Fate::Volume(volume)).await
+}
+
+/// Remove a disk of a VM that is off.
+///
+/// It becomes a volume in the trash, with a name like `web1-disk2`. The other disks keep their numbers.
+#[utoipa::path(
+    post, path = "/v1/vms/{name}/disks/{number}/trash", tag = "vms", operation_id = "trash_disk",
+    params(
+        ("name" = String, Path, description = "The name of the VM."),
+        ("number" = usize, Path, minimum = 1, description = "The number of the disk, from 1."),
+    ),
+    request_body = TrashVm,
+    responses(
+        (status = 202, description = "The task has begun.", body = VmView),
+        (status = 409, description = "The VM has snapshots or a replica, or is in the wrong state.", body = Problem, content_type = "application/problem+json"),
+    )
+)]
+pub(crate) async fn trash(
+    call: Call,
+    Path((name, number)): Path<(String, usize)>,
+    Strict(TrashVm { keep }): Strict<TrashVm>,
+) -> Result<Response, Failure> {
+    begin(&call, &name, number, &Fate::Trash(keep)).await
+}
+
+/// Writes an operation into the record of a VM.
+async fn begin(call: &Call, name: &str, disk: usize, fate: &Fate) -> Result<Response, Failure> {
+    settled(&call.api, name).await;
+    let (action, id) = (fate.action(name, disk), random_id::<VolumeId>()?);
+    let wish = Wish { disk, fate, task: &call.task, id: &id, by: (call.client.name(), now()) };
+    retry(|| async {
+        let records = call.records()?;
+        if let Some(earlier) = call.earlier(&records, &action)? {
+            return Ok(Some(earlier));
+        }
+        let vm = records.vm_named(name)?;
+        call.expect(vm)?;
+        // The version of the record proves that no snapshot was taken since Ceph has answered.
+        let all = groups::all(&vm.value).await?;
+        let draft = requested(call.api.cluster(&records), &vm.value, wish, &all)?;
+        if let Fate::Pool(pool) = fate {
+            has_room(&records, pool).await?;
+        } else if let Some(work) = draft.vms.first().and_then(Vm::open_disk_work) {
+            exists(&work.from).await?;
+        }
+        call.attempt(&records, (&action, Goal::Changed), draft).await
+    })
+    .await?
+    .one()
+}
+
+/// Refuses a pool that is missing or nearly full.
+async fn has_room(records: &Records, pool: &str) -> Result<(), Failure> {
+    let list = pools::read(records).await?;
+    if let Some(reason) = list.lacks(pool) {
+        return Err(Failure::wrong(vec![Fault::new("/pool", reason)]));
+    }
+    let warning = list.pools.iter().find(|it| it.name == pool).and_then(Pool::warning);
+    warning.map_or(Ok(()), |reason| Err(Failure::conflict(reason)))
+}
+
+/// Refuses a disk that Ceph has lost. The controller would try to rename it for ever.
+async fn exists(volume: &str) -> Result<(), Failure> {
+    let sizes = programs::volumes(&[Command::Size { volume: volume.to_owned() }]).await;
+    let sizes = sizes.map_err(|error| Failure::internal(error.to_string()))?;
+    if sizes.iter().any(serde_json::Value::is_null) {
+        let reason = format!("Ceph has no volume {volume}: restore the VM from a backup");
+        return Err(Failure::conflict(reason));
+    }
+    Ok(())
+}
