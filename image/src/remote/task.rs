@@ -98,12 +98,39 @@ pub(super) fn complete(api: &mut Api, vm: &str, action: &str) -> Result<bool> {
     items.iter().find(|it| it.state != TaskState::Done).map_or(Ok(true), |it| bail!(line(it)))
 }
 
+/// Prints the newest task of a VM with this action, after its end if `waits`.
+pub(super) fn follow(
+    api: &mut Api,
+    (vm, action): (&VmName, &str),
+    waits: bool,
+    json: bool,
+) -> Result<Exit> {
+    let TaskList { tasks } = api.get(&format!("{TASKS}?vm={vm}"))?;
+    let Some(view) = tasks.into_iter().find(|it| it.task.action == action) else {
+        bail!("the request is accepted, but its task is not listed yet: see `trilith task list`");
+    };
+    let view = if waits {
+        crate::exit::note(&lines(&view).join("\n"));
+        wait(api, view)?
+    } else {
+        view
+    };
+    if matches!(view.task.state, TaskState::Failed | TaskState::Cancelled) {
+        bail!(lines(&view).join("\n"));
+    }
+    print(&view, json, full)
+}
+
 /// Waits for the end of a task, and prints the changes on the way.
 fn wait(api: &mut Api, mut view: TaskView) -> Result<TaskView> {
     let (progress, path) = (Progress::start(), format!("{TASKS}/{}?wait=1", view.task.id));
     while view.task.state == TaskState::Running {
-        // A job can take hours, so an election must not end the wait.
-        let next: TaskView = if view.job.is_some() { poll(api, &path)? } else { api.get(&path)? };
+        // A task can take hours, so an election must not end the wait.
+        let next: TaskView = if view.job.is_some() {
+            poll(api, &path)?
+        } else {
+            api.get(&path).or_else(|_| poll(api, &path))?
+        };
         let shown = lines(&view);
         for new in lines(&next).iter().filter(|it| !shown.contains(it)) {
             progress.step(new);

@@ -101,7 +101,7 @@ fn file_name(seal: &Seal, part: &str) -> String {
         .map(|it| format!("volume-{}", it.name));
     let disk = part
         .strip_prefix("disk")
-        .and_then(|it| it.parse::<u8>().ok())
+        .and_then(|it| it.split('-').next()?.parse::<u8>().ok())
         .map(|it| format!("disk{}", u16::from(it) + 1));
     volume.or(disk).unwrap_or(plain) + ".raw"
 }
