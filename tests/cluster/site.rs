@@ -28,7 +28,7 @@ impl Site {
     /// The names in Ceph of the disks of a VM, and of its volumes.
     pub(crate) fn disks(&self, name: &str) -> Result<Vec<String>> {
         let vm = vm(&self.lab, name)?;
-        let disks = (0..vm.spec.disks.len()).map(|number| format!("vm-{}-disk{number}", vm.id));
+        let disks = vm.spec.numbered_disks().map(|(number, disk)| disk.volume(&vm.id, number));
         Ok(disks.chain(self.volumes(|it| it.vm.as_ref() == Some(&vm.name))?).collect())
     }
 

@@ -175,7 +175,7 @@ fn status(ceph: &Ceph) -> Value {
 fn space(ceph: &Ceph) -> Value {
     let stored = ceph.pool.images.len() << 20;
     let stats = json!({ "stored": stored, "max_avail": 1_u64 << 46, "quota_bytes": 0 });
-    json!({ "pools": [{ "name": POOL, "stats": stats }] })
+    json!({ "pools": [{ "name": POOL, "stats": stats }, { "name": "machines-hdd", "stats": stats }] })
 }
 
 fn dump(ceph: &Ceph) -> Value {

@@ -25,6 +25,7 @@ use migration::Job;
 mod changes; // changes of running VMs
 mod emulator; // a QEMU process, with its disks and its guest
 pub(crate) mod migration; // live migration, in libvirt's phases
+mod mirror; // copies of disks
 #[cfg(test)]
 mod tests;
 

@@ -141,6 +141,9 @@ async fn request(libvirt: &Libvirt, vm: &VmId) -> Option<()> {
         drop(libvirt.call(|it| it.abort(vm.clone())).await);
         return None;
     }
+    if domain.done.is_held() {
+        return None;
+    }
     if domain.run == Run::Suspended {
         libvirt.call(|it| it.change(vm.clone(), Action::Resume, domain.done)).await.ok()?;
     }

@@ -167,7 +167,13 @@ impl Emulator {
     pub(super) async fn open_disks(&self) -> Answer<()> {
         let wanted: BTreeSet<String> = self.with(|it| {
             let firmware = it.xml.contains("<nvram").then(|| volumes::firmware(&self.vm));
-            it.hardware.disks.keys().chain(&it.hardware.cd).cloned().chain(firmware).collect()
+            it.hardware
+                .disks
+                .keys()
+                .chain(it.hardware.media.values().flatten())
+                .cloned()
+                .chain(firmware)
+                .collect()
         })?;
         let disks = &self.libvirt.host.disks;
         let unused: Vec<_> = disks.with(|all| {
@@ -306,6 +312,7 @@ impl Emulator {
         if guest.is_frozen || !self.executes() {
             return;
         }
+        drop(self.with(|it| it.hardware.mirror.iter_mut().for_each(|job| job.is_ready = true)));
         let is_due = |time: Option<Instant>| time.is_some_and(|time| time <= Instant::now());
         let is_refused =
             self.libvirt.host.disks.with(|all| all.get(&self.vm).is_some_and(Disks::write));

@@ -114,7 +114,12 @@ impl Adapter {
         };
         self.late.retain(|call| !call.is_finished());
         let domains = self.call(self.libvirt.list()).await.and_then(Result::ok);
-        let is_calm = |it: &Domain| it.job.is_none() && it.run != Run::Migrating && !it.done.frozen;
+        let is_calm = |it: &Domain| {
+            it.job.is_none()
+                && it.run != Run::Migrating
+                && !it.done.frozen
+                && it.done.mirror.is_none()
+        };
         let is_calm = domains.as_ref().is_some_and(|all| all.values().all(is_calm));
         if let Some(domains) = domains {
             let states = domains
