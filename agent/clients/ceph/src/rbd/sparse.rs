@@ -70,7 +70,7 @@ fn next(input: &mut impl Read, size: u64) -> io::Result<Option<(u64, Vec<u8>)>> 
 
 /// Writes the extents of a volume to the output.
 pub(crate) fn send(pool: &Pool, name: &str) -> io::Result<()> {
-    let volume = &pool.volume(name, Mode::Read)?.ok_or(ErrorKind::NotFound)?;
+    let volume = &pool.source(name)?.ok_or(ErrorKind::NotFound)?;
     // `Stdout` would search the data for line ends.
     let mut output = File::from(io::stdout().as_fd().try_clone_to_owned()?);
     thread::scope(|scope| {
@@ -92,6 +92,7 @@ pub(crate) fn send(pool: &Pool, name: &str) -> io::Result<()> {
             write(&mut output, at, &result(first)?)?;
             reads.extend(rest.next());
         }
+        pool.confirm(name)?;
         output.write_all(&extents::header(volume.size()?, 0))
     })
 }
