@@ -7,8 +7,10 @@ use serde::Deserialize;
 use serde_json::Value;
 
 pub use kind::Kind;
+pub use tables::Tables;
 
 mod kind; // what a file is
+mod tables; // whether a qcow2 file is whole
 
 /// The number of bytes at the beginning of a file from which its format is recognised.
 pub const HEAD: usize = 512;

@@ -1,10 +1,11 @@
 //! An upload that consists of [`extents`], and can continue on any coordinator. Its progress is in the metadata of the
 //! volume that receives it.
 
-use axum::body::Body;
+use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::StreamExt as _;
+use serde_json::Value;
 use tokio::time::timeout;
 use trilith_core::cluster::vms::api::check::{SECTOR, is_disk_size};
 use trilith_core::cluster::vms::extents;
@@ -27,7 +28,7 @@ pub(crate) struct Sparse {
     is_raw: bool,
     /// The client leaves out the data before this position.
     from: u64,
-    /// The position up to which earlier requests have stored this file.
+    /// The position up to which earlier requests have stored this file; beyond its end if they have completed the disk.
     pub(crate) stored: Option<u64>,
 }
 
@@ -72,6 +73,10 @@ impl Sparse {
         }
         let stored = programs::position(&volumes[0], &self.key()).await;
         self.stored = stored.map_err(|error| storage(&error))?;
+        if self.stored.is_none() {
+            let done = programs::position(&volumes[1], &self.key()).await;
+            self.stored = done.map_err(|error| storage(&error))?.map(|_| self.size + 1);
+        }
         if self.from > self.stored.unwrap_or_default() {
             return Err(Failure::conflict("the earlier part of the file is gone: send it again"));
         }
@@ -84,39 +89,93 @@ impl Sparse {
         (StatusCode::NO_CONTENT, offset).into_response()
     }
 
+    /// Whether an earlier request has made the disk from this file.
+    pub(crate) fn is_done(&self) -> bool {
+        self.stored > Some(self.size)
+    }
+
+    /// Stores extents in the volume for the file.
+    pub(crate) async fn add(
+        &self,
+        body: Body,
+        uploaded: &str,
+        pool: Option<String>,
+    ) -> Result<(), Failure> {
+        let body = patient(body);
+        if self.is_done() {
+            return Ok(());
+        }
+        if self.stored.is_none() {
+            create(uploaded, self.size, pool).await?;
+        }
+        self.receive(body, uploaded).await.map_err(resumable)
+    }
+
     /// Like [`super::upload::Upload::store`].
     pub(crate) async fn store(
         self,
         body: Body,
-        [uploaded, target]: &[String; 2],
+        volumes: &[String; 2],
         pool: Option<String>,
     ) -> Result<(u64, Sha256), Failure> {
-        let body = patient(body);
-        if self.stored.is_none() {
-            create(uploaded, self.size, pool.clone()).await?;
-        }
-        let mut import = Import::receive(uploaded, &self.key()).map_err(|error| storage(&error))?;
+        self.add(body, &volumes[0], pool.clone()).await?;
+        let size = self.complete(volumes, pool).await.map_err(resumable)?;
+        Ok((size, self.digest))
+    }
+
+    async fn receive(&self, body: Body, volume: &str) -> Result<(), Failure> {
+        let mut import = Import::receive(volume, &self.key()).map_err(|error| storage(&error))?;
         let passed = pass(body, &mut import).await;
         // The program ends by itself, so that it saves its progress and closes the volume.
-        passed.and(import.end().await.map_err(|error| storage(&error)))?;
+        passed.and(import.end().await.map_err(|error| storage(&error)))
+    }
+
+    /// Makes the disk from the whole file, and returns its size. Only a complete disk has the key of its file.
+    async fn complete(
+        &self,
+        [uploaded, target]: &[String; 2],
+        pool: Option<String>,
+    ) -> Result<u64, Failure> {
+        if self.is_done() {
+            return run(Command::Size { volume: target.clone() }).await?.ok_or_else(locked);
+        }
         if self.is_raw {
-            let rename = Command::Rename { from: uploaded.clone(), volume: target.clone() };
-            programs::volumes(&[rename]).await.map_err(|error| storage(&error))?;
-            self.confirm(target).await?;
-            return Ok((self.size, self.digest));
+            run(Command::Rename { from: uploaded.clone(), volume: target.clone() }).await?;
+            return self.confirm(target).await.map(|()| self.size);
         }
         let format = Format::of(&head(uploaded).await?, self.size).map_err(Failure::bad)?;
-        let size = convert(format, uploaded, (target, pool)).await?;
+        let converted = convert(format, uploaded, (target, pool)).await;
+        if converted.is_err() && self.confirm(uploaded).await.is_ok() {
+            // The part may have filled the pool. If it stays, the next try overwrites it.
+            let _ = run(Command::Remove { volume: target.clone() }).await;
+        }
+        let size = converted?;
         self.confirm(uploaded).await?;
-        let remove = Command::Remove { volume: uploaded.clone() };
-        programs::volumes(&[remove]).await.map_err(|error| storage(&error))?;
-        Ok((size, self.digest))
+        self.receive(Bytes::copy_from_slice(&extents::header(size, 0)).into(), target).await?;
+        run(Command::Remove { volume: uploaded.clone() }).await.map(|_| size)
     }
 
     /// Refuses a volume with another file. Between two programs, an upload on another node can replace it.
     async fn confirm(&self, volume: &str) -> Result<(), Failure> {
         let stored = programs::position(volume, &self.key()).await;
         stored.map_err(|error| storage(&error))?.map(drop).ok_or_else(locked)
+    }
+}
+
+/// Carries out a command, and returns the number in its answer.
+async fn run(command: Command) -> Result<Option<u64>, Failure> {
+    let answers = programs::volumes(&[command]).await.map_err(|error| storage(&error))?;
+    Ok(answers.first().and_then(Value::as_u64))
+}
+
+/// Turns an error of Ceph into an interruption, after which the data stays.
+pub(crate) fn resumable(failure: Failure) -> Failure {
+    match failure {
+        Failure::Refused { status: StatusCode::INTERNAL_SERVER_ERROR, detail, .. } => {
+            let advice = "The data so far is kept: repeat the upload when Ceph is well";
+            Failure::new(StatusCode::BAD_GATEWAY, format!("{detail}. {advice}"))
+        }
+        other => other,
     }
 }
 
@@ -128,7 +187,10 @@ fn locked() -> Failure {
 pub(crate) fn is_interrupted(failure: &Failure) -> bool {
     matches!(
         failure,
-        Failure::Refused { status: StatusCode::REQUEST_TIMEOUT | StatusCode::LOCKED, .. }
+        Failure::Refused {
+            status: StatusCode::REQUEST_TIMEOUT | StatusCode::LOCKED | StatusCode::BAD_GATEWAY,
+            ..
+        }
     )
 }
 
@@ -162,6 +224,12 @@ async fn head(volume: &str) -> Result<Vec<u8>, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_data_stays_after_an_error_of_ceph_but_not_of_the_file() {
+        assert!(is_interrupted(&resumable(Failure::internal("the pool is full"))));
+        assert!(!is_interrupted(&resumable(Failure::bad("the file is damaged"))));
+    }
 
     #[test]
     fn only_the_announcement_of_a_possible_disk_is_accepted() {

@@ -12,7 +12,7 @@ use http_body_util::BodyExt as _;
 use ring::digest::{Context, SHA256};
 use serde_json::json;
 use tokio::time::timeout;
-use trilith_core::cluster::vms::image_file::{self, Format, HEAD};
+use trilith_core::cluster::vms::image_file::{self, Format, HEAD, Tables};
 use trilith_core::cluster::vms::storage::Command;
 use trilith_core::types::names::{Sha256, hex};
 use trilith_core::types::vms::volumes::POOL;
@@ -91,15 +91,22 @@ impl Upload {
     /// Writes the whole file to a volume. `head` are the bytes that have arrived already.
     async fn write(&mut self, volume: &str, head: Bytes) -> Result<(), Failure> {
         let mut import = Import::start(volume, self.size).map_err(|error| storage(&error))?;
-        let mut next = Some(head);
+        let (mut tables, mut next) = (Tables::of(&head), Some(head));
         while let Some(data) = next {
+            if let Some(tables) = &mut tables {
+                tables.pass(&data);
+            }
             // The program has ended: its error message has the reason.
             if import.write(&data).await.is_err() {
                 break;
             }
             next = self.file.next().await?;
         }
-        import.end().await.map_err(|error| storage(&error))
+        import.end().await.map_err(|error| storage(&error))?;
+        if tables.is_some_and(|it| !it.is_whole()) {
+            return Err(Failure::bad("the file is damaged or incomplete: copy it again"));
+        }
+        Ok(())
     }
 }
 
@@ -166,10 +173,12 @@ async fn check(source: &str) -> Result<(), Failure> {
     const LEAKS: i32 = 3;
     match programs::qemu_img(&["check", "--quiet", source]).await {
         Ok(_) | Err(ProgramError::Failed { code: Some(LEAKS), .. }) => Ok(()),
-        Err(ProgramError::Failed { said, .. }) => Err(Failure::bad(format!(
-            "the file is damaged or incomplete: copy it again, or repair it with `qemu-img check -r all`. {}",
-            said.lines().next().unwrap_or_default()
-        ))),
+        Err(ProgramError::Failed { said, code: Some(_), .. }) if !is_of_ceph(&said) => {
+            Err(Failure::bad(format!(
+                "the file is damaged or incomplete: copy it again, or repair it with `qemu-img check -r all`. {}",
+                said.lines().next().unwrap_or_default()
+            )))
+        }
         Err(error) => Err(storage(&error)),
     }
 }
@@ -190,9 +199,15 @@ pub(crate) fn storage(error: &ProgramError) -> Failure {
     Failure::internal(format!("cannot store the data: {error}"))
 }
 
+/// Whether an error of `qemu-img` is about Ceph, so that the file may be sound.
+fn is_of_ceph(said: &str) -> bool {
+    let signs = ["while writing", "error connecting", "'rbd:", "timed out", "endpoint shutdown"];
+    signs.iter().any(|it| said.contains(it))
+}
+
 fn unreadable(error: ProgramError) -> Failure {
     match error {
-        ProgramError::Failed { said, .. } => {
+        ProgramError::Failed { said, code: Some(_), .. } if !is_of_ceph(&said) => {
             Failure::bad(format!("the file is no usable image: {said}"))
         }
         error => storage(&error),

@@ -21,7 +21,7 @@ use crate::call::Call;
 use crate::failure::Failure;
 use crate::records::{State, random_id};
 use crate::request::{Path, Strict};
-use crate::transfer::sparse::{Sparse, is_interrupted};
+use crate::transfer::sparse::{Sparse, is_interrupted, resumable};
 use crate::transfer::upload::{Upload, storage};
 use crate::{pools, programs};
 
@@ -131,7 +131,7 @@ async fn import_sparse(
         return Ok(sparse.planned());
     }
     let filled = match sparse.store(body, &names, pool).await {
-        Ok((size, _)) => extend(names, size).await,
+        Ok((size, _)) => Ok(extend(names, size).await.map_err(resumable)?),
         Err(failure) if is_interrupted(&failure) => return Err(failure),
         Err(failure) => Err(failure),
     };
