@@ -3,6 +3,9 @@
 //! The data goes into the volumes that the VM will have. The VM gets its record only after a round has sealed all disks, so it
 //! never starts with a part of its data. After an interrupted round the disks are at no snapshot, and only a whole copy can
 //! follow.
+//!
+//! `trilith vm import` uses the same records for VMs of other hypervisors. Its uploads keep their progress in Ceph, so a new
+//! round continues them.
 
 use serde::{Deserialize, Serialize};
 use trilith_core::cluster::records::{Kind, Record};
@@ -12,6 +15,7 @@ use trilith_core::types::vms::{Disk, Power, Spec};
 use utoipa::ToSchema;
 
 pub mod changes; // the transactions of an import
+pub mod firmware; // UEFI variables and TPMs
 
 /// The path of all imports in the API.
 pub const PATH: &str = "/v1/imports";
@@ -103,6 +107,9 @@ impl Round {
             return Err(BadValue(
                 "an import needs disks, each with a source and without an image".into(),
             ));
+        }
+        if disks.iter().any(|it| it.number.is_some() || it.copy > 0) {
+            return Err(BadValue("the disks of an import have no `number` or `copy`".into()));
         }
         let is_name =
             |it: &String| (1..=LONGEST_NAME).contains(&it.len()) && !it.contains(char::is_control);

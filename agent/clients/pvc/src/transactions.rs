@@ -11,7 +11,7 @@ use trilith_core::node::render::api::settings::Settings;
 use trilith_core::types::names::{NodeId, NodeName};
 use trilith_core::types::vms::Power;
 
-use crate::imports::changes::{advance, begin, finish};
+use crate::imports::changes::{advance, begin, filled, finish};
 use crate::imports::{Import, Progress, Round};
 use crate::objects::{Object, Replace};
 
@@ -74,6 +74,24 @@ fn import_keeps_its_name_and_uuid_until_it_is_a_vm() {
     world.commit(&draft.also.and(Transaction::create(&draft.vms[0])));
     assert!(world.table::<Import>().is_empty() && world.records.names.contains_key("web01"));
     assert!(start(&world, "web02").unwrap_err().to_string().contains("name or UUID already"));
+}
+
+#[test]
+fn import_is_complete_only_when_one_round_has_filled_all_disks() {
+    let spec = json!({"memory": 1 << 30, "disks": [{"size": 0}, {"size": 0}]});
+    let round = json!({"id": "c7453ec8-ba63-47fc-b2bd-7cc688c96c41", "spec": spec, "sources": ["a", "b"], "snapshot": "one"});
+    let (mut world, round) = (World::new(), from_value::<Round>(round).unwrap());
+    let name = "db".to_owned().try_into().unwrap();
+    for (id, disks) in [("1", vec![0_usize]), ("2", vec![1, 1, 0])] {
+        world.commit(&begin(world.cluster(), &world.table(), &name, (&round, id)).unwrap().1);
+        for disk in disks {
+            let (import, changes) =
+                filled(world.cluster(), &world.table(), ("db", id, disk), 512).unwrap();
+            assert_eq!(import.is_complete(), (id, disk) == ("2", 0));
+            world.commit(&changes);
+        }
+    }
+    assert!(filled(world.cluster(), &world.table(), ("db", "1", 0), 512).is_err());
 }
 
 #[test]

@@ -1,11 +1,12 @@
 //! The transactions of an import, from its first round to its VM.
 
+use trilith_core::cluster::networks::cards::check_nodes;
 use trilith_core::cluster::networks::ports::check_macs;
 use trilith_core::cluster::records::{Key, Refusal, Snapshot, Table, Transaction, Versioned};
 use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::api::check;
 use trilith_core::cluster::vms::changes::{Cluster, Draft, places};
-use trilith_core::cluster::vms::format::EIGHTH;
+use trilith_core::cluster::vms::format::{EIGHTH, TWELFTH};
 use trilith_core::types::names::{BadValue, VmName};
 use trilith_core::types::vms::Power;
 
@@ -48,7 +49,7 @@ pub fn begin(
     }
     let old = imports.get(name.as_str()).map(|it| &it.value);
     let new = Import::begin(name, old, round.clone(), id.to_owned()).map_err(conflict)?;
-    placed(cluster, &new)?;
+    cluster.replace(&mut [placed(cluster, &new)?]).map(drop)?;
     // The second change keeps two imports from taking one UUID at the same time.
     let changes = cluster.records.put(&new).and(places::chosen(cluster.records));
     Ok((new, changes))
@@ -68,6 +69,37 @@ pub fn advance(
         disk.size = size;
     }
     let changes = records.put(&import);
+    Ok((import, changes))
+}
+
+/// The import whose volumes an upload in this round may change.
+pub fn open(
+    cluster: Cluster<'_>,
+    imports: &Imports,
+    name: &str,
+    round: &str,
+) -> Result<Import, Refusal> {
+    // An older release would leave the volumes of uploads behind when it deletes the import.
+    cluster.require(TWELFTH)?;
+    let import = &present(imports, name, round)?.value;
+    is_new(cluster.records, import).map(|()| import.clone())
+}
+
+/// Seals a disk, counted from 0, that an upload has filled, with its size in bytes. Also returns the new record.
+pub fn filled(
+    cluster: Cluster<'_>,
+    imports: &Imports,
+    (name, round, disk): (&str, &str, usize),
+    size: u64,
+) -> Result<(Import, Transaction), Refusal> {
+    let mut import = open(cluster, imports, name, round)?;
+    match import.disks.get_mut(disk).zip(import.round.spec.disks.get_mut(disk)) {
+        Some((state @ (Progress::Empty | Progress::Sealed), disk)) => {
+            (*state, disk.size) = (Progress::Sealed, size);
+        }
+        _ => return Err(Refusal::Conflict(format!("{name} has got other data: send it again"))),
+    }
+    let changes = cluster.records.put(&import);
     Ok((import, changes))
 }
 
@@ -105,6 +137,7 @@ fn placed(cluster: Cluster<'_>, import: &Import) -> Result<Vm, Refusal> {
     let mut vm = Vm::new(import.round.id.clone(), import.name.clone(), spec, node);
     // A deleted VM may have had this ID, and nodes never repeat the number of a start.
     vm.place.starts = records.transaction.unsigned_abs();
+    check_nodes(&[&vm], &cluster.settings.macs)?;
     check_macs(&[&vm], &records.all_vms())?;
     (*records.networks).clone().connect(&vm)?;
     places::keep_reserve(cluster, std::slice::from_ref(&vm))?;

@@ -11,6 +11,8 @@ pub const MEDIA_TYPE: &str = "application/vnd.trilith.extents";
 pub const UPLOAD: &str = "trilith-upload";
 /// The HTTP header with the position at which an upload continues.
 pub const OFFSET: &str = "trilith-offset";
+/// The HTTP header of an upload to an import, if further requests bring more extents.
+pub const MORE: &str = "trilith-more";
 /// The HTTP header of an export, with the size of the disk in bytes.
 pub const SIZE: &str = "trilith-size";
 /// The number of bytes before the data of an extent.

@@ -1,4 +1,4 @@
-//! `/v1/imports`: VMs whose disks arrive from PVC. [`trilith_pvc::imports`] has the rules.
+//! `/v1/imports`: VMs whose disks arrive from PVC or from another hypervisor. [`trilith_pvc::imports`] has the rules.
 
 use axum::Json;
 use axum::extract::State;
@@ -24,6 +24,7 @@ use crate::request::{Path, Strict};
 use crate::transfer::upload::storage;
 
 mod disks; // the data of a round
+mod files; // disks and firmware of other hypervisors
 
 /// The size of the seed volume in bytes. It stays empty, so that cloud-init does not set the OS up again.
 const SEED: u64 = 1 << 20;
@@ -36,9 +37,11 @@ pub(super) fn routes() -> OpenApiRouter<Shared> {
         .routes(routes!(finish))
         .routes(routes!(disks::write))
         .routes(routes!(disks::seal))
+        .routes(routes!(files::fill))
+        .routes(routes!(files::set_firmware))
 }
 
-/// List the VMs that arrive from PVC.
+/// List the VMs that arrive from PVC or from another hypervisor.
 #[utoipa::path(
     get, path = "/v1/imports", tag = "imports", operation_id = "list_imports",
     responses((status = 200, description = "All imports, sorted by name.", body = ImportList))
@@ -125,9 +128,7 @@ async fn discard(call: Call, Path(name): Path<String>) -> Result<StatusCode, Fai
     let id = &old.round.id;
     // A VM with this ID may have come from a backup, and owns these volumes then.
     if call.records()?.vm(id).is_none() {
-        let all =
-            (0..old.disks.len()).map(|disk| volumes::disk(id, disk)).chain([volumes::seed(id)]);
-        let removals: Vec<Command> = all.map(|volume| Command::Remove { volume }).collect();
+        let removals = [Command::RemoveAll { prefix: volumes::all(id) }];
         programs::volumes(&removals).await.map_err(|error| {
             Failure::conflict(format!(
                 "the data of {name} remains: {error}. Stop the sender, and try again in a minute"

@@ -30,7 +30,7 @@ const IDLE: Duration = Duration::from_mins(10);
 static WRITERS: Permits = Permits(4);
 
 /// The name of the VM, the ID of the round and the number of the disk.
-type Place = (String, String, NonZeroUsize);
+pub(super) type Place = (String, String, NonZeroUsize);
 
 /// Write data to a disk of an import.
 ///
@@ -97,7 +97,7 @@ pub(super) async fn exist(Round { id, spec, .. }: &Round) -> Result<bool, Failur
     Ok(run(&questions).await?.iter().zip(&spec.disks).all(|(size, disk)| *size == disk.size))
 }
 
-async fn run(commands: &[Command]) -> Result<Vec<Value>, Failure> {
+pub(super) async fn run(commands: &[Command]) -> Result<Vec<Value>, Failure> {
     programs::volumes(commands).await.map_err(|error| storage(&error))
 }
 
