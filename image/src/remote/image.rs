@@ -1,8 +1,8 @@
 //! `trilith image`: the images from which VMs are created.
 
-mod disk; // finds the disk in a file
-mod part; // sections of files, and temporary files
-mod send; // uploads that can continue
+pub(super) mod disk; // finds the disk in a file
+pub(super) mod part; // sections of files, and temporary files
+pub(super) mod send; // uploads that can continue
 pub(super) mod source; // the file of a new image
 
 use std::path::PathBuf;

@@ -1,11 +1,11 @@
 //! Finds the disk in a file, checks it, and brings it into a form that the cluster reads.
 
-mod archive; // the files in an archive
+pub(crate) mod archive; // the files in an archive
 mod qemu; // checks and converts the formats of hypervisors
-mod raw; // recognises raw disks
+pub(crate) mod raw; // recognises raw disks
 #[cfg(test)]
 mod tests;
-mod vmdk; // descriptors
+pub(crate) mod vmdk; // descriptors
 
 use std::path::{Path, PathBuf};
 
@@ -20,14 +20,14 @@ use crate::remote::packed::decompressed;
 const LAYERS: usize = 8;
 
 /// A file for the cluster.
-pub(super) struct Disk {
-    pub(super) part: Part,
+pub(crate) struct Disk {
+    pub(crate) part: Part,
     /// Otherwise, the cluster converts it.
-    pub(super) is_raw: bool,
+    pub(crate) is_raw: bool,
 }
 
 /// The files that a disk may refer to.
-pub(super) enum Beside {
+pub(crate) enum Beside {
     Nothing,
     /// Those in and below this canonical path.
     Folder(PathBuf),
@@ -37,12 +37,24 @@ pub(super) enum Beside {
 
 impl Beside {
     /// The files in the folder of this one.
-    pub(super) fn file(path: &Path) -> Result<Self> {
+    pub(crate) fn file(path: &Path) -> Result<Self> {
         let path = std::path::absolute(path)?;
         Ok(Self::Folder(path.parent().unwrap_or(&path).canonicalize()?))
     }
 
-    fn find(&self, name: &str) -> Result<Part> {
+    /// The files that the one with this name may refer to.
+    pub(crate) fn around(&self, name: &str) -> Self {
+        match self {
+            Self::Nothing => Self::Nothing,
+            Self::Folder(folder) => match Self::file(&folder.join(name)) {
+                Ok(Self::Folder(inner)) if inner.starts_with(folder) => Self::Folder(inner),
+                _ => Self::Nothing,
+            },
+            Self::Members(all) => archive::beside(all, Path::new(name.trim_start_matches("./"))),
+        }
+    }
+
+    pub(crate) fn find(&self, name: &str) -> Result<Part> {
         let found = match self {
             Self::Nothing => None,
             Self::Folder(folder) => {
@@ -62,8 +74,18 @@ impl Beside {
 }
 
 impl Disk {
+    /// Reads the first bytes of a small disk, as its guest sees them.
+    pub(crate) fn content(&self, length: usize, scratch: &Scratch) -> Result<Vec<u8>> {
+        match self.part.kind()? {
+            Kind::Disk(driver) if !self.is_raw => {
+                qemu::convert(&qemu::options(&self.part, driver), scratch)?.read(0, length)
+            }
+            _ => self.part.read(0, length),
+        }
+    }
+
     /// Unpacks a file. `wanted`: the name of the disk in an archive.
-    pub(super) fn find(
+    pub(crate) fn find(
         (mut part, mut beside): (Part, Beside),
         mut wanted: Option<&str>,
         scratch: &Scratch,

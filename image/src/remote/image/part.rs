@@ -16,51 +16,51 @@ use trilith_core::cluster::vms::image_file::Kind;
 use crate::output::large::write_sparse;
 
 /// The beginning of the message for a file that was a disk once.
-pub(super) const DAMAGED: &str = "the file is damaged or incomplete";
+pub(crate) const DAMAGED: &str = "the file is damaged or incomplete";
 /// The message if a temporary file does not fit.
-pub(super) const NO_ROOM: &str = "cannot write a temporary file; TMPDIR names its folder";
+pub(crate) const NO_ROOM: &str = "cannot write a temporary file; TMPDIR names its folder";
 
 /// A file, or a section of it. Positions and sizes are in bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Part {
+pub(crate) struct Part {
     /// Absolute, so that no program takes it for an option or a protocol.
-    pub(super) path: PathBuf,
-    pub(super) start: u64,
-    pub(super) size: u64,
+    pub(crate) path: PathBuf,
+    pub(crate) start: u64,
+    pub(crate) size: u64,
 }
 
 impl Part {
-    pub(super) fn whole(path: &Path) -> Result<Self> {
+    pub(crate) fn whole(path: &Path) -> Result<Self> {
         // This also works for disks, whose metadata have no size.
         let size = File::open(path)?.seek(SeekFrom::End(0))?;
         Ok(Self { path: path.canonicalize()?, start: 0, size })
     }
 
-    pub(super) fn is_whole(&self) -> bool {
+    pub(crate) fn is_whole(&self) -> bool {
         Self::whole(&self.path).is_ok_and(|whole| whole == *self)
     }
 
     /// Opens it to read from a position to its end.
-    pub(super) fn reader(&self, at: u64) -> Result<Take<File>> {
+    pub(crate) fn reader(&self, at: u64) -> Result<Take<File>> {
         let (mut file, at) = (File::open(&self.path)?, at.min(self.size));
         file.seek(SeekFrom::Start(self.start + at))?;
         Ok(file.take(self.size - at))
     }
 
     /// Reads this number of bytes, or fewer at the end.
-    pub(super) fn read(&self, at: u64, length: usize) -> Result<Vec<u8>> {
+    pub(crate) fn read(&self, at: u64, length: usize) -> Result<Vec<u8>> {
         let mut data = Vec::with_capacity(length);
         self.reader(at)?.take(length as u64).read_to_end(&mut data)?;
         Ok(data)
     }
 
     /// The last sector.
-    pub(super) fn tail(&self) -> Result<Vec<u8>> {
+    pub(crate) fn tail(&self) -> Result<Vec<u8>> {
         self.read(self.size.saturating_sub(512), 512)
     }
 
     /// Recognises its type. A DMG and a fixed VHD have their header at the end.
-    pub(super) fn kind(&self) -> Result<Kind> {
+    pub(crate) fn kind(&self) -> Result<Kind> {
         let tail = self.tail()?;
         Ok(match Kind::of(&self.read(0, 4096)?) {
             // The end of these may be data of the guest.
@@ -73,7 +73,7 @@ impl Part {
 }
 
 /// A folder for large temporary files.
-pub(super) struct Scratch {
+pub(crate) struct Scratch {
     folder: TempDir,
     count: Cell<u32>,
     /// Removes the folder when its input closes, so also if this program is killed.
@@ -81,7 +81,7 @@ pub(super) struct Scratch {
 }
 
 impl Scratch {
-    pub(super) fn new() -> Result<Self> {
+    pub(crate) fn new() -> Result<Self> {
         // /tmp is often in memory (file-hierarchy(7)).
         let usual = env::var_os("TMPDIR").unwrap_or_else(|| "/var/tmp".into());
         let mut builder = tempfile::Builder::new();
@@ -94,12 +94,12 @@ impl Scratch {
     }
 
     /// A path that is not in use.
-    pub(super) fn path(&self) -> PathBuf {
+    pub(crate) fn path(&self) -> PathBuf {
         self.folder.path().join(self.count.replace(self.count.get() + 1).to_string())
     }
 
     /// Writes a file. Its zeros take no space.
-    pub(super) fn store(&self, mut input: impl Read) -> Result<Part> {
+    pub(crate) fn store(&self, mut input: impl Read) -> Result<Part> {
         let (path, mut size, mut piece) = (self.path(), 0, vec![0; 1 << 20]);
         let file = File::create(&path).context(NO_ROOM)?;
         while let count @ 1.. = input.read(&mut piece).context(DAMAGED)? {
@@ -111,7 +111,7 @@ impl Scratch {
     }
 
     /// A file with a plain name and just this content, for other programs.
-    pub(super) fn link(&self, part: &Part) -> Result<PathBuf> {
+    pub(crate) fn link(&self, part: &Part) -> Result<PathBuf> {
         if !part.is_whole() {
             return Ok(self.store(part.reader(0)?)?.path);
         }

@@ -28,9 +28,9 @@ use crate::progress::Progress;
 use crate::remote::api::{Api, Refusal};
 
 /// The longest time for tries without progress. A single server may be rebooting.
-const PATIENCE: Duration = Duration::from_mins(15);
+pub(crate) const PATIENCE: Duration = Duration::from_mins(15);
 /// The time between two tries.
-const PAUSE: Duration = Duration::from_secs(3);
+pub(crate) const PAUSE: Duration = Duration::from_secs(3);
 
 /// A path of the API, and further headers.
 pub(crate) type Place<'a> = (&'a str, Vec<(&'a str, String)>);
@@ -55,7 +55,7 @@ struct Survey {
 }
 
 /// Sends a disk and reads the answer.
-pub(super) fn send<T: DeserializeOwned>(
+pub(crate) fn send<T: DeserializeOwned>(
     api: &mut Api,
     (path, plain): Place<'_>,
     disk: &Disk,

@@ -1,30 +1,42 @@
-//! `trilith vm import`: reads the description of a VM of another hypervisor.
+//! `trilith vm import`: brings a VM from another hypervisor.
 //!
-//! Each reader fills a [`Vm`]. The readers get only bytes, and never open a file that a description names.
+//! Each reader fills a [`Vm`]. The readers get only bytes, and never open a file that a description names. A [`Plan`]
+//! follows from a description and the options alone.
 
+mod batches; // uploads of data that is read only once
+mod choices; // the options that change a VM
+mod esxi; // VMs on a host of VMware
+mod folder; // the files beside a description
 mod libvirt; // domain XML
 mod model; // the common description
 mod ovf; // OVF descriptors
+mod plan; // the VM that a description becomes
 mod proxmox; // configurations of Proxmox
+mod source; // opens a source
 #[cfg(test)]
 mod tests;
 mod text; // descriptions for the terminal
+mod transfer; // creates the VMs in the cluster
 mod vma; // backups of Proxmox
 mod vmx; // configurations of VMware
 mod xml; // XML with limits
 
-use std::fs::File;
-use std::io::{self, Read};
-use std::path::{Path, PathBuf};
+use std::io::Read;
+use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use clap::Args;
+use trilith_core::types::names::VmName;
 
-use super::files;
+use super::follow::{Goal, Outcome, follow};
+use super::{end, files, one};
 use crate::cluster::config;
 use crate::exit::{self, Exit};
-use crate::remote::packed::decompressed;
+use crate::remote::api::Reach;
+use crate::remote::image::part::Scratch;
+use choices::Choices;
 use model::Vm;
+use plan::Plan;
 
 /// The most lines of a configuration that is not XML.
 const MOST_LINES: usize = 20_000;
@@ -33,40 +45,71 @@ const MOST_LINES: usize = 20_000;
 const UNKNOWN: &str = "this is no description of a VM: give an OVA, OVF or VMX file, a configuration \
     or backup of Proxmox, or the XML of a libvirt domain; `trilith image add` takes disks";
 
-/// Describe a VM of VMware, Proxmox or libvirt.
+/// Bring a VM from VMware, Proxmox or libvirt.
 ///
-/// The command reads only SOURCE, and needs neither a cluster nor the disks. It
-/// creates no VM: use `trilith image add` and `trilith vm create` for that.
+/// The VM keeps its Ethernet addresses, its boot order and its SMBIOS UUID, and
+/// stays off. The source is never changed, and only files in its folder are read.
+/// After an interruption, the same command continues.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// OVA, OVF or VMX file, configuration or backup (VMA) of Proxmox, or XML of
-    /// libvirt; may be compressed; `-` is standard input.
-    source: PathBuf,
-    /// Print the hardware of each VM in the source.
-    #[arg(long, required = true)]
+    /// OVA, OVF or VMX file, configuration or backup (VMA) of Proxmox, XML of
+    /// libvirt, or `esxi://[USER@]HOST/VM`; a file may be
+    /// compressed; `-` is standard input.
+    #[arg(required_unless_present = "discard")]
+    source: Option<PathBuf>,
+    /// Only print the hardware of each VM in the source; needs neither a cluster
+    /// nor the disks.
+    #[arg(long)]
     describe: bool,
+    /// Only list each setting as kept, changed or dropped; needs neither a cluster
+    /// nor the disks.
+    #[arg(long, conflicts_with = "describe")]
+    plan: bool,
+    /// Delete the data of an unfinished import.
+    #[arg(long, value_name = "NAME", value_parser = one, conflicts_with_all = ["source", "describe", "plan"])]
+    discard: Option<VmName>,
+    #[command(flatten)]
+    choices: Choices,
+    #[command(flatten)]
+    host: esxi::Options,
     /// Print JSON.
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    reach: Reach,
 }
 
 /// Runs `trilith vm import`.
-pub(super) fn run(Options { source, describe, json }: &Options) -> Result<Exit> {
-    debug_assert!(*describe, "clap requires --describe");
-    // Errors quote the file.
-    let vms = open(source)
-        .and_then(read)
-        .map_err(|error| anyhow!(text::escaped(&format!("{}: {error:#}", source.display()))))?;
-    config::print(&if *json { text::json(&vms)? } else { text::all(&vms) })?;
-    Ok(Exit::Ok)
+pub(super) fn run(options: &Options) -> Result<Exit> {
+    let Options { source, describe, plan, discard, choices, host, json, reach } = options;
+    if let Some(name) = discard {
+        return reach.with(|api| transfer::discard(api, name).map(|()| Exit::Ok));
+    }
+    let path = source.as_deref().context("name the source")?;
+    if *describe || *plan {
+        let (vms, _) = safely(source::open(path, host, None))?;
+        let plans = || safely(Plan::all(&vms, choices));
+        config::print(&match (*describe, *json) {
+            (true, true) => text::json(&vms)?,
+            (true, false) => text::all(&vms),
+            (false, true) => text::json(&plans()?)?,
+            (false, false) => plans()?.iter().map(text::plan).collect::<Vec<_>>().join("\n"),
+        })?;
+        return Ok(Exit::Ok);
+    }
+    reach.with(|api| {
+        let scratch = Scratch::new()?;
+        let (vms, store) = safely(source::open(path, host, Some(&scratch)))?;
+        let plans = safely(Plan::all(&vms, choices))?;
+        let created = safely(transfer::all(api, &plans, store, &scratch))?;
+        let Outcome { vms, failed } = follow(api, created, Goal::Off)?;
+        end(vms, &failed, *json)
+    })
 }
 
-fn open(source: &Path) -> Result<Box<dyn Read + Send>> {
-    if source == Path::new("-") {
-        return decompressed(io::stdin());
-    }
-    ensure!(!source.is_dir(), "this is a folder: give the .vmx or .ovf file in it");
-    decompressed(File::open(source)?)
+/// Escapes an error, which can quote the source.
+fn safely<T>(result: Result<T>) -> Result<T> {
+    result.map_err(|error| anyhow!(text::escaped(&format!("{error:#}").replace("\n  ", " "))))
 }
 
 /// Recognises the format by the content, and reads no further than to the end of the description.
@@ -77,7 +120,7 @@ fn read(mut input: impl Read) -> Result<Vec<Vm>> {
     let whole = head.as_slice().chain(input);
     let vms = if head.starts_with(vma::MAGIC) {
         vec![vma::read(whole)?]
-    } else if head.get(257..).is_some_and(|it| it.starts_with(b"ustar")) {
+    } else if is_archive(&head) {
         parse(&descriptor(whole).context("cannot read the archive as an OVA")?)?
     } else {
         ensure!(!head.windows(4).any(|it| it == [0_u8; 4]), UNKNOWN);
@@ -91,6 +134,15 @@ fn read(mut input: impl Read) -> Result<Vec<Vm>> {
     Ok(vms)
 }
 
+fn is_archive(head: &[u8]) -> bool {
+    head.get(257..).is_some_and(|it| it.starts_with(b"ustar"))
+}
+
+fn is_descriptor(bytes: &[u8]) -> bool {
+    let content = files::text(bytes);
+    content.trim_start().starts_with('<') && content.contains("Envelope")
+}
+
 /// Returns the OVF descriptor in an OVA. Archives that people have packed do not always begin with it.
 fn descriptor(input: impl Read) -> Result<Vec<u8>> {
     let mut archive = tar::Archive::new(input);
@@ -99,8 +151,7 @@ fn descriptor(input: impl Read) -> Result<Vec<u8>> {
         let entry = entry?;
         if entry.header().entry_type().is_file() && entry.size() <= files::LARGEST {
             let bytes = files::all(entry)?;
-            let content = files::text(&bytes);
-            if content.trim_start().starts_with('<') && content.contains("Envelope") {
+            if is_descriptor(&bytes) {
                 return Ok(bytes);
             }
         }

@@ -17,7 +17,7 @@ use crate::remote::packed::decompressed;
 type Member = (PathBuf, Part);
 
 /// All regular files of an archive.
-pub(super) fn members(part: &Part, format: &str, scratch: &Scratch) -> Result<Vec<Member>> {
+pub(crate) fn members(part: &Part, format: &str, scratch: &Scratch) -> Result<Vec<Member>> {
     let file = scratch.link(part)?;
     if format == "tar"
         && let Some(all) = in_place(&Part::whole(&file)?).context(DAMAGED)?
@@ -91,7 +91,8 @@ pub(super) fn choose(all: &[Member], wanted: &mut Option<&str>) -> Result<(Part,
     bail!("choose one of its disks with --disk: {}", names.join(", "))
 }
 
-fn beside(all: &[Member], name: &Path) -> Beside {
+/// The files in and below the folder of this one.
+pub(crate) fn beside(all: &[Member], name: &Path) -> Beside {
     let folder = name.parent().unwrap_or(name);
     let below = |it: &Member| Some((it.0.strip_prefix(folder).ok()?.to_owned(), it.1.clone()));
     Beside::Members(all.iter().filter_map(below).collect())

@@ -50,10 +50,7 @@ impl Reader<'_> {
             return Ok(Disk { part, is_raw: false });
         }
         progress.step("converting the disk");
-        let path = self.scratch.path();
-        let done = run(qemu(&["convert", "-O", "raw", &format!("json:{node}")]).arg(&path))?;
-        ensure!(done.status.success(), "{DAMAGED}, or TMPDIR has no room: {}", reason(&done));
-        Ok(Disk { part: Part::whole(&path)?, is_raw: true })
+        Ok(Disk { part: convert(&node, self.scratch)?, is_raw: true })
     }
 
     /// The raw data of a fixed VHD, or of a VMDK with one flat extent.
@@ -160,6 +157,14 @@ impl Reader<'_> {
     }
 }
 
+/// Writes the disk with these options to a temporary raw one.
+pub(super) fn convert(node: &Value, scratch: &Scratch) -> Result<Part> {
+    let path = scratch.path();
+    let done = run(qemu(&["convert", "-O", "raw", &format!("json:{node}")]).arg(&path))?;
+    ensure!(done.status.success(), "{DAMAGED}, or TMPDIR has no room: {}", reason(&done));
+    Part::whole(&path)
+}
+
 /// The options for a raw backing file, which must not be just any file of the folder.
 fn plain(part: &Part) -> Result<Value> {
     ensure!(raw::needs(part)?.is_some_and(|least| least <= part.size), SEVERAL);
@@ -227,7 +232,7 @@ fn big(data: &[u8], at: usize) -> u64 {
 }
 
 /// QEMU's options for one file, without its backing file.
-fn options(part: &Part, driver: &str) -> Value {
+pub(super) fn options(part: &Part, driver: &str) -> Value {
     let protocol = if part.path.is_file() { "file" } else { "host_device" };
     let mut file = json!({ "driver": protocol, "filename": part.path.to_string_lossy() });
     if !part.is_whole() {

@@ -42,7 +42,7 @@ pub(super) fn disk(part: Part) -> Result<Disk> {
 }
 
 /// The least size of the disk in bytes; `None`: its content is unknown.
-pub(super) fn needs(part: &Part) -> Result<Option<u64>> {
+pub(crate) fn needs(part: &Part) -> Result<Option<u64>> {
     Ok(least(&part.read(0, 68 << 10)?))
 }
 

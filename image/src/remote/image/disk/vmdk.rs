@@ -7,30 +7,30 @@ use crate::remote::image::part::{DAMAGED, Part};
 /// The ID of a parent that does not exist.
 const NO_PARENT: u32 = u32::MAX;
 
-pub(super) struct Descriptor {
-    pub(super) extents: Vec<Extent>,
+pub(crate) struct Descriptor {
+    pub(crate) extents: Vec<Extent>,
     /// The file of the disk that this one is a snapshot of.
-    pub(super) parent: Option<String>,
+    pub(crate) parent: Option<String>,
     /// The IDs of its content and of its parent's.
     ids: [u32; 2],
 }
 
 /// A section of the disk. Positions and sizes are in bytes.
-pub(super) struct Extent {
-    pub(super) size: u64,
+pub(crate) struct Extent {
+    pub(crate) size: u64,
     /// `FLAT`, `ZERO`, or one of the sparse types.
-    pub(super) kind: &'static str,
-    pub(super) file: String,
-    pub(super) offset: u64,
+    pub(crate) kind: &'static str,
+    pub(crate) file: String,
+    pub(crate) offset: u64,
 }
 
 impl Descriptor {
-    pub(super) fn read(part: &Part) -> Result<Self> {
+    pub(crate) fn read(part: &Part) -> Result<Self> {
         ensure!(part.size <= 1 << 20, "the VMDK descriptor is longer than 1 MiB");
         Self::parse(&String::from_utf8_lossy(&part.read(0, 1 << 20)?))
     }
 
-    pub(super) fn parse(text: &str) -> Result<Self> {
+    pub(crate) fn parse(text: &str) -> Result<Self> {
         let mut it = Self { extents: Vec::new(), parent: None, ids: [0, NO_PARENT] };
         for line in text.split(['\n', '\r', '\0']).map(str::trim) {
             let wrong = || format!("cannot use the line {line:?} of the VMDK descriptor");
@@ -53,7 +53,7 @@ impl Descriptor {
     }
 
     /// A descriptor with the same IDs and these lines of extents. QEMU takes each type of extent under this `createType`.
-    pub(super) fn with(&self, lines: &str) -> String {
+    pub(crate) fn with(&self, lines: &str) -> String {
         let [own, parent] = self.ids;
         format!("version=1\nCID={own:08x}\nparentCID={parent:08x}\ncreateType=\"vmfs\"\n{lines}")
     }

@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result, ensure};
 use trilith_core::types::vms::Firmware;
 
-use super::model::{self, Bus, Card, Drive, Os, Vm, has_any, is_on, number};
+use super::model::{self, Bus, Card, Drive, Form, Os, Vm, has_any, is_on, number};
 use super::xml::{self, Node, attribute, value};
 
 /// Reads a domain. It does not have the sizes of disks.
@@ -107,7 +107,8 @@ fn drive(vm: &mut Vm, node: Node<'_>) -> Result<()> {
     };
     let bus = value(node, "target@bus").map_or(implied, Bus::named);
     let list = if attribute(node, "device") == Some("cdrom") { &mut vm.cds } else { &mut vm.disks };
-    list.push(Drive { id: id.to_owned(), file, size: None, bus, boot: boot(node)? });
+    let form = if value(node, "driver@type") == Some("raw") { Form::Raw } else { Form::Any };
+    list.push(Drive { id: id.to_owned(), file, size: None, bus, boot: boot(node)?, form });
     if let Some(protocol) = value(node, "source@protocol") {
         vm.add_other(&format!("{id}.protocol"), protocol);
     }

@@ -15,6 +15,9 @@ const SECRETS: &str = "passw secret token key guestinfo encryption ovfenv args";
 const LINUX: &str = "linux l24 l26 ubuntu debian rhel redhat centos fedora sles suse photon coreos \
     rocky oracle gentoo flatcar";
 
+/// The IDs of the disks with the UEFI variables and with the state of the TPM, as in Proxmox.
+pub(super) const STATE: [&str; 2] = ["efidisk0", "tpmstate0"];
+
 /// A VM of another hypervisor.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Vm {
@@ -34,10 +37,13 @@ pub(super) struct Vm {
     pub(super) cards: Vec<Card>,
     /// The settings and devices for which there is no field.
     pub(super) other: Vec<Setting>,
+    /// The devices of a backup that have one of the IDs in [`STATE`].
+    #[serde(skip)]
+    pub(super) state: Vec<Drive>,
 }
 
 /// A disk or a CD drive.
-#[derive(Debug, Default, Serialize)]
+#[derive(Debug, Clone, Default, Serialize)]
 pub(super) struct Drive {
     /// The name of the device in the source, such as `scsi0:1`.
     pub(super) id: String,
@@ -48,6 +54,24 @@ pub(super) struct Drive {
     pub(super) bus: Option<Bus>,
     /// The position in the boot order; the lowest is first.
     pub(super) boot: Option<u32>,
+    #[serde(skip)]
+    pub(super) form: Form,
+}
+
+/// The form in which the source has the data of a drive.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Form {
+    /// A file whose content shows its format.
+    #[default]
+    Any,
+    /// A raw file, whatever the guest has written at its beginning.
+    Raw,
+    /// No data.
+    Empty,
+    /// Numbered parts of a file, with its size in bytes.
+    Chunks(Option<u64>),
+    /// The differences from another disk of an OVF.
+    Delta,
 }
 
 /// A network card.
@@ -93,6 +117,11 @@ pub(super) enum Bus {
 }
 
 impl Vm {
+    /// Returns the value of a setting for which there is no field.
+    pub(super) fn setting(&self, name: &str) -> Option<&str> {
+        self.other.iter().find(|it| it.name == name).map(|it| it.value.as_str())
+    }
+
     /// Records a setting for which there is no field.
     pub(super) fn add_other(&mut self, name: &str, value: &str) {
         let is_secret = has_any(name, SECRETS) || has_any(value, "passw secret");

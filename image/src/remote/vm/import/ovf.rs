@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use trilith_core::types::names::MacAddr;
 use trilith_core::types::vms::Firmware;
 
-use super::model::{self, Bus, Card, Drive, Os, Vm, has_any, is_on, number};
+use super::model::{self, Bus, Card, Drive, Form, Os, Vm, has_any, is_on, number};
 use super::xml::{self, Node, attribute, value};
 
 /// The most devices of a VM.
@@ -19,10 +19,10 @@ struct Item<'a>(BTreeMap<String, &'a str>);
 
 /// The parts of a descriptor that its VMs share.
 struct Envelope<'a> {
-    /// The names of files by their IDs.
-    files: BTreeMap<&'a str, &'a str>,
-    /// The ID of the file and the capacity in bytes, by the IDs of disks.
-    disks: BTreeMap<&'a str, (Option<&'a str>, Option<u64>)>,
+    /// The names and forms of files by their IDs.
+    files: BTreeMap<&'a str, (&'a str, Form)>,
+    /// The element and the capacity in bytes, by the IDs of disks.
+    disks: BTreeMap<&'a str, (Node<'a>, Option<u64>)>,
     /// The default deployment option.
     option: Option<&'a str>,
 }
@@ -81,9 +81,9 @@ impl<'a> Item<'a> {
 impl<'a> Envelope<'a> {
     fn read(root: Node<'a>) -> Result<Self> {
         let files: BTreeMap<_, _> = xml::all(root, "File")
-            .filter_map(|it| attribute(it, "id").zip(attribute(it, "href")))
+            .filter_map(|it| Some((attribute(it, "id")?, (attribute(it, "href")?, file_form(it)))))
             .collect();
-        ensure!(files.values().all(|it| it.len() <= LONGEST_NAME), "a file's name is too long");
+        ensure!(files.values().all(|it| it.0.len() <= LONGEST_NAME), "a file's name is too long");
         let mut disks = BTreeMap::new();
         for disk in xml::all(root, "Disk") {
             let factor = unit(attribute(disk, "capacityAllocationUnits").unwrap_or("byte"))?;
@@ -91,7 +91,7 @@ impl<'a> Envelope<'a> {
             let capacity = attribute(disk, "capacity").filter(|it| !it.starts_with('$'));
             let size = capacity.map(|it| model::bytes("a capacity", it, factor)).transpose()?;
             let id = attribute(disk, "diskId").unwrap_or_default();
-            disks.insert(id, (attribute(disk, "fileRef"), size));
+            disks.insert(id, (disk, size));
         }
         let option = xml::all(root, "DeploymentOptionSection")
             .flat_map(|it| xml::all(it, "Configuration"))
@@ -194,10 +194,21 @@ impl<'a> Envelope<'a> {
         let resource = item.get("hostresource").unwrap_or_default();
         let target = resource.rsplit('/').next().unwrap_or_default();
         let disk = self.disks.get(target).filter(|_| !resource.contains("/file/"));
-        let (file, size) = disk.copied().unwrap_or((Some(target), None));
-        let file = file.and_then(|it| self.files.get(it).copied()).map(str::to_owned);
-        Drive { id: item.id().to_owned(), file, size, bus, boot: None }
+        let reference = disk.map_or(Some(target), |it| attribute(it.0, "fileRef"));
+        let (file, form) = reference.and_then(|it| self.files.get(it).copied()).unzip();
+        let form = match disk {
+            Some((node, _)) if attribute(*node, "parentRef").is_some() => Form::Delta,
+            Some(_) if reference.is_none() => Form::Empty,
+            _ => form.unwrap_or_default(),
+        };
+        let (file, size) = (file.map(str::to_owned), disk.and_then(|it| it.1));
+        Drive { id: item.id().to_owned(), file, size, bus, boot: None, form }
     }
+}
+
+fn file_form(file: Node<'_>) -> Form {
+    let size = attribute(file, "size").and_then(|it| it.parse().ok());
+    attribute(file, "chunkSize").map_or(Form::Any, |_| Form::Chunks(size))
 }
 
 /// Returns the bytes of a unit such as `byte * 2^20`. Names such as `MegaBytes` are powers of 1024.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context as _, Result, ensure};
 use trilith_core::types::vms::Firmware;
 
-use super::model::{self, Bus, Card, Drive, Os, Vm, is_on, number, numbered};
+use super::model::{self, Bus, Card, Drive, Form, Os, Vm, has_any, is_on, number, numbered};
 
 /// Settings, or the properties in one setting, that have not been used yet.
 type Settings<'a> = BTreeMap<&'a str, &'a str>;
@@ -104,9 +104,12 @@ fn device(vm: &mut Vm, id: &str, value: &str) -> Result<()> {
     let is_cd = all.remove("media") == Some("cdrom") || matches!(file, Some("none" | "cdrom"));
     let size =
         all.remove("size").map(|it| size(it).context("the size is not valid")).transpose()?;
+    let format = all.get("format").copied().or(file);
+    let form =
+        if format.is_some_and(|it| has_any(it, "qcow vmdk")) { Form::Any } else { Form::Raw };
     let file = file.filter(|it| *it != "none").map(str::to_owned);
     let list = if is_cd { &mut vm.cds } else { &mut vm.disks };
-    list.push(Drive { id: id.to_owned(), file, size, bus, boot: None });
+    list.push(Drive { id: id.to_owned(), file, size, bus, boot: None, form });
     add_rest(vm, id, &all);
     Ok(())
 }

@@ -1,5 +1,8 @@
 //! Tests of all readers, with the same VM in each format.
 
+mod data; // disks in folders, archives and backups
+mod plans; // the VMs that descriptions become
+
 use md5::{Digest as _, Md5};
 use serde_json::{Value, json};
 
@@ -248,7 +251,7 @@ fn mutated_sources_never_panic_or_control_the_terminal() {
             bytes.truncate(below(bytes.len()));
         }
         if let Ok(vms) = read(bytes.as_slice()) {
-            let output = text::all(&vms) + &text::json(&vms).unwrap();
+            let output = text::all(&vms) + &text::json(&vms).unwrap() + &plans::shown(&vms);
             assert!(!output.contains(|it: char| it.is_control() && it != '\n'), "{output:?}");
         }
     }

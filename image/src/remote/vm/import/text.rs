@@ -3,9 +3,11 @@
 use std::fmt::Debug;
 
 use anyhow::Result;
+use serde::Serialize;
 use trilith_core::types::names::size;
 
 use super::model::{Card, Drive, Vm};
+use super::plan::Plan;
 use crate::remote::show;
 
 /// The most characters in a line for people.
@@ -35,14 +37,28 @@ pub(super) fn escaped(text: &str) -> String {
     }
 }
 
-/// Formats VMs as a list in JSON.
-pub(super) fn json(vms: &[Vm]) -> Result<String> {
+/// Formats VMs or their plans as a list in JSON.
+pub(super) fn json<T: Serialize>(vms: &[T]) -> Result<String> {
     Ok(serde_json::to_string_pretty(vms)?.lines().map(|line| escape(line) + "\n").collect())
 }
 
 /// Formats VMs for people.
 pub(super) fn all(vms: &[Vm]) -> String {
     vms.iter().map(one).collect::<Vec<_>>().join("\n")
+}
+
+/// Formats a plan for people.
+pub(super) fn plan(plan: &Plan) -> String {
+    let rows = plan.settings.iter().map(|it| {
+        let short = |text: &str| escape(&format!("{text:.40}"));
+        [word(it.result), short(&it.setting), short(&it.source), escaped(&it.note)]
+    });
+    let mut text = format!("VM {}\n", plan.name);
+    text.push_str(&show::list(["result", "setting", "source", "in Trilith"], rows, ""));
+    for (kind, lines) in [("warning: ", &plan.warnings), ("needed: ", &plan.needs)] {
+        text.extend(lines.iter().map(|it| [kind, escaped(it).as_str(), "\n"].concat()));
+    }
+    text
 }
 
 fn one(vm: &Vm) -> String {
@@ -68,7 +84,7 @@ fn one(vm: &Vm) -> String {
 }
 
 /// Returns the name of a variant in lower case.
-fn word(variant: impl Debug) -> String {
+pub(super) fn word(variant: impl Debug) -> String {
     format!("{variant:?}").to_lowercase()
 }
 

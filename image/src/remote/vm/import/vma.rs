@@ -2,14 +2,17 @@
 //!
 //! Numbers are big-endian, except for the lengths of blobs.
 
+mod data; // the content of the disks
+
 use std::io::Read;
 
 use anyhow::{Context as _, Result, ensure};
 use md5::{Digest as _, Md5};
 
-use super::model::Vm;
+use super::model::{Drive, STATE, Vm};
 use super::proxmox;
 use crate::remote::vm::files;
+pub(super) use data::{Backup, Damaged};
 
 /// The first bytes of a backup.
 pub(super) const MAGIC: &[u8] = b"VMA\0";
@@ -35,17 +38,27 @@ const LARGEST: usize = 4 << 20;
 
 /// Reads the VM. The file of a disk is its name in the backup; a disk that is not in the backup has none.
 pub(super) fn read(input: impl Read) -> Result<Vm> {
-    let header = header(input)?;
+    describe(&header(input)?)
+}
+
+fn describe(header: &[u8]) -> Result<Vm> {
     let configuration = (0..ENTRIES)
-        .find(|index| name(&header, FILE_NAMES + 4 * index) == Some("qemu-server.conf"))
-        .and_then(|index| blob(&header, FILE_CONTENTS + 4 * index))
+        .find(|index| name(header, FILE_NAMES + 4 * index) == Some("qemu-server.conf"))
+        .and_then(|index| blob(header, FILE_CONTENTS + 4 * index))
         .context("the backup has no configuration of a VM")?;
     let mut vm = proxmox::read(files::text(configuration).trim_end_matches('\0'))?;
-    let devices: Vec<_> = (1..ENTRIES).filter_map(|index| device(&header, index)).collect();
+    let devices: Vec<_> = (1..ENTRIES).filter_map(|index| device(header, index)).collect();
     for disk in &mut vm.disks {
         let found = devices.iter().find(|it| it.0.strip_prefix("drive-") == Some(disk.id.as_str()));
         disk.file = found.map(|it| it.0.to_owned());
         disk.size = found.map(|it| it.1).or(disk.size);
+    }
+    for id in STATE {
+        // The TPM is `drive-tpmstate0-backup`.
+        let file = devices.iter().find(|it| it.0.contains(id)).map(|it| it.0.to_owned());
+        if file.is_some() {
+            vm.state.push(Drive { id: id.to_owned(), file, ..Drive::default() });
+        }
     }
     Ok(vm)
 }

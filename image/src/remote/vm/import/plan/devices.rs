@@ -1,0 +1,162 @@
+//! Chooses disks and cards for which the guest has drivers, and keeps its boot order.
+
+use std::path::PathBuf;
+
+use trilith_core::cluster::networks::cards::bad_address;
+use trilith_core::cluster::vms::api::check::{MOST_DEVICES, SECTOR, is_disk_size};
+use trilith_core::types::vms::hardware::{Bus, CardModel, Netboot};
+use trilith_core::types::vms::volumes::POOL;
+use trilith_core::types::vms::{Boot, Disk, Nic};
+
+use super::Fate::{Changed, Dropped, Kept};
+use super::{Origin, Plan, label};
+use crate::remote::vm::import::choices::{self, Choices, NONE};
+use crate::remote::vm::import::model::{self, Card, Drive, Form, Os, Vm, has_any};
+use crate::remote::vm::import::text::word;
+
+impl Plan {
+    pub(super) fn devices(&mut self, vm: &Vm, choices: &Choices) {
+        let has_virtio = vm.other.iter().any(|it| has_any(&it.value, "virtio-scsi virtioscsi"));
+        for drive in &vm.disks {
+            if choices.file(&drive.id) == Some(NONE) {
+                let file = drive.file.as_deref().unwrap_or_default();
+                self.add(&format!("disk {}", drive.id), file, Dropped, "as requested");
+            } else {
+                let bus = self.bus(vm, drive, has_virtio, choices.bus);
+                self.disk(drive, bus, choices);
+            }
+        }
+        for Drive { id, file, .. } in &vm.cds {
+            let (result, note) = match file {
+                Some(_) => (Dropped, "`trilith image add` and `trilith vm set --iso` insert it"),
+                None => (Changed, "the VM has one empty drive"),
+            };
+            self.add(&format!("CD {id}"), file.as_deref().unwrap_or("empty"), result, note);
+        }
+        for card in &vm.cards {
+            self.card(card, choices);
+        }
+        if self.disks.is_empty() {
+            self.needs.push("it has no disk: use `trilith vm create`".into());
+        }
+        if self.disks.len().max(self.cards.len()) > MOST_DEVICES {
+            self.needs.push(format!(
+                "a VM has at most {MOST_DEVICES} disks and as many cards: use --disk ID=none or --map ID=none"
+            ));
+        }
+        self.boot(vm);
+    }
+
+    fn bus(&mut self, vm: &Vm, drive: &Drive, has_virtio: bool, given: Option<Bus>) -> Bus {
+        let same = match drive.bus {
+            Some(model::Bus::Virtio) => Some(Bus::Virtio),
+            Some(model::Bus::Scsi) if has_virtio => Some(Bus::Scsi),
+            Some(model::Bus::Sata) => Some(Bus::Sata),
+            _ => None,
+        };
+        let bus = given.or(same).unwrap_or(Bus::Sata);
+        let result = if same == Some(bus) { Kept } else { Changed };
+        let old = drive.bus.map(word).unwrap_or_default();
+        self.add(&format!("disk {} bus", drive.id), &old, result, &word(bus));
+        if result == Changed {
+            self.warn(match (bus, vm.os) {
+                (Bus::Sata, Some(Os::Windows)) => {
+                    "Windows must load its driver for SATA (AHCI) at boot; XP and 2003 have none"
+                }
+                (Bus::Sata, _) => "the guest needs the driver for SATA (ahci) in its initrd",
+                _ => "the guest must load its drivers for virtio at boot",
+            });
+        }
+        bus
+    }
+
+    fn disk(&mut self, drive: &Drive, bus: Bus, choices: &Choices) {
+        let (id, given) = (&drive.id, choices.file(&drive.id));
+        let size = drive.size.map(|it| it.div_ceil(SECTOR).saturating_mul(SECTOR));
+        let is_possible = size.is_some_and(is_disk_size);
+        let found = match (given, drive.form, &drive.file) {
+            (Some(file), ..) => Ok(file.to_owned()),
+            (_, Form::Delta, _) => Err("has only the differences from another disk"),
+            _ if size.is_some() && !is_possible => Err("has an impossible size"),
+            (_, Form::Empty, _) if is_possible => Ok("an empty disk".to_owned()),
+            (.., None) => Err("has no data in the source"),
+            (.., Some(file)) if file.contains([':', '/', '\\']) => {
+                Ok(format!("its file must be beside the source, or give --disk {id}=FILE"))
+            }
+            _ => Ok(String::new()),
+        };
+        let (setting, file) = (format!("disk {id}"), drive.file.as_deref().unwrap_or_default());
+        match found {
+            Ok(note) => self.add(&setting, file, Kept, &note),
+            Err(why) => {
+                self.add(&setting, file, Dropped, why);
+                self.needs
+                    .push(format!("disk {id} {why}: give --disk {id}=FILE or --disk {id}=none"));
+            }
+        }
+        let pool = choices.pool.clone().filter(|it| it != POOL);
+        self.spec.disks.push(Disk { pool, bus, ..Disk::new(size.unwrap_or(0)) });
+        self.disks.push(Origin { drive: drive.clone(), given: given.map(PathBuf::from) });
+    }
+
+    fn card(&mut self, card: &Card, choices: &Choices) {
+        let (id, old, given) = (&card.id, choices::network(card), choices.network_of(card));
+        if given == Some(NONE) {
+            self.add(&format!("card {id}"), &old, Dropped, "as requested");
+            return;
+        }
+        let like = || label(&old).filter(|it| it != NONE);
+        let network = given.map(str::to_owned).or_else(like).unwrap_or_default();
+        if network.is_empty() {
+            self.needs.push(format!("card {id} has no network: give --map {id}=NETWORK"));
+        } else if given.is_none() {
+            self.warn(&format!("the network {network} must exist, or give --map '{old}=NETWORK'"));
+        }
+        self.compare(&format!("card {id} network"), &old, &network);
+        let old = card.model.as_deref().unwrap_or_default();
+        let model = choices.card_model.unwrap_or(match old {
+            "virtio" => CardModel::Virtio,
+            "vmxnet3" => CardModel::Vmxnet3,
+            _ => CardModel::E1000e,
+        });
+        self.compare(&format!("card {id} model"), old, &word(model));
+        // Templates have placeholders, which are no unicast addresses.
+        let mac = card.address.filter(|it| bad_address(*it).is_none() && !choices.new_identity);
+        let new = mac.map_or_else(|| "a new one".to_owned(), String::from);
+        let old = card.address.map(String::from).unwrap_or_default();
+        self.compare(&format!("card {id} address"), &old, &new);
+        self.spec.nics.push(Nic { mac, model, ..Nic::new(network) });
+        self.cards.push(id.clone());
+    }
+
+    /// A VM boots from one disk, one CD and its first card.
+    fn boot(&mut self, vm: &Vm) {
+        let drives = vm.disks.iter().chain(&vm.cds).map(|it| (it.boot, it.id.as_str()));
+        let all = drives.chain(vm.cards.iter().map(|it| (it.boot, it.id.as_str())));
+        let mut old: Vec<(u32, &str)> = all.filter_map(|(boot, id)| Some((boot?, id))).collect();
+        old.sort_unstable();
+        let disks = (0..=u8::MAX).zip(&self.disks);
+        let disk = disks.min_by_key(|(_, it)| it.drive.boot.unwrap_or(u32::MAX));
+        let Some((number, Origin { drive, .. })) = disk.filter(|_| !old.is_empty()) else { return };
+        let position = drive.boot.unwrap_or(u32::MAX);
+        let mut new = vec![(position, drive.id.as_str())];
+        self.spec.hardware.boot_disk = (number > 0).then_some(number);
+        if let Some(cd) = vm.cds.iter().filter_map(|it| Some((it.boot?, it.id.as_str()))).min() {
+            if cd.0 < position {
+                self.spec.boot = vec![Boot::Cd, Boot::Disk];
+            }
+            new.push(cd);
+            new.sort_unstable();
+        }
+        let first = vm.cards.iter().find(|it| Some(&it.id) == self.cards.first());
+        if let Some(card) = first.and_then(|it| Some((it.boot?, it.id.as_str()))) {
+            let (when, at) =
+                if card.0 < position { (Netboot::First, 0) } else { (Netboot::Last, new.len()) };
+            self.spec.hardware.netboot = Some(when);
+            new.insert(at, card);
+        }
+        let [old, new] =
+            [old, new].map(|all| all.iter().map(|it| it.1).collect::<Vec<_>>().join(", "));
+        self.compare("boot order", &old, &new);
+    }
+}

@@ -1,0 +1,309 @@
+//! Carries out plans. The cluster and all files are checked before the first upload, and a VM exists only after its last one.
+
+use std::{mem, slice};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use hyper::Method;
+use serde::de::IgnoredAny;
+use trilith_core::cluster::vms::api::VmView;
+use trilith_core::cluster::vms::extents::LONGEST;
+use trilith_core::cluster::vms::image_file::Kind;
+use trilith_core::types::names::{VmId, VmName};
+use trilith_core::types::vms::Power;
+use trilith_pvc::imports::firmware::{self, ImportFirmware};
+use trilith_pvc::imports::{FinishImport, Import, ImportList, PATH, Round};
+use uuid::Uuid;
+
+use super::batches::{Sink, Target, patiently, pump};
+use super::folder::{self, Folder};
+use super::model::Form;
+use super::plan::{Origin, Plan};
+use super::source::{RawDisk, Store};
+use super::text;
+use super::vma::{Backup, Damaged};
+use crate::exit;
+use crate::progress::Progress;
+use crate::remote::api::{Api, is_missing};
+use crate::remote::image::disk::Disk;
+use crate::remote::image::part::{Part, Scratch};
+use crate::remote::image::send::{Digest, send};
+use crate::remote::{pool, vm};
+
+/// The name of the snapshot by which these imports differ from copies of PVC.
+const MARK: &str = "trilith vm import";
+/// The most bytes that are read of a disk with UEFI variables or the state of a TPM.
+const SMALL: usize = 4 << 20;
+
+/// The disks with the UEFI variables and with the state of the TPM.
+type State = [Vec<u8>; 2];
+
+/// The content of a disk. Sizes are in bytes.
+enum Data {
+    File(Disk),
+    Empty(u64),
+    Host(Box<dyn RawDisk>),
+    /// A device of the backup.
+    Device(String, u64),
+}
+
+/// A VM whose disks are open.
+struct Job<'a> {
+    plan: &'a Plan,
+    disks: Vec<Data>,
+    state: State,
+    progress: Progress,
+}
+
+/// Creates the VMs.
+pub(super) fn all(
+    api: &mut Api,
+    plans: &[Plan],
+    mut store: Store,
+    scratch: &Scratch,
+) -> Result<Vec<VmView>> {
+    let (progress, mut vms, mut rounds) = (Progress::start(), Vec::new(), Vec::new());
+    for plan @ Plan { name, spec, needs, .. } in plans {
+        ensure!(needs.is_empty(), "cannot import {name}: {}", needs.join("; "));
+        match api.get::<VmView>(&vm::path(name)) {
+            // An interrupted run has come this far.
+            Ok(old) if plans.len() > 1 && old.spec.notes == spec.notes => {
+                exit::note(&format!("{name} is imported already, and stays as it is"));
+            }
+            Ok(_) => bail!("there is a VM {name} already: choose another name with --name"),
+            Err(error) if is_missing(&error) => rounds.push((plan, check(api, plan)?)),
+            Err(error) => return Err(error),
+        }
+    }
+    ensure!(!rounds.is_empty(), "all VMs exist already: import one again with --vm and --name");
+    pool::warn(api);
+    if let Store::Folder(folder) = &store {
+        folder.verify(progress)?;
+    }
+    let jobs = rounds.iter().map(|it| Job::open(it.0, &store, scratch, progress));
+    let jobs = jobs.collect::<Result<Vec<_>>>()?;
+    for (job, (_, round)) in jobs.into_iter().zip(&rounds) {
+        let name = job.plan.name.clone();
+        let import: Import = api.change(&Method::PUT, &format!("{PATH}/{name}"), round)?;
+        let done = job.run(api, &import, &mut store);
+        let advice = format!("`trilith vm import --discard {name}` deletes its data");
+        if done.as_ref().is_err_and(anyhow::Error::is::<Damaged>) {
+            discard(api, &name).with_context(|| format!("the backup is damaged: {advice}"))?;
+        } else if done.is_err() {
+            exit::note(&format!("{name} is unfinished: the same command continues, and {advice}"));
+        }
+        vms.push(done?);
+    }
+    Ok(vms)
+}
+
+/// Deletes an unfinished import.
+pub(super) fn discard(api: &mut Api, name: &VmName) -> Result<()> {
+    earlier(api, name)?.with_context(|| format!("there is no unfinished import of {name}"))?;
+    api.delete(&format!("{PATH}/{name}"))
+}
+
+/// Returns the last round of the unfinished import with this name, and names the other imports.
+fn earlier(api: &mut Api, name: &VmName) -> Result<Option<Round>> {
+    let mut found = None;
+    for Import { name: other, round, .. } in api.get::<ImportList>(PATH)?.imports {
+        if other == *name {
+            ensure!(round.snapshot == MARK, "{name} is a copy from PVC: see `trilith pvc list`");
+            found = Some(round);
+        } else if round.snapshot == MARK {
+            exit::note(&format!("the import of {other} is unfinished, and takes space"));
+        }
+    }
+    Ok(found)
+}
+
+/// Asks whether the cluster would create the VM, and returns the request that begins its import.
+fn check(api: &mut Api, Plan { name, spec, warnings, .. }: &Plan) -> Result<Round> {
+    let id = match earlier(api, name)? {
+        Some(old) => {
+            let pools = old.spec.disks.iter().map(|it| &it.pool);
+            ensure!(
+                pools.eq(spec.disks.iter().map(|it| &it.pool)),
+                "an unfinished import has other disks: run `trilith vm import --discard {name}`"
+            );
+            old.id
+        }
+        None => VmId::try_from(Uuid::new_v4().to_string())?,
+    };
+    let sources = (1..=spec.disks.len()).map(|number| format!("disk{number}")).collect();
+    let round =
+        Round { id, spec: spec.clone(), sources, snapshot: MARK.into(), base: None, taken: 0 };
+    api.store(&format!("{PATH}/{name}?plan=true"), &round).with_context(|| {
+        format!("cannot import {name} (--plan shows its settings, and --map chooses networks)")
+    })?;
+    for warning in warnings {
+        exit::note(&text::escaped(&format!("warning: {name}: {warning}")));
+    }
+    Ok(round)
+}
+
+impl<'a> Job<'a> {
+    fn open(plan: &'a Plan, store: &Store, scratch: &Scratch, progress: Progress) -> Result<Self> {
+        let (mut disks, mut state, mut used) = (Vec::new(), State::default(), Vec::new());
+        for Origin { drive, given } in &plan.disks {
+            let (file, size) = (drive.file.clone().unwrap_or_default(), drive.size.unwrap_or(0));
+            let data = match (given, store) {
+                (Some(path), _) => folder::given(path, drive, scratch, progress).map(Data::File),
+                _ if drive.form == Form::Empty => Ok(Data::Empty(size)),
+                (_, Store::Folder(it)) => {
+                    it.disk(drive, &mut used, scratch, progress).map(Data::File)
+                }
+                (_, Store::Backup(_)) => Ok(Data::Device(file, size)),
+                (_, Store::Host(host)) => host.disk(&file).map(Data::Host),
+            };
+            disks.push(data.with_context(|| format!("disk {} of {}", drive.id, plan.name))?);
+        }
+        for (index, origin) in plan.state.iter().enumerate() {
+            let Some(Origin { drive, given: Some(path) }) = origin else { continue };
+            let part = Part::whole(path).with_context(|| path.display().to_string())?;
+            state[index] = match part.kind()? {
+                Kind::Unknown => part.read(0, SMALL)?,
+                _ => folder::given(path, drive, scratch, progress)?.content(SMALL, scratch)?,
+            };
+            ensure!(
+                usable(&state)[index].is_some(),
+                "{} has no content for {}: leave it out",
+                path.display(),
+                drive.id
+            );
+        }
+        Ok(Self { plan, disks, state, progress })
+    }
+
+    fn run(mut self, api: &mut Api, import: &Import, store: &mut Store) -> Result<VmView> {
+        let (progress, name) = (self.progress, &import.name);
+        let (mut targets, mut devices) = (Vec::new(), Vec::new());
+        for (index, data) in mem::take(&mut self.disks).into_iter().enumerate() {
+            let path = format!("{}/content", import.disk_path(index));
+            progress.step(&format!("{name}: disk {} of {}", index + 1, import.disks.len()));
+            match data {
+                Data::File(disk) => {
+                    let place = (path.as_str(), Vec::new());
+                    send::<IgnoredAny>(api, place, &disk, Digest::Extents, progress)?;
+                }
+                Data::Empty(size) => targets.push(Target::open(api, path, ("", size), progress)?),
+                Data::Host(disk) => targets.push(copy(api, path, disk, progress)?),
+                Data::Device(device, size) => devices.push((device, size, path)),
+            }
+        }
+        // A backup and a host have one VM, and the files of all VMs in a folder are open.
+        match mem::replace(store, Store::Folder(Folder::NONE)) {
+            Store::Backup(backup) => targets.extend(self.restore(api, backup, devices)?),
+            Store::Host(host) => host.confirm()?,
+            Store::Folder(_) => {}
+        }
+        let found = usable(&self.state);
+        for (origin, content) in self.plan.state.iter().zip(found) {
+            if let (Some(Origin { drive, .. }), None) = (origin, content) {
+                exit::note(&format!("warning: {} is empty or unknown, and is dropped", drive.id));
+            }
+        }
+        let [variables, tpm] = found.map(|it| Some(BASE64_STANDARD.encode(it?)));
+        let request = ImportFirmware { variables, tpm };
+        let path = format!("{PATH}/{name}/rounds/{}/firmware", import.round_id);
+        patiently(progress, || api.store(&path, &request))?;
+        for target in &mut targets {
+            target.send(api, Vec::new(), progress)?;
+        }
+        api.change(
+            &Method::POST,
+            &format!("{PATH}/{name}/finish"),
+            &FinishImport { power: Power::Off },
+        )
+    }
+
+    /// Sends devices of a backup, each with its size and its path in the API, and reads the state of the firmware.
+    fn restore(
+        &mut self,
+        api: &mut Api,
+        backup: Backup,
+        devices: Vec<(String, u64, String)>,
+    ) -> Result<Vec<Target>> {
+        let (mut targets, mut wanted) = (Vec::new(), Vec::new());
+        for (device, size, path) in devices {
+            let version = format!("{} {device}", backup.version());
+            let target = Target::open(api, path, (version.as_str(), size), self.progress)?;
+            if !target.is_done() {
+                wanted.push(Wanted { device, target: targets.len(), stored: target.from });
+            }
+            targets.push(target);
+        }
+        let small =
+            self.plan.state.clone().map(|it| it.filter(|it| it.given.is_none())?.drive.file);
+        let mut state = mem::take(&mut self.state);
+        self.state = pump(api, &mut targets, self.progress, move |sink| {
+            backup.clusters(|device, at, data| {
+                match small.iter().position(|it| it.as_deref() == Some(device)) {
+                    Some(index) => keep(&mut state[index], at, data),
+                    None => pass(&mut wanted, sink, device, at, data),
+                }
+            })?;
+            let is_found = wanted.iter().all(|it| it.stored == 0);
+            ensure!(is_found, "the unfinished import has data of another backup: discard it");
+            Ok(state)
+        })?;
+        Ok(targets)
+    }
+}
+
+/// A device of a backup that is sent.
+struct Wanted {
+    device: String,
+    target: usize,
+    /// The end of the last cluster that an earlier run has stored; 0 once that cluster has passed.
+    stored: u64,
+}
+
+/// Sends a cluster, unless it is stored. The backup of a running VM has its clusters in any order, so those that are stored
+/// are the earlier ones in the backup, and not the lower ones.
+fn pass(all: &mut [Wanted], sink: &mut Sink, device: &str, at: u64, data: &[u8]) -> Result<()> {
+    match all.iter_mut().find(|it| it.device == device) {
+        Some(it) if it.stored == 0 => return sink.put(it.target, at, data),
+        Some(it) if it.stored == at + data.len() as u64 => it.stored = 0,
+        _ => {}
+    }
+    Ok(())
+}
+
+/// Copies a cluster into a small disk in memory.
+fn keep(disk: &mut Vec<u8>, at: u64, data: &[u8]) -> Result<()> {
+    let at = usize::try_from(at)?;
+    disk.resize(SMALL, 0);
+    if let Some(place) = disk.get_mut(at..at + data.len()) {
+        place.copy_from_slice(data);
+    }
+    Ok(())
+}
+
+fn usable([variables, tpm]: &State) -> [Option<&[u8]>; 2] {
+    [firmware::variables(variables), firmware::tpm_state(tpm)]
+}
+
+/// Sends the rest of a disk on a host.
+fn copy(
+    api: &mut Api,
+    path: String,
+    mut disk: Box<dyn RawDisk>,
+    progress: Progress,
+) -> Result<Target> {
+    let size = disk.size();
+    let mut target = Target::open(api, path, (disk.version().as_str(), size), progress)?;
+    let from = target.from.min(size);
+    pump(api, slice::from_mut(&mut target), progress, move |sink| {
+        let (mut buffer, mut read) = (vec![0; LONGEST], progress.bytes("reading", size - from));
+        for at in (from..size).step_by(LONGEST) {
+            buffer.truncate(usize::try_from(size - at)?);
+            disk.read_at(at, &mut buffer)?;
+            sink.put(0, at, &buffer)?;
+            read.add(buffer.len());
+        }
+        Ok(())
+    })?;
+    Ok(target)
+}
