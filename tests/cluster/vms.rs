@@ -19,14 +19,20 @@ use crate::say;
 
 mod api; // tasks, events, repeated and concurrent requests
 mod blackout; // the whole cluster shuts down, on command or for its UPS
+mod board; // buses, models of cards, and revisions of the hardware
 mod boots; // boots without ZooKeeper, and two restarts at once
 mod busy; // moves of a VM that writes its memory all the time
+mod certificates; // Microsoft's certificates for Secure Boot
+mod cards; // foreign Ethernet addresses, multicast and unfiltered ports
 mod chaos; // random commands while daemons are killed
 mod copies; // clones, templates and the trash
 mod cpus; // nodes with different CPUs
 mod debian; // a VM with a real OS
+mod disks; // disks that move to another pool, or leave their VM
+mod everyday; // clones, exports and images of running VMs
 mod failures; // nodes without storage, without VMs, or with the leader of Postgres
 mod files; // exported disks, and an OVA
+mod foreign; // VMs from VMware and Proxmox
 pub(crate) mod ha; // floating addresses, fencing and recovery
 mod hardware; // many disks, and the time for a shutdown
 mod live; // changes of running VMs
@@ -43,6 +49,7 @@ mod relay; // moves by a coordinator
 mod rights; // roles, tokens, revoked operators
 mod schema; // random requests from the OpenAPI document
 mod selftest; // `trilith cluster test`
+mod settings; // hardware, protection and released memory
 mod snapshots; // snapshots and changes of a VM
 mod stuck; // a disk that does not answer, and clients in a loop
 mod survive; // a minority of the coordinators continues alone

@@ -1,8 +1,10 @@
 //! `trilith vm`: creates, shows and controls VMs through the API.
 
+mod capture; // images from VMs
 mod console; // the serial console
 mod create; // new VMs
 pub(super) mod description; // options for new VMs
+mod disks; // moves and removes disks
 pub(super) mod export; // disks as files
 mod files; // text files in any encoding
 mod follow; // waits for states
@@ -11,6 +13,7 @@ mod keys; // public SSH keys
 pub(super) mod moves; // moves to other nodes
 pub(super) mod names; // names on the command line
 mod screen; // screen and keyboard
+mod seed; // settings for cloud-init
 mod set; // changes of VMs that exist
 pub(super) mod settings; // options for new and changed VMs
 mod snapshots; // snapshots
@@ -77,13 +80,24 @@ pub(crate) enum Command {
     /// of the VM must use the US keyboard layout.
     Type(screen::Vm),
     Set(Box<set::Options>),
+    Seed(seed::Options),
     Rename(set::RenameOptions),
+    /// Add Microsoft's Secure Boot certificates of 2023 to VMs that are off.
+    ///
+    /// New VMs have them already. Boot entries and other certificates stay. If the
+    /// TPM of a VM unlocks its disks, suspend that protection first, or the OS
+    /// asks for the recovery key.
+    Enroll(Several),
+    MoveDisk(disks::MoveOptions),
+    DetachDisk(disks::DetachOptions),
+    RemoveDisk(disks::RemoveOptions),
     Snapshot(snapshots::TakeOptions),
     /// List the snapshots of a VM.
     Snapshots(ShowOptions),
     Rollback(snapshots::RollbackOptions),
     DeleteSnapshot(snapshots::DeleteOptions),
     Export(export::Options),
+    ToImage(capture::Options),
     Import(import::Options),
     Replicate(super::replica::ReplicateOptions),
     Delete(trash::DeleteOptions),
@@ -160,6 +174,7 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
         }
         Command::Reset(several) => several.control("reset"),
         Command::Suspend(several) => several.control("suspend"),
+        Command::Enroll(several) => several.control("enroll"),
         Command::Resume(several) => several.control("resume"),
         Command::Balance(options) => moves::balance(options),
         Command::Screen(options) => screen::show(options),
@@ -168,10 +183,15 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
         Command::Console(options) => console::run(options),
         Command::Set(options) => set::run(options),
         Command::Rename(options) => set::rename(options),
+        Command::MoveDisk(options) => disks::relocate(options),
+        Command::DetachDisk(options) => disks::detach(options),
+        Command::RemoveDisk(options) => disks::remove(options),
         Command::Snapshot(options) => snapshots::take(options),
         Command::Snapshots(options) => snapshots::list(options),
         Command::Rollback(options) => snapshots::roll_back(options),
         Command::DeleteSnapshot(options) => snapshots::delete(options),
+        Command::Seed(options) => seed::run(options),
+        Command::ToImage(options) => capture::run(options),
         Command::Export(options) => export::run(options),
         Command::Import(options) => import::run(options),
         Command::Replicate(options) => super::replica::replicate(options),
@@ -284,7 +304,7 @@ impl Several {
         self.finish(api, vms, Goal::Running)
     }
 
-    /// Resets, suspends or resumes VMs.
+    /// Requests an action without options, and waits until it is done.
     fn control(&self, verb: &str) -> Result<Exit> {
         self.carry_out(|api, vms| {
             post(api, &vms, verb, &json!({})).and_then(|vms| self.finish(api, vms, Goal::Changed))

@@ -22,7 +22,7 @@ use crate::remote::api::{Api, Reach};
 use board::Board;
 use devices::Devices;
 
-mod board; // firmware, boot order, CPU and clock
+pub(super) mod board; // firmware, boot order, CPU and clock
 mod devices; // single disks and cards
 
 /// The number of snapshots that a schedule keeps without an option.

@@ -106,6 +106,8 @@ pub const ROUTES: &[(&str, &str, Option<Role>)] = &[
     ("DELETE", "/v1/imports/{name}", Some(Role::Admin)),
     ("PUT", "/v1/imports/{name}/rounds/{round}/disks/{number}", Some(Role::Admin)),
     ("POST", "/v1/imports/{name}/rounds/{round}/disks/{number}/seal", Some(Role::Admin)),
+    ("PUT", "/v1/imports/{name}/rounds/{round}/disks/{number}/content", Some(Role::Admin)),
+    ("PUT", "/v1/imports/{name}/rounds/{round}/firmware", Some(Role::Admin)),
     ("POST", "/v1/imports/{name}/finish", Some(Role::Admin)),
     ("POST", "/v1/pvc-objects", Some(Role::Admin)),
     ("GET", "/v1/trash", Some(Role::Viewer)),

@@ -9,6 +9,7 @@ use super::api::view::Nodes;
 use super::tasks::{self, Goal, Task};
 use super::{Vm, format};
 use crate::cluster::backups::changes::replace::permits;
+use crate::cluster::networks::cards::check_nodes;
 use crate::cluster::networks::ports::check_macs;
 use crate::cluster::records::{Key, Refusal, Snapshot, Transaction};
 use crate::node::render::api::settings::Settings;
@@ -19,12 +20,14 @@ pub mod availability; // the primary, fences and the hold
 pub mod cancel; // cancels tasks
 pub mod control; // reset and suspension
 pub mod create; // new VMs
+pub mod disks; // single disks of VMs
 pub mod drain; // nodes without VMs
 pub mod edit; // power, description and name
 pub mod images; // finds and deletes images
 pub mod moves; // moves to other nodes
 pub mod networks; // changes of networks as transactions
 pub mod places; // choices of nodes
+pub mod revision; // the revision of the hardware, and requests of older clients
 pub mod snapshot; // operations with snapshots
 pub mod templates; // saves and deletes templates
 #[cfg(test)]
@@ -143,6 +146,7 @@ impl<'a> Cluster<'a> {
         if let Some(reason) = locked.or_else(busy) {
             return Err(Refusal::Conflict(reason));
         }
+        vms.iter().try_for_each(|new| edit::keep_protected(records, new))?;
         let changes = also.and(self.replace(&mut vms)?).and(self.connect(&vms)?);
         let task = Task::new(id.clone(), (action, goal), &vms, (creator, now));
         let transaction = changes.and(Transaction::create(&task));
@@ -156,6 +160,8 @@ impl<'a> Cluster<'a> {
 
     fn write(self, vm: &mut Vm) -> Result<Transaction, Refusal> {
         permits(self.records, vm)?;
+        disks::undisturbed(self.records, vm)?;
+        revision::settle(&mut vm.spec);
         let least = format::least(vm);
         if vm.format > format::NEWEST {
             let reason = format!("{} needs a newer release than this node has", vm.name);
@@ -187,6 +193,7 @@ impl<'a> Cluster<'a> {
         if vms.is_empty() {
             return Ok(Transaction::default());
         }
+        check_nodes(&vms, &self.settings.macs)?;
         check_macs(&vms, &records.all_vms())?;
         let mut networks = (*records.networks).clone();
         vms.into_iter().try_for_each(|vm| networks.connect(vm))?;

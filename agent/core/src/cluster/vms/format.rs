@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 
 use super::{FORMAT, NodeVms, Vm};
 use crate::cluster::records::Table;
-use crate::types::names::{NodeId, NodeName};
+use crate::types::names::{NodeId, NodeName, SshKey};
 use crate::types::vms::{CARD_PREFIX, Disk, Nic, Spec, is_default};
 
 /// The newest format that this release knows.
@@ -68,6 +68,8 @@ pub fn least(vm: &Vm) -> u16 {
     ];
     let own = highest(&[
         (TWELFTH, &twelfth),
+        (TWELFTH, &[!vm.temporary.is_empty(), vm.keys.iter().any(SshKey::is_ecdsa)]),
+        (TWELFTH, &[vm.origin.as_ref().is_some_and(|origin| origin.snapshot.is_some())]),
         (NINTH, &[!is_default(&vm.targets)]),
         (EIGHTH, &[vm.replicated.is_some()]),
         (SIXTH, &[!vm.keys.is_empty()]),

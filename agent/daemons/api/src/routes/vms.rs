@@ -1,14 +1,17 @@
 //! `/v1/vms`: VMs.
 
 pub(super) mod attach; // volumes of VMs
+pub(super) mod certificates; // certificates for Secure Boot
 pub(super) mod change; // power, description, restart, removal
 pub(super) mod console; // serial consoles and screens
 pub(super) mod control; // reset and suspension
 pub(crate) mod create; // new VMs
+pub(super) mod disk_work; // moves and removes disks
 pub(super) mod disks; // the content of disks
 pub(crate) mod edit; // waits until a VM is off
 pub(super) mod list; // VMs with their states
 pub(super) mod moves; // moves to other nodes
+pub(super) mod seed; // settings for cloud-init
 pub(crate) mod snapshots; // snapshots
 pub(super) mod trash; // deleted VMs that can be restored
 

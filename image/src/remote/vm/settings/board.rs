@@ -188,7 +188,7 @@ fn zone(text: &str) -> Result<String> {
 }
 
 /// The time zone of this computer. `TZ` may also have a path, or a rule such as `CET-1`.
-fn local_zone() -> Option<String> {
+pub(crate) fn local_zone() -> Option<String> {
     let name = |text: String| {
         let name = text.rsplit("zoneinfo/").next()?.trim_start_matches(':').trim();
         (is_zone_name(name) && (name.contains('/') || name == "UTC")).then(|| name.to_owned())

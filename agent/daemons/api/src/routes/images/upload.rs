@@ -19,7 +19,7 @@ use crate::claims::{Busy, Claim};
 use crate::failure::Failure;
 use crate::programs::{self, ProgramError};
 use crate::request::Path;
-use crate::transfer::sparse::{Sparse, is_interrupted};
+use crate::transfer::sparse::{Sparse, is_interrupted, resumable};
 use crate::transfer::upload::{Upload, is_open, storage};
 
 /// Add an image.
@@ -58,7 +58,11 @@ pub(crate) async fn put(
             return Ok(sparse.planned());
         }
         let is_new = sparse.stored.is_none();
-        let fill = async move { sparse.store(body, &volumes, None).await };
+        let fill = async move {
+            let stored = sparse.store(body, &volumes, None).await?;
+            // The data stays if Ceph refuses the snapshot at this point.
+            snapshot(volumes[1].clone()).await.map(|()| stored).map_err(resumable)
+        };
         return Call::finish(store(call, name, claim, is_new, fill)).await.map(created);
     }
     if call.plan {
@@ -100,7 +104,9 @@ pub(super) async fn store(
     images::is_free(&call.records()?.snapshot, &name)?;
     let volumes = names(&name);
     // An earlier upload may have left its volumes.
-    remove(&volumes[usize::from(!is_new)..]).await.map_err(|error| storage(&error))?;
+    if is_new {
+        remove(&volumes).await.map_err(|error| storage(&error))?;
+    }
     let stored = match fill.await {
         Ok(stored) => snapshot(volumes::image(&name)).await.map(|()| stored),
         failed => failed,
