@@ -18,6 +18,7 @@ import (
 
 var (
 	vms     = map[string]*simulator.VirtualMachine{}
+	calls   atomic.Int32
 	reads   atomic.Int32
 	stalled atomic.Bool
 	expired atomic.Value
@@ -97,6 +98,10 @@ func main() {
 	service.ServeMux = http.NewServeMux()
 	service.ServeMux.HandleFunc("127.0.0.1/sdk", func(writer http.ResponseWriter, request *http.Request) {
 		check(os.WriteFile("called", nil, 0o600))
+		// The connection breaks before the first login.
+		if calls.Add(1) == 2 {
+			panic(http.ErrAbortHandler)
+		}
 		service.ServeSDK(writer, request)
 	})
 	service.ServeMux.HandleFunc("127.0.0.1/folder/", func(writer http.ResponseWriter, request *http.Request) {

@@ -76,9 +76,10 @@ struct Disk {
     checked: Instant,
 }
 
-/// Whether a source names a host instead of a file.
+/// Whether a source names a host instead of a file. Other addresses with a login count too, such as those of ovftool:
+/// the error for a file would quote the password.
 pub(super) fn is_address(source: &str) -> bool {
-    source.starts_with(SCHEME)
+    source.starts_with(SCHEME) || (source.contains("://") && source.contains('@'))
 }
 
 /// Logs in, and returns the VMX and the disks. Errors do not quote `source`, which may contain a password by mistake.

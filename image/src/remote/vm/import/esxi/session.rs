@@ -73,7 +73,8 @@ impl Session {
 
     pub(super) fn log_in(&mut self, user: &str, password: &str) -> Result<()> {
         self.login = Zeroizing::new(soap::login(user, password));
-        self.renew()
+        // The host may have closed the connection while the password was typed.
+        self.repeat(|| Ok(()))
     }
 
     /// Returns properties of objects of one kind.

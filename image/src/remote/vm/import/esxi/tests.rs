@@ -6,7 +6,7 @@ use reqwest::header::{CONTENT_RANGE, HeaderMap, HeaderValue};
 use super::datastore::{Flat, Location};
 use super::session::Answer;
 use super::soap::{self, LoggedOut, Object};
-use super::{Address, choose, tls};
+use super::{Address, choose, is_address, tls};
 
 const ADDRESS: &str = "esxi://ann@example.net@[::1]:8443/a/b #1";
 const VMX: &str = "[store 1] web #1/web.vmx";
@@ -36,7 +36,10 @@ fn an_address_has_no_password() {
     let Address { user, host, vm } = Address::parse(ADDRESS).unwrap();
     assert_eq!((user, host.as_str(), vm), ("ann@example.net", "https://[::1]:8443/", "a/b #1"));
     assert_eq!(Address::parse("esxi://host").unwrap().user, "root");
-    for source in ["esxi://root:hunter2@host/a", "esxi://root:hunter2/x@host/a", "esxi:///a"] {
+    assert!(!is_address("backups/web@monday.vma"));
+    for source in ["esxi://u:hunter2@h/a", "esxi://u:hunter2/x@h", "vi://u:hunter2@h", "esxi:///a"]
+    {
+        assert!(is_address(source), "{source}");
         let message = format!("{:#}", Address::parse(source).unwrap_err());
         assert!(message.contains("--password-file") && !message.contains("hunter2"), "{message}");
     }
