@@ -140,7 +140,8 @@ impl Sources<'_> {
             let line = format!("head -c {length} small.vma | zstd");
             self.piped(&line, |it| self.fails(it, "cut short"))?;
         }
-        self.piped("zstd <small.vma", |it| self.succeeds(it))?;
+        let said = self.piped("zstd <small.vma", |it| self.succeeds(it))?;
+        ensure!(said.contains("continuing at"), "{said}");
         self.has("small", 1, "data")
     }
 }

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use trilith_tests::artifact;
 use trilith_tests::program::Program;
 
-use super::{Sources, bash};
+use super::{BOOT, Sources, bash};
 
 const LISTENING: &str = "listening on ";
 
@@ -68,13 +68,16 @@ impl<'a> Host<'a> {
         ] {
             self.sources.fails(&mut self.import(vm)?, why)?;
         }
+        let discard = || self.sources.import(&["--discard", "woken"]);
+        self.sources.succeeds(&mut discard()?)?;
+        self.sources.fails(&mut discard()?, "no unfinished import")?;
         self.sources.succeeds(self.import("running")?.arg("--plan")).map(drop)
     }
 
     pub(super) fn a_killed_import_continues(&self) -> Result<()> {
         let mut command = self.import("stalled")?;
         let first = self.sources.lab.inside(|| Program::start(&mut command))?;
-        self.simulator.until("a download stalls")?;
+        self.simulator.until_within("a download stalls", BOOT)?;
         drop(first);
         let said = self.sources.succeeds(&mut self.import("stalled")?)?;
         ensure!(said.contains("continuing at"), "{said}");

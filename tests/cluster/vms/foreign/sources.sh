@@ -37,6 +37,10 @@ END
 sha256sum --tag debian.ovf system.vmdk | sed 's/ //; s/ //' >debian.mf
 tar --create --format=ustar --remove-files --file=debian.ova debian.ovf debian.mf system.vmdk
 
+# As after Debian's installer, this guest has no BOOTX64.EFI, and needs a boot entry.
+mmove -i system@@1M ::EFI/BOOT/BOOTX64.EFI ::EFI/debian/shimx64.efi
+mmove -i system@@1M ::EFI/BOOT/grubx64.efi ::EFI/debian/grubx64.efi
+mrd -i system@@1M ::EFI/BOOT
 cat >debian.conf <<END
 name: vma
 bios: ovmf
