@@ -1,7 +1,9 @@
 //! Finds the disks of a description in its folder or its archive, and nowhere else.
 
+use std::fs::Metadata;
 use std::io::{self, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use ring::digest::{self, Algorithm, Context};
@@ -112,8 +114,7 @@ impl Folder {
         let query = file.replace('+', "%2B").replace('&', "%26").replace('=', "%3D");
         let decoded: String =
             url::form_urlencoded::parse(query.as_bytes()).map(|it| it.0).collect();
-        let last = file.rsplit(['/', '\\', ':']).next().unwrap_or_default();
-        [file, decoded.as_str(), last].into_iter().find_map(|name| {
+        [file, decoded.as_str(), last(file)].into_iter().find_map(|name| {
             let chunk = |number: u32| self.beside.find(&format!("{name}.{number:09}")).ok();
             let parts: Vec<Part> = match self.beside.find(name) {
                 Ok(part) => vec![part],
@@ -133,15 +134,43 @@ pub(super) fn given(
 ) -> Result<Disk> {
     let part = Part::whole(path).with_context(|| path.display().to_string())?;
     ensure!(!path.is_dir(), "{} is a folder: name the disk in it", path.display());
-    let disk = if drive.form == Form::Raw && (!path.is_file() || drive.size == Some(part.size)) {
-        Disk { part, is_raw: true }
-    } else {
-        Disk::find((part, Beside::file(path)?), None, scratch, progress)?
+    let name = last(drive.file.as_deref().unwrap_or_default());
+    let is_original = !path.is_file()
+        || drive.size == Some(part.size)
+        || path.file_name().is_some_and(|it| it == name);
+    // A guest can write the header of any format into its raw disk, with the name of another VM's disk.
+    let disk = match drive.form {
+        Form::Raw if is_original => Disk { part, is_raw: true },
+        Form::Raw => Disk::find((part, Beside::Nothing), None, scratch, progress)?,
+        _ => Disk::find((part, Beside::file(path)?), None, scratch, progress)?,
     };
     if disk.is_raw && drive.size > Some(disk.part.size) {
         exit::note(&format!("warning: {} is smaller than the disk in the source", path.display()));
     }
     Ok(disk)
+}
+
+/// The end of a path or of the name of a volume.
+fn last(file: &str) -> &str {
+    file.rsplit(['/', '\\', ':']).next().unwrap_or_default()
+}
+
+/// A file with the time of its last change. Devices have no such time.
+pub(super) struct Stamp(PathBuf, Option<SystemTime>);
+
+impl Stamp {
+    pub(super) fn of(path: &Path) -> Self {
+        let metadata = path.metadata().ok().filter(Metadata::is_file);
+        Self(path.to_owned(), metadata.and_then(|it| it.modified().ok()))
+    }
+
+    /// Fails if the file has changed. An upload notices only changes of the data that it has yet to send.
+    pub(super) fn confirm(&self) -> Result<()> {
+        let Self(path, time) = self;
+        let is_same = Self::of(path).1 == *time;
+        ensure!(is_same, "{} has changed meanwhile: shut its VM down", path.display());
+        Ok(())
+    }
 }
 
 /// Refuses a raw disk that is cut short.

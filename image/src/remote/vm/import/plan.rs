@@ -157,7 +157,7 @@ impl Plan {
             return Ok(());
         }
         // A VMX has the bytes of the SMBIOS table. Guests read three fields of them as little-endian: Windows always, and
-        // Linux from hardware version 13 on, which has a newer SMBIOS.
+        // Linux from hardware version 13 on, which has a newer SMBIOS (VMware's KB 53609).
         let version = vm.setting("virtualhw.version").and_then(|it| it.parse::<u32>().ok());
         if version.is_some_and(|it| it >= 13 || matches!(vm.os, Some(Os::Windows))) {
             uuid = Uuid::from_bytes_le(uuid.into_bytes());

@@ -1,5 +1,6 @@
 //! Carries out plans. The cluster and all files are checked before the first upload, and a VM exists only after its last one.
 
+use std::path::PathBuf;
 use std::{mem, slice};
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -10,14 +11,15 @@ use serde::de::IgnoredAny;
 use trilith_core::cluster::vms::api::VmView;
 use trilith_core::cluster::vms::extents::LONGEST;
 use trilith_core::cluster::vms::image_file::Kind;
-use trilith_core::types::names::{VmId, VmName};
+use trilith_core::cluster::vms::pools::{Pool, PoolList};
+use trilith_core::types::names::{self, VmId, VmName};
 use trilith_core::types::vms::Power;
 use trilith_pvc::imports::firmware::{self, ImportFirmware};
 use trilith_pvc::imports::{FinishImport, Import, ImportList, PATH, Round};
 use uuid::Uuid;
 
 use super::batches::{Sink, Target, patiently, pump};
-use super::folder::{self, Folder};
+use super::folder::{self, Folder, Stamp};
 use super::model::Form;
 use super::plan::{Origin, Plan};
 use super::source::{RawDisk, Store};
@@ -29,7 +31,7 @@ use crate::remote::api::{Api, is_missing};
 use crate::remote::image::disk::Disk;
 use crate::remote::image::part::{Part, Scratch};
 use crate::remote::image::send::{Digest, send};
-use crate::remote::{pool, vm};
+use crate::remote::vm;
 
 /// The name of the snapshot by which these imports differ from copies of PVC.
 const MARK: &str = "trilith vm import";
@@ -48,10 +50,17 @@ enum Data {
     Device(String, u64),
 }
 
+impl Data {
+    fn part(&self) -> Option<&Part> {
+        if let Self::File(disk) = self { Some(&disk.part) } else { None }
+    }
+}
+
 /// A VM whose disks are open.
 struct Job<'a> {
     plan: &'a Plan,
     disks: Vec<Data>,
+    stamps: Vec<Stamp>,
     state: State,
     progress: Progress,
 }
@@ -77,12 +86,12 @@ pub(super) fn all(
         }
     }
     ensure!(!rounds.is_empty(), "all VMs exist already: import one again with --vm and --name");
-    pool::warn(api);
     if let Store::Folder(folder) = &store {
         folder.verify(progress)?;
     }
     let jobs = rounds.iter().map(|it| Job::open(it.0, &store, scratch, progress));
     let jobs = jobs.collect::<Result<Vec<_>>>()?;
+    warn_of_space(api, &jobs);
     for (job, (_, round)) in jobs.into_iter().zip(&rounds) {
         let name = job.plan.name.clone();
         let import: Import = api.change(&Method::PUT, &format!("{PATH}/{name}"), round)?;
@@ -96,6 +105,27 @@ pub(super) fn all(
         vms.push(done?);
     }
     Ok(vms)
+}
+
+/// Warns if the disks, which all go to one pool, may not fit. Their zeros take no space, so this is no refusal.
+fn warn_of_space(api: &mut Api, jobs: &[Job<'_>]) {
+    let PoolList { pools } = api.get("/v1/pools").unwrap_or_default();
+    let Some(disk) = jobs.iter().find_map(|it| it.plan.spec.disks.first()) else { return };
+    let needed = jobs.iter().map(Job::size).fold(0, u64::saturating_add);
+    let pool = pools.iter().find(|it| it.name == disk.pool());
+    if let Some(warning) = pool.and_then(|it| shortage(it, needed).or_else(|| it.warning())) {
+        exit::note(&warning);
+    }
+}
+
+/// The warning for a pool that has fewer bytes free than are needed.
+pub(super) fn shortage(Pool { name, free, .. }: &Pool, needed: u64) -> Option<String> {
+    let [all, left] = [needed, *free].map(names::size);
+    (needed > *free).then(|| {
+        format!(
+            "warning: the disks have {all}, and the pool {name} has {left} free. A full pool stops its VMs: press Ctrl-C unless the data on the disks fits"
+        )
+    })
 }
 
 /// Deletes an unfinished import.
@@ -173,7 +203,21 @@ impl<'a> Job<'a> {
                 drive.id
             );
         }
-        Ok(Self { plan, disks, state, progress })
+        let read = disks.iter().filter_map(Data::part).chain(&used).map(|it| &it.path);
+        let given = plan.disks.iter().filter_map(|it| it.given.as_ref());
+        let stamps = read.chain(given).map(PathBuf::as_path).map(Stamp::of).collect();
+        Ok(Self { plan, disks, stamps, state, progress })
+    }
+
+    /// The bytes that its disks can take in the pool, as far as the source shows them.
+    fn size(&self) -> u64 {
+        let sizes = self.disks.iter().zip(&self.plan.spec.disks).map(|(data, disk)| match data {
+            Data::File(file) => file.part.size.max(disk.size),
+            Data::Empty(_) => 0,
+            Data::Host(remote) => remote.size(),
+            Data::Device(_, size) => *size,
+        });
+        sizes.fold(0, u64::saturating_add)
     }
 
     fn run(mut self, api: &mut Api, import: &Import, store: &mut Store) -> Result<VmView> {
@@ -198,6 +242,7 @@ impl<'a> Job<'a> {
             Store::Host(host) => host.confirm()?,
             Store::Folder(_) => {}
         }
+        self.stamps.iter().try_for_each(Stamp::confirm)?;
         let found = usable(&self.state);
         for (origin, content) in self.plan.state.iter().zip(found) {
             if let (Some(Origin { drive, .. }), None) = (origin, content) {

@@ -4,17 +4,21 @@ use std::fs;
 use std::io::Cursor;
 use std::os::unix::fs::symlink;
 use std::path::Path;
+use std::time::UNIX_EPOCH;
 
 use anyhow::{Result, bail};
 use md5::{Digest as _, Md5};
 use ring::digest::{SHA256, digest};
+use trilith_core::cluster::vms::pools::Pool;
 
 use super::{OVF, VMX, seal, vma};
 use crate::build::hex;
 use crate::progress::Progress;
 use crate::remote::image::part::Scratch;
-use crate::remote::vm::import::folder;
+use crate::remote::vm::import::folder::{self, Stamp};
+use crate::remote::vm::import::model::{Drive, Form};
 use crate::remote::vm::import::source::{self, Store};
+use crate::remote::vm::import::transfer::shortage;
 use crate::remote::vm::import::vma::{Backup, Damaged};
 
 /// The position of the extent in [`backup`].
@@ -56,6 +60,37 @@ fn a_description_reaches_no_file_outside_of_its_folder() {
     for name in ["../other", "..%2Fother", outer.to_str().unwrap(), "link", "a.vmdk"] {
         assert!(open(name).unwrap_err().to_string().contains("outside of"), "{name}");
     }
+}
+
+#[test]
+fn the_content_of_a_raw_disk_names_no_other_file() {
+    let (root, scratch) = (tempfile::tempdir().unwrap(), Scratch::new().unwrap());
+    fs::write(root.path().join("other"), sector()).unwrap();
+    let written = "# Disk DescriptorFile\nversion=1\ncreateType=\"vmfs\"\nRW 1 FLAT \"other\" 0\n";
+    let drive = Drive { file: Some("/images/own".into()), form: Form::Raw, ..Drive::default() };
+    let open = |name: &str| {
+        let path = root.path().join(name);
+        fs::write(&path, written).unwrap();
+        folder::given(&path, &drive, &scratch, Progress::start()).map(|it| it.part.path)
+    };
+    assert!(open("own").unwrap().ends_with("own"));
+    assert!(open("renamed").is_err());
+}
+
+#[test]
+fn a_file_that_changes_during_the_import_is_refused() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    file.as_file().set_modified(UNIX_EPOCH).unwrap();
+    let stamp = Stamp::of(file.path());
+    stamp.confirm().unwrap();
+    fs::write(file.path(), "new").unwrap();
+    assert!(stamp.confirm().is_err());
+}
+
+#[test]
+fn disks_beyond_the_free_space_cause_a_warning() {
+    let pool = Pool { name: "machines".into(), used: 0, free: 512, promised: 0 };
+    assert_eq!([512, 513].map(|it| shortage(&pool, it).is_some()), [false, true]);
 }
 
 #[test]
