@@ -3,6 +3,7 @@
 mod aliases; // other names of commands
 mod groups; // the topics in the help
 mod guesses; // names of commands that do not exist
+mod switches; // options with an optional `on` or `off`
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
@@ -95,7 +96,7 @@ pub(crate) fn tree() -> clap::Command {
 
 /// Parses the command line. Ends the program with [`Exit::Usage`] if it is wrong, and with [`Exit::Ok`] after `--help`.
 pub(crate) fn parse() -> Args {
-    let words: Vec<_> = std::env::args_os().collect();
+    let words = switches::joined(std::env::args_os());
     let matches = aliases::matches(tree(), &words);
     let matches = matches.unwrap_or_else(|error| guesses::add_tip(error, &words).exit());
     for note in old_names::notes(&matches, &words) {
