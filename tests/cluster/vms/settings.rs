@@ -13,7 +13,7 @@ pub(super) fn settings_reach_qemu_and_are_enforced(lab: &Lab) -> Result<()> {
     options_reach_qemu(lab)?;
     secure_boot_gets_its_variables(lab)?;
     refused(lab, "vm delete --yes --purge set1", "is protected")?;
-    trilith(lab, "vm set set1 --protect=off")?;
+    trilith(lab, "vm set set1 --protect off")?;
     trilith(lab, "vm delete --yes --purge set1")?;
     released_memory_goes_to_another_vm(lab)
 }
@@ -47,7 +47,8 @@ fn secure_boot_gets_its_variables(lab: &Lab) -> Result<()> {
             Ok(())
         })?;
     }
-    Ok(())
+    trilith(lab, "vm snapshot set1 open")?;
+    refused(lab, "vm set set1 --secure-boot", "a snapshot has the former keys")
 }
 
 /// The node has room for one of the two large VMs. Only a small one runs.

@@ -10,7 +10,7 @@ use crate::cluster::records::{Key, Refusal, Snapshot, Transaction, Versioned};
 use crate::cluster::vms::api::{ChangeVm, Fault, check};
 use crate::cluster::vms::format::THIRD;
 use crate::cluster::vms::placement::overhead::growth;
-use crate::cluster::vms::{Vm, Volumes, format, moves, placement, stops};
+use crate::cluster::vms::{Vm, Volumes, format, moves, placement, snapshots, stops};
 use crate::types::names::{NodeId, VmId, VmName, size};
 use crate::types::vms::{Firmware, Placement, Power, Spec};
 
@@ -18,9 +18,9 @@ impl Vm {
     /// The record after its volumes were prepared. A VM with BIOS gets its new variables when it returns to UEFI.
     #[must_use]
     pub fn with_fresh_variables(&self) -> Self {
-        let mut next = self.clone();
-        if next.stale_variables && next.spec.firmware == Firmware::Uefi {
-            next.stale_variables = false;
+        let mut next = Self { origin: None, enrolls: false, ..self.clone() };
+        next.stale_variables &= next.spec.firmware != Firmware::Uefi;
+        if next.format == format::TWELFTH {
             next.format = format::least(&next);
         }
         next
@@ -75,6 +75,29 @@ pub(super) fn keep_protected(records: &Snapshot, new: &Vm) -> Result<(), Refusal
     let Some(old) = records.vm(&new.id).map(|it| &it.value) else { return Ok(()) };
     let deletes = new.volumes == Volumes::Deleted && old.volumes != Volumes::Deleted;
     if deletes || (new.rolls_back() && !old.rolls_back()) { unprotected(old) } else { Ok(()) }
+}
+
+/// Refuses a switch of Secure Boot while a rollback or a clone could get variables that do not fit: without keys, the firmware
+/// starts any system. `all`: the snapshots in Ceph; `None`: they were not listed for this version of the record.
+pub fn check_switch(
+    records: &Snapshot,
+    vm: &Vm,
+    all: Option<&[snapshots::Snapshot]>,
+) -> Result<(), Refusal> {
+    let name = &vm.name;
+    let mut origins = records.vms.values().filter_map(|it| it.value.origin.as_ref());
+    let is_busy = vm.queued_snapshot().is_some() || origins.any(|it| it.vm == vm.id);
+    let Some(all) = all.filter(|_| !is_busy) else {
+        return Err(Refusal::conflict(format!(
+            "{name} is changing or being copied: try again later"
+        )));
+    };
+    all.iter().find(|it| it.volumes.iter().any(|part| part == "uefi")).map_or(Ok(()), |it| {
+        Err(Refusal::conflict(format!(
+            "cannot switch Secure Boot, because a snapshot has the former keys: run `trilith vm delete-snapshot {name} {}`, or switch a clone",
+            it.name.as_str()
+        )))
+    })
 }
 
 /// Refuses a wrong time for a shutdown.

@@ -4,12 +4,13 @@ use axum::response::Response;
 use trilith_core::cluster::access::routes::least;
 use trilith_core::cluster::vms::api::{ChangeVm, Problem, RestartVm, VmView};
 use trilith_core::cluster::vms::changes::edit::{
-    changed, check_request, check_timeout, restarted, verbs,
+    changed, check_request, check_switch, check_timeout, restarted, verbs,
 };
 use trilith_core::cluster::vms::tasks::Goal;
 use trilith_core::cluster::vms::{Vm, Volumes};
 
 use super::{edit, update};
+use crate::backups::groups::known;
 use crate::call::Call;
 use crate::failure::Failure;
 use crate::request::{Optional, Path, Strict};
@@ -52,7 +53,23 @@ pub(crate) async fn change(
         edit::settled(api, &name).await;
     }
     let goal = change.power.map_or(Goal::Changed, Goal::of);
-    update(&call, (&verbs(&change), goal), &name, |cluster, vm| changed(cluster, vm, &change)).await
+    let switches =
+        |vm: &Vm| change.spec.as_ref().is_some_and(|it| it.secure_boot != vm.spec.secure_boot);
+    let before = call.records()?.vm_named(&name).ok().filter(|it| switches(&it.value)).cloned();
+    let all = match &before {
+        Some(vm) => known(&vm.value).await?,
+        None => Vec::new(),
+    };
+    let listed = before.map(|it| it.version);
+    update(&call, (&verbs(&change), goal), &name, |cluster, vm| {
+        let draft = changed(cluster, vm, &change)?;
+        if switches(vm) {
+            let is_same = cluster.records.vm(&vm.id).map(|it| it.version) == listed;
+            check_switch(cluster.records, vm, is_same.then_some(all.as_slice()))?;
+        }
+        Ok(draft)
+    })
+    .await
 }
 
 /// Restart a VM.
