@@ -18,7 +18,7 @@ use trilith_core::lifecycle::versions::{self, Setup};
 use trilith_core::node::render::rollout::settings::Fetch;
 use trilith_core::types::names::RootHash;
 use trilith_core::types::status::NodeStatus;
-use trilith_core::types::status::trial::{FailedList, TrialReport};
+use trilith_core::types::status::trial::{FailedList, TrialReport, TrialState};
 use trilith_core::types::version::Version;
 use trilith_host::{fs, net};
 use trilith_http::HttpError;
@@ -90,6 +90,15 @@ pub(crate) async fn look(trouble: Option<String>, will_stop: bool) -> Result<Loc
         trouble,
         versions: parse(versions::STATE)?,
     })
+}
+
+/// Whether the running release has yet to pass its health check.
+pub(crate) fn is_on_trial() -> bool {
+    match parse::<TrialReport>(HEALTH_CHECK).ok().flatten().map(|said| said.stand) {
+        Some(TrialState::Proven) => false,
+        Some(TrialState::Trial { .. }) => true,
+        Some(TrialState::Old) | None => fs::exists(COUNTED),
+    }
 }
 
 /// The step of this node's shutdown, if one was requested.

@@ -16,7 +16,7 @@
 //! | 9 | the time for a shutdown, VMs that are never throttled or frozen, the targets of migrations. Nodes that know it also report the delivery of a request to shut down, and the result of a freeze |
 //! | 10 | VMs that restart in an upgrade. Nodes that know it also take part in the shutdown of the whole cluster |
 //! | 11 | nothing. Nodes that know it share the jobs of backups, back up volumes and images, restore in place, salvage and prove |
-//! | 12 | the choice of hardware, any Ethernet address, unfiltered ports, protection, released memory, generations, operations with single disks |
+//! | 12 | the choice of hardware, any Ethernet address, unfiltered ports, protection, released memory, generations, operations with single disks, temporary snapshots, clones of snapshots, ECDSA keys, changes of UEFI variables |
 
 use std::collections::BTreeMap;
 
@@ -58,18 +58,17 @@ pub fn least(vm: &Vm) -> u16 {
         vm.origin.is_some(),
         vm.kept_until.is_some(),
     ];
+    // A generation has a meaning only in a revision that needs this format anyway.
     let twelfth = [
         vm.stale_variables,
         vm.enrolls,
-        vm.control.generation > 0,
-        vm.disk_work.is_some(),
+        vm.keys.iter().any(SshKey::is_ecdsa),
+        vm.open_disk_work().is_some(),
         !vm.temporary.is_empty(),
         vm.origin.as_ref().is_some_and(|origin| origin.snapshot.is_some()),
     ];
     let own = highest(&[
         (TWELFTH, &twelfth),
-        (TWELFTH, &[!vm.temporary.is_empty(), vm.keys.iter().any(SshKey::is_ecdsa)]),
-        (TWELFTH, &[vm.origin.as_ref().is_some_and(|origin| origin.snapshot.is_some())]),
         (NINTH, &[!is_default(&vm.targets)]),
         (EIGHTH, &[vm.replicated.is_some()]),
         (SIXTH, &[!vm.keys.is_empty()]),

@@ -116,6 +116,7 @@ impl Node {
                 let moving = moves::progress(vms, &host::moves()?);
                 let report = NodeVms {
                     format: format::NEWEST,
+                    on_trial: host::is_on_trial(),
                     name,
                     boot,
                     hosting,
@@ -158,6 +159,7 @@ impl Node {
         records.readable(&Key::report(self.id)).map_err(StoreError::from)?;
         let (last, boot) = (records.nodes.get(&self.id), host::boot()?);
         if let Some(report) = last.and_then(|last| last.clone().without_libvirt(boot)) {
+            let report = NodeVms { on_trial: host::is_on_trial(), ..report };
             self.report(store, records, &report).await?;
         }
         Ok(())

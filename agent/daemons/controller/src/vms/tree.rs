@@ -66,6 +66,7 @@ fn unseen(node: &NodeEntry) -> NodeVms {
     let features = Features::default();
     NodeVms {
         format: 0,
+        on_trial: false,
         name: node.name.clone(),
         boot,
         hosting: None,

@@ -56,6 +56,7 @@ fn view(vm: &Vm, seen: [Option<(u64, RunState)>; 2]) -> VmView {
             id(at),
             NodeVms {
                 networks: Report::default(),
+                on_trial: false,
                 format: 2,
                 name,
                 boot,

@@ -16,10 +16,18 @@ pub fn of_new(cluster: Cluster<'_>, wanted: &Spec, origin: Option<&Spec>) -> Spe
         return completed(&shared, wanted);
     }
     let mut spec = wanted.clone();
-    if spec.hardware.revision == 0 && cluster.require(TWELFTH).is_ok() {
+    if spec.hardware.revision == 0 && is_upgraded(cluster) {
         spec.hardware.revision = NEWEST_REVISION;
     }
     spec
+}
+
+/// Whether all nodes know format 12, and will keep it. Once a VM has it, a trial is that of a later release.
+fn is_upgraded(cluster: Cluster<'_>) -> bool {
+    let records = cluster.records;
+    let mut reports = cluster.names.keys().filter_map(|id| records.nodes.get(id));
+    let is_used = || records.vms.values().any(|vm| vm.value.format >= TWELFTH);
+    cluster.require(TWELFTH).is_ok() && (reports.all(|it| !it.on_trial) || is_used())
 }
 
 /// The description that a request means. Without a revision, the fields of format 12 that it lacks stay as they are.

@@ -5,7 +5,7 @@ use serde_json::{Value, from_value, json};
 
 use super::{World, vm};
 use crate::cluster::backups::{Header, SavedVm};
-use crate::cluster::records::{Refusal, Transaction};
+use crate::cluster::records::{Key, Refusal, Transaction};
 use crate::cluster::vms::changes::{edit, revision, trash};
 use crate::cluster::vms::format::{ELEVENTH, TWELFTH};
 use crate::cluster::vms::snapshots::{Action, Snapshot, begun};
@@ -48,6 +48,38 @@ fn only_new_vms_in_an_upgraded_cluster_get_the_newest_revision() {
     {
         let new = revision::of_new(World::new(format).cluster(), &plain, origin);
         assert_eq!(new.hardware.revision, expected);
+    }
+}
+
+#[test]
+fn first_vm_of_the_newest_revision_waits_for_the_end_of_a_trial() {
+    for (present, expected) in [("", 0), ("hardware: {revision: 2}", 2)] {
+        let (mut world, node) = (with(&mut [off(present)]), vm().place.node);
+        let mut report = world.records.nodes[&node].clone();
+        report.on_trial = true;
+        world.commit(&world.records.put_at(&Key::report(node), &report));
+        assert_eq!(revision::of_new(world.cluster(), &spec(""), None).hardware.revision, expected);
+    }
+}
+
+#[test]
+fn vm_returns_to_an_older_format_after_a_rollback_and_after_new_certificates() {
+    let mut vm = off("hardware: {revision: 2}");
+    vm.control.generation = 1;
+    assert_eq!(described(vm, "hardware: {revision: 1}").unwrap().format, 2);
+    let vm = Vm { format: TWELFTH, enrolls: true, ..off("secure_boot: true") };
+    assert_eq!(decision::created(&vm).format, 2);
+}
+
+#[test]
+fn secure_boot_is_switched_only_without_snapshots_of_the_variables() {
+    let records = World::new(TWELFTH).records;
+    for (fields, is_permitted) in [("firmware: uefi", false), ("firmware: bios", true)] {
+        let vm = off(fields);
+        let all = [Snapshot::new(&vm, "monday".to_owned().try_into().unwrap(), 7)];
+        assert_eq!(edit::check_switch(&records, &vm, Some(&all)).is_ok(), is_permitted);
+        let taking = begun(&vm, Action::Take, all[0].clone());
+        assert!(edit::check_switch(&records, &taking, Some(&[])).is_err());
     }
 }
 
