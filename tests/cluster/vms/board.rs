@@ -1,7 +1,12 @@
 //! Tests the choices of hardware. Each definition starts and moves, and QEMU's monitor shows the devices.
 
 use anyhow::{Context as _, Result, ensure};
-use serde_json::Value;
+use serde_json::{Value, json};
+use trilith_core::node::vms::definition::{Processor, definition};
+use trilith_core::node::vms::orders::Desired;
+use trilith_core::types::names::VmId;
+use trilith_core::types::vms::Order;
+use trilith_core::types::vms::features::Features;
 use trilith_tests::counter;
 use trilith_tests::lab::Lab;
 use trilith_tests::scenarios::Scenarios;
@@ -169,15 +174,21 @@ fn a_vm_boots_from_its_card(lab: &Lab) -> Result<()> {
     delete(lab, "pxe")
 }
 
+/// The cluster places no such VM on small nodes, so virsh gets its definition, without the mark of an ordered VM.
 fn a_large_vm_has_two_cells(lab: &Lab) -> Result<()> {
-    let like = "--image counter --cpus 34 --memory 1GiB --firmware bios --network none";
-    trilith(lab, &format!("vm create large {like}"))?;
-    // So many emulated CPUs would take all time of a small machine.
-    trilith(lab, "vm suspend large")?;
-    trilith(lab, "vm move large")?;
-    has(
-        &monitor(lab, "large", "--hmp info numa")?,
-        &["2 nodes", "node 1 cpus: 17 ", "node 1 size: 512 MB"],
-    )?;
-    delete(lab, "large")
+    let hardware = json!({"revision": 2, "no_seed": true});
+    let spec = json!({"cpus": 34, "memory": 1 << 30, "firmware": "bios", "disks": [], "nics": [], "hardware": hardware});
+    let order: Order =
+        serde_json::from_value(json!({"name": "large", "start": 1, "power": "on", "spec": spec}))?;
+    let id: VmId = serde_json::from_value(json!(UUID))?;
+    let processor = Processor { kvm: false, hidden: &Features::default(), address_bits: 0 };
+    let xml =
+        definition(&id, &order, &Desired::default(), processor).map_err(anyhow::Error::msg)?;
+    let host = lab.node("n4")?;
+    host.shell(&format!("sed /trilith:vm/d >/run/large.xml <<'END'\n{xml}\nEND"))?;
+    host.shell("virsh create --paused /run/large.xml")?;
+    let cells = host.shell("virsh qemu-monitor-command large --hmp info numa")?;
+    has(&cells, &["2 nodes", "node 1 cpus: 17 ", "node 1 size: 512 MB"])?;
+    host.shell("virsh dumpxml --migratable large | /usr/lib/trilith/trilith-drain admit")?;
+    host.shell("virsh destroy large").map(drop)
 }
