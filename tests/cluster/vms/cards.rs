@@ -17,13 +17,18 @@ use super::{SOON, node, refused, vm};
 const SHARED: &str = "005056000001";
 /// The address of the card with an unfiltered port.
 const ROUTER: &str = "bc2411000002";
+/// The address of the card with an ordinary port in the same network.
+const PLAIN: &str = "00155d000003";
+/// An address that no card has.
+const OTHER: &str = "020000000009";
 
 #[test]
 fn foreign_cards_get_multicast_move_and_are_fenced() -> Result<()> {
     let lab = &cluster()?;
     trilith(lab, "network create office --trunk lan")?;
     let like = COUNTER.replace("none", "upstream");
-    let cards = format!("--network office --mac 1={SHARED} --mac 2={ROUTER} --unfiltered 2=on");
+    let macs = format!("--mac 1={SHARED} --mac 2={ROUTER} --mac 3={PLAIN}");
+    let cards = format!("--network office --network office {macs} --unfiltered 2=on");
     trilith(lab, &format!("vm create fw {like} {cards}"))?;
     refused(lab, &format!("vm create two {like} --mac {ROUTER}"), "fw has the Ethernet address")?;
     refused(lab, &format!("vm create two {like} --mac 52:54:00:30:02:00"), "the node n2 has")?;
@@ -33,14 +38,39 @@ fn foreign_cards_get_multicast_move_and_are_fenced() -> Result<()> {
     trilith(lab, &format!("vm move fw --to {}", second.name()))?;
     is_connected(&second, &first)?;
     ready(lab)?;
-    let fenced = second.shell("nft list set bridge trilith-vms unfiltered")?;
-    ensure!(fenced.contains(ROUTER), "the keeper lacks the port: {fenced}");
-    second.until("the frames of the card pass", SOON, || send(&second, SHARED, 1))?;
-    cut_off(lab, second.name())?;
-    second.until("the kernel drops them", SOON, || {
-        ensure!(send(&second, SHARED, 1).is_err(), "they pass");
-        send(&second, "020000000009", 1)
-    })
+    falls_silent(lab, &second)
+}
+
+/// The frames do not come from QEMU, so freezing it would not stop them.
+fn falls_silent(lab: &Lab, node: &Container<'_>) -> Result<()> {
+    let expect = |expected: [bool; 4]| -> Result<()> {
+        let passed = [
+            crosses(node, [ROUTER, PLAIN], OTHER)?,
+            crosses(node, [PLAIN, ROUTER], PLAIN)?,
+            crosses(node, [PLAIN, ROUTER], OTHER)?,
+            send(node, SHARED, 1).is_ok(),
+        ];
+        ensure!(passed == expected, "router, ordinary, forged and upstream pass: {passed:?}");
+        send(node, OTHER, 1)
+    };
+    node.until("all but forged frames pass", SOON, || expect([true, true, false, true]))?;
+    cut_off(lab, node.name())?;
+    node.until("the VM is silent", SOON, || expect([false; 4]))
+}
+
+/// Whether a broadcast with this source address gets from one port to another. `tc` turns it round at the first port, as if
+/// the VM had sent it.
+fn crosses(node: &Container<'_>, [from, to]: [&str; 2], source: &str) -> Result<bool> {
+    let answer = node.shell(&format!(
+        "set -e; tc qdisc add dev tr-{from} clsact; trap 'tc qdisc delete dev tr-{from} clsact' EXIT
+tc filter add dev tr-{from} egress protocol 0x88b5 u32 match u32 0 0 action mirred ingress redirect dev tr-{from}
+python3 -c \"from socket import *; from select import select
+r = socket(AF_PACKET, SOCK_RAW); r.bind(('tr-{to}', 3)); s = socket(AF_PACKET, SOCK_RAW); s.bind(('tr-{from}', 0))
+frame = bytes.fromhex('ff' * 6 + '{source}' + '88b5' * 24); s.send(frame); got = None
+while got != frame and select([r], [], [], 1)[0]: got = r.recv(99)
+print(got == frame)\""
+    ))?;
+    Ok(answer.trim() == "True")
 }
 
 /// The lab's cluster with a trunk without VLANs.
@@ -75,7 +105,7 @@ fn is_connected(own: &Container<'_>, other: &Container<'_>) -> Result<()> {
     };
     own.until("the card gets multicast", SOON, || {
         let before = received()?;
-        send(other, "020000000009", 200)?;
+        send(other, OTHER, 200)?;
         let count = received()? - before;
         ensure!(count >= 200, "it has got {count} of 200 frames");
         Ok(())
