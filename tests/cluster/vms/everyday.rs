@@ -90,10 +90,13 @@ fn other_parts_of_the_seed_stay(lab: &Lab) -> Result<()> {
 }
 
 fn images_outlive_their_origin(lab: &Lab, qemu: &str) -> Result<()> {
-    trilith(lab, "vm to-image origin now")?;
+    let image = trilith(lab, "vm to-image origin now --json")?;
     trilith(lab, "vm to-image origin then --snapshot empty")?;
     refused(lab, "vm to-image origin now", "there is an image now already")?;
     let first = lab.node("n1")?;
+    let export = format!("{PROGRAM} libvirt export vm-{}-disk0", vm(lab, "origin")?.id);
+    let digest = first.shell(&format!("{export} | sha256sum | cut -c -64"))?;
+    ensure!(image.contains(digest.trim()), "{image} lacks the digest {digest}");
     first.until("all temporary snapshots are deleted", SOON, || {
         let listed = trilith(lab, "vm snapshots origin")?;
         ensure!(listed.lines().count() == 2 && listed.contains("empty"), "{listed}");

@@ -12,7 +12,6 @@ use serde_json::json;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tracing::warn;
-use trilith_core::cluster::replicas::peers::fingerprint;
 use trilith_core::cluster::vms::Image;
 use trilith_core::cluster::vms::api::{CaptureImage, CaptureNews, Problem};
 use trilith_core::cluster::vms::changes::images;
@@ -27,6 +26,7 @@ use crate::failure::Failure;
 use crate::programs::{self, Export, Import, ProgramError};
 use crate::request::{Path, Strict};
 use crate::routes::vms::snapshots::named;
+use crate::transfer::digest::Digest;
 use crate::transfer::moment::{Moment, disk};
 use crate::transfer::upload::storage;
 
@@ -37,7 +37,7 @@ const PERIOD: Duration = Duration::from_secs(5);
 struct Capture {
     work: JoinHandle<Result<Image, Failure>>,
     name: ImageName,
-    /// The key of its upload, which also identifies the image.
+    /// The key of its upload.
     key: String,
     /// The size of the disk in bytes.
     size: u64,
@@ -78,13 +78,13 @@ pub(crate) async fn post(
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
     let claim = claim(&call, &name).await?;
-    let key = fingerprint(trilith_host::uuid().as_bytes());
-    let (image, digest) = (name.clone(), Sha256::try_from(key.clone())?);
+    let key = trilith_host::uuid().to_string();
+    let (image, upload) = (name.clone(), key.clone());
     let work = spawn(async move {
         let fill = Box::pin(async {
             let moment = Moment::of(writer, &vm, &volume, snapshot).await?;
-            copy(&moment, &image, &digest.to_string()).await.map_err(|error| storage(&error))?;
-            Ok::<_, Failure>((moment.size, digest.clone()))
+            let digest = copy(&moment, &image, &upload).await.map_err(|error| storage(&error))?;
+            Ok::<_, Failure>((moment.size, Sha256::try_from(digest)?))
         });
         let stored = store(call, image.clone(), claim, true, fill).await;
         stored.inspect_err(|error| warn!("cannot make the image {image}: {error}"))
@@ -112,29 +112,33 @@ impl Capture {
     }
 }
 
-/// Fills the volume of an image as an upload does.
-async fn copy(from: &Moment, name: &ImageName, key: &str) -> Result<(), ProgramError> {
+/// Fills the volume of an image as an upload does, and returns the SHA-256 of its content.
+async fn copy(from: &Moment, name: &ImageName, key: &str) -> Result<String, ProgramError> {
     let (upload, volume) = (volumes::upload(name), volumes::image(name));
     let create = Command::Create { volume: upload.clone(), size: from.size, pool: None };
     programs::volumes(&[create]).await?;
     let mut import = Import::receive(&upload, key)?;
-    let passed = pass(&from.source, &mut import).await;
+    let passed = pass(from, &mut import).await;
     // The program ends by itself, so that it closes the volume.
     let ended = import.end().await;
-    passed.and(ended)?;
+    let digest = passed?;
+    ended?;
     programs::volumes(&[Command::Rename { from: upload, volume: volume.clone() }]).await?;
     // Between two programs, an upload on another node can replace the volume.
     let stored = programs::position(&volume, key).await?;
-    stored.map(drop).ok_or_else(|| ProgramError::Refused("another upload has this name".into()))
+    stored
+        .and(Some(digest))
+        .ok_or_else(|| ProgramError::Refused("another upload has this name".into()))
 }
 
-async fn pass(source: &str, import: &mut Import) -> Result<(), ProgramError> {
-    let mut export = Export::start(source, true)?;
+async fn pass(from: &Moment, import: &mut Import) -> Result<String, ProgramError> {
+    let (mut export, mut digest) = (Export::start(&from.source, true)?, Digest::new(from.size));
     while let Some((data, rest)) = export.next().await? {
+        digest.add(&data).await.map_err(|reason| ProgramError::Refused(reason.into()))?;
         if import.write(&data).await.is_err() {
             break;
         }
         export = rest;
     }
-    Ok(())
+    Ok(digest.finish())
 }
