@@ -108,63 +108,52 @@ fn write(answers: &Receiver<Receiver<Reply>>) -> io::Result<()> {
 }
 
 /// Carries out one command and returns its answer.
-#[expect(clippy::too_many_lines, reason = "one short arm for each command")]
 fn carry_out(pool: &Pool, command: &Command) -> Result<Value, String> {
-    match command {
+    let (action, name, done) = match command {
         Command::Create { volume, size, pool: data } => {
-            create(pool, volume, *size, data.as_deref()).map_err(failed("create", volume))?;
+            ("create", volume, create(pool, volume, *size, data.as_deref()))
         }
         Command::Clone { from, volume, size, pool: data } => {
-            clone(pool, from, volume, *size, data.as_deref())
-                .map_err(|error| format!("cannot clone {from} to {volume}: {}", reason(&error)))?;
+            let done = clone(pool, from, volume, *size, data.as_deref()).map(Value::from);
+            return done.map_err(|it| format!("cannot clone {from} to {volume}: {}", reason(&it)));
         }
         Command::Copy { from, volume, size, pool: data } => {
-            copy(pool, from, volume, *size, data.as_deref()).map_err(failed("copy", from))?;
+            ("copy", from, copy(pool, from, volume, *size, data.as_deref()))
         }
         Command::Duplicate { from, volume, size, pool: data } => {
-            content::duplicate(pool, from, volume, *size, data.as_deref())
-                .map_err(failed("copy", from))?;
+            ("copy", from, content::duplicate(pool, from, volume, *size, data.as_deref()))
         }
+        Command::Transfer { from, volume } => ("copy", from, transfer::copy(pool, from, volume)),
+        Command::Replace { volume, old, data } => {
+            ("write", volume, content::replace(pool, volume, old, data))
+        }
+        Command::Extend { volume, size } => ("extend", volume, grow(pool, volume, *size)),
+        Command::Write { volume, size, data } => {
+            ("write", volume, write_all(pool, volume, *size, data))
+        }
+        Command::Fill { volume, size, data } => ("create", volume, fill(pool, volume, *size, data)),
+        Command::Rename { from, volume } => ("rename", from, rename(pool, from, volume)),
+        Command::Remove { volume } => ("remove", volume, remove(pool, volume)),
+        Command::Snapshot { volume } => ("make a snapshot of", volume, snapshot(pool, volume)),
+        Command::Enroll { volume } => return variables::enroll(pool, volume).map(Value::from),
+        Command::Group { name, command } => return groups::carry_out(pool, name, command),
+        Command::RemoveAll { prefix } => return remove_all(pool, prefix).map(Value::from),
         Command::Read { volume } => {
             return content::read(pool, volume).map(Value::from).map_err(failed("read", volume));
-        }
-        Command::Replace { volume, old, data } => {
-            content::replace(pool, volume, old, data).map_err(failed("write", volume))?;
-        }
-        Command::Extend { volume, size } => {
-            grow(pool, volume, *size).map_err(failed("extend", volume))?;
-        }
-        Command::Write { volume, size, data } => {
-            write_all(pool, volume, *size, data).map_err(failed("write", volume))?;
-        }
-        Command::Fill { volume, size, data } => {
-            fill(pool, volume, *size, data).map_err(failed("create", volume))?;
-        }
-        Command::Transfer { from, volume } => transfer::carry_out(pool, from, volume)?,
-        Command::Enroll { volume } => variables::enroll(pool, volume)?,
-        Command::Group { name, command } => return groups::carry_out(pool, name, command),
-        Command::Rename { from, volume } => {
-            rename(pool, from, volume).map_err(failed("rename", from))?;
-        }
-        Command::Remove { volume } => remove(pool, volume).map_err(failed("remove", volume))?,
-        Command::RemoveAll { prefix } => {
-            for volume in list(pool, prefix)? {
-                remove(pool, &volume).map_err(failed("remove", &volume))?;
-            }
-        }
-        Command::Snapshot { volume } => {
-            snapshot(pool, volume).map_err(failed("make a snapshot of", volume))?;
         }
         Command::Watchers { volume } => {
             return watchers(pool, volume).map(Value::from).map_err(failed("look at", volume));
         }
         Command::Size { volume } => {
-            let size = size(pool, volume).map_err(failed("look at", volume))?;
-            return Ok(json!(size));
+            return size(pool, volume).map(|it| json!(it)).map_err(failed("look at", volume));
         }
         Command::List { prefix } => return list(pool, prefix).map(Value::from),
-    }
-    Ok(Value::Null)
+    };
+    done.map(|()| Value::Null).map_err(failed(action, name))
+}
+
+fn remove_all(pool: &Pool, prefix: &str) -> Result<(), String> {
+    list(pool, prefix)?.iter().try_for_each(|it| remove(pool, it).map_err(failed("remove", it)))
 }
 
 fn list(pool: &Pool, prefix: &str) -> Result<Vec<String>, String> {

@@ -1,20 +1,12 @@
 //! Carries out the commands that read the content of a volume.
 
 use std::io::{self, ErrorKind};
-use std::thread;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use trilith_core::cluster::vms::extents;
 
-use super::{create, extend, open};
-use crate::copy::result;
-use crate::pool::{ORDER, Pool, Volume};
-
-/// The entry in the metadata of a copy with the number of the first object that it may lack.
-const COPIED: &str = "trilith.copied";
-/// The number of objects that are copied at the same time.
-const AT_ONCE: usize = 4;
+use super::{create, extend, open, transfer};
+use crate::pool::Pool;
 
 /// Copies a snapshot. The volume gets its name last, and an interrupted copy continues.
 pub(super) fn duplicate(
@@ -27,39 +19,14 @@ pub(super) fn duplicate(
     if let Some(now) = super::size(pool, name)? {
         return extend(pool, name, (now, size));
     }
-    let source = pool.source(from)?.ok_or(ErrorKind::NotFound)?;
-    let least = source.size()?;
+    let least = super::size(pool, from)?.ok_or(ErrorKind::NotFound)?;
     if size < least {
         return Err(io::Error::other(format!("the image has {least} bytes, the disk only {size}")));
     }
     let new = format!("{name}.new");
     create(pool, &new, size, data)?;
-    let target = open(pool, &new)?;
-    let first: u64 = target.metadata(COPIED)?.parse().unwrap_or_default();
-    let objects: Vec<u64> = source.changes(None)?.range(first..).copied().collect();
-    pool.meter.begin(objects.len().div_ceil(AT_ONCE) as u64);
-    for some in objects.chunks(AT_ONCE) {
-        copy(&source, &target, some)?;
-        some.last().map_or(Ok(()), |last| target.set_metadata(COPIED, &(last + 1).to_string()))?;
-        pool.meter.step();
-    }
-    drop(target);
-    pool.confirm(from)?;
+    transfer::copy(pool, from, &new)?;
     pool.rename(&new, name)
-}
-
-/// Copies objects at the same time, without their holes.
-fn copy(source: &Volume<'_>, target: &Volume<'_>, objects: &[u64]) -> io::Result<()> {
-    let one = &|number: u64| -> io::Result<()> {
-        let object = source.object(number)?;
-        let mut ranges = extents::filled(&object).into_iter();
-        ranges.try_for_each(|it| target.write((number << ORDER) + it.start as u64, &object[it]))
-    };
-    thread::scope(|scope| {
-        let running: Vec<_> = objects.iter().map(|&it| scope.spawn(move || one(it))).collect();
-        running.into_iter().try_for_each(result)
-    })?;
-    target.flush()
 }
 
 /// Reads the first object of a volume.
