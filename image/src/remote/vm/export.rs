@@ -75,14 +75,15 @@ pub(super) fn run(options: &Options) -> Result<Exit> {
     let format = target.checked_format()?;
     target.reach.with(|api| {
         let vm: VmView = api.get(&path(name))?;
-        if vm.state == ViewState::Off && snapshot.is_none() && !all_disks {
+        let has_copies = knows_copies(api)?;
+        if (vm.state == ViewState::Off || !has_copies) && snapshot.is_none() && !all_disks {
             let source = format!("{}/disks/{disk}", path(name));
             return save(api, &[(source, target.output.clone())], format);
         }
         // An older node would ignore the snapshot, and send the present content.
         ensure!(
-            knows_copies(api)?,
-            "this cluster only exports single disks of VMs that are off: upgrade it, or run `trilith vm stop {name}`"
+            has_copies,
+            "this cluster only exports single disks of VMs that are off: upgrade it"
         );
         if let Some(snapshot) = snapshot {
             let found = snapshots::find(api, name, snapshot)?;

@@ -52,6 +52,8 @@ pub(crate) async fn export(
     // Only coordinators have a key for Ceph.
     api.may_change(&uri)?;
     edit::settled(&api, &name).await;
+    // The removal of a temporary snapshot changes the record, which would end the export.
+    snapshots::cleaned(&api, &name).await;
     let records = api.records()?;
     let vm = &records.vm_named(&name)?.value;
     let (volume, size) = disk(vm, number)?;
