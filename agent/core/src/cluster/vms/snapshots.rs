@@ -177,6 +177,7 @@ pub fn done(vm: &Vm) -> Vm {
     let mut next = vm.clone();
     if let Some(Operation { action: Action::Delete, snapshot, .. }) = next.snapshot.take() {
         next.temporary.retain(|it| it.snapshot != snapshot);
+        next.format = next.format.min(super::format::least(&next));
     }
     if vm.rolls_back() {
         next.volumes = Volumes::Wanted;

@@ -107,8 +107,8 @@ pub fn silent() -> Refusal {
 /// The records of a VM, without the disks that it has got since a snapshot.
 pub fn saved(mut record: Vm, snapshot: &Snapshot, records: &records::Snapshot) -> SavedVm {
     record.spec.disks.truncate(snapshot.volumes.iter().filter(|it| it.starts_with("disk")).count());
-    record.forget_targets();
     record.temporary.clear();
+    record.forget_targets();
     let volume = |part: &String| {
         records.volumes.values().map(|it| &it.value).find(|it| volumes::separate(&it.id) == *part)
     };
