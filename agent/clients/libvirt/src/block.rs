@@ -1,13 +1,17 @@
 //! Copies a disk of a running VM. Disks have libvirt's names, such as `sda`.
 
 use std::ffi::CString;
-use std::ptr;
 
 use virt::domain::Domain;
 use virt::error::Error;
 use virt::sys;
 
 use crate::done;
+use crate::limits::parameter;
+
+/// The unit of a copy in bytes: one of Ceph's objects. QEMU keeps a hole only if it begins and ends with an object. With a
+/// smaller unit, one write of the VM shifts all later pieces, and the rest of the disk is filled with zeros.
+const UNIT: u32 = 4 << 20;
 
 /// Begins to copy a disk to a volume that exists. Each write of the VM waits for both, so the copy always catches up.
 pub fn copy(vm: &Domain, disk: &str, definition: &str) -> Result<(), Error> {
@@ -15,9 +19,14 @@ pub fn copy(vm: &Domain, disk: &str, definition: &str) -> Result<(), Error> {
         | sys::VIR_DOMAIN_BLOCK_COPY_TRANSIENT_JOB
         | sys::VIR_DOMAIN_BLOCK_COPY_SYNCHRONOUS_WRITES;
     let (disk, xml) = (text(disk), text(definition));
-    // SAFETY: the VM's object is valid while it is borrowed, both texts end with a zero, and there are no parameters.
+    let mut unit = sys::virTypedParameter {
+        type_: sys::VIR_TYPED_PARAM_UINT.cast_signed(),
+        value: sys::_virTypedParameterValue { ui: UNIT },
+        ..parameter(("granularity", 0))
+    };
+    // SAFETY: the VM's object is valid while it is borrowed, both texts end with a zero, and there is one parameter.
     done(unsafe {
-        sys::virDomainBlockCopy(vm.as_ptr(), disk.as_ptr(), xml.as_ptr(), ptr::null_mut(), 0, flags)
+        sys::virDomainBlockCopy(vm.as_ptr(), disk.as_ptr(), xml.as_ptr(), &raw mut unit, 1, flags)
     })
 }
 

@@ -19,7 +19,7 @@ pub fn disk(vm: &Domain, name: &str, iops: u64, bandwidth: u64) -> Result<(), Er
     })
 }
 
-fn parameter((name, ul): (&str, u64)) -> sys::virTypedParameter {
+pub(crate) fn parameter((name, ul): (&str, u64)) -> sys::virTypedParameter {
     let mut field = [0; 80];
     field.iter_mut().zip(name.bytes()).for_each(|(to, from)| *to = c_char::from_ne_bytes([from]));
     sys::virTypedParameter {
