@@ -29,7 +29,7 @@ pub struct Job {
 pub enum Call {
     /// Store [`Done`], then begin to copy a disk to the volume with this definition. After an error, store [`refused`].
     Begin(String, String),
-    /// Store [`Done`], suspend the VM, then change a disk to its copy. If that fails, end the job.
+    /// Store [`Done`], suspend the VM, then change a disk to its copy. If that fails, end the job and store [`refused`].
     Switch(String),
     /// End the job of a disk.
     Abort(String),
@@ -37,6 +37,8 @@ pub enum Call {
     Note,
     /// Like [`Action::Resume`].
     Resume,
+    /// End QEMU. The VM starts again with the volume in its description.
+    Cut,
 }
 
 /// Finds the job in libvirt's description of a running VM.
@@ -47,7 +49,7 @@ pub(super) fn read(root: Node<'_, '_>) -> Option<Job> {
     })
 }
 
-/// The result of a [`Call::Begin`] that has failed.
+/// The result of a [`Call::Begin`] or [`Call::Switch`] that has failed.
 #[must_use]
 pub fn refused(mut done: Done, reason: &str) -> Done {
     if let Some(mirror) = &mut done.mirror {
@@ -81,6 +83,7 @@ pub(super) fn next(
     // The agent holds back a step with the same text as an earlier one.
     let verb = match (&call, &phase) {
         (Call::Abort(_), _) => "abort",
+        (Call::Cut, _) => "end QEMU after an unclear switch to",
         (_, Some(Phase::Begun)) => "begin",
         (_, Some(Phase::Ready)) => "offer",
         (_, Some(Phase::Held)) => "switch to",
@@ -110,6 +113,10 @@ fn follow(
     }
     let has_failed = matches!(phase, Phase::Failed(_));
     match (&hardware.mirror, order.mirror.as_ref().filter(|it| it.to == *to)) {
+        // If libvirt has crashed during the switch, it names the former volume although QEMU uses the new one.
+        (None, _) if *phase == Phase::Held && hardware.paused => {
+            Some((Call::Cut, Some(Phase::Held)))
+        }
         (None, None) => Some((Call::Note, None)),
         (Some(job), None) => Some((Call::Abort(job.disk.clone()), Some(phase.clone()))),
         _ if has_failed => None,

@@ -4,7 +4,7 @@ use trilith_core::node::vms::mirror::{Call, Job, refused};
 use trilith_core::types::vms::live::Done;
 
 use super::emulator::Emulator;
-use super::{Answer, Run};
+use super::{Answer, Run, Why};
 use crate::ceph;
 
 impl Emulator {
@@ -27,6 +27,10 @@ impl Emulator {
                 self.pivot(disk, to).await
             }
             Call::Abort(_) => self.with(|it| it.hardware.mirror = None),
+            Call::Cut => {
+                self.end(Why::Destroyed);
+                Ok(())
+            }
             Call::Note => self.store(done).await,
             Call::Resume => {
                 self.switch(Run::Suspended, Run::Running).await?;

@@ -82,6 +82,8 @@ enum Fault {
     Migration,
     /// The agent ends between two calls of its next step.
     Interruption,
+    /// libvirt crashes before it has noted a switch.
+    Amnesia,
 }
 
 /// A VM that writes all the time. Orders and reports arrive late.
@@ -95,6 +97,8 @@ struct Site {
     qemu: Option<Hardware>,
     /// The last write in each volume.
     volumes: BTreeMap<String, u32>,
+    /// The volume that QEMU uses, if libvirt names another one.
+    hidden: Option<String>,
     written: u32,
     is_interrupted: bool,
 }
@@ -110,6 +114,7 @@ impl Site {
             done: Done::default(),
             qemu: Some(Hardware { disks, ..Hardware::default() }),
             volumes: [(from, 1)].into(),
+            hidden: None,
             written: 1,
             is_interrupted: false,
         }
@@ -162,7 +167,8 @@ impl Site {
         let target = self.target();
         let Some(qemu) = self.qemu.as_mut().filter(|it| !it.paused) else { return };
         self.written += 1;
-        *self.volumes.get_mut(qemu.disks.keys().next().unwrap()).unwrap() = self.written;
+        let used = self.hidden.iter().chain(qemu.disks.keys()).next().unwrap();
+        *self.volumes.get_mut(used).unwrap() = self.written;
         if let Some((job, copy)) = qemu.mirror.as_mut().zip(self.volumes.get_mut(&target)) {
             (job.is_ready, *copy) = (true, self.written);
         }
@@ -196,19 +202,25 @@ impl Site {
             Call::Switch(_) => qemu.paused = true,
             Call::Abort(_) => qemu.mirror = None,
             Call::Resume => qemu.paused = false,
+            Call::Cut => self.qemu = None,
             Call::Begin(..) | Call::Note => {}
         }
     }
 
     fn suffer(&mut self, fault: Fault) {
         let is_revocable = self.vm.open_disk_work().is_some_and(Work::is_revocable);
+        let is_held = self.done.mirror.as_ref().is_some_and(|it| it.phase == Phase::Held);
         match fault {
             Fault::Crash => self.qemu = None,
             Fault::BrokenCopy => {
-                self.qemu = self.qemu.take().map(|it| Hardware { mirror: None, ..it })
+                self.qemu = self.qemu.take().map(|it| Hardware { mirror: None, ..it });
             }
             Fault::Cancellation if is_revocable => self.vm = abandoned(&self.vm, "cancelled"),
-            Fault::Cancellation => {}
+            Fault::Amnesia if is_held => {
+                self.hidden = Some(self.target());
+                self.qemu = Self::new(&self.vm).qemu.map(|it| Hardware { paused: true, ..it });
+            }
+            Fault::Cancellation | Fault::Amnesia => {}
             Fault::Migration => self.vm = moves::requested(&self.vm, id(2), 1),
             Fault::Interruption => self.is_interrupted = true,
         }
@@ -237,9 +249,9 @@ fn play(vm: &Vm, mut seed: u64, faults: &[Fault], at: u64) -> bool {
 
 #[test]
 fn the_description_names_a_volume_with_all_writes_whatever_fails_when() {
-    use Fault::{BrokenCopy, Cancellation, Crash, Interruption, Migration};
+    use Fault::{Amnesia, BrokenCopy, Cancellation, Crash, Interruption, Migration};
     let vm = moving(&started(Power::On));
-    let single = [Crash, BrokenCopy, Cancellation, Migration, Interruption];
+    let single = [Crash, BrokenCopy, Cancellation, Migration, Interruption, Amnesia];
     for seed in 0..2 {
         assert!(play(&vm, seed, &[], 0));
         for faults in single.chunks(1).chain([&[Interruption, BrokenCopy][..]]) {

@@ -31,10 +31,13 @@ pub(super) fn change(vm: &Domain, call: &Call, done: Done) -> Result<(), Error> 
             block::copy(vm, disk, xml).or_else(|error| store(vm, &refused(done, error.message())))
         }
         Call::Switch(disk) => {
-            live::change(vm, &Action::Suspend, done)?;
-            block::pivot(vm, disk).or_else(|_| block::abort(vm, disk))
+            live::change(vm, &Action::Suspend, done.clone())?;
+            let Err(error) = block::pivot(vm, disk) else { return Ok(()) };
+            block::abort(vm, disk)?;
+            store(vm, &refused(done, error.message()))
         }
         Call::Abort(disk) => block::abort(vm, disk),
+        Call::Cut => vm.destroy(),
         Call::Note => store(vm, &done),
         Call::Resume => live::change(vm, &Action::Resume, done),
     }
