@@ -6,15 +6,17 @@ use std::process::Stdio;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 use trilith_core::cluster::vms::api::ViewState;
-use trilith_tests::command::{output, run};
+use trilith_tests::api;
+use trilith_tests::command::output;
 use trilith_tests::journal::{self, Record};
-use trilith_tests::lab::Lab;
-use trilith_tests::quorums::PATIENCE;
+use trilith_tests::lab::{Lab, Spec};
+use trilith_tests::quorums::{PATIENCE, start};
 use trilith_tests::scenarios::Scenarios;
 
-use super::{LIKE, add_image, cluster, node, process, refused, trilith, vm};
+use super::{LIKE, add_image, node, process, refused, trilith, vm};
+use crate::backups::Setup;
 
-/// The pool that the test adds to the cluster file.
+/// The second pool.
 const CODED: &str = "machines-ec-2-2";
 /// The bytes for the journal at the beginning of the first disk.
 const JOURNAL: usize = 4 << 20;
@@ -24,21 +26,21 @@ const FILLED: usize = 52 << 20;
 #[test]
 fn disks_move_between_pools_and_leave_their_vm() -> Result<()> {
     let mut all = Scenarios::start();
-    let lab = &cluster()?;
+    let lab = Setup::lab(Spec::sample()?)?;
+    start(&lab, &lab.names())?;
+    api::prepare(&lab)?;
+    let setup = Setup::of(lab)?;
+    let lab = &setup.lab;
     prepare(lab)?;
     all.require("a move while the VM writes", a_disk_moves_while_its_vm_writes(lab))?;
     all.check("a cancelled move, and a killed QEMU", interrupted_moves_lose_nothing(lab));
     all.check("a move while the VM is off", a_disk_moves_while_its_vm_is_off(lab));
+    all.require("a backup with a gap", moved_disks_with_a_gap_are_restored(lab))?;
     all.check("disks become volumes", disks_become_volumes(lab));
     all.finish()
 }
 
 fn prepare(lab: &Lab) -> Result<()> {
-    lab.cluster().edit(|file| {
-        file["ceph"]["erasure"]["data"] = 2.into();
-        file["ceph"]["erasure"]["parity"] = 2.into();
-    })?;
-    lab.inside(|| run(&mut lab.cluster().apply(&[])?))?;
     let mut image = journal::disk()?;
     image.resize(JOURNAL, 0);
     image.resize(FILLED, 7);
@@ -83,6 +85,11 @@ fn check(lab: &Lab, pool: &str, printed: &[Record]) -> Result<()> {
     ensure!(all.matches("-disk0").count() == 1, "{all}");
     let objects = n1.shell(&format!("timeout 60 rados --pool {pool} ls"))?;
     ensure!(objects.matches("rbd_data.").count() < 60, "the copy is not thin: {objects:.2000}");
+    has_data(lab, printed)
+}
+
+fn has_data(lab: &Lab, printed: &[Record]) -> Result<()> {
+    let (n1, name) = (lab.node("n1")?, first(lab)?);
     let line = format!("timeout 60 rbd export --no-progress {name} - | head -c {FILLED}");
     let disk = output(n1.command("sh")?.args(["-c", &line]))?.stdout;
     ensure!(disk.len() == FILLED && disk[JOURNAL..].iter().all(|it| *it == 7), "data is lost");
@@ -96,6 +103,11 @@ fn a_disk_moves_while_its_vm_writes(lab: &Lab) -> Result<()> {
     refused(lab, &format!("vm move-disk w 1 {CODED}"), "vm delete-snapshot w early")?;
     trilith(lab, "vm delete-snapshot --yes w early")?;
     refused(lab, "vm move-disk w 1 machines-none", "there is no pool")?;
+    let (n1, quota) = (lab.node("n1")?, format!("timeout 60 ceph osd pool set-quota {CODED}"));
+    n1.shell(&format!("{quota} max_bytes {FILLED}"))?;
+    refused(lab, &format!("vm move-disk w 1 {CODED}"), "MiB of data")?;
+    // The data fits into this, and the size of the disk does not.
+    n1.shell(&format!("{quota} max_bytes {}", 20 * FILLED))?;
     trilith(lab, &format!("vm move-disk w 1 {CODED}"))?;
     trilith(lab, "vm move w")?;
     let after = written(lab)?;
@@ -113,11 +125,15 @@ fn interrupt(lab: &Lab, fault: impl FnOnce(&str) -> Result<String>) -> Result<St
     let begin = || trilith(lab, "vm move-disk w 1 machines --detach --json");
     let task: Value = serde_json::from_str(&n1.until("the disks are free", PATIENCE, begin)?)?;
     let (task, host) = (task["id"].as_str().context("no task")?, node(lab, &vm(lab, "w")?)?);
-    let mirror = format!("virsh dumpxml {} | grep '<mirror'", vm(lab, "w")?.id);
-    host.until("QEMU copies", PATIENCE, || host.shell(&mirror))?;
+    let nodes = format!("virsh qemu-monitor-command {} query-named-block-nodes", vm(lab, "w")?.id);
+    host.until("QEMU copies whole objects", PATIENCE, || {
+        let shown = host.shell(&nodes)?.replace(' ', "");
+        ensure!(shown.contains("\"granularity\":4194304"), "{shown}");
+        Ok(())
+    })?;
     refused(lab, "vm snapshot w during", "disk 1 moves to machines")?;
     fault(task)?;
-    limit(0).map(|_| task.to_owned())
+    n1.until("the limit is lifted", PATIENCE, || limit(0)).map(|_| task.to_owned())
 }
 
 fn interrupted_moves_lose_nothing(lab: &Lab) -> Result<()> {
@@ -143,8 +159,23 @@ fn a_disk_moves_while_its_vm_is_off(lab: &Lab) -> Result<()> {
     check(lab, "machines", &[last])
 }
 
-fn disks_become_volumes(lab: &Lab) -> Result<()> {
+fn moved_disks_with_a_gap_are_restored(lab: &Lab) -> Result<()> {
     trilith(lab, "vm remove-disk --yes w 2")?;
+    trilith(lab, "vm start w")?;
+    let (last, saved) = (written(lab)?, first(lab)?);
+    trilith(lab, "backup create w")?;
+    trilith(lab, "vm stop --now w")?;
+    // The former copy has a snapshot for the next backup, which must not prevent its removal.
+    let line = format!("vm move-disk w 1 {CODED}");
+    lab.node("n1")?.until("the backup has released the disks", PATIENCE, || trilith(lab, &line))?;
+    trilith(lab, "backup restore w --replace --start")?;
+    let printed = [last, written(lab)?];
+    trilith(lab, "vm stop --now w")?;
+    ensure!(first(lab)? == saved, "the VM does not use {saved}");
+    has_data(lab, &printed)
+}
+
+fn disks_become_volumes(lab: &Lab) -> Result<()> {
     trilith(lab, "volume undelete w-disk2")?;
     trilith(lab, "volume attach w-disk2 w")?;
     trilith(lab, "vm snapshot w gap")?;
