@@ -109,6 +109,15 @@ impl Pool {
         percent.and_then(|percent| percent.try_into().ok()).unwrap_or(100)
     }
 
+    /// Why it takes no disk with this number of bytes of data. A full pool would stop all its VMs.
+    pub fn refuses(&self, bytes: u64) -> Option<String> {
+        let room = self.free.saturating_sub(self.used.saturating_add(self.free) / 10);
+        let (name, needed, left) = (&self.name, size(bytes), size(room));
+        (bytes > room).then(|| format!(
+            "the disk has {needed} of data, and the pool {name} is 90 % full after {left}: add disks, or choose another pool"
+        ))
+    }
+
     /// The warning for people if it is full or nearly full.
     pub fn warning(&self) -> Option<String> {
         let (name, percent) = (&self.name, self.percent());
@@ -144,6 +153,11 @@ mod tests {
         let plain = pool(10, 90, 0);
         assert_eq!((plain.free, plain.percent(), plain.promised), (90, 10, 2 << 30));
         assert_eq!([pool(10, 90, 30).free, pool(10, 90, 5).free, pool(10, 9, 30).free], [20, 0, 9]);
+    }
+
+    #[test]
+    fn a_moved_disk_leaves_a_tenth_of_the_pool_free() {
+        assert_eq!([60, 61].map(|it| pool(30, 70, 0).refuses(it).is_some()), [false, true]);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::io::{self, ErrorKind};
 use std::thread;
 
+use serde_json::Value;
 use trilith_core::cluster::vms::extents;
 
 use super::{failed, open};
@@ -20,6 +21,13 @@ const SHARE: usize = 32;
 /// Copies the objects that are still missing.
 pub(super) fn carry_out(pool: &Pool, from: &str, to: &str) -> Result<(), String> {
     copy(pool, from, to).map_err(failed("copy", from))
+}
+
+/// The bytes of all objects that a copy would have.
+pub(super) fn used(pool: &Pool, name: &str) -> io::Result<Value> {
+    let volume = pool.volume(name, Mode::Read)?.ok_or(ErrorKind::NotFound)?;
+    let objects = volume.changes(None)?.len() as u64;
+    Ok(Value::from(objects << ORDER))
 }
 
 fn copy(pool: &Pool, from: &str, to: &str) -> io::Result<()> {

@@ -4,7 +4,7 @@ use axum::response::Response;
 use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::api::{Fault, Problem, TrashVm, VmView};
 use trilith_core::cluster::vms::changes::disks::{DetachDisk, Fate, MoveDisk, Wish, requested};
-use trilith_core::cluster::vms::pools::Pool;
+use trilith_core::cluster::vms::disks::Work;
 use trilith_core::cluster::vms::storage::Command;
 use trilith_core::cluster::vms::tasks::Goal;
 use trilith_core::types::names::VolumeId;
@@ -102,10 +102,10 @@ async fn begin(call: &Call, name: &str, disk: usize, fate: &Fate) -> Result<Resp
         // The version of the record proves that no snapshot was taken since Ceph has answered.
         let all = groups::all(&vm.value).await?;
         let draft = requested(call.api.cluster(&records), &vm.value, wish, &all)?;
-        if let Fate::Pool(pool) = fate {
-            has_room(&records, pool).await?;
-        } else if let Some(work) = draft.vms.first().and_then(Vm::open_disk_work) {
-            exists(&work.from).await?;
+        match (draft.vms.first().and_then(Vm::open_disk_work), fate) {
+            (Some(work), Fate::Pool(_)) => has_room(&records, work).await?,
+            (Some(work), _) => exists(&work.from).await?,
+            (None, _) => {}
         }
         call.attempt(&records, (&action, Goal::Changed), draft).await
     })
@@ -113,14 +113,20 @@ async fn begin(call: &Call, name: &str, disk: usize, fate: &Fate) -> Result<Resp
     .one()
 }
 
-/// Refuses a pool that is missing or nearly full.
-async fn has_room(records: &Records, pool: &str) -> Result<(), Failure> {
-    let list = pools::read(records).await?;
+/// Refuses a pool that is missing, or too small for the data.
+async fn has_room(records: &Records, work: &Work) -> Result<(), Failure> {
+    let (list, pool) = (pools::read(records).await?, work.to.pool());
     if let Some(reason) = list.lacks(pool) {
         return Err(Failure::wrong(vec![Fault::new("/pool", reason)]));
     }
-    let warning = list.pools.iter().find(|it| it.name == pool).and_then(Pool::warning);
-    warning.map_or(Ok(()), |reason| Err(Failure::conflict(reason)))
+    let refusal = |bytes: u64| list.pools.iter().find(|it| it.name == pool)?.refuses(bytes);
+    if refusal(work.to.size).is_none() {
+        return Ok(());
+    }
+    let used = programs::volumes(&[Command::Used { volume: work.from.clone() }]).await;
+    let used = used.map_err(|error| Failure::internal(error.to_string()))?;
+    let used = used.first().and_then(serde_json::Value::as_u64).unwrap_or(work.to.size);
+    refusal(used).map_or(Ok(()), |reason| Err(Failure::conflict(reason)))
 }
 
 /// Refuses a disk that Ceph has lost. The controller would try to rename it for ever.
