@@ -238,7 +238,7 @@ pub struct Image {
     pub name: ImageName,
     /// The size of a disk with this image in bytes.
     pub size: u64,
-    /// SHA-256 of the file that was added; a random value for an image from a VM.
+    /// SHA-256 of the file that was added, or of the raw disk of a VM.
     #[schema(value_type = String)]
     pub sha256: Sha256,
     /// When it was added, in seconds since 1970-01-01 UTC.

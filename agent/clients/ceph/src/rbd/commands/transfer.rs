@@ -6,9 +6,9 @@ use std::thread;
 use serde_json::Value;
 use trilith_core::cluster::vms::extents;
 
-use super::{failed, open};
+use super::open;
 use crate::copy::result;
-use crate::pool::{Mode, ORDER, Pool, Volume};
+use crate::pool::{ORDER, Pool, Volume};
 
 /// The entry in the metadata of the new volume with the number of the next object, or [`COMPLETE`].
 const ENTRY: &str = "trilith.transfer";
@@ -19,18 +19,7 @@ const AT_ONCE: usize = 4;
 const SHARE: usize = 32;
 
 /// Copies the objects that are still missing.
-pub(super) fn carry_out(pool: &Pool, from: &str, to: &str) -> Result<(), String> {
-    copy(pool, from, to).map_err(failed("copy", from))
-}
-
-/// The bytes of all objects that a copy would have.
-pub(super) fn used(pool: &Pool, name: &str) -> io::Result<Value> {
-    let volume = pool.volume(name, Mode::Read)?.ok_or(ErrorKind::NotFound)?;
-    let objects = volume.changes(None)?.len() as u64;
-    Ok(Value::from(objects << ORDER))
-}
-
-fn copy(pool: &Pool, from: &str, to: &str) -> io::Result<()> {
+pub(super) fn copy(pool: &Pool, from: &str, to: &str) -> io::Result<()> {
     let target = open(pool, to)?;
     // A VM may use a complete copy. Until then, the lock cuts off the process of a former controller.
     if target.metadata(ENTRY)? != COMPLETE {
@@ -41,7 +30,7 @@ fn copy(pool: &Pool, from: &str, to: &str) -> io::Result<()> {
         return Ok(());
     }
     let next: u64 = next.parse().unwrap_or_default();
-    let source = pool.volume(from, Mode::Read)?.ok_or(ErrorKind::NotFound)?;
+    let source = pool.source(from)?.ok_or(ErrorKind::NotFound)?;
     let all: Vec<u64> = source.changes(None)?.into_iter().collect();
     pool.meter.begin(all.len() as u64);
     let (copied, rest) = all.split_at(all.partition_point(|it| *it < next));
@@ -60,6 +49,7 @@ fn copy(pool: &Pool, from: &str, to: &str) -> io::Result<()> {
         })?;
         target.flush()?;
     }
+    pool.confirm(from)?;
     target.set_metadata(ENTRY, COMPLETE)
 }
 
@@ -68,4 +58,11 @@ fn object(source: &Volume<'_>, target: &Volume<'_>, number: u64) -> io::Result<(
     extents::filled(&data)
         .into_iter()
         .try_for_each(|it| target.write(at + it.start as u64, &data[it]))
+}
+
+/// The bytes of all objects that a copy would have.
+pub(super) fn used(pool: &Pool, name: &str) -> io::Result<Value> {
+    let volume = pool.source(name)?.ok_or(ErrorKind::NotFound)?;
+    let objects = volume.changes(None)?.len() as u64;
+    Ok(Value::from(objects << ORDER))
 }
