@@ -253,6 +253,9 @@ pub struct NodeVms {
     /// The newest format of a VM's record that it can handle; 0 from releases that know only the first one.
     #[serde(default)]
     pub format: u16,
+    /// Whether its release has yet to pass the health check, so that it may return to the former one.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub on_trial: bool,
     /// Its short name.
     #[schema(value_type = String)]
     pub name: NodeName,

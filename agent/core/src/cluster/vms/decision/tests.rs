@@ -38,6 +38,7 @@ pub(crate) fn node(number: u16, boot: &str, state: Option<RunState>) -> (NodeId,
     let vm = VmId::try_from(ID.to_owned()).unwrap();
     let report = NodeVms {
         networks: crate::types::networks::catalog::Report::default(),
+        on_trial: false,
         format: 2,
         name: format!("n{number}").try_into().unwrap(),
         boot: boot.into(),

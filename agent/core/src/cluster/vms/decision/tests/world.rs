@@ -287,6 +287,7 @@ impl World {
         let features = Features::default();
         node.report = Some(NodeVms {
             networks: crate::types::networks::catalog::Report::default(),
+            on_trial: false,
             format: NEWEST,
             name,
             boot,
