@@ -134,6 +134,8 @@ impl Sources<'_> {
     }
 
     fn only_a_whole_backup_becomes_a_vm(&self) -> Result<()> {
+        // Nothing of an earlier backup of the same VM may remain, not even in the holes.
+        self.piped("head -c 6M earlier.vma", |it| self.fails(it, "cut short"))?;
         // Between two extents, only the number of clusters shows the cut.
         let last = "$(LC_ALL=C grep -abo VMAE small.vma | tail -n 1 | cut -d : -f 1)";
         for length in ["1M", last] {

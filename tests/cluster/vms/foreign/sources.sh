@@ -54,6 +54,8 @@ END
 printf 'name: small\nmemory: 64\nsata0: local-lvm:vm-101-disk-0\n' >small.conf
 "$guests/dissect/bin/python" vma.py debian.vma debian.conf sata0=data sata1=system
 "$guests/dissect/bin/python" vma.py small.vma small.conf sata0=data
+head -c "$(stat --format=%s data)" large >earlier
+"$guests/dissect/bin/python" vma.py earlier.vma small.conf sata0=earlier
 zstd -1 --quiet --rm debian.vma
 rm system
 

@@ -95,6 +95,7 @@ impl Pool {
             | Command::Enroll { volume }
             | Command::Watchers { volume }
             | Command::Snapshot { volume }
+            | Command::Used { volume }
             | Command::Size { volume } => vec![volume.clone()],
             Command::RemoveAll { .. } | Command::List { .. } | Command::Group { .. } => {
                 self.locks(command)
@@ -129,6 +130,7 @@ impl Pool {
             | Command::Read { .. }
             | Command::Watchers { .. }
             | Command::List { .. }
+            | Command::Used { .. }
             | Command::Size { .. } => Vec::new(),
         };
         names.retain(|name| self.images.contains_key(name));
@@ -209,7 +211,9 @@ impl Pool {
                 self.freeze(volume).map_err(failed("make a snapshot of", volume))?;
             }
             Command::Watchers { volume } => return Ok(watchers(volume).into()),
-            Command::Size { volume } => return Ok(json!(self.source(volume).map(|it| it.0))),
+            Command::Size { volume } | Command::Used { volume } => {
+                return Ok(json!(self.source(volume).map(|it| it.0)));
+            }
             Command::List { prefix } => return Ok(self.list(prefix).into()),
             Command::Group { name, command } => return self.in_group(name, command),
         }

@@ -147,6 +147,9 @@ fn carry_out(pool: &Pool, command: &Command) -> Result<Value, String> {
         Command::Size { volume } => {
             return size(pool, volume).map(|it| json!(it)).map_err(failed("look at", volume));
         }
+        Command::Used { volume } => {
+            return transfer::used(pool, volume).map_err(failed("look at", volume));
+        }
         Command::List { prefix } => return list(pool, prefix).map(Value::from),
     };
     done.map(|()| Value::Null).map_err(failed(action, name))

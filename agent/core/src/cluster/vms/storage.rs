@@ -167,6 +167,11 @@ pub enum Command {
         /// Its name.
         volume: String,
     },
+    /// Count the bytes of the objects that a copy of a volume would have.
+    Used {
+        /// Its name.
+        volume: String,
+    },
     /// Change a group of volumes.
     Group {
         /// Its name, with which the names of its volumes begin.

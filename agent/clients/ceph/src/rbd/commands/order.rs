@@ -56,6 +56,7 @@ fn volume(command: &Command) -> Option<&str> {
         | Command::Remove { volume }
         | Command::Watchers { volume }
         | Command::Snapshot { volume }
+        | Command::Used { volume }
         | Command::Size { volume } => Some(volume),
         // A rename is about two names. All names begin with the empty one, so it runs alone.
         Command::Rename { .. } | Command::Group { command: GroupCommand::Rename { .. }, .. } => {
