@@ -35,19 +35,25 @@ export const change = (method, path, params, body) => ({
   body,
 });
 
-/** Sends a request, and returns the JSON of its answer. @param {Change} request */
-export async function send({ method, url, body, version }, key = localStorage.getItem("key")) {
+/** Sends a request, and returns its answer unless that is a refusal. @param {Change} change @param {AbortSignal} [signal] */
+export async function request({ method, url, body, version }, signal, key = localStorage.getItem("key")) {
   const [headers, isFile, isRead] = [new Headers(), body instanceof File, method === "GET"];
   if (key) headers.set("Authorization", `Bearer ${key}`);
   if (version) headers.set("If-Match", `"${version}"`);
   if (body) headers.set("Content-Type", isFile ? "application/octet-stream" : "application/json");
   const options = { method, headers, body: body instanceof File ? body : JSON.stringify(body) };
-  const answer = await fetch(url, { ...options, signal: isRead ? AbortSignal.timeout(30_000) : null }).catch(() => {
+  const answer = await fetch(url, { ...options, signal }).catch(() => {
     const detail = `${location.host} does not answer${isRead ? "" : ": it is unknown whether the change was made"}`;
     throw new Failure(0, { detail });
   });
   if (answer.status === 401) dispatchEvent(new Event("signed-out"));
   if (!answer.ok) throw new Failure(answer.status, await answer.json().catch(() => ({})));
+  return answer;
+}
+
+/** Sends a request, and returns the JSON of its answer. @param {Change} change @param {string} [key] */
+export async function send(change, key) {
+  const answer = await request(change, change.method === "GET" ? AbortSignal.timeout(30_000) : undefined, key);
   return answer.headers.get("Content-Type")?.includes("json") ? answer.json() : undefined;
 }
 

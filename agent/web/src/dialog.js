@@ -3,12 +3,12 @@ import { render } from "./vendor/lit-html.js";
 import { reason, send } from "./api.js";
 import { field, line, read } from "./forms.js";
 import { refresh } from "./state.js";
-import { command, html, note, nothing, notify } from "./ui.js";
+import { command, empty, html, note, nothing, notify } from "./ui.js";
 
 class Dialog {
   element = document.body.appendChild(document.createElement("dialog"));
   /** @type {Values | undefined} */ values;
-  /** The plan or the result. @type {unknown} */ outcome;
+  /** The plan, the progress or the result. @type {unknown} */ outcome;
   /** The changes that have succeeded, which a second try leaves out. */
   done = new Set();
   error = "";
@@ -51,9 +51,11 @@ class Dialog {
   /** Sends all changes, also after one has failed. @param {Change[]} changes */
   async sendAll(changes) {
     const [answers, errors] = [/** @type {unknown[]} */ ([]), /** @type {string[]} */ ([])];
+    const report = (/** @type {string} */ outcome) =>
+      outcome === this.outcome || Object.assign(this, { outcome }).draw();
     for (const change of changes.filter((it) => !this.done.has(JSON.stringify(it)))) {
       try {
-        answers.push(await send(change));
+        answers.push(await (this.action.send?.(change, report, this.values ?? {}) ?? send(change)));
         this.done.add(JSON.stringify(change));
       } catch (error) {
         errors.push((changes.length > 1 ? `${change.url.split("/")[3]}: ` : "") + reason(error));
@@ -87,12 +89,13 @@ class Dialog {
   draw() {
     const { action, values, busy, finished, outcome } = this;
     const isSimple = !action.fields && !action.danger && !action.plan;
+    const warning = values && action.warning?.(values);
     const form = html`<form @input=${() => this.edit()} @submit=${(/** @type {Event} */ event) => this.submit(event)}>
       <h2>${this.title}</h2>
       ${action.text ? html`<p>${action.text}</p>` : nothing}
       ${action.fields ? html`<div class="fields">${action.fields.map(field)}</div>` : nothing}
       <div aria-live="polite">${outcome}${note(this.error, "bad")}</div>
-      ${values ? command(line(action.command(values))) : nothing}
+      ${values ? command(line(action.command(values))) : nothing} ${warning ? empty(warning) : nothing}
       <div class="buttons">
         <button type="button" ?autofocus=${!action.fields && !isSimple} @click=${() => this.element.close()}>
           ${busy || finished ? "Close" : "Cancel"}

@@ -25,8 +25,23 @@ export function duration(seconds) {
 /** @param {number} amount @param {string} noun */
 export const count = (amount, noun) => `${amount} ${noun}${amount === 1 ? "" : "s"}`;
 
+/** Labels as KEY=VALUE. @param {Record<string, string>} all */
+export const pairs = (all = {}) => Object.entries(all).map((pair) => pair.join("="));
+
 /** @param {Vm} vm */
-export const labels = (vm) => Object.entries(vm.spec.labels ?? {}).map((pair) => pair.join("="));
+export const labels = (vm) => pairs(vm.spec.labels);
+
+/** The pool of a disk that names none. */
+export const POOL = "machines";
+
+/** The disks with their positions, and with their numbers, which stay when others are removed. @param {Vm} vm */
+export function numberedDisks(vm) {
+  let number = 0;
+  return (vm.spec.disks ?? []).map((disk, at) => {
+    number = (disk.number ?? number) + 1;
+    return { ...disk, at, number, pool: disk.pool ?? POOL };
+  });
+}
 
 /** The words by which a search finds a VM. @param {Vm} vm */
 export const keywords = (vm) =>

@@ -18,20 +18,49 @@ export const PERIODS = {
 /** The field for the name of a new object. @type {Field} */
 export const NAME = { name: "name", label: "Name", required: true };
 
-/** Parses a size such as 20GiB. @param {string} text */
-export function bytes(text) {
-  const [, amount, unit] = text.match(/^(\d+)([MGT])iB$/) ?? [];
-  if (!amount) throw new Error(`"${text}" is not a size: write one such as 512MiB or 20GiB`);
-  return +amount * 1024 ** (2 + "MGT".indexOf(unit));
-}
+/** Units from the largest to the smallest. */
+const [SIZES, TIMES] = [
+  { TiB: 2 ** 40, GiB: 2 ** 30, MiB: 2 ** 20, KiB: 1024, B: 1 },
+  { d: 86_400, h: 3600, m: 60, s: 1 },
+];
 
-/** A size as `bytes` reads it. @param {number} size */
-export const exact = (size) => (size % 2 ** 30 ? `${Math.ceil(size / 2 ** 20)}MiB` : `${size / 2 ** 30}GiB`);
+/** @param {Record<string, number>} units @param {string} rule */
+const parser = (units, rule) => (/** @type {string} */ text) => {
+  const [, amount, unit] = text.match(/^(\d+) ?(\w+)$/) ?? [];
+  if (!Object.hasOwn(units, unit)) throw new Error(`"${text}" is not ${rule}`);
+  return +amount * units[unit];
+};
+
+/** @param {Record<string, number>} units */
+const printer = (units) => (/** @type {number} */ value) =>
+  Object.entries(units).flatMap(([unit, factor]) => (value % factor ? [] : [value / factor + unit]))[0];
+
+/** Parses a size such as 20GiB. */
+export const bytes = parser(SIZES, "a size: write one such as 512MiB or 20GiB");
+/** A size as `bytes` reads it. */
+export const exact = printer(SIZES);
+/** Parses a period such as 10m. */
+export const seconds = parser(TIMES, "a period: write one such as 90s, 10m, 8h or 1d");
+/** A period as `seconds` reads it. */
+export const period = printer(TIMES);
+
+/** The time zone of this computer, unless it is UTC. */
+export const localZone = () => new Intl.DateTimeFormat().resolvedOptions().timeZone.replace(/^UTC$/, "") || undefined;
+
+/** @param {string} text */
+export const lines = (text) => text.split(/\r?\n/).filter(Boolean);
 
 /** @param {string} text */
 export const words = (text) => text.split(/[\s,]+/).filter(Boolean);
 
-/** Options of a command. Empty and false ones are left out. @param {Record<string, string | string[] | boolean | undefined>} all */
+/** @param {string} text */
+export function parseLabels(text) {
+  const wrong = words(text).find((word) => word.split("=").length !== 2);
+  if (wrong) throw new Error(`"${wrong}" is not a label: write KEY=VALUE`);
+  return Object.fromEntries(words(text).map((word) => word.split("=")));
+}
+
+/** Options of a command. Empty and false ones are left out. @param {Options} all */
 export const options = (all) =>
   Object.entries(all).flatMap(([name, values]) =>
     [values].flat().flatMap((value) => {

@@ -39,6 +39,31 @@ declare global {
     required?: boolean;
   }
 
+  /** The options of a command by their names. */
+  type Options = Record<string, string | string[] | boolean | undefined>;
+  /** An object that has these optional parts. */
+  type With<T, K extends keyof T> = T & Required<Pick<T, K>>;
+  /** A description of a VM that is being changed. */
+  type Draft = With<Api["Spec"], "disks" | "nics" | "limits" | "placement" | "startup"> & {
+    hardware: With<Api["Hardware"], "smbios">;
+  };
+
+  /** A field for a part of a draft. */
+  interface Setting extends Field {
+    /** The present value for readers, if `value` does not suit them. */
+    shown?: string;
+    /** Whether it also counts if its field is unchanged. */
+    always?: boolean;
+    /** The options for a new value; undefined: the command has none. */
+    options(value: string, all: Values): Options | undefined;
+    set(value: string, all: Values): unknown;
+  }
+
+  interface Window {
+    /** Only Chromium has it. */
+    showSaveFilePicker?(options: { suggestedName: string }): Promise<FileSystemFileHandle>;
+  }
+
   /** A change that a person confirms in a dialog. */
   interface Action {
     /** The label of the button. */
@@ -52,7 +77,11 @@ declare global {
     fields?: Field[];
     /** The arguments of `trilith` with the same effect. */
     command(values: Values): string[];
+    /** A remark below the command. */
+    warning?(values: Values): string;
     changes(values: Values, file?: File): Change[];
+    /** Sends a request that takes long, and reports its progress. */
+    send?(change: Change, report: (text: string) => void, values: Values): Promise<unknown>;
     /** Shows the answers with `plan=true`. The button works only after them. */
     plan?(answers: any[]): unknown;
     /** Shows the answers in the dialog, which stays open. */

@@ -1,9 +1,9 @@
-// Actions that describe a VM: its creation, and changes of its settings.
+// Actions that create VMs, from an image or from another VM.
 import { change } from "../api.js";
-import { labels } from "../format.js";
-import { NAME, bytes, exact, options, words } from "../forms.js";
+import { NAME, bytes, lines, localZone, options, parseLabels, words } from "../forms.js";
 import { live } from "../state.js";
 import { table } from "../ui.js";
+import { moment } from "./copies.js";
 
 /** The most VMs of one request. */
 const MOST = 200;
@@ -18,28 +18,30 @@ const expand = (text) =>
     return Array.from({ length }, (_, index) => before + String(+first + index).padStart(width, "0") + after);
   });
 
-/** @param {string} text */
-function parseLabels(text) {
-  const wrong = words(text).find((word) => word.split("=").length !== 2);
-  if (wrong) throw new Error(`"${wrong}" is not a label: write KEY=VALUE`);
-  return Object.fromEntries(words(text).map((word) => word.split("=")));
-}
-
 /** The request for new VMs, with the defaults of `trilith vm create`. @param {Values} it @returns {Api["CreateVms"]} */
 function request(it) {
   const names = expand(it.name);
   const size = it.disk ? bytes(it.disk) : it.iso ? bytes("32GiB") : (live.images.get(it.image)?.size ?? 0);
+  const [isWindows, second_iso] = [it.os === "windows", it.drivers || undefined];
+  const isSecure = (isWindows && !it.firmware) || undefined;
   return {
     names,
     power: it.stopped ? "off" : "on",
-    seed: { ssh_keys: it.keys.split(/\r?\n/).filter(Boolean), user_data: it.data ? `${it.data}\n` : undefined },
+    seed: { ssh_keys: lines(it.keys), user_data: it.data ? `${it.data}\n` : undefined },
     spec: {
       cpus: +it.cpus,
       memory: bytes(it.memory),
-      disks: [{ size, image: it.iso ? undefined : it.image }],
+      disks: [{ size, image: it.iso ? undefined : it.image, bus: isWindows ? "sata" : undefined }],
       iso: it.iso ? it.image : undefined,
       firmware: it.firmware ? "bios" : "uefi",
-      nics: it.network === "none" ? [] : [{ network: it.network }],
+      nics: it.network === "none" ? [] : [{ network: it.network, model: isWindows ? "e1000e" : undefined }],
+      secure_boot: isSecure,
+      tpm: isSecure,
+      hardware: isWindows
+        ? { os: "windows", clock: localZone(), no_seed: !it.keys && !it.data, second_iso }
+        : second_iso
+          ? { second_iso }
+          : undefined,
       labels: parseLabels(it.labels),
       placement: it.spread ? { spread: names[0].replace(/-*\d*$/, "") || names[0] } : undefined,
     },
@@ -50,6 +52,14 @@ function request(it) {
 const fields = (networks) => [
   { ...NAME, hint: "web1 or web{01..20}" },
   { name: "image", label: "Image", choices: [...live.images.keys()].sort(), required: true },
+  {
+    name: "os",
+    label: "OS",
+    choices: [
+      ["", "Linux or other"],
+      ["windows", "Windows"],
+    ],
+  },
   { name: "cpus", label: "CPUs", type: "number", value: 2, required: true },
   { name: "memory", label: "Memory", value: "2GiB", required: true },
   { name: "disk", label: "Disk", hint: "size of the image" },
@@ -62,6 +72,7 @@ const fields = (networks) => [
       ["bios", "BIOS"],
     ],
   },
+  { name: "drivers", label: "Second CD", choices: [["", "Empty"], ...[...live.images.keys()].sort()] },
   { name: "labels", label: "Labels", hint: "team=shop" },
   { name: "keys", label: "Public SSH keys (keys.pub)", type: "textarea" },
   { name: "data", label: "User data for cloud-init (user-data.yaml)", type: "textarea" },
@@ -69,6 +80,16 @@ const fields = (networks) => [
   { name: "spread", label: "Spread the VMs over the nodes", type: "checkbox" },
   { name: "stopped", label: "Do not start yet", type: "checkbox" },
 ];
+
+/** The plan for new VMs, and the page that shows them. @type {Pick<Action, "plan" | "next">} */
+const PLACED = {
+  plan: (/** @type {Api["VmList"][]} */ [{ vms }]) =>
+    table("Plan", vms, [
+      ["VM", (vm) => vm.name],
+      ["Node", (vm) => vm.node],
+    ]),
+  next: ({ name }) => (expand(name).length === 1 ? `#/vms/${expand(name)[0]}` : "#/vms"),
+};
 
 /** @param {string[]} networks @returns {Action} */
 export const create = (networks) => ({
@@ -78,42 +99,34 @@ export const create = (networks) => ({
   command: ({ name, image, cpus, memory, disk, network, firmware, ...it }) => [
     ...["vm", "create", ...words(name || "NAME")],
     ...options({ [it.iso ? "iso" : "image"]: image, cpus, memory, disk, network, firmware, label: words(it.labels) }),
+    ...options(it.os ? { os: it.os, clock: localZone() ?? "utc", seed: !!it.data } : {}),
+    ...options({ "second-iso": it.drivers }),
     ...options({ "ssh-key": it.keys && "keys.pub", "user-data": it.data && "user-data.yaml" }),
     ...options({ spread: !!it.spread, stopped: !!it.stopped }),
   ],
   changes: (values) => [change("post", "/v1/vms", {}, request(values))],
-  plan: (/** @type {Api["VmList"][]} */ [{ vms }]) =>
-    table("Plan", vms, [
-      ["VM", (vm) => vm.name],
-      ["Node", (vm) => vm.node],
-    ]),
-  next: ({ name }) => (expand(name).length === 1 ? `#/vms/${expand(name)[0]}` : "#/vms"),
+  warning: ({ os, firmware }) =>
+    os && `Windows gets SATA, e1000e, ${firmware ? "" : "Secure Boot, a TPM, "}and the time zone of this computer.`,
+  ...PLACED,
 });
 
-/** @param {Vm} vm @returns {Action} */
-export const edit = (vm) => ({
-  verb: "Edit",
+/** @param {Vm} vm @param {string[]} snapshots @returns {Action} */
+export const clone = (vm, snapshots) => ({
+  verb: "Clone",
   object: vm.name,
+  text: "The VM may run. A clone gets its own addresses, and is not protected.",
   fields: [
-    { name: "cpus", label: "CPUs", type: "number", value: vm.spec.cpus, required: true },
-    { name: "memory", label: "Memory", value: exact(vm.spec.memory), required: true },
-    { name: "labels", label: "Labels", value: labels(vm).join(" ") },
-    { name: "notes", label: "Notes", type: "textarea", value: vm.spec.notes ?? "" },
+    { ...NAME, hint: "web2 or web{02..20}" },
+    moment(snapshots),
+    { name: "stopped", label: "Do not start yet", type: "checkbox" },
   ],
-  command({ cpus, memory, notes, labels }) {
-    const label = words(labels);
-    const removed = Object.keys(vm.spec.labels ?? {}).filter((key) => !label.some((it) => it.startsWith(`${key}=`)));
-    const text = notes === (vm.spec.notes ?? "") ? [] : [`--notes=${notes}`];
-    return ["vm", "set", vm.name, ...options({ cpus, memory, label, "remove-label": removed }), ...text];
+  command: ({ name, snapshot, stopped }) => [
+    ...["vm", "clone", vm.name, ...words(name || "NAME")],
+    ...options({ snapshot, stopped: !!stopped }),
+  ],
+  changes({ name, snapshot, stopped }) {
+    const origin = { from: vm.name, snapshot: snapshot || undefined, spec: { ...vm.spec, protect: false } };
+    return [change("post", "/v1/vms", {}, { ...origin, names: expand(name), power: stopped ? "off" : "on" })];
   },
-  changes({ cpus, memory, notes, labels }) {
-    const spec = {
-      ...vm.spec,
-      cpus: +cpus,
-      memory: bytes(memory),
-      labels: parseLabels(labels),
-      notes: notes || undefined,
-    };
-    return [{ ...change("patch", "/v1/vms/{name}", { name: vm.name }, { spec }), version: vm.version }];
-  },
+  ...PLACED,
 });

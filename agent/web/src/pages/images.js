@@ -30,7 +30,9 @@ const remove = (name) => ({
 
 /** @param {string} image */
 const users = (image) =>
-  [...live.vms.values()].filter(({ spec }) => spec.iso === image || spec.disks?.some((it) => it.image === image));
+  [...live.vms.values()].filter(
+    ({ spec }) => [spec.iso, spec.hardware?.second_iso].includes(image) || spec.disks?.some((it) => it.image === image),
+  );
 
 function list() {
   const images = filtered(live.images.values(), (it) => it.name);

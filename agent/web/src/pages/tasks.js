@@ -9,7 +9,7 @@ const cancel = ({ id, job }) => ({
   verb: "Cancel task",
   text: job
     ? "The backups that are complete stay. A restore removes what it has written."
-    : "The starts and moves that have not begun are cancelled.",
+    : "The starts and moves that have not begun are cancelled. A disk that is still being copied stays in its pool.",
   command: () => ["task", "cancel", id],
   changes: () => [change("delete", "/v1/tasks/{id}", { id })],
 });
