@@ -7,6 +7,7 @@ use trilith_tests::artifact;
 use trilith_tests::lab::Lab;
 
 mod day; // all pages, with a rollout and a lost node
+mod hardware; // the settings, the devices and the copies of a VM
 
 /// The command that runs one file of steps against a lab.
 fn steps(lab: &Lab, name: &str) -> Result<Command> {

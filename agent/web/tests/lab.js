@@ -1,6 +1,9 @@
 // The browser and the command line for the steps. `tests/cluster/web.rs` runs them in the network of a lab.
 import assert from "node:assert/strict";
 import { execFileSync, spawn, spawnSync } from "node:child_process";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { resolve } from "node:path";
 import { createInterface } from "node:readline";
 import axe from "axe-core";
 import { chromium } from "playwright-core";
@@ -19,7 +22,13 @@ const browser = await chromium.launch({
 });
 /** Exceptions in pages, violations of their policy, and findings of axe. */
 const faults = [];
-const cleanups = [];
+/** The folder with the files that command lines name. */
+const files = mkdtempSync(`${tmpdir()}/trilith-web-`);
+const cleanups = [() => rmSync(files, { recursive: true })];
+
+export const KEY = `ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAI${"B".repeat(43)} alice`;
+writeFileSync(`${files}/keys.pub`, `${KEY}\n`);
+writeFileSync(`${files}/user-data.yaml`, "#cloud-config\nlocale: C\n");
 
 /** Runs a command line as a person would paste it into a shell. */
 export const shell = (line) =>
@@ -32,9 +41,14 @@ export const json = (words) => JSON.parse(trilith(`${words} --json`));
 
 /** Checks that `trilith` accepts the arguments of a line: it gets as far as the cluster file. */
 export function parses(line) {
-  const { stderr } = spawnSync("sh", ["-c", `${line.replace("trilith", '"$0"')} --cluster missing.yaml`, TRILITH], {
-    encoding: "utf8",
-  });
+  const { stderr } = spawnSync(
+    "sh",
+    ["-c", `${line.replace("trilith", '"$0"')} --cluster missing.yaml`, resolve(TRILITH)],
+    {
+      encoding: "utf8",
+      cwd: files,
+    },
+  );
   assert.match(stderr, /there is no cluster file/, line);
 }
 
@@ -107,7 +121,7 @@ export async function prepare(page, name, values = {}) {
   const dialog = page.getByRole("dialog");
   for (const [key, value] of Object.entries(values)) {
     const field = dialog.locator(`[name=${key}]`);
-    if (value === true) await field.check();
+    if (typeof value === "boolean") await field.setChecked(value);
     else if (value.buffer) await field.setInputFiles(value);
     else if (await field.evaluate((it) => it.tagName === "SELECT")) await field.selectOption(value);
     else await field.fill(value);
