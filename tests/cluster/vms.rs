@@ -22,8 +22,8 @@ mod blackout; // the whole cluster shuts down, on command or for its UPS
 mod board; // buses, models of cards, and revisions of the hardware
 mod boots; // boots without ZooKeeper, and two restarts at once
 mod busy; // moves of a VM that writes its memory all the time
-mod certificates; // Microsoft's certificates for Secure Boot
 mod cards; // foreign Ethernet addresses, multicast and unfiltered ports
+mod certificates; // Microsoft's certificates for Secure Boot
 mod chaos; // random commands while daemons are killed
 mod copies; // clones, templates and the trash
 mod cpus; // nodes with different CPUs

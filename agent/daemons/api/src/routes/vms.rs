@@ -25,10 +25,43 @@ use trilith_core::cluster::vms::api::VmView;
 use trilith_core::cluster::vms::changes::edit::remains;
 use trilith_core::cluster::vms::changes::{Cluster, Draft};
 use trilith_core::cluster::vms::tasks::Goal;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
 
+use crate::api::Shared;
 use crate::call::Call;
 use crate::failure::Failure;
 use crate::records::Records;
+
+/// The routes of VMs and of their trash.
+pub(super) fn routes() -> OpenApiRouter<Shared> {
+    OpenApiRouter::new()
+        .routes(routes!(list::list, create::create))
+        .routes(routes!(list::get, change::change, change::delete))
+        .routes(routes!(change::restart))
+        .routes(routes!(control::reset))
+        .routes(routes!(control::suspend))
+        .routes(routes!(control::resume))
+        .routes(routes!(certificates::enroll))
+        .routes(routes!(disk_work::relocate))
+        .routes(routes!(disk_work::detach))
+        .routes(routes!(disk_work::trash))
+        .routes(routes!(trash::put))
+        .routes(routes!(trash::list))
+        .routes(routes!(trash::restore))
+        .routes(routes!(trash::purge))
+        .routes(routes!(moves::balance))
+        .routes(routes!(console::screen))
+        .routes(routes!(moves::to_node))
+        .routes(routes!(console::console))
+        .routes(routes!(console::ticket))
+        .routes(routes!(disks::export))
+        .routes(routes!(snapshots::list, snapshots::take))
+        .routes(routes!(snapshots::delete))
+        .routes(routes!(snapshots::roll_back))
+        .routes(routes!(seed::change))
+        .routes(routes!(attach::attach, attach::detach))
+}
 
 /// Replaces the record of a VM by the one that `edit` makes of it. The task has the action `VERB NAME`.
 async fn update<D: Into<Draft>>(

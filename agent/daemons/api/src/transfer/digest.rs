@@ -61,6 +61,14 @@ impl Digest {
 mod tests {
     use super::*;
 
+    async fn in_pieces(stream: &[u8], length: usize) -> String {
+        let mut digest = Digest::new(200_000);
+        for piece in stream.chunks(length) {
+            digest.add(piece).await.unwrap();
+        }
+        digest.finish()
+    }
+
     #[tokio::test]
     async fn holes_count_as_zeros_wherever_the_stream_is_cut() {
         let (mut raw, mut stream) = (vec![0_u8; 200_000], Vec::<u8>::new());
@@ -70,11 +78,7 @@ mod tests {
             stream.extend_from_slice(&raw[at..at + length]);
         }
         for length in [1, 7, 1000] {
-            let mut digest = Digest::new(200_000);
-            for piece in stream.chunks(length) {
-                digest.add(piece).await.unwrap();
-            }
-            assert_eq!(digest.finish(), hex(ring::digest::digest(&SHA256, &raw).as_ref()));
+            assert_eq!(in_pieces(&stream, length).await, hex(ring::digest::digest(&SHA256, &raw).as_ref()));
         }
     }
 }

@@ -190,7 +190,6 @@ fn faults(change: impl FnOnce(&mut CreateVms)) -> Vec<Fault> {
         power: Power::On,
         from: None,
         snapshot: None,
-        snapshot: None,
     };
     change(&mut request);
     let name: ImageName = text("debian-13");

@@ -44,7 +44,7 @@ pub enum Fate {
 
 /// A request for one disk.
 #[derive(Debug, Clone, Copy)]
-pub struct Wish<'a> {
+pub struct DiskRequest<'a> {
     /// The number of the disk, from 1.
     pub disk: usize,
     /// The place to which it goes.
@@ -72,12 +72,12 @@ impl Fate {
 pub fn requested(
     cluster: Cluster<'_>,
     vm: &Vm,
-    wish: Wish<'_>,
+    asked: DiskRequest<'_>,
     all: &[Snapshot],
 ) -> Result<Draft, Refusal> {
     let records = cluster.records;
-    let found = vm.spec.numbered_disks().find(|(number, _)| number + 1 == wish.disk);
-    let (number, disk) = found.ok_or_else(|| Refusal::missing("disk", &wish.disk.to_string()))?;
+    let found = vm.spec.numbered_disks().find(|(number, _)| number + 1 == asked.disk);
+    let (number, disk) = found.ok_or_else(|| Refusal::missing("disk", &asked.disk.to_string()))?;
     cluster.require(format::TWELFTH)?;
     if let Some(reason) = obstacle(records, vm, all) {
         return Err(Refusal::Conflict(reason));
@@ -86,7 +86,7 @@ pub fn requested(
     let copy = used.map(|it| it.copy).max().unwrap_or_default().checked_add(1);
     let copy = copy.ok_or_else(|| Refusal::conflict("the disks have moved too often"))?;
     let (mut next, mut to) = (vm.clone(), Disk { copy, ..disk.clone() });
-    let stage = if let Fate::Pool(pool) = wish.fate {
+    let stage = if let Fate::Pool(pool) = asked.fate {
         to.pool = (pool != POOL).then(|| pool.clone());
         first_stage(vm, disk, pool)?
     } else {
@@ -94,9 +94,9 @@ pub fn requested(
         edit::resting(records, vm.name.as_str())?;
         next.spec = without(&vm.spec, number);
         cluster.check(|known| check::change(&next.spec, &next.spec, known))?;
-        Stage::Release(Box::new(volume(records, vm, disk, wish)?))
+        Stage::Release(Box::new(volume(records, vm, disk, asked)?))
     };
-    let (task, from, start) = (wish.task.clone(), disk.volume(&vm.id, number), vm.place.starts);
+    let (task, from, start) = (asked.task.clone(), disk.volume(&vm.id, number), vm.place.starts);
     let (failed, problem) = (None, None);
     let work = Work { task, number, from, to, start, stage, percent: 0, failed, problem };
     // The controller may not have stored the result of the last operation yet.
@@ -157,19 +157,19 @@ fn volume(
     records: &records::Snapshot,
     vm: &Vm,
     disk: &Disk,
-    wish: Wish<'_>,
+    asked: DiskRequest<'_>,
 ) -> Result<Volume, Refusal> {
-    let (creator, created) = wish.by;
-    let name = if let Fate::Volume(name) = wish.fate {
+    let (creator, created) = asked.by;
+    let name = if let Fate::Volume(name) = asked.fate {
         is_free(records, name)?;
         name.clone()
     } else {
-        free_name(records, &format!("{:.24}-disk{}", vm.name.as_str(), wish.disk))?
+        free_name(records, &format!("{:.24}-disk{}", vm.name.as_str(), asked.disk))?
     };
-    let keep = if let Fate::Trash(seconds) = wish.fate { Some(*seconds) } else { None };
+    let keep = if let Fate::Trash(seconds) = asked.fate { Some(*seconds) } else { None };
     Ok(Volume {
         format: FORMAT,
-        id: wish.id.clone(),
+        id: asked.id.clone(),
         name,
         size: disk.size,
         pool: disk.pool().to_owned(),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::*;
 use crate::cluster::records::{Key, Refusal, Transaction};
-use crate::cluster::vms::changes::disks::{Fate, Wish, completed, requested};
+use crate::cluster::vms::changes::disks::{DiskRequest, Fate, completed, requested};
 use crate::cluster::vms::changes::tests::World;
 use crate::cluster::vms::decision::tests::{ID, id, node, started, view, vm};
 use crate::cluster::vms::snapshots::{self, Snapshot};
@@ -25,8 +25,8 @@ fn world(vm: &Vm) -> World {
 
 fn request(vm: &Vm, disk: usize, fate: &Fate, all: &[Snapshot]) -> Result<Vm, Refusal> {
     let (task, id) = (ID.to_owned().try_into().unwrap(), ID.to_owned().try_into().unwrap());
-    let wish = Wish { disk, fate, task: &task, id: &id, by: ("alice", 7) };
-    Ok(requested(world(vm).cluster(), vm, wish, all)?.vms.remove(0))
+    let asked = DiskRequest { disk, fate, task: &task, id: &id, by: ("alice", 7) };
+    Ok(requested(world(vm).cluster(), vm, asked, all)?.vms.remove(0))
 }
 
 fn moving(vm: &Vm) -> Vm {

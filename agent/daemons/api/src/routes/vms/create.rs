@@ -40,7 +40,7 @@ pub(crate) async fn create(
     if let Some(earlier) = call.earlier(&*call.records()?, &action)? {
         return Ok(earlier.all());
     }
-    super::edit::check_clock(&request.spec)?;
+    edit::check_clock(&request.spec)?;
     pools::check(&*call.records()?, &request.spec).await?;
     let snapshot = origin(&call, &request).await?;
     let ids = request.names.iter().take(check::MOST).map(|_| random_id());

@@ -3,7 +3,9 @@
 use axum::response::Response;
 use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::api::{Fault, Problem, TrashVm, VmView};
-use trilith_core::cluster::vms::changes::disks::{DetachDisk, Fate, MoveDisk, Wish, requested};
+use trilith_core::cluster::vms::changes::disks::{
+    DetachDisk, DiskRequest, Fate, MoveDisk, requested,
+};
 use trilith_core::cluster::vms::disks::Work;
 use trilith_core::cluster::vms::storage::Command;
 use trilith_core::cluster::vms::tasks::Goal;
@@ -91,7 +93,8 @@ pub(crate) async fn trash(
 async fn begin(call: &Call, name: &str, disk: usize, fate: &Fate) -> Result<Response, Failure> {
     settled(&call.api, name).await;
     let (action, id) = (fate.action(name, disk), random_id::<VolumeId>()?);
-    let wish = Wish { disk, fate, task: &call.task, id: &id, by: (call.client.name(), now()) };
+    let change =
+        DiskRequest { disk, fate, task: &call.task, id: &id, by: (call.client.name(), now()) };
     retry(|| async {
         let records = call.records()?;
         if let Some(earlier) = call.earlier(&records, &action)? {
@@ -101,7 +104,7 @@ async fn begin(call: &Call, name: &str, disk: usize, fate: &Fate) -> Result<Resp
         call.expect(vm)?;
         // The version of the record proves that no snapshot was taken since Ceph has answered.
         let all = groups::all(&vm.value).await?;
-        let draft = requested(call.api.cluster(&records), &vm.value, wish, &all)?;
+        let draft = requested(call.api.cluster(&records), &vm.value, change, &all)?;
         match (draft.vms.first().and_then(Vm::open_disk_work), fate) {
             (Some(work), Fate::Pool(_)) => has_room(&records, work).await?,
             (Some(work), _) => exists(&work.from).await?,

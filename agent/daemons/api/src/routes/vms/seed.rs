@@ -36,7 +36,7 @@ pub(crate) async fn change(
     call.expect(found)?;
     let vm = &found.value;
     // The volume changes first, so the rules for the record are checked before. A repeated request completes both.
-    call.api.cluster(&records).replace(&mut [request.record(vm)?])?;
+    drop(call.api.cluster(&records).replace(&mut [request.record(vm)?])?);
     crate::seed::change(vm, &request, call.plan).await?;
     let draft = |records: &Records| -> Result<Draft, Failure> {
         let present = records.vm(&vm.id).ok_or_else(|| Failure::missing("VM", &name))?;
