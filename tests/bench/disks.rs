@@ -1,6 +1,7 @@
 //! Measures QEMU's driver for Ceph against `rbd bench`, with and without tcmalloc. No guest runs, so this needs no KVM.
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
+use trilith_core::node::vms::definition::ALLOCATOR;
 use trilith_tests::api::cluster;
 use trilith_tests::lab::Container;
 
@@ -19,16 +20,12 @@ const QEMU: &str = "qemu-img bench -f raw -t none --pattern 90 rbd:machines/benc
 pub(crate) fn figures(table: &mut Table, rounds: usize) -> Result<()> {
     let lab = cluster()?;
     let node = lab.node("n4")?;
-    let pid = node.main_pid("libvirtd.service")?;
-    let preload = node
-        .shell(&format!(r"tr '\0' '\n' </proc/{pid}/environ | grep ^LD_PRELOAD="))
-        .context("libvirt preloads no library for QEMU")?;
     // Reads of blocks that were never written would not reach an OSD.
     node.shell(&format!(
         "rbd create --id libvirt --size 32M machines/bench && {QEMU} -w -s 4M -d 1 -c 8"
     ))?;
     for load @ (kind, depth, _) in LOADS {
-        let [ours, glibc, plain] = rates(&node, &commands(load, preload.trim()), rounds)?;
+        let [ours, glibc, plain] = rates(&node, &commands(load), rounds)?;
         let title = format!("{kind}s of 4 KiB by `qemu-img bench`, depth {depth}");
         table.add(&title, &format!("{ours:.0} IOPS"), "");
         table.add("  without tcmalloc", &format!("{glibc:.0} IOPS"), "");
@@ -38,8 +35,8 @@ pub(crate) fn figures(table: &mut Table, rounds: usize) -> Result<()> {
     Ok(())
 }
 
-/// Commands that print the requests per second: QEMU with and without this variable, and `rbd bench`.
-fn commands((kind, depth, count): Load, variable: &str) -> [String; 3] {
+/// Commands that print the requests per second: QEMU with and without tcmalloc, and `rbd bench`.
+fn commands((kind, depth, count): Load) -> [String; 3] {
     let write = if kind == "write" { "-w" } else { "" };
     let qemu = format!(
         "{QEMU} {write} -s 4k -d {depth} -c {count} | awk '/^Run completed/ {{ print {count} / $4 }}'"
@@ -50,7 +47,7 @@ fn commands((kind, depth, count): Load, variable: &str) -> [String; 3] {
         count * 4
     );
     // grep fails without a result, so that the error has the messages of the program.
-    [format!("env '{variable}' {qemu}"), qemu, plain].map(|command| command + " | grep .")
+    [format!("LD_PRELOAD={ALLOCATOR} {qemu}"), qemu, plain].map(|command| command + " | grep .")
 }
 
 /// The median result of each command. They alternate, and each round begins with another one.

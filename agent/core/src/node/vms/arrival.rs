@@ -69,9 +69,9 @@ pub fn is_unknown(xml: &str, known: &BTreeSet<VmId>) -> bool {
     definition::start(xml).is_some() && id().is_none_or(|id| !known.contains(&id))
 }
 
-/// Whether these are the arguments of QEMU with which [`super::definition`] adds the screen for the API, and a UUID.
+/// Whether these are the arguments of QEMU with which [`super::definition`] adds the screen for the API, a UUID and the allocator.
 fn is_own_command_line(part: Node<'_, '_>) -> bool {
-    let arguments = part.children().filter(Node::is_element);
+    let arguments = part.children().filter(|it| it.is_element() && !is_allocator(*it));
     let values: Vec<_> = arguments
         .map(|it| it.attribute("value").filter(|_| it.tag_name().name() == "arg"))
         .collect();
@@ -87,6 +87,12 @@ fn is_own_command_line(part: Node<'_, '_>) -> bool {
     part.tag_name().name() == "commandline"
         && is_rest_harmless
         && socket.is_some_and(|socket| !socket.contains(',') && is_below(socket, SOCKETS))
+}
+
+fn is_allocator(element: Node<'_, '_>) -> bool {
+    element.tag_name().name() == "env"
+        && element.attribute("name") == Some("LD_PRELOAD")
+        && element.attribute("value") == Some(definition::ALLOCATOR)
 }
 
 fn is_harmless(element: Node<'_, '_>) -> bool {
@@ -231,6 +237,8 @@ mod tests {
             ("<os>", "<sysinfo type='fwcfg'><entry file='/etc/shadow'/></sysinfo><os>"),
             ("<os>", "<qemu:capabilities/><os>"),
             ("</qemu:commandline>", "<qemu:env name='LD_PRELOAD' value='a'/></qemu:commandline>"),
+            (".so.4", ".so.4:/tmp/a"),
+            ("LD_PRELOAD", "LD_AUDIT"),
             ("00abcd", "00abcd,serial=a"),
             ("type=1,", "type=11,"),
             ("'-smbios'", "'-name'"),

@@ -15,6 +15,10 @@ use crate::types::vms::features::Features;
 use crate::types::vms::hardware::{Bus, CardModel, Os};
 use crate::types::vms::{CARD_PREFIX, Firmware, Order, Spec, console, screen, volumes};
 
+/// The allocator of QEMU, with which librbd is faster. Releases without revisions refuse a VM that arrives with it. It must not
+/// be in the environment of libvirtd: the QEMU that libvirt examines then hangs in `dlopen` after one fork in ten.
+pub const ALLOCATOR: &str = "libtcmalloc_minimal.so.4";
+
 /// The XML namespace of the element that contains the number of a VM's start.
 const NAMESPACE: &str = "https://trilith.dev/vm";
 
@@ -49,6 +53,7 @@ pub fn definition(
     let architecture = desired.architecture;
     check(spec, architecture)?;
     let board = Board::of(architecture);
+    let allocator = format!("<qemu:env name='LD_PRELOAD' value='{ALLOCATOR}'/>");
     // The screen for the API is an argument of QEMU, because libvirt would require a node's certificate on its socket.
     Ok(format!(
         "<domain type='{kind}' xmlns:qemu='http://libvirt.org/schemas/domain/qemu/1.0'>
@@ -61,7 +66,7 @@ pub fn definition(
   <devices>
     <emulator>{emulator}</emulator>{own}{controllers}{common}
   </devices>
-  <qemu:commandline><qemu:arg value='-vnc'/><qemu:arg value='unix:{screen},id=api'/>{arguments}</qemu:commandline>
+  <qemu:commandline><qemu:arg value='-vnc'/><qemu:arg value='unix:{screen},id=api'/>{arguments}{allocator}</qemu:commandline>
 </domain>
 ",
         kind = if processor.kvm { "kvm" } else { "qemu" },
@@ -74,6 +79,7 @@ pub fn definition(
         controllers = controllers(spec, desired),
         common = common_devices(vm, order, board),
         screen = screen(vm),
+        allocator = if is_revised(spec) { allocator.as_str() } else { "" },
         arguments = identity::arguments(&spec.hardware.smbios)?,
     ))
 }
