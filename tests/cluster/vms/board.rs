@@ -149,7 +149,8 @@ fn the_hardware_for_windows_moves(lab: &Lab) -> Result<()> {
 fn the_first_revision_has_no_new_devices(lab: &Lab) -> Result<()> {
     trilith(lab, &format!("vm create old {LIKE} --hardware 1"))?;
     boots_and_moves(lab, "old")?;
-    let new = ["<genid>", "<iothreads>", "qemu-xhci", "tablet", "freePageReporting", "sdzy", "tcmalloc"];
+    let new =
+        ["<genid>", "<iothreads>", "qemu-xhci", "tablet", "freePageReporting", "sdzy", "tcmalloc"];
     let xml = virsh(lab, "old", "dumpxml", "")?;
     ensure!(new.iter().all(|part| !xml.contains(part)), "{xml}");
     for command in ["vm stop --now old", "vm set old --hardware 2", "vm start old"] {

@@ -18,8 +18,8 @@ use trilith_tests::scenarios::Scenarios;
 
 use super::{SOON, cluster, node, trilith, vm, vms};
 
-/// The longest time for a boot without KVM.
-const BOOT: Duration = Duration::from_mins(5);
+/// The longest time for two boots side by side without KVM.
+const BOOT: Duration = Duration::from_mins(15);
 
 /// The Debian VMs, as `sources.sh` describes them.
 const GUESTS: [Guest; 2] = [

@@ -78,7 +78,10 @@ mod tests {
             stream.extend_from_slice(&raw[at..at + length]);
         }
         for length in [1, 7, 1000] {
-            assert_eq!(in_pieces(&stream, length).await, hex(ring::digest::digest(&SHA256, &raw).as_ref()));
+            assert_eq!(
+                in_pieces(&stream, length).await,
+                hex(ring::digest::digest(&SHA256, &raw).as_ref())
+            );
         }
     }
 }

@@ -204,6 +204,7 @@ mod tests {
             let nodes = cluster.nodes();
             let (vms, _) = fill(&nodes, &sizes);
             let (mut idle, mut all) = (Vm { spec: spec(memory, false), ..vm(Power::Off) }, vms.clone());
+            idle.id = "ffffffff-0000-4000-8000-000000000000".to_owned().try_into().unwrap();
             idle.spec.release_memory = true;
             all.insert(idle.id.clone(), idle.clone());
             prop_assert_eq!(reserve(&nodes, all.values()), reserve(&nodes, vms.values()));

@@ -35,7 +35,7 @@ fn the_state_of_a_task_follows_from_its_vm() {
     let mut changing = running();
     changing.control.changes = 1;
     let failed = |time| decision::failed(&vm(Power::On), "the pool is full", time);
-    for (goal, vm, expected) in [
+    let cases = vec![
         (Goal::Running, Some(vm(Power::On)), "running: starting on n1"),
         (Goal::Running, Some(running()), "done: "),
         (Goal::Running, Some(decision::restarted(&running())), "running: stopping on n1"),
@@ -48,7 +48,8 @@ fn the_state_of_a_task_follows_from_its_vm() {
         (Goal::Moved, Some(moving.clone()), "running: running on n1, will move to n2"),
         (Goal::Moved, Some(running()), "cancelled: it has got another node"),
         (Goal::Removed, None, "done: "),
-    ] {
+    ];
+    for (goal, vm, expected) in cases {
         let task = with_nodes(|nodes| task(goal, &moving).advanced(|_| vm.as_ref(), nodes));
         assert_eq!(format!("{}: {}", task.state, task.items[0].detail), expected);
     }

@@ -1,0 +1,1 @@
+arm64 has no SATA: choose another --bus
