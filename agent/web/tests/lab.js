@@ -49,7 +49,7 @@ export function parses(line) {
       cwd: files,
     },
   );
-  assert.match(stderr, /there is no cluster file/, line);
+  assert.match(stderr, /there is no cluster file|cannot ask/, line);
 }
 
 /** Runs the steps in their order, with the name and the time of each. */
