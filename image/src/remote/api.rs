@@ -1,11 +1,11 @@
 //! The client of `trilith-api`, which manages VMs and images. It finds a node that answers, and follows redirects to
 //! the node that can carry out a request.
 
+mod doors; // the choice of a node
 pub(crate) mod proxy; // requests of a browser
 
 use std::error::Error;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -24,27 +24,21 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
-use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use trilith_core::cluster::vms::api::{PORT, Problem};
+use trilith_core::cluster::vms::api::Problem;
 use trilith_core::cluster::vms::extents;
-use trilith_core::config::cluster_file::{Config, Node};
-use trilith_core::config::operators;
+use trilith_core::config::cluster_file::Config;
 use trilith_core::config::secrets::Secret;
-use url::Url;
 
 use super::node::agent::{self, broken};
 use super::node::credential;
 use super::token::file::token;
 use crate::cluster::{Access, Cluster, file};
 use crate::exit::Exit;
+use doors::{Door, dial, doors};
 
-/// Timeout of a new connection: of each address of a node, and of the TLS handshake.
-const CONNECT: Duration = Duration::from_secs(3);
-/// The head start of each node over the next one.
-const HEAD_START: Duration = Duration::from_millis(500);
 /// Timeout of an answer.
 const ANSWER: Duration = Duration::from_mins(1);
 /// The answer to a file has no timeout: sending and converting a large disk can take days.
@@ -78,16 +72,6 @@ pub(crate) struct Api {
     /// The value of the header `Authorization` with the token.
     token: Option<HeaderValue>,
     runtime: Runtime,
-}
-
-/// How to reach the API of a node.
-#[derive(Debug, Clone)]
-struct Door {
-    /// Its short name.
-    name: String,
-    /// The name in its certificate.
-    host: String,
-    addresses: Vec<SocketAddr>,
 }
 
 /// The reason why the API has refused a request.
@@ -140,29 +124,6 @@ fn bearer(token: &str) -> Result<HeaderValue> {
     let mut value = HeaderValue::try_from(format!("Bearer {token}"))?;
     value.set_sensitive(true);
     Ok(value)
-}
-
-fn doors(config: &Config) -> Vec<Door> {
-    let others = config.nodes.values().filter(|node| !config.coordinators.contains(&node.id));
-    let door = |node: &Node| Door {
-        name: node.name.to_string(),
-        host: format!("{}.{}", node.name, config.domain),
-        addresses: operators::addresses(node).iter().map(|ip| SocketAddr::new(*ip, PORT)).collect(),
-    };
-    config.coordinator_nodes().chain(others).map(door).collect()
-}
-
-impl Door {
-    /// Whether an address, such as `https://n1.lab.example/v1/vms`, leads to this node.
-    fn is_at(&self, location: &str) -> bool {
-        let url = Url::parse(location).ok();
-        let Some(host) = url.as_ref().and_then(Url::host_str) else { return false };
-        // IPv6 addresses are in brackets.
-        let address: Option<IpAddr> = host.trim_matches(['[', ']']).parse().ok();
-        host == self.host
-            || host == self.name
-            || self.addresses.iter().any(|own| Some(own.ip()) == address)
-    }
 }
 
 impl Api {
@@ -349,33 +310,6 @@ impl Api {
     }
 }
 
-/// Connects to the first node that answers. Each has a head start over the next one, so that a node that is off costs
-/// little time. Removes the nodes that were tried from `left`, and adds the reasons of those that failed to `errors`.
-async fn dial(
-    left: &mut Vec<Door>,
-    errors: &mut Vec<String>,
-    tls: &TlsConnector,
-) -> Result<Option<(Door, TlsStream<TcpStream>)>> {
-    let mut tries = JoinSet::new();
-    for (place, node) in (0..).zip(left.iter().cloned()) {
-        let tls = tls.clone();
-        tries.spawn(async move {
-            sleep(HEAD_START * place).await;
-            let stream = agent::dial(&node.host, &node.addresses, &tls, CONNECT).await;
-            (node, stream)
-        });
-    }
-    while let Some(done) = tries.join_next().await {
-        let (node, stream) = done.context("a connection was interrupted")?;
-        left.retain(|other| other.host != node.host);
-        match stream {
-            Ok(stream) => return Ok(Some((node, stream))),
-            Err(error) => errors.push(format!("node {}: {error:#}", node.name)),
-        }
-    }
-    Ok(None)
-}
-
 /// Sends a request to a node.
 ///
 /// # Errors
@@ -476,24 +410,7 @@ fn read<T: DeserializeOwned>(answer: &[u8]) -> Result<T> {
 
 #[cfg(test)]
 mod tests {
-    use trilith_core::config::cluster_file::load;
-
     use super::*;
-
-    #[test]
-    fn coordinators_are_asked_first_and_found_by_name_and_address() {
-        let config = load(include_str!("../../../tests/clusters/valid/lab.yaml")).unwrap();
-        let doors = doors(&config);
-        let names: Vec<&str> = doors.iter().map(|door| &*door.name).collect();
-        assert_eq!(names, ["n1", "n2", "n3", "n4"]);
-        let at = |location: &str| doors.iter().position(|door| door.is_at(location));
-        for location in
-            ["https://n3.lab.example.net/v1/vms", "https://n3/", "https://10.30.0.3:443/"]
-        {
-            assert_eq!(at(location), Some(2), "{location}");
-        }
-        assert_eq!((at("https://n3.example.net/"), at("/v1/vms"), at("")), (None, None, None));
-    }
 
     #[test]
     fn a_refusal_names_each_wrong_value() {

@@ -182,9 +182,20 @@ pub(crate) async fn dial(
     tls: &TlsConnector,
     limit: Duration,
 ) -> Result<TlsStream<TcpStream>> {
+    dial_patiently(host, addresses, tls, limit, limit).await
+}
+
+/// Like [`dial`], with another timeout for the TLS handshake.
+pub(crate) async fn dial_patiently(
+    host: &str,
+    addresses: &[SocketAddr],
+    tls: &TlsConnector,
+    limit: Duration,
+    handshake: Duration,
+) -> Result<TlsStream<TcpStream>> {
     let name = ServerName::try_from(host.to_owned())?;
     let stream = reach(addresses, limit).await?;
-    let talk = timeout(limit, tls.connect(name, stream)).await;
+    let talk = timeout(handshake, tls.connect(name, stream)).await;
     talk.context("the TLS handshake timed out")?.map_err(failed_handshake)
 }
 
@@ -290,6 +301,21 @@ fn tls(credential: &Secret) -> Result<Arc<ClientConfig>> {
 mod tests {
     use super::*;
     use crate::release::block_on;
+
+    #[test]
+    fn a_node_that_has_accepted_the_connection_gets_more_time() {
+        let busy = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let config = ClientConfig::builder_with_provider(provider)
+            .with_protocol_versions(&[&TLS13])
+            .unwrap();
+        let config = config.with_root_certificates(RootCertStore::empty()).with_no_client_auth();
+        let (tls, addresses) = (TlsConnector::from(Arc::new(config)), [busy.local_addr().unwrap()]);
+        let (since, limit) = (std::time::Instant::now(), Duration::from_millis(100));
+        let ended = block_on(dial_patiently("n1", &addresses, &tls, limit, limit * 2)).map(drop);
+        assert_eq!(ended.unwrap_err().to_string(), "the TLS handshake timed out");
+        assert!(since.elapsed() >= limit * 2);
+    }
 
     #[test]
     fn a_closed_connection_is_not_reported_as_a_refused_certificate() {

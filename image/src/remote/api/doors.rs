@@ -1,0 +1,109 @@
+//! Finds a node whose API accepts a connection.
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+use trilith_core::cluster::vms::api::PORT;
+use trilith_core::config::cluster_file::{Config, Node};
+use trilith_core::config::operators;
+use url::Url;
+
+use crate::remote::node::agent;
+
+/// Timeout of each address of a node.
+const CONNECT: Duration = Duration::from_secs(3);
+/// Timeout of the TLS handshake with a node that has accepted the connection. The other nodes are tried meanwhile.
+const BUSY: Duration = Duration::from_secs(30);
+/// The head start of each node over the next one.
+const HEAD_START: Duration = Duration::from_millis(500);
+
+/// How to reach the API of a node.
+#[derive(Debug, Clone)]
+pub(super) struct Door {
+    /// Its short name.
+    pub(super) name: String,
+    /// The name in its certificate.
+    pub(super) host: String,
+    addresses: Vec<SocketAddr>,
+}
+
+pub(super) fn doors(config: &Config) -> Vec<Door> {
+    let others = config.nodes.values().filter(|node| !config.coordinators.contains(&node.id));
+    let door = |node: &Node| Door {
+        name: node.name.to_string(),
+        host: format!("{}.{}", node.name, config.domain),
+        addresses: operators::addresses(node).iter().map(|ip| SocketAddr::new(*ip, PORT)).collect(),
+    };
+    config.coordinator_nodes().chain(others).map(door).collect()
+}
+
+impl Door {
+    /// Whether an address, such as `https://n1.lab.example/v1/vms`, leads to this node.
+    pub(super) fn is_at(&self, location: &str) -> bool {
+        let url = Url::parse(location).ok();
+        let Some(host) = url.as_ref().and_then(Url::host_str) else { return false };
+        // IPv6 addresses are in brackets.
+        let address: Option<IpAddr> = host.trim_matches(['[', ']']).parse().ok();
+        host == self.host
+            || host == self.name
+            || self.addresses.iter().any(|own| Some(own.ip()) == address)
+    }
+}
+
+/// Connects to the first node that answers. Each has a head start over the next one, so that a node that is off or hangs
+/// costs little time. Removes the nodes that were tried from `left`, and adds the reasons of those that failed to `errors`.
+pub(super) async fn dial(
+    left: &mut Vec<Door>,
+    errors: &mut Vec<String>,
+    tls: &TlsConnector,
+) -> Result<Option<(Door, TlsStream<TcpStream>)>> {
+    // After a node has given a reason, that is more useful than a long wait for a node that may hang.
+    let handshake = if errors.is_empty() { BUSY } else { CONNECT };
+    let mut tries = JoinSet::new();
+    for (place, node) in (0..).zip(left.iter().cloned()) {
+        let tls = tls.clone();
+        tries.spawn(async move {
+            sleep(HEAD_START * place).await;
+            let stream =
+                agent::dial_patiently(&node.host, &node.addresses, &tls, CONNECT, handshake).await;
+            (node, stream)
+        });
+    }
+    while let Some(done) = tries.join_next().await {
+        let (node, stream) = done.context("a connection was interrupted")?;
+        left.retain(|other| other.host != node.host);
+        match stream {
+            Ok(stream) => return Ok(Some((node, stream))),
+            Err(error) => errors.push(format!("node {}: {error:#}", node.name)),
+        }
+    }
+    Ok(None)
+}
+
+#[cfg(test)]
+mod tests {
+    use trilith_core::config::cluster_file::load;
+
+    use super::*;
+
+    #[test]
+    fn coordinators_are_asked_first_and_found_by_name_and_address() {
+        let config = load(include_str!("../../../../tests/clusters/valid/lab.yaml")).unwrap();
+        let doors = doors(&config);
+        let names: Vec<&str> = doors.iter().map(|door| &*door.name).collect();
+        assert_eq!(names, ["n1", "n2", "n3", "n4"]);
+        let at = |location: &str| doors.iter().position(|door| door.is_at(location));
+        for location in
+            ["https://n3.lab.example.net/v1/vms", "https://n3/", "https://10.30.0.3:443/"]
+        {
+            assert_eq!(at(location), Some(2), "{location}");
+        }
+        assert_eq!((at("https://n3.example.net/"), at("/v1/vms"), at("")), (None, None, None));
+    }
+}
