@@ -7,7 +7,7 @@ pub(crate) mod proxy; // requests of a browser
 use std::error::Error;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
@@ -28,6 +28,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use trilith_core::cluster::vms::api::Problem;
+use trilith_core::cluster::vms::changes::snapshot::{CLEANING, LONGEST_CLEANING};
 use trilith_core::cluster::vms::extents;
 use trilith_core::config::cluster_file::Config;
 use trilith_core::config::secrets::Secret;
@@ -36,7 +37,7 @@ use super::node::agent::{self, broken};
 use super::node::credential;
 use super::token::file::token;
 use crate::cluster::{Access, Cluster, file};
-use crate::exit::Exit;
+use crate::exit::{self, Exit};
 use doors::{Door, dial, doors};
 
 /// Timeout of an answer.
@@ -286,6 +287,19 @@ impl Api {
         B::Data: Send,
         B::Error: Into<Box<dyn Error + Send + Sync>>,
     {
+        after_cleaning(LONGEST_CLEANING, || self.request_once(limit, &make))
+    }
+
+    fn request_once<B>(
+        &mut self,
+        limit: Duration,
+        make: &impl Fn(&str) -> Result<Request<B>>,
+    ) -> Result<Response<Incoming>>
+    where
+        B: Body + Send + 'static,
+        B::Data: Send,
+        B::Error: Into<Box<dyn Error + Send + Sync>>,
+    {
         let (mut left, mut errors) = (self.nodes.clone(), Vec::new());
         while let Some((node, stream)) = self.block_on(dial(&mut left, &mut errors, &self.tls))? {
             let mut request = make(&node.host)?;
@@ -307,6 +321,19 @@ impl Api {
             }
         }
         bail!("no node can answer:\n  {}", errors.join("\n  "))
+    }
+}
+
+/// Repeats a request while a temporary snapshot is in its way. The API waits before each such refusal.
+fn after_cleaning<T>(limit: Duration, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    let since = Instant::now();
+    loop {
+        match attempt() {
+            Err(error) if error.to_string() == CLEANING && since.elapsed() < limit => {
+                exit::note("waiting for the temporary snapshot of another copy");
+            }
+            result => return result,
+        }
     }
 }
 
@@ -411,6 +438,18 @@ fn read<T: DeserializeOwned>(answer: &[u8]) -> Result<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_request_that_waits_for_a_temporary_snapshot_is_repeated() {
+        for (limit, last) in [(LONGEST_CLEANING, "other"), (Duration::ZERO, CLEANING)] {
+            let mut texts = [CLEANING, CLEANING, "other"].into_iter();
+            let result: Result<()> = after_cleaning(limit, || {
+                let text = texts.next().unwrap().to_owned();
+                Err(Refusal { code: StatusCode::CONFLICT, text }.into())
+            });
+            assert_eq!(result.unwrap_err().to_string(), last);
+        }
+    }
 
     #[test]
     fn a_refusal_names_each_wrong_value() {

@@ -7,7 +7,9 @@ use tokio::sync::oneshot::{Receiver, Sender, channel};
 use tokio::time::timeout;
 use tracing::warn;
 use trilith_core::cluster::vms::Vm;
-use trilith_core::cluster::vms::changes::snapshot::{keep_temporary, ready, take_temporary};
+use trilith_core::cluster::vms::changes::snapshot::{
+    LONGEST_CLEANING, keep_temporary, ready, take_temporary,
+};
 use trilith_core::cluster::vms::snapshots::Snapshot;
 use trilith_core::cluster::vms::snapshots::temporary::LEASE;
 use trilith_core::cluster::vms::storage::{Command, at_snapshot};
@@ -68,7 +70,7 @@ impl Moment {
 /// Lets the controller take a temporary snapshot, and waits for the result.
 async fn take(writer: &Writer, vm: &Vm) -> Result<Snapshot, Failure> {
     let (api, id) = (&writer.api, &vm.id);
-    cleaned(api, vm.name.as_str()).await;
+    cleaned(api, vm.name.as_str(), LONGEST_CLEANING).await;
     let unique = trilith_host::uuid().to_string();
     let name = SnapshotName::try_from(format!("copy-{unique:.8}"))?;
     let snapshot = Snapshot::new(vm, name, now());

@@ -1,5 +1,7 @@
 //! Operations with the snapshots of VMs, for people, backups and replication.
 
+use std::time::Duration;
+
 use super::Cluster;
 use crate::cluster::backups::SavedVm;
 use crate::cluster::backups::snapshots::target;
@@ -10,6 +12,13 @@ use crate::cluster::vms::snapshots::temporary::{kept, unused};
 use crate::cluster::vms::snapshots::{Action, Snapshot, Witnesses, begun, has_contact, refusal};
 use crate::types::names::{SnapshotName, VmId};
 use crate::types::vms::volumes;
+
+/// The refusal of [`check_clean`]. `trilith` repeats a request that gets exactly this text.
+pub const CLEANING: &str =
+    "the VM is busy with the temporary snapshot of another copy: try again later";
+
+/// The longest wait until a temporary snapshot is out of the way. The controller gives it ten minutes in Ceph.
+pub const LONGEST_CLEANING: Duration = Duration::from_mins(15);
 
 /// Refuses a name that people cannot give to a snapshot.
 pub fn check_name(name: &SnapshotName) -> Result<(), Refusal> {
@@ -81,7 +90,13 @@ pub fn check_unused(
 /// Whether the controller is taking or deleting a temporary snapshot of a VM, or is about to.
 pub fn is_cleaning(records: &records::Snapshot, vm: &Vm, now: u64) -> bool {
     vm.queued_snapshot().is_some_and(|it| vm.has_temporary(&it.snapshot))
-        || unused(vm, now, |it| check_unused(records, vm, it).is_err()).is_some()
+        || (refusal(vm, Action::Delete).is_none()
+            && unused(vm, now, |it| check_unused(records, vm, it).is_err()).is_some())
+}
+
+/// Refuses a request while [`is_cleaning`] holds.
+pub fn check_clean(records: &records::Snapshot, vm: &Vm, now: u64) -> Result<(), Refusal> {
+    if is_cleaning(records, vm, now) { Err(Refusal::conflict(CLEANING)) } else { Ok(()) }
 }
 
 /// Finds a VM that can begin an operation for a backup or a replica.

@@ -7,10 +7,11 @@ use axum::response::Response;
 use serde::Deserialize;
 use trilith_core::cluster::vms::api::Problem;
 use trilith_core::cluster::vms::changes::edit::resting;
+use trilith_core::cluster::vms::changes::snapshot::check_clean;
 use trilith_core::types::names::SnapshotName;
 
 use super::{edit, snapshots};
-use crate::api::Shared;
+use crate::api::{Shared, now};
 use crate::door::Client;
 use crate::failure::Failure;
 use crate::records::Writer;
@@ -53,10 +54,13 @@ pub(crate) async fn export(
     api.may_change(&uri)?;
     edit::settled(&api, &name).await;
     // The removal of a temporary snapshot changes the record, which would end the export.
-    snapshots::cleaned(&api, &name).await;
+    snapshots::cleaned(&api, &name, snapshots::CLEANED).await;
     let records = api.records()?;
     let vm = &records.vm_named(&name)?.value;
     let (volume, size) = disk(vm, number)?;
+    if query.snapshot.is_none() {
+        check_clean(&records, vm, now())?;
+    }
     if vm.is_off() && query.snapshot.is_none() {
         let (id, version) = (vm.id.clone(), resting(&records, &name)?.version);
         return download::answer((api, client), &headers, (volume, size), move |records| {

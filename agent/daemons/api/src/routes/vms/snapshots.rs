@@ -10,7 +10,7 @@ use axum::response::{IntoResponse as _, Response};
 use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::api::{Problem, VmView};
 use trilith_core::cluster::vms::changes::snapshot::{
-    check_name, check_unused, freeze_of, is_cleaning, requested,
+    check_clean, check_name, check_unused, freeze_of, is_cleaning, requested,
 };
 use trilith_core::cluster::vms::snapshots::temporary::{LEASE, kept};
 use trilith_core::cluster::vms::snapshots::{Action, NewSnapshot, Snapshot, SnapshotList};
@@ -32,8 +32,8 @@ const PATIENCE: Duration = Duration::from_secs(45);
 /// The longest wait for the result of a freeze after that.
 const THAW: Duration = Duration::from_secs(10);
 
-/// The longest wait until a temporary snapshot is out of the way.
-const CLEANED: Duration = Duration::from_secs(10);
+/// The longest wait of one request until a temporary snapshot is out of the way.
+pub(super) const CLEANED: Duration = Duration::from_secs(10);
 
 /// List the snapshots of a VM.
 #[utoipa::path(
@@ -147,11 +147,11 @@ pub(crate) async fn named(
     found.map(Some).ok_or_else(|| Failure::missing("snapshot", name.as_str()))
 }
 
-/// Waits a moment if the temporary snapshot of an earlier request would get another operation refused.
-pub(crate) async fn cleaned(api: &Api, name: &str) {
+/// Waits if the temporary snapshot of an earlier request would get another operation refused.
+pub(crate) async fn cleaned(api: &Api, name: &str, limit: Duration) {
     let is_busy =
         |it: &Records| it.vm_named(name).is_ok_and(|vm| is_cleaning(it, &vm.value, now()));
-    api.records.wait(CLEANED, |state| !state.as_deref().is_ok_and(is_busy)).await;
+    api.records.wait(limit, |state| !state.as_deref().is_ok_and(is_busy)).await;
 }
 
 /// Parses the name of a snapshot in a path.
@@ -173,7 +173,7 @@ async fn begin(
         Action::Delete => format!("delete snapshot {wanted} of {name}"),
         Action::Rollback => format!("roll {name} back to {wanted}"),
     };
-    cleaned(&call.api, name).await;
+    cleaned(&call.api, name, CLEANED).await;
     retry(|| async {
         let records = call.records()?;
         let vm = records.vm_named(name)?;
@@ -184,6 +184,7 @@ async fn begin(
             return Ok(Some((earlier, snapshot)));
         }
         call.expect(vm)?;
+        check_clean(&records, &vm.value, now())?;
         // The version of the record also proves that no snapshot was taken or deleted since Ceph has answered.
         let next = requested(&vm.value, action, &snapshot, exists)?;
         let next = if is_temporary { kept(next, &snapshot, now() + LEASE) } else { next };
