@@ -19,8 +19,8 @@ use crate::exit;
 
 /// The longest time without data in one request.
 const SILENCE: Duration = Duration::from_mins(1);
-/// The longest time for which a request is repeated.
-const PATIENCE: Duration = Duration::from_mins(10);
+/// The longest time for which a request is repeated. A reboot of the host takes up to 10 minutes, or 30 with new firmware.
+const PATIENCE: Duration = Duration::from_mins(40);
 /// The longest wait for the logout. The host also ends idle sessions itself.
 const LOGOUT: Duration = Duration::from_secs(5);
 /// The largest answer in bytes, unless a larger range was requested.
