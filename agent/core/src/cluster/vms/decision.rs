@@ -420,8 +420,7 @@ fn off(vm: &Vm, view: &View, wait: Option<Wait<'_>>) -> Option<Step> {
     }
     let pauses = pauses(vm, view.now);
     match vm.volumes {
-        Volumes::Wanted if snapshots::temporary::is_awaited(vm, view) => return None,
-        Volumes::Wanted => return (!pauses).then(|| Step::Create(vm.id.clone())),
+        Volumes::Wanted => return snapshots::temporary::creation(vm, view).filter(|_| !pauses),
         Volumes::Ready if !vm.rolls_back() => {}
         // No program may use volumes that are removed or get another content.
         Volumes::Deleted | Volumes::Ready if pauses => return None,

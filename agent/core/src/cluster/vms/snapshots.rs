@@ -204,7 +204,8 @@ pub fn failed(vm: &Vm, reason: &str, now: u64) -> Vm {
 /// The step for a snapshot that is taken or deleted, which can happen while the VM runs.
 pub(super) fn next(vm: &Vm, view: &View) -> Option<Step> {
     let noted = freezes::dropped(vm).or_else(|| freezes::ended(vm, view));
-    if let Some(next) = noted.or_else(|| temporary::expired(vm, view)) {
+    let due = || temporary::expired(vm, view).or_else(|| temporary::repeated(vm, view));
+    if let Some(next) = noted.or_else(due) {
         return Some(Step::Write(Box::new(next)));
     }
     let operation = vm.snapshot.as_ref().filter(|operation| operation.error.is_none())?;

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{Action, Snapshot, begun, refusal};
-use crate::cluster::vms::decision::View;
+use crate::cluster::vms::decision::{self, Step, View};
 use crate::cluster::vms::{Vm, Volumes};
 
 /// Seconds for which a temporary snapshot stays without a renewal.
@@ -65,21 +65,60 @@ pub(super) fn expired(vm: &Vm, view: &View) -> Option<Vm> {
     refusal(vm, Action::Delete).is_none().then(next)
 }
 
-/// Whether a clone must wait until the snapshot of its origin is taken.
-pub fn is_awaited(clone: &Vm, view: &View) -> bool {
-    let origin = clone.origin.as_ref().and_then(|it| view.vms.get(&it.vm));
-    let queued = origin.filter(|it| it.volumes != Volumes::Deleted).and_then(Vm::queued_snapshot);
-    queued.is_some_and(|it| {
-        it.action == Action::Take && clone.copied_snapshot() == Some(&it.snapshot)
+/// The record with the operation that takes a snapshot again, once after each failure of a clone that needs it. The record may
+/// no longer tell whether it was taken, and one that exists stays as it is.
+pub(super) fn repeated(vm: &Vm, view: &View) -> Option<Vm> {
+    vm.temporary.iter().find_map(|Temporary { snapshot, until }| {
+        let clones =
+            view.vms.values().filter(|it| it.needs(vm, snapshot) && it.history.failures > 0);
+        let last = clones.map(|it| it.history.failed).max()?;
+        let next = || kept(begun(vm, Action::Take, snapshot.clone()), snapshot, last + 1);
+        (last >= *until && refusal(vm, Action::Take).is_none()).then(next)
     })
+}
+
+/// The step for a VM that is off and lacks volumes. A clone waits until the snapshot of its origin is taken.
+pub fn creation(vm: &Vm, view: &View) -> Option<Step> {
+    let origin = vm.origin.as_ref().and_then(|it| view.vms.get(&it.vm));
+    let last =
+        origin.filter(|it| it.volumes != Volumes::Deleted).and_then(|it| it.snapshot.as_ref());
+    let own =
+        last.filter(|it| it.action == Action::Take && vm.copied_snapshot() == Some(&it.snapshot));
+    let Some(operation) = own else { return Some(Step::Create(vm.id.clone())) };
+    let error = operation.error.as_ref()?;
+    let reason = format!("the snapshot of its origin has failed, and is tried again: {error}");
+    Some(Step::Write(Box::new(decision::failed(vm, &reason, view.now))))
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::{done, failed};
     use super::*;
+    use crate::cluster::vms::Origin;
     use crate::cluster::vms::decision::tests::vm;
     use crate::types::vms::Power;
+
+    #[test]
+    fn clone_names_the_failure_of_its_snapshot_and_gets_another_try() {
+        let (off, mut clone) = (vm(Power::Off), vm(Power::Off));
+        let snapshot = Snapshot::new(&off, "clone".to_owned().try_into().unwrap(), 7);
+        let taking = kept(begun(&off, Action::Take, snapshot.clone()), &snapshot, 0);
+        clone.id = "00000000-0000-4000-8000-00000000c10e".to_owned().try_into().unwrap();
+        clone.origin = Some(Origin { vm: off.id, disks: 1, snapshot: Some(snapshot) });
+        clone.volumes = Volumes::Wanted;
+        let view =
+            |vm: &Vm| View { vms: [(vm.id.clone(), vm.clone())].into(), now: 9, ..View::default() };
+        let refused = failed(&taking, "the pool is full", 8);
+        assert_eq!(repeated(&refused, &view(&clone)), None);
+        let Some(Step::Write(clone)) = creation(&clone, &view(&refused)) else {
+            panic!("no failure")
+        };
+        assert!(clone.problem.as_ref().unwrap().ends_with("the pool is full"));
+        let again = repeated(&refused, &view(&clone)).unwrap();
+        assert_eq!(creation(&clone, &view(&again)), None);
+        assert_eq!(repeated(&done(&again), &view(&clone)), None);
+        assert!(matches!(creation(&clone, &view(&done(&again))), Some(Step::Create(_))));
+    }
 
     #[test]
     fn snapshot_is_deleted_after_its_time_and_forgotten_only_then() {
