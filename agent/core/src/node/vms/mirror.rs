@@ -65,6 +65,12 @@ pub(super) fn next(
     order: Option<&Order>,
     desired: &Desired,
 ) -> Option<(Action, Done)> {
+    let is_recorded =
+        done.mirror.as_ref().zip(order).is_some_and(|(it, order)| has_volume(id, order, &it.to));
+    if done.is_held() && !hardware.paused && !is_recorded {
+        // After `virsh resume`, it writes to a volume that is removed if QEMU ends now.
+        return Some((Action::Suspend, done.clone()));
+    }
     let order = order?;
     let (to, (call, phase)) = if let Some(mirror) = &done.mirror {
         (&mirror.to, follow(id, hardware, mirror, order)?)
@@ -97,6 +103,11 @@ pub(super) fn next(
     Some((Action::Mirror(call, format!("{verb} the copy {to} of")), next))
 }
 
+/// Whether the description of a VM names this volume.
+fn has_volume(id: &VmId, order: &Order, volume: &str) -> bool {
+    order.spec.numbered_disks().any(|(number, disk)| disk.volume(id, number) == volume)
+}
+
 /// The next call for a copy that has begun, with the phase after it.
 fn follow(
     id: &VmId,
@@ -105,7 +116,7 @@ fn follow(
     order: &Order,
 ) -> Option<(Call, Option<Phase>)> {
     if hardware.disks.contains_key(to) {
-        if order.spec.numbered_disks().any(|(number, disk)| disk.volume(id, number) == *to) {
+        if has_volume(id, order, to) {
             let resumes = *phase == Phase::Switched && !order.control.suspended;
             return Some((if resumes { Call::Resume } else { Call::Note }, None));
         }
@@ -114,9 +125,7 @@ fn follow(
     let has_failed = matches!(phase, Phase::Failed(_));
     match (&hardware.mirror, order.mirror.as_ref().filter(|it| it.to == *to)) {
         // If libvirt has crashed during the switch, it names the former volume although QEMU uses the new one.
-        (None, _) if *phase == Phase::Held && hardware.paused => {
-            Some((Call::Cut, Some(Phase::Held)))
-        }
+        (None, _) if *phase == Phase::Held => Some((Call::Cut, Some(Phase::Held))),
         (None, None) => Some((Call::Note, None)),
         (Some(job), None) => Some((Call::Abort(job.disk.clone()), Some(phase.clone()))),
         _ if has_failed => None,

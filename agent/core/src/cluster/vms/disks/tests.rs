@@ -189,6 +189,10 @@ impl Site {
         };
         let step = Vms::plan(&Desired::default(), &observed).steps.pop();
         let Some(Step::Change(_, action, done)) = step else { return };
+        if action == Action::Suspend {
+            qemu.paused = true;
+            return;
+        }
         let is_whole = !std::mem::take(&mut self.is_interrupted);
         let call = if let Action::Mirror(call, _) = action { call } else { Call::Resume };
         if is_whole || call != Call::Resume {
@@ -245,6 +249,21 @@ fn play(vm: &Vm, mut seed: u64, faults: &[Fault], at: u64) -> bool {
     let state = site.vm.disk_work.unwrap().progress().0;
     assert_eq!(state, if has_moved { TaskState::Done } else { TaskState::Failed });
     has_moved
+}
+
+#[test]
+fn a_vm_that_is_resumed_by_hand_is_suspended_again_until_its_record_has_the_copy() {
+    let (mut site, mut resumed) = (Site::new(&moving(&started(Power::On))), 0);
+    for turn in 0..150 {
+        site.turn(turn % 6);
+        if site.done.is_held() && site.vm.spec.disks[0].pool.is_none() {
+            site.qemu.as_mut().unwrap().paused = false;
+            site.act();
+            assert!(site.qemu.as_ref().unwrap().paused, "{site:#?}");
+            resumed += 1;
+        }
+    }
+    assert!(resumed > 0 && site.vm.spec.disks[0].pool.is_some() && !site.qemu.unwrap().paused);
 }
 
 #[test]
