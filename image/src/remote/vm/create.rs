@@ -14,7 +14,7 @@ use super::description::Description;
 use super::follow::{Goal, Outcome, follow};
 use super::keys::Keys;
 use super::settings::Settings;
-use super::{VMS, end, names, one, path, print, snapshots, user_data};
+use super::{VMS, end, names, one, path, print, seed, snapshots, user_data};
 use crate::exit::{self, Exit};
 use crate::remote::api::{Api, Reach};
 use crate::remote::pool;
@@ -139,8 +139,8 @@ impl New {
             }
             let user_data = user_data::with_keys(user_data, &keys)?;
             let has_seed = user_data.is_some() || network_config.is_some() || !ssh_keys.is_empty();
-            if has_seed && spec.hardware.no_seed {
-                exit::note("the VMs have no disk with the settings for cloud-init: --seed adds it");
+            if has_seed && let Some(text) = seed::warning(&spec) {
+                exit::note(text);
             }
             let seed = SeedRequest { ssh_keys, user_data, network_config };
             let power = if self.stopped { Power::Off } else { Power::On };

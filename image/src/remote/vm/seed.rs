@@ -8,6 +8,8 @@ use hyper::Method;
 use trilith_core::cluster::vms::api::VmView;
 use trilith_core::cluster::vms::seed::change::ChangeSeed;
 use trilith_core::types::names::VmName;
+use trilith_core::types::vms::Spec;
+use trilith_core::types::vms::hardware::Bus;
 
 use super::keys::Keys;
 use super::{one, path, print, user_data};
@@ -58,6 +60,37 @@ pub(super) fn run(options: &Options) -> Result<Exit> {
         exit::note(
             "cloud-init applies changes at the next boot, and then runs the user data again",
         );
+        if let Some(text) = warning(&vm.spec) {
+            exit::note(text);
+        }
         print(&[vm], options.json)
     })
+}
+
+/// Why the settings for cloud-init may not reach the OS.
+pub(super) fn warning(spec: &Spec) -> Option<&'static str> {
+    if spec.hardware.no_seed {
+        return Some("the VMs have no disk with the settings for cloud-init: --seed adds it");
+    }
+    let is_sata = !spec.disks.is_empty() && spec.disks.iter().all(|it| it.bus == Bus::Sata);
+    is_sata.then_some(
+        "the disks are on SATA, but the settings for cloud-init are on virtio-scsi: \
+         install that driver in the OS, or it gets no keys, user data or network configuration",
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn only_a_vm_without_virtio_disks_gets_the_warning() {
+        for (second, warns) in [("sata", true), ("scsi", false)] {
+            let disks = json!([{"size": 1, "bus": "sata"}, {"size": 1, "bus": second}]);
+            let spec: Spec = from_value(json!({"memory": 1, "disks": disks})).unwrap();
+            assert_eq!(warning(&spec).is_some(), warns);
+        }
+    }
 }
