@@ -105,8 +105,11 @@ export const create = (networks) => ({
     ...options({ spread: !!it.spread, stopped: !!it.stopped }),
   ],
   changes: (values) => [change("post", "/v1/vms", {}, request(values))],
-  warning: ({ os, firmware }) =>
-    os && `Windows gets SATA, e1000e, ${firmware ? "" : "Secure Boot, a TPM, "}and the time zone of this computer.`,
+  warning({ os, firmware, keys, data }) {
+    const devices = `SATA, e1000e, ${firmware ? "" : "Secure Boot, a TPM, "}`;
+    const seed = keys || data ? " It sees keys and user data only with the driver for virtio-scsi." : "";
+    return os && `Windows gets ${devices}and the time zone of this computer.${seed}`;
+  },
   ...PLACED,
 });
 

@@ -200,8 +200,10 @@ function limits(spec) {
   /** @type {Pick<Setting, "options" | "set">} */
   const schedule = {
     options: (_, { every, keep }) => ({ "snapshot-every": every || "0", "keep-snapshots": every && (keep || "7") }),
-    set: (_, { every, keep }) =>
-      (spec.snapshots = every && every !== "0" ? { every: seconds(every), keep: +(keep || 7) } : undefined),
+    set(_, { every, keep }) {
+      if (!snapshots && !every) throw new Error('There is no schedule yet: also fill in "Snapshot every".');
+      spec.snapshots = every && every !== "0" ? { every: seconds(every), keep: +(keep || 7) } : undefined;
+    },
   };
   /** @type {Setting[]} */
   const all = [
