@@ -20,7 +20,7 @@ use crate::routes::pools;
 ///
 /// `power` starts and stops it. `spec` replaces its description: a running VM is `changing` until it has the new
 /// hardware. Present disks can grow, and more can follow. `name` renames a VM that is off. With `If-Match`, the
-/// change is made only if nobody else has changed the VM since. A `spec` without `hardware.revision` keeps the choices of
+/// change is made only if the VM still has that version. A `spec` without `hardware.revision` keeps the choices of
 /// hardware that it leaves out, and also `protect` and `release_memory`.
 #[utoipa::path(
     patch, path = "/v1/vms/{name}", tag = "vms", operation_id = "change_vm",
