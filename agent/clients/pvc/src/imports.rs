@@ -22,6 +22,9 @@ pub const PATH: &str = "/v1/imports";
 /// Maximum length of the sender's names, in bytes.
 const LONGEST_NAME: usize = 255;
 
+/// The name of the snapshot in the rounds of `trilith vm import`.
+pub const FROM_FILES: &str = "trilith vm import";
+
 /// A request to begin a round.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = ImportRound)]

@@ -59,7 +59,7 @@ async fn ask(request: Builder, body: Vec<u8>) -> Result<Bytes, Failure> {
 
 /// Runs until the program ends. Errors are not logged: the monitor reports its own absence and that of Postgres.
 pub(crate) async fn feed(api: Shared) {
-    let missing = watch::Sender::new(Ok(BTreeSet::new()));
+    let missing = watch::Sender::new(Ok(differences::Listed::default()));
     let summaries = async {
         loop {
             let summary = api.records().ok().map(|it| recorded(&api, &it, &missing.borrow()));

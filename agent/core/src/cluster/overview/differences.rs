@@ -67,6 +67,15 @@ impl Difference {
         Self { problem: Attention { urgency, ..self.problem.so(consequence) }, ..self }
     }
 
+    /// An upload that has rested for a day. `object`: its kind and name. `volume`: its target in Ceph, or the beginning of
+    /// the names of all volumes of a VM.
+    pub fn abandoned(object: &str, volume: String, command: &str) -> Self {
+        let text = format!("the upload of the {object} is unfinished: repeat it, or delete it");
+        let it = Self::new(&format!("upload {object}"), Cause::Records, &text, command);
+        let it = it.so(Urgency::Risk, "its data takes space in Ceph").lasting("", 86_400);
+        Self { upload: Some(volume), ..it }
+    }
+
     /// A difference of a VM. `text` continues its name.
     fn of_vm(name: &str, text: &str) -> Self {
         let (text, command) = (format!("the VM {name} {text}"), format!("vm show {name}"));
@@ -108,7 +117,10 @@ pub fn find(answers: &Answers, summaries: &BTreeMap<NodeId, Recorded>) -> Vec<Di
     let absent = answers.nodes.iter().filter(|(id, _)| !answers.is_up(**id));
     let absent: BTreeSet<&NodeName> = absent.map(|(_, it)| &it.name).collect();
     all.retain(|it| !(it.awaits_rollout && is_upgrading));
-    let is_uploaded = |volume: &String| summaries.values().any(|it| it.uploads.contains(volume));
+    let is_uploaded = |volume: &String| {
+        let mut running = summaries.values().flat_map(|it| &it.uploads);
+        running.any(|it| it == volume || (volume.ends_with('-') && it.starts_with(volume.as_str())))
+    };
     all.retain(|it| !it.upload.as_ref().is_some_and(is_uploaded));
     all.retain(|Difference { problem, .. }| {
         problem.cause != Cause::Subject || !problem.nodes.iter().any(|it| absent.contains(it))

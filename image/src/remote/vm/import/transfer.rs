@@ -15,7 +15,7 @@ use trilith_core::cluster::vms::pools::{Pool, PoolList};
 use trilith_core::types::names::{self, VmId, VmName};
 use trilith_core::types::vms::Power;
 use trilith_pvc::imports::firmware::{self, ImportFirmware};
-use trilith_pvc::imports::{FinishImport, Import, ImportList, PATH, Round};
+use trilith_pvc::imports::{FROM_FILES, FinishImport, Import, ImportList, PATH, Round};
 use uuid::Uuid;
 
 use super::batches::{Sink, Target, patiently, pump};
@@ -33,8 +33,6 @@ use crate::remote::image::part::{Part, Scratch};
 use crate::remote::image::send::{Digest, send};
 use crate::remote::vm;
 
-/// The name of the snapshot by which these imports differ from copies of PVC.
-const MARK: &str = "trilith vm import";
 /// The most bytes that are read of a disk with UEFI variables or the state of a TPM.
 const SMALL: usize = 4 << 20;
 
@@ -139,9 +137,12 @@ fn earlier(api: &mut Api, name: &VmName) -> Result<Option<Round>> {
     let mut found = None;
     for Import { name: other, round, .. } in api.get::<ImportList>(PATH)?.imports {
         if other == *name {
-            ensure!(round.snapshot == MARK, "{name} is a copy from PVC: see `trilith pvc list`");
+            ensure!(
+                round.snapshot == FROM_FILES,
+                "{name} is a copy from PVC: see `trilith pvc list`"
+            );
             found = Some(round);
-        } else if round.snapshot == MARK {
+        } else if round.snapshot == FROM_FILES {
             exit::note(&format!("the import of {other} is unfinished, and takes space"));
         }
     }
@@ -162,8 +163,14 @@ fn check(api: &mut Api, Plan { name, spec, warnings, .. }: &Plan) -> Result<Roun
         None => VmId::try_from(Uuid::new_v4().to_string())?,
     };
     let sources = (1..=spec.disks.len()).map(|number| format!("disk{number}")).collect();
-    let round =
-        Round { id, spec: spec.clone(), sources, snapshot: MARK.into(), base: None, taken: 0 };
+    let round = Round {
+        id,
+        spec: spec.clone(),
+        sources,
+        snapshot: FROM_FILES.into(),
+        base: None,
+        taken: 0,
+    };
     api.store(&format!("{PATH}/{name}?plan=true"), &round).with_context(|| {
         format!("cannot import {name} (--plan shows its settings, and --map chooses networks)")
     })?;

@@ -18,6 +18,21 @@ fn upgrading() -> Cluster {
 }
 
 #[test]
+fn an_upload_is_abandoned_only_while_none_of_its_volumes_gets_data() {
+    for (volume, running, is_found) in [
+        ("image-a", "image-a", false),
+        ("image-a", "image-ab", true),
+        ("vm-1-", "vm-1-disk2", false),
+    ] {
+        let differences = vec![Difference::abandoned("image a", volume.into(), "image list")];
+        let summary =
+            Recorded { differences, uploads: vec![running.into()], ..Recorded::default() };
+        let all = find(&Cluster::new().answers, &[(id(1), summary)].into());
+        assert_eq!(all.iter().any(|it| it.upload.is_some()), is_found, "{running}");
+    }
+}
+
+#[test]
 fn an_incomplete_volume_is_well_while_any_coordinator_receives_it() {
     let record = json!({
         "format": 1, "id": ID, "name": "data", "size": 0, "pool": "machines",
