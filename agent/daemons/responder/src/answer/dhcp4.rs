@@ -22,9 +22,11 @@ const ROUTES: u8 = 121;
 
 /// The size of an IP packet that every client accepts.
 const SMALLEST_LIMIT: u16 = 576;
+/// The size of the DHCP header, which the options follow.
+const HEADER: usize = 240;
 /// The bytes of a packet without the options that are listed here: the IP, UDP and DHCP headers, the message type, the
 /// server identifier and the end mark.
-const OVERHEAD: usize = 20 + 8 + 240 + 3 + 6 + 1;
+const OVERHEAD: usize = 20 + 8 + HEADER + 3 + 6 + 1;
 /// The size of a BOOTP message. Some clients ignore shorter messages (RFC 1542, 2.1).
 const SMALLEST_MESSAGE: usize = 300;
 /// The longest client identifier that is returned (RFC 6842). With it, the other options still fit in the smallest limit.
@@ -65,7 +67,9 @@ impl Own {
 pub(super) fn answer(port: &Port, tenant: Option<&Tenant>, message: &[u8]) -> Option<Reply> {
     let own = Own::of(port)?;
     let packet = DhcpPacket::new_checked(message).ok()?;
-    let request = DhcpRepr::parse(&packet).ok()?;
+    let plain = without_client_id(message)?;
+    let plain = DhcpPacket::new_checked(plain.as_slice()).ok()?;
+    let request = DhcpRepr::parse(&plain).ok()?;
     if request.client_hardware_address.0 != port.mac.0 || !request.relay_agent_ip.is_unspecified() {
         return None;
     }
@@ -84,6 +88,18 @@ pub(super) fn answer(port: &Port, tenant: Option<&Tenant>, message: &[u8]) -> Op
     }
     let message = emit(&request, kind, own.server(), given, &options)?;
     Some(Reply { from: own.server(), to: destination(&packet, kind, given), message })
+}
+
+/// A message for smoltcp, which refuses a client identifier of 7 bytes unless it is an Ethernet address. The identifier is
+/// opaque (RFC 2132, 9.14).
+fn without_client_id(message: &[u8]) -> Option<Vec<u8>> {
+    let mut plain = message.get(..HEADER)?.to_vec();
+    let packet = DhcpPacket::new_unchecked(message);
+    for option in packet.options().filter(|it| it.kind != CLIENT_ID) {
+        plain.extend([option.kind, u8::try_from(option.data.len()).ok()?]);
+        plain.extend_from_slice(option.data);
+    }
+    Some(plain)
 }
 
 /// The type of the answer (RFC 2131, 4.3).

@@ -78,6 +78,16 @@ fn dhcp4_options_follow_from_the_port() {
 }
 
 #[test]
+fn dhcp4_returns_a_client_identifier_of_any_type() {
+    let data = Data::new(example::answers());
+    for id in [b"\0router", b"router1", b"\x01router"] {
+        let options = [&[61, 7][..], id.as_slice(), &[50, 4, 10, 1, 0, 5]].concat();
+        let reply = ask4(&data, "tap1", 3, NONE, &options).unwrap();
+        assert_eq!((option4(&reply, 53), option4(&reply, 61)), (Some(vec![5]), Some(id.to_vec())));
+    }
+}
+
+#[test]
 fn dhcp4_sends_as_many_routes_as_fit() {
     let mut answers = example::answers();
     let subnets = (0..99).map(|it| ipnet::IpNet::new([10, 9, it, 0].into(), 24).unwrap());
