@@ -13,6 +13,8 @@ use trilith_tests::quorums::start;
 use super::ha::cut_off;
 use super::{SOON, node, refused, vm};
 
+mod user_data; // the metadata service
+
 /// The address of the card in `upstream`.
 const SHARED: &str = "005056000001";
 /// The address of the card with an unfiltered port.
@@ -35,6 +37,8 @@ fn foreign_cards_get_multicast_move_and_are_fenced() -> Result<()> {
     let first = node(lab, &vm(lab, "fw")?)?;
     let second = lab.node(if first.name() == "n4" { "n3" } else { "n4" })?;
     is_connected(&first, &second)?;
+    // This node is no coordinator, so its API has no key for Ceph.
+    user_data::is_served(lab, &lab.node("n4")?, "fw")?;
     trilith(lab, &format!("vm move fw --to {}", second.name()))?;
     is_connected(&second, &first)?;
     ready(lab)?;

@@ -11,6 +11,11 @@ const NO_SETTINGS: u8 = 78;
 
 fn main() -> ExitCode {
     log::start();
+    if std::env::args_os().nth(1).is_some_and(|it| it == "user-data") {
+        let Err(error) = trilith_api::answer_responder() else { return ExitCode::SUCCESS };
+        tracing::error!("cannot read the user data of a VM for the metadata service: {error}");
+        return ExitCode::FAILURE;
+    }
     let settings = match trilith_api::settings() {
         Ok(settings) => settings,
         Err(error) => {

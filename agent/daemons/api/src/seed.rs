@@ -20,6 +20,8 @@ use crate::api::Shared;
 use crate::failure::Failure;
 use crate::programs;
 
+pub(crate) mod user_data; // for the metadata service
+
 /// The size of the volume in bytes.
 const SIZE: usize = 1 << 20;
 

@@ -31,10 +31,11 @@ pub(crate) fn answers() -> Answers {
     let bridged = [address("192.0.2.9/24", None, false), address("2001:db8::9/64", None, false)];
     let names =
         json!({ "web.front.internal": ["10.1.0.5", "fd01::5"], "db.back.internal": ["10.2.0.6"] });
+    let zones = ["front.internal", "back.internal", "empty.internal"];
     let answers = json!({
         "resolvers": [],
         "tenants": {
-            "vrf1": { "index": 1, "names": names, "subnets": ["10.1.0.0/24", "10.2.0.0/16", "fd01::/64"] },
+            "vrf1": { "index": 1, "names": names, "zones": zones, "subnets": ["10.1.0.0/24", "10.2.0.0/16", "fd01::/64"] },
             "vrf2": { "index": 2, "names": {}, "subnets": ["10.1.0.0/24"] },
         },
         "ports": {

@@ -1,6 +1,6 @@
 //! `trilith-responder [FILE]`: answers the DHCP, router solicitation, DNS, NTP and metadata requests of the VMs on this node.
 //!
-//! It follows the file with the [`answers::Answers`] and has no other state, so a restart loses nothing.
+//! It follows the file with the [`answers::Answers`] and stores nothing else, so a restart loses nothing.
 
 mod answer; // the answers, as pure functions of the data and the request
 mod data; // the content of the file, with an index of the addresses
@@ -22,7 +22,7 @@ fn main() -> ExitCode {
         signal(SignalKind::terminate())?.recv().await;
         Ok(())
     };
-    match serve::run(&file, stop) {
+    match serve::run(&file, answers::USER_DATA_SOCKET.into(), stop) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("{error:#}");

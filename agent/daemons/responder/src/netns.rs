@@ -5,12 +5,13 @@ use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
 use std::os::fd::AsRawFd as _;
+use std::os::unix::net::{UnixListener, UnixStream};
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
 use nix::sched::{CloneFlags, setns};
 use simple_dns::TYPE;
-use socket2::SockRef;
+use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tempfile::TempDir;
 use trilith_core::node::vm_networks::answers::Answers;
 use trilith_lab::command::sh;
@@ -55,7 +56,10 @@ impl Lab {
         }
         sh("ip link set vrf1 up").unwrap();
         let file = lab.folder.path().join("run/network/answers.json");
-        std::thread::spawn(move || crate::serve::run(&file, std::future::pending()).unwrap());
+        let socket = lab.folder.path().join("user-data.sock");
+        std::thread::spawn(move || {
+            crate::serve::run(&file, socket, std::future::pending()).unwrap()
+        });
         lab.plug(101);
         lab
     }
@@ -230,6 +234,112 @@ fn dns_answers_own_names_and_forwards_others_to_a_working_resolver() {
     resolves("[fd01::1]:53", &large, "NoError truncated", "NoError TXT");
 }
 
+/// Answers the next query at a resolver with a response code.
+fn reply(resolver: &UdpSocket, code: u8) {
+    let mut message = [0; 512];
+    let (length, from) = resolver.recv_from(&mut message).unwrap();
+    message[2..4].copy_from_slice(&[0x81, code]);
+    resolver.send_to(&message[..length], from).unwrap();
+}
+
+#[test]
+fn dns_passes_over_a_failing_resolver_and_remembers_a_silent_one() {
+    let mut lab = Lab::start();
+    let [first, second] = [(); 2].map(|()| lab.on_node(|| UdpSocket::bind("127.0.0.1:0").unwrap()));
+    lab.answers.resolvers = vec![first.local_addr().unwrap(), second.local_addr().unwrap()];
+    lab.publish();
+    by_udp("10.1.0.1:53", &query("web", TYPE::A, None));
+    let client = UdpSocket::bind("0.0.0.0:0").unwrap();
+    for socket in [&first, &second, &client] {
+        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    }
+    let ask = |replies: &[(&UdpSocket, u8)]| {
+        client.send_to(&query("dc1.corp.internal", TYPE::A, None), "10.1.0.1:53").unwrap();
+        for (resolver, code) in replies {
+            reply(resolver, *code);
+        }
+        let mut answer = [0; 512];
+        let length = client.recv(&mut answer).unwrap();
+        summary(&answer[..length])
+    };
+    assert_eq!(ask(&[(&first, 2), (&second, 0)]), "NoError");
+    assert_eq!(ask(&[(&first, 3)]), "NameError");
+    for (code, expected) in [(0, "NoError"), (0, "NoError"), (2, "ServerFailure")] {
+        assert_eq!(ask(&[(&second, code)]), expected);
+    }
+    first.set_nonblocking(true).unwrap();
+    let unanswered = std::iter::from_fn(|| first.recv(&mut [0; 512]).ok());
+    assert_eq!(unanswered.count(), 1, "queries that have waited for the silent resolver");
+}
+
+fn curl(rest: &str) -> Option<String> {
+    sh(&format!("curl --disable --silent --noproxy * --max-time 30 {rest}")).ok()
+}
+
+/// Sends a request for user data from the VM.
+fn request_user_data() -> TcpStream {
+    let mut stream = until("metadata", || TcpStream::connect("169.254.169.254:80").ok());
+    stream.write_all(b"GET /openstack/latest/user_data HTTP/1.0\r\n\r\n").unwrap();
+    stream
+}
+
+/// The status and the body of an HTTP answer.
+fn outcome(stream: TcpStream) -> String {
+    let answer = io::read_to_string(stream).unwrap();
+    format!("{} {}", &answer[9..12], answer.split_once("\r\n\r\n").unwrap().1)
+}
+
+/// Sends a request for user data, and accepts the resulting connection to its source.
+fn pending(source: &UnixListener) -> (TcpStream, UnixStream) {
+    let client = request_user_data();
+    source.set_nonblocking(true).unwrap();
+    let (mut stream, _) = until("a request at the source", || source.accept().ok());
+    let mut line = [0; 37];
+    stream.read_exact(&mut line).unwrap();
+    assert_eq!(&line, b"00000000-0000-4000-8000-000000000001\n");
+    (client, stream)
+}
+
+/// Answers as the source, and returns the outcome for the VM.
+fn finish((client, mut stream): (TcpStream, UnixStream), answer: &str) -> String {
+    stream.write_all(answer.as_bytes()).unwrap();
+    drop(stream);
+    outcome(client)
+}
+
+#[test]
+fn user_data_reaches_only_its_vm_and_a_failure_is_not_its_absence() {
+    let mut lab = Lab::start();
+    lab.publish();
+    assert_eq!(outcome(request_user_data()), "503 ");
+    let source = UnixListener::bind(lab.folder.path().join("user-data.sock")).unwrap();
+    let mut packets =
+        Socket::new(Domain::IPV4, Type::RAW.nonblocking(), Some(Protocol::TCP)).unwrap();
+    for (answer, expected) in [(r#""secret""#, "200 secret"), ("null", "404 "), (r#""sec"#, "503 ")]
+    {
+        assert_eq!(finish(pending(&source), answer), expected);
+    }
+    let hops = until("the packet with the user data", || {
+        let mut packet = [0; 1500];
+        let length = packets.read(&mut packet).ok()?;
+        packet[..length].ends_with(b"secret").then_some(packet[8])
+    });
+    assert_eq!(hops, 1);
+    assert_eq!(curl("--interface 10.1.0.77 169.254.169.254/openstack/latest/user_data"), None);
+    let (first, second) = (pending(&source), pending(&source));
+    assert_eq!(outcome(request_user_data()), "503 ", "over the limit of a VM");
+    let large = "x".repeat(256 << 10);
+    assert_eq!(finish(first, &format!("{large:?}")).len(), 4 + large.len());
+    let other = example::port("tap4").vm;
+    lab.answers.ports.get_mut("tap1").unwrap().vm.clone_from(&other);
+    lab.publish();
+    until("another VM at the address", || {
+        curl("169.254.169.254/openstack/latest/meta_data.json")
+            .filter(|it| it.contains(other.as_str()))
+    });
+    assert_eq!(finish(second, r#""secret""#), "503 ");
+}
+
 #[test]
 fn only_addresses_of_ports_get_time_names_and_metadata() {
     let lab = Lab::start();
@@ -245,12 +355,8 @@ fn only_addresses_of_ports_get_time_names_and_metadata() {
         stranger.set_nonblocking(true).unwrap();
         assert_eq!(stranger.recv(&mut [0; 99]).unwrap_err().kind(), io::ErrorKind::WouldBlock);
     }
-    let curl =
-        |rest: &str| sh(&format!("curl --disable --silent --noproxy * --max-time 30 {rest}")).ok();
     let meta = until("metadata", || curl("169.254.169.254/openstack/latest/meta_data.json"));
     assert!(meta.contains(r#""hostname":"web""#), "{meta}");
-    let status = || curl("--write-out %{http_code} 169.254.169.254/openstack/latest/user_data");
-    assert_eq!(until("a status", status).trim(), "404");
     assert_eq!(curl("--interface 10.1.0.77 169.254.169.254/openstack"), None);
     assert_eq!(curl("10.1.0.1/openstack"), None);
 }

@@ -9,13 +9,14 @@ mod limits; // limits the open sockets for each VM and tenant
 mod ports; // the packet socket of a port
 mod streams; // TCP connections for DNS and metadata
 mod tenants; // the sockets in the VRF of a tenant
+mod user_data; // fetches the user data of a VM
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
 use std::os::fd::AsRawFd;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -40,6 +41,8 @@ const CLOSING_THREADS: usize = 64;
 struct Shared {
     data: RefCell<Data>,
     limits: Rc<Limits>,
+    silent: RefCell<forward::Silent>,
+    user_data: user_data::Source,
 }
 
 /// The running tasks, by the name and the index of their interface. Removing an entry ends its tasks.
@@ -50,8 +53,12 @@ struct Tasks {
     tenants: BTreeMap<(String, u32), JoinSet<()>>,
 }
 
-/// Answers VMs from the data in the file, until `stop` resolves.
-pub(crate) fn run(path: &Path, stop: impl Future<Output = Result<()>>) -> Result<()> {
+/// Answers VMs from the data in the file, until `stop` resolves. `socket` is the source of user data.
+pub(crate) fn run(
+    path: &Path,
+    socket: PathBuf,
+    stop: impl Future<Output = Result<()>>,
+) -> Result<()> {
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder.enable_all().max_blocking_threads(CLOSING_THREADS).build()?;
     LocalSet::new().block_on(&runtime, async {
@@ -59,7 +66,7 @@ pub(crate) fn run(path: &Path, stop: impl Future<Output = Result<()>>) -> Result
         // Cancel-safe: neither is used again.
         let ended = tokio::select! {
             ended = stop => ended,
-            Err(error) = follow(path, &mut tasks) => {
+            Err(error) = follow(path, socket, &mut tasks) => {
                 Err(error).with_context(|| format!("cannot watch {}", path.display()))
             }
         };
@@ -68,8 +75,9 @@ pub(crate) fn run(path: &Path, stop: impl Future<Output = Result<()>>) -> Result
     })
 }
 
-async fn follow(path: &Path, tasks: &mut Tasks) -> io::Result<Infallible> {
-    let (file, shared) = (file::File::new(path)?, Rc::default());
+async fn follow(path: &Path, socket: PathBuf, tasks: &mut Tasks) -> io::Result<Infallible> {
+    let file = file::File::new(path)?;
+    let shared = Rc::new(Shared { user_data: user_data::Source::new(socket), ..Shared::default() });
     loop {
         file.watch()?;
         match file.read() {

@@ -24,6 +24,7 @@ impl Catalog {
                 sriov: nic.sriov,
                 unfiltered: nic.unfiltered.clone(),
                 rate: nic.rate,
+                no_seed: vm.spec.hardware.no_seed,
                 keys: vm.keys.clone(),
                 node: vm.place.start.as_ref().map(|_| vm.place.node),
                 healthy: BTreeSet::new(),

@@ -20,7 +20,7 @@ const CLOUD_CONFIG: &str = "#cloud-config";
 const LISTS: [&str; 2] = ["#cloud-config-archive", "#cloud-config-jsonp"];
 
 /// User data if the person gives none. The VM may have no access to a package server.
-const USER_DATA: &str = "#cloud-config\npackage_update: false\nssh_pwauth: false\n";
+pub const USER_DATA: &str = "#cloud-config\npackage_update: false\nssh_pwauth: false\n";
 
 /// The settings of a VM.
 #[derive(Debug, Clone, Copy)]

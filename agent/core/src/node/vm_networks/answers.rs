@@ -11,6 +11,9 @@ use crate::types::names::{MacAddr, SshKey, VmId, VmName};
 
 /// The file with the [`Answers`] in JSON. `trilith-network` replaces it by renaming.
 pub const FILE: &str = "/run/trilith-network/answers.json";
+/// The socket of `trilith-api user-data`. It reads a line with the ID of a VM, and writes the user data in JSON: a text, or
+/// null. After a failure it writes nothing.
+pub const USER_DATA_SOCKET: &str = "/run/trilith-user-data.sock";
 /// The address of the metadata service. Each VRF has it.
 pub const METADATA: Ipv4Addr = Ipv4Addr::new(169, 254, 169, 254);
 /// The DNS domain of all VMs, which is reserved for private use. A VM has the name `VM.NETWORK.internal`.
@@ -34,6 +37,9 @@ pub struct Tenant {
     pub index: u32,
     /// The addresses of its VMs on all nodes, by their full names in lower case, without a final dot.
     pub names: BTreeMap<String, Vec<IpAddr>>,
+    /// The domains `NETWORK.internal` of its networks. Questions for names in them are never forwarded.
+    #[serde(default)]
+    pub zones: BTreeSet<String>,
     /// The subnets of its networks. Questions for the names of their addresses are never forwarded.
     pub subnets: BTreeSet<IpNet>,
 }
@@ -49,6 +55,9 @@ pub struct Port {
     pub name: VmName,
     /// The public SSH keys for the VM's default user.
     pub keys: Vec<SshKey>,
+    /// Whether the VM has no disk for cloud-init. Its volume may still contain user data.
+    #[serde(default)]
+    pub no_seed: bool,
     /// The number of the card in the VM, from 0.
     pub card: usize,
     /// The Ethernet address of the card.
@@ -61,6 +70,13 @@ pub struct Port {
     pub dns: Vec<IpAddr>,
     /// The router of a managed network; `None`: the network is bridged, and the node answers only DHCP.
     pub router: Option<Router>,
+}
+
+impl Port {
+    /// Whether the metadata service serves the user data of the VM at this port.
+    pub fn gets_user_data(&self) -> bool {
+        self.router.is_some() && !self.no_seed
+    }
 }
 
 /// An address of a port.

@@ -10,7 +10,7 @@ use super::names;
 use super::scope::{Local, Scope};
 use crate::types::names::{MacAddr, NetName, VmId};
 use crate::types::networks::catalog::Member;
-use crate::types::networks::{Exit, Kind, Network, Subnet, Target};
+use crate::types::networks::{Exit, Kind, Network, Subnet, Target, Tenant};
 
 /// The health check of a load balancer for one port on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,11 +52,7 @@ impl<'a> Scope<'a> {
                 .values()
                 .any(|port| port.router.as_ref().is_some_and(|it| it.vrf == vrf));
             let Some(seen) = self.observed.links.get(&vrf).filter(|_| is_used) else { continue };
-            let subnets = self.subnets(tenant, None).into_iter().collect();
-            answers.tenants.insert(
-                vrf,
-                answers::Tenant { index: seen.index, names: BTreeMap::new(), subnets },
-            );
+            answers.tenants.insert(vrf, self.without_names(tenant, seen.index));
         }
         for Member { port, card, network } in self.catalog.members().filter(|it| !it.card.deleted) {
             let Some(tenant) =
@@ -73,6 +69,15 @@ impl<'a> Scope<'a> {
             }
         }
         answers
+    }
+
+    fn without_names(&self, tenant: &'a Tenant, index: u32) -> answers::Tenant {
+        answers::Tenant {
+            index,
+            names: BTreeMap::new(),
+            zones: self.managed(tenant).filter_map(|it| own_zone(it.network)).collect(),
+            subnets: self.subnets(tenant, None).into_iter().collect(),
+        }
     }
 
     fn answer(&self, local: &Local<'a>, defaults: &Defaults<'a>) -> Option<answers::Port> {
@@ -101,6 +106,7 @@ impl<'a> Scope<'a> {
             vm: port.vm.clone(),
             name: card.name.clone(),
             keys: card.keys.clone(),
+            no_seed: card.no_seed,
             card: port.card,
             mac: port.mac,
             mtu: self.networks.get(&network.name)?.mtu,
@@ -139,4 +145,10 @@ impl<'a> Scope<'a> {
 /// The DNS domains of a managed network. DHCP announces the first one.
 fn domains(network: &Network) -> impl Iterator<Item = String> {
     network.domain.iter().map(ToString::to_string).chain([format!("{}.{DOMAIN}", network.name)])
+}
+
+/// The domain in which only the VMs of a network have names; `None`: the operator has given it as a domain of the site.
+fn own_zone(network: &Network) -> Option<String> {
+    let zone = format!("{}.{DOMAIN}", network.name);
+    network.domain.as_ref().is_none_or(|it| it.as_str() != zone).then_some(zone)
 }

@@ -207,6 +207,27 @@ fn the_card_with_a_way_out_gets_the_default_route() {
 }
 
 #[test]
+fn the_responder_owns_no_domain_of_the_site_and_respects_a_removed_seed() {
+    let mut sample = Sample::full();
+    sample.vm("two", 4, json!([{"network": "front"}])).unwrap();
+    let (mut node, port) = (Node::new(&sample, 4), names::port(sample.mac("two")));
+    node.add(&port, Kind::Other);
+    node.converge(&sample);
+    let served = |sample: &Sample| {
+        let answers = Scope::new(&node.settings, &sample.catalog(), &node.kernel).answers();
+        let zones = answers.tenants.values().filter(|it| it.zones.contains("front.internal"));
+        (zones.count(), answers.ports[&port].gets_user_data())
+    };
+    assert_eq!(served(&sample), (1, true));
+    let domain = serde_json::from_value(json!("front.internal")).unwrap();
+    sample.records.networks.get_mut("front").unwrap().domain = domain;
+    for vm in &mut sample.vms {
+        vm.spec.hardware.no_seed = true;
+    }
+    assert_eq!(served(&sample), (0, false));
+}
+
+#[test]
 fn an_unfiltered_port_learns_and_has_only_the_vlans_that_the_cluster_file_permits() {
     let mut sample = Sample::full();
     sample.network("lab", json!({"trunk": "lan", "vlan": 101})).unwrap();

@@ -51,6 +51,9 @@ pub struct Card {
     /// The most bytes per second in each direction; 0: no limit.
     #[serde(default, skip_serializing_if = "is_default")]
     pub rate: u64,
+    /// Whether the VM has no disk for cloud-init.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub no_seed: bool,
 }
 
 /// What a node reports about the networks of its VMs.

@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use ipnet::IpNet;
 use trilith_core::node::vm_networks::answers::{DOMAIN, Tenant};
 
-pub(crate) use message::{Code, Query, Transport, encode};
+pub(crate) use message::{Code, Query, Transport, encode, is_failure};
 
 use crate::data::Client;
 
@@ -55,7 +55,7 @@ pub(crate) fn decide(client: Client<'_>, message: &[u8], transport: Transport) -
     if query.class != INTERNET || matches!(query.kind, AXFR | IXFR) {
         return Decision::Reply(query.reply(Code::Refused, &[]));
     }
-    match find(client, &query.name) {
+    match find(client, &query.name, query.kind) {
         Found::Records(mut records) => {
             records.retain(|(kind, _)| query.kind == *kind || query.kind == ANY);
             Decision::Reply(query.reply(Code::NoError, &records))
@@ -65,24 +65,26 @@ pub(crate) fn decide(client: Client<'_>, message: &[u8], transport: Transport) -
     }
 }
 
-fn find(client: Client<'_>, name: &str) -> Found {
+fn find(client: Client<'_>, name: &str, kind: u16) -> Found {
     let names = &client.tenant.names;
-    let in_domain = || names.get(&format!("{name}.{}", client.router.domain));
+    // A short name such as `dev` can also be a top-level domain, whose other records a validating resolver needs.
+    let is_address = matches!(kind, A | AAAA);
+    let in_domain =
+        || names.get(&format!("{name}.{}", client.router.domain)).filter(|_| is_address);
     if let Some(addresses) = names.get(name).or_else(in_domain) {
         return Found::Records(addresses.iter().map(address_record).collect());
     }
     if let Some(prefix) = reverse_prefix(name) {
         return find_reverse(client.tenant, prefix);
     }
-    if name == DOMAIN {
+    let zones = &client.tenant.zones;
+    let is_parent = || names.keys().any(|full| is_below(full, name));
+    let is_own = zones.iter().any(|zone| is_below(name, zone));
+    // These domains exist, because NXDOMAIN would also deny all names below them (RFC 8020).
+    if name == DOMAIN || zones.contains(name) || (is_own && is_parent()) {
         return Found::Records(Vec::new());
     }
-    if !is_below(name, DOMAIN) {
-        return Found::Foreign;
-    }
-    // The domain of a network exists, because NXDOMAIN would also deny all names below it (RFC 8020).
-    let exists = names.keys().any(|full| is_below(full, name));
-    if exists { Found::Records(Vec::new()) } else { Found::Missing }
+    if is_own { Found::Missing } else { Found::Foreign }
 }
 
 fn is_below(name: &str, domain: &str) -> bool {

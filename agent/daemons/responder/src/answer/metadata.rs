@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use serde_json::{Value, json};
 use trilith_core::node::vm_networks::answers::{Address, Answers, Port};
+use trilith_core::types::names::VmId;
 
 /// The versions for which cloud-init looks. All have the same documents.
 const VERSIONS: [&str; 9] = [
@@ -20,21 +21,30 @@ const VERSIONS: [&str; 9] = [
 ];
 const META_DATA: &str = "meta_data.json";
 const NETWORK_DATA: &str = "network_data.json";
+const USER_DATA: &str = "user_data";
 
-/// The media type and the text of the document at a path, for the VM of a port; `None` if there is none.
-pub(crate) fn document(
-    answers: &Answers,
-    port: &Port,
-    path: &str,
-) -> Option<(&'static str, String)> {
-    let list = |names: &[&str]| Some(("text/plain", names.join("\n")));
-    let json = |value: Value| Some(("application/json", value.to_string()));
+/// The content at a path.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Document {
+    /// A media type and a text.
+    Text(&'static str, String),
+    /// The user data of this VM, which must be fetched, and may not exist.
+    UserData(VmId),
+}
+
+/// The document at a path, for the VM of a port; `None` if there is none.
+pub(crate) fn document(answers: &Answers, port: &Port, path: &str) -> Option<Document> {
+    let list = |names: &[&str]| Some(Document::Text("text/plain", names.join("\n")));
+    let json = |value: Value| Some(Document::Text("application/json", value.to_string()));
     match *path.split('/').filter(|part| !part.is_empty()).collect::<Vec<_>>() {
         ["openstack"] => list(&VERSIONS),
         ["openstack", version, ..] if !VERSIONS.contains(&version) => None,
         ["openstack", _] => list(&[META_DATA, NETWORK_DATA]),
         ["openstack", _, META_DATA] => json(meta_data(port)),
         ["openstack", _, NETWORK_DATA] => json(network_data(answers, port)),
+        ["openstack", _, USER_DATA] if port.gets_user_data() => {
+            Some(Document::UserData(port.vm.clone()))
+        }
         _ => None,
     }
 }

@@ -14,6 +14,7 @@ use smoltcp::wire::{EthernetProtocol, IpProtocol};
 use trilith_core::cluster::clock::ntp;
 
 use super::dns::{Decision, Transport};
+use super::metadata::Document;
 use super::*;
 use crate::data::Data;
 use crate::example::{self, MAC};
@@ -84,7 +85,20 @@ fn ntp_answers_only_clients_and_returns_their_time() {
 }
 
 fn document(port: &str, path: &str) -> Option<String> {
-    Some(metadata::document(&example::answers(), &example::port(port), path)?.1)
+    match metadata::document(&example::answers(), &example::port(port), path)? {
+        Document::Text(_, text) => Some(text),
+        Document::UserData(vm) => Some(vm.to_string()),
+    }
+}
+
+#[test]
+fn user_data_is_that_of_the_port_and_needs_a_seed_disk() {
+    let path = "/openstack/2018-08-27/user_data";
+    for port in ["tap1", "tap3", "tap4"] {
+        assert_eq!(document(port, path), Some(example::port(port).vm.to_string()));
+    }
+    let port = Port { no_seed: true, ..example::port("tap1") };
+    assert_eq!(metadata::document(&example::answers(), &port, path), None);
 }
 
 #[test]
@@ -95,7 +109,7 @@ fn metadata_has_the_same_documents_in_each_listed_version() {
             assert_eq!(document("tap1", &format!("/openstack/{version}/{name}")), Some(latest));
         }
     }
-    for path in ["/", "/openstack/latest/user_data", "/openstack/1999/meta_data.json"] {
+    for path in ["/", "/openstack/latest/user_data/db", "/openstack/1999/meta_data.json"] {
         assert_eq!(document("tap1", path), None, "{path}");
     }
 }

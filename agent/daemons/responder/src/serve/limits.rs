@@ -15,6 +15,8 @@ pub(super) enum Purpose {
     Question,
     /// A TCP connection from a VM, with at most one connection to a resolver.
     Connection,
+    /// A request for user data, in the queue that all VMs share.
+    UserData,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,6 +46,7 @@ impl Limits {
         let limits = match purpose {
             Purpose::Question => [64, 512, 8192],
             Purpose::Connection => [16, 256, 2048],
+            Purpose::UserData => [2, 256, 2048],
         };
         let mut counts = self.0.borrow_mut();
         if keys

@@ -1,7 +1,6 @@
 //! TCP connections from VMs, for DNS and metadata.
 
 use std::convert::Infallible;
-use std::future::ready;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -10,7 +9,8 @@ use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
-use hyper_util::rt::TokioIo;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use socket2::{SockRef, Socket};
 use tokio::net::TcpStream;
 use tokio::task::yield_now;
 use tokio::time::timeout;
@@ -18,9 +18,11 @@ use trilith_core::node::vm_networks::answers::METADATA;
 
 use super::datagrams::LARGEST;
 use super::forward::{self, read_message, write_message};
+use super::limits::Purpose;
 use super::tenants::Vrf;
+use super::user_data;
 use crate::answer::dns::{Decision, Transport};
-use crate::answer::metadata::document;
+use crate::answer::metadata::{Document, document};
 
 /// The time that a VM has to send a request, or to receive an answer.
 pub(super) const PATIENCE: Duration = Duration::from_secs(10);
@@ -47,24 +49,57 @@ pub(super) async fn metadata(vrf: Vrf, stream: TcpStream, from: IpAddr) {
     if !stream.local_addr().is_ok_and(|own| own.ip().to_canonical() == METADATA) {
         return;
     }
-    let service = service_fn(|request| ready(Ok::<_, Infallible>(respond(&vrf, from, &request))));
+    let Ok(socket) = SockRef::from(&stream).try_clone() else { return };
+    let (vrf, socket) = (&vrf, &socket);
+    let service = service_fn(move |request: Request<Incoming>| async move {
+        Ok::<_, Infallible>(response(content(vrf, socket, from, &request).await))
+    });
     let mut builder = http1::Builder::new();
     builder.keep_alive(false).half_close(true).max_buf_size(LARGEST_HEAD);
+    builder.timer(TokioTimer::new()).header_read_timeout(PATIENCE);
+    let connection = builder.serve_connection(TokioIo::new(stream), service);
     // Errors are caused by the client, which must not be able to fill the journal.
-    let _served = timeout(PATIENCE, builder.serve_connection(TokioIo::new(stream), service)).await;
+    let _served = timeout(user_data::LIMIT + PATIENCE, connection).await;
 }
 
-fn respond(vrf: &Vrf, from: IpAddr, request: &Request<Incoming>) -> Response<String> {
+/// A media type and a text, or the status of an error.
+type Content = Result<(&'static str, String), StatusCode>;
+
+async fn content(vrf: &Vrf, socket: &Socket, from: IpAddr, request: &Request<Incoming>) -> Content {
+    let find = || {
+        let data = vrf.shared.data.borrow();
+        document(&data.answers, data.client(&vrf.name, from)?.port, request.uri().path())
+    };
+    let found = find().ok_or(StatusCode::NOT_FOUND)?;
+    if !matches!(*request.method(), Method::GET | Method::HEAD) {
+        return Err(StatusCode::METHOD_NOT_ALLOWED);
+    }
+    let vm = match found {
+        Document::Text(kind, text) => return Ok((kind, text)),
+        Document::UserData(vm) => vm,
+    };
+    // A failure is not 404, with which a VM would finish its first boot without its settings.
+    let later = StatusCode::SERVICE_UNAVAILABLE;
+    let _permit = vrf.permit(Purpose::UserData, from).ok_or(later)?;
+    let text = vrf.shared.user_data.fetch(&vm).await.map_err(|_| later)?;
+    // Another VM may have got the address meanwhile.
+    if find() != Some(Document::UserData(vm)) {
+        return Err(later);
+    }
+    let text = text.ok_or(StatusCode::NOT_FOUND)?;
+    // Containers and VPN clients behind a VM with NAT ask from its address. The VM cannot route this answer to them.
+    socket.set_ttl_v4(1).map_err(|_| later)?;
+    Ok(("application/octet-stream", text))
+}
+
+fn response(content: Content) -> Response<String> {
     let mut response = Response::default();
-    let data = vrf.shared.data.borrow();
-    let client = data.client(&vrf.name, from);
-    match client.and_then(|it| document(&data.answers, it.port, request.uri().path())) {
-        None => *response.status_mut() = StatusCode::NOT_FOUND,
-        Some((kind, text)) if matches!(*request.method(), Method::GET | Method::HEAD) => {
+    match content {
+        Ok((kind, text)) => {
             response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
             *response.body_mut() = text;
         }
-        Some(_) => *response.status_mut() = StatusCode::METHOD_NOT_ALLOWED,
+        Err(status) => *response.status_mut() = status,
     }
     response
 }

@@ -46,7 +46,7 @@ impl Vrf {
     }
 
     /// Returns `None` if the address is unknown, or its VM has reached a limit.
-    fn permit(&self, purpose: Purpose, from: IpAddr) -> Option<Permit> {
+    pub(super) fn permit(&self, purpose: Purpose, from: IpAddr) -> Option<Permit> {
         self.shared.limits.permit(purpose, self.shared.data.borrow().client(&self.name, from)?)
     }
 

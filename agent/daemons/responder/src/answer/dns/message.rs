@@ -28,7 +28,7 @@ const TTL: u32 = 30;
 const QUESTION_NAME: u16 = 0xc00c;
 
 /// The protocol by which a query arrived.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Transport {
     Udp,
     Tcp,
@@ -185,6 +185,13 @@ impl Query {
         }
         message
     }
+}
+
+/// Whether an answer has the code SERVFAIL.
+pub(crate) fn is_failure(answer: &[u8]) -> bool {
+    Reader(answer)
+        .numbers::<2>()
+        .is_some_and(|[_, flags]| flags & CODE == Code::ServerFailure as u16)
 }
 
 fn reply_flags(query: u16, code: Code) -> u16 {
