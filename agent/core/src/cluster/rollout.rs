@@ -296,6 +296,14 @@ impl View {
             && self.meant(request).all(|(_, member)| member.has(&request.version))
     }
 
+    /// Whether a rollout or an upgrade of a major version is under way, also a paused one.
+    pub fn is_under_way(&self) -> bool {
+        let is_open = |it: &Request| it.state != RequestState::Aborted && !self.is_over(it);
+        self.upgrading.is_some()
+            || self.majors.under_way().is_some()
+            || self.request.as_ref().is_some_and(is_open)
+    }
+
     /// The number of the rollout, if it is complete and may move VMs back now.
     pub fn completed(&self) -> Option<u64> {
         let request = self.request.as_ref().filter(|it| it.state == RequestState::Running)?;

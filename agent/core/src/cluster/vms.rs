@@ -271,6 +271,10 @@ pub struct NodeVms {
     /// The use of its CPUs in the last hour, in per cent.
     #[serde(default)]
     pub load: u8,
+    /// The recent use of its CPUs by VMs; `None`: it has no VMs, or no new measurement.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    pub usage: Option<placement::balance::usage::Usage>,
     /// The VMs that its agent has started in this boot, or that have moved here.
     #[schema(value_type = BTreeMap<String, Seen>)]
     pub vms: BTreeMap<VmId, Seen>,
@@ -318,6 +322,7 @@ impl NodeVms {
             boot,
             hosting: None,
             load: 0,
+            usage: None,
             vms: BTreeMap::new(),
             moving: BTreeMap::new(),
             leaving: BTreeMap::new(),

@@ -29,6 +29,7 @@ struct State {
     optional: BTreeSet<String>,
     /// The number of the last rollout, if it is complete.
     completed: Option<u64>,
+    is_calm: bool,
 }
 
 impl Departures {
@@ -58,9 +59,15 @@ impl Departures {
         state.write()
     }
 
-    /// Notes the number of the last rollout, if it is complete.
-    pub(crate) fn complete(&self, rollout: Option<u64>) {
-        self.state().completed = rollout;
+    /// Notes the number of the last rollout, if it is complete, and the value of [`Self::is_calm`].
+    pub(crate) fn complete(&self, rollout: Option<u64>, is_calm: bool) {
+        let mut state = self.state();
+        (state.completed, state.is_calm) = (rollout, is_calm);
+    }
+
+    /// Whether it is known that no rollout is under way.
+    pub(crate) fn is_calm(&self) -> bool {
+        self.state().is_calm
     }
 
     /// The value of [`Self::complete`].

@@ -126,6 +126,7 @@ pub(crate) async fn run(
 impl Rounds {
     /// Stops moving VMs away: without a session this node does not know whether its upgrade is still in progress.
     fn stay(&mut self) {
+        self.departures.complete(self.departures.completed(), false);
         if let Err(error) = self.departures.request(None) {
             self.tell(error.to_string());
         }
@@ -185,7 +186,7 @@ impl Rounds {
         } else {
             PERIOD
         };
-        self.departures.complete(view.completed());
+        self.departures.complete(view.completed(), !view.is_under_way());
         let next = next(me, &view);
         self.tell(next.to_string());
         if !matches!(next, Next::Do(Step::Move(_))) {

@@ -5,7 +5,7 @@ import { PERIODS } from "../forms.js";
 import { graphs } from "../graphs.js";
 import { nodeTable } from "../parts.js";
 import { watch } from "../state.js";
-import { badge, button, card, heading, link, note, shown, table, when } from "../ui.js";
+import { badge, button, card, facts, heading, link, note, shown, table, when } from "../ui.js";
 
 /** @type {Values} */
 const SERVICES = { zookeeper: "ZooKeeper", "ceph-monitors": "Ceph monitors", postgres: "PostgreSQL" };
@@ -41,6 +41,22 @@ const quorums = (overview) =>
     ],
   ]);
 
+/** @param {Api["Balancing"]} state */
+const balancing = ({ mode, paused, suggestions, unmeasured }) => [
+  facts({ "vms.balance": mode, Paused: paused, "Not measured": unmeasured.join(", ") }),
+  table(
+    "Suggested moves",
+    suggestions,
+    [
+      ["VM", (it) => link("vms", it.vm)],
+      ["Node", (it) => it.from],
+      ["New node", (it) => it.to],
+      ["Reason", (it) => it.reason],
+    ],
+    "No moves are suggested.",
+  ),
+];
+
 export default function nodes() {
   const held = watch("/v1/availability").data?.hold;
   return [
@@ -48,6 +64,7 @@ export default function nodes() {
     note(held && [`${held.creator} holds fencing. The hold ends `, when(held.until), "."]),
     card("All nodes", nodeTable()),
     card("Quorums", shown(watch("/v1/overview"), quorums)),
+    card("Suggested moves", shown(watch("/v1/balance", {}, 30), balancing)),
     graphs(["node-cpu", "node-memory"]),
   ];
 }

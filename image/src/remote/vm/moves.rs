@@ -8,6 +8,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use hyper::Method;
 use trilith_core::cluster::vms::api::{MoveVm, VmList, VmView};
 use trilith_core::cluster::vms::moves::Fallback;
+use trilith_core::cluster::vms::placement::balance::automatic::Balancing;
 use trilith_core::types::names::{NodeName, VmId};
 
 use super::follow::{Goal, Outcome, follow};
@@ -15,7 +16,7 @@ use super::{Several, end, path, text};
 use crate::cluster::{config, nodes};
 use crate::exit::{self, Exit};
 use crate::remote::api::{Api, Refusal};
-use crate::remote::show::Output;
+use crate::remote::show::{self, Output};
 
 /// Move VMs to other nodes.
 ///
@@ -59,19 +60,37 @@ pub(crate) struct BalanceOptions {
     /// Show the new node for each VM, and move nothing.
     #[arg(long)]
     plan: bool,
+    /// Show the next moves of automatic balancing with their reasons, and move nothing.
+    #[arg(long, conflicts_with = "plan")]
+    suggestions: bool,
     #[command(flatten)]
     output: Output,
 }
 
 /// Runs `trilith vm balance`.
-pub(super) fn balance(BalanceOptions { plan, output }: &BalanceOptions) -> Result<Exit> {
+pub(super) fn balance(options: &BalanceOptions) -> Result<Exit> {
+    let BalanceOptions { plan, suggestions, output } = options;
     output.reach.with(|api| {
+        if *suggestions {
+            return show::print(&api.get::<Balancing>("/v1/balance")?, output.json, suggested);
+        }
         let VmList { vms } = api.change(&Method::POST, &format!("/v1/balance?plan={plan}"), &())?;
         if *plan || vms.is_empty() {
             return show_plan(&vms, output.json).map(|()| Exit::Ok);
         }
         finish(api, vms, Vec::new(), output.json)
     })
+}
+
+fn suggested(Balancing { mode, paused, suggestions, unmeasured }: &Balancing) -> String {
+    let state = show::fields([
+        ("vms.balance", mode.clone()),
+        ("paused", paused.clone().unwrap_or_default()),
+        ("not measured", unmeasured.join(", ")),
+    ]);
+    let rows = suggestions.iter().cloned().map(|it| [it.vm, it.from, it.to, it.reason]);
+    let moves = show::list(["name", "node", "new node", "reason"], rows, "no moves are suggested");
+    format!("{state}\n{moves}")
 }
 
 /// Runs `trilith vm move`.

@@ -67,6 +67,7 @@ fn settings(facts: Facts<'_>) -> Settings {
         macs: facts.config.nodes.values().flat_map(macs).collect(),
         floating: facts.floating(NetworkName::Upstream).collect(),
         survive: facts.config.settings.survive,
+        balance: facts.config.settings.balance,
         site: Site::of(facts.config),
         backups: facts.config.settings.backups.clone(),
         zookeeper: facts.zookeeper_servers(),

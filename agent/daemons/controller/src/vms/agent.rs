@@ -6,15 +6,17 @@ use std::time::Duration;
 
 use tokio::sync::watch::{self, Receiver, Sender};
 use tokio::time::{Instant, sleep};
+use trilith_core::cluster::vms::placement::balance::usage::{Meter, Usage};
 use trilith_core::cluster::vms::placement::load::Load;
 use trilith_core::node::libvirt::Libvirt;
+use trilith_core::node::render::monitor::METRICS;
 use trilith_core::node::vms::orders::Vms;
 use trilith_core::types::names::VmId;
 use trilith_core::types::status::Details;
 use trilith_core::types::status::hosting::Hosting;
 use trilith_core::types::subject::Subject as _;
 use trilith_core::types::vms::Seen;
-use trilith_host::task;
+use trilith_host::{fs, task};
 
 use crate::host::{self, HostError};
 
@@ -34,6 +36,7 @@ pub(super) struct Agent {
     /// The last report of the VMs. It stays true for VMs that run while libvirt does not answer.
     known: Option<BTreeMap<VmId, Seen>>,
     load: Load,
+    meter: Meter,
     /// The start of this program.
     begin: Instant,
 }
@@ -45,6 +48,7 @@ pub(super) struct State {
     pub(super) vms: BTreeMap<VmId, Seen>,
     /// The use of the node's CPUs in the last hour, in per cent.
     pub(super) load: u8,
+    pub(super) usage: Option<Usage>,
 }
 
 impl Agent {
@@ -55,7 +59,8 @@ impl Agent {
             task::spawn(follow(subject, sender));
             details
         });
-        Self { libvirt, vms, known: None, load: Load::default(), begin: Instant::now() }
+        let (load, meter) = (Load::default(), Meter::default());
+        Self { libvirt, vms, known: None, load, meter, begin: Instant::now() }
     }
 
     /// The last state; `None`: the agent does not answer, or has not looked at the VMs yet.
@@ -66,7 +71,11 @@ impl Agent {
         let hosting = hosting.filter(|_| vms.is_some());
         self.known = vms.or(self.known.take());
         let load = host::ticks().map_or(0, |ticks| self.load.add(self.begin.elapsed(), ticks));
-        Some(State { hosting, vms: self.known.clone()?, load })
+        // The status reports a monitor that does not run.
+        let read = || fs::read_to_string(METRICS).unwrap_or_default();
+        let usage =
+            hosting.as_ref().and_then(|it| self.meter.look(self.begin.elapsed(), it.cpus, read));
+        Some(State { hosting, vms: self.known.clone()?, load, usage })
     }
 
     /// The time since the start of this program.

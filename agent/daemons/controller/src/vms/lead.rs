@@ -23,6 +23,7 @@ use trilith_core::types::names::{NodeId, VmId};
 use trilith_zookeeper::{Access, Cache, Store, StoreError};
 
 use super::absences::Flags;
+use super::balancer::Balancer;
 use super::bmcs::Bmcs;
 use super::disks::Disks;
 use super::failures::{Failures, Stopwatch};
@@ -64,6 +65,7 @@ pub(super) struct Lead {
     flags: Flags,
     director: Director,
     repairs: Repairs,
+    balancer: Balancer,
     election: Arc<Election>,
     /// The numbers of clients that have volumes open, for the next decision.
     open: BTreeMap<VmId, u64>,
@@ -106,6 +108,7 @@ impl Lead {
             flags: Flags::default(),
             director: Director::new(settings),
             repairs: Repairs::new(departures.clone()),
+            balancer: Balancer::new(settings, departures.clone()),
             election: Arc::new(Election::new(settings)),
             open: BTreeMap::new(),
             held: BTreeMap::new(),
@@ -165,6 +168,7 @@ impl Lead {
         steps::write(store, &changes, &self.access).await?;
         steps::write(store, &self.removals.round(records, time.passed), &self.access).await?;
         results.extend(self.disks.round(records));
+        results.extend(self.balancer.round(&failures, &view, versions, cache));
         results.extend(steps::progress(&self.work.rollbacks(), records));
         steps::write(store, &results, &self.access).await
     }
@@ -254,6 +258,7 @@ impl Lead {
         (self.work, self.removals, self.holds) = (Work::default(), Removals::default(), false);
         (self.fences, self.stalls, self.bmcs) = Default::default();
         (self.flags, self.disks) = (Flags::default(), Disks::default());
+        self.balancer.forget();
         self.open.clear();
         self.leading.clear();
     }

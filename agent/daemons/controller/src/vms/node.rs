@@ -112,7 +112,7 @@ impl Node {
         host::write(operators::FILE, &serde_json::to_string(&records.names_of(Kind::Revoked))?)?;
         let ready = if self.is_coordinator { self.ports.update(vms) } else { BTreeMap::new() };
         let reported = match (seen, self.names.get(&self.id).cloned()) {
-            (Some(State { hosting, vms: own, load }), Some(name)) => {
+            (Some(State { hosting, vms: own, load, usage }), Some(name)) => {
                 let moving = moves::progress(vms, &host::moves()?);
                 let report = NodeVms {
                     format: format::NEWEST,
@@ -122,6 +122,7 @@ impl Node {
                     hosting,
                     features,
                     load,
+                    usage,
                     vms: own,
                     moving,
                     leaving: self.departures.leaving(&self.names),

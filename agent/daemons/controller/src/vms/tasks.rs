@@ -6,6 +6,7 @@ use trilith_core::cluster::records::{Key, Snapshot, Transaction};
 use trilith_core::cluster::vms::FORMAT;
 use trilith_core::cluster::vms::api::view::Nodes;
 use trilith_core::cluster::vms::decision::View;
+use trilith_core::cluster::vms::placement::balance::automatic::is_needed;
 use trilith_core::cluster::vms::tasks::{Task, TaskState, expired, without_repetitions};
 
 /// The changes of all tasks that are due.
@@ -30,7 +31,8 @@ pub(super) fn changes(records: &Snapshot, view: &View) -> Vec<Transaction> {
             changes.push(Transaction::replace(&next, task.version));
         }
     }
-    let old = expired(&tasks().map(|task| (task.created, &task.value)).collect());
+    let others = tasks().filter(|task| !is_needed(&task.value, view.now));
+    let old = expired(&others.map(|task| (task.created, &task.value)).collect());
     changes.extend(old.into_iter().map(|id| records.delete(&Key::<Task>::named(id))));
     changes
 }

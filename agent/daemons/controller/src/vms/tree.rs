@@ -72,6 +72,7 @@ fn unseen(node: &NodeEntry) -> NodeVms {
         hosting: None,
         features,
         load: 0,
+        usage: None,
         vms,
         moving,
         leaving: BTreeMap::new(),

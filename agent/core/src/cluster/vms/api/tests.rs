@@ -63,6 +63,7 @@ fn view(vm: &Vm, seen: [Option<(u64, RunState)>; 2]) -> VmView {
                 hosting: None,
                 features,
                 load: 0,
+                usage: None,
                 vms,
                 moving,
                 leaving: BTreeMap::new(),

@@ -17,6 +17,10 @@ use crate::cluster::vms::{Vm, Volumes, moves};
 use crate::types::names::{NodeId, VmId};
 use crate::types::vms::Power;
 
+pub mod automatic; // the times at which the cluster moves a VM by itself
+pub mod suggestions; // the moves that are worth it without a request
+pub mod usage; // the CPU time that the VMs of a node get and wait for
+
 /// The number of the last rollout whose [`repairs`] are complete.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Repaired(pub u64);

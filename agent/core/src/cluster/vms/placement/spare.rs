@@ -49,6 +49,28 @@ pub fn check(
     ))
 }
 
+/// Whether the reserve is no worse once a running VM has arrived on another node, and has freed its memory.
+pub(super) fn outlasts_move(
+    nodes: &BTreeMap<NodeId, Node<'_>>,
+    vms: &BTreeMap<VmId, Vm>,
+    vm: &Vm,
+    to: NodeId,
+) -> bool {
+    let Some(own) = nodes.get(&vm.place.node) else { return false };
+    let mut hosting = own.hosting.cloned().unwrap_or_default();
+    let freed = hosting.vms.remove(vm.id.as_str()).map_or(0, |it| it.takes());
+    hosting.room = hosting.room.saturating_add(freed);
+    let (mut later, mut moved) = (nodes.clone(), vm.clone());
+    later.insert(vm.place.node, Node { hosting: Some(&hosting), ..*own });
+    moved.place.node = to;
+    let counts: [Extra; 2] = [|_| 0, overhead::extra];
+    counts.into_iter().all(|extra| {
+        let after = vms.values().map(|it| if it.id == vm.id { &moved } else { it });
+        let worst = homeless(&later, after, extra).into_values().max();
+        worst.is_none() || worst <= homeless(nodes, vms.values(), extra).into_values().max()
+    })
+}
+
 /// The memory that is free for new VMs, and for each node the memory of its VMs that would have no room elsewhere, in bytes.
 pub fn reserve<'a>(
     nodes: &BTreeMap<NodeId, Node<'_>>,

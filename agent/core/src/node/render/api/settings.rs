@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::config::cluster_file::Balance;
 use crate::config::secrets::Secret;
 use crate::node::render::records::Accounts;
 use crate::types::backups::Backups;
@@ -37,6 +38,9 @@ pub struct Settings {
     /// The number of nodes whose VMs must have room on the others.
     #[serde(default, skip_serializing_if = "is_default")]
     pub survive: u8,
+    /// Whether the cluster moves VMs by itself.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub balance: Balance,
     /// What the networks of VMs may use.
     #[serde(default)]
     pub site: Site,

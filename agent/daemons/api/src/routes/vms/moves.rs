@@ -1,13 +1,16 @@
 //! Moves a VM to another node. The controllers carry the move out, and the view of the VM has its progress.
 
+use axum::Json;
+use axum::extract::State;
 use axum::response::Response;
 use trilith_core::cluster::vms::api::{Fault, MoveVm, Problem, VmList, VmView};
 use trilith_core::cluster::vms::changes::moves::{balanced, moved};
+use trilith_core::cluster::vms::placement::balance::automatic::{self, Balancing};
 use trilith_core::cluster::vms::tasks::Goal;
 use trilith_core::types::names::{NodeId, NodeName};
 
 use super::update;
-use crate::api::Api;
+use crate::api::{Api, Shared, now};
 use crate::call::Call;
 use crate::failure::Failure;
 use crate::records::Records;
@@ -52,6 +55,18 @@ pub(crate) async fn to_node(
 pub(crate) async fn balance(call: Call) -> Result<Response, Failure> {
     let draft = |records: &Records| Ok(balanced(call.api.cluster(records)));
     Ok(call.change(("balance", Goal::Moved), draft).await?.all())
+}
+
+/// Show the suggested moves, with their reasons.
+///
+/// With `vms.balance: auto` in the cluster file, the cluster carries them out one at a time.
+#[utoipa::path(
+    get, path = "/v1/balance", tag = "vms", operation_id = "get_balancing",
+    responses((status = 200, description = "The present suggestions.", body = Balancing))
+)]
+pub(crate) async fn suggestions(State(api): State<Shared>) -> Result<Json<Balancing>, Failure> {
+    let records = api.records()?;
+    Ok(Json(automatic::view(api.cluster(&records), now())))
 }
 
 /// The ID of the requested node.

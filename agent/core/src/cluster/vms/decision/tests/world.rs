@@ -294,6 +294,7 @@ impl World {
             hosting,
             features,
             load: 0,
+            usage: None,
             vms,
             moving,
             leaving: node.leaving.clone(),

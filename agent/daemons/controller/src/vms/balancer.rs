@@ -1,0 +1,103 @@
+//! Requests the moves of `vms.balance: auto` ([`automatic`]). In the other modes it does nothing.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde_json::json;
+use tokio::time::Instant;
+use trilith_core::cluster::records::Transaction;
+use trilith_core::cluster::vms::changes::places;
+use trilith_core::cluster::vms::decision::View;
+use trilith_core::cluster::vms::placement::balance::automatic::{self, Persistence};
+use trilith_core::cluster::vms::placement::balance::suggestions::Facts;
+use trilith_core::config::cluster_file::Balance;
+use trilith_core::node::ceph::pools::answer::Reply;
+use trilith_core::node::render::rollout::settings::Settings;
+use trilith_core::types::names::VmId;
+use trilith_host::task::JoinSet;
+use trilith_zookeeper::Cache;
+
+use super::failures::Failures;
+use super::{Log, steps};
+use crate::ceph::ask;
+use crate::departures::Departures;
+
+/// The time between two searches for a move.
+const PERIOD: Duration = Duration::from_secs(30);
+
+/// The state between the searches.
+pub(super) struct Balancer {
+    mode: Balance,
+    survive: u8,
+    departures: Departures,
+    begin: Instant,
+    due: Instant,
+    persistence: Persistence,
+    /// The question to Ceph that comes before each move.
+    ceph: JoinSet<Result<(), String>>,
+    log: Log,
+}
+
+impl Balancer {
+    pub(super) fn new(settings: &Settings, departures: Departures) -> Self {
+        Self {
+            mode: settings.balance,
+            survive: settings.survive,
+            departures,
+            begin: Instant::now(),
+            due: Instant::now(),
+            persistence: Persistence::default(),
+            ceph: JoinSet::new(),
+            log: Log::default(),
+        }
+    }
+
+    /// Drops all observations.
+    pub(super) fn forget(&mut self) {
+        (self.persistence, self.ceph) = (Persistence::default(), JoinSet::new());
+    }
+
+    /// The request for one move with its task, if one is due.
+    pub(super) fn round(
+        &mut self,
+        failures: &Failures<'_>,
+        view: &View,
+        versions: &BTreeMap<VmId, i32>,
+        cache: &Cache,
+    ) -> Option<Transaction> {
+        let answer = self.ceph.try_join_next().and_then(Result::ok);
+        if self.mode != Balance::Auto || (answer.is_none() && Instant::now() < self.due) {
+            return None;
+        }
+        self.due = Instant::now() + PERIOD;
+        let records = cache.snapshot();
+        let rollout = (!self.departures.is_calm()).then_some("a rollout may be under way");
+        let storage = answer.as_ref().and_then(|it| it.as_ref().err()).map(String::as_str);
+        if let Some(why) = storage.or(rollout).or(automatic::pause(records, view.now)) {
+            self.log.tell(&format!("balancing waits: {why}"));
+            self.forget();
+            return None;
+        }
+        let nodes = failures.places(&view.drained);
+        let facts = Facts::read(records, &nodes, &view.vms, self.survive, view.now);
+        let chosen = self.persistence.look(facts.suggestions(), self.begin.elapsed())?;
+        if answer.is_none() {
+            self.ceph.spawn(check_ceph());
+            return None;
+        }
+        let (vm, task) = facts.request(&chosen, places::next(records), view.now)?;
+        self.log.tell(&format!("{}: {}", vm.name, task.action));
+        self.forget();
+        Some(steps::placed(&[vm], versions, cache)?.and(Transaction::create(&task)))
+    }
+}
+
+/// Fails with the reason why a move must wait for Ceph.
+async fn check_ceph() -> Result<(), String> {
+    let question = [json!({"prefix": "status", "format": "json"})];
+    match ask(&question).await.map_err(|error| error.to_string())?.pop() {
+        Some(Reply::Answer(status)) if automatic::is_ceph_calm(&status) => Ok(()),
+        Some(Reply::Refusal(why)) => Err(format!("Ceph's monitors refuse: {why}")),
+        _ => Err("Ceph recovers".to_owned()),
+    }
+}
