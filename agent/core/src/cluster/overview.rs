@@ -47,7 +47,7 @@ pub use progress::{Rollout, RolloutState};
 pub use resilience::Resilience;
 pub use services::{DataState, Quorum, QuorumState, Service, Storage};
 pub use text::text;
-pub use workload::{Amounts, Busy, Capacity, VmSummary, Workload, float};
+pub use workload::{Amounts, Busy, Capacity, VmBrief, VmSummary, Workload, float};
 
 /// The answers of all nodes at one time.
 #[derive(Debug, Clone)]

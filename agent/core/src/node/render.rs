@@ -21,6 +21,7 @@ pub mod ports; // ports of all services
 pub mod prometheus; // the history of metrics
 pub mod records; // accounts for the records of VMs
 pub mod rollout; // settings of the rollout controller
+pub mod snmp; // snmpd.conf
 pub mod ssh; // SSH access for operators
 mod tls; // a service's own copy of the node's certificate
 pub mod ups; // the driver of a UPS
@@ -148,6 +149,7 @@ pub fn services(facts: Facts<'_>) -> Desired {
         backups::desired(facts),
         monitor::desired(facts),
         prometheus::desired(facts),
+        snmp::desired(facts),
     ] {
         all.add(part);
     }

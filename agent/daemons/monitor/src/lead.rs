@@ -29,6 +29,7 @@ pub(crate) async fn run(monitor: &Monitor) {
             crate::releases::follow_published(monitor),
             notify::run(monitor),
             history::keep(monitor),
+            Box::pin(crate::snmp::publish(monitor)),
         );
     } else {
         rounds(monitor).await;

@@ -28,8 +28,13 @@ mod program; // starts other programs
 mod releases; // the age of the release, and newer ones
 mod routes; // answers requests
 mod serve; // the listeners
+mod snmp; // the objects that snmpd serves
 
 fn main() -> ExitCode {
+    // snmpd would read a log line as an answer.
+    if std::env::args().nth(1).as_deref() == Some("snmp") {
+        return snmp::serve().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
+    }
     log::start();
     // Several cryptography providers are linked, so rustls needs an explicit choice. This fails only if one is set already.
     let _ = rustls::crypto::ring::default_provider().install_default();

@@ -14,13 +14,14 @@ use crate::node::services::{self, DesiredUnit, OnChange};
 use crate::types::names::{IfName, NodeId};
 
 /// Services whose restart nobody notices, so that all nodes can restart them at the same time.
-const HARMLESS: [&str; 7] = [
+const HARMLESS: [&str; 8] = [
     "chrony.service",
     "rsyslog.service",
     "ssh.service",
     "trilith-api.service",
     "trilith-controller.service",
     "trilith-hostname.service",
+    "trilith-snmp.service",
     "trilith-ups.service",
 ];
 

@@ -134,6 +134,8 @@ pub struct Recorded {
     pub replicas: Vec<String>,
     /// The VMs.
     pub workload: Workload,
+    /// Each VM that is not in the trash.
+    pub vms: Vec<super::VmBrief>,
     /// The number of the last change of the records.
     pub transaction: i64,
     /// The differences that the records show.

@@ -41,6 +41,38 @@ pub struct Workload {
     pub disks: u64,
 }
 
+/// One VM on record, for SNMP.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct VmBrief {
+    /// Its name.
+    pub name: String,
+    /// [`VmView::shown_state`].
+    pub state: String,
+    /// Whether it is switched on.
+    pub should_run: bool,
+    /// Its node, unless it is off.
+    pub node: Option<(NodeId, NodeName)>,
+    /// The number of its CPUs.
+    pub cpus: u16,
+    /// The size of its memory in bytes.
+    pub memory: u64,
+}
+
+impl VmBrief {
+    /// Summarises a VM.
+    pub fn of(vm: &Vm, view: &VmView) -> Self {
+        Self {
+            name: vm.name.to_string(),
+            state: view.shown_state(),
+            should_run: vm.power == Power::On,
+            node: view.present_node().map(|name| (vm.place.node, name.clone())),
+            cpus: vm.spec.cpus,
+            memory: vm.spec.memory,
+        }
+    }
+}
+
 /// The VMs in the overview.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct VmSummary {

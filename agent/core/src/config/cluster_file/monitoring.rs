@@ -1,8 +1,9 @@
-//! The settings of alerts and of the history.
+//! The settings of alerts, of SNMP and of the history.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
+use ipnet::IpNet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -133,6 +134,17 @@ pub struct Snmp {
     pub secret: SecretName,
 }
 
+/// Polling by SNMP.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Polling {
+    /// The prefixes that may poll, at least one.
+    pub clients: Vec<IpNet>,
+    /// The user of version 3.
+    pub user: SnmpUser,
+    /// The secret with the user's password.
+    pub secret: SecretName,
+}
+
 /// A service outside of the cluster that tells people when the calls of the cluster stop.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Heartbeat {
@@ -193,6 +205,15 @@ impl Alerts {
         });
         let all = self.receivers.values().map(|it| &it.destination).chain(&heartbeat);
         all.filter(|it| it.secret() == Some(name)).find_map(|it| it.unfit(text))
+    }
+}
+
+impl Polling {
+    /// Why this text cannot be the secret with this name; `None`: it can.
+    pub fn unfit(&self, name: &SecretName, text: &str) -> Option<&'static str> {
+        let fits = (8..=255).contains(&text.len()) && !text.contains(char::is_control);
+        (self.secret == *name && !fits)
+            .then_some("a password of SNMP is one line of 8 to 255 bytes")
     }
 }
 

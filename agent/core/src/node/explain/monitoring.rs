@@ -1,8 +1,8 @@
-//! Explains the sections `alerts` and `history`.
+//! Explains the sections `alerts`, `snmp` and `history`.
 
-use super::{Section, fact, list, section, setting};
+use super::{Fact, Section, fact, list, section, setting};
 use crate::config::cluster_file::Config;
-use crate::config::cluster_file::monitoring::{Alerts, Destination, History, Snmp};
+use crate::config::cluster_file::monitoring::{Alerts, Destination, History, Polling, Snmp};
 use crate::node::render::monitor::snmp_engine;
 
 pub(super) fn monitoring(config: &Config) -> Section {
@@ -39,8 +39,14 @@ pub(super) fn monitoring(config: &Config) -> Section {
             "given",
         )
     }));
+    facts.extend(config.settings.snmp.as_ref().map(polling));
     facts.push(setting("metrics kept", metrics, &history.metrics));
     facts.push(setting("metrics at most", metrics_size, &history.metrics_size));
     facts.push(setting("events kept", events, &history.events));
     section("monitoring", facts)
+}
+
+fn polling(Polling { clients, user, secret }: &Polling) -> Fact {
+    let value = format!("from {}, user {user}, secret {secret}", list(clients, ""));
+    fact("SNMP polling", value, "given; only coordinators answer")
 }

@@ -16,7 +16,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::{Facts, HEADER, frr, keeper, ports};
+use super::{Facts, HEADER, frr, keeper, ports, snmp};
 use crate::config::cluster_file::{Metrics, Network, NetworkName, Node, NodeNetwork};
 use crate::config::operators;
 use crate::node::services::owned::firewall::{CONFIG, UNIT};
@@ -87,6 +87,7 @@ fn config(facts: Facts<'_>) -> String {
     input.extend(facts.rings().map(peers_in_ring));
     input.push_str(&peers_upstream(facts));
     input.push_str(&operators(facts));
+    input.push_str(&snmp::rules(facts));
     format!(
         "#!/usr/sbin/nft -f
 {HEADER}

@@ -43,5 +43,7 @@ pub const NTP: u16 = 123;
 pub const CEPH_MONITOR: u16 = 3300;
 /// Ceph's OSDs and managers (`ms_bind_port_min`, `ms_bind_port_max`), on both of Ceph's networks.
 pub const CEPH: (u16, u16) = (6800, 7568);
+/// SNMP, on the upstream network of coordinators, if the cluster file names its clients.
+pub const SNMP: u16 = 161;
 /// SSH, on the upstream network.
 pub const SSH: u16 = 22;

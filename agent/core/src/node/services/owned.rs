@@ -25,6 +25,7 @@ pub const UNITS: &[UnitName] = &[
     patroni::UNIT,
     prometheus::UNIT,
     rollout::UNIT,
+    snmp::UNIT,
     ups::UNIT,
     var::UNIT,
     zookeeper::UNIT,
@@ -70,6 +71,7 @@ pub const FOLDERS: &[&str] = &[
     networks::SECRETS,
     patroni::SECRETS,
     prometheus::SECRETS,
+    snmp::SECRETS,
     ssh::SECRETS,
     rollout::SECRETS,
     var::MIRROR,
@@ -283,6 +285,18 @@ pub mod monitor {
     pub const UNIT: UnitName = UnitName::fixed("trilith-monitor.service");
     /// The folder of its settings, its copy of the node's certificate and, on coordinators, its key for Ceph.
     pub const SECRETS: &str = "/run/trilith/monitor";
+}
+
+/// snmpd.
+pub mod snmp {
+    use super::UnitName;
+
+    /// The unit, on coordinators of a cluster with the section `snmp`.
+    pub const UNIT: UnitName = UnitName::fixed("trilith-snmp.service");
+    /// The folder of its configuration.
+    pub const SECRETS: &str = "/run/trilith/snmp";
+    /// The configuration, including the password.
+    pub const CONFIG: &str = "/run/trilith/snmp/snmpd.conf";
 }
 
 /// Prometheus.

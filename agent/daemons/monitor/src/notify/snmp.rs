@@ -6,13 +6,12 @@ use anyhow::Result;
 use trilith_core::cluster::alerts::messages::{Event, Message, Notice};
 use trilith_core::config::cluster_file::monitoring::Snmp;
 use trilith_core::node::render::monitor::snmp_engine;
+use trilith_core::node::render::snmp::ROOT;
 use trilith_core::types::names::hex;
 
 use crate::monitor::now;
 use crate::program::{output, program};
 
-/// Trilith has no enterprise number, so this is below `netSnmpPlaypen`, which is free for local use.
-const ROOT: &str = "1.3.6.1.4.1.8072.9999.9999.7473";
 /// The longest text of an object, in bytes (`SnmpAdminString`).
 const TEXT: usize = 255;
 /// The seconds after which the engine counts another boot. All coordinators are one engine, whose time must never go back

@@ -1,9 +1,11 @@
 //! Checks the section `pvc`.
 
+use ipnet::IpNet;
+
 use super::{Check, items};
 use crate::config::cluster_file::given::Table;
 use crate::config::cluster_file::problem::error;
-use crate::config::cluster_file::raw::RawFile;
+use crate::config::cluster_file::raw::{List, Prefix, RawFile};
 use crate::types::pvc::{LAST_VNI, Pvc};
 use crate::types::vms::volumes::POOL;
 
@@ -11,19 +13,7 @@ use crate::types::vms::volumes::POOL;
 pub(super) fn values(check: Check<'_>, file: &RawFile) -> Pvc {
     let mut pvc = Pvc::default();
     let Some(raw) = file.pvc.get() else { return pvc };
-    for (prefix, spot) in items(&raw.clients) {
-        let net = prefix.0;
-        if net != net.trunc() {
-            let help = format!(
-                "write {}, or {}/{} for one host",
-                net.trunc(),
-                net.addr(),
-                net.max_prefix_len()
-            );
-            check.tell(error(spot, format!("{net} has host bits")).help(help));
-        }
-        pvc.clients.push(net);
-    }
+    pvc.clients = clients(check, &raw.clients);
     for (name, given) in raw.networks.get().into_iter().flat_map(Table::entries) {
         let Some((vni, spot)) = given.at() else { continue };
         let help = "`pvc network list` shows the numbers";
@@ -46,4 +36,23 @@ pub(super) fn values(check: Check<'_>, file: &RawFile) -> Pvc {
         }
     }
     pvc
+}
+
+/// The prefixes to which a port is open.
+pub(super) fn clients(check: Check<'_>, list: &List<Prefix>) -> Vec<IpNet> {
+    let mut all = Vec::new();
+    for (prefix, spot) in items(list) {
+        let net = prefix.0;
+        if net != net.trunc() {
+            let help = format!(
+                "write {}, or {}/{} for one host",
+                net.trunc(),
+                net.addr(),
+                net.max_prefix_len()
+            );
+            check.tell(error(spot, format!("{net} has host bits")).help(help));
+        }
+        all.push(net);
+    }
+    all
 }

@@ -1,9 +1,9 @@
-//! The sections `alerts` and `history` as a person writes them.
+//! The sections `alerts`, `snmp` and `history` as a person writes them.
 
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{List, RawLogRemote};
+use super::{List, Prefix, RawLogRemote};
 use crate::config::cluster_file::given::{Given, Table};
 use crate::config::cluster_file::monitoring::{HookFormat, MailEncryption};
 use crate::types::names::{
@@ -87,6 +87,19 @@ pub(in crate::config::cluster_file) struct RawSnmp {
     /// User of version 3, with SHA-256 and AES-128. Default: none, so the traps have version 2c.
     pub(in crate::config::cluster_file) user: Given<SnmpUser>,
     /// Name of the secret with the password of the user, or with the community.
+    pub(in crate::config::cluster_file) secret: Given<SecretName>,
+}
+
+/// Polling by SNMP: version 3, read-only.
+#[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[schemars(rename = "Snmp", extend("required" = ["clients", "user", "secret"]))]
+pub(in crate::config::cluster_file) struct RawPolling {
+    /// Prefixes from which UDP port 161 of the coordinators can be reached, on `upstream`.
+    pub(in crate::config::cluster_file) clients: List<Prefix>,
+    /// User of version 3, with SHA-256 and AES-128.
+    pub(in crate::config::cluster_file) user: Given<SnmpUser>,
+    /// Name of the secret with the password for authentication and encryption.
     pub(in crate::config::cluster_file) secret: Given<SecretName>,
 }
 
