@@ -12,6 +12,15 @@ time:
 
 dns:
   servers: [192.0.2.53, "2001:db8::53"]
+  publish:
+    server: 192.0.2.53
+    port: 53
+    key: trilith
+    algorithm: hmac-sha512
+    secret: dns
+    zones: [example.net, 20.10.in-addr.arpa]
+    networks: {front: vms.example.net}
+    inherit: [e8d58606b5dc4a39]
 
 links:
   nic0:
@@ -136,7 +145,7 @@ nodes:
     encrypt_var: false
     labels: {rack: r4}
 
-vms: {survive: 1, move_bandwidth: 500MiB}
+vms: {survive: 1, balance: auto, move_bandwidth: 500MiB}
 
 pvc:
   clients: [192.0.2.0/24]
@@ -237,6 +246,8 @@ ups:
   command: shutdown.return
   after: 10m
   min_charge: 50
+
+snmp: {clients: [192.0.2.7/32, "2001:db8:7::/64"], user: nms, secret: snmp}
 
 history: {metrics: 90d, metrics_size: 8GiB, events: 180d}
 

@@ -1,4 +1,4 @@
-//! The services that the controller reaches itself: management controllers (BMCs) with Redfish, the UPS, and Patroni.
+//! The services that the controller reaches itself: management controllers (BMCs) with Redfish, the UPS, DNS and Patroni.
 
 use std::convert::Infallible;
 use std::io;
@@ -24,6 +24,7 @@ use crate::world::units::Unit;
 use crate::world::world;
 
 mod bmc; // Redfish, and the power of the servers
+pub mod dns; // the site's DNS server
 mod patroni; // the leader of Postgres
 #[cfg(test)]
 mod tests;
@@ -43,6 +44,7 @@ pub fn units(server: &Server) -> Vec<Unit> {
 /// Gives a process its connections to BMCs and Patroni.
 pub fn provide(parts: &Parts) {
     parts.add::<dyn Endpoints>(Arc::new(Services));
+    parts.add::<dyn trilith_dns::Model>(Arc::new(Services));
 }
 
 struct Services;

@@ -9,6 +9,7 @@ pub mod changes; // creates and removes tenants, networks, groups and public add
 pub mod explain; // the way of a packet
 mod join; // joins the records with the VMs
 pub mod ports; // gives the cards of VMs their ports
+pub mod publish; // the names of VMs in the site's DNS
 #[cfg(test)]
 pub(crate) mod sample; // records for tests
 mod settings; // the domain, the reserved addresses and the ACL of a network

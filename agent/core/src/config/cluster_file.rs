@@ -4,6 +4,7 @@
 pub mod availability; // when silent nodes are fenced
 mod check; // merged -> valid: checks all values against each other
 pub mod device_classes; // the pool for the OSDs of each device class
+pub mod dns; // the names of VMs in the site's DNS
 mod document; // text -> one tree of values with their positions
 mod given; // values with their positions
 mod known_requests; // advice for requests that the file cannot express
@@ -35,8 +36,8 @@ pub use power::{Bmc, BmcProtocol, Outlet, PduAgent};
 pub use problem::{Position, Problem, Severity};
 pub use reserve::{LEAST_OSD_MEMORY, OsdCounts, Reserve};
 pub use settings::{
-    Bfd, Ceph, Erasure, FailureDomain, Frr, FrrPeer, LogProtocol, LogRemote, Logging, Metrics,
-    Patroni, Pool, PoolClass, Postgres, Settings, Update, Weekday, Window, ZooKeeper,
+    Balance, Bfd, Ceph, Erasure, FailureDomain, Frr, FrrPeer, LogProtocol, LogRemote, Logging,
+    Metrics, Patroni, Pool, PoolClass, Postgres, Settings, Update, Weekday, Window, ZooKeeper,
 };
 pub use vm_networks::{Trunk, VmNetworks};
 

@@ -2,6 +2,7 @@
 //! by word.
 
 mod backups; // targets and schedules
+mod dns; // the names of VMs in the site's DNS
 mod hardware; // BMC, disks, reserved CPUs and memory
 mod host; // routes, units, files
 mod monitoring; // alerts and the history
@@ -55,6 +56,7 @@ pub fn explain(config: &Config, id: NodeId) -> Option<Explanation> {
     sections.extend(network::networks(config, node));
     sections.extend(host::routes(config, id));
     sections.push(vm_networks::vm_networks(config));
+    sections.extend(config.settings.dns.as_ref().map(dns::dns));
     sections.extend(pvc::pvc(&config.settings.pvc));
     sections.extend(backups::backups(&config.settings.backups));
     sections.push(hardware::hardware(node));

@@ -232,6 +232,9 @@ impl<'a> Remap<'a> {
                 self.tell(key, "removed: the containers reach no server outside");
             }
         }
+        if self.leave_out("dns", "publish") {
+            self.tell("dns.publish", "removed: the containers do not reach this server");
+        }
         if self.leave_out("frr", "peers") {
             self.tell("frr.peers", "removed: the containers do not reach these routers");
         }

@@ -16,6 +16,7 @@ use crate::cluster::backups::owner::Installation;
 use crate::cluster::fencing::bmc::Problems;
 use crate::cluster::fencing::{Fence, Hold};
 use crate::cluster::keeper::Handover;
+use crate::cluster::networks::publish::Published;
 use crate::cluster::replicas::Replica;
 use crate::cluster::replicas::peers::Peer;
 use crate::cluster::shutdown::noout::Absences;
@@ -105,6 +106,8 @@ kinds! {
     Absences = "absences",
     /// the [`Problems`] of BMCs and outlets.
     Bmcs = "bmcs",
+    /// the [`Published`] zones of DNS.
+    Dns = "dns",
     /// the last [`Hold`].
     Hold = "hold",
     /// the [`Shutdown`] of the whole cluster.
@@ -274,6 +277,7 @@ keys! {
     drained(): Drained = BTreeSet<NodeId>;
     absences(): Absences = Absences;
     bmcs(): Bmcs = Problems;
+    dns(): Dns = Published;
     hold(): Hold = Hold;
     shutdown(): Shutdown = Shutdown;
     ups(node: NodeId): Ups = Reading;

@@ -99,6 +99,7 @@ impl Snapshot {
             Kind::Drained => update.single(&mut self.drained),
             Kind::Absences => update.single(&mut self.absences),
             Kind::Bmcs => update.plain(&mut self.bmcs),
+            Kind::Dns => update.plain(&mut self.dns),
             Kind::Hold => update.single(&mut self.hold),
             Kind::Shutdown => update.single(&mut self.shutdown),
             Kind::Ups => update.keyed(node(update.name)?, &mut self.ups),

@@ -17,6 +17,7 @@ use crate::cluster::backups::owner::Installation;
 use crate::cluster::fencing::bmc::Problems;
 use crate::cluster::fencing::{Fence, Hold};
 use crate::cluster::keeper::Handover;
+use crate::cluster::networks::publish::Published;
 use crate::cluster::replicas::Replica;
 use crate::cluster::replicas::peers::Peer;
 use crate::cluster::shutdown::noout::Absences;
@@ -152,6 +153,8 @@ pub struct Snapshot {
     pub fences: Table<NodeId, Versioned<Fence>>,
     /// The nodes whose BMC cannot be used.
     pub bmcs: Problems,
+    /// The state of the names of VMs in the site's DNS.
+    pub dns: Published,
     /// The last hold, which may be over.
     pub hold: Option<Versioned<Hold>>,
     /// The shutdown of the whole cluster, until it is back.

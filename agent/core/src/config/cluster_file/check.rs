@@ -5,6 +5,7 @@ mod addresses; // no two hosts have the same address
 mod availability; // when silent nodes are fenced
 mod backups; // targets and schedules
 mod disks; // disk rules and OSDs
+mod dns; // the names of VMs in the site's DNS
 mod kinds; // the kind of each link
 mod links; // how the links of one node depend on each other
 mod marks; // the values that recognise each node's server
@@ -20,6 +21,7 @@ mod rings; // networks without a switch
 mod routes; // static routes
 mod routing; // FRR
 mod services; // Ceph, Postgres, ZooKeeper, updates, logs
+mod snmp; // polling by SNMP
 mod subnets; // the subnets of a network, of its racks and of single nodes
 mod template; // values that are still those of `trilith cluster init`
 mod ups; // the UPS
@@ -325,8 +327,10 @@ fn settings(
     let logging = services::logging(check, file);
     let metrics = services::metrics(check, file);
     Some(Settings {
+        dns: dns::values(check, file),
         ups: ups::values(check, file),
         survive: services::survive(check, file, nodes),
+        balance: file.vms.get().and_then(|vms| vms.balance.get()).copied().unwrap_or_default(),
         move_bandwidth: services::move_bandwidth(check, file),
         backups: backups::values(check, file),
         vm_networks: vm_networks::values(check, file),
@@ -340,6 +344,7 @@ fn settings(
         availability: availability::policy(check, file),
         alerts: monitoring::alerts(check, file),
         history: monitoring::history(check, file),
+        snmp: snmp::values(check, file),
         pvc: pvc::values(check, file),
     })
 }

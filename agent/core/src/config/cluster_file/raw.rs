@@ -5,6 +5,7 @@ mod addresses; // subnets and addresses of one family
 mod availability;
 mod backups;
 mod disks; // names and sizes of disks in the forms of other programs
+mod dns;
 mod links;
 mod monitoring;
 mod networks;
@@ -19,6 +20,7 @@ mod vm_networks;
 
 pub(super) use addresses::{Address, AddressV4, AddressV6, Prefix, SubnetV4, SubnetV6};
 pub(super) use backups::{RawBackups, RawSchedule, RawTarget};
+pub(super) use dns::RawPublish;
 pub(super) use links::{RawBond, RawBondMode, RawBridge, RawLink, RawNic, RawVlan};
 pub(super) use monitoring::{RawAlerts, RawHistory, RawHook, RawMail, RawReceiver};
 pub(super) use networks::{RawFamily, RawNetwork, RawNetworks, RawRoute};
@@ -57,7 +59,7 @@ pub(super) struct RawFile {
     pub(super) coordinators: List<NodeId>,
     /// Time servers.
     pub(super) time: Given<RawTime>,
-    /// DNS resolvers.
+    /// DNS resolvers, and the names of VMs in the site's DNS.
     pub(super) dns: Given<RawDns>,
     /// Network links that every node has, by name. The `links` of a node override them key by key.
     pub(super) links: Given<Table<IfName, RawLink>>,
@@ -93,6 +95,8 @@ pub(super) struct RawFile {
     pub(super) metrics: Given<RawMetrics>,
     /// When and where alerts are sent.
     pub(super) alerts: Given<RawAlerts>,
+    /// Polling by SNMP. Default: none, the port is closed.
+    pub(super) snmp: Given<monitoring::RawPolling>,
     /// Limits of the history.
     pub(super) history: Given<RawHistory>,
     /// PVC's API, and PVC's names for networks and pools.
@@ -121,13 +125,15 @@ pub(super) struct RawTime {
     pub(super) servers: List<Host>,
 }
 
-/// DNS resolvers.
+/// DNS resolvers, and the names of VMs in the site's DNS.
 #[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[schemars(rename = "Dns")]
 pub(super) struct RawDns {
     /// Addresses of DNS resolvers, the preferred one first. Default: none.
     pub(super) servers: List<Address>,
+    /// The DNS server that gets the names of VMs by RFC 2136. Default: none.
+    pub(super) publish: Given<RawPublish>,
 }
 
 /// SSH access to the nodes.

@@ -8,7 +8,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::availability::Policy;
-use super::monitoring::{Alerts, History};
+use super::dns::Publish;
+use super::monitoring::{Alerts, History, Polling};
 use super::ups::Ups;
 use super::{NetworkName, VmNetworks};
 use crate::types::backups::Backups;
@@ -22,6 +23,9 @@ use crate::types::pvc::Pvc;
 pub struct Settings {
     /// The number of nodes whose VMs must have room on the others: 0 or 1.
     pub survive: u8,
+    /// Whether the cluster moves VMs by itself.
+    #[serde(skip_serializing_if = "crate::types::vms::is_default")]
+    pub balance: Balance,
     /// Whether and when silent nodes are fenced.
     #[serde(skip_serializing_if = "crate::types::vms::is_default")]
     pub availability: Policy,
@@ -33,6 +37,9 @@ pub struct Settings {
     pub move_bandwidth: Option<ByteSize>,
     /// The links, numbers and addresses that the networks of VMs may use.
     pub vm_networks: VmNetworks,
+    /// The names of VMs in the site's DNS.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dns: Option<Publish>,
     /// Targets and schedules of backups.
     #[serde(skip_serializing_if = "crate::types::vms::is_default")]
     pub backups: Backups,
@@ -53,6 +60,9 @@ pub struct Settings {
     /// When and where alerts are sent.
     #[serde(skip_serializing_if = "crate::types::vms::is_default")]
     pub alerts: Alerts,
+    /// Polling by SNMP.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub snmp: Option<Polling>,
     /// The limits of the history.
     #[serde(skip_serializing_if = "crate::types::vms::is_default")]
     pub history: History,
@@ -370,6 +380,25 @@ pub struct LogRemote {
     pub address: Endpoint,
     /// The protocol.
     pub protocol: LogProtocol,
+}
+
+/// The mode of balancing.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Balance {
+    /// No moves are suggested.
+    Off,
+    /// Moves are only suggested.
+    #[default]
+    Suggest,
+    /// The cluster carries them out.
+    Auto,
+}
+
+impl fmt::Display for Balance {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
 }
 
 /// The protocol of a log server.

@@ -4,6 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+
 use super::Secret;
 use crate::config::cluster_file::ups::Ups;
 use crate::config::cluster_file::{Config, Node, Role};
@@ -99,13 +102,15 @@ pub fn all_named(config: &Config) -> BTreeSet<SecretName> {
     controllers.map(|bmc| bmc.secret.clone()).chain(outlets).chain(required(config)).collect()
 }
 
-/// The passwords of the upstream routers, to which the coordinators connect, and the secrets of backups, alerts and the UPS.
+/// The passwords of the upstream routers, to which the coordinators connect, and the secrets of backups, alerts, DNS and the UPS.
 fn required(config: &Config) -> BTreeSet<SecretName> {
     let routers = config.settings.frr.iter().flat_map(|frr| &frr.peers);
     routers
         .filter_map(|peer| peer.secret.clone())
         .chain(config.settings.backups.secrets().cloned())
         .chain(config.settings.alerts.secrets().cloned())
+        .chain(config.settings.snmp.iter().map(|it| it.secret.clone()))
+        .chain(config.settings.dns.iter().map(|it| it.server.secret.clone()))
         .chain(config.settings.ups.iter().filter_map(Ups::secret).cloned())
         .collect()
 }
@@ -138,6 +143,14 @@ const LONGEST_BGP_PASSWORD: usize = 80;
 pub fn unfit(config: &Config, name: &SecretName, secret: &Secret) -> Option<String> {
     if let Some(reason) = config.settings.alerts.unfit(name, secret.reveal()) {
         return Some(reason.into());
+    }
+    let polling = config.settings.snmp.as_ref();
+    if let Some(reason) = polling.and_then(|it| it.unfit(name, secret.reveal())) {
+        return Some(reason.into());
+    }
+    let is_tsig = config.settings.dns.as_ref().is_some_and(|it| it.server.secret == *name);
+    if is_tsig && BASE64_STANDARD.decode(secret.reveal().trim()).is_err() {
+        return Some("a TSIG key is in base64, without its name, its algorithm or quotes".into());
     }
     let mut targets = config.settings.backups.targets.values();
     if targets.any(|it| it.location.secret() == Some(name)) && !secret.reveal().contains(':') {

@@ -75,6 +75,7 @@ pub(super) fn settings(config: &Config) -> Section {
         backups: _,
         vm_networks: _, /* has its own section */
         survive,
+        balance,
         move_bandwidth,
         ceph,
         postgres,
@@ -84,8 +85,10 @@ pub(super) fn settings(config: &Config) -> Section {
         logging,
         metrics,
         alerts: _,
+        snmp: _,
         history: _,
         availability: _,
+        dns: _,
         ups: _,
         pvc: _,
     } = &config.settings;
@@ -104,6 +107,7 @@ pub(super) fn settings(config: &Config) -> Section {
         },
     ];
     facts.push(setting("vms survive", survive, &0));
+    facts.push(setting("vms balance", balance, &crate::config::cluster_file::Balance::Suggest));
     facts.extend(move_bandwidth.map(|size| fact("vms move bandwidth", size, "given")));
     facts.extend(ceph_facts(ceph));
     facts.extend(pool_facts(config));

@@ -7,7 +7,9 @@ use super::patroni::NAMESPACE;
 use super::records::Accounts;
 use super::tls::{self, Names};
 use super::{Facts, address};
+use crate::config::cluster_file::dns::Publish;
 use crate::config::cluster_file::{Bmc, NetworkName, Node, Outlet, Role, Update};
+use crate::config::secrets::Secret;
 use crate::config::secrets::needs::bmc_password;
 use crate::config::secrets::services::Entry;
 use crate::node::patroni::PORT;
@@ -77,18 +79,26 @@ fn settings(facts: Facts<'_>) -> Settings {
         password: facts.secrets.zookeeper.agent.reveal().to_owned(),
         former: facts.secrets.further(Entry::FormerAgent).map(|it| it.reveal().to_owned()),
         records: Accounts::of(facts),
+        balance: facts.config.settings.balance,
+        survive: facts.config.settings.survive,
         move_bandwidth: facts.config.settings.move_bandwidth.map(|size| size.bytes() >> 20),
         relays: facts.secrets.libvirt_is_for_coordinators() && !facts.coordinates(),
         patroni: own.filter(|_| !facts.node.witness).map(|address| (address, PORT).into()),
         database: own.map(|_| format!("{NAMESPACE}{}", facts.config.name)),
         availability: facts.config.settings.availability,
         gateway: gateway(facts.node),
+        dns: dns(facts),
         ups: super::ups::entry(facts),
         commits: Commits { synchronous: patroni.synchronous, max_lag: patroni.max_lag.bytes() },
         window: update.and_then(|update| update.window.clone()),
         fetch: update.map(fetch),
         domain: facts.config.domain.clone(),
     }
+}
+
+fn dns(facts: Facts<'_>) -> Option<(Publish, Secret)> {
+    let publish = facts.config.settings.dns.as_ref().filter(|_| facts.coordinates())?;
+    Some((publish.clone(), facts.secrets.named.get(&publish.server.secret)?.clone()))
 }
 
 /// That of IPv4 if there is one. A link-local one of IPv6 cannot be probed by its address alone.

@@ -49,6 +49,7 @@ fn rewrite(it: &Snapshot, at: &Location) -> (Transaction, String) {
         Kind::Drained => put(&Key::drained(), &it.drained.as_ref().unwrap().value),
         Kind::Absences => put(&Key::absences(), &it.absences.as_ref().unwrap().value),
         Kind::Bmcs => put(&Key::bmcs(), &it.bmcs),
+        Kind::Dns => put(&Key::dns(), &it.dns),
         Kind::Hold => put(&Key::hold(), &it.hold.as_ref().unwrap().value),
         Kind::Shutdown => put(&Key::shutdown(), &it.shutdown.as_ref().unwrap().value),
         Kind::Ups => put(&Key::ups(node()), only(&it.ups)),

@@ -7,7 +7,8 @@ use std::net::{IpAddr, SocketAddr};
 use serde::{Deserialize, Serialize};
 
 use crate::config::cluster_file::availability::Policy;
-use crate::config::cluster_file::{BmcProtocol, PduAgent, Window};
+use crate::config::cluster_file::dns::Publish;
+use crate::config::cluster_file::{Balance, BmcProtocol, PduAgent, Window};
 use crate::config::secrets::Secret;
 use crate::node::render::records::Accounts;
 use crate::types::names::{
@@ -53,6 +54,12 @@ pub struct Settings {
     /// Whether this node needs a coordinator to migrate its VMs.
     #[serde(default, skip_serializing_if = "is_default")]
     pub relays: bool,
+    /// Whether the cluster moves VMs by itself.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub balance: Balance,
+    /// The number of nodes whose VMs must have room on the others.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub survive: u8,
     /// The highest speed of a migration, in MiB per second; `None`: no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub move_bandwidth: Option<u64>,
@@ -72,6 +79,9 @@ pub struct Settings {
     /// The UPS; `None`: this node does not watch one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ups: Option<UpsEntry>,
+    /// The names of VMs in the site's DNS, with the secret of the key; `None`: this node publishes none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dns: Option<(Publish, Secret)>,
     /// Time window in which nodes may restart; `None`: at any time.
     pub window: Option<Window>,
     /// Source of releases; `None`: the controller cannot download releases.
@@ -230,6 +240,8 @@ impl fmt::Debug for Settings {
             former: _,   /* as well */
             records,
             relays,
+            balance,
+            survive,
             move_bandwidth,
             patroni,
             database,
@@ -237,14 +249,16 @@ impl fmt::Debug for Settings {
             availability,
             gateway,
             ups,
+            dns,
             window,
             fetch,
         } = self;
         let mut all = f.debug_struct("Settings");
         all.field("node", node).field("nodes", nodes).field("keepers", keepers);
         all.field("records", records).field("relays", relays).field("availability", availability);
+        all.field("balance", balance).field("survive", survive);
         all.field("move_bandwidth", move_bandwidth).field("gateway", gateway).field("ups", ups);
         all.field("patroni", patroni).field("database", database).field("commits", commits);
-        all.field("window", window).field("fetch", fetch).finish_non_exhaustive()
+        all.field("window", window).field("fetch", fetch).field("dns", dns).finish_non_exhaustive()
     }
 }
