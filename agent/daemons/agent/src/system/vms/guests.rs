@@ -19,6 +19,8 @@ use crate::system::libvirt::{Worker, address};
 
 /// The shortest and the longest pause between two questions to a VM. An OS sends no event for a new address.
 const PAUSES: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(30));
+/// The number of errors in a row after which the last answer no longer counts. A gateway that hangs must not seem to serve.
+const ERRORS: u8 = 4;
 
 /// The addresses of the VMs whose guest agent has answered.
 type Addresses = BTreeMap<VmId, Vec<IpAddr>>;
@@ -56,6 +58,7 @@ async fn follow(mut vms: watch::Receiver<BTreeSet<VmId>>, found: watch::Sender<A
     (worker.limit, worker.logs) = (super::LIMIT, false);
     // For each VM, the time of the next question and of the first one.
     let mut times: BTreeMap<VmId, (Instant, Instant)> = BTreeMap::new();
+    let mut errors: BTreeMap<VmId, u8> = BTreeMap::new();
     loop {
         let (running, now) = (vms.borrow_and_update().clone(), Instant::now());
         let time =
@@ -63,13 +66,14 @@ async fn follow(mut vms: watch::Receiver<BTreeSet<VmId>>, found: watch::Sender<A
         times = running.iter().map(time).collect();
         let mut addresses = found.borrow().clone();
         addresses.retain(|vm, _| running.contains(vm));
+        errors.retain(|vm, _| running.contains(vm));
         for (vm, (due, first)) in times.iter_mut().filter(|(_, (due, _))| *due <= now) {
             let (id, last) = (vm.clone(), addresses.get(vm).cloned());
-            // After an error, the last answer stays.
+            let count = errors.remove(vm).unwrap_or(0) + 1;
             match worker.call(move |connect| ask(connect, &id, last)).await {
                 Ok(Some(answer)) => _ = addresses.insert(vm.clone(), answer),
-                Ok(None) => _ = addresses.remove(vm),
-                Err(_) => {}
+                Err(_) if count < ERRORS => _ = errors.insert(vm.clone(), count),
+                Ok(None) | Err(_) => _ = addresses.remove(vm),
             }
             // Most addresses appear soon after the start.
             *due = Instant::now() + (first.elapsed() / 10).clamp(PAUSES.0, PAUSES.1);
