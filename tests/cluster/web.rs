@@ -19,7 +19,7 @@ fn steps(lab: &Lab, name: &str) -> Result<Command> {
     Ok(node)
 }
 
-fn run(lab: &Lab, name: &str) -> Result<()> {
+pub(crate) fn run(lab: &Lab, name: &str) -> Result<()> {
     ensure!(steps(lab, name)?.status()?.success(), "agent/web/tests/{name}.js has failed");
     Ok(())
 }

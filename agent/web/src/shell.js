@@ -9,6 +9,7 @@ export const SECTIONS = new Map([
   ["", { title: "Overview", icon: "M2 2h5v7H2zM10 2h4v3h-4zM10 8h4v6h-4zM2 12h5v2H2z" }],
   ["vms", { title: "VMs", one: "vm", icon: "M2 3h12v8H2zM5 14h6M8 11v3" }],
   ["volumes", { title: "Volumes", icon: "M2 9l2-6h8l2 6v4H2zM2 9h12M5 11h1" }],
+  ["shares", { title: "Shares", icon: "M2 2h12v6H2zM5 5h1M8 8v5M2 13h12" }],
   ["images", { title: "Images", icon: "M8 2l6 3v6l-6 3-6-3V5zM2 5l6 3 6-3M8 8v6" }],
   ["networks", { title: "Networks", icon: "M6 2h4v3H6zM2 11h4v3H2zM10 11h4v3h-4zM8 5v3M4 11V8h8v3" }],
   ["nodes", { title: "Nodes", one: "node", icon: "M2 2h12v5H2zM2 9h12v5H2zM4.5 4.5h1M4.5 11.5h1" }],

@@ -8,6 +8,7 @@ const PAGES = {
   vms: "role=database",
   "vms/web1": "before-upgrade",
   volumes: "16 MiB",
+  shares: "A share serves storage",
   images: "echo",
   networks: "10.77.0.0/24",
   nodes: "ZooKeeper",

@@ -45,6 +45,9 @@ fn kind(command: (&str, &str), argument: &Arg) -> Option<Kind> {
     match (command, argument.get_id().as_str(), value) {
         ((_, "node"), "node", _) | (_, _, "NODE") => Some(Kind::Nodes),
         (("image", "show" | "delete"), "name", _) | (_, _, "IMAGE") => Some(Kind::Listed("images")),
+        (("share", "show" | "secret" | "set" | "resize" | "delete"), "name", _) => {
+            Some(Kind::Listed("shares"))
+        }
         (("template", "show" | "delete"), "name", _) | (_, "template", _) => {
             Some(Kind::Listed("templates"))
         }

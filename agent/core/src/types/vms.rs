@@ -17,12 +17,14 @@ pub use disk::Disk;
 use features::Features;
 use hardware::{CardModel, Hardware, Unfiltered};
 use live::{Control, Live};
+use share::ShareSpec;
 use startup::Startup;
 
 mod disk; // a disk of a VM
 pub mod features; // features of CPUs
 pub mod hardware; // buses, models of cards, the board
 pub mod live; // requests to a running VM, and its answers
+pub mod share; // storage that a gateway serves
 pub mod startup; // the order in which VMs start
 pub mod volumes; // the names of volumes in Ceph
 
@@ -110,6 +112,9 @@ pub struct Spec {
     /// Whether other VMs may take its memory while it is off. Then a start can fail for lack of room.
     #[serde(default, skip_serializing_if = "is_default")]
     pub release_memory: bool,
+    /// The share whose gateway it is. Such a VM boots the system of its node. Missing in a change: it stays.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub share: Option<Box<ShareSpec>>,
     /// Text for people. Every role can read it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub notes: String,
@@ -142,6 +147,7 @@ impl Spec {
             hardware: Hardware::default(),
             protect: false,
             release_memory: false,
+            share: None,
             notes: String::new(),
         }
     }
@@ -162,6 +168,7 @@ impl Spec {
         let Self { shutdown_timeout, throttle, freeze, upgrade_restart, .. } = *other;
         let mut own = Self { shutdown_timeout, throttle, freeze, upgrade_restart, ..self.clone() };
         (own.protect, own.release_memory) = (other.protect, other.release_memory);
+        own.share.clone_from(&other.share);
         if own.revision() == other.revision() {
             own.hardware.revision = other.hardware.revision;
         }

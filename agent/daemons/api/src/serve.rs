@@ -43,6 +43,7 @@ fn start_work(settings: Settings) -> (Shared, impl Future<Output = Infallible>) 
     spawn(routes::events::follow(Arc::clone(&api)));
     spawn(seed::remove_leftovers(Arc::clone(&api)));
     backups::start(&api);
+    spawn(crate::shares::run(Arc::clone(&api)));
     spawn(crate::monitor::feed(Arc::clone(&api)));
     spawn(peers::run(Arc::clone(&api), addresses(&api.settings)));
     (api, follower.run())

@@ -16,7 +16,7 @@
 //! | 9 | the time for a shutdown, VMs that are never throttled or frozen, the targets of migrations. Nodes that know it also report the delivery of a request to shut down, and the result of a freeze |
 //! | 10 | VMs that restart in an upgrade. Nodes that know it also take part in the shutdown of the whole cluster |
 //! | 11 | nothing. Nodes that know it share the jobs of backups, back up volumes and images, restore in place, salvage and prove |
-//! | 12 | the choice of hardware, any Ethernet address, unfiltered ports, protection, released memory, generations, operations with single disks, temporary snapshots, clones of snapshots, ECDSA keys, changes of UEFI variables |
+//! | 12 | the choice of hardware, any Ethernet address, unfiltered ports, protection, released memory, generations, operations with single disks, temporary snapshots, clones of snapshots, ECDSA keys, changes of UEFI variables, gateways of shares |
 
 use std::collections::BTreeMap;
 
@@ -104,21 +104,14 @@ pub fn of_spec(spec: &Spec) -> u16 {
         hardware,
         protect,
         release_memory,
+        share,
         notes,
     } = spec;
-    let second = [
-        placement.together.is_some(),
-        disks.iter().any(|disk| disk.pool.is_some()),
-        *secure_boot,
-        iso.is_some(),
-        !boot.is_empty(),
-        !is_default(limits),
-        snapshots.is_some(),
-        !notes.is_empty(),
-    ];
+    let has_pools = disks.iter().any(|disk| disk.pool.is_some());
     let has_new_devices = disks.iter().any(is_new_disk) || nics.iter().any(is_new_card);
     highest(&[
         (TWELFTH, &[!is_default(hardware), *protect, *release_memory, has_new_devices]),
+        (TWELFTH, &[share.is_some()]),
         (TENTH, &[*upgrade_restart]),
         (NINTH, &[shutdown_timeout.is_some(), !throttle, !freeze]),
         (EIGHTH, &[nics.iter().any(|nic| nic.mac.is_some())]),
@@ -127,7 +120,8 @@ pub fn of_spec(spec: &Spec) -> u16 {
         (FIFTH, &[startup.port.is_some()]),
         (FOURTH, &[!is_default(startup), !ha]),
         (THIRD, &[*tpm, !devices.is_empty(), limits.cpu > 0]),
-        (SECOND, &second),
+        (SECOND, &[placement.together.is_some(), has_pools, *secure_boot, iso.is_some()]),
+        (SECOND, &[!boot.is_empty(), !is_default(limits), snapshots.is_some(), !notes.is_empty()]),
     ])
 }
 

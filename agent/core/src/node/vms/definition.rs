@@ -8,7 +8,7 @@ use roxmltree::Document;
 
 use super::board::{Board, Uefi, is_revised};
 use super::orders::Desired;
-use super::{cards, child, drives, identity, pci, resources, usb};
+use super::{cards, child, drives, gateway, identity, pci, resources, usb};
 use crate::types::architecture::Architecture;
 use crate::types::names::{MacAddr, PciPath, VmDevice, VmId};
 use crate::types::vms::features::Features;
@@ -106,6 +106,7 @@ fn machine(vm: &VmId, Order { spec, control, .. }: &Order, desired: &Desired, kv
     let generation =
         (board.is_pc && is_revised(spec)).then(|| identity::generation(vm, control.generation));
     let sysinfo = identity::sysinfo(&spec.hardware.smbios);
+    let kernel = spec.share.as_ref().map(|_| gateway::boot(desired.architecture));
     let firmware = match spec.firmware {
         Firmware::Uefi => uefi(vm, spec, desired),
         Firmware::Bios => String::new(),
@@ -113,11 +114,12 @@ fn machine(vm: &VmId, Order { spec, control, .. }: &Order, desired: &Desired, kv
     format!(
         "{generation}{sysinfo}
   <os>
-    <type arch='{processor}' machine='{machine}'>hvm</type>{firmware}{smbios}
+    <type arch='{processor}' machine='{machine}'>hvm</type>{firmware}{kernel}{smbios}
   </os>
   <features>{features}{hyper_v}</features>
   {clock}",
         generation = generation.unwrap_or_default(),
+        kernel = kernel.unwrap_or_default(),
         processor = desired.architecture.processor(),
         machine = desired.architecture.machine(),
         smbios = if sysinfo.is_empty() { "" } else { "\n    <smbios mode='sysinfo'/>" },

@@ -10,6 +10,7 @@ use trilith_core::cluster::overview::differences::{Difference, records as compar
 use trilith_core::cluster::overview::{Cause, Urgency};
 use trilith_core::cluster::records::Snapshot;
 use trilith_core::cluster::replicas;
+use trilith_core::cluster::shares::{ShareView, list};
 use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::api::VmView;
 use trilith_core::cluster::vms::format::NINTH;
@@ -103,7 +104,10 @@ fn of_vms(api: &Api, records: &Records, mut views: Vec<VmView>) -> Vec<Differenc
     let stored = vms.values().chain(trash.values());
     let completed: Vec<Vm> = stored.map(|it| complete(&it.value)).collect();
     views.extend(trash.values().map(|it| api.view(records, it)));
-    compare::vms(&completed.iter().zip(views).collect::<Vec<_>>(), api.nodes(records), now())
+    let nodes = api.nodes(records);
+    let mut all = compare::vms(&completed.iter().zip(views).collect::<Vec<_>>(), nodes, now());
+    all.extend(list(records, nodes).shares.iter().filter_map(ShareView::difference));
+    all
 }
 
 fn stored(records: &Records, missing: &Missing) -> Vec<Difference> {

@@ -299,6 +299,9 @@ fn read(vm: VmId, domain: Domain, observed: &mut Observed) -> Option<Seen> {
     let ids = hardware.disks.keys().filter_map(|volume| volume.strip_prefix(volumes::SEPARATE));
     seen.live.volumes = ids.filter_map(|id| id.to_owned().try_into().ok()).collect();
     (seen.live.done, seen.live.agent) = (done, guest.has_agent());
+    // A gateway reports its address once it has booted.
+    let share = observed.orders.as_ref().and_then(|it| it.vms.get(&vm)?.spec.share.as_ref());
+    seen.live.addresses.extend(share.filter(|_| guest.has_agent()).map(|it| it.address.addr()));
     seen.live.disk_error = run == Run::DiskError;
     if seen.state == RunState::Running && job.is_none() {
         observed.hardware.insert(vm, Hardware { paused: run == Run::Suspended, ..hardware });

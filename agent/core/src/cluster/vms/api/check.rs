@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{CreateVms, Fault};
 use crate::cluster::networks::cards;
+use crate::cluster::shares;
 use crate::cluster::vms::snapshots::schedule;
 use crate::cluster::vms::{Image, stops};
 use crate::types::architecture::Architecture;
@@ -108,6 +109,7 @@ pub fn change(old: &Spec, new: &Spec, known: Known<'_>) -> Vec<Fault> {
     let mut faults = spec(new, present, known);
     faults.extend(unknown(new.startup.after.difference(&old.startup.after), known));
     faults.extend(hardware::other_volume(old, new));
+    faults.extend(shares::changes::bypass(old, new));
     if old.tpm && !new.tpm {
         faults.push(Fault::new("/spec/tpm", "a TPM cannot be removed: its keys may be needed"));
     }
@@ -239,6 +241,7 @@ pub fn is_disk_size(bytes: u64) -> bool {
 fn spec(spec: &Spec, present: usize, known: Known<'_>) -> Vec<Fault> {
     let mut faults = settings(spec, known);
     faults.extend(snapshots(spec));
+    faults.extend(shares::changes::faults(spec));
     faults.extend(hardware::faults(spec, Architecture::NATIVE));
     faults.extend(stops::fault("/spec/shutdown_timeout", spec.shutdown_timeout));
     let mut wrong = |pointer: String, reason: String| faults.push(Fault::new(pointer, reason));

@@ -33,6 +33,7 @@ fn is_upgraded(cluster: Cluster<'_>) -> bool {
 /// The description that a request means. Without a revision, the fields of format 12 that it lacks stay as they are.
 pub fn completed(old: &Spec, wanted: &Spec) -> Spec {
     let mut new = wanted.clone();
+    keep(&mut new.share, &old.share);
     if new.hardware.revision > 0 {
         return new;
     }

@@ -62,6 +62,9 @@ impl ChangeSeed {
                 vm.name
             )));
         }
+        if vm.spec.share.is_some() {
+            return Err(Refusal::conflict("a gateway has no cloud-init: use `trilith share set`"));
+        }
         if vm.spec.hardware.no_seed {
             return Err(Refusal::conflict(format!(
                 "{0} has no disk for cloud-init: `trilith vm set {0} --seed` adds it",

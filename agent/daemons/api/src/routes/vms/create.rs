@@ -1,6 +1,8 @@
 //! Creates VMs: chooses their nodes, writes the disks with their first settings, and creates their records in one
 //! transaction. The controller does the rest.
 
+use std::sync::Arc;
+
 use axum::response::Response;
 use tokio::time::Instant;
 use trilith_core::cluster::vms::api::{CreateVms, Problem, VmList, check};
@@ -12,7 +14,7 @@ use trilith_host::task::spawn;
 
 use super::{edit, snapshots};
 use crate::api::now;
-use crate::call::Call;
+use crate::call::{Call, Changed};
 use crate::failure::Failure;
 use crate::records::{Records, random_id};
 use crate::request::Strict;
@@ -36,22 +38,31 @@ pub(crate) async fn create(
     call: Call,
     Strict(request): Strict<CreateVms>,
 ) -> Result<Response, Failure> {
+    let ids = request.names.iter().take(check::MOST).map(|_| random_id());
+    let ids = ids.collect::<Result<Vec<VmId>, _>>()?;
+    Ok(with_ids(&call, &request, &ids).await?.all())
+}
+
+/// Creates VMs with these new IDs.
+pub(crate) async fn with_ids(
+    call: &Call,
+    request: &CreateVms,
+    ids: &[VmId],
+) -> Result<Changed, Failure> {
     let action = rules::action(&request.names);
     if let Some(earlier) = call.earlier(&*call.records()?, &action)? {
-        return Ok(earlier.all());
+        return Ok(earlier);
     }
     edit::check_clock(&request.spec)?;
     pools::check(&*call.records()?, &request.spec).await?;
-    let snapshot = origin(&call, &request).await?;
-    let ids = request.names.iter().take(check::MOST).map(|_| random_id());
-    let ids = ids.collect::<Result<Vec<VmId>, _>>()?;
+    let snapshot = origin(call, request).await?;
     let begin = Instant::now();
     let make = |records: &Records| {
         if begin.elapsed() > seed::LIMIT {
             return Err(Failure::internal("Ceph answers too slowly: no VM was created"));
         }
         let by = (call.client.name(), now());
-        Ok(rules::draft(call.api.cluster(records), &request, snapshot.as_ref(), &ids, by)?)
+        Ok(rules::draft(call.api.cluster(records), request, snapshot.as_ref(), ids, by)?)
     };
     let seeds = seed::commands(&make(&*call.records()?)?.vms, &request.seed)?;
     let written = if call.plan { Ok(Vec::new()) } else { programs::volumes(&seeds).await };
@@ -67,11 +78,11 @@ pub(crate) async fn create(
         Err(Failure::Elsewhere(_)) => false,
     };
     if !call.plan && !may_exist {
-        seed::remove(&ids).await;
+        seed::remove(ids).await;
     } else if !call.plan && created.is_err() {
-        spawn(seed::remove_leftovers(call.api));
+        spawn(seed::remove_leftovers(Arc::clone(&call.api)));
     }
-    Ok(created?.all())
+    created
 }
 
 /// Waits a moment until the origin of clones is ready, and returns the snapshot that the request names.

@@ -1,0 +1,208 @@
+//! `/v1/shares`: storage for other hosts. The routes of VMs also work for the gateway of a share.
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::header::CACHE_CONTROL;
+use axum::http::{StatusCode, Uri};
+use axum::response::{IntoResponse as _, Response};
+use trilith_core::cluster::shares::changes::{changed, gateway};
+use trilith_core::cluster::shares::{
+    self as rules, ChangeShare, Chap, CreateShare, ShareList, ShareView, find,
+};
+use trilith_core::cluster::vms::api::TrashVm;
+use trilith_core::cluster::vms::changes::edit::remains;
+use trilith_core::cluster::vms::changes::trash::deleted;
+use trilith_core::cluster::vms::tasks::Goal;
+use trilith_core::cluster::vms::{Vm, Volumes};
+use trilith_core::config::secrets::Secret;
+use trilith_core::types::names::VmId;
+use trilith_core::types::vms::share::ShareKind;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::vms::create::with_ids;
+use crate::api::{Shared, now, random};
+use crate::call::{Call, Changed};
+use crate::failure::Failure;
+use crate::records::{Records, random_id};
+use crate::request::{Path, Strict};
+use crate::seed;
+use crate::shares::{FILE, configure, overview};
+
+/// The routes of shares.
+pub(super) fn routes() -> OpenApiRouter<Shared> {
+    OpenApiRouter::new()
+        .routes(routes!(list, create))
+        .routes(routes!(get, change, delete))
+        .routes(routes!(trash))
+        .routes(routes!(secret))
+}
+
+/// List the shares.
+#[utoipa::path(
+    get, path = "/v1/shares", tag = "shares", operation_id = "list_shares",
+    responses((status = 200, description = "The shares.", body = ShareList))
+)]
+pub(crate) async fn list(State(api): State<Shared>) -> Result<Json<ShareList>, Failure> {
+    let records = api.records()?;
+    Ok(Json(rules::list(&records, api.nodes(&records))))
+}
+
+/// Read a share.
+#[utoipa::path(
+    get, path = "/v1/shares/{name}", tag = "shares", operation_id = "get_share",
+    params(("name" = String, Path, description = "The name of the share.")),
+    responses((status = 200, description = "The share.", body = ShareView))
+)]
+pub(crate) async fn get(
+    State(api): State<Shared>,
+    Path(name): Path<String>,
+) -> Result<Json<ShareView>, Failure> {
+    let records = api.records()?;
+    let view = ShareView::of(find(&records, &name)?.0, api.nodes(&records));
+    view.map(Json).ok_or_else(|| Failure::missing("share", &name))
+}
+
+/// Create a share.
+///
+/// The task is done when its gateway runs. The share is `serving` after the boot.
+#[utoipa::path(
+    post, path = "/v1/shares", tag = "shares", operation_id = "create_share",
+    request_body = CreateShare,
+    responses((status = 202, description = "The share.", body = ShareView))
+)]
+pub(crate) async fn create(
+    call: Call,
+    Strict(request): Strict<CreateShare>,
+) -> Result<Response, Failure> {
+    let records = call.records()?;
+    let nodes = overview().await.map(|it| it.nodes).unwrap_or_default();
+    let is_mixed = nodes.iter().any(|it| it.release.is_some() && it.release != call.api.release);
+    let release = call.api.release.clone().filter(|_| !is_mixed);
+    let id: VmId = random_id()?;
+    let request = gateway(&records, &request, (&id, &rules::secret(&random()?)), release);
+    Call::finish(async move { answer(&call, &with_ids(&call, &request, &[id]).await?) }).await
+}
+
+/// Change a share.
+///
+/// Size, clients and secret change while it serves. For other changes, its gateway reboots.
+#[utoipa::path(
+    patch, path = "/v1/shares/{name}", tag = "shares", operation_id = "change_share",
+    params(("name" = String, Path, description = "The name of the share.")),
+    request_body = ChangeShare,
+    responses((status = 202, description = "The share.", body = ShareView))
+)]
+pub(crate) async fn change(
+    call: Call,
+    Path(name): Path<String>,
+    Strict(request): Strict<ChangeShare>,
+) -> Result<Response, Failure> {
+    Call::finish(async move {
+        let action = format!("change the share {name}");
+        let draft = |records: &Records| Ok(changed(call.api.cluster(records), &name, &request)?);
+        // The secret changes first, so that no task exists for a change that was lost.
+        let records = call.records()?;
+        if request.new_secret && !call.plan && call.earlier(&records, &action)?.is_none() {
+            changed(call.api.cluster(&records), &name, &request)?;
+            write_seed(&call, &name, |old, new| old.and(Some(new))).await?;
+        }
+        let done = call.change((&action, Goal::Changed), draft).await?;
+        if !call.plan {
+            write_seed(&call, &name, |old, new| old.or(request.address.map(|_| new))).await?;
+        }
+        answer(&call, &done)
+    })
+    .await
+}
+
+/// Writes the settings on record to the gateway. `choose` gets the stored secret and a new one.
+async fn write_seed(
+    call: &Call,
+    name: &str,
+    choose: impl Fn(Option<Secret>, Secret) -> Option<Secret> + Send + Sync,
+) -> Result<(), Failure> {
+    let new = rules::secret(&random()?);
+    let attempt = || async {
+        let records = call.records()?;
+        let (vm, share) = find(&records, name)?;
+        configure(vm, share, |old| choose(old, new.clone())).await
+    };
+    // The work in the background may write the same volume at this moment.
+    if attempt().await.is_ok() { Ok(()) } else { attempt().await }
+}
+
+/// Move a share to the trash of VMs.
+#[utoipa::path(
+    post, path = "/v1/shares/{name}/trash", tag = "shares", operation_id = "trash_share",
+    params(("name" = String, Path, description = "The name of the share.")),
+    request_body = TrashVm,
+    responses((status = 202, description = "The share will be in the trash.", body = ShareView))
+)]
+pub(crate) async fn trash(
+    call: Call,
+    Path(name): Path<String>,
+    Strict(TrashVm { keep }): Strict<TrashVm>,
+) -> Result<Response, Failure> {
+    let draft = |records: &Records| {
+        let (vm, _) = find(records, &name)?;
+        remains(vm)?;
+        Ok(deleted(vm, now() + u64::from(keep)))
+    };
+    answer(&call, &call.change((&format!("delete {name}"), Goal::Trashed), draft).await?)
+}
+
+/// Delete a share and its data for good.
+#[utoipa::path(
+    delete, path = "/v1/shares/{name}", tag = "shares", operation_id = "delete_share",
+    params(("name" = String, Path, description = "The name of the share.")),
+    responses((status = 202, description = "The share will be removed.", body = ShareView))
+)]
+pub(crate) async fn delete(call: Call, Path(name): Path<String>) -> Result<Response, Failure> {
+    let draft = |records: &Records| {
+        let (vm, _) = find(records, &name)?;
+        remains(vm)?;
+        Ok(Vm { volumes: Volumes::Deleted, ..vm.clone() }.into())
+    };
+    answer(&call, &call.change((&format!("purge {name}"), Goal::Removed), draft).await?)
+}
+
+/// Read the CHAP login of an iSCSI share.
+#[utoipa::path(
+    get, path = "/v1/shares/{name}/secret", tag = "shares", operation_id = "get_share_secret",
+    params(("name" = String, Path, description = "The name of the share.")),
+    responses(
+        (status = 200, description = "The login.", body = Chap),
+        (status = 307, description = "A coordinator answers this: `Location` has its URL."),
+    )
+)]
+pub(crate) async fn secret(
+    State(api): State<Shared>,
+    Path(name): Path<String>,
+    uri: Uri,
+) -> Result<Response, Failure> {
+    api.may_change(&uri)?;
+    let records = api.records()?;
+    let (vm, share) = find(&records, &name)?;
+    if share.kind == ShareKind::Nfs {
+        return Err(Failure::bad("NFS has no secret"));
+    }
+    let files = seed::edit(vm, true, |files| Ok(files.clone())).await?;
+    let stored = files.get(FILE).and_then(|it| rules::stored_secret(&vm.id, it));
+    let advice = format!("{name} is a copy: run `trilith share set {name} --address ADDRESS`");
+    let chap =
+        Chap { user: share.name.to_string(), secret: stored.ok_or_else(|| Failure::bad(advice))? };
+    Ok(([(CACHE_CONTROL, "no-store")], Json(chap)).into_response())
+}
+
+fn answer(call: &Call, done: &Changed) -> Result<Response, Failure> {
+    let gone = || Failure::new(StatusCode::NOT_FOUND, "the share is deleted");
+    let vm = done.vms.first().ok_or_else(gone)?;
+    // The views of stored VMs also have the addresses of their ports, which prove nothing.
+    let records = call.api.records().ok().filter(|_| !call.plan);
+    let stored = records.and_then(|it| ShareView::of(&it.vm(&vm.id)?.value, call.api.nodes(&it)));
+    let reported: &[_] = if call.plan { &vm.addresses } else { &[] };
+    let view = stored.or_else(|| ShareView::new(vm, reported)).ok_or_else(gone)?;
+    let status = if call.plan { StatusCode::OK } else { StatusCode::ACCEPTED };
+    Ok(done.with_task((status, Json(view)).into_response()))
+}
