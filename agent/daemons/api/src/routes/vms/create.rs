@@ -7,6 +7,7 @@ use axum::response::Response;
 use tokio::time::Instant;
 use trilith_core::cluster::vms::api::{CreateVms, Problem, VmList, check};
 use trilith_core::cluster::vms::changes::create as rules;
+use trilith_core::cluster::vms::changes::snapshot::check_clean;
 use trilith_core::cluster::vms::snapshots::Snapshot;
 use trilith_core::cluster::vms::tasks::Goal;
 use trilith_core::types::names::VmId;
@@ -89,7 +90,11 @@ pub(crate) async fn with_ids(
 async fn origin(call: &Call, request: &CreateVms) -> Result<Option<Snapshot>, Failure> {
     let Some(name) = &request.from else { return Ok(None) };
     edit::settled(&call.api, name.as_str()).await;
-    snapshots::cleaned(&call.api, name.as_str()).await;
+    snapshots::cleaned(&call.api, name.as_str(), snapshots::CLEANED).await;
     let records = call.records()?;
-    snapshots::named(&records.vm_named(name.as_str())?.value, request.snapshot.as_ref()).await
+    let vm = &records.vm_named(name.as_str())?.value;
+    if request.snapshot.is_none() && !vm.is_off() {
+        check_clean(&records, vm, now())?;
+    }
+    snapshots::named(vm, request.snapshot.as_ref()).await
 }
