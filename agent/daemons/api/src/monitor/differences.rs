@@ -15,6 +15,9 @@ use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::api::VmView;
 use trilith_core::cluster::vms::format::NINTH;
 use trilith_core::cluster::vms::storage::Command;
+use trilith_core::types::names::ImageName;
+use trilith_core::types::vms::volumes;
+use trilith_pvc::imports::FROM_FILES;
 
 use crate::api::{Api, now};
 use crate::programs;
@@ -23,8 +26,17 @@ use crate::records::Records;
 /// The time between two lists of the volumes in Ceph, and the time limit of each.
 const PERIOD: Duration = Duration::from_mins(1);
 
-/// The volumes that Ceph lacks, or the reason why they are unknown.
-pub(super) type Missing = Result<BTreeSet<String>, String>;
+/// The result of the last list of volumes, or the reason why there is none.
+pub(super) type Missing = Result<Listed, String>;
+
+/// The differences between the volumes in Ceph and the records.
+#[derive(Default)]
+pub(super) struct Listed {
+    /// The volumes that Ceph lacks.
+    lost: BTreeSet<String>,
+    /// The images whose upload has not ended.
+    uploads: Vec<ImageName>,
+}
 
 /// All differences that the records show. `views`: those of the VMs outside of the trash, in the order of the records.
 pub(super) fn all(
@@ -112,13 +124,25 @@ fn of_vms(api: &Api, records: &Records, mut views: Vec<VmView>) -> Vec<Differenc
 
 fn stored(records: &Records, missing: &Missing) -> Vec<Difference> {
     match missing {
-        Ok(missing) => compare::lost(&needed(records), missing),
+        Ok(it) => [compare::lost(&needed(records), &it.lost), unfinished(records, it)].concat(),
         Err(why) => {
             let text = format!("the volumes in Ceph cannot be listed: {why}");
             let it = Difference::new("volume list", Cause::Data, &text, "logs --unit trilith-api");
             vec![it.so(Urgency::Risk, "disks may be unavailable").lasting("", 2 * PERIOD.as_secs())]
         }
     }
+}
+
+/// The uploads of images and VMs. An import from PVC may rest between its rounds.
+fn unfinished(records: &Records, listed: &Listed) -> Vec<Difference> {
+    let images = listed.uploads.iter().map(|name| {
+        Difference::abandoned(&format!("image {name}"), volumes::image(name), "image list")
+    });
+    let imports = records.imports.values().map(|it| &it.value);
+    let vms = imports.filter(|it| it.round.snapshot == FROM_FILES).map(|it| {
+        Difference::abandoned(&format!("VM {}", it.name), volumes::all(&it.round.id), "pvc list")
+    });
+    images.chain(vms).collect()
 }
 
 fn backups(api: &Api, records: &Records) -> Vec<Difference> {
@@ -170,14 +194,16 @@ pub(super) async fn watch_volumes(api: &Api, missing: &Sender<Missing>) {
 
 async fn absent(needed: BTreeSet<String>) -> Missing {
     if needed.is_empty() {
-        return Ok(needed);
+        return Ok(Listed::default());
     }
     let answers =
         timeout(PERIOD, programs::volumes(&[Command::List { prefix: String::new() }])).await;
     let answer = answers.map_err(|_| "no answer in time")?.map_err(|it| it.to_string())?.pop();
     let present: BTreeSet<String> =
         serde_json::from_value(answer.unwrap_or_default()).map_err(|it| it.to_string())?;
-    Ok(&needed - &present)
+    let names = present.iter().filter_map(|it| it.strip_prefix(volumes::UPLOAD));
+    let uploads = names.filter_map(|it| ImageName::try_from(it.to_owned()).ok()).collect();
+    Ok(Listed { lost: &needed - &present, uploads })
 }
 
 #[cfg(test)]
