@@ -51,6 +51,7 @@ pub(super) fn all(
         vms,
         volumes,
         networks,
+        dns,
         has_controller,
         // The functions below compare these.
         entries: _,
@@ -90,16 +91,18 @@ pub(super) fn all(
         is_part: _,
     } = snapshot;
     let mut all = of_vms(api, records, views);
-    all.extend(compare::nodes(api.nodes(records)));
+    all.extend([compare::nodes(api.nodes(records)), dns.differences()].concat());
     all.extend(vms.values().filter_map(|it| compare::ports(&it.value, networks)));
     all.extend(volumes.values().filter_map(|it| compare::volume(&it.value, now())));
     all.extend([stored(records, missing), backups(api, records), replication(records)].concat());
     all.extend(snapshot.unreadable().iter().map(|path| unreadable(path)));
-    if !has_controller {
-        let (text, command) = ("no controller manages the VMs", "logs --unit trilith-controller");
-        all.push(Difference::new("controller", Cause::Quorum, text, command).lasting("", 0));
-    }
+    all.extend((!has_controller).then(unmanaged));
     all
+}
+
+fn unmanaged() -> Difference {
+    let (text, command) = ("no controller manages the VMs", "logs --unit trilith-controller");
+    Difference::new("controller", Cause::Quorum, text, command).lasting("", 0)
 }
 
 fn unreadable(path: &str) -> Difference {
