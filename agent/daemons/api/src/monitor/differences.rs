@@ -214,7 +214,7 @@ mod tests {
     use serde_json::Value;
 
     /// The fields of answers that reach the overview.
-    const COMPARED: [&str; 10] = [
+    const COMPARED: [&str; 11] = [
         "Backup.problem",
         "BackupJob.problems",
         "Delivery.error",
@@ -222,6 +222,7 @@ mod tests {
         "PeerView.problem",
         "ReplicaView.alert",
         "ReplicaView.problem",
+        "ShareView.problem",
         "UpsReading.problem",
         "VmView.problem",
         "VolumeView.problem",
