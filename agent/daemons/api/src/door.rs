@@ -6,6 +6,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use axum::{Extension, Router};
 use hyper::server::conn::http1;
@@ -22,11 +23,14 @@ use tracing::{info, warn};
 use trilith_core::cluster::access::quotas::CONNECTIONS;
 use trilith_core::config::operators::{Operator, who};
 use trilith_core::config::secrets::certificate::Certificate;
-use trilith_http::listen::{AGAIN, HANDSHAKE, HANDSHAKES, Handshakes, IDLE, bind};
+use trilith_http::listen::{AGAIN, HANDSHAKES, Handshakes, IDLE, bind};
 
 use crate::access::Identity;
 use crate::quotas::Admission;
 
+/// Timeout of a TLS handshake, which includes the delays of a busy node. Slow clients keep no others out, because a new
+/// handshake displaces the oldest.
+const HANDSHAKE: Duration = Duration::from_secs(30);
 /// Maximum of concurrent handshakes of one client. A browser opens six connections at once, and further ones for its tabs.
 const EACH: usize = 16;
 /// Maximum of remembered refusals. They are remembered so that each is logged once.
@@ -187,4 +191,28 @@ async fn serve(stream: TlsStream<TcpStream>, routes: Router, client: Client) {
         .with_upgrades();
     // A broken connection is no error of this node; the client notices it.
     let _ = talk.await;
+}
+
+#[cfg(test)]
+mod tests {
+    use rustls::crypto::ring::default_provider;
+    use rustls::server::ResolvesServerCertUsingSni;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_handshake_may_be_slow_but_not_endless() {
+        let tls = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth()
+            .with_cert_resolver(Arc::new(ResolvesServerCertUsingSni::new()));
+        let listener = bind(SocketAddr::from(([127, 0, 0, 1], 0))).unwrap();
+        let _silent = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (stream, from) = listener.accept().await.unwrap();
+        let door = Door::new(Arc::new(tls), Router::new());
+        let mut check = Box::pin(door.check(stream, from.ip(), Admission::new(&Arc::default())));
+        assert!(timeout(Duration::from_secs(20), &mut check).await.is_err());
+        assert!(timeout(Duration::from_secs(20), check).await.unwrap().is_none());
+    }
 }
