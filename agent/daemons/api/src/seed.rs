@@ -55,22 +55,32 @@ pub(crate) fn commands(vms: &[Vm], request: &SeedRequest) -> Result<Vec<Command>
 
 /// Changes the files on the volume of a VM, which may run. `plan`: only checks the change.
 pub(crate) async fn change(vm: &Vm, request: &ChangeSeed, plan: bool) -> Result<(), Failure> {
+    let unique = trilith_host::uuid().to_string();
+    edit(vm, plan, |before| request.files(vm, before, &unique)).await.map(drop)
+}
+
+/// Like [`change`], with the files that `make` derives from the present ones. Returns them.
+pub(crate) async fn edit(
+    vm: &Vm,
+    plan: bool,
+    make: impl Fn(&Files) -> Result<Files, Refusal> + Send + Sync,
+) -> Result<Files, Failure> {
     let volume = volumes::seed(&vm.id);
     let answers = programs::volumes(&[Command::Read { volume: volume.clone() }]).await;
     let answer = answers.map_err(failed)?.pop().unwrap_or_default();
     let old: String = serde_json::from_value(answer).map_err(failed)?;
     let before = read(BASE64_STANDARD.decode(&old).map_err(failed)?).map_err(failed)?;
-    let after = request.files(vm, &before, &trilith_host::uuid().to_string())?;
+    let after = make(&before)?;
     let list: Vec<_> = after.iter().map(|(name, text)| (name.as_str(), text.clone())).collect();
     let data = BASE64_STANDARD.encode(image(&list).map_err(failed)?);
     if !plan && after != before {
         programs::volumes(&[Command::Replace { volume, old, data }]).await.map_err(failed)?;
     }
-    Ok(())
+    Ok(after)
 }
 
 fn failed(error: impl std::fmt::Display) -> Failure {
-    Failure::internal(format!("cannot change the settings for cloud-init: {error}"))
+    Failure::internal(format!("cannot read or change the seed volume: {error}"))
 }
 
 /// The files in the result of [`image`]. The volume of a VM from PVC is empty.
