@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use trilith_core::cluster::backups::jobs;
 use trilith_core::cluster::history::Entry;
 use trilith_core::cluster::overview::differences::Expected;
-use trilith_core::cluster::overview::{Recorded, Workload};
+use trilith_core::cluster::overview::{Recorded, VmBrief, Workload};
 use trilith_core::cluster::replicas;
 use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::changes::{availability, places};
@@ -105,6 +105,7 @@ fn recorded(api: &Api, records: &Records, missing: &Missing) -> Recorded {
     let volumes = records.volumes.values().map(|it| it.value.size).sum();
     let expected = records.all_vms().into_iter().map(|it| (it.id.to_string(), Expected::of(it)));
     let workload = Workload::of(&vms, &places::nodes(api.cluster(records)), volumes);
+    let briefs = vms.iter().map(|it| VmBrief::of(it.0, &it.1)).collect();
     let views = vms.into_iter().map(|(_, view, _)| view).collect();
     Recorded {
         transaction: records.transaction,
@@ -119,5 +120,6 @@ fn recorded(api: &Api, records: &Records, missing: &Missing) -> Recorded {
             .filter_map(|it| it.alert)
             .collect(),
         workload,
+        vms: briefs,
     }
 }
