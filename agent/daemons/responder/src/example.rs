@@ -23,6 +23,7 @@ pub(crate) fn answers() -> Answers {
             "index": 100 + number, "vm": format!("00000000-0000-4000-8000-00000000000{vm}"),
             "name": name, "keys": [KEY], "card": card, "mac": format!("52:54:00:00:00:0{number}"),
             "mtu": 1450, "addresses": addresses, "dns": ["10.1.0.1", "fd01::1"], "router": router,
+            "user_data": true,
         })
     };
     let (four, six) = (Some("10.1.0.1"), Some("fd01::1"));

@@ -58,7 +58,7 @@ impl Lab {
         let file = lab.folder.path().join("run/network/answers.json");
         let socket = lab.folder.path().join("user-data.sock");
         std::thread::spawn(move || {
-            crate::serve::run(&file, socket, std::future::pending()).unwrap()
+            crate::serve::run(&file, socket, std::future::pending()).unwrap();
         });
         lab.plug(101);
         lab

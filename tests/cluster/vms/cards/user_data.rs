@@ -41,6 +41,7 @@ fn request(node: &Container<'_>, id: &str) -> Result<String> {
         "index": 1, "vm": id, "name": "any", "keys": [], "card": 0, "mac": "52:54:00:00:00:01",
         "mtu": 1500, "dns": [], "addresses": [{"address": "127.0.0.9/8", "is_default": false}],
         "router": {"mac": "02:74:72:00:00:07", "vrf": "lo", "domain": "front.internal"},
+        "user_data": true,
     });
     let tenant = json!({"index": 1, "names": {}, "subnets": []});
     let answers = json!({"resolvers": [], "tenants": {"lo": tenant}, "ports": {"lo": port}});

@@ -6,6 +6,14 @@ use crate::cluster::vms::Vm;
 use crate::types::names::MacAddr;
 use crate::types::networks::catalog::{Card, Catalog, Report};
 use crate::types::networks::{Port, Records};
+use crate::types::vms::Spec;
+use crate::types::vms::hardware::FIRST_REVISION;
+
+/// Whether every program in a VM may read its user data. That of the first revision was written for a disk that only root
+/// reads, and that of a gateway has the secret of its share.
+fn serves_user_data(spec: &Spec) -> bool {
+    spec.revision() > FIRST_REVISION && !spec.hardware.no_seed && spec.share.is_none()
+}
 
 impl Catalog {
     /// Joins the records with all VMs, and with the reports of the nodes that are alive.
@@ -24,7 +32,7 @@ impl Catalog {
                 sriov: nic.sriov,
                 unfiltered: nic.unfiltered.clone(),
                 rate: nic.rate,
-                no_seed: vm.spec.hardware.no_seed,
+                user_data: serves_user_data(&vm.spec),
                 keys: vm.keys.clone(),
                 node: vm.place.start.as_ref().map(|_| vm.place.node),
                 healthy: BTreeSet::new(),

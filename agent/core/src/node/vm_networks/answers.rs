@@ -55,9 +55,9 @@ pub struct Port {
     pub name: VmName,
     /// The public SSH keys for the VM's default user.
     pub keys: Vec<SshKey>,
-    /// Whether the VM has no disk for cloud-init. Its volume may still contain user data.
+    /// Whether the metadata service may serve the user data of the VM.
     #[serde(default)]
-    pub no_seed: bool,
+    pub user_data: bool,
     /// The number of the card in the VM, from 0.
     pub card: usize,
     /// The Ethernet address of the card.
@@ -75,7 +75,7 @@ pub struct Port {
 impl Port {
     /// Whether the metadata service serves the user data of the VM at this port.
     pub fn gets_user_data(&self) -> bool {
-        self.router.is_some() && !self.no_seed
+        self.router.is_some() && self.user_data
     }
 }
 

@@ -106,7 +106,7 @@ impl<'a> Scope<'a> {
             vm: port.vm.clone(),
             name: card.name.clone(),
             keys: card.keys.clone(),
-            no_seed: card.no_seed,
+            user_data: card.user_data,
             card: port.card,
             mac: port.mac,
             mtu: self.networks.get(&network.name)?.mtu,

@@ -207,7 +207,7 @@ fn the_card_with_a_way_out_gets_the_default_route() {
 }
 
 #[test]
-fn the_responder_owns_no_domain_of_the_site_and_respects_a_removed_seed() {
+fn the_responder_owns_no_domain_of_the_site_and_serves_only_permitted_user_data() {
     let mut sample = Sample::full();
     sample.vm("two", 4, json!([{"network": "front"}])).unwrap();
     let (mut node, port) = (Node::new(&sample, 4), names::port(sample.mac("two")));
@@ -218,12 +218,22 @@ fn the_responder_owns_no_domain_of_the_site_and_respects_a_removed_seed() {
         let zones = answers.tenants.values().filter(|it| it.zones.contains("front.internal"));
         (zones.count(), answers.ports[&port].gets_user_data())
     };
-    assert_eq!(served(&sample), (1, true));
+    let share = json!({"kind": "nfs", "name": "two", "address": "10.1.0.9/24", "clients": []});
+    for (spec, expected) in [
+        (json!({"hardware": {}}), false),
+        (json!({"hardware": {"revision": 1}}), false),
+        (json!({"hardware": {"revision": 2}}), true),
+        (json!({"hardware": {"revision": 2, "no_seed": true}}), false),
+        (json!({"hardware": {"revision": 2}, "share": share}), false),
+    ] {
+        for vm in &mut sample.vms {
+            vm.spec.hardware = serde_json::from_value(spec["hardware"].clone()).unwrap();
+            vm.spec.share = serde_json::from_value(spec["share"].clone()).unwrap();
+        }
+        assert_eq!(served(&sample), (1, expected), "{spec}");
+    }
     let domain = serde_json::from_value(json!("front.internal")).unwrap();
     sample.records.networks.get_mut("front").unwrap().domain = domain;
-    for vm in &mut sample.vms {
-        vm.spec.hardware.no_seed = true;
-    }
     assert_eq!(served(&sample), (0, false));
 }
 

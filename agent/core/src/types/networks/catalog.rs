@@ -51,9 +51,9 @@ pub struct Card {
     /// The most bytes per second in each direction; 0: no limit.
     #[serde(default, skip_serializing_if = "is_default")]
     pub rate: u64,
-    /// Whether the VM has no disk for cloud-init.
+    /// Whether the metadata service may serve the user data of the VM.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub no_seed: bool,
+    pub user_data: bool,
 }
 
 /// What a node reports about the networks of its VMs.

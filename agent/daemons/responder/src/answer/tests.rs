@@ -92,12 +92,12 @@ fn document(port: &str, path: &str) -> Option<String> {
 }
 
 #[test]
-fn user_data_is_that_of_the_port_and_needs_a_seed_disk() {
+fn user_data_is_that_of_the_port_and_needs_its_permission() {
     let path = "/openstack/2018-08-27/user_data";
     for port in ["tap1", "tap3", "tap4"] {
         assert_eq!(document(port, path), Some(example::port(port).vm.to_string()));
     }
-    let port = Port { no_seed: true, ..example::port("tap1") };
+    let port = Port { user_data: false, ..example::port("tap1") };
     assert_eq!(metadata::document(&example::answers(), &port, path), None);
 }
 
