@@ -26,6 +26,7 @@ use super::absences::Flags;
 use super::balancer::Balancer;
 use super::bmcs::Bmcs;
 use super::disks::Disks;
+use super::dns::Dns;
 use super::failures::{Failures, Stopwatch};
 use super::fences::Fences;
 use super::repairs::Repairs;
@@ -62,6 +63,7 @@ pub(super) struct Lead {
     fences: Fences,
     stalls: Stalls,
     bmcs: Bmcs,
+    dns: Dns,
     flags: Flags,
     director: Director,
     repairs: Repairs,
@@ -105,6 +107,7 @@ impl Lead {
             fences: Fences::default(),
             stalls: Stalls::default(),
             bmcs: Bmcs::default(),
+            dns: Dns::new(settings),
             flags: Flags::default(),
             director: Director::new(settings),
             repairs: Repairs::new(departures.clone()),
@@ -168,6 +171,7 @@ impl Lead {
         steps::write(store, &changes, &self.access).await?;
         steps::write(store, &self.removals.round(records, time.passed), &self.access).await?;
         results.extend(self.disks.round(records));
+        results.extend(self.dns.round(records));
         results.extend(self.balancer.round(&failures, &view, versions, cache));
         results.extend(steps::progress(&self.work.rollbacks(), records));
         steps::write(store, &results, &self.access).await
@@ -259,6 +263,7 @@ impl Lead {
         (self.fences, self.stalls, self.bmcs) = Default::default();
         (self.flags, self.disks) = (Flags::default(), Disks::default());
         self.balancer.forget();
+        self.dns.stop();
         self.open.clear();
         self.leading.clear();
     }
