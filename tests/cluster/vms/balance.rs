@@ -31,7 +31,6 @@ fn a_vm_moves_by_itself_and_the_history_has_the_reason() -> Result<()> {
         ensure!(text.contains("roamer") && text.contains(REASON), "{text}");
         Ok(())
     })?;
-    let before = count(lab, "roamer")?;
     first.until("the history has the move", 4 * SOON, || {
         let history = trilith(lab, "history --kind task --object roamer --json")?;
         ensure!(history.contains(REASON), "{}\n{:?}", suggestions()?, waits(lab));
@@ -40,7 +39,9 @@ fn a_vm_moves_by_itself_and_the_history_has_the_reason() -> Result<()> {
     let moved = vm(lab, "roamer")?;
     ensure!(node(lab, &moved)?.name() == "n4", "{moved:?}");
     process(lab, &moved)?;
-    ensure!(count(lab, "roamer")? > before, "it has started again");
+    // Both have started at about the same time, more than a minute before the move.
+    let (other, own) = (count(lab, "pinned")?, count(lab, "roamer")?);
+    ensure!(2 * own > other, "it has started again: it counts {own}, and the other VM {other}");
     let metrics = lab.node("n3")?.shell("grep vm_cpu /run/trilith-monitor/metrics")?;
     first.until("n3 is measured, and its other VM stays", 2 * SOON, || {
         let text = suggestions()?;

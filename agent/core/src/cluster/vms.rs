@@ -275,6 +275,9 @@ pub struct NodeVms {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
     pub usage: Option<placement::balance::usage::Usage>,
+    /// Why its controller begins no automatic move, beyond what the records tell. It counts only while the node has the lock.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub balancing_waits: Option<String>,
     /// The VMs that its agent has started in this boot, or that have moved here.
     #[schema(value_type = BTreeMap<String, Seen>)]
     pub vms: BTreeMap<VmId, Seen>,
@@ -323,6 +326,7 @@ impl NodeVms {
             hosting: None,
             load: 0,
             usage: None,
+            balancing_waits: None,
             vms: BTreeMap::new(),
             moving: BTreeMap::new(),
             leaving: BTreeMap::new(),

@@ -30,6 +30,7 @@ struct State {
     /// The number of the last rollout, if it is complete.
     completed: Option<u64>,
     is_calm: bool,
+    balancing_waits: Option<String>,
 }
 
 impl Departures {
@@ -70,6 +71,20 @@ impl Departures {
         self.state().is_calm
     }
 
+    /// Notes why no automatic move begins, for the report of this node.
+    pub(crate) fn pause_balancing(&self, why: Option<&str>) {
+        let mut state = self.state();
+        if state.balancing_waits.as_deref() != why {
+            state.balancing_waits = why.map(str::to_owned);
+            self.news.notify_one();
+        }
+    }
+
+    /// The value of [`Self::pause_balancing`].
+    pub(crate) fn balancing_waits(&self) -> Option<String> {
+        self.state().balancing_waits.clone()
+    }
+
     /// The value of [`Self::complete`].
     pub(crate) fn completed(&self) -> Option<u64> {
         self.state().completed
@@ -84,7 +99,7 @@ impl Departures {
         self.state().wanted.iter().flat_map(|it| &it.moves).filter_map(target).collect()
     }
 
-    /// Waits until [`Self::leaving`] may have changed. Cancel-safe.
+    /// Waits until [`Self::leaving`] or [`Self::balancing_waits`] may have changed. Cancel-safe.
     pub(crate) async fn changed(&self) {
         self.news.notified().await;
     }

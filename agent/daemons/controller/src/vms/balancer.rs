@@ -35,6 +35,8 @@ pub(super) struct Balancer {
     persistence: Persistence,
     /// The question to Ceph that comes before each move.
     ceph: JoinSet<Result<(), String>>,
+    /// The objection in its last answer. The question is repeated until there is none.
+    storage: Option<String>,
     log: Log,
 }
 
@@ -48,6 +50,7 @@ impl Balancer {
             due: Instant::now(),
             persistence: Persistence::default(),
             ceph: JoinSet::new(),
+            storage: None,
             log: Log::default(),
         }
     }
@@ -55,6 +58,8 @@ impl Balancer {
     /// Drops all observations.
     pub(super) fn forget(&mut self) {
         (self.persistence, self.ceph) = (Persistence::default(), JoinSet::new());
+        self.storage = None;
+        self.departures.pause_balancing(None);
     }
 
     /// The request for one move with its task, if one is due.
@@ -71,18 +76,25 @@ impl Balancer {
         }
         self.due = Instant::now() + PERIOD;
         let records = cache.snapshot();
-        let rollout = (!self.departures.is_calm()).then_some("a rollout may be under way");
-        let storage = answer.as_ref().and_then(|it| it.as_ref().err()).map(String::as_str);
-        if let Some(why) = storage.or(rollout).or(automatic::pause(records, view.now)) {
+        match &answer {
+            Some(answer) => self.storage = answer.clone().err(),
+            None if self.storage.is_some() => self.ask_ceph(),
+            None => {}
+        }
+        let rollout = (!self.departures.is_calm())
+            .then_some("a rollout is under way, or its state is unknown");
+        let own = rollout.or(self.storage.as_deref());
+        self.departures.pause_balancing(own);
+        if let Some(why) = automatic::pause(records, view.now).or(own) {
             self.log.tell(&format!("balancing waits: {why}"));
-            self.forget();
+            self.persistence = Persistence::default();
             return None;
         }
         let nodes = failures.places(&view.drained);
         let facts = Facts::read(records, &nodes, &view.vms, self.survive, view.now);
         let chosen = self.persistence.look(facts.suggestions(), self.begin.elapsed())?;
         if answer.is_none() {
-            self.ceph.spawn(check_ceph());
+            self.ask_ceph();
             return None;
         }
         let (vm, task) = facts.request(&chosen, places::next(records), view.now)?;
@@ -90,14 +102,20 @@ impl Balancer {
         self.forget();
         Some(steps::placed(&[vm], versions, cache)?.and(Transaction::create(&task)))
     }
+
+    fn ask_ceph(&mut self) {
+        if self.ceph.is_empty() {
+            self.ceph.spawn(check_ceph());
+        }
+    }
 }
 
 /// Fails with the reason why a move must wait for Ceph.
 async fn check_ceph() -> Result<(), String> {
     let question = [json!({"prefix": "status", "format": "json"})];
-    match ask(&question).await.map_err(|error| error.to_string())?.pop() {
+    match ask(&question).await.map_err(|error| format!("cannot ask Ceph: {error}"))?.pop() {
         Some(Reply::Answer(status)) if automatic::is_ceph_calm(&status) => Ok(()),
         Some(Reply::Refusal(why)) => Err(format!("Ceph's monitors refuse: {why}")),
-        _ => Err("Ceph recovers".to_owned()),
+        _ => Err("Ceph recovers, or has inactive data".to_owned()),
     }
 }

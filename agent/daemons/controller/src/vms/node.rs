@@ -123,6 +123,7 @@ impl Node {
                     features,
                     load,
                     usage,
+                    balancing_waits: self.departures.balancing_waits(),
                     vms: own,
                     moving,
                     leaving: self.departures.leaving(&self.names),

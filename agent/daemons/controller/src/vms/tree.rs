@@ -73,6 +73,7 @@ fn unseen(node: &NodeEntry) -> NodeVms {
         features,
         load: 0,
         usage: None,
+        balancing_waits: None,
         vms,
         moving,
         leaving: BTreeMap::new(),

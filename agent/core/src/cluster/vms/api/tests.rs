@@ -64,6 +64,7 @@ fn view(vm: &Vm, seen: [Option<(u64, RunState)>; 2]) -> VmView {
                 features,
                 load: 0,
                 usage: None,
+                balancing_waits: None,
                 vms,
                 moving,
                 leaving: BTreeMap::new(),

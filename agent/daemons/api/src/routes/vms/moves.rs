@@ -8,6 +8,7 @@ use trilith_core::cluster::vms::changes::moves::{balanced, moved};
 use trilith_core::cluster::vms::placement::balance::automatic::{self, Balancing};
 use trilith_core::cluster::vms::tasks::Goal;
 use trilith_core::types::names::{NodeId, NodeName};
+use trilith_host::task;
 
 use super::update;
 use crate::api::{Api, Shared, now};
@@ -66,7 +67,9 @@ pub(crate) async fn balance(call: Call) -> Result<Response, Failure> {
 )]
 pub(crate) async fn suggestions(State(api): State<Shared>) -> Result<Json<Balancing>, Failure> {
     let records = api.records()?;
-    Ok(Json(automatic::view(api.cluster(&records), now())))
+    // The search compares each VM with each node.
+    let view = task::blocking(move || automatic::view(api.cluster(&records), now())).await;
+    view.map(Json).map_err(|error| Failure::internal(format!("cannot suggest moves: {error}")))
 }
 
 /// The ID of the requested node.

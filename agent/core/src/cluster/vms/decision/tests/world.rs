@@ -295,6 +295,7 @@ impl World {
             features,
             load: 0,
             usage: None,
+            balancing_waits: None,
             vms,
             moving,
             leaving: node.leaving.clone(),

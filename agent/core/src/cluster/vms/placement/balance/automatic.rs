@@ -31,7 +31,7 @@ const CAUTION: u64 = 3600;
 pub struct Balancing {
     /// `vms.balance` of the cluster file: `off`, `suggest` or `auto`.
     pub mode: String,
-    /// Why no move should begin now. Automatic moves also wait for rollouts and for Ceph's recovery.
+    /// Why no move should begin now. Rollouts count only with `auto`, and Ceph's recovery once a move is due.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused: Option<String>,
     /// The next moves, the most urgent first. Others may follow from them.
@@ -67,7 +67,9 @@ pub fn view(cluster: Cluster<'_>, now: u64) -> Balancing {
     });
     let unmeasured = unmeasured.map(|(_, node)| node.name.to_string()).collect();
     let suggestions = facts.suggestions().iter().map(|it| facts.shown(it)).collect();
-    Balancing { mode, paused: pause(records, now).map(str::to_owned), suggestions, unmeasured }
+    let leader = records.lock.as_ref().and_then(|it| records.nodes.get(&it.value));
+    let paused = pause(records, now).map(str::to_owned).or_else(|| leader?.balancing_waits.clone());
+    Balancing { mode, paused, suggestions, unmeasured }
 }
 
 impl<'a> Facts<'a> {
@@ -171,6 +173,7 @@ impl Persistence {
 
 #[cfg(test)]
 mod tests {
+    use serde::de::DeserializeOwned;
     use serde_json::json;
 
     use super::*;
@@ -197,6 +200,35 @@ mod tests {
             )
         };
         assert_eq!([1, CAUTION, REST].map(at), [(true, 1), (false, 1), (false, 0)]);
+    }
+
+    fn pause_with<T: Serialize + DeserializeOwned>(
+        key: &Key<T>,
+        value: Value,
+    ) -> Option<&'static str> {
+        let mut records = Snapshot::default();
+        records.set(key, &serde_json::from_value::<T>(value).unwrap(), 0, 1);
+        pause(&records, 10)
+    }
+
+    #[test]
+    fn a_shutdown_a_hold_and_a_battery_pause_all_moves() {
+        let shutdown = json!({
+            "creator": "admin", "phase": "vms", "since": 7, "confirmed": 8, "mark": 1, "boots": {}, "online": [1],
+        });
+        assert_eq!(
+            pause_with(&Key::shutdown(), shutdown),
+            Some("the cluster shuts down or starts")
+        );
+        let hold =
+            |until: u64| pause_with(&Key::hold(), json!({"until": until, "creator": "admin"}));
+        assert_eq!([11, 10].map(hold), [Some("there is a hold"), None]);
+        let ups = |supply: Supply| {
+            let reading = json!({"supply": supply, "can_cycle": false, "will_cycle": false});
+            pause_with(&Key::ups(id(1)), reading).is_some()
+        };
+        assert_eq!([Supply::Battery, Supply::Lost, Supply::Critical].map(ups), [true; 3]);
+        assert_eq!([Supply::Mains, Supply::Unknown].map(ups), [false; 2]);
     }
 
     #[test]

@@ -14,8 +14,10 @@ use crate::cluster::vms::format::NEWEST;
 use crate::types::names::{NodeId, VmId};
 use crate::types::status::hosting;
 
-/// The most moves in one search that are compared with the reserve, which takes a pass over all VMs and nodes.
-const CHECKS: usize = 16;
+/// The most nodes that are tried for one VM.
+const TARGETS: usize = 8;
+/// The pairs of a VM and a node that one search may visit for the reserve. Each move that is tried visits all of them.
+const PAIRS: usize = 1_000_000;
 
 /// The state of the cluster.
 pub struct Facts<'a> {
@@ -90,22 +92,21 @@ impl<'a> Facts<'a> {
         for vm in self.vms.values().filter(|vm| may_move(vm) && !self.resting.contains(&vm.id)) {
             let guest = hosts.get(&vm.place.node).and_then(|own| Guest::new(vm, own));
             let Some(guest) = guest else { continue };
-            let Some((reason, to)) = guest.best(&hosts) else { continue };
-            // Busy and large VMs first, and from the fullest node, which needs the fewest moves.
-            let rank = (reason, Reverse((guest.demand, guest.own.fill, vm.spec.memory)));
-            all.push((
-                rank,
-                Suggestion { vm, to: to.account.id, reason, text: guest.text(reason, to) },
-            ));
+            for (reason, to) in guest.targets(&hosts) {
+                // Busy and large VMs first, and from the fullest node, which needs the fewest moves.
+                let rank = (reason, Reverse((guest.demand, guest.own.fill, vm.spec.memory)));
+                let text = guest.text(reason, to);
+                all.push((rank, Suggestion { vm, to: to.account.id, reason, text }));
+            }
         }
         all.sort_by_key(|(rank, _)| *rank);
-        let (mut taken, mut checked, mut chosen) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+        // With few nodes, most of the work is for the accounts.
+        let mut checks = 0..=PAIRS / (self.vms.len().max(1) * self.nodes.len().max(20));
+        let (mut taken, mut chosen) = (BTreeSet::new(), Vec::new());
         for (_, it) in all {
             let ends = [it.vm.place.node, it.to];
             let mut is_safe = || {
-                checked.insert((ends, it.vm.spec.memory))
-                    && checked.len() <= CHECKS
-                    && spare::outlasts_move(self.nodes, self.vms, it.vm, it.to)
+                checks.next().is_some() && spare::outlasts_move(self.nodes, self.vms, it.vm, it.to)
             };
             if ends.iter().all(|id| !taken.contains(id)) && (!self.keeps_reserve || is_safe()) {
                 taken.extend(ends);
@@ -165,15 +166,20 @@ impl<'a> Guest<'a> {
         })
     }
 
-    fn best<'b>(&self, hosts: &'b BTreeMap<NodeId, Host<'b>>) -> Option<(Reason, &'b Host<'b>)> {
+    /// The nodes that are better than its own, the best first.
+    fn targets<'b>(&self, hosts: &'b BTreeMap<NodeId, Host<'b>>) -> Vec<(Reason, &'b Host<'b>)> {
         let others = hosts.values().filter(|it| it.account.id != self.own.account.id);
-        others
+        let mut all: Vec<_> = others
             .filter(|it| it.account.safe() >= self.need.whole)
             .filter_map(|it| Some((self.reason(it)?, it)))
+            .collect();
+        all.sort_by_cached_key(|(reason, it)| {
+            (*reason, it.account.fit(self.need.spec), it.is_short(), Reverse(it.account.room))
+        });
+        all.into_iter()
             .filter(|(_, it)| it.account.objections(&self.need).is_empty())
-            .min_by_key(|(reason, it)| {
-                (*reason, it.account.fit(self.need.spec), it.is_short(), Reverse(it.account.room))
-            })
+            .take(TARGETS)
+            .collect()
     }
 
     fn reason(&self, to: &Host<'_>) -> Option<Reason> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// The shortest time between two samples.
+/// The mean time between two samples.
 const SPACING: Duration = Duration::from_mins(1);
 /// The number of samples in an average, and for which VMs must have waited.
 const SAMPLES: usize = 10;
@@ -67,7 +67,7 @@ impl Meter {
         read: impl FnOnce() -> String,
     ) -> Option<Usage> {
         if now >= self.due {
-            self.due = now + SPACING;
+            self.due = (self.due + SPACING).max(now + SPACING / 2);
             self.add(&read());
             let cpus = cpus as u64;
             let old = self.reported.take();
@@ -163,6 +163,15 @@ mod tests {
         assert_eq!(all[10], Some(Usage { used: 100, waiting: [("db".to_owned(), 150)].into() }));
         assert!(rates(&meter.counters.0, &meter.counters.0).is_empty(), "the monitor hangs");
         assert_eq!(meter.look(Duration::from_mins(11), 1, String::new), None);
+    }
+
+    #[test]
+    fn late_looks_do_not_stretch_the_ten_minutes() {
+        let mut meter = Meter::default();
+        for second in (0..600).step_by(29) {
+            meter.look(Duration::from_secs(second), 1, String::new);
+        }
+        assert_eq!(meter.samples.len(), SAMPLES);
     }
 
     proptest! {

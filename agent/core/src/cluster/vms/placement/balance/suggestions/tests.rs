@@ -105,7 +105,8 @@ fn the_only_gap_for_a_large_vm_stays_free() {
     let new = || Site::new(&[20, 9, 2], &[(8, 700), (1, 300)]);
     let (mut careless, mut careful) = (new(), Site { keeps_reserve: true, ..new() });
     careless.settle();
-    careful.settle();
+    assert_eq!(careful.settle(), [Reason::Cpus]);
+    assert_eq!(careful.cluster.hostings[2].vms.len(), 1, "the next best node takes the small VM");
     assert!(careless.missing().is_some() && careful.missing().is_none());
 }
 
