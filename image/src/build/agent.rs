@@ -17,7 +17,7 @@ use crate::progress::Progress;
 
 /// The agent's programs and their folders in the image. Only `trilithd` is in the `PATH`; the others are called by
 /// services.
-const PROGRAMS: [(&str, &str); 22] = [
+const PROGRAMS: [(&str, &str); 23] = [
     ("trilithd", "usr/bin"),
     ("trilith-rados", "usr/lib/trilith"),
     ("trilith-rbd", "usr/lib/trilith"),
@@ -39,11 +39,12 @@ const PROGRAMS: [(&str, &str); 22] = [
     ("trilith-responder", "usr/lib/trilith"),
     ("trilith-backup", "usr/lib/trilith"),
     ("trilith-replica", "usr/lib/trilith"),
+    ("trilith-gateway", "usr/lib/trilith"),
     ("trilith-api", "usr/lib/trilith"),
 ];
 
 /// The crates that contain these programs.
-const CRATES: [&str; 20] = [
+const CRATES: [&str; 21] = [
     "trilith-agent",
     "trilith-api",
     "trilith-backup",
@@ -51,6 +52,7 @@ const CRATES: [&str; 20] = [
     "trilith-console",
     "trilith-controller",
     "trilith-drain",
+    "trilith-gateway",
     "trilith-health-check",
     "trilith-initrd",
     "trilith-installer",
