@@ -18,6 +18,7 @@ pub mod cpu; // CPU models in libvirt's descriptions
 pub mod definition; // the definition of a VM for libvirt
 mod drives; // disks and CD drives in the definition
 pub mod functions; // cards with virtual functions (SR-IOV)
+pub mod gateway; // the system of the VMs that serve shares
 mod identity; // SMBIOS and the generation ID
 pub mod late; // steps whose call of libvirt has outlasted its time limit
 pub mod live; // changes of running VMs

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use roxmltree::{Document, Node};
 
-use super::{VmError, definition, identity};
+use super::{VmError, definition, gateway, identity};
 use crate::node::vm_networks::names;
 use crate::types::architecture::Architecture;
 use crate::types::names::{MacAddr, VmId};
@@ -28,7 +28,8 @@ const SOCKETS: &str = "/run/trilith-vms/";
 /// The folder in which a VM may write the output of its console.
 const LOGS: &str = "/var/log/libvirt/";
 /// The folders with disks, kernels and firmware that a VM may read.
-const FILES: [&str; 5] = [
+const FILES: [&str; 6] = [
+    gateway::FOLDER,
     "/var/lib/libvirt/images/",
     "/usr/share/AAVMF/",
     "/usr/share/OVMF/",
