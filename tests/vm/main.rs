@@ -15,6 +15,7 @@ mod drivers; // installations with other disks, cards and consoles
 mod encrypted; // encrypted OSDs, one of them on the system disk
 mod encrypted_var; // /var with LUKS and a TPM
 mod faults; // the fault matrix of upgrades
+mod gateway; // the VM of a share, with clients for iSCSI and NFS
 mod hardware; // alerts for a failing disk and an event of the BMC, and a panic in the support bundle
 mod harness; // the harness of the VM tests
 mod homelab; // one node of the example cluster
