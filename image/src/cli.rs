@@ -15,7 +15,7 @@ use crate::remote::{alert, history};
 use crate::remote::{
     apply, backup, discover, image, network, node, operator, pool, rehearse, status,
 };
-use crate::remote::{peer, pvc, replica, task, template, token, upgrade, vm, volume, web};
+use crate::remote::{peer, pvc, replica, share, task, template, token, upgrade, vm, volume, web};
 use crate::{build, completions, old_names};
 
 /// Create, install, inspect and upgrade Trilith clusters.
@@ -47,6 +47,8 @@ enum Command {
     Vm(vm::Command),
     #[command(subcommand)]
     Volume(volume::Command),
+    #[command(subcommand)]
+    Share(share::Command),
     #[command(subcommand)]
     Network(network::Command),
     #[command(subcommand)]
@@ -138,6 +140,7 @@ pub(crate) fn run(args: Args) -> anyhow::Result<Exit> {
         Command::Upgrade(options) => upgrade::run(&options),
         Command::Usb(options) => usb::run(&options),
         Command::Vm(command) => vm::run(&command),
+        Command::Share(command) => share::run(&command),
         Command::Volume(command) => volume::run(&command),
         Command::Web(options) => web::run(&options),
     }

@@ -20,6 +20,7 @@ pub(crate) mod pvc; // VMs and backups from PVC
 pub(crate) mod rehearse; // rehearses an upgrade in containers on this machine
 pub(crate) mod replica; // copies of VMs in a peer cluster
 pub(crate) mod selftest; // tests the servers and a VM
+pub(crate) mod share; // storage for other hosts
 mod show; // answers of the API as text or JSON
 mod shutdown; // switches the whole cluster off
 pub(crate) mod status; // shows the whole cluster

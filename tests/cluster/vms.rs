@@ -18,6 +18,7 @@ use trilith_tests::scenarios::Scenarios;
 use crate::say;
 
 mod api; // tasks, events, repeated and concurrent requests
+mod balance; // a move that nobody has requested
 mod blackout; // the whole cluster shuts down, on command or for its UPS
 mod board; // buses, models of cards, and revisions of the hardware
 mod boots; // boots without ZooKeeper, and two restarts at once
@@ -29,6 +30,7 @@ mod copies; // clones, templates and the trash
 mod cpus; // nodes with different CPUs
 mod debian; // a VM with a real OS
 mod disks; // disks that move to another pool, or leave their VM
+mod dns; // the names of VMs in the site's DNS
 mod everyday; // clones, exports and images of running VMs
 mod failures; // nodes without storage, without VMs, or with the leader of Postgres
 mod files; // exported disks, and an OVA
@@ -50,7 +52,9 @@ mod rights; // roles, tokens, revoked operators
 mod schema; // random requests from the OpenAPI document
 mod selftest; // `trilith cluster test`
 mod settings; // hardware, protection and released memory
+mod shares; // iSCSI and NFS while their gateways move, fail and restart
 mod snapshots; // snapshots and changes of a VM
+mod snmp; // polling by SNMP
 mod stuck; // a disk that does not answer, and clients in a loop
 mod survive; // a minority of the coordinators continues alone
 mod switches; // Redfish and PDUs

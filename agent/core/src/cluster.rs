@@ -17,6 +17,7 @@ pub mod records; // the state of the cluster in ZooKeeper
 pub mod replicas; // replication of VMs to a peer cluster
 pub mod rollout; // a release going over the whole cluster, one node at a time
 pub mod selftest; // the checks of `trilith cluster test`
+pub mod shares; // storage for other hosts, by iSCSI and NFS
 pub mod shutdown; // the orderly end of a node, or of all
 pub mod upstream; // nodes that have lost only the upstream network
 pub mod vms; // VMs as objects of the cluster

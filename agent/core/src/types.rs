@@ -4,6 +4,7 @@ pub mod answers; // size limit for answers of services and agents
 pub mod architecture; // amd64 and arm64
 pub mod backoff; // pauses between tries that grow
 pub mod backups; // targets and schedules of backups
+pub mod dns; // records of DNS, and updates of them
 pub mod machine_marks; // which properties of a machine distinguish it from all others
 pub mod microsoft; // Microsoft's certificates for Secure Boot
 pub mod names; // small validated values: `NodeId`, `IfName`, `VlanId`, `Mtu`, …

@@ -24,6 +24,7 @@ mod request; // strict reading of requests
 mod routes; // the routes and their OpenAPI document
 mod seed; // the disk with the first settings of a VM
 mod serve; // starts everything
+mod shares; // the settings and the release of gateways
 mod tickets; // the unused tickets for consoles
 mod tls; // certificates
 mod transfer; // files of disks between clients and Ceph
@@ -31,5 +32,6 @@ mod web; // the web page, and the API for browsers
 mod work; // errors of work without a request
 
 pub use door::Client;
+pub use seed::user_data::answer_responder;
 pub use serve::{run, settings, start};
 pub use tls::TlsError;

@@ -33,6 +33,7 @@ mod peers; // peer clusters
 pub(crate) mod pools; // the space in Ceph
 mod pvc_objects; // objects that exist only for PVC's clients
 pub(crate) mod replicas; // replicated VMs
+mod shares; // storage for other hosts
 mod tasks; // changes with their progress
 mod templates; // saved options for new VMs
 #[cfg(test)]
@@ -68,6 +69,7 @@ fn documented() -> OpenApiRouter<Shared> {
         .merge(imports::routes())
         .routes(routes!(pvc_objects::replace))
         .merge(volumes::routes())
+        .merge(shares::routes())
         .merge(backups::routes())
         .merge(peers::routes())
         .merge(replicas::routes())

@@ -34,8 +34,10 @@ use ups::Ups;
 
 mod absences; // `noout` for nodes that are away on purpose
 mod agent; // what the agent sees
+mod balancer; // moves that nobody has requested
 pub(crate) mod bmcs; // checks management controllers and PDUs
 mod disks; // disks that move to another pool, or leave their VM
+mod dns; // the names of VMs in the site's DNS
 mod evidence; // what BMCs, PDUs and Ceph know about silent and fenced nodes
 mod failures; // the nodes that have failed, and new nodes for their VMs
 mod fences; // shuts failed nodes out of Ceph, switches them off, and admits them again

@@ -11,16 +11,24 @@ use crate::world::network::Disturbance;
 use crate::world::simulate;
 use crate::{backups, ceph, cluster, node, zookeeper};
 
+mod balance;
 mod copies;
 mod disks;
+mod dns;
 mod jobs;
 mod room;
+mod shares;
 
 const MEMORY: u64 = 256 << 20;
 const SECOND: Duration = Duration::from_secs(1);
 
 fn id(node: u16) -> NodeId {
     node.try_into().unwrap()
+}
+
+/// The last node, a hypervisor.
+fn last() -> NodeId {
+    *world().servers.keys().next_back().unwrap()
 }
 
 /// Runs a test on a cluster of three coordinators and a hypervisor, which breaks no promise meanwhile.
@@ -53,7 +61,7 @@ async fn until<T>(ask: impl AsyncFn() -> Result<T, String>) -> T {
 
 async fn all_is_well() {
     until(async || {
-        let (is_well, text) = headline(id(4)).await?;
+        let (is_well, text) = headline(last()).await?;
         is_well.then_some(()).ok_or(text)
     })
     .await;
@@ -61,7 +69,7 @@ async fn all_is_well() {
 
 /// Waits for the end of a task or a job, and returns it.
 async fn ended(path: &str) -> Value {
-    until(async || match request(id(4), "GET", path, None, None).await? {
+    until(async || match request(last(), "GET", path, None, None).await? {
         (200, it) if it["state"] != "running" => Ok(it),
         other => Err(format!("{path}: {other:?}")),
     })
@@ -73,7 +81,7 @@ async fn ended(path: &str) -> Value {
 async fn change(method: &str, path: &str, body: Option<Value>) -> Value {
     let key = format!("00000000-0000-4000-8000-{:012x}", world().random(|rng| rng.u32(..)));
     let (status, answer) =
-        until(async || match request(id(4), method, path, body.clone(), Some(&key)).await? {
+        until(async || match request(last(), method, path, body.clone(), Some(&key)).await? {
             (500.., problem) => Err(problem.to_string()),
             answer => Ok(answer),
         })

@@ -50,6 +50,7 @@ pub const ROUTES: &[(&str, &str, Option<Role>)] = &[
     ("GET", "/v1/logs", Some(Role::Viewer)),
     ("GET", "/v1/graphs", Some(Role::Viewer)),
     ("GET", "/v1/graphs/{name}", Some(Role::Viewer)),
+    ("GET", "/v1/balance", Some(Role::Viewer)),
     ("POST", "/v1/balance", Some(Role::Admin)),
     ("GET", "/v1/nodes", Some(Role::Viewer)),
     ("POST", "/v1/nodes/{name}/drain", Some(Role::Admin)),
@@ -101,6 +102,13 @@ pub const ROUTES: &[(&str, &str, Option<Role>)] = &[
     ("GET", "/v1/volumes/{name}/content", Some(Role::Admin)),
     ("PUT", "/v1/volumes/{name}/content", Some(Role::Admin)),
     ("POST", "/v1/volumes/{name}/rename", Some(Role::Admin)),
+    ("GET", "/v1/shares", Some(Role::Viewer)),
+    ("POST", "/v1/shares", Some(Role::Admin)),
+    ("GET", "/v1/shares/{name}", Some(Role::Viewer)),
+    ("PATCH", "/v1/shares/{name}", Some(Role::Admin)),
+    ("DELETE", "/v1/shares/{name}", Some(Role::Admin)),
+    ("POST", "/v1/shares/{name}/trash", Some(Role::Admin)),
+    ("GET", "/v1/shares/{name}/secret", Some(Role::Admin)),
     ("GET", "/v1/imports", Some(Role::Viewer)),
     ("PUT", "/v1/imports/{name}", Some(Role::Admin)),
     ("DELETE", "/v1/imports/{name}", Some(Role::Admin)),
@@ -184,8 +192,8 @@ mod tests {
     #[test]
     fn viewers_read_everything_outside_of_vms_and_change_nothing() {
         for (method, path, least) in ROUTES {
-            let is_inside =
-                ["/console", "/screen", "/disks/", "/content"].iter().any(|it| path.contains(it));
+            let inside = ["/console", "/screen", "/disks/", "/content", "/secret"];
+            let is_inside = inside.iter().any(|it| path.contains(it));
             let reads = *method == "GET" && !is_inside;
             assert_eq!(*least <= Some(Role::Viewer), reads, "{method} {path}");
         }

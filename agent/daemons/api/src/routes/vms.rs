@@ -50,7 +50,7 @@ pub(super) fn routes() -> OpenApiRouter<Shared> {
         .routes(routes!(trash::list))
         .routes(routes!(trash::restore))
         .routes(routes!(trash::purge))
-        .routes(routes!(moves::balance))
+        .routes(routes!(moves::suggestions, moves::balance))
         .routes(routes!(console::screen))
         .routes(routes!(moves::to_node))
         .routes(routes!(console::console))

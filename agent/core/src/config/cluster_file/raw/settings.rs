@@ -6,7 +6,7 @@ use serde::Deserialize;
 use super::schemas::{Number, YesOrNo};
 use super::{Address, List};
 use crate::config::cluster_file::given::Given;
-use crate::config::cluster_file::{LogProtocol, NetworkName, PoolClass, Weekday};
+use crate::config::cluster_file::{Balance, LogProtocol, NetworkName, PoolClass, Weekday};
 use crate::types::names::{
     Asn, ByteSize, Channel, Count, Endpoint, LabelKey, Period, SecretName, Sha256, Source,
     TimeOfDay,
@@ -21,6 +21,8 @@ pub(in crate::config::cluster_file) struct RawVms {
     /// could not be drained afterwards. Default: 0.
     #[schemars(with = "Number", extend("maximum" = 1))]
     pub(in crate::config::cluster_file) survive: Given<u8>,
+    /// Moves of running VMs that repair rules and even out the nodes: `off`, `suggest` or `auto`. Default: suggest.
+    pub(in crate::config::cluster_file) balance: Given<Balance>,
     /// Data that a node sends in a second to move a running VM, such as `500MiB`. Default: no limit.
     pub(in crate::config::cluster_file) move_bandwidth: Given<ByteSize>,
 }
