@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use trilith_core::config::cluster_file::dns::Server;
 use trilith_core::config::secrets::Secret;
-use trilith_core::types::dns::{Update, Zone};
+use trilith_core::types::dns::{Data, Update, Zone};
 use trilith_core::types::names::SecretName;
 use trilith_host::Boxed;
 
@@ -25,8 +25,8 @@ mod wire; // messages
 
 /// The longest wait for a connection or a message.
 const LIMIT: Duration = Duration::from_secs(10);
-/// The most names in a zone. Each takes about 500 bytes of memory.
-const MOST_NAMES: usize = 200_000;
+/// The most names that a transfer keeps. Each takes about 500 bytes of memory.
+const MOST_NAMES: usize = 100_000;
 
 /// The reason why a request has failed. An update may have been carried out nevertheless.
 #[derive(Debug, thiserror::Error)]
@@ -84,16 +84,21 @@ pub struct Client {
 }
 
 impl Client {
-    /// Reads a zone, without the types of records that [`Zone`] cannot hold.
-    pub async fn transfer(&self, zone: &str) -> Result<Zone, DnsError> {
+    /// Reads at least those records of a zone that `keep` selects. The whole zone of a site could exhaust the memory.
+    pub async fn transfer(
+        &self,
+        zone: &str,
+        keep: impl Fn(&str, &Data) -> bool,
+    ) -> Result<Zone, DnsError> {
         if let Some(model) = trilith_host::model::<dyn Model>() {
             return limited(model.transfer(zone.to_owned())).await;
         }
         let (mut stream, mut signer) = self.send(wire::transfer(id(), zone)).await?;
         let (mut all, mut borders) = (Zone::new(), 0);
         while borders < 2 {
-            let answer = limited(receive(&mut stream, &mut signer)).await?;
+            let mut answer = limited(receive(&mut stream, &mut signer)).await?;
             borders += answer.borders;
+            answer.records.retain(|(name, data)| keep(name, data));
             for (name, data) in answer.records {
                 all.entry(name).or_default().insert(data);
             }

@@ -3,7 +3,7 @@
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use trilith_core::config::cluster_file::dns::TsigAlgorithm;
-use trilith_core::types::dns::{CNAME, Data, NS, TXT};
+use trilith_core::types::dns::{CNAME, NS, TXT};
 
 use super::*;
 

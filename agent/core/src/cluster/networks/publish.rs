@@ -118,6 +118,14 @@ impl Desired {
         self.records.is_empty() && !self.is_partial
     }
 
+    /// Whether [`Self::plan`] needs a record of the zone. The mark of an outdated record suffices to remove both.
+    pub fn needs(&self, name: &str, data: &Data) -> bool {
+        self.is_partial
+            || self.records.contains_key(name)
+            || name.starts_with(MARK)
+            || matches!(data, Data::Redirect(NS | DNAME))
+    }
+
     /// Compares it with the content of the zone `apex`.
     pub fn plan(&self, apex: &str, zone: &Zone) -> Plan {
         let marked = zone.keys().filter_map(|name| name.strip_prefix(MARK));

@@ -145,7 +145,7 @@ async fn compare(
 
 /// Updates a zone, and returns its problems. It reads the zone again, because a server may confirm an update and ignore it.
 async fn converge(client: &Client, zone: &str, desired: &Desired) -> Result<Vec<String>, DnsError> {
-    let plan = desired.plan(zone, &client.transfer(zone).await?);
+    let plan = read(client, zone, desired).await?;
     if plan.updates.is_empty() {
         return Ok(plan.problems);
     }
@@ -157,10 +157,15 @@ async fn converge(client: &Client, zone: &str, desired: &Desired) -> Result<Vec<
             Err(error) => drop(reasons.insert(name, error.to_string())),
         }
     }
-    let Plan { updates, mut problems } = desired.plan(zone, &client.transfer(zone).await?);
+    let Plan { updates, mut problems } = read(client, zone, desired).await?;
     for (name, _) in updates {
         let why = reasons.get(&name).map_or("the server ignores it: see its log", String::as_str);
         problems.push(format!("the update of {name} fails: {why}"));
     }
     Ok(problems)
+}
+
+async fn read(client: &Client, zone: &str, desired: &Desired) -> Result<Plan, DnsError> {
+    let records = client.transfer(zone, |name, data| desired.needs(name, data)).await?;
+    Ok(desired.plan(zone, &records))
 }

@@ -22,6 +22,11 @@ fn cluster(owner: &str, last: Option<u8>) -> Desired {
 
 /// Carries out a plan, which must be the last one. Returns the remaining problems.
 fn settle(desired: &Desired, zone: &mut Zone) -> String {
+    let mut needed = zone.clone();
+    for (name, all) in &mut needed {
+        all.retain(|data| desired.needs(name, data));
+    }
+    assert_eq!(desired.plan(APEX, &needed), desired.plan(APEX, zone));
     for (name, update) in desired.plan(APEX, zone).updates {
         assert!(update.apply(zone), "{name}");
     }
@@ -64,6 +69,11 @@ fn foreign_records_block_a_name_and_stay() {
         assert_eq!(settle(&cluster(FIRST, None), &mut zone), "");
         assert_eq!(zone, before);
     }
+}
+
+#[test]
+fn other_hosts_of_the_site_take_no_memory() {
+    assert!(!cluster(FIRST, Some(1)).needs("printer.example.net", &address(9)));
 }
 
 #[test]
