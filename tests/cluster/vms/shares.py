@@ -74,6 +74,12 @@ def check():
     return result
 
 
+def hold():
+    """Writes nothing until the next line."""
+    print(flush=True)
+    return input()
+
+
 def length():
     close()
     return ask("length").strip()
@@ -95,7 +101,7 @@ try:
             write()
             continue
         verb, *rest = input().split()
-        print({"check": check, "length": length, "capacity": capacity}[verb](*rest), flush=True)
+        print({"check": check, "hold": hold, "length": length, "capacity": capacity}[verb](*rest), flush=True)
 except EOFError:
     pass
 finally:

@@ -6,13 +6,14 @@ use std::process::{Child, ChildStdout, Stdio};
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::json;
 use trilith_core::cluster::shares::{Chap, SERVING, ShareView};
-use trilith_tests::api::ask;
+use trilith_tests::api::{ask, prepare};
 use trilith_tests::failover::ready;
-use trilith_tests::lab::Lab;
-use trilith_tests::quorums::PATIENCE;
+use trilith_tests::lab::{Lab, Spec};
+use trilith_tests::quorums::{PATIENCE, start};
 use trilith_tests::scenarios::Scenarios;
 
-use super::{SOON, cluster, node, process, refused, trilith, vm};
+use super::{SOON, node, process, refused, trilith, vm};
+use crate::backups::Setup;
 
 const NAMES: [&str; 2] = ["lun", "files"];
 const INITIATOR: &str = "iqn.2026-01.net.example:n1";
@@ -43,13 +44,18 @@ impl Client {
 #[test]
 fn shares_lose_no_write_while_their_gateways_move_restart_and_fail() -> Result<()> {
     let mut all = Scenarios::start();
-    let lab = &cluster()?;
+    let lab = Setup::lab(Spec::sample()?)?;
+    start(&lab, &lab.names())?;
+    prepare(&lab)?;
+    let setup = Setup::of(lab)?;
+    let lab = &setup.lab;
     let mut clients = create(lab)?;
     check(&mut clients, "at rest")?;
     all.check("moves", gateways_move(lab, &mut clients));
     all.check("growth", shares_grow(lab, &mut clients));
     all.check("another release", gateways_follow_the_release(lab, &mut clients));
     all.check("a dead node", node_dies(lab, &mut clients));
+    all.require("a restore", shares_return_from_backups(lab, &mut clients))?;
     for mut client in clients {
         // This closes its input.
         client.0.wait()?;
@@ -152,14 +158,32 @@ fn gateways_follow_the_release(lab: &Lab, clients: &mut [Client; 2]) -> Result<(
 fn node_dies(lab: &Lab, clients: &mut [Client; 2]) -> Result<()> {
     ready(lab)?;
     lab.kill("n4")?;
-    for state in ["unknown", SERVING] {
-        lab.node("n1")?.until(&format!("both shares are {state}"), PATIENCE, || {
-            let all = [share(lab, "lun")?, share(lab, "files")?];
-            ensure!(all.iter().all(|it| it.state == state), "{all:?}");
-            Ok(())
-        })?;
-    }
+    both_become(lab, "unknown")?;
+    both_become(lab, SERVING)?;
     check(clients, "a dead node").map(drop)
+}
+
+fn both_become(lab: &Lab, state: &str) -> Result<()> {
+    lab.node("n1")?.until(&format!("both shares are {state}"), PATIENCE, || {
+        let all = [share(lab, "lun")?, share(lab, "files")?];
+        ensure!(all.iter().all(|it| it.state == state), "{all:?}");
+        Ok(())
+    })
+}
+
+/// The clients keep their target and secret, and find all blocks.
+fn shares_return_from_backups(lab: &Lab, clients: &mut [Client; 2]) -> Result<()> {
+    for (name, client) in NAMES.into_iter().zip(clients.iter_mut()) {
+        client.ask("hold")?;
+        trilith(lab, &format!("backup create {name}"))?;
+        trilith(lab, &format!("share delete {name} --purge --yes"))?;
+        trilith(lab, &format!("backup restore {name} --start"))?;
+    }
+    both_become(lab, SERVING)?;
+    for client in &mut *clients {
+        client.ask("continue")?;
+    }
+    check(clients, "a restore").map(drop)
 }
 
 fn page_shuts_a_client_out(lab: &Lab) -> Result<()> {

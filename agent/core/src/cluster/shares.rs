@@ -138,9 +138,14 @@ impl ShareView {
         } else {
             UNREADY.to_owned()
         };
-        let advice = (state == UNREADY).then(|| {
-            format!("its gateway boots or has a fault: see `trilith vm console {}`", vm.name)
-        });
+        let name = &vm.name;
+        let advice = if spec.copy {
+            Some(format!("it is a copy: run `trilith share set {name} --address ADDRESS`"))
+        } else {
+            (state == UNREADY).then(|| {
+                format!("its gateway boots or has a fault: see `trilith vm console {name}`")
+            })
+        };
         Some(Self {
             name: vm.name.clone(),
             state,
@@ -155,7 +160,7 @@ impl ShareView {
     /// A gateway that runs without serving. Its other states are differences of its VM.
     pub fn difference(&self) -> Option<Difference> {
         let name = &self.name;
-        (self.state == UNREADY).then(|| {
+        (self.state == UNREADY && !self.spec.copy).then(|| {
             let text = format!("the share {name} does not serve, although its gateway runs");
             Difference::new(&format!("vm {name}"), Cause::Vm, &text, &format!("share show {name}"))
                 .so(Urgency::Outage, "its clients have no storage")

@@ -52,7 +52,7 @@ pub(crate) async fn run(api: Shared) {
     }
 }
 
-/// Writes the settings of a gateway. `choose` gets the stored secret and returns the new one; `None`: the seed stays as it is.
+/// Writes the settings of a gateway. `choose` gets the stored secret and returns the new one; `None`: the seed gets no settings.
 pub(crate) async fn configure(
     vm: &Vm,
     share: &ShareSpec,
@@ -60,7 +60,8 @@ pub(crate) async fn configure(
 ) -> Result<(), Failure> {
     let written = seed::edit(vm, false, |files| {
         let mut files = files.clone();
-        let old = files.get(FILE).and_then(|it| stored_secret(&vm.id, it));
+        // The former disks of a share that was restored in place must not serve with its address and identity.
+        let old = files.remove(FILE).and_then(|it| stored_secret(&vm.id, &it));
         files.extend(choose(old).map(|it| (FILE.to_owned(), configuration(&vm.id, share, &it))));
         Ok(files)
     });

@@ -19,7 +19,7 @@ use crate::types::vms::{Power, RunState, Seen};
 pub const ACTION: &str = "prove ";
 
 /// The backup that a job of a schedule proves, among the `newest` of each series. The VMs come in turn. One that is off may
-/// have no system to boot, so it counts only if none is on.
+/// have no system to boot, so it counts only if none is on. The copy of a gateway would show no sign of life.
 pub fn choose<'a>(cluster: Cluster<'_>, job: &Job, newest: &'a [Backup]) -> Option<&'a Backup> {
     let Work::Schedule(name) = &job.work else { return None };
     let mut earlier = jobs_of(cluster.records, &job.view.target);
@@ -32,7 +32,7 @@ pub fn choose<'a>(cluster: Cluster<'_>, job: &Job, newest: &'a [Backup]) -> Opti
     let rank = |it: &'a Backup| {
         let Item::Vm(vm) = items.get(&it.id.series)? else { return None };
         let is_behind = last.is_some_and(|last| it.id.series <= last.series);
-        Some(((vm.power != Power::On, is_behind, &it.id.series), it))
+        vm.spec.share.is_none().then_some(((vm.power != Power::On, is_behind, &it.id.series), it))
     };
     newest.iter().filter_map(rank).min_by_key(|(rank, _)| *rank).map(|(_, it)| it)
 }

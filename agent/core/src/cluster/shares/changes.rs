@@ -23,6 +23,8 @@ use crate::types::vms::{Disk, Firmware, Nic, Power, Spec, UPSTREAM, is_default};
 const LEAST: u64 = 512 << 20;
 /// Seconds for the shutdown of a gateway. Its clients wait meanwhile.
 const SHUTDOWN: u64 = 30;
+/// The advice for a new address that is in use.
+pub(crate) const CHOOSE: &str = "choose a free one";
 
 /// The request for the gateway of a new share. `release`: that of all nodes, if they have the same.
 pub fn gateway(
@@ -33,7 +35,7 @@ pub fn gateway(
 ) -> CreateVms {
     let CreateShare { kind, size, address, router, mtu, cpus, memory, .. } = *request;
     let (name, clients) = (request.name.clone(), lower(&request.clients));
-    let share = ShareSpec { kind, name, address, router, mtu, clients, release };
+    let share = ShareSpec { kind, name, address, router, mtu, clients, release, copy: false };
     let user_data = Some(configuration(id, &share, secret));
     let disk = |size, pool| Disk { bus: Bus::Virtio, pool, ..Disk::new(size) };
     let mut spec = Spec {
@@ -83,6 +85,7 @@ pub fn changed(cluster: Cluster<'_>, name: &str, change: &ChangeShare) -> Result
         router: change.router.or(old.router.filter(|it| address.contains(it))),
         mtu: change.mtu.or(old.mtu),
         clients: lower(change.clients.as_ref().unwrap_or(&old.clients)),
+        copy: old.copy && change.address.is_none(),
         ..old.clone()
     }));
     let mut spec = vm.spec.clone();
@@ -91,18 +94,22 @@ pub fn changed(cluster: Cluster<'_>, name: &str, change: &ChangeShare) -> Result
     }
     if change.address.is_some() {
         give_address(cluster.records, &mut spec, address);
-        check_address(cluster, &spec, Some(&vm.id))?;
+        check_address(cluster, &spec, Some(&vm.id), CHOOSE)?;
     }
     edit::changed(cluster, &vm, &ChangeVm { spec: Some(spec), ..ChangeVm::default() })
 }
 
-/// Refuses a gateway with the address of a node or of another share.
+/// Refuses a gateway with the address of a node or of another share. Copies and gateways without a card use none.
 pub(crate) fn check_address(
     cluster: Cluster<'_>,
     spec: &Spec,
     own: Option<&VmId>,
+    advice: &str,
 ) -> Result<(), Refusal> {
-    let of = |it: &Spec| it.share.as_ref().map(|share| share.address.addr());
+    let of = |it: &Spec| {
+        let share = it.share.as_ref()?;
+        (!share.copy && !it.nics.is_empty()).then(|| share.address.addr())
+    };
     let Some(address) = of(spec) else { return Ok(()) };
     let Cluster { records, settings, .. } = cluster;
     let nodes = settings.nodes.values().flat_map(|it| &it.addresses);
@@ -118,7 +125,7 @@ pub(crate) fn check_address(
         None if is_of_a_node => "a node".to_owned(),
         None => return Ok(()),
     };
-    Err(Refusal::conflict(format!("{user} has the address {address}: choose a free one")))
+    Err(Refusal::conflict(format!("{user} has the address {address}: {advice}")))
 }
 
 /// The wrong values in the description of a gateway.
@@ -183,7 +190,11 @@ fn is_initiator(name: &str) -> bool {
 
 /// The fault of a new description of a VM that changes its share. That would skip the checks of [`changed`].
 pub(crate) fn bypass(old: &Spec, new: &Spec) -> Option<Fault> {
-    let of = |it: &Spec| it.share.as_deref().map(|it| ShareSpec { release: None, ..it.clone() });
+    // The description of a clone differs by its mark.
+    let is_copy = new.share.as_ref().is_some_and(|it| it.copy);
+    let plain =
+        |it: &ShareSpec| ShareSpec { release: None, copy: it.copy || is_copy, ..it.clone() };
+    let of = |it: &Spec| it.share.as_deref().map(plain);
     (of(old) != of(new)).then(|| Fault::new("/spec/share", "only `trilith share` changes this"))
 }
 
@@ -204,7 +215,8 @@ pub fn upgraded(cluster: Cluster<'_>, release: &str) -> Option<Draft> {
     let (new, mut old): (Vec<_>, Vec<_>) = gateways(records)
         .filter(|(vm, _)| vm.volumes != Volumes::Deleted)
         .partition(|(_, share)| share.release.as_deref() == Some(release));
-    if records.shutdown.is_some() || new.into_iter().any(|(vm, _)| should_run(vm) && !serves(vm)) {
+    let is_down = new.into_iter().any(|(vm, share)| !share.copy && should_run(vm) && !serves(vm));
+    if records.shutdown.is_some() || is_down {
         return None;
     }
     // A gateway with a fault of its own must not hold up the others.

@@ -1,7 +1,8 @@
 use serde_json::from_value;
 
-use super::changes::{changed, gateway, upgraded};
+use super::changes::{bypass, changed, gateway, upgraded};
 use super::*;
+use crate::cluster::backups::changes::restore::placed;
 use crate::cluster::vms::api::ChangeVm;
 use crate::cluster::vms::changes::tests::World;
 use crate::cluster::vms::changes::{Draft, create, edit};
@@ -101,4 +102,24 @@ fn gateway_that_does_not_return_stops_its_release_but_not_the_next() {
     world.commit(&world.accept(upgraded(world.cluster(), "2").unwrap()).unwrap());
     assert!(upgraded(world.cluster(), "2").is_none());
     assert!(upgraded(world.cluster(), "3").is_some());
+}
+
+#[test]
+fn only_a_copy_is_restored_beside_a_share_with_its_address() {
+    let mut world = started();
+    let origin = find(&world.records, "s1").unwrap().0.spec.clone();
+    let mut vm = draft(&world, 3, &json!({})).unwrap().vms.remove(0);
+    vm.spec.clone_from(&origin);
+    assert!(placed(world.cluster(), &vm).unwrap_err().to_string().contains("the share s1 has"));
+    vm.spec.drop_identity_of(&origin);
+    assert!(bypass(&origin, &vm.spec).is_none() && bypass(&vm.spec, &origin).is_some());
+    let mut view = VmView::new(&vm, Revision::default(), world.cluster().nodes());
+    view.state = ViewState::Running;
+    assert!(ShareView::new(&view, &[]).unwrap().difference().is_none());
+    world.commit(&world.accept(placed(world.cluster(), &vm).unwrap()).unwrap());
+    let set = |name: &str, address: &str| {
+        changed(world.cluster(), name, &from_value(json!({"address": address})).unwrap())
+    };
+    assert!(set("s1", "10.0.0.51/16").is_ok() && set("s3", "10.0.0.51/24").is_err());
+    assert!(!set("s3", "10.0.0.53/24").unwrap().vms[0].spec.share.as_ref().unwrap().copy);
 }

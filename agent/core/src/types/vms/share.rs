@@ -8,6 +8,7 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::{Spec, is_default};
 use crate::types::names::VmName;
 
 /// The settings of a gateway, without its secret.
@@ -33,6 +34,18 @@ pub struct ShareSpec {
     /// The release that it has followed last. It restarts when all nodes have another one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub release: Option<String>,
+    /// Whether it is a copy that still has the address of its origin, and so serves nothing.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub copy: bool,
+}
+
+impl Spec {
+    /// Marks its share, if any, as a [`ShareSpec::copy`].
+    pub(crate) fn disown_share(&mut self) {
+        if let Some(share) = &mut self.share {
+            share.copy = true;
+        }
+    }
 }
 
 /// The protocol of a share.

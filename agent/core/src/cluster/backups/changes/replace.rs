@@ -167,6 +167,7 @@ fn former(old: &Vm, id: VmId, until: u64) -> Vm {
     (vm.power, vm.volumes, vm.kept_until) = (Power::Off, Volumes::Deleted, Some(until));
     (vm.created, vm.creator) = (old.created, old.creator.clone());
     vm.spec.nics.clear();
+    vm.spec.disown_share();
     vm.spec.hardware.netboot = None;
     Vm { format: format::least(&vm), ..vm }
 }

@@ -7,6 +7,7 @@ use crate::cluster::backups::items::{self, Object};
 use crate::cluster::backups::jobs::{Purpose, Work};
 use crate::cluster::backups::restore::Restore;
 use crate::cluster::records::{Key, Kind, Refusal, Snapshot, Transaction};
+use crate::cluster::shares::changes::check_address;
 use crate::cluster::vms::api::check;
 use crate::cluster::vms::changes::volumes::is_free;
 use crate::cluster::vms::changes::{Cluster, Draft, images, places};
@@ -36,6 +37,7 @@ pub fn placed(cluster: Cluster<'_>, vm: &Vm) -> Result<Vm, Refusal> {
     // An older node would drop settings from the plan.
     cluster.require(format::of_spec(&vm.spec))?;
     cluster.check(|known| check::new(&vm.spec, known))?;
+    check_address(cluster, &vm.spec, Some(&vm.id), "free it, or use `--network none`")?;
     (*cluster.records.networks).clone().connect(&vm)?;
     vm.place.node = places::choose_for(
         cluster,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{Cluster, Draft, places};
 use crate::cluster::records::{Key, Refusal, Snapshot};
-use crate::cluster::shares::changes::check_address;
+use crate::cluster::shares::changes::{CHOOSE, check_address};
 use crate::cluster::vms::api::{CreateVms, Fault, check};
 use crate::cluster::vms::{Vm, snapshots};
 use crate::types::names::{VmId, VmName};
@@ -34,10 +34,7 @@ pub fn draft(
     let request = &completed(cluster, request, origin.map(|vm| &vm.value))?;
     cluster.check(|known| check::create(request, origin.map(|vm| &vm.value.spec), known))?;
     check_names(request, records)?;
-    // A clone of a gateway serves nothing until it gets an address of its own.
-    if origin.is_none() {
-        check_address(cluster, &request.spec, None)?;
-    }
+    check_address(cluster, &request.spec, None, CHOOSE)?;
     let unique = ids.first().map(VmId::as_str).unwrap_or_default();
     let origin = origin.map(|vm| clones::origin(cluster, vm, snapshot, (unique, now)));
     let (origin, of_origin) = origin.transpose()?.unzip();
