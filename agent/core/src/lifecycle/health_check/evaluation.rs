@@ -7,6 +7,9 @@ use crate::types::status::{NodeStatus, ServiceRole, State, words};
 use super::{Before, Link, Now, Parts};
 use crate::types::status::trial::Verdict;
 
+/// The unit whose failure is not worth a reboot: no other service needs it, and the status reports it.
+const DISPENSABLE: &str = "trilith-snmp.service";
+
 /// What is missing compared with the state before the upgrade.
 #[derive(Default)]
 struct Missing {
@@ -88,7 +91,8 @@ fn subject(
         (State::Converged, _) | (State::Degraded { .. }, None) => Vec::new(),
         (State::Degraded { problems }, Some(was)) => {
             let new = problems.iter().filter(|problem| !was.contains(&problem.object));
-            new.map(|problem| format!("{name}: {problem}; this problem did not exist before"))
+            new.filter(|problem| problem.object != DISPENSABLE)
+                .map(|problem| format!("{name}: {problem}; this problem did not exist before"))
                 .collect()
         }
         (State::Waiting { .. } | State::Running | State::Retry { .. }, _) => {

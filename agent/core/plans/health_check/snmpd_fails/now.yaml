@@ -1,0 +1,16 @@
+booted: true
+links: {eth0: carrier, eth1: carrier}
+status:
+  version: '2.0'
+  node: {cluster: lab, id: 1, name: n1}
+  bundle: {source: /var/lib/trilith/bundle.cred, problems: []}
+  peers: {n2: {since: 1795264100}, n3: {since: 1795264100}}
+  subjects:
+    ceph: {state: converged, since: 1795264100, has_converged: true, has_settled: true, steps_applied: 0, passes: 1, last_pass_us: 900, details: {role: leader, leader: n1, members: {n1: leader, n2: peon, n3: peon}}}
+    frr: {state: converged, since: 1795264100, has_converged: true, has_settled: true, steps_applied: 0, passes: 1, last_pass_us: 900, details: {role: route reflector, members: {n2: 'established since 2026-11-22T03:00:00Z', router1: 'established since 2026-11-22T03:00:00Z'}}}
+    libvirt: {state: converged, since: 1795264100, has_converged: true, has_settled: true, steps_applied: 0, passes: 1, last_pass_us: 900, details: {more: {kvm: works, libvirt: 11.3.0, machines: '2 running, 2 defined', qemu: 10.0.13}}}
+    network: {state: converged, since: 1795264100, has_converged: true, has_settled: true, steps_applied: 0, passes: 1, last_pass_us: 900}
+    osds: {state: converged, since: 1795264100, has_converged: true, has_settled: true, steps_applied: 0, passes: 1, last_pass_us: 900, details: {more: {nvme1n1: 'osd 3, active', sdb: 'osd 7, active'}}}
+    patroni: {state: converged, since: 1795264100, has_converged: true, has_settled: true, steps_applied: 0, passes: 1, last_pass_us: 900, details: {role: sync standby, leader: n2, members: {n1: sync standby, n2: leader, n3: replica}}}
+    services: {state: degraded, problems: [{object: trilith-snmp.service, reason: failed}], since: 1795264100, has_converged: true, has_settled: true, steps_applied: 0, passes: 1, last_pass_us: 900}
+    zookeeper: {state: converged, since: 1795264100, has_converged: true, has_settled: true, steps_applied: 0, passes: 1, last_pass_us: 900, details: {role: follower, leader: n3, members: {n1: follower, n2: follower, n3: leader}}}
