@@ -23,11 +23,13 @@ use zstd::stream::raw::CParameter;
 use zstd::stream::read::Decoder;
 use zstd::stream::write::Encoder;
 
+mod kernel; // finds the kernel of a UKI in the root
 mod stretches; // divides the new part into the ranges of the pieces
 #[cfg(test)]
 mod tests;
 
 use crate::build::hex;
+pub(super) use kernel::Kernel;
 use stretches::Stretch;
 
 /// Size of a block. In a root (erofs), files begin at multiples of it.
@@ -40,7 +42,7 @@ const STRETCH: u64 = 1 << 20;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     /// A UKI, with compressed frames in its initrd.
-    System,
+    System(Option<Kernel>),
     /// A root or a hash tree.
     Other,
 }
@@ -53,10 +55,13 @@ pub(super) fn make(
     level: i32,
 ) -> Result<Vec<Piece>> {
     let (old, new) = (Old::read(old)?, Part::open(new)?);
-    let stretches = match kind {
-        Kind::System => stretches::system(&old.part, &new)?,
-        Kind::Other => stretches::plain(0..new.size).collect(),
+    let (mut stretches, kernel) = match kind {
+        Kind::System(kernel) => (stretches::system(&old.part, &new)?, kernel),
+        Kind::Other => (stretches::plain(0..new.size).collect(), None),
     };
+    if let Some(kernel) = kernel {
+        stretches = stretches.into_iter().flat_map(|it| kernel.divide(it)).collect();
+    }
     let (next, done) = (AtomicUsize::new(0), Mutex::new(HashMap::new()));
     let work = || -> Result<()> {
         loop {
@@ -77,11 +82,13 @@ pub(super) fn make(
     })?;
     let mut done = done.into_inner().map_err(|_| anyhow!("a compression thread has failed"))?;
     let mut file = File::create(output)?;
-    let mut pieces = Vec::new();
+    let (mut pieces, mut at) = (Vec::new(), 0);
     for number in 0..stretches.len() {
         for (piece, frame) in done.remove(&number).context("a part of a delta is missing")? {
             file.write_all(&frame)?;
-            pieces.push(piece);
+            let in_root = kernel.and_then(|it| it.offset(at, piece.makes));
+            at += piece.makes;
+            pieces.push(Piece { in_root, ..piece });
         }
     }
     Ok(pieces)
@@ -129,7 +136,7 @@ fn piece(old: &Old, new: &Part, stretch: &Stretch, level: i32) -> Result<(Piece,
     );
     let sha256 = names::Sha256::try_from(hex(digest(&SHA256, &frame).as_ref()))?;
     let size = frame.len() as u64;
-    Ok((Piece { makes, from, reads, size, sha256, inside }, frame))
+    Ok((Piece { makes, from, reads, size, sha256, inside, in_root: None }, frame))
 }
 
 fn compress(content: &[u8], prefix: &[u8], level: i32) -> std::io::Result<Vec<u8>> {

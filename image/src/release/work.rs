@@ -237,7 +237,10 @@ impl Making<'_> {
         repository: &Repository,
     ) -> Result<Option<Delta>> {
         let (kind, part) = match *ending {
-            "efi" => (delta::Kind::System, &old.uki),
+            "efi" => {
+                let kernel = delta::Kernel::find(new, &self.source.path("root"))?;
+                (delta::Kind::System(kernel), &old.uki)
+            }
             "root" => (delta::Kind::Other, &old.root),
             _ => (delta::Kind::Other, &old.verity),
         };

@@ -149,6 +149,9 @@ pub struct Piece {
     /// Set if both ranges are zstd frames themselves: the piece then produces the new contents from the old contents.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inside: Option<Inside>,
+    /// For the kernel in a UKI: the offset of the same data in the new root, in bytes. Older releases download the piece.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub in_root: Option<u64>,
 }
 
 /// Sizes of the contents of two zstd frames, at most [`PIECE`] and [`REFERENCE`] together.

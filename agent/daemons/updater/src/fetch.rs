@@ -63,6 +63,8 @@ pub(crate) struct Old {
     pub(crate) path: PathBuf,
     /// The size in bytes.
     pub(crate) size: u64,
+    /// For a UKI: the verified root of the new release, from which a delta takes the kernel.
+    pub(crate) new_root: Option<PathBuf>,
 }
 
 impl Place {

@@ -134,7 +134,7 @@ impl Work<'_> {
             ("root", &next.root, &root, Some(&tree), old_root, old.root.size),
         ] {
             self.teller.doing(&format!("downloading the {name} of {}", next.version))?;
-            let from = Old { root_hash: old.root_hash.clone(), path, size };
+            let from = Old { root_hash: old.root_hash.clone(), path, size, new_root: None };
             let neighbours = Neighbours { peers, root_hash, tree: above };
             let fetched =
                 self.part((root_hash, Some(neighbours)), (name, part), to, Some(&from)).await;
@@ -219,10 +219,12 @@ impl Work<'_> {
         self.old_system()?;
         let reference = Path::new(FOLDER).join(format!("{SYSTEM}.old"));
         let running = self.offered()?;
+        let new_root = self.new_root()?;
         let old = reference.exists().then(|| Old {
             root_hash: running.root_hash.clone(),
             path: reference.clone(),
             size: running.uki.size,
+            new_root,
         });
         let to = Place::file(&path)?;
         self.part((&next.root_hash, None), ("system", &next.uki), &to, old.as_ref()).await?;
@@ -235,6 +237,13 @@ impl Work<'_> {
             memory::remove(&path)?;
         }
         Memory::forget(Path::new(FOLDER))
+    }
+
+    /// The device with the root of the new release. The observed table may be older than the names of its slot.
+    fn new_root(&self) -> Result<Option<PathBuf>> {
+        let (disk, layout) = (self.device()?, self.layout()?);
+        let other = layout.slot_running(self.running()?).map(|here| &layout.slots[1 - here.0]);
+        other.map(|(root, _)| device(&disk, root.number)).transpose()
     }
 
     /// Downloads the boot loader, which is small, into `/var`, checks its signature, and copies it onto the ESP.

@@ -111,7 +111,7 @@ fn frames_are_compared_by_their_decompressed_content() {
     let newer = [&programs[..9000], b"news", &programs[9000..]].concat();
     let changed = [b"changed", &modules[..4_000_000], &noise(4, 2000)].concat();
     let new = system(5, &newer, b"microcode", &changed);
-    let (pieces, made_of) = delta(Kind::System, &old, &new);
+    let (pieces, made_of) = delta(Kind::System(None), &old, &new);
     assert_eq!(apply(&old, &pieces, &made_of), new);
     let inside: Vec<bool> = pieces.iter().map(|it| it.inside.is_some()).collect();
     assert_eq!(inside, [false, true, false, true, false]);
@@ -124,7 +124,7 @@ fn a_frame_of_another_compressor_is_stored_as_plain_bytes() {
     let (old, new) = (noise(1, 2_000_000), noise(2, 2_000_000));
     let [old, new] = [old, new]
         .map(|it| zstd::encode_all([it.as_slice(), &it].concat().as_slice(), 19).unwrap());
-    let (pieces, made_of) = delta(Kind::System, &old, &new);
+    let (pieces, made_of) = delta(Kind::System(None), &old, &new);
     assert_eq!(apply(&old, &pieces, &made_of), new);
     assert!(pieces.iter().all(|it| it.inside.is_none()));
 }
@@ -143,4 +143,19 @@ fn a_frame_whose_piece_exceeds_the_memory_of_a_node_stays_compressed() {
         let found: Vec<_> = pieces.iter().map(|(it, _)| (it.makes, it.inside.is_some())).collect();
         assert_eq!(found, [(new.size, is_inside)]);
     }
+}
+
+#[test]
+fn the_kernel_gets_a_piece_that_names_its_place_in_the_root() {
+    let linux = noise(1, 3 * BLOCK + 7);
+    let new = [&noise(2, 512), &linux[..], b"initrd"].concat();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, [&linux[..BLOCK], &linux[..3 * BLOCK]].concat()).unwrap();
+    let root = Part::open(file.path()).unwrap();
+    assert_eq!(Kernel::locate(&noise(3, BLOCK), 512, &root).unwrap(), None);
+    let kernel = Kernel::locate(&linux, 512, &root).unwrap();
+    let (pieces, made_of) = delta(Kind::System(kernel), b"old", &new);
+    let found: Vec<_> = pieces.iter().map(|it| (it.makes, it.in_root)).collect();
+    assert_eq!(found, [(512, None), (3 * 4096, Some(4096)), (13, None)]);
+    assert_eq!(apply(b"old", &pieces, &made_of), new, "as older releases do");
 }

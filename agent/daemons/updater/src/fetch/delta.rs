@@ -5,6 +5,7 @@
 use std::fs::File;
 use std::io::{self, Read as _, Write};
 use std::os::unix::fs::FileExt as _;
+use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use ring::digest::{Context, SHA256, digest};
@@ -30,26 +31,19 @@ impl Fetch<'_> {
     ) -> Result<()> {
         sound(delta, part, old)?;
         let target = self.releases.target(&delta.download.target, delta.download.size)?;
-        let reading = || format!("cannot read {}", old.path.display());
-        let reference = File::open(&old.path).with_context(reading)?;
         let mut made = self.made(name, delta, to)?;
         let done = &delta.pieces[..made.len()];
         let (mut from, mut at) = (sum(done, |it| it.size), sum(done, |it| it.makes));
         for piece in &delta.pieces[made.len()..] {
-            let frame = self.source.range(&target.path, from, piece.size).await?;
-            if hex(digest(&SHA256, &frame).as_ref()) != piece.sha256.as_str() {
-                return Err(Bad(format!(
-                    "a piece of {} differs from its hash",
-                    delta.download.target
-                ))
-                .into());
-            }
-            let mut prefix = vec![0; usize::try_from(piece.reads)?];
-            reference.read_exact_at(&mut prefix, piece.from).with_context(reading)?;
-            if let Some(inside) = &piece.inside {
-                prefix = content(&prefix, inside.reads)?;
-            }
-            made.push(undo(&frame, &prefix, piece, Made::new(to, at, piece.makes))?);
+            let mut result = Made::new(to, at, piece.makes);
+            made.push(if let (Some(root), Some(offset)) = (&old.new_root, piece.in_root) {
+                result.write_all(&read(root, offset, piece.makes)?).with_context(writing)?;
+                result.finish()?
+            } else {
+                let frame = self.source.range(&target.path, from, piece.size).await?;
+                verify(&frame, piece, delta)?;
+                undo(&frame, &prefix(old, piece)?, piece, result)?
+            });
             to.sync()?;
             let target = delta.download.target.clone();
             self.memory.put(self.folder, name, Begun::Delta { target, made: made.clone() })?;
@@ -78,6 +72,27 @@ impl Fetch<'_> {
         }
         Ok(there)
     }
+}
+
+fn verify(frame: &[u8], piece: &Piece, delta: &Delta) -> Result<(), Bad> {
+    if hex(digest(&SHA256, frame).as_ref()) == piece.sha256.as_str() {
+        return Ok(());
+    }
+    Err(Bad(format!("a piece of {} differs from its hash", delta.download.target)))
+}
+
+/// Returns the old data that a piece refers to.
+fn prefix(old: &Old, piece: &Piece) -> Result<Vec<u8>> {
+    let bytes = read(&old.path, piece.from, piece.reads)?;
+    let Some(inside) = &piece.inside else { return Ok(bytes) };
+    content(&bytes, inside.reads)
+}
+
+fn read(path: &Path, at: u64, size: u64) -> Result<Vec<u8>> {
+    let mut bytes = vec![0; usize::try_from(size)?];
+    let done = File::open(path).and_then(|file| file.read_exact_at(&mut bytes, at));
+    done.with_context(|| format!("cannot read {}", path.display()))?;
+    Ok(bytes)
 }
 
 /// Returns the content of a zstd frame.

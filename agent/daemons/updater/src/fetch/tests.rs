@@ -118,6 +118,7 @@ impl World {
                 size: frame.len() as u64,
                 sha256: known_by(&frame),
                 inside: None,
+                in_root: None,
             });
             all.extend(frame);
         }
@@ -145,6 +146,7 @@ impl World {
             size: frame.len() as u64,
             sha256: known_by(&frame),
             inside: Some(Inside { reads: old.len() as u64, makes: new.len() as u64 }),
+            in_root: None,
         };
         change(&mut piece);
         let mut world = Self::of(&packed_old, packed_new);
@@ -191,6 +193,7 @@ impl World {
             root_hash: root("1"),
             path: self.at("old"),
             size: fs::metadata(self.at("old")).unwrap().len(),
+            new_root: Some(self.at("root")),
         };
         let before = self.source.fetched();
         let done = block_on(fetch.part("root", &self.part, &to, Some(&old)));
@@ -221,6 +224,22 @@ fn an_interrupted_delta_continues_after_the_last_piece() {
     world.is_there();
     assert_eq!(all, world.part.deltas[0].download.size, "nothing twice");
     assert_eq!(world.fetch(u64::MAX, ROOM).1, 0, "it is there");
+}
+
+#[test]
+fn a_piece_that_the_new_root_has_is_not_downloaded() {
+    for offset in [7, 8] {
+        let mut world = World::new().with_delta();
+        fs::write(world.at("root"), &world.new[MAKES - 7..]).unwrap();
+        let delta = &mut world.part.deltas[0];
+        delta.pieces[1].in_root = Some(offset);
+        let rest = delta.download.size - delta.pieces[1].size;
+        let (done, fetched) = world.fetch(u64::MAX, ROOM);
+        done.unwrap();
+        world.is_there();
+        // A wrong offset leads to the whole part.
+        assert_eq!(fetched == rest, offset == 7, "{fetched}");
+    }
 }
 
 #[test]
