@@ -54,6 +54,7 @@ fn a_node_refuses_the_bundle_of_another_cluster() -> Result<()> {
     let status = node.wait_status("it boots without a bundle", BOOT, network_stands)?;
     ensure!(status.bundle.source.as_deref() == Some("/var/lib/trilith/bundle.cred"), "{status:#?}");
     ensure!(status.bundle.problems.is_empty(), "{}", complaints(&status));
+    a_failed_decryption_is_repeated(&node)?;
 
     let other = Cluster::sample(&artifact::cluster("lab.yaml"))?;
     let own = lab.cluster().bundle(1)?;
@@ -78,6 +79,18 @@ fn a_node_refuses_the_bundle_of_another_cluster() -> Result<()> {
         ensure!(remembered(&node) == before, "it was overwritten");
     }
     others_cannot_be_added_to_one_coordinator(&lab, &node)
+}
+
+/// systemd-creds does not answer at the agent's start, as in a busy boot or with a slow TPM.
+fn a_failed_decryption_is_repeated(node: &Container<'_>) -> Result<()> {
+    let socket = "/run/systemd/io.systemd.Credentials";
+    node.shell(&format!("mv {socket} {socket}.away && systemctl restart trilithd"))?;
+    node.wait_status("the decryption has failed", BOOT, |status| {
+        complaints(status).contains("systemd-creds does not answer")
+    })?;
+    node.shell(&format!("mv {socket}.away {socket}"))?;
+    let is_read = |status: &NodeStatus| network_stands(status) && status.bundle.problems.is_empty();
+    node.wait_status("the agent has tried again", BOOT, is_read).map(drop)
 }
 
 fn coordinates(status: &NodeStatus) -> bool {

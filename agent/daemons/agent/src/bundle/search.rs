@@ -199,7 +199,7 @@ async fn kept(memory: &Memory) -> Reading {
         Ok(Some(text)) => judge(path, text, memory),
         Err(error) => {
             let reason = format!(
-                "cannot decrypt the stored bundle; provide the node's bundle again: {}",
+                "cannot decrypt the stored bundle; if this lasts, provide the node's bundle again: {}",
                 chain(&error)
             );
             bad(&path.display().to_string(), reason)

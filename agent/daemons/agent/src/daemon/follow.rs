@@ -43,6 +43,10 @@ use change::OnTrial;
 /// Time until the agent tries again to store a bundle that it could not store, if nothing else triggers that before.
 const KEEP_AGAIN: Duration = Duration::from_mins(1);
 
+/// Time until the agent tries again to read a stored bundle. No event announces that a slow TPM or systemd-creds answers
+/// again, and the node has no network until then.
+const READ_AGAIN: Duration = Duration::from_secs(15);
+
 /// Interval between checks of the certificate's remaining time: no event announces that only 60 days are left.
 const CLOCK: Duration = Duration::from_hours(1);
 
@@ -157,6 +161,7 @@ impl Follower {
             // `mpsc::Receiver::recv` is cancel-safe as well, and `wake::at` waits for an absolute time.
             let trial_ends = self.on_trial.as_ref().map(|it| it.ends);
             let next_check = self.on_trial.as_ref().and_then(|it| it.next_check);
+            let is_unread = unknown && self.sources.memory.bundle_path().exists();
             tokio::select! {
                 Some(change) = self.sources.changes.requests.recv() => self.change(change).await,
                 () = wake::at(trial_ends) => self.take_back().await,
@@ -172,6 +177,7 @@ impl Follower {
                 }
                 // A NIC that appears late may identify the machine.
                 () = self.onlooker.news(), if unknown => self.read().await,
+                () = sleep(READ_AGAIN), if is_unread => self.read().await,
                 () = self.installation.changed() => {
                     self.report.set_installation(Some(Installation::text()));
                 }
