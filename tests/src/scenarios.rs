@@ -22,7 +22,9 @@ impl Scenarios {
         let seconds = self.start.elapsed().as_secs();
         if let Err(error) = result.map(drop) {
             eprintln!("{seconds:>5} s  FAILED: {name}: {error:#}");
-            self.failed.push(name.to_owned());
+            // The end of a long log must show the reason as well.
+            let reason = format!("{error:#}").lines().take(2).collect::<Vec<_>>().join(", ");
+            self.failed.push(format!("{name} ({reason:.300})"));
         } else {
             eprintln!("{seconds:>5} s  passed: {name}");
         }
@@ -35,7 +37,7 @@ impl Scenarios {
         if has_passed { Ok(()) } else { self.finish() }
     }
 
-    /// Fails with the names of the failed scenarios, if there are any.
+    /// Fails with the names and reasons of the failed scenarios, if there are any.
     pub fn finish(&self) -> Result<()> {
         ensure!(self.failed.is_empty(), "failed: {}", self.failed.join("; "));
         Ok(())
@@ -56,7 +58,7 @@ mod tests {
         all.finish().unwrap();
         all.check("two", broken());
         all.require("three", Ok(3)).unwrap();
-        assert_eq!(all.finish().unwrap_err().to_string(), "failed: two");
-        assert_eq!(all.require("four", broken()).unwrap_err().to_string(), "failed: two; four");
+        assert_eq!(all.finish().unwrap_err().to_string(), "failed: two (broken)");
+        assert_eq!(all.require("four", broken()).unwrap_err().to_string(), "failed: two (broken); four (broken)");
     }
 }

@@ -220,7 +220,8 @@ pub const ESP: &str = "/run/test-esp";
 /// Mounts the ESP. The updater and the health check mount it as well, with their own options and only for a moment.
 pub fn mount_esp(node: &Node<'_>) -> Result<()> {
     let disk = "/dev/$(sed -n 's/^disk: //p' /run/trilith-boot/boot.yaml)";
-    let mount = format!("mkdir -p {ESP} && mount -t vfat {disk}*1 {ESP}");
+    // It is still mounted after a connection that broke.
+    let mount = format!("mkdir -p {ESP}; mountpoint -q {ESP} || mount -t vfat {disk}*1 {ESP}");
     node.console().until("the ESP is free", REACTION, || node.ssh(&mount).map(drop))
 }
 
