@@ -364,7 +364,10 @@ impl Follower {
 
     /// Logs and reports problems. The bundle in force stays.
     fn complain(&mut self, problems: Vec<Problem>) {
-        warn_of(&problems);
+        // Without a bundle, the search is repeated.
+        if self.current.is_some() || problems != self.problems {
+            warn_of(&problems);
+        }
         self.problems = problems;
         self.tell();
     }
