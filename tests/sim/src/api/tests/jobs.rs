@@ -33,13 +33,15 @@ fn content(volume: &str) -> u64 {
 #[test]
 fn all_coordinators_copy_the_vms_and_volumes_of_one_job() {
     on_cluster(6, async || {
-        for number in 0..5 {
+        // The lanes race for the items, so there must be more than two coordinators can claim.
+        let items = 3 * LANES;
+        for number in 2..items {
             create(&format!("web{number}")).await;
         }
         ceph::set_content(&volume().await, 77_777);
         let done = back_up_all().await;
         let made = backups::stored().into_keys().filter(|it| done["id"] == it.job.as_str()).count();
-        assert_eq!((&done["state"], made, backups::senders().len()), (&json!("done"), 7, 3));
+        assert_eq!((&done["state"], made, backups::senders().len()), (&json!("done"), items, 3));
         assert_eq!(job(&restore_of("volume/data"), json!({"name": "old"})).await["state"], "done");
         let id = serde_json::from_value(get("/v1/volumes/old").await["id"].clone()).unwrap();
         assert_eq!(content(&volumes::separate(&id)), 77_777);
