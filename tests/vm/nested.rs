@@ -83,11 +83,28 @@ fn a_vm_is_confined_and_limited_and_has_a_device_of_its_node() -> Result<()> {
     shows(&format!("test -e /sys/bus/pci/devices/{SPARE_DEVICE}/driver || echo free"), "free")?;
     // The QEMU that emulates the node crashes when a VM with UEFI runs under the KVM of the node (QEMU 10.0).
     node.ssh("modprobe --remove --wait 60000 kvm_amd kvm_intel")?;
+    a_gateway_starts(&node, &cluster)?;
     for line in USUAL {
         trilith(line)?;
     }
     it_reads_no_file_of_another_vm(&node)?;
     the_power_button_gives_a_vm_its_time(&mut node)
+}
+
+/// `AppArmor` lets libvirt pack the system of a gateway, and QEMU read it. Its boot is too slow under two emulators.
+fn a_gateway_starts(node: &Node<'_>, cluster: &Cluster) -> Result<()> {
+    let trilith = |line: &str| cluster.operate(&line.split(' ').collect::<Vec<_>>());
+    let create = "share create files --nfs --size 512MiB --cpus 1 --memory 512MiB \
+                  --address 10.10.0.62/24 --clients 10.10.0.254";
+    let mut waiting = trilith(create)?.spawn()?;
+    let started = node.console().until("the QEMU of the gateway runs", SLOW, || {
+        node.ssh("virsh domstate files | grep -x running")
+    });
+    waiting.kill()?;
+    waiting.wait()?;
+    started?;
+    run(&mut trilith("vm stop --now files")?)?;
+    run(&mut trilith("share delete files --purge --yes")?).map(drop)
 }
 
 fn name_usb_devices(cluster: &Cluster) -> Result<()> {

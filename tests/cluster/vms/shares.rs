@@ -73,6 +73,13 @@ fn create(lab: &Lab) -> Result<[Client; 2]> {
     let small = "share create --size 512MiB --cpus 1 --memory 512MiB";
     trilith(lab, &format!("{small} lun --iscsi --address 10.30.0.61/24 --clients {INITIATOR}"))?;
     trilith(lab, &format!("{small} files --nfs --address 10.30.0.62/24 --clients 10.30.0.0/24"))?;
+    // A node cannot reach its own VMs in `upstream`, and the clients run on `n1`.
+    for name in NAMES {
+        if node(lab, &vm(lab, name)?)?.name() == "n1" {
+            trilith(lab, &format!("vm move {name} --to n2"))?;
+        }
+        trilith(lab, &format!("vm set {name} --on n2 --on n3 --on n4"))?;
+    }
     let Chap { user, secret } = serde_json::from_str(&trilith(lab, "share secret lun --json")?)?;
     ensure!(!trilith(lab, "vm list --json")?.contains(secret.reveal()), "a record has the secret");
     for node in lab.nodes() {
@@ -160,7 +167,8 @@ fn node_dies(lab: &Lab, clients: &mut [Client; 2]) -> Result<()> {
     lab.kill("n4")?;
     both_become(lab, "unknown")?;
     both_become(lab, SERVING)?;
-    check(clients, "a dead node").map(drop)
+    let places = trilith(lab, "vm list")?;
+    check(clients, "a dead node").context(places).map(drop)
 }
 
 fn both_become(lab: &Lab, state: &str) -> Result<()> {
