@@ -18,7 +18,7 @@ use trilith_tests::scenarios::Scenarios;
 use crate::say;
 
 mod api; // tasks, events, repeated and concurrent requests
-mod balance; // a move that nobody has requested
+mod balance; // an automatic move
 mod blackout; // the whole cluster shuts down, on command or for its UPS
 mod board; // buses, models of cards, and revisions of the hardware
 mod boots; // boots without ZooKeeper, and two restarts at once

@@ -59,6 +59,9 @@ mod tests {
         all.check("two", broken());
         all.require("three", Ok(3)).unwrap();
         assert_eq!(all.finish().unwrap_err().to_string(), "failed: two (broken)");
-        assert_eq!(all.require("four", broken()).unwrap_err().to_string(), "failed: two (broken); four (broken)");
+        assert_eq!(
+            all.require("four", broken()).unwrap_err().to_string(),
+            "failed: two (broken); four (broken)"
+        );
     }
 }

@@ -36,6 +36,8 @@ const PATIENCE: Duration = Duration::from_mins(5);
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Create a share, and wait until it serves.
+    #[command(override_usage = "trilith share create [OPTIONS] <NAME> <--iscsi|--nfs>\n       \
+        --size <SIZE> --clients <CLIENTS> --address <ADDRESS>")]
     Create(CreateOptions),
     /// List all shares.
     List(Output),

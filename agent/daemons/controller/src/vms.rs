@@ -34,7 +34,7 @@ use ups::Ups;
 
 mod absences; // `noout` for nodes that are away on purpose
 mod agent; // what the agent sees
-mod balancer; // moves that nobody has requested
+mod balancer; // automatic moves
 pub(crate) mod bmcs; // checks management controllers and PDUs
 mod disks; // disks that move to another pool, or leave their VM
 mod dns; // the names of VMs in the site's DNS

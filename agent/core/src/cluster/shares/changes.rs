@@ -229,7 +229,7 @@ pub fn upgraded(cluster: Cluster<'_>, release: &str) -> Option<Draft> {
         };
         next.spec.share.as_mut()?.release = Some(release.to_owned());
         let mut vms = vec![vm.refuses(&next).is_none().then_some(next)?];
-        cluster.replace(&mut vms).ok()?;
+        cluster.replace(&mut vms).map(drop).ok()?;
         // Of two decisions at the same moment, only one can change the number of choices.
         Some(Draft { vms, also: places::chosen(records) })
     })

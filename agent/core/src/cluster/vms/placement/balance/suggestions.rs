@@ -1,4 +1,4 @@
-//! Finds the moves that are worth it although nobody has asked for them. They need clearer reasons than [`super::moves()`].
+//! Finds the moves that are worth it without a request. They need clearer reasons than [`super::moves()`].
 //!
 //! Under a steady load they come to an end, because no move gives rise to a more urgent reason than its own.
 
