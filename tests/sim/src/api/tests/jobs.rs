@@ -1,5 +1,7 @@
 //! Jobs of backups that involve several nodes, records or installations.
 
+use trilith_core::cluster::backups::copies::LANES;
+
 use super::*;
 
 async fn get(path: &str) -> Value {
@@ -34,7 +36,7 @@ fn content(volume: &str) -> u64 {
 fn all_coordinators_copy_the_vms_and_volumes_of_one_job() {
     on_cluster(6, async || {
         // The lanes race for the items, so there must be more than two coordinators can claim.
-        let items = 3 * LANES;
+        let items = 2 * LANES + 1;
         for number in 2..items {
             create(&format!("web{number}")).await;
         }
