@@ -10,15 +10,15 @@ await run({
     await page.goto("/#/shares");
     await see(row(page, "10.30.0.61"), "serving");
     await inspect(page, "shares");
-    const { dialog } = await prepare(page, "Show secret");
+    const { dialog } = await prepare(page, "Show secret of lun");
     await button(dialog, "Show secret").click();
     await see(dialog, json("share secret lun").secret);
     await button(dialog, "Close").click();
   },
   async "the first share gets other clients and grows"() {
-    await act(page, "Set clients", { clients: "10.30.0.7\n10.30.0.8" });
+    await act(page, "Set clients of files", { clients: "10.30.0.7\n10.30.0.8" });
     await see(row(page, "/files"), "10.30.0.7, 10.30.0.8");
-    await act(page, "Resize", { size: "2GiB" });
+    await act(page, "Resize files", { size: "2GiB" });
     assert.equal(json("share show files").size, 2 ** 31);
   },
   async "a new share is planned"() {
