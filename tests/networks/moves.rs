@@ -105,7 +105,8 @@ pub(crate) fn foreign_objects_stay_and_own_ones_return(world: &mut World) -> Res
         neighbour add 192.0.2.99 lladdr 52:00:00:00:00:99 dev up0 nud permanent"
     ))?;
     world.nodes[&4].sh("nft add table bridge foreign")?;
-    let look = "ip -o link | cut -d: -f2; ip route show table all | grep -v 'fe80\\|ff00'; ip rule; ip neighbour show nud permanent | sort; nft list tables | sort";
+    // FRR learns and forgets the link-local addresses of VMs by their traffic.
+    let look = "ip -o link | cut -d: -f2; ip route show table all | grep -v 'fe80\\|ff00'; ip rule; ip neighbour show nud permanent | grep -v '^fe80.*zebra' | sort; nft list tables | sort";
     let (before, steps) = (world.nodes[&4].sh(look)?, world.nodes[&4].read(LOG)?);
     restart(world, 4)?;
     ensure!(world.nodes[&4].read(LOG)? == steps, "a second look has found something to do");
