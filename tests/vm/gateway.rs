@@ -20,8 +20,10 @@ const TWO: &str = "iqn.2026-01.test:two";
 /// A file of a share whose name is also that of a folder of the system.
 const FILE: &str = "nfs://10.0.0.5/etc/disk";
 
-/// The suites of `iscsi-test-cu`.
-const SUITES: &str = "CompareAndWrite Unmap WriteSame16 ExtendedCopy ReceiveCopyResults Reserve6 PrinReadKeys \
+/// The suites of `iscsi-test-cu`. `Reserve6.Logout` is left out: it fails at times, because LIO releases the reservation
+/// only after its answer to the logout. [`a_logout_releases_the_disk`] waits for that.
+const SUITES: &str = "CompareAndWrite Unmap WriteSame16 ExtendedCopy ReceiveCopyResults PrinReadKeys \
+    Reserve6.Simple Reserve6.2Initiators Reserve6.ITNexusLoss Reserve6.TargetColdReset Reserve6.TargetWarmReset Reserve6.LUNReset \
     PrinServiceactionRange PrinReportCapabilities ProutRegister ProutReserve ProutClear ProutPreempt";
 /// All of their tests that do not pass.
 const EXCEPTIONS: [&str; 8] = [
@@ -79,12 +81,15 @@ fn a_lun_passes_the_suites_of_libiscsi() -> Result<()> {
     let _vm = bench.boot(READY)?;
     let mut found = BTreeSet::new();
     for suite in SUITES.split_whitespace() {
+        // A skipped test logs out with a reservation.
+        scsi(&bench, TWO, "free", "free")?;
         let (_, text) = attempt(&mut bench.command(&format!(
             "env LD_PRELOAD=/var/usr/lib/x86_64-linux-gnu/libcunit.so.1 \
              /var/usr/bin/iscsi-test-cu --dataloss -i {ONE} -I {TWO} --test SCSI.{suite} {LUN}"
         ))?)?;
         eprintln!("{text}");
         ensure!(text.contains("Test: ") && text.contains("Run Summary"), "{suite} did not run");
+        let suite = suite.split('.').next().unwrap_or(suite);
         for test in text.split("Test: ").skip(1) {
             let name = test.split(' ').next().unwrap_or_default();
             if !test.contains("passed") {
@@ -95,7 +100,12 @@ fn a_lun_passes_the_suites_of_libiscsi() -> Result<()> {
         }
     }
     ensure!(found == EXCEPTIONS.map(String::from).into(), "{found:#?}");
-    Ok(())
+    a_logout_releases_the_disk(&bench)
+}
+
+fn a_logout_releases_the_disk(bench: &Bench) -> Result<()> {
+    scsi(bench, ONE, "reserve6", "0")?;
+    scsi(bench, TWO, "free", "free")
 }
 
 /// Two initiators raise one counter by COMPARE AND WRITE.

@@ -3,10 +3,11 @@
 import ctypes as c
 import struct
 import sys
+import time
 from urllib.parse import urlsplit
 
 GOOD, CONFLICT, MISCOMPARE = 0, 0x18, 0x0E
-READ, WRITE = 1, 2
+NONE, READ, WRITE = 0, 1, 2
 
 
 class Data(c.Structure):
@@ -28,9 +29,9 @@ if lib.iscsi_full_connect_sync(session, url.hostname.encode(), 0):
     sys.exit(lib.iscsi_get_error(session).decode())
 
 
-def send(cdb, out=b""):
+def send(cdb, out=b"", size=512):
     """Returns the status, the sense key and the first 512 bytes of the answer."""
-    task = lib.scsi_create_task(len(cdb), cdb, WRITE if out else READ, len(out) or 512)
+    task = lib.scsi_create_task(len(cdb), cdb, WRITE if out else READ if size else NONE, len(out) or size)
     answer, sense = c.create_string_buffer(512), (c.c_int * 16)()
     if not out:
         lib.scsi_task_add_data_in_buffer(task, 512, answer)
@@ -66,12 +67,22 @@ def reserve():
         ask(struct.pack(">BBB2xIx", 0x5F, action, 1, 24), struct.pack(">QQ8x", old, new))
 
 
+def free():
+    """Waits up to two seconds for the end of another initiator's reservation."""
+    deadline = time.monotonic() + 2
+    while (status := send(block(0x88))[0]) != GOOD:
+        assert time.monotonic() < deadline, status
+    return "free"
+
+
 commands = {
     "count": count,
     "counter": lambda: int.from_bytes(ask(block(0x88))),
     "naa": lambda: ask(bytes([0x12, 1, 0x83, 2, 0, 0]))[8:24].hex(),
     "mib": lambda: (int.from_bytes(ask(struct.pack(">BBQI2x", 0x9E, 0x10, 0, 512))[:8]) + 1) >> 11,
     "reserve": reserve,
+    "reserve6": lambda: send(bytes([0x16, 0, 0, 0, 0, 0]), size=0)[0],
+    "free": free,
     "zero": lambda: {GOOD: "written", CONFLICT: "conflict"}[send(block(0x8A), bytes(512))[0]],
 }
 print(commands[command]())
