@@ -231,11 +231,7 @@ impl OrderedVms {
                 // The state, the definition, the open call and the job of each VM.
                 let found_vms = u64::try_from(found.states.len()).unwrap_or_default();
                 self.requests = self.requests.saturating_add(found_vms * 4);
-                // A call may store the mark of its freeze only after this look, without an event. The snapshot waits for it.
-                let freezes = |(vm, seen): (&VmId, &Seen)| {
-                    seen.live.done.frozen || self.freezes.age(vm).is_some()
-                };
-                if found.moves || found.states.iter().any(freezes) {
+                if found.may_change_silently(|vm| self.freezes.age(vm).is_some()) {
                     self.again = Some(Instant::now() + SOON);
                 }
                 self.again = self.gauges.follow(&mut found)?.or(self.again);

@@ -25,6 +25,14 @@ pub(super) struct Domains {
     pub(super) moves: bool,
 }
 
+impl Domains {
+    /// Whether a VM may change without an event. `has_call`: whether a call that freezes or thaws a VM lasts. It may store its
+    /// mark only after this look, and a snapshot waits for that mark.
+    pub(super) fn may_change_silently(&self, has_call: impl Fn(&VmId) -> bool) -> bool {
+        self.moves || self.states.iter().any(|(vm, seen)| seen.live.done.frozen || has_call(vm))
+    }
+}
+
 /// Reads all VMs. Those in `busy` have a late call, for which a question about their job would wait.
 pub(super) fn look(connect: &Connect, busy: &BTreeSet<VmId>) -> Result<Domains, Error> {
     let mut found = Domains::default();
@@ -108,6 +116,17 @@ fn ended(reason: u32) -> Ended {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_freeze_is_followed_before_its_mark_is_stored() {
+        let id = VmId::try_from("2f1f7a5e-0d1c-4c56-9a53-5a1d6ab0c0aa".to_owned()).unwrap();
+        let states = BTreeMap::from([(id.clone(), Seen::new(7, RunState::Running))]);
+        let mut found = Domains { states, ..Domains::default() };
+        assert!(!found.may_change_silently(|_| false));
+        assert!(found.may_change_silently(|vm| *vm == id));
+        found.states.get_mut(&id).unwrap().live.done.frozen = true;
+        assert!(found.may_change_silently(|_| false));
+    }
 
     /// With libvirt's test driver, whose VMs are shared by all connections of this program.
     #[test]
