@@ -5,6 +5,8 @@ use std::fs;
 use anyhow::{Result, ensure};
 use trilith_tests::api::{ask, url};
 use trilith_tests::artifact;
+use trilith_tests::lab::Lab;
+use trilith_tests::quorums::PATIENCE;
 
 use super::{LIKE, cluster, trilith};
 
@@ -23,11 +25,24 @@ parameters = { name = "other" }
 /// The rules: no error of the server, and no answer that the document does not describe.
 const CHECKS: &str = "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance";
 
+/// Until the monitors have a leader and reach Postgres, these routes rightly answer with 503.
+fn monitoring_answers(lab: &Lab) -> Result<()> {
+    let get = |path: &str| {
+        lab.node("n1")?.until(&format!("{path} answers"), PATIENCE, || {
+            let (status, answer) = ask(lab, "n1", path, &[])?;
+            ensure!(status == 200, "{status}: {answer}");
+            Ok(())
+        })
+    };
+    ["/v1/overview", "/v1/alerts", "/v1/history"].into_iter().try_for_each(get)
+}
+
 #[test]
 fn every_answer_is_as_the_document_describes_it() -> Result<()> {
     let lab = cluster()?;
     trilith(&lab, &format!("vm create fuzz {LIKE} --on n1"))?;
     trilith(&lab, "volume create fuzz other --size 1MiB")?;
+    monitoring_answers(&lab)?;
     let (folder, operator) = (lab.scratch()?, lab.cluster().operator());
     fs::write(
         folder.path().join("api.json"),
@@ -35,6 +50,7 @@ fn every_answer_is_as_the_document_describes_it() -> Result<()> {
     )?;
     fs::write(folder.path().join("schemathesis.toml"), SETTINGS)?;
     let program = artifact::target().join("guests/python/bin/schemathesis");
+    let mut has_passed = true;
     // The stream of events never ends, and the cluster must stay on. The VM is deleted last.
     for [option, operations] in [
         [
@@ -60,7 +76,8 @@ fn every_answer_is_as_the_document_describes_it() -> Result<()> {
         // A random token would have priority over the certificate.
         command.args(["--generation-with-security-parameters", "false"]);
         command.arg("--tls-verify").arg(&operator).arg("--request-cert").arg(&operator);
-        ensure!(command.status()?.success(), "schemathesis has found faults: see above");
+        has_passed &= command.status()?.success();
     }
+    ensure!(has_passed, "schemathesis has found faults: see above");
     Ok(())
 }
