@@ -160,6 +160,8 @@ impl<'a> Node<'a> {
 
     /// Reboots the node and waits until the reboot begins.
     pub fn reboot(&mut self) -> Result<()> {
+        // The VM has already reset once if the firmware got new keys.
+        self.machine.qmp().forget_events();
         // The connection may break before the command returns.
         let _cut = self.ssh("systemctl --no-block reboot");
         self.machine.wait_reset(BOOT)

@@ -70,6 +70,7 @@ impl Trip<'_> {
     /// Returns how long the node was unreachable.
     pub fn activate(&mut self, request: &Request<'_>) -> Result<(Ended, Duration)> {
         self.absence.take_longest();
+        self.node.machine().qmp().forget_events();
         upgrade::request(&self.node, &Request { activate: true, ..request.clone() })?;
         self.node.machine().wait_reset(upgrade::STAGING)?;
         let ended = upgrade::wait_rest(&self.node, [request.version, request.version])?;
