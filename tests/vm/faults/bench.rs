@@ -21,7 +21,9 @@ use trilith_tests::server::Server;
 use trilith_tests::upgrade::Request;
 
 use super::cases::LIMIT;
-use crate::install::{SIZE, TARGET, cluster, the_firmware_starts_it_four_times};
+use crate::discover::LESS_COMPILING;
+use crate::encrypted_var::hypervisor;
+use crate::install::{SIZE, TARGET, the_firmware_starts_it_four_times};
 
 /// The new image, which `ci/test` builds from the same sources as the other image.
 pub(crate) fn next_image() -> Result<PathBuf> {
@@ -75,8 +77,9 @@ impl Bench {
         let (image, next) = (artifact::image()?, next_image()?);
         let operator = Operator::kept(&[&image, &next])?;
         // Node 1 runs without the other nodes of this cluster, so no quorum ever forms.
-        let cluster = cluster()?;
+        let cluster = hypervisor()?;
         let mut spec = Node::spec(&network, &cluster, 1)?;
+        spec.bundle = Some(cluster.bundle(1)?);
         spec.secure_boot = secure_boot;
         spec.log = Some(log("installation", secure_boot));
         spec.disks = vec![Disk::empty(TARGET, Bus::Virtio, SIZE)];
@@ -109,9 +112,10 @@ impl Bench {
         self.operator.whole(&self.operator.manifest(&self.new)?.uki)
     }
 
-    /// A correctly signed bundle of the node, with a NIC that the VM does not have.
+    /// A correctly signed bundle of the node, with a NIC that the VM does not have. It has the edition of the right
+    /// bundle, because the node would keep a newer one after the fallback.
     pub(crate) fn other_nic(&self) -> Result<String> {
-        let bundle = self.cluster.bundle(1)?;
+        let bundle = self.spec.bundle.as_deref().context("the node has no bundle")?;
         ensure!(bundle.contains(NIC), "the bundle names another NIC than {NIC}");
         self.cluster.sign(&bundle.replace(NIC, "52:54:00:00:01:ff"))
     }
@@ -163,9 +167,7 @@ impl Bench {
 
     /// Installs the single hypervisor and freezes it.
     fn alone(&self, start: Start) -> Result<Hardware> {
-        let mut spec = self.spec.clone();
-        spec.bundle = Some(self.cluster.bundle(1)?);
-        let node = self.install(spec, start, &self.cluster)?;
+        let node = self.install(self.spec.clone(), start, &self.cluster)?;
         libvirt_answers(&node)?;
         node.freeze()
     }
@@ -178,6 +180,7 @@ impl Bench {
             // non-migratable device`).
             spec.disks.push(Disk::empty(OSD, Bus::Virtio, 1000));
             spec.memory = 4096;
+            spec.drop_ins = vec![LESS_COMPILING];
             let node = self.install(spec, Start::Formed, &self.solo)?;
             let start = Instant::now();
             node.console().until("all its quorums have formed", FORMED, || stands(&node))?;
