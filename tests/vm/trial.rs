@@ -48,6 +48,8 @@ fn systems(node: &Node<'_>) -> Result<String> {
 fn a_release_that_fails_its_health_check_restarts() -> Result<()> {
     let network = Network::isolate()?;
     let cluster = Cluster::sample(&artifact::cluster("homelab.yaml"))?;
+    // Without the services of a coordinator, the last boot answers well before its time limit.
+    cluster.edit(|file| file["coordinators"] = vec![2].into())?;
     let on_trial = OnTrial::new()?;
     let mut node = Node::boot_image(&network, &cluster, 1, on_trial.image())?;
     node.wait_booted()?;

@@ -18,8 +18,9 @@ use trilith_tests::server::Server;
 use trilith_tests::trip::Trip;
 use trilith_tests::upgrade::{self, Absence, Request};
 
+use crate::encrypted_var::hypervisor;
 use crate::faults::{checks_signatures, has_the_releases_loader, next_image};
-use crate::install::{SIZE, TARGET, cluster, identity, the_firmware_starts_it_four_times};
+use crate::install::{SIZE, TARGET, identity, the_firmware_starts_it_four_times};
 use crate::site;
 
 /// The memory limit of the updater in bytes.
@@ -34,7 +35,7 @@ fn a_node_upgrades_downgrades_and_skips_a_release() -> Result<()> {
     let images = [site::image()?, artifact::image()?, next_image()?];
     let operator = Operator::kept(&[&images[0], &images[1], &images[2]])?;
     let [a, b, c] = [version(&images[0])?, version(&images[1])?, version(&images[2])?];
-    let cluster = cluster()?;
+    let cluster = hypervisor()?;
     let node = installed(&network, &cluster, &operator, &images[0])?;
     let server = Server::start(&operator.releases(), "10.10.0.254".parse()?)?;
     let absence = Absence::watch(node.address()?)?;
