@@ -20,7 +20,7 @@ use crate::sriov::NOTHING;
 use crate::trio::FORMED;
 
 /// The units that do nothing here, to leave the emulated processor to the upgrade.
-const IDLE: [&str; 4] = [
+pub(crate) const IDLE: [&str; 4] = [
     "apparmor.service",
     "prometheus.service",
     "trilith-apparmor.service",

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use serde_yaml::Value;
 use trilith_core::types::status::State;
 use trilith_core::types::version::Version;
@@ -20,8 +20,11 @@ use trilith_tests::server::Server;
 use trilith_tests::trip::whole;
 use trilith_tests::{artifact, upgrade};
 
+use crate::discover::LESS_COMPILING;
 use crate::faults::next_image;
 use crate::install::{SIZE, TARGET, runs_from, wait_installed};
+use crate::routine::IDLE;
+use crate::sriov::NOTHING;
 
 /// The longest time for the cluster to form. Three emulated VMs on two cores are far slower than servers, which need a
 /// minute.
@@ -117,10 +120,10 @@ fn rollout_to(cluster: &Cluster, nodes: &[Node<'_>], version: &Version) -> Resul
             writeln!(log, "after {seconds} s:\n{shown}")?;
             last.clone_from(&shown);
         }
-        ensure!(!shown.contains("halted: "), "{shown}");
-        ensure!(shown.contains(&over), "{shown}");
+        ensure!(shown.contains(&over) || shown.contains("halted: "), "{shown}");
         Ok(())
     })?;
+    ensure!(!last.contains("halted: "), "{last}");
     eprintln!("rollout over three VMs: {} s", start.elapsed().as_secs());
     Ok(log)
 }
@@ -190,6 +193,9 @@ fn assemble(cluster: &Cluster, switch: &Switch, stick: Option<&Disk>, id: u16) -
         bundle: if stick.is_some() { None } else { Some(cluster.bundle(id)?) },
         nics: vec![Nic { mac, tap, place: Place::Slot }],
         memory: MEMORY,
+        drop_ins: IDLE.map(|it| (it, NOTHING)).into_iter().chain([LESS_COMPILING]).collect(),
+        // An emulated processor does not speculate.
+        kernel_argument: Some("mitigations=off"),
         ..Spec::new(cluster.node(id)?.name.as_str())
     })
 }
@@ -198,7 +204,12 @@ fn stands(node: &Node<'_>) -> Result<()> {
     let status = node.status()?;
     for name in ["zookeeper", "ceph", "osds", "patroni", "pools", "frr"] {
         let subject = status.subjects.get(name).with_context(|| format!("no subject {name}"))?;
-        ensure!(subject.state == State::Converged, "{name}: {subject:#?}");
+        if subject.state != State::Converged {
+            // Repeated commands would take the emulated processor from the services.
+            let wait = format!("trilithd status --subject {name} --wait converged --timeout 50");
+            let _converged = node.ssh(&wait);
+            bail!("{name}: {subject:#?}");
+        }
     }
     Ok(())
 }
