@@ -9,6 +9,9 @@ use anyhow::{Context, Result, ensure};
 use gpt::GptConfig;
 use gpt::disk::LogicalBlockSize;
 use gpt::partition_types::EFI;
+use nix::errno::Errno;
+use nix::unistd::{Whence, lseek};
+use sha2::{Digest as _, Sha256};
 
 use crate::artifact;
 use crate::command::run;
@@ -93,10 +96,26 @@ pub fn is_untouched(file: &Path) -> Result<bool> {
     Ok(file.metadata()?.blocks() == 0)
 }
 
-/// The SHA-256 of the whole disk.
+/// A hash of the whole content of a disk. It skips zeros, because hashing the holes of a large disk takes minutes.
 pub fn digest(file: &Path) -> Result<String> {
-    let said = run(Command::new("sha256sum").arg(file))?;
-    Ok(said.split_whitespace().next().unwrap_or_default().to_owned())
+    const BLOCK: u64 = 1 << 20;
+    let file = File::open(file)?;
+    let (size, zeros) = (file.metadata()?.len(), vec![0_u8; usize::try_from(BLOCK)?]);
+    let (mut hash, mut at) = (Sha256::new_with_prefix(size.to_le_bytes()), 0_u64);
+    while at < size {
+        at = match lseek(&file, at.cast_signed(), Whence::SeekData) {
+            Err(Errno::ENXIO) => break,
+            data => data?.cast_unsigned() / BLOCK * BLOCK,
+        };
+        let mut block = zeros.clone();
+        file.read_exact_at(&mut block[..usize::try_from(BLOCK.min(size - at))?], at)?;
+        if block != zeros {
+            hash.update(at.to_le_bytes());
+            hash.update(&block);
+        }
+        at += BLOCK;
+    }
+    Ok(format!("{:x}", hash.finalize()))
 }
 
 /// Creates a real Ceph OSD on a disk with the image's own programs. The OSD belongs to no existing cluster.
@@ -167,5 +186,25 @@ impl Esp {
         let output = crate::command::output(&mut command)?;
         ensure!(output.status.success(), "{program} {arguments:?}: {}", output.status);
         Ok(output.stdout)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_digest_depends_on_each_byte_and_not_on_holes() {
+        let disk = tempfile::NamedTempFile::new().unwrap();
+        disk.as_file().set_len((8 << 20) + 1).unwrap();
+        let mut seen = vec![digest(disk.path()).unwrap()];
+        for at in [0, 3 << 20, (5 << 20) - 1, 8 << 20] {
+            disk.as_file().write_all_at(&[1], at).unwrap();
+            let changed = digest(disk.path()).unwrap();
+            assert!(!seen.contains(&changed), "{at}");
+            seen.push(changed);
+            disk.as_file().write_all_at(&[0], at).unwrap();
+            assert_eq!(digest(disk.path()).unwrap(), seen[0]);
+        }
     }
 }
