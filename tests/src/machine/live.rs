@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 
 use super::hardware::FREE;
 use super::{Bus, Disk, Machine, Nic, REACTION};
+use crate::command::tail;
 
 impl Machine {
     /// Unplugs a NIC from its slot, and waits until the guest system has released it.
@@ -40,7 +41,9 @@ impl Machine {
     /// Waits until the guest system has reset the VM once more since the start or the last call.
     pub fn wait_reset(&mut self, patience: Duration) -> Result<()> {
         let by_guest = |event: &Value| event["event"] == "RESET" && event["data"]["guest"] == true;
-        self.qmp().wait_event("a reset by the guest", patience, by_guest)?;
+        if let Err(error) = self.qmp().wait_event("a reset by the guest", patience, by_guest) {
+            bail!("{error:#}\n{}", tail(&self.console().since(0), 40));
+        }
         self.qmp().forget_events();
         Ok(())
     }
