@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -61,14 +62,14 @@ pub fn form(lab: &Lab, mut report: impl FnMut(&str) -> Result<()>) -> Result<()>
     report("Ceph's OSDs, Postgres and routing are complete")
 }
 
-/// Repeats a check that itself gives up after [`PATIENCE`], until `patience` is over: nodes that share few processors can
-/// take longer.
+/// Repeats a check until it passes, or until `patience` is over.
 pub fn within(patience: Duration, attempt: impl Fn() -> Result<()>) -> Result<()> {
     let begin = Instant::now();
     loop {
         match attempt() {
             Err(error) if begin.elapsed() > patience => return Err(error),
-            Err(_) => {}
+            // A check that fails at once would otherwise take a whole processor from the nodes.
+            Err(_) => thread::sleep(Duration::from_millis(250)),
             Ok(()) => return Ok(()),
         }
     }
