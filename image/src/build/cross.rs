@@ -66,6 +66,21 @@ pub(crate) fn extend_bootstrap(mmdebstrap: &mut Command) {
 pub(crate) fn extend_cargo(cargo: &mut Command) {
     cargo.env("CARGO_BUILD_TARGET", TARGET);
     cargo.env("CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER", "aarch64-linux-gnu-gcc");
+    // Symbols are two fifths of the programs. The uncompressed kernel leaves no room for them in the UKI and the root.
+    cargo.env("CARGO_PROFILE_RELEASE_STRIP", "symbols");
     cargo.env("PKG_CONFIG_ALLOW_CROSS", "1");
     cargo.env("PKG_CONFIG_LIBDIR", "/usr/lib/aarch64-linux-gnu/pkgconfig");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn programs_for_arm64_have_no_symbols() {
+        let mut cargo = Command::new("printenv");
+        extend_cargo(&mut cargo);
+        let output = cargo.arg("CARGO_PROFILE_RELEASE_STRIP").output().unwrap();
+        assert_eq!(output.stdout, b"symbols\n");
+    }
 }
