@@ -53,7 +53,7 @@ pub(crate) fn times(table: &mut Table) -> Result<()> {
         &format!("{rebuild:.0} s"),
         "90 s",
     );
-    Ok(())
+    fs::remove_dir_all(&source).context("cannot remove the copy of the sources")
 }
 
 /// Copies the committed files into a folder of their own, so that the build cannot use caches of the checkout.

@@ -6,7 +6,7 @@
 use std::process::ExitCode;
 use std::thread;
 
-use anyhow::{Result, anyhow};
+use anyhow::{Result, anyhow, ensure};
 use clap::{Parser, ValueEnum as _};
 
 mod backups; // speed and memory of backups and restores
@@ -122,10 +122,15 @@ fn run(options: &Options) -> Result<()> {
     let mut groups: Vec<&Group> = Group::value_variants().iter().filter(wanted).collect();
     // That group replaces the image which the others measure.
     groups.sort_by_key(|group| **group == Group::Build);
+    let mut failed = Vec::new();
     for group in groups {
-        measure(&mut table, *group, options)?;
+        if let Err(error) = measure(&mut table, *group, options) {
+            eprintln!("bench: {group:?}: {error:#}");
+            failed.push(group);
+        }
     }
     table.finish();
+    ensure!(failed.is_empty(), "these groups have failed: {failed:?}");
     Ok(())
 }
 
