@@ -180,14 +180,15 @@ pub(super) fn hold_after_noout(node: &Container<'_>) -> Result<()> {
 }
 
 /// Starts nodes that are off and prints the progress of the rollout, until `done` returns true. Returns the last output
-/// of `trilith upgrade`.
+/// of `trilith upgrade`. Fails early if the rollout stays halted, because only an operator can continue it.
 pub(super) fn follow(
     firmware: &mut Firmware<'_>,
     what: &str,
     done: impl Fn(&Firmware<'_>, &str) -> bool,
 ) -> Result<String> {
     let (lab, begin, mut last) = (firmware.lab(), Instant::now(), String::new());
-    while begin.elapsed() < LONG {
+    let mut active = begin;
+    while begin.elapsed() < LONG && active.elapsed() < PATIENCE {
         for (name, version) in firmware.start()? {
             println!("{name} starts {version}");
         }
@@ -198,6 +199,9 @@ pub(super) fn follow(
         }
         if done(firmware, &shown) {
             return Ok(shown);
+        }
+        if shown != last || !shown.contains("halted: ") {
+            active = Instant::now();
         }
         last = shown;
         thread::sleep(LOOK);
