@@ -117,10 +117,26 @@ impl<'a> Login<'a> {
         )
     }
 
-    /// Follows the moves: without KVM, a migration of QEMU 10.0 can miss writes to added memory (`include/exec/ram_addr.h`).
+    /// Follows the live moves, because without KVM a VM with added memory must pause for a move.
     fn it_gets_more_memory(&self) -> Result<()> {
+        let blocks = "grep -l online /sys/devices/system/memory/*/state | wc -l";
         trilith(self.lab, "vm set web1 --memory 1280MiB")?;
-        self.expect("grep -l online /sys/devices/system/memory/*/state | wc -l", "10")
+        self.expect(blocks, "10")?;
+        let here = vm(self.lab, "web1")?.node.context("it has no node")?;
+        let node = self.lab.node(here.as_str())?;
+        let sent = "virsh domjobinfo web1 --rawstats | grep memory_iteration";
+        node.shell("virsh migrate-setspeed web1 1")?;
+        trilith(self.lab, "vm move web1 --detach")?;
+        node.until("the copy has begun", SOON, || node.shell(sent))?;
+        let state = node.shell("virsh domstate --reason web1")?;
+        ensure!(state.trim() == "paused (migrating)", "{state}");
+        node.shell("virsh migrate-setspeed web1 10000")?;
+        self.expect(blocks, "10")?;
+        node.until("it has moved", SOON, || {
+            let moved = vm(self.lab, "web1")?;
+            ensure!(moved.node.as_ref() != Some(&here), "{moved:?}");
+            process(self.lab, &moved).map(drop)
+        })
     }
 
     fn it_gets_and_loses_a_card_and_a_volume(&self) -> Result<()> {

@@ -124,9 +124,7 @@ fn parameters(domain: &Domain, steady: bool) -> Result<MigrateParameters, Error>
 
 /// The migration flags. A persistent VM becomes persistent on the other node, and its definition is removed here.
 fn flags(domain: &Domain, steady: bool) -> Result<u32, Error> {
-    let pace = if steady { 0 } else { sys::VIR_MIGRATE_AUTO_CONVERGE };
-    let always = pace
-        | sys::VIR_MIGRATE_LIVE
+    let always = pace(&domain.get_xml_desc(0)?, steady)
         | sys::VIR_MIGRATE_PARALLEL
         | sys::VIR_MIGRATE_TLS
         | sys::VIR_MIGRATE_ABORT_ON_ERROR;
@@ -134,9 +132,36 @@ fn flags(domain: &Domain, steady: bool) -> Result<u32, Error> {
     Ok(if domain.is_persistent()? { always | lasting } else { always })
 }
 
+/// The flags for how a VM with this description from libvirt runs during the copy. Without any, it pauses.
+///
+/// Without KVM, QEMU 10.0 misses writes to all but the first block of memory during a live migration: after each round it
+/// resets the TLB for the wrong range (`cpu_physical_memory_sync_dirty_bitmap`). The VM would arrive with damaged memory.
+fn pace(xml: &str, steady: bool) -> u32 {
+    let has_more_blocks = xml.contains("<memory model=") || xml.contains("<cell id='1'");
+    if xml.starts_with("<domain type='qemu'") && has_more_blocks {
+        0
+    } else if steady {
+        sys::VIR_MIGRATE_LIVE
+    } else {
+        sys::VIR_MIGRATE_LIVE | sys::VIR_MIGRATE_AUTO_CONVERGE
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_an_emulated_vm_with_several_blocks_of_memory_pauses_for_the_copy() {
+        let is_live = |kind: &str, more: &str| {
+            let xml = format!("<domain type='{kind}'><memory unit='KiB'/><cell id='0'/>{more}");
+            [true, false].map(|steady| pace(&xml, steady) & sys::VIR_MIGRATE_LIVE != 0)
+        };
+        assert_eq!(is_live("qemu", ""), [true; 2]);
+        for more in ["<cell id='1' cpus='4-7'/>", "<memory model='dimm'/>"] {
+            assert_eq!((is_live("kvm", more), is_live("qemu", more)), ([true; 2], [false; 2]));
+        }
+    }
 
     #[test]
     fn only_a_thread_whose_call_is_cut_off_stands_still() {
