@@ -76,14 +76,19 @@ fn logged(node: &Container<'_>, text: &str) -> Result<usize> {
     Ok(node.shell("journalctl --output cat --unit trilith-drain")?.matches(text).count())
 }
 
-fn a_cancel_aborts_the_copy(lab: &Lab, from: &str, to: &str) -> Result<()> {
-    let before = process(lab, &vm(lab, "busy")?)?;
-    let node = begin(lab, from, to)?;
+/// Cancels the task that runs.
+pub(super) fn cancel(lab: &Lab) -> Result<()> {
     let TaskList { tasks } = serde_json::from_value(ask(lab, "n1", "/v1/tasks", &[])?.1)?;
     let running = tasks.iter().find(|it| it.task.state == TaskState::Running);
     let task = &running.context("no task runs")?.task;
+    trilith(lab, &format!("task cancel {}", task.id)).map(drop)
+}
+
+fn a_cancel_aborts_the_copy(lab: &Lab, from: &str, to: &str) -> Result<()> {
+    let before = process(lab, &vm(lab, "busy")?)?;
+    let node = begin(lab, from, to)?;
     let since = Instant::now();
-    trilith(lab, &format!("task cancel {}", task.id))?;
+    cancel(lab)?;
     node.until("the copy is aborted", SOON, || {
         (logged(&node, "is cancelled")? > 0).then_some(()).context("it goes on")
     })?;

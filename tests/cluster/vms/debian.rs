@@ -122,21 +122,26 @@ impl<'a> Login<'a> {
         let blocks = "grep -l online /sys/devices/system/memory/*/state | wc -l";
         trilith(self.lab, "vm set web1 --memory 1280MiB")?;
         self.expect(blocks, "10")?;
+        let boot = "cat /proc/sys/kernel/random/boot_id";
+        let before = self.run(boot)?;
+        self.a_paused_move_is_cancelled()?;
+        trilith(self.lab, "vm move web1")?;
+        self.expect(boot, &before)?;
+        self.expect(blocks, "10")
+    }
+
+    fn a_paused_move_is_cancelled(&self) -> Result<()> {
         let here = vm(self.lab, "web1")?.node.context("it has no node")?;
         let node = self.lab.node(here.as_str())?;
-        let sent = "virsh domjobinfo web1 --rawstats | grep memory_iteration";
+        let wait = |what: &str, line: &str| node.until(what, SOON, || node.shell(line));
         node.shell("virsh migrate-setspeed web1 1")?;
         trilith(self.lab, "vm move web1 --detach")?;
-        node.until("the copy has begun", SOON, || node.shell(sent))?;
-        let state = node.shell("virsh domstate --reason web1")?;
-        ensure!(state.trim() == "paused (migrating)", "{state}");
-        node.shell("virsh migrate-setspeed web1 10000")?;
-        self.expect(blocks, "10")?;
-        node.until("it has moved", SOON, || {
-            let moved = vm(self.lab, "web1")?;
-            ensure!(moved.node.as_ref() != Some(&here), "{moved:?}");
-            process(self.lab, &moved).map(drop)
-        })
+        wait("it copies", "virsh domjobinfo web1 | grep 'Data processed'")?;
+        node.shell("virsh domstate --reason web1 | grep 'paused (migrating)'")?;
+        super::busy::cancel(self.lab)?;
+        wait("it runs on", "virsh domstate web1 | grep running")?;
+        wait("the move is over", "! systemctl is-active trilith-drain")?;
+        node.shell("virsh migrate-setspeed web1 10000").map(drop)
     }
 
     fn it_gets_and_loses_a_card_and_a_volume(&self) -> Result<()> {

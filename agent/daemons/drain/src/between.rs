@@ -124,7 +124,10 @@ fn parameters(domain: &Domain, steady: bool) -> Result<MigrateParameters, Error>
 
 /// The migration flags. A persistent VM becomes persistent on the other node, and its definition is removed here.
 fn flags(domain: &Domain, steady: bool) -> Result<u32, Error> {
-    let always = pace(&domain.get_xml_desc(0)?, steady)
+    let pace = if steady { 0 } else { sys::VIR_MIGRATE_AUTO_CONVERGE };
+    let live = if must_pause(&domain.get_xml_desc(0)?) { 0 } else { sys::VIR_MIGRATE_LIVE };
+    let always = pace
+        | live
         | sys::VIR_MIGRATE_PARALLEL
         | sys::VIR_MIGRATE_TLS
         | sys::VIR_MIGRATE_ABORT_ON_ERROR;
@@ -132,19 +135,13 @@ fn flags(domain: &Domain, steady: bool) -> Result<u32, Error> {
     Ok(if domain.is_persistent()? { always | lasting } else { always })
 }
 
-/// The flags for how a VM with this description from libvirt runs during the copy. Without any, it pauses.
+/// Whether a VM with this description from libvirt must pause for the whole copy.
 ///
 /// Without KVM, QEMU 10.0 misses writes to all but the first block of memory during a live migration: after each round it
 /// resets the TLB for the wrong range (`cpu_physical_memory_sync_dirty_bitmap`). The VM would arrive with damaged memory.
-fn pace(xml: &str, steady: bool) -> u32 {
+fn must_pause(xml: &str) -> bool {
     let has_more_blocks = xml.contains("<memory model=") || xml.contains("<cell id='1'");
-    if xml.starts_with("<domain type='qemu'") && has_more_blocks {
-        0
-    } else if steady {
-        sys::VIR_MIGRATE_LIVE
-    } else {
-        sys::VIR_MIGRATE_LIVE | sys::VIR_MIGRATE_AUTO_CONVERGE
-    }
+    xml.starts_with("<domain type='qemu'") && has_more_blocks
 }
 
 #[cfg(test)]
@@ -153,13 +150,12 @@ mod tests {
 
     #[test]
     fn only_an_emulated_vm_with_several_blocks_of_memory_pauses_for_the_copy() {
-        let is_live = |kind: &str, more: &str| {
-            let xml = format!("<domain type='{kind}'><memory unit='KiB'/><cell id='0'/>{more}");
-            [true, false].map(|steady| pace(&xml, steady) & sys::VIR_MIGRATE_LIVE != 0)
+        let pauses = |kind: &str, more: &str| {
+            must_pause(&format!("<domain type='{kind}'><memory unit='KiB'/><cell id='0'/>{more}"))
         };
-        assert_eq!(is_live("qemu", ""), [true; 2]);
+        assert!(!pauses("qemu", ""));
         for more in ["<cell id='1' cpus='4-7'/>", "<memory model='dimm'/>"] {
-            assert_eq!((is_live("kvm", more), is_live("qemu", more)), ([true; 2], [false; 2]));
+            assert!(pauses("qemu", more) && !pauses("kvm", more), "{more}");
         }
     }
 

@@ -48,7 +48,9 @@ impl<'a> Pilot<'a> {
         }
         if let Some(orders) = orders() {
             self.limit(orders.bandwidth);
-            if orders.cancels(self.it) && !self.is_in_last_step() {
+            // Some VMs pause for the whole copy, which then has one round.
+            let is_early = iteration == 1 && remaining > 0;
+            if orders.cancels(self.it) && (is_early || !self.is_in_last_step()) {
                 self.verdict = Some(MoveError::Cancelled);
             }
         }
