@@ -6,6 +6,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::types::names;
+
 mod bytes; // integers and text in the firmware's little-endian form
 pub mod entries; // the node's own boot entries, and the boot order
 mod option; // EFI_LOAD_OPTION
@@ -86,7 +88,7 @@ impl FromStr for Guid {
     fn from_str(text: &str) -> Result<Self, NoGuid> {
         let wrong = || NoGuid(text.to_owned());
         let lower = text.to_lowercase();
-        if !crate::types::names::is_uuid(&lower) {
+        if !names::is_uuid(&lower) {
             return Err(wrong());
         }
         let digits = lower.replace('-', "");
@@ -111,9 +113,7 @@ impl From<Guid> for String {
 
 impl fmt::Display for Guid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let hex = format!("{:032x}", u128::from_be_bytes(self.0));
-        let parts = [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]];
-        f.write_str(&parts.join("-"))
+        f.write_str(&names::uuid(&names::hex(&self.0)))
     }
 }
 

@@ -2,11 +2,10 @@
 //! needs no trust. A node checks the root image against the root hash that it was started with. Its bundle is encrypted
 //! to a key that the node has just created, and signed by the cluster.
 
-use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
 use crate::types::architecture::Architecture;
-use crate::types::names::{MacAddr, hex};
+use crate::types::names::{MacAddr, sha256_hex};
 
 pub mod lease; // when a DHCP lease is renewed, and when it ends
 pub mod verity; // check of a root image against its root hash
@@ -85,14 +84,14 @@ pub struct Report {
 /// Fingerprint of a key, which the operator compares at the node's console and at the server: the first 80 bits of the
 /// key's SHA-256. To find another key with the same fingerprint takes 2^80 tries on average.
 pub fn fingerprint(key: &str) -> String {
-    let hex = hex(&digest(&SHA256, key.as_bytes()).as_ref()[..10]);
-    [&hex[..4], &hex[4..8], &hex[8..12], &hex[12..16], &hex[16..]].join("-")
+    let hex = sha256_hex(key.as_bytes());
+    [&hex[..4], &hex[4..8], &hex[8..12], &hex[12..16], &hex[16..20]].join("-")
 }
 
 /// Proof that a node could decrypt its bundle: the bundle's SHA-256. It reveals nothing, because the bundle holds long
 /// random secrets.
 pub fn proof(bundle: &str) -> String {
-    hex(digest(&SHA256, bundle.as_bytes()).as_ref())
+    sha256_hex(bundle.as_bytes())
 }
 
 /// Splits the URL of a server into its socket address and its folder, which ends with `/`. The URL must be plain HTTP

@@ -25,7 +25,8 @@ mod words; // Label keys and values, Channel
 pub use access::{PersonName, TokenName};
 pub use alerts::{MailAddress, ReceiverName, SnmpUser};
 pub use backups::{BackupName, Certificates, DiskPath, NfsShare, UtcTime};
-pub use digests::{Fingerprint, RootHash, Sha256, hex};
+pub(crate) use digests::uuid;
+pub use digests::{Fingerprint, RootHash, Sha256, hex, sha256_hex};
 pub use dns::{DnsKeyName, InstallationId};
 pub use hardware::{
     DiskId, DriverName, EndorsementKey, HardwareSerial, HardwareUuid, PciPath, VmDevice, Wwn,

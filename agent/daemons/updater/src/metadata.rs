@@ -6,14 +6,13 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use ring::digest::{SHA256, digest};
 use tough::schema::{Root, Signed};
 use tough::{
     ExpirationEnforcement, RepositoryLoader, Transport, TransportError, TransportErrorKind,
     TransportStream, async_trait,
 };
 use trilith_core::lifecycle::release::Manifest;
-use trilith_core::types::names::{Sha256, hex};
+use trilith_core::types::names::{Sha256, hex, sha256_hex};
 use trilith_core::types::version::Version;
 use url::Url;
 
@@ -108,7 +107,7 @@ impl Releases {
         let Target { path, sha256, size } = target;
         ensure!(*size <= LONGEST, "{path} is larger than {LONGEST} bytes");
         let bytes = source.range(path, 0, *size).await?;
-        if hex(digest(&SHA256, &bytes).as_ref()) != sha256.as_str() {
+        if sha256_hex(&bytes) != sha256.as_str() {
             return Err(Bad(format!("{path} differs from the signed release")).into());
         }
         Ok(bytes)
@@ -136,7 +135,7 @@ impl Releases {
 /// Returns the first root, from an earlier update or else from the source.
 async fn first_root(source: &Source, Trust { root, memory, .. }: Trust<'_>) -> Result<Vec<u8>> {
     let path = memory.join("1.root.json");
-    let is_it = |text: &[u8]| hex(digest(&SHA256, text).as_ref()) == root.as_str();
+    let is_it = |text: &[u8]| sha256_hex(text) == root.as_str();
     if let Ok(text) = fs::read(&path)
         && is_it(&text)
     {
@@ -147,7 +146,7 @@ async fn first_root(source: &Source, Trust { root, memory, .. }: Trust<'_>) -> R
         bail!(
             "the first root of the source has the SHA-256 {}, but the request trusts {root}: the source's releases are \
              signed with other keys",
-            hex(digest(&SHA256, &text).as_ref())
+            sha256_hex(&text)
         );
     }
     // The metadata of the former first root are no longer valid.

@@ -3,7 +3,6 @@
 //! The text of a token is `trl_NAME_SECRET`. The secret has 256 random bits, which is too much
 //! to guess. So the record needs no slow hash of it, and the server does not count wrong tokens.
 
-use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq as _;
 use utoipa::ToSchema;
@@ -12,7 +11,7 @@ use super::Role;
 use crate::cluster::vms::FORMAT;
 use crate::cluster::vms::api::Fault;
 use crate::config::secrets::Secret;
-use crate::types::names::{TokenName, hex};
+use crate::types::names::{TokenName, hex, sha256_hex};
 
 /// The beginning of every token, by which people and programs recognise a lost one.
 pub const PREFIX: &str = "trl_";
@@ -142,7 +141,7 @@ pub fn name(text: &str) -> Option<TokenName> {
 }
 
 pub(super) fn hash(text: &str) -> String {
-    hex(digest(&SHA256, text.as_bytes()).as_ref())
+    sha256_hex(text.as_bytes())
 }
 
 #[cfg(test)]

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
-use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq as _;
 use utoipa::ToSchema;
@@ -12,7 +11,7 @@ use crate::cluster::vms::FORMAT;
 use crate::config::secrets::Secret;
 use crate::node::render::ports::REPLICATION;
 use crate::types::backups::DAY;
-use crate::types::names::{BadValue, ClusterName, Host, NodeId, hex};
+use crate::types::names::{BadValue, ClusterName, Host, NodeId, sha256_hex};
 
 /// The beginning of the text of an invitation.
 const PREFIX: &str = "trlpeer_";
@@ -78,7 +77,7 @@ pub struct Invitation {
 
 /// SHA-256 in hexadecimal digits.
 pub fn fingerprint(data: &[u8]) -> String {
-    hex(digest(&SHA256, data).as_ref())
+    sha256_hex(data)
 }
 
 /// Completes a host or an IP address, with or without a port, to `HOST:PORT`.

@@ -6,10 +6,9 @@
 use std::cmp::Reverse;
 use std::fmt;
 
-use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
-use crate::types::names::{BadValue, hex};
+use crate::types::names::{BadValue, sha256_hex};
 
 /// The edition of a bundle.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -75,7 +74,7 @@ impl From<Edition> for String {
 
 /// The fingerprint of a cluster file, which shows whether bundles of different editions have the same one.
 pub fn fingerprint(cluster_file: &str) -> String {
-    format!("{:.16}", hex(digest(&SHA256, cluster_file.as_bytes()).as_ref()))
+    format!("{:.16}", sha256_hex(cluster_file.as_bytes()))
 }
 
 /// The bundle that one source has for the node.

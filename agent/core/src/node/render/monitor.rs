@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
 use super::ceph::keyring;
@@ -14,7 +13,7 @@ use crate::config::cluster_file::{self, NetworkName, Role};
 use crate::config::secrets::Secret;
 use crate::node::services::owned::monitor::{SECRETS, UNIT};
 use crate::node::services::{Desired, DesiredUnit, File, Owner};
-use crate::types::names::{Channel, ClusterName, NodeId, NodeName, SecretName, Source, hex};
+use crate::types::names::{Channel, ClusterName, NodeId, NodeName, SecretName, Source, sha256_hex};
 
 /// The settings, in JSON.
 pub const SETTINGS: &str = "/run/trilith/monitor/settings.json";
@@ -95,7 +94,7 @@ pub fn desired(facts: Facts<'_>) -> Desired {
 /// The ID under which a cluster sends traps of version 3: Net-SNMP's enterprise number, and octets that follow from the
 /// cluster's name (RFC 3411, 5).
 pub fn snmp_engine(cluster: &ClusterName) -> String {
-    format!("0x80001f8805{:.16}", hex(digest(&SHA256, cluster.as_str().as_bytes()).as_ref()))
+    format!("0x80001f8805{:.16}", sha256_hex(cluster.as_str().as_bytes()))
 }
 
 fn settings(facts: Facts<'_>) -> Settings {

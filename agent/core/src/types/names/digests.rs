@@ -2,6 +2,7 @@
 
 use std::fmt::{self, Write as _};
 
+use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
 use super::{BadValue, require, text_value};
@@ -27,6 +28,11 @@ pub fn hex(bytes: &[u8]) -> String {
         let _ = write!(text, "{byte:02x}");
         text
     })
+}
+
+/// The SHA-256 digest of `data` in hex digits.
+pub fn sha256_hex(data: &[u8]) -> String {
+    hex(digest(&SHA256, data).as_ref())
 }
 
 /// Whether a text is 256 bits in lower-case hexadecimal digits.
@@ -79,7 +85,7 @@ impl From<RootHash> for String {
 }
 
 /// Writes 32 hexadecimal digits as a UUID.
-pub(super) fn uuid(hex: &str) -> String {
+pub(crate) fn uuid(hex: &str) -> String {
     [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")
 }
 

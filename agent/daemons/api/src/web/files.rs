@@ -9,9 +9,8 @@ use axum::http::header::{
 };
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use axum::response::Response;
-use ring::digest::{SHA256, digest};
 use tokio::task::spawn_blocking;
-use trilith_core::types::names::hex;
+use trilith_core::types::names::sha256_hex;
 
 /// The Content Security Policy of all documents.
 const POLICY: &str = "default-src 'none'; script-src 'self'; connect-src 'self'; base-uri 'none'; \
@@ -38,7 +37,7 @@ pub(super) async fn get(
         answer = answer.header(CONTENT_ENCODING, "gzip");
     }
     let mut data = spawn_blocking(|| fs::read(path)).await.ok()?.ok()?;
-    let tag = format!("\"{}\"", hex(&digest(&SHA256, &data).as_ref()[..8]));
+    let tag = format!("\"{:.16}\"", sha256_hex(&data));
     if headers.get(IF_NONE_MATCH).is_some_and(|known| *known == *tag) {
         data.clear();
         answer = answer.status(StatusCode::NOT_MODIFIED);

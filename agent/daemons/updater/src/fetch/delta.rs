@@ -8,9 +8,9 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use ring::digest::{Context, SHA256, digest};
+use ring::digest::{Context, SHA256};
 use trilith_core::lifecycle::release::{Delta, Inside, PIECE, Part, Piece, REFERENCE, WINDOW};
-use trilith_core::types::names::{Sha256, hex};
+use trilith_core::types::names::{Sha256, sha256_hex};
 use zstd::stream::read::Decoder;
 
 use super::{Fetch, Old, Place, sha256};
@@ -74,7 +74,7 @@ impl Fetch<'_> {
 }
 
 fn verify(frame: &[u8], piece: &Piece, delta: &Delta) -> Result<(), Bad> {
-    if hex(digest(&SHA256, frame).as_ref()) == piece.sha256.as_str() {
+    if sha256_hex(frame) == piece.sha256.as_str() {
         return Ok(());
     }
     Err(Bad(format!("a piece of {} differs from its hash", delta.download.target)))

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::Result;
-use ring::digest::{SHA256, digest};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use trilith_core::cluster::vms::api::Fault;
@@ -15,14 +14,13 @@ use trilith_core::cluster::vms::seed::change::ChangeSeed;
 use trilith_core::config::cluster_file::Problem;
 use trilith_core::config::cluster_file::sheet::{Part, Sheet, with_lookalikes};
 use trilith_core::types::names::{
-    BadValue, ByteSize, ImageName, LabelValue, NetName, VmName, VolumeName,
+    BadValue, ByteSize, ImageName, LabelValue, NetName, VmName, VolumeName, sha256_hex,
 };
 use trilith_core::types::vms::volumes::POOL;
 use trilith_core::types::vms::{Power, Spec};
 
 use super::format::{QUANTITIES, VERSION, schema};
 use super::state::label;
-use crate::build::hex;
 use crate::remote::image::source::is_url;
 use crate::remote::vm::{names, user_data};
 
@@ -105,7 +103,7 @@ impl Wanted {
 /// The digest of the keys that choose the data of an image. Records keep it, so its input must stay the same.
 fn source(it: &ImageEntry) -> String {
     let text = json!([it.from, it.disk, it.raw, it.sha256, it.sha512]).to_string();
-    hex(digest(&SHA256, text.as_bytes()).as_ref())
+    sha256_hex(text.as_bytes())
 }
 
 fn keys(schema: &Value) -> Vec<&str> {

@@ -2,14 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ring::digest::{SHA256, digest};
-
 use super::{MoveView, ViewState, VmView};
 use crate::cluster::records::Table;
 use crate::cluster::vms::moves::Moving;
 use crate::cluster::vms::snapshots::schedule;
 use crate::cluster::vms::{NodeVms, Vm, Volumes};
-use crate::types::names::{NodeId, NodeName, VmId, hex};
+use crate::types::names::{NodeId, NodeName, VmId, sha256_hex};
 use crate::types::vms::live::Live;
 use crate::types::vms::{Ended, Power, RunState, Seen};
 
@@ -86,8 +84,7 @@ impl VmView {
         };
         // Plain values can always be serialised.
         let text = serde_json::to_vec(&view).unwrap_or_default();
-        let hash = digest(&SHA256, &text);
-        view.version = format!("{}-{}", revision.text(), hex(&hash.as_ref()[..4]));
+        view.version = format!("{}-{:.8}", revision.text(), sha256_hex(&text));
         view
     }
 

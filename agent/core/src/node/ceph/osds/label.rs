@@ -1,9 +1,10 @@
 //! Traces of an OSD on its disk: the label in the first block, and the superblock of the OSD's database in the second.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
 
 use serde::Deserialize;
+
+use crate::types::names::{self, hex};
 
 /// Number of bytes that [`uuids`] reads: the first two blocks.
 pub const BEGINNING: usize = 2 * BLOCK;
@@ -72,7 +73,7 @@ pub fn uuids(beginning: &[u8]) -> BTreeSet<String> {
         let root = beginning.get(BLOCK..)?;
         let has_versions = root.first()? & 0xf0 == 0 && *root.get(1)? == 1;
         let uuid = beginning.get(DATABASE..DATABASE + 16)?;
-        has_versions.then(|| text(uuid))
+        has_versions.then(|| names::uuid(&hex(uuid)))
     };
     labelled().into_iter().chain(in_database()).collect()
 }
@@ -85,19 +86,6 @@ pub fn encrypted(beginning: &[u8]) -> Option<String> {
 fn checked(uuid: &[u8]) -> Option<String> {
     let uuid = std::str::from_utf8(uuid).ok()?;
     uuid.chars().all(|c| c == '-' || c.is_ascii_hexdigit()).then(|| uuid.to_owned())
-}
-
-/// The sixteen bytes of a UUID as text.
-fn text(uuid: &[u8]) -> String {
-    let mut text = String::new();
-    for (at, byte) in uuid.iter().enumerate() {
-        if matches!(at, 4 | 6 | 8 | 10) {
-            text.push('-');
-        }
-        // Writing to a string cannot fail.
-        let _ = write!(text, "{byte:02x}");
-    }
-    text
 }
 
 #[cfg(test)]

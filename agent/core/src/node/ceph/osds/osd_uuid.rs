@@ -4,11 +4,8 @@
 //! A mark is such a UUID without its last two digits, which count the OSDs that were created on the disk one after the
 //! other.
 
-use std::fmt::Write as _;
-
-use ring::digest::{Context, SHA256};
-
 use super::{Block, Desired};
+use crate::types::names::sha256_hex;
 
 /// The marks of a disk: one from its serial number, and one from each of its names in `/dev/disk/by-id`. New OSDs get
 /// the first mark; the OSD map is searched for all, since a new version of udev may change the names. A disk without
@@ -35,16 +32,7 @@ pub(crate) fn of_one_disk(one: &str, other: &str) -> bool {
 
 /// Derives one mark. The node's ID is part of it, since a disk's name may occur more than once in a cluster.
 fn mark(cluster: &str, node: u16, name: &str) -> String {
-    let mut hash = Context::new(&SHA256);
-    for part in [cluster, &node.to_string(), name] {
-        hash.update(part.as_bytes());
-        hash.update(&[0]);
-    }
-    let mut hex = String::new();
-    for byte in &hash.finish().as_ref()[..15] {
-        // Writing to a string cannot fail.
-        let _ = write!(hex, "{byte:02x}");
-    }
+    let hex = sha256_hex(format!("{cluster}\0{node}\0{name}\0").as_bytes());
     // Version 8 and variant of a UUID with custom content (RFC 9562, 5.8).
     let part = |from: usize, to: usize| &hex[from..to];
     let (head, tail) = (format!("{}-{}", part(0, 8), part(8, 12)), part(20, 30));
