@@ -83,6 +83,14 @@ fn view(vm: &Vm, seen: [Option<(u64, RunState)>; 2]) -> VmView {
 }
 
 #[test]
+fn a_vm_does_not_run_between_two_starts() {
+    let mut vm = vm();
+    vm.place.start = None;
+    let left = Some((2, RunState::Ended { why: Ended::Moved }));
+    assert_eq!(view(&vm, [left, None]).state, ViewState::Starting);
+}
+
+#[test]
 fn state_of_a_vm_follows_from_its_record_and_the_last_start() {
     let ended = |why| Some((2, RunState::Ended { why }));
     let running = || Some((2, RunState::Running));

@@ -190,6 +190,10 @@ fn state(record: &Vm, seen: Option<&RunState>) -> ViewState {
     match seen {
         Some(RunState::Running | RunState::Paused) if !on => ViewState::Stopping,
         Some(RunState::Paused) => ViewState::Paused,
+        // The start is over, and the VM's next node still reports that it does not have that start.
+        Some(RunState::Ended { why: Ended::Moved }) if on && record.place.start.is_none() => {
+            ViewState::Starting
+        }
         // A VM that has moved runs on its new node, whose report follows.
         Some(RunState::Running | RunState::Ended { why: Ended::Moved }) if on => ViewState::Running,
         Some(RunState::Ended { why: Ended::Crashed } | RunState::Failed { .. }) if on => {
