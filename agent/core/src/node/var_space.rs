@@ -44,8 +44,6 @@ pub const LOG_QUEUE: Share = Share { permille: 10, most: 256 };
 pub const ZOOKEEPER_LOG: Share = Share { permille: 15, most: 1024 };
 /// Temporary files of one query (`temp_file_limit`).
 pub const POSTGRES_TEMPORARY: Share = Share { permille: 50, most: 16 << 10 };
-/// WAL that is kept for a replica (`max_slot_wal_keep_size`). A replica that is further behind gets a new copy.
-pub const POSTGRES_SLOTS: Share = Share { permille: 200, most: 1 << 20 };
 /// Space that the journal (`SystemKeepFree`) and downloads of releases leave free.
 pub const FREE: Share = Share { permille: 50, most: 1024 };
 

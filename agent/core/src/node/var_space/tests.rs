@@ -13,9 +13,10 @@ fn shares_leave_most_of_the_smallest_var_to_data() {
     let cleaned = CLEANED.iter().map(|it| it.share.of(size)).sum::<u64>();
     // The logs since the third last snapshot, and the current one.
     let zookeeper = 4 * ZOOKEEPER_LOG.of(size);
-    let others = [JOURNAL, LOG_QUEUE, POSTGRES_TEMPORARY, POSTGRES_SLOTS, FREE];
+    let others = [JOURNAL, LOG_QUEUE, POSTGRES_TEMPORARY, FREE];
     let all = cleaned + zookeeper + others.map(|share| share.of(size)).iter().sum::<u64>();
-    assert!(all < size * 6 / 10, "{}", super::size(all));
+    // WAL for absent replicas of Postgres may take a further tenth.
+    assert!(all < size * 4 / 10, "{}", super::size(all));
 }
 
 #[test]
