@@ -19,6 +19,8 @@ use uuid::Uuid;
 
 pub mod clock; // the clocks of the kernel
 pub mod fs; // whole files
+#[cfg(feature = "log")]
+pub mod log; // destination of log lines
 pub mod net; // connections without TLS
 pub mod program; // other programs
 pub mod task; // tasks that belong to the process of their creator

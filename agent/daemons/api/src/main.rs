@@ -4,13 +4,11 @@ use std::process::ExitCode;
 
 use trilith_core::node::services::owned::api::SECRETS;
 
-mod log; // destination of log lines
-
 /// The exit status without settings (sysexits.h: a configuration error).
 const NO_SETTINGS: u8 = 78;
 
 fn main() -> ExitCode {
-    log::start();
+    trilith_host::log::start("trilith-api");
     if std::env::args_os().nth(1).is_some_and(|it| it == "user-data") {
         let Err(error) = trilith_api::answer_responder() else { return ExitCode::SUCCESS };
         tracing::error!("cannot read the user data of a VM for the metadata service: {error}");

@@ -2,13 +2,11 @@
 
 use std::process::ExitCode;
 
-mod log; // destination of log lines
-
 /// The exit status without settings (sysexits.h: a configuration error).
 const NO_SETTINGS: u8 = 78;
 
 fn main() -> ExitCode {
-    log::start();
+    trilith_host::log::start("trilith-controller");
     let settings = match trilith_controller::settings() {
         Ok(settings) => settings,
         Err(error) => {

@@ -19,7 +19,6 @@ mod graphs; // named queries of Prometheus
 mod history; // events in Postgres
 mod journal; // follows crashes and requests in the journal
 mod lead; // the election, and the work of the leader
-mod log; // destination of log lines
 mod logs; // searches the journals of all nodes
 mod measure; // measures this node
 mod monitor; // data that all tasks share
@@ -35,7 +34,7 @@ fn main() -> ExitCode {
     if std::env::args().nth(1).as_deref() == Some("snmp") {
         return snmp::serve().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
     }
-    log::start();
+    trilith_host::log::start("trilith-monitor");
     // Several cryptography providers are linked, so rustls needs an explicit choice. This fails only if one is set already.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
