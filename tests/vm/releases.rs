@@ -134,7 +134,7 @@ fn initrds_are_packed_again_byte_for_byte() -> Result<()> {
     let manifest = operator.manifest(&operator::version(&next)?)?;
     let delta = manifest.uki.deltas.first().context("there is no delta")?;
     let inside = delta.pieces.iter().filter(|piece| piece.inside.is_some()).count();
-    ensure!(inside == 3, "{:?}", delta.pieces);
+    ensure!(inside == 4, "{:?}", delta.pieces);
     ensure!(delta.pieces.iter().any(|it| it.in_root.is_some()), "the kernel would come twice");
     Ok(())
 }

@@ -40,7 +40,7 @@ impl Parts<'_> {
     /// The key of the image: a digest of all its inputs.
     pub(crate) fn key(&self, place: &Place) -> Result<String> {
         let Self { release, packages, drivers: _, initrd, agent, site } = self;
-        let mut key = Key::new("image 2").text(&packages.key);
+        let mut key = Key::new("image 3").text(&packages.key);
         key = key.text(&release.name()).text(&release.epoch.to_string());
         if let Some(initrd) = initrd {
             key = key.tree(initrd)?;
@@ -79,10 +79,11 @@ pub(crate) fn make(
     if let Some(base) = base {
         progress.step("image: mkosi (root, hash tree, UKI, disk)");
         command.arg("--initrd").arg(base);
-        command.arg("--initrd").arg(initrd::programs(place, tools, agent)?);
         for archive in ["disks.cpio.zst", "cards.cpio.zst"] {
             command.arg("--initrd").arg(drivers.join(archive));
         }
+        // Last, because a delta pairs compressed archives by their position, and older releases have only the three above.
+        command.arg("--initrd").arg(initrd::programs(place, tools, agent)?);
     } else {
         progress.step("image: mkosi (root)");
         command.arg("--bootable=no");

@@ -48,14 +48,15 @@ pub(crate) fn make(
     Ok(path)
 }
 
-/// Packs the agent's programs for the initrd into a second archive, which the kernel unpacks over the first. They
-/// change often, and building the first archive takes a minute. The same programs give the same bytes.
+/// Packs the agent's programs for the initrd into a further archive, which the kernel unpacks over the first. They
+/// change often, and building the first archive takes a minute. The same programs give the same bytes. The level of
+/// compression is that of `CompressLevel=` in `mkosi.conf`, which nodes repeat when they apply a delta.
 pub(crate) fn programs(place: &Place, tools: &Tools, agent: &Agent) -> Result<PathBuf> {
-    let archive = place.kept.join("initrd-programs.cpio");
+    let archive = place.kept.join("initrd-programs.cpio.zst");
     let script = "cd \"$1\" && find . -exec touch --no-dereference --date @0 {} + && find . | LC_ALL=C sort |
-        cpio --quiet --create --format=newc --reproducible --owner=+0:+0 > \"$2\"";
-    let mut command = tools.command("sh");
-    command.args(["-euc", script, "sh"]).arg(&agent.initrd).arg(&archive);
+        cpio --quiet --create --format=newc --reproducible --owner=+0:+0 | zstd -q -8 -T0 > \"$2\"";
+    let mut command = tools.command("bash");
+    command.args(["-o", "pipefail", "-euc", script, "bash"]).arg(&agent.initrd).arg(&archive);
     exec::run(&mut command, &place.log("initrd-programs"), &[])?;
     Ok(archive)
 }
