@@ -2,6 +2,8 @@
 # Common functions, which every command here loads: strict mode, the repository as working directory, progress lines,
 # and the installation of missing packages. Needs Debian 12 or 13, root and a Rust toolchain.
 set -euo pipefail
+# Nodes in containers and the Debian package get files from here, which other users must be able to read.
+umask 022
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 export CARGO_TERM_COLOR=${CARGO_TERM_COLOR:-never}

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Parser;
+use nix::sys::stat::{Mode, umask};
 use trilith_lab::lab::Release;
 use trilith_lab::rehearsal::{Order, rehearse};
 
@@ -38,6 +39,8 @@ fn release(text: &str) -> Result<Release, String> {
 
 fn main() -> ExitCode {
     let Cli { file, from, to, json, limit } = Cli::parse();
+    // Services on the nodes read the files of the lab as other users.
+    umask(Mode::S_IWGRP | Mode::S_IWOTH);
     let order = Order { file, from, to, json, limit: limit.map(Duration::from_mins) };
     match rehearse(&order, &mut stdout()) {
         Ok(summary) if summary.troubles().is_empty() => ExitCode::SUCCESS,
