@@ -15,6 +15,7 @@ mod kernel; // the stable kernel, or that of the backports
 mod key; // digests of inputs
 mod libraries; // finds missing shared libraries
 mod mkosi; // the common mkosi command line
+mod modes; // file modes that do not depend on the umask
 mod packages; // the package layer
 mod place; // folders and the lock
 mod previous; // Ceph of the previous release of Debian
@@ -162,6 +163,7 @@ enum Step {
 /// It cannot be created, or another build runs here.
 pub(crate) fn make_tools(mirror: Option<&str>) -> Result<()> {
     let place = Place::find(Architecture::default())?;
+    let _umask = modes::Umask::set();
     tools::make(&place, &Progress::start(), mirror, false).map(drop)
 }
 
@@ -182,6 +184,7 @@ pub(crate) fn run(options: Options) -> Result<Exit> {
     let folder = output.unwrap_or_else(|| place.target.join("image"));
     fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
     let artifacts = Artifacts { folder: folder.canonicalize()?, name: release.name() };
+    let _umask = modes::Umask::set();
 
     progress.step(&format!("building {} from {}", release.name(), place.top.display()));
     space::check(&place, &artifacts)?;

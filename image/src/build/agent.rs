@@ -1,6 +1,5 @@
 //! Builds the agent's programs in the tools tree, with the host's Rust toolchain and Debian 13's libraries.
 
-use std::collections::BTreeSet;
 use std::env;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,6 +8,7 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 
 use super::cross;
+use super::modes;
 use super::place::{self, Place};
 use super::tools::Tools;
 use super::web;
@@ -162,36 +162,14 @@ fn packages() -> impl Iterator<Item = &'static str> {
     CRATES.iter().flat_map(|name| ["--package", name])
 }
 
-/// Copies programs into their folders below `tree`, and removes those that an earlier build has left there under names
-/// that are no longer used.
+/// Replaces `tree` by one with the programs in their folders.
 fn install_all(compiled: &Path, programs: &[(&str, &str)], tree: &Path) -> Result<()> {
+    place::remove(tree)?;
     for (program, below) in programs {
-        install(&compiled.join(program), &tree.join(below).join(program))?;
+        let folder = tree.join(below);
+        fs::create_dir_all(&folder)?;
+        modes::copy(&compiled.join(program), &folder.join(program))?;
     }
-    let folders: BTreeSet<&str> = programs.iter().map(|(_, below)| *below).collect();
-    for below in folders {
-        for entry in fs::read_dir(tree.join(below))?.filter_map(Result::ok) {
-            let name = entry.file_name();
-            let is_used = programs.iter().any(|(program, it)| *it == below && name == **program);
-            if !is_used && entry.path().is_file() {
-                fs::remove_file(entry.path())?;
-            }
-        }
-    }
-    Ok(())
-}
-
-/// Copies a program, but only if its content has changed. The modification time has no effect on the image.
-fn install(program: &Path, to: &Path) -> Result<()> {
-    let new =
-        fs::read(program).with_context(|| format!("cargo did not build {}", program.display()))?;
-    if fs::read(to).is_ok_and(|old| old == new) {
-        return Ok(());
-    }
-    if let Some(folder) = to.parent() {
-        fs::create_dir_all(folder)?;
-    }
-    fs::copy(program, to).with_context(|| format!("cannot write {}", to.display()))?;
     Ok(())
 }
 

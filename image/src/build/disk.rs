@@ -48,7 +48,7 @@ impl Parts<'_> {
         key = key
             .tree(&agent.initrd)?
             .tree(&agent.tree)?
-            .tree(&place.top.join("mkosi.conf"))?
+            .tree(&place.config().join("mkosi.conf"))?
             .tree(&place.of_architecture("mkosi.conf"))?;
         for overlay in ["rootfs", "both", "repart", "install", "seal", "drivers"] {
             key = key.tree(&place.overlay(overlay))?;
@@ -73,7 +73,7 @@ pub(crate) fn make(
 ) -> Result<PathBuf> {
     let output = place.fresh("image")?;
     let Parts { release, packages, drivers, initrd: base, agent, site } = parts;
-    let mut command = mkosi::command(place, tools, packages.debian, &place.top);
+    let mut command = mkosi::command(place, tools, packages.debian, &place.config());
     command.arg("--include").arg(place.of_architecture("mkosi.conf"));
     command.arg("--base-tree").arg(&packages.root);
     if let Some(base) = base {
@@ -82,7 +82,7 @@ pub(crate) fn make(
         for archive in ["disks.cpio.zst", "cards.cpio.zst"] {
             command.arg("--initrd").arg(drivers.join(archive));
         }
-        // Last, because a delta pairs compressed archives by their position, and older releases have only the three above.
+        // Last, because a delta pairs compressed archives by their position, and older releases do not compress this one.
         command.arg("--initrd").arg(initrd::programs(place, tools, agent)?);
     } else {
         progress.step("image: mkosi (root)");

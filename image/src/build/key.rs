@@ -59,11 +59,11 @@ impl Key {
             self.part(b"absent");
             return Ok(());
         };
+        // The mode includes the kind of the entry.
+        self.part(&meta.permissions().mode().to_le_bytes());
         if meta.is_symlink() {
-            self.part(b"link");
             self.part(path.read_link()?.as_os_str().as_bytes());
         } else if meta.is_dir() {
-            self.part(b"folder");
             let mut names = fs::read_dir(path)?
                 .map(|entry| entry.map(|entry| entry.file_name()))
                 .collect::<Result<Vec<_>, _>>()?;
@@ -74,7 +74,6 @@ impl Key {
                 self.add(&path.join(name))?;
             }
         } else {
-            self.part(if meta.permissions().mode() & 0o111 == 0 { b"file" } else { b"program" });
             self.part(&fs::read(path)?);
         }
         Ok(())
@@ -104,10 +103,12 @@ mod tests {
         let one = key();
         fs::set_permissions(folder.join("a"), fs::Permissions::from_mode(0o755)).unwrap();
         let program = key();
+        fs::set_permissions(folder.join("a"), fs::Permissions::from_mode(0o700)).unwrap();
+        let private = key();
         fs::rename(folder.join("a"), folder.join("b")).unwrap();
         let renamed = key();
         fs::remove_dir_all(&folder).unwrap();
-        let keys = [empty, one, program, renamed, key()];
+        let keys = [empty, one, program, private, renamed, key()];
         let distinct: std::collections::BTreeSet<_> = keys.iter().collect();
         assert_eq!(distinct.len(), keys.len());
     }

@@ -2,13 +2,14 @@
 
 use std::env;
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use trilith_core::types::architecture::Architecture;
 
 use super::debian::Debian;
-use super::embedded;
+use super::{embedded, modes};
 
 /// The folders of one build, locked for it.
 pub(crate) struct Place {
@@ -50,7 +51,21 @@ impl Place {
         if repository.is_none() {
             place.top = embedded::unpack(&place)?;
         }
+        // New folders would inherit the set-group-ID bit of a shared checkout.
+        let mode = place.kept.metadata()?.permissions().mode();
+        fs::set_permissions(&place.kept, fs::Permissions::from_mode(mode & 0o777))?;
+        let copy = place.fresh("config")?;
+        for name in ["mkosi.conf", "overlays"] {
+            modes::copy(&place.top.join(name), &copy.join(name))?;
+        }
+        remove(&place.config())?;
+        fs::rename(copy, place.config()).context("cannot put the overlays in place")?;
         Ok(place)
+    }
+
+    /// Returns the folder with this build's copy of `mkosi.conf` and `overlays/`, which has the modes for the image.
+    pub(crate) fn config(&self) -> PathBuf {
+        self.kept.join("config")
     }
 
     /// Returns the folder with compiled programs of the nodes, which the Debian package has, for builds outside the
@@ -60,9 +75,9 @@ impl Place {
         (self.top.starts_with(&self.kept) && folder.is_dir()).then_some(folder)
     }
 
-    /// Returns a path below `overlays/` of the sources.
+    /// Returns a path below the copy of `overlays/`.
     pub(crate) fn overlay(&self, name: &str) -> PathBuf {
-        self.top.join("overlays").join(name)
+        self.config().join("overlays").join(name)
     }
 
     /// Whether the image is for other processors than that of the host.

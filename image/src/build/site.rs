@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::debian::Debian;
 use super::mkosi;
+use super::modes;
 use super::place::Place;
 use super::tools::Tools;
 use crate::exec;
@@ -41,6 +42,12 @@ impl Site {
         }
         if found == 0 {
             bail!("{} contains neither mkosi.conf nor rootfs/", folder.display());
+        }
+        if let Some(path) = modes::private(&folder.join("rootfs")) {
+            eprintln!(
+                "warning: on the nodes, only root may be able to read {}. Unless you want that, run `chmod -R a+rX` on rootfs/",
+                path.display()
+            );
         }
         Ok(Self { folder })
     }
