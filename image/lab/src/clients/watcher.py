@@ -23,11 +23,11 @@ class Asked:
 
     def go_on(self):
         while True:
-            now = time.time()
-            second = int(now) + 1
-            time.sleep(second - now)
-            while time.time() < second + SOON and not self.has_answered(second):
-                time.sleep(AGAIN)
+            begin = time.time()
+            second = int(begin)
+            # A query may end in the next second, which still needs its own.
+            due = second + 1 if self.has_answered(second) else begin + AGAIN
+            time.sleep(max(0.0, due - time.time()))
 
     def has_answered(self, second):
         try:
@@ -44,11 +44,15 @@ def zookeeper(address):
     context.check_hostname = False
     context.load_cert_chain("/mnt/node.pem", "/mnt/node.key")
 
+    def runs() -> None:
+        RUNNING.setdefault(int(time.time()), set()).add(address)
+
     def ask():
         # A server outside the quorum closes the connection.
         with socket.create_connection((address, 2281), timeout=SOON) as plain:
-            RUNNING.setdefault(int(time.time()), set()).add(address)
+            runs()
             with context.wrap_socket(plain) as stream:
+                runs()
                 stream.sendall(b"srvr")
                 text = b""
                 while part := stream.recv(4096):
@@ -133,4 +137,5 @@ def main():
     os._exit(0)
 
 
-main()
+if __name__ == "__main__":
+    main()

@@ -107,3 +107,38 @@ impl Watchers {
         self.client.news()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+    use crate::command::run;
+
+    /// Prints the seconds of a simulated clock in which the watcher asks a member whose queries fail slowly.
+    const SLOW: &str = "
+import sys, threading, time
+from unittest.mock import Mock
+now, asked = 0.0, set()
+def sleep(seconds):
+    global now
+    now += seconds
+def ask():
+    if now >= 5:
+        print(*sorted(asked - {0}))
+        sys.exit()
+    asked.add(int(now))
+    sleep(0.75)
+    raise TimeoutError
+time.time, time.sleep, threading.Thread = lambda: now, sleep, Mock()
+watcher = {'__name__': 'watcher'}
+exec(sys.argv[1], watcher)
+watcher['Asked'](ask).go_on()
+";
+
+    #[test]
+    fn a_slow_member_is_asked_in_every_second() {
+        let asked = run(Command::new("python3").args(["-c", SLOW, PROGRAM])).unwrap();
+        assert_eq!(asked.trim(), "1 2 3 4");
+    }
+}
