@@ -131,14 +131,24 @@ fn advice(nodes: &[&str]) -> String {
     }
 }
 
+/// Whether the majority is lost because other nodes than these are away. Then no member serves, whatever its own fault is.
+fn are_bystanders(answers: &Answers, is_one: impl Fn(&NodeName) -> bool) -> bool {
+    let coordinators = || answers.nodes.iter().filter(|(_, it)| it.coordinator);
+    let away = || coordinators().filter(|(id, _)| answers.is_away(**id));
+    2 * away().count() >= coordinators().count() && !away().any(|(_, it)| is_one(&it.name))
+}
+
 fn consequence(
     answers: &Answers,
     overview: &Overview,
     fault: Fault<'_>,
     nodes: &[&NodeName],
 ) -> (Urgency, String) {
-    let affected =
-        || overview.quorums.iter().filter(|it| it.missing().any(|name| nodes.contains(&name)));
+    let is_bystander = are_bystanders(answers, |name| nodes.contains(&name));
+    let affected = || {
+        let quorums = overview.quorums.iter().filter(|_| !is_bystander);
+        quorums.filter(|it| it.missing().any(|name| nodes.contains(&name)))
+    };
     let lost: Vec<&str> = affected()
         .filter(|it| it.state == QuorumState::Lost)
         .map(|it| it.service.title())
@@ -189,10 +199,7 @@ pub(super) fn fold(
     let mut symptoms: Vec<Vec<Attention>> = vec![Vec::new(); faults.len()];
     let mut rest = Vec::new();
     for mut problem in others {
-        let cause = faults
-            .iter()
-            .zip(&mut symptoms)
-            .find(|(it, _)| it.is_fault() && explains(answers, &it.nodes, &problem));
+        let cause = faults.iter().zip(&mut symptoms).find(|(it, _)| causes(answers, it, &problem));
         if let Some((_, own)) = cause {
             own.push(problem);
         } else {
@@ -203,6 +210,14 @@ pub(super) fn fold(
     faults.iter_mut().zip(symptoms).for_each(|(fault, symptoms)| absorb(fault, symptoms));
     faults.extend(rest);
     faults
+}
+
+/// Whether a problem counts as a symptom of this fault.
+fn causes(answers: &Answers, fault: &Attention, problem: &Attention) -> bool {
+    let is_bystander = || are_bystanders(answers, |name| fault.nodes.contains(name));
+    fault.is_fault()
+        && explains(answers, &fault.nodes, problem)
+        && !(matches!(problem.cause, Cause::Quorum | Cause::Data) && is_bystander())
 }
 
 fn absorb(fault: &mut Attention, symptoms: Vec<Attention>) {
@@ -235,5 +250,25 @@ fn explains(answers: &Answers, nodes: &[NodeName], problem: &Attention) -> bool 
         (Cause::Subject, Some(Var::NAME | Pools::NAME)) => false,
         (Cause::Subject | Cause::Vm | Cause::Networks | Cause::Availability, _) => is_there,
         _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::sample;
+    use super::*;
+
+    #[test]
+    fn a_fault_of_the_last_coordinator_is_not_blamed_for_the_lost_majority() {
+        for others in ["leaving: []", "leaving: [1]", "leaving: [1, 2]", "fenced: [1, 2]"] {
+            for fault in ["hung: [prometheus]", "crashed: [ssh]", "unclean: true"] {
+                let observed = format!("observed: {{{others}, vitals: {{3: {{{fault}}}}}}}");
+                let case = format!("{{nodes: 3, silent: {{1: gone, 2: gone}}, {observed}}}");
+                let all = sample(&case).attention;
+                let own = all.iter().find(|it| it.is_fault() && it.text.contains("n3")).unwrap();
+                assert_eq!(own.urgency, Urgency::Risk, "{case}: {own:?}");
+                assert!(all.iter().any(|it| it.urgency == Urgency::Outage), "{case}: {all:?}");
+            }
+        }
     }
 }
