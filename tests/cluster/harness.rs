@@ -1,6 +1,7 @@
 //! Tests the container lab itself.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::Command;
 use std::time::Duration;
@@ -67,6 +68,8 @@ fn nodes_reach_each_other_except_across_a_partition() -> Result<()> {
 #[test]
 fn a_node_keeps_its_data_in_a_power_cut_and_loses_it_when_wiped() -> Result<()> {
     let lab = up(2)?;
+    let above = lab.scratch()?.path().with_file_name("");
+    ensure!(fs::metadata(above)?.mode() & 0o777 == 0o700, "other users can read the lab's secrets");
     let node = lab.node("n1")?;
     let id = node.shell("cat /etc/machine-id")?;
     ensure!(id.trim().len() == 32 && id != lab.node("n2")?.shell("cat /etc/machine-id")?);

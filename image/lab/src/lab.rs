@@ -138,7 +138,10 @@ impl Lab {
             fs::remove_dir_all(folder)
                 .with_context(|| format!("cannot remove {}", folder.display()))?;
         }
-        fs::create_dir_all(folder).with_context(|| format!("cannot make {}", folder.display()))?;
+        // The secrets in it give root access to the containers.
+        fs::create_dir_all(folder)
+            .and_then(|()| fs::set_permissions(folder, Permissions::from_mode(0o700)))
+            .with_context(|| format!("cannot make {}", folder.display()))?;
         let folder = folder.canonicalize()?;
         let child = begin(&folder, spec, tied).inspect_err(|_| {
             // The first error matters; errors of the cleanup are ignored.
