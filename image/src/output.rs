@@ -28,14 +28,17 @@ const BEGINNING: u64 = 1 << 20;
 enum Readers {
     Owner,
     Everyone,
+    /// Everyone, whatever the umask is.
+    WebServer,
 }
 
 impl Readers {
-    /// Returns the permissions of the file. The umask limits them further.
+    /// Returns the permissions with which the file is created. The umask limits them further.
     fn permissions(self) -> Permissions {
         Permissions::from_mode(match self {
             Self::Owner => 0o600,
             Self::Everyone => 0o666,
+            Self::WebServer => 0o644,
         })
     }
 }
@@ -52,6 +55,11 @@ pub(crate) fn write_private(path: &Path, content: &[u8]) -> Result<()> {
 /// Writes a file that everyone can read, like [`write_private`].
 pub(crate) fn write_public(path: &Path, content: &[u8]) -> Result<()> {
     write(path, content, Readers::Everyone)
+}
+
+/// Writes a file for a web server, which may run as any user. Unlike with [`write_public`], the umask has no effect.
+pub(crate) fn write_served(path: &Path, content: &[u8]) -> Result<()> {
+    write(path, content, Readers::WebServer)
 }
 
 fn write(path: &Path, content: &[u8], readers: Readers) -> Result<()> {
@@ -133,6 +141,10 @@ fn beside(path: &Path, content: &[u8], readers: Readers) -> Result<NamedTempFile
     // The message of tempfile contains the temporary name.
     let mut new = new.map_err(|error| io::Error::from(error.kind()))?;
     new.as_file_mut().write_all(content)?;
+    if matches!(readers, Readers::WebServer) {
+        // Some file systems, such as FAT, have no permissions.
+        let _set = new.as_file().set_permissions(readers.permissions());
+    }
     if let (Kind::Encrypted, Ok(old)) = (Kind::of(content), fs::metadata(path)) {
         // After `sudo trilith`, a secrets file still belongs to its user. Readable secrets are never given to the owner
         // of an existing file. Only root can change the owner.

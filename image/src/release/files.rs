@@ -1,7 +1,8 @@
 //! Puts complete files in place, and calculates digests.
 
-use std::fs::{self, File};
+use std::fs::{self, File, Permissions};
 use std::io::{self, Read};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
@@ -22,6 +23,18 @@ pub(crate) fn settle(new: &Path, path: &Path) -> io::Result<()> {
 /// Creates a folder and the folders above it.
 pub(crate) fn make_folder(path: &Path) -> Result<()> {
     fs::create_dir_all(path).with_context(|| format!("cannot create {}", path.display()))
+}
+
+/// Creates a folder that a web server can read, whatever the umask is. An existing one keeps its permissions.
+pub(super) fn make_served_folder(path: &Path) -> Result<()> {
+    if path.is_dir() {
+        return Ok(());
+    }
+    make_folder(path)?;
+    let readable = Permissions::from_mode(fs::metadata(path)?.permissions().mode() | 0o755);
+    // Some file systems, such as FAT, have no permissions.
+    let _set = fs::set_permissions(path, readable);
+    Ok(())
 }
 
 /// Returns the SHA-256 digest of a file, and its size. On a CPU without instructions for SHA, ring is faster than sha2.

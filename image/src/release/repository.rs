@@ -27,7 +27,7 @@ use super::keys::tuf::{Roots, SPECIFICATION, days_from_now, signers};
 use super::store::Store;
 use super::{channel, files};
 use crate::build::hex;
-use crate::output::write_public;
+use crate::output::write_served;
 
 /// The key in the metadata of a release's manifest with the fingerprint of its build
 /// ([`super::source::Source::fingerprint`]).
@@ -341,7 +341,7 @@ impl Repository {
         lifetimes: &Lifetimes,
     ) -> Result<()> {
         let metadata = self.folder.join("metadata");
-        files::make_folder(&metadata)?;
+        files::make_served_folder(&metadata)?;
         let root = &self.roots.newest;
         let targets = match (targets, &self.now) {
             (Some(targets), _) => sign(targets, root, online).await?.signed().clone(),
@@ -391,7 +391,7 @@ fn put(path: &Path, content: &[u8]) -> Result<()> {
     if fs::read(path).is_ok_and(|there| there == content) {
         return Ok(());
     }
-    write_public(path, content).with_context(|| format!("cannot write {}", path.display()))
+    write_served(path, content).with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// Formats signed metadata for a file. tough does this only for metadata that it has just signed.

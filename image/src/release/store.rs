@@ -23,7 +23,7 @@ pub(super) struct Store {
 impl Store {
     /// Creates an empty list of targets for this folder.
     pub(super) fn new(folder: &Path) -> Result<Self> {
-        files::make_folder(folder)?;
+        files::make_served_folder(folder)?;
         Ok(Self { folder: folder.to_owned(), targets: HashMap::new() })
     }
 

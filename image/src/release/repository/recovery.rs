@@ -21,7 +21,7 @@ impl Repository {
         if self.now.as_ref().is_some_and(|now| now.timestamp.version >= copy.timestamp.version) {
             return Ok(());
         }
-        files::make_folder(&self.targets())?;
+        files::make_served_folder(&self.targets())?;
         let mut listed = std::mem::take(&mut copy.targets.signed.targets);
         listed.retain(|name, _| DESCRIPTIONS.iter().any(|end| name.raw().ends_with(*end)));
         for (name, target) in listed {

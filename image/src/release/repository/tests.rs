@@ -1,6 +1,7 @@
 //! Tests of a folder of releases with a client: tough, over plain HTTP.
 
 mod lost; // the recovery of a lost folder
+mod modes; // who can read the folder
 
 use std::net::TcpListener;
 use std::thread;
