@@ -10,6 +10,10 @@ use crate::types::status::trial::Verdict;
 /// The unit whose failure is not worth a reboot: no other service needs it, and the status reports it.
 const DISPENSABLE: &str = "trilith-snmp.service";
 
+/// The number of OSDs, sessions or problems that are named. A coordinator has a session with every node, and the verdict
+/// must fit into its entry in ZooKeeper.
+const NAMED: usize = 3;
+
 /// What is missing compared with the state before the upgrade.
 #[derive(Default)]
 struct Missing {
@@ -116,11 +120,19 @@ fn quorums(was: &Parts, is: &Parts, status: &NodeStatus, missing: &mut Missing) 
     if lost(&was.patroni, &is.patroni) {
         say("patroni", "this node's Postgres led or streamed");
     }
-    for number in was.osds.difference(&is.osds) {
+    let osds: Vec<_> = was.osds.difference(&is.osds).collect();
+    for number in osds.iter().take(NAMED) {
         say("osds", &format!("OSD {number} was up"));
     }
-    for name in was.bgp.difference(&is.bgp).filter(|name| !excused(name, was, is, status)) {
+    let sessions: Vec<_> =
+        was.bgp.difference(&is.bgp).filter(|name| !excused(name, was, is, status)).collect();
+    for name in sessions.iter().take(NAMED) {
         say("frr", &format!("the session with {name} was established"));
+    }
+    for (name, what, count) in [("osds", "OSDs", osds.len()), ("frr", "sessions", sessions.len())] {
+        if count > NAMED {
+            missing.shared.push(format!("{name}: {count} {what} are missing in all"));
+        }
     }
 }
 
@@ -172,6 +184,10 @@ fn in_quorum(is: &Parts) -> Option<&'static str> {
 fn state(status: &NodeStatus, name: &str) -> String {
     match status.subjects.get(name).map(|subject| &subject.state) {
         None | Some(State::Converged | State::Running) => String::new(),
+        Some(State::Degraded { problems }) if problems.len() > NAMED => {
+            let first = State::Degraded { problems: problems[..NAMED].to_vec() };
+            format!(" ({first}; and {} more)", problems.len() - NAMED)
+        }
         Some(state) => format!(" ({state})"),
     }
 }

@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::*;
-use crate::types::status::ServiceRole;
+use crate::types::problem::Problem;
 use crate::types::status::tests::reworded;
 use crate::types::status::trial::{
     Failed, FailedList, NO_REASON, Spent, TrialFailure, TrialReport, TrialState, Verdict,
 };
+use crate::types::status::{ServiceRole, State};
 
 #[test]
 fn golden_verdicts() {
@@ -31,6 +32,21 @@ fn golden_verdicts() {
             (_, Err(error)) => format!("now: {error}\n"),
         }
     });
+}
+
+#[test]
+fn the_verdict_of_a_coordinator_without_its_thousand_sessions_is_short() {
+    let now = include_str!("../../../plans/health_check/session_not_established/now.yaml");
+    let mut now: Now = serde_yaml::from_str(now).unwrap();
+    let status = now.status.as_mut().unwrap();
+    let mut parts = Parts::of(status, &now.links);
+    parts.bgp = (0..1000).map(|number| format!("hv{number}")).collect();
+    let problem = |name: &String| Problem { object: name.clone(), reason: "is down".into() };
+    let problems = parts.bgp.iter().map(problem).collect();
+    status.subjects.get_mut("frr").unwrap().state = State::Degraded { problems };
+    let text = evaluate(&Before { parts, ..Before::unknown(version("2.0")) }, &now).to_string();
+    assert!(text.len() < 1000, "{} bytes", text.len());
+    assert!(text.ends_with("and 997 more); frr: 1000 sessions are missing in all"), "{text}");
 }
 
 fn shown(verdict: &Verdict) -> String {
