@@ -125,7 +125,9 @@ fn recover(it: &Setup, place: &str) -> Result<()> {
     refused(lab, "backup recover --start", "scratch is not restored: it has no intact backup")?;
     within(PATIENCE, || count(lab, "web").map(drop))?;
     say("figure: from empty servers to a running VM", since);
-    Ok(())
+    // A dump from before a replacement of the secrets has other passwords.
+    sql(lab, "n1", "alter role trilith_history password 'older'")?;
+    within(PATIENCE, || it.run("history").map(drop))
 }
 
 /// All files of the cluster in the store. The encryption gives a file other bytes each time that it is written.

@@ -1,9 +1,10 @@
 //! Sets the passwords of Postgres' accounts in the database of a leader.
 //!
-//! `psql` connects over the Unix socket. The passwords are checked once for each start of Postgres and for each set of
-//! passwords, since no other program changes them.
+//! `psql` connects over the Unix socket. The passwords are checked for each start of Postgres, for each set of
+//! passwords, and after [`RECHECK`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
 use ring::rand::{SecureRandom as _, SystemRandom};
 use trilith_core::config::secrets::Secret;
@@ -16,6 +17,9 @@ use crate::system::exec::{self, ExecError};
 const HISTORY: &str = "SET synchronous_commit = local;
     DO $$ BEGIN CREATE ROLE trilith_history LOGIN CONNECTION LIMIT 12; EXCEPTION WHEN duplicate_object THEN END $$;
     CREATE SCHEMA IF NOT EXISTS AUTHORIZATION trilith_history;";
+
+/// The time between two checks of unchanged passwords. Loading a dump brings back the passwords of its day.
+const RECHECK: Duration = Duration::from_mins(1);
 
 /// A failed query or change of the database.
 #[derive(Debug, thiserror::Error)]
@@ -39,6 +43,7 @@ pub(super) struct Accounts {
     passwords: BTreeMap<Account, Secret>,
     /// The start time and the timeline of the Postgres that has these passwords.
     right: Option<(Option<String>, Option<u64>)>,
+    checked: Option<Instant>,
 }
 
 impl Accounts {
@@ -50,7 +55,8 @@ impl Accounts {
     ) -> Result<BTreeSet<Account>, AccountError> {
         let Some(answer) = leading(server) else { return Ok(BTreeSet::new()) };
         let postgres = Some((answer.since.clone(), answer.timeline));
-        if self.passwords == desired.accounts && self.right == postgres {
+        let is_recent = self.checked.is_some_and(|it| it.elapsed() < RECHECK);
+        if is_recent && self.passwords == desired.accounts && self.right == postgres {
             return Ok(BTreeSet::new());
         }
         self.passwords.clone_from(&desired.accounts);
@@ -67,6 +73,7 @@ impl Accounts {
         let stale = self.passwords.iter().filter(|one| !fits(one)).map(|(account, _)| *account);
         let stale: BTreeSet<Account> = stale.collect();
         self.right = postgres.filter(|_| stale.is_empty());
+        self.checked = Some(Instant::now());
         Ok(stale)
     }
 
