@@ -12,6 +12,9 @@ use crate::types::status::hosting::{self, Hosting};
 use crate::types::vms::Spec;
 use crate::types::vms::features::Features;
 
+/// The largest number of nodes in the reason why a VM cannot move. The record of each such VM has that text.
+const NAMED: usize = 8;
+
 /// A VM that needs a node.
 #[derive(Clone, Copy)]
 pub(super) struct Need<'a> {
@@ -88,7 +91,10 @@ impl<'a> Need<'a> {
     }
 
     /// The reason why the VM cannot move, from the reason of each node.
-    pub(super) fn refusal(&self, nodes: &[String]) -> String {
+    pub(super) fn refusal(&self, all: impl IntoIterator<Item = String>) -> String {
+        let mut all = all.into_iter();
+        let mut nodes: Vec<String> = all.by_ref().take(NAMED).collect();
+        nodes.extend(all.next().map(|_| "the other nodes cannot have it either".into()));
         let nodes =
             if nodes.is_empty() { "there is no other node".into() } else { nodes.join("; ") };
         format!("it needs {} of memory on another node: {nodes}", size(self.takes()))
@@ -245,4 +251,19 @@ fn obstacle<'a>(own: &Hosting, vm: &hosting::Vm, other: &Hosting) -> Option<Obje
         return Some(Objection::Features(missing));
     }
     (vm.passthrough && !own.has_same_processor(other)).then_some(Objection::Processor)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::vms::decision::tests::started;
+    use crate::types::vms::Power;
+
+    #[test]
+    fn a_refusal_names_only_the_first_nodes() {
+        let vm = started(Power::On);
+        let text = |nodes| Need::of(&vm).refusal((1..=nodes).map(|it| format!("n{it} is full")));
+        assert!(text(8).ends_with("n8 is full"));
+        assert!(text(1000).ends_with("n8 is full; the other nodes cannot have it either"));
+    }
 }

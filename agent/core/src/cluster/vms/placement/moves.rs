@@ -148,7 +148,7 @@ pub(super) fn target<'a>(
         Fill::Safely => fitting.min_by_key(|it| (it.safe() < whole, it.room, it.id)),
         Fill::Tightly => fitting.min_by_key(|it| (it.room, it.id)),
     };
-    best.ok_or_else(|| need.refusal(&refused))
+    best.ok_or_else(|| need.refusal(refused))
 }
 
 #[cfg(test)]

@@ -21,9 +21,6 @@ use crate::types::networks;
 use crate::types::status::hosting::{self, Hosting};
 use crate::types::vms::Spec;
 
-/// The largest number of nodes in the reason why a VM cannot move.
-const NAMED: usize = 8;
-
 /// The data for rules and reservations. Without any, a rollout goes by the reports alone.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Records {
@@ -290,15 +287,10 @@ fn refusal(vm: &Leaving<'_>, targets: &[Target<'_>]) -> String {
     if targets.is_empty() {
         return "no other node answers with a proven release and its free memory".into();
     }
-    let mut reasons = Vec::new();
-    for Target { reported, .. } in targets.iter().take(NAMED) {
-        let why = reported.objections(&vm.reported).into_iter().next();
-        reasons.extend(why.map(|why| format!("{} {why}", reported.node.name)));
-    }
-    if targets.len() > NAMED {
-        reasons.push("the other nodes cannot have it either".into());
-    }
-    vm.reported.refusal(&reasons)
+    vm.reported.refusal(targets.iter().filter_map(|Target { reported, .. }| {
+        let why = reported.objections(&vm.reported).into_iter().next()?;
+        Some(format!("{} {why}", reported.node.name))
+    }))
 }
 
 #[cfg(test)]
