@@ -3,7 +3,7 @@
 //!
 //! Patroni sends no events. It is queried at a regular interval, and at once when its process ends (an idle connection
 //! shows that) or when another coordinator reports a change. In the steady state that is two requests per [`PERIOD`] on
-//! each coordinator, and neither makes Patroni query ZooKeeper.
+//! each coordinator, and neither makes Patroni query ZooKeeper. The leader also checks its passwords once a minute.
 
 use std::collections::BTreeSet;
 use std::path::Path;
