@@ -1,6 +1,7 @@
 //! `trilith upgrade`: starts, changes and follows a rollout.
 
 mod majors; // upgrades of Ceph and Postgres to another major version
+mod news; // the lines that follow a rollout
 mod packages; // packages that change between two releases
 mod routine; // `--build`
 mod upload; // sends a release to the coordinators
@@ -391,10 +392,10 @@ fn changes(view: &View, shown: &mut BTreeMap<String, String>) -> (String, Option
     let Some(request) = &view.request else {
         return ("there is no rollout\n".into(), Some(Exit::Ok));
     };
-    let mut text = String::new();
+    let mut changed = Vec::new();
     let mut say = |name: &str, what: String| {
         if shown.get(name) != Some(&what) {
-            text.extend([name, ": ", &what, "\n"]);
+            changed.push((name.to_owned(), what.clone()));
         }
         shown.insert(name.to_owned(), what);
     };
@@ -417,12 +418,12 @@ fn changes(view: &View, shown: &mut BTreeMap<String, String>) -> (String, Option
     }
     if view.is_over(request) {
         say("rollout", format!("all nodes run {}", request.version));
-        return (text, Some(Exit::Ok));
+        return (news::text(&changed), Some(Exit::Ok));
     }
     let halted = view.nodes.keys().any(|id| matches!(next(*id, view), Next::Halted(_)));
     let ended = halted || request.state != RequestState::Running;
     let exit = if halted { Exit::Failed } else { Exit::Ok };
-    (text, (ended && view.upgrading.is_none()).then_some(exit))
+    (news::text(&changed), (ended && view.upgrading.is_none()).then_some(exit))
 }
 
 #[cfg(test)]

@@ -342,6 +342,9 @@ impl NodeUpgrade {
     }
 }
 
+/// The largest number of reasons in the text of a node that waits. It may wait for every other node.
+const NAMED: usize = 12;
+
 impl fmt::Display for Next {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let all = |problems: &[Problem]| {
@@ -349,6 +352,9 @@ impl fmt::Display for Next {
         };
         match self {
             Self::Do(step) => step.fmt(f),
+            Self::Wait(reasons) if reasons.len() > NAMED => {
+                write!(f, "waits: {}; and {} more", all(&reasons[..NAMED]), reasons.len() - NAMED)
+            }
             Self::Wait(reasons) => write!(f, "waits: {}", all(reasons)),
             Self::Halted(reasons) => write!(f, "halted: {}", all(reasons)),
             Self::Rest => f.write_str("rests"),
