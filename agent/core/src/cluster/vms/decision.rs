@@ -301,7 +301,11 @@ fn decide(vm: &Vm, view: &View, wait: Option<Wait<'_>>, twins: &[NodeId]) -> Opt
         }
         Found::Sought(targets) => change(vm, Vm { targets, ..vm.clone() }),
         Found::Silent(node) => tell(vm, &silence(node, view)),
-        Found::Unclear { restarted } => Some(ask(vm, view, restarted)),
+        Found::Unclear { restarted } => {
+            // Until the targets have answered, the VM may have the disks open itself, on its new node.
+            let is_lost = targets::is_denied(vm, |id| view.nodes.get(&id)?.report.as_ref());
+            Some(ask(vm, view, restarted || is_lost))
+        }
         Found::Over(Over::Off) => off(vm, view, wait),
         Found::Over(over) => {
             change(vm, Vm { targets: Targets::default(), ..ended(vm, &over, view.now) })

@@ -115,6 +115,15 @@ fn has_stayed(vm: &Vm, report: Option<&NodeVms>) -> bool {
     stayed.is_some() && stayed == vm.targets.question
 }
 
+/// Whether all targets have answered that the VM has not arrived.
+pub(super) fn is_denied<'a>(vm: &Vm, report: impl Fn(NodeId) -> Option<&'a NodeVms>) -> bool {
+    let Some(Question::Arrived(number)) = vm.targets.question else { return false };
+    vm.targets.nodes.iter().all(|node| {
+        let seen = report(*node).and_then(|report| report.vms.get(&vm.id));
+        seen.is_some_and(|it| it.live.answered == Some(number) && !it.state.has_qemu())
+    })
+}
+
 /// The starts whose twins on a node must end, because their VMs have stayed on other nodes.
 ///
 /// `report` must read from the same copy as `vms`. A twin counts only if the node's own report there has it, so a copy from

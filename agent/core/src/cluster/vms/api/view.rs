@@ -6,6 +6,7 @@ use super::{MoveView, ViewState, VmView};
 use crate::cluster::records::Table;
 use crate::cluster::vms::moves::Moving;
 use crate::cluster::vms::snapshots::schedule;
+use crate::cluster::vms::targets::is_denied;
 use crate::cluster::vms::{NodeVms, Vm, Volumes};
 use crate::types::names::{NodeId, NodeName, VmId, sha256_hex};
 use crate::types::vms::live::Live;
@@ -50,7 +51,7 @@ impl VmView {
         let live = live(record, node, nodes);
         let mut done = live.map(|live| live.done.control).unwrap_or_default();
         done.generation = record.control.generation;
-        let state = match state(record, seen) {
+        let state = match state(record, seen, nodes) {
             ViewState::Running if done.suspended => ViewState::Paused,
             state => state,
         };
@@ -179,7 +180,7 @@ fn moving(record: &Vm, nodes: Nodes<'_>) -> Option<MoveView> {
     Some(MoveView { to, percent: progress.map(|progress| progress.percent) })
 }
 
-fn state(record: &Vm, seen: Option<&RunState>) -> ViewState {
+fn state(record: &Vm, seen: Option<&RunState>, nodes: Nodes<'_>) -> ViewState {
     match record.volumes {
         Volumes::Deleted => return ViewState::Deleting,
         Volumes::Wanted if record.place.start.is_none() => return ViewState::Preparing,
@@ -187,13 +188,12 @@ fn state(record: &Vm, seen: Option<&RunState>) -> ViewState {
         Volumes::Wanted | Volumes::Ready => {}
     }
     let on = record.power == Power::On;
+    // A node reports a start that it does not have as moved: also one that is over, or has arrived nowhere.
+    let is_gone = record.place.start.is_none() || is_denied(record, |id| nodes.reports.get(&id));
     match seen {
         Some(RunState::Running | RunState::Paused) if !on => ViewState::Stopping,
         Some(RunState::Paused) => ViewState::Paused,
-        // The start is over, and the VM's next node still reports that it does not have that start.
-        Some(RunState::Ended { why: Ended::Moved }) if on && record.place.start.is_none() => {
-            ViewState::Starting
-        }
+        Some(RunState::Ended { why: Ended::Moved }) if on && is_gone => ViewState::Starting,
         // A VM that has moved runs on its new node, whose report follows.
         Some(RunState::Running | RunState::Ended { why: Ended::Moved }) if on => ViewState::Running,
         Some(RunState::Ended { why: Ended::Crashed } | RunState::Failed { .. }) if on => {

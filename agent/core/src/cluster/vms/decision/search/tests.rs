@@ -4,13 +4,17 @@ use std::collections::BTreeMap;
 
 use super::*;
 use crate::cluster::drain::Move;
+use crate::cluster::records::Table;
 use crate::cluster::shutdown::Stopping;
 use crate::cluster::vms::Volumes;
+use crate::cluster::vms::api::view::{Nodes, Revision};
+use crate::cluster::vms::api::{ViewState, VmView};
 use crate::cluster::vms::decision::tests::{ID, id, node, started, view, written};
-use crate::cluster::vms::decision::{Step, next};
+use crate::cluster::vms::decision::{OPEN, Step, next};
 use crate::cluster::vms::format::{EIGHTH, NEWEST, NINTH};
 use crate::cluster::vms::moves::requested;
 use crate::cluster::vms::targets::{Permits, confirmed, inquiries, outdated, surplus};
+use crate::types::status::hosting::Hosting;
 use crate::types::vms::Seen;
 
 const LEFT: RunState = RunState::Ended { why: Ended::Moved };
@@ -106,6 +110,18 @@ impl Site {
         panic!("the record keeps changing: {:?}", self.vm());
     }
 
+    /// The VM as the API shows it.
+    fn shown(&self) -> VmView {
+        let report = |it: &NodeView| NodeVms {
+            hosting: Some(Hosting::default()),
+            ..it.report.clone().unwrap()
+        };
+        let reports: Table<_, _> = self.0.nodes.iter().map(|(id, it)| (*id, report(it))).collect();
+        let alive = self.0.nodes.iter().filter(|(_, it)| it.alive).map(|(id, _)| *id).collect();
+        let nodes = Nodes { names: &BTreeMap::new(), reports: &reports, alive: &alive };
+        VmView::new(&self.vm(), Revision::default(), nodes)
+    }
+
     fn may_move(&self) -> bool {
         let it: Move =
             serde_yaml::from_str(&format!("{{machine: {ID}, name: a, to: n2}}")).unwrap();
@@ -159,6 +175,24 @@ fn only_a_report_after_the_question_is_a_denial_and_no_other_node_is_fenced() {
     assert!(!site.settle().place.is_over(3));
     site.sees(2, LEFT);
     assert_eq!(site.settle().place.starts, 4);
+}
+
+#[test]
+fn a_vm_that_is_lost_in_a_move_is_not_shown_as_running_while_its_disks_are_open() {
+    let mut site = Site::moving();
+    site.0.open.insert(site.vm().id, 1);
+    site.sees(1, LEFT);
+    site.settle();
+    let shown = site.shown();
+    assert_eq!((shown.state, shown.problem), (ViewState::Running, None), "it may have arrived");
+    site.sees(2, LEFT);
+    assert!(!site.settle().place.is_over(3));
+    let shown = site.shown();
+    assert_eq!((shown.state, shown.problem.as_deref()), (ViewState::Starting, Some(OPEN)));
+    site.sees(2, RunState::Running);
+    site.settle();
+    let shown = site.shown();
+    assert_eq!((shown.state, shown.problem), (ViewState::Running, None));
 }
 
 #[test]
