@@ -15,6 +15,9 @@ use crate::node::zookeeper::ZooKeeper;
 use crate::types::names::{NodeId, NodeName};
 use crate::types::subject::Subject as _;
 
+/// The daemons whose quorums need a majority of the coordinators.
+const VOTERS: [&str; 2] = ["zookeeper", "ceph-mon"];
+
 /// The fault of a node. Of several, the first one in this order counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Fault<'a> {
@@ -131,11 +134,13 @@ fn advice(nodes: &[&str]) -> String {
     }
 }
 
-/// Whether the majority is lost because other nodes than these are away. Then no member serves, whatever its own fault is.
+/// Whether the majority is lost because other nodes than these are away or hang. Then no member serves, whatever its own fault is.
 fn are_bystanders(answers: &Answers, is_one: impl Fn(&NodeName) -> bool) -> bool {
     let coordinators = || answers.nodes.iter().filter(|(_, it)| it.coordinator);
-    let away = || coordinators().filter(|(id, _)| answers.is_away(**id));
-    2 * away().count() >= coordinators().count() && !away().any(|(_, it)| is_one(&it.name))
+    let hung = |id: NodeId| answers.observed.vitals.get(&id).into_iter().flat_map(|it| &it.hung);
+    let is_voter = |unit: &String| unit.split('@').next().is_some_and(|it| VOTERS.contains(&it));
+    let out = || coordinators().filter(|(id, _)| answers.is_away(**id) || hung(**id).any(is_voter));
+    2 * out().count() >= coordinators().count() && !out().any(|(_, it)| is_one(&it.name))
 }
 
 fn consequence(
@@ -255,7 +260,7 @@ fn explains(answers: &Answers, nodes: &[NodeName], problem: &Attention) -> bool 
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::sample;
+    use super::super::tests::{answers, sample};
     use super::*;
 
     #[test]
@@ -270,5 +275,17 @@ mod tests {
                 assert!(all.iter().any(|it| it.urgency == Urgency::Outage), "{case}: {all:?}");
             }
         }
+    }
+
+    #[test]
+    fn a_fault_of_the_last_coordinator_is_not_blamed_for_a_majority_that_hangs() {
+        let vitals = "{1: {hung: [zookeeper]}, 2: {hung: [zookeeper]}, 3: {crashed: [ssh]}}";
+        let answers = answers(&format!("{{nodes: 3, observed: {{vitals: {vitals}}}}}"));
+        let mut overview = sample("{nodes: 3, silent: {1: gone, 2: gone}}");
+        overview.quorums.truncate(1);
+        let all = problems(&answers, &overview);
+        let all: Vec<_> = all.iter().map(|it| (it.text.as_str(), it.urgency)).collect();
+        let hung = ("zookeeper hangs on n1 and n2", Urgency::Outage);
+        assert_eq!(all, [hung, ("ssh has crashed on n3", Urgency::Risk)]);
     }
 }
