@@ -1,6 +1,8 @@
 //! Follows two kinds of lines in the journal: crashes of services, and requests for the audit. journald itself sets the fields
 //! that begin with `_`, so other programs cannot forge these lines.
 
+use std::cell::RefCell;
+
 use anyhow::{Context as _, Result};
 use serde::Deserialize;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
@@ -13,9 +15,8 @@ use crate::measure::services;
 use crate::monitor::{Monitor, every};
 use crate::program::program;
 
-/// systemd's message that a unit has failed (`SD_MESSAGE_UNIT_FAILURE_RESULT`), with the results of crashes.
-const CRASHES: &str = "--boot _PID=1 MESSAGE_ID=d9b373ed55a64feb8242e02dbe79a49c UNIT_RESULT=signal UNIT_RESULT=core-dump \
-                       UNIT_RESULT=watchdog UNIT_RESULT=oom-kill";
+mod crashes; // tells crashes from other ends of a unit
+
 /// The lines of the API and of the agent about requests, in all boots.
 const REQUESTS: &str =
     "--merge TARGET=audit _SYSTEMD_UNIT=trilith-api.service _SYSTEMD_UNIT=trilithd.service";
@@ -30,6 +31,12 @@ struct Line {
     micros: String,
     #[serde(rename = "UNIT", alias = "F_AUDIT", alias = "TRILITH_AUDIT")]
     value: String,
+    #[serde(rename = "__MONOTONIC_TIMESTAMP")]
+    micros_since_boot: String,
+    #[serde(rename = "MESSAGE_ID", default)]
+    message: String,
+    #[serde(rename = "UNIT_RESULT", default)]
+    result: String,
 }
 
 impl Line {
@@ -40,13 +47,14 @@ impl Line {
 
 /// Notes the crashes of the node's services.
 pub(crate) async fn crashes(monitor: &Monitor) {
+    let units = RefCell::new(crashes::Units::default());
     let note = async |line: &Line| {
-        monitor
-            .state()
-            .crashes
-            .extend(services::name(&line.value).map(|name| (name.to_owned(), line.at())));
+        let Some(name) = services::name(&line.value) else { return };
+        if units.borrow_mut().has_crashed(name, line) {
+            monitor.state().crashes.insert(name.to_owned(), line.at());
+        }
     };
-    follow(CRASHES, None, note).await;
+    follow(&crashes::filter(), None, note).await;
 }
 
 /// Copies requests into the history. While Postgres is away, they wait in the journal.
