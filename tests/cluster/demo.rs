@@ -32,6 +32,10 @@ fn the_link_opens_on_the_host_and_the_vm_accepts_a_login() -> Result<()> {
     let list = run(&mut shell("ci/demo trilith vm list")?)?;
     ensure!(list.contains(address), "{list}");
     println!("{list}");
+    // One command needs the secrets file and the folder of its caller, and one takes no cluster.
+    let operator = "trilith cluster operator --name bob --output bob.pem && rm bob.pem";
+    run(&mut shell(&format!(r#"top=$PWD; cd "$TRILITH_TARGET" && "$top/ci/demo" {operator}"#))?)?;
+    run(&mut shell("ci/demo trilith vm schema")?)?;
 
     let login = shown.lines().find_map(|line| line.strip_suffix("log in to the VM"));
     let login = login.context("the demo shows no login")?.trim();
