@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use tempfile::TempDir;
+use trilith_core::cluster::overview::Cause;
 use trilith_core::cluster::shutdown::site::Phase;
 use trilith_core::cluster::shutdown::ups::Supply;
 use trilith_core::cluster::vms::api::ViewState;
@@ -20,6 +21,7 @@ use super::debian::Login;
 use super::orderly::{MARK, SLOW, goes_off};
 use super::power::apply;
 use super::{LIKE, cluster, process, trilith, vm};
+use crate::monitoring::overview;
 use crate::say;
 
 /// `dummy-ups` switches nothing. It carries out `driver.reload`, and offers and refuses `load.off`.
@@ -43,6 +45,7 @@ fn a_site_goes_off_on_command_and_follows_an_attached_ups() -> Result<()> {
     trilith(lab, "vm set last --shutdown-timeout 2s")?;
     trilith(lab, "vm restart last --timeout 2s")?;
     run_again(lab)?;
+    a_vm_that_is_kept_off_raises_no_alert(lab)?;
 
     let since = Instant::now();
     let mut command = lab.cluster().operate(&["cluster", "shutdown", "--yes"])?;
@@ -224,6 +227,22 @@ fn is(lab: &Lab, name: &str, state: ViewState) -> Result<()> {
     let vm = vm(lab, name)?;
     ensure!(vm.state == state, "{vm:?}");
     Ok(())
+}
+
+/// One VM is off while the other one takes minutes to shut down.
+fn a_vm_that_is_kept_off_raises_no_alert(lab: &Lab) -> Result<()> {
+    trilith(lab, "vm set first --shutdown-timeout 10m")?;
+    trilith(lab, "cluster shutdown --yes --detach")?;
+    until(lab, "the overview has the VM that is off, and expects that", || {
+        let all = overview(lab, "n1")?.attention;
+        let is_off = all.iter().any(|it| it.id == "vm-last");
+        ensure!(is_off && all.iter().all(|it| it.cause != Cause::Vm || it.expected), "{all:?}");
+        is(lab, "first", ViewState::Stopping)
+    })?;
+    trilith(lab, "cluster shutdown --cancel")?;
+    trilith(lab, "vm set first --shutdown-timeout 2s")?;
+    trilith(lab, "vm restart first --timeout 2s")?;
+    run_again(lab)
 }
 
 /// Waits until the shutdown is over and the VMs run.

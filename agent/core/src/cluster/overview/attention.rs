@@ -54,6 +54,7 @@ pub(super) fn all(answers: &Answers, overview: &Overview) -> Vec<Attention> {
     all.extend(forecasts::problems(answers));
     all.extend(super::updates::problems(answers, overview));
     differences::add(answers, &mut all);
+    availability::expect_stopped_vms(answers, &mut all);
     let mut all = faults::fold(answers, faults::problems(answers, overview), all);
     for problem in &mut all {
         problem.since = answers.observed.since.get(&problem.id).copied();

@@ -57,6 +57,16 @@ pub(super) fn problems(answers: &Answers) -> Vec<Attention> {
     all
 }
 
+/// Marks the problems of VMs as expected while a shutdown of the cluster keeps them off. After a power failure, the shutdown itself
+/// is the alert.
+pub(super) fn expect_stopped_vms(answers: &Answers, all: &mut [Attention]) {
+    let shutdown = answers.availability.as_ref().and_then(|it| it.shutdown.as_ref());
+    let is_closed = shutdown.is_some_and(|it| it.phase != Phase::Return);
+    for problem in all.iter_mut().filter(|it| it.cause == Cause::Vm) {
+        problem.expected |= is_closed;
+    }
+}
+
 impl Attention {
     /// Whether it only shows a lasting choice of the operator, which is no failure for a script: fencing is turned off.
     pub fn is_chosen(&self) -> bool {
@@ -69,4 +79,32 @@ fn can_protect_all(answers: &Answers) -> bool {
     let nodes = || answers.nodes.values();
     let releases: BTreeSet<_> = nodes().map(Asked::status).map(|it| Some(&it?.version)).collect();
     nodes().filter(|node| node.coordinator).count() > 1 && releases.len() == 1
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::answers;
+    use super::super::{Workload, overview};
+    use super::*;
+    use crate::cluster::fencing::Availability;
+    use crate::cluster::shutdown::site::Progress;
+
+    /// The IDs of the problems that raise alerts during a shutdown in which two VMs are off.
+    fn alerts(creator: Option<&str>, phase: Phase) -> Vec<String> {
+        let mut answers = answers("nodes: 3");
+        let down = ["db", "web"].map(|name| (name.to_owned(), (None, "it waits".to_owned())));
+        answers.observed.workload = Some(Workload { down: down.into(), ..Workload::default() });
+        let (creator, stopping, missing) = (creator.map(str::to_owned), Vec::new(), Vec::new());
+        let shutdown = Some(Progress { creator, phase, running: 1, stopping, missing });
+        answers.availability = Some(Availability { shutdown, ..Availability::default() });
+        overview(&answers).attention.into_iter().filter(|it| !it.expected).map(|it| it.id).collect()
+    }
+
+    #[test]
+    fn vms_that_a_shutdown_of_the_cluster_keeps_off_raise_no_alerts() {
+        assert_eq!(alerts(Some("alice"), Phase::Vms), [""; 0]);
+        assert_eq!(alerts(None, Phase::Vms), ["shutdown"]);
+        assert_eq!(alerts(None, Phase::Charging), ["shutdown"]);
+        assert_eq!(alerts(Some("alice"), Phase::Return), ["vm-db", "vm-web"]);
+    }
 }
