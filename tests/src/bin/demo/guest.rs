@@ -61,6 +61,8 @@ pub(super) fn create(lab: &Lab, disk: &Path, has_network: bool) -> Result<()> {
     trilith(lab, &["image", "add", IMAGE, disk])?;
     let mut words = vec!["vm", "create", VM, "--image", IMAGE, "--ssh-key", key];
     words.extend(["--cpus", "1", "--memory", "256MiB", "--firmware", "bios"]);
+    // Its only file system is in memory, so a freeze would fail.
+    words.extend(["--freeze", "off"]);
     if !has_network {
         words.extend(["--network", "none"]);
     }
