@@ -26,7 +26,8 @@ pub fn placed(cluster: Cluster<'_>, vm: &Vm) -> Result<Vm, Refusal> {
     }
     if cluster.records.trash.contains_key(&vm.id) {
         return Err(Refusal::conflict(format!(
-            "{name} is in the trash: run `trilith vm purge`, {copy}"
+            "{name} is in the trash, from which `trilith vm undelete` restores its last state: \
+             for the state in the backup, run `trilith vm purge`, {copy}"
         )));
     }
     // A node never repeats the number of a start, and a VM with this ID may have run there. Each start takes a transaction.
