@@ -62,7 +62,8 @@ async def main() -> None:
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain("certificate", "key")
     plain, secure = (http.server.ThreadingHTTPServer((ADDRESS, port), Hooks) for port in (80, 443))
-    secure.socket = tls.wrap_socket(secure.socket, server_side=True)
+    # A handshake in `accept` would block all later clients if a node loses its power in the middle of it.
+    secure.socket = tls.wrap_socket(secure.socket, server_side=True, do_handshake_on_connect=False)
     for server in (plain, secure):
         threading.Thread(target=server.serve_forever, daemon=True).start()
     loop = asyncio.get_running_loop()
