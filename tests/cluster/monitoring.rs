@@ -31,13 +31,10 @@ fn people_are_told_of_faults() -> Result<()> {
     create_vms(lab)?;
     all.require("all receivers get a test", every_receiver_gets_a_test(lab, receivers))?;
     all.check("all is well", all_show_the_same_sentence(lab));
-    all.check("a service exits", an_exit_code_is_a_crash(lab, receivers));
-    let (first, earlier) = (sender(lab)?, receivers.notices()?.len());
+    let first = sender(lab)?;
+    all.check("a service exits", an_exit_code_is_a_crash(lab, receivers, first));
     all.require("the sender fails", the_death_of_the_sender_is_sent_once(lab, receivers, first))?;
-    all.check(
-        "the majority fails",
-        the_last_coordinator_still_sends(lab, receivers, first, earlier),
-    );
+    all.check("the majority fails", the_last_coordinator_still_sends(lab, receivers, first));
     all.finish()
 }
 
@@ -113,16 +110,17 @@ pub(crate) fn all_show_the_same_sentence(lab: &Lab) -> Result<()> {
 }
 
 /// Java ends with an exit code after SIGINT, as it does with a full heap.
-fn an_exit_code_is_a_crash(lab: &Lab, receivers: &Receivers) -> Result<()> {
-    let node = lab.node("n2")?;
+fn an_exit_code_is_a_crash(lab: &Lab, receivers: &Receivers, sender: &str) -> Result<()> {
+    // The later scenarios count the alerts about the sender.
+    let name = if sender == "n2" { "n3" } else { "n2" };
+    let node = lab.node(name)?;
     node.until("ZooKeeper has run for a minute", PATIENCE, || {
         node.shell("since=$(systemctl show -P ActiveEnterTimestamp zookeeper); test $(($(date +%s) - $(date -d \"$since\" +%s))) -gt 61")
     })?;
-    let earlier = receivers.notices()?.len();
     node.shell("systemctl kill --signal=INT zookeeper")?;
-    all_get(receivers, "zookeeper has crashed on n2")?;
+    all_get(receivers, &format!("zookeeper has crashed on {name}"))?;
     node.shell("journalctl --quiet UNIT=zookeeper.service UNIT_RESULT=exit-code | grep .")?;
-    the_alert_ends(lab, receivers, "n2", earlier)
+    the_alert_ends(lab, receivers, name, 0)
 }
 
 /// The node that sends the alerts.
@@ -180,12 +178,7 @@ fn the_death_of_the_sender_is_sent_once(
 }
 
 /// With one coordinator there is no ZooKeeper, no Ceph and no Postgres, and its Prometheus is stopped.
-fn the_last_coordinator_still_sends(
-    lab: &Lab,
-    receivers: &Receivers,
-    first: &str,
-    earlier: usize,
-) -> Result<()> {
+fn the_last_coordinator_still_sends(lab: &Lab, receivers: &Receivers, first: &str) -> Result<()> {
     let others: Vec<&str> = ["n1", "n2", "n3"].into_iter().filter(|it| *it != first).collect();
     let last = lab.node(others[1])?;
     last.until("it has the silence", PATIENCE, || {
@@ -202,7 +195,7 @@ fn the_last_coordinator_still_sends(
     );
     last.shell("systemctl thaw prometheus")?;
     start(lab, &[first, others[0]])?;
-    the_alert_ends(lab, receivers, first, earlier)?;
+    the_alert_ends(lab, receivers, first, 0)?;
     println!("{}", receivers.lines("mail").join("\n"));
     past::has(lab, "history --kind alert", "do not answer: ended after")?;
     past::has(lab, "history acknowledge --who alice", "200 OK")?;
