@@ -31,7 +31,8 @@ pub(super) fn problems(answers: &Answers) -> Vec<Attention> {
     all.extend(state.shutdown.iter().map(|it| {
         let urgency = if it.phase == Phase::Return { Urgency::Risk } else { Urgency::Outage };
         let problem = problem("shutdown", urgency, &[], it.text(), "availability");
-        Attention { expected: it.creator.is_some(), ..problem }
+        // The wait for the battery follows the power-on, and can take hours.
+        Attention { expected: it.creator.is_some() && it.phase != Phase::Charging, ..problem }
     }));
     all.extend(state.ups.iter().filter(|it| it.supply != Supply::Mains).map(|it| {
         let urgency = if it.supply.has_failed() { Urgency::Risk } else { Urgency::Later };
@@ -60,10 +61,16 @@ pub(super) fn problems(answers: &Answers) -> Vec<Attention> {
 /// Marks the problems of VMs as expected while a shutdown of the cluster keeps them off. After a power failure, the shutdown itself
 /// is the alert.
 pub(super) fn expect_stopped_vms(answers: &Answers, all: &mut [Attention]) {
-    let shutdown = answers.availability.as_ref().and_then(|it| it.shutdown.as_ref());
-    let is_closed = shutdown.is_some_and(|it| it.phase != Phase::Return);
     for problem in all.iter_mut().filter(|it| it.cause == Cause::Vm) {
-        problem.expected |= is_closed;
+        problem.expected |= answers.is_closed();
+    }
+}
+
+impl Answers {
+    /// Whether a shutdown of the cluster keeps all VMs from starting.
+    pub(super) fn is_closed(&self) -> bool {
+        let shutdown = self.availability.as_ref().and_then(|it| it.shutdown.as_ref());
+        shutdown.is_some_and(|it| it.phase != Phase::Return)
     }
 }
 
@@ -104,7 +111,7 @@ mod tests {
     fn vms_that_a_shutdown_of_the_cluster_keeps_off_raise_no_alerts() {
         assert_eq!(alerts(Some("alice"), Phase::Vms), [""; 0]);
         assert_eq!(alerts(None, Phase::Vms), ["shutdown"]);
-        assert_eq!(alerts(None, Phase::Charging), ["shutdown"]);
+        assert_eq!(alerts(Some("alice"), Phase::Charging), ["shutdown"]);
         assert_eq!(alerts(Some("alice"), Phase::Return), ["vm-db", "vm-web"]);
     }
 }

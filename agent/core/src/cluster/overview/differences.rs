@@ -111,6 +111,10 @@ pub fn find(answers: &Answers, summaries: &BTreeMap<NodeId, Recorded>) -> Vec<Di
         if let Some(at) = vitals.filter_map(|node| node.drain_reported).max() {
             it.kind = format!("{} {at}", it.kind);
         }
+        // A queue only begins after a shutdown of the cluster, so its VMs get new timers then.
+        if answers.is_closed() && it.problem.cause == Cause::Vm && it.left > 0 {
+            it.kind += " closed";
+        }
     }
     let is_upgrading = answers.view.as_ref().is_some_and(|it| it.upgrading.is_some());
     // The overview shows the absence of these nodes itself.

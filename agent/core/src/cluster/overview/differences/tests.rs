@@ -21,7 +21,7 @@ use crate::types::names::BackupName;
 use crate::types::status::{Details, NodeStatus, PeerStatus, State, SubjectStatus, Values};
 use crate::types::vms::{Nic, Power, RunState, UPSTREAM};
 
-mod long_work; // uploads and rollouts
+mod long_work; // uploads, rollouts and shutdowns
 
 const WELL: &str = "All well";
 const WAIT: u64 = 60;

@@ -84,3 +84,17 @@ fn a_rollout_may_wait_for_its_window_and_for_downloads() {
     }
     it.shows(WAIT, "the upgrade to 2 makes no progress");
 }
+
+#[test]
+fn the_time_of_a_queued_start_begins_when_a_shutdown_of_the_cluster_ends() {
+    let mut it = Cluster::new();
+    it.vm.place.start = None;
+    it.has(1, None);
+    let shutdown = json!({"phase": "vms", "running": 1, "stopping": [], "missing": []});
+    let shutdown = serde_json::from_value(shutdown).unwrap();
+    it.answers.availability = Some(Availability { shutdown, ..Availability::default() });
+    it.shows(600, "stays `starting`");
+    it.answers.availability = None;
+    it.shows(2 * WAIT - 1, WELL);
+    it.shows(1, "stays `starting`");
+}
