@@ -60,6 +60,22 @@ fn vms_move_or_shut_down_before_their_node_and_run_again() -> Result<()> {
     run_again(lab, &lab.names(), &["deaf", "free"])
 }
 
+#[test]
+fn a_node_with_osds_stays_on_while_ceph_has_no_manager() -> Result<()> {
+    let lab = &cluster()?;
+    ready(lab)?;
+    let first = lab.node("n1")?;
+    first.until("the refusal names the manager", PATIENCE, || {
+        for name in ["n1", "n2", "n3"] {
+            lab.node(name)?.shell("systemctl kill --signal STOP 'ceph-mgr@*'")?;
+        }
+        let status = first.shell("timeout 60 ceph status --format json")?;
+        let managers = &serde_json::from_str::<serde_json::Value>(&status)?["mgrmap"];
+        ensure!(managers["available"] == false, "{managers}");
+        refused(lab, "node n3 reboot --detach", "its OSDs may not stop: no manager is active")
+    })
+}
+
 /// `trilith node n3 reboot` and its messages. It ends with this value.
 struct Reboot(Child, BufReader<ChildStderr>);
 

@@ -18,7 +18,7 @@ use std::process::ExitCode;
 use std::thread;
 
 use ceph::ceph::{Rados, connect_to_ceph};
-use serde_json::Value;
+use serde_json::{Value, json};
 use trilith_core::node::ceph::pools::answer::Reply;
 use trilith_core::node::services::owned::ceph::CONFIG;
 
@@ -26,6 +26,9 @@ use trilith_core::node::services::owned::ceph::CONFIG;
 const USAGE: u8 = 64;
 /// The monitors cannot be reached (sysexits.h).
 const UNAVAILABLE: u8 = 69;
+
+/// The commands that the monitors pass on to the active manager. Without one, they would wait without a limit.
+const FOR_MANAGER: [&str; 4] = ["osd df", "osd ok-to-stop", "osd perf", "osd safe-to-destroy"];
 
 fn main() -> ExitCode {
     let mut arguments = env::args().skip(1);
@@ -69,7 +72,16 @@ fn ask_all(cluster: &Rados, commands: &[Value]) -> Vec<Reply> {
     })
 }
 
+/// Whether the monitors say that no manager is active.
+fn lacks_manager(cluster: &Rados) -> bool {
+    let reply = ask(cluster, &json!({ "prefix": "mgr stat", "format": "json" }));
+    matches!(reply, Reply::Answer(managers) if managers["available"] == false)
+}
+
 fn ask(cluster: &Rados, command: &Value) -> Reply {
+    if FOR_MANAGER.iter().any(|it| command["prefix"] == *it) && lacks_manager(cluster) {
+        return Reply::Refusal("no manager is active".into());
+    }
     let input = if command["has_input"] == true {
         io::read_to_string(io::stdin())
     } else {

@@ -52,6 +52,9 @@ pub struct Ceph {
     pub osds: BTreeMap<NodeId, u32>,
     /// Placement groups that are inactive or lack copies, by their state.
     pub unclean: BTreeMap<String, u64>,
+    /// Whether no manager is active. The states of the placement groups are then the last ones that a manager has seen.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_manager: bool,
     /// The answer of `osd ok-to-stop` for all OSDs of a host: empty if they may stop, otherwise the reason. Only hosts
     /// that were asked for are in it.
     pub stop: BTreeMap<NodeId, String>,

@@ -73,6 +73,7 @@ pub fn read(
         quorum: quorum.collect(),
         osds: osds.iter().map(counted).collect(),
         unclean: unclean.map(|it| (it.state_name, it.count)).collect(),
+        lacks_manager: status.mgrmap.is_some_and(|it| !it.available),
         stop: BTreeMap::new(),
         versions: None,
         noout: flagged.filter_map(|(host, _)| node(host).copied()).collect(),
@@ -125,6 +126,12 @@ struct Status {
     #[serde(default)]
     quorum_names: Vec<String>,
     pgmap: Groups,
+    mgrmap: Option<Managers>,
+}
+
+#[derive(Deserialize)]
+struct Managers {
+    available: bool,
 }
 
 #[derive(Deserialize)]
@@ -195,6 +202,16 @@ mod tests {
         assert_eq!(ceph.unclean, [("active+undersized+degraded".to_owned(), 3)].into());
         assert_eq!(ceph.noout, [id(4)].into());
         assert_eq!(ceph.quorum, [id(1)].into());
+    }
+
+    #[test]
+    fn a_missing_manager_is_read_from_the_status() {
+        for available in [true, false] {
+            let mut replies = replies();
+            let Reply::Answer(status) = &mut replies[0] else { unreachable!() };
+            status["mgrmap"] = json!({ "available": available, "num_standbys": 0 });
+            assert_eq!(read(replies, &names()).unwrap().0.lacks_manager, !available);
+        }
     }
 
     #[test]

@@ -55,8 +55,8 @@ pub(super) fn against_daemon(view: &View, daemon: Daemon, node: NodeId) -> Vec<P
     match (&view.health.ceph, daemon) {
         (None, _) => reasons.extend(ceph(view, node)),
         (Some(ceph), Daemon::Mon) => reasons.extend(monitors(view, ceph, node)),
-        // No data depends on a manager.
-        (Some(_), Daemon::Mgr) => {}
+        // No data depends on a manager. But the last one that has restarted may be unable to take over.
+        (Some(ceph), Daemon::Mgr) => reasons.extend(manager(ceph)),
         (Some(ceph), Daemon::Osd) => reasons.extend(placement(ceph).or_else(|| stop(ceph, node))),
     }
     reasons
@@ -171,7 +171,7 @@ fn ceph(view: &View, me: NodeId) -> Vec<Problem> {
     let mut reasons: Vec<Problem> = monitors(view, ceph, me).into_iter().collect();
     if ceph.osds.get(&me).is_some_and(|count| *count > 0) {
         reasons.extend(placement(ceph));
-        reasons.extend(stop(ceph, me).filter(|_| !view.is_alone()));
+        reasons.extend(stop(ceph, me).filter(|_| !view.is_alone() && !ceph.lacks_manager));
     }
     reasons
 }
@@ -187,11 +187,15 @@ pub(super) fn monitors(view: &View, ceph: &Ceph, me: NodeId) -> Option<Problem> 
     (there < needed).then(|| problem("Ceph's monitors", reason))
 }
 
+fn manager(ceph: &Ceph) -> Option<Problem> {
+    ceph.lacks_manager.then(|| problem("Ceph", "no manager is active".into()))
+}
+
 fn placement(ceph: &Ceph) -> Option<Problem> {
     let unclean = ceph.unclean.iter().filter(|(_, count)| **count > 0);
     let words: Vec<String> = unclean.map(|(state, count)| format!("{count} {state}")).collect();
     let reason = format!("placement groups are inactive or lack copies: {}", words.join(", "));
-    (!words.is_empty()).then(|| problem("Ceph", reason))
+    manager(ceph).or_else(|| (!words.is_empty()).then(|| problem("Ceph", reason)))
 }
 
 pub(super) fn stop(ceph: &Ceph, me: NodeId) -> Option<Problem> {
@@ -284,4 +288,27 @@ fn machines(view: &View, me: NodeId) -> Option<Problem> {
         Some(_) => return None,
     };
     Some(problem("VMs", reason))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn old_states_of_the_data_permit_no_restart_even_of_a_single_node() {
+        let me = NodeId::try_from(1_u16).unwrap();
+        for lacks_manager in [false, true] {
+            let view = format!(
+                "nodes: {{1: {{name: n1, coordinator: true}}}}\n\
+                 health: {{ceph: {{quorum: [1], osds: {{1: 1}}, stop: {{1: ''}}, lacks_manager: {lacks_manager}}}}}"
+            );
+            let view: View = serde_yaml::from_str(&view).unwrap();
+            let expected = Vec::from_iter(
+                lacks_manager.then(|| problem("Ceph", "no manager is active".into())),
+            );
+            assert_eq!(ceph(&view, me), expected);
+            assert_eq!(against_daemon(&view, Daemon::Mgr, me), expected);
+            assert_eq!(against_daemon(&view, Daemon::Osd, me), expected);
+        }
+    }
 }

@@ -48,7 +48,7 @@ impl Host<Keys> for KeyStore {
         if is_over {
             self.again = Some(Instant::now() + AGAIN);
         }
-        // This question waits for a manager, and the managers restart during a replacement.
+        // This question needs a manager, and the managers restart during a replacement.
         let missed = cluster.keyless().filter(|(_, state)| is_over && *state == Replaced::Missed);
         for (osd, _) in missed.collect::<Vec<_>>() {
             if rados::order(USER, &is_missed(osd)).await.is_ok() {

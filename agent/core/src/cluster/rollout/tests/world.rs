@@ -189,6 +189,7 @@ impl World {
                 quorum: quorum.clone(),
                 osds: self.nodes.keys().map(|node| (*node, 1)).collect(),
                 unclean: [("degraded".to_owned(), unclean)].into(),
+                lacks_manager: false,
                 stop: stop.collect(),
                 noout: self.noout.clone(),
             }),
