@@ -60,9 +60,9 @@ pub(crate) use self::uki::CheckUki;
 
 /// Build the image of a release: disk image, UKI, package list, SBOM.
 ///
-/// Run it as root in the repository. It needs mmdebstrap, bubblewrap, npm and a Rust toolchain; everything else
-/// comes from a tools tree that it creates below target/. A second build repeats only the steps whose
-/// inputs have changed.
+/// Run it as root. It needs mmdebstrap, bubblewrap, npm and a Rust toolchain; the Debian package needs Rust only in the
+/// repository. Everything else comes from a tools tree that it creates below target/. A second build repeats only the
+/// steps whose inputs have changed.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
     /// Version of the image, such as 2026.11.21-1 [default: date of the last commit, number 0]
