@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::attention::list;
+use super::services::lacks_manager;
 use super::{Answers, Cause, DataState, Node, Overview, QuorumState, counted};
 use crate::types::names::size;
 
@@ -45,6 +46,9 @@ pub(super) fn resilience(answers: &Answers, overview: &Overview) -> Resilience {
         (_, None) => {
             no("It is unknown whether a node may fail: no node reports the state of Ceph.")
         }
+        _ if lacks_manager(answers) => {
+            no("It is unknown whether a node may fail: no manager of Ceph is active.")
+        }
         (Some(workload), Some(_)) => {
             let bound = match workload.bound {
                 0 => String::new(),
@@ -72,7 +76,9 @@ fn objection(answers: &Answers, overview: &Overview, node: &Node) -> Option<Stri
     {
         return Some("some data lacks copies already".into());
     }
+    // Without a manager, Ceph refuses the question for every node.
     let ceph = answers.view.as_ref().and_then(|view| view.health.ceph.as_ref());
+    let ceph = ceph.filter(|_| !lacks_manager(answers));
     if ceph.and_then(|it| it.stop.get(&node.id)).is_some_and(|why| !why.is_empty()) {
         return Some("some data would be unavailable".into());
     }

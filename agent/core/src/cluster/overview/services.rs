@@ -186,6 +186,15 @@ fn serves(state: &MemberState) -> bool {
     matches!(state, MemberState::Serves(Leader | Follower | Peon | Replica | SyncStandby))
 }
 
+/// Whether Ceph reports that no manager is active. The states of its placement groups are then old, or missing.
+pub(super) fn lacks_manager(answers: &Answers) -> bool {
+    let managers =
+        |asked: &Asked| Some(asked.status()?.values(Pools::NAME)?.ceph.as_ref()?.managers);
+    let viewed = answers.view.as_ref().and_then(|view| view.health.ceph.as_ref());
+    viewed.is_some_and(|it| it.lacks_manager)
+        || answers.nodes.values().find_map(managers).is_some_and(|it| it.of == 0)
+}
+
 /// Reads the state of the data from the node whose monitor leads. Only that node reports it.
 pub(super) fn storage(answers: &Answers) -> Option<Storage> {
     let report = |asked: &Asked| {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Difference;
+use crate::cluster::overview::services::lacks_manager;
 use crate::cluster::overview::{
     Answers, Asked, Attention, Cause, DataState, Overview, QuorumState, Recorded, RolloutState,
     Urgency, overview,
@@ -30,6 +31,7 @@ pub(super) fn compare(
         answers.nodes.iter().flat_map(|(id, asked)| errors(answers, *id, asked)).collect();
     let known = overview(answers);
     all.extend(stalled_rollout(answers, &known));
+    all.extend(without_manager(answers));
     // The rest are symptoms of almost any problem, so they count only if no cause is known.
     let may_explain = |it: &Attention| it.cause <= Cause::Data || it.cause == Cause::Subject;
     if known.attention.iter().any(may_explain) || !answers.nodes.keys().all(|id| answers.is_up(*id))
@@ -118,6 +120,16 @@ fn unreached(asked: &Asked) -> impl Iterator<Item = Difference> {
         let text = format!("it cannot reach {name}: {}", it.silent.as_ref()?);
         Some(of_node(asked, "unreached", &text, "net").lasting(name, 0))
     })
+}
+
+/// Ceph without an active manager. One coordinator that is up is enough for it, so other problems do not explain this one.
+fn without_manager(answers: &Answers) -> Option<Difference> {
+    let has_manager =
+        |(id, it): &(&NodeId, &Asked)| it.coordinator && !it.witness && answers.is_up(**id);
+    let (_, node) = answers.nodes.iter().find(has_manager).filter(|_| lacks_manager(answers))?;
+    let text = "the state of the data in Ceph is unknown: no manager is active";
+    let it = Difference::new("manager", Cause::Data, text, &format!("node {} status", node.name));
+    Some(it.so(Urgency::Risk, "its problems go unnoticed").lasting("", RESTART))
 }
 
 /// A cluster without a primary. The first release has no keepers, so all nodes must run the same one.

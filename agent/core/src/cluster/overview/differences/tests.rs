@@ -282,6 +282,20 @@ fn unknown_and_unsettled_services_are_problems() {
 }
 
 #[test]
+fn ceph_without_an_active_manager_is_not_well() {
+    let mut it = Cluster::new();
+    it.shows(0, WELL);
+    let pools = &mut it.status(1).subjects.get_mut("pools").unwrap().details;
+    pools.values.as_mut().unwrap().ceph.as_mut().unwrap().managers.of = 0;
+    let refused = serde_yaml::from_str("stop: {1: no manager is active}").unwrap();
+    it.answers.view.as_mut().unwrap().health.ceph = Some(refused);
+    it.shows(WAIT, WELL);
+    let resilience = overview(&it.answers).resilience;
+    assert!(resilience.text.ends_with("no manager of Ceph is active."), "{resilience:?}");
+    it.shows(2 * WAIT, "no manager is active");
+}
+
+#[test]
 fn a_stopped_daemon_is_a_problem() {
     let mut it = Cluster::new();
     it.vitals(4).stopped = ["trilith-responder".to_owned()].into();
