@@ -38,7 +38,7 @@ pub struct Difference {
     pub disks: Vec<String>,
     /// Whether keys, passwords or certificates change.
     pub secrets: bool,
-    /// Whether the text of the cluster file changes in another place only, such as a comment or another node.
+    /// Whether the cluster file changes in another place only, such as a comment, a reserve or another node.
     pub text: bool,
 }
 
@@ -117,7 +117,7 @@ impl Difference {
         lines.extend(self.files.iter().map(|path| format!("{path} changes")));
         lines.extend(self.secrets.then(|| "keys, passwords or certificates change".to_owned()));
         if lines.is_empty() && self.text {
-            lines.push("only the text of the cluster file changes".to_owned());
+            lines.push("the cluster file changes, but no link, service or disk".to_owned());
         }
         lines
     }
