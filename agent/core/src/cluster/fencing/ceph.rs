@@ -71,7 +71,7 @@ pub enum Storage {
     /// The monitors have not answered.
     #[default]
     Unknown,
-    /// Some data is unavailable.
+    /// Some data is unavailable, or may be.
     Partial,
     /// All data is available.
     Available,
@@ -83,11 +83,12 @@ impl Storage {
         json!({ "prefix": "status", "format": "json" })
     }
 
-    /// Reads the answer.
+    /// Reads the answer. Without a manager, the monitors repeat its last report about the data.
     pub fn read(status: &Value) -> Self {
         let groups = status["pgmap"]["pgs_by_state"].as_array().into_iter().flatten();
         let mut names = groups.filter_map(|it| it["state_name"].as_str());
-        if names.all(|it| it.split('+').any(|part| part == "active")) {
+        let is_recent = status["mgrmap"]["available"] != false;
+        if is_recent && names.all(|it| it.split('+').any(|part| part == "active")) {
             Self::Available
         } else {
             Self::Partial
@@ -117,6 +118,15 @@ mod tests {
             Some(["10.0.0.1", "fd00::1"].map(|it| it.parse().unwrap()).into())
         );
         assert_eq!(blocked(&Value::Null), None);
+    }
+
+    #[test]
+    fn data_is_not_known_to_be_available_without_a_manager() {
+        let read = |available| {
+            let groups = json!({ "pgs_by_state": [{ "state_name": "active+clean" }] });
+            Storage::read(&json!({ "pgmap": groups, "mgrmap": { "available": available } }))
+        };
+        assert_eq!([true, false].map(read), [Storage::Available, Storage::Partial]);
     }
 
     #[test]
