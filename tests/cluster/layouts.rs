@@ -101,8 +101,7 @@ fn a_ring_survives_a_cut_cable() -> Result<()> {
     say("a restart of FRR, until both neighbours answer", since);
     is_whole(&lab)?;
     a_reload_keeps_the_sessions(&lab)?;
-    let text = change(&lab, |file| file["frr"]["asn"] = 65500.into())?;
-    ensure!(text.contains("one node at a time"), "{text}");
+    the_as_number_changes(&lab)?;
 
     lab.kill("n2")?;
     ceph::write(&lab.node("n1")?, "without-n2", "written")?;
@@ -110,6 +109,18 @@ fn a_ring_survives_a_cut_cable() -> Result<()> {
     is_whole(&lab)?;
     all_formed(&lab)?;
     the_ring_gets_another_subnet(&lab)
+}
+
+/// This asks FRR, because the status may be half a minute old.
+fn the_as_number_changes(lab: &Lab) -> Result<()> {
+    let text = change(lab, |file| file["frr"]["asn"] = 65500.into())?;
+    ensure!(text.contains("all nodes change at the same time"), "{text}");
+    let summary = "vtysh -d bgpd -c 'show bgp l2vpn evpn summary json'";
+    for node in lab.names() {
+        prints(lab, node, summary, r#""as":65500"#)?;
+        prints(lab, node, summary, r#""failedPeers":0"#)?;
+    }
+    Ok(())
 }
 
 /// This comes last, because the lab keeps the former addresses.

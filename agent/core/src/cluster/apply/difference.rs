@@ -10,6 +10,7 @@ use crate::config::cluster_file::{Config, Node, NodeNetwork};
 use crate::node::ceph::pools::MACHINES;
 use crate::node::desired;
 use crate::node::network::{self, Kind, Link, Route};
+use crate::node::render::frr::asn;
 use crate::node::services::{self, DesiredUnit, OnChange};
 use crate::types::names::{IfName, NodeId};
 
@@ -77,12 +78,7 @@ impl Difference {
             disks: disk_lines(before.node(id)?, after.node(id)?),
             ..Self::default()
         };
-        let asn = |config: &Config| config.settings.frr.as_ref().map(|frr| frr.asn);
-        if asn(before) != asn(after) && after.node(id)?.networks.iter().any(NodeNetwork::is_ring) {
-            difference
-                .network
-                .push("the ring is interrupted while BGP gets its new AS number".into());
-        }
+        difference.network.extend(asn_line(before, after, after.node(id)?));
         let code =
             after.settings.ceph.erasure.filter(|code| before.settings.ceph.erasure != Some(*code));
         difference
@@ -160,6 +156,17 @@ fn all(desired: &services::Desired) -> BTreeMap<String, &DesiredUnit> {
     let units = desired.units.iter().map(|(name, unit)| (name.to_string(), unit));
     let templates = desired.instances.iter().map(|(name, it)| (name.to_string(), &it.unit));
     units.chain(templates).collect()
+}
+
+/// BGP starts anew with another AS number, and removes all of its routes.
+fn asn_line(before: &Config, after: &Config, node: &Node) -> Option<String> {
+    let (old, new) = (asn(before), asn(after));
+    let ring = if node.networks.iter().any(NodeNetwork::is_ring) { "the ring, " } else { "" };
+    (old != new).then(|| {
+        format!(
+            "AS {old} becomes {new}: {ring}managed networks and routes from BGP are interrupted"
+        )
+    })
 }
 
 fn network_lines(before: &network::Desired, after: &network::Desired) -> Vec<String> {

@@ -136,7 +136,7 @@ fn networks(before: &Config, after: &Config) -> Option<Problem> {
     };
     let id = after.nodes.keys().find(changes)?;
     let reason = format!(
-        "links or addresses of {} change as well: write {}, apply the other changes, and then \
+        "links, addresses or routes of {} change as well: write {}, apply the other changes, and then \
          change the list",
         name(before, after, *id),
         present(before)

@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use super::Difference;
 use crate::config::cluster_file::{Config, LinkKind, NetworkName, Node};
+use crate::node::render::frr::asn;
 use crate::types::names::{IfName, NodeId, VlanId};
 
 /// Nodes that change at the same time.
@@ -23,8 +24,8 @@ pub struct Stage {
 /// Orders the nodes that need a new bundle.
 ///
 /// 1. Nodes on which nothing is interrupted, all at the same time.
-/// 2. If a core network moves to another VLAN or subnet, all nodes with a changed network at the same time: a node alone
-///    would not reach the others.
+/// 2. If a core network moves to another VLAN or subnet, or the AS number changes, all nodes with a changed network at the
+///    same time: a node alone would not reach the others.
 /// 3. The others one after the other: hypervisors, then coordinators.
 ///
 /// If the list of coordinators changes, those that stay come first, then new ones, then those that leave, and last the
@@ -51,11 +52,10 @@ pub fn stages(
     let easy: Vec<NodeId> = ids(differences, calm).collect();
     rest.retain(|id| !easy.contains(id));
     take(easy, "nothing is interrupted".to_owned(), true);
-    if let Some(network) = moved(before, after) {
+    if let Some(change) = common_change(before, after) {
         let all: Vec<NodeId> = ids(differences, Difference::touches_network).collect();
         rest.retain(|id| !all.contains(id));
-        let why = format!("the network {network} moves, so all nodes change at the same time");
-        take(all, why, true);
+        take(all, format!("{change}, so all nodes change at the same time"), true);
     }
     let mut rest: Vec<NodeId> = rest.into_iter().collect();
     let is_same_list = before.coordinators == after.coordinators;
@@ -91,6 +91,12 @@ fn ids(
     like: impl Fn(&Difference) -> bool,
 ) -> impl Iterator<Item = NodeId> {
     differences.iter().filter(move |(_, difference)| like(difference)).map(|(id, _)| *id)
+}
+
+/// A change that separates the nodes that have it from the others.
+fn common_change(before: &Config, after: &Config) -> Option<String> {
+    let network = moved(before, after).map(|network| format!("the network {network} moves"));
+    network.or_else(|| (asn(before) != asn(after)).then(|| "the AS number changes".to_owned()))
 }
 
 /// The first core network that at least two nodes reach by another VLAN or subnet than before.

@@ -11,7 +11,7 @@ use std::fmt::Write as _;
 use std::net::IpAddr;
 
 use super::{Facts, HEADER, address, before_others};
-use crate::config::cluster_file::{Bfd, FrrPeer, Network, NetworkName, Node};
+use crate::config::cluster_file::{Bfd, Config, FrrPeer, Network, NetworkName, Node};
 use crate::node::frr;
 use crate::node::services::owned::frr::{CONFIG, DAEMONS, UNIT};
 use crate::node::services::{Checker, Desired, DesiredUnit, File, Owner};
@@ -20,6 +20,11 @@ use crate::types::names::{Asn, NodeId};
 /// AS number of a cluster without an `frr` section in its cluster file. Only the cluster's own nodes see it. It is the
 /// last private one (RFC 6996), which is unlikely to be used elsewhere.
 const OWN_ASN: u32 = 4_294_967_294;
+
+/// The AS number of the cluster.
+pub(crate) fn asn(config: &Config) -> u32 {
+    config.settings.frr.as_ref().map_or(OWN_ASN, |frr| frr.asn.into())
+}
 
 /// FRR on every node.
 pub fn desired(facts: Facts<'_>) -> Desired {
@@ -53,7 +58,7 @@ bfdd_options=\"-A 127.0.0.1\"
 /// all others, which can end the sessions.
 fn config(facts: Facts<'_>) -> String {
     let frr = facts.config.settings.frr.as_ref();
-    let asn = frr.map_or(OWN_ASN, |frr| u32::from(frr.asn));
+    let asn = asn(facts.config);
     let peers = &upstream(facts);
     let (router_id, _) = facts.node.router_id();
     let mut text = format!(
