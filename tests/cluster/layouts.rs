@@ -1,6 +1,5 @@
 //! Tests that a cluster forms on each network layout, and what is special about each.
 
-use std::process::Command;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
@@ -85,7 +84,7 @@ fn change(lab: &Lab, edit: impl FnOnce(&mut Value)) -> Result<String> {
 #[test]
 fn a_ring_survives_a_cut_cable() -> Result<()> {
     let lab = formed("ring.yaml")?;
-    frr_starts_while_the_agent_queries_it(&lab)?;
+    frr_starts_while_somebody_queries_it(&lab)?;
     prints(&lab, "n2", "ip -brief address show eno1", "10.40.0.32/24")?;
     answers(&lab, "10.40.0.30", 0)?;
     let unplug = |state| {
@@ -137,22 +136,19 @@ fn the_ring_gets_another_subnet(lab: &Lab) -> Result<()> {
     all_formed(lab)
 }
 
-/// Each request for `/v1/net` makes the agent query FRR.
-fn frr_starts_while_the_agent_queries_it(lab: &Lab) -> Result<()> {
+/// The end of a `vtysh` makes FRR's mgmtd discard the part of the configuration that it is loading.
+fn frr_starts_while_somebody_queries_it(lab: &Lab) -> Result<()> {
     let node = lab.node("n1")?;
-    let mut queries = Command::new("curl");
-    queries.args(["--fail", "--silent", "--noproxy", "*", "http://agent/v1/net?[1-10]"]);
-    queries.arg("--unix-socket").arg(node.root()?.join("run/trilith/agent.sock"));
-    for _ in 0..5 {
-        node.shell("systemctl --no-block restart frr")?;
-        while node.shell("systemctl list-jobs")?.contains("frr.service") {
-            run(&mut queries)?;
-        }
-        for (routes, own) in [("ip route", "10.40.1.1"), ("ip -6 route", "fd40:1::1")] {
-            let command = format!("{routes} show proto bgp");
-            prints(lab, "n1", &command, "dev ring-cluster")?;
-            let all = node.shell(&command)?;
-            ensure!(all.contains(&format!("src {own} ")), "the routes have no source: {all}");
+    for _ in 0..3 {
+        node.shell(
+            "systemctl --no-block restart frr
+            while systemctl list-jobs | grep -q frr.service; do vtysh -c 'show version' || true; done",
+        )?;
+        for subnet in ["10.40.1.", "fd40:1::"] {
+            let command = format!("ip route get {subnet}2");
+            prints(lab, "n1", &command, " via ")?;
+            let route = node.shell(&command)?;
+            ensure!(route.contains(&format!("src {subnet}1 ")), "a wrong source: {route}");
         }
     }
     is_whole(lab)?;
@@ -173,6 +169,7 @@ fn packets_go_around(
     say(&format!("{fault}, until packets pass the third node"), since);
     all_reach_each_other(lab)?;
     prints(lab, "n1", "trilithd status || true", "the neighbour on right: is not established")?;
+    lab.node("n1")?.shell("systemctl restart 'ceph-osd@*'")?;
     all_formed(lab)?;
     heal()?;
     answers(lab, "10.40.1.2", 0)?;

@@ -1,6 +1,7 @@
 //! Derives the desired state of each subject of one node from the cluster file.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
@@ -259,6 +260,9 @@ fn desired_link(node: &Node, name: &IfName, link: &Link) -> network::Link {
 
 /// The bridges of each ring: one on each NIC, and one with the node's addresses. FRR adds a route to each other node.
 /// Without it, the route of the subnet keeps the packets for that node away from the default gateway.
+///
+/// The bridges on the NICs repeat the IPv4 address, or the kernel would send from the address of another network. For IPv6
+/// it chooses the address with the longest common prefix.
 fn ring_bridges(node: &Node) -> impl Iterator<Item = (IfName, network::Link)> {
     node.networks.iter().flat_map(|net| {
         let bridge = move |addresses| network::Link {
@@ -269,7 +273,9 @@ fn ring_bridges(node: &Node) -> impl Iterator<Item = (IfName, network::Link)> {
             addresses,
         };
         let own = net.addresses.iter().map(|it| it.address).collect();
-        let ends = net.ring.iter().map(move |link| (link.bridge.clone(), bridge(BTreeSet::new())));
+        let ipv4 = net.addresses.iter().map(|it| it.address.addr()).filter(IpAddr::is_ipv4);
+        let source: BTreeSet<IpNet> = ipv4.map(IpNet::from).collect();
+        let ends = net.ring.iter().map(move |link| (link.bridge.clone(), bridge(source.clone())));
         ends.chain(net.ring_holder().map(|name| (name, bridge(own))))
     })
 }

@@ -142,7 +142,7 @@ enum Verdict {
 
 fn may_add(view: &View, target: Target, ip: Ipv4Addr) -> Verdict {
     let Target { logical, kernel, .. } = target;
-    if is_held(view, target, ip) || nobody_to_ask(view, target) {
+    if is_held(view, target, ip) || is_repeated(view, ip) || nobody_to_ask(view, target) {
         return Verdict::Add;
     }
     let Some(seen) = view.seen(logical).filter(|seen| seen.up) else { return Verdict::Later };
@@ -169,6 +169,12 @@ fn is_held(view: &View, target: Target, ip: Ipv4Addr) -> bool {
     };
     let held = |seen: &ObservedAddress| seen.is_owned() && seen.address.addr() == ip;
     view.observed.addresses.iter().any(|seen| held(seen) && same_wire(&seen.link))
+}
+
+/// Whether several links get this address, as those of a ring do. It is routed there, and must exist before the first packet.
+fn is_repeated(view: &View, ip: Ipv4Addr) -> bool {
+    let has_it = |link: &&Link| link.addresses.iter().any(|it| it.addr() == ip);
+    view.desired.links.values().filter(has_it).count() > 1
 }
 
 /// Whether the link is a bridge without ports. It never has carrier, and there is no host to answer a probe.

@@ -4,7 +4,7 @@
 //! another node's agent appears or disappears: two runs of `vtysh` per [`PERIOD`] in the steady state.
 //!
 //! Each run must name its daemon, or it also connects to mgmtd. At the end of any connection, mgmtd of FRR 10.3 silently
-//! discards the lines that it has read so far in a start or a reload. A node in a ring then sends from a wrong address.
+//! discards the lines that it has read so far in a start or a reload.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

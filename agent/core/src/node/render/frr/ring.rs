@@ -6,6 +6,8 @@
 //!
 //! They also have no BFD, but the shortest timers of BGP: after a link has lost its carrier, FRR 10.3 waits for a BFD
 //! session that it no longer has, and never connects again.
+//!
+//! The kernel chooses the source address. FRR's `set src` does not reach routes that arrive before it is loaded.
 
 use std::fmt::Write as _;
 
@@ -26,7 +28,7 @@ fn addresses(facts: Facts<'_>, v6: bool) -> Vec<(NetworkName, IpNet)> {
 }
 
 /// Comments with the node's addresses, for the file whose change restarts FRR. A reload is not enough for new addresses:
-/// FRR 10.3 does not fetch the routes again that the former filters have refused, and installed routes keep their source.
+/// FRR 10.3 does not fetch the routes again that the former filters have refused.
 pub(super) fn restart_mark(facts: Facts<'_>) -> String {
     let mut text = String::new();
     for (name, own) in [false, true].into_iter().flat_map(|v6| addresses(facts, v6)) {
@@ -45,32 +47,16 @@ pub(super) fn general(facts: Facts<'_>) -> String {
     text
 }
 
-/// A prefix list for each ring, `no-ring` for all other routes, and the source address of the routes in each ring.
+/// A prefix list for each ring, and `no-ring` for all other routes.
 fn filters(ip: &str, addresses: &[(NetworkName, IpNet)]) -> String {
     let mut text = String::new();
     for (number, (name, own)) in (1..).zip(addresses) {
-        let (hosts, own) = (format!("{} ge {}", own.trunc(), own.max_prefix_len()), own.addr());
-        let _ = writeln!(
-            text,
-            "\
-{ip} prefix-list ring-{name} seq 1 permit {hosts}
-{ip} prefix-list no-ring seq {number} deny {hosts}
-route-map source-{ip} permit {number}
- match {ip} address prefix-list ring-{name}
- set src {own}
-exit"
-        );
+        let hosts = format!("{} ge {}", own.trunc(), own.max_prefix_len());
+        let _ = writeln!(text, "{ip} prefix-list ring-{name} seq 1 permit {hosts}");
+        let _ = writeln!(text, "{ip} prefix-list no-ring seq {number} deny {hosts}");
     }
     if !addresses.is_empty() {
-        let _ = writeln!(
-            text,
-            "\
-{ip} prefix-list no-ring seq 9 permit any
-route-map source-{ip} permit 9
-exit
-{ip} protocol bgp route-map source-{ip}
-!"
-        );
+        let _ = writeln!(text, "{ip} prefix-list no-ring seq 9 permit any\n!");
     }
     text
 }
