@@ -195,6 +195,14 @@ pub fn frr(config: &Config, id: NodeId, secrets: &NodeSecrets) -> Option<frr::De
     Some(render::frr::sessions(render::Facts::new(config, id, secrets)?))
 }
 
+/// The services without which the node does not reach the others: FRR, if it is in a ring. `None` if the cluster has no
+/// such node.
+pub fn routing(config: &Config, id: NodeId, secrets: &NodeSecrets) -> Option<services::Desired> {
+    let facts = render::Facts::new(config, id, secrets)?;
+    let has_ring = config.node(id)?.networks.iter().any(NodeNetwork::is_ring);
+    Some(if has_ring { render::frr::desired(facts) } else { services::Desired::default() })
+}
+
 /// Desired state of libvirt. Without Ceph's key for VMs, libvirt gets no storage secret.
 pub fn libvirt(config: &Config, id: NodeId, secrets: &NodeSecrets) -> libvirt::Desired {
     let key = secrets.ceph.keys.get(libvirt::ENTITY);

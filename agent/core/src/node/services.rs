@@ -70,6 +70,15 @@ impl Subject for Services {
     }
 }
 
+/// The first desired unit that does not run with its desired files yet.
+pub fn outdated<'a>(desired: &'a Desired, observed: &Observed) -> Option<&'a UnitName> {
+    let view = View::new(desired, observed);
+    desired.units.keys().find(|name| {
+        let runs = view.unit(name).is_some_and(|unit| unit.active == Active::Active && !unit.job);
+        !runs || !files::are_settled(&view, name) || observed.pending.contains_key(*name)
+    })
+}
+
 /// Desired and observed state, with the instances of templates as units.
 struct View<'a> {
     desired: &'a Desired,

@@ -74,6 +74,8 @@ pub(crate) struct Assignment {
     pub(crate) reach: Vec<Target>,
     pub(crate) network: network::Desired,
     pub(crate) services: services::Desired,
+    /// The part of the services that the network depends on.
+    pub(crate) routing: services::Desired,
     pub(crate) zookeeper: zookeeper::Desired,
     pub(crate) ceph: ceph::Desired,
     pub(crate) osds: osds::Desired,
@@ -155,6 +157,7 @@ fn assign(bundle: &Bundle) -> Option<Assignment> {
         reach: reach::targets(config, *id),
         network: desired::network(config, *id)?,
         services: desired::services(config, *id, secrets, size)?,
+        routing: desired::routing(config, *id, secrets)?,
         zookeeper: desired::zookeeper(config, *id, secrets),
         ceph: desired::ceph(config, *id, secrets),
         osds: desired::osds(config, *id, secrets),

@@ -217,8 +217,16 @@ where
     S: Subject,
     H: Host<S>,
 {
-    let observed = limited(host.observe(desired)).await?;
+    let observed = observe::<S, H>(host, desired).await?;
     Ok(Look { plan: S::plan(desired, &observed), details: S::details(desired, &observed) })
+}
+
+/// Observes the host once, within the time limit of a call.
+pub(crate) async fn observe<S: Subject, H: Host<S>>(
+    host: &mut H,
+    desired: &S::Desired,
+) -> Result<S::Observed, HostError> {
+    limited(host.observe(desired)).await
 }
 
 /// When the next pass is due.

@@ -10,6 +10,27 @@ fn golden_plans() {
 }
 
 #[test]
+fn a_unit_is_outdated_until_its_restart_has_ended() {
+    let desired =
+        "{units: {a.service: {reads: {/a: restart}}}, files: {/a: {content: new, mode: 0}}}";
+    let desired: Desired = serde_yaml::from_str(desired).unwrap();
+    for (content, marks, state, expected) in [
+        ("old", "", "active, job: false", true),
+        ("new", "a.service: restart", "active, job: false", true),
+        ("new", "", "active, job: true", true),
+        ("new", "", "activating, job: false", true),
+        ("new", "b.service: restart", "active, job: false", false),
+    ] {
+        let text = format!(
+            "{{files: {{/a: {{content: {content}, mode: 0}}}}, pending: {{{marks}}}, \
+             units: !units {{a.service: {{load: loaded, result: success, active: {state}}}}}}}"
+        );
+        let observed = serde_yaml::from_str(&text).unwrap();
+        assert_eq!(outdated(&desired, &observed).is_some(), expected, "{text}");
+    }
+}
+
+#[test]
 fn units_and_files_of_ssh_are_owned() {
     assert!(owned::is_unit(&owned::ssh::UNIT) && owned::is_file(owned::ssh::AUTHORIZED_KEYS));
 }

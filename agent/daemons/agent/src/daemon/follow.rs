@@ -18,8 +18,8 @@ use trilith_core::config::bundle::edition::{Edition, fingerprint};
 use trilith_core::config::enrollment::Enrollment;
 use trilith_core::config::secrets::Secret;
 use trilith_core::config::secrets::certificate::{Certificate, warning};
-use trilith_core::node::network;
 use trilith_core::node::reach::Target;
+use trilith_core::node::{network, services};
 use trilith_core::types::names::NodeId;
 use trilith_core::types::problem::Problem;
 use trilith_core::types::status::{BundleStatus, NodeIdentity};
@@ -98,6 +98,8 @@ struct InForce {
     reach: Vec<Target>,
     /// The desired network.
     network: network::Desired,
+    /// The services that the network depends on.
+    routing: services::Desired,
     /// The nodes of the cluster.
     nodes: BTreeSet<NodeId>,
     /// How the bundle is stored, encrypted, in the agent's state folder.
@@ -245,6 +247,7 @@ impl Follower {
             configuration,
             reach,
             network,
+            routing: assignment.routing.clone(),
             nodes,
             kept,
             ends,

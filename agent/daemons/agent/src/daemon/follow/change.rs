@@ -20,6 +20,7 @@ use trilith_core::config::bundle::Bundle;
 use trilith_core::config::enrollment::Enrollment;
 use trilith_core::node::network::{self, Network};
 use trilith_core::node::reach::{self, Contact, Target};
+use trilith_core::node::services::{self, Services};
 use trilith_core::types::names::NodeId;
 use trilith_core::types::problem::Problem;
 
@@ -32,6 +33,7 @@ use crate::reconcile;
 use crate::system::files::{Ids, Staged};
 use crate::system::netlink::Netlink;
 use crate::system::reach::{contacts, too_large};
+use crate::system::systemd::Systemd;
 
 /// The source of an offered bundle, in messages.
 const OFFERED: &str = "the operator";
@@ -254,6 +256,11 @@ async fn lost(current: &InForce, trial: &OnTrial) -> Vec<Problem> {
     {
         return vec![Problem { object: "network".into(), reason }];
     }
+    if trial.before.routing != current.routing
+        && let Some(reason) = outdated(&current.routing).await
+    {
+        return vec![Problem { object: "routing".into(), reason }];
+    }
     let (now, too_large) = tokio::join!(contacts(&current.reach), too_large(&trial.enlarged));
     let mut lost = reach::lost(&trial.reached, &now, &current.reach);
     lost.extend(too_large);
@@ -264,6 +271,15 @@ async fn lost(current: &InForce, trial: &OnTrial) -> Vec<Problem> {
 async fn unfinished(desired: &network::Desired) -> Option<String> {
     match reconcile::look::<Network, _>(&mut Netlink::new(), desired).await {
         Ok(look) => look.plan.steps.first().map(|step| format!("it is not changed yet: {step}")),
+        Err(error) => Some(format!("its state cannot be read: {}", chain(&*error))),
+    }
+}
+
+/// Why these services do not run with their new files yet. The contacts would then answer over the former routes.
+async fn outdated(desired: &services::Desired) -> Option<String> {
+    match reconcile::observe::<Services, _>(&mut Systemd::new(), desired).await {
+        Ok(observed) => services::outdated(desired, &observed)
+            .map(|unit| format!("{unit} does not run with its new configuration")),
         Err(error) => Some(format!("its state cannot be read: {}", chain(&*error))),
     }
 }
