@@ -100,6 +100,7 @@ fn a_ring_survives_a_cut_cable() -> Result<()> {
     say("a restart of FRR, until both neighbours answer", since);
     is_whole(&lab)?;
     a_reload_keeps_the_sessions(&lab)?;
+    a_change_that_frr_cannot_load_is_taken_back(&lab)?;
     the_as_number_changes(&lab)?;
 
     lab.kill("n2")?;
@@ -108,6 +109,21 @@ fn a_ring_survives_a_cut_cable() -> Result<()> {
     is_whole(&lab)?;
     all_formed(&lab)?;
     the_ring_gets_another_subnet(&lab)
+}
+
+/// FRR refuses to reload while `vtysh` is set to separate files.
+fn a_change_that_frr_cannot_load_is_taken_back(lab: &Lab) -> Result<()> {
+    let set = |line: &str| {
+        let command = format!("echo {line} > /etc/frr/vtysh.conf");
+        lab.nodes().try_for_each(|node| node.shell(&command).map(drop))
+    };
+    set("no service integrated-vtysh-config")?;
+    lab.cluster().edit(|file| file["frr"]["asn"] = 65400.into())?;
+    let (applied, text) = apply(lab, &[])?;
+    ensure!(!applied && text.contains("back: routing: frr.service does not run with"), "{text}");
+    prints(lab, "n1", "trilithd status || true", "frr.service did not reload")?;
+    set("service integrated-vtysh-config")?;
+    is_whole(lab)
 }
 
 /// This asks FRR, because the status may be half a minute old.
