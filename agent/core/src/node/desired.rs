@@ -195,12 +195,17 @@ pub fn frr(config: &Config, id: NodeId, secrets: &NodeSecrets) -> Option<frr::De
     Some(render::frr::sessions(render::Facts::new(config, id, secrets)?))
 }
 
-/// The services without which the node does not reach the others: FRR, if it is in a ring. `None` if the cluster has no
+/// The services that the node's own routes depend on: FRR, in a ring or with upstream routers. `None` if the cluster has no
 /// such node.
 pub fn routing(config: &Config, id: NodeId, secrets: &NodeSecrets) -> Option<services::Desired> {
     let facts = render::Facts::new(config, id, secrets)?;
     let has_ring = config.node(id)?.networks.iter().any(NodeNetwork::is_ring);
-    Some(if has_ring { render::frr::desired(facts) } else { services::Desired::default() })
+    let has_routers = config.settings.frr.as_ref().is_some_and(|frr| !frr.peers.is_empty());
+    Some(if has_ring || has_routers {
+        render::frr::desired(facts)
+    } else {
+        services::Desired::default()
+    })
 }
 
 /// Desired state of libvirt. Without Ceph's key for VMs, libvirt gets no storage secret.

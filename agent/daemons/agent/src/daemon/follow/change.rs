@@ -143,7 +143,8 @@ impl Follower {
         info!(edition = %found.edition, "a new bundle is on trial for {TRIAL} s");
         let (joins, checks) = (found.joins.take(), Checks::default());
         let ends = Instant::now() + Duration::from_secs(TRIAL);
-        let asked = before.network == found.assignment.network;
+        let asked = before.network == found.assignment.network
+            && before.routing == found.assignment.routing;
         self.on_trial =
             Some(OnTrial { before, reached, enlarged, joins, ends, next_check, checks, asked });
         self.put_in_force(found);
