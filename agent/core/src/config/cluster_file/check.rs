@@ -170,6 +170,7 @@ pub(super) fn check(check: Check<'_>, file: &RawFile) -> Option<Config> {
     pools::warn_of_division(check, &merged, &config);
     subnets::compare(check, &networks, &config);
     rings::compare(check, &networks, &config);
+    rings::asn(check, file, &config);
     api::compare(check, file, &config);
     backups::compare(check, file, &config);
     vm_networks::compare(check, file, &config);

@@ -7,7 +7,7 @@ use ipnet::IpNet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::types::names::{IfName, Mtu};
+use crate::types::names::{IfName, Mtu, NodeId};
 
 /// The three core networks.
 #[derive(
@@ -175,6 +175,13 @@ pub struct RingLink {
     /// The bridge with the NIC as its only port. FRR and the firewall need the name of
     /// an interface, and the kernel's name of a NIC does not follow from the cluster file.
     pub bridge: IfName,
+}
+
+impl RingLink {
+    /// The AS number of a node on its links of a ring. All of them are private (RFC 6996).
+    pub fn asn(node: NodeId) -> u32 {
+        4_294_900_000 + u32::from(u16::from(node))
+    }
 }
 
 /// One address of a node on a core network.

@@ -4,8 +4,8 @@ use super::networks::Core;
 use super::{Check, items, links};
 use crate::config::cluster_file::merge::{MergedNetwork, MergedNode};
 use crate::config::cluster_file::problem::error;
-use crate::config::cluster_file::raw::RawNetwork;
-use crate::config::cluster_file::{Config, LinkKind, NetworkName, Node, RingLink};
+use crate::config::cluster_file::raw::{RawFile, RawNetwork};
+use crate::config::cluster_file::{Config, LinkKind, NetworkName, Node, NodeNetwork, RingLink};
 use crate::types::names::IfName;
 
 /// Checks the keys of a network that has `ring`.
@@ -79,6 +79,18 @@ pub(super) fn compare(check: Check<'_>, cores: &[Core], config: &Config) {
                         use the ring with `same_as`";
             check.tell(error(core.spot, reason).on_key().help(help));
         }
+    }
+}
+
+/// Checks that no node has the cluster's AS number in a ring: the others would take its routes for a loop.
+pub(super) fn asn(check: Check<'_>, file: &RawFile, config: &Config) {
+    let Some((asn, spot)) = file.frr.get().and_then(|frr| frr.asn.at()) else { return };
+    let has_it = |node: &&Node| {
+        RingLink::asn(node.id) == u32::from(*asn) && node.networks.iter().any(NodeNetwork::is_ring)
+    };
+    if let Some(node) = config.nodes.values().find(has_it) {
+        let reason = format!("{} uses this AS number in its ring", node.name);
+        check.tell(error(spot, reason).help("write another one, such as 65500"));
     }
 }
 

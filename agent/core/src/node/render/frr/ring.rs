@@ -17,9 +17,6 @@ use crate::config::cluster_file::{FrrPeer, NetworkName, RingLink};
 use crate::node::frr::{Neighbor, Remote};
 use crate::node::render::Facts;
 
-/// A node's AS number in a ring is this plus its ID. All of them are private (RFC 6996).
-const FIRST_ASN: u32 = 4_294_900_000;
-
 /// The node's addresses of one family in rings.
 fn addresses(facts: Facts<'_>, v6: bool) -> Vec<(NetworkName, IpNet)> {
     let all =
@@ -63,7 +60,7 @@ fn filters(ip: &str, addresses: &[(NetworkName, IpNet)]) -> String {
 
 /// The sessions with the neighbours.
 pub(super) fn neighbors(facts: Facts<'_>) -> String {
-    let asn = FIRST_ASN + u32::from(u16::from(facts.node.id));
+    let asn = RingLink::asn(facts.node.id);
     let local = format!("local-as {asn} no-prepend replace-as");
     let mut text = String::new();
     for RingLink { bridge, .. } in facts.rings().flat_map(|ring| &ring.ring) {
