@@ -52,6 +52,8 @@ pub(super) struct OnTrial {
     reached: BTreeSet<Contact>,
     /// The nodes to which larger packets must get through than before.
     enlarged: Vec<Target>,
+    /// The services that must run with their new files before the contacts count.
+    awaited: Option<services::Desired>,
     /// The enrollment that the new bundle brings.
     joins: Option<Enrollment>,
     /// The end of the trial.
@@ -143,10 +145,20 @@ impl Follower {
         info!(edition = %found.edition, "a new bundle is on trial for {TRIAL} s");
         let (joins, checks) = (found.joins.take(), Checks::default());
         let ends = Instant::now() + Duration::from_secs(TRIAL);
-        let asked = before.network == found.assignment.network
-            && before.routing == found.assignment.routing;
-        self.on_trial =
-            Some(OnTrial { before, reached, enlarged, joins, ends, next_check, checks, asked });
+        let awaited =
+            awaited(&before.routing, &found.assignment.routing, &found.assignment.services);
+        let asked = before.network == found.assignment.network && awaited.is_none();
+        self.on_trial = Some(OnTrial {
+            before,
+            reached,
+            enlarged,
+            awaited,
+            joins,
+            ends,
+            next_check,
+            checks,
+            asked,
+        });
         self.put_in_force(found);
     }
 
@@ -257,8 +269,8 @@ async fn lost(current: &InForce, trial: &OnTrial) -> Vec<Problem> {
     {
         return vec![Problem { object: "network".into(), reason }];
     }
-    if trial.before.routing != current.routing
-        && let Some(reason) = outdated(&current.routing).await
+    if let Some(awaited) = &trial.awaited
+        && let Some(reason) = outdated(awaited).await
     {
         return vec![Problem { object: "routing".into(), reason }];
     }
@@ -276,6 +288,19 @@ async fn unfinished(desired: &network::Desired) -> Option<String> {
     }
 }
 
+/// The part of `all` new services that the routes depend on before or after a change, if it changes.
+fn awaited(
+    before: &services::Desired,
+    after: &services::Desired,
+    all: &services::Desired,
+) -> Option<services::Desired> {
+    (before != after).then(|| {
+        let mut part = all.clone();
+        part.units.retain(|it, _| before.units.contains_key(it) || after.units.contains_key(it));
+        part
+    })
+}
+
 /// Why these services do not run with their new files yet. The contacts would then answer over the former routes.
 async fn outdated(desired: &services::Desired) -> Option<String> {
     match reconcile::observe::<Services, _>(&mut Systemd::new(), desired).await {
@@ -288,4 +313,24 @@ async fn outdated(desired: &services::Desired) -> Option<String> {
 fn words(problems: &[Problem]) -> String {
     let all: Vec<String> = problems.iter().map(Problem::to_string).collect();
     all.join("; ")
+}
+
+#[cfg(test)]
+mod tests {
+    use trilith_core::node::services::owned::{frr, ssh};
+    use trilith_core::node::services::{Desired, DesiredUnit, UnitName};
+
+    use super::awaited;
+
+    #[test]
+    fn frr_is_awaited_also_when_the_routes_no_longer_depend_on_it() {
+        let with = |names: &[UnitName]| Desired {
+            units: names.iter().map(|it| (it.clone(), DesiredUnit::default())).collect(),
+            ..Desired::default()
+        };
+        let (none, routing, all) = (with(&[]), with(&[frr::UNIT]), with(&[frr::UNIT, ssh::UNIT]));
+        assert_eq!(awaited(&none, &routing, &all).as_ref(), Some(&routing));
+        assert_eq!(awaited(&routing, &none, &all).as_ref(), Some(&routing));
+        assert_eq!(awaited(&routing, &routing, &all), None);
+    }
 }
