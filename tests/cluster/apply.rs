@@ -30,6 +30,7 @@ fn nodes_follow_a_changed_cluster_file_and_take_a_wrong_one_back() -> Result<()>
     all.require("a change reaches every node", right_values_reach_every_node(lab))?;
     all.require("a wrong MTU", an_mtu_that_a_switch_does_not_support_is_taken_back(lab))?;
     all.require("a wrong subnet", a_wrong_subnet_is_taken_back(lab))?;
+    all.require("a new password of BGP", a_new_password_of_bgp_reaches_all_nodes_together(lab))?;
     all.check("a node that was off", a_node_that_was_off_gets_the_change_when_it_returns(lab));
     all.finish()
 }
@@ -138,6 +139,24 @@ fn a_wrong_subnet_is_taken_back(lab: &Lab) -> Result<()> {
     }
     lab.cluster().edit(|file| *file = before)?;
     ensure!(apply(lab, &[])?.0);
+    all_formed(lab)
+}
+
+/// It is refused with a change that goes node by node. Alone, it is applied when the sessions use it.
+fn a_new_password_of_bgp_reaches_all_nodes_together(lab: &Lab) -> Result<()> {
+    lab.cluster().rotate("bgp")?;
+    lab.cluster().edit(|file| file["links"]["core"]["mtu"] = 8000.into())?;
+    let (applied, text) = apply(lab, &[])?;
+    ensure!(!applied && text.contains("refused: new password of BGP"), "{text}");
+    lab.cluster().edit(|file| file["links"]["core"]["mtu"] = 9000.into())?;
+    let since = Instant::now();
+    ensure!(apply(lab, &[])?.0);
+    say("4 nodes have a new password of BGP", since);
+    for node in lab.nodes() {
+        let summary = node.shell("vtysh -d bgpd -c 'show bgp l2vpn evpn summary json'")?;
+        let summary: serde_json::Value = serde_json::from_str(&summary)?;
+        ensure!(summary["failedPeers"] == 0, "{}: {summary}", node.name());
+    }
     all_formed(lab)
 }
 

@@ -84,6 +84,11 @@ impl Unlocked<'_> {
         Some(self.secrets.share(config, config.node(id)?)?.fingerprint())
     }
 
+    /// Returns the fingerprint of the password of BGP.
+    pub(crate) fn bgp_fingerprint(&self) -> String {
+        self.secrets.bgp.fingerprint()
+    }
+
     /// Creates the secrets that are missing for a changed form of the cluster file, without saving them yet.
     pub(crate) fn complete(&mut self, config: &Config) -> anyhow::Result<()> {
         make::complete(&mut self.secrets, config, super::now())

@@ -23,7 +23,8 @@ use clap::Args;
 use hyper::StatusCode;
 use trilith_core::cluster::apply::coordinators::{Coordinators, describe, steps};
 use trilith_core::cluster::apply::{
-    Alive, Configuration, Difference, KEEP, Keep, Offer, Stage, refusals, stages,
+    Alive, Configuration, Difference, KEEP, Keep, Offer, Stage, refusals, staged_bgp_password,
+    stages,
 };
 use trilith_core::config::cluster_file::{Config, Node};
 use trilith_core::config::secrets::Secret;
@@ -185,9 +186,6 @@ impl<'a> Change<'a> {
             bail!("no node answers:\n  {}", all.join("\n  "));
         };
         let alive: Alive<'_> = present.iter().map(|(id, node)| (*id, &node.status)).collect();
-        let refusals = refusals(&before, after, &alive).into_iter().map(|it| it.to_string());
-        let refusals =
-            refusals.chain(removed::refusals(&before, cluster, &operator, &alive)).collect();
         let described = describe(&before, after, &alive);
         let differences: BTreeMap<NodeId, Difference> = present
             .iter()
@@ -196,6 +194,11 @@ impl<'a> Change<'a> {
             .collect();
         let former = coordinators::former(&present, &before);
         let stages = stages(former, after, &differences, coordinators::leader(&present));
+        let nodes: Vec<_> = present.values().map(|node| &node.configuration).collect();
+        let bgp = staged_bgp_password(&nodes, &unlocked.bgp_fingerprint(), &stages);
+        let refusals = refusals(&before, after, &alive).into_iter().chain(bgp);
+        let removed = removed::refusals(&before, cluster, &operator, &alive);
+        let refusals = refusals.map(|it| it.to_string()).chain(removed).collect();
         let former = former.coordinators.clone();
         // A change that was interrupted is completed first.
         let open = (former != before.coordinators).then(|| before.coordinators.clone());

@@ -28,7 +28,7 @@ pub mod survival; // a minority of the coordinators continues alone
 mod tests;
 
 pub use difference::{Difference, Effect};
-pub use refusals::refusals;
+pub use refusals::{refusals, staged_bgp_password};
 pub use settled::unsettled;
 pub use stages::{Stage, stages};
 
@@ -55,6 +55,9 @@ pub struct Configuration {
     pub cluster_file: String,
     /// The fingerprint of the node's secrets ([`crate::config::secrets::NodeSecrets::fingerprint`]).
     pub secrets: String,
+    /// The fingerprint of the random password of BGP; `None` from earlier releases.
+    #[serde(default)]
+    pub bgp: Option<String>,
     /// Whether the node tries this bundle and will return to the one before unless it is kept.
     #[serde(default)]
     pub on_trial: bool,
@@ -131,6 +134,7 @@ impl Configuration {
             edition: bundle.edition.to_string(),
             cluster_file: cluster_file.unwrap_or_default(),
             secrets: bundle.secrets.fingerprint(),
+            bgp: Some(bundle.secrets.bgp.fingerprint()),
             on_trial: false,
             taken_back: None,
             format: super::vms::format::NEWEST,

@@ -31,6 +31,11 @@ use needs::Needs;
 pub struct Secret(String);
 
 impl Secret {
+    /// Its SHA-256 in base64. A short secret can be guessed from it.
+    pub fn fingerprint(&self) -> String {
+        BASE64_STANDARD.encode(ring::digest::digest(&ring::digest::SHA256, self.0.as_bytes()))
+    }
+
     /// Returns the text, for the file or the connection that needs it.
     pub fn reveal(&self) -> &str {
         &self.0
@@ -82,9 +87,7 @@ impl NodeSecrets {
     /// ones. It covers long random keys, so the shorter secrets in it cannot be guessed from it.
     pub fn fingerprint(&self) -> String {
         // Plain values can always be serialised.
-        let text = Secret(serde_yaml::to_string(self).unwrap_or_default());
-        let digest = ring::digest::digest(&ring::digest::SHA256, text.reveal().as_bytes());
-        BASE64_STANDARD.encode(digest)
+        Secret(serde_yaml::to_string(self).unwrap_or_default()).fingerprint()
     }
 
     /// A template with all entries that a node needs, and empty values.

@@ -1,7 +1,7 @@
 //! Changes of the cluster file that running nodes cannot carry out: they would lose a quorum or data.
 
 use super::coordinators::{idle, name};
-use super::{Alive, Difference};
+use super::{Alive, Configuration, Difference, Stage};
 use crate::config::cluster_file::{Config, LinkKind, Node, NodeNetwork, Role, Subnet};
 use crate::types::names::NodeId;
 use crate::types::problem::{Problem, problem};
@@ -27,6 +27,24 @@ pub fn refusals(before: &Config, after: &Config, alive: &Alive<'_>) -> Vec<Probl
     refusals.extend(moved_monitors(before, after));
     refusals.extend(removed(before, after, alive));
     refusals
+}
+
+/// Refuses a new password of BGP, given by its fingerprint, in several stages: the first node would lose its sessions.
+///
+/// A change that some `nodes` have already may continue, because no cluster file would avoid its stages.
+pub fn staged_bgp_password(
+    nodes: &[&Configuration],
+    fingerprint: &str,
+    stages: &[Stage],
+) -> Option<Problem> {
+    let file = &nodes.first()?.cluster_file;
+    let is_unchanged = |node: &&Configuration| {
+        node.cluster_file == *file && node.bgp.as_ref().is_some_and(|it| it != fingerprint)
+    };
+    let reason = "all nodes need it at the same time, but the other changes go node by node: \
+                  undo them in the cluster file, apply, and then make them again";
+    (stages.len() > 1 && nodes.iter().all(is_unchanged))
+        .then(|| problem("new password of BGP", reason.to_owned()))
 }
 
 /// Coordinators that prevent a change of their list. Those that join or stay must work, since all of them need the new

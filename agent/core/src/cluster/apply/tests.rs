@@ -123,3 +123,26 @@ fn new_network_keys_wait_until_all_nodes_run_one_release() {
     assert_eq!(refused(&plain, [&new, &new]), 0);
     assert_eq!(refused(&routed, [&old, &new]), 0, "both releases have accepted the keys");
 }
+
+#[test]
+fn a_new_password_of_bgp_does_not_go_node_by_node() {
+    let node = |file: &str, bgp: Option<&str>| -> Configuration {
+        let mut answer =
+            serde_json::json!({ "node": 1, "edition": "1", "cluster_file": file, "secrets": "" });
+        if let Some(bgp) = bgp {
+            answer["bgp"] = bgp.into();
+        }
+        serde_json::from_value(answer).unwrap()
+    };
+    let (before, after) = (edited(""), edited("mtu: 9000 => mtu: 8000"));
+    let all = stages(&before, &after, &differences(&before, &after), None);
+    let old = node("a", Some("old"));
+    let is_refused = |other: &Configuration, stages: &[Stage]| {
+        staged_bgp_password(&[&old, other], "new", stages).is_some()
+    };
+    assert!(is_refused(&old, &all));
+    assert!(!is_refused(&old, &all[..1]), "one stage");
+    assert!(!is_refused(&node("a", Some("new")), &all), "a node that has missed the password");
+    assert!(!is_refused(&node("b", Some("old")), &all), "an interrupted change");
+    assert!(!is_refused(&node("a", None), &all), "an earlier release");
+}
