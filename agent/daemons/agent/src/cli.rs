@@ -230,7 +230,7 @@ async fn plan(arg: &BundleArg) -> anyhow::Result<Exit> {
         would::<Ceph, _>(monitors, &assignment.ceph).await?,
         would::<Osds, _>(Disks::new(), &assignment.osds).await?,
         Box::pin(would::<Patroni, _>(database, &assignment.patroni)).await?,
-        would::<Frr, _>(Router::new(views), &assignment.frr).await?,
+        would::<Frr, _>(Router::new(views, Report::new().subscribe()), &assignment.frr).await?,
         would::<Libvirt, _>(Hypervisor::new(), &assignment.libvirt).await?,
         would::<Vms, _>(OrderedVms::new(), &assignment.vms).await?,
         would::<Var, _>(Space::default(), &assignment.var).await?,

@@ -204,7 +204,8 @@ impl Loops<'_> {
         let status = self.report.subscribe();
         let database = Database::new(talk.views(), talk.dialer(), status);
         self.start::<Patroni, _>(database, network, |all| &all.patroni);
-        self.start::<Frr, _>(Router::new(talk.views()), network, |all| &all.frr);
+        let router = Router::new(talk.views(), self.report.subscribe());
+        self.start::<Frr, _>(router, network, |all| &all.frr);
         self.start::<Libvirt, _>(Hypervisor::new(), network, |all| &all.libvirt);
         // VMs need the storage secret.
         let libvirt = After::Settled(Libvirt::NAME);

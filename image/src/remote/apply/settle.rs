@@ -18,7 +18,7 @@ impl Change<'_> {
         let way = self.ways.get(&id).context("the cluster file does not have this node")?;
         let before = self.present.get(&id).context("the node did not answer")?;
         let (mut begin, mut shown, mut fewest) = (Instant::now(), String::new(), usize::MAX);
-        let mut signs = BTreeSet::new();
+        let (mut signs, mut worked) = (BTreeSet::new(), false);
         loop {
             let now = way.get::<NodeStatus>(&self.operator, "/v1/status");
             if let Ok(Some(sign)) = now.as_ref().map(copied)
@@ -28,14 +28,20 @@ impl Change<'_> {
             }
             let waits = now.map(|now| self.missing(id, &before.status, &now));
             if let Ok(waits) = &waits
-                && waits.len() < fewest
+                && (1..fewest).contains(&waits.len())
             {
                 (begin, fewest) = (Instant::now(), waits.len());
             }
             let waits = waits.unwrap_or_else(|error| vec![format!("{error:#}")]);
-            let Some(first) = waits.first() else {
+            // The effect of a reload shows in the status a moment later, so one good answer is not enough.
+            if worked && waits.is_empty() {
                 say("works");
                 return Ok(());
+            }
+            worked = waits.is_empty();
+            let Some(first) = waits.first() else {
+                sleep(PERIOD);
+                continue;
             };
             if begin.elapsed() > limit {
                 bail!("does not work as before: {}", waits.join("; "));

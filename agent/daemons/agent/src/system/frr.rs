@@ -1,7 +1,8 @@
 //! The adapter for FRR: queries its daemons with `vtysh`, the interface that FRR provides.
 //!
 //! FRR sends no events when a session changes. So the daemons are queried at a regular interval, and at once when
-//! another node's agent appears or disappears: two runs of `vtysh` per [`PERIOD`] in the steady state.
+//! another node's agent appears or disappears, or services have been started or reloaded: two runs of `vtysh` per
+//! [`PERIOD`] in the steady state.
 //!
 //! Each run must name its daemon, or it also connects to mgmtd. At the end of any connection, mgmtd of FRR 10.3 silently
 //! discards the lines that it has read so far in a start or a reload.
@@ -12,7 +13,10 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use trilith_core::node::frr::{Desired, Frr, Observed, Remote, answer};
+use trilith_core::node::services::Services;
 use trilith_core::types::names::NodeId;
+use trilith_core::types::status::{NodeStatus, State};
+use trilith_core::types::subject::Subject as _;
 
 use super::exec::{self, ExecError};
 use crate::error::chain;
@@ -32,6 +36,9 @@ pub(crate) struct Router {
     views: watch::Receiver<Views>,
     /// Which nodes' agents answered at the last observation.
     present: BTreeMap<NodeId, bool>,
+    status: watch::Receiver<NodeStatus>,
+    /// The result of [`finished_steps`] at the last observation.
+    steps: Option<u64>,
     /// The start of each session, as first reported.
     since: BTreeMap<Remote, u64>,
     /// The time of the next query.
@@ -41,13 +48,14 @@ pub(crate) struct Router {
 
 impl Router {
     /// Creates the adapter without an observation.
-    pub(crate) fn new(views: watch::Receiver<Views>) -> Self {
+    pub(crate) fn new(views: watch::Receiver<Views>, status: watch::Receiver<NodeStatus>) -> Self {
         let (present, since) = (BTreeMap::new(), BTreeMap::new());
-        Self { views, present, since, due: None, requests: 0 }
+        Self { views, present, status, steps: None, since, due: None, requests: 0 }
     }
 
     async fn look(&mut self) -> Observed {
         self.present = present(&self.views.borrow_and_update());
+        self.steps = finished_steps(&self.status.borrow_and_update());
         self.requests = self.requests.saturating_add(1);
         let mut observed = sessions().await;
         self.steady(&mut observed);
@@ -93,6 +101,12 @@ fn present(views: &Views) -> BTreeMap<NodeId, bool> {
     views.iter().map(|(id, view)| (*id, matches!(view, View::Reachable { .. }))).collect()
 }
 
+/// The number of steps that have changed services; `None` in the state `Running`. A reload of FRR can end its sessions.
+fn finished_steps(status: &NodeStatus) -> Option<u64> {
+    let services = status.subjects.get(Services::NAME)?;
+    (services.state != State::Running).then_some(services.steps_applied)
+}
+
 impl Host<Frr> for Router {
     async fn observe(&mut self, _desired: &Desired) -> Result<Observed, HostError> {
         Ok(self.look().await)
@@ -103,15 +117,38 @@ impl Host<Frr> for Router {
     }
 
     async fn changed(&mut self) {
-        let before = &self.present;
-        // Cancel-safe: both are documented as cancel-safe, and the deadline is an absolute time.
+        let (before, steps) = (&self.present, self.steps);
+        // Cancel-safe: all are documented as cancel-safe, and the deadline is an absolute time.
         tokio::select! {
             () = wake::becomes(&mut self.views, |now| present(now) != *before) => {}
+            () = wake::becomes(&mut self.status, |now| finished_steps(now) > steps) => {}
             () = wake::at(self.due) => {}
         }
     }
 
     fn requests(&self) -> u64 {
         self.requests
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::timeout;
+    use trilith_core::types::status::SubjectStatus;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_sessions_are_read_again_when_services_have_changed() {
+        let cases =
+            [(State::Converged, 3, false), (State::Running, 4, false), (State::Converged, 4, true)];
+        for (state, steps_applied, wakes) in cases {
+            let mut status = NodeStatus::new("1".into());
+            let services = SubjectStatus { state, steps_applied, ..SubjectStatus::waiting("", 0) };
+            status.subjects.insert(Services::NAME.into(), services);
+            let router = Router::new(watch::channel(Views::default()).1, watch::channel(status).1);
+            let mut router = Router { steps: Some(3), ..router };
+            assert_eq!(timeout(PERIOD, router.changed()).await.is_ok(), wakes);
+        }
     }
 }
