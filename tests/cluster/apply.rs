@@ -101,6 +101,8 @@ fn an_mtu_that_a_switch_does_not_support_is_taken_back(lab: &Lab) -> Result<()> 
     ensure!(!applied && text.contains(reason), "{text}");
     is_back(&lab.node("n1")?, "cat /sys/class/net/eth1/mtu", ["8000", "9000"])?;
     limit("9216")?;
+    // The interrupted change continues, although its stages now end sessions.
+    lab.cluster().rotate("bgp")?;
     ensure!(apply(lab, &[])?.0);
     all_formed(lab)
 }

@@ -155,6 +155,8 @@ struct Change<'a> {
     differences: BTreeMap<NodeId, Difference>,
     refusals: Vec<String>,
     stages: Vec<Stage>,
+    /// The fingerprint of the password of BGP after the change.
+    bgp: String,
     /// The coordinators of the nodes before the change.
     former: Coordinators,
     /// The lists of coordinators that the nodes get one after the other. Empty: the list does not change.
@@ -214,6 +216,7 @@ impl<'a> Change<'a> {
             differences,
             refusals,
             stages,
+            bgp: unlocked.bgp_fingerprint(),
             former,
             steps,
             described,

@@ -126,6 +126,11 @@ pub struct Keep {
 }
 
 impl Configuration {
+    /// Whether the node is known to have another password of BGP than the one with this fingerprint.
+    pub fn lacks_bgp(&self, fingerprint: &str) -> bool {
+        self.bgp.as_ref().is_some_and(|it| it != fingerprint)
+    }
+
     /// The configuration of a bundle, given its text.
     pub fn of(bundle: &Bundle, text: &str) -> Self {
         let cluster_file = crate::config::bundle::peek(text).map(|(_, cluster)| cluster);

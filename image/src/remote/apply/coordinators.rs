@@ -112,7 +112,8 @@ impl Change<'_> {
     /// What a node still lacks after its change, as lines for people.
     pub(super) fn missing(&self, id: NodeId, before: &NodeStatus, now: &NodeStatus) -> Vec<String> {
         if !self.is_step {
-            return unsettled(before, now, &[]);
+            let ignored = self.is_bgp_split_after(id).then_some(Frr::NAME);
+            return unsettled(before, now, ignored.as_slice());
         }
         let list = &self.after.coordinators;
         let is_witness = self.after.is_witness(id);

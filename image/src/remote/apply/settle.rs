@@ -12,6 +12,13 @@ use trilith_core::types::status::NodeStatus;
 use super::{Change, PERIOD};
 
 impl Change<'_> {
+    /// Whether nodes get the password of BGP later than this one, so that its sessions cannot work yet.
+    pub(super) fn is_bgp_split_after(&self, id: NodeId) -> bool {
+        let later = self.stages.iter().skip_while(|stage| !stage.nodes.contains(&id)).skip(1);
+        let mut later = later.flat_map(|stage| &stage.nodes).filter_map(|it| self.present.get(it));
+        later.any(|node| node.configuration.lacks_bgp(&self.bgp))
+    }
+
     /// Waits until everything on the node works that worked before. The limit begins again whenever less is missing,
     /// or more of the database is copied.
     pub(super) fn settle(&self, id: NodeId, limit: Duration, say: &dyn Fn(&str)) -> Result<()> {

@@ -31,7 +31,7 @@ pub fn refusals(before: &Config, after: &Config, alive: &Alive<'_>) -> Vec<Probl
 
 /// Refuses a new password of BGP, given by its fingerprint, in several stages: the first node would lose its sessions.
 ///
-/// A change that some `nodes` have already may continue, because no cluster file would avoid its stages.
+/// A change that some `nodes` have already may continue, because there may be no cluster file without stages.
 pub fn staged_bgp_password(
     nodes: &[&Configuration],
     fingerprint: &str,
@@ -39,11 +39,12 @@ pub fn staged_bgp_password(
 ) -> Option<Problem> {
     let file = &nodes.first()?.cluster_file;
     let is_unchanged = |node: &&Configuration| {
-        node.cluster_file == *file && node.bgp.as_ref().is_some_and(|it| it != fingerprint)
+        node.cluster_file == *file && node.bgp.as_deref() != Some(fingerprint)
     };
+    let is_new = nodes.iter().any(|node| node.lacks_bgp(fingerprint));
     let reason = "all nodes need it at the same time, but the other changes go node by node: \
                   undo them in the cluster file, apply, and then make them again";
-    (stages.len() > 1 && nodes.iter().all(is_unchanged))
+    (is_new && stages.len() > 1 && nodes.iter().all(is_unchanged))
         .then(|| problem("new password of BGP", reason.to_owned()))
 }
 

@@ -144,5 +144,7 @@ fn a_new_password_of_bgp_does_not_go_node_by_node() {
     assert!(!is_refused(&old, &all[..1]), "one stage");
     assert!(!is_refused(&node("a", Some("new")), &all), "a node that has missed the password");
     assert!(!is_refused(&node("b", Some("old")), &all), "an interrupted change");
-    assert!(!is_refused(&node("a", None), &all), "an earlier release");
+    let earlier = node("a", None);
+    assert!(is_refused(&earlier, &all), "one node of an earlier release");
+    assert!(staged_bgp_password(&[&earlier, &earlier], "new", &all).is_none());
 }
