@@ -73,14 +73,14 @@ impl Way {
         operator: &Secret,
         ask: impl Fn(&mut Agent) -> Result<T>,
     ) -> Result<T> {
-        let mut last = anyhow::anyhow!("the cluster file has no address for it");
+        let mut first = None;
         for host in &self.hosts {
             match Agent::connect(host, &self.addresses, operator) {
                 Ok(mut agent) => return ask(&mut agent),
-                Err(error) => last = error,
+                Err(error) => first = first.or(Some(error)),
             }
         }
-        Err(last)
+        Err(first.context("the cluster file has no address for it")?)
     }
 
     /// Sends a GET request and reads its answer.

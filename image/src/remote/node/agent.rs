@@ -253,11 +253,11 @@ fn is_of_tls(error: &io::Error) -> bool {
 }
 
 /// Connects to the first address that answers within the limit. TCP keepalive detects a node that
-/// fails without closing the connection.
+/// fails without closing the connection. The error is that of the first address, because later ones can be former addresses.
 async fn reach(addresses: &[SocketAddr], limit: Duration) -> Result<TcpStream> {
-    let mut last = anyhow!("the cluster file has no upstream address for it: use --address IP");
+    let mut first = None;
     for address in addresses {
-        match timeout(limit, TcpStream::connect(address)).await {
+        let error = match timeout(limit, TcpStream::connect(address)).await {
             Ok(Ok(stream)) => {
                 let probes = TcpKeepalive::new()
                     .with_time(Duration::from_secs(5))
@@ -265,11 +265,12 @@ async fn reach(addresses: &[SocketAddr], limit: Duration) -> Result<TcpStream> {
                 SockRef::from(&stream).set_tcp_keepalive(&probes.with_retries(3))?;
                 return Ok(stream);
             }
-            Ok(Err(error)) => last = anyhow!(error).context(format!("cannot connect to {address}")),
-            Err(_) => last = anyhow!("no answer from {address}"),
-        }
+            Ok(Err(error)) => anyhow!(error).context(format!("cannot connect to {address}")),
+            Err(_) => anyhow!("no answer from {address}"),
+        };
+        first.get_or_insert(error);
     }
-    Err(last)
+    Err(first.context("the cluster file has no upstream address for it: use --address IP")?)
 }
 
 /// Creates the TLS configuration from the output of `trilith cluster operator`: the key, its certificate, and the
@@ -315,6 +316,19 @@ mod tests {
         let ended = block_on(dial_patiently("n1", &addresses, &tls, limit, limit * 2)).map(drop);
         assert_eq!(ended.unwrap_err().to_string(), "the TLS handshake timed out");
         assert!(since.elapsed() >= limit * 2);
+    }
+
+    #[test]
+    fn a_node_that_is_off_is_reported_with_its_first_address() {
+        let deaf = || {
+            let socket = tokio::net::TcpSocket::new_v4().unwrap();
+            socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+            socket
+        };
+        let sockets = [deaf(), deaf()];
+        let addresses = sockets.each_ref().map(|it| it.local_addr().unwrap());
+        let error = block_on(reach(&addresses, Duration::from_secs(10))).unwrap_err();
+        assert_eq!(error.to_string(), format!("cannot connect to {}", addresses[0]));
     }
 
     #[test]
