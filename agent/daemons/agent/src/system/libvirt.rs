@@ -26,14 +26,13 @@ use super::files::{FileError, Watched};
 use crate::error::chain;
 use crate::reconcile::{Host, HostError};
 
-mod kvm; // tests whether VMs run under KVM
+pub(super) mod kvm; // tests whether VMs run under KVM
 mod machines; // the running VMs, and why they cannot move
 mod processor; // the features of CPUs
 #[cfg(test)]
 mod tests;
 mod worker; // the threads that call libvirt
 
-pub(super) use kvm::Prober;
 use processor::Processor;
 pub(super) use worker::{CallError, Detached, Worker};
 
@@ -43,7 +42,8 @@ pub(super) const SOCKET: &str = "/run/libvirt/libvirt-sock";
 /// The node's libvirt and KVM.
 pub(crate) struct Hypervisor {
     worker: Worker,
-    prober: Prober,
+    /// The time at which the test of KVM is repeated.
+    next_probe: Option<tokio::time::Instant>,
     processor: Processor,
     /// Watches the socket and KVM's device.
     files: Watched,
@@ -73,7 +73,7 @@ impl Hypervisor {
     fn at(uri: String) -> Self {
         Self {
             worker: Worker::new(uri),
-            prober: Prober::default(),
+            next_probe: None,
             processor: Processor::default(),
             files: Watched::default(),
             requests: 0,
@@ -102,9 +102,10 @@ impl Hypervisor {
 
     async fn look(&mut self, desired: &Desired) -> Result<Observed, LibvirtError> {
         self.files.on([SOCKET.into(), KVM.into()])?;
-        let mut prober = std::mem::take(&mut self.prober);
-        let (daemon, kvm) = tokio::join!(self.daemon(desired.clone()), prober.look());
-        self.prober = prober;
+        self.next_probe = None;
+        let (daemon, kvm::Probe { kvm, again, .. }) =
+            tokio::join!(self.daemon(desired.clone()), kvm::probe());
+        self.next_probe = again;
         Ok(Observed { daemon: daemon?, kvm, host: kvm::host(), capacity: capacity::look() })
     }
 }
@@ -228,7 +229,7 @@ impl Host<Libvirt> for Hypervisor {
         // as cancel-safe.
         tokio::select! {
             () = news.notified() => {}
-            () = crate::wake::at(self.prober.again()) => {}
+            () = crate::wake::at(self.next_probe) => {}
             () = self.files.changed() => {}
         }
     }

@@ -12,7 +12,6 @@ use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 use tracing::warn;
 use trilith_core::cluster::vms::stops::Delivery;
-use trilith_core::node::libvirt::Kvm;
 use trilith_core::node::vms::cpu;
 use trilith_core::node::vms::late::LateSteps;
 use trilith_core::node::vms::live::{Action, FROZEN, Recent};
@@ -27,7 +26,7 @@ use virt::error::{Error, ErrorNumber};
 use virt::sys;
 
 use super::files::{self, FileError, Ids, Staged, Watched};
-use super::libvirt::{CallError, Detached, Prober, SOCKET, Worker, address, is_pending};
+use super::libvirt::{CallError, Detached, SOCKET, Worker, address, is_pending, kvm};
 use crate::boot;
 use crate::reconcile::{Host, HostError};
 use crate::wake;
@@ -66,7 +65,6 @@ pub(crate) struct OrderedVms {
     worker: Worker,
     /// The steps that have outlasted [`LIMIT`].
     late: LateSteps<Detached>,
-    prober: Prober,
     /// The width of the node's physical addresses; 0: it is unknown.
     address_bits: u8,
     /// Watches the orders and the daemon's socket.
@@ -116,7 +114,6 @@ impl OrderedVms {
             gauges: mirror::Gauges::new(Calls::new(address(), worker.news())),
             worker,
             late: LateSteps::default(),
-            prober: Prober::default(),
             files: Watched::default(),
             asked: BTreeMap::new(),
             again: None,
@@ -138,7 +135,7 @@ impl OrderedVms {
         let stranded = found.as_ref().map(|found| found.stranded.clone()).unwrap_or_default();
         let (domains, hardware) = found.map(|found| (found.states, found.hardware)).unzip();
         let has_orders = orders.as_ref().is_some_and(|orders| !orders.vms.is_empty());
-        let kvm = has_orders && self.prober.look().await == Kvm::Works;
+        let kvm = has_orders && kvm::probe().await.uses_kvm(kvm::host);
         let awaits_key = has_orders && domains.is_some() && self.awaits_key(desired).await;
         let asked = self.asked.iter().map(|(vm, at)| (vm.clone(), at.elapsed().as_secs()));
         Ok(Observed {

@@ -9,6 +9,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::Duration;
 
+use tokio::sync::Mutex;
 use tokio::time::Instant;
 use trilith_core::node::libvirt::{Host, KVM, Kvm};
 use trilith_core::types::architecture::Architecture;
@@ -31,51 +32,66 @@ const GUEST: (&str, &str) = match Architecture::NATIVE {
 };
 const COMMON: &str = "-accel kvm -m 16 -nodefaults -no-user-config -display none -no-reboot";
 
-/// A test that takes too long is repeated after this time, because a busy node is slow as well.
-const AGAIN: Duration = Duration::from_mins(2);
-/// The number of such tests after which KVM counts as broken.
-const TRIES: usize = 5;
+/// A test that takes too long is repeated, because a busy node is slow as well. Each pause is longer by this time.
+const AGAIN: Duration = Duration::from_mins(1);
+/// The longest pause.
+const LONGEST: Duration = Duration::from_hours(1);
 
-/// Caches the result for one device. A new device, or the same one after its module was loaded again, is tested again.
-#[derive(Default)]
-pub(in crate::system) struct Prober {
-    found: Option<(Device, Kvm)>,
-    /// The times at which tests took too long, since the last one that ended.
-    late: Vec<Instant>,
+/// The result of a test.
+#[derive(Clone)]
+pub(in crate::system) struct Probe {
+    /// What the status reports.
+    pub(super) kvm: Kvm,
+    /// The time of the next test, if this one took too long.
+    pub(super) again: Option<Instant>,
+    /// The number of tests in a row that took too long.
+    late: u32,
+}
+
+impl Probe {
+    fn ended(kvm: Kvm) -> Self {
+        Self { kvm, again: None, late: 0 }
+    }
+
+    /// The result of a test that follows `late` others that took too long.
+    fn of(result: Result<Kvm, ExecError>, late: u32, now: Instant) -> Self {
+        let is_late = matches!(result, Err(ExecError::Late { .. }));
+        let kvm = result.unwrap_or_else(|error| Kvm::Fails(chain(&error).to_string()));
+        if !is_late {
+            return Self::ended(kvm);
+        }
+        let late = late.saturating_add(1);
+        Self { kvm, again: Some(now + AGAIN.saturating_mul(late).min(LONGEST)), late }
+    }
+
+    /// Whether VMs start under KVM. A physical server with a slow test is only busy, and an emulated VM would stay slow.
+    pub(in crate::system) fn uses_kvm(&self, host: impl FnOnce() -> Host) -> bool {
+        self.kvm == Kvm::Works || (self.late > 0 && host() == Host::Hardware)
+    }
 }
 
 /// The identity of a device: the inode and the permissions of its entry, and the inode of its folder in sysfs. The times of the
 /// entry must not count: udev sets them whenever a VM starts or ends, so each test would cause the next one.
 type Device = (u64, u32, Option<u64>);
 
-impl Prober {
-    /// The time at which the test is repeated.
-    pub(super) fn again(&self) -> Option<Instant> {
-        self.late.last().filter(|_| self.late.len() < TRIES).map(|last| *last + AGAIN)
+/// Tests KVM, or returns the last result. A new device, or the same one after its module was loaded again, is tested again.
+pub(in crate::system) async fn probe() -> Probe {
+    // The status and the start of VMs must have the same result.
+    static LAST: Mutex<Option<(Device, Probe)>> = Mutex::const_new(None);
+    let mut last = LAST.lock().await;
+    let Ok(about) = fs::metadata(KVM) else {
+        return Probe::ended(Kvm::Missing(flag("vmx").or_else(|| flag("svm"))));
+    };
+    let driver = fs::metadata("/sys/class/misc/kvm").ok().map(|folder| folder.ino());
+    let device = (about.ino(), about.mode(), driver);
+    let known = last.clone().filter(|(known, _)| *known == device).map(|(_, probe)| probe);
+    let late = known.as_ref().map_or(0, |it| it.late);
+    if let Some(probe) = known.filter(|it| it.again.is_none_or(|at| Instant::now() < at)) {
+        return probe;
     }
-
-    pub(in crate::system) async fn look(&mut self) -> Kvm {
-        let Ok(about) = fs::metadata(KVM) else {
-            self.late.clear();
-            return Kvm::Missing(flag("vmx").or_else(|| flag("svm")));
-        };
-        let driver = fs::metadata("/sys/class/misc/kvm").ok().map(|folder| folder.ino());
-        let device = (about.ino(), about.mode(), driver);
-        if let Some((known, kvm)) = &self.found
-            && *known == device
-            && self.again().is_none_or(|at| Instant::now() < at)
-        {
-            return kvm.clone();
-        }
-        let result = guest().await;
-        match result {
-            Err(ExecError::Late { .. }) => self.late.push(Instant::now()),
-            _ => self.late.clear(),
-        }
-        let kvm = result.unwrap_or_else(|error| Kvm::Fails(chain(&error).to_string()));
-        self.found = Some((device, kvm.clone()));
-        kvm
-    }
+    let probe = Probe::of(guest().await, late, Instant::now());
+    *last = Some((device, probe.clone()));
+    probe
 }
 
 async fn guest() -> Result<Kvm, ExecError> {
@@ -90,7 +106,7 @@ async fn guest() -> Result<Kvm, ExecError> {
 }
 
 /// Whether this node is a container, a VM or a physical server.
-pub(super) fn host() -> Host {
+pub(in crate::system) fn host() -> Host {
     // Written by systemd in every container (systemd's "Container Interface").
     if Path::new("/run/systemd/container").exists() {
         Host::Container
@@ -116,11 +132,24 @@ fn has_flag(cpuinfo: &str, name: &str) -> bool {
 mod tests {
     use super::*;
 
+    fn slow(before: u32, now: Instant) -> Probe {
+        Probe::of(Err(ExecError::Late { program: "qemu".into(), said: Vec::new() }), before, now)
+    }
+
     #[test]
-    fn a_slow_test_is_repeated_a_few_times() {
-        let then = Instant::now();
-        let again = |tests| Prober { found: None, late: vec![then; tests] }.again();
-        assert_eq!([0, 1, TRIES].map(again), [None, Some(then + AGAIN), None]);
+    fn a_slow_test_is_repeated_until_one_ends() {
+        let now = Instant::now();
+        let minutes = |before| (slow(before, now).again.unwrap() - now).as_secs() / 60;
+        assert_eq!([0, 1, 5, u32::MAX].map(minutes), [1, 2, 6, 60]);
+        assert_eq!(Probe::of(Ok(Kvm::Works), 5, now).again, None);
+    }
+
+    #[test]
+    fn a_busy_server_does_not_emulate_its_vms() {
+        let busy = slow(0, Instant::now());
+        assert!(busy.uses_kvm(|| Host::Hardware));
+        assert!(!busy.uses_kvm(|| Host::Machine), "nested KVM can hang");
+        assert!(!Probe::ended(Kvm::Missing(None)).uses_kvm(|| Host::Hardware));
     }
 
     #[test]
