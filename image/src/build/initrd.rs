@@ -31,7 +31,8 @@ pub(crate) fn make(
         progress.kept("initrd");
         return Ok(path);
     }
-    progress.step("initrd: mkosi (about a minute)");
+    let time = if place.is_cross() { "ten minutes" } else { "a minute" };
+    progress.step(&format!("initrd: mkosi (about {time})"));
     let output = place.fresh("initrd")?;
     let mut command = mkosi::command(place, tools, packages.debian, &place.overlay("initrd"));
     command.arg("--skeleton-tree").arg(&packages.skeleton);

@@ -124,7 +124,7 @@ fn install(
     make_skeleton(place, tools, site, skeleton)?;
     mkosi::limit_cache(place, *debian)?;
     let own = own_packages(place, tools, *debian)?;
-    let minutes = if place.is_cross() { "fifteen" } else { "three" };
+    let minutes = if place.is_cross() { "forty" } else { "three" };
     progress.step(&format!("package layer: mkosi (about {minutes} minutes)"));
     mkosi::write_sources(place, tools, *debian, *kernel, wanted.point_release)?;
     let output = place.fresh("layer")?;
