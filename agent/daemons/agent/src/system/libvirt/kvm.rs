@@ -74,23 +74,43 @@ impl Probe {
 /// entry must not count: udev sets them whenever a VM starts or ends, so each test would cause the next one.
 type Device = (u64, u32, Option<u64>);
 
-/// Tests KVM, or returns the last result. A new device, or the same one after its module was loaded again, is tested again.
-pub(in crate::system) async fn probe() -> Probe {
-    // The status and the start of VMs must have the same result.
-    static LAST: Mutex<Option<(Device, Probe)>> = Mutex::const_new(None);
-    let mut last = LAST.lock().await;
-    let Ok(about) = fs::metadata(KVM) else {
+/// The last test, for both the status and the start of VMs.
+static LAST: Mutex<Option<(Device, Probe)>> = Mutex::const_new(None);
+
+fn device() -> Option<Device> {
+    let about = fs::metadata(KVM).ok()?;
+    let driver = fs::metadata("/sys/class/misc/kvm").ok().map(|folder| folder.ino());
+    Some((about.ino(), about.mode(), driver))
+}
+
+/// The last result, unless the device is new or its module was loaded again.
+async fn known() -> Option<Probe> {
+    let (tested, probe) = LAST.lock().await.clone()?;
+    (device()? == tested).then_some(probe)
+}
+
+/// Like [`probe`], but neither repeats a slow test nor waits for its repetition.
+pub(in crate::system) async fn probe_once() -> Probe {
+    match known().await {
+        Some(probe) => probe,
+        None => probe().await,
+    }
+}
+
+/// Tests KVM if that is due, and returns the last result.
+pub(super) async fn probe() -> Probe {
+    static TURN: Mutex<()> = Mutex::const_new(());
+    let _turn = TURN.lock().await;
+    let Some(device) = device() else {
         return Probe::ended(Kvm::Missing(flag("vmx").or_else(|| flag("svm"))));
     };
-    let driver = fs::metadata("/sys/class/misc/kvm").ok().map(|folder| folder.ino());
-    let device = (about.ino(), about.mode(), driver);
-    let known = last.clone().filter(|(known, _)| *known == device).map(|(_, probe)| probe);
+    let known = known().await;
     let late = known.as_ref().map_or(0, |it| it.late);
     if let Some(probe) = known.filter(|it| it.again.is_none_or(|at| Instant::now() < at)) {
         return probe;
     }
     let probe = Probe::of(guest().await, late, Instant::now());
-    *last = Some((device, probe.clone()));
+    *LAST.lock().await = Some((device, probe.clone()));
     probe
 }
 
