@@ -75,6 +75,7 @@ fn a_vm_is_confined_and_limited_and_has_a_device_of_its_node() -> Result<()> {
     let kvm = node.ssh("trilithd status --subject libvirt | grep kvm:")?;
     ensure!(!kvm.contains("not permitted"), "{kvm}");
     eprintln!("{kvm}");
+    the_agent_had_enough_memory(&node)?;
     let limit = "cat /sys/fs/cgroup/machine.slice/*one.scope/libvirt/cpu.max";
     shows(limit, "90000 100000")?;
     trilith("vm set one --cpu-limit 0 --add-disk 1MiB")?;
@@ -149,5 +150,16 @@ fn it_reads_no_file_of_another_vm(node: &Node<'_>) -> Result<()> {
     );
     let answer = node.ssh(&format!("virsh qemu-monitor-command two '{read}'"))?;
     ensure!(answer.contains("Permission denied") && node.ssh(denied)?.contains(file), "{answer}");
+    Ok(())
+}
+
+/// Checks that the agent and its programs have never reached their limit, and that it was not restarted.
+pub(crate) fn the_agent_had_enough_memory(node: &Node<'_>) -> Result<()> {
+    let found = node.ssh(
+        "systemctl show --property NRestarts,MemoryPeak trilithd; \
+         cat /sys/fs/cgroup/system.slice/trilithd.service/memory.events",
+    )?;
+    eprintln!("{found}");
+    ensure!(found.contains("NRestarts=0\n") && found.contains("\nmax 0\n"), "{found}");
     Ok(())
 }
