@@ -103,10 +103,10 @@ impl Hypervisor {
     async fn look(&mut self, desired: &Desired) -> Result<Observed, LibvirtError> {
         self.files.on([SOCKET.into(), KVM.into()])?;
         self.next_probe = None;
-        let (daemon, kvm::Probe { kvm, again, .. }) =
-            tokio::join!(self.daemon(desired.clone()), kvm::probe());
+        let (daemon, kvm::Probe { kvm, again, .. }, host) =
+            tokio::join!(self.daemon(desired.clone()), kvm::probe(), kvm::host());
         self.next_probe = again;
-        Ok(Observed { daemon: daemon?, kvm, host: kvm::host(), capacity: capacity::look() })
+        Ok(Observed { daemon: daemon?, kvm, host, capacity: capacity::look() })
     }
 }
 

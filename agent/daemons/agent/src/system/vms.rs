@@ -135,7 +135,7 @@ impl OrderedVms {
         let stranded = found.as_ref().map(|found| found.stranded.clone()).unwrap_or_default();
         let (domains, hardware) = found.map(|found| (found.states, found.hardware)).unzip();
         let has_orders = orders.as_ref().is_some_and(|orders| !orders.vms.is_empty());
-        let kvm = has_orders && kvm::probe_once().await.uses_kvm(kvm::host);
+        let kvm = has_orders && kvm::probe_once().await.uses_kvm(kvm::host().await);
         let awaits_key = has_orders && domains.is_some() && self.awaits_key(desired).await;
         let asked = self.asked.iter().map(|(vm, at)| (vm.clone(), at.elapsed().as_secs()));
         Ok(Observed {

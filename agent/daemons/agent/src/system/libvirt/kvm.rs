@@ -9,7 +9,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::Duration;
 
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, OnceCell};
 use tokio::time::Instant;
 use trilith_core::node::libvirt::{Host, KVM, Kvm};
 use trilith_core::types::architecture::Architecture;
@@ -65,8 +65,8 @@ impl Probe {
     }
 
     /// Whether VMs start under KVM. A physical server with a slow test is only busy, and an emulated VM would stay slow.
-    pub(in crate::system) fn uses_kvm(&self, host: impl FnOnce() -> Host) -> bool {
-        self.kvm == Kvm::Works || (self.late > 0 && host() == Host::Hardware)
+    pub(in crate::system) fn uses_kvm(&self, host: Host) -> bool {
+        self.kvm == Kvm::Works || (self.late > 0 && host == Host::Hardware)
     }
 }
 
@@ -125,16 +125,27 @@ async fn guest() -> Result<Kvm, ExecError> {
     })
 }
 
-/// Whether this node is a container, a VM or a physical server.
-pub(in crate::system) fn host() -> Host {
+/// Whether this node is a container, a VM or a physical server. It counts as a server until that is known.
+pub(in crate::system) async fn host() -> Host {
+    static HOST: OnceCell<Host> = OnceCell::const_new();
+    HOST.get_or_try_init(detect_host).await.copied().unwrap_or(Host::Hardware)
+}
+
+async fn detect_host() -> Result<Host, ExecError> {
     // Written by systemd in every container (systemd's "Container Interface").
     if Path::new("/run/systemd/container").exists() {
-        Host::Container
-    } else if flag("hypervisor").is_some() {
-        Host::Machine
-    } else {
-        Host::Hardware
+        return Ok(Host::Container);
     }
+    let is_vm = match Architecture::NATIVE {
+        Architecture::Amd64 => flag("hypervisor").is_some(),
+        // Its processors have no such flag; systemd reads the tables of the firmware.
+        Architecture::Arm64 => match exec::run("systemd-detect-virt", &["--vm"]).await {
+            Ok(_) => true,
+            Err(ExecError::Failed { .. }) => false,
+            Err(error) => return Err(error),
+        },
+    };
+    Ok(if is_vm { Host::Machine } else { Host::Hardware })
 }
 
 /// The name of the flag, if the first processor has it.
@@ -167,9 +178,9 @@ mod tests {
     #[test]
     fn a_busy_server_does_not_emulate_its_vms() {
         let busy = slow(0, Instant::now());
-        assert!(busy.uses_kvm(|| Host::Hardware));
-        assert!(!busy.uses_kvm(|| Host::Machine), "nested KVM can hang");
-        assert!(!Probe::ended(Kvm::Missing(None)).uses_kvm(|| Host::Hardware));
+        assert!(busy.uses_kvm(Host::Hardware));
+        assert!(!busy.uses_kvm(Host::Machine), "nested KVM can hang");
+        assert!(!Probe::ended(Kvm::Missing(None)).uses_kvm(Host::Hardware));
     }
 
     #[test]
