@@ -73,11 +73,17 @@ pub(crate) async fn run<S, H>(
     H: Host<S>,
 {
     let mut backoff = Backoff::new(Instant::now());
+    let mut last: Option<S::Desired> = None;
     while wait_for_turn(&mut inputs, &mut report).await.is_ok() {
         let Some(desired) = inputs.desired.borrow_and_update().clone() else { continue };
+        // The last result says nothing about a new desired state, and `trilith apply` would take it for the new one.
+        if last.as_ref().is_some_and(|last| *last != desired) {
+            report.set(State::Running);
+        }
+        let desired = &*last.insert(desired);
         let started = Instant::now();
         let mut pass = Pass { inputs: &mut inputs, backoff: &mut backoff, report: &mut report };
-        let outcome = pass.run::<S, H>(&mut host, &desired).await;
+        let outcome = pass.run::<S, H>(&mut host, desired).await;
         report.passed(started.elapsed(), host.requests());
         let next = settle(outcome, &mut backoff, &mut report);
         if wait_for_reason(&mut host, &mut inputs, next, &mut backoff).await.is_err() {
