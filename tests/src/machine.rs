@@ -1,6 +1,7 @@
 //! A VM in QEMU: UEFI firmware, disks, NICs on taps, a serial console. The VM can be switched off and on again, and
 //! keeps its disks and firmware variables.
 
+use std::env;
 use std::fs::{self, File, OpenOptions};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command};
@@ -67,8 +68,10 @@ impl Machine {
 
     fn switch_on(hardware: Hardware, more: &[&str]) -> Result<Self> {
         let name = hardware.spec.log.as_ref().unwrap_or(&hardware.spec.name);
-        let log = artifact::machines()?.join(format!("{name}.console.log"));
-        // A VM that is switched on again appends to its log; a log of the same name from another test is overwritten.
+        let test =
+            env::var("NEXTEST_TEST_NAME").map(|it| it.replace("::", ".") + ".").unwrap_or_default();
+        let log = artifact::machines()?.join(format!("{test}{name}.console.log"));
+        // A VM that is switched on again appends to its log; the log of an earlier run is overwritten.
         let socket = hardware.folder().join("qmp");
         let fresh = fs::remove_file(&socket).is_err();
         let opened =

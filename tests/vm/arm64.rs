@@ -34,7 +34,7 @@ fn a_server_forms_a_cluster_and_runs_a_vm() -> Result<()> {
     let mut spec = Node::spec(&network, &cluster, 1)?;
     spec.disks = vec![Disk::of(artifact::image()?), Disk::empty("DATA", Bus::Nvme, 20)];
     (spec.bundle, spec.drop_ins) = (Some(cluster.bundle(1)?), vec![LESS_COMPILING]);
-    (spec.architecture, spec.memory, spec.log) = (Architecture::Arm64, 8192, Some("arm64".into()));
+    (spec.architecture, spec.memory) = (Architecture::Arm64, 8192);
     let node = Node::switch_on(Hardware::assemble(spec)?, &cluster, 1)?;
     node.wait_booted()?;
     // The pause leaves the emulated processor to the services.
@@ -78,7 +78,7 @@ fn a_server_is_installed_from_the_network_and_upgraded() -> Result<()> {
     let lan = Lan::of(hypervisor()?)?;
     let mut spec = lan.machine(Way::Pxe)?.spec;
     (spec.architecture, spec.memory) = (Architecture::Arm64, 4096);
-    (spec.disks, spec.log) = (vec![Disk::empty(TARGET, Bus::Nvme, SIZE)], Some("arm64-net".into()));
+    spec.disks = vec![Disk::empty(TARGET, Bus::Nvme, SIZE)];
     let ipxe = artifact::tools()?.join("usr/lib/ipxe/ipxe-arm64.efi").display().to_string();
     let options = ["--version", first.as_str(), "--approve", "auto", "--ipxe", &ipxe];
     let _netboot = lan.serve(&operator.releases(), &options)?;

@@ -119,7 +119,6 @@ fn on_both(machine: &mut Machine, text: &str, all: &mut Scenarios) {
 /// Installs the node from a stick on a disk with this bus. Returns the VM, off and without the stick.
 fn install(mut spec: Spec, cluster: &Cluster, bus: Bus, all: &mut Scenarios) -> Result<Hardware> {
     let image = artifact::image()?;
-    spec.log = Some(format!("installed-on-{bus:?}"));
     spec.disks =
         vec![Disk::medium(cluster.medium(&image)?, Bus::Usb), Disk::empty(TARGET, bus, SIZE)];
     let mut machine = Hardware::assemble(spec)?.start()?;

@@ -28,7 +28,6 @@ fn the_var_of_a_running_node_is_encrypted_despite_a_power_cut() -> Result<()> {
     let mut spec = Node::spec(&network, &cluster, 1)?;
     spec.disks = vec![Disk::new(TARGET, Bus::Virtio, Content::Raw(disk.clone()))];
     (spec.tpm, spec.bundle) = (true, Some(cluster.bundle(1)?));
-    spec.log = Some("var-existing".into());
     let mut node = Node::switch_on(Hardware::assemble(spec)?, &cluster, 1)?;
     node.wait_booted()?;
     fill(&node)?;
@@ -58,7 +57,6 @@ fn a_new_node_is_encrypted_and_a_medium_recovers_it_from_a_lost_tpm() -> Result<
     };
     let target = Disk { place: Some(1), ..Disk::empty(TARGET, Bus::Virtio, SIZE) };
     (spec.tpm, spec.disks) = (true, vec![target, stick()?]);
-    spec.log = Some("var-new".into());
     let mut node = Node::switch_on(Hardware::assemble(spec)?, &cluster, 1)?;
     wait_installed(&mut node)?;
     node.wait_booted_after(node.console().mark())?;

@@ -108,7 +108,6 @@ fn with_stick(network: &Network, cluster: &Cluster, build: &Slim) -> Result<Hard
     spec.drop_ins = IDLE.map(|it| (it, NOTHING)).into();
     // An emulated processor does not speculate.
     spec.kernel_argument = Some("mitigations=off");
-    spec.log = Some("life".into());
     Hardware::assemble(spec)
 }
 

@@ -27,7 +27,7 @@ fn an_encrypted_server_gets_debian_14_and_returns() -> Result<()> {
     operator.enroll()?;
     operator.release_all(&[&image, &next])?;
     let mut spec = Node::spec(&network, &cluster, 1)?;
-    (spec.secure_boot, spec.tpm, spec.log) = (true, true, Some("majors".into()));
+    (spec.secure_boot, spec.tpm) = (true, true);
     let medium = Disk::medium(cluster.medium(&operator.disk_image(&old)?)?, Bus::Usb);
     spec.disks = vec![medium, Disk::empty(TARGET, Bus::Virtio, SIZE)];
     let mut node = Node::switch_on(Hardware::assemble(spec)?, &cluster, 1)?;

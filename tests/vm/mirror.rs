@@ -31,7 +31,7 @@ fn a_new_node_keeps_running_while_its_disks_are_replaced() -> Result<()> {
     let mut spec = Node::spec(&network, &cluster, 1)?;
     let other = Disk::empty("OTHER", Bus::Virtio, 40);
     spec.disks = vec![disk("LARGE", 26, 2), disk("SMALL", 25, 1), other, stick()?];
-    (spec.tpm, spec.slots, spec.log) = (true, 1, Some("mirror-new".into()));
+    (spec.tpm, spec.slots) = (true, 1);
     let mut node = Node::switch_on(Hardware::assemble(spec)?, &cluster, 1)?;
     wait_installed(&mut node)?;
     node.wait_booted_after(node.console().mark())?;
@@ -76,7 +76,6 @@ fn an_existing_node_gets_a_mirror_which_follows_an_upgrade() -> Result<()> {
     spec.disks = vec![disk("FIRST", 25, 0), disk("SECOND", 25, 1)];
     mirror(&cluster)?;
     (spec.bundle, spec.secure_boot) = (Some(cluster.bundle(1)?), true);
-    spec.log = Some("mirror-existing".into());
     let hardware = Hardware::assemble(spec)?;
     lay(&hardware.file("FIRST")?, &operator, &images[0], true)?;
     let mut node = boot(hardware, &cluster)?;

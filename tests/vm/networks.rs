@@ -79,7 +79,7 @@ fn inside(test: &str) -> Result<()> {
     cluster.edit(|file| file["coordinators"] = vec![2].into())?;
     let mut spec = Node::spec(&network, &cluster, 1)?;
     (spec.disks, spec.bundle) = (vec![Disk::of(artifact::image()?)], Some(cluster.bundle(1)?));
-    (spec.cores, spec.memory, spec.log) = (2, 4096, Some(format!("networks-{test}")));
+    (spec.cores, spec.memory) = (2, 4096);
     let node = Node::switch_on(Hardware::assemble(spec)?, &cluster, 1)?;
     let files = archive()?;
     node.wait_booted()?;

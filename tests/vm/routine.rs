@@ -39,7 +39,7 @@ fn one_command_upgrades_an_installed_server_on_its_first_day() -> Result<()> {
         Disk::empty("OSD", Bus::Nvme, 400),
     ];
     spec.drop_ins = IDLE.map(|it| (it, NOTHING)).into_iter().chain([LESS_COMPILING]).collect();
-    (spec.cores, spec.memory, spec.log) = (2, 8192, Some("routine".into()));
+    (spec.cores, spec.memory) = (2, 8192);
     // An emulated processor does not speculate.
     spec.kernel_argument = Some("mitigations=off");
     let mut node = Node::switch_on(Hardware::assemble(spec)?, &cluster, 1)?;

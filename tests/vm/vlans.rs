@@ -36,7 +36,6 @@ fn a_node_follows_to_another_vlan_and_takes_a_wrong_one_back() -> Result<()> {
         disks: vec![Disk::of(artifact::image()?)],
         bundle: Some(cluster.bundle(1)?),
         nics: vec![nic],
-        log: Some("vlans".into()),
         ..Spec::new("hv1")
     })?;
     let node = Node::switch_on(hardware, &cluster, 1)?;
