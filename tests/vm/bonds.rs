@@ -25,6 +25,7 @@ fn bonds_and_vlans_converge_and_heal() -> Result<()> {
         everything_answers(&node)?;
         node.machine().set_cable(port, true)?;
         node.wait_converged()?;
+        both_ports_are_used(&node)?;
         everything_answers(&node)?;
     }
     Ok(())
@@ -42,7 +43,15 @@ fn a_pulled_nic_is_named_and_taken_back(node: &mut Node<'_>, port: usize) -> Res
     node.machine().put_back(port)?;
     node.wait_converged()?;
     // All addresses must answer at every moment: a port that joins the bond must not attract traffic too early.
-    node.ping_all()
+    node.ping_all()?;
+    both_ports_are_used(node)?;
+    everything_answers(node)
+}
+
+/// Waits until the delay of a port that has returned is over. The bond and each port have a line with their state.
+fn both_ports_are_used(node: &Node<'_>) -> Result<()> {
+    let all_up = "test $(grep -c 'MII Status: up' /proc/net/bonding/bond0) = 3";
+    node.console().until("both ports are used", REACTION, || node.ssh(all_up).map(drop))
 }
 
 /// Pings until all addresses answer. The first pings may be lost, because a switch learns the new port from the next
