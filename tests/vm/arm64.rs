@@ -20,6 +20,7 @@ use crate::discover::LESS_COMPILING;
 use crate::encrypted_var::hypervisor;
 use crate::faults::next_image;
 use crate::install::{SIZE, TARGET, wait_installed};
+use crate::nested::the_agent_had_enough_memory;
 
 /// The longest wait for a step of an emulated node, and of a VM in it.
 const SLOW: Duration = Duration::from_mins(20);
@@ -34,7 +35,7 @@ fn a_server_forms_a_cluster_and_runs_a_vm() -> Result<()> {
     let mut spec = Node::spec(&network, &cluster, 1)?;
     spec.disks = vec![Disk::of(artifact::image()?), Disk::empty("DATA", Bus::Nvme, 20)];
     (spec.bundle, spec.drop_ins) = (Some(cluster.bundle(1)?), vec![LESS_COMPILING]);
-    (spec.architecture, spec.memory) = (Architecture::Arm64, 8192);
+    (spec.architecture, spec.memory, spec.cores) = (Architecture::Arm64, 8192, 2);
     let node = Node::switch_on(Hardware::assemble(spec)?, &cluster, 1)?;
     node.wait_booted()?;
     // The pause leaves the emulated processor to the services.
@@ -45,6 +46,7 @@ fn a_server_forms_a_cluster_and_runs_a_vm() -> Result<()> {
     for subject in ["zookeeper", "ceph", "osds", "patroni", "libvirt"] {
         eventually(&format!("trilithd status --subject {subject} --wait converged --timeout 60"))?;
     }
+    eventually("trilithd status --subject libvirt | grep 'kvm: *works'")?;
     cluster.make_operator(&["--admin"])?;
     let trilith = |line: &str| run(&mut cluster.operate(&line.split(' ').collect::<Vec<_>>())?);
     let add = format!("image add linux {}", linux(&cluster)?);
@@ -57,6 +59,7 @@ fn a_server_forms_a_cluster_and_runs_a_vm() -> Result<()> {
     trilith("vm set one --memory 1152MiB --add-card upstream --add-disk 1MiB")?;
     let denied = node.ssh("journalctl --dmesg --quiet --grep='apparmor=.DENIED' || true")?;
     ensure!(denied.is_empty(), "{denied}");
+    the_agent_had_enough_memory(&node)?;
     node.no_unit_has_failed()
 }
 
