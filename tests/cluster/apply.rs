@@ -6,10 +6,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use serde_yaml::Value;
-use trilith_core::types::status::State;
 use trilith_tests::command::{attempt, run};
 use trilith_tests::lab::{Container, Lab, Spec};
-use trilith_tests::quorums::{PATIENCE, all_formed, coordinators, start, subject};
+use trilith_tests::quorums::{PATIENCE, all_formed, start};
 use trilith_tests::scenarios::Scenarios;
 
 use crate::say;
@@ -166,12 +165,6 @@ fn a_new_password_of_bgp_reaches_all_nodes_together(lab: &Lab) -> Result<()> {
 fn a_node_that_was_off_gets_the_change_when_it_returns(lab: &Lab) -> Result<()> {
     let node = lab.node("n4")?;
     lab.kill("n4")?;
-    // Otherwise `trilith apply` takes the lost sessions for an effect of the change.
-    for name in coordinators(lab)? {
-        lab.node(name)?.wait_status("it misses the session with n4", PATIENCE, |status| {
-            subject(status, "frr").is_ok_and(|frr| frr.state != State::Converged)
-        })?;
-    }
     lab.cluster().edit(|file| file["time"]["servers"] = vec!["10.30.0.252"].into())?;
     let (applied, text) = apply(lab, &[])?;
     ensure!(applied && text.contains("n4 gets its bundle when it returns"), "{text}");

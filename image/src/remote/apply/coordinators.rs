@@ -113,12 +113,13 @@ impl Change<'_> {
     pub(super) fn missing(&self, id: NodeId, before: &NodeStatus, now: &NodeStatus) -> Vec<String> {
         if !self.is_step {
             let ignored = self.is_bgp_split_after(id).then_some(Frr::NAME);
-            return unsettled(before, now, ignored.as_slice());
+            let away: Vec<String> = self.away.keys().map(|id| self.name(*id)).collect();
+            return unsettled(before, now, ignored.as_slice(), &away);
         }
         let list = &self.after.coordinators;
         let is_witness = self.after.is_witness(id);
         let unfinished = if list.contains(&id) { unfinished(now, list, is_witness) } else { None };
         // Nodes that are no coordinators accept the routing sessions of a new one only when they have the final list.
-        unfinished.into_iter().chain(unsettled(before, now, &[Frr::NAME])).collect()
+        unfinished.into_iter().chain(unsettled(before, now, &[Frr::NAME], &[])).collect()
     }
 }
