@@ -84,6 +84,10 @@ fn a_vm_is_confined_and_limited_and_has_a_device_of_its_node() -> Result<()> {
     shows(&format!("test -e /sys/bus/pci/devices/{SPARE_DEVICE}/driver || echo free"), "free")?;
     // The QEMU that emulates the node crashes when a VM with UEFI runs under the KVM of the node (QEMU 10.0).
     node.ssh("modprobe --remove --wait 60000 kvm_amd kvm_intel")?;
+    // libvirt examines QEMU again. Meanwhile it does not answer, and the node takes no VMs.
+    node.ssh("virsh capabilities")?;
+    let status = "trilithd status --subject libvirt --wait converged --timeout 60";
+    shows(status, "does not work")?;
     a_gateway_starts(&node, &cluster)?;
     for line in USUAL {
         trilith(line)?;
@@ -99,11 +103,14 @@ fn a_gateway_starts(node: &Node<'_>, cluster: &Cluster) -> Result<()> {
                   --address 10.10.0.62/24 --clients 10.10.0.254";
     let mut waiting = trilith(create)?.spawn()?;
     let started = node.console().until("the QEMU of the gateway runs", SLOW, || {
-        node.ssh("virsh domstate files | grep -x running")
+        if let Some(status) = waiting.try_wait()?.filter(|it| !it.success()) {
+            return Ok(Some(status));
+        }
+        node.ssh("virsh domstate files | grep -x running").map(|_| None)
     });
     waiting.kill()?;
     waiting.wait()?;
-    started?;
+    ensure!(started?.is_none(), "`trilith share create` has failed");
     run(&mut trilith("vm stop --now files")?)?;
     run(&mut trilith("share delete files --purge --yes")?).map(drop)
 }
