@@ -12,12 +12,15 @@ use hyper::body::Bytes;
 use hyper::header::HOST;
 use tokio::net::UnixStream;
 use trilith_core::lifecycle::health_check::{Link, Now};
-use trilith_core::types::status::NodeStatus;
+use trilith_core::types::status::{NodeStatus, State};
 
 /// The agent's socket, unless an option names another one.
 pub(crate) const SOCKET: &str = "/run/trilith/agent.sock";
 /// The time limit for the agent's answer: a slower agent counts as hanging.
 const PATIENCE: Duration = Duration::from_secs(10);
+
+/// How often the agent is asked again while it changes the network or the services.
+const REPEATS: u32 = 30;
 
 /// The kernel's folder of network links.
 const LINKS: &str = "/sys/class/net";
@@ -29,6 +32,24 @@ pub(crate) async fn look(socket: &Path, booted: &Path) -> Now {
         Err(error) => (None, Some(format!("{error:#}"))),
     };
     Now { status, silent, links: links(Path::new(LINKS)), booted: booted.exists() }
+}
+
+/// Repeats `look` while the agent changes the network or the services. Their problems are unknown meanwhile, so the
+/// health check could not tell which ones a release has added.
+pub(crate) async fn at_rest(pause: Duration, mut look: impl AsyncFnMut() -> Now) -> Now {
+    let is_busy = |status: &NodeStatus| {
+        let runs =
+            |name: &str| status.subjects.get(name).is_some_and(|it| it.state == State::Running);
+        runs("network") || runs("services")
+    };
+    for _ in 0..REPEATS {
+        let now = look().await;
+        if !now.status.as_ref().is_some_and(is_busy) {
+            return now;
+        }
+        tokio::time::sleep(pause).await;
+    }
+    look().await
 }
 
 /// The agent's status.
@@ -66,7 +87,29 @@ fn carrier(link: &Path) -> Link {
 
 #[cfg(test)]
 mod tests {
+    use trilith_core::types::status::SubjectStatus;
+
     use super::*;
+
+    #[test]
+    fn a_busy_agent_is_asked_again_but_not_for_ever() {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+        let looks = |busy: u32| {
+            let mut count = 0;
+            runtime.block_on(at_rest(Duration::ZERO, async || {
+                count += 1;
+                let state = if count <= busy { State::Running } else { State::Converged };
+                let mut status = NodeStatus::new("1".into());
+                status.subjects.insert(
+                    "services".into(),
+                    SubjectStatus { state, ..SubjectStatus::waiting("", 0) },
+                );
+                Now { status: Some(status), silent: None, links: BTreeMap::new(), booted: true }
+            }));
+            count
+        };
+        assert_eq!([0, 2, u32::MAX].map(looks), [1, 3, REPEATS + 1]);
+    }
 
     #[test]
     fn only_physical_links_are_listed() {

@@ -1,7 +1,7 @@
 //! The command line.
 
 use std::path::PathBuf;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result};
 use clap::{Args, Parser, Subcommand};
@@ -102,7 +102,9 @@ async fn remember(
     root: Option<RootHash>,
     limit: u64,
 ) -> Result<()> {
-    let now = agent::look(&places.socket, &places.run.join(BOOTED)).await;
+    let booted = places.run.join(BOOTED);
+    let look = async || agent::look(&places.socket, &booted).await;
+    let now = agent::at_rest(Duration::from_secs(1), look).await;
     let why = now.silent.unwrap_or_default();
     let status = now.status.with_context(|| format!("the agent does not answer: {why}"))?;
     let parts = Parts::of(&status, &now.links);
