@@ -94,11 +94,12 @@ mod tests {
     #[test]
     fn a_busy_agent_is_asked_again_but_not_for_ever() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+        let state = |runs: bool| if runs { State::Running } else { State::Converged };
         let looks = |busy: u32| {
             let mut count = 0;
             runtime.block_on(at_rest(Duration::ZERO, async || {
                 count += 1;
-                let state = if count <= busy { State::Running } else { State::Converged };
+                let state = state(count <= busy);
                 let mut status = NodeStatus::new("1".into());
                 status.subjects.insert(
                     "services".into(),
