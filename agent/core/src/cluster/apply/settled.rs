@@ -7,12 +7,12 @@ use crate::types::status::{NodeStatus, State};
 use crate::types::subject::Subject as _;
 
 /// The objects of the problems of a service that does not answer. Such a problem replaces all others of its subject.
-const OUTAGES: [&str; 5] =
-    ["frr.service", "libvirtd", "monitor", "patroni.service", "zookeeper.service"];
+const OUTAGES: [&str; 6] =
+    ["frr.service", "libvirtd", "monitor", "patroni.service", "postgres", "zookeeper.service"];
 
 /// Returns what worked on a node before the change and does not work yet, as lines for people. Empty: the node has
 /// settled. Faults from before the change do not count, and neither do the subjects in `ignored`, or BGP sessions with
-/// the nodes in `away`.
+/// the nodes in `away`. Those of a ring still count, because they are named after their links.
 pub fn unsettled(
     before: &NodeStatus,
     now: &NodeStatus,
