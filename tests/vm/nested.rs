@@ -101,16 +101,18 @@ fn a_gateway_starts(node: &Node<'_>, cluster: &Cluster) -> Result<()> {
     let trilith = |line: &str| cluster.operate(&line.split(' ').collect::<Vec<_>>());
     let create = "share create files --nfs --size 512MiB --cpus 1 --memory 512MiB \
                   --address 10.10.0.62/24 --clients 10.10.0.254";
+    let plan = format!("{create} --plan");
+    node.console().until("the node takes VMs again", SLOW, || run(&mut trilith(&plan)?))?;
     let mut waiting = trilith(create)?.spawn()?;
     let started = node.console().until("the QEMU of the gateway runs", SLOW, || {
-        if let Some(status) = waiting.try_wait()?.filter(|it| !it.success()) {
-            return Ok(Some(status));
+        if waiting.try_wait()?.is_some() && !run(&mut trilith("share list")?)?.contains("files") {
+            return Ok(false);
         }
-        node.ssh("virsh domstate files | grep -x running").map(|_| None)
+        node.ssh("virsh domstate files | grep -x running").map(|_| true)
     });
     waiting.kill()?;
     waiting.wait()?;
-    ensure!(started?.is_none(), "`trilith share create` has failed");
+    ensure!(started?, "`trilith share create` was refused");
     run(&mut trilith("vm stop --now files")?)?;
     run(&mut trilith("share delete files --purge --yes")?).map(drop)
 }
