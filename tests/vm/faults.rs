@@ -50,6 +50,8 @@ macro_rules! groups {
 groups! {
     space: "no fault",
     uki: "UKI unsigned",
+    kernel: "kernel panics",
+    initrd: "initrd hangs",
     boot: "verity: hash tree",
     agent: "agent missing",
     services: "libvirt does not start",
