@@ -30,6 +30,8 @@ fn a_node_follows_to_another_vlan_and_takes_a_wrong_one_back() -> Result<()> {
         file["links"]["up"]["vlan"]["parent"] = "lan".into();
         file["links"]["up"]["vlan"]["id"] = VLANS[0].into();
         file["networks"]["upstream"]["link"] = "up".into();
+        // The services of a coordinator would keep an emulated processor busy during the trial.
+        file["coordinators"] = vec![2].into();
     })?;
     let nic = Nic { mac: "52:54:00:00:01:00".into(), tap: "tap0".into(), place: Place::Slot };
     let hardware = Hardware::assemble(Spec {
@@ -40,9 +42,12 @@ fn a_node_follows_to_another_vlan_and_takes_a_wrong_one_back() -> Result<()> {
     })?;
     let node = Node::switch_on(hardware, &cluster, 1)?;
     node.wait_booted()?;
+    node.wait_status("the services have been started", |status| {
+        status.subjects.get("services").is_some_and(|it| it.has_settled)
+    })?;
     // While services start, an emulated processor may be too slow for the time limit of the trial.
     node.console().until("the boot is complete", BOOT, || {
-        node.ssh("systemctl is-system-running --wait || true")
+        node.ssh("systemctl is-system-running --wait; ! systemctl list-jobs --no-legend | grep .")
     })?;
     is_in(&node, VLANS[0])?;
 
