@@ -72,7 +72,6 @@ fn a_release_that_fails_its_health_check_restarts() -> Result<()> {
     node.wait_booted_after(mark)?;
     let names = systems(&node)?;
     ensure!(names.contains("+1-2.efi"), "two tries are used: {names}");
-    let why = node.ssh("cat /var/lib/trilith-gate/why.yaml")?;
-    ensure!(why.contains("192.0.2.99"), "{why}");
-    Ok(())
+    let read = || node.ssh("grep 192.0.2.99 /var/lib/trilith-gate/why.yaml");
+    node.console().until("the reason is recorded", BOOT, read).map(drop)
 }
