@@ -4,6 +4,7 @@
 //! the host again and relies on no remembered state. Converged means that a new observation gave an empty plan. Errors
 //! become status; the loop ends only with the agent.
 
+use std::convert::Infallible;
 use std::error::Error;
 use std::time::Duration;
 
@@ -82,14 +83,34 @@ pub(crate) async fn run<S, H>(
         }
         let desired = &*last.insert(desired);
         let started = Instant::now();
+        let outdated = mark_outdated(inputs.desired.clone(), desired, report.clone());
         let mut pass = Pass { inputs: &mut inputs, backoff: &mut backoff, report: &mut report };
-        let outcome = pass.run::<S, H>(&mut host, desired).await;
+        // Cancel-safe: the pass always runs to its end, and the other arm has its own receiver.
+        let outcome = tokio::select! {
+            biased;
+            outcome = pass.run::<S, H>(&mut host, desired) => outcome,
+            never = outdated => match never {},
+        };
         report.passed(started.elapsed(), host.requests());
         let next = settle(outcome, &mut backoff, &mut report);
         if wait_for_reason(&mut host, &mut inputs, next, &mut backoff).await.is_err() {
             break;
         }
     }
+}
+
+/// Shows the subject as running if another desired state arrives during a pass, whose calls can be slow.
+async fn mark_outdated<D: PartialEq>(
+    mut latest: watch::Receiver<Option<D>>,
+    desired: &D,
+    mut report: SubjectReport,
+) -> Infallible {
+    while latest.changed().await.is_ok() {
+        if latest.borrow().as_ref() != Some(desired) {
+            report.set(State::Running);
+        }
+    }
+    std::future::pending().await
 }
 
 /// The agent is stopping: the sender of the desired state is dropped.

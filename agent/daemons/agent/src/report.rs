@@ -167,6 +167,7 @@ impl Report {
 }
 
 /// The handle with which one subject's loop reports its state.
+#[derive(Clone)]
 pub(crate) struct SubjectReport {
     name: &'static str,
     status: Arc<watch::Sender<NodeStatus>>,

@@ -14,6 +14,7 @@ use crate::report::Report;
 use crate::watchdog::Pulses;
 
 mod backoff; // how soon faults are repaired, and the pauses between failed attempts
+mod status; // what the status shows during work and after failed steps
 
 type Items = BTreeSet<u8>;
 
@@ -379,20 +380,5 @@ fn the_loop_ends_when_the_sender_of_desired_states_is_dropped() {
         bench.until_converged("a").await;
         drop(desired);
         task.await.unwrap();
-    });
-}
-
-#[test]
-fn an_old_problem_does_not_hide_the_work_on_a_new_desired_state() {
-    paused(async {
-        let (mut bench, host) = (Bench::new(&["numbers"]), FakeHost::default());
-        let desired = bench.start("numbers", &host, After::Nothing);
-        desired.send_replace(Some(items(&[201])));
-        bench.until("numbers", |it| matches!(it.state, State::Degraded { .. })).await;
-        host.world.borrow_mut().hangs = Some(NumberStep::Add(1));
-        desired.send_replace(Some(items(&[1, 201])));
-        tokio::time::sleep(CALL_LIMIT / 2).await;
-        assert_eq!(host.steps(), ["add 1"]);
-        assert_eq!(bench.seen.borrow().subjects["numbers"].state, State::Running);
     });
 }

@@ -1,0 +1,37 @@
+//! What the status shows during work and after failed steps.
+
+use super::*;
+
+#[test]
+fn an_old_problem_does_not_hide_the_work_on_a_new_desired_state() {
+    paused(async {
+        let (mut bench, host) = (Bench::new(&["numbers"]), FakeHost::default());
+        let desired = bench.start("numbers", &host, After::Nothing);
+        desired.send_replace(Some(items(&[201])));
+        bench.until("numbers", |it| matches!(it.state, State::Degraded { .. })).await;
+        host.world.borrow_mut().hangs = Some(NumberStep::Add(1));
+        desired.send_replace(Some(items(&[1, 201])));
+        tokio::time::sleep(CALL_LIMIT / 2).await;
+        assert_eq!(host.steps(), ["add 1"]);
+        assert_eq!(bench.seen.borrow().subjects["numbers"].state, State::Running);
+    });
+}
+
+#[test]
+fn a_call_that_hangs_does_not_hide_a_new_desired_state() {
+    paused(async {
+        let (mut bench, host) = (Bench::new(&["numbers"]), FakeHost::default());
+        let desired = bench.start("numbers", &host, After::Nothing);
+        desired.send_replace(Some(items(&[1, 201])));
+        bench.until("numbers", |it| it.state.is_settled()).await;
+        host.world.borrow_mut().hangs = Some(NumberStep::Remove(2));
+        host.meddle(|all| all.extend([2]));
+        for (wanted, state) in [([1, 201], "degraded"), ([3, 201], "running")] {
+            tokio::time::sleep(CALL_LIMIT / 8).await;
+            desired.send_replace(Some(items(&wanted)));
+            tokio::time::sleep(CALL_LIMIT / 8).await;
+            assert_eq!(host.steps(), ["add 1", "remove 2"]);
+            assert_eq!(bench.seen.borrow().subjects["numbers"].state.name(), state);
+        }
+    });
+}
