@@ -57,6 +57,10 @@ pub struct SubjectStatus {
     /// The present state.
     #[serde(flatten)]
     pub state: State,
+    /// While the subject is running: the problems from before. During a retry: those of the last plan, and its steps.
+    /// See [`Self::problems`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_problems: Option<Vec<Problem>>,
     /// The time at which this state began, in seconds since 1970-01-01 UTC.
     pub since: u64,
     /// Whether the subject has converged at any time since the agent started. Most subjects that depend on this one
@@ -287,10 +291,21 @@ impl NodeStatus {
 }
 
 impl SubjectStatus {
+    /// The last known problems, in any state. `None`: the subject has no result yet, or cannot be observed.
+    pub fn problems(&self) -> Option<&[Problem]> {
+        match &self.state {
+            State::Waiting { .. } => None,
+            State::Converged => Some(&[]),
+            State::Degraded { problems } => Some(problems),
+            State::Running | State::Retry { .. } => self.last_problems.as_deref(),
+        }
+    }
+
     /// The status of a subject that has not been observed yet.
     pub fn waiting(on: &str, since: u64) -> Self {
         Self {
             state: State::Waiting { on: on.into() },
+            last_problems: None,
             since,
             has_converged: false,
             has_settled: false,

@@ -15,7 +15,7 @@ use trilith_core::types::problem::Problem;
 use trilith_core::types::status::{Details, State};
 use trilith_core::types::subject::{OnFailure, Plan, Subject};
 
-use crate::report::{After, SubjectReport};
+use crate::report::{After, SubjectReport, unfinished};
 use crate::watchdog::Pulse;
 
 mod backoff;
@@ -155,8 +155,8 @@ enum Outcome {
     Held(Instant),
     /// The observation failed.
     Blind(String),
-    /// A step failed, perhaps after others that succeeded.
-    Failed(String),
+    /// A step failed, perhaps after others that succeeded: the errors, and what the plan found.
+    Failed(String, Vec<Problem>),
 }
 
 /// The state that one pass uses besides the host.
@@ -222,7 +222,7 @@ impl<D> Pass<'_, D> {
         if failures.is_empty() {
             Outcome::Changed
         } else {
-            Outcome::Failed(listed(failures.into_iter()))
+            Outcome::Failed(listed(failures.into_iter()), unfinished(plan))
         }
     }
 }
@@ -285,12 +285,12 @@ fn settle(outcome: Outcome, backoff: &mut Backoff, report: &mut SubjectReport) -
         Outcome::Held(until) => Next::At(until),
         Outcome::Blind(error) => {
             let pause = backoff.not_converged();
-            report.retry(error, pause);
+            report.retry(error, None, pause);
             Next::At(now + pause)
         }
-        Outcome::Failed(error) => {
+        Outcome::Failed(error, problems) => {
             let until = backoff.held(now);
-            report.retry(error, until.saturating_duration_since(now));
+            report.retry(error, Some(problems), until.saturating_duration_since(now));
             Next::At(until)
         }
     }

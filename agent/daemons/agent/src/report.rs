@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tracing::{debug, info, warn};
 use trilith_core::config::secrets::redact::Redactor;
+use trilith_core::types::problem::Problem;
 use trilith_core::types::status::trial::TrialReport;
 use trilith_core::types::status::{
     BundleStatus, Details, NodeIdentity, NodeStatus, PeerStatus, State, SubjectStatus, text, update,
@@ -235,27 +236,31 @@ impl SubjectReport {
         });
     }
 
-    /// Reports a failed pass. The next one follows after `pause`, or earlier after an event.
-    pub(crate) fn retry(&mut self, error: String, pause: Duration) {
-        self.set(State::Retry { error, at: unix_now().saturating_add(pause.as_secs()) });
+    /// Reports a failed pass. The next one follows after `pause`, or earlier after an event. `problems` are
+    /// those of [`unfinished`]; `None`: the observation failed.
+    pub(crate) fn retry(&mut self, error: String, problems: Option<Vec<Problem>>, pause: Duration) {
+        self.update(|status| {
+            status.last_problems = problems;
+            Some(State::Retry { error, at: unix_now().saturating_add(pause.as_secs()) })
+        });
     }
 
     /// Reports a plan that is held back for `pause` because all of its steps were tried a moment ago. The status shows
     /// the error of the last attempt; without one, the problems of the plan.
     pub(crate) fn hold<S: std::fmt::Display>(&mut self, plan: Plan<S>, pause: Duration) {
-        let at = unix_now().saturating_add(pause.as_secs());
-        self.update(|status| match &status.state {
-            State::Retry { error, at: _ } => Some(State::Retry { error: error.clone(), at }),
-            _ if !plan.problems.is_empty() => Some(State::Degraded { problems: plan.problems }),
-            State::Degraded { .. } => None,
-            State::Waiting { .. } | State::Running | State::Converged => {
-                let steps: Vec<_> = plan.steps.iter().map(ToString::to_string).collect();
-                Some(State::Retry {
-                    error: format!("these steps have no lasting effect: {}", steps.join("; ")),
-                    at,
-                })
+        let state = self.status.borrow().subjects.get(self.name).map(|it| it.state.clone());
+        let error = match state {
+            Some(State::Retry { error, at: _ }) => error,
+            _ if !plan.problems.is_empty() => {
+                return self.set(State::Degraded { problems: plan.problems });
             }
-        });
+            None | Some(State::Degraded { .. }) => return,
+            Some(State::Waiting { .. } | State::Running | State::Converged) => {
+                let steps: Vec<_> = plan.steps.iter().map(ToString::to_string).collect();
+                format!("these steps have no lasting effect: {}", steps.join("; "))
+            }
+        };
+        self.retry(error, Some(unfinished(&plan)), pause);
     }
 
     /// Sets the subject's state.
@@ -276,6 +281,9 @@ impl SubjectReport {
                 let Details { data, more, .. } = &mut subject.details;
                 (*data, *more) = redactor.cleaned((data.take(), std::mem::take(more)));
             }
+            if subject.last_problems != before.last_problems {
+                subject.last_problems = redactor.cleaned(subject.last_problems.take());
+            }
             if let Some(state) = state {
                 enter(name, subject, redactor.cleaned(state));
             }
@@ -284,8 +292,19 @@ impl SubjectReport {
     }
 }
 
+/// The problems of a plan, and one for each of its steps.
+pub(crate) fn unfinished<S: std::fmt::Display>(plan: &Plan<S>) -> Vec<Problem> {
+    let of_step = |step: &S| Problem { object: step.to_string(), reason: "is not done".into() };
+    plan.problems.iter().cloned().chain(plan.steps.iter().map(of_step)).collect()
+}
+
 /// Sets a subject's state. `since` stays if the state is essentially the same.
 fn enter(name: &str, subject: &mut SubjectStatus, state: State) {
+    subject.last_problems = match state {
+        State::Running => subject.problems().map(<[Problem]>::to_vec),
+        State::Retry { .. } => subject.last_problems.take(),
+        State::Waiting { .. } | State::Converged | State::Degraded { .. } => None,
+    };
     subject.has_converged |= state == State::Converged;
     subject.has_settled |= state.is_settled();
     if !subject.state.same_news(&state) {

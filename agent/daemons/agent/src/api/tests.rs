@@ -68,10 +68,10 @@ fn the_status_holds_no_secrets() {
     frr.set(Stand::Degraded { problems: vec![problem()] });
     let more = [("log".to_owned(), said.to_owned())].into();
     frr.details(Details { more, ..Details::default() });
-    report.subject("network").retry(said.into(), Duration::ZERO);
+    report.subject("network").retry(said.into(), Some(vec![problem()]), Duration::ZERO);
     let status = serde_json::to_string(&*report.subscribe().borrow()).unwrap();
     assert!(!status.contains("hush-hush"), "{status}");
-    assert_eq!(status.matches("password [secret]").count(), 5, "{status}");
+    assert_eq!(status.matches("password [secret]").count(), 6, "{status}");
 }
 
 #[tokio::test]

@@ -2,6 +2,26 @@
 
 use super::*;
 
+fn objects(bench: &Bench) -> Option<Vec<String>> {
+    let status = bench.seen.borrow();
+    Some(status.subjects["numbers"].problems()?.iter().map(|it| it.object.clone()).collect())
+}
+
+#[test]
+fn a_step_that_fails_hides_no_other_problem() {
+    paused(async {
+        let (mut bench, host) = (Bench::new(&["numbers"]), FakeHost::default());
+        host.world.borrow_mut().refused = Some(NumberStep::Add(1));
+        let desired = bench.start("numbers", &host, After::Nothing);
+        desired.send_replace(Some(items(&[1, 2, 201])));
+        bench.until("numbers", |it| it.passes > 1).await;
+        assert_eq!(objects(&bench).unwrap(), ["201", "add 1"]);
+        host.world.borrow_mut().blind = u32::MAX;
+        bench.until("numbers", |it| it.state.to_string().contains("no light")).await;
+        assert_eq!(objects(&bench), None);
+    });
+}
+
 #[test]
 fn an_old_problem_does_not_hide_the_work_on_a_new_desired_state() {
     paused(async {
@@ -14,6 +34,7 @@ fn an_old_problem_does_not_hide_the_work_on_a_new_desired_state() {
         tokio::time::sleep(CALL_LIMIT / 2).await;
         assert_eq!(host.steps(), ["add 1"]);
         assert_eq!(bench.seen.borrow().subjects["numbers"].state, State::Running);
+        assert_eq!(objects(&bench).unwrap(), ["201"]);
     });
 }
 
