@@ -3,7 +3,7 @@
 use crate::node::ceph::pools::Pools;
 use crate::node::frr::SESSION;
 use crate::types::problem::Problem;
-use crate::types::status::{NodeStatus, State};
+use crate::types::status::{NodeStatus, State, SubjectStatus};
 use crate::types::subject::Subject as _;
 
 /// The objects of the problems of a service that does not answer. Such a problem replaces all others of its subject.
@@ -21,12 +21,27 @@ pub fn unsettled(
 ) -> Vec<String> {
     let subjects = now.subjects.iter().filter(|(name, _)| !ignored.contains(&name.as_str()));
     let subjects = subjects.filter_map(|(name, subject)| {
-        let before =
-            before.subjects.get(name).map_or(State::Converged, |it| without(away, &it.state));
-        news(name, &before, &without(away, &subject.state)).map(|state| format!("{name} {state}"))
+        let before = before.subjects.get(name);
+        let still_retries = retries(subject) && before.is_some_and(retries);
+        let now = if still_retries { last_result(subject) } else { subject.state.clone() };
+        let before = before.map_or(State::Converged, last_result);
+        news(name, &without(away, &before), &without(away, &now)).map(|it| format!("{name} {it}"))
     });
     let bundle = now.bundle.problems.iter().map(|problem| format!("bundle: {problem}"));
     subjects.chain(bundle).collect()
+}
+
+fn retries(subject: &SubjectStatus) -> bool {
+    matches!(subject.state, State::Retry { .. })
+}
+
+/// The known problems of a subject as a state, or else its own state.
+fn last_result(subject: &SubjectStatus) -> State {
+    match subject.problems() {
+        None => subject.state.clone(),
+        Some([]) => State::Converged,
+        Some(problems) => State::Degraded { problems: problems.to_vec() },
+    }
 }
 
 /// A state without the problems of the sessions with these nodes.
@@ -67,7 +82,6 @@ fn news(name: &str, before: &State, now: &State) -> Option<State> {
 mod tests {
     use super::*;
     use crate::types::problem::problem;
-    use crate::types::status::SubjectStatus;
 
     fn node(states: [State; 2]) -> NodeStatus {
         let mut node = NodeStatus::new("1".into());
@@ -106,6 +120,35 @@ mod tests {
         let failing = node([State::Converged, State::Retry { error: "refused".into(), at: 0 }]);
         assert_eq!(unsettled(&failing, &failing, &[], &[]), [""; 0]);
         assert_eq!(after(failing).len(), 1);
+    }
+
+    /// A node with one subject in this state, whose last plan had problems with these objects.
+    fn planned(name: &str, state: &str, objects: &[&str]) -> NodeStatus {
+        let problems: Vec<_> = objects.iter().map(|it| problem(it, "fails".into())).collect();
+        let (state, last_problems) = match state {
+            "running" => (State::Running, Some(problems)),
+            "retry" => (State::Retry { error: "refused".into(), at: 0 }, Some(problems)),
+            _ => (State::Degraded { problems }, None),
+        };
+        let subject = SubjectStatus { state, last_problems, ..SubjectStatus::waiting("", 0) };
+        NodeStatus { subjects: [(name.into(), subject)].into(), ..NodeStatus::new("1".into()) }
+    }
+
+    #[test]
+    fn a_busy_or_retrying_subject_is_compared_by_its_problems() {
+        for (was, is) in [("running", "degraded"), ("retry", "retry"), ("retry", "degraded")] {
+            let before = planned("osds", was, &["sda"]);
+            let after = |now: &[&str]| unsettled(&before, &planned("osds", is, now), &[], &[]);
+            assert_eq!(after(&["sda"]), [""; 0]);
+            assert_eq!(after(&["sda", "sdb"]), ["osds degraded: sdb: fails"]);
+        }
+    }
+
+    #[test]
+    fn further_warnings_of_a_damaged_ceph_do_not_count() {
+        let with = |objects: &[&str]| planned(Pools::NAME, "degraded", objects);
+        let (before, now) = (with(&["OSD_DOWN"]), with(&["OSD_DOWN", "PG_DEGRADED"]));
+        assert_eq!(unsettled(&before, &now, &[], &[]), [""; 0]);
     }
 
     #[test]
