@@ -34,8 +34,8 @@ pub(crate) async fn look(socket: &Path, booted: &Path) -> Now {
     Now { status, silent, links: links(Path::new(LINKS)), booted: booted.exists() }
 }
 
-/// Repeats `look` while the agent changes the network or the services. Their problems are unknown meanwhile, so the
-/// health check could not tell which ones a release has added.
+/// Repeats `look` while the agent changes the network or the services. Meanwhile the status has at most their
+/// earlier problems.
 pub(crate) async fn at_rest(pause: Duration, mut look: impl AsyncFnMut() -> Now) -> Now {
     let is_busy = |status: &NodeStatus| {
         let runs =

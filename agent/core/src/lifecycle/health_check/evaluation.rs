@@ -77,8 +77,8 @@ fn host(was: &Parts, is: &Parts, status: &NodeStatus, now: &Now, missing: &mut M
     }
 }
 
-/// Checks a subject that had no steps left before: it must have none now, and no new problems. `always`: check it even
-/// if it had steps left before.
+/// Checks a subject whose problems were known before: it must have no new problems, and no steps left except those that
+/// failed before. `always`: check it even if they were unknown.
 fn subject(
     was: Option<&BTreeSet<String>>,
     always: bool,
@@ -91,17 +91,20 @@ fn subject(
     let Some(subject) = status.subjects.get(name) else {
         return vec![format!("{name}: it is missing in the agent's status")];
     };
-    match (&subject.state, was) {
-        (State::Converged, _) | (State::Degraded { .. }, None) => Vec::new(),
-        (State::Degraded { problems }, Some(was)) => {
-            let new = problems.iter().filter(|problem| !was.contains(&problem.object));
-            new.filter(|problem| problem.object != DISPENSABLE)
-                .map(|problem| format!("{name}: {problem}; this problem did not exist before"))
-                .collect()
+    let new = was.zip(subject.problems()).map(|(was, problems)| {
+        let new = problems.iter().filter(|problem| !was.contains(&problem.object));
+        new.filter(|problem| problem.object != DISPENSABLE)
+            .map(|problem| format!("{name}: {problem}; this problem did not exist before"))
+            .collect::<Vec<_>>()
+    });
+    let unfinished = format!("{name}: it is not up yet{}", state(status, name));
+    match (&subject.state, new) {
+        (State::Converged | State::Degraded { .. }, new) => new.unwrap_or_default(),
+        (State::Retry { .. }, Some(new)) if new.is_empty() => new,
+        (State::Retry { .. }, Some(new)) => {
+            std::iter::once(unfinished).chain(new.into_iter().take(NAMED)).collect()
         }
-        (State::Waiting { .. } | State::Running | State::Retry { .. }, _) => {
-            vec![format!("{name}: it is not up yet{}", state(status, name))]
-        }
+        (State::Waiting { .. } | State::Running | State::Retry { .. }, _) => vec![unfinished],
     }
 }
 

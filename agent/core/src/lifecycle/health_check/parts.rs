@@ -17,7 +17,7 @@ pub struct Parts {
     /// Links with carrier, by their kernel names.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub links: BTreeSet<String>,
-    /// Objects of the `network` subject with problems although no step was left; `None`: steps were left.
+    /// Objects of the `network` subject with problems; `None`: they were unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub network: Option<BTreeSet<String>>,
     /// The same for the `services` subject.
@@ -119,13 +119,9 @@ fn known(subject: &SubjectStatus) -> Option<&Details> {
     }
 }
 
-/// Objects with problems, in a subject without steps left.
+/// Objects with problems, if they are known.
 fn troubled(subject: &SubjectStatus) -> Option<BTreeSet<String>> {
-    match &subject.state {
-        State::Converged => Some(BTreeSet::new()),
-        State::Degraded { problems } => Some(problems.iter().map(|it| it.object.clone()).collect()),
-        State::Waiting { .. } | State::Running | State::Retry { .. } => None,
-    }
+    Some(subject.problems()?.iter().map(|it| it.object.clone()).collect())
 }
 
 /// The OSDs that are up, by number, because the name of a disk can change.

@@ -49,6 +49,27 @@ fn the_verdict_of_a_coordinator_without_its_thousand_sessions_is_short() {
     assert!(text.ends_with("and 997 more); frr: 1000 sessions are missing in all"), "{text}");
 }
 
+#[test]
+fn a_step_that_failed_before_hides_no_new_fault() {
+    let with = |state: &State, objects: &[&str]| {
+        let now = include_str!("../../../plans/health_check/all_back/now.yaml");
+        let mut now: Now = serde_yaml::from_str(now).unwrap();
+        let services = now.status.as_mut().unwrap().subjects.get_mut("services").unwrap();
+        let problem = |it: &&str| Problem { object: (*it).into(), reason: "fails".into() };
+        services.state = state.clone();
+        services.last_problems = Some(objects.iter().map(problem).collect());
+        now
+    };
+    let retry = State::Retry { error: "refused".into(), at: 0 };
+    for was in [&retry, &State::Running].map(|state| with(state, &["write a"])) {
+        let parts = Parts::of(was.status.as_ref().unwrap(), &was.links);
+        let before = Before { parts, ..Before::unknown(version("2.0")) };
+        assert_eq!(evaluate(&before, &with(&retry, &["write a"])), Verdict::Proven);
+        let text = shown(&evaluate(&before, &with(&retry, &["ssh.service", "write a"])));
+        assert!(text.contains("ssh.service: fails; this problem did not exist"), "{text}");
+    }
+}
+
 fn shown(verdict: &Verdict) -> String {
     match verdict {
         Verdict::Proven => "proven\n".into(),
