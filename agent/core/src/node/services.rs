@@ -46,6 +46,21 @@ impl Subject for Services {
     /// in the same plan.
     const ON_FAILURE: OnFailure = OnFailure::GoOn;
 
+    fn object(step: &Step) -> String {
+        match step {
+            Step::Folder { path, .. } | Step::Remove { path, .. } | Step::Write { path, .. } => {
+                path.clone()
+            }
+            Step::Stop(unit)
+            | Step::Limit { unit, .. }
+            | Step::Start(unit)
+            | Step::Reload(unit)
+            | Step::Restart(unit)
+            | Step::Unmark(unit)
+            | Step::Forgive(unit) => unit.to_string(),
+        }
+    }
+
     /// Plans stops before removals and writes before starts, since a unit reads its files.
     fn plan(desired: &Desired, observed: &Observed) -> Plan<Step> {
         let mut plan = Plan::default();

@@ -28,6 +28,12 @@ pub trait Subject {
     /// pass plans the rest.
     fn plan(desired: &Self::Desired, observed: &Self::Observed) -> Plan<Self::Step>;
 
+    /// Names a step that fails, as the object of a [`Problem`]. The names before and after a change or an upgrade are
+    /// compared, so they must not contain sizes or counters.
+    fn object(step: &Self::Step) -> String {
+        step.to_string()
+    }
+
     /// Describes the observed state for people and for the other nodes, beyond whether it is the desired one.
     fn details(_desired: &Self::Desired, _observed: &Self::Observed) -> Details {
         Details::default()

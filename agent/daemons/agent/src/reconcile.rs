@@ -189,7 +189,7 @@ impl<D> Pass<'_, D> {
             return Outcome::Degraded(plan.problems);
         }
         if let Some(until) = self.backoff.hold(&plan.steps, Instant::now()) {
-            self.report.hold(plan, until.saturating_duration_since(Instant::now()));
+            self.report.hold::<S>(plan, until.saturating_duration_since(Instant::now()));
             return Outcome::Held(until);
         }
         self.report.planned(&plan);
@@ -222,7 +222,7 @@ impl<D> Pass<'_, D> {
         if failures.is_empty() {
             Outcome::Changed
         } else {
-            Outcome::Failed(listed(failures.into_iter()), unfinished(plan))
+            Outcome::Failed(listed(failures.into_iter()), unfinished::<S>(plan))
         }
     }
 }

@@ -16,7 +16,7 @@ use trilith_core::types::status::trial::TrialReport;
 use trilith_core::types::status::{
     BundleStatus, Details, NodeIdentity, NodeStatus, PeerStatus, State, SubjectStatus, text, update,
 };
-use trilith_core::types::subject::Plan;
+use trilith_core::types::subject::{Plan, Subject};
 
 use crate::{boot, wake};
 
@@ -247,7 +247,7 @@ impl SubjectReport {
 
     /// Reports a plan that is held back for `pause` because all of its steps were tried a moment ago. The status shows
     /// the error of the last attempt; without one, the problems of the plan.
-    pub(crate) fn hold<S: std::fmt::Display>(&mut self, plan: Plan<S>, pause: Duration) {
+    pub(crate) fn hold<S: Subject>(&mut self, plan: Plan<S::Step>, pause: Duration) {
         let state = self.status.borrow().subjects.get(self.name).map(|it| it.state.clone());
         let error = match state {
             Some(State::Retry { error, at: _ }) => error,
@@ -260,7 +260,7 @@ impl SubjectReport {
                 format!("these steps have no lasting effect: {}", steps.join("; "))
             }
         };
-        self.retry(error, Some(unfinished(&plan)), pause);
+        self.retry(error, Some(unfinished::<S>(&plan)), pause);
     }
 
     /// Sets the subject's state.
@@ -292,9 +292,10 @@ impl SubjectReport {
     }
 }
 
-/// The problems of a plan, and one for each of its steps.
-pub(crate) fn unfinished<S: std::fmt::Display>(plan: &Plan<S>) -> Vec<Problem> {
-    let of_step = |step: &S| Problem { object: step.to_string(), reason: "is not done".into() };
+/// The problems of a plan, and one for each of its steps: only the next plan shows that a step has had its effect.
+pub(crate) fn unfinished<S: Subject>(plan: &Plan<S::Step>) -> Vec<Problem> {
+    let of_step =
+        |step: &S::Step| Problem { object: S::object(step), reason: format!("not done: {step}") };
     plan.problems.iter().cloned().chain(plan.steps.iter().map(of_step)).collect()
 }
 

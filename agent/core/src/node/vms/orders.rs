@@ -157,6 +157,19 @@ impl Subject for Vms {
     type Observed = Observed;
     type Step = Step;
 
+    fn object(step: &Step) -> String {
+        match step {
+            Step::Note(vm, _)
+            | Step::Forget(vm)
+            | Step::Start { vm, .. }
+            | Step::Abandon(vm)
+            | Step::Shutdown(vm)
+            | Step::Change(vm, ..)
+            | Step::Cut(vm) => format!("VM {vm}"),
+            Step::NameLink(_) => step.to_string(),
+        }
+    }
+
     /// Problems of a single VM are in its state, where its users see them, and never problems of the node.
     fn plan(desired: &Desired, observed: &Observed) -> Plan<Step> {
         let Some(domains) = &observed.domains else { return Plan::default() };
