@@ -25,7 +25,8 @@ pub fn unsettled(
         let still_retries = retries(subject) && before.is_some_and(retries);
         let now = if still_retries { last_result(subject) } else { subject.state.clone() };
         let before = before.map_or(State::Converged, last_result);
-        news(name, &without(away, &before), &without(away, &now)).map(|it| format!("{name} {it}"))
+        news(name, &without(away, &before), &without(away, &now), still_retries)
+            .map(|it| format!("{name} {it}"))
     });
     let bundle = now.bundle.problems.iter().map(|problem| format!("bundle: {problem}"));
     subjects.chain(bundle).collect()
@@ -55,7 +56,7 @@ fn without(away: &[String], state: &State) -> State {
 }
 
 /// The part of a subject's state that is unfinished, or worse than before.
-fn news(name: &str, before: &State, now: &State) -> Option<State> {
+fn news(name: &str, before: &State, now: &State, still_retries: bool) -> Option<State> {
     match (before, now) {
         (State::Degraded { problems: old }, State::Degraded { problems }) => {
             let is_new = |it: &&Problem| old.iter().all(|old| old.object != it.object);
@@ -64,7 +65,8 @@ fn news(name: &str, before: &State, now: &State) -> Option<State> {
             // warnings of a damaged Ceph come and go by themselves.
             let are_more = name != Pools::NAME && (1..problems.len()).contains(&new.len());
             let is_down = new.iter().any(|it| OUTAGES.contains(&it.object.as_str()));
-            (are_more || is_down).then_some(State::Degraded { problems: new })
+            let fails_anew = still_retries && name != Pools::NAME && !new.is_empty();
+            (are_more || is_down || fails_anew).then_some(State::Degraded { problems: new })
         }
         (_, State::Converged)
         | (
@@ -141,6 +143,7 @@ mod tests {
             let after = |now: &[&str]| unsettled(&before, &planned("osds", is, now), &[], &[]);
             assert_eq!(after(&["sda"]), [""; 0]);
             assert_eq!(after(&["sda", "sdb"]), ["osds degraded: sdb: fails"]);
+            assert_eq!(after(&["sdb"]).len(), usize::from(is == "retry"));
         }
     }
 
