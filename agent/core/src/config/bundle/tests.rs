@@ -261,6 +261,14 @@ fn limits_of_services_apply_only_to_new_bundles() {
     assert!(error.contains("at most 80 bytes, and this one has 81"), "{error}");
 }
 
+/// 800ff9b3 accepted this file. Without its bundle, an upgraded node could not be reached for a correction.
+#[test]
+fn a_bundle_with_the_as_number_of_a_ring_still_loads() {
+    let file = include_str!("../../../../../tests/clusters/invalid/frr-asn-of-ring.yaml");
+    assert!(cluster_file::load(file).is_err());
+    assert!(cluster_file::load_bundled(file).is_ok());
+}
+
 /// Agents of older releases refuse a bundle without the entry.
 #[test]
 fn bundle_has_an_entry_for_a_management_controller_also_without_its_password() {

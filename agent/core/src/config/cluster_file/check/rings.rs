@@ -90,7 +90,7 @@ pub(super) fn asn(check: Check<'_>, file: &RawFile, config: &Config) {
     };
     if let Some(node) = config.nodes.values().find(has_it) {
         let reason = format!("{} uses this AS number in its ring", node.name);
-        check.tell(error(spot, reason).help("write another one, such as 65500"));
+        check.tell_new(error(spot, reason).help("write another one, such as 65500"));
     }
 }
 
