@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::problem::Problem;
 
+mod faults; // the faults of a subject, in any state
 pub mod hosting; // running VMs, and free memory for others
 mod legacy; // reads the texts of older releases as typed values
 pub mod restart_lock; // which coordinator may restart a service next
@@ -18,6 +19,7 @@ pub mod update; // progress of the node's updates
 pub mod values; // typed values, from which programs decide
 pub(crate) mod words; // texts made from typed values
 
+pub use faults::{FaultNames, Faults};
 pub use values::{MemberState, ServiceRole, Values};
 
 use hosting::Hosting;
@@ -57,10 +59,9 @@ pub struct SubjectStatus {
     /// The present state.
     #[serde(flatten)]
     pub state: State,
-    /// While the subject is running: the problems from before. During a retry: those of the last plan, and its steps.
-    /// See [`Self::problems`].
+    /// While the subject is running: the faults from before. During a retry: those of the last plan. See [`Self::faults`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub last_problems: Option<Vec<Problem>>,
+    pub last_faults: Option<Faults>,
     /// The time at which this state began, in seconds since 1970-01-01 UTC.
     pub since: u64,
     /// Whether the subject has converged at any time since the agent started. Most subjects that depend on this one
@@ -291,13 +292,15 @@ impl NodeStatus {
 }
 
 impl SubjectStatus {
-    /// The last known problems, in any state. `None`: the subject has no result yet, or cannot be observed.
-    pub fn problems(&self) -> Option<&[Problem]> {
+    /// The last known faults, in any state. `None`: the subject has no result yet, or cannot be observed.
+    pub fn faults(&self) -> Option<Faults> {
         match &self.state {
             State::Waiting { .. } => None,
-            State::Converged => Some(&[]),
-            State::Degraded { problems } => Some(problems),
-            State::Running | State::Retry { .. } => self.last_problems.as_deref(),
+            State::Converged => Some(Faults::default()),
+            State::Degraded { problems } => {
+                Some(Faults { problems: problems.clone(), steps: Vec::new() })
+            }
+            State::Running | State::Retry { .. } => self.last_faults.clone(),
         }
     }
 
@@ -305,7 +308,7 @@ impl SubjectStatus {
     pub fn waiting(on: &str, since: u64) -> Self {
         Self {
             state: State::Waiting { on: on.into() },
-            last_problems: None,
+            last_faults: None,
             since,
             has_converged: false,
             has_settled: false,

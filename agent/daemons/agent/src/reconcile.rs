@@ -12,10 +12,10 @@ use crate::error::chain;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 use trilith_core::types::problem::Problem;
-use trilith_core::types::status::{Details, State};
+use trilith_core::types::status::{Details, Faults, State};
 use trilith_core::types::subject::{OnFailure, Plan, Subject};
 
-use crate::report::{After, SubjectReport, unfinished};
+use crate::report::{After, SubjectReport};
 use crate::watchdog::Pulse;
 
 mod backoff;
@@ -156,7 +156,7 @@ enum Outcome {
     /// The observation failed.
     Blind(String),
     /// A step failed, perhaps after others that succeeded: the errors, and what the plan found.
-    Failed(String, Vec<Problem>),
+    Failed(String, Faults),
 }
 
 /// The state that one pass uses besides the host.
@@ -222,7 +222,7 @@ impl<D> Pass<'_, D> {
         if failures.is_empty() {
             Outcome::Changed
         } else {
-            Outcome::Failed(listed(failures.into_iter()), unfinished::<S>(plan))
+            Outcome::Failed(listed(failures.into_iter()), Faults::of::<S>(plan))
         }
     }
 }
@@ -288,9 +288,9 @@ fn settle(outcome: Outcome, backoff: &mut Backoff, report: &mut SubjectReport) -
             report.retry(error, None, pause);
             Next::At(now + pause)
         }
-        Outcome::Failed(error, problems) => {
+        Outcome::Failed(error, faults) => {
             let until = backoff.held(now);
-            report.retry(error, Some(problems), until.saturating_duration_since(now));
+            report.retry(error, Some(faults), until.saturating_duration_since(now));
             Next::At(until)
         }
     }

@@ -11,10 +11,10 @@ use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tracing::{debug, info, warn};
 use trilith_core::config::secrets::redact::Redactor;
-use trilith_core::types::problem::Problem;
 use trilith_core::types::status::trial::TrialReport;
 use trilith_core::types::status::{
-    BundleStatus, Details, NodeIdentity, NodeStatus, PeerStatus, State, SubjectStatus, text, update,
+    BundleStatus, Details, Faults, NodeIdentity, NodeStatus, PeerStatus, State, SubjectStatus,
+    text, update,
 };
 use trilith_core::types::subject::{Plan, Subject};
 
@@ -236,11 +236,11 @@ impl SubjectReport {
         });
     }
 
-    /// Reports a failed pass. The next one follows after `pause`, or earlier after an event. `problems` are
-    /// those of [`unfinished`]; `None`: the observation failed.
-    pub(crate) fn retry(&mut self, error: String, problems: Option<Vec<Problem>>, pause: Duration) {
+    /// Reports a failed pass. The next one follows after `pause`, or earlier after an event. Without `faults`, the
+    /// observation has failed.
+    pub(crate) fn retry(&mut self, error: String, faults: Option<Faults>, pause: Duration) {
         self.update(|status| {
-            status.last_problems = problems;
+            status.last_faults = faults;
             Some(State::Retry { error, at: unix_now().saturating_add(pause.as_secs()) })
         });
     }
@@ -260,7 +260,7 @@ impl SubjectReport {
                 format!("these steps have no lasting effect: {}", steps.join("; "))
             }
         };
-        self.retry(error, Some(unfinished::<S>(&plan)), pause);
+        self.retry(error, Some(Faults::of::<S>(&plan)), pause);
     }
 
     /// Sets the subject's state.
@@ -281,8 +281,8 @@ impl SubjectReport {
                 let Details { data, more, .. } = &mut subject.details;
                 (*data, *more) = redactor.cleaned((data.take(), std::mem::take(more)));
             }
-            if subject.last_problems != before.last_problems {
-                subject.last_problems = redactor.cleaned(subject.last_problems.take());
+            if subject.last_faults != before.last_faults {
+                subject.last_faults = redactor.cleaned(subject.last_faults.take());
             }
             if let Some(state) = state {
                 enter(name, subject, redactor.cleaned(state));
@@ -292,18 +292,11 @@ impl SubjectReport {
     }
 }
 
-/// The problems of a plan, and one for each of its steps: only the next plan shows that a step has had its effect.
-pub(crate) fn unfinished<S: Subject>(plan: &Plan<S::Step>) -> Vec<Problem> {
-    let of_step =
-        |step: &S::Step| Problem { object: S::object(step), reason: format!("not done: {step}") };
-    plan.problems.iter().cloned().chain(plan.steps.iter().map(of_step)).collect()
-}
-
 /// Sets a subject's state. `since` stays if the state is essentially the same.
 fn enter(name: &str, subject: &mut SubjectStatus, state: State) {
-    subject.last_problems = match state {
-        State::Running => subject.problems().map(<[Problem]>::to_vec),
-        State::Retry { .. } => subject.last_problems.take(),
+    subject.last_faults = match state {
+        State::Running => subject.faults(),
+        State::Retry { .. } => subject.last_faults.take(),
         State::Waiting { .. } | State::Converged | State::Degraded { .. } => None,
     };
     subject.has_converged |= state == State::Converged;

@@ -2,8 +2,7 @@
 
 use crate::node::ceph::pools::Pools;
 use crate::node::frr::SESSION;
-use crate::types::problem::Problem;
-use crate::types::status::{NodeStatus, State, SubjectStatus};
+use crate::types::status::{FaultNames, Faults, NodeStatus, State, SubjectStatus};
 use crate::types::subject::Subject as _;
 
 /// The objects of the problems of a service that does not answer. Such a problem replaces all others of its subject.
@@ -21,63 +20,59 @@ pub fn unsettled(
 ) -> Vec<String> {
     let subjects = now.subjects.iter().filter(|(name, _)| !ignored.contains(&name.as_str()));
     let subjects = subjects.filter_map(|(name, subject)| {
-        let before = before.subjects.get(name);
-        let still_retries = retries(subject) && before.is_some_and(retries);
-        let now = if still_retries { last_result(subject) } else { subject.state.clone() };
-        let before = before.map_or(State::Converged, last_result);
-        news(name, &without(away, &before), &without(away, &now), still_retries)
-            .map(|it| format!("{name} {it}"))
+        news(name, before.subjects.get(name), subject, away).map(|it| format!("{name} {it}"))
     });
     let bundle = now.bundle.problems.iter().map(|problem| format!("bundle: {problem}"));
     subjects.chain(bundle).collect()
 }
 
-fn retries(subject: &SubjectStatus) -> bool {
-    matches!(subject.state, State::Retry { .. })
-}
-
-/// The known problems of a subject as a state, or else its own state.
-fn last_result(subject: &SubjectStatus) -> State {
-    match subject.problems() {
-        None => subject.state.clone(),
-        Some([]) => State::Converged,
-        Some(problems) => State::Degraded { problems: problems.to_vec() },
-    }
-}
-
-/// A state without the problems of the sessions with these nodes.
-fn without(away: &[String], state: &State) -> State {
-    let State::Degraded { problems } = state else { return state.clone() };
-    let counts = |it: &&Problem| {
+/// The known faults of a subject, without those of the sessions with the nodes in `away`.
+fn faults(subject: &SubjectStatus, away: &[String]) -> Option<Faults> {
+    let mut faults = subject.faults()?;
+    faults.problems.retain(|it| {
         away.iter().all(|name| it.object.strip_prefix(SESSION) != Some(name.as_str()))
-    };
-    let problems: Vec<_> = problems.iter().filter(counts).cloned().collect();
-    if problems.is_empty() { State::Converged } else { State::Degraded { problems } }
+    });
+    Some(faults)
 }
 
 /// The part of a subject's state that is unfinished, or worse than before.
-fn news(name: &str, before: &State, now: &State, still_retries: bool) -> Option<State> {
-    match (before, now) {
-        (State::Degraded { problems: old }, State::Degraded { problems }) => {
-            let is_new = |it: &&Problem| old.iter().all(|old| old.object != it.object);
-            let new: Vec<_> = problems.iter().filter(is_new).cloned().collect();
-            // If no old problem remains, the change has repaired them, and they may have hidden the others. The
-            // warnings of a damaged Ceph come and go by themselves.
-            let are_more = name != Pools::NAME && (1..problems.len()).contains(&new.len());
-            let is_down = new.iter().any(|it| OUTAGES.contains(&it.object.as_str()));
-            let fails_anew = still_retries && name != Pools::NAME && !new.is_empty();
-            (are_more || is_down || fails_anew).then_some(State::Degraded { problems: new })
+fn news(
+    name: &str,
+    before: Option<&SubjectStatus>,
+    now: &SubjectStatus,
+    away: &[String],
+) -> Option<State> {
+    let old = before.map_or(Some(Faults::default()), |it| faults(it, away));
+    // A subject in its first pass has shown no fault yet.
+    let is_first = before.is_some_and(|it| it.state == State::Running);
+    let old = old.or_else(|| is_first.then(Faults::default));
+    match (&now.state, old, faults(now, away)) {
+        (State::Converged, ..) | (State::Degraded { .. } | State::Retry { .. }, None, _) => None,
+        (State::Degraded { .. }, Some(old), Some(now)) => worse(name, &old.names(), now),
+        (State::Retry { .. }, Some(old), Some(now)) if !old.steps.is_empty() => {
+            worse(name, &old.names(), now)
         }
-        (_, State::Converged)
-        | (
-            State::Waiting { .. } | State::Retry { .. },
-            State::Degraded { .. } | State::Retry { .. },
-        ) => None,
         (
-            _,
             State::Running | State::Waiting { .. } | State::Degraded { .. } | State::Retry { .. },
-        ) => Some(now.clone()),
+            ..,
+        ) => Some(now.state.clone()),
     }
+}
+
+/// The new faults of a subject, if they count.
+fn worse(name: &str, old: &FaultNames, now: Faults) -> Option<State> {
+    let had_problems = !old.problems.is_empty();
+    // Old faults that the change has repaired may have hidden other problems.
+    let were_hidden =
+        now.has_repaired(old) || (had_problems && old.problems.is_disjoint(&now.names().problems));
+    // The warnings of a damaged Ceph come and go by themselves.
+    let are_warnings = name == Pools::NAME && (had_problems || !old.steps.is_empty());
+    let Faults { mut problems, steps } = now.since(old);
+    if were_hidden || are_warnings {
+        problems.retain(|it| OUTAGES.contains(&it.object.as_str()));
+    }
+    problems.extend(steps);
+    (!problems.is_empty()).then_some(State::Degraded { problems })
 }
 
 #[cfg(test)]
@@ -124,34 +119,52 @@ mod tests {
         assert_eq!(after(failing).len(), 1);
     }
 
-    /// A node with one subject in this state, whose last plan had problems with these objects.
-    fn planned(name: &str, state: &str, objects: &[&str]) -> NodeStatus {
-        let problems: Vec<_> = objects.iter().map(|it| problem(it, "fails".into())).collect();
-        let (state, last_problems) = match state {
-            "running" => (State::Running, Some(problems)),
-            "retry" => (State::Retry { error: "refused".into(), at: 0 }, Some(problems)),
-            _ => (State::Degraded { problems }, None),
+    /// A node with one subject in this state, whose last plan had these faults.
+    fn planned(name: &str, state: &str, faults: Faults) -> NodeStatus {
+        let (state, last_faults) = match state {
+            "running" => (State::Running, Some(faults)),
+            "retry" => (State::Retry { error: "refused".into(), at: 0 }, Some(faults)),
+            _ => (State::Degraded { problems: [faults.problems, faults.steps].concat() }, None),
         };
-        let subject = SubjectStatus { state, last_problems, ..SubjectStatus::waiting("", 0) };
+        let subject = SubjectStatus { state, last_faults, ..SubjectStatus::waiting("", 0) };
         NodeStatus { subjects: [(name.into(), subject)].into(), ..NodeStatus::new("1".into()) }
     }
 
     #[test]
-    fn a_busy_or_retrying_subject_is_compared_by_its_problems() {
-        for (was, is) in [("running", "degraded"), ("retry", "retry"), ("retry", "degraded")] {
-            let before = planned("osds", was, &["sda"]);
-            let after = |now: &[&str]| unsettled(&before, &planned("osds", is, now), &[], &[]);
-            assert_eq!(after(&["sda"]), [""; 0]);
-            assert_eq!(after(&["sda", "sdb"]), ["osds degraded: sdb: fails"]);
-            assert_eq!(after(&["sdb"]).len(), usize::from(is == "retry"));
+    fn a_busy_or_retrying_subject_is_compared_by_its_faults() {
+        let with = |state: &str, steps: &[&str]| planned("osds", state, Faults::named(&[], steps));
+        for was in ["running", "retry"] {
+            for is in ["retry", "degraded"] {
+                let after = |now| unsettled(&with(was, &["sda"]), &with(is, now), &[], &[]);
+                assert_eq!(after(&["sda"]), [""; 0]);
+                assert_eq!(after(&["sda", "sdb"]), ["osds degraded: sdb: fails"]);
+                assert_eq!(after(&["sdb"]).len(), usize::from(is == "retry"));
+            }
         }
     }
 
     #[test]
-    fn further_warnings_of_a_damaged_ceph_do_not_count() {
-        let with = |objects: &[&str]| planned(Pools::NAME, "degraded", objects);
-        let (before, now) = (with(&["OSD_DOWN"]), with(&["OSD_DOWN", "PG_DEGRADED"]));
-        assert_eq!(unsettled(&before, &now, &[], &[]), [""; 0]);
+    fn a_problem_behind_a_repaired_step_does_not_count_unless_it_is_an_outage() {
+        let before = planned("services", "retry", Faults::named(&["b.service"], &["/etc/a"]));
+        let count = |new: &str| {
+            let now = planned("services", "degraded", Faults::named(&["b.service", new], &[]));
+            unsettled(&before, &now, &[], &[]).len()
+        };
+        assert_eq!(["a.service", "frr.service"].map(count), [0, 1]);
+    }
+
+    #[test]
+    fn further_warnings_of_a_damaged_ceph_do_not_count_and_failed_steps_do() {
+        let with = |state: &str, warnings: &[&str], steps: &[&str]| {
+            planned(Pools::NAME, state, Faults::named(warnings, steps))
+        };
+        let count = |before: &NodeStatus, now| unsettled(before, &now, &[], &[]).len();
+        let damaged = with("degraded", &["OSD_DOWN"], &[]);
+        assert_eq!(count(&damaged, with("degraded", &["OSD_DOWN", "PG_DEGRADED"], &[])), 0);
+        assert_eq!(count(&with("running", &[], &[]), damaged), 1);
+        let failing = with("retry", &[], &["set a"]);
+        assert_eq!(count(&failing, with("retry", &["PG_DEGRADED"], &["set a"])), 0);
+        assert_eq!(count(&failing, with("retry", &[], &["set a", "create b"])), 1);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::types::status::{NodeStatus, ServiceRole, State, words};
+use crate::types::status::{FaultNames, NodeStatus, ServiceRole, State, words};
 
 use super::{Before, Link, Now, Parts};
 use crate::types::status::trial::Verdict;
@@ -61,12 +61,13 @@ fn host(was: &Parts, is: &Parts, status: &NodeStatus, now: &Now, missing: &mut M
     if let Some(name) = was.node.as_ref().filter(|_| is.node.is_none()) {
         missing.own.push(format!("node: it was {name} before and has no node bundle now"));
     }
-    let network = subject(was.network.as_ref(), true, status, "network");
+    let network = subject(earlier(was, was.network.as_ref(), "network"), true, status, "network");
     // A removed cable changes the network, too: that may be a fault of the site.
     let lost = was.links.iter().any(|name| now.links.get(name) == Some(&Link::NoCarrier));
     if lost { &mut missing.shared } else { &mut missing.own }.extend(network);
     // A service may wait for other nodes before it runs.
-    missing.shared.extend(subject(was.services.as_ref(), false, status, "services"));
+    let services = earlier(was, was.services.as_ref(), "services");
+    missing.shared.extend(subject(services, false, status, "services"));
     if was.libvirt && !is.libvirt {
         let state = state(status, "libvirt");
         missing.own.push(format!("libvirt: it answered before and does not now{state}"));
@@ -77,22 +78,26 @@ fn host(was: &Parts, is: &Parts, status: &NodeStatus, now: &Now, missing: &mut M
     }
 }
 
-/// Checks a subject whose problems were known before: it must have no new problems, and no steps left except those that
+/// The faults that a subject had before the upgrade, if they were known. `settled`: its problems, if no step was left.
+fn earlier(was: &Parts, settled: Option<&BTreeSet<String>>, name: &str) -> Option<FaultNames> {
+    let settled = settled.cloned().map(|problems| FaultNames { problems, steps: BTreeSet::new() });
+    settled.or_else(|| was.unfinished.get(name).cloned())
+}
+
+/// Checks a subject whose faults were known before: it must have no new problems, and no steps left except those that
 /// failed before. `always`: check it even if they were unknown.
-fn subject(
-    was: Option<&BTreeSet<String>>,
-    always: bool,
-    status: &NodeStatus,
-    name: &str,
-) -> Vec<String> {
+fn subject(was: Option<FaultNames>, always: bool, status: &NodeStatus, name: &str) -> Vec<String> {
     if was.is_none() && !always {
         return Vec::new();
     }
     let Some(subject) = status.subjects.get(name) else {
         return vec![format!("{name}: it is missing in the agent's status")];
     };
-    let new = was.zip(subject.problems()).map(|(was, problems)| {
-        let new = problems.iter().filter(|problem| !was.contains(&problem.object));
+    let new = was.zip(subject.faults()).map(|(was, faults)| {
+        // A fallback for problems that a step has hidden would refuse every release that repairs the step.
+        let were_hidden = faults.has_repaired(&was);
+        let new = faults.since(&was);
+        let new = new.problems.iter().filter(|_| !were_hidden).chain(&new.steps);
         new.filter(|problem| problem.object != DISPENSABLE)
             .map(|problem| format!("{name}: {problem}; this problem did not exist before"))
             .collect::<Vec<_>>()

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::types::status::values::{BgpState, Osd, OsdState, Session};
-use crate::types::status::{Details, NodeStatus, ServiceRole, State, SubjectStatus, Values};
+use crate::types::status::{
+    Details, FaultNames, NodeStatus, ServiceRole, State, SubjectStatus, Values,
+};
 
 /// Links, services, quorums and peers of a node that work.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,12 +19,16 @@ pub struct Parts {
     /// Links with carrier, by their kernel names.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub links: BTreeSet<String>,
-    /// Objects of the `network` subject with problems; `None`: they were unknown.
+    /// Objects of the `network` subject with problems although no step was left; `None`: steps were left.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub network: Option<BTreeSet<String>>,
     /// The same for the `services` subject.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub services: Option<BTreeSet<String>>,
+    /// The known faults of these two subjects if steps were left. They are kept apart, because older releases accept no
+    /// failing step in a subject that has a value above.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub unfinished: BTreeMap<String, FaultNames>,
     /// Role in the ZooKeeper ensemble.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub zookeeper: Option<ServiceRole>,
@@ -91,12 +97,17 @@ impl Parts {
         let answers = |(name, peer): (&String, &crate::types::status::PeerStatus)| {
             peer.silent.is_none().then(|| name.clone())
         };
+        let unfinished = |name: &str| {
+            let faults = subject(name).filter(|it| !it.state.is_settled())?.faults()?;
+            Some((name.to_owned(), faults.names()))
+        };
         let connected = links.iter().filter(|(_, link)| **link == Link::Carrier);
         Self {
             node: status.node.as_ref().map(|node| node.name.clone()),
             links: connected.map(|(name, _)| name.clone()).collect(),
             network: subject("network").and_then(troubled),
             services: subject("services").and_then(troubled),
+            unfinished: ["network", "services"].into_iter().filter_map(unfinished).collect(),
             zookeeper: role("zookeeper"),
             ceph: role("ceph"),
             osds: values("osds").map(osds).unwrap_or_default(),
@@ -119,9 +130,9 @@ fn known(subject: &SubjectStatus) -> Option<&Details> {
     }
 }
 
-/// Objects with problems, if they are known.
+/// Objects with problems, in a subject without steps left.
 fn troubled(subject: &SubjectStatus) -> Option<BTreeSet<String>> {
-    Some(subject.problems()?.iter().map(|it| it.object.clone()).collect())
+    Some(subject.faults().filter(|_| subject.state.is_settled())?.names().problems)
 }
 
 /// The OSDs that are up, by number, because the name of a disk can change.

@@ -9,7 +9,7 @@ use crate::types::status::tests::reworded;
 use crate::types::status::trial::{
     Failed, FailedList, NO_REASON, Spent, TrialFailure, TrialReport, TrialState, Verdict,
 };
-use crate::types::status::{ServiceRole, State};
+use crate::types::status::{Faults, ServiceRole, State};
 
 #[test]
 fn golden_verdicts() {
@@ -49,25 +49,59 @@ fn the_verdict_of_a_coordinator_without_its_thousand_sessions_is_short() {
     assert!(text.ends_with("and 997 more); frr: 1000 sessions are missing in all"), "{text}");
 }
 
+/// A healthy node, except for its services.
+fn with_services(state: State, faults: Option<Faults>) -> Now {
+    let now = include_str!("../../../plans/health_check/all_back/now.yaml");
+    let mut now: Now = serde_yaml::from_str(now).unwrap();
+    let services = now.status.as_mut().unwrap().subjects.get_mut("services").unwrap();
+    (services.state, services.last_faults) = (state, faults);
+    now
+}
+
+fn retrying(problems: &[&str], steps: &[&str]) -> Now {
+    let state = State::Retry { error: "refused".into(), at: 0 };
+    with_services(state, Some(Faults::named(problems, steps)))
+}
+
+/// The record of a state, as the next boot reads it.
+fn recorded(now: &Now) -> Before {
+    let parts = Parts::of(now.status.as_ref().unwrap(), &now.links);
+    Before::parse(&Before { parts, ..Before::unknown(version("2.0")) }.text().unwrap()).unwrap()
+}
+
 #[test]
 fn a_step_that_failed_before_hides_no_new_fault() {
-    let with = |state: &State, objects: &[&str]| {
-        let now = include_str!("../../../plans/health_check/all_back/now.yaml");
-        let mut now: Now = serde_yaml::from_str(now).unwrap();
-        let services = now.status.as_mut().unwrap().subjects.get_mut("services").unwrap();
-        let problem = |it: &&str| Problem { object: (*it).into(), reason: "fails".into() };
-        services.state = state.clone();
-        services.last_problems = Some(objects.iter().map(problem).collect());
-        now
-    };
-    let retry = State::Retry { error: "refused".into(), at: 0 };
-    for was in [&retry, &State::Running].map(|state| with(state, &["write a"])) {
-        let parts = Parts::of(was.status.as_ref().unwrap(), &was.links);
-        let before = Before { parts, ..Before::unknown(version("2.0")) };
-        assert_eq!(evaluate(&before, &with(&retry, &["write a"])), Verdict::Proven);
-        let text = shown(&evaluate(&before, &with(&retry, &["ssh.service", "write a"])));
+    let failing = retrying(&[], &["/etc/a"]);
+    let busy = with_services(State::Running, Some(Faults::named(&[], &["/etc/a"])));
+    for before in [&failing, &busy].map(recorded) {
+        assert_eq!(evaluate(&before, &failing), Verdict::Proven);
+        let text = shown(&evaluate(&before, &retrying(&["ssh.service"], &["/etc/a"])));
         assert!(text.contains("ssh.service: fails; this problem did not exist"), "{text}");
     }
+}
+
+#[test]
+fn a_release_that_repairs_a_step_is_not_blamed_for_the_problem_behind_it() {
+    let problems = Faults::named(&["a.service"], &[]).problems;
+    let now = with_services(State::Degraded { problems }, None);
+    assert_eq!(evaluate(&recorded(&retrying(&[], &["/etc/a"])), &now), Verdict::Proven);
+    let both = recorded(&retrying(&[], &["/etc/a", "/etc/b"]));
+    assert_eq!(evaluate(&both, &retrying(&["a.service"], &["/etc/b"])), Verdict::Proven);
+    let busy = with_services(State::Running, Some(Faults::default()));
+    assert_ne!(evaluate(&recorded(&busy), &now), Verdict::Proven);
+}
+
+#[test]
+fn an_old_problem_of_a_unit_does_not_excuse_a_failing_step() {
+    let problems = Faults::named(&["a.service"], &[]).problems;
+    let before = recorded(&with_services(State::Degraded { problems }, None));
+    assert_ne!(evaluate(&before, &retrying(&[], &["a.service"])), Verdict::Proven);
+}
+
+/// On the way back, 511b983 and 800ff9b3 reject every retry of the services if this field is set.
+#[test]
+fn older_releases_are_not_asked_to_repair_a_failing_step() {
+    assert_eq!(recorded(&retrying(&[], &["/etc/a"])).parts.services, None);
 }
 
 fn shown(verdict: &Verdict) -> String {

@@ -5,7 +5,7 @@ use trilith_core::config::secrets::needs::Needs;
 use trilith_core::config::secrets::redact::Redactor;
 use trilith_core::config::secrets::{NodeSecrets, Secret};
 use trilith_core::types::problem::Problem;
-use trilith_core::types::status::{BundleStatus, Details, NodeIdentity, State as Stand};
+use trilith_core::types::status::{BundleStatus, Details, Faults, NodeIdentity, State as Stand};
 
 use super::*;
 use crate::report::Report;
@@ -68,10 +68,11 @@ fn the_status_holds_no_secrets() {
     frr.set(Stand::Degraded { problems: vec![problem()] });
     let more = [("log".to_owned(), said.to_owned())].into();
     frr.details(Details { more, ..Details::default() });
-    report.subject("network").retry(said.into(), Some(vec![problem()]), Duration::ZERO);
+    let faults = Faults { problems: vec![problem()], steps: vec![problem()] };
+    report.subject("network").retry(said.into(), Some(faults), Duration::ZERO);
     let status = serde_json::to_string(&*report.subscribe().borrow()).unwrap();
     assert!(!status.contains("hush-hush"), "{status}");
-    assert_eq!(status.matches("password [secret]").count(), 6, "{status}");
+    assert_eq!(status.matches("password [secret]").count(), 7, "{status}");
 }
 
 #[tokio::test]

@@ -2,9 +2,10 @@
 
 use super::*;
 
-fn objects(bench: &Bench) -> Option<Vec<String>> {
+fn objects(bench: &Bench) -> Option<[Vec<String>; 2]> {
     let status = bench.seen.borrow();
-    Some(status.subjects["numbers"].problems()?.iter().map(|it| it.object.clone()).collect())
+    let names = status.subjects["numbers"].faults()?.names();
+    Some([names.problems, names.steps].map(Vec::from_iter))
 }
 
 #[test]
@@ -15,7 +16,7 @@ fn a_step_that_fails_hides_no_other_problem() {
         let desired = bench.start("numbers", &host, After::Nothing);
         desired.send_replace(Some(items(&[1, 2, 201])));
         bench.until("numbers", |it| it.passes > 1).await;
-        assert_eq!(objects(&bench).unwrap(), ["201", "add 1"]);
+        assert_eq!(objects(&bench).unwrap(), [["201"], ["add 1"]]);
         host.world.borrow_mut().blind = u32::MAX;
         bench.until("numbers", |it| it.state.to_string().contains("no light")).await;
         assert_eq!(objects(&bench), None);
@@ -34,7 +35,7 @@ fn an_old_problem_does_not_hide_the_work_on_a_new_desired_state() {
         tokio::time::sleep(CALL_LIMIT / 2).await;
         assert_eq!(host.steps(), ["add 1"]);
         assert_eq!(bench.seen.borrow().subjects["numbers"].state, State::Running);
-        assert_eq!(objects(&bench).unwrap(), ["201"]);
+        assert_eq!(objects(&bench).unwrap(), [vec!["201"], vec![]]);
     });
 }
 
