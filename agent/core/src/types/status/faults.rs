@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::types::problem::{Problem, problem};
 use crate::types::subject::{Plan, Subject};
 
-/// What the last plan of a subject has left.
+/// The problems and the unfinished steps of the last plan of a subject.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Faults {
