@@ -298,7 +298,7 @@ impl SubjectStatus {
             State::Waiting { .. } => None,
             State::Converged => Some(Faults::default()),
             State::Degraded { problems } => {
-                Some(Faults { problems: problems.clone(), steps: Vec::new() })
+                Some(Faults { problems: problems.clone(), ..Faults::default() })
             }
             State::Running | State::Retry { .. } => self.last_faults.clone(),
         }

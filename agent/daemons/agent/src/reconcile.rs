@@ -155,7 +155,7 @@ enum Outcome {
     Held(Instant),
     /// The observation failed.
     Blind(String),
-    /// A step failed, perhaps after others that succeeded: the errors, and what the plan found.
+    /// A step failed, perhaps after others that succeeded: the errors, and the rest of the plan.
     Failed(String, Faults),
 }
 
@@ -204,14 +204,17 @@ impl<D> Pass<'_, D> {
         S: Subject<Desired = D>,
         H: Host<S>,
     {
-        let mut failures = Vec::new();
+        let (mut failures, mut done) = (Vec::new(), Vec::new());
         for step in &plan.steps {
             // A closed channel is ignored here: the wait after the pass handles it.
             if self.inputs.desired.has_changed().unwrap_or(false) {
                 return Outcome::Overtaken;
             }
             match limited(host.apply(step)).await {
-                Ok(()) => self.report.applied(step),
+                Ok(()) => {
+                    self.report.applied(step);
+                    done.extend(self.backoff.succeeded(step, Instant::now()).then_some(step));
+                }
                 Err(error) => failures.push(format!("{step}: {}", chain(&*error))),
             }
             self.inputs.pulse.answer();
@@ -220,10 +223,13 @@ impl<D> Pass<'_, D> {
             }
         }
         if failures.is_empty() {
-            Outcome::Changed
-        } else {
-            Outcome::Failed(listed(failures.into_iter()), Faults::of::<S>(plan))
+            return Outcome::Changed;
         }
+        // A step that has worked is no fault: later it would seem repaired, which excuses new problems.
+        let steps = plan.steps.iter().filter(|step| !done.contains(step)).cloned().collect();
+        let rest = Plan { steps, problems: plan.problems.clone() };
+        let faults = Faults { is_provisional: !done.is_empty(), ..Faults::of::<S>(&rest) };
+        Outcome::Failed(listed(failures.into_iter()), faults)
     }
 }
 

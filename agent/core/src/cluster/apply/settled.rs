@@ -49,7 +49,9 @@ fn news(
     match (&now.state, old, faults(now, away)) {
         (State::Converged, ..) | (State::Degraded { .. } | State::Retry { .. }, None, _) => None,
         (State::Degraded { .. }, Some(old), Some(now)) => worse(name, &old.names(), now),
-        (State::Retry { .. }, Some(old), Some(now)) if !old.steps.is_empty() => {
+        (State::Retry { .. }, Some(old), Some(now))
+            if !old.steps.is_empty() && !now.is_provisional =>
+        {
             worse(name, &old.names(), now)
         }
         (
@@ -67,7 +69,7 @@ fn worse(name: &str, old: &FaultNames, now: Faults) -> Option<State> {
         now.has_repaired(old) || (had_problems && old.problems.is_disjoint(&now.names().problems));
     // The warnings of a damaged Ceph come and go by themselves.
     let are_warnings = name == Pools::NAME && (had_problems || !old.steps.is_empty());
-    let Faults { mut problems, steps } = now.since(old);
+    let Faults { mut problems, steps, .. } = now.since(old);
     if were_hidden || are_warnings {
         problems.retain(|it| OUTAGES.contains(&it.object.as_str()));
     }
@@ -128,6 +130,13 @@ mod tests {
         };
         let subject = SubjectStatus { state, last_faults, ..SubjectStatus::waiting("", 0) };
         NodeStatus { subjects: [(name.into(), subject)].into(), ..NodeStatus::new("1".into()) }
+    }
+
+    #[test]
+    fn an_old_failure_does_not_hide_steps_whose_effect_is_unknown() {
+        let old = Faults::named(&[], &["sda"]);
+        let now = planned("osds", "retry", Faults { is_provisional: true, ..old.clone() });
+        assert_eq!(unsettled(&planned("osds", "retry", old), &now, &[], &[]).len(), 1);
     }
 
     #[test]

@@ -103,9 +103,10 @@ fn subject(was: Option<FaultNames>, always: bool, status: &NodeStatus, name: &st
             .collect::<Vec<_>>()
     });
     let unfinished = format!("{name}: it is not up yet{}", state(status, name));
+    let is_provisional = subject.faults().is_some_and(|it| it.is_provisional);
     match (&subject.state, new) {
         (State::Converged | State::Degraded { .. }, new) => new.unwrap_or_default(),
-        (State::Retry { .. }, Some(new)) if new.is_empty() => new,
+        (State::Retry { .. }, Some(new)) if new.is_empty() && !is_provisional => new,
         (State::Retry { .. }, Some(new)) => {
             std::iter::once(unfinished).chain(new.into_iter().take(NAMED)).collect()
         }

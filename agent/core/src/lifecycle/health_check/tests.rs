@@ -81,6 +81,13 @@ fn a_step_that_failed_before_hides_no_new_fault() {
 }
 
 #[test]
+fn a_step_that_failed_before_does_not_hide_steps_whose_effect_is_unknown() {
+    let faults = Faults { is_provisional: true, ..Faults::named(&[], &["/etc/a"]) };
+    let now = with_services(State::Retry { error: "refused".into(), at: 0 }, Some(faults));
+    assert_ne!(evaluate(&recorded(&retrying(&[], &["/etc/a"])), &now), Verdict::Proven);
+}
+
+#[test]
 fn a_release_that_repairs_a_step_is_not_blamed_for_the_problem_behind_it() {
     let problems = Faults::named(&["a.service"], &[]).problems;
     let now = with_services(State::Degraded { problems }, None);

@@ -15,6 +15,8 @@ pub struct Faults {
     pub problems: Vec<Problem>,
     /// The steps that are not done. They can hide problems: a unit whose file cannot be written is never started.
     pub steps: Vec<Problem>,
+    /// Other steps have worked, and their effect has not been observed yet. So more faults may follow.
+    pub is_provisional: bool,
 }
 
 /// The objects of [`Faults`], for a comparison with later ones.
@@ -28,10 +30,11 @@ pub struct FaultNames {
 }
 
 impl Faults {
-    /// The faults of a plan that has failed. All of its steps count: only the next plan shows which have had their effect.
+    /// The faults of a plan, none of whose steps is done.
     pub fn of<S: Subject>(plan: &Plan<S::Step>) -> Self {
         let not_done = |step: &S::Step| problem(&S::object(step), format!("not done: {step}"));
-        Self { problems: plan.problems.clone(), steps: plan.steps.iter().map(not_done).collect() }
+        let steps = plan.steps.iter().map(not_done).collect();
+        Self { problems: plan.problems.clone(), steps, is_provisional: false }
     }
 
     /// The objects of the faults.
@@ -60,6 +63,6 @@ impl Faults {
     /// Faults with these objects.
     pub(crate) fn named(problems: &[&str], steps: &[&str]) -> Self {
         let all = |objects: &[&str]| objects.iter().map(|it| problem(it, "fails".into())).collect();
-        Self { problems: all(problems), steps: all(steps) }
+        Self { problems: all(problems), steps: all(steps), is_provisional: false }
     }
 }

@@ -68,7 +68,7 @@ fn the_status_holds_no_secrets() {
     frr.set(Stand::Degraded { problems: vec![problem()] });
     let more = [("log".to_owned(), said.to_owned())].into();
     frr.details(Details { more, ..Details::default() });
-    let faults = Faults { problems: vec![problem()], steps: vec![problem()] };
+    let faults = Faults { problems: vec![problem()], steps: vec![problem()], ..Faults::default() };
     report.subject("network").retry(said.into(), Some(faults), Duration::ZERO);
     let status = serde_json::to_string(&*report.subscribe().borrow()).unwrap();
     assert!(!status.contains("hush-hush"), "{status}");

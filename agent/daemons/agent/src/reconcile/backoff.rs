@@ -55,11 +55,13 @@ struct Trial {
     idle: Option<Instant>,
     /// How often in a row the step was needed again although it had worked.
     relapses: u32,
+    /// Whether one of the attempts has ended without an error.
+    has_succeeded: bool,
 }
 
 impl Trial {
     fn new(now: Instant) -> Self {
-        Self { backoff: new_backoff(), held: now, idle: None, relapses: 0 }
+        Self { backoff: new_backoff(), held: now, idle: None, relapses: 0, has_succeeded: false }
     }
 
     /// Whether the effect has lasted, so that the same step counts as a new problem.
@@ -117,6 +119,12 @@ impl Backoff {
         let held = |step: String| self.tried.get(&step).map_or(now, |trial| trial.held);
         let first = steps.iter().map(|step| held(step.to_string())).min()?;
         (first > now).then_some(first)
+    }
+
+    /// Records the success of a step. Returns `false` if it has succeeded before, without a lasting effect.
+    pub(super) fn succeeded(&mut self, step: &impl Display, now: Instant) -> bool {
+        let trial = self.tried.entry(step.to_string()).or_insert_with(|| Trial::new(now));
+        !std::mem::replace(&mut trial.has_succeeded, true)
     }
 
     /// Records the tried steps; each repetition has to wait longer. The pause between observations starts again at its

@@ -67,6 +67,8 @@ struct World {
     refused: Option<NumberStep>,
     /// Steps are accepted and have no effect.
     ineffective: bool,
+    /// Steps cause no event.
+    silent: bool,
     /// A step that never returns.
     hangs: Option<NumberStep>,
     looks: u32,
@@ -138,9 +140,10 @@ impl Host<Numbers> for FakeHost {
                 NumberStep::Add(n) => world.items.insert(*n),
             };
         }
-        drop(world);
-        // A real host also reports the agent's own changes.
-        self.event.notify_one();
+        // Most real hosts also report the agent's own changes.
+        if !world.silent {
+            self.event.notify_one();
+        }
         Ok(())
     }
 

@@ -24,6 +24,28 @@ fn a_step_that_fails_hides_no_other_problem() {
 }
 
 #[test]
+fn a_step_that_succeeds_beside_a_failed_one_is_a_fault_only_if_it_is_needed_again() {
+    for (ineffective, later) in [(false, vec!["add 2"]), (true, vec!["add 1", "add 2"])] {
+        paused(async {
+            let (mut bench, host) = (Bench::new(&["numbers"]), FakeHost::default());
+            host.world.borrow_mut().refused = Some(NumberStep::Add(2));
+            host.world.borrow_mut().ineffective = ineffective;
+            host.world.borrow_mut().silent = true;
+            let desired = bench.start("numbers", &host, After::Nothing);
+            desired.send_replace(Some(items(&[1, 2])));
+            let mut seen = Vec::new();
+            for passes in 1..6 {
+                let status = bench.until("numbers", |it| it.passes >= passes).await;
+                assert_eq!(status.faults().unwrap().is_provisional, passes == 1);
+                seen.push(objects(&bench).unwrap()[1].clone());
+            }
+            assert_eq!(seen[0], ["add 2"]);
+            assert!(seen[1..].iter().all(|steps| *steps == later), "{seen:?}");
+        });
+    }
+}
+
+#[test]
 fn an_old_problem_does_not_hide_the_work_on_a_new_desired_state() {
     paused(async {
         let (mut bench, host) = (Bench::new(&["numbers"]), FakeHost::default());
