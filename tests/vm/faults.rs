@@ -52,11 +52,13 @@ groups! {
     uki: "UKI unsigned",
     kernel: "kernel panics",
     initrd: "initrd hangs",
-    boot: "verity: hash tree",
+    verity: "verity: hash tree",
+    boot: "PID 1 crashes",
+    clock: "clock at 1970",
     agent: "agent missing",
     services: "libvirt does not start",
     download: "cut: fetch begins",
-    staging: "cut: system staged",
+    staging: "cut: system is fetched",
     reboot: "cut: about to reboot",
 }
 

@@ -179,7 +179,7 @@ pub(crate) fn cases() -> Vec<Case> {
 fn node() -> Vec<Case> {
     vec![
         from(Start::Plain, case("ESP full", Fault::Refused(FILL_ESP, "are free"), Ends::Old)),
-        // The release can be staged, but the node's state before the upgrade cannot be recorded.
+        // The release is staged already, but the updater cannot store its metadata.
         case("/var full", Fault::Refused(FILL_VAR, "No space left"), Ends::Old),
         from(
             Start::Plain,
@@ -235,18 +235,18 @@ fn services() -> Vec<Case> {
     ]
 }
 
-/// Power cuts.
+/// Power cuts. The updater names each step when it begins.
 fn cuts() -> Vec<Case> {
     use When::{Proven, Requested, Restarted, Says, Staged};
     vec![
         after(1, cut("cut: fetch begins", Requested, Ends::Old)),
         after(700, cut("cut: fetch half done", Requested, Ends::Old)),
-        cut("cut: fetched and read back", Says("verify slot"), Ends::Old),
-        cut("cut: slot named", Says("label slot"), Ends::Old),
-        cut("cut: system staged", Says("stage the UKI"), Ends::Old),
-        after(40, cut("cut: system half staged", Says("stage the UKI"), Ends::Old)),
+        cut("cut: fetched slot is read", Says("verify slot"), Ends::Old),
+        cut("cut: slot is named", Says("label slot"), Ends::Old),
+        cut("cut: system is fetched", Says("stage the UKI"), Ends::Old),
+        after(40, cut("cut: system half staged", Says("copy the UKI"), Ends::Old)),
         cut("cut: staged", Staged, Ends::Old),
-        cut("cut: written down", Says("record what works"), Ends::Either),
+        cut("cut: state is recorded", Says("record what works"), Ends::Either),
         cut("cut: activation", Says("activate"), Ends::Either),
         after(40, cut("cut: half activated", Says("activate"), Ends::Either)),
         cut("cut: about to reboot", Says("reboot"), Ends::New),
@@ -273,8 +273,9 @@ const CROWD_VAR: &str = r"set -e
     free=$(($(stat -f -c '%a*%S' /var)))
     fallocate -l $((free - (32 << 20))) /var/fill";
 
-/// Fills /var completely, including the blocks reserved for root.
-const FILL_VAR: &str = r#"size=$(($(stat -f -c '%f*%S' /var))) number=0
+/// Fills /var completely, including the blocks reserved for root. The journal leaves first, or it would make room.
+const FILL_VAR: &str = r#"journalctl --relinquish-var
+    size=$(($(stat -f -c '%f*%S' /var))) number=0
     while [ "$size" -gt 2048 ]; do
         fallocate -l "$size" "/var/fill.$number" 2> /dev/null || size=$((size / 2))
         number=$((number + 1))

@@ -232,6 +232,7 @@ impl Work<'_> {
         let cut = file.and_then(|file| file.set_len(next.uki.size).and_then(|()| file.sync_all()));
         cut.with_context(|| format!("cannot write {}", path.display()))?;
         firmware::check(&Variables::here(), &path, "system")?;
+        self.teller.doing(&format!("copy the UKI of {version} to the ESP"))?;
         self.on_esp(|esp| esp::stage(esp, version, &path))?;
         for path in [path, reference] {
             memory::remove(&path)?;
