@@ -141,8 +141,9 @@ fn the_bundle_is_kept_encrypted(node: &Node<'_>, cluster: &Cluster) -> Result<()
     let password = bundle.lines().find_map(|line| line.strip_prefix("  bgp: "));
     // The secret is passed as a file, so that it does not appear in a command line.
     put(node, "/run/trilith/test.pattern", password.context("no password in the bundle")?)?;
+    // FRR's file is in memory. It shows that the search finds the secret.
     let found = node.ssh("grep -rlFf /run/trilith/test.pattern /var /etc /run/log || true")?;
-    ensure!(found.is_empty(), "a secret is in {found}");
+    ensure!(found.trim() == "/etc/frr/frr.conf", "the secret is in {found:?}");
     Ok(())
 }
 
@@ -206,9 +207,11 @@ fn a_changed_bundle_is_taken_up(node: &Node<'_>, cluster: &Cluster) -> Result<()
     node.wait_converged().map(drop)
 }
 
+/// Writes lines to a file that only root may read.
 pub(crate) fn put(node: &Node<'_>, path: &str, text: &str) -> Result<()> {
+    let text = text.trim_end_matches('\n');
     let command = format!(
-        "mkdir -p $(dirname {path}) && umask 077 && cat >{path}.new <<'END' && mv {path}.new {path}\n{text}END"
+        "mkdir -p $(dirname {path}) && umask 077 && cat >{path}.new <<'END' && mv {path}.new {path}\n{text}\nEND"
     );
     node.ssh(&command).map(drop)
 }

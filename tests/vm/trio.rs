@@ -87,8 +87,9 @@ fn a_rollout_upgrades_three_vms() -> Result<()> {
         node.console().until("its quorums are back after the rollout", FORMED, || stands(node))?;
         ensure!(upgrade::look(node)?.rests_on(&new), "{}", upgrade::look(node)?);
     }
-    let flags = nodes.first().context("no node")?.ssh("ceph osd dump | grep -c noout || true")?;
-    ensure!(flags.trim() == "0", "noout is left behind");
+    // Only this format has the flags of single hosts.
+    let dump = nodes.first().context("no node")?.ssh("ceph osd dump --format json")?;
+    ensure!(!dump.contains("noout"), "noout is left behind: {dump}");
     let one = whole(&operator.manifest(&new)?);
     eprintln!(
         "the web server sent {} bytes for three nodes; one full download has {one}",
