@@ -16,7 +16,8 @@ use crate::install::{SIZE, TARGET, cluster, runs_from};
 /// disk.
 const CUTS: [(&str, u64); 12] = [
     ("dividing it into partitions", 0),
-    ("dividing it into partitions", 1),
+    // The first 16 MiB are zeros that erase the disk.
+    ("dividing it into partitions", 17),
     ("copying the release: 0 %", 0),
     ("copying the release: 0 %", 300),
     ("copying the release: 0 %", 900),
@@ -36,6 +37,8 @@ fn a_power_cut_leaves_a_disk_that_starts_or_is_installed_again() -> Result<()> {
     let mut spec = Node::spec(&network, &cluster, 1)?;
     spec.disks = vec![Disk::medium(cluster.medium(&artifact::image()?)?, Bus::Usb)];
     spec.slots = 1;
+    // The agent shows only the installer's latest message, and can skip a short step.
+    spec.drop_ins.push(("trilith-install.service", "[Service]\nStandardError=journal+console\n"));
     let node = Node::switch_on(Hardware::assemble(spec)?, &cluster, 1)?;
     node.console().wait("no disk fits the rule", BOOT)?;
     eprintln!("no disk matches: the installer reports it and waits");
