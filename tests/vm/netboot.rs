@@ -189,8 +189,8 @@ fn a_node_keeps_its_var_on_a_disk_and_needs_its_bundle_once() -> Result<()> {
     eprintln!("/var has grown with its disk: {size} GiB, then {grown}");
 
     let mut node = node;
-    let mark = node.console().mark();
     node.reboot()?;
+    let mark = node.console().mark();
     node.console().wait_after(mark, "going on with the /var that is kept on a disk", BOOT)?;
     node.wait_booted_after(mark)?;
     is_the_same(&node, &before)
