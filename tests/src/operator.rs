@@ -42,6 +42,11 @@ impl Operator {
         Self::at_hand("operator-for-users", None, images)
     }
 
+    /// Like [`Operator::kept`], for three releases. Those of other tests would lack the deltas from the first.
+    pub fn kept_for_three(images: [&Path; 3]) -> Result<Self> {
+        Self::at_hand("operator-for-three", Some(FAST), &images)
+    }
+
     /// Like [`Operator::kept`], for images for arm64.
     pub fn kept_for_arm64(images: &[&Path]) -> Result<Self> {
         Self::at_hand("operator-arm64", Some(FAST), images)

@@ -33,7 +33,7 @@ const STICK: &str = "/run/media/trilith/releases";
 fn a_node_upgrades_downgrades_and_skips_a_release() -> Result<()> {
     let network = Network::isolate()?;
     let images = [site::image()?, artifact::image()?, next_image()?];
-    let operator = Operator::kept(&[&images[0], &images[1], &images[2]])?;
+    let operator = Operator::kept_for_three([&images[0], &images[1], &images[2]])?;
     let [a, b, c] = [version(&images[0])?, version(&images[1])?, version(&images[2])?];
     let cluster = hypervisor()?;
     let node = installed(&network, &cluster, &operator, &images[0])?;
