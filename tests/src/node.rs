@@ -100,6 +100,17 @@ impl<'a> Node<'a> {
         self.wait_converged()
     }
 
+    /// Waits until the node has started its services. Until then, an emulated processor can be too slow for the time
+    /// limits of the agent.
+    pub fn wait_started(&self) -> Result<()> {
+        self.console().until("the services have started", BOOT, || {
+            let services = self.status()?.subjects.remove("services");
+            ensure!(services.as_ref().is_some_and(|it| it.state.is_settled()), "{services:#?}");
+            self.ssh("jobs=$(systemctl list-jobs --no-legend) && ! echo \"$jobs\" | grep .")
+                .map(drop)
+        })
+    }
+
     /// Waits until the node's network has converged again. Other subjects of a single node cannot converge: its quorums
     /// wait for the other coordinators.
     pub fn wait_converged(&self) -> Result<NodeStatus> {

@@ -51,7 +51,8 @@ fn a_node_recovers_from_kill_reload_and_corruption() -> Result<()> {
 }
 
 fn nothing_has_failed(node: &Node<'_>) -> Result<()> {
-    let state = node.ssh("systemctl is-system-running --wait || true")?;
+    node.wait_started()?;
+    let state = node.ssh("systemctl is-system-running || true")?;
     node.no_unit_has_failed()?;
     ensure!(state.trim() == "running", "{state}");
     let cores = node.ssh("cat /proc/sys/kernel/core_pattern")?;

@@ -53,6 +53,7 @@ fn a_release_that_fails_its_health_check_restarts() -> Result<()> {
     let on_trial = OnTrial::new()?;
     let mut node = Node::boot_image(&network, &cluster, 1, on_trial.image())?;
     node.wait_booted()?;
+    node.wait_started()?;
     node.wait_status("the release has passed its health check", |status| {
         status.trial.as_ref().is_some_and(|said| said.stand == TrialState::Proven)
     })?;

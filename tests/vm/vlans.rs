@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use trilith_tests::artifact;
 use trilith_tests::cluster::Cluster;
 use trilith_tests::command::attempt;
-use trilith_tests::machine::{BOOT, Disk, Hardware, Nic, Place, REACTION, Spec};
+use trilith_tests::machine::{Disk, Hardware, Nic, Place, REACTION, Spec};
 use trilith_tests::network::Network;
 use trilith_tests::node::Node;
 
@@ -42,13 +42,7 @@ fn a_node_follows_to_another_vlan_and_takes_a_wrong_one_back() -> Result<()> {
     })?;
     let node = Node::switch_on(hardware, &cluster, 1)?;
     node.wait_booted()?;
-    node.wait_status("the services have been started", |status| {
-        status.subjects.get("services").is_some_and(|it| it.has_settled)
-    })?;
-    // While services start, an emulated processor may be too slow for the time limit of the trial.
-    node.console().until("the boot is complete", BOOT, || {
-        node.ssh("systemctl is-system-running --wait; ! systemctl list-jobs --no-legend | grep .")
-    })?;
+    node.wait_started()?;
     is_in(&node, VLANS[0])?;
 
     let (applied, text) = move_to(&cluster, VLANS[1])?;
