@@ -34,7 +34,8 @@ fn additions_are_there_and_an_emergency_reboots() -> Result<()> {
 
 /// In emergency mode the node prints the reason and reboots, because a server has no user at its console.
 fn an_emergency_reboots(node: &mut Node<'_>) -> Result<()> {
-    node.ssh("systemctl --no-block emergency")?;
+    // The connection may break before the command returns.
+    let _cut = node.ssh("systemctl --no-block emergency");
     node.console().wait("this boot has failed (emergency)", REACTION)?;
     node.machine().wait_reset(REACTION)
 }
