@@ -204,10 +204,13 @@ fn no_secret_can_be_read(lab: &Lab, node: &Container<'_>) -> Result<()> {
     fs::write(&journal, node.shell("journalctl --no-pager --output=export")?)?;
     let arguments = folder.path().join("arguments");
     fs::write(&arguments, node.shell("cat /proc/[0-9]*/cmdline | tr '\\0' '\\n'")?)?;
-    let nobody = "setpriv --reuid=65534 --regid=65534 --clear-groups \
-        find /run /etc /var /tmp /srv /root /home -type f -readable 2>/dev/null || true";
+    // Root lists the files, because others can open files in folders that they cannot list, such as /run/trilith.
+    let nobody = "find /run /etc /var /tmp /srv /root /home -type f -print0 2>/dev/null | \
+        setpriv --reuid=65534 --regid=65534 --clear-groups \
+        find -files0-from - -maxdepth 0 -readable 2>/dev/null || true";
     let root = node.root()?.display().to_string();
     let readable = node.shell(nobody)?;
+    ensure!(readable.lines().any(|it| it == "/etc/passwd"), "too few files: {readable}");
     let readable = readable.lines().map(|path| format!("{root}{path}"));
     let stored =
         node.shell("find /var/lib/zookeeper -path '*version-2/*' -type f 2>/dev/null || true")?;
@@ -272,7 +275,6 @@ fn found_nowhere(patterns: &Path, files: &[String]) -> Result<()> {
         let found = output(grep.arg(patterns).args(some))?.stdout;
         ensure!(found.is_empty(), "secrets lie in {}", String::from_utf8_lossy(&found));
     }
-    ensure!(!files.is_empty(), "nothing was searched");
     Ok(())
 }
 
