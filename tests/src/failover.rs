@@ -104,11 +104,11 @@ pub fn bring_back(lab: &Lab, name: &str) -> Result<()> {
     let other = lab.nodes().find(Container::is_on).context("no node is on")?;
     // Ceph also blocks single clients, with another number behind the slash.
     let blocked =
-        || other.shell("timeout 60 ceph osd blocklist ls | { grep --count ':0/0 ' || true; }");
-    ensure!(blocked()?.trim() == "3", "Ceph does not block all three addresses of {name}");
+        || other.shell("timeout 60 ceph osd blocklist ls").map(|it| it.matches(":0/0 ").count());
+    ensure!(blocked()? == 3, "Ceph does not block all three addresses of {name}");
     lab.start(name)?;
     all_formed(lab)?;
     ready(lab)?;
-    ensure!(blocked()?.trim() == "0", "Ceph still blocks {name}");
+    ensure!(blocked()? == 0, "Ceph still blocks {name}");
     Ok(())
 }

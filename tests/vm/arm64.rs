@@ -55,6 +55,7 @@ fn a_server_forms_a_cluster_and_runs_a_vm() -> Result<()> {
     node.console().until("the node has room", SLOW, || trilith(create))?;
     eventually("grep --text 'Linux version' /var/log/libvirt/qemu/one.console.log")?;
     node.ssh("virsh dumpxml one | grep \"<domain type='kvm'\"")?;
+    node.ssh("virsh dumpxml one | grep \"model='apparmor'\"")?;
     node.ssh("virsh dumpxml --migratable one | /usr/lib/trilith/trilith-drain admit")?;
     trilith("vm set one --memory 1152MiB --add-card upstream --add-disk 1MiB")?;
     let denied = node.ssh("journalctl --dmesg --quiet --grep='apparmor=.DENIED' || true")?;

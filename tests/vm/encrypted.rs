@@ -92,7 +92,7 @@ fn encrypted_osds_survive_the_loss_of_a_disk_and_of_the_tpm() -> Result<()> {
     say("the system disk has a new OSD");
     eventually(
         &node,
-        "! ceph pg stat | grep -E 'degraded|undersized|remapped|peering|recover|backfill'",
+        "stat=$(ceph pg stat) && ! echo $stat | grep -E 'degraded|undersized|remapped|peering|recover|backfill'",
     )?;
     let old = node.ssh("cryptsetup luksUUID /dev/disk/by-id/ata-*OLD-part1")?;
 

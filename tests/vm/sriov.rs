@@ -62,6 +62,7 @@ fn a_vm_has_its_functions_in_their_vlans_and_moves_with_them() -> Result<()> {
     write(&nodes[0], "/run/one.xml", &definition)?;
     nodes[0].ssh("virsh create /run/one.xml")?;
     has_functions(&nodes[0])?;
+    nodes[0].ssh(&format!("grep 'failover: ready' {CONSOLE}"))?;
     eprintln!("the VM answers through both functions");
     for (from, to) in [(0, 1), (1, 0)] {
         make_move(&nodes[from], &nodes[to], to + 1)?;

@@ -112,10 +112,12 @@ fn a_site_outlasts_power_failures_with_a_nut_server() -> Result<()> {
     run_again(lab)?;
     lab.node("n1")?.until("Debian has booted", SLOW, || login.run("true"))?;
     login.expect("grep --count orderly /var/ends", "1")?;
-    login.expect(
-        "sudo journalctl --boot | grep -ci 'recovering journal\\|recovery complete' || true",
-        "0",
-    )
+    let log = login.run("sudo journalctl --boot")?.to_lowercase();
+    let is_recovery =
+        |line: &&str| line.contains("recovering journal") || line.contains("recovery complete");
+    let recovery = log.lines().find(is_recovery);
+    ensure!(recovery.is_none(), "the VM had lost its power: {recovery:?}");
+    Ok(())
 }
 
 /// `upsd` and `dummy-ups` of the image, on the lab's own address.

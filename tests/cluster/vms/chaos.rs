@@ -99,7 +99,7 @@ fn records_libvirt_and_ceph_agree_after_random_commands_and_kills() -> Result<()
             trilith(&lab, &format!("volume delete --yes --purge {}", volume.name))?;
         }
         agree(&lab)?;
-        let left = first.shell("rbd trash ls --all machines; rbd group ls machines")?;
+        let left = first.shell("rbd trash ls --all machines && rbd group ls machines")?;
         ensure!(left.is_empty(), "Ceph still has {left}");
         Ok(())
     })

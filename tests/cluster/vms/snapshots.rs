@@ -55,11 +55,9 @@ pub(super) fn disks_return_to_a_snapshot_and_grow(lab: &Lab) -> Result<()> {
     let left: Vec<Snapshot> = serde_json::from_str(&trilith(lab, "vm snapshots --json s2")?)?;
     ensure!(left.len() == 1 && left[0].volumes.len() == 3, "{left:?}");
     trilith(lab, "vm delete --yes --purge s2")?;
-    let found = lab.node("n1")?.shell(&format!(
-        "timeout 60 rbd group ls machines | grep {0}; timeout 60 rbd ls machines | grep {0} || true",
-        off.id
-    ))?;
-    ensure!(found.trim().is_empty(), "a deleted VM has left {found}");
+    let found =
+        lab.node("n1")?.shell("timeout 60 rbd group ls machines && timeout 60 rbd ls machines")?;
+    ensure!(!found.contains(&off.id.to_string()), "{} is deleted, but: {found}", off.id);
     Ok(())
 }
 

@@ -34,7 +34,7 @@ pub(super) fn a_volume_goes_from_vm_to_vm_with_its_data(lab: &Lab) -> Result<()>
     first.until("nothing is left", SOON, || {
         let left: Vec<VolumeView> = serde_json::from_str(&trilith(lab, "volume list --json")?)?;
         let names =
-            first.shell("timeout 60 rbd ls machines; timeout 60 rbd trash ls --all machines")?;
+            first.shell("timeout 60 rbd ls machines && timeout 60 rbd trash ls --all machines")?;
         ensure!(
             left.is_empty() && !names.contains("volume-") && !names.contains("import-"),
             "{left:?} {names}"

@@ -73,6 +73,7 @@ impl Loot {
         let open = self.opens(lab)?;
         ensure!(open.is_empty(), "still open: {open:?}");
         let keys = node.shell("ceph auth export | sed -n 's/.*key = //p'")?;
+        ensure!(!keys.is_empty(), "Ceph has shown no keys");
         let journal = node.shell("journalctl --output cat --all | tr -cd '[:print:]'")?;
         ensure!(!keys.lines().any(|key| journal.contains(key)), "the journal has a key");
         Ok(())
