@@ -38,9 +38,10 @@ pub(crate) async fn look(socket: &Path, booted: &Path) -> Now {
 /// earlier problems.
 pub(crate) async fn at_rest(pause: Duration, mut look: impl AsyncFnMut() -> Now) -> Now {
     let is_busy = |status: &NodeStatus| {
-        let runs =
-            |name: &str| status.subjects.get(name).is_some_and(|it| it.state == State::Running);
-        runs("network") || runs("services")
+        let mut subjects = ["network", "services"].iter().filter_map(|it| status.subjects.get(*it));
+        subjects.any(|it| {
+            it.state == State::Running || it.faults().is_some_and(|faults| faults.is_provisional)
+        })
     };
     for _ in 0..REPEATS {
         let now = look().await;
@@ -87,29 +88,34 @@ fn carrier(link: &Path) -> Link {
 
 #[cfg(test)]
 mod tests {
-    use trilith_core::types::status::SubjectStatus;
+    use trilith_core::types::status::{Faults, SubjectStatus};
 
     use super::*;
 
     #[test]
     fn a_busy_agent_is_asked_again_but_not_for_ever() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
-        let state = |runs: bool| if runs { State::Running } else { State::Converged };
-        let looks = |busy: u32| {
+        let subject = |state, is_provisional| SubjectStatus {
+            state,
+            last_faults: Some(Faults { is_provisional, ..Faults::default() }),
+            ..SubjectStatus::waiting("", 0)
+        };
+        let retry = State::Retry { error: "refused".into(), at: 0 };
+        let resting = subject(retry.clone(), false);
+        let looks = |working: &SubjectStatus, busy: u32| {
             let mut count = 0;
             runtime.block_on(at_rest(Duration::ZERO, async || {
                 count += 1;
-                let state = state(count <= busy);
+                let services = [&resting, working][usize::from(count <= busy)];
                 let mut status = NodeStatus::new("1".into());
-                status.subjects.insert(
-                    "services".into(),
-                    SubjectStatus { state, ..SubjectStatus::waiting("", 0) },
-                );
+                status.subjects.insert("services".into(), services.clone());
                 Now { status: Some(status), silent: None, links: BTreeMap::new(), booted: true }
             }));
             count
         };
-        assert_eq!([0, 2, u32::MAX].map(looks), [1, 3, REPEATS + 1]);
+        for working in [subject(State::Running, false), subject(retry, true)] {
+            assert_eq!([0, 2, u32::MAX].map(|busy| looks(&working, busy)), [1, 3, REPEATS + 1]);
+        }
     }
 
     #[test]
