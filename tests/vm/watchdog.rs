@@ -1,5 +1,5 @@
-//! Tests each link of the chain that ends VMs with PCI devices: the guard, systemd, and QEMU's watchdog i6300esb. The other
-//! coordinators are off, so the node has no lease. The test names the VM in place of the controller.
+//! Tests each link of the chain that ends VMs with PCI devices: the guard, systemd, and QEMU's watchdog i6300esb. The
+//! coordinator is off, so the node has no lease. The test names the VM in place of the controller.
 
 use std::time::Instant;
 
@@ -14,19 +14,31 @@ use trilith_tests::node::Node;
 /// The IDs of two VMs, without their last digit.
 const ID: &str = "00000000-0000-4000-8000-00000000000";
 
+/// A start of the guard that takes longer than it may be silent later, as from a slow disk.
+const SLOW_START: &str = "[Service]\nExecStart=\n\
+                          ExecStart=/bin/sh -c 'sleep 20; exec /usr/lib/trilith/trilith-keeper guard'\n";
+
 #[test]
 fn vms_with_devices_end_also_if_the_guard_or_the_kernel_hangs() -> Result<()> {
     let network = Network::isolate()?;
     let cluster = Cluster::sample(&artifact::cluster("homelab.yaml"))?;
-    cluster.edit(|file| file["nodes"][0]["vm_devices"]["spare"] = SPARE_DEVICE.into())?;
+    cluster.edit(|file| {
+        file["nodes"][0]["vm_devices"]["spare"] = SPARE_DEVICE.into();
+        // The services of a coordinator would keep an emulated processor busy.
+        file["coordinators"] = vec![2].into();
+    })?;
     let mut spec = Node::spec(&network, &cluster, 1)?;
     (spec.disks, spec.bundle) = (vec![Disk::of(artifact::image()?)], Some(cluster.bundle(1)?));
     spec.watchdog = Some("i6300esb");
+    // The driver of the chipset registers a watchdog even if QEMU has switched the timer off.
+    spec.kernel_argument = Some("module_blacklist=iTCO_wdt");
+    spec.drop_ins = vec![("trilith-guard.service", SLOW_START)];
     let mut node = Node::switch_on(Hardware::assemble(spec)?, &cluster, 1)?;
     is_guarded(&node)?;
     ensure!(node.ssh("cat /sys/class/watchdog/watchdog0/identity")?.contains("i6300ESB"));
     only_the_named_vm_ends(&node)?;
 
+    node.machine().qmp().forget_events();
     node.ssh("systemctl kill --signal=STOP trilith-guard")?;
     let since = Instant::now();
     node.machine().wait_reset(REACTION)?;
@@ -34,7 +46,9 @@ fn vms_with_devices_end_also_if_the_guard_or_the_kernel_hangs() -> Result<()> {
 
     is_guarded(&node)?;
     // Without this timeout, a kernel stands still after a panic.
-    node.ssh("sysctl kernel.panic=0 && systemd-run --on-active=1 --timer-property=AccuracySec=1ms sh -c 'echo c >/proc/sysrq-trigger'")?;
+    node.ssh("sysctl kernel.panic=0")?;
+    // The connection may break before the command returns.
+    let _cut = node.ssh("systemd-run --on-active=1 --timer-property=AccuracySec=1ms sh -c 'echo c >/proc/sysrq-trigger'");
     let since = Instant::now();
     node.machine()
         .qmp()
@@ -44,7 +58,11 @@ fn vms_with_devices_end_also_if_the_guard_or_the_kernel_hangs() -> Result<()> {
 }
 
 fn is_guarded(node: &Node<'_>) -> Result<()> {
-    node.console().until("the guard runs", BOOT, || node.ssh(&format!("test -e {MARK}"))).map(drop)
+    node.console().until("the guard runs", BOOT, || node.ssh(&format!("test -e {MARK}")))?;
+    node.wait_started()?;
+    let limit = node.ssh("systemctl show --value --property=WatchdogUSec trilith-guard")?;
+    ensure!(limit.trim() == "10s", "the guard may be silent for {limit}");
+    Ok(())
 }
 
 fn only_the_named_vm_ends(node: &Node<'_>) -> Result<()> {

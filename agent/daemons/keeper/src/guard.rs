@@ -2,9 +2,9 @@
 //! the guard fails or stops reporting, systemd resets the node.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::path::Path;
 use std::time::Duration;
+use std::{fs, io};
 
 use anyhow::Result;
 use nix::sys::mman::{MlockAllFlags, mlockall};
@@ -28,6 +28,8 @@ pub(crate) const PATIENCE: &str = "/run/trilith-keeper/patience.json";
 const WATCHDOG: &str = "/sys/class/watchdog/watchdog0";
 /// The time between two looks.
 const PERIOD: Duration = Duration::from_secs(1);
+/// The microseconds without a sign of life after which systemd resets the node. The unit's limit is for a slow start.
+const SILENCE: u32 = 10_000_000;
 
 /// Guards as long as the node has PCI devices for VMs. Without a hardware watchdog, nobody could rely on it, and it ends.
 #[expect(clippy::disallowed_methods, reason = "the end of a lease is no event")]
@@ -40,10 +42,7 @@ pub fn run() -> Result<()> {
         return Ok(());
     }
     // A reset because of an error here would come again at each boot.
-    let started = mlockall(MlockAllFlags::MCL_CURRENT | MlockAllFlags::MCL_FUTURE);
-    if let Err(error) =
-        started.map_err(Into::into).and_then(|()| log::start()).and_then(|()| fs::write(MARK, ""))
-    {
+    if let Err(error) = start() {
         eprintln!("cannot guard the VMs with PCI devices: {error}");
         return Ok(());
     }
@@ -65,4 +64,12 @@ pub fn run() -> Result<()> {
         std::thread::sleep(PERIOD);
     }
     Ok(())
+}
+
+/// Loads the whole program, which takes long on a slow disk, and only then promises to act in time.
+fn start() -> io::Result<()> {
+    mlockall(MlockAllFlags::MCL_CURRENT | MlockAllFlags::MCL_FUTURE)?;
+    log::start()?;
+    sd_notify::notify(&[NotifyState::WatchdogUsec(SILENCE), NotifyState::Watchdog])?;
+    fs::write(MARK, "")
 }
