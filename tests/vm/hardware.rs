@@ -20,7 +20,7 @@ use trilith_tests::scenarios::Scenarios;
 use crate::sriov::NOTHING;
 
 /// The units that do nothing here, to leave the processor to the agent and the monitor. Alerts need none of them.
-const IDLE: [&str; 11] = [
+const IDLE: [&str; 12] = [
     "apparmor.service",
     "ceph-mgr@hv1.service",
     "ceph-mon@hv1.service",
@@ -29,6 +29,7 @@ const IDLE: [&str; 11] = [
     "patroni.service",
     "prometheus.service",
     "trilith-api.service",
+    "trilith-apparmor.service",
     "trilith-controller.service",
     "trilith-keeper.service",
     "zookeeper.service",

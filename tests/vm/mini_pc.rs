@@ -8,6 +8,8 @@ use trilith_tests::machine::{BOOT, Bus, Disk, Hardware};
 use trilith_tests::network::Network;
 use trilith_tests::node::Node;
 
+use crate::discover::LESS_COMPILING;
+
 #[test]
 fn a_node_without_a_serial_port_is_quiet_and_reports_its_failing_disk() -> Result<()> {
     let network = Network::isolate()?;
@@ -16,12 +18,14 @@ fn a_node_without_a_serial_port_is_quiet_and_reports_its_failing_disk() -> Resul
     spec.disks = vec![Disk::of(artifact::image()?), Disk::empty("WORN", Bus::Nvme, 1)];
     spec.bundle = Some(cluster.bundle(1)?);
     spec.serial_port = "none";
+    spec.drop_ins = vec![LESS_COMPILING];
     spec.globals = vec!["nvme.smart_critical_warning=4"];
     let node = Node::switch_on(Hardware::assemble(spec)?, &cluster, 1)?;
     node.console().until("the boot has ended", BOOT, || {
         node.ssh("systemctl is-active trilith-console@tty1")
     })?;
     node.wait_converged()?;
+    node.wait_started()?;
     tables_are_sized(&node)?;
 
     node.console().until("the metrics show the failing disk", BOOT, || {
