@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use hyper::StatusCode;
@@ -14,12 +15,16 @@ use trilith_core::config::cluster_file::{Config, Node, load_bundled};
 use trilith_core::config::operators;
 use trilith_core::config::secrets::Secret;
 use trilith_core::types::names::NodeId;
-use trilith_core::types::status::NodeStatus;
+use trilith_core::types::status::{NodeStatus, SubjectStatus};
 
 use crate::remote::node::agent::{Agent, Refusal};
 
 /// The largest number of nodes that are asked at the same time.
 const AT_ONCE: usize = 32;
+
+/// How often a node with provisional faults is asked again, and the pause before that.
+const REPEATS: u32 = 10;
+const PAUSE: Duration = Duration::from_millis(500);
 
 /// How to reach a node: by the name in its certificate, and by its addresses before and after the change.
 #[derive(Debug, Clone)]
@@ -102,9 +107,24 @@ impl Way {
         let config = files.load(&configuration.cluster_file);
         let config =
             config.context("its cluster file is from a newer release: use that `trilith`")?;
-        let status = self.get(operator, "/v1/status")?;
+        let status = with_all_faults(PAUSE, || self.get(operator, "/v1/status"))?;
         Ok(Present { configuration, config, status })
     }
+}
+
+/// Reads a status again while its faults are provisional. Those that it lacks would later count against the change.
+fn with_all_faults(
+    pause: Duration,
+    mut read: impl FnMut() -> Result<NodeStatus>,
+) -> Result<NodeStatus> {
+    for _ in 0..REPEATS {
+        let status = read()?;
+        if !status.subjects.values().filter_map(SubjectStatus::faults).any(|it| it.is_provisional) {
+            return Ok(status);
+        }
+        thread::sleep(pause);
+    }
+    read()
 }
 
 /// The cluster files of the nodes, by their text. Each is parsed and kept once, because each has all nodes.
@@ -160,7 +180,31 @@ pub(super) fn then<T: Send, R: Send>(
 
 #[cfg(test)]
 mod tests {
+    use trilith_core::types::status::{Faults, State};
+
     use super::*;
+
+    #[test]
+    fn provisional_faults_are_read_again_but_not_for_ever() {
+        let reads = |provisional: u32| {
+            let mut count = 0;
+            let read = || {
+                count += 1;
+                let faults = Faults { is_provisional: count <= provisional, ..Faults::default() };
+                let subject = SubjectStatus {
+                    state: State::Retry { error: "refused".into(), at: 0 },
+                    last_faults: Some(faults),
+                    ..SubjectStatus::waiting("", 0)
+                };
+                let mut status = NodeStatus::new("1".into());
+                status.subjects.insert("osds".into(), subject);
+                Ok(status)
+            };
+            with_all_faults(Duration::ZERO, read).unwrap();
+            count
+        };
+        assert_eq!([0, 2, u32::MAX].map(reads), [1, 3, REPEATS + 1]);
+    }
 
     #[test]
     fn each_node_gets_its_own_result() {
