@@ -78,7 +78,34 @@ fn a_node_refuses_the_bundle_of_another_cluster() -> Result<()> {
         ensure!(journal.contains(reasons[0]), "{journal}");
         ensure!(remembered(&node) == before, "it was overwritten");
     }
+    the_stored_bundle_is_refused_only_after_its_replacement(&lab, &node)?;
     others_cannot_be_added_to_one_coordinator(&lab, &node)
+}
+
+/// The power fails when a new bundle is in force and not yet stored.
+fn the_stored_bundle_is_refused_only_after_its_replacement(
+    lab: &Lab,
+    node: &Container<'_>,
+) -> Result<()> {
+    let newest = || fs::read_to_string(node.var().join("lib/trilith/bundle.newest"));
+    let stored = node.status()?.bundle.edition;
+    node.shell("rm /run/systemd/io.systemd.Credentials")?;
+    lab.deliver()?;
+    node.wait_status("the new bundle cannot be stored", BOOT, |status| {
+        status.bundle.edition != stored && complaints(status).contains("cannot store the bundle")
+    })?;
+    lab.kill("n1")?;
+    lab.give("n1", None)?;
+    lab.start("n1")?;
+    node.wait_status("it boots with the stored bundle", BOOT, |status| {
+        network_stands(status) && status.bundle.edition == stored
+    })?;
+    let before = newest()?;
+    lab.deliver()?;
+    node.until("the edition of the next bundle is recorded", BOOT, || {
+        ensure!(newest()? != before, "it is still {before}");
+        Ok(())
+    })
 }
 
 /// systemd-creds does not answer at the agent's start, as in a busy boot or with a slow TPM.

@@ -30,11 +30,15 @@ fn the_var_of_a_running_node_is_encrypted_despite_a_power_cut() -> Result<()> {
     (spec.tpm, spec.bundle) = (true, Some(cluster.bundle(1)?));
     let mut node = Node::switch_on(Hardware::assemble(spec)?, &cluster, 1)?;
     node.wait_booted()?;
+    node.wait_started()?;
     fill(&node)?;
     ensure!(has_text(&disk)?);
     encrypt(&cluster)?;
     put(&node, "/run/trilith/bundle.yaml", &cluster.bundle(1)?)?;
     reaches(&node, "none yet")?;
+    node.console().until("the new bundle is stored", BOOT, || {
+        node.ssh("test /var/lib/trilith/bundle.cred -nt /run/trilith/bundle.yaml")
+    })?;
     node.restart()?;
     reaches(&node, "under way")?;
     let node = Node::switch_on(node.kill(), &cluster, 1)?;

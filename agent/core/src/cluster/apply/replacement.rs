@@ -46,9 +46,15 @@ pub fn key_type(alive: &Alive<'_>) -> Result<KeyType, &'static str> {
     Ok(if ceph.knows_aes256k { KeyType::Aes256k } else { KeyType::Aes })
 }
 
+/// The beginning of the problem of a node that a reboot would return to its previous bundle.
+pub const UNSTORED: &str = "cannot store the bundle, encrypted, for the next boot";
+
 /// The remaining work of a node with a new bundle; `None`: it is ready for the next one. The lost node causes problems in
 /// most subjects, so only those count that would make the next step unsafe.
 pub fn unready(status: &NodeStatus, is_coordinator: bool) -> Option<&'static str> {
+    if status.bundle.problems.iter().any(|it| it.reason.starts_with(UNSTORED)) {
+        return Some(UNSTORED);
+    }
     let restarts = match status.subjects.get(Services::NAME).map(|it| &it.state) {
         Some(State::Converged) => false,
         Some(State::Degraded { problems }) => problems.iter().any(|it| it.object == UNIT.as_str()),
@@ -110,5 +116,8 @@ mod tests {
             Some("ZooKeeper or Ceph has no quorum")
         );
         assert_eq!(unready(&with("zookeeper.service"), true), Some("ZooKeeper restarts"));
+        let mut unstored = with("ceph-osd@1.service");
+        unstored.bundle.problems.push(problem("bundle.cred", format!("{UNSTORED}: no answer")));
+        assert_eq!(unready(&unstored, false), Some(UNSTORED));
     }
 }

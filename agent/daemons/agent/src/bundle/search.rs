@@ -52,6 +52,8 @@ pub(crate) async fn search(
 ) -> Findings {
     let known = match memory.editions() {
         Ok((newest, accepted)) => {
+            // A newer bundle ends the return to an older one, also before it is recorded.
+            let accepted = accepted.filter(|_| in_force.unwrap_or_default() <= newest);
             let newest = newest.max(in_force.unwrap_or_default());
             Known { newest, accepted, in_force: in_force.is_some() }
         }

@@ -13,6 +13,7 @@ use anyhow::Context as _;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::sleep;
 use tracing::{info, warn};
+use trilith_core::cluster::apply::replacement::UNSTORED;
 use trilith_core::cluster::apply::{Configuration, TakenBack};
 use trilith_core::config::bundle::edition::{Edition, fingerprint};
 use trilith_core::config::enrollment::Enrollment;
@@ -79,11 +80,20 @@ pub(super) struct Follower {
     problems: Vec<Problem>,
     /// Why the bundle in force is not stored for the next boot.
     unkept: Option<Problem>,
+    /// What the machine records of the bundle in force once that is stored for the next boot.
+    unrecorded: Option<Record>,
     /// The last logged warning about the certificate's end.
     warned: Option<Problem>,
     onlooker: Announcer,
     installation: Installation,
     updates: Updates,
+}
+
+/// What a machine records of a bundle, to refuse older bundles and those of other clusters.
+struct Record {
+    /// The new enrollment, if the bundle brings one.
+    joins: Option<Enrollment>,
+    edition: Edition,
 }
 
 /// The bundle in force.
@@ -136,6 +146,7 @@ impl Follower {
             pending: None,
             problems,
             unkept,
+            unrecorded: None,
             warned,
             onlooker,
             installation: Installation::default(),
@@ -209,16 +220,32 @@ impl Follower {
 
     /// Puts a bundle into force for good.
     fn adopt(&mut self, mut found: Found) {
-        // Enrollment and edition are stored before the bundle takes effect.
-        let forgotten = self.remember(found.joins.take().as_ref(), found.edition);
+        let forgotten = self.remember(Record { joins: found.joins.take(), edition: found.edition });
         found.problems.extend(forgotten);
         self.put_in_force(found);
     }
 
+    /// Records a bundle, and returns the problem if that fails. On an enrolled machine, [`Follower::keep`] does this
+    /// after it has stored the bundle: before that, the next boot would refuse the only bundle that it has.
+    fn remember(&mut self, record: Record) -> Option<Problem> {
+        if self.stores_bundles() && self.sources.memory.belonging_path().exists() {
+            self.unrecorded = Some(record);
+            return None;
+        }
+        self.unrecorded = None;
+        self.record(&record)
+    }
+
     /// Stores the enrollment and the edition of a bundle. Returns the problem if that fails.
-    fn remember(&self, joins: Option<&Enrollment>, edition: Edition) -> Option<Problem> {
-        let forgotten = joins.and_then(|joins| self.join(joins));
-        forgotten.or_else(|| self.took(edition))
+    fn record(&self, Record { joins, edition }: &Record) -> Option<Problem> {
+        let forgotten = joins.as_ref().and_then(|joins| self.join(joins));
+        forgotten.or_else(|| self.took(*edition))
+    }
+
+    /// Whether bundles are stored for the next boot. A state folder in memory does not survive a reboot, and
+    /// systemd-creds refuses to encrypt for it.
+    fn stores_bundles(&self) -> bool {
+        !self.sources.places.is_only() && !bundle::in_memory()
     }
 
     /// Puts a bundle into force until the agent stops.
@@ -326,19 +353,27 @@ impl Follower {
         self.complain(vec![Problem { object, reason }]);
     }
 
-    /// Stores the bundle in force, encrypted, for the next boot. Then deletes its unencrypted file if that is on the
-    /// disk.
+    /// Stores the bundle in force for the next boot, and then records it.
     async fn keep(&mut self) {
-        let Sources { places, memory, changes: _ } = &self.sources;
         // A bundle on trial must not survive a restart.
-        if self.on_trial.is_some() {
+        if self.on_trial.is_some() || !self.stores_bundles() {
             return;
         }
+        self.encrypt().await;
+        let stored = self.current.as_ref().filter(|it| it.kept != Kept::No).map(|it| it.edition);
+        let record = self.unrecorded.take_if(|record| stored == Some(record.edition));
+        if let Some(problem) = record.and_then(|record| self.record(&record)) {
+            warn_of(std::slice::from_ref(&problem));
+            self.problems.push(problem);
+            self.tell();
+        }
+    }
+
+    /// Writes the bundle in force, encrypted, to the state folder. Then deletes its unencrypted file if that is on the
+    /// disk.
+    async fn encrypt(&mut self) {
+        let Sources { places, memory, changes: _ } = &self.sources;
         let Some(current) = &mut self.current else { return };
-        // A state folder in memory does not survive a reboot, and systemd-creds refuses to encrypt for it.
-        if places.is_only() || bundle::in_memory() {
-            return;
-        }
         let mut failed = None;
         if current.kept != Kept::Lasting {
             match memory.keep(current.text.reveal()).await {
@@ -355,7 +390,7 @@ impl Follower {
             Kept::Bound => {
                 "the stored bundle becomes unreadable when firmware or Secure Boot keys change"
             }
-            Kept::No | Kept::Lasting => "cannot store the bundle, encrypted, for the next boot",
+            Kept::No | Kept::Lasting => UNSTORED,
         };
         let unkept = failed.map(|why| Problem { object, reason: format!("{what}: {why}") });
         if unkept != self.unkept {

@@ -25,7 +25,7 @@ use trilith_core::types::names::NodeId;
 use trilith_core::types::problem::Problem;
 
 use super::pending::problem;
-use super::{Follower, InForce, warn_of};
+use super::{Follower, InForce, Record, warn_of};
 use crate::bundle::{self, Found, Reading};
 use crate::configuration::{Change, Refusal};
 use crate::error::chain;
@@ -176,7 +176,7 @@ impl Follower {
     /// Ends the trial and stores the bundle.
     fn end_trial(&mut self) {
         if let Some(trial) = self.on_trial.take() {
-            self.store(trial.joins.as_ref());
+            self.store(trial.joins);
         }
     }
 
@@ -202,14 +202,19 @@ impl Follower {
             }
         }
         self.end_trial();
+        // The operator may restart the node as soon as it has answered.
+        self.keep().await;
+        if let (Some(_), Some(unkept)) = (&self.unrecorded, &self.unkept) {
+            return Err((StatusCode::CONFLICT, unkept.reason.clone()));
+        }
         self.configuration().ok_or((StatusCode::CONFLICT, "this node has no bundle".into()))
     }
 
     /// Stores the bundle in force where a restarted agent finds it. The copy for the next boot follows.
-    fn store(&mut self, joins: Option<&Enrollment>) {
+    fn store(&mut self, joins: Option<Enrollment>) {
+        let Some(edition) = self.current.as_ref().map(|it| it.edition) else { return };
+        let mut problems = Vec::from_iter(self.remember(Record { joins, edition }));
         let Some(current) = &self.current else { return };
-        let mut problems: Vec<Problem> =
-            self.remember(joins, current.edition).into_iter().collect();
         if let Some(path) = self.sources.places.by_hand() {
             let staged = Staged::new(path, current.text.reveal(), 0o600, Ids::us());
             let stored =
@@ -217,7 +222,7 @@ impl Follower {
             let object = path.display().to_string();
             problems.extend(stored.err().map(|reason| Problem { object, reason }));
         }
-        info!(edition = %current.edition, "the new bundle is kept");
+        info!(%edition, "the new bundle is kept");
         warn_of(&problems);
         self.problems = problems;
         self.tell();
