@@ -114,7 +114,10 @@ fn apply(cluster: &Cluster, unlocked: &mut Unlocked<'_>, options: &Options) -> R
     config::print(&new.text(&cluster.config))?;
     let change = match change {
         // The first nodes of a cluster.
-        Err(_) if !new.is_empty() => None,
+        Err(_) if !new.is_empty() => {
+            config::print(&new.missing(&cluster.config))?;
+            None
+        }
         change => Some(change?.without(&new)),
     };
     if let Some(change) = &change {

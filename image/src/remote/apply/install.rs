@@ -95,6 +95,19 @@ impl NewServers {
         format!("new servers:\n{}\n", lines.join("\n"))
     }
 
+    /// The nodes that no server was found for, as text. Empty if there is none.
+    pub(super) fn missing(&self, config: &Config) -> String {
+        let missing = config.nodes.values().filter(|node| !self.has(node.id));
+        // Those with `match.tpm` are installed from a medium.
+        let missing = missing.filter(|node| node.matches.tpm.is_none());
+        let names: Vec<String> = missing.map(|node| node.name.to_string()).collect();
+        if names.is_empty() {
+            return String::new();
+        }
+        let names = names.join(", ");
+        format!("not found: {names}; run `trilith apply` again when they wait to be found\n")
+    }
+
     /// Sends all servers their bundles, and waits for the end of the installation. Returns whether
     /// all servers are installed.
     pub(super) fn install(&self, unlocked: &mut Unlocked<'_>) -> Result<bool> {
