@@ -12,6 +12,9 @@ use tokio::task::AbortHandle;
 
 /// Timeout of a TLS handshake.
 pub const HANDSHAKE: Duration = Duration::from_secs(5);
+/// Timeout of a TLS handshake with an operator, which includes the delays of a busy node. Slow clients keep no others
+/// out, because a new handshake displaces the oldest.
+pub const BUSY_HANDSHAKE: Duration = Duration::from_secs(30);
 /// Timeout between two requests of a connection.
 pub const IDLE: Duration = Duration::from_mins(2);
 /// The pause after a failed listen or accept.

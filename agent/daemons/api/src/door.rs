@@ -6,7 +6,6 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
 use axum::{Extension, Router};
 use hyper::server::conn::http1;
@@ -21,15 +20,12 @@ use tracing::{info, warn};
 use trilith_core::cluster::access::quotas::CONNECTIONS;
 use trilith_core::config::operators::{Operator, who};
 use trilith_core::config::secrets::certificate::Certificate;
-use trilith_http::listen::{AGAIN, HANDSHAKES, Handshakes, IDLE, bind};
+use trilith_http::listen::{AGAIN, BUSY_HANDSHAKE, HANDSHAKES, Handshakes, IDLE, bind};
 
 use crate::access::Identity;
 use crate::quotas::Admission;
 use crate::tls::{Presented, Tls};
 
-/// Timeout of a TLS handshake, which includes the delays of a busy node. Slow clients keep no others out, because a new
-/// handshake displaces the oldest.
-const HANDSHAKE: Duration = Duration::from_secs(30);
 /// Maximum of concurrent handshakes of one client. A browser opens six connections at once, and further ones for its tabs.
 const EACH: usize = 16;
 /// Maximum of remembered refusals. They are remembered so that each is logged once.
@@ -141,19 +137,19 @@ impl Door {
         from: IpAddr,
         admission: Arc<Admission>,
     ) -> Option<Talk> {
-        let (stream, presented) = match timeout(HANDSHAKE, Box::pin(self.tls.accept(stream))).await
-        {
-            Ok(Ok((_, Presented::Proof))) => return None,
-            Ok(Ok(accepted)) => accepted,
-            Ok(Err(error)) => {
-                self.refuse(from, &explain(&error));
-                return None;
-            }
-            Err(_) => {
-                self.refuse(from, "the client did not finish the TLS handshake in time");
-                return None;
-            }
-        };
+        let (stream, presented) =
+            match timeout(BUSY_HANDSHAKE, Box::pin(self.tls.accept(stream))).await {
+                Ok(Ok((_, Presented::Proof))) => return None,
+                Ok(Ok(accepted)) => accepted,
+                Ok(Err(error)) => {
+                    self.refuse(from, &explain(&error));
+                    return None;
+                }
+                Err(_) => {
+                    self.refuse(from, "the client did not finish the TLS handshake in time");
+                    return None;
+                }
+            };
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let identity = certificate.and_then(identity);
         let is_admitted = identity.as_ref().is_some_and(|it| admission.admit(&it.name).is_ok());
@@ -166,7 +162,7 @@ impl Door {
         tokio::select! {
             () = &mut talk => None,
             () = admission.granted.notified() => Some(talk),
-            () = sleep(HANDSHAKE) => None,
+            () = sleep(BUSY_HANDSHAKE) => None,
         }
     }
 }
@@ -195,6 +191,8 @@ async fn serve(stream: TlsStream<TcpStream>, routes: Router, client: Client, pre
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use rustls::ServerConfig;
     use rustls::crypto::ring::default_provider;
     use rustls::server::ResolvesServerCertUsingSni;

@@ -12,14 +12,13 @@ use tokio_rustls::client::TlsStream;
 use trilith_core::cluster::vms::api::PORT;
 use trilith_core::config::cluster_file::{Config, Node};
 use trilith_core::config::operators;
+use trilith_http::listen::BUSY_HANDSHAKE;
 use url::{Host, Url};
 
 use crate::remote::node::agent;
 
 /// Timeout of each address of a node.
 const CONNECT: Duration = Duration::from_secs(3);
-/// Timeout of the TLS handshake with a node that has accepted the connection. The other nodes are tried meanwhile.
-const BUSY: Duration = Duration::from_secs(30);
 /// The head start of each node over the next one.
 const HEAD_START: Duration = Duration::from_millis(500);
 
@@ -109,7 +108,7 @@ pub(super) async fn dial(
     tls: &TlsConnector,
 ) -> Result<Option<(Door, TlsStream<TcpStream>)>> {
     // After a node has given a reason, that is more useful than a long wait for a node that may hang.
-    let handshake = if errors.is_empty() { BUSY } else { CONNECT };
+    let handshake = if errors.is_empty() { BUSY_HANDSHAKE } else { CONNECT };
     let mut tries = JoinSet::new();
     for (place, node) in (0..).zip(left.iter().cloned()) {
         let tls = tls.clone();

@@ -20,8 +20,6 @@ use crate::remote::node::agent;
 const QUESTIONS: u32 = 3;
 /// The time for the answers to one question.
 const PERIOD: Duration = Duration::from_secs(1);
-/// Timeout of a connection, and of its TLS handshake.
-const CONNECT: Duration = Duration::from_secs(5);
 
 /// The interfaces of this computer, by their index.
 type Interfaces = BTreeMap<u32, String>;
@@ -43,6 +41,9 @@ pub(crate) fn search(asked: &[String], operator: &Secret) -> Result<Vec<Found>> 
             // A server answers once for each card in a network of this computer.
             Ok(server) if all.iter().any(|it| it.server.machine() == server.machine()) => {}
             Ok(server) => all.push(Found { interface, address, server }),
+            Err(error) if !agent::is_of_certificate(&error) => exit::note(&format!(
+                "cannot read the server {address}%{interface}, so run the command again: {error:#}"
+            )),
             Err(error) => exit::note(&format!(
                 "the server {address}%{interface} waits for another cluster, its clock is wrong, \
                  or its medium is older than 30 days: {error:#}"
@@ -134,7 +135,7 @@ async fn read_all(
 }
 
 async fn read(address: SocketAddrV6, tls: &TlsConnector) -> Result<Server> {
-    let mut sender = agent::open_to(HOST, &[address.into()], tls, CONNECT).await?;
+    let mut sender = agent::open_patiently(HOST, &[address.into()], tls).await?;
     let answer = agent::get(&mut sender, HOST, SERVER).await?;
     serde_json::from_slice(&answer).context("cannot read its hardware data")
 }

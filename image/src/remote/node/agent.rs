@@ -26,6 +26,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use trilith_core::config::operators::PORT;
 use trilith_core::config::secrets::Secret;
+use trilith_http::listen::BUSY_HANDSHAKE;
 
 use crate::remote::token::file::token;
 
@@ -87,7 +88,7 @@ impl Agent {
     ) -> Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let tls = connector(operator)?;
-        let sender = runtime.block_on(open_to(host, addresses, &tls, CONNECT))?;
+        let sender = runtime.block_on(open_patiently(host, addresses, &tls))?;
         Ok(Self { runtime, sender, host: host.to_owned() })
     }
 
@@ -162,20 +163,20 @@ pub(crate) async fn open(
     tls: &TlsConnector,
     limit: Duration,
 ) -> Result<Sender> {
-    open_to(host, &with_port(addresses), tls, limit).await
+    Ok(trilith_http::connect(dial(host, &with_port(addresses), tls, limit).await?).await?)
 }
 
-/// Like [`open`], with the ports of the addresses.
-pub(crate) async fn open_to(
+/// Like [`open`], with the ports of the addresses, and with time for a busy node.
+pub(crate) async fn open_patiently(
     host: &str,
     addresses: &[SocketAddr],
     tls: &TlsConnector,
-    limit: Duration,
 ) -> Result<Sender> {
-    Ok(trilith_http::connect(dial(host, addresses, tls, limit).await?).await?)
+    let stream = dial_patiently(host, addresses, tls, CONNECT, BUSY_HANDSHAKE).await?;
+    Ok(trilith_http::connect(stream).await?)
 }
 
-/// Like [`open_to`], without HTTP.
+/// Like [`open`], with the ports of the addresses, and without HTTP.
 pub(crate) async fn dial(
     host: &str,
     addresses: &[SocketAddr],

@@ -21,7 +21,7 @@ use tokio_rustls::server::TlsStream;
 use tracing::{info, warn};
 use trilith_core::config::operators::Operator;
 use trilith_core::types::names::NodeId;
-use trilith_http::listen::{AGAIN, HANDSHAKE, HANDSHAKES, Handshakes, IDLE, bind};
+use trilith_http::listen::{AGAIN, BUSY_HANDSHAKE, HANDSHAKES, Handshakes, IDLE, bind};
 
 use super::tls;
 use crate::error::chain;
@@ -74,7 +74,7 @@ impl TlsListener {
     /// Does the TLS handshake and checks the certificate. A rejected client gets the reason as an answer.
     async fn check(self: Rc<Self>, stream: TcpStream, from: SocketAddr) -> Option<Admitted> {
         let handshake = TlsAcceptor::from(Arc::clone(&self.tls)).accept(stream);
-        let stream = match timeout(HANDSHAKE, handshake).await {
+        let stream = match timeout(BUSY_HANDSHAKE, handshake).await {
             Ok(Ok(stream)) => stream,
             Ok(Err(error)) => {
                 self.refuse(from, &tls::explain(&error));
@@ -97,7 +97,7 @@ impl TlsListener {
                 self.refuse(from, reason);
                 let routes = Router::new().fallback((StatusCode::FORBIDDEN, reason));
                 // This counts as a handshake, so it has the same timeout.
-                let _ = timeout(HANDSHAKE, serve(stream, routes, false)).await;
+                let _ = timeout(BUSY_HANDSHAKE, serve(stream, routes, false)).await;
                 None
             }
         }
