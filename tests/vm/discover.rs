@@ -18,6 +18,8 @@ use trilith_tests::network::{Network, Switch};
 use trilith_tests::node::Node;
 
 use crate::install::{SIZE, runs_from};
+use crate::routine::IDLE;
+use crate::sriov::NOTHING;
 use crate::trio::{FORMED, MEMORY, PEER, all_formed, lan};
 
 /// The names that the operator gives the nodes.
@@ -75,7 +77,9 @@ fn switch_on(switch: &Switch, medium: &Disk, number: u8) -> Result<Machine> {
         disks: [medium.clone()].into_iter().chain(own).collect(),
         nics: vec![Nic { mac: format!("52:54:00:00:{number:02x}:00"), tap, place: Place::Slot }],
         memory: MEMORY,
-        drop_ins: vec![LESS_COMPILING],
+        drop_ins: IDLE.map(|it| (it, NOTHING)).into_iter().chain([LESS_COMPILING]).collect(),
+        // An emulated processor does not speculate.
+        kernel_argument: Some("mitigations=off"),
         ..Spec::new(&format!("server{number}"))
     })
 }

@@ -24,13 +24,14 @@ ceph: {failure_domain: osd, pool: {size: 2, min_size: 1}}
 ";
 
 /// The units that do nothing here, to leave the processor to Ceph.
-const IDLE: [&str; 11] = [
+const IDLE: [&str; 12] = [
     "apparmor.service",
     "frr.service",
     "libvirtd.service",
     "patroni.service",
     "prometheus.service",
     "trilith-api.service",
+    "trilith-apparmor.service",
     "trilith-controller.service",
     "trilith-guard.service",
     "trilith-keeper.service",
