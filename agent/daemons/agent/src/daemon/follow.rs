@@ -80,7 +80,7 @@ pub(super) struct Follower {
     problems: Vec<Problem>,
     /// Why the bundle in force is not stored for the next boot.
     unkept: Option<Problem>,
-    /// What the machine records of the bundle in force once that is stored for the next boot.
+    /// The record of the bundle in force, until that is stored for the next boot.
     unrecorded: Option<Record>,
     /// The last logged warning about the certificate's end.
     warned: Option<Problem>,
@@ -89,7 +89,7 @@ pub(super) struct Follower {
     updates: Updates,
 }
 
-/// What a machine records of a bundle, to refuse older bundles and those of other clusters.
+/// The facts about a bundle by which a machine refuses older bundles and those of other clusters.
 struct Record {
     /// The new enrollment, if the bundle brings one.
     joins: Option<Enrollment>,
@@ -359,21 +359,26 @@ impl Follower {
         if self.on_trial.is_some() || !self.stores_bundles() {
             return;
         }
-        self.encrypt().await;
+        let unkept = self.encrypt().await;
         let stored = self.current.as_ref().filter(|it| it.kept != Kept::No).map(|it| it.edition);
         let record = self.unrecorded.take_if(|record| stored == Some(record.edition));
-        if let Some(problem) = record.and_then(|record| self.record(&record)) {
-            warn_of(std::slice::from_ref(&problem));
-            self.problems.push(problem);
+        let forgotten = record.as_ref().and_then(|record| self.record(record));
+        if forgotten.is_some() {
+            self.unrecorded = record;
+        }
+        let unkept = unkept.or(forgotten);
+        if unkept != self.unkept {
+            warn_of(unkept.as_slice());
+            self.unkept = unkept;
             self.tell();
         }
     }
 
     /// Writes the bundle in force, encrypted, to the state folder. Then deletes its unencrypted file if that is on the
-    /// disk.
-    async fn encrypt(&mut self) {
+    /// disk. Returns the problem if that fails.
+    async fn encrypt(&mut self) -> Option<Problem> {
         let Sources { places, memory, changes: _ } = &self.sources;
-        let Some(current) = &mut self.current else { return };
+        let current = self.current.as_mut()?;
         let mut failed = None;
         if current.kept != Kept::Lasting {
             match memory.keep(current.text.reveal()).await {
@@ -392,12 +397,7 @@ impl Follower {
             }
             Kept::No | Kept::Lasting => UNSTORED,
         };
-        let unkept = failed.map(|why| Problem { object, reason: format!("{what}: {why}") });
-        if unkept != self.unkept {
-            warn_of(unkept.as_slice());
-            self.unkept = unkept;
-            self.tell();
-        }
+        failed.map(|why| Problem { object, reason: format!("{what}: {why}") })
     }
 
     /// Logs and reports problems. The bundle in force stays.
