@@ -1,5 +1,6 @@
 //! Tests two servers and a witness: the loss of each machine and of each link, and an upgrade.
 
+use std::cell::RefCell;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -11,7 +12,7 @@ use trilith_tests::command::run;
 use trilith_tests::failover::{Writer, is_ready, quick_lab, runs_elsewhere};
 use trilith_tests::firmware::{Firmware, upgrade};
 use trilith_tests::lab::{Container, Cut, Lab, Spec};
-use trilith_tests::quorums::{PATIENCE, all_formed, ceph, sql};
+use trilith_tests::quorums::{PATIENCE, all_formed, ceph, database_leader, sql};
 use trilith_tests::scenarios::Scenarios;
 
 use super::rolling::{FIRST, SECOND, follow, version};
@@ -54,10 +55,16 @@ fn two_servers_are_upgraded_while_their_vms_run() -> Result<()> {
     let before = counts()?;
     upgrade(lab, &[SECOND, "--detach"])?;
     let over = format!("all nodes run {SECOND}");
+    let seen = RefCell::new(vec![before]);
     let shown = follow(&mut firmware, "the rollout has ended", |_, shown| {
+        // A VM cannot be read while it moves.
+        seen.borrow_mut().extend(counts().ok());
         shown.contains(&over) || shown.contains("halted: ")
     })?;
     ensure!(shown.contains(&over) && firmware.restarted.len() == 3, "{shown}");
+    let seen = seen.into_inner();
+    let rise = seen.is_sorted_by_key(|it| it[0]) && seen.is_sorted_by_key(|it| it[1]);
+    ensure!(rise && seen.len() > 1, "a VM was restarted: {seen:?}");
     say("the upgrade of two servers and a witness", since);
     for name in ["on-n1", "on-n2"] {
         let vm = vm(lab, name)?;
@@ -169,11 +176,19 @@ fn is_unnoticed(lab: &Lab, fault: impl FnOnce() -> Result<()>) -> Result<()> {
     Ok(())
 }
 
+/// The server that the witness excludes leads Postgres, and may let only its synchronous replica succeed it.
 fn the_servers_are_apart(lab: &Lab) -> Result<()> {
     let cut = || lab.cut(Cut { node: "n1".into(), from: vec!["n2".into()], network: None });
     let stored = lab.node(WITNESS)?.shell("cat /var/lib/trilith-witness/preference.json")?;
     let prefers_first = serde_json::from_str::<serde_json::Value>(&stored)?["server"] == 1;
-    continues_alone(lab, if prefers_first { ("n2", "n1") } else { ("n1", "n2") }, cut)
+    let (lost, other) = if prefers_first { ("n2", "n1") } else { ("n1", "n2") };
+    if database_leader(lab, lost)?.name() != lost {
+        let switch = "patronictl -c /run/trilith/patroni/patroni.yml switchover --force";
+        lab.node(other)?.shell(&format!("{switch} --leader {other} --candidate {lost}"))?;
+        restore(lab)?;
+    }
+    ensure!(database_leader(lab, lost)?.name() == lost, "{lost} does not lead Postgres");
+    continues_alone(lab, (lost, other), cut)
 }
 
 /// After a fault, the other server takes writes and runs both VMs.
@@ -212,5 +227,5 @@ fn is_small(witness: &Container<'_>) -> Result<()> {
     let used: u64 = witness.shell(sum)?.trim().parse()?;
     println!("the programs of the witness use {} MiB", used >> 10);
     ensure!(used < 1536 << 10, "{used} KiB");
-    witness.shell("! pgrep 'patroni|postgres|prometheus|ceph-mgr'").map(drop)
+    witness.shell("pgrep 'patroni|postgres|prometheus|ceph-mgr'; test $? = 1").map(drop)
 }

@@ -13,7 +13,8 @@ use super::Millis;
 use crate::node::render::ports::CEPH_MONITOR;
 use crate::types::names::NodeId;
 
-/// The time for which a link must be broken. Keepers that start need some seconds to connect.
+/// The time for which a link must be broken. Keepers that start need some seconds to connect. Postgres must wait
+/// longer for its replica: see [`crate::node::render::patroni`].
 const PATIENCE: Millis = 10_000;
 
 /// The file with the [`Preference`], which outlives a boot.

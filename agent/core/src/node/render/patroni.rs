@@ -195,13 +195,20 @@ pub fn dynamic(postgres: &Postgres) -> Value {
     })
 }
 
+/// The seconds for which the leader of two servers waits for its replica. If they lose each other, the witness excludes
+/// one of them after about 15 s, and a replica answers at least every 10 s. A leader that has dropped its replica before
+/// its own exclusion has no successor: Patroni elects only a member that has every commit.
+const UNTIL_EXCLUDED: u64 = 30;
+
 fn postgres(facts: Facts<'_>, accounts: &secrets::Postgres) -> Value {
     let settings = &facts.config.settings.postgres;
     let own = facts.own(NetworkName::Cluster);
-    // The time after which a silent member is dropped equals Patroni's time-out for ZooKeeper: commits no longer wait
+    // The time after which a silent member is dropped usually equals Patroni's time-out for ZooKeeper: commits no longer wait
     // for it, nor does a leader that must stop (its shutdown waits for every replica; the default of 60 s is longer
     // than any lease).
-    let silence = format!("{}s", settings.patroni.retry_timeout.as_duration().as_secs());
+    let silence = settings.patroni.retry_timeout.as_duration().as_secs();
+    let is_witnessed = settings.patroni.synchronous && facts.config.pair().is_some();
+    let replica_silence = if is_witnessed { silence.max(UNTIL_EXCLUDED) } else { silence };
     json!({
         "listen": format!("{}:{}", bracketed(own), settings.port),
         "connect_address": format!("{}:{}", bracketed(own), settings.port),
@@ -224,8 +231,8 @@ fn postgres(facts: Facts<'_>, accounts: &secrets::Postgres) -> Value {
             "unix_socket_directories": RUNTIME,
             "unix_socket_permissions": "0700",
             "password_encryption": "scram-sha-256",
-            "wal_sender_timeout": silence,
-            "wal_receiver_timeout": silence,
+            "wal_sender_timeout": format!("{replica_silence}s"),
+            "wal_receiver_timeout": format!("{silence}s"),
             "ssl": "on",
             "ssl_ca_file": file("authority.pem"),
             "ssl_cert_file": file("node.pem"),
