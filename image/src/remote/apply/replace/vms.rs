@@ -23,20 +23,16 @@ impl Change<'_> {
             return Ok(());
         }
         let mut api = Api::new(self.cluster.clone(), self.operator.clone())?;
-        until(progress, "the nodes take VMs", || {
-            let NodeList { nodes, .. } = api.get("/v1/nodes")?;
-            let ready = nodes.iter().filter(|it| it.online && it.room.is_some()).count();
-            ensure!(ready >= self.present.len(), "see `trilith status`");
-            Ok(())
+        let stuck = unmoved(names, |name, number, count| {
+            until(progress, "the nodes take VMs", || {
+                let NodeList { nodes, .. } = api.get("/v1/nodes")?;
+                let ready = nodes.iter().filter(|it| it.online && it.room.is_some()).count();
+                ensure!(ready >= self.present.len(), "see `trilith status`");
+                Ok(())
+            })?;
+            progress.step(&format!("{name} moves to get the new key ({number} of {count})"));
+            has_moved(&mut api, name, progress)
         })?;
-        let mut stuck = BTreeSet::new();
-        for (number, name) in (1..).zip(&names) {
-            progress
-                .step(&format!("{name} moves to get the new key ({number} of {})", names.len()));
-            if !has_moved(&mut api, name, progress)? {
-                stuck.insert(name.clone());
-            }
-        }
         let stuck = Vec::from_iter(&stuck & &self.with_old_key()?).join(", ");
         ensure!(
             stuck.is_empty(),
@@ -63,6 +59,23 @@ impl Change<'_> {
     }
 }
 
+/// Moves each VM, and returns those that stay. `one` gets a name, its number and the count of the round. A failed move is
+/// repeated once after the others: services that reconnect with their new secrets make a node miss a move.
+fn unmoved(
+    mut names: BTreeSet<String>,
+    mut one: impl FnMut(&str, usize, usize) -> Result<bool>,
+) -> Result<BTreeSet<String>> {
+    for _ in 0..2 {
+        let round = names.clone();
+        for (number, name) in (1..).zip(&round) {
+            if one(name, number, round.len())? {
+                names.remove(name);
+            }
+        }
+    }
+    Ok(names)
+}
+
 /// Moves one VM to any other node. Prints the reason if it stays.
 fn has_moved(api: &mut Api, name: &str, progress: &Progress) -> Result<bool> {
     let Ok(name) = name.to_owned().try_into() else { return Ok(false) };
@@ -78,4 +91,20 @@ fn has_moved(api: &mut Api, name: &str, progress: &Progress) -> Result<bool> {
         Err(refusal) => vec![refusal.to_string()],
     };
     Ok(moves::report(&reasons) == Exit::Ok)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_move_is_repeated_once_after_the_others() {
+        let mut tried = Vec::new();
+        let stuck = unmoved(["early", "good", "pinned"].map(String::from).into(), |name, _, _| {
+            tried.push(name.to_owned());
+            Ok(name == "good" || (name == "early" && tried.len() > 1))
+        });
+        assert_eq!(Vec::from_iter(stuck.unwrap()), ["pinned"]);
+        assert_eq!(tried, ["early", "good", "pinned", "early", "pinned"]);
+    }
 }
