@@ -35,10 +35,10 @@ macro_rules! named {
 /// Runs the checks whose name contains a word of `TRILITH_CHECKS`, or all, also after one has failed.
 fn run(mut world: World, checks: &[(&str, Check)]) -> Result<()> {
     let wanted = std::env::var("TRILITH_CHECKS").unwrap_or_default();
+    let is_wanted = |(name, _): &&(&str, Check)| wanted.split(',').any(|it| name.contains(it));
+    ensure!(checks.iter().any(|it| is_wanted(&it)), "TRILITH_CHECKS names no check of this test");
     let mut failed: Vec<&str> = Vec::new();
-    for (name, check) in
-        checks.iter().filter(|(name, _)| wanted.split(',').any(|it| name.contains(it)))
-    {
+    for (name, check) in checks.iter().filter(is_wanted) {
         let begin = Instant::now();
         let result = check(&mut world);
         eprintln!(

@@ -100,6 +100,9 @@ pub(crate) fn a_stream_survives_live_migrations_under_closed_rules(
         // The record stays as it is, as during a rollout.
         answer(&mut client, "x")
             .with_context(|| format!("the stream is lost after migration {number}"))?;
+        if number % 20 == 19 {
+            eprintln!("{} of {count} migrations", number + 1);
+        }
     }
     eprintln!("a stream has survived {count} live migrations");
     Ok(())

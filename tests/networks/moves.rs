@@ -1,5 +1,6 @@
 //! VMs that move, and changes while packets flow.
 
+use std::collections::BTreeSet;
 use std::net::UdpSocket;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -125,7 +126,7 @@ pub(crate) fn foreign_objects_stay_and_own_ones_return(world: &mut World) -> Res
 /// Checks that each node with the tenant has the entries of a VM, and sends its frames to its node.
 pub(crate) fn is_known(world: &World, vm: &str) -> Result<()> {
     let vm = &world.vms[vm];
-    for id in [4, 5] {
+    for id in BTreeSet::from([4, 5, vm.node]) {
         let all = world.nodes[&id]
             .sh(&format!("{{ bridge fdb; ip neighbour show nud all; }} | grep {}", vm.mac))?;
         let way = if id == vm.node {
