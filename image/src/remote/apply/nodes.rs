@@ -122,6 +122,7 @@ fn with_all_faults(
         if !status.subjects.values().filter_map(SubjectStatus::faults).any(|it| it.is_provisional) {
             return Ok(status);
         }
+        // This request only reads the present status, and cannot wait for the next observation.
         thread::sleep(pause);
     }
     read()
