@@ -2,11 +2,13 @@
 //! system, hash tree, UKI and ESP are real.
 
 use std::fs;
+use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, Result};
+use trilith_core::lifecycle::release::frames;
 
 use crate::command::run;
 use crate::machine::in_tools;
@@ -68,12 +70,28 @@ impl Build {
         let name = format!("trilith_{version}");
         let mut build = Self { folder: folder.to_owned(), name, hash: String::new() };
         build.root()?;
-        build.uki()?;
+        build.uki(None)?;
         build.disk()?;
         fs::write(build.path("packages.txt"), PACKAGES)?;
         fs::write(build.path("spdx.json"), "{}\n")?;
         build.sum_up()?;
         Ok(build)
+    }
+
+    /// Gives the UKI an initrd with this number of MiB of content, which shrinks to a quarter like kernel modules. The
+    /// initrds of two versions differ in 1 MiB.
+    pub fn with_initrd(self, mib: usize) -> Result<Self> {
+        let bytes = [noise(&self.name, 1 << 20), noise("initrd", (mib << 18) - (1 << 20))].concat();
+        let initrd = self.folder.join("initrd");
+        let mut frame = frames::encoder(fs::File::create(&initrd)?)?;
+        for quarter in bytes.chunks(1024) {
+            frame.write_all(&[quarter, &[0; 3072]].concat())?;
+        }
+        frame.finish()?;
+        self.uki(Some(&initrd))?;
+        self.disk()?;
+        self.sum_up()?;
+        Ok(self)
     }
 
     /// The path of the build's file whose name ends like this.
@@ -106,12 +124,13 @@ impl Build {
         Ok(fs::set_permissions(tree, fs::Permissions::from_mode(0o644))?)
     }
 
-    fn uki(&self) -> Result<()> {
+    fn uki(&self, initrd: Option<&Path>) -> Result<()> {
         let kernel = self.folder.join("kernel");
         fs::write(&kernel, [b"MZ".as_slice(), &noise("kernel", FILE)].concat())?;
         let mut ukify = self.tool("ukify")?;
         ukify.arg("build").arg(format!("--linux={}", kernel.display()));
         ukify.arg(format!("--stub={BOOT}/linuxx64.efi.stub")).arg("--uname=6.12.0");
+        ukify.args(initrd.map(|it| format!("--initrd={}", it.display())));
         ukify.arg(format!("--cmdline=root=/dev/mapper/root ro roothash={}", self.hash));
         run(ukify.arg(format!("--output={}", self.path("efi").display())))?;
         Ok(())
@@ -121,10 +140,10 @@ impl Build {
     /// creates.
     fn disk(&self) -> Result<()> {
         let disk = self.path("raw");
-        fs::File::create(&disk)?.set_len(16 << 20)?;
-        let table = "echo 'label: gpt\nstart=2048, size=20480, type=uefi' | sfdisk --quiet $0";
+        fs::File::create(&disk)?.set_len(32 << 20)?;
+        let table = "echo 'label: gpt\nstart=2048, size=61440, type=uefi' | sfdisk --quiet $0";
         run(self.tool("sh")?.args(["-c", table]).arg(&disk))?;
-        run(self.tool("mkfs.vfat")?.args(["--offset=2048", "-F16"]).arg(&disk).arg("10240"))?;
+        run(self.tool("mkfs.vfat")?.args(["--offset=2048", "-F16"]).arg(&disk).arg("30720"))?;
         let esp = format!("{}@@1M", disk.display());
         let mut folders = self.tool("mmd")?;
         run(folders

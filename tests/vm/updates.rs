@@ -7,6 +7,8 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use trilith_core::lifecycle::release::{PIECE, REFERENCE};
+use trilith_tests::build::Build;
 use trilith_tests::command::run;
 use trilith_tests::machine::in_tools;
 
@@ -65,6 +67,27 @@ fn from_a_folder_staging_stays_within_the_memory_limit() -> Result<()> {
     drop(updating);
     world.is_staged()?;
     ensure!(peak < 200 << 10, "{peak} KiB");
+    Ok(())
+}
+
+/// An updater that exceeds its `MemoryMax=200M` is killed at the same piece after every restart. A quarter of the limit is
+/// left to the program's pages, the page cache and the kernel.
+#[test]
+fn a_pair_of_frames_at_the_size_limit_leaves_the_updater_spare_memory() -> Result<()> {
+    let mib = usize::try_from((PIECE + REFERENCE) >> 21)? - 1;
+    let world = World::built(|folder, (version, word)| {
+        Build::make(folder, version, word)?.with_initrd(mib)
+    })?;
+    let pieces = world.operator.manifest("1.0-2")?.uki.deltas.remove(0).pieces;
+    ensure!(pieces.iter().any(|it| it.inside.is_some()), "no piece is a frame: {pieces:?}");
+    let mut updating = world.update(&[])?;
+    let fetched = updating.until(STAGED)?.fetched;
+    let (peak, data) = (updating.peak()?, updating.peak_of_data()?);
+    eprintln!("a frame of {mib} MiB: {fetched} bytes, peak {peak} KiB, {data} KiB of it data");
+    drop(updating);
+    world.is_staged()?;
+    ensure!(fetched < 8 << 20, "the updater has not used the delta: {fetched} bytes");
+    ensure!(data < 150 << 10, "{data} KiB");
     Ok(())
 }
 

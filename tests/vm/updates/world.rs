@@ -3,7 +3,7 @@
 use std::fs;
 use std::net::Ipv4Addr;
 use std::os::unix::fs::FileExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -66,9 +66,14 @@ impl World {
 
     /// Like [`World::of_size`], with this number of files that differ.
     pub(super) fn differing(size: usize, files: usize) -> Result<Self> {
+        Self::built(|folder, names| Build::differing(folder, names, size, files))
+    }
+
+    /// Creates both releases with `build`, which gets a folder, the version and a seed word.
+    pub(super) fn built(build: impl Fn(&Path, (&str, &str)) -> Result<Build>) -> Result<Self> {
         let operator = Operator::new()?;
-        let first = Build::differing(&operator.at("first"), ("1.0-1", "one"), size, files)?;
-        let next = Build::differing(&operator.at("second"), ("1.0-2", "two"), size, files)?;
+        let first = build(&operator.at("first"), ("1.0-1", "one"))?;
+        let next = build(&operator.at("second"), ("1.0-2", "two"))?;
         for build in ["first", "second"] {
             let released = operator.releasing(build)?.args(["--level", "3"]).output()?;
             ensure!(released.status.success(), "{}", said(&released));
@@ -374,11 +379,20 @@ impl Updating<'_> {
 
     /// The updater's peak memory in KiB.
     pub(super) fn peak(&self) -> Result<u64> {
+        self.memory("VmHWM:")
+    }
+
+    /// The peak without the pages of the updater's program, which the kernel can reclaim.
+    pub(super) fn peak_of_data(&self) -> Result<u64> {
+        Ok(self.peak()? - self.memory("RssFile:")?)
+    }
+
+    fn memory(&self, key: &str) -> Result<u64> {
         let id = *self.inside().first().context("it does not run")?;
         let status = fs::read_to_string(format!("/proc/{id}/status"))?;
-        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-        let number = line.and_then(|line| line.split_whitespace().next()).context("no VmHWM")?;
-        Ok(number.parse()?)
+        let line = status.lines().find_map(|line| line.strip_prefix(key));
+        let number = line.and_then(|line| line.split_whitespace().next());
+        Ok(number.with_context(|| format!("no {key}"))?.parse()?)
     }
 
     /// The process IDs of the updater and of its children. Below bwrap(1), each process is the child of the previous

@@ -3,22 +3,19 @@
 //! downloaded, and the result is compressed again.
 
 use std::fs::File;
-use std::io::{self, Read as _, Write};
+use std::io::{self, Write};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use ring::digest::{Context, SHA256};
-use trilith_core::lifecycle::release::{Delta, Inside, PIECE, Part, Piece, REFERENCE, WINDOW};
+use trilith_core::lifecycle::release::{Delta, Inside, PIECE, Part, Piece, REFERENCE, frames};
 use trilith_core::types::names::{Sha256, sha256_hex};
-use zstd::stream::read::Decoder;
+use zstd::zstd_safe::{DCtx, get_error_name};
 
 use super::{Fetch, Old, Place, sha256};
 use crate::memory::Begun;
 use crate::source::Bad;
-
-/// The number of bytes to decompress at a time.
-const STEP: usize = 256 << 10;
 
 impl Fetch<'_> {
     pub(super) async fn delta(
@@ -41,7 +38,7 @@ impl Fetch<'_> {
             } else {
                 let frame = self.source.range(&target.path, from, piece.size).await?;
                 verify(&frame, piece, delta)?;
-                undo(&frame, &prefix(old, piece)?, piece, result)?
+                undo(&frame, old, piece, result)?
             });
             to.sync()?;
             let target = delta.download.target.clone();
@@ -84,7 +81,7 @@ fn verify(frame: &[u8], piece: &Piece, delta: &Delta) -> Result<(), Bad> {
 fn prefix(old: &Old, piece: &Piece) -> Result<Vec<u8>> {
     let bytes = read(&old.path, piece.from, piece.reads)?;
     let Some(inside) = &piece.inside else { return Ok(bytes) };
-    content(&bytes, inside.reads)
+    unpack(&bytes, &[], inside.reads)
 }
 
 fn read(path: &Path, at: u64, size: u64) -> Result<Vec<u8>> {
@@ -94,23 +91,17 @@ fn read(path: &Path, at: u64, size: u64) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Returns the content of a zstd frame.
-fn content(frame: &[u8], size: u64) -> Result<Vec<u8>> {
-    let mut content = Vec::with_capacity(usize::try_from(size)?);
-    unpack(Decoder::with_buffer(frame), size, &mut content)?;
-    Ok(content)
-}
-
 /// Applies a piece, and returns the hash of the result.
-fn undo(frame: &[u8], prefix: &[u8], piece: &Piece, mut made: Made<'_>) -> Result<Sha256> {
-    let decoder = Decoder::with_ref_prefix(frame, prefix);
-    if let Some(inside) = &piece.inside {
-        let mut packed = trilith_core::lifecycle::release::frames::encoder(&mut made)
-            .context("cannot compress a piece")?;
-        unpack(decoder, inside.makes, &mut packed)?;
+fn undo(frame: &[u8], old: &Old, piece: &Piece, mut made: Made<'_>) -> Result<Sha256> {
+    let size = piece.inside.as_ref().map_or(piece.makes, |it| it.makes);
+    // The old data is freed before the encoder starts: all three together would fill the unit's `MemoryMax=`.
+    let content = unpack(frame, &prefix(old, piece)?, size)?;
+    if piece.inside.is_some() {
+        let mut packed = frames::encoder(&mut made).context("cannot compress a piece")?;
+        packed.write_all(&content).with_context(writing)?;
         packed.finish().with_context(writing)?;
     } else {
-        unpack(decoder, piece.makes, &mut made)?;
+        made.write_all(&content).with_context(writing)?;
     }
     made.finish()
 }
@@ -119,23 +110,15 @@ fn writing() -> String {
     "cannot write the result of a piece".to_owned()
 }
 
-/// Decompresses exactly `size` bytes into `to`.
-fn unpack(decoder: io::Result<Decoder<'_, &[u8]>>, size: u64, to: &mut impl Write) -> Result<()> {
-    let broken = |error: io::Error| Bad(format!("a piece cannot be decompressed: {error}"));
-    let mut decoder = decoder.map_err(broken)?;
-    decoder.window_log_max(WINDOW).map_err(broken)?;
-    let (mut step, mut done) = (vec![0; STEP], 0);
-    loop {
-        let length = decoder.read(&mut step).map_err(broken)?;
-        done += length as u64;
-        if done > size || length == 0 && done < size {
-            return Err(Bad("the result of a piece has the wrong size".into()).into());
-        }
-        if length == 0 {
-            return Ok(());
-        }
-        to.write_all(&step[..length]).with_context(writing)?;
+/// Decompresses exactly `size` bytes. In one step, zstd needs no window besides the result.
+fn unpack(frame: &[u8], prefix: &[u8], size: u64) -> Result<Vec<u8>> {
+    let broken = |code| Bad(format!("a piece cannot be decompressed: {}", get_error_name(code)));
+    let (mut decoder, mut content) = (DCtx::create(), Vec::with_capacity(usize::try_from(size)?));
+    decoder.ref_prefix(prefix).map_err(broken)?;
+    if decoder.decompress(&mut content, frame).map_err(broken)? as u64 != size {
+        return Err(Bad("the result of a piece has the wrong size".into()).into());
     }
+    Ok(content)
 }
 
 /// Writes the result of a piece to its place.
