@@ -31,9 +31,12 @@ type Done = (Vec<Step>, Option<String>);
 pub fn run() -> Result<()> {
     let devices = Devices::here();
     let news = News::listen(&devices)?;
-    // Until udev has processed all disks, one would seem to be missing.
-    block::settle()?;
     let (mut done, mut backoff) = (Done::default(), backoff::new());
+    // Until udev has processed all disks, one would seem to be missing. An exit would count as a crash.
+    while let Err(error) = block::settle() {
+        eprintln!("waiting for udev: {error:#}");
+        backoff::wait(backoff.next_pause())?;
+    }
     loop {
         match pass(&devices, &mut done) {
             Ok(None) => {}
