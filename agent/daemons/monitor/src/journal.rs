@@ -49,7 +49,7 @@ impl Line {
 pub(crate) async fn crashes(monitor: &Monitor) {
     let units = RefCell::new(crashes::Units::default());
     let note = async |line: &Line| {
-        let Some(name) = services::name(&line.value) else { return };
+        let Some(name) = services::name_for_crash(&line.value) else { return };
         if units.borrow_mut().has_crashed(name, line) {
             monitor.state().crashes.insert(name.to_owned(), line.at());
         }

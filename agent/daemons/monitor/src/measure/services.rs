@@ -11,14 +11,21 @@ use super::samples::{Samples, entries, field, read};
 /// The daemons besides the single units of the agent.
 const FURTHER: [&str; 6] =
     ["trilithd", "trilith-responder", "virtlogd", "ceph-mon", "ceph-mgr", "ceph-osd"];
+/// The daemons of which only crashes count. They may wait for a busy disk for long, which would look like a hang.
+const PATIENT: [&str; 3] = ["trilith-clock", "trilith-mirror", "trilith-update"];
 /// Units, each with a daemon that it starts.
 const WANTED: [(&str, &str); 1] = [("trilith-network", "trilith-responder")];
 
 /// The name of a unit without its type; `None`: it is none of the node's daemons.
-pub(crate) fn name(unit: &str) -> Option<&str> {
+fn name(unit: &str) -> Option<&str> {
     let name = unit.strip_suffix(".service")?;
     (UNITS.iter().any(|it| it.as_str() == unit) || FURTHER.contains(&name.split('@').next()?))
         .then_some(name)
+}
+
+/// The name of a unit without its type; `None`: its crash is not reported.
+pub(crate) fn name_for_crash(unit: &str) -> Option<&str> {
+    name(unit).or_else(|| unit.strip_suffix(".service").filter(|it| PATIENT.contains(it)))
 }
 
 /// Returns the daemons whose main process is stopped, frozen, or blocked in the kernel without any progress since the last call.

@@ -58,6 +58,20 @@ fn a_blocked_daemon_hangs_only_without_progress() {
 }
 
 #[test]
+fn the_updater_can_crash_but_does_not_hang_while_it_waits_for_a_disk() {
+    assert_eq!(services::name_for_crash("trilith-update.service"), Some("trilith-update"));
+    assert_eq!(services::name_for_crash("trilith-backup@web.service"), None);
+    let root = tree(&[
+        ("sys/fs/cgroup/system.slice/trilith-update.service/cgroup.procs", "7\n"),
+        ("proc/7/stat", "7 (trilith-update) D 1 7 7"),
+    ]);
+    let mut blocked = BTreeSet::new();
+    for _ in 0..2 {
+        assert!(services::measure(root.path(), &mut Samples::default(), &mut blocked).is_empty());
+    }
+}
+
+#[test]
 fn the_devices_of_a_vm_are_summed() {
     let text = "Domain: 'a'\n  block.0.name=sda\n  block.0.wr.bytes=5\n  block.1.wr.bytes=7\n\nDomain: 'b'\n  balloon.rss=2\n";
     let text = vms::parse(text, &mut Rates::default()).0.text("n1");
