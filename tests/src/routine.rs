@@ -57,9 +57,11 @@ impl Forward {
     /// `trilith upgrade --build WORDS…` with the programs of this checkout and the fastest compression.
     pub fn upgrade(&self, cluster: &Cluster, words: &[&str]) -> Result<Command> {
         let upgrade = cluster.upgrade(words)?;
+        // The command has no limit of its own while a rollout waits.
+        let mut command = Command::new("timeout");
+        command.args(["--foreground", "1h"]);
         // A build beside an emulated server would otherwise starve it.
-        let mut command = Command::new("nice");
-        command.args(["--adjustment=19", "nsenter"]);
+        command.args(["nice", "--adjustment=19", "nsenter"]);
         command.arg(format!("--net=/proc/{}/fd/{}", process::id(), self.host.as_raw_fd()));
         command.arg(upgrade.get_program()).args(upgrade.get_args());
         command.args(["--build", "--level=1", "--address"]);

@@ -53,7 +53,7 @@ fn one_command_upgrades_an_installed_server_on_its_first_day() -> Result<()> {
     forward.start(&cluster)?;
     let text = ends(forward.upgrade(&cluster, &[])?, true, "rollout: all nodes run ")
         .inspect_err(|_| print_journal(&node))?;
-    ensure!(text.contains(&format!("updates since {old}")) && text.contains("CVE-"));
+    ensure!(text.contains(&format!("updates since {old}")) && text.contains("[CVE-relevant: "));
     let new = text.split_whitespace().next_back().context("no output")?.parse()?;
     let ended = upgrade::look(&node)?;
     ensure!(ended.running != old && ended.rests_on(&new) && ended.failed.is_empty(), "{ended}");

@@ -51,7 +51,7 @@ fn one_command_installs_the_fixes_of_debian_and_continues_after_interruptions() 
     expire(lab, releases)?;
     let writers = Writers::start(lab)?;
     let text = ends(command(&["--detach"])?, true, "is running (admin:upgrade)")?;
-    ensure!(text.contains("CVE-relevant") && text.contains("sending the release to n1"));
+    ensure!(text.contains("[CVE-relevant: ") && text.contains("sending the release to n1"));
     ensure!(
         text.contains("image: unchanged") && published(releases)? == 2,
         "the build is repeated"
@@ -115,8 +115,9 @@ fn first_day() -> Result<Lab> {
     }
     all_formed(&lab)?;
     lab.cluster().make_operator(&[])?;
-    lab.node("n1")?.until("all nodes report", PATIENCE, || {
-        ensure!(!upgrade(&lab, &["2999", "--plan"])?.contains("not reported"));
+    lab.node("n1")?.until("all nodes may restart", PATIENCE, || {
+        let plan = upgrade(&lab, &["2999", "--plan"])?;
+        ensure!(!plan.contains("cannot restart now"), "{plan}");
         Ok(())
     })?;
     Ok(lab)
