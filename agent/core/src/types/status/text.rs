@@ -23,9 +23,9 @@ pub fn news(before: Option<&NodeStatus>, now: &NodeStatus) -> Vec<String> {
     }
     // Progress alone is no change.
     let update = |status: &NodeStatus| status.update.as_ref().map(update::State::news);
-    if before.and_then(update) != update(now) {
-        lines.extend(update(now).into_iter().flatten().map(|line| format!("update: {line}")));
-    }
+    let known = before.and_then(update).unwrap_or_default();
+    let new = update(now).into_iter().flatten().filter(|line| !known.contains(line));
+    lines.extend(new.map(|line| format!("update: {line}")));
     for (name, subject) in &now.subjects {
         let old = before.and_then(|before| before.subjects.get(name));
         let waits = matches!(subject.state, State::Waiting { .. });
@@ -195,6 +195,21 @@ installing on sda: copying the release: 10 %
         assert!(news(Some(&first), &second).is_empty());
         second.update.as_mut().unwrap().doing = Some("read slot B back".into());
         assert_eq!(news(Some(&first), &second), ["update: read slot B back"]);
+    }
+
+    #[test]
+    fn a_note_of_an_update_is_news_only_once() {
+        let idle = status(State::Converged, State::Converged);
+        let busy = |doing: &str| NodeStatus {
+            update: Some(update::State {
+                doing: Some(doing.into()),
+                notes: vec!["n2 does not answer".into()],
+                ..update::State::default()
+            }),
+            ..idle.clone()
+        };
+        assert_eq!(news(Some(&idle), &busy("fetch")).len(), 2);
+        assert_eq!(news(Some(&busy("fetch")), &busy("verify")), ["update: verify"]);
     }
 
     #[test]
