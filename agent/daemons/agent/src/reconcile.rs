@@ -19,10 +19,12 @@ use crate::report::{After, SubjectReport};
 use crate::watchdog::Pulse;
 
 mod backoff;
+mod spare;
 #[cfg(test)]
 mod tests;
 
 use backoff::Backoff;
+pub(crate) use spare::Spare;
 
 /// The error of an adapter. The loop treats all errors alike: it reports the error with its causes and tries again.
 pub(crate) type HostError = Box<dyn Error + Send + Sync>;

@@ -6,12 +6,12 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use trilith_core::node::ceph::keys::{Cluster, Desired, Keys, Step, answer};
-use trilith_core::node::ceph::pools::{Replaced, is_missed, manages};
+use trilith_core::node::ceph::pools::{Replaced, manages};
 use trilith_core::types::status::NodeStatus;
 
 use super::pools::USER;
 use super::rados;
-use crate::reconcile::{Host, HostError};
+use crate::reconcile::{Host, HostError, Spare};
 use crate::wake;
 
 /// Interval between queries: the monitors send no event when an OSD returns, or when its copies are recreated.
@@ -42,6 +42,7 @@ impl Host<Keys> for KeyStore {
         if !self.manages || desired.generation == 0 {
             return Ok(None);
         }
+        let spare = Spare::begin();
         let is_over = desired.lost.is_empty();
         self.again = Some(Instant::now() + SOON);
         let mut cluster = answer::cluster(rados::ask(USER, &answer::questions()).await?)?;
@@ -50,10 +51,9 @@ impl Host<Keys> for KeyStore {
         }
         // This question needs a manager, and the managers restart during a replacement.
         let missed = cluster.keyless().filter(|(_, state)| is_over && *state == Replaced::Missed);
-        for (osd, _) in missed.collect::<Vec<_>>() {
-            if rados::order(USER, &is_missed(osd)).await.is_ok() {
-                cluster.osds.entry(osd).or_default().down = Some(Replaced::Free);
-            }
+        let missed: Vec<u64> = missed.map(|(osd, _)| osd).collect();
+        for osd in spare.ask(rados::spared(USER, &missed)).await.unwrap_or_default() {
+            cluster.osds.entry(osd).or_default().down = Some(Replaced::Free);
         }
         Ok(Some(cluster))
     }

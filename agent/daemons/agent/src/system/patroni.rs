@@ -31,7 +31,7 @@ use super::restart_lock::RestartLock;
 use crate::error::chain;
 use crate::peers::http::{self, AskError};
 use crate::peers::{Dialer, Views, ends, witnesses};
-use crate::reconcile::{Host, HostError};
+use crate::reconcile::{Host, HostError, Spare};
 use crate::wake;
 
 mod absent; // members that do not replicate from this one
@@ -112,6 +112,7 @@ impl Database {
     }
 
     async fn look(&mut self, desired: &Desired) -> Result<Observed, HostError> {
+        let spare = Spare::begin();
         self.files.on(self.lock.paths().into_iter().chain([HOLD.into()]))?;
         let me = desired.node;
         let nodes: Vec<_> = desired.members.keys().copied().filter(|id| *id != me).collect();
@@ -126,13 +127,14 @@ impl Database {
         } else {
             Server::Away("this node is not a coordinator".into())
         };
-        let (stale, unasked) = match self.accounts.stale(desired, &server).await {
-            Ok(stale) => (stale, None),
-            Err(error) => (BTreeSet::new(), Some(chain(&error).to_string())),
+        let (stale, unasked) = match spare.ask(self.accounts.stale(desired, &server)).await {
+            Some(Ok(stale)) => (stale, None),
+            Some(Err(error)) => (BTreeSet::new(), Some(chain(&error).to_string())),
+            None => (BTreeSet::new(), Some("PostgreSQL did not answer in time".into())),
         };
         let absent = self.absent(desired, &server, &others).await;
         // Without an answer no member is copied again; the next observation repeats the query.
-        let oldest = if absent.is_empty() { None } else { self.accounts.oldest().await.ok() };
+        let oldest = if absent.is_empty() { None } else { spare.ask(self.accounts.oldest()).await };
         self.due = desired.members.contains_key(&me).then(|| Instant::now() + PERIOD);
         let permit = Path::new(PERMIT).exists();
         Ok(Observed {
@@ -140,7 +142,7 @@ impl Database {
             stale,
             unasked,
             absent,
-            oldest: oldest.flatten(),
+            oldest: oldest.and_then(Result::ok).flatten(),
             disk: absent::disk(),
             keeper,
             permit,

@@ -6,12 +6,12 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use trilith_core::node::ceph::pools::{
-    Desired, Observed, Pools, Replaced, Step, answer, is_missed, manages, questions,
+    Desired, Observed, Pools, Replaced, Step, answer, manages, questions,
 };
 use trilith_core::types::status::NodeStatus;
 
-use super::rados::{self, RadosError};
-use crate::reconcile::{Host, HostError};
+use super::rados;
+use crate::reconcile::{Host, HostError, Spare};
 use crate::wake;
 
 /// The Ceph user with the right to change pools. Coordinators have its key.
@@ -53,19 +53,16 @@ impl Host<Pools> for Storage {
         if !self.manages {
             return Ok(Observed::default());
         }
+        let spare = Spare::begin();
         let questions = questions(desired);
         self.count(questions.len());
         let replies = rados::ask(USER, &questions).await?;
         let mut cluster = answer::cluster(desired, replies)?;
-        let missed = cluster.replaced.iter_mut().filter(|(_, state)| **state == Replaced::Missed);
-        for (osd, state) in missed {
-            self.requests = self.requests.saturating_add(1);
-            match rados::order(USER, &is_missed(*osd)).await {
-                Ok(()) => *state = Replaced::Free,
-                Err(RadosError::Refused(_)) => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
+        let missed = cluster.replaced.iter().filter(|(_, state)| **state == Replaced::Missed);
+        let missed: Vec<u64> = missed.map(|(osd, _)| *osd).collect();
+        self.count(missed.len());
+        let spared = spare.ask(rados::spared(USER, &missed)).await.unwrap_or_default();
+        cluster.replaced.extend(spared.into_iter().map(|osd| (osd, Replaced::Free)));
         let waits =
             cluster.placement.keys().any(|state| !state.split('+').any(|it| it == "active"));
         if waits || desired.pools.keys().any(|pool| !cluster.pools.contains_key(pool)) {

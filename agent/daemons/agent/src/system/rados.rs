@@ -3,6 +3,7 @@
 
 use serde_json::{Value, json};
 use trilith_core::node::ceph::pools::answer::Reply;
+use trilith_core::node::ceph::pools::is_missed;
 
 use super::exec::{self, ExecError};
 use crate::error::chain;
@@ -40,6 +41,22 @@ pub(super) async fn objection(user: &str, osds: &[String]) -> Option<String> {
     let command = json!({ "prefix": "osd ok-to-stop", "ids": osds, "format": "json" });
     let refused = order(user, &command).await.err()?;
     Some(chain(&refused).to_string())
+}
+
+/// Those of these OSDs whose data has all its copies without them. Without an answer, as without a manager, there are
+/// none.
+pub(super) async fn spared(user: &str, osds: &[u64]) -> Vec<u64> {
+    spared_by(PROGRAM, user, osds).await
+}
+
+async fn spared_by(program: &str, user: &str, osds: &[u64]) -> Vec<u64> {
+    if osds.is_empty() {
+        return Vec::new();
+    }
+    let questions: Vec<Value> = osds.iter().copied().map(is_missed).collect();
+    let replies = ask_by(program, user, &questions).await.unwrap_or_default();
+    let spared = osds.iter().zip(replies).filter(|(_, reply)| matches!(reply, Reply::Answer(_)));
+    spared.map(|(osd, _)| *osd).collect()
 }
 
 /// Sends one command to the monitors. A refusal is an error.

@@ -28,7 +28,7 @@ use virt::sys;
 use super::files::{self, FileError, Ids, Staged, Watched};
 use super::libvirt::{CallError, Detached, SOCKET, Worker, address, is_pending, kvm};
 use crate::boot;
-use crate::reconcile::{Host, HostError};
+use crate::reconcile::{Host, HostError, Spare};
 use crate::wake;
 use calls::Calls;
 use domains::Domains;
@@ -124,6 +124,7 @@ impl OrderedVms {
     }
 
     async fn look(&mut self, desired: &Desired) -> Result<Observed, VmsError> {
+        let spare = Spare::begin();
         self.files.on([ORDERS.into(), SOCKET.into()])?;
         let orders: Option<Orders> = read(ORDERS)?;
         let starts: Starts = read(STARTS)?.unwrap_or_default();
@@ -136,7 +137,7 @@ impl OrderedVms {
         let (domains, hardware) = found.map(|found| (found.states, found.hardware)).unzip();
         let has_orders = orders.as_ref().is_some_and(|orders| !orders.vms.is_empty());
         let kvm = has_orders && kvm::probe_once().await.uses_kvm(kvm::host().await);
-        let awaits_key = has_orders && domains.is_some() && self.awaits_key(desired).await;
+        let awaits_key = has_orders && domains.is_some() && self.awaits_key(desired, spare).await;
         let asked = self.asked.iter().map(|(vm, at)| (vm.clone(), at.elapsed().as_secs()));
         Ok(Observed {
             boot: boot::id(),
@@ -188,11 +189,12 @@ impl OrderedVms {
     }
 
     /// Whether libvirt lacks the key for the disks of VMs, or does not answer.
-    async fn awaits_key(&mut self, desired: &Desired) -> bool {
+    async fn awaits_key(&mut self, desired: &Desired, spare: Spare) -> bool {
         let Some(key) = desired.key.clone() else { return false };
         // Two lists of secrets, the agent's two secrets, and a value.
         self.requests = self.requests.saturating_add(5);
-        let awaits = self.worker.call(move |it| is_pending(it, &key)).await.unwrap_or(true);
+        let answer = spare.ask(self.worker.call(move |it| is_pending(it, &key))).await;
+        let awaits = answer.and_then(Result::ok).unwrap_or(true);
         if awaits {
             self.again = Some(Instant::now() + SOON);
         }

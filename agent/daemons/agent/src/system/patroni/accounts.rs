@@ -59,6 +59,8 @@ impl Accounts {
         if is_recent && self.passwords == desired.accounts && self.right == postgres {
             return Ok(BTreeSet::new());
         }
+        // The last check says nothing about these passwords if the query fails or is dropped.
+        self.checked = None;
         self.passwords.clone_from(&desired.accounts);
         self.port = desired.port;
         let names = Account::ALL.map(|account| format!("'{}'", account.name())).join(", ");

@@ -69,3 +69,11 @@ async fn osds_with_10000_placement_groups_may_stop() {
     let replies = ask_by(&program, "trilith", &[json!({"prefix": "osd ok-to-stop"})]).await;
     assert!(matches!(replies.unwrap()[..], [Reply::Answer(_)]));
 }
+
+#[tokio::test]
+async fn only_osds_that_ceph_accepts_are_spared() {
+    let replies = [json!({"answer": null}), json!({"refusal": "in use"}), json!({"answer": null})];
+    let (_folder, answers) = program(&replies.map(|reply| reply.to_string()).join("\n"));
+    assert_eq!(spared_by(&answers, "admin", &[3, 5, 8]).await, [3, 8]);
+    assert!(spared_by("false", "admin", &[3, 5, 8]).await.is_empty());
+}
