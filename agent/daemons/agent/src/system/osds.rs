@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -103,20 +104,16 @@ impl Disks {
         Ok(observed)
     }
 
-    /// The states that the OSDs report.
+    /// The states that the OSDs report. All are asked at once, because one controller can hang with all its disks.
     async fn states(&mut self, numbers: Vec<u32>) -> BTreeMap<u32, String> {
-        let mut states = BTreeMap::new();
-        for number in numbers {
-            self.requests = self.requests.saturating_add(1);
-            let answer = admin_socket::ask(&self.places.socket(number), "status").await;
-            // An OSD without a valid answer has no state.
-            if let Ok(json) = answer
-                && let Ok(Status { state }) = serde_json::from_slice(&json)
-            {
-                states.insert(number, state);
-            }
-        }
-        states
+        self.requests = self.requests.saturating_add(numbers.len().try_into().unwrap_or(u64::MAX));
+        // An OSD without a valid answer has no state.
+        let state = async |number: u32| {
+            let json = admin_socket::ask(&self.places.socket(number), "status").await.ok()?;
+            let Status { state } = serde_json::from_slice(&json).ok()?;
+            Some((number, state))
+        };
+        join_all(numbers.into_iter().map(state)).await.into_iter().flatten().collect()
     }
 }
 

@@ -74,3 +74,14 @@ async fn requests_are_written_answered_and_withdrawn() {
     assert!(disks.look(&desired).await.unwrap().requests.is_empty());
     disks.places.carry_out(&Step::Withdraw("sda".into())).unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn many_silent_osds_take_no_longer_than_one() {
+    let (_folder, mut disks) = disks();
+    std::fs::create_dir(&disks.places.sockets).unwrap();
+    let listen = |number| tokio::net::UnixListener::bind(disks.places.socket(number)).unwrap();
+    let _silent: Vec<_> = (0..24).map(listen).collect();
+    let begin = Instant::now();
+    assert!(disks.states((0..24).collect()).await.is_empty());
+    assert_eq!(begin.elapsed().as_secs(), 5);
+}
