@@ -14,7 +14,7 @@ use trilith_core::node::services::{
 
 use super::files::{FileError, Watched};
 use crate::error::chain;
-use crate::reconcile::{Host, HostError};
+use crate::reconcile::{Host, HostError, Spare};
 
 mod bus; // the D-Bus connection: units, jobs and change signals
 mod checker; // checks a configuration with the service's own program
@@ -88,25 +88,22 @@ impl Systemd {
         &mut self,
         desired: &BTreeMap<UnitName, DesiredUnit>,
     ) -> Result<Manager, SystemdError> {
-        if self.bus.is_none() && !Path::new(BUS).exists() {
-            return Ok(Manager::Away(format!("there is no {BUS}")));
-        }
-        let bus = match self.bus.take() {
-            Some(bus) => Ok(bus),
-            None => Bus::connect().await,
-        };
-        let mut bus = match bus {
-            Ok(bus) => bus,
-            Err(error @ SystemdError::Connect(_)) => {
-                return Ok(Manager::Away(chain(&error).to_string()));
+        // A connection that was only slow stays when this call is dropped: a new one would have to repeat all
+        // subscriptions, and so be later still.
+        let bus = match self.bus.take().filter(Bus::answers) {
+            Some(bus) => bus,
+            None if !Path::new(BUS).exists() => {
+                return Ok(Manager::Away(format!("there is no {BUS}")));
             }
-            Err(error) => return Err(error),
+            None => match Bus::connect().await {
+                Err(error @ SystemdError::Connect(_)) => {
+                    return Ok(Manager::Away(chain(&error).to_string()));
+                }
+                connected => connected?,
+            },
         };
-        // Kept only after a successful query: a connection that failed, or hung until this call was dropped, is not
-        // used again.
-        let looked = bus.look(desired).await?;
-        self.bus = Some(bus);
-        Ok(Manager::Units(looked))
+        let looked = self.bus.insert(bus).look(desired).await;
+        Ok(Manager::Units(looked.inspect_err(|_| self.bus = None)?))
     }
 
     fn bus(&self) -> Result<&Bus, SystemdError> {
@@ -138,8 +135,12 @@ impl Systemd {
 
 impl Host<Services> for Systemd {
     async fn observe(&mut self, desired: &Desired) -> Result<Observed, HostError> {
+        let spare = Spare::begin();
         let disk = self.disk(desired)?;
-        let units = self.units(&disk.units).await?;
+        let mut units = self.units(&disk.units).await?;
+        if let Manager::Units(units) = &mut units {
+            spare.ask(journal::explain(units, journal::read)).await;
+        }
         // Such a path is written before its unit is stopped. Checked after the units, it is present for each stopped
         // one.
         let keeping_down = disk::keeping_down(&disk.units);

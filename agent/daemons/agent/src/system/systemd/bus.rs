@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use futures_util::{FutureExt as _, StreamExt as _};
+use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use systemd_zbus::{ManagerProxy, Mode};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -27,6 +27,10 @@ const JOB_MODE: Mode = Mode::Fail;
 /// The number of signals for ended jobs that are buffered until the awaited job is known: all jobs of a node at once.
 const JOBS: usize = 1024;
 
+/// The number of units that are queried at once. A busy systemd answers all waiting calls in one turn on the CPU. The
+/// bus allows 128 of them for a connection.
+const AT_ONCE: usize = 16;
+
 /// A connection to systemd, with the signals of changed units.
 pub(super) struct Bus {
     manager: ManagerProxy<'static>,
@@ -34,6 +38,8 @@ pub(super) struct Bus {
     heard: BTreeSet<UnitName>,
     /// One task for each unit. A stream that is not read would block the connection, including answers.
     listeners: JoinSet<()>,
+    /// Whether the last observation, finished or not, got an answer.
+    answers: bool,
     /// Notified when a unit has changed or the connection is lost.
     pub(super) event: Arc<Notify>,
 }
@@ -57,14 +63,25 @@ impl Bus {
         };
         let manager = subscribe().await.map_err(SystemdError::Subscribe)?;
         let event = Arc::new(Notify::new());
-        Ok(Self { manager, heard: BTreeSet::new(), listeners: JoinSet::new(), event })
+        Ok(Self {
+            manager,
+            heard: BTreeSet::new(),
+            listeners: JoinSet::new(),
+            answers: true,
+            event,
+        })
+    }
+
+    /// Whether the connection is worth another try: it did not hang for the whole of the last observation.
+    pub(super) fn answers(&self) -> bool {
+        self.answers
     }
 
     fn connection(&self) -> &Connection {
         self.manager.inner().connection()
     }
 
-    /// Reads the state of the owned and the desired units.
+    /// Reads the state of the owned and the desired units. The subscriptions that it has made remain if it is dropped.
     pub(super) async fn look(
         &mut self,
         desired: &BTreeMap<UnitName, DesiredUnit>,
@@ -72,7 +89,9 @@ impl Bus {
         // Earlier changes are covered by this observation.
         let _ = self.event.notified().now_or_never();
         let names: BTreeSet<UnitName> = desired.keys().chain(owned::UNITS).cloned().collect();
+        self.answers = false;
         let instances = self.owned_instances().await.map_err(SystemdError::List)?;
+        self.answers = true;
         for name in names.iter().chain(&instances) {
             // Subscribed before the state is read, so that no change is missed.
             let heard = self.hear(name).await;
@@ -80,16 +99,16 @@ impl Bus {
         }
         let names: Vec<&str> = names.union(&instances).map(UnitName::as_str).collect();
         let listed = self.list("ListUnitsByNames", &(&names,)).await.map_err(SystemdError::List)?;
-        let nothing = Limits::default();
-        let mut units = BTreeMap::new();
-        for listed in listed {
-            let Ok(name) = UnitName::try_from(listed.name.clone()) else { continue };
-            let wanted = desired.get(&name).map_or(&nothing, |unit| &unit.limits);
-            let unit = unit::look(self.connection(), &name, &listed, wanted).await;
-            let unit = unit.map_err(SystemdError::of("query", &name))?;
-            units.insert(name, unit);
-        }
-        Ok(units)
+        let (nothing, connection) = (&Limits::default(), self.connection());
+        let queries = listed.iter().filter_map(|listed| {
+            let name = UnitName::try_from(listed.name.clone()).ok()?;
+            let wanted = desired.get(&name).map_or(nothing, |unit| &unit.limits);
+            Some(async move {
+                let unit = unit::look(connection, &name, listed, wanted).await;
+                unit.map_err(SystemdError::of("query", &name)).map(|unit| (name, unit))
+            })
+        });
+        stream::iter(queries).buffer_unordered(AT_ONCE).try_collect().await
     }
 
     /// The instances of owned templates that systemd has loaded, whichever program started them.

@@ -1,10 +1,15 @@
 //! Reads the last log lines of a unit with problems, through `journalctl`: the journal's library would make every agent
 //! larger. Only for such units, because each call starts a process.
 
+use std::collections::BTreeMap;
 use std::mem;
+use std::time::Duration;
 
+use futures_util::{StreamExt as _, stream};
+use nix::time::{ClockId, clock_gettime};
 use serde::Deserialize;
-use trilith_core::node::services::UnitName;
+use tokio::time::timeout;
+use trilith_core::node::services::{Unit, UnitName};
 
 use crate::system::exec;
 
@@ -13,11 +18,54 @@ const LINES: &str = "--lines=5";
 /// The maximum length of a line, in characters.
 const LONGEST: usize = 200;
 
+/// The time for the journal in one observation. It only explains problems, so a slow disk must not keep the agent from
+/// seeing and starting services.
+const LIMIT: Duration = Duration::from_secs(10);
+/// The number of units whose journal is read at once.
+const AT_ONCE: usize = 4;
+
 /// The message of systemd that it will restart a unit (`SD_MESSAGE_UNIT_RESTART_SCHEDULED`, sd-messages(3)).
 const RESTART_SCHEDULED: &str = "MESSAGE_ID=5eb03494b6584870a536b337290809b3";
 
+/// Completes the services that have problems with `read`, as many as is possible within [`LIMIT`].
+pub(super) async fn explain(
+    units: &mut BTreeMap<UnitName, Unit>,
+    read: impl AsyncFn(&UnitName, &mut Unit),
+) {
+    let troubled = units.iter_mut().filter(|(name, unit)| {
+        let is_service = unit.load == "loaded" && name.kind() == "service";
+        is_service && (unit.is_restarted_often() || unit.is_troubled())
+    });
+    let mut troubled: Vec<_> = troubled.collect();
+    // Until the journal tells, the restarts count as far apart, so that the unit is not forgiven too early.
+    for (_, unit) in &mut troubled {
+        unit.apart = u64::MAX;
+    }
+    let reads =
+        stream::iter(troubled).for_each_concurrent(AT_ONCE, |(name, unit)| read(name, unit));
+    // The others are reported without what the journal knows.
+    let _ = timeout(LIMIT, reads).await;
+}
+
+/// Adds the times of the unit's restarts, and its last lines.
+pub(super) async fn read(name: &UnitName, unit: &mut Unit) {
+    unit.since = first_restart(name, unit.restarts).await;
+    unit.apart = apart(unit);
+    if unit.is_troubled() {
+        unit.lines = last_lines(name).await;
+    }
+}
+
+/// The mean time between the restarts of a unit that runs, in seconds.
+fn apart(unit: &Unit) -> u64 {
+    let now = clock_gettime(ClockId::CLOCK_REALTIME).map_or(0, |now| now.tv_sec());
+    let now = u64::try_from(now).unwrap_or(0);
+    let since = unit.since.unwrap_or(now);
+    now.saturating_sub(since).saturating_sub(unit.runs_for) / u64::from(unit.restarts.max(1))
+}
+
 /// The last lines that the unit wrote. If the journal cannot be read, the error takes their place.
-pub(super) async fn last_lines(unit: &UnitName) -> Vec<String> {
+async fn last_lines(unit: &UnitName) -> Vec<String> {
     let own = format!("_SYSTEMD_UNIT={unit}");
     let said = exec::run("journalctl", &["--quiet", "--output=cat", LINES, &own]).await;
     match said {
@@ -33,7 +81,7 @@ fn lines(text: &str) -> Vec<String> {
 
 /// The time of the first restart in systemd's restart counter, in seconds since 1970-01-01 UTC. systemd drops its messages
 /// while the journal does not read them, as during a restart of journald. Then the second or third restart counts.
-pub(super) async fn first_restart(unit: &UnitName, restarts: u32) -> Option<u64> {
+async fn first_restart(unit: &UnitName, restarts: u32) -> Option<u64> {
     if restarts == 0 {
         return None;
     }

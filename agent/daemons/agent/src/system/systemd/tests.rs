@@ -10,6 +10,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures_util::{FutureExt as _, StreamExt as _};
 use tokio::net::UnixStream;
 use tokio::time::timeout;
 use zbus::zvariant::ObjectPath;
@@ -357,6 +358,56 @@ async fn a_lost_connection_is_an_event_and_the_next_observation_reconnects() {
     soon(systemd.changed()).await;
     let looked = soon(systemd.units(&desired(&["ssh.service"]))).await;
     assert!(looked.is_err() && systemd.bus.is_none());
+}
+
+#[tokio::test]
+async fn an_observation_that_runs_out_of_time_keeps_its_connection() {
+    let (bus, server) = pair().await;
+    let mut systemd = Systemd { bus: Some(bus), files: Watched::default() };
+    let unit = server.object_server().interface::<_, FakeUnit>(UNIT).await.unwrap();
+    // The manager cannot list the units while this is held.
+    let held = unit.get_mut().await;
+    let mut calls = zbus::MessageStream::from(&server);
+    let listing = async {
+        while calls.next().await.unwrap().unwrap().header().member().unwrap() != "ListUnitsByNames"
+        {
+        }
+    };
+    let desired = desired(&["ssh.service"]);
+    tokio::select! {
+        _ = systemd.units(&desired) => panic!("the observation has ended"),
+        () = soon(listing) => {}
+    }
+    drop((held, calls));
+    assert!(systemd.bus.as_ref().is_some_and(Bus::answers));
+    let Manager::Units(units) = soon(systemd.units(&desired)).await.unwrap() else { panic!() };
+    assert_eq!(units[&ssh::UNIT].active, Active::Inactive);
+}
+
+#[tokio::test]
+async fn a_connection_without_any_answer_is_given_up() {
+    let (mut bus, _server) = pair().await;
+    assert!(bus.look(&desired(&["ssh.service"])).now_or_never().is_none());
+    assert!(!bus.answers());
+}
+
+#[tokio::test]
+async fn a_journal_that_hangs_holds_up_neither_the_observation_nor_other_units() {
+    let (mut bus, _server) = pair().await;
+    let unit = ssh(&mut bus, &Limits::default()).await;
+    let flaps = Unit { active: Active::Active, restarts: 9, runs_for: 100, ..unit };
+    let names = desired(&["hangs.service", "ssh.service"]).into_keys();
+    let mut units = names.map(|name| (name, flaps.clone())).collect();
+    tokio::time::pause();
+    let explained = journal::explain(&mut units, async |name, unit| {
+        if *name != ssh::UNIT {
+            std::future::pending::<()>().await;
+        }
+        unit.lines = vec!["no host key".into()];
+    });
+    timeout(Duration::from_secs(15), explained).await.unwrap();
+    assert_eq!(units.remove(&ssh::UNIT).unwrap().lines, ["no host key"]);
+    assert!(units.values().all(Unit::is_troubled), "a unit with an unread journal is not well");
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use trilith_core::node::services::{Active, Limits, Unit, UnitName};
 use zbus::Connection;
 use zbus::zvariant::{OwnedObjectPath, OwnedValue, Type};
 
-use super::{journal, limits};
+use super::limits;
 
 /// A unit in one of the manager's lists (org.freedesktop.systemd1(5)).
 #[derive(Deserialize, Type)]
@@ -68,22 +68,7 @@ pub(super) async fn look(
         unit.runs_for = seconds_since(object.get(UNIT, "ActiveEnterTimestampMonotonic").await?);
     }
     unit.limits = limits::observe(&object, SERVICE, wanted).await?;
-    if unit.is_restarted_often() || unit.is_troubled() {
-        unit.since = journal::first_restart(name, unit.restarts).await;
-        unit.apart = apart(&unit);
-    }
-    if unit.is_troubled() {
-        unit.lines = journal::last_lines(name).await;
-    }
     Ok(unit)
-}
-
-/// The mean time between the restarts of a unit that runs, in seconds.
-fn apart(unit: &Unit) -> u64 {
-    let now = clock_gettime(ClockId::CLOCK_REALTIME).map_or(0, |now| now.tv_sec());
-    let now = u64::try_from(now).unwrap_or(0);
-    let since = unit.since.unwrap_or(now);
-    now.saturating_sub(since).saturating_sub(unit.runs_for) / u64::from(unit.restarts.max(1))
 }
 
 /// A unit's object on the bus.
