@@ -127,12 +127,12 @@ impl Database {
         } else {
             Server::Away("this node is not a coordinator".into())
         };
+        let absent = self.absent(desired, &server, &others).await;
         let (stale, unasked) = match spare.ask(self.accounts.stale(desired, &server)).await {
             Some(Ok(stale)) => (stale, None),
             Some(Err(error)) => (BTreeSet::new(), Some(chain(&error).to_string())),
             None => (BTreeSet::new(), Some("PostgreSQL did not answer in time".into())),
         };
-        let absent = self.absent(desired, &server, &others).await;
         // Without an answer no member is copied again; the next observation repeats the query.
         let oldest = if absent.is_empty() { None } else { spare.ask(self.accounts.oldest()).await };
         self.due = desired.members.contains_key(&me).then(|| Instant::now() + PERIOD);
