@@ -2,6 +2,7 @@
 //! the reason).
 
 use serde_json::{Value, json};
+use tracing::warn;
 use trilith_core::node::ceph::pools::answer::Reply;
 use trilith_core::node::ceph::pools::is_missed;
 
@@ -54,7 +55,10 @@ async fn spared_by(program: &str, user: &str, osds: &[u64]) -> Vec<u64> {
         return Vec::new();
     }
     let questions: Vec<Value> = osds.iter().copied().map(is_missed).collect();
-    let replies = ask_by(program, user, &questions).await.unwrap_or_default();
+    let replies = ask_by(program, user, &questions).await.unwrap_or_else(|error| {
+        warn!("cannot ask Ceph whether replaced OSDs are still needed: {}", chain(&error));
+        Vec::new()
+    });
     let spared = osds.iter().zip(replies).filter(|(_, reply)| matches!(reply, Reply::Answer(_)));
     spared.map(|(osd, _)| *osd).collect()
 }
