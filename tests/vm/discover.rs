@@ -1,8 +1,7 @@
 //! Tests the way from three blank servers to a cluster, as docs/install.md describes it. They boot
 //! from one medium that has no data of them, and nobody enters a MAC address.
 //!
-//! The cluster has one coordinator. Three emulated coordinators on two cores are too slow for the time limits of their
-//! services.
+//! The cluster has one coordinator, because three emulated ones overload two cores. `trio` tests those.
 
 use std::fs;
 use std::process::Command;
