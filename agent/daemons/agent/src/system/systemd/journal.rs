@@ -49,10 +49,18 @@ pub(super) async fn explain(
 
 /// Adds the times of the unit's restarts, and its last lines.
 pub(super) async fn read(name: &UnitName, unit: &mut Unit) {
-    unit.since = first_restart(name, unit.restarts).await;
-    unit.apart = apart(unit);
+    let entries = restarts(name, unit.restarts).await;
+    note_restarts(unit, entries.as_deref());
     if unit.is_troubled() {
         unit.lines = last_lines(name).await;
+    }
+}
+
+/// Adds the times of the unit's restarts from its `entries`. A journal that cannot be read changes nothing.
+fn note_restarts(unit: &mut Unit, entries: Option<&str>) {
+    if let Some(entries) = entries {
+        unit.since = earliest(entries);
+        unit.apart = apart(unit);
     }
 }
 
@@ -79,16 +87,16 @@ fn lines(text: &str) -> Vec<String> {
     text.lines().filter(|line| !line.trim().is_empty()).map(line).collect()
 }
 
-/// The time of the first restart in systemd's restart counter, in seconds since 1970-01-01 UTC. systemd drops its messages
-/// while the journal does not read them, as during a restart of journald. Then the second or third restart counts.
-async fn first_restart(unit: &UnitName, restarts: u32) -> Option<u64> {
-    if restarts == 0 {
-        return None;
+/// The entries about the first restarts in systemd's restart counter; `None` if the journal cannot be read. systemd drops its
+/// messages while the journal does not read them, as during a restart of journald. Then the second or third restart counts.
+async fn restarts(unit: &UnitName, count: u32) -> Option<String> {
+    if count == 0 {
+        return Some(String::new());
     }
     let about = format!("UNIT={unit}");
     let options = ["--quiet", "--output=json", "--lines=3", "--reverse", RESTART_SCHEDULED, &about];
     let args = [&options[..], &["N_RESTARTS=1", "N_RESTARTS=2", "N_RESTARTS=3"]].concat();
-    earliest(&exec::answer("journalctl", &args).await.ok()?)
+    exec::answer("journalctl", &args).await.ok()
 }
 
 #[derive(Deserialize)]
@@ -122,6 +130,19 @@ mod tests {
         let long = "x".repeat(999);
         let said = lines(&format!("one\n\n\u{1b}[31mred\u{1b}[0m\t\n{long}\n"));
         assert_eq!(said, ["one", "[31mred[0m", &long[..LONGEST]]);
+    }
+
+    #[test]
+    fn a_journal_that_cannot_be_read_does_not_end_the_flapping_of_a_unit() {
+        let flaps = |entries| {
+            let unit =
+                "{load: loaded, active: active, job: false, result: '', runs_for: 90, restarts: 5}";
+            let mut unit = Unit { apart: u64::MAX, ..serde_yaml::from_str(unit).unwrap() };
+            note_restarts(&mut unit, entries);
+            unit.is_troubled()
+        };
+        assert!(flaps(None));
+        assert!(!flaps(Some("")));
     }
 
     #[test]
