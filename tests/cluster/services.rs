@@ -34,12 +34,17 @@ fn says_nothing_of_it(status: &NodeStatus) -> bool {
 
 fn up() -> Result<Lab> {
     let lab = Lab::tied(&Spec { nodes: Some(1), ..Spec::sample()? })?;
+    start(&lab)?;
+    Ok(lab)
+}
+
+fn start(lab: &Lab) -> Result<()> {
     lab.start("n1")?;
     let node = lab.node("n1")?;
     node.wait_status("the SSH server runs", BOOT, |status| {
         says_nothing_of_it(status) && node.shell("systemctl is-active ssh.service").is_ok()
     })?;
-    Ok(lab)
+    Ok(())
 }
 
 fn since(moment: Duration) -> Result<Duration> {
@@ -173,4 +178,37 @@ fn a_unit_that_cannot_start_is_reported_and_retried_with_backoff() -> Result<()>
     node.shell(&format!("rm {bad}"))?;
     node.wait_status("it runs again", CALM, says_nothing_of_it)?;
     lab.down()
+}
+
+/// The lines of an earlier boot may be those of another release, and explain nothing.
+#[test]
+fn a_unit_that_fails_in_silence_is_not_explained_by_an_earlier_boot() -> Result<()> {
+    let lab = up()?;
+    let fails_with = |script: &str| -> Result<String> {
+        let node = lab.node("n1")?;
+        replace(&node, UNIT, script)?;
+        let failed = format!("{UNIT}: failed (exit-code)");
+        let status = node.wait_status("the failure is reported", SOON, |status| {
+            services(status).contains(&failed)
+        })?;
+        Ok(services(&status))
+    };
+    // The journal only knows the unit of a process that still runs.
+    let before = fails_with("echo an old reason; sleep 1; exit 1")?;
+    ensure!(before.contains("an old reason"), "{before}");
+    lab.kill("n1")?;
+    start(&lab)?;
+    let after = fails_with("exit 1")?;
+    ensure!(!after.contains("an old reason"), "{after}");
+    lab.down()
+}
+
+/// Kills a unit, which runs a script from then on until the next boot.
+fn replace(node: &Container<'_>, unit: &str, script: &str) -> Result<()> {
+    let folder = format!("/run/systemd/system/{unit}.d");
+    node.shell(&format!(
+        "mkdir -p {folder} && printf '[Service]\\nExecStart=\\nExecStart=sh -c \"{script}\"\\n' >{folder}/fault.conf \
+         && systemctl daemon-reload && systemctl kill --signal=KILL {unit}"
+    ))
+    .map(drop)
 }

@@ -15,6 +15,8 @@ use crate::system::exec;
 
 /// The number of lines.
 const LINES: &str = "--lines=5";
+/// Earlier boots explain nothing, and may have run another release.
+const BOOT: &str = "--boot=0";
 /// The maximum length of a line, in characters.
 const LONGEST: usize = 200;
 
@@ -75,7 +77,7 @@ fn apart(unit: &Unit) -> u64 {
 /// The last lines that the unit wrote. If the journal cannot be read, the error takes their place.
 async fn last_lines(unit: &UnitName) -> Vec<String> {
     let own = format!("_SYSTEMD_UNIT={unit}");
-    let said = exec::run("journalctl", &["--quiet", "--output=cat", LINES, &own]).await;
+    let said = exec::run("journalctl", &[BOOT, "--quiet", "--output=cat", LINES, &own]).await;
     match said {
         Ok(text) => lines(&text),
         Err(error) => vec![error.to_string()],
@@ -95,7 +97,7 @@ async fn restarts(unit: &UnitName, count: u32) -> Option<String> {
     }
     let about = format!("UNIT={unit}");
     let options = ["--quiet", "--output=json", "--lines=3", "--reverse", RESTART_SCHEDULED, &about];
-    let args = [&options[..], &["N_RESTARTS=1", "N_RESTARTS=2", "N_RESTARTS=3"]].concat();
+    let args = [&options[..], &[BOOT, "N_RESTARTS=1", "N_RESTARTS=2", "N_RESTARTS=3"]].concat();
     exec::answer("journalctl", &args).await.ok()
 }
 
