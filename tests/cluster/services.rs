@@ -203,6 +203,39 @@ fn a_unit_that_fails_in_silence_is_not_explained_by_an_earlier_boot() -> Result<
     lab.down()
 }
 
+/// systemd keeps the socket of libvirt open, but starts no unit during a shutdown. So a call gets no answer.
+#[test]
+fn a_node_that_shuts_down_waits_for_a_slow_libvirt_but_not_for_a_failed_one() -> Result<()> {
+    const LIBVIRT: &str = "libvirtd.service";
+    let lab = up()?;
+    let shutdown_after = |fault: &dyn Fn(&Container<'_>) -> Result<()>| -> Result<String> {
+        let node = lab.node("n1")?;
+        node.until("libvirt runs", BOOT, || {
+            ensure!(node.property("trilith-shutdown.service", "ActiveState")? == "active");
+            Ok(())
+        })?;
+        fault(&node)?;
+        lab.stop("n1")?;
+        start(&lab)?;
+        lab.node("n1")?.shell("journalctl --boot=-1 --unit=trilith-shutdown.service")
+    };
+    let log = shutdown_after(&|node| {
+        // A fixed time, longer than the wait for a libvirtd without a process.
+        let pid = node.main_pid(LIBVIRT)?;
+        let wake = format!("sh -c 'sleep 25; kill -CONT {pid}'");
+        node.shell(&format!("kill -STOP {pid}; systemd-run -p DefaultDependencies=no {wake}"))
+            .map(drop)
+    })?;
+    ensure!(log.contains("stopping the services") && !log.contains("libvirt"), "{log}");
+    let log = shutdown_after(&|node| {
+        replace(node, LIBVIRT, "exit 1")?;
+        // Without a connection that waits already, systemd would close each new one.
+        node.shell("! timeout 2 virsh list").map(drop)
+    })?;
+    ensure!(log.contains("libvirtd does not run"), "{log}");
+    lab.down()
+}
+
 /// Kills a unit, which runs a script from then on until the next boot.
 fn replace(node: &Container<'_>, unit: &str, script: &str) -> Result<()> {
     let folder = format!("/run/systemd/system/{unit}.d");

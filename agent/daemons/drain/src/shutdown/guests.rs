@@ -4,9 +4,11 @@
 //! main thread only keeps the time.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock, mpsc};
-use std::thread;
+use std::path::Path;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use anyhow::{Context as _, Result, ensure};
 use trilith_core::node::vms::live;
@@ -22,6 +24,11 @@ use super::{PERIOD, pause};
 
 /// The time limit for the list of VMs. A VM that ends holds it up until its TPM is stored.
 const LIST: Duration = Duration::from_mins(2);
+/// The time without a libvirtd after which none will answer. systemd keeps its socket open during a shutdown, but does not
+/// start it. One that has just been started writes [`PID_FILE`] among its first steps.
+const GONE: Duration = Duration::from_secs(15);
+/// The file with the process ID of libvirtd. It remains after a crash.
+const PID_FILE: &str = "/run/libvirtd.pid";
 /// Seconds after which a VM that was switched off is left to systemd.
 const CUT: u64 = 45;
 
@@ -53,8 +60,18 @@ impl Guests {
         };
         let (sender, answer) = mpsc::channel();
         thread::Builder::new().spawn(move || drop(sender.send(self.call(list))))?;
-        let answer = answer.recv_timeout(LIST).context("libvirt does not list the VMs")?;
-        answer.context("cannot list the VMs")
+        let (begin, mut seen) = (Instant::now(), Instant::now());
+        loop {
+            match answer.recv_timeout(PERIOD) {
+                Err(RecvTimeoutError::Timeout) => {}
+                answer => return answer?.context("cannot list the VMs"),
+            }
+            if libvirtd_runs() {
+                seen = Instant::now();
+            }
+            ensure!(seen.elapsed() < GONE, "libvirtd does not run: systemd ends the VMs, if any");
+            ensure!(begin.elapsed() < LIST, "libvirt does not list the VMs");
+        }
     }
 
     /// Returns when no VM is left, or waiting `is_futile`. `limits`: the seconds that VMs have, by their UUIDs.
@@ -131,6 +148,11 @@ impl Asked {
     fn is_late(&self, seconds: u64) -> bool {
         self.since.elapsed().as_secs() >= self.limit.saturating_add(seconds)
     }
+}
+
+/// Whether libvirtd has a process. Despite `ProtectProc=`, the group root sees those of other units.
+fn libvirtd_runs() -> bool {
+    fs::read_to_string(PID_FILE).is_ok_and(|pid| Path::new("/proc").join(pid.trim()).exists())
 }
 
 /// Asks a VM again and again, because one that is booting does not react. The power button comes first: a request through
