@@ -87,6 +87,7 @@ pub(crate) fn lost_way(world: &mut World) -> Result<()> {
                     .ip(&format!("link set up0-{id} nomaster"))
                     .and_then(|()| announced(world, 1))
             })?;
+            eprintln!("cut of node {id}: {lost} datagrams lost, silent for {gap:?}");
             world
                 .router
                 .ip(&format!("link set up0-{id} master up0"))

@@ -22,7 +22,7 @@ const RELOAD: &str =
 /// Datagrams that go to a VM and back every 10 ms.
 pub(crate) struct Flow(UdpSocket);
 
-/// The number of lost datagrams, and the longest time between two answers.
+/// The number of lost datagrams, and the longest time without an answer.
 pub(crate) type Loss = (usize, Duration);
 
 impl Flow {
@@ -46,20 +46,26 @@ impl Flow {
             (0..).take_while(pace).inspect(|_| drop(self.0.send(&[1]))).count()
         };
         let receive = || {
-            let answers = std::iter::from_fn(|| self.0.recv(&mut [0]).ok().map(|_| Instant::now()));
-            answers.collect::<Vec<_>>()
+            let tries =
+                std::iter::repeat_with(|| self.0.recv(&mut [0]).ok().map(|_| Instant::now()));
+            // Neither a long silence nor an ICMP error ends the measurement.
+            let goes_on = |it: &Option<Instant>| it.is_some() || !is_over.load(Ordering::Relaxed);
+            tries.take_while(goes_on).flatten().collect::<Vec<_>>()
         };
         thread::scope(|scope| {
+            let begin = Instant::now();
             let (sender, listener) = (scope.spawn(send), scope.spawn(receive));
             let done = work();
-            // A gap counts only with its end, and FRR changes entries a moment after the work.
+            // FRR changes entries a moment after the work.
             thread::sleep(SILENCE / 2);
             is_over.store(true, Ordering::Relaxed);
+            let end = Instant::now();
             let (count, times) = sender
                 .join()
                 .and_then(|it| Ok((it, listener.join()?)))
                 .map_err(|_| anyhow!("a thread has panicked"))?;
-            let gap = times.windows(2).map(|two| two[1] - two[0]).max().unwrap_or(Duration::MAX);
+            let all = [&[begin], &times[..], &[end]].concat();
+            let gap = all.windows(2).map(|two| two[1] - two[0]).max().unwrap_or(Duration::MAX);
             done.map(|()| (count.saturating_sub(times.len()), gap))
         })
     }
