@@ -9,8 +9,8 @@ use trilith_tests::quorums::{PATIENCE, nodes, zookeeper_report};
 
 use super::{FIRST, version};
 
-/// The default ciphers of 3.8 are all for TLS 1.2.
-const CIPHERS: &str = "[Service]\nEnvironment=\"JAVA_TOOL_OPTIONS=-Dzookeeper.ssl.ciphersuites=TLS_AES_256_GCM_SHA384 \
+/// The default ciphers of 3.8 are all for TLS 1.2. The lab has its own options in `JAVA_TOOL_OPTIONS`.
+const CIPHERS: &str = "[Service]\nEnvironment=\"JDK_JAVA_OPTIONS=-Dzookeeper.ssl.ciphersuites=TLS_AES_256_GCM_SHA384 \
                        -Dzookeeper.ssl.quorum.ciphersuites=TLS_AES_256_GCM_SHA384\"\n";
 
 /// Puts the older version into the root of the first release.
