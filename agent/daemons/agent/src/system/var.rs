@@ -91,17 +91,17 @@ fn entries(folder: &Path) -> Result<Vec<Entry>, VarError> {
         let Ok(name) = entry.file_name().into_string() else { continue };
         if !own {
             let changed = u64::try_from(about.mtime()).unwrap_or_default();
-            let in_use = belongs_to_a_running_vm(&name);
+            let in_use = belongs_to_a_running_vm(&name, Path::new(RUNNING));
             entries.push(Entry { name, bytes: bytes(&entry, &about), changed, in_use });
         }
     }
     Ok(entries)
 }
 
-/// Whether the file is `NAME.log`, or an older `NAME.log.N`, of a running VM.
-fn belongs_to_a_running_vm(log: &str) -> bool {
-    let vm = log.rsplit_once(".log").map(|(vm, _)| vm);
-    vm.is_some_and(|vm| Path::new(RUNNING).join(format!("{vm}.pid")).exists())
+/// Whether the file is `NAME.log` or `NAME.console.log` of a running VM, or an older one with a number behind that.
+fn belongs_to_a_running_vm(log: &str, running: &Path) -> bool {
+    let vm = log.rsplit_once(".log").map(|(vm, _)| vm.strip_suffix(".console").unwrap_or(vm));
+    vm.is_some_and(|vm| running.join(format!("{vm}.pid")).exists())
 }
 
 /// The space of an entry with its contents, in bytes. Holes in sparse files do not count.
@@ -138,6 +138,23 @@ impl Host<Var> for Space {
         tokio::select! {
             () = wake::at(self.again) => {}
             () = self.files.changed() => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn both_logs_of_a_running_vm_are_in_use() {
+        let running = tempfile::tempdir().unwrap();
+        fs::write(running.path().join("web.pid"), "").unwrap();
+        for log in ["web.log", "web.log.0", "web.console.log", "web.console.log.2"] {
+            assert!(belongs_to_a_running_vm(log, running.path()), "{log}");
+        }
+        for other in ["old.log", "old.console.log", "web2.console.log", "web", "web.core"] {
+            assert!(!belongs_to_a_running_vm(other, running.path()), "{other}");
         }
     }
 }
