@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::UdpSocket;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -34,7 +35,7 @@ impl Flow {
         Ok(Self(socket))
     }
 
-    /// Sends datagrams during some work, and for a second after it.
+    /// Sends datagrams during some work, and for a second after it. Fails if they do not return by then.
     pub(crate) fn during(&self, work: impl FnOnce() -> Result<()>) -> Result<Loss> {
         let is_over = AtomicBool::new(false);
         let send = || {
@@ -46,8 +47,11 @@ impl Flow {
             (0..).take_while(pace).inspect(|_| drop(self.0.send(&[1]))).count()
         };
         let receive = || {
-            let tries =
-                std::iter::repeat_with(|| self.0.recv(&mut [0]).ok().map(|_| Instant::now()));
+            let tries = std::iter::repeat_with(|| {
+                let mut answer = [0];
+                // A late answer to `new` is none of the flow.
+                (self.0.recv(&mut answer).is_ok() && answer == [1]).then(Instant::now)
+            });
             // Neither a long silence nor an ICMP error ends the measurement.
             let goes_on = |it: &Option<Instant>| it.is_some() || !is_over.load(Ordering::Relaxed);
             tries.take_while(goes_on).flatten().collect::<Vec<_>>()
@@ -55,7 +59,8 @@ impl Flow {
         thread::scope(|scope| {
             let begin = Instant::now();
             let (sender, listener) = (scope.spawn(send), scope.spawn(receive));
-            let done = work();
+            // After a panic, the scope would wait for both threads for ever.
+            let done = catch_unwind(AssertUnwindSafe(work));
             // FRR changes entries a moment after the work.
             thread::sleep(SILENCE / 2);
             is_over.store(true, Ordering::Relaxed);
@@ -64,9 +69,12 @@ impl Flow {
                 .join()
                 .and_then(|it| Ok((it, listener.join()?)))
                 .map_err(|_| anyhow!("a thread has panicked"))?;
+            done.unwrap_or_else(|panic| resume_unwind(panic))?;
+            let has_returned = times.last().is_some_and(|last| *last + SILENCE / 4 > end);
+            ensure!(has_returned, "the flow is still silent a second after the work");
             let all = [&[begin], &times[..], &[end]].concat();
             let gap = all.windows(2).map(|two| two[1] - two[0]).max().unwrap_or(Duration::MAX);
-            done.map(|()| (count.saturating_sub(times.len()), gap))
+            Ok((count.saturating_sub(times.len()), gap))
         })
     }
 }
