@@ -42,6 +42,8 @@ pub(crate) fn figures(table: &mut Table, rounds: usize) -> Result<()> {
 /// active again.
 fn killed(node: &Container<'_>, unit: &str) -> Result<(f64, f64)> {
     let old = node.main_pid(unit)?;
+    // Otherwise systemd waits longer after each round.
+    node.shell(&format!("systemctl reset-failed {unit}"))?;
     // The time comes from the node itself, immediately before the kill.
     let killed = node.shell(&format!("date +%s%6N && kill -9 {old}"))?;
     let killed = Duration::from_micros(killed.trim().parse().context("no time")?);
