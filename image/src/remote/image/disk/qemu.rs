@@ -141,7 +141,8 @@ impl Reader<'_> {
         let info: Value = serde_json::from_slice(&info.stdout)?;
         let is_encrypted = info["encrypted"].as_bool().unwrap_or_default();
         ensure!(!is_encrypted, "the disk is encrypted: convert it to one without encryption");
-        let done = run(&mut qemu(&["check", "--quiet", &name]))?;
+        // The qemu-img of Debian 12 has no long form of this option.
+        let done = run(&mut qemu(&["check", "-q", &name]))?;
         // 3: some blocks only waste space. 63: the format has no check.
         ensure!(matches!(done.status.code(), Some(0 | 3 | 63)), "{DAMAGED}: {}", reason(&done));
         let map = self.scratch.path();
