@@ -14,7 +14,7 @@ use trilith_core::lifecycle::disks::{Block, Facts};
 
 use crate::exec;
 
-/// How long udev may take to process a device.
+/// How long udev may be silent while a device is missing.
 pub const PATIENCE: Duration = Duration::from_mins(2);
 
 /// Access to the block devices of a machine.
@@ -154,12 +154,16 @@ impl Devices {
     /// data about devices, and on a slow machine it takes some time to process them again.
     ///
     /// # Errors
-    /// The last error of `look`, after [`PATIENCE`].
+    /// The last error of `look`, once udev has processed no device for [`PATIENCE`].
     pub fn once_seen<T>(&self, look: impl Fn(&Self) -> Result<T>) -> Result<T> {
-        let (news, end) = (News::listen(self)?, Instant::now() + PATIENCE);
+        self.seen_with(PATIENCE, look)
+    }
+
+    fn seen_with<T>(&self, patience: Duration, look: impl Fn(&Self) -> Result<T>) -> Result<T> {
+        let news = News::listen(self)?;
         loop {
             match look(self) {
-                Err(_) if news.wait_until(end)? => {}
+                Err(_) if news.wait_until(Instant::now() + patience)? => {}
                 found => return found,
             }
         }
@@ -334,5 +338,25 @@ mod tests {
         });
         assert_eq!(seen.unwrap().name, "loop0p3");
         udev.join().unwrap().unwrap();
+    }
+
+    #[test]
+    fn a_device_is_waited_for_as_long_as_udev_processes_others() {
+        let top = tempfile::tempdir().unwrap();
+        let (devices, patience) = (Devices::at(top.path()), Duration::from_secs(3));
+        fs::create_dir(&devices.udev).unwrap();
+        let last = |it: &Devices| word(&it.udev.join("b40")).context("not yet");
+        let process = |number: u32| {
+            // All devices together take longer than the patience.
+            #[expect(clippy::disallowed_methods, reason = "this is a slow udev")]
+            std::thread::sleep(patience / 30);
+            fs::write(devices.udev.join(format!("b{number}")), "").unwrap();
+        };
+        std::thread::scope(|scope| {
+            scope.spawn(|| (1..=40).for_each(process));
+            devices.seen_with(patience, last).unwrap();
+        });
+        let never = |it: &Devices| word(&it.udev.join("b41")).context("never");
+        assert!(devices.seen_with(patience / 30, never).is_err());
     }
 }
