@@ -188,7 +188,15 @@ fn a_boot_that_fails_the_health_check_is_recorded() -> Result<()> {
 
     // The name that the boot loader gives the UKI after two more tries.
     fs::rename(check.esp().join(TRIED), check.esp().join("EFI/Linux/trilith_2.0+0-3.efi"))?;
+    // The ESP cannot be read at first. The mirror and the updater need the report meanwhile.
+    fs::remove_file(check.folder.join("run/state.yaml"))?;
+    fs::write(check.esp().join("trilith"), "no folder")?;
     let old = check.run(&node, "1.0", None)?;
+    for _try in 1..=2 {
+        old.until("cannot check whether the release before this boot failed")?;
+    }
+    ensure!(check.said()?.contains("stand: old"), "{}", check.said()?);
+    fs::remove_file(check.esp().join("trilith"))?;
     old.until("2.0 has failed on this node: it did not pass the health check in time: agent: ")?;
     ensure!(old.ended_well()?);
     let failed = check.kept("failed.yaml");

@@ -149,6 +149,8 @@ fn fall_back(node: &mut Node<'_>, operator: &Operator, running: &Slim) -> Result
     eprintln!("{ended}");
     ensure!(node.console().since(mark).contains("Kernel panic"), "{bad} has not booted");
     ensure!(ended.systems.contains(&format!("{}+0-1.efi", bad.label())), "its try is not counted");
+    let log = node.ssh("journalctl -b -o short-monotonic -u trilith-health-check.service")?;
+    eprint!("{log}");
     let why = ended.why(&bad).context("the node does not know that the release has failed")?;
     ensure!(why == NO_REASON, "{why}");
     Ok(())

@@ -6,7 +6,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use anyhow::{Context as _, Result};
 use clap::{Args, Parser, Subcommand};
 use sd_notify::NotifyState;
+use tokio::time::sleep;
 use trilith_core::lifecycle::health_check::{BOOTED, Before, FOLDER, LIMIT, Parts, RUN, STATE};
+use trilith_core::types::backoff::Backoff;
 use trilith_core::types::names::RootHash;
 use trilith_core::types::status::trial::{TrialReport, TrialState};
 use trilith_core::types::version::Version;
@@ -16,6 +18,10 @@ use crate::agent;
 use crate::kept::{Kept, put};
 use crate::record::record;
 use crate::trial::{self, Trial};
+
+/// The first and the longest pause before a failed look at the release before this boot is repeated.
+const FIRST: Duration = Duration::from_secs(1);
+const LONGEST: Duration = Duration::from_mins(5);
 
 /// Health check of a new release: has the node rejoined what it was part of?
 #[derive(Debug, Parser)]
@@ -115,19 +121,31 @@ async fn remember(
 async fn check(places: &Places, stage: &Stage) -> Result<()> {
     let running = stage.running()?;
     let kept = Kept::new(places.state.clone());
-    // An incomplete list of failed releases must not prevent the health check of this boot.
-    if let Err(error) = look_back(&kept, stage, &running) {
-        eprintln!(
-            "trilith-health-check: cannot check whether the release before this boot failed: {error:#}"
-        );
-    }
+    // An incomplete list of failed releases must hold up neither the health check of this boot nor its report.
+    let has_looked = || {
+        let what = "trilith-health-check: cannot check whether the release before this boot failed";
+        look_back(&kept, stage, &running).inspect_err(|why| eprintln!("{what}: {why:#}")).is_ok()
+    };
+    let ready = || sd_notify::notify(&[NotifyState::Ready]).context("cannot notify systemd");
+    let mut is_complete = has_looked();
     if let Some(counted) = stage.counted()? {
         trial::run(Trial::new(places, stage, kept, running, counted)?).await?;
-    } else {
-        let said = TrialReport { version: running, stand: TrialState::Old, failed: kept.failed() };
-        put(&places.run.join(STATE), &said.text()?)?;
+        return ready();
     }
-    sd_notify::notify(&[NotifyState::Ready]).context("cannot notify systemd")
+    // Without its record, the rollout would wait for the failed release for ever.
+    let mut backoff = Backoff::new(FIRST, LONGEST);
+    loop {
+        let (version, failed) = (running.clone(), kept.failed());
+        let said = TrialReport { version, stand: TrialState::Old, failed };
+        put(&places.run.join(STATE), &said.text()?)?;
+        ready()?;
+        if is_complete {
+            return Ok(());
+        }
+        // No event tells when the ESP can be mounted, or `/var` has room.
+        sleep(backoff.next_pause()).await;
+        is_complete = has_looked();
+    }
 }
 
 fn look_back(kept: &Kept, stage: &Stage, running: &str) -> Result<()> {
