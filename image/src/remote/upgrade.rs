@@ -36,6 +36,9 @@ use crate::release::{RELEASES, channel};
 /// The word for the newest release in the cluster's channel, in place of a version.
 const LATEST: &str = "latest";
 
+/// The state that was printed last for the rollout and for each node, by name.
+type Shown = BTreeMap<String, String>;
+
 /// Upgrade all nodes to a release, one at a time, or show the rollout.
 ///
 /// A rollout copies the release to the free slot of every node. Then the nodes
@@ -165,14 +168,15 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
         return plan(&way.view()?, &said, is_used.then_some(&releases));
     }
     let shows_once = options.detach && said.is_none();
+    let mut shown = Shown::new();
     if let Some(said) = said {
         provide(&mut way, &said, &releases)?;
-        send(&mut way, &said)?;
+        send(&mut way, &said, &mut shown)?;
     }
     if shows_once {
-        show(&way.view()?, &mut BTreeMap::new())?;
+        show(&way.view()?, &mut shown)?;
     }
-    if options.detach { Ok(Exit::Ok) } else { follow(&mut way) }
+    if options.detach { Ok(Exit::Ok) } else { follow(&mut way, shown) }
 }
 
 /// Whether the nodes get their releases from the coordinators.
@@ -220,9 +224,15 @@ pub(crate) fn tell_fixes(
 }
 
 /// Sends a command to the cluster, and prints its result.
-fn send(way: &mut Way<'_>, said: &Command) -> Result<()> {
+fn send(way: &mut Way<'_>, said: &Command, shown: &mut Shown) -> Result<()> {
     let request: Request = serde_json::from_slice(&way.ask(|agent| agent.say(PATH, said))?)?;
-    config::print(&format!("rollout: {}\n", describe(&request)))
+    config::print(&accepted(&request, shown))
+}
+
+/// The line for a request that the cluster has accepted. Following the rollout does not repeat it.
+fn accepted(request: &Request, shown: &mut Shown) -> String {
+    shown.insert("rollout".into(), describe(request));
+    format!("rollout: {}\n", describe(request))
 }
 
 /// Adds what follows from the cluster file to an upgrade: the nodes to leave out, and the version that `latest` stands
@@ -369,8 +379,8 @@ fn describe(request: &Request) -> String {
 }
 
 /// Prints changes until the rollout is complete, has failed, or was paused or aborted.
-fn follow(way: &mut Way<'_>) -> Result<Exit> {
-    let (mut shown, mut major) = (BTreeMap::new(), None);
+fn follow(way: &mut Way<'_>, mut shown: Shown) -> Result<Exit> {
+    let mut major = None;
     let exit = way.watch(|view| {
         major = view.majors.under_way();
         if major.is_some() { Ok(Some(Exit::Ok)) } else { show(view, &mut shown) }
@@ -379,7 +389,7 @@ fn follow(way: &mut Way<'_>) -> Result<Exit> {
 }
 
 /// Prints what has changed since the last time. Returns the exit code if the rollout has ended.
-fn show(view: &View, shown: &mut BTreeMap<String, String>) -> Result<Option<Exit>> {
+fn show(view: &View, shown: &mut Shown) -> Result<Option<Exit>> {
     let (mut text, ended) = changes(view, shown);
     for service in Service::ALL.into_iter().filter(|_| ended.is_some()) {
         text.extend(majors::summary(view, service).map(|it| format!("{service}: {it}\n")));
@@ -388,7 +398,7 @@ fn show(view: &View, shown: &mut BTreeMap<String, String>) -> Result<Option<Exit
     Ok(ended)
 }
 
-fn changes(view: &View, shown: &mut BTreeMap<String, String>) -> (String, Option<Exit>) {
+fn changes(view: &View, shown: &mut Shown) -> (String, Option<Exit>) {
     let Some(request) = &view.request else {
         return ("there is no rollout\n".into(), Some(Exit::Ok));
     };
@@ -460,5 +470,10 @@ mod tests {
         assert_eq!(changes(&view, &mut shown), (expected.into(), Some(Exit::Ok)));
         view.nodes.values_mut().for_each(|member| member.silent = None);
         assert_eq!(changes(&view, &mut shown).0, "n1: has not reported yet\n");
+
+        let mut shown = Shown::new();
+        let first = accepted(view.request.as_ref().unwrap(), &mut shown);
+        assert_eq!(first, "rollout: the upgrade to 2 is paused (admin:alice)\n");
+        assert!(changes(&view, &mut shown).0.starts_with("n1: "));
     }
 }

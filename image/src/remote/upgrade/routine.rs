@@ -4,7 +4,7 @@ mod plan; // the decisions
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
@@ -21,7 +21,7 @@ use trilith_core::types::version::Version;
 
 use self::plan::{Course, Facts};
 use super::upload::{Upload, recover};
-use super::{Options, Way};
+use super::{Options, Shown, Way};
 use crate::build::{self, Successor};
 use crate::cluster::{Cluster, config, operator};
 use crate::exit::{self, Exit};
@@ -115,9 +115,9 @@ pub(super) fn run(
         publisher,
         facts,
     };
-    let mut fixes = None;
+    let (mut fixes, mut shown) = (None, Shown::new());
     let started = routine.prepare(course, &mut fixes).and_then(|outcome| {
-        start(&mut way, (update, releases), &outcome, without.clone()).map(|()| outcome)
+        start(&mut way, (update, releases), &outcome, without.clone(), &mut shown).map(|()| outcome)
     });
     // Only now, so that fixes raise no alert while they are being built.
     if let Some(fixes) = &fixes {
@@ -127,7 +127,7 @@ pub(super) fn run(
         Outcome::Done(exit) => Ok(exit),
         Outcome::UnderWay(_) if options.detach => show(&view),
         Outcome::Ready(_) if options.detach => Ok(Exit::Ok),
-        Outcome::UnderWay(_) | Outcome::Ready(_) => super::follow(&mut way),
+        Outcome::UnderWay(_) | Outcome::Ready(_) => super::follow(&mut way, shown),
     }
 }
 
@@ -154,6 +154,7 @@ fn start(
     (update, releases): (&Update, &Path),
     outcome: &Outcome,
     without: BTreeSet<NodeId>,
+    shown: &mut Shown,
 ) -> Result<()> {
     let (Outcome::UnderWay(version) | Outcome::Ready(version)) = outcome else { return Ok(()) };
     let view = way.outlast(Way::view)?;
@@ -165,7 +166,7 @@ fn start(
     let said = Command::Upgrade { version: version.clone(), again: false, without };
     super::plan(&view, &said, Some(releases))?;
     way.outlast(|way| upload.send(way))?;
-    way.outlast(|way| match super::send(way, &said) {
+    way.outlast(|way| match super::send(way, &said, shown) {
         // If only the answer was lost, the cluster refuses the repeated command.
         Err(error) if !plan::has_begun(&view, &way.view()?, version) => Err(error),
         _ => Ok(()),
@@ -174,7 +175,7 @@ fn start(
 
 /// Shows an unfinished rollout once. One that lasts too long is an error, because no newer fixes are installed meanwhile.
 fn show(view: &View) -> Result<Exit> {
-    let exit = super::show(view, &mut BTreeMap::new())?;
+    let exit = super::show(view, &mut Shown::new())?;
     let since = view.request.as_ref().map_or(0, |it| it.at).cast_signed();
     let days = jiff::Timestamp::now().as_second().saturating_sub(since) / DAY;
     ensure!(

@@ -48,7 +48,7 @@ impl<'a> Way<'a> {
     }
 
     /// Repeats a step while the coordinators cannot answer, until it has made no progress for [`PATIENCE`].
-    pub(super) fn outlast<T>(&mut self, step: impl Fn(&mut Self) -> Result<T>) -> Result<T> {
+    pub(super) fn outlast<T>(&mut self, mut step: impl FnMut(&mut Self) -> Result<T>) -> Result<T> {
         self.advance();
         let mut is_first = true;
         loop {
