@@ -13,6 +13,7 @@ use crate::namespace::Namespace;
 use crate::world::{World, until};
 
 fn report(what: &str, mut times: Vec<Duration>) {
+    eprintln!("{what}, in their order: {times:.0?}");
     times.sort();
     eprintln!(
         "figure: {what}: median {:?}, worst {:?} of {}",
