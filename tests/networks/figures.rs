@@ -2,6 +2,7 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
@@ -25,6 +26,8 @@ fn report(what: &str, mut times: Vec<Duration>) {
 
 /// From the record of a port to the first answer from another node.
 pub(crate) fn new_port(world: &mut World) -> Result<()> {
+    // The first routes of the new BGP sessions would delay the first port.
+    Flow::new(&world.vms["a"].os, &world.vms["c"])?;
     let mut times = Vec::new();
     for number in 0..10 {
         let vm = format!("new{number}");
@@ -83,10 +86,10 @@ pub(crate) fn lost_way(world: &mut World) -> Result<()> {
                 Ok(())
             })?;
             let (lost, gap) = flow.during(|| {
-                world
-                    .router
-                    .ip(&format!("link set up0-{id} nomaster"))
-                    .and_then(|()| announced(world, 1))
+                world.router.ip(&format!("link set up0-{id} nomaster"))?;
+                // The programs that look at the routes would take the processor from the nodes.
+                thread::sleep(Duration::from_millis(1500));
+                announced(world, 1)
             })?;
             eprintln!("cut of node {id}: {lost} datagrams lost, silent for {gap:?}");
             world
@@ -113,7 +116,7 @@ fn connect(from: &Namespace, to: &Namespace, address: &str) -> Result<[TcpStream
 fn pour([from, to]: &[TcpStream; 2]) -> Result<f64> {
     let (begin, mut from, mut to) = (Instant::now(), from, to);
     let (sent, mut received) = (vec![1; 128 << 10], vec![0; 128 << 10]);
-    std::thread::scope(|scope| {
+    thread::scope(|scope| {
         scope.spawn(move || (0..256).try_for_each(|_| from.write_all(&sent)));
         (0..256).try_for_each(|_| to.read_exact(&mut received))
     })?;
