@@ -154,16 +154,22 @@ impl Devices {
     /// data about devices, and on a slow machine it takes some time to process them again.
     ///
     /// # Errors
-    /// The last error of `look`, once udev has processed no device for [`PATIENCE`].
+    /// The last error of `look`, once udev has added no device for [`PATIENCE`].
     pub fn once_seen<T>(&self, look: impl Fn(&Self) -> Result<T>) -> Result<T> {
         self.seen_with(PATIENCE, look)
     }
 
     fn seen_with<T>(&self, patience: Duration, look: impl Fn(&Self) -> Result<T>) -> Result<T> {
         let news = News::listen(self)?;
+        let (mut most, mut end) = (0, Instant::now() + patience);
         loop {
+            // A device that changes or returns all the time is no progress.
+            let known = fs::read_dir(&self.udev).map_or(0, Iterator::count);
+            if known > most {
+                (most, end) = (known, Instant::now() + patience);
+            }
             match look(self) {
-                Err(_) if news.wait_until(Instant::now() + patience)? => {}
+                Err(_) if Instant::now() < end && news.wait_until(end)? => {}
                 found => return found,
             }
         }
@@ -358,5 +364,14 @@ mod tests {
         });
         let never = |it: &Devices| word(&it.udev.join("b41")).context("never");
         assert!(devices.seen_with(patience / 30, never).is_err());
+
+        // A device that changes all the time is no progress.
+        let changes = std::cell::Cell::new(0);
+        let flapping = |it: &Devices| {
+            process(1);
+            changes.set(changes.get() + 1);
+            if changes.get() < 40 { never(it) } else { last(it) }
+        };
+        assert!(devices.seen_with(patience / 10, flapping).is_err());
     }
 }
