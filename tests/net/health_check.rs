@@ -215,3 +215,47 @@ fn a_boot_that_fails_the_health_check_is_recorded() -> Result<()> {
     ensure!(text.contains("2.0 has failed on this node ("), "{text}");
     agent.stop()
 }
+
+/// Prepares the boot after the last try of 2.0, in which the ESP cannot be listed.
+fn fallen_back(node: &Node) -> Result<(HealthCheck, Agent)> {
+    let (check, agent) = (HealthCheck::new(node)?, converged(node)?);
+    check.booted()?;
+    check.remember(node, LONG)?;
+    fs::rename(check.esp().join(TRIED), check.esp().join("EFI/Linux/trilith_2.0+0-3.efi"))?;
+    fs::write(check.esp().join("trilith"), "no folder")?;
+    Ok((check, agent))
+}
+
+/// The updater writes its record before it replaces the UKI that has used up its tries.
+#[test]
+fn the_record_of_the_next_trial_is_not_taken_for_that_of_the_last() -> Result<()> {
+    let _network = Network::isolate()?;
+    let node = Node::new()?;
+    let (check, agent) = fallen_back(&node)?;
+    let old = check.run(&node, "1.0", None)?;
+    old.until("cannot check whether the release before this boot failed")?;
+    check.remember(&node, LONG)?;
+    fs::remove_file(check.esp().join("trilith"))?;
+    ensure!(old.ended_well()?);
+    ensure!(!check.kept("before.yaml").is_empty(), "the next trial has lost its record");
+    agent.stop()
+}
+
+/// After a downgrade, the release to fall back to has a boot counter as well.
+#[test]
+fn a_fallback_that_is_on_trial_records_the_failed_release() -> Result<()> {
+    let _network = Network::isolate()?;
+    let node = Node::new()?;
+    let (check, agent) = fallen_back(&node)?;
+    let counted = "EFI/Linux/trilith_3.0+0-2.efi";
+    fs::write(check.esp().join(counted), counted)?;
+    // The host has been running for longer than the default limit, so the first verdict must be the last.
+    let fallback = check.run(&node, "3.0", Some(counted))?;
+    fallback.until("trial: 3.0 has passed the health check in this boot")?;
+    fs::remove_file(check.esp().join("trilith"))?;
+    ensure!(fallback.ended_well()?);
+    ensure!(check.kept("failed.yaml").contains("version: '2.0'"), "2.0 is not recorded");
+    let said = check.said()?;
+    ensure!(said.contains("stand: proven") && said.contains("version: '2.0'"), "{said}");
+    agent.stop()
+}

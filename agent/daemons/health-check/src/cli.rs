@@ -15,13 +15,15 @@ use trilith_core::types::version::Version;
 use trilith_disks::trial as esp;
 
 use crate::agent;
-use crate::kept::{Kept, put};
+use crate::kept::{Held, Kept, put};
 use crate::record::record;
 use crate::trial::{self, Trial};
 
 /// The first and the longest pause before a failed look at the release before this boot is repeated.
 const FIRST: Duration = Duration::from_secs(1);
 const LONGEST: Duration = Duration::from_mins(5);
+/// The time that systemd grants for such a look, which waits for udev, in microseconds.
+const LOOK: u32 = 900_000_000;
 
 /// Health check of a new release: has the node rejoined what it was part of?
 #[derive(Debug, Parser)]
@@ -121,22 +123,29 @@ async fn remember(
 async fn check(places: &Places, stage: &Stage) -> Result<()> {
     let running = stage.running()?;
     let kept = Kept::new(places.state.clone());
+    // Most boots follow no trial of another release: then the ESP need not be read.
+    let other =
+        kept.hold().filter(|_| kept.before().is_some_and(|it| it.version.as_str() != running));
     // An incomplete list of failed releases must hold up neither the health check of this boot nor its report.
     let has_looked = || {
         let what = "trilith-health-check: cannot check whether the release before this boot failed";
-        look_back(&kept, stage, &running).inspect_err(|why| eprintln!("{what}: {why:#}")).is_ok()
+        let looked = other.as_ref().map_or(Ok(()), |it| look_back(&kept, it, stage, &running));
+        looked.inspect_err(|why| eprintln!("{what}: {why:#}")).is_ok()
     };
     let ready = || sd_notify::notify(&[NotifyState::Ready]).context("cannot notify systemd");
-    let mut is_complete = has_looked();
+    let (mut is_complete, mut stand) = (has_looked(), TrialState::Old);
     if let Some(counted) = stage.counted()? {
-        trial::run(Trial::new(places, stage, kept, running, counted)?).await?;
-        return ready();
+        trial::run(Trial::new(places, stage, &kept, running.clone(), counted)?).await?;
+        if is_complete {
+            return ready();
+        }
+        stand = TrialState::Proven;
     }
     // Without its record, the rollout would wait for the failed release for ever.
     let mut backoff = Backoff::new(FIRST, LONGEST);
     loop {
         let (version, failed) = (running.clone(), kept.failed());
-        let said = TrialReport { version, stand: TrialState::Old, failed };
+        let said = TrialReport { version, stand: stand.clone(), failed };
         put(&places.run.join(STATE), &said.text()?)?;
         ready()?;
         if is_complete {
@@ -148,15 +157,14 @@ async fn check(places: &Places, stage: &Stage) -> Result<()> {
     }
 }
 
-fn look_back(kept: &Kept, stage: &Stage, running: &str) -> Result<()> {
-    // Most boots follow no trial of another release: then the ESP need not be read.
-    if kept.before().is_none_or(|before| before.version.as_str() == running) {
-        return Ok(());
-    }
+fn look_back(kept: &Kept, held: &Held, stage: &Stage, running: &str) -> Result<()> {
+    // This fails outside of a unit.
+    let _ = sd_notify::notify(&[NotifyState::ExtendTimeoutUsec(LOOK)]);
     let systems = stage.with_esp(esp::all)?;
     // The time is only shown, so a wrong clock does no harm.
     let at = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
-    record(kept, running, &systems, at)
+    // The updater writes the record of the next trial before it replaces a UKI that has used up its tries.
+    kept.while_current(held, || record(kept, running, &systems, at))
 }
 
 impl Stage {

@@ -3,6 +3,7 @@
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
@@ -12,6 +13,9 @@ use trilith_core::types::version::Version;
 
 /// The folder of the files.
 pub(crate) struct Kept(PathBuf);
+
+/// One record from before an upgrade. That of the next trial can have the same content.
+pub(crate) struct Held(File);
 
 impl Kept {
     /// Uses this folder, which the first write creates.
@@ -26,8 +30,31 @@ impl Kept {
 
     /// Stores the record from before the upgrade, and removes the failure reason of an earlier trial.
     pub(crate) fn remember(&self, before: &Before) -> Result<()> {
+        let _lock = self.lock()?;
         self.forget(WHY)?;
         put(&self.0.join(BEFORE), &before.text()?)
+    }
+
+    /// Holds the present record from before the upgrade, if there is one.
+    pub(crate) fn hold(&self) -> Option<Held> {
+        File::open(self.0.join(BEFORE)).ok().map(Held)
+    }
+
+    /// Does this work unless the record has been replaced or removed. A new record waits for its end.
+    pub(crate) fn while_current(
+        &self,
+        held: &Held,
+        work: impl FnOnce() -> Result<()>,
+    ) -> Result<()> {
+        let _lock = self.lock()?;
+        let links = held.0.metadata().with_context(|| format!("cannot read {BEFORE}"))?.nlink();
+        if links == 0 { Ok(()) } else { work() }
+    }
+
+    fn lock(&self) -> Result<File> {
+        let folder = fs::create_dir_all(&self.0).and_then(|()| File::open(&self.0));
+        let locked = folder.and_then(|folder| folder.lock().map(|()| folder));
+        locked.with_context(|| format!("cannot lock {}", self.0.display()))
     }
 
     /// Returns the failure reason from the last trial boot. `None`: there is none, or it cannot be read, which is

@@ -30,7 +30,7 @@ const ALIVE: u32 = 180_000_000;
 pub(crate) struct Trial<'a> {
     places: &'a Places,
     stage: &'a Stage,
-    kept: Kept,
+    kept: &'a Kept,
     /// The running release.
     running: String,
     /// The path of its system on the ESP.
@@ -46,7 +46,7 @@ impl<'a> Trial<'a> {
     pub(crate) fn new(
         places: &'a Places,
         stage: &'a Stage,
-        kept: Kept,
+        kept: &'a Kept,
         running: String,
         counted: String,
     ) -> Result<Self> {
@@ -133,7 +133,10 @@ impl<'a> Trial<'a> {
 
     /// Removes the files of the trial and reports that the release has passed.
     fn proven(&self) {
-        complain(self.kept.forgive(&self.before.version).and_then(|()| self.kept.close()));
+        // The record of another release stays until its failure is listed.
+        let is_foreign = self.kept.before().is_some_and(|it| it.version != self.before.version);
+        let close = |()| if is_foreign { Ok(()) } else { self.kept.close() };
+        complain(self.kept.forgive(&self.before.version).and_then(close));
         self.say(TrialState::Proven);
     }
 }
