@@ -13,6 +13,10 @@ use anyhow::{Context as _, Result, ensure};
 use nix::sys::signal::Signal;
 use nix::time::{ClockId, clock_gettime};
 use serde_json::Value;
+use trilith_core::lifecycle::health_check::LIMIT;
+use trilith_core::types::status::trial::{
+    FailedList, Spent, TrialFailure, TrialReport, TrialState, Verdict,
+};
 use trilith_tests::artifact::program;
 use trilith_tests::command::run;
 use trilith_tests::network::Network;
@@ -249,12 +253,25 @@ fn a_fallback_that_is_on_trial_records_the_failed_release() -> Result<()> {
     let (check, agent) = fallen_back(&node)?;
     let counted = "EFI/Linux/trilith_3.0+0-2.efi";
     fs::write(check.esp().join(counted), counted)?;
-    // The host has been running for longer than the default limit, so the first verdict must be the last.
+    let why =
+        TrialFailure { version: "2.0".parse()?, root: None, why: "no OSD".into(), over: true };
+    fs::write(check.folder.join("state/why.yaml"), why.text()?)?;
+    // The host may have been running for longer than the limit, so that time must not count.
+    let (mut spent, verdict) = (Spent::new(), Verdict::Inconclusive { reason: String::new() });
+    spent.hear(Duration::ZERO, &verdict);
+    let stand = TrialState::Trial { number: 2, limit: LIMIT, spent, verdict };
+    let paused = TrialReport { version: "3.0".into(), stand, failed: FailedList::default() };
+    fs::write(check.folder.join("run/state.yaml"), paused.text()?)?;
+    fs::remove_file(check.folder.join("run/booted"))?;
+
     let fallback = check.run(&node, "3.0", Some(counted))?;
+    fallback.until("trial: 3.0, try 2: not proven yet")?;
+    check.booted()?;
     fallback.until("trial: 3.0 has passed the health check in this boot")?;
     fs::remove_file(check.esp().join("trilith"))?;
     ensure!(fallback.ended_well()?);
-    ensure!(check.kept("failed.yaml").contains("version: '2.0'"), "2.0 is not recorded");
+    let failed = check.kept("failed.yaml");
+    ensure!(failed.contains("version: '2.0'") && failed.contains("no OSD"), "{failed}");
     let said = check.said()?;
     ensure!(said.contains("stand: proven") && said.contains("version: '2.0'"), "{said}");
     agent.stop()

@@ -135,7 +135,8 @@ async fn check(places: &Places, stage: &Stage) -> Result<()> {
     let ready = || sd_notify::notify(&[NotifyState::Ready]).context("cannot notify systemd");
     let (mut is_complete, mut stand) = (has_looked(), TrialState::Old);
     if let Some(counted) = stage.counted()? {
-        trial::run(Trial::new(places, stage, &kept, running.clone(), counted)?).await?;
+        let trial = Trial::new(places, stage, &kept, running.clone(), counted)?;
+        trial::run(trial.sparing_files(!is_complete)).await?;
         if is_complete {
             return ready();
         }

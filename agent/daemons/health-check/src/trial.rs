@@ -39,6 +39,7 @@ pub(crate) struct Trial<'a> {
     number: u32,
     before: Before,
     spent: Spent,
+    spares_files: bool,
 }
 
 impl<'a> Trial<'a> {
@@ -62,7 +63,22 @@ impl<'a> Trial<'a> {
         let name = name.file_name().and_then(|it| it.to_str()).unwrap_or_default();
         let number = Name::of(name).and_then(|name| name.tries).map_or(0, |it| it.done);
         let spent = spent(places).unwrap_or_default();
-        Ok(Self { places, stage, kept, running, counted, number, before, spent })
+        Ok(Self {
+            places,
+            stage,
+            kept,
+            running,
+            counted,
+            number,
+            before,
+            spent,
+            spares_files: false,
+        })
+    }
+
+    /// With `true`, leaves the files in `/var` to the trial before this boot, whose result is not known yet.
+    pub(crate) fn sparing_files(self, spares_files: bool) -> Self {
+        Self { spares_files, ..self }
     }
 
     fn limit(&self) -> Duration {
@@ -120,6 +136,9 @@ impl<'a> Trial<'a> {
 
     /// Records the failure reason for the next boot. A full `/var` must not stop the health check.
     fn leave(&self, verdict: &Verdict, over: bool) {
+        if self.spares_files {
+            return;
+        }
         let command_line = std::fs::read_to_string("/proc/cmdline").unwrap_or_default();
         let root = RootHash::of_command_line(&command_line);
         let version = self.before.version.clone();
@@ -133,9 +152,7 @@ impl<'a> Trial<'a> {
 
     /// Removes the files of the trial and reports that the release has passed.
     fn proven(&self) {
-        // The record of another release stays until its failure is listed.
-        let is_foreign = self.kept.before().is_some_and(|it| it.version != self.before.version);
-        let close = |()| if is_foreign { Ok(()) } else { self.kept.close() };
+        let close = |()| if self.spares_files { Ok(()) } else { self.kept.close() };
         complain(self.kept.forgive(&self.before.version).and_then(close));
         self.say(TrialState::Proven);
     }
