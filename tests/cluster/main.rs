@@ -25,6 +25,7 @@ mod layouts; // rings, racks, rented servers and IPv6 alone
 mod machines; // VMs: running, migrating, monitored
 mod monitoring; // the overview, metrics, history and alerts
 mod operators; // an operator's access to nodes
+mod overload; // logins at a busy ZooKeeper
 mod promises; // the main promises, on one cluster
 mod quorum; // quorums: forming, joining, losing nodes
 mod replicas; // replication between two clusters

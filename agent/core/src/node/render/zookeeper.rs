@@ -80,6 +80,8 @@ reconfigEnabled=false
 standaloneEnabled=false
 admin.enableServer=false
 4lw.commands.whitelist=srvr,mntr
+# At this limit, ZooKeeper 3.9 can misread a login and log a part of it. Each server gets only a share of the limit.
+globalOutstandingLimit=100000
 
 # Closing a TLS connection to a failed machine takes 10 s, which would delay the next election.
 learner.closeSocketAsync=true
