@@ -82,8 +82,8 @@ impl Entry {
     }
 }
 
-/// The number of entries in one request. A session sends one request at a time: with 1000 open ones (`globalOutstandingLimit`), a
-/// server stops reading from its clients, whose sessions can then expire.
+/// The number of entries for which a session waits at a time: in one request, or for access lists in one request each. So 1000 nodes stay
+/// below `globalOutstandingLimit`, at which a server stops reading from its clients, whose sessions can then expire.
 pub(crate) const AT_ONCE: usize = 64;
 
 /// Reads entries; `None` for each that does not exist.

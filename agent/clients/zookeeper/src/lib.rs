@@ -246,7 +246,9 @@ impl Store {
         let pairs: Vec<_> = acl(old).into_iter().zip(acl(new)).collect();
         let mut level = vec![tree.to_owned()];
         while !level.is_empty() {
-            level = access::replace(self.session(), &level, &pairs).await?;
+            for some in std::mem::take(&mut level).chunks(entry::AT_ONCE) {
+                level.extend(access::replace(self.session(), some, &pairs).await?);
+            }
         }
         Ok(())
     }

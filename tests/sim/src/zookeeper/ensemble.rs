@@ -45,6 +45,8 @@ pub(super) struct Ensemble {
     pub(super) connections: i64,
     pub(super) requests: u64,
     pub(super) syncs: u64,
+    /// The most requests that one session has had open.
+    pub(super) most_open: usize,
     pub(super) size: usize,
     pub(super) losses: f64,
     pub(super) lags: BTreeMap<NodeId, Duration>,

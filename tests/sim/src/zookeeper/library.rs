@@ -129,6 +129,7 @@ impl Library {
             is_closing |= matches!(request, Request::Close);
             wire.output.send(request);
             self.open.push_back(caller);
+            with(|it| it.most_open = it.most_open.max(self.open.len()));
             sent = Instant::now();
         }
     }

@@ -75,6 +75,26 @@ fn model_passes_the_contract_with_one_server_and_with_three() {
 }
 
 #[test]
+fn new_password_reaches_a_large_folder_with_few_open_requests() {
+    run(4, async || {
+        let store = connect(&all()).await;
+        create(&store, "/many", false).await.unwrap();
+        let paths: Vec<_> = (0..300).map(|number| format!("/many/{number}")).collect();
+        for path in &paths {
+            create(&store, path, false).await.unwrap();
+        }
+        let [old, new] = ["secret", "new"]
+            .map(|it| [Access::Account { name: "test".into(), password: it.into(), write: true }]);
+        store.replace_access("/many", &old, &new).await.unwrap();
+        let accounts = vec![("test".to_owned(), "new".to_owned())];
+        let store = Store::connect(&Options { accounts, ..options(&all()) }).await.unwrap();
+        assert_eq!(store.access_lists(&paths).await.unwrap().iter().flatten().count(), 300);
+        // One of them can be a ping.
+        assert!((64..=65).contains(&with(|it| it.most_open)));
+    });
+}
+
+#[test]
 fn session_and_copy_outlast_a_leader_without_power() {
     run(4, async || {
         let store = connect(&all()).await;
