@@ -79,7 +79,8 @@ fn new_password_reaches_a_large_folder_with_few_open_requests() {
     run(4, async || {
         let store = connect(&all()).await;
         create(&store, "/many", false).await.unwrap();
-        let paths: Vec<_> = (0..300).map(|number| format!("/many/{number}")).collect();
+        let paths: Vec<_> =
+            (0..150).flat_map(|it| [format!("/many/{it}"), format!("/many/{it}/child")]).collect();
         for path in &paths {
             create(&store, path, false).await.unwrap();
         }
