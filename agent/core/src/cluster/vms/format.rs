@@ -19,6 +19,7 @@
 //! | 12 | the choice of hardware, any Ethernet address, unfiltered ports, protection, released memory, generations, operations with single disks, temporary snapshots, clones of snapshots, ECDSA keys, changes of UEFI variables, gateways of shares |
 //! | 13 | nothing. Nodes that know it accept the sign-ins of people |
 //! | 14 | `confined`, which new VMs get once all nodes have kept such a release, rollbacks to snapshots with attached volumes, cards outside of load balancers. Nodes that know it ask before they roll volumes back. Tokens and people have an `origin`, and peers `inviters` and `boots`, which older releases skip, as they do the entry `counters/rights`. Backups of `_state` have `users` and `peers`, which they skip as well. A replica has this format only while it has `kept`, and the inventory of a target only while it has `kit_problem`. Readings of the UPS have `flaws` and `full_runtime`, which older releases skip too. Nodes that know it keep to the entry `cpus`, refuse VMs without KVM, and report `without_kvm`, `missing_features`, `deficit` and `findings` |
+//! | 15 | Nodes that know it report `writes` for a VM that shuts down |
 
 use std::collections::BTreeMap;
 
@@ -28,7 +29,7 @@ use crate::types::names::{NodeId, NodeName, SshKey};
 use crate::types::vms::{CARD_PREFIX, Disk, Nic, Spec, is_default};
 
 /// The newest format that this release knows.
-pub const NEWEST: u16 = FOURTEENTH;
+pub const NEWEST: u16 = FIFTEENTH;
 /// The format that adds the trash, among others.
 pub const SECOND: u16 = 2;
 /// The format that adds volumes.
@@ -53,8 +54,10 @@ pub const ELEVENTH: u16 = 11;
 pub const TWELFTH: u16 = 12;
 /// The format of the nodes that know people and their sign-ins.
 pub const THIRTEENTH: u16 = 13;
-/// The format of release 0.4.
+/// The first format of release 0.4.
 pub const FOURTEENTH: u16 = 14;
+/// The second format of release 0.4.
+pub const FIFTEENTH: u16 = 15;
 
 /// The lowest format that can hold a record.
 pub fn least(vm: &Vm) -> u16 {
