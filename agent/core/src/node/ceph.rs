@@ -32,6 +32,7 @@ pub mod keys; // the keys in the monitors' store
 pub mod osds; // OSDs on the disks of a node
 pub mod pools; // pools, clients and health of the whole cluster
 pub mod rebuild; // OSDs that have lost all monitors
+pub mod space; // the free space after the loss of a disk or a node
 pub mod survivors; // the monitors that are removed without a quorum
 #[cfg(test)]
 mod tests;
