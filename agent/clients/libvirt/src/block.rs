@@ -60,3 +60,12 @@ pub fn percent(vm: &Domain, disk: &str) -> Result<u8, Error> {
 fn text(text: &str) -> CString {
     CString::new(text).unwrap_or_default()
 }
+
+/// The number of write requests to all disks of a running VM.
+///
+/// # Errors
+/// The VM does not run, or QEMU does not answer.
+pub fn writes(vm: &Domain) -> Result<u64, Error> {
+    // The empty name selects the sum.
+    Ok(vm.get_block_stats("")?.wr_req.cast_unsigned())
+}

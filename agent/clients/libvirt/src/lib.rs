@@ -15,7 +15,7 @@ use virt::secret::Secret;
 use virt::sys;
 use zeroize::{Zeroize as _, Zeroizing};
 
-pub mod block; // copies a disk of a running VM
+pub mod block; // the disks of a running VM
 pub mod guest; // the guest agent in a VM
 pub mod job; // the progress of a migration
 pub mod limits; // limits of a running VM

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::vms::decision::NodeView;
 use super::vms::format::NEWEST;
 use super::vms::moves::{Moving, requested};
-use super::vms::{NodeVms, Vm, Volumes, placement};
+use super::vms::{NodeVms, Vm, Volumes, placement, stops};
 use crate::types::names::{NodeId, NodeName, VmId};
 use crate::types::vms::{Ended, Orders, Power, RunState, SHUTDOWN_TIMEOUT, Seen};
 
@@ -212,6 +212,7 @@ pub fn advise(me: NodeId, is_upgraded: bool, cluster: Cluster<'_>) -> Advice {
         .iter()
         .filter(|it| running(it) > 0)
         .map(|it| (it.name.clone(), (running(it), it.moving.values().map(|it| it.percent).sum())));
+    let longest = |vm: &Vm| stops::allowance(vm.spec.shutdown_seconds(), true);
     Advice {
         moving: vms.values().chain(&planned).filter(leaves).count(),
         is_awaited: vms.values().any(|vm| {
@@ -219,7 +220,7 @@ pub fn advise(me: NodeId, is_upgraded: bool, cluster: Cluster<'_>) -> Advice {
         }),
         busy: busy.collect(),
         others_copy: stopping.iter().copied().any(copies),
-        longest: vms.values().map(|vm| vm.spec.shutdown_seconds()).fold(SHUTDOWN_TIMEOUT, u64::max),
+        longest: vms.values().map(longest).fold(SHUTDOWN_TIMEOUT, u64::max),
         more_may_follow: (!is_upgraded || !stopping.is_empty())
             && staying.iter().any(|it| running(it) > 0),
     }

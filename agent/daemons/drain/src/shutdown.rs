@@ -18,6 +18,7 @@ use crate::tell::ProgressReporter;
 use guests::Guests;
 
 mod guests; // shuts VMs down through libvirt
+mod progress; // the delivery of a request, and the writes of its VM
 mod qemu; // the same without libvirtd
 
 /// The keeper's mark of a fenced node. Its VMs cannot write to their disks any more.

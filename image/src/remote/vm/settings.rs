@@ -76,7 +76,7 @@ pub(crate) struct Settings {
     #[arg(long, value_name = "SWITCH", value_parser = switch())]
     ha: Option<bool>,
     /// Time that the OS has for a shutdown before the power is cut, such as 10m
-    /// [default for new VMs: 90s]
+    /// [default for new VMs: 90s after its last write to a disk, and 30m at most]
     #[arg(long, value_name = "TIME", value_parser = timeout)]
     shutdown_timeout: Option<u64>,
     /// Whether a move may slow down a VM that changes its memory faster than the

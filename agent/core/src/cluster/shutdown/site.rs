@@ -16,7 +16,7 @@ use super::wait::STALLED;
 use crate::cluster::records::{Key, Refusal, Snapshot, Transaction, Versioned};
 use crate::cluster::vms::decision::{NodeView, View, last_started, restarted};
 use crate::cluster::vms::format::NEWEST;
-use crate::cluster::vms::{NodeVms, Vm};
+use crate::cluster::vms::{NodeVms, Vm, stops};
 use crate::config::cluster_file::availability::Policy;
 use crate::types::names::{NodeId, NodeName, VmName};
 use crate::types::vms::Power;
@@ -235,6 +235,7 @@ pub fn next(record: Option<&Shutdown>, facts: Facts<'_>) -> Option<Shutdown> {
 }
 
 /// The records of the VMs whose turn it is to shut down. One that the battery would not outlast does not wait for its turn.
+/// One that writes beyond its time is switched off when the nodes need the rest of the battery.
 pub fn requests(record: Option<&Shutdown>, facts: Facts<'_>) -> Vec<Vm> {
     let Some(record) = record.filter(|it| it.phase == Phase::Vms) else { return Vec::new() };
     let is_stalled = facts.is_stalled(record);
@@ -247,7 +248,9 @@ pub fn requests(record: Option<&Shutdown>, facts: Facts<'_>) -> Vec<Vm> {
         let is_pressed = facts.runtime().is_some_and(|it| it <= vm.spec.shutdown_seconds() + NODES);
         is_stalled || is_pressed || !facts.answers(vm) || turn.contains(&vm.id)
     };
-    facts.running().filter(|vm| vm.power == Power::On).filter(is_due).map(restarted).collect()
+    let asked = facts.running().filter(|vm| vm.power == Power::On).filter(is_due).map(restarted);
+    let overdue = facts.running().filter(|vm| facts.endangers_nodes(vm));
+    asked.chain(overdue.map(|vm| Vm { power: Power::Cut, ..vm.clone() })).collect()
 }
 
 /// The seconds for the shutdown of these VMs and of the nodes. Each class takes the longest time of its VMs.
@@ -319,7 +322,20 @@ impl<'a> Facts<'a> {
     /// The seconds for which the end of a VM is awaited.
     fn patience(self, vm: &Vm) -> u64 {
         let silent = self.policy.fence_after.as_duration().as_secs();
-        vm.spec.shutdown_seconds() + if self.answers(vm) { STALLED } else { silent }
+        let limit = vm.spec.shutdown_seconds();
+        if self.answers(vm) {
+            stops::allowance(limit, stops::is_writing(vm, self.view)) + STALLED
+        } else {
+            limit + silent
+        }
+    }
+
+    /// Whether a VM has used up its time, and the battery has only the time of the nodes left.
+    fn endangers_nodes(self, vm: &Vm) -> bool {
+        let stop = vm.history.stop.as_ref().filter(|_| vm.power == Power::Off);
+        let time = stop.and_then(|stop| stop.since.zip(stop.limit));
+        time.is_some_and(|(since, limit)| self.age(since) >= limit)
+            && self.runtime().is_some_and(|runtime| runtime <= NODES)
     }
 
     /// Whether no VM has been asked or has ended for longer than any may take.

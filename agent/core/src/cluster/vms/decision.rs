@@ -13,7 +13,7 @@ use utoipa::ToSchema;
 
 use super::format::{self, NEWEST};
 use super::targets::{self, Targets};
-use super::{NodeVms, PURGED, Place, Start, Vm, Volumes, disks, moves, snapshots, volume};
+use super::{NodeVms, PURGED, Place, Start, Vm, Volumes, disks, moves, snapshots, stops, volume};
 use crate::cluster::fencing::Fence;
 use crate::types::backoff::Backoff;
 use crate::types::names::{NodeId, VmId};
@@ -239,7 +239,7 @@ pub fn orders(vms: &BTreeMap<VmId, Vm>, node: NodeId, boot: &str, hidden: Featur
 /// The record with the request to shut the VM down and to start it again.
 #[must_use]
 pub fn restarted(vm: &Vm) -> Vm {
-    super::stops::requested(vm, None, true)
+    stops::requested(vm, None, true)
 }
 
 /// The record after the volumes were created.
@@ -361,13 +361,14 @@ fn under_way(vm: &Vm, view: &View) -> Vm {
         next.power = Power::Cut;
     }
     if next.power == Power::Off {
-        next.history.stop.get_or_insert_with(|| super::stops::new(vm, None));
+        next.history.stop.get_or_insert_with(|| stops::new(vm, None));
     }
-    if let Some(stop) = next.history.stop.as_mut().filter(|_| super::stops::is_counting(vm, view)) {
+    if let Some(stop) = next.history.stop.as_mut().filter(|_| stops::is_counting(vm, view)) {
         // After a step back of the clock, the time begins again.
         let since = stop.since.map_or(now, |since| since.min(now));
         stop.since = Some(since);
-        let (waited, limit) = (now.saturating_sub(since), stop.limit);
+        let waited = now.saturating_sub(since);
+        let limit = stop.limit.map(|limit| stops::allowance(limit, stops::is_writing(vm, view)));
         // A short limit of the request does not make the OS faster.
         let longest = limit.unwrap_or(PATIENCE).max(vm.spec.shutdown_seconds());
         match next.power {

@@ -1,4 +1,7 @@
 //! The time that an OS has for its shutdown. It counts from the moment at which the request has reached the VM.
+//!
+//! The default time limits only the silence of the guest: while it writes to its disks, as a database or an OS update does,
+//! it keeps its power for up to [`WHILE_WRITING`]. Any other time is a fixed limit.
 
 use std::ops::RangeInclusive;
 
@@ -6,10 +9,13 @@ use super::Vm;
 use super::api::Fault;
 use super::decision::{Stop, View};
 use super::format::NINTH;
-use crate::types::vms::{Power, RunState};
+use crate::types::vms::{Power, RunState, SHUTDOWN_TIMEOUT, Seen};
 
 /// The permitted times for a shutdown, in seconds.
 pub const TIMEOUTS: RangeInclusive<u64> = 1..=86_400;
+
+/// The seconds that a guest with the default time has while it writes. One that ignores the request may write for ever.
+pub const WHILE_WRITING: u64 = 30 * 60;
 
 /// The number of failed requests after which the time runs without a delivery.
 const TRIES: u8 = 4;
@@ -33,6 +39,43 @@ impl Delivery {
     pub fn is_over(self) -> bool {
         self.has_arrived || self.failures >= TRIES
     }
+}
+
+/// The writes of a guest that was asked to shut down. Times are seconds since the first request, which counts as a write.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Writes {
+    count: Option<u64>,
+    changed_at: u64,
+}
+
+impl Writes {
+    /// Notes QEMU's number of write requests to all disks.
+    pub fn follow(&mut self, count: u64, now: u64) {
+        if self.count.replace(count) != Some(count) {
+            self.changed_at = now;
+        }
+    }
+
+    /// Whether the guest has written within the default time.
+    pub fn are_recent(self, now: u64) -> bool {
+        now.saturating_sub(self.changed_at) < SHUTDOWN_TIMEOUT
+    }
+}
+
+/// The seconds after which a guest with this `limit` loses its power.
+pub fn allowance(limit: u64, is_writing: bool) -> u64 {
+    if is_writing && limit == SHUTDOWN_TIMEOUT { WHILE_WRITING } else { limit }
+}
+
+/// Whether the node of a VM reports that the guest shuts down and [writes](Writes::are_recent).
+pub(crate) fn is_writing(vm: &Vm, view: &View) -> bool {
+    seen(vm, view).is_some_and(|seen| seen.live.writes)
+}
+
+/// The report about the present start of a VM.
+fn seen<'a>(vm: &Vm, view: &'a View) -> Option<&'a Seen> {
+    let report = view.nodes.get(&vm.place.node)?.report.as_ref()?;
+    report.vms.get(&vm.id).filter(|seen| seen.start == vm.place.starts)
 }
 
 /// The fault of a time for a shutdown, at this place of a request.
@@ -69,7 +112,7 @@ pub(crate) fn new(vm: &Vm, timeout: Option<u64>) -> Stop {
 /// QEMU has paused. The time of a withdrawn request runs once the node no longer repeats it.
 pub(super) fn is_counting(vm: &Vm, view: &View) -> bool {
     let report = view.nodes.get(&vm.place.node).and_then(|node| node.report.as_ref());
-    let seen = report.and_then(|it| it.vms.get(&vm.id)).filter(|it| it.start == vm.place.starts);
+    let seen = seen(vm, view);
     if vm.power == Power::On {
         return !seen.is_some_and(|seen| seen.live.asked);
     }
@@ -83,12 +126,18 @@ mod tests {
     use super::*;
     use crate::cluster::vms::decision::tests::{node, started, view};
     use crate::cluster::vms::decision::{Step, next, restarted};
+    use crate::types::vms::live::Live;
 
     /// The record after the controller's step at this time.
     fn after(vm: &Vm, asked: bool, now: u64) -> Vm {
+        after_report(vm, Live { asked, ..Live::default() }, now)
+    }
+
+    fn after_report(vm: &Vm, live: Live, now: u64) -> Vm {
         let (id, mut node) = node(1, "boot1", Some(RunState::Running));
         let report = node.report.as_mut().unwrap();
-        (report.format, report.vms.get_mut(&vm.id).unwrap().live.asked) = (NINTH, asked);
+        report.format = NINTH;
+        report.vms.get_mut(&vm.id).unwrap().live = live;
         match next(&View { now, ..view(vm, [(id, node)]) }).pop() {
             Some(Step::Write(vm)) => *vm,
             _ => vm.clone(),
@@ -107,6 +156,31 @@ mod tests {
             let power = |waited: u64| after(&vm, true, 5000 + waited).power;
             assert_eq!([limit - 1, limit].map(power), [Power::Off, Power::Cut]);
         }
+    }
+
+    #[test]
+    fn a_guest_that_writes_outlasts_only_the_default_time() {
+        for (timeout, writes, limit) in [
+            (None, true, WHILE_WRITING),
+            (None, false, 90),
+            (Some(60), true, 60),
+            (Some(600), true, 600),
+        ] {
+            let vm = after(&requested(&started(Power::On), timeout, false), true, 1000);
+            let live = Live { asked: true, writes, ..Live::default() };
+            let power = |waited: u64| after_report(&vm, live.clone(), 1000 + waited).power;
+            assert_eq!([limit - 1, limit].map(power), [Power::Off, Power::Cut], "{timeout:?}");
+        }
+    }
+
+    #[test]
+    fn writes_are_recent_until_their_number_has_stayed_for_the_default_time() {
+        let mut writes = Writes::default();
+        assert_eq!([89, 90].map(|now| writes.are_recent(now)), [true, false]);
+        for (count, now) in [(7, 0), (8, 200), (8, 280)] {
+            writes.follow(count, now);
+        }
+        assert_eq!([289, 290].map(|now| writes.are_recent(now)), [true, false]);
     }
 
     #[test]

@@ -96,6 +96,7 @@ pub enum Phase {
 /// Details of a running VM.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct Live {
     /// The requests that were carried out.
     #[serde(skip_serializing_if = "is_default")]
@@ -116,6 +117,9 @@ pub struct Live {
     /// Whether it should be off, and the request to shut down has reached it or keeps failing.
     #[serde(skip_serializing_if = "is_default")]
     pub asked: bool,
+    /// Whether it should be off, and has written to a disk in the last 90 seconds.
+    #[serde(skip_serializing_if = "is_default")]
+    pub writes: bool,
     /// The IDs of the attached volumes that QEMU has open.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<String>)]

@@ -40,6 +40,7 @@ mod guests; // the addresses of VMs
 mod link; // the name of the upstream link in definitions of VMs
 mod live; // changes of running VMs
 mod mirror; // copies of disks
+mod writes; // the writes of VMs that shut down
 
 /// The agent's notes about starts, in JSON. They are in memory, because they are valid for one boot.
 const STARTS: &str = "/run/trilith/vms.json";
@@ -85,6 +86,7 @@ pub(crate) struct OrderedVms {
     recent: BTreeMap<VmId, (Recent, Instant)>,
     guests: Guests,
     gauges: mirror::Gauges,
+    writes: writes::Counters,
 }
 
 /// A failed observation or step.
@@ -112,6 +114,7 @@ impl OrderedVms {
             shutdowns: Calls::new(address(), worker.news()),
             freezes: Calls::new(address(), worker.news()),
             gauges: mirror::Gauges::new(Calls::new(address(), worker.news())),
+            writes: writes::Counters::new(Calls::new(address(), worker.news())),
             worker,
             late: LateSteps::default(),
             files: Watched::default(),
@@ -132,6 +135,8 @@ impl OrderedVms {
         let mut found = self.domains().await?;
         if let Some(found) = &mut found {
             self.follow_shutdowns(orders.as_ref(), found);
+            let states = found.states.iter_mut();
+            self.writes.follow(states.filter(|(vm, _)| self.asked.contains_key(*vm)))?;
         }
         let stranded = found.as_ref().map_or_default(|found| found.stranded.clone());
         let (domains, hardware) = found.map(|found| (found.states, found.hardware)).unzip();

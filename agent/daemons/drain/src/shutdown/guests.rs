@@ -5,23 +5,25 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use trilith_core::cluster::vms::stops::allowance;
 use trilith_core::node::vms::live;
 use trilith_core::node::vms::orders::AGAIN;
 use trilith_core::types::vms::SHUTDOWN_TIMEOUT;
-use trilith_libvirt::abort_job;
+use trilith_libvirt::{abort_job, block};
 use virt::connect::Connect;
 use virt::domain::Domain;
 use virt::error::{Error, clear_error_callback};
 use virt::sys;
 
+use super::progress::Progress;
 use super::qemu::{self, Qemu};
 use super::{PERIOD, pause};
 
@@ -32,8 +34,8 @@ const LIST: Duration = Duration::from_mins(2);
 const GONE: Duration = Duration::from_secs(15);
 /// The file with the process ID of libvirtd. It remains after a crash.
 const PID_FILE: &str = "run/libvirtd.pid";
-/// Seconds after which a VM that was switched off is left to systemd.
-const CUT: u64 = 45;
+/// The time after which a VM that was switched off is left to systemd.
+const CUT: Duration = Duration::from_secs(45);
 
 /// The VMs of a node.
 pub(super) struct Guests {
@@ -60,11 +62,11 @@ struct Asked {
     name: String,
     /// The beginning of its time: the first attempt to ask it, and then the delivery.
     since: Instant,
-    /// The moment at which the first request has reached it.
-    delivered: Arc<OnceLock<Instant>>,
-    /// The seconds that it has.
+    progress: Arc<Progress>,
+    /// The seconds that it has, unless it writes.
     limit: u64,
-    is_cut: bool,
+    /// The moment at which it was switched off.
+    cut_at: Option<Instant>,
     /// The request to its QEMU, if libvirtd is lost.
     qemu: Option<qemu::Request>,
 }
@@ -168,11 +170,12 @@ impl Guests {
             if asked.is_empty() {
                 break;
             }
-            if asked.values().all(|vm| vm.is_cut && vm.is_late(CUT)) {
+            if asked.values().all(|vm| vm.cut_at.is_some_and(|at| at.elapsed() >= CUT)) {
                 bail!("cannot switch {} VMs off: systemd ends them", asked.len());
             }
-            for (id, vm) in asked.iter_mut().filter(|(_, vm)| !vm.is_cut && vm.is_late(0)) {
-                eprintln!("{} has not shut down within {} s: switching it off", vm.name, vm.limit);
+            for (id, vm) in asked.iter_mut().filter(|(_, vm)| vm.is_due(Instant::now())) {
+                let waited = vm.since.elapsed().as_secs();
+                eprintln!("{} has not shut down within {waited} s: switching it off", vm.name);
                 self.switch_off(id, vm)?;
             }
             pause(PERIOD);
@@ -181,7 +184,7 @@ impl Guests {
     }
 
     fn switch_off(&self, id: &str, vm: &mut Asked) -> Result<()> {
-        vm.is_cut = true;
+        vm.cut_at = Some(Instant::now());
         let Some(request) = &vm.qemu else { return self.change(id.into(), Domain::destroy) };
         request.switch_off();
         Ok(())
@@ -203,10 +206,10 @@ impl Guests {
         }
         eprintln!("asking {} to shut down within {limit} s", guest.name);
         let mut vm = Asked::new(guest.name, limit, Instant::now());
-        let delivered = Arc::clone(&vm.delivered);
+        let progress = Arc::clone(&vm.progress);
         match guest.qemu {
-            Some(qemu) => vm.qemu = Some(qemu.shut_down(delivered)?),
-            None => self.change(id.into(), move |domain| keep_asking(domain, &delivered))?,
+            Some(qemu) => vm.qemu = Some(qemu.shut_down(progress)?),
+            None => self.change(id.into(), move |domain| keep_asking(domain, &progress))?,
         }
         Ok(vm)
     }
@@ -233,32 +236,37 @@ fn call<T>(address: &str, call: impl FnOnce(&Connect) -> Result<T, Error>) -> Re
 
 impl Asked {
     fn new(name: String, limit: u64, since: Instant) -> Self {
-        Self { name, since, delivered: Arc::default(), limit, is_cut: false, qemu: None }
+        let progress = Arc::new(Progress::new(since));
+        Self { name, since, progress, limit, cut_at: None, qemu: None }
     }
 
     /// Updates its time. A VM that is still arriving gets the request late, and its `limit` only with its record.
     fn follow(&mut self, limit: Option<u64>) {
-        if !self.is_cut {
-            self.since = self.delivered.get().copied().unwrap_or(self.since);
+        if self.cut_at.is_none() {
+            self.since = self.progress.delivered.get().copied().unwrap_or(self.since);
             self.limit = limit.unwrap_or(self.limit);
         }
     }
 
-    /// Whether its time has been over for this number of seconds.
-    fn is_late(&self, seconds: u64) -> bool {
-        self.since.elapsed().as_secs() >= self.limit.saturating_add(seconds)
+    /// Whether it must be switched off now.
+    fn is_due(&self, now: Instant) -> bool {
+        let allowed = allowance(self.limit, self.progress.is_writing(now));
+        self.cut_at.is_none() && now.duration_since(self.since).as_secs() >= allowed
     }
 }
 
 /// Asks a VM again and again, because one that is booting does not react. The power button comes first: a request through
 /// the guest agent occupies one of libvirt's few workers until the VM is off.
-fn keep_asking(vm: &Domain, delivered: &OnceLock<Instant>) -> Result<(), Error> {
+fn keep_asking(vm: &Domain, progress: &Progress) -> Result<(), Error> {
     let ways = [sys::VIR_DOMAIN_SHUTDOWN_ACPI_POWER_BTN, sys::VIR_DOMAIN_SHUTDOWN_DEFAULT];
     let mut last = String::new();
     for way in ways.into_iter().cycle() {
+        if let Ok(count) = block::writes(vm) {
+            progress.count_writes(count, Instant::now());
+        }
         match ask(vm, way) {
             Ok(true) => {
-                delivered.get_or_init(Instant::now);
+                progress.delivered.get_or_init(Instant::now);
                 pause(Duration::from_secs(AGAIN));
             }
             _ if !vm.is_active()? => break,

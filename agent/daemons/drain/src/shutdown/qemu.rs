@@ -6,8 +6,8 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
@@ -15,6 +15,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::{Value, json};
 use trilith_core::node::vms::orders::AGAIN;
 
+use super::progress::Progress;
 use super::{PERIOD, pause};
 
 /// The folder with libvirt's state file of each running VM.
@@ -58,20 +59,20 @@ pub(super) fn running(root: &Path) -> Vec<Qemu> {
 }
 
 impl Qemu {
-    /// Begins to ask the guest, and ends QEMU once the guest is off. `delivered` gets the time of the first request.
-    pub(super) fn shut_down(self, delivered: Arc<OnceLock<Instant>>) -> Result<Request> {
+    /// Begins to ask the guest, and ends QEMU once the guest is off.
+    pub(super) fn shut_down(self, progress: Arc<Progress>) -> Result<Request> {
         let is_cut = Arc::new(AtomicBool::new(false));
         let request = Request { is_cut: Arc::clone(&is_cut) };
-        let work = move || self.keep_trying(&delivered, &is_cut);
+        let work = move || self.keep_trying(&progress, &is_cut);
         thread::Builder::new().spawn(work).context("cannot start a thread for a VM")?;
         Ok(request)
     }
 
     /// Connects again after each failure, until the [`Request`] is dropped.
-    fn keep_trying(&self, delivered: &OnceLock<Instant>, is_cut: &Arc<AtomicBool>) {
+    fn keep_trying(&self, progress: &Progress, is_cut: &Arc<AtomicBool>) {
         let mut last = String::new();
         while Arc::strong_count(is_cut) > 1
-            && let Err(error) = self.keep_asking(delivered, is_cut)
+            && let Err(error) = self.keep_asking(progress, is_cut)
         {
             if error.to_string() != last {
                 last = error.to_string();
@@ -83,7 +84,7 @@ impl Qemu {
 
     /// Presses the power button again and again, because a guest that is booting does not react. A paused VM stays paused: it
     /// may run on another node.
-    fn keep_asking(&self, delivered: &OnceLock<Instant>, is_cut: &AtomicBool) -> Result<()> {
+    fn keep_asking(&self, progress: &Progress, is_cut: &AtomicBool) -> Result<()> {
         let mut monitor = Monitor(BufReader::new(UnixStream::connect(&self.monitor)?));
         monitor.execute("qmp_capabilities")?;
         let mut next_press = Instant::now();
@@ -93,7 +94,8 @@ impl Qemu {
                 Some("suspended") => _ = monitor.execute("system_wakeup")?,
                 Some("running") if Instant::now() >= next_press => {
                     monitor.execute("system_powerdown")?;
-                    delivered.get_or_init(Instant::now);
+                    progress.delivered.get_or_init(Instant::now);
+                    progress.count_writes(monitor.writes()?, Instant::now());
                     next_press = Instant::now() + Duration::from_secs(AGAIN);
                 }
                 _ => {}
@@ -114,6 +116,13 @@ impl Request {
 }
 
 impl Monitor {
+    /// The number of write requests to all disks.
+    fn writes(&mut self) -> Result<u64> {
+        let answer = self.execute("query-blockstats")?;
+        let disks = answer.as_array().into_iter().flatten();
+        Ok(disks.filter_map(|disk| disk["stats"]["wr_operations"].as_u64()).sum())
+    }
+
     /// Runs a command, and returns its result. QEMU's greeting and its events are skipped.
     fn execute(&mut self, command: &str) -> Result<Value> {
         self.0.get_mut().write_all(format!("{}\n", json!({"execute": command})).as_bytes())?;

@@ -115,7 +115,7 @@ fn state(vm: &Vm, view: &VmView, queues: &Queues) -> Option<Difference> {
             .history
             .stop
             .as_ref()
-            .map_or(vm.spec.shutdown_seconds(), |it| it.limit.unwrap_or(HOUR)),
+            .map_or(vm.spec.shutdown_seconds(), |_| view.timeout.unwrap_or(HOUR)),
         ViewState::Deleting if !is_started => disk_time(vm),
         ViewState::Preparing if vm.rolls_back() => disk_time(vm),
         ViewState::Starting if !is_started => CLASS,

@@ -196,6 +196,22 @@ fn the_shutdown_begins_when_the_battery_is_just_enough_and_then_skips_the_order(
 }
 
 #[test]
+fn a_vm_that_writes_on_is_switched_off_when_the_nodes_need_the_battery() {
+    let mut site = Site::new(&[(9, &[])]);
+    site.supply(Supply::Battery, Some(200));
+    assert_eq!(site.after(0).1, "v0");
+    site.view.vms.values_mut().next().unwrap().history.stop.as_mut().unwrap().since = Some(1000);
+    for (waited, runtime, power) in
+        [(89, NODES, Power::Off), (90, NODES + 1, Power::Off), (90, NODES, Power::Cut)]
+    {
+        let mut site = site.clone();
+        site.supply(Supply::Battery, Some(runtime));
+        site.after(waited);
+        assert_eq!(site.view.vms.values().next().unwrap().power, power, "{waited} {runtime}");
+    }
+}
+
+#[test]
 fn nodes_go_off_only_when_the_ups_will_switch_them_on_again() {
     let mut site = Site::new(&[]);
     site.supply(Supply::Critical, None).can_cycle = false;

@@ -6,6 +6,7 @@ use super::{MoveView, ViewState, VmView};
 use crate::cluster::records::Table;
 use crate::cluster::vms::moves::Moving;
 use crate::cluster::vms::snapshots::schedule;
+use crate::cluster::vms::stops;
 use crate::cluster::vms::targets::is_denied;
 use crate::cluster::vms::{NodeVms, Vm, Volumes};
 use crate::types::names::{NodeId, NodeName, VmId, sha256_hex};
@@ -58,6 +59,8 @@ impl VmView {
         let runs = record.place.start.is_some() && record.power == Power::On;
         let refused = live.and_then(|live| refusal(record, live));
         let releases = refused.is_none() && record.attached.iter().any(|it| it.leaving);
+        let limit = record.history.stop.as_ref().and_then(|it| it.limit).filter(|_| !runs);
+        let is_writing = live.is_some_and(|live| live.writes);
         let mut view = Self {
             id: record.id.clone(),
             name: record.name.clone(),
@@ -69,7 +72,7 @@ impl VmView {
             spec: record.spec.clone(),
             volumes: record.attached.iter().map(|it| it.name.clone()).collect(),
             power: record.power,
-            timeout: record.history.stop.as_ref().and_then(|it| it.limit).filter(|_| !runs),
+            timeout: limit.map(|limit| stops::allowance(limit, is_writing)),
             moving: moving(record, nodes),
             rollback: None,
             created: record.created,
@@ -99,6 +102,11 @@ impl VmView {
         self.node.as_ref().filter(|_| !matches!(self.state, ViewState::Off | ViewState::Deleting))
     }
 
+    /// Whether its shutdown has more than the default time, because of its writes.
+    fn is_still_writing(&self) -> bool {
+        self.timeout == Some(stops::WHILE_WRITING) && self.spec.shutdown_timeout.is_none()
+    }
+
     /// Describes the state and the progress, such as `running on n1, moves to n2: 40 %`.
     pub fn step(&self) -> String {
         let node = self.present_node().map_or_default(|node| format!(" on {node}"));
@@ -107,6 +115,9 @@ impl VmView {
                 format!(", moves to {to}: {percent} %")
             }
             Some(MoveView { to, percent: None }) => format!(", will move to {to}"),
+            None if self.is_still_writing() => {
+                ", waits for its OS (`trilith vm stop --now` cuts the power)".to_owned()
+            }
             None if self.changing => ", is being changed".to_owned(),
             None => self.rollback.map_or_default(|it| format!(", restores a snapshot: {it} %")),
         };

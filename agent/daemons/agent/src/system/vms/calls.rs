@@ -74,6 +74,11 @@ impl Calls {
         ended
     }
 
+    /// The number of calls that are not collected.
+    pub(super) fn count(&self) -> usize {
+        self.open.len()
+    }
+
     /// The time since the beginning of a VM's call; `None`: it has none that is not collected.
     pub(super) fn age(&self, vm: &VmId) -> Option<Duration> {
         self.open.get(vm).map(|(since, _)| since.elapsed())

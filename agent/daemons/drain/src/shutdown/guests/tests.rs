@@ -70,9 +70,24 @@ fn a_vm_that_arrives_gets_its_own_time_from_the_delivery() {
     let mut vm = Asked::new("web1".into(), SHUTDOWN_TIMEOUT, listed);
     vm.follow(None);
     assert_eq!((vm.since, vm.limit), (listed, SHUTDOWN_TIMEOUT), "it may never be reached");
-    vm.delivered.set(delivered).unwrap();
+    vm.progress.delivered.set(delivered).unwrap();
     for limit in [Some(600), None] {
         vm.follow(limit);
         assert_eq!((vm.since, vm.limit), (delivered, 600));
     }
+}
+
+#[test]
+fn a_vm_keeps_its_power_until_it_has_not_written_for_the_default_time() {
+    let asked = Instant::now();
+    let at = |seconds: u64| asked + Duration::from_secs(seconds);
+    let [usual, fixed] = [SHUTDOWN_TIMEOUT, 100].map(|limit| Asked::new("db".into(), limit, asked));
+    assert_eq!([89, 90].map(|it| usual.is_due(at(it))), [false, true]);
+    for vm in [&usual, &fixed] {
+        vm.progress.count_writes(1, at(80));
+    }
+    assert_eq!([169, 170].map(|it| usual.is_due(at(it))), [false, true]);
+    assert!(fixed.is_due(at(100)));
+    usual.progress.count_writes(2, at(1790));
+    assert_eq!([1799, 1800].map(|it| usual.is_due(at(it))), [false, true]);
 }
