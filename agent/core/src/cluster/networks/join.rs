@@ -7,16 +7,21 @@ use crate::node::vms::definition;
 use crate::types::names::MacAddr;
 use crate::types::networks::catalog::{Card, Catalog, Report, Routing};
 use crate::types::networks::{Port, Records};
-use crate::types::vms::hardware::FIRST_REVISION;
 use crate::types::vms::{Spec, UPSTREAM};
 
 /// The label by which an admin makes a VM a router of the nodes, with the value `on`. Release 0.3 can set it as well.
 const ROUTER: &str = "trilith.router";
+/// The label by which the metadata service has the user data of a VM, with the value `public`.
+const USER_DATA: &str = "trilith.user-data";
 
 impl Spec {
     /// Whether an admin has made the VM a router of the nodes.
     pub fn is_router(&self) -> bool {
-        self.labels.iter().any(|(key, value)| key.as_str() == ROUTER && value.as_str() == "on")
+        self.has_label(ROUTER, "on")
+    }
+
+    fn has_label(&self, key: &str, value: &str) -> bool {
+        self.labels.iter().any(|label| label.0.as_str() == key && label.1.as_str() == value)
     }
 
     /// Makes the VM a router of the nodes only if the VM that it replaces was one.
@@ -46,10 +51,10 @@ impl Routing {
     }
 }
 
-/// Whether every program in a VM may read its user data. That of the first revision was written for a disk that only root
-/// reads, and that of a gateway has the secret of its share.
+/// Whether every program in a VM may read its user data. Without the label, it is only on the seed disk, which only
+/// root reads. That of a gateway has the secret of its share.
 fn serves_user_data(spec: &Spec) -> bool {
-    spec.revision() > FIRST_REVISION && !spec.hardware.no_seed && spec.share.is_none()
+    spec.has_label(USER_DATA, "public") && !spec.hardware.no_seed && spec.share.is_none()
 }
 
 impl Catalog {

@@ -219,14 +219,16 @@ fn the_responder_owns_no_domain_of_the_site_and_serves_only_permitted_user_data(
         (zones.count(), answers.ports[&port].gets_user_data())
     };
     let share = json!({"kind": "nfs", "name": "two", "address": "10.1.0.9/24", "clients": []});
+    let public = json!({"trilith.user-data": "public"});
     for (spec, expected) in [
-        (json!({"hardware": {}}), false),
-        (json!({"hardware": {"revision": 1}}), false),
-        (json!({"hardware": {"revision": 2}}), true),
-        (json!({"hardware": {"revision": 2, "no_seed": true}}), false),
-        (json!({"hardware": {"revision": 2}, "share": share}), false),
+        (json!({"hardware": {"revision": 2}, "labels": {}}), false),
+        (json!({"hardware": {}, "labels": {"trilith.user-data": "private"}}), false),
+        (json!({"hardware": {}, "labels": public}), true),
+        (json!({"hardware": {"no_seed": true}, "labels": public}), false),
+        (json!({"hardware": {}, "labels": public, "share": share}), false),
     ] {
         for vm in &mut sample.vms {
+            vm.spec.labels = serde_json::from_value(spec["labels"].clone()).unwrap();
             vm.spec.hardware = serde_json::from_value(spec["hardware"].clone()).unwrap();
             vm.spec.share = serde_json::from_value(spec["share"].clone()).unwrap();
         }
