@@ -9,7 +9,7 @@ use trilith_tests::api::{cluster, prepare};
 use trilith_tests::artifact;
 use trilith_tests::command::run;
 use trilith_tests::failover::{ready, state};
-use trilith_tests::lab::{Container, Lab, Spec};
+use trilith_tests::lab::{Container, Cut, Lab, Spec};
 use trilith_tests::quorums::{PATIENCE, ceph, form, formed, sql, start};
 
 use super::ha::{has_recovered, vm_on};
@@ -110,12 +110,30 @@ fn has_no_quorum(node: &Container<'_>) -> Result<()> {
 }
 
 fn they_return(lab: &Lab, survivor: &Container<'_>, lost: &[&str]) -> Result<()> {
+    // Together they are the majority of the old list. At first, neither reaches the survivor.
     for name in lost {
+        lab.cut(Cut { node: (*name).into(), from: vec![survivor.name().into()], network: None })?;
         lab.start(name)?;
+    }
+    for name in lost {
+        lab.node(name)?.wait_status("it waits for the survivor", PATIENCE, |status| {
+            let waits = |subject: &str| {
+                let all = status.subjects.get(subject).map(|it| format!("{it:?}"));
+                all.is_some_and(|it| it.contains("may have continued without"))
+            };
+            waits("zookeeper") && waits("ceph")
+        })?;
+    }
+    lab.heal(lost)?;
+    for name in lost {
         survivor.until(&format!("{name} is released"), PATIENCE, || {
             ensure!(state(lab)?.fences.keys().all(|node| node.as_str() != *name));
             Ok(())
         })?;
+        let units = "--unit zookeeper.service --unit 'ceph-mon@*' --grep '^Started'";
+        let started =
+            lab.node(name)?.shell(&format!("journalctl --boot --quiet {units} || true"))?;
+        ensure!(started.trim().is_empty(), "{name} has used its old data: {started}");
         survivor.shell(&format!("ceph osd in $(ceph osd ls-tree {name})"))?;
     }
     survivor.until("all OSDs are up", PATIENCE, || {

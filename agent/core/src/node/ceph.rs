@@ -19,7 +19,7 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use crate::node::quorum::restart_lock::{self, Coordinators, Seen};
-use crate::node::quorum::{self, Decision, Others, PeerReport};
+use crate::node::quorum::{self, Decision, Others, PeerReport, rejoin};
 use crate::types::names::{NodeId, NodeName};
 use crate::types::problem::{Problem, problem};
 use crate::types::status::values::Data;
@@ -97,6 +97,9 @@ pub struct Observed {
     /// The other coordinators.
     #[serde(default)]
     pub others: Others,
+    /// Whether the agent has followed them for less than [`rejoin::GRACE`].
+    #[serde(default)]
+    pub is_early: bool,
     /// The request to search the disks for OSDs, if the file exists.
     #[serde(default)]
     pub search: Option<Search>,
@@ -198,6 +201,10 @@ impl Subject for Ceph {
                 plan.problems.push(problem(MONITORS, reason));
                 return plan;
             }
+            Data::Present { .. } if let Some(problems) = awaited(desired, observed) => {
+                plan.problems = problems;
+                return plan;
+            }
             Data::Founding | Data::Present { .. } => MakeStore::No,
             Data::Empty => {
                 if let Decision::Wait(reasons) = without_store(desired, observed) {
@@ -253,6 +260,13 @@ impl Subject for Ceph {
         let restart_lock = Some(observed.restart_lock.stand);
         Details { data, has_only_osds, role, leader, restart_lock, ..Details::of(values) }
     }
+}
+
+/// Why a monitor with a store may not start yet in this boot; `None`: it may.
+fn awaited(desired: &Desired, observed: &Observed) -> Option<Vec<Problem>> {
+    let Observed { others, is_early, .. } = observed;
+    let objections = rejoin::objections(&desired.members, desired.node, others, *is_early);
+    (observed.monitor_permit.is_none() && !objections.is_empty()).then_some(objections)
 }
 
 /// Decides for a coordinator without a store. It forms a cluster only if its disks have no OSD of this one.

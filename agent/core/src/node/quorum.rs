@@ -17,6 +17,7 @@ use crate::types::status::values::Data;
 use crate::types::status::{Details, MemberState};
 
 pub mod growth; // refuses to add several coordinators to a single one at once
+pub mod rejoin; // keeps repaired coordinators from forming their old quorum
 pub mod restart_lock; // which coordinator may restart a service next
 #[cfg(test)]
 mod tests;

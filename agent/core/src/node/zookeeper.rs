@@ -14,7 +14,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::node::quorum::restart_lock::{self, Coordinators, Seen};
-use crate::node::quorum::{self, Decision, Others};
+use crate::node::quorum::{self, Decision, Others, rejoin};
 use crate::types::names::{NodeId, NodeName};
 use crate::types::problem::{Problem, problem};
 use crate::types::status::values::Data;
@@ -75,6 +75,9 @@ pub struct Observed {
     /// The other coordinators.
     #[serde(default)]
     pub others: Others,
+    /// Whether the agent has followed them for less than [`rejoin::GRACE`].
+    #[serde(default)]
+    pub is_early: bool,
 }
 
 /// Content of the data directory. A missing directory counts as empty.
@@ -335,6 +338,13 @@ fn keep(desired: &Desired, observed: &Observed, plan: &mut Plan<Step>) {
     if directory.myid.is_none() && !directory.has_database() {
         plan.steps.push(Step::Uninitialize);
         return;
+    }
+    if directory.had_quorum() && !observed.permit {
+        let Observed { others, is_early, .. } = observed;
+        let objections = rejoin::objections(&desired.members, desired.node, others, *is_early);
+        if !objections.is_empty() {
+            return plan.problems.extend(objections);
+        }
     }
     plan.steps.extend(directory.cluster.is_none().then(|| Step::Mark(desired.cluster.clone())));
     plan.steps.extend(directory.myid.is_none().then_some(Step::Number(desired.node)));

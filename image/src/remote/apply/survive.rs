@@ -103,6 +103,7 @@ impl Change<'_> {
         let [gone, remaining] = [absent, list].map(|ids| self.names(&Vec::from_iter(ids.clone())));
         exit::note(&format!(
             "{remaining} will continue without {gone}. The last changes may be lost, and this cannot be undone.\n\
+             If the lost servers ever run together without a connection to {remaining}, they are a second cluster.\n\
              Type the names of the lost nodes to confirm that they are off:"
         ));
         let mut line = String::new();

@@ -16,6 +16,7 @@ use trilith_core::node::ceph::{
     Store, answer,
 };
 use trilith_core::node::quorum::Others;
+use trilith_core::node::quorum::rejoin::GRACE;
 use trilith_core::node::quorum::restart_lock::Seen;
 use trilith_core::node::services::OnChange;
 use trilith_core::node::services::owned::PENDING;
@@ -78,6 +79,8 @@ pub(crate) struct Monitors {
     files: Watched,
     /// The time of the next observation; `None` on a node without a monitor.
     again: Option<Instant>,
+    /// The time of the first observation.
+    began: Option<Instant>,
     requests: u64,
 }
 
@@ -92,11 +95,12 @@ impl Monitors {
             lock: RestartLock::of(Ceph::NAME, Some("ceph-")),
             osds: ACTIVE.into(),
         };
-        Self { places, views, files: Watched::default(), again: None, requests: 0 }
+        Self { places, views, files: Watched::default(), again: None, began: None, requests: 0 }
     }
 
     async fn look(&mut self, desired: &Desired) -> Result<Observed, FileError> {
         self.files.on(self.places.watched(desired))?;
+        let is_early = self.began.get_or_insert_with(Instant::now).elapsed() < GRACE;
         let members = desired.members.keys().filter(|id| **id != desired.node);
         let others: Others = witnesses(&self.views.borrow_and_update(), members, Ceph::NAME);
         // Read before the monitor is queried: if the marks are gone, the restarted monitor answers.
@@ -115,6 +119,7 @@ impl Monitors {
             restart_lock: lock,
             objection,
             others,
+            is_early,
             search: load(Path::new(SEARCH))?,
             found: load(Path::new(FOUND))?,
         })

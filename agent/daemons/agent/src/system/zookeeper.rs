@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tokio_rustls::client::TlsStream;
 use trilith_core::node::ceph::MONITORS;
+use trilith_core::node::quorum::rejoin::GRACE;
 use trilith_core::node::quorum::{self, Others};
 use trilith_core::node::services::owned::zookeeper::CONFIG;
 use trilith_core::node::zookeeper::{
@@ -71,6 +72,8 @@ pub(crate) struct Ensemble {
     standing: Option<TlsStream<TcpStream>>,
     /// The time of the next observation; `None` while the server serves.
     again: Option<Instant>,
+    /// The time of the first observation.
+    began: Option<Instant>,
     requests: u64,
 }
 
@@ -84,7 +87,17 @@ impl Ensemble {
         let (directory, config, permit) = (DIRECTORY.into(), CONFIG.into(), PERMIT.into());
         let places = Places { directory, config, permit, lock };
         let files = Watched::default();
-        Self { places, views, dialer, files, epoch: None, standing: None, again: None, requests: 0 }
+        Self {
+            places,
+            views,
+            dialer,
+            files,
+            epoch: None,
+            standing: None,
+            again: None,
+            began: None,
+            requests: 0,
+        }
     }
 
     /// The state of this node's server, and the leader's position.
@@ -124,6 +137,7 @@ impl Ensemble {
         let monitor = name.map(|name| Path::new(MONITORS).join(format!("ceph-{name}")));
         self.files.on(self.places.watched().chain(monitor.clone()))?;
         let lacks_monitor = monitor.is_some_and(|store| !store.exists());
+        let is_early = self.began.get_or_insert_with(Instant::now).elapsed() < GRACE;
         let members = desired.members.keys().filter(|id| **id != desired.node);
         let others = witnesses(&self.views.borrow_and_update(), members, ZooKeeper::NAME);
         let directory = self.places.look()?;
@@ -141,7 +155,7 @@ impl Ensemble {
         } else {
             Server::Away("this node is not a coordinator".into())
         };
-        let waits = permit && !matches!(server, Server::Serving { .. });
+        let waits = (permit || is_early) && !matches!(server, Server::Serving { .. });
         self.again = waits.then(|| Instant::now() + AGAIN);
         Ok(Observed {
             directory,
@@ -151,6 +165,7 @@ impl Ensemble {
             ensemble,
             restart_lock: lock,
             others,
+            is_early,
         })
     }
 }

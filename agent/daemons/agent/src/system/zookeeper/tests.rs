@@ -38,6 +38,7 @@ fn settle(places: &Places, desired: &Desired, others: &Others) -> Vec<String> {
             ensemble: places.ensemble().unwrap(),
             restart_lock: Seen::default(),
             others: others.clone(),
+            is_early: false,
         };
         let steps = ZooKeeper::plan(desired, &observed).steps;
         if steps.is_empty() {
