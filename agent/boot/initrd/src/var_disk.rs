@@ -2,7 +2,7 @@
 //! this module runs them in the initrd, so that the node has its identity from the start.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, bail};
 use trilith_core::lifecycle::boot::Boot;
@@ -54,8 +54,9 @@ fn find(boot: &Boot, here: &Path) -> Result<(Outcome, Option<String>)> {
     // Once udev has processed all events, the NICs are there as well, which select the bundle.
     settle();
     let given = given::read()?;
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
     let desired = match &given {
-        Some(given) => Desired::of(&given.bundle, given.handed_out),
+        Some(given) => Desired::of(&given.bundle, given.handed_out, now),
         None if boot.fetched => Desired::Kept,
         None => Desired::Memory,
     };

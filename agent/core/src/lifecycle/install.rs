@@ -16,10 +16,11 @@ use serde::{Deserialize, Serialize};
 use crate::config::bundle::{Bundle, Edition};
 use crate::config::cluster_file::DiskSelector;
 use crate::lifecycle::disks::choose::{Wanted, unfit};
-use crate::lifecycle::disks::{Candidate, System, Var};
+use crate::lifecycle::disks::{Candidate, System, Var, erasure};
 use crate::lifecycle::slots::{LEAST, LEAST_VAR, Release, Slot};
 use crate::types::problem::problem;
 use crate::types::subject::{OnFailure, Plan, Subject};
+use crate::types::version::Version;
 
 mod choose; // selection of the disk
 pub mod progress; // the meaning of the installer's reports
@@ -68,6 +69,8 @@ pub struct Desired {
     pub system_size: Option<u64>,
     /// Disks that may be erased, by serial number or by-id name.
     pub wipe: BTreeSet<String>,
+    /// Whether `wipe` is empty because the medium is too old.
+    pub has_wipe_expired: bool,
     /// The edition of the bundle, if it permits to erase the node.
     pub reset: Option<Edition>,
     /// Whether the firmware's network entries stay in front of the node's.
@@ -143,20 +146,22 @@ impl Desired {
         Wanted { disk: &self.disk, mirror: self.mirror.as_ref(), osds: &self.osds, least }
     }
 
-    /// Derives the installation from a node's bundle, and from the release and medium that were booted. Returns `None`
-    /// if the node is diskless.
-    pub fn of(bundle: &Bundle, release: Release, medium: String) -> Option<Self> {
+    /// Derives the installation from a node's bundle, and from the release and medium that were booted. `now` is in
+    /// seconds since 1970. Returns `None` if the node is diskless.
+    pub fn of(bundle: &Bundle, release: Release, medium: String, now: u64) -> Option<Self> {
         let node = bundle.config.node(bundle.node)?;
         let disk = node.system_disk.clone()?;
         let apart = node.osds.iter().filter(|osd| osd.system_size.is_none());
         let osds = apart.map(|osd| osd.disk.clone()).collect();
         let system_size = node.osds.iter().find_map(|osd| Some(osd.system_size?.bytes()));
+        let has_wipe_expired = erasure::has_expired(node, bundle.edition, now);
         Some(Self {
             disk,
             mirror: node.mirror_disk.clone(),
             osds,
             system_size,
-            wipe: node.wipe.iter().cloned().collect(),
+            wipe: node.wipe.iter().filter(|_| !has_wipe_expired).cloned().collect(),
+            has_wipe_expired,
             reset: bundle.resets.then_some(bundle.edition),
             network_first: node.network_boot_first,
             release,
@@ -176,7 +181,11 @@ impl Subject for Install {
 
     fn plan(desired: &Desired, observed: &Observed) -> Plan<Step> {
         match choose(desired, &observed.disks) {
-            Err(refusal) => Plan { problems: refusal.problems("system_disk"), ..Plan::default() },
+            Err(refusal) => {
+                let mut problems = refusal.problems("system_disk");
+                problems.extend(desired.has_wipe_expired.then(erasure::expiry));
+                Plan { problems, ..Plan::default() }
+            }
             Ok(Chosen { name, system: None }) => {
                 let other = choose::given_up(desired, &observed.disks, name).map(Step::Erase);
                 let steps = other.into_iter().chain([Step::Partition(name.to_owned())]).collect();

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::config::bundle::{Bundle, Edition};
 use crate::config::cluster_file::DiskSelector;
 use crate::lifecycle::disks::choose::{Wanted, sole, unfit};
-use crate::lifecycle::disks::erasure::{BY_HAND, Permission};
+use crate::lifecycle::disks::erasure::{self, BY_HAND, Permission};
 use crate::lifecycle::disks::paths::Physical;
 use crate::lifecycle::disks::{Candidate, Var};
 use crate::types::problem::{Problem, problem};
@@ -51,6 +51,8 @@ pub struct Rule {
     pub osds: Vec<DiskSelector>,
     /// Disks that may be erased, by serial number or by-id name.
     pub wipe: BTreeSet<String>,
+    /// Whether `wipe` is empty because the medium is too old.
+    pub has_wipe_expired: bool,
     /// The edition of the bundle, if it permits to erase the node.
     pub reset: Option<Edition>,
     /// Whether the bundle came over the network in this boot, so that it must be stored for the next one.
@@ -147,14 +149,16 @@ impl Outcome {
 }
 
 impl Desired {
-    /// Derives the disk from a bundle. `handed_out`: the bundle came over the network in this boot.
-    pub fn of(bundle: &Bundle, handed_out: bool) -> Self {
+    /// Derives the disk from a bundle. `handed_out`: the bundle came over the network in this boot. `now` is in seconds
+    /// since 1970.
+    pub fn of(bundle: &Bundle, handed_out: bool, now: u64) -> Self {
         let Some(node) = bundle.config.node(bundle.node) else { return Self::Memory };
         let Some(disk) = node.var_disk.clone() else { return Self::Memory };
         let osds = node.osds.iter().map(|osd| osd.disk.clone()).collect();
-        let wipe = node.wipe.iter().cloned().collect();
+        let has_wipe_expired = erasure::has_expired(node, bundle.edition, now);
+        let wipe = node.wipe.iter().filter(|_| !has_wipe_expired).cloned().collect();
         let reset = bundle.resets.then_some(bundle.edition);
-        Self::Rule(Box::new(Rule { disk, osds, wipe, reset, handed_out }))
+        Self::Rule(Box::new(Rule { disk, osds, wipe, has_wipe_expired, reset, handed_out }))
     }
 
     /// Whether the contents of a disk must be read. Other disks are not read, because that can take minutes with a
@@ -203,8 +207,11 @@ impl Rule {
 
     fn steps(&self, observed: &Observed) -> Result<Vec<Step>, Vec<Problem>> {
         let disks = &observed.disks;
-        let refused =
-            |refusal: crate::lifecycle::disks::choose::Refusal| refusal.problems("var_disk");
+        let refused = |refusal: crate::lifecycle::disks::choose::Refusal| {
+            let mut problems = refusal.problems("var_disk");
+            problems.extend(self.has_wipe_expired.then(erasure::expiry));
+            problems
+        };
         let (name, var) = sole(self.wanted(), disks, |disk| self.content(disk)).map_err(refused)?;
         let wiped = self.wiped(&disks[name]);
         let disk = || name.to_owned();

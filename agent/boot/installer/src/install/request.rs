@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::UNIX_EPOCH;
 
 use anyhow::{Context as _, Result};
 use trilith_core::config::bundle::Bundle;
@@ -61,7 +62,8 @@ impl Request {
         let label =
             label.context("the medium has no partition with the running root")?.label.clone();
         let release = Release { label, data: hash.data(), tree: hash.tree() };
-        let desired = Desired::of(&bundle, release, table.uuid.clone());
+        let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+        let desired = Desired::of(&bundle, release, table.uuid.clone(), now);
         let esp = table.parts.iter().find(|part| part.kind == ESP);
         let esp = esp.context("the medium has no EFI system partition")?.number;
         Ok(Self {

@@ -30,6 +30,11 @@ impl Edition {
         Self(Some(last.0.map_or(now, |last| now.max(last.saturating_add(1)))))
     }
 
+    /// The seconds since the bundle was made; `None`: it has no edition.
+    pub fn age(self, now: u64) -> Option<u64> {
+        self.0.map(|made| now.saturating_sub(made))
+    }
+
     /// Reads the text form of an edition.
     pub fn parse(text: &str) -> Option<Self> {
         let text = text.trim();

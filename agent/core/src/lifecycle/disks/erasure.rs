@@ -10,8 +10,10 @@ use serde::{Deserialize, Serialize};
 use super::choose::help;
 use super::{Block, Candidate, Var};
 use crate::config::bundle::Edition;
+use crate::config::cluster_file::Node;
 use crate::lifecycle::boot::VAR_TYPE;
 use crate::lifecycle::mirror::MIRROR_TYPE;
+use crate::types::problem::{Problem, problem};
 
 #[cfg(test)]
 mod tests;
@@ -26,6 +28,21 @@ pub const OSD_MAGIC: &[u8] = b"bluestore block device\n";
 pub(crate) const BY_HAND: &str = "if no node needs it, erase it with `wipefs --all`";
 /// The remedy for a `/var`.
 const BY_RESET: &str = "to erase it, write a new medium with `--erase-node`";
+
+/// The seconds for which the `wipe` of a medium is valid. A medium cannot record that it was used, and people keep it: by its next
+/// boot, the disk may have other data than those that the operator has given up.
+const WIPE_LIFE: u64 = 7 * 24 * 3600;
+
+/// Whether the `wipe` of a node is too old in a bundle of this edition. `now`: the server's clock, in seconds since 1970.
+pub(crate) fn has_expired(node: &Node, edition: Edition, now: u64) -> bool {
+    !node.wipe.is_empty() && edition.age(now).is_some_and(|age| age > WIPE_LIFE)
+}
+
+/// The explanation beside a refusal, if `wipe` [has expired](has_expired).
+pub(crate) fn expiry() -> Problem {
+    let reason = "it has expired, because the medium is more than 7 days old by the clock of this server: write the medium again";
+    problem("wipe", reason.into())
+}
 
 /// What nodes have left on a disk, as far as its partition table and its first blocks show.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,7 +8,7 @@ fn golden_plans() {
 }
 
 mod whose {
-    use crate::config::bundle::{Bundle, sample as signed};
+    use crate::config::bundle::{Bundle, Edition, sample as signed};
     use crate::config::cluster_file;
     use crate::config::enrollment::Enrollment;
     use crate::config::secrets::sample;
@@ -44,14 +44,24 @@ mod whose {
     }
 
     #[test]
+    fn the_wipe_of_a_medium_expires_after_a_week() {
+        let bundle = Bundle { edition: Edition::parse("1000").unwrap(), ..bundle(12) };
+        let week = 7 * 24 * 3600;
+        for (now, is_valid) in [(0, true), (1000 + week, true), (1001 + week, false)] {
+            let desired = Desired::of(&bundle, Release::default(), "m".into(), now).unwrap();
+            assert_eq!((!desired.wipe.is_empty(), desired.has_wipe_expired), (is_valid, !is_valid));
+        }
+    }
+
+    #[test]
     fn a_diskless_node_is_not_installed() {
-        let of = |id| Desired::of(&bundle(id), Release::default(), "m".into());
+        let of = |id| Desired::of(&bundle(id), Release::default(), "m".into(), 0);
         let desired = of(12).unwrap();
         assert_eq!((desired.osds.len(), desired.wipe.len()), (1, 1));
         assert!(of(10).unwrap().wipe.is_empty());
         assert_eq!(desired.reset, None);
         let resets = Bundle { resets: true, ..bundle(12) };
-        let desired = Desired::of(&resets, Release::default(), "m".into()).unwrap();
+        let desired = Desired::of(&resets, Release::default(), "m".into(), 0).unwrap();
         assert_eq!(desired.reset, Some(resets.edition));
     }
 }

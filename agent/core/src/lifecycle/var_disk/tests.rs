@@ -20,7 +20,7 @@ fn desired(id: u16) -> Desired {
     let node = NodeId::try_from(id).unwrap();
     let file = FIVE.replace("name: fir\n", "name: fir\n    wipe: [S3PTNF0JA12345]\n");
     let secrets = sample::secrets(&cluster_file::load(&file).unwrap(), node);
-    Desired::of(&Bundle::parse(&signed::bundle(node, &file, &secrets).unwrap()).unwrap(), false)
+    Desired::of(&Bundle::parse(&signed::bundle(node, &file, &secrets).unwrap()).unwrap(), false, 0)
 }
 
 #[test]
