@@ -200,6 +200,9 @@ impl Subject for Install {
 fn installed_or_not(desired: &Desired, name: &str, system: &System) -> Plan<Step> {
     // The node may have been upgraded since: a medium that stays in the machine must not downgrade it.
     let is_installed = system.installed_from.as_ref() == Some(&desired.medium);
+    if !is_installed && let Some(why) = outdated(&desired.release, system) {
+        return Plan { problems: vec![problem(name, why)], ..Plan::default() };
+    }
     if !is_installed {
         return Plan { steps: steps(desired, name, system), ..Plan::default() };
     }
@@ -207,6 +210,18 @@ fn installed_or_not(desired: &Desired, name: &str, system: &System) -> Plan<Step
         Some(why) => Plan { problems: vec![problem(name, why)], ..Plan::default() },
         None => Plan { steps: start(name), ..Plan::default() },
     }
+}
+
+/// Why a release must not get the `/var` on a disk: it is older than all releases there, and may be unable to read their data.
+fn outdated(release: &Release, system: &System) -> Option<String> {
+    let own = Version::of_label(&release.label)?;
+    let oldest = [Slot(0), Slot(1)].into_iter().filter_map(|it| system.layout.version(it)).min()?;
+    (matches!(system.var, Var::Ours(_)) && own < oldest).then(|| {
+        format!(
+            "the node has run {oldest}, and this medium has the older release {own}, which could damage its data: write a \
+             medium with a newer build"
+        )
+    })
 }
 
 /// Returns why the disk that was installed from the booted medium is not booted again; `None`: it
