@@ -6,23 +6,19 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use trilith_core::cluster::vms::api::ViewState;
 use trilith_core::types::vms::SHUTDOWN_TIMEOUT;
+use trilith_tests::journal;
 
-use super::{LIKE, SOON, cluster, count, process, trilith, vm};
+use super::{LIKE, add_image, cluster, process, trilith, vm};
 
-/// The guests `busy` and `pinned` ignore the power button and write all the time. `idle` has no OS.
+/// All guests ignore the power button. `busy` and `pinned` write all the time, and `idle` never.
 #[test]
 fn only_a_guest_without_writes_loses_its_power_after_the_default_time() -> Result<()> {
     let lab = &cluster()?;
-    trilith(lab, &format!("vm create busy {LIKE} --on n1"))?;
-    trilith(lab, &format!("vm create pinned {LIKE} --on n4"))?;
-    trilith(
-        lab,
-        "vm create idle --disk 1MiB --memory 16MiB --firmware bios --network none --on n2",
-    )?;
-    let (first, fourth) = (lab.node("n1")?, lab.node("n4")?);
-    for name in ["busy", "pinned"] {
-        first.until("it writes", SOON, || count(lab, name))?;
-    }
+    add_image(lab, "journal", &journal::disk()?)?;
+    let writer = LIKE.replace("counter", "journal");
+    trilith(lab, &format!("vm create busy {writer} --disk 64MiB --on n1"))?;
+    trilith(lab, &format!("vm create pinned {writer} --disk 64MiB --on n4"))?;
+    trilith(lab, &format!("vm create idle {LIKE} --on n2"))?;
     let began = Instant::now();
     trilith(lab, "vm stop busy --detach")?;
     trilith(lab, "node n4 poweroff --force --detach")?;
@@ -34,11 +30,8 @@ fn only_a_guest_without_writes_loses_its_power_after_the_default_time() -> Resul
     let busy = vm(lab, "busy")?;
     ensure!(busy.state == ViewState::Stopping, "{busy:?}");
     process(lab, &busy)?;
-    let journal = fourth.shell("journalctl --unit trilith-shutdown --output cat")?;
-    ensure!(
-        journal.contains("asking pinned") && !journal.contains("switching it off"),
-        "{journal}"
-    );
-    count(lab, "pinned")?;
+    let log = lab.node("n4")?.shell("journalctl --unit trilith-shutdown --output cat")?;
+    ensure!(log.contains("asking pinned") && !log.contains("switching it off"), "{log}");
+    lab.node("n4")?.shell("pgrep qemu-system")?;
     trilith(lab, "vm stop busy --timeout 1s").map(drop)
 }

@@ -44,8 +44,8 @@ pub(in crate::config::cluster_file) struct RawNode {
     /// rented server needs it. Default: false.
     pub(in crate::config::cluster_file) network_boot_first: Given<bool>,
     /// Disks that can be used as `system_disk`, `mirror_disk` or `var_disk` although they are not blank, by serial number or name in
-    /// /dev/disk/by-id. **Everything on them is destroyed.** A disk with a `/var` or an OSD of this cluster is never erased, so
-    /// the list can stay. Default: none.
+    /// /dev/disk/by-id. **Everything on them is destroyed.** A disk with a `/var` or an OSD of this cluster is never erased, and
+    /// on a medium the list expires after 7 days. Default: none.
     #[serde(deserialize_with = "disks::names")]
     #[schemars(with = "Vec<Text>")]
     pub(in crate::config::cluster_file) wipe: List<String>,
