@@ -30,8 +30,8 @@ const SILENT: [(&str, &str); 6] = [
     (
         "sets the values that it names, or can be taken back",
         "cluster primary, cluster hold, node disk keep, node disk light, node drain, node undrain, node reboot, \
-         node poweroff, vm start, vm stop, vm restart, vm suspend, vm resume, vm move, vm balance, vm set, vm seed, \
-         vm rename, vm enroll, vm move-disk, vm detach-disk, vm replicate, volume attach, volume detach, \
+         node poweroff, vm start, vm stop, vm restart, vm suspend, vm resume, vm move, vm balance, vm seed, \
+         vm rename, vm move-disk, vm detach-disk, vm replicate, volume attach, \
          volume resize, share set, share resize, network set, network release, network port set, \
          network tenant delete, backup cancel, peer invite, peer join, peer set, task cancel, alert ack, \
          alert silence, alert unsilence, logout, operator restore",

@@ -8,6 +8,7 @@ mod create; // new VMs
 pub(crate) mod describe; // merge patches for descriptions
 pub(super) mod description; // options for new VMs
 mod disks; // moves and removes disks
+mod enroll; // certificates for Secure Boot
 pub(super) mod export; // disks as files
 mod files; // text files in any encoding
 mod follow; // waits for states
@@ -94,7 +95,7 @@ pub(crate) enum Command {
     /// New VMs have them already. Boot entries and other certificates stay. If the
     /// TPM of a VM unlocks its disks, suspend that protection first, or the OS
     /// asks for the recovery key.
-    Enroll(Several),
+    Enroll(enroll::Options),
     MoveDisk(disks::MoveOptions),
     DetachDisk(disks::DetachOptions),
     RemoveDisk(disks::RemoveOptions),
@@ -184,7 +185,7 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
         }
         Command::Reset(several) => several.control("reset"),
         Command::Suspend(several) => several.control("suspend"),
-        Command::Enroll(several) => several.control("enroll"),
+        Command::Enroll(options) => enroll::run(options),
         Command::Resume(several) => several.control("resume"),
         Command::Balance(options) => moves::balance(options),
         Command::Screen(options) => screen::show(options),

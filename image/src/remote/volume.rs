@@ -6,7 +6,7 @@ mod delete; // deleted volumes
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
 use hyper::Method;
-use trilith_core::cluster::vms::api::VmView;
+use trilith_core::cluster::vms::api::{ViewState, VmView};
 use trilith_core::cluster::vms::volume::{ResizeVolume, VolumeList, VolumeView};
 use trilith_core::types::names::{BadValue, ByteSize, VmName, VolumeName, size};
 
@@ -16,6 +16,7 @@ use super::vm::export::{self, Target};
 use super::vm::text::joined;
 use super::vm::{self, settings};
 use crate::exit::Exit;
+use crate::terminal::agree;
 
 /// The path of all volumes in the API.
 const VOLUMES: &str = "/v1/volumes";
@@ -37,7 +38,8 @@ pub(crate) enum Command {
     /// Take a volume away from its VM, also while that runs.
     ///
     /// Unmount it in the VM before: data that the OS has not written yet are lost.
-    Detach(One),
+    /// The command asks unless the VM is off.
+    Detach(DetachOptions),
     /// Extend a volume, also while a VM uses it. Volumes cannot shrink.
     Resize(ResizeOptions),
     /// Copy a volume that no VM has to a file.
@@ -66,6 +68,15 @@ pub(crate) struct AttachOptions {
     /// Name of the VM.
     #[arg(value_parser = vm::one)]
     vm: VmName,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct DetachOptions {
+    #[command(flatten)]
+    one: One,
+    /// Do not ask whether the OS has unmounted the volume.
+    #[arg(long)]
+    yes: bool,
 }
 
 #[derive(Debug, Args)]
@@ -99,7 +110,7 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
         Command::Attach(AttachOptions { one, vm }) => {
             one.show_after(|api| one.plug(api, &Method::PUT, vm))
         }
-        Command::Detach(one) => one.show_after(|api| one.detach(api)),
+        Command::Detach(DetachOptions { one, yes }) => one.show_after(|api| one.detach(api, *yes)),
         Command::Resize(ResizeOptions { one, size }) => {
             one.show_after(|api| one.resize(api, *size))
         }
@@ -126,13 +137,16 @@ impl One {
         wait(api, vm)
     }
 
-    fn detach(&self, api: &mut Api) -> Result<()> {
+    fn detach(&self, api: &mut Api, yes: bool) -> Result<()> {
         let VolumeView { name, vm, .. } = api.get(&path(&self.name))?;
-        self.plug(
-            api,
-            &Method::DELETE,
-            &vm.with_context(|| format!("no VM has the volume {name}"))?,
-        )
+        let vm = vm.with_context(|| format!("no VM has the volume {name}"))?;
+        if api.get::<VmView>(&vm::path(&vm))?.state != ViewState::Off {
+            agree(
+                yes,
+                &format!("{vm} runs. Unless its OS has unmounted {name}, data will be lost."),
+            )?;
+        }
+        self.plug(api, &Method::DELETE, &vm)
     }
 
     fn resize(&self, api: &mut Api, size: ByteSize) -> Result<()> {

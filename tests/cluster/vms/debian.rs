@@ -154,7 +154,7 @@ impl<'a> Login<'a> {
         self.expect(size, "3M")?;
         trilith(self.lab, "volume resize data 7MiB")?;
         self.expect(size, "7M")?;
-        trilith(self.lab, "volume detach data")?;
+        trilith(self.lab, "volume detach data --yes")?;
         self.expect(size, "none")?;
         trilith(self.lab, "vm set web1 --remove-card")?;
         self.expect(cards, "2")

@@ -92,7 +92,7 @@ pub(super) fn a_volume_returns_only_on_request(lab: &Lab) -> Result<()> {
     ensure!(digests()? == before, "the volume has not returned");
     let size = node.shell(&format!("{PROGRAM} libvirt export {volume} | wc -c"))?;
     ensure!(size.trim() == (2 << 20).to_string(), "the volume has {size} bytes");
-    run("volume detach pages")?;
+    run("volume detach pages --yes")?;
     run("volume delete --yes --purge pages")?;
     run("vm rollback --yes s3 first")?;
     run("vm delete --yes --purge s3")?;

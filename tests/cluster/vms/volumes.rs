@@ -57,7 +57,7 @@ fn it_is_attached_to_one_vm_at_a_time(lab: &Lab) -> Result<()> {
     trilith(lab, "vm move c1")?;
     let shown = virsh("c1", "dumpxml c1; domblkinfo c1 sdba")?;
     ensure!(shown.contains("<serial>data<") && shown.contains("2097152"), "{shown}");
-    trilith(lab, "volume detach data")?;
+    trilith(lab, "volume detach data --yes")?;
     ensure!(!virsh("c1", "dumpxml c1")?.contains("volume-"), "c1 still has the volume");
     trilith(lab, "volume attach data v1")?;
     trilith(lab, "vm start v1")?;

@@ -11,7 +11,7 @@ use trilith_core::types::vms::{Disk, Nic, Spec};
 use super::describe::describe;
 use super::follow::{Goal, Outcome, follow};
 use super::settings::{Settings, cards_like, disk, disks_like, key, size};
-use super::{Several, ShowOptions, end, one, path, print};
+use super::{Several, ShowOptions, end, enroll, one, path, print};
 use crate::exit::{self, Exit};
 use crate::remote::api::{Api, is_outdated};
 
@@ -61,6 +61,9 @@ pub(crate) struct Options {
     /// Let the VMs run on all nodes.
     #[arg(long, conflicts_with_all = ["on", "node_label"])]
     anywhere: bool,
+    /// Do not ask before a change of Secure Boot in a VM with a TPM.
+    #[arg(long)]
+    yes: bool,
 }
 
 /// Rename a VM that is off.
@@ -113,6 +116,7 @@ impl Options {
             eject_second,
             remove_label,
             anywhere,
+            yes: _,
         } = self;
         let lists = disk_size.is_empty() && add_disk.is_empty() && remove_label.is_empty();
         lists
@@ -132,12 +136,18 @@ impl Options {
             Ok(nodes) => nodes,
             Err(reason) => return Ok(exit::usage(&reason)),
         };
+        let mut measured = Vec::new();
         for vm in &vms {
-            let part = needs_stop(&vm.spec, &self.edit(vm, &on)?);
+            let new = self.edit(vm, &on)?;
+            if (new.secure_boot, new.firmware) != (vm.spec.secure_boot, vm.spec.firmware) {
+                measured.push(vm);
+            }
+            let part = needs_stop(&vm.spec, &new);
             if let Some(part) = part.filter(|_| vm.state != ViewState::Off) {
                 bail!("{0} must be off to get {part}: stop it with `trilith vm stop {0}`", vm.name);
             }
         }
+        enroll::confirm(measured, self.yes)?;
         let changed = vms.into_iter().map(|vm| self.replace(api, vm, &on));
         let changed = changed.collect::<Result<Vec<VmView>>>()?;
         if *detach {

@@ -14,6 +14,9 @@ pub(super) fn of_vm(old: &Spec, new: &Spec) -> Vec<String> {
     if old.secure_boot && !new.secure_boot {
         losses.push("lose Secure Boot and its variables of UEFI".to_owned());
     }
+    if old.tpm && !old.secure_boot && new.secure_boot {
+        losses.push("get Secure Boot, after which its TPM no longer unlocks disks".to_owned());
+    }
     // The schedules are in the cluster file, which a person with a token lacks. So every label counts.
     for (key, value) in &old.labels {
         if new.labels.get(key) != Some(value) {

@@ -91,6 +91,10 @@ impl Planner<'_> {
         for volume in old.volumes.iter().filter(|it| !stays(it)) {
             let file = self.state.volumes.get(volume).and_then(|it| it.file.as_ref());
             if kept.is_none() || self.owns(file) {
+                let loss = format!(
+                    "lose the volume {volume} while it runs, and any data not yet written to it"
+                );
+                self.weaken("vm", name, (kept.is_some() && !is_off(old)).then_some(loss));
                 self.step(name, Request::Detach(volume.clone()));
                 self.users.remove(volume);
             } else {

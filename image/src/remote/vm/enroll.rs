@@ -1,0 +1,58 @@
+//! `trilith vm enroll`, and the question before any change that a TPM measures.
+
+use anyhow::Result;
+use clap::Args;
+use serde_json::json;
+use trilith_core::cluster::vms::api::VmView;
+
+use super::follow::Goal;
+use super::{Several, post};
+use crate::exit::Exit;
+use crate::terminal::agree;
+
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    several: Several,
+    /// Do not ask about VMs with a TPM.
+    #[arg(long)]
+    yes: bool,
+}
+
+/// Runs the command.
+pub(super) fn run(Options { several, yes }: &Options) -> Result<Exit> {
+    several.carry_out(|api, vms| {
+        confirm(&vms, *yes)?;
+        let vms = post(api, &vms, "enroll", &json!({}))?;
+        several.finish(api, vms, Goal::Changed)
+    })
+}
+
+/// Asks before the variables of Secure Boot change in these VMs, if one has a TPM.
+pub(super) fn confirm<'a>(vms: impl IntoIterator<Item = &'a VmView>, yes: bool) -> Result<()> {
+    let names: Vec<&str> =
+        vms.into_iter().filter(|vm| vm.spec.tpm).map(|vm| vm.name.as_str()).collect();
+    let loss = format!(
+        "The TPM of {} will no longer unlock disks. Unless BitLocker or a similar protection is suspended, the OS will need \
+         its recovery key.",
+        names.join(", ")
+    );
+    agree(yes || names.is_empty(), &loss)
+}
+
+#[cfg(test)]
+mod tests {
+    use trilith_core::cluster::vms::api::ViewState;
+
+    use super::super::tests::vm;
+    use super::*;
+
+    #[test]
+    fn only_vms_with_a_tpm_need_a_confirmation() {
+        let mut vms = [vm("web1", ViewState::Off), vm("win1", ViewState::Off)];
+        confirm(&vms, false).unwrap();
+        vms[1].spec.tpm = true;
+        confirm(&vms, true).unwrap();
+        assert!(confirm(&vms, false).unwrap_err().to_string().starts_with("The TPM of win1 will"));
+    }
+}
