@@ -192,7 +192,7 @@ fn warn_of_shared_names(check: Check<'_>, oidc: &RawOidc, lists: [&List<String>;
         let help = format!(
             "write its path, such as /{group}, and switch \"Full group path\" on in the mapper"
         );
-        check.tell(warning(spot, reason).help(help));
+        check.tell_new(error(spot, reason).help(help));
     }
 }
 
