@@ -78,6 +78,11 @@ impl Losses {
         self.add(is.size < was.size, "ceph.pool.size", &copies);
         let writes = "Ceph accepts writes with fewer copies, which a further failure can lose";
         self.add(is.min_size < was.min_size, "ceph.pool.min_size", writes);
+        let stop = format!(
+            "all disks of VMs stop until their data has {} copies: raise `size` alone first",
+            is.min_size
+        );
+        self.add(is.min_size > was.size, "ceph.pool.min_size", &stop);
         let (was, is) = (&old.ceph.failure_domain, &new.ceph.failure_domain);
         let shares_nodes = *is == FailureDomain::Osd && !after.keeps_four_copies();
         let is_narrower = was != is && (shares_nodes || matches!(was, FailureDomain::Label(_)));
