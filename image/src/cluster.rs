@@ -11,6 +11,7 @@ pub(crate) mod make; // generates secrets
 pub(crate) mod nodes; // finds the node that a command line names
 pub(crate) mod operator; // `cluster operator`
 mod operator_authority; // the authority that signs for operators
+mod past; // the editions and nodes that the secrets file remembers
 pub(crate) mod recovery; // the recovery code and its kit
 pub(crate) mod replacement; // new secrets for those of a lost server
 mod rotate; // `cluster rotate`
@@ -253,7 +254,7 @@ impl Cluster {
         let before = secrets.clone();
         self.complete(&vault, &mut secrets)?;
         let incomplete = secrets != before;
-        let edition = services::edition(&mut secrets, now());
+        let edition = past::next_edition(&mut secrets, now().unix_timestamp().cast_unsigned());
         // Save the secrets before handing out the bundles, so that a key that a node has is never lost.
         match vault.save(&secrets) {
             // For example, the file is read-only. Then the edition follows from the clock alone.

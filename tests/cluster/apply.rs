@@ -2,6 +2,7 @@
 //! change that separates them from the others, their gateway or the operator. A node that was off
 //! gets the change when it returns.
 
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
@@ -30,8 +31,11 @@ fn nodes_follow_a_changed_cluster_file_and_take_a_wrong_one_back() -> Result<()>
     all.require("a change reaches every node", right_values_reach_every_node(lab))?;
     all.require("a wrong MTU", an_mtu_that_a_switch_does_not_support_is_taken_back(lab))?;
     all.require("a wrong subnet", a_wrong_subnet_is_taken_back(lab))?;
+    let outdated = std::fs::read(secrets(lab))?;
     all.require("a new password of BGP", a_new_password_of_bgp_reaches_all_nodes_together(lab))?;
+    all.require("an outdated copy", outdated_secrets_need_a_confirmation(lab, &outdated))?;
     all.check("a node that was off", a_node_that_was_off_gets_the_change_when_it_returns(lab));
+    all.check("a removed ID", the_id_of_a_removed_node_needs_a_confirmation(lab));
     all.finish()
 }
 
@@ -54,6 +58,36 @@ fn a_single_copy_needs_a_confirmation(lab: &Lab) -> Result<()> {
     ensure!(json.contains(r#""key": "ceph.pool.size""#), "{json}");
     std::fs::write(cluster.file(), before)?;
     ensure!(apply(lab, &[])? == (true, "all nodes have this configuration\n".into()));
+    Ok(())
+}
+
+fn secrets(lab: &Lab) -> PathBuf {
+    lab.cluster().file().with_file_name("secrets.age")
+}
+
+fn outdated_secrets_need_a_confirmation(lab: &Lab, outdated: &[u8]) -> Result<()> {
+    let newest = std::fs::read(secrets(lab))?;
+    std::fs::write(secrets(lab), outdated)?;
+    let (_, plan) = apply(lab, &["--plan"])?;
+    std::fs::write(secrets(lab), newest)?;
+    ensure!(plan.contains("needs a confirmation:\n   secrets.age: "), "{plan}");
+    ensure!(apply(lab, &[])? == (true, "all nodes have this configuration\n".into()));
+    Ok(())
+}
+
+fn the_id_of_a_removed_node_needs_a_confirmation(lab: &Lab) -> Result<()> {
+    let (cluster, before) = (lab.cluster(), lab.cluster().text()?);
+    lab.kill("n4")?;
+    let survivor = lab.node("n1")?;
+    cluster.edit(|file| _ = file["nodes"].as_sequence_mut().and_then(Vec::pop))?;
+    survivor.until("n4 is removed", PATIENCE, || {
+        let (applied, text) = apply(lab, &[])?;
+        ensure!(applied, "{text}");
+        Ok(())
+    })?;
+    std::fs::write(cluster.file(), before)?;
+    let (_, plan) = apply(lab, &["--plan"])?;
+    ensure!(plan.contains("nodes[n4].id: a removed node had the ID 4"), "{plan}");
     Ok(())
 }
 

@@ -147,7 +147,9 @@ pub(super) fn label(cluster: &str, secrets: &ClusterSecrets) -> Result<Option<La
     let Some(recovery) = Recovery::of(secrets)? else { return Ok(None) };
     // These change with each bundle and each rebuilt folder, and make no kit outdated.
     let mut lasting = ClusterSecrets { recipients: Vec::new(), ..secrets.clone() };
-    lasting.named.remove(&Entry::Edition.name());
+    for entry in [Entry::Edition, Entry::Editions] {
+        lasting.named.remove(&entry.name());
+    }
     let text = Zeroizing::new(serde_yaml::to_string(&(cluster, lasting))?);
     let digest = recovery.hash("trilith recovery 1 label", text.as_bytes()).to_string();
     Ok(Some(Label { digest, confirmed: recovery.confirmed }))

@@ -9,7 +9,6 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use ring::hmac;
 use time::OffsetDateTime;
-use trilith_core::config::bundle::Edition;
 use trilith_core::config::cluster_file::{Config, Node, Role};
 use trilith_core::config::operators;
 use trilith_core::config::secrets::Secret;
@@ -176,15 +175,6 @@ pub(super) fn addresses(secrets: &ClusterSecrets, node: NodeId) -> Vec<IpAddr> {
     let own = secrets.nodes.get(&node).map(|own| own.identity.certificate.as_str());
     let certificate = own.and_then(|own| Certificate::read(own).ok());
     certificate.map_or_default(|it| it.names.addresses.into_iter().collect())
-}
-
-/// Returns the edition for the bundles that are created now, and stores it.
-pub(super) fn edition(secrets: &mut ClusterSecrets, now: OffsetDateTime) -> Edition {
-    let last = secrets.named.get(&Entry::Edition.name());
-    let last = last.and_then(|it| Edition::parse(it.reveal())).unwrap_or_default();
-    let next = Edition::next(last, u64::try_from(now.unix_timestamp()).unwrap_or_default());
-    secrets.named.insert(Entry::Edition.name(), Secret::from(next.to_string()));
-    next
 }
 
 /// Returns the entries for the bundle of one node.

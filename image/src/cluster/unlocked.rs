@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use anyhow::Context as _;
 use time::Duration;
+use trilith_core::config::bundle::Edition;
 use trilith_core::config::cluster_file::Config;
 use trilith_core::config::operators::{self, Right};
 use trilith_core::config::recovery::{Label, holders};
@@ -18,7 +19,7 @@ use super::replacement::Replacement;
 use super::store::ClusterSecrets;
 use super::vault::Vault;
 use super::{
-    Access, Cluster, make, operator, operator_authority, recovery, secrets, services, text,
+    Access, Cluster, make, operator, operator_authority, past, recovery, secrets, services, text,
 };
 use crate::exit::{self, Exit};
 
@@ -127,6 +128,24 @@ impl Unlocked<'_> {
         self.secrets.named.contains_key(&Entry::Edition.name())
     }
 
+    /// Whether another copy of the secrets file has made a node's bundle, so that this one may be outdated.
+    pub(crate) fn is_from_another_copy(&self, edition: &str) -> bool {
+        Edition::parse(edition).is_some_and(|it| past::is_from_another_copy(&self.secrets, it))
+    }
+
+    /// Returns the IDs of the nodes that have left the cluster.
+    pub(crate) fn removed_nodes(&self) -> BTreeSet<NodeId> {
+        past::removed_nodes(&self.secrets)
+    }
+
+    /// Remembers the nodes that leave the cluster with the next bundles, and forgets those that return.
+    pub(crate) fn note_removed_nodes(&mut self, running: impl IntoIterator<Item = NodeId>) {
+        let mut removed = self.removed_nodes();
+        removed.extend(running);
+        removed.retain(|id| self.cluster.config.node(*id).is_none());
+        past::store_removed_nodes(&mut self.secrets, &removed);
+    }
+
     /// Returns the fingerprint of the password of BGP.
     pub(crate) fn bgp_fingerprint(&self) -> String {
         self.secrets.bgp.fingerprint()
@@ -149,7 +168,8 @@ impl Unlocked<'_> {
         cluster: &Cluster,
         nodes: &[NodeId],
     ) -> anyhow::Result<Vec<(NodeId, Secret)>> {
-        let edition = services::edition(&mut self.secrets, super::now());
+        let now = super::now().unix_timestamp().cast_unsigned();
+        let edition = past::next_edition(&mut self.secrets, now);
         // Save the secrets before handing out the bundles, so that a key that a node has is never lost.
         self.vault.save(&self.secrets)?;
         let nodes = nodes.iter().filter_map(|id| cluster.config.node(*id));

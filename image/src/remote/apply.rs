@@ -148,7 +148,7 @@ fn apply(cluster: &Cluster, unlocked: &mut Unlocked<'_>, options: &Options) -> R
         let refusal = change.dns_refusal();
         change.refusals.extend(refusal);
     }
-    let review = Review::of(cluster, change.as_ref(), &new);
+    let review = Review::of(cluster, change.as_ref(), &new, unlocked);
     config::print(&if options.json {
         format!("{:#}\n", review.json(change.as_ref(), &new))
     } else {
@@ -166,6 +166,8 @@ fn apply(cluster: &Cluster, unlocked: &mut Unlocked<'_>, options: &Options) -> R
     }
     new.confirm(options.install)?;
     review.confirm(options.yes)?;
+    let files = change.iter().flat_map(|change| change.present.values());
+    unlocked.note_removed_nodes(files.flat_map(|node| node.config.nodes.keys().copied()));
     if !new.install(unlocked)? {
         return Ok(Exit::Failed);
     }

@@ -53,7 +53,7 @@ fn only_the_code_opens_a_kit_and_nobody_else_can_make_one() {
 fn the_label_follows_every_change_but_that_of_the_edition() {
     let (mut secrets, code) = cluster();
     let first = label(HOMELAB, &secrets).unwrap();
-    crate::cluster::services::edition(&mut secrets, now());
+    crate::cluster::past::next_edition(&mut secrets, 1);
     assert_eq!(label(HOMELAB, &secrets).unwrap(), first);
     assert_ne!(label(&format!("{HOMELAB}# note\n"), &secrets).unwrap(), first);
     secrets.bgp = make::password().unwrap();

@@ -13,8 +13,12 @@ use trilith_core::types::names::NodeId;
 
 use super::Change;
 use super::install::NewServers;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Unlocked};
 use crate::terminal::agree;
+
+/// The consequence of a change of keys from a copy of the folder that has missed a change.
+const OUTDATED: &str = "the nodes were last changed from another copy of this folder, and this one may bring back replaced keys: \
+                        fetch the newest files first, as with `git pull`";
 
 /// The meaning of a change for the whole cluster.
 #[derive(Debug, Default, Serialize)]
@@ -27,7 +31,12 @@ pub(super) struct Review {
 impl Review {
     /// Compares the cluster file with each file that a node has. The newest one alone would hide a change that has come
     /// with the medium of a new server.
-    pub(super) fn of(cluster: &Cluster, change: Option<&Change<'_>>, new: &NewServers) -> Self {
+    pub(super) fn of(
+        cluster: &Cluster,
+        change: Option<&Change<'_>>,
+        new: &NewServers,
+        unlocked: &Unlocked<'_>,
+    ) -> Self {
         let nodes = change.iter().flat_map(|change| change.present.values());
         let files: BTreeMap<&str, _> =
             nodes.map(|node| (node.configuration.cluster_file.as_str(), &*node.config)).collect();
@@ -38,7 +47,36 @@ impl Review {
         }
         let installed = cluster.config.nodes.values().filter(|node| new.has(node.id));
         review.losses.extend(losses::of_installation(installed));
+        if let Some(change) = change {
+            review.remember(change, unlocked);
+        }
         review
+    }
+
+    /// Adds the losses that only the memory of the secrets file shows.
+    fn remember(&mut self, change: &Change<'_>, unlocked: &Unlocked<'_>) {
+        let mut add = |key: &str, consequence: String| {
+            self.losses.insert(Loss { key: key.into(), consequence });
+        };
+        for (id, node) in &change.present {
+            if !unlocked.is_from_another_copy(&node.configuration.edition) {
+                continue;
+            }
+            let [old, new] = [&*node.config, change.after].map(|it| &it.ssh_keys);
+            let admits = new.iter().any(|key| !old.contains(key));
+            if admits || change.differences.get(id).is_some_and(|it| it.secrets) {
+                add("secrets.age", OUTDATED.into());
+            }
+        }
+        let removed = unlocked.removed_nodes();
+        for node in change.after.nodes.values().filter(|node| removed.contains(&node.id)) {
+            let consequence = format!(
+                "a removed node had the ID {}, and its server has the same addresses and keys until it is erased: give a new \
+                 server an unused ID",
+                node.id
+            );
+            add(&format!("nodes[{}].id", node.name), consequence);
+        }
     }
 
     fn add(&mut self, before: File<'_>, after: File<'_>) {

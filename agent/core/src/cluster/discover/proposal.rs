@@ -102,8 +102,8 @@ fn witness<'a>(config: &'a Config, found: &'a [Found]) -> Option<(&'a Node, &'a 
     Some((node, new.into_iter().rev().min_by_key(|it| it.server.memory)?))
 }
 
-/// The IDs and names for new nodes: those of the template's nodes, then the next ones. The ID of a
-/// former node is never used again.
+/// The IDs and names for new nodes: those of the template's nodes, then those after the highest
+/// one. Gaps stay, because they are the IDs of removed nodes.
 fn free(config: &Config) -> impl Iterator<Item = (NodeId, String)> {
     let examples = config.nodes.values().filter(|node| is_example(node) && !node.witness);
     let examples = examples.map(|node| (node.id, node.name.to_string()));

@@ -63,6 +63,10 @@ pub enum Entry {
     OsdKey,
     /// The edition of the last bundles ([`crate::config::bundle::Edition`]). It is stored only in the secrets file.
     Edition,
+    /// The editions that this copy of the secrets file has made last, separated by blanks. They are stored only there.
+    Editions,
+    /// The IDs of the nodes that have left the cluster file, separated by blanks. They are stored only in the secrets file.
+    RemovedNodes,
     /// The addresses at which operators have reached a node, the last ones first. They are stored only in the secrets
     /// file, for a node whose address changes.
     Addresses,
@@ -85,12 +89,14 @@ pub enum LibvirtUse {
 
 impl Entry {
     /// The entries that are no secrets. Their values may appear in any text.
-    pub const SETTINGS: [Self; 9] = [
+    pub const SETTINGS: [Self; 11] = [
         Self::LibvirtUse,
         Self::LibvirtClients,
         Self::Operators,
         Self::LostOperators,
         Self::Edition,
+        Self::Editions,
+        Self::RemovedNodes,
         Self::Addresses,
         Self::Lost,
         Self::VmEntity,
@@ -135,6 +141,8 @@ impl fmt::Display for Entry {
             Self::VarKey => "var-key",
             Self::OsdKey => "osd-key",
             Self::Edition => "edition",
+            Self::Editions => "editions",
+            Self::RemovedNodes => "removed-nodes",
             Self::Addresses => "addresses",
             Self::Recovery => "recovery",
         })

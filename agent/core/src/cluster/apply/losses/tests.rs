@@ -7,6 +7,7 @@ const EVERY_KEY: &str = include_str!("../../../../../../image/src/manual/every-k
 const HARMFUL: &str = r#"
 size: 3, min_size: 2 | size: 2, min_size: 2 | ceph.pool.size
 size: 3, min_size: 2 | size: 3, min_size: 1 | ceph.pool.min_size
+size: 3, min_size: 2 | size: 5, min_size: 4 | ceph.pool.min_size
 failure_domain: rack | failure_domain: host | ceph.failure_domain
 synchronous: true | synchronous: false | postgres.patroni.synchronous
 coordinators: [1, 2, 3] | coordinators: [1, 3] | coordinators

@@ -18,7 +18,7 @@ use crate::types::names::{
 #[schemars(rename = "Node", extend("required" = ["id", "name"]))]
 pub(in crate::config::cluster_file) struct RawNode {
     /// ID of the node, from which its addresses follow. Coordinators have an ID of at most 255. A server that replaces a
-    /// dead one keeps the ID of its node. Never give the ID of a removed node to a new one.
+    /// dead one keeps the ID of its node. `trilith apply` asks before the ID of a removed node is used again.
     pub(in crate::config::cluster_file) id: Given<NodeId>,
     /// Short host name of the node.
     pub(in crate::config::cluster_file) name: Given<NodeName>,
