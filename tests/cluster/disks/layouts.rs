@@ -50,6 +50,7 @@ fn each_layout_survives_the_loss_of_its_disk() -> Result<()> {
         (a_lost_disk_with_metadata_is_replaced_despite_power_cuts, 2, "the metadata of two OSDs"),
         (|lab| Bay::of(lab, "n1", 0)?.pull()?.insert("plain2"), 1, "a plain OSD, by itself"),
         (a_working_disk_is_drained_and_used_again, 1, "a working disk"),
+        (a_disk_is_not_erased_while_copies_are_missing, 1, "a disk without a place for its data"),
     ] {
         let begin = Instant::now();
         test(&lab)?;
@@ -140,10 +141,22 @@ fn a_lost_disk_with_metadata_is_replaced_despite_power_cuts(lab: &Lab) -> Result
 }
 
 fn a_working_disk_is_drained_and_used_again(lab: &Lab) -> Result<()> {
+    let bay = Bay::of(lab, "n3", 2)?;
+    ensure!(bay.has_data()?, "the test would not see data that remains");
     trilith(lab, "n3 disk replace worn --yes")?;
-    shows(lab, "n3", "removed: take it out")?;
+    shows(lab, "n3", "worn: removed and erased: take it out")?;
+    ensure!(!bay.has_data()?, "data remains on the erased disk");
     trilith(lab, "n3 disks")?;
     trilith(lab, "n3 disk replace worn --reuse --yes")
+}
+
+/// The disk is the only one of its node, so its data lacks a copy until it gets a new OSD.
+fn a_disk_is_not_erased_while_copies_are_missing(lab: &Lab) -> Result<()> {
+    let bay = Bay::of(lab, "n1", 0)?;
+    trilith(lab, "n1 disk replace plain2 --now --yes")?;
+    shows(lab, "n1", "being erased: waits until all data has all its copies")?;
+    ensure!(bay.has_data()?, "the disk was erased too early");
+    trilith(lab, "n1 disk replace plain2 --reuse --yes")
 }
 
 /// Runs `trilith node` with these words, and prints its output.
@@ -208,6 +221,15 @@ impl<'a> Bay<'a> {
             format!("partx --delete {device}; ! ls /sys/block/$(basename {device})/*/partition");
         self.node.until("the partitions are gone", SLOW, || self.node.shell(&drop_partitions))?;
         Ok(self)
+    }
+
+    /// Whether any byte of the disk is not zero.
+    fn has_data(&self) -> Result<bool> {
+        let size = format!("--bytes={}", fs::metadata(&self.file)?.len());
+        let mut compare = Command::new("cmp");
+        let status = compare.args(["--quiet", &size, "/dev/zero"]).arg(&self.file).status()?;
+        ensure!(matches!(status.code(), Some(0 | 1)), "cmp has failed: {status}");
+        Ok(!status.success())
     }
 
     /// Inserts a blank disk with this name.

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 
 use anyhow::{Context as _, Result, bail};
-use nix::fcntl::OFlag;
+use nix::fcntl::{FallocateFlags, OFlag, fallocate};
 
 use crate::block::Device;
 use crate::exec;
@@ -70,15 +70,7 @@ fn entry(line: &str) -> Option<Entry> {
 /// It cannot be written; or a part of it is in use, and nothing was written.
 pub fn all(device: &Device) -> Result<()> {
     let failed = || format!("cannot erase {}", device.name);
-    // The kernel refuses this if a part of the disk has a mount or a holder, and allows no new one while the file is open.
-    let exclusive = OFlag::O_EXCL.bits();
-    let mut file = match File::options().write(true).custom_flags(exclusive).open(device.path()) {
-        Err(error) if error.kind() == io::ErrorKind::ResourceBusy => bail!(
-            "{} is in use: a part of it is mounted, or belongs to an active volume or array; `lsblk` shows which",
-            device.name
-        ),
-        opened => opened.with_context(failed)?,
-    };
+    let mut file = exclusive(device)?;
     // udev does not open the partitions of a locked disk.
     file.lock().with_context(failed)?;
     let size = file.seek(SeekFrom::End(0)).with_context(failed)?;
@@ -90,6 +82,29 @@ pub fn all(device: &Device) -> Result<()> {
         zero(&file, &area).with_context(failed)?;
     }
     Ok(())
+}
+
+/// Opens a device for writing. The kernel allows no new mount or holder of a part of it while the file is open.
+///
+/// # Errors
+/// It cannot be opened, or a part of it is in use.
+pub fn exclusive(device: &Device) -> Result<File> {
+    match File::options().write(true).custom_flags(OFlag::O_EXCL.bits()).open(device.path()) {
+        Err(error) if error.kind() == io::ErrorKind::ResourceBusy => bail!(
+            "{} is in use: a part of it is mounted, or belongs to an active volume or array; `lsblk` shows which",
+            device.name
+        ),
+        opened => opened.with_context(|| format!("cannot erase {}", device.name)),
+    }
+}
+
+/// Overwrites bytes of a device with zeros. The disk does it by itself if it can, and never merely discards them.
+///
+/// # Errors
+/// The device refuses a write.
+pub fn zero_out(device: &File, start: u64, length: u64) -> Result<()> {
+    let mode = FallocateFlags::FALLOC_FL_ZERO_RANGE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
+    Ok(fallocate(device, mode, start.try_into()?, length.try_into()?)?)
 }
 
 /// Removes the kernel's partitions of a disk. One that a program has open would stay in place of those of the next table.

@@ -76,9 +76,14 @@ pub(crate) fn need(osds: &[Known]) -> Result<Need> {
         is_safe &= accepts(is_missed(osd.number.into()))?;
     }
     let may_stop = accepts(on_all("osd ok-to-stop", osds))?;
+    Ok(Need::of(is_safe, may_stop, &status()?))
+}
+
+/// The answer to `status`; null if it is refused.
+pub(crate) fn status() -> Result<Value> {
     Ok(match send(READER, &json!({ "prefix": "status", "format": "json" }))? {
-        Reply::Answer(status) => Need::of(is_safe, may_stop, &status),
-        Reply::Refusal(_) => Need::Data,
+        Reply::Answer(status) => status,
+        Reply::Refusal(_) => Value::Null,
     })
 }
 

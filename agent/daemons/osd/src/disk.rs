@@ -46,7 +46,7 @@ pub(crate) fn beginning(device: &str) -> Result<Vec<u8>> {
 }
 
 /// Reads two blocks at this position in bytes.
-fn blocks_at(device: &str, position: u64) -> Result<Vec<u8>> {
+pub(crate) fn blocks_at(device: &str, position: u64) -> Result<Vec<u8>> {
     let mut beginning = vec![0; BEGINNING];
     File::open(device)
         .and_then(|disk| disk.read_exact_at(&mut beginning, position))

@@ -10,6 +10,7 @@ mod ceph; // commands to the Ceph monitors
 mod crashes; // counts crashes of an OSD
 mod disk; // reads the content of a disk
 mod encryption; // LUKS, and the keys in the monitors
+mod eraser; // erases removed disks
 mod folder; // the data folder of an OSD
 mod key_slots; // the passphrases in a LUKS header
 mod make; // creates an OSD

@@ -13,7 +13,8 @@ pub(super) enum Action {
     /// Remove the OSDs of a disk from Ceph, so that another disk can take its place.
     ///
     /// Ceph first copies the data of a disk that works. No OSD is removed while
-    /// data would be unavailable without it. The node continues by itself.
+    /// data would be unavailable without it. When all data has all its copies
+    /// elsewhere, the disk is erased. The node continues by itself.
     Replace {
         #[command(flatten)]
         disk: Disk,
@@ -63,27 +64,14 @@ pub(super) fn run(
     let Answer { disk, steps } = serde_json::from_slice(&answer)?;
     steps.iter().try_for_each(|step| config::print(&format!("{node}: {step}\n")))?;
     if dry_run {
-        ensure!(terminal::confirmed("Removed OSDs cannot return.")?, "nothing is changed");
+        ensure!(
+            terminal::confirmed("Removed OSDs and erased data cannot return.")?,
+            "nothing is changed"
+        );
         connect()?.say(PATH, &Command { disk: disk.id.clone(), verb, dry_run: false })?;
     }
     if let Verb::Replace { .. } = verb {
         exit::note(&format!("the node has begun; `trilith node {node} status` shows the progress"));
     }
-    if let Verb::Replace { reuse: false, .. } = verb {
-        exit::note(&remaining_data(node, &disk.id));
-    }
     Ok(())
-}
-
-/// Describes the data that stays on a replaced disk, and its erasure.
-///
-/// The node does not erase the disk: a removal can end while copies are missing, and after `ceph osd purge --force`
-/// the disk has the only one. The command lacks `--force`, so that `blkdiscard` refuses a disk that is in use.
-fn remaining_data(node: &str, id: &str) -> String {
-    format!(
-        "the disk keeps data of VMs, which anybody can read unless its OSDs are encrypted. Erase it \
-         before it leaves the site, once the node shows `removed: take it out` and `ceph status` \
-         shows only active+clean:\n  ssh root@{node} blkdiscard --zeroout /dev/disk/by-id/{id}\n\
-         Destroy a disk that fails this, or whose spare blocks must not be read."
-    )
 }

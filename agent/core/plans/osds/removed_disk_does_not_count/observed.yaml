@@ -5,4 +5,4 @@ requests: {sda: {device: /dev/disk/by-id/ata-A, cluster: 6b1e1c5e-7c31-4c4f-9f0a
 outcomes: {sda: "osd 3\nuuid a"}
 states: {3: active}
 removals:
-  ata-B: [removed, {record: {disk: {id: ata-B, name: SB, about: "4 kB, BIG, serial SB", bays: [pci-2]}, osds: [1], uuids: [b]}}]
+  ata-B: [removed, {record: {disk: {id: ata-B, name: SB, about: "4 kB, BIG, serial SB", bays: [pci-2]}, osds: [1], uuids: [b]}, erasure: done}]

@@ -16,6 +16,7 @@ use crate::types::status::values::{self, OsdState};
 use crate::types::status::{Details, Values};
 use crate::types::subject::{OnFailure, Plan, Subject};
 use crashes::Down;
+use erasure::Erasure;
 use outcome::{Outcome, listed};
 use records::{Identity, Record};
 use removal::{Removal, Stage};
@@ -24,6 +25,7 @@ pub mod activation; // whether a disk gets an OSD
 mod choose; // the disks that the rules select
 pub mod command; // commands of operators for a disk
 pub mod crashes; // when an OSD stays down
+pub mod erasure; // erases a removed disk
 pub mod label; // an OSD's label and UUID on its disk
 pub mod layout; // partitions for OSDs and their metadata
 pub(crate) mod osd_uuid; // UUIDs of OSDs, derived from their disk
@@ -144,7 +146,15 @@ impl Observed {
         let (stage, removal) = self.removals.get(id)?;
         let has_metadata = self.records.values().flat_map(|it| &it.db).any(|it| it.id == id);
         if *stage == Stage::Removed && !has_metadata {
-            return self.find(&removal.record.disk).map(|_| "removed: take it out".into());
+            let text = match &removal.erasure {
+                Some(Erasure::Pending) => {
+                    let progress = self.progress.get(id).map_or("it begins", String::as_str);
+                    return Some(format!("removed, and being erased: {progress}"));
+                }
+                Some(Erasure::Done) => "removed and erased: take it out",
+                Some(Erasure::Failed(_)) | None => "removed, but not erased",
+            };
+            return self.find(&removal.record.disk).map(|_| text.into());
         }
         Some(
             self.progress
@@ -401,18 +411,7 @@ impl fmt::Display for Step {
                 write!(f, "record as used up in `overwrite`: [{}]", listed(names))
             }
             Self::Forget(id) => write!(f, "delete the record of {id}"),
-            Self::Remove(Removal { record: Record { disk, osds, .. }, now, reuse, marks: _ }) => {
-                write!(f, "remove {} ({disk}) from Ceph", disk.name)?;
-                let when = if *now {
-                    "as soon as all data is available without it"
-                } else {
-                    "after its data is copied"
-                };
-                if !osds.is_empty() {
-                    write!(f, " with OSD {}, {when}", listed(osds))?;
-                }
-                f.write_str(if *reuse { "; then erase it for new OSDs" } else { "" })
-            }
+            Self::Remove(removal) => removal.fmt(f),
             Self::Keep(id, _) => write!(f, "cancel the replacement of {id}"),
             Self::Light { disk, on } => {
                 write!(f, "switch the light of {disk} {}", if *on { "on" } else { "off" })

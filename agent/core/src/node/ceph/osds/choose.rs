@@ -63,10 +63,8 @@ impl<'a> Disk<'a> {
             (is_system && !rule.on_system_disk)
                 .then(|| "the rule for the disk of the system or of /var matches it".to_owned())
         };
-        let removed = || {
-            (self.stage == Some(Stage::Removed))
-                .then(|| "its OSDs are removed: take it out".to_owned())
-        };
+        let removed =
+            || (self.stage == Some(Stage::Removed)).then(|| "its OSDs are removed".to_owned());
         mismatch(&rule.disk, self.name, &self.block)
             .or_else(earlier)
             .or_else(system)

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::erasure::Erasure;
 use super::records::{Identity, Record};
 use super::removal::{Removal, Stage};
 use super::{Observed, Step};
@@ -109,8 +110,12 @@ fn replace(observed: &Observed, disk: &Identity, how: &Removal) -> Result<Vec<St
                 "the last command for the disk is not complete: `disks` shows its progress".into(),
             );
         }
-        Some((Stage::Removed, _)) if !how.reuse => {
-            return Err("its OSDs are removed already: take the disk out, or add --reuse".into());
+        Some((Stage::Removed, Removal { erasure: Some(Erasure::Pending | Erasure::Done), .. }))
+            if !how.reuse =>
+        {
+            return Err("its OSDs are removed already: `disks` shows whether you can take the \
+                        disk out; to use it again, add --reuse"
+                .into());
         }
         Some((Stage::Draining | Stage::Removed, _)) | None => {}
     }
@@ -122,7 +127,9 @@ fn replace(observed: &Observed, disk: &Identity, how: &Removal) -> Result<Vec<St
             "Ceph does not use this disk; to replace a system disk, install the node again".into(),
         );
     }
-    let own = known.unwrap_or_else(|| Record { disk: disk.clone(), ..Record::default() });
+    // The erasure recognises a removed OSD by its UUID. Its number may belong to another OSD by now.
+    let uuids = earlier.map_or_default(|(_, it)| it.record.uuids.clone());
+    let own = known.unwrap_or_else(|| Record { disk: disk.clone(), uuids, ..Record::default() });
     // A disk for metadata that stays needs no removal: those of the others free its space.
     let own = (served.is_empty() || !how.reuse).then(|| removal(observed, own, how));
     let rebuilt = served.into_iter().filter_map(|record| {
@@ -148,7 +155,10 @@ fn removal(observed: &Observed, record: Record, how: &Removal) -> Removal {
         || record.db.iter().any(|it| observed.find(it).is_none())
         || (!record.osds.is_empty()
             && record.osds.iter().all(|osd| observed.down.contains_key(osd)));
-    Removal { record, marks, now: how.now || has_failed, reuse: how.reuse && name.is_some() }
+    let reuse = how.reuse && name.is_some();
+    let encrypts = reuse && request.is_some_and(|it| it.encrypted);
+    let erasure = name.is_none().then(|| Erasure::Failed("it was missing".into()));
+    Removal { record, marks, now: how.now || has_failed, reuse, encrypts, erasure }
 }
 
 fn keep(observed: &Observed, disk: &Identity) -> Result<Vec<Step>, String> {

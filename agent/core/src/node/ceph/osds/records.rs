@@ -5,8 +5,9 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::erasure::Erasure;
 use super::outcome::{Outcome, listed};
-use super::removal::Removal;
+use super::removal::{Removal, Stage};
 use super::{Block, Desired, Observed, Request, Step};
 use crate::types::problem::problem;
 use crate::types::subject::Plan;
@@ -85,7 +86,13 @@ pub(super) fn keep(observed: &Observed, name: &str, request: &Request) -> Vec<St
             !it.disk.bays.is_disjoint(&disk.bays) && observed.find(&it.disk).is_none()
         };
         if let Some(record) = others().find(is_replaced).cloned() {
-            return vec![Step::Remove(Removal { record, now: true, ..Removal::default() })];
+            let erasure = Some(Erasure::Failed("it was missing".into()));
+            return vec![Step::Remove(Removal {
+                record,
+                now: true,
+                erasure,
+                ..Removal::default()
+            })];
         }
     }
     // The disk of an OSD's metadata never changes, but another disk can get its kernel's name.
@@ -98,8 +105,23 @@ pub(super) fn keep(observed: &Observed, name: &str, request: &Request) -> Vec<St
     Vec::from_iter((is_news && !record.uuids.is_empty()).then_some(Step::Remember(record)))
 }
 
-/// Reports the disks that are missing.
+/// Reports the disks that are missing, and the removed ones that are present and keep data.
 pub(super) fn report(desired: &Desired, observed: &Observed, plan: &mut Plan<Step>) {
+    for (stage, Removal { record: Record { disk, .. }, erasure, .. }) in observed.removals.values()
+    {
+        let why = match erasure {
+            _ if *stage != Stage::Removed || observed.find(disk).is_none() => continue,
+            Some(Erasure::Pending | Erasure::Done) => continue,
+            Some(Erasure::Failed(why)) => why,
+            None => "an earlier release has removed it",
+        };
+        let reason = format!(
+            "the removed disk ({disk}) is not erased: {why}; unless it was encrypted, it keeps data of VMs: destroy \
+             it, or try again: {}",
+            desired.replace(disk)
+        );
+        plan.problems.push(problem(&disk.name, reason));
+    }
     for Record { disk, osds, db, uuids: _ } in observed.in_service() {
         let disks = db.iter().map(|it| (it, "the metadata of ")).chain([(disk, "")]);
         for (disk, part) in disks.filter(|(it, _)| observed.find(it).is_none()) {

@@ -3,14 +3,17 @@
 //! The agent writes a [`Removal`], and `trilith-osd remove` follows [`decide`]. The [`Stage`] is the extension of the file,
 //! so each change of it is atomic, and a removal continues after a power cut.
 
+use std::fmt;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::activation::Known;
+use super::erasure::Erasure;
 use super::layout::MOST;
 use super::osd_uuid::of_part;
+use super::outcome::listed;
 use super::records::Record;
 
 /// Prefix of the file with the progress of a removal, in the folder of the requests; the disk's ID follows.
@@ -31,6 +34,10 @@ pub struct Removal {
     pub now: bool,
     /// Whether the disk is erased afterwards, so that it gets new OSDs.
     pub reuse: bool,
+    /// Whether those new OSDs are encrypted, so that no unencrypted data may remain below them.
+    pub encrypts: bool,
+    /// The state of the erasure. `None` in [`Stage::Removed`]: an earlier release has removed the OSDs, and erased nothing.
+    pub erasure: Option<Erasure>,
 }
 
 /// The stage of a removal.
@@ -69,11 +76,38 @@ impl Stage {
 impl Removal {
     /// The OSDs of the disk in Ceph's map.
     pub fn osds(&self, mut map: Vec<Known>) -> Vec<Known> {
-        let marks: Vec<String> = (0..MOST).flat_map(|part| of_part(&self.marks, part)).collect();
-        map.retain(|osd| {
-            self.record.uuids.contains(&osd.uuid) || marks.iter().any(|it| osd.uuid.starts_with(it))
-        });
+        map.retain(|osd| self.has(&osd.uuid));
         map
+    }
+
+    /// Whether the OSD with this UUID is one of the disk.
+    pub(super) fn has(&self, uuid: &str) -> bool {
+        let mut marks = (0..MOST).flat_map(|part| of_part(&self.marks, part));
+        self.record.uuids.contains(uuid) || marks.any(|mark| uuid.starts_with(&mark))
+    }
+}
+
+impl fmt::Display for Removal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Record { disk, osds, .. } = &self.record;
+        write!(f, "remove {} ({disk}) from Ceph", disk.name)?;
+        let when = if self.now {
+            "as soon as all data is available without it"
+        } else {
+            "after its data is copied"
+        };
+        if !osds.is_empty() {
+            write!(f, " with OSD {}, {when}", listed(osds))?;
+        }
+        f.write_str(match &self.erasure {
+            _ if self.reuse => "; then erase it for new OSDs",
+            Some(Erasure::Failed(_)) => {
+                "; it is missing and cannot be erased, so destroy it unless it was encrypted"
+            }
+            Some(Erasure::Pending | Erasure::Done) | None => {
+                "; erase it when all data has all its copies elsewhere"
+            }
+        })
     }
 }
 
@@ -92,22 +126,23 @@ impl Need {
     /// Judges by whether Ceph accepts `osd safe-to-destroy` and `osd ok-to-stop`, and by its answer to `status`. The second
     /// command ignores the placement groups that an OSD has left by going down.
     pub fn of(is_safe: bool, may_stop: bool, status: &Value) -> Self {
-        let groups = &status["pgmap"];
-        let serves = |group: &Value| {
-            let has = |word| {
-                group["state_name"].as_str().unwrap_or_default().split('+').any(|it| it == word)
-            };
-            has("active") && !has("stale") && !has("inconsistent")
-        };
-        let is_available =
-            groups["pgs_by_state"].as_array().is_some_and(|all| all.iter().all(serves))
-                && groups["unfound_objects"].as_u64().unwrap_or(0) == 0;
-        match (is_available, is_safe, may_stop) {
+        match (is_available_without(status, &["inconsistent"]), is_safe, may_stop) {
             (true, true, _) => Self::Nothing,
             (true, false, true) => Self::Copies,
             _ => Self::Data,
         }
     }
+}
+
+/// Whether Ceph's answer to `status` shows that all data is available, and that no placement group has one of these flaws.
+pub(super) fn is_available_without(status: &Value, flaws: &[&str]) -> bool {
+    let groups = &status["pgmap"];
+    let serves = |group: &Value| {
+        let words = || group["state_name"].as_str().unwrap_or_default().split('+');
+        words().any(|it| it == "active") && !words().any(|it| it == "stale" || flaws.contains(&it))
+    };
+    groups["pgs_by_state"].as_array().is_some_and(|all| all.iter().all(serves))
+        && groups["unfound_objects"].as_u64().unwrap_or(0) == 0
 }
 
 /// The state of the OSDs of a removal.
@@ -136,7 +171,7 @@ pub enum Action {
     Stop,
     /// Remove the OSDs and their keys from Ceph.
     Purge,
-    /// Free the space of the metadata, erase the disk if it is reused, and end the removal.
+    /// Free the space of the metadata, and go on to the erasure of the disk.
     Finish,
     /// Do nothing, for this reason.
     Wait(&'static str),
