@@ -24,6 +24,7 @@ use crate::types::subject::Subject as _;
 
 mod attention; // problems that need a person
 mod availability; // problems of high availability
+mod ceph_checks; // lasting health checks of Ceph
 mod clocks; // wrong clocks, and silent time servers
 pub mod differences; // records compared with observations
 mod faults; // faults of nodes, with their symptoms

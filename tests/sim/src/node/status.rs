@@ -166,7 +166,7 @@ fn osd(node: NodeId) -> Option<Observation> {
     let runs = world.servers[&node].process(ceph::OSD).is_some_and(|it| it.is_running());
     let is_up = runs && ceph::osd_is_up(node) == Some(true);
     let state = runs.then_some(if is_up { OsdState::Active } else { OsdState::Booting });
-    let osds = vec![Osd { number, disk: "sdb".to_owned(), state }];
+    let osds = vec![Osd { number, disk: "sdb".to_owned(), serial: None, state }];
     let values = Some(Values { osds, ..Values::default() });
     let problems = (!is_up).then(|| problem(&format!("osd.{number}"), "it is not up"));
     Some((problems.into_iter().collect(), Details { values, ..Details::default() }))
@@ -183,6 +183,7 @@ fn pools() -> Observation {
     let all = Ceph {
         health: if is_well { CephHealth::Ok } else { CephHealth::Warning },
         checks: BTreeMap::new(),
+        findings: BTreeMap::new(),
         monitors,
         managers: share(1, 1),
         osds,

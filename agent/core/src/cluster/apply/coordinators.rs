@@ -243,6 +243,7 @@ mod tests {
                 knows_aes256k: false,
                 health: "HEALTH_OK".into(),
                 checks: [].into(),
+                findings: [].into(),
                 monitors: all,
                 managers: all,
                 osds: all,

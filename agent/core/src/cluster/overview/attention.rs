@@ -26,6 +26,7 @@ use crate::types::subject::Subject as _;
 pub(super) fn all(answers: &Answers, overview: &Overview) -> Vec<Attention> {
     let mut all = lost(answers, overview);
     all.extend(overview.storage.as_ref().and_then(|it| data(answers, it)));
+    all.extend(super::ceph_checks::problems(answers, overview));
     all.extend(rollout(answers, overview));
     all.extend(on_nodes(answers));
     all.extend(unmonitored(answers));
@@ -115,17 +116,12 @@ fn unmonitored(answers: &Answers) -> Option<Attention> {
 /// restores missing copies by itself.
 fn data(answers: &Answers, storage: &Storage) -> Option<Attention> {
     let Storage { reporter, data, groups, outdated: _, osds, space: _ } = storage;
-    let explained = || {
-        let statuses = answers.nodes.values().filter_map(Asked::status);
-        let mut reported = statuses.flat_map(|status| answers.reported(status));
-        !answers.away().is_empty() || reported.any(|it| it.subject == Osds::NAME)
-    };
     let (urgency, text) = match data {
         DataState::Unavailable => {
             let text = format!("Ceph cannot read or write some data: {groups} placement groups");
             (Urgency::Outage, text)
         }
-        DataState::LacksCopies if osds.of < osds.all && !explained() => {
+        DataState::LacksCopies if osds.of < osds.all && !answers.has_known_storage_fault() => {
             let down = osds.all - osds.of;
             let text = format!("{down} of {} OSDs are down, and no node says why", osds.all);
             (Urgency::Risk, text)
@@ -288,6 +284,13 @@ pub(in crate::cluster) fn list(names: &[&str]) -> String {
 }
 
 impl Answers {
+    /// Whether a node is away, or reports a problem of its disks for Ceph.
+    pub(super) fn has_known_storage_fault(&self) -> bool {
+        let statuses = self.nodes.values().filter_map(Asked::status);
+        let mut reported = statuses.flat_map(|status| self.reported(status));
+        !self.away().is_empty() || reported.any(|it| it.subject == Osds::NAME)
+    }
+
     /// The command that shows more about a node.
     fn node_command(&self, node: &str, view: &str) -> String {
         self.command(&format!("node {node} {view}"))

@@ -5,7 +5,7 @@ use crate::golden;
 use crate::types::problem::Problem;
 use crate::types::status::hosting::Hosting;
 use crate::types::status::update;
-use crate::types::status::values::{Ceph, Libvirt as Daemon, Osd, Space};
+use crate::types::status::values::{Ceph, Finding, Libvirt as Daemon, Osd, Space};
 use crate::types::status::{Details, MemberState, PeerStatus, ServiceRole, SubjectStatus, Values};
 
 /// 2026-11-21 00:00 UTC.
@@ -30,6 +30,9 @@ struct Case {
     /// Placement groups in each state.
     #[serde(default)]
     groups: BTreeMap<String, u64>,
+    /// The findings among the health checks of Ceph.
+    #[serde(default)]
+    findings: BTreeMap<String, Finding>,
     /// The number of OSDs that are down.
     #[serde(default)]
     down: u64,
@@ -82,6 +85,7 @@ impl Case {
             knows_aes256k: false,
             health: "HEALTH_OK".into(),
             checks: BTreeMap::new(),
+            findings: self.findings.clone(),
             monitors: Share { of: 3, all: 3 },
             managers: Share { of: 1, all: 3 },
             osds: Share { of: all - self.down, all },
@@ -96,8 +100,12 @@ impl Case {
         let values = Values::default;
         let libvirt = Daemon { running_vms: 4, ..Daemon::default() };
         let libvirt = Details::of(Values { libvirt: Some(libvirt), ..values() });
-        let osds =
-            vec![Osd { number: id.into(), disk: "sda".into(), state: Some(OsdState::Active) }];
+        let osds = vec![Osd {
+            number: id.into(),
+            disk: "sda".into(),
+            serial: Some(format!("S{id}")),
+            state: Some(OsdState::Active),
+        }];
         let hosting = Some(Hosting { room: 40 << 30, ..Hosting::default() });
         let mut all = vec![
             ("libvirt", Details { hosting, ..libvirt }),

@@ -90,18 +90,21 @@ pub fn objection(reply: &Reply) -> String {
     }
 }
 
-/// States in which a placement group has all of its copies. The rollout does not wait for scrubbing, nor for data that
+/// States in which a placement group has all of its copies. The rollout does not wait for scrubs and repairs, nor for data that
 /// moves to other OSDs after disks were added or groups were split, which can take days: `osd ok-to-stop` decides
 /// whether OSDs may stop meanwhile. So Ceph's autoscaler needs no flag that switches it off during a rollout, and that
 /// a failure could leave set.
-const WHOLE: [&str; 10] = [
+const WHOLE: [&str; 13] = [
     "active",
     "backfill_toofull",
     "backfill_wait",
     "backfilling",
     "clean",
     "deep",
+    "failed_repair",
+    "inconsistent",
     "remapped",
+    "repair",
     "scrubbing",
     "snaptrim",
     "snaptrim_wait",
@@ -180,7 +183,7 @@ mod tests {
     fn replies() -> Vec<Reply> {
         let status = json!({"health": {}, "quorum_names": ["n1", "foreign"], "pgmap": {"pgs_by_state": [
             {"state_name": "active+clean", "count": 30},
-            {"state_name": "active+clean+scrubbing+deep", "count": 2},
+            {"state_name": "active+clean+scrubbing+deep+inconsistent+repair", "count": 2},
             {"state_name": "active+remapped+backfilling", "count": 4},
             {"state_name": "active+undersized+degraded", "count": 3}], "num_pgs": 39}});
         let tree = json!({"nodes": [

@@ -311,7 +311,8 @@ impl Subject for Osds {
             values.osds.extend(osds.into_iter().map(|number| {
                 let state =
                     observed.states.get(&number).map(|state| OsdState::from(state.as_str()));
-                values::Osd { number, disk: disk.clone(), state }
+                let serial = observed.identity(disk).map(|it| it.name);
+                values::Osd { number, disk: disk.clone(), serial, state }
             }));
             values.foreign_disks.extend(foreign.map(|reason| (disk.clone(), reason)));
         }

@@ -16,7 +16,7 @@ use crate::types::subject::{Plan, Subject};
 
 pub mod answer; // answers of the monitors
 mod clients; // capabilities of Ceph's clients
-mod health; // which of Ceph's warnings are problems
+pub mod health; // which of Ceph's warnings are problems
 mod monitors; // monitors of former coordinators
 mod step; // one change as a command
 mod target; // desired pools, given the existing ones
@@ -92,8 +92,8 @@ pub struct Observed {
 pub struct Cluster {
     /// `HEALTH_OK`, `HEALTH_WARN`, `HEALTH_ERR`.
     pub health: String,
-    /// The failed health checks: the summary of each, by the name of the check.
-    pub checks: BTreeMap<String, String>,
+    /// The failed health checks, by their names.
+    pub checks: BTreeMap<String, health::Check>,
     /// Monitors in the quorum, of all monitors.
     pub monitors: Share,
     /// Every monitor in Ceph's map, and whether it is in the quorum.
@@ -195,9 +195,11 @@ impl Subject for Pools {
     fn details(_desired: &Desired, observed: &Observed) -> Details {
         let Some(cluster) = &observed.cluster else { return Details::default() };
         let share = |share: &Share| values::Share { of: share.of, all: share.all };
+        let checks = cluster.checks.iter();
         let ceph = values::Ceph {
             health: cluster.health.as_str().into(),
-            checks: cluster.checks.clone(),
+            checks: checks.map(|(name, check)| (name.clone(), check.summary.clone())).collect(),
+            findings: health::findings(cluster),
             monitors: share(&cluster.monitors),
             managers: share(&cluster.managers),
             osds: share(&cluster.osds),

@@ -205,6 +205,9 @@ mon client ping timeout = 4
 mon data avail warn = 10
 mon data avail crit = 1
 
+# Each repair of damaged data names its OSD in a warning. By default, only the eleventh does.
+mon osd warn num repaired = 0
+
 # Optional manager modules. Those enabled by default are left out: one serves a second API, one exports NFS.
 mgr initial modules = iostat
 ";
@@ -229,6 +232,14 @@ osd memory target = {memory}
 # By default, each OSD measures its disk for seconds at every start, after a power cut all at once. The known rates of
 # the kind of disk are accurate enough for a fair share.
 osd mclock skip benchmark = true
+# A scrub repairs the damaged copies that it finds. Checksums show which copy is right, however many are damaged.
+osd scrub auto repair = true
+osd scrub auto repair num errors = 1000000
+# A disk counts as slow while it has three stalls in 20 minutes. By default, one stall causes a warning for a day.
+bluestore slow ops warn threshold = 3
+bluestore slow ops warn lifetime = 1200
+bdev stalled read warn threshold = 3
+bdev stalled read warn lifetime = 1200
 crush location = {location}
 
 [client.bootstrap-osd]

@@ -86,7 +86,12 @@ fn osd(disk: &str, text: &str) -> Option<Osd> {
     let text = text.strip_prefix("osd ")?;
     let (number, state) =
         text.split_once(", ").map_or((text, None), |(number, state)| (number, Some(state)));
-    Some(Osd { number: number.parse().ok()?, disk: disk.into(), state: state.map(OsdState::from) })
+    Some(Osd {
+        number: number.parse().ok()?,
+        disk: disk.into(),
+        serial: None,
+        state: state.map(OsdState::from),
+    })
 }
 
 /// Reads `3 running, 5 defined`.

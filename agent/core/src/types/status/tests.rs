@@ -106,7 +106,7 @@ fn values() -> impl Strategy<Value = (&'static str, Values)> {
         .prop_map(|sessions| ("frr", Values { sessions, ..Values::default() }));
     let state = prop::option::of(one_of::<OsdState>(&["active", "booting", "waiting_for_healthy"]));
     let osds = prop::collection::btree_map("sd[a-z]", (0..99_u32, state), 1..4).prop_map(|osds| {
-        let osd = |(disk, (number, state))| Osd { number, disk, state };
+        let osd = |(disk, (number, state))| Osd { number, disk, serial: None, state };
         ("osds", Values { osds: osds.into_iter().map(osd).collect(), ..Values::default() })
     });
     let kvm = prop::option::of("[a-z: ]{1,20}").prop_map(|reason| Some(Kvm::new(reason)));

@@ -229,6 +229,9 @@ pub struct Osd {
     pub number: u32,
     /// The kernel's name of its disk.
     pub disk: String,
+    /// The serial number of its disk, or else a name in `/dev/disk/by-id`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub serial: Option<String>,
     /// The state that it reports; `None`: it does not answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<OsdState>,
@@ -289,6 +292,9 @@ pub struct Ceph {
     /// Failed health checks, by their name in Ceph, each with its message.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub checks: BTreeMap<String, String>,
+    /// Those of them that need a person and are no problem of the subject.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub findings: BTreeMap<String, Finding>,
     /// Monitors in quorum.
     pub monitors: Share,
     /// Managers that are active, 0 or 1.
@@ -309,6 +315,16 @@ pub struct Ceph {
     /// Whether all daemons know keys of the type `aes256k`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub knows_aes256k: bool,
+}
+
+/// A health check of Ceph that needs a person.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Finding {
+    /// Its summary.
+    pub summary: String,
+    /// Its lines in `ceph health detail`.
+    pub details: Vec<String>,
 }
 
 /// Space on all OSDs of a Ceph cluster. Each copy of the data counts.

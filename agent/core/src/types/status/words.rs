@@ -100,11 +100,12 @@ fn osd(osd: &Osd) -> String {
 }
 
 fn ceph(ceph: &Ceph) -> [(&'static str, String); 6] {
-    // Only the overview of the cluster shows the space.
+    // Only the overview of the cluster shows the space and the findings.
     let Ceph {
         knows_aes256k: _,
         health,
         checks,
+        findings: _,
         monitors,
         managers,
         osds,

@@ -6,13 +6,17 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::Instant;
+use tracing::warn;
 use trilith_core::node::ceph::osds::ACTIVE;
+use trilith_core::node::ceph::pools::health::{AGES, Ages};
 use trilith_core::node::ceph::pools::{
-    Desired, Observed, Pools, Replaced, Step, answer, manages, questions,
+    Cluster, Desired, Observed, Pools, Replaced, Step, answer, manages, questions,
 };
 use trilith_core::types::status::NodeStatus;
 
+use super::osds::{load, store};
 use super::{files, rados};
+use crate::error::chain;
 use crate::reconcile::{Host, HostError, Spare};
 use crate::wake;
 
@@ -34,13 +38,27 @@ pub(crate) struct Storage {
     manages: bool,
     /// The time of the next observation.
     again: Option<Instant>,
+    /// The time of the last observation of the health checks.
+    checked: Option<Instant>,
     requests: u64,
 }
 
 impl Storage {
     /// Creates the adapter without an observation.
     pub(crate) fn new(status: watch::Receiver<NodeStatus>) -> Self {
-        Self { status, manages: false, again: None, requests: 0 }
+        Self { status, manages: false, again: None, checked: None, requests: 0 }
+    }
+
+    /// Gives the health checks their ages. A file that cannot be used only delays a finding.
+    fn age_checks(&mut self, cluster: &mut Cluster) {
+        let before: Ages = load(Path::new(AGES)).ok().flatten().unwrap_or_default();
+        let elapsed = self.checked.replace(Instant::now()).map_or(0, |it| it.elapsed().as_secs());
+        let ages = cluster.age_checks(&before, elapsed);
+        if ages != before
+            && let Err(error) = store(Path::new(AGES), &ages)
+        {
+            warn!("cannot store the ages of Ceph's health checks: {}", chain(&error));
+        }
     }
 
     fn count(&mut self, requests: usize) {
@@ -59,6 +77,9 @@ impl Host<Pools> for Storage {
         self.manages = manages(&self.status.borrow_and_update());
         self.again = self.manages.then(|| Instant::now() + AGAIN);
         if !self.manages {
+            if self.checked.take().is_some() {
+                files::remove(Path::new(AGES))?;
+            }
             return Ok(Observed::default());
         }
         let has_open_osd = has_open_osd();
@@ -67,6 +88,7 @@ impl Host<Pools> for Storage {
         self.count(questions.len());
         let replies = rados::ask(USER, &questions).await?;
         let mut cluster = answer::cluster(desired, replies)?;
+        self.age_checks(&mut cluster);
         let missed = cluster.replaced.iter().filter(|(_, state)| **state == Replaced::Missed);
         let missed: Vec<u64> = missed.map(|(osd, _)| *osd).collect();
         self.count(missed.len());

@@ -180,7 +180,7 @@ mod tests {
         let _listening = [0, 2, 3].map(bind);
         fs::write(folder.path().join("ceph-osd.4.asok"), "").unwrap();
         let known = [(0, Some(OsdState::Active)), (1, None), (2, Some(OsdState::Booting))]
-            .map(|(number, state)| Osd { number, disk: "sda".into(), state });
+            .map(|(number, state)| Osd { number, disk: "sda".into(), serial: None, state });
         let found = osds(&known, folder.path().to_str().unwrap()).await;
         assert_eq!(found, (BTreeSet::from([0, 3]), BTreeSet::from([1, 2])));
     }

@@ -124,9 +124,10 @@ pub enum Need {
 
 impl Need {
     /// Judges by whether Ceph accepts `osd safe-to-destroy` and `osd ok-to-stop`, and by its answer to `status`. The second
-    /// command ignores the placement groups that an OSD has left by going down.
+    /// command ignores the placement groups that an OSD has left by going down. Damaged copies do not count, because Ceph
+    /// repairs them only when all copies exist, which may need the replacement.
     pub fn of(is_safe: bool, may_stop: bool, status: &Value) -> Self {
-        match (is_available_without(status, &["inconsistent"]), is_safe, may_stop) {
+        match (is_available_without(status, &[]), is_safe, may_stop) {
             (true, true, _) => Self::Nothing,
             (true, false, true) => Self::Copies,
             _ => Self::Data,
@@ -239,6 +240,7 @@ mod tests {
             Need::of(false, true, &json!({"pgmap": groups}))
         };
         assert_eq!(need("active+undersized+degraded", 0), Need::Copies);
+        assert_eq!(need("active+undersized+inconsistent", 0), Need::Copies);
         for (state, unfound) in
             [("down", 0), ("stale+active+clean", 0), ("activating", 0), ("active", 1)]
         {

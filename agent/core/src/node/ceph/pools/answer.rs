@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{Capabilities, Cluster, Desired, Pool, Replaced, Share};
+use super::{Capabilities, Cluster, Desired, Pool, Replaced, Share, health};
 use crate::node::ceph::keys::ciphers::Ciphers;
 use crate::node::ceph::osds::osd_uuid::of_one_disk;
 
@@ -36,7 +36,6 @@ pub enum ReplyError {
 /// The fields of `status` that are used.
 #[derive(Deserialize)]
 struct Status {
-    health: Health,
     #[serde(default)]
     quorum_names: Vec<String>,
     monmap: Monitors,
@@ -45,6 +44,7 @@ struct Status {
     mgrmap: Managers,
 }
 
+/// The answer to `health detail`.
 #[derive(Deserialize)]
 struct Health {
     status: String,
@@ -54,11 +54,16 @@ struct Health {
 
 #[derive(Deserialize)]
 struct Check {
-    summary: Summary,
+    severity: String,
+    summary: Line,
+    #[serde(default)]
+    detail: Vec<Line>,
+    #[serde(default)]
+    muted: bool,
 }
 
 #[derive(Deserialize)]
-struct Summary {
+struct Line {
     message: String,
 }
 
@@ -169,7 +174,8 @@ pub fn questions(desired: &Desired) -> Vec<Value> {
     let cluster = ["status", "osd crush rule dump", "osd crush class ls", "osd dump", "mon dump"];
     let cluster = cluster.map(|prefix| json!({"prefix": prefix, "format": "json"})).into_iter();
     let ask = |client| json!({"prefix": "auth get", "entity": client, "format": "json"});
-    cluster.chain(desired.clients.keys().map(ask)).collect()
+    let health = json!({"prefix": "health", "detail": "detail", "format": "json"});
+    cluster.chain([health]).chain(desired.clients.keys().map(ask)).collect()
 }
 
 /// Reads the replies.
@@ -180,6 +186,7 @@ pub fn cluster(desired: &Desired, replies: Vec<Reply>) -> Result<Cluster, ReplyE
     let classes: BTreeSet<String> = answer("osd crush class ls", replies.next())?;
     let map: Map = answer("osd dump", replies.next())?;
     let MonitorMap { mons, quorum, ciphers } = answer("mon dump", replies.next())?;
+    let health: Health = answer("health", replies.next())?;
     let rules: BTreeMap<u64, String> =
         rules.into_iter().map(|rule| (rule.rule_id, rule.rule_name)).collect();
     let pools: BTreeMap<_, _> =
@@ -196,6 +203,8 @@ pub fn cluster(desired: &Desired, replies: Vec<Reply>) -> Result<Cluster, ReplyE
         }
     }
     Ok(Cluster {
+        health: health.status,
+        checks: health.checks.into_iter().map(|(name, check)| (name, check.read())).collect(),
         pools,
         rules: rules.into_values().collect(),
         classes,
@@ -206,6 +215,18 @@ pub fn cluster(desired: &Desired, replies: Vec<Reply>) -> Result<Cluster, ReplyE
         monitor_map: mons.into_iter().map(|it| (it.name, quorum.contains(&it.rank))).collect(),
         ..status.into()
     })
+}
+
+impl Check {
+    fn read(self) -> health::Check {
+        health::Check {
+            summary: self.summary.message,
+            details: self.detail.into_iter().map(|line| line.message).collect(),
+            is_error: self.severity == "HEALTH_ERR",
+            is_muted: self.muted,
+            age: 0,
+        }
+    }
 }
 
 impl Settings {
@@ -251,13 +272,10 @@ where
 
 impl From<Status> for Cluster {
     fn from(status: Status) -> Self {
-        let Status { health, quorum_names, monmap, osdmap, pgmap, mgrmap } = status;
+        let Status { quorum_names, monmap, osdmap, pgmap, mgrmap } = status;
         let active = u64::from(mgrmap.available);
-        let checks = health.checks.into_iter();
         let groups = pgmap.pgs_by_state.into_iter();
         Self {
-            health: health.status,
-            checks: checks.map(|(name, check)| (name, check.summary.message)).collect(),
             monitors: Share {
                 of: u64::try_from(quorum_names.len()).unwrap_or(u64::MAX),
                 all: monmap.num_mons,
@@ -285,9 +303,10 @@ mod tests {
 
     /// Answers of Ceph 18.2.7, shortened.
     fn replies() -> Vec<Reply> {
+        let health = json!({"status": "HEALTH_WARN", "checks": {"OSD_DOWN": {
+            "severity": "HEALTH_WARN", "summary": {"message": "1 osds down", "count": 1},
+            "detail": [{"message": "osd.0 (root=default,host=n1) is down"}], "muted": false}}});
         let status = json!({
-            "health": {"status": "HEALTH_WARN", "checks": {"OSD_DOWN": {
-                "severity": "HEALTH_WARN", "summary": {"message": "1 osds down", "count": 1}}}},
             "quorum_names": ["n1", "n2"], "monmap": {"epoch": 1, "num_mons": 3},
             "osdmap": {"epoch": 9, "num_osds": 4, "num_up_osds": 3, "num_in_osds": 4},
             "pgmap": {"pgs_by_state": [{"state_name": "active+clean", "count": 33}], "num_pgs": 33,
@@ -309,7 +328,7 @@ mod tests {
             json!({"epoch": 1, "mons": [monitor(0), monitor(1), monitor(2)], "quorum": [0, 1]});
         let client =
             json!([{"entity": "client.trilith", "key": "AQ==", "caps": {"mon": "allow *"}}]);
-        [status, rules, json!(["ssd"]), map, monitors, client].map(Reply::Answer).into()
+        [status, rules, json!(["ssd"]), map, monitors, health, client].map(Reply::Answer).into()
     }
 
     #[test]
@@ -327,7 +346,7 @@ mod tests {
         );
         assert_eq!(found.space, Share { of: 300, all: 1000 });
         assert_eq!(found.replaced, [(0, Replaced::In), (1, Replaced::Missed)].into());
-        assert_eq!(found.checks["OSD_DOWN"], "1 osds down");
+        assert_eq!(found.checks["OSD_DOWN"].summary, "1 osds down");
         let rule = "by-host".to_owned();
         let applications = ["rbd".to_owned()].into();
         let pool = Pool { size: 3, min_size: 2, rule, applications, bulk: true, overwrites: false };
@@ -343,7 +362,7 @@ mod tests {
     fn a_refusal_means_a_missing_client_but_fails_any_other_command() {
         let mut replies = replies();
         replies[3] = Reply::Answer(json!({"osds": [], "pools": []}));
-        replies[5] = Reply::Refusal("failed to find client.trilith in keyring".into());
+        replies[6] = Reply::Refusal("failed to find client.trilith in keyring".into());
         let found = cluster(&desired(), replies.clone()).unwrap();
         assert!(found.pools.is_empty() && found.clients.is_empty());
         replies[0] = Reply::Refusal("no".into());
