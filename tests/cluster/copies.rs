@@ -10,6 +10,8 @@ use trilith_tests::artifact;
 use trilith_tests::lab::{Container, Lab, Spec};
 use trilith_tests::quorums::{PATIENCE, ceph, start};
 
+mod shutdown; // either server has all data after a shutdown of the site
+
 #[test]
 fn two_servers_write_two_copies_while_one_is_off() -> Result<()> {
     let lab = &site()?;

@@ -160,6 +160,11 @@ pub fn flags() -> BTreeSet<NodeId> {
     with(|ceph| ceph.daemons.noout.clone())
 }
 
+/// Whether the flag `nodown` is set.
+pub fn has_nodown() -> bool {
+    with(|ceph| ceph.daemons.nodown)
+}
+
 /// The monitors in quorum, of which the first one leads. There are none during an election.
 pub fn quorum() -> BTreeSet<NodeId> {
     with(|ceph| ceph.daemons.quorum().collect())

@@ -5,7 +5,7 @@
 //! | `node-missing` | each node is up and online for VMs, and one is the primary |
 //! | `vm-differs` | each VM has the QEMU that its record requires, and no other |
 //! | `unfinished` | each task, job, deletion, move, rollout and shutdown ends |
-//! | `left-over` | no fence, blocked address, `noout`, snapshot of a backup, or volume or QEMU without a record stays |
+//! | `left-over` | no fence, blocked address, flag of Ceph, snapshot of a backup, or volume or QEMU without a record stays |
 
 use std::time::Duration;
 
@@ -175,6 +175,7 @@ fn left_over(records: &Records, qemus: &[Qemu]) -> Option<String> {
             .map(|(id, fence)| format!("n{id} has the fence {fence:?}")),
         ceph::blocklist().first().map(|address| format!("Ceph blocks {address}")),
         ceph::flags().first().map(|id| format!("n{id} has the flag noout")),
+        ceph::has_nodown().then(|| "Ceph has the flag nodown".into()),
         stray.map(|name| format!("Ceph has {name} without a record")),
         qemu.map(|Qemu { vm, node, .. }| format!("n{node} has a QEMU of {vm} without a record")),
         backup_snapshot(),

@@ -19,6 +19,7 @@ use crate::types::names::{NodeId, NodeName, VmId};
 use crate::types::vms::{Ended, Orders, Power, RunState, SHUTDOWN_TIMEOUT, Seen};
 
 pub mod flaws; // why a UPS would not protect the site
+pub mod nodown; // no OSD becomes active alone while the cluster goes off
 pub mod noout; // keeps Ceph from copying the data of a node that will be back
 pub mod nut; // the protocols of Network UPS Tools
 pub mod site; // the shutdown of the whole cluster

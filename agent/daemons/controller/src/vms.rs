@@ -50,6 +50,7 @@ mod lead; // decisions for all VMs, on the coordinator with the lock
 mod leases; // the connection to the keeper
 mod networks; // the records of networks for this node, and its report about them
 mod node; // orders for the agent, and the report of this node
+mod nodown; // `nodown` while the whole cluster goes off
 mod ports; // whether the ports of VMs are open
 mod removed; // nodes that the cluster file no longer has
 mod repairs; // VMs that a rollout has restarted or displaced

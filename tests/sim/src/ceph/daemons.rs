@@ -37,6 +37,8 @@ pub(super) struct Daemons {
     /// The OSDs, whose IDs are their positions.
     pub(super) osds: BTreeMap<NodeId, Osd>,
     pub(super) noout: BTreeSet<NodeId>,
+    /// Whether no OSD is marked down for its silence.
+    pub(super) nodown: bool,
     /// The monitors that form the quorum from the time [`Self::elected`].
     members: Vec<NodeId>,
     elected: Duration,
@@ -138,7 +140,9 @@ impl Daemons {
         let has_ended = || world().server(node).process(OSD).is_some_and(|it| it.has_ended());
         match (osd.is_up, osd.works) {
             (false, true) if lasted >= BOOT => self.mark(node, true),
-            (true, false) if lasted >= GRACE || has_ended() => self.mark(node, false),
+            (true, false) if !self.nodown && (lasted >= GRACE || has_ended()) => {
+                self.mark(node, false);
+            }
             (false, false) if osd.is_in && may_leave && lasted >= OUT => {
                 osd.is_in = false;
                 self.recovered = now + world().millis(30_000..=300_000);

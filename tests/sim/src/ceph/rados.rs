@@ -105,6 +105,9 @@ fn change(ceph: &mut Ceph, command: &Value) -> Result<(), String> {
                 ceph.daemons.mark(node, false);
             }
         }
+        name if FLAGS.contains(&name) && command["flags"] == "nodown" => {
+            ceph.daemons.nodown = name == "osd set-group";
+        }
         "osd set-group" if command["flags"] == "noout" => {
             let node = host(ceph, &command["who"][0])?;
             ceph.daemons.noout.insert(node);

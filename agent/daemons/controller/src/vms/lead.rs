@@ -285,6 +285,7 @@ impl Lead {
         (self.fences, self.stalls, self.bmcs) = Default::default();
         (self.flags, self.disks) = (Flags::default(), Disks::default());
         self.balancer.forget();
+        self.director.stop();
         self.dns.stop();
         self.copy.stop();
         self.open.clear();

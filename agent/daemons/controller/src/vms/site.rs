@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use tokio::time::Instant;
 use tracing::warn;
 use trilith_core::cluster::records::{Key, Snapshot, Transaction};
-use trilith_core::cluster::shutdown::Action;
 use trilith_core::cluster::shutdown::site::{self, Facts, Signal};
 use trilith_core::cluster::shutdown::ups::{Memory, Reading};
+use trilith_core::cluster::shutdown::{Action, nodown};
 use trilith_core::cluster::vms::decision::{Step, View};
 use trilith_core::config::cluster_file::availability::Policy;
 use trilith_core::node::render::records::Accounts;
@@ -18,6 +18,7 @@ use trilith_zookeeper::{Access, Cache, Store};
 
 use super::SESSION;
 use super::node::NodeError;
+use super::nodown::Nodown;
 use super::ups::Ups;
 use crate::host;
 
@@ -56,6 +57,7 @@ pub(super) struct Director {
     ready: Instant,
     memory: Memory,
     ups: Option<Reading>,
+    nodown: Nodown,
 }
 
 impl Director {
@@ -67,6 +69,7 @@ impl Director {
             ready: Instant::now() + SESSION * 3 / 2,
             memory: Memory::default(),
             ups: None,
+            nodown: Nodown::default(),
         }
     }
 
@@ -84,9 +87,14 @@ impl Director {
             || (Instant::now() < self.ready && has_failed())
     }
 
+    /// Ends the work of the holder of the lock.
+    pub(super) fn stop(&mut self) {
+        self.nodown = Nodown::default();
+    }
+
     /// The change of the record, or else the requests to the VMs whose turn it is.
     pub(super) fn round(
-        &self,
+        &mut self,
         view: &View,
         records: &Snapshot,
     ) -> (Option<Transaction>, Vec<Step>) {
@@ -98,6 +106,9 @@ impl Director {
         let facts = Facts { view, coordinators, ups: self.ups.as_ref(), policy, steady };
         let record = records.shutdown.as_ref().map(|it| &it.value);
         let next = site::next(record, facts);
+        if self.nodown.is_pending(nodown::is_wanted(next.as_ref(), records)) {
+            return (None, Vec::new());
+        }
         if next.as_ref() == record {
             let requests = site::requests(record, facts).into_iter();
             return (None, requests.map(|vm| Step::Write(Box::new(vm))).collect());
