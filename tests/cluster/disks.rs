@@ -15,6 +15,7 @@ use trilith_tests::quorums::{PATIENCE, ceph, coordinators, subject};
 
 use crate::say;
 
+mod health; // disks that fail slowly, and the retirement of a node
 mod layouts; // each layout loses its disk
 
 /// The name of the disk below /dev/disk/by-id, which the cluster file uses.

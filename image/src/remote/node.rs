@@ -6,6 +6,7 @@ mod disk; // replaces a disk
 mod drain; // moves all VMs off a node
 mod power; // restarts a node, or switches it off
 mod rebuild; // rebuilds the monitor's store from the OSDs
+mod retire; // moves VMs and data off a node
 mod support; // creates the support bundle
 
 use std::net::IpAddr;
@@ -32,14 +33,14 @@ use crate::cluster::{Access, Cluster, config, file, nodes, operator};
 use crate::exit::{self, Exit};
 use agent::Agent;
 
-/// Inspect or restart a node, replace a disk, or move its VMs away.
+/// Inspect, restart or retire a node, replace a disk, or move its VMs away.
 ///
 /// The command uses the certificate of `trilith cluster operator`, or the
 /// read-only one in the secrets file. `drain`, `undrain` and `accept-cpu` use
 /// the API of any node and need a certificate for changes. All others connect to
 /// the agent of the node over the upstream network. Of these, only `disk`,
-/// `rebuild`, `reboot` and `poweroff` change something, and need an admin
-/// certificate.
+/// `rebuild`, `retire`, `reboot` and `poweroff` change something, and need an
+/// admin certificate.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     /// ID or name of the node.
@@ -105,6 +106,7 @@ enum Question {
     ///
     /// VMs that have moved away stay where they are.
     Undrain,
+    Retire(retire::Options),
     AcceptCpu(cpu::Options),
     /// Move or shut down the VMs of the node, and restart it.
     ///
@@ -219,6 +221,10 @@ fn with_file(options: &Options) -> Result<Exit> {
             eprintln!("wrote {}", path.display());
         }
         Question::Disk(action) => disk::run(&mut connect()?, connect, name, action)?,
+        Question::Retire(options) => {
+            let mut api = Api::new(cluster.clone(), operator.clone())?;
+            return retire::run(&mut api, connect, &found.name, options);
+        }
         Question::Rebuild(options) => rebuild::run(&mut connect()?, name, options)?,
         Question::Reboot(options) => power::run(connect, name, Action::Reboot, options)?,
         Question::Poweroff(options) => power::run(connect, name, Action::Poweroff, options)?,
@@ -277,6 +283,7 @@ fn show(agent: &mut Agent, question: &Question) -> Result<()> {
         | Question::Disk(_)
         | Question::Drain(_)
         | Question::Rebuild(_)
+        | Question::Retire(_)
         | Question::Reboot(_)
         | Question::Poweroff(_)
         | Question::AcceptCpu(_)

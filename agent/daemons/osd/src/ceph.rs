@@ -6,6 +6,7 @@ use trilith_core::node::ceph::osds::activation::Known;
 use trilith_core::node::ceph::osds::removal::Need;
 use trilith_core::node::ceph::pools::answer::Reply;
 use trilith_core::node::ceph::pools::is_missed;
+use trilith_core::node::ceph::space::{self, Shortage, Space};
 use trilith_disks::exec;
 
 use crate::encryption::Keys;
@@ -69,14 +70,21 @@ pub(crate) fn is_elsewhere(osd: &Known) -> Result<bool> {
 }
 
 /// How much Ceph depends on these OSDs.
-pub(crate) fn need(osds: &[Known]) -> Result<Need> {
+pub(crate) fn need(osds: &[Known], status: &Value) -> Result<Need> {
     let accepts = |command| anyhow::Ok(matches!(send(READER, &command)?, Reply::Answer(_)));
     let mut is_safe = true;
     for osd in osds {
         is_safe &= accepts(is_missed(osd.number.into()))?;
     }
     let may_stop = accepts(on_all("osd ok-to-stop", osds))?;
-    Ok(Need::of(is_safe, may_stop, &status()?))
+    Ok(Need::of(is_safe, may_stop, status))
+}
+
+/// Why the data of these OSDs would not fit on the others.
+pub(crate) fn shortage(osds: &[Known]) -> Result<Option<Shortage>> {
+    let questions = space::questions();
+    let replies = questions.iter().map(|it| send(READER, it)).collect::<Result<Vec<_>>>()?;
+    Ok(Space::read(replies)?.shortage(&osds.iter().map(|osd| osd.number.into()).collect()))
 }
 
 /// The answer to `status`; null if it is refused.

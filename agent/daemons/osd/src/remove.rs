@@ -10,6 +10,7 @@ use tempfile::NamedTempFile;
 use trilith_core::node::ceph::osds::activation::Known;
 use trilith_core::node::ceph::osds::crashes::{DOWN, MEMORY};
 use trilith_core::node::ceph::osds::erasure::{self, Erasure, Hindrance, TRIGGER};
+use trilith_core::node::ceph::osds::outcome::Outcome;
 use trilith_core::node::ceph::osds::records::{EXTENSION, Identity, RECORDS, Record};
 use trilith_core::node::ceph::osds::removal::{
     Action, Facts, Need, PROGRESS, Removal, Stage, decide,
@@ -82,11 +83,11 @@ impl Remover {
         let file = Path::new(RECORDS).join(stage.file(id));
         let removal = load(&file)?;
         let map = ceph::map()?;
-        let facts = self.facts(&removal, &map)?;
+        let facts = self.facts(stage, &removal, &map)?;
         let action = decide(stage, &removal, &facts);
         let mut osds = facts.osds.chunks(1);
-        match action {
-            Action::Wait(reason) => return Ok(Some(reason.into())),
+        match &action {
+            Action::Wait(reason) => return Ok(Some(reason.clone())),
             Action::Out => drop(ceph::ask(&ceph::on_all("osd out", &facts.osds))?),
             Action::Return => {
                 osds.try_for_each(|osd| ceph::ask(&ceph::on_all("osd in", osd)).map(drop))?;
@@ -110,7 +111,7 @@ impl Remover {
         Ok(None)
     }
 
-    fn facts(&mut self, removal: &Removal, map: &[Known]) -> Result<Facts> {
+    fn facts(&mut self, stage: Stage, removal: &Removal, map: &[Known]) -> Result<Facts> {
         let mut osds = Vec::new();
         for osd in removal.osds(map.to_vec()) {
             // A missing disk may work in another node.
@@ -123,8 +124,13 @@ impl Remover {
                 || Path::new(UNITS).join(name).exists()
         });
         let is_active = has_unit || !folders(removal, &osds).is_empty();
-        let need = if osds.is_empty() { Need::Nothing } else { ceph::need(&osds)? };
-        Ok(Facts { osds, need, down_for, is_active })
+        let status = ceph::status()?;
+        let need = if osds.is_empty() { Need::Nothing } else { ceph::need(&osds, &status)? };
+        let objects = |key| status["pgmap"][key].as_u64().unwrap_or(0);
+        let objects_left = objects("misplaced_objects") + objects("degraded_objects");
+        let shortage = if stage == Stage::Draining { ceph::shortage(&osds)? } else { None };
+        let is_awaited = !removal.record.db.is_empty() && has_waiting_osd();
+        Ok(Facts { osds, need, down_for, is_active, shortage, is_awaited, objects_left })
     }
 
     fn unseen_for(&mut self, id: &str, is_seen: bool) -> Duration {
@@ -138,7 +144,9 @@ impl Remover {
     /// Erases a disk that gets encrypted OSDs, whose own erasure will destroy only their keys. Returns the progress.
     fn erase_for_encryption(&mut self, removal: &Removal, map: &[Known]) -> Result<Option<String>> {
         let Record { disk, uuids, .. } = &removal.record;
-        let Some(device) = present(disk).filter(|_| removal.encrypts) else { return Ok(None) };
+        let Some(device) = present(disk).filter(|_| removal.reuse && removal.encrypts) else {
+            return Ok(None);
+        };
         match self.eraser.poll(&disk.id) {
             None => {
                 uuids.iter().try_for_each(|uuid| encryption::close(uuid))?;
@@ -186,6 +194,14 @@ impl Remover {
         }
         store(&file, &Removal { erasure: Some(erasure), ..removal }).map(|()| None)
     }
+}
+
+/// Whether a new OSD waits for space for its metadata.
+fn has_waiting_osd() -> bool {
+    let mut folders = fs::read_dir(FOLDER).into_iter().flatten().flatten();
+    folders.any(|folder| {
+        fs::read_to_string(folder.path().join("state")).is_ok_and(|it| Outcome::parse(&it).waits)
+    })
 }
 
 fn load(file: &Path) -> Result<Removal> {

@@ -3,8 +3,11 @@
 use super::coordinators::{idle, name};
 use super::{Alive, Configuration, Difference, Stage};
 use crate::config::cluster_file::{Config, LinkKind, Node, NodeNetwork, Role, Subnet};
+use crate::node::ceph::osds::Osds;
 use crate::types::names::NodeId;
 use crate::types::problem::{Problem, problem};
+use crate::types::status::NodeStatus;
+use crate::types::subject::Subject as _;
 
 /// Returns why the cluster file `after` must not replace `before` on running nodes; empty if it may.
 pub fn refusals(before: &Config, after: &Config, alive: &Alive<'_>) -> Vec<Problem> {
@@ -211,9 +214,16 @@ fn removed<'a>(
     alive: &'a Alive<'a>,
 ) -> impl Iterator<Item = Problem> + 'a {
     let gone = before.nodes.values().filter(|node| after.node(node.id).is_none());
-    gone.filter(|node| alive.contains_key(&node.id) && !node.osds.is_empty()).map(|node| {
-        let reason = "it still runs and has OSDs: move their data first (`ceph osd out`, then wait until Ceph is \
-                      healthy), shut it down, and apply again";
-        problem(node.name.as_str(), reason.to_owned())
+    let has_data = |status: &&NodeStatus| {
+        let retirement = status.values(Osds::NAME).and_then(|it| it.retirement.as_ref());
+        !retirement.is_some_and(|it| it.is_complete)
+    };
+    let gone = gone.filter(move |node| alive.get(&node.id).is_some_and(has_data));
+    gone.filter(|node| !node.osds.is_empty()).map(|node| {
+        let name = &node.name;
+        let reason = format!(
+            "it still runs and has OSDs: put it back into the file, and run `trilith node {name} retire` first"
+        );
+        problem(name.as_str(), reason)
     })
 }

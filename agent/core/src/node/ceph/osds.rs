@@ -33,6 +33,7 @@ pub mod outcome; // the result of a request
 mod overwrite; // each name in `overwrite` works once
 pub mod records; // missing disks and their successors
 pub mod removal; // removes the OSDs of a disk
+pub mod retirement; // removes all disks of the node
 #[cfg(test)]
 mod tests;
 
@@ -151,16 +152,14 @@ impl Observed {
                     let progress = self.progress.get(id).map_or("it begins", String::as_str);
                     return Some(format!("removed, and being erased: {progress}"));
                 }
+                Some(Erasure::Done) if removal.retires => "removed and erased",
                 Some(Erasure::Done) => "removed and erased: take it out",
                 Some(Erasure::Failed(_)) | None => "removed, but not erased",
             };
             return self.find(&removal.record.disk).map(|_| text.into());
         }
-        Some(
-            self.progress
-                .get(id)
-                .map_or_else(|| "being replaced".into(), |it| format!("being replaced: {it}")),
-        )
+        let doing = if removal.retires { "being removed" } else { "being replaced" };
+        Some(self.progress.get(id).map_or_else(|| doing.into(), |it| format!("{doing}: {it}")))
     }
 
     /// The persistent names of the disk with this kernel's name.
@@ -281,6 +280,10 @@ impl Subject for Osds {
     fn plan(desired: &Desired, observed: &Observed) -> Plan<Step> {
         let mut plan = Plan::default();
         records::report(desired, observed, &mut plan);
+        if observed.is_retired() {
+            let next = "remove the node from the cluster file, and run `trilith apply`";
+            plan.problems.push(problem("retired", next.to_owned()));
+        }
         let permitted = overwrite::unused(desired, observed, &mut plan);
         let requests = choose::choose(&permitted, observed, &mut plan.problems);
         let stale = observed.requests.keys().filter(|disk| !requests.contains_key(*disk));
@@ -316,13 +319,15 @@ impl Subject for Osds {
             }));
             values.foreign_disks.extend(foreign.map(|reason| (disk.clone(), reason)));
         }
+        let removals = observed.removals.iter().filter_map(|(id, (_, removal))| {
+            Some((removal.record.disk.name.clone(), observed.replacement(id)?))
+        });
+        values.retirement = observed.retires().then(|| values::Retirement {
+            is_complete: observed.is_retired(),
+            disks: removals.clone().map(|(name, text)| format!("{name}: {text}")).collect(),
+        });
         let mut details = Details::of(values);
-        details.more.extend(choose::paths(observed));
-        for (id, (_, removal)) in &observed.removals {
-            details.more.extend(
-                observed.replacement(id).map(|text| (removal.record.disk.name.clone(), text)),
-            );
-        }
+        details.more.extend(choose::paths(observed).into_iter().chain(removals));
         details
     }
 }

@@ -40,6 +40,9 @@ pub struct Values {
     /// OSDs on the node's disks.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub osds: Vec<Osd>,
+    /// The removal of all disks of a node that retires.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retirement: Option<Retirement>,
     /// Disks that match a rule for OSDs and are not used, with the reason.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub foreign_disks: BTreeMap<String, String>,
@@ -61,6 +64,16 @@ pub struct Values {
     /// VMs that this node has started or that have moved here; `None`: libvirt does not answer.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "known_vms")]
     pub vms: Option<BTreeMap<VmId, Seen>>,
+}
+
+/// The progress of `trilith node NODE retire` for the disks of a node.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Retirement {
+    /// Whether all its OSDs are removed, and all erasures have ended.
+    pub is_complete: bool,
+    /// The state of each disk, for people.
+    pub disks: Vec<String>,
 }
 
 /// The keys in Ceph's monitors.

@@ -101,11 +101,11 @@ pub(super) fn choose(
         let fitting: Vec<&Disk<'_>> = fitting.map(|(disk, _)| *disk).collect();
         let ambiguity = rule.disk.ambiguity(fitting.iter().map(|disk| &disk.block));
         let staying: Vec<_> = fitting.iter().copied().filter(|disk| !disk.leaves).collect();
-        let make = staying.len() <= rule.count && ambiguity.is_none();
+        let make = staying.len() <= rule.count && ambiguity.is_none() && !observed.retires();
         let counted = if fitting.len() <= rule.count { &fitting } else { &staying };
         let reasons: Vec<String> =
             miscount(rule.count, counted).into_iter().chain(ambiguity).collect();
-        if !reasons.is_empty() {
+        if !reasons.is_empty() && !observed.retires() {
             let refusal = Refusal { reason: reasons.join("; "), disks: list(&verdicts) };
             problems.extend(refusal.problems(&object));
         }

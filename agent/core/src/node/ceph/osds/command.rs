@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::erasure::Erasure;
 use super::records::{Identity, Record};
 use super::removal::{Removal, Stage};
+use super::retirement::{self, InCeph};
 use super::{Observed, Step};
 
 /// The route of the agent that takes a [`Command`], and returns an [`Answer`].
@@ -16,7 +17,7 @@ pub const PATH: &str = "/v1/disks/commands";
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Command {
-    /// Serial number, WWN, by-id name, the kernel's name, or `osd.NUMBER`.
+    /// Serial number, WWN, by-id name, the kernel's name, or `osd.NUMBER`. Empty for a verb about the whole node.
     pub disk: String,
     /// What to do.
     pub verb: Verb,
@@ -39,6 +40,10 @@ pub enum Verb {
     Keep,
     /// Switch the light of its bay on or off.
     Light(bool),
+    /// Remove all disks of the node.
+    Retire,
+    /// Cancel that.
+    Stay,
 }
 
 /// The answer to a command.
@@ -51,15 +56,36 @@ pub struct Answer {
 }
 
 impl Command {
+    /// Whether the plan needs the node's OSDs in Ceph. Otherwise the command also works while Ceph does not answer.
+    pub fn needs_ceph(&self, observed: &Observed) -> bool {
+        self.verb == Verb::Retire || (self.disk.starts_with("osd") && self.find(observed).is_err())
+    }
+
     /// Finds the disk, and plans the steps.
     ///
     /// # Errors
     /// Why the command is refused.
-    pub fn plan(&self, observed: &Observed) -> Result<(Identity, Vec<Step>), String> {
-        let disk = self.find(observed)?;
+    pub fn plan(
+        &self,
+        observed: &Observed,
+        ceph: &InCeph,
+    ) -> Result<(Identity, Vec<Step>), String> {
+        let is_named = |it: &Record| [&it.disk.name, &it.disk.id].contains(&&self.disk);
+        let unrecorded = ceph.unrecorded(observed).into_iter().find(is_named);
+        let disk = match &unrecorded {
+            _ if matches!(self.verb, Verb::Retire | Verb::Stay) => Identity::default(),
+            Some(record) => record.disk.clone(),
+            None => self.find(observed)?,
+        };
         let steps = match self.verb {
+            Verb::Retire => retirement::begin(observed, ceph)?,
+            Verb::Stay => retirement::cancel(observed),
             Verb::Replace { now, reuse } => {
-                replace(observed, &disk, &Removal { now, reuse, ..Removal::default() })?
+                let how = Removal { now, reuse, ..Removal::default() };
+                match unrecorded {
+                    Some(record) => vec![Step::Remove(removal(observed, record, &how))],
+                    None => replace(observed, &disk, &how)?,
+                }
             }
             Verb::Keep => keep(observed, &disk)?,
             Verb::Light(on) => {
@@ -143,7 +169,7 @@ fn replace(observed: &Observed, disk: &Identity, how: &Removal) -> Result<Vec<St
     Ok(own.into_iter().chain(rebuilt).map(Step::Remove).collect())
 }
 
-fn removal(observed: &Observed, record: Record, how: &Removal) -> Removal {
+pub(super) fn removal(observed: &Observed, record: Record, how: &Removal) -> Removal {
     let name = observed.find(&record.disk);
     let request = name.and_then(|name| observed.requests.get(name));
     let mut marks = request.map_or_default(|it| it.marks.clone());
@@ -156,9 +182,19 @@ fn removal(observed: &Observed, record: Record, how: &Removal) -> Removal {
         || (!record.osds.is_empty()
             && record.osds.iter().all(|osd| observed.down.contains_key(osd)));
     let reuse = how.reuse && name.is_some();
-    let encrypts = reuse && request.is_some_and(|it| it.encrypted);
+    // A removed disk has no request.
+    let encrypted = || observed.removals.get(&record.disk.id).is_some_and(|(_, it)| it.encrypts);
+    let encrypts = request.map_or_else(encrypted, |it| it.encrypted);
     let erasure = name.is_none().then(|| Erasure::Failed("it was missing".into()));
-    Removal { record, marks, now: how.now || has_failed, reuse, encrypts, erasure }
+    Removal {
+        record,
+        marks,
+        now: how.now || has_failed,
+        reuse,
+        encrypts,
+        retires: how.retires,
+        erasure,
+    }
 }
 
 fn keep(observed: &Observed, disk: &Identity) -> Result<Vec<Step>, String> {

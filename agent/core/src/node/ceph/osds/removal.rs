@@ -15,6 +15,7 @@ use super::layout::MOST;
 use super::osd_uuid::of_part;
 use super::outcome::listed;
 use super::records::Record;
+use crate::node::ceph::space::Shortage;
 
 /// Prefix of the file with the progress of a removal, in the folder of the requests; the disk's ID follows.
 pub const PROGRESS: &str = "progress-";
@@ -25,6 +26,7 @@ const FAILED: Duration = Duration::from_mins(10);
 /// The request to remove the OSDs of a disk.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent keys of a stored file")]
 pub struct Removal {
     /// The disk and its OSDs.
     pub record: Record,
@@ -34,8 +36,10 @@ pub struct Removal {
     pub now: bool,
     /// Whether the disk is erased afterwards, so that it gets new OSDs.
     pub reuse: bool,
-    /// Whether those new OSDs are encrypted, so that no unencrypted data may remain below them.
+    /// Whether new OSDs on the disk are encrypted, so that no unencrypted data may remain below them.
     pub encrypts: bool,
+    /// Whether it is a part of the node's [retirement](super::retirement).
+    pub retires: bool,
     /// The state of the erasure. `None` in [`Stage::Removed`]: an earlier release has removed the OSDs, and erased nothing.
     pub erasure: Option<Erasure>,
 }
@@ -157,10 +161,16 @@ pub struct Facts {
     pub down_for: Duration,
     /// Whether this node still has a data folder of one of them, or a unit for the disk.
     pub is_active: bool,
+    /// Why their data would not fit on the other OSDs.
+    pub shortage: Option<Shortage>,
+    /// Whether a new OSD of this node waits for the space of their metadata.
+    pub is_awaited: bool,
+    /// The number of objects that Ceph has yet to copy.
+    pub objects_left: u64,
 }
 
 /// The next step of a removal.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
     /// Mark the OSDs `out`.
     Out,
@@ -175,30 +185,39 @@ pub enum Action {
     /// Free the space of the metadata, and go on to the erasure of the disk.
     Finish,
     /// Do nothing, for this reason.
-    Wait(&'static str),
+    Wait(String),
 }
 
 /// Decides the next step.
 pub fn decide(stage: Stage, removal: &Removal, facts: &Facts) -> Action {
-    let Facts { osds, need, down_for, is_active } = facts;
+    let Facts { osds, need, down_for, is_active, shortage, is_awaited, objects_left } = facts;
+    // Here the room comes only after the removal.
+    let makes_room = removal.now && (removal.reuse || *is_awaited);
     match stage {
         Stage::Returning => Action::Return,
-        Stage::Removed => Action::Wait("the OSDs are removed"),
+        Stage::Removed => Action::Wait("the OSDs are removed".into()),
         Stage::Draining if osds.is_empty() => Action::Advance,
-        Stage::Draining if osds.iter().any(|osd| osd.is_in) => Action::Out,
+        Stage::Draining if osds.iter().any(|osd| osd.is_in) => match shortage {
+            Some(shortage) if !makes_room => Action::Wait(format!(
+                "waits for room, because {shortage}: insert the new disk, if need be in place of this one"
+            )),
+            Some(_) | None => Action::Out,
+        },
         Stage::Draining if *need != Need::Nothing && !removal.now && *down_for < FAILED => {
-            Action::Wait(
-                "Ceph copies the data to other disks; if there are none for it, add the new disk or use --now",
-            )
+            let advice = "; if there are none for it, add the new disk or use --now";
+            let advice = if removal.retires { "" } else { advice };
+            Action::Wait(format!(
+                "Ceph copies the data to other disks ({objects_left} objects are left){advice}"
+            ))
         }
         Stage::Purging if *is_active => Action::Stop,
         Stage::Purging if osds.is_empty() => Action::Finish,
         Stage::Draining | Stage::Purging if *need == Need::Data => {
-            Action::Wait("waits until all data is available without this disk")
+            Action::Wait("waits until all data is available without this disk".into())
         }
         Stage::Draining => Action::Advance,
         Stage::Purging if osds.iter().any(|osd| osd.is_up) => {
-            Action::Wait("waits until the OSDs are down")
+            Action::Wait("waits until the OSDs are down".into())
         }
         Stage::Purging => Action::Purge,
     }
@@ -226,10 +245,34 @@ mod tests {
                 need,
                 down_for: Duration::from_mins(minutes),
                 is_active: false,
+                shortage: None,
+                is_awaited: false,
+                objects_left: 0,
             };
             let action = decide(stage, &Removal { now, ..Removal::default() }, &facts);
             assert_eq!(!matches!(action, Action::Wait(_)), goes_on, "{stage:?} {now} {facts:?}");
         }
+    }
+
+    #[test]
+    fn osds_stay_in_until_their_data_has_room() {
+        let map = json!({"osds": [{"osd": 1, "uuid": "a", "state": [], "in": 1}]});
+        let goes_out = |now, reuse, is_awaited| {
+            let facts = Facts {
+                osds: Known::all(map.clone()).unwrap(),
+                need: Need::Copies,
+                down_for: FAILED,
+                is_active: false,
+                shortage: Some(Shortage { osd: 0, node: "hv1".into(), percent: 110, limit: 90 }),
+                is_awaited,
+                objects_left: 0,
+            };
+            let removal = Removal { now, reuse, ..Removal::default() };
+            decide(Stage::Draining, &removal, &facts) == Action::Out
+        };
+        assert!(!goes_out(false, false, false) && !goes_out(false, true, true));
+        assert!(!goes_out(true, false, false), "a dead disk would fill its neighbour");
+        assert!(goes_out(true, true, false) && goes_out(true, false, true));
     }
 
     #[test]

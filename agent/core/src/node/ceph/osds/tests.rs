@@ -14,7 +14,9 @@ fn golden_commands() {
         let observed = serde_yaml::from_str(&read("observed.yaml")).unwrap();
         let answer = |line: &str| {
             let (disk, verb) = serde_json::from_str(line).unwrap();
-            let lines = match (command::Command { disk, verb, dry_run: false }).plan(&observed) {
+            let ceph = retirement::InCeph { osds: [(9, "x".into())].into(), objection: None };
+            let command = command::Command { disk, verb, dry_run: false };
+            let lines = match command.plan(&observed, &ceph) {
                 Ok((_, steps)) => steps.iter().map(Step::to_string).collect(),
                 Err(reason) => vec![format!("! {reason}")],
             };
