@@ -71,7 +71,7 @@ impl Facts {
             details.more.clear();
             details.values = None;
             // The other nodes report their own state.
-            details.members.clear();
+            details.member_names = std::mem::take(&mut details.members).into_keys().collect();
             details.leader = None;
             (name.clone(), Health { state: subject.state.name().into(), reason, details })
         };

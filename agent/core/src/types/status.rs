@@ -106,6 +106,9 @@ pub struct Details {
     /// Every member by name, with its role, or the reason why it has none.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub members: BTreeMap<String, String>,
+    /// The names of the members, which other agents get instead of `members`. Release 0.3 sends none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub member_names: Vec<String>,
     /// How far this node is behind the leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lag: Option<Lag>,
@@ -157,6 +160,7 @@ impl Details {
             role,
             leader,
             members,
+            member_names: _,
             lag,
             restart_lock,
             hosting,

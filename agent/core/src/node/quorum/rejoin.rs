@@ -52,21 +52,33 @@ fn checked(report: &PeerReport) -> Option<&Details> {
 
 /// Whether a coordinator has data, and a list of members without this name.
 fn has_left_out(details: &Details, name: &NodeName) -> bool {
-    let members = details.values.as_ref().map(|values| &values.members);
+    let names = &details.member_names;
     matches!(details.data, Some(Data::Present { .. }))
-        && members.is_some_and(|all| !all.is_empty() && !all.contains_key(name.as_str()))
+        && !names.is_empty()
+        && names.iter().all(|it| it != name.as_str())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::status::{MemberState, ServiceRole, Values};
+    use crate::node::peers::Facts;
+    use crate::types::status::{
+        MemberState, NodeIdentity, NodeStatus, ServiceRole, SubjectStatus, Values,
+    };
 
+    /// The report as another agent gets it.
     fn report(members: &str, role: Option<ServiceRole>) -> PeerReport {
         let members = members.split(' ').map(|name| (name.to_owned(), MemberState::NoAnswer));
         let values = Values { members: members.collect(), ..Values::default() };
         let data = Some(Data::Present { cluster: "lab".into() });
-        PeerReport::Says(Box::new(Details { data, role, ..Details::of(values) }))
+        let details = Details { data, role, ..Details::of(values) };
+        let subject = SubjectStatus { details, ..SubjectStatus::waiting("", 0) };
+        let status = NodeStatus {
+            node: Some(NodeIdentity { cluster: "lab".into(), id: 2, name: "any".into() }),
+            subjects: [("ceph".to_owned(), subject)].into(),
+            ..NodeStatus::new("1".into())
+        };
+        PeerReport::Says(Box::new(Facts::of(&status, "boot").unwrap().details("ceph")))
     }
 
     #[test]
