@@ -91,8 +91,8 @@ pub struct Spec {
     /// Whether it starts on another node when its node fails. If not, it runs on while its node is cut off.
     #[serde(default = "yes", skip_serializing_if = "Clone::clone")]
     pub ha: bool,
-    /// Seconds that its OS has for a shutdown before the VM is switched off, 1 to 86400; missing: 90 after its last
-    /// write to a disk, and 1800 at most.
+    /// Seconds that its OS has for a shutdown before the VM is switched off, 1 to 86400; missing: 90, which count from
+    /// its last write to a disk, for up to 1800 in all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shutdown_timeout: Option<u64>,
     /// Whether a move may slow down its CPUs if it changes its memory faster than the network copies it.

@@ -111,7 +111,7 @@ fn a_node_waits_for_the_move_of_another_as_long_as_that_one_does() {
         let (answer, mut wait) = (answer(Some(decide(&view, 3, false).1)), Wait::default());
         (0..10_000).find(|now| wait.for_cluster(&answer, *now).is_none())
     };
-    assert_eq!((end(MOVES), end(ENDS)), (None, Some(SHUTDOWN_TIMEOUT + STALLED)));
+    assert_eq!((end(MOVES), end(ENDS)), (None, Some(stops::WHILE_WRITING + STALLED)));
 }
 
 #[test]
