@@ -17,7 +17,7 @@ use crate::cluster::{Cluster, Unlocked};
 use crate::terminal::agree;
 
 /// The consequence of a change of keys from a copy of the folder that has missed a change.
-const OUTDATED: &str = "the nodes were last changed from another copy of this folder, and this one may bring back replaced keys: \
+pub(super) const OUTDATED: &str = "the nodes were last changed from another copy of this folder, and this one may bring back replaced keys: \
                         fetch the newest files first, as with `git pull`";
 
 /// The meaning of a change for the whole cluster.
@@ -58,15 +58,8 @@ impl Review {
         let mut add = |key: &str, consequence: String| {
             self.losses.insert(Loss { key: key.into(), consequence });
         };
-        for (id, node) in &change.present {
-            if !unlocked.is_from_another_copy(&node.configuration.edition) {
-                continue;
-            }
-            let [old, new] = [&*node.config, change.after].map(|it| &it.ssh_keys);
-            let admits = new.iter().any(|key| !old.contains(key));
-            if admits || change.differences.get(id).is_some_and(|it| it.secrets) {
-                add("secrets.age", OUTDATED.into());
-            }
+        if change.may_restore_keys(unlocked) {
+            add("secrets.age", OUTDATED.into());
         }
         let removed = unlocked.removed_nodes();
         for node in change.after.nodes.values().filter(|node| removed.contains(&node.id)) {
@@ -128,6 +121,16 @@ impl Review {
 }
 
 impl Change<'_> {
+    /// Whether it changes the secrets of a node, or admits an SSH key there, although another copy of the folder has made that
+    /// node's bundle.
+    pub(super) fn may_restore_keys(&self, unlocked: &Unlocked<'_>) -> bool {
+        self.present.iter().any(|(id, node)| {
+            let admits = self.after.ssh_keys.iter().any(|key| !node.config.ssh_keys.contains(key));
+            let changes = admits || self.differences.get(id).is_some_and(|it| it.secrets);
+            changes && unlocked.is_from_another_copy(&node.configuration.edition)
+        })
+    }
+
     /// The changes of the nodes as text.
     pub(super) fn text(&self) -> String {
         let mut text = self.described.join("\n   ");

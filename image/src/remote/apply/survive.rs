@@ -13,6 +13,7 @@ use trilith_core::cluster::fencing::{Availability, NEVER_REPORTED};
 use trilith_core::config::secrets::Secret;
 use trilith_core::types::names::NodeId;
 
+use super::review::OUTDATED;
 use super::{Change, until};
 use crate::cluster::{Access, Cluster, ClusterFile, Unlocked, config, nodes};
 use crate::exit::{self, Exit};
@@ -57,6 +58,9 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
     };
     let found = Change::find(&cluster, &unlocked)?;
     let list = found.remaining(&absent)?;
+    if found.may_restore_keys(&unlocked) {
+        exit::note(&format!("secrets.age: {OUTDATED}"));
+    }
     found.confirm(&absent, &list)?;
     // A server may have been switched on while the question was open.
     ensure!(

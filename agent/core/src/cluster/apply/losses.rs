@@ -79,7 +79,7 @@ impl Losses {
         let writes = "Ceph accepts writes with fewer copies, which a further failure can lose";
         self.add(is.min_size < was.min_size, "ceph.pool.min_size", writes);
         let stop = format!(
-            "all disks of VMs stop until their data has {} copies: raise `size` alone first",
+            "all disks of VMs stop until their data has {0} copies: raise `size` alone first",
             is.min_size
         );
         self.add(is.min_size > was.size, "ceph.pool.min_size", &stop);

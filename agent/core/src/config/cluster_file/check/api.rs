@@ -172,8 +172,7 @@ fn roles(check: Check<'_>, oidc: &RawOidc, parent: Spot) -> Option<Roles> {
     Some(Roles { viewer, user, admin, owner })
 }
 
-/// Reports names that give a role to more people than it seems. They are no errors, because nodes check their stored
-/// cluster file again after an upgrade.
+/// Reports names that give a role to more people than it seems.
 fn warn_of_shared_names(check: Check<'_>, oidc: &RawOidc, lists: [&List<String>; 4]) {
     if let Some((claim, spot)) = oidc.groups_claim.at()
         && EDITABLE.contains(&claim.as_str())

@@ -14,8 +14,8 @@ pub(super) fn of_vm(old: &Spec, new: &Spec) -> Vec<String> {
     if old.secure_boot && !new.secure_boot {
         losses.push("lose Secure Boot and its variables of UEFI".to_owned());
     }
-    if old.tpm && !old.secure_boot && new.secure_boot {
-        losses.push("get Secure Boot, after which its TPM no longer unlocks disks".to_owned());
+    if old.tpm && (old.secure_boot, old.firmware) != (new.secure_boot, new.firmware) {
+        losses.push("boot in another way, after which its TPM no longer unlocks disks".to_owned());
     }
     // The schedules are in the cluster file, which a person with a token lacks. So every label counts.
     for (key, value) in &old.labels {
