@@ -79,8 +79,8 @@ impl Losses {
         let writes = "Ceph accepts writes with fewer copies, which a further failure can lose";
         self.add(is.min_size < was.min_size, "ceph.pool.min_size", writes);
         let stop = format!(
-            "all disks of VMs stop until their data has {0} copies: raise `size` alone first",
-            is.min_size
+            "all disks of VMs stop until their data has {0} copies: first apply `size: {0}` with `min_size: {1}`",
+            is.min_size, was.size
         );
         self.add(is.min_size > was.size, "ceph.pool.min_size", &stop);
         let (was, is) = (&old.ceph.failure_domain, &new.ceph.failure_domain);
