@@ -1,9 +1,10 @@
 //! Tests `trilith cluster survive` with the steps in docs/recovery.md.
 
 use std::fs::{self, File};
+use std::thread;
 use std::time::Instant;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use tempfile::NamedTempFile;
 use trilith_tests::api::{cluster, prepare};
 use trilith_tests::artifact;
@@ -40,11 +41,16 @@ fn one_coordinator_continues_alone_and_the_others_return() -> Result<()> {
     has_no_quorum(&survivor)?;
     is_refused(lab, &names, "yes", "nothing was changed")?;
     let since = Instant::now();
-    println!("{}", survive(lab, &names, &names)?);
+    thread::scope(|scope| {
+        let command = scope.spawn(|| survive(lab, &names, &names));
+        // The command waits for this if the VM of the survivor hangs on its disk.
+        for name in &lost {
+            let out = format!("timeout 20 sh -c 'ceph osd out $(ceph osd ls-tree {name})'");
+            survivor.until("the lost OSDs are out", PATIENCE, || survivor.shell(&out))?;
+        }
+        command.join().map_err(|_| anyhow!("a panic"))?.map(|text| println!("{text}"))
+    })?;
     say("one coordinator continues alone", since);
-    for name in &lost {
-        survivor.shell(&format!("ceph osd out $(ceph osd ls-tree {name})"))?;
-    }
     has_recovered(lab, &gone)?;
     count(lab, kept.name.as_str())?;
     ensure!(process(lab, &kept)? == before, "the VM of a node that has stayed was restarted");

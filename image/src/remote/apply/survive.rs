@@ -174,6 +174,11 @@ fn fence(api: &mut Api, name: &str) -> Result<()> {
     };
     let is_blocked =
         state.fences.iter().any(|(node, it)| node.as_str() == name && it.storage.is_some());
-    ensure!(is_blocked, "see `trilith cluster availability`");
+    // A VM that hangs on its disk can block libvirt, without which its node reports nothing.
+    ensure!(
+        is_blocked,
+        "see `trilith cluster availability`; if data is not available, run `ceph osd out $(ceph osd ls-tree NODE)` for each \
+         lost node on a coordinator meanwhile"
+    );
     Ok(())
 }
