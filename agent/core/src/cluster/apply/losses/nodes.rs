@@ -11,6 +11,12 @@ pub(super) fn between(before: &Config, after: &Config) -> Vec<Loss> {
     let gone = gone.map(|node| {
         let mut all = Losses::default();
         all.add(true, "", "it leaves the cluster, with its room for VMs and its copies of data");
+        let keys = format!(
+            "its system disk keeps valid keys for all disks of VMs, and perhaps for the backups: unless you erase or keep \
+             that disk, run `trilith cluster replace-node {}` before you remove the node",
+            node.name
+        );
+        all.add(true, "", &keys);
         (node, all)
     });
     let present = after.nodes.values().map(|node| {
