@@ -18,6 +18,7 @@ mod release; // from an image to a signed release
 mod remote; // inspects and upgrades running nodes
 mod terminal; // control-C and hidden input
 mod uefi; // headers of UEFI programs
+mod words; // the fixed words that options take
 
 use std::process::ExitCode;
 

@@ -10,7 +10,7 @@ vms:
     memory: 2048 # !
     powr: off # !
     disks:
-      - size: 10G # !
+      - size: 10 gigs # !
         password: x # !
         image: Debian # !
   b: {cpus: 2} # !

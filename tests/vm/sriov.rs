@@ -102,7 +102,12 @@ fn describe(site: &Site) -> Result<(String, String)> {
         1.try_into()?,
     );
     records.connect(&vm)?;
-    let processor = Processor { kvm: true, hidden: &Features::default(), address_bits: 46 };
+    let processor = Processor {
+        kvm: true,
+        hidden: &Features::default(),
+        address_bits: 46,
+        has_nested_vmx: false,
+    };
     let whole =
         definition(&vm.id, &order, &Desired::default(), processor).map_err(anyhow::Error::msg)?;
     let cards = whole.find("<interface").zip(whole.rfind("</interface>"));

@@ -8,7 +8,7 @@ const OPTIONS: [&str; 3] = ["--protect", "--release-memory", "--secure-boot"];
 pub(super) fn joined(words: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let mut all: Vec<OsString> = Vec::new();
     for word in words {
-        let is_value = (word == "on" || word == "off")
+        let is_value = (word.eq_ignore_ascii_case("on") || word.eq_ignore_ascii_case("off"))
             && all.get(1).is_some_and(|it| it == "vm" || it == "template")
             && all.iter().all(|it| it != "--");
         let is_option =

@@ -87,7 +87,7 @@ pub(crate) fn read(file: &Path) -> anyhow::Result<String> {
             read => read.with_context(reading)?,
         };
     }
-    cluster_file::decode(bytes).with_context(reading)
+    cluster_file::decode(&bytes).with_context(reading)
 }
 
 fn check(files: &[PathBuf], json: bool) -> anyhow::Result<Exit> {

@@ -138,6 +138,10 @@ fn combine(name: &str, chain: &[u8], key: &[u8]) -> Result<(Secret, Certificate)
         CertifiedKey::new(vec![it.1.clone()], Arc::clone(&signer)).keys_match().is_ok()
     };
     let Some(leaf) = all.iter().filter(has_key).max_by_key(|it| it.0.not_after).cloned() else {
+        ensure!(
+            all.iter().any(|it| !it.0.authority || !it.0.names.dns.is_empty()),
+            "this is an authority's certificate: `file` needs the certificate for {name}, followed by those of its authorities"
+        );
         // Without extensions, `openssl x509 -req` writes version 1, which rustls matches with no key.
         ensure!(
             all.iter().any(|it| !it.0.names.dns.is_empty()),
@@ -172,7 +176,7 @@ fn read(path: &Path, stored: Option<&Secret>) -> Result<Vec<u8>> {
         (Err(error), Some(stored)) if error.kind() == ErrorKind::NotFound => stored.reveal().into(),
         (read, _) => read.with_context(|| format!("cannot read {}", path.display()))?,
     };
-    let Ok(text) = cluster_file::decode(bytes.clone()) else { return Ok(bytes) };
+    let Ok(text) = cluster_file::decode(&bytes) else { return Ok(bytes) };
     let text = text.replace("-----BEGIN", "\n-----BEGIN");
     Ok(text.lines().map(str::trim).collect::<Vec<_>>().join("\n").into_bytes())
 }

@@ -13,6 +13,7 @@ use super::show::{self, Output, print};
 use super::token::period;
 use super::vm;
 use crate::exit::Exit;
+use crate::words::Words;
 
 /// Search past tasks, requests and alerts: who has done what, and when.
 #[derive(Debug, Args)]
@@ -20,7 +21,7 @@ pub(crate) struct Options {
     /// Show only events with this text.
     text: Option<String>,
     /// Show only events of this kind.
-    #[arg(long, value_parser = ["task", "audit", "alert"])]
+    #[arg(long, value_parser = Words::new(["task", "audit", "alert"]))]
     kind: Option<String>,
     /// Show only events of this operator or token.
     #[arg(long, value_name = "NAME")]

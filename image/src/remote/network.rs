@@ -4,7 +4,7 @@ use std::fmt::{Display, Write as _};
 use std::net::IpAddr;
 
 use anyhow::Result;
-use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::builder::TypedValueParser;
 use clap::{Args, Subcommand};
 use hyper::Method;
 use ipnet::IpNet;
@@ -21,6 +21,7 @@ use super::api::Api;
 use super::show::{self, Output, print};
 use crate::exit::{self, Exit};
 use crate::terminal::agree;
+use crate::words::Words;
 
 mod acl; // the rules at the border of a network
 mod group; // security groups
@@ -347,7 +348,7 @@ fn end(text: &str) -> Result<String, BadValue> {
 }
 
 fn way_out() -> impl TypedValueParser<Value = WayOut> {
-    PossibleValuesParser::new(["nat", "routed", "none"]).map(|word| match word.as_str() {
+    Words::new(["nat", "routed", "none"]).map(|word| match word.as_str() {
         "nat" => WayOut::Nat,
         "routed" => WayOut::Routed,
         _ => WayOut::None,

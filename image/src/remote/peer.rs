@@ -18,6 +18,7 @@ use super::show::{self, Output, print};
 use crate::cluster::config;
 use crate::exit::{self, Exit};
 use crate::terminal::agree;
+use crate::words::Words;
 
 /// The path of all peers in the API.
 const PEERS: &str = "/v1/peers";
@@ -85,10 +86,10 @@ pub(crate) struct SetOptions {
     #[arg(long, value_name = "THEIRS=OURS", value_parser = pair)]
     pool: Vec<(String, String)>,
     /// Whether the peer may move its VMs here, which starts them.
-    #[arg(long, value_name = "RULE", value_parser = ["allow", "refuse"])]
+    #[arg(long, value_name = "RULE", value_parser = Words::new(["allow", "refuse"]))]
     moves: Option<String>,
     /// Whether a replicated VM starts after 10 seconds if the peer does not answer. After an outage of this site, it always waits.
-    #[arg(long, value_name = "RULE", value_parser = ["start", "wait"])]
+    #[arg(long, value_name = "RULE", value_parser = Words::new(["start", "wait"]))]
     without_peer: Option<String>,
     #[command(flatten)]
     output: Output,

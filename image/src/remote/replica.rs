@@ -204,6 +204,6 @@ pub(super) fn agree(yes: bool, consequences: &str) -> Result<()> {
 }
 
 fn seconds(text: &str) -> Result<u32, String> {
-    let period: Period = serde_json::from_value(text.into()).map_err(|error| error.to_string())?;
+    let period = text.parse::<Period>().map_err(|error| error.to_string())?;
     period.as_duration().as_secs().try_into().map_err(|_| "this time is too long".into())
 }

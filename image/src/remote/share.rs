@@ -23,6 +23,7 @@ use super::vm::{self, settings};
 use crate::exit::{self, Exit};
 use crate::progress::Progress;
 use crate::terminal::confirmed;
+use crate::words::disk_bytes;
 
 /// The path of all shares in the API.
 const SHARES: &str = "/v1/shares";
@@ -76,7 +77,7 @@ pub(crate) struct CreateOptions {
     #[arg(long)]
     nfs: bool,
     /// Size, such as 2TiB.
-    #[arg(long, value_parser = settings::size)]
+    #[arg(long, value_parser = disk_bytes)]
     size: ByteSize,
     /// Names of initiators for iSCSI, or addresses and subnets for NFS, with
     /// commas between them.
@@ -138,7 +139,7 @@ pub(crate) struct ResizeOptions {
     #[command(flatten)]
     one: One,
     /// New size, such as 4TiB.
-    #[arg(value_parser = settings::size)]
+    #[arg(value_parser = disk_bytes)]
     size: ByteSize,
 }
 
@@ -189,6 +190,18 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
     }
 }
 
+/// The time limits with which clients outlast the failure of a gateway's node.
+const ISCSI_LIMITS: &str = "\
+a failure of the gateway's node pauses the share for up to three minutes. Let each initiator wait that long:
+  Windows  MaxRequestHoldTime 180 (default 60), and TimeOutValue 180 for disks; with MPIO, PDORemovePeriod 180
+  Linux    node.session.timeo.replacement_timeout = 180 in iscsid.conf (default 120)
+  ESXi     Misc.APDTimeout 180 (default 140), and 180 s for the disks in its guests";
+/// The same for NFS.
+const NFS_LIMITS: &str = "\
+a failure of the gateway's node pauses the share for up to three minutes. Let each client wait that long:
+  Linux    the mount option `hard` (the default), never `soft`
+  ESXi     Misc.APDTimeout 180 (default 140), and 180 s for the disks in its guests";
+
 fn create(api: &mut Api, options: &CreateOptions) -> Result<Exit> {
     let One { name, output } = &options.one;
     let request = CreateShare {
@@ -211,6 +224,7 @@ fn create(api: &mut Api, options: &CreateOptions) -> Result<Exit> {
         if options.iscsi {
             exit::note(&format!("`trilith share secret {name}` prints the login for CHAP"));
         }
+        exit::note(if options.iscsi { ISCSI_LIMITS } else { NFS_LIMITS });
     }
     print(&share, output.json, full)
 }

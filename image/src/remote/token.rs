@@ -5,7 +5,7 @@ pub(crate) mod file; // files with a token
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use clap::builder::{PossibleValue, TypedValueParser};
 use clap::{Args, Subcommand};
 use hyper::Method;
 use trilith_core::cluster::access::Role;
@@ -19,6 +19,7 @@ use super::show;
 use crate::cluster::{config, gitignore};
 use crate::exit::Exit;
 use crate::output;
+use crate::words::Words;
 
 /// The path of all tokens in the API.
 const TOKENS: &str = "/v1/tokens";
@@ -190,9 +191,9 @@ fn name(text: &str) -> Result<TokenName, BadValue> {
     TokenName::try_from(text.to_owned())
 }
 
-/// Parses a length of time on the command line, as in the cluster file.
-pub(super) fn period(text: &str) -> Result<Period, String> {
-    serde_json::from_value(text.into()).map_err(|error| error.to_string())
+/// Parses a length of time on the command line.
+pub(super) fn period(text: &str) -> Result<Period, BadValue> {
+    text.parse()
 }
 
 /// Parses a role on the command line.
@@ -205,7 +206,7 @@ pub(super) fn role() -> impl TypedValueParser<Value = Role> {
             Role::Owner => "manages people and tokens, and revokes operators",
         })
     });
-    PossibleValuesParser::new(names).try_map(|name| serde_json::from_value::<Role>(name.into()))
+    Words::new(names).try_map(|name| serde_json::from_value::<Role>(name.into()))
 }
 
 #[cfg(test)]

@@ -12,11 +12,12 @@ use trilith_core::types::names::{BadValue, ByteSize, VmName, VolumeName, size};
 
 use super::api::{Api, time};
 use super::show::{self, Output, print};
+use super::vm;
 use super::vm::export::{self, Target};
 use super::vm::text::joined;
-use super::vm::{self, settings};
 use crate::exit::Exit;
 use crate::terminal::agree;
+use crate::words::disk_bytes;
 
 /// The path of all volumes in the API.
 const VOLUMES: &str = "/v1/volumes";
@@ -84,7 +85,7 @@ pub(crate) struct ResizeOptions {
     #[command(flatten)]
     one: One,
     /// New size, such as 200GiB.
-    #[arg(value_parser = settings::size)]
+    #[arg(value_parser = disk_bytes)]
     size: ByteSize,
 }
 

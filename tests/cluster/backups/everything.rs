@@ -106,7 +106,7 @@ fn volumes_and_images_return(it: &Setup) -> Result<()> {
 fn a_recovery_includes_volumes_and_images(it: &Setup) -> Result<()> {
     fs::write(it.at("data"), vec![9; 1 << 20])?;
     for command in ["image add", "volume import"] {
-        it.run(&format!("{command} kept {}", it.at("data").display()))?;
+        it.run(&format!("{command} kept {} --raw", it.at("data").display()))?;
     }
     let deleted = delete_objects(it, "spare");
     it.job("create")?;

@@ -182,7 +182,12 @@ fn a_large_vm_has_two_cells(lab: &Lab) -> Result<()> {
     let order: Order =
         serde_json::from_value(json!({"name": "large", "start": 1, "power": "on", "spec": spec}))?;
     let id: VmId = serde_json::from_value(json!(UUID))?;
-    let processor = Processor { kvm: false, hidden: &Features::default(), address_bits: 0 };
+    let processor = Processor {
+        kvm: false,
+        hidden: &Features::default(),
+        address_bits: 0,
+        has_nested_vmx: false,
+    };
     let xml =
         definition(&id, &order, &Desired::default(), processor).map_err(anyhow::Error::msg)?;
     let host = lab.node("n4")?;

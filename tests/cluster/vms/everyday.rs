@@ -82,7 +82,11 @@ fn other_parts_of_the_seed_stay(lab: &Lab) -> Result<()> {
         trilith(lab, &format!("vm seed origin --{flag} {}", file.display()))?;
     }
     fs::write(&file, "dhcp")?;
-    refused(lab, &format!("vm seed origin --network-config {}", file.display()), "single value")?;
+    refused(
+        lab,
+        &format!("vm seed origin --network-config {}", file.display()),
+        "no network configuration",
+    )?;
     let export = format!("{PROGRAM} libvirt export vm-{}-seed", vm(lab, "origin")?.id);
     let found = lab.node("n1")?.shell(&format!("{export} | grep -ao 'mark-[ab]' | sort"))?;
     ensure!(found.trim() == "mark-a\nmark-b", "{found}");

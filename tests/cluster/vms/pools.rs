@@ -55,7 +55,7 @@ fn volumes_have_their_data_in_the_pool(lab: &Lab) -> Result<()> {
     let folder = lab.scratch()?;
     let file = folder.path().join("odd");
     fs::write(&file, [7; 1024])?;
-    trilith(lab, &format!("volume import odd {} --pool {CODED}", file.display()))?;
+    trilith(lab, &format!("volume import odd {} --pool {CODED} --raw", file.display()))?;
     trilith(lab, &format!("volume create boot --image counter --pool {CODED}"))?;
     ensure!(pool(lab, CODED)?.promised == (1 << 20) + 1024);
     let shown =

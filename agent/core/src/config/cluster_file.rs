@@ -29,7 +29,7 @@ mod tidy; // checks that hold for every map and list
 pub mod ups; // the UPS of the site
 mod vm_networks; // VmNetworks, Trunk: valid
 
-pub use document::{NotUtf8, decode};
+pub use document::{NotText, decode, decode_as};
 pub use links::{BalanceHash, Bond, BondMode, Card, Fec, LacpRate, Link, LinkKind, NicChoice};
 pub use networks::{
     AddressFrom, MtuFrom, Network, NetworkName, Networks, NodeAddress, NodeNetwork,

@@ -13,6 +13,7 @@ use crate::types::status::hosting::Vm;
 
 pub mod arrival; // checks the definition of a VM that arrives from another node
 pub mod board; // hardware that depends on the architecture
+mod boot; // the boot order
 mod cards; // network cards in the definition
 pub mod cpu; // CPU models in libvirt's descriptions
 pub mod definition; // the definition of a VM for libvirt

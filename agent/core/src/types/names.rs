@@ -17,6 +17,7 @@ mod nearest; // the valid name that is most like an invalid one
 mod networks; // NetName, Span
 mod routing; // Asn
 mod secrets; // SecretName, SshKey
+mod typed; // Unit
 mod units; // Count, Period, ByteSize, DiskSize, TimeOfDay
 mod ups; // NutCommand, NutName, NutValue
 mod vms; // VmName, VmId, ImageName, SnapshotName, TemplateName, TaskId, VolumeName, VolumeId
@@ -36,6 +37,7 @@ pub use hosts::{ClusterName, DomainName, Endpoint, Host, HttpUrl, NodeName, Sour
 pub use networks::{NetName, Span};
 pub use routing::Asn;
 pub use secrets::{SecretName, SshKey};
+pub use typed::Unit;
 pub use units::{ByteSize, Count, Period, TimeOfDay, size};
 pub(crate) use units::{DiskSize, QUANTITY};
 pub use ups::{NutCommand, NutName, NutValue};

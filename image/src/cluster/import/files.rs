@@ -83,7 +83,7 @@ fn collect(path: &Path, files: &mut Vec<(String, String)>) -> Result<()> {
 
 fn text(file: &Path) -> Result<String> {
     let bytes = fs::read(file).with_context(|| cannot_read(file))?;
-    let text = decode(bytes).with_context(|| cannot_read(file))?;
+    let text = decode(&bytes).with_context(|| cannot_read(file))?;
     let text = text.trim_start_matches('\u{feff}');
     ensure!(
         !text.starts_with("$ANSIBLE_VAULT"),

@@ -71,7 +71,7 @@ fn wrong_files_are_refused_with_the_reason() {
     let root = site.secrets.authority.current.clone();
     let edwards = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap().serialize_der();
     for (pair, reason) in [
-        (KeyPair { key: right.key.clone(), ..root.clone() }, "no alternative names"),
+        (KeyPair { key: right.key.clone(), ..root.clone() }, "an authority's certificate"),
         (root, "that of an authority"),
         (with_key(&pem("PRIVATE KEY", &edwards).unwrap()), "unsupported type"),
         (site.issue("example.net", NOW), "is not for cloud.example.net"),

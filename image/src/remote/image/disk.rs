@@ -74,11 +74,11 @@ impl Beside {
 }
 
 impl Disk {
-    /// Reads the first bytes of a small disk, as its guest sees them.
+    /// Reads the first bytes of a disk, as its guest sees them.
     pub(crate) fn content(&self, length: usize, scratch: &Scratch) -> Result<Vec<u8>> {
         match self.part.kind()? {
             Kind::Disk(driver) if !self.is_raw => {
-                qemu::convert(&qemu::options(&self.part, driver), scratch)?.read(0, length)
+                qemu::head(&qemu::options(&self.part, driver), length, scratch)
             }
             _ => self.part.read(0, length),
         }
@@ -115,10 +115,4 @@ impl Disk {
         }
         bail!("the file has too many layers of archives and compression")
     }
-}
-
-/// A little-endian number of at most eight bytes; 0 beyond the end.
-fn little(data: &[u8], at: usize, length: usize) -> u64 {
-    let bytes = data.get(at..at + length).unwrap_or_default();
-    bytes.iter().rev().fold(0, |sum, byte| (sum << 8) | u64::from(*byte))
 }

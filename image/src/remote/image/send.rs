@@ -18,7 +18,7 @@ use nix::unistd::{Whence, lseek};
 use ring::digest::{Context, SHA256};
 use serde::de::DeserializeOwned;
 use trilith_core::cluster::vms::extents::{self, BLOCK, LONGEST};
-use trilith_core::cluster::vms::image_file::{Format, HEAD};
+use trilith_core::cluster::vms::image_file::Kind;
 
 use super::disk::Disk;
 use super::part::Part;
@@ -104,7 +104,7 @@ fn whole<T: DeserializeOwned>(
     Disk { part, is_raw }: &Disk,
     progress: Progress,
 ) -> Result<T> {
-    let is_clear = !is_raw || Format::of(&part.read(0, HEAD)?, part.size) == Ok(Format::Raw);
+    let is_clear = !is_raw || (part.kind()? == Kind::Unknown && part.size.is_multiple_of(512));
     ensure!(is_clear, "the nodes would not take this file as a raw disk: upgrade them");
     let sha256 = Checksum::default().verify(part, progress)?;
     headers.push(("digest", format!("sha-256={}", BASE64_STANDARD.encode(sha256))));

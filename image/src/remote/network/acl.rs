@@ -14,6 +14,7 @@ use super::{NETWORKS, full, name};
 use crate::exit::Exit;
 use crate::remote::show::{self, Output, print};
 use crate::terminal::agree;
+use crate::words::Words;
 
 /// Filter the connections into and out of a managed network.
 ///
@@ -62,10 +63,10 @@ pub(crate) struct Add {
     #[command(flatten)]
     named: Named,
     /// Direction of the connections, as seen from the network.
-    #[arg(value_parser = ["in", "out"])]
+    #[arg(value_parser = Words::new(["in", "out"]))]
     direction: String,
     /// What happens to the connections.
-    #[arg(value_parser = ["accept", "drop", "count"])]
+    #[arg(value_parser = Words::new(["accept", "drop", "count"]))]
     action: String,
 }
 

@@ -1,6 +1,7 @@
 //! `trilith network port`: the ports of VMs.
 
 use std::net::IpAddr;
+use std::num::NonZeroUsize;
 
 use anyhow::{Context as _, Result};
 use clap::{ArgGroup, Args, Subcommand};
@@ -35,9 +36,9 @@ pub(crate) struct Set {
     /// Name of the VM.
     #[arg(value_parser = vm)]
     vm: VmName,
-    /// Number of the card in the VM.
-    #[arg(long, value_name = "NUMBER", default_value_t = 0)]
-    card: usize,
+    /// Number of the card in the VM, from 1.
+    #[arg(long, value_name = "NUMBER", default_value = "1", value_parser = card)]
+    card: NonZeroUsize,
     /// Security group; may be repeated. The port leaves all other groups.
     #[arg(long, value_name = "GROUP", value_parser = name, group = "change")]
     security_group: Vec<NetName>,
@@ -71,8 +72,8 @@ fn set(options: &Set) -> Result<Exit> {
         let mut spec = present.spec.clone();
         let nic = spec
             .nics
-            .get_mut(*card)
-            .with_context(|| format!("{vm} has no card {card}; the first one is 0"))?;
+            .get_mut(card.get() - 1)
+            .with_context(|| format!("{vm} has no card {card}"))?;
         if *no_security_group || !security_group.is_empty() {
             nic.groups = security_group.iter().cloned().collect();
         }
@@ -82,9 +83,13 @@ fn set(options: &Set) -> Result<Exit> {
         }
         describe(api, &present, &spec, "")?;
         let PortList { mut ports } = api.get(PORTS)?;
-        ports.retain(|port| port.vm == *vm && port.card == *card);
+        ports.retain(|port| port.vm == *vm && port.card + 1 == card.get());
         print(ports.as_slice(), output.json, list)
     })
+}
+
+fn card(text: &str) -> Result<NonZeroUsize, &'static str> {
+    text.parse().map_err(|_| "cards count from 1")
 }
 
 /// Formats ports as a table.
@@ -92,7 +97,7 @@ pub(super) fn list(ports: &[PortView]) -> String {
     let row = |PortView { vm, card, mac, network, addresses, groups, node }: &PortView| {
         [
             vm.to_string(),
-            card.to_string(),
+            (card + 1).to_string(),
             network.to_string(),
             mac.to_string(),
             joined(addresses),

@@ -37,9 +37,10 @@ fn restored(vm: &VmView, origin: &str) -> Vec<String> {
 pub(super) fn balancers(vm: &VmView) -> impl Iterator<Item = String> {
     vm.spec.nics.iter().enumerate().filter(|(_, it)| it.no_balancer).map(|(card, nic)| {
         format!(
-            "{0} gets no connections from the load balancer of {1} until `trilith network port set {0} --card {card} --balancer on`",
+            "{0} gets no connections from the load balancer of {1} until `trilith network port set {0} --card {2} --balancer on`",
             vm.name,
-            text::joined(&nic.groups)
+            text::joined(&nic.groups),
+            card + 1
         )
     })
 }
@@ -59,7 +60,7 @@ mod tests {
         vm.volumes = from_value(json!(["data-2"])).unwrap();
         let text = restored(&vm, "web1").join("\n");
         for part in
-            ["web9 is deleted: data-2", "balancer of web until", "set web9 --card 0 --balancer on"]
+            ["web9 is deleted: data-2", "balancer of web until", "set web9 --card 1 --balancer on"]
         {
             assert!(text.contains(part), "{text}");
         }

@@ -37,7 +37,7 @@ pub(crate) struct Options {
 /// A clone of a VM that is off shares the unchanged blocks, so it needs neither
 /// time nor space for a copy. A clone of a running VM or of a snapshot gets a
 /// copy. Both stay if the other VM is deleted. cloud-init gives a clone its own
-/// host name and SSH host keys.
+/// host name, machine ID and SSH host keys.
 #[derive(Debug, Args)]
 pub(crate) struct CloneOptions {
     /// Name of the VM to clone.

@@ -5,15 +5,13 @@ use std::io::Read;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
-use trilith_core::config::cluster_file::decode;
+use encoding_rs::{Encoding, UTF_8};
+use trilith_core::config::cluster_file::{decode, decode_as};
 
 use crate::remote::packed::decompressed;
 
 /// The largest text file in bytes.
 pub(super) const LARGEST: u64 = 4 << 20;
-
-/// The characters of Windows-1252 from 0x80 to 0x9f. All others have their numbers in Unicode.
-const WINDOWS: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
 
 /// Reads a file, which may be compressed.
 pub(super) fn read(path: &Path) -> Result<Vec<u8>> {
@@ -29,19 +27,38 @@ pub(super) fn all(input: impl Read) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Decodes UTF-8 or UTF-16, and removes the byte order mark.
-pub(super) fn unicode(bytes: &[u8]) -> Result<String> {
-    Ok(decode(bytes.to_vec())?.trim_start_matches('\u{feff}').to_owned())
+/// Decodes a file that declares no encoding, and ends each line with LF. Joined files have several byte order marks.
+pub(super) fn text(bytes: &[u8]) -> Result<String> {
+    Ok(unix_lines(&decode(bytes)?).replace('\u{feff}', ""))
 }
 
-/// Decodes UTF-8, UTF-16 or else Windows-1252, and ends each line with LF. Joined files have several byte order marks.
-pub(super) fn text(bytes: &[u8]) -> String {
-    let letter = |byte: &u8| match byte {
-        0x80..=0x9f => WINDOWS.chars().nth(usize::from(*byte - 0x80)),
-        _ => Some(char::from(*byte)),
+/// Like [`text`], for XML and the files of VMware, which can declare their encoding.
+pub(crate) fn declared(bytes: &[u8]) -> Result<String> {
+    Ok(unix_lines(&decode_as(bytes, encoding(bytes)?)?).replace('\u{feff}', ""))
+}
+
+/// The encoding that a file declares, else UTF-8. The declaration is in ASCII, so it cannot truly name UTF-16.
+pub(super) fn encoding(bytes: &[u8]) -> Result<&'static Encoding> {
+    let text = String::from_utf8_lossy(bytes);
+    let Some(name) = label(&text).filter(|_| Encoding::for_bom(bytes).is_none()) else {
+        return Ok(UTF_8);
     };
-    let text = unicode(bytes).unwrap_or_else(|_| bytes.iter().filter_map(letter).collect());
-    unix_lines(&text).replace('\u{feff}', "")
+    let known = Encoding::for_label_no_replacement(name.as_bytes()).map(Encoding::output_encoding);
+    // Every encoding of these files extends ASCII.
+    known.or(bytes.is_ascii().then_some(UTF_8)).with_context(|| {
+        format!("the file declares the unknown encoding \"{name:.40}\": save it as UTF-8, and declare that")
+    })
+}
+
+/// The name in `<?xml encoding="NAME"?>`, or in a line `.encoding = "NAME"` of a VMX or `encoding="NAME"` of a VMDK.
+fn label(text: &str) -> Option<&str> {
+    let value = if text.trim_start().starts_with('<') {
+        text.trim_start().strip_prefix("<?xml")?.split_once("?>")?.0.split_once("encoding")?.1
+    } else {
+        let mut pairs = text.split(['\n', '\r']).filter_map(|line| line.split_once('='));
+        pairs.find(|it| it.0.trim().trim_start_matches('.').eq_ignore_ascii_case("encoding"))?.1
+    };
+    value.split(['=', '"', '\'', ' ', '\t']).find(|it| !it.is_empty())
 }
 
 /// Replaces the line ends CR LF and CR with LF.
@@ -54,13 +71,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_encodings_give_the_same_text() {
-        let marked = "\u{feff}ü €Ÿ\r\n";
-        let little = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        let big = marked.encode_utf16().flat_map(u16::to_be_bytes).collect();
-        let files: [Vec<u8>; 4] = [marked.into(), little, big, b"\xfc \x80\x9f\r".to_vec()];
-        for bytes in files {
-            assert_eq!(text(&bytes), "ü €Ÿ\n");
+    fn a_file_is_decoded_as_it_declares() {
+        let files: [(&[u8], &str); 6] = [
+            (b".encoding = \"windows-1252\"\r\n\xfc\x80", "ü€"),
+            (b"version=1\nencoding=\"GBK\"\n\xce\xbb", "位"),
+            (b"<?xml version='1.0' encoding = 'Shift_JIS'?>\x93\xfa", "日"),
+            ("<?xml version='1.0' encoding='utf-16'?>ü".as_bytes(), "ü"),
+            ("\u{feff}.encoding = \"GBK\"\nü".as_bytes(), "ü"),
+            ("name: λ".as_bytes(), "λ"),
+        ];
+        for (bytes, end) in files {
+            assert!(declared(bytes).unwrap().ends_with(end), "{end}");
+        }
+    }
+
+    #[test]
+    fn an_error_names_the_encoding() {
+        let files: [(&[u8], &str); 3] = [
+            (b"name: \xfc", "UTF-8"),
+            (b"encoding=Big5\n\xff", "Big5"),
+            (b"encoding=cp999\n\xfc", "cp999"),
+        ];
+        for (bytes, name) in files {
+            assert!(declared(bytes).unwrap_err().to_string().contains(name), "{name}");
         }
     }
 

@@ -2,8 +2,11 @@
 //!
 //! Each reader fills a [`Vm`]. The readers get only bytes, and never open a file that a description names. A [`Plan`]
 //! follows from a description and the options alone.
+//!
+//! A reader takes the values that it understands out of the source, and records all that are left, for the plan.
 
 mod batches; // uploads of data that is read only once
+mod boot; // corrects a plan by the content of its disks
 mod choices; // the options that change a VM
 mod esxi; // VMs on a host of VMware
 mod folder; // the files beside a description
@@ -31,7 +34,7 @@ use trilith_core::types::names::VmName;
 use super::follow::{Goal, Outcome, follow};
 use super::{end, files, one};
 use crate::cluster::config;
-use crate::exit::{self, Exit};
+use crate::exit::Exit;
 use crate::remote::api::Reach;
 use crate::remote::image::part::Scratch;
 use choices::Choices;
@@ -45,7 +48,7 @@ const MOST_LINES: usize = 20_000;
 const UNKNOWN: &str = "this is no description of a VM: give an OVA, OVF or VMX file, a configuration \
     or backup of Proxmox, or the XML of a libvirt domain; `trilith image add` takes disks";
 
-/// Bring a VM from VMware, Proxmox or libvirt.
+/// Bring a VM from VMware, Proxmox, libvirt, oVirt or XCP-ng.
 ///
 /// The VM keeps its Ethernet addresses, its boot order and its SMBIOS UUID, and
 /// stays off. The source is never changed, and only files in its folder are read.
@@ -61,8 +64,8 @@ pub(crate) struct Options {
     /// nor the disks.
     #[arg(long)]
     describe: bool,
-    /// Only list each setting as kept, changed or dropped; needs neither a cluster
-    /// nor the disks.
+    /// Only list each setting as kept, changed, unstated or dropped; needs neither
+    /// a cluster nor the disks.
     #[arg(long, conflicts_with = "describe")]
     plan: bool,
     /// Delete the data of an unfinished import.
@@ -97,6 +100,10 @@ pub(super) fn run(options: &Options) -> Result<Exit> {
         })?;
         return Ok(Exit::Ok);
     }
+    ensure!(
+        choices.accept_damage || !path.with_extension("vmx.lck").exists(),
+        "VMware has locked the VM, and a copy of a running VM is damaged: shut it down and close it, or add --accept-damage"
+    );
     reach.with(|api| {
         let scratch = Scratch::new()?;
         let (vms, store) = safely(source::open(path, host, Some(&scratch)))?;
@@ -118,7 +125,7 @@ fn read(mut input: impl Read) -> Result<Vec<Vm>> {
     input.by_ref().take(512).read_to_end(&mut head)?;
     ensure!(!head.is_empty(), "the input is empty");
     let whole = head.as_slice().chain(input);
-    let vms = if head.starts_with(vma::MAGIC) {
+    let mut vms = if head.starts_with(vma::MAGIC) {
         vec![vma::read(whole)?]
     } else if is_archive(&head) {
         parse(&descriptor(whole).context("cannot read the archive as an OVA")?)?
@@ -127,7 +134,8 @@ fn read(mut input: impl Read) -> Result<Vec<Vm>> {
         parse(&files::all(whole)?)?
     };
     ensure!(!vms.is_empty(), "the description has no VM");
-    for vm in &vms {
+    for vm in &mut vms {
+        vm.other.sort();
         ensure!(vm.cpus > 0, "the description gives a VM no CPU");
         ensure!(vm.memory > 0, "the description gives a VM no memory");
     }
@@ -139,7 +147,8 @@ fn is_archive(head: &[u8]) -> bool {
 }
 
 fn is_descriptor(bytes: &[u8]) -> bool {
-    let content = files::text(bytes);
+    // A wrong encoding is an error of the descriptor, which its reader reports.
+    let content = encoding_rs::UTF_8.decode(bytes).0;
     content.trim_start().starts_with('<') && content.contains("Envelope")
 }
 
@@ -161,7 +170,7 @@ fn descriptor(input: impl Read) -> Result<Vec<u8>> {
 
 /// Reads a description that is a text.
 fn parse(bytes: &[u8]) -> Result<Vec<Vm>> {
-    let content = files::text(bytes);
+    let content = files::declared(bytes)?;
     let content = content.trim_end_matches(['\0', '\u{1a}']);
     let vms = if content.trim_start().starts_with('<') {
         let document = xml::parse(content.trim_start())?;
@@ -173,7 +182,12 @@ fn parse(bytes: &[u8]) -> Result<Vec<Vm>> {
             _ => {
                 ensure!(xml::find(root, "domain").is_some(), UNKNOWN);
                 let domains = xml::children(root).filter(|it| xml::kind(*it) == "domain");
-                domains.map(libvirt::read).collect::<Result<Vec<Vm>>>()?
+                let mut vms = domains.map(libvirt::read).collect::<Result<Vec<Vm>>>()?;
+                let shared = xml::rest(root, xml::kind(root));
+                for vm in &mut vms {
+                    vm.add_rest(&shared);
+                }
+                vms
             }
         }
     } else if content.lines().count() > MOST_LINES {
@@ -184,8 +198,5 @@ fn parse(bytes: &[u8]) -> Result<Vec<Vm>> {
         ensure!(proxmox::recognises(content), UNKNOWN);
         vec![proxmox::read(content)?]
     };
-    if files::unicode(bytes).is_err() {
-        exit::note("the description is not in Unicode: its names are read as Windows-1252");
-    }
     Ok(vms)
 }

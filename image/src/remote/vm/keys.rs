@@ -29,7 +29,11 @@ impl Keys {
     pub(super) fn read(paths: &[PathBuf]) -> Result<Self> {
         let mut keys = Self::default();
         for path in paths {
-            keys.add_file(path, &files::text(&files::read(path)?))?;
+            // The error would show a line, which can be one of a private key.
+            let text = files::text(&files::read(path)?).ok();
+            let wrong =
+                || format!("{} is not UTF-8: give a public key, saved as UTF-8", path.display());
+            keys.add_file(path, &text.with_context(wrong)?)?;
         }
         if keys.for_user_data.iter().any(|line| options(line).is_some()) {
             exit::note(

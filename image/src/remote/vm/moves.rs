@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use clap::Args;
-use clap::builder::{PossibleValuesParser, TypedValueParser as _};
+use clap::builder::TypedValueParser as _;
 use hyper::Method;
 use trilith_core::cluster::vms::api::{MoveVm, VmList, VmView};
 use trilith_core::cluster::vms::moves::Fallback;
@@ -17,6 +17,7 @@ use crate::cluster::config;
 use crate::exit::{self, Exit};
 use crate::remote::api::{Api, Refusal};
 use crate::remote::show::{self, Output};
+use crate::words::Words;
 
 /// Move VMs to other nodes.
 ///
@@ -43,7 +44,7 @@ pub(crate) struct Options {
 pub(in crate::remote) struct OnFailure {
     /// What happens to a VM whose live migration fails: it runs on where it is,
     /// or it shuts down and starts on the new node.
-    #[arg(long, default_value = "stay", value_parser = PossibleValuesParser::new(["stay", "restart"]).map(|word| fallback(&word)))]
+    #[arg(long, default_value = "stay", value_parser = Words::new(["stay", "restart"]).map(|word| fallback(&word)))]
     pub(in crate::remote) fallback: Fallback,
 }
 

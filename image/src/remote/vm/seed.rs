@@ -18,8 +18,8 @@ use crate::remote::api::Reach;
 
 /// Change the SSH keys, the user data or the network configuration of a VM.
 ///
-/// Parts that are not named stay. At the next boot, cloud-init sets the VM up
-/// again, and also runs its user data again. The SSH host keys stay.
+/// Parts that are not named stay. cloud-init applies the change at the next boot.
+/// Only new user data sets the VM up again. The SSH host keys stay.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     /// Name of the VM.
@@ -57,9 +57,11 @@ pub(super) fn run(options: &Options) -> Result<Exit> {
     options.reach.with(|api| {
         let vm: VmView =
             api.change(&Method::PATCH, &format!("{}/seed", path(&options.name)), &change)?;
-        exit::note(
-            "cloud-init applies changes at the next boot, and then runs the user data again",
-        );
+        exit::note(if change.user_data.is_some() {
+            "at the next boot, cloud-init sets the VM up again if its user data has changed"
+        } else {
+            "cloud-init applies the change at the next boot, and does not run the user data again"
+        });
         if let Some(text) = warning(&vm.spec) {
             exit::note(text);
         }

@@ -10,10 +10,12 @@ use trilith_core::types::vms::{Disk, Nic, Spec};
 
 use super::describe::describe;
 use super::follow::{Goal, Outcome, follow};
-use super::settings::{Settings, cards_like, disk, disks_like, key, size};
+use super::settings::board::LVM_WARNING;
+use super::settings::{Settings, cards_like, disk, disks_like, key};
 use super::{Several, ShowOptions, end, enroll, one, path, print};
 use crate::exit::{self, Exit};
 use crate::remote::api::{Api, is_outdated};
+use crate::words::disk_bytes;
 
 /// Number of tries for a change while the cluster or others change the same VM.
 const TRIES: usize = 5;
@@ -81,6 +83,9 @@ pub(crate) struct RenameOptions {
 pub(super) fn run(options: &Options) -> Result<Exit> {
     if options.is_empty() {
         return Ok(exit::usage("nothing to change: add an option, such as --memory 4GiB"));
+    }
+    if options.settings.changes_bus() {
+        exit::note(&format!("warning: {LVM_WARNING}"));
     }
     options.several.carry_out(|api, vms| options.change(api, vms))
 }
@@ -202,10 +207,10 @@ impl Options {
 
 /// Parses the new size of a disk on the command line. Disks are counted from 1.
 fn disk_size(text: &str) -> Result<(usize, ByteSize), String> {
-    let Some((number, bytes)) = text.split_once('=') else { return Ok((1, size(text)?)) };
+    let Some((number, bytes)) = text.split_once('=') else { return Ok((1, disk_bytes(text)?)) };
     let number = number.parse::<usize>().ok().filter(|number| *number > 0);
     let number = number.ok_or("write the number of the disk before the =, such as 2=50GiB")?;
-    Ok((number, size(bytes)?))
+    Ok((number, disk_bytes(bytes)?))
 }
 
 #[cfg(test)]

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::builder::{PossibleValue, TypedValueParser};
 use clap::{Args, value_parser};
 use trilith_core::cluster::vms::snapshots::schedule;
 use trilith_core::cluster::vms::stops::TIMEOUTS;
 use trilith_core::types::names::{
-    BadValue, ByteSize, ImageName, LabelKey, LabelValue, NodeName, Period, VmName,
+    BadValue, ByteSize, ImageName, LabelKey, LabelValue, NodeName, Period, Unit, VmName,
 };
 use trilith_core::types::networks::functions::Sriov;
 use trilith_core::types::vms::startup::{LAST_CLASS, Ready};
@@ -18,6 +18,7 @@ use trilith_core::types::vms::{Disk, Nic, SHUTDOWN_TIMEOUT, Schedule, Spec};
 use super::label;
 use crate::exit;
 use crate::remote::api::Api;
+use crate::words::{Words, disk_bytes};
 use board::Board;
 use devices::Devices;
 
@@ -129,6 +130,11 @@ impl Settings {
         self.on.iter().map(|one| api.node(one)).collect()
     }
 
+    /// Whether the options choose a bus for disks.
+    pub(super) fn changes_bus(&self) -> bool {
+        self.devices.changes_bus()
+    }
+
     /// Gives a new VM the defaults for its OS, which [`Self::apply`] can override.
     pub(super) fn preset(&self, spec: &mut Spec) {
         self.board.preset(spec);
@@ -217,13 +223,9 @@ pub(super) fn key(text: &str) -> Result<LabelKey, BadValue> {
     LabelKey::try_from(text.to_owned())
 }
 
-/// Parses a size on the command line. A letter alone is a power of 1024, as in QEMU and systemd.
+/// Parses a size on the command line.
 pub(crate) fn size(text: &str) -> Result<ByteSize, String> {
-    let mut text = text.trim().replace(char::is_whitespace, " ").replace(',', ".");
-    if text.ends_with(['K', 'M', 'G', 'T', 'k', 'm', 'g', 't']) {
-        text.push_str("iB");
-    }
-    serde_json::from_value(text.into()).map_err(|error| error.to_string())
+    text.parse::<ByteSize>().map_err(|error| error.to_string())
 }
 
 /// Parses the size of memory on the command line, with a note if its unit is a power of 1000.
@@ -241,12 +243,12 @@ fn memory(text: &str) -> Result<ByteSize, String> {
 pub(super) fn disk(text: &str) -> Result<Disk, String> {
     let (bytes, pool) = text.split_once('@').unwrap_or((text, POOL));
     let pool = (pool != POOL).then(|| pool.to_owned());
-    Ok(Disk { pool, ..Disk::new(size(bytes)?.bytes()) })
+    Ok(Disk { pool, ..Disk::new(disk_bytes(bytes)?.bytes()) })
 }
 
 /// Parses bytes per second on the command line.
 pub(crate) fn bandwidth(text: &str) -> Result<u64, String> {
-    if text == "0" { Ok(0) } else { size(text.trim_end_matches("/s")).map(ByteSize::bytes) }
+    Unit::Rate.parse(text).map_err(|error| error.to_string())
 }
 
 /// Parses the time between two snapshots on the command line, and returns its seconds.
@@ -254,7 +256,7 @@ fn interval(text: &str) -> Result<u32, String> {
     if text == "0" {
         return Ok(0);
     }
-    let period: Period = serde_json::from_value(text.into()).map_err(|error| error.to_string())?;
+    let period = text.parse::<Period>().map_err(|error| error.to_string())?;
     let seconds = u32::try_from(period.as_duration().as_secs()).ok();
     let seconds = seconds.filter(|seconds| *seconds >= schedule::SHORTEST);
     seconds.ok_or_else(|| "snapshots are at least a minute apart: write 1m".to_owned())
@@ -262,14 +264,15 @@ fn interval(text: &str) -> Result<u32, String> {
 
 /// Parses the time for a shutdown on the command line, and returns its seconds.
 pub(super) fn timeout(text: &str) -> Result<u64, String> {
-    let period: Period = serde_json::from_value(text.into()).map_err(|error| error.to_string())?;
+    let period = text.parse::<Period>().map_err(|error| error.to_string())?;
     let seconds = Some(period.as_duration().as_secs()).filter(|it| TIMEOUTS.contains(it));
     seconds.ok_or_else(|| "the time for a shutdown is 1s to 1d".to_owned())
 }
 
-/// Parses `on` or `off` on the command line.
+/// Parses `on` or `off` on the command line, and the words that files also take for them.
 pub(crate) fn switch() -> impl TypedValueParser<Value = bool> {
-    PossibleValuesParser::new(["on", "off"]).map(|word| word == "on")
+    let on = PossibleValue::new("on").aliases(["true", "yes"]);
+    Words::new([on, PossibleValue::new("off").aliases(["false", "no"])]).map(|word| word == "on")
 }
 
 /// Parses the names of VMs on the command line.
@@ -279,7 +282,7 @@ fn names(text: &str) -> Result<BTreeSet<VmName>, BadValue> {
 
 /// Parses the sign that a VM is ready on the command line.
 fn ready(text: &str) -> Result<(Ready, Option<SocketAddr>), &'static str> {
-    match (text, text.parse()) {
+    match (text.to_ascii_lowercase().as_str(), text.parse()) {
         ("running", _) => Ok((Ready::Running, None)),
         ("agent", _) => Ok((Ready::Agent, None)),
         (_, Ok(port)) => Ok((Ready::Running, Some(port))),

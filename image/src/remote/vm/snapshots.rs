@@ -45,7 +45,7 @@ pub(crate) struct RollbackOptions {
     #[arg(value_parser = name)]
     snapshot: SnapshotName,
     /// What happens to the attached volumes. A VM that has any needs this option.
-    #[arg(long, value_enum)]
+    #[arg(long, value_enum, ignore_case = true)]
     volumes: Option<Volumes>,
     /// Do not ask for a confirmation.
     #[arg(long)]

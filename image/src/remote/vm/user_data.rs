@@ -6,6 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_yaml::Value;
+use trilith_core::config::cluster_file::decode;
 
 use super::files;
 use crate::exit;
@@ -34,7 +35,7 @@ const KEYS: &str = "ansible apk_repos apt autoinstall bootcmd ca_certs chef chpa
 /// Reads a file in UTF-8 or UTF-16. A guessed code page could change a password.
 pub(super) fn text(path: &Path) -> Result<String> {
     let (bytes, file) = (files::read(path)?, path.display());
-    let text = files::unicode(&bytes).with_context(|| file.to_string())?;
+    let text = decode(&bytes).with_context(|| file.to_string())?;
     ensure!(!text.contains('\0'), "{file} is no text: save the file as UTF-8");
     Ok(text)
 }

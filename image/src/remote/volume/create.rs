@@ -13,6 +13,7 @@ use crate::remote::image::{Digest, DiskFile};
 use crate::remote::pool;
 use crate::remote::show::{Output, print};
 use crate::remote::vm::{names, settings};
+use crate::words::disk_bytes;
 
 /// Create volumes that are empty, or begin with an image.
 #[derive(Debug, Args)]
@@ -59,7 +60,7 @@ struct New {
     #[arg(required = true, value_name = "NAME")]
     names: Vec<String>,
     /// Size, such as 100GiB [default: that of the image or of the other volume]
-    #[arg(long, value_name = "SIZE", value_parser = settings::size)]
+    #[arg(long, value_name = "SIZE", value_parser = disk_bytes)]
     size: Option<ByteSize>,
     /// Pool of the data [default: that of the other volume, or machines]
     #[arg(long, value_name = "POOL")]

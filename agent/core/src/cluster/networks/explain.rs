@@ -324,7 +324,9 @@ impl<'a> Walk<'a> {
         let kind = if card.sriov.is_some() { "virtual function" } else { "port" };
         self.note(format!(
             "{verb} the {kind} of {} (card {}, {address}) in the network {} on {node}",
-            card.name, port.card, network.name
+            card.name,
+            port.card + 1,
+            network.name
         ));
         Ok(())
     }

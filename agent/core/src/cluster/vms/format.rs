@@ -19,7 +19,7 @@
 //! | 12 | the choice of hardware, any Ethernet address, unfiltered ports, protection, released memory, generations, operations with single disks, temporary snapshots, clones of snapshots, ECDSA keys, changes of UEFI variables, gateways of shares |
 //! | 13 | nothing. Nodes that know it accept the sign-ins of people |
 //! | 14 | `confined`, which new VMs get once all nodes have kept such a release, rollbacks to snapshots with attached volumes, cards outside of load balancers. Nodes that know it ask before they roll volumes back. Tokens and people have an `origin`, and peers `inviters` and `boots`, which older releases skip, as they do the entry `counters/rights`. Backups of `_state` have `users` and `peers`, which they skip as well. A replica has this format only while it has `kept`, and the inventory of a target only while it has `kit_problem`. Readings of the UPS have `flaws` and `full_runtime`, which older releases skip too. Nodes that know it keep to the entry `cpus`, refuse VMs without KVM, and report `without_kvm`, `missing_features`, `deficit` and `findings` |
-//! | 15 | Nodes that know it report `writes` for a VM that shuts down |
+//! | 15 | several boot disks. Nodes that know it report `writes` for a VM that shuts down |
 
 use std::collections::BTreeMap;
 
@@ -121,6 +121,7 @@ pub fn of_spec(spec: &Spec) -> u16 {
     let has_pools = disks.iter().any(|disk| disk.pool.is_some());
     let has_new_devices = disks.iter().any(is_new_disk) || nics.iter().any(is_new_card);
     highest(&[
+        (FIFTEENTH, &[!hardware.more_boot_disks.is_empty()]),
         (FOURTEENTH, &[nics.iter().any(|nic| nic.no_balancer)]),
         (TWELFTH, &[!is_default(hardware), *protect, *release_memory, has_new_devices]),
         (TWELFTH, &[share.is_some()]),

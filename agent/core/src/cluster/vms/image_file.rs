@@ -10,10 +10,13 @@ pub use kind::Kind;
 pub use tables::Tables;
 
 mod kind; // what a file is
-mod tables; // whether a qcow2 file is whole
+pub mod raw; // whether a raw disk is whole, and how it boots
+mod tables; // whether a qcow2 or VMDK file is whole
 
 /// The number of bytes at the beginning of a file from which its format is recognised.
-pub const HEAD: usize = 512;
+pub const HEAD: usize = 68 << 10;
+/// The HTTP header with which an upload is taken as a raw disk, whatever it contains.
+pub const RAW: &str = "trilith-raw";
 /// The size of a raw image is a multiple of this number of bytes.
 const SECTOR: u64 = 512;
 
@@ -41,6 +44,11 @@ impl Format {
         }
     }
 
+    /// Like [`Self::of`], for a file that a person has confirmed as a raw disk.
+    pub fn confirmed(size: u64) -> Result<Self, String> {
+        Self::of(&[0], size)
+    }
+
     /// Recognises the format from the first [`HEAD`] bytes of a file; a shorter file has fewer.
     ///
     /// # Errors
@@ -61,9 +69,14 @@ impl Format {
             Kind::Compressed(program) => return other(&format!("is compressed with {program}")),
             Kind::Archive(format) => return other(&format!("is a {format} archive")),
             Kind::Descriptor => return Err(SEVERAL_FILES.to_owned()),
-            Kind::Other(what) => return Err(format!("the file is {what}, not a disk")),
-            Kind::Unknown => {}
+            Kind::Other(what) if raw::least(head).is_none() => {
+                return Err(format!("the file is {what}, not a disk"));
+            }
+            Kind::Other(_) | Kind::Unknown => {}
         }
+        raw::check(head, size).map_err(|doubt| {
+            format!("{doubt}. Copy it again, or confirm it as a raw disk: with --raw, or the header `Trilith-Raw: yes`")
+        })?;
         if size == 0 || !size.is_multiple_of(SECTOR) {
             let rule = format!("and a raw image has a multiple of {SECTOR} bytes");
             return Err(format!("the file is not a qcow2, VMDK or VHDX image, {rule}"));
@@ -78,6 +91,12 @@ const SEVERAL_FILES: &str =
 
 fn has(head: &[u8], at: usize, magic: &[u8]) -> bool {
     head.get(at..).is_some_and(|rest| rest.starts_with(magic))
+}
+
+/// A little-endian number of at most eight bytes; 0 beyond the end.
+pub fn little(data: &[u8], at: usize, length: usize) -> u64 {
+    let bytes = data.get(at..at + length).unwrap_or_default();
+    bytes.iter().rev().fold(0, |sum, byte| (sum << 8) | u64::from(*byte))
 }
 
 /// Eight bytes at this position.
@@ -192,6 +211,7 @@ mod tests {
             assert!(Format::of(&head, 4096).is_err(), "{head:?}");
         }
         assert!(Format::of(b"VMA\0", 4096).unwrap_err().contains("Proxmox"));
+        assert!(Format::of(&[9; 512], 4096).unwrap_err().contains("Trilith-Raw"));
         assert!(Format::of(b"hello", 5).is_err() && Format::of(b"", 0).is_err());
     }
 

@@ -3,13 +3,15 @@
 //! The SSH keys are in `meta-data`, so the user data of a person stays as it is, whatever its format. cloud-init gives
 //! them to the default user of the image. No user gets a password.
 
-use serde_json::json;
 use serde_yaml::Value;
 
 use crate::types::names::{SshKey, VmId, VmName};
+use metadata::Metadata;
 
 pub mod change; // other settings for a VM that exists
 pub mod digest; // the label by which a file recognises its settings
+mod metadata; // the instance, its keys, and the vendor data for them
+pub mod network; // checks and repairs network configurations
 
 /// The label of the file system on the seed volume.
 pub const LABEL: &str = "CIDATA";
@@ -40,7 +42,7 @@ pub struct Seed<'a> {
 
 /// A setting that cloud-init would ignore.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{field} must be a YAML mapping: {reason}")]
+#[error("{field}: {reason}")]
 pub struct SeedError {
     /// The setting: `user_data` or `network_config`.
     pub field: &'static str,
@@ -53,38 +55,37 @@ pub struct SeedError {
 /// # Errors
 /// The user data begins with `#cloud-config` and is not valid, or the network configuration is not valid.
 pub fn files(seed: Seed<'_>) -> Result<Vec<(&'static str, String)>, SeedError> {
-    let keys: Vec<String> = seed.ssh_keys.iter().map(printable).collect();
-    // JSON is also YAML, and its texts are always quoted: the name `no` stays a text.
-    let metadata = json!({
-        "instance-id": seed.id, "local-hostname": seed.name, "public-keys": keys,
-    });
-    let user_data = seed.user_data.unwrap_or(USER_DATA);
-    if user_data.starts_with(CLOUD_CONFIG) && !LISTS.iter().any(|it| user_data.starts_with(it)) {
-        check("user_data", user_data)?;
-    }
-    let mut files =
-        vec![("meta-data", format!("{metadata:#}\n")), ("user-data", user_data.to_owned())];
-    if let Some(network) = seed.network_config {
-        check("network_config", network)?;
-        files.push(("network-config", network.to_owned()));
+    let mut files = Metadata::new(seed).files().to_vec();
+    files.push(("user-data", user_data(seed.user_data)?));
+    if let Some(text) = seed.network_config {
+        files.push(("network-config", network_config(text)?));
     }
     Ok(files)
+}
+
+/// The content of the file `user-data`.
+fn user_data(given: Option<&str>) -> Result<String, SeedError> {
+    let text = given.unwrap_or(USER_DATA);
+    if !text.starts_with(CLOUD_CONFIG) || LISTS.iter().any(|it| text.starts_with(it)) {
+        return Ok(text.to_owned());
+    }
+    let reason = match serde_yaml::from_str(text) {
+        Ok(Value::Mapping(_) | Value::Null) => return Ok(text.to_owned()),
+        Ok(_) => "it is a list or a single value".to_owned(),
+        Err(error) => error.to_string(),
+    };
+    Err(SeedError { field: "user_data", reason })
+}
+
+/// The content of the file `network-config`.
+fn network_config(given: &str) -> Result<String, SeedError> {
+    network::repaired(given).map_err(|reason| SeedError { field: "network_config", reason })
 }
 
 /// A key without the characters in its comment that a YAML file must not contain.
 fn printable(key: &SshKey) -> String {
     let allowed = |c: &char| *c == ' ' || c.is_ascii_graphic() || c.is_alphanumeric();
     key.as_str().chars().filter(allowed).collect()
-}
-
-/// Checks that a text is a YAML mapping, or empty.
-fn check(field: &'static str, text: &str) -> Result<(), SeedError> {
-    let reason = match serde_yaml::from_str(text) {
-        Ok(Value::Mapping(_) | Value::Null) => return Ok(()),
-        Ok(_) => "it is a list or a single value".to_owned(),
-        Err(error) => error.to_string(),
-    };
-    Err(SeedError { field, reason })
 }
 
 #[cfg(test)]
@@ -114,7 +115,9 @@ mod tests {
         {
             let key = SshKey::try_from(format!("{KEY} {comment}")).unwrap();
             let files = made(name, &[key], None, None).unwrap();
-            let [("meta-data", metadata), ("user-data", user_data)] = files.as_slice() else {
+            let [("meta-data", metadata), ("vendor-data", _), ("user-data", user_data)] =
+                files.as_slice()
+            else {
                 panic!("{files:?}")
             };
             let metadata: Value = serde_yaml::from_str(metadata).unwrap();
@@ -136,8 +139,8 @@ mod tests {
             "",
         ] {
             let files = made("web1", &[], Some(text), Some("version: 2")).unwrap();
-            assert_eq!(files[1], ("user-data", text.to_owned()));
-            assert_eq!(files[2], ("network-config", "version: 2".to_owned()));
+            assert_eq!(files[2], ("user-data", text.to_owned()));
+            assert_eq!(files[3], ("network-config", "version: 2".to_owned()));
         }
     }
 
@@ -147,9 +150,6 @@ mod tests {
             assert_eq!(made("web1", &[], Some(text), None).unwrap_err().field, "user_data");
         }
         let error = made("web1", &[], None, Some("dhcp")).unwrap_err();
-        assert_eq!(
-            error.to_string(),
-            "network_config must be a YAML mapping: it is a list or a single value"
-        );
+        assert_eq!(error.field, "network_config");
     }
 }

@@ -11,7 +11,7 @@ use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor}
 use super::problem::Position;
 use super::spots::{NOT_YAML, Refusal, Spot, Spots};
 
-pub use encoding::{NotUtf8, decode};
+pub use encoding::{NotText, decode, decode_as};
 pub(super) use lookalikes::report_lookalikes;
 
 /// The largest file, in bytes. The file for 1,000 nodes is about a tenth of it.

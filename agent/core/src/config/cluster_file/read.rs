@@ -70,6 +70,12 @@ fn with_advice(message: &str) -> (&str, Option<String>) {
     }
 }
 
+/// The error for a value, from the message of its type.
+pub(super) fn refused(value: &Node, message: &str) -> Draft {
+    let (reason, help) = with_advice(message);
+    help.into_iter().fold(error(value.spot, reason), Draft::help)
+}
+
 impl<'a> Reader<'a> {
     /// The text of the value, as it is in the file. Empty for lists and maps.
     fn text(self) -> &'a str {
@@ -223,10 +229,10 @@ impl<'a> Deserializer<'a> for Reader<'a> {
         visitor: V,
     ) -> Result<V::Value, ReadError> {
         match &self.node.kind {
-            Kind::Text(text) if variants.contains(&text.as_str()) => {
-                self.place(visitor.visit_enum(Word(text)))
-            }
             Kind::Text(text) => {
+                if let Some(word) = variants.iter().find(|it| it.eq_ignore_ascii_case(text)) {
+                    return self.place(visitor.visit_enum(Word(word)));
+                }
                 let nearest = nearest(text, variants).map(|word| format!("did you mean {word}?"));
                 Err(self.tell(format!("one of {} is expected here", list(variants)), nearest))
             }

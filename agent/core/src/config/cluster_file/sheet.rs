@@ -8,7 +8,7 @@ use super::document::{self, Kind, Node};
 use super::problem::{Draft, Problem, Problems, error};
 use super::spots::Spots;
 use super::{Checked, read, tidy, unreadable};
-use crate::types::names::{ByteSize, Period};
+use crate::types::names::{ByteSize, Unit};
 
 /// A parsed file with the problems that were found so far.
 pub struct Sheet {
@@ -22,15 +22,6 @@ pub struct Sheet {
 pub struct Part<'a> {
     sheet: &'a Sheet,
     node: &'a Node,
-}
-
-/// The unit of a number that people write as `8GiB` or `30s`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Unit {
-    /// Bytes.
-    Bytes,
-    /// Seconds.
-    Seconds,
 }
 
 impl Sheet {
@@ -56,11 +47,13 @@ impl Sheet {
             nodes = nodes.into_iter().flat_map(|node| children(node, step)).collect();
         }
         for node in nodes.into_iter().filter(|it| !matches!(it.kind, Kind::Null | Kind::Int(0))) {
-            let number = match unit {
-                Unit::Bytes => read::read(node, spots, problems).map(ByteSize::bytes),
-                Unit::Seconds => {
-                    read::read(node, spots, problems).map(|it: Period| it.as_duration().as_secs())
-                }
+            let number = match &node.kind {
+                Kind::Text(text) => unit
+                    .parse(text)
+                    .inspect_err(|bad| problems.borrow_mut().push(read::refused(node, &bad.0)))
+                    .ok(),
+                // This reports a number without a unit, or a value of another kind.
+                _ => read::read(node, spots, problems).map(ByteSize::bytes),
             };
             node.kind = Kind::Int(number.unwrap_or(0).into());
         }

@@ -184,7 +184,12 @@ mod tests {
             disks: [{size: 512, bus: sata}, {size: 512, bus: virtio}], \
             nics: [{network: c, model: vmxnet3, down: true}, {network: upstream}, {network: front}, {network: a, sriov: macvtap}, {network: b, sriov: hostdev}]}}";
         let desired = "{secret: s, upstream: {link: eth0, bridge: false}}";
-        let processor = Processor { kvm: true, hidden: &Features::default(), address_bits: 46 };
+        let processor = Processor {
+            kvm: true,
+            hidden: &Features::default(),
+            address_bits: 46,
+            has_nested_vmx: true,
+        };
         let (order, desired) =
             (serde_yaml::from_str(order).unwrap(), serde_yaml::from_str(desired).unwrap());
         definition(&vm, &order, &desired, processor).unwrap()

@@ -3,11 +3,11 @@
 use super::board::is_revised;
 use super::definition::{boot_order, escaped, macs};
 use super::orders::{SHARED_LINK, Upstream};
-use super::pci;
+use super::{boot, pci};
 use crate::node::vm_networks::names;
 use crate::types::names::{MacAddr, VmId};
 use crate::types::networks::functions::Sriov;
-use crate::types::vms::hardware::{CardModel, Netboot};
+use crate::types::vms::hardware::CardModel;
 use crate::types::vms::{Nic, Spec, UPSTREAM};
 
 /// The beginning of the alias of a card with a given Ethernet address. Cards that a person adds with virsh lack it.
@@ -18,10 +18,7 @@ const MOST_QUEUES: u16 = 8;
 
 /// All cards of a VM that starts.
 pub(super) fn all(vm: &VmId, spec: &Spec, upstream: Option<&Upstream>) -> Result<String, String> {
-    let mut order = spec.hardware.netboot.map(|place| match place {
-        Netboot::First => 1,
-        Netboot::Last => spec.boot.len().max(2) + 1,
-    });
+    let mut order = boot::of_network(spec);
     let mut cards = String::new();
     for ((nic, mac), port) in spec.nics.iter().zip(macs(vm, spec)).zip(pci::first_card(spec)..) {
         let more = settings(nic, spec, || Some(port)) + &boot_order(order.take());

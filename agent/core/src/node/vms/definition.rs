@@ -37,6 +37,8 @@ pub struct Processor<'a> {
     pub hidden: &'a Features,
     /// The width of the node's physical addresses; 0: it is unknown.
     pub address_bits: u8,
+    /// Whether KVM can give VMs Intel's extensions for virtualisation.
+    pub has_nested_vmx: bool,
 }
 
 /// Defines a VM for its start on this node.
@@ -72,7 +74,7 @@ pub fn definition(
         kind = if processor.kvm { "kvm" } else { "qemu" },
         name = escaped(name.as_str()),
         resources = resources::elements(spec, board, processor),
-        machine = machine(vm, order, desired, processor.kvm),
+        machine = machine(vm, order, desired, processor),
         emulator = architecture.emulator(),
         sleep = board.sleep,
         own = own_devices(vm, order, desired)?,
@@ -100,9 +102,14 @@ fn check(spec: &Spec, architecture: Architecture) -> Result<(), String> {
 }
 
 /// The identity, the type, the firmware, the features and the clock of the machine.
-fn machine(vm: &VmId, Order { spec, control, .. }: &Order, desired: &Desired, kvm: bool) -> String {
+fn machine(
+    vm: &VmId,
+    Order { spec, control, .. }: &Order,
+    desired: &Desired,
+    processor: Processor<'_>,
+) -> String {
     let board = Board::of(desired.architecture);
-    let has_hyper_v = kvm && board.is_pc && spec.hardware.os == Os::Windows;
+    let has_hyper_v = processor.kvm && board.is_pc && spec.hardware.os == Os::Windows;
     let generation =
         (board.is_pc && is_revised(spec)).then(|| identity::generation(vm, control.generation));
     let sysinfo = identity::sysinfo(&spec.hardware.smbios);
@@ -124,7 +131,7 @@ fn machine(vm: &VmId, Order { spec, control, .. }: &Order, desired: &Desired, kv
         machine = desired.architecture.machine(),
         smbios = if sysinfo.is_empty() { "" } else { "\n    <smbios mode='sysinfo'/>" },
         features = board.uefi(spec).features,
-        hyper_v = if has_hyper_v { resources::HYPER_V } else { "" },
+        hyper_v = if has_hyper_v { resources::hyper_v(spec, processor) } else { String::new() },
         clock = resources::clock(spec, has_hyper_v),
     )
 }
@@ -308,7 +315,7 @@ mod tests {
                 &id(),
                 &order,
                 &desired,
-                Processor { kvm, hidden: &hidden, address_bits: 48 },
+                Processor { kvm, hidden: &hidden, address_bits: 48, has_nested_vmx: true },
             ) {
                 Ok(xml) => {
                     let vm = Vm::read(&xml, |_| false).unwrap();

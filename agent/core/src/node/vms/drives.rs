@@ -5,9 +5,9 @@
 use super::board::{Board, is_revised};
 use super::definition::{boot_order, escaped};
 use super::orders::Desired;
-use super::{login, pci, scsi};
+use super::{boot, login, pci, scsi};
 use crate::types::names::{ImageName, VmId};
-use crate::types::vms::hardware::{Bus, Netboot};
+use crate::types::vms::hardware::Bus;
 use crate::types::vms::{Attached, Boot, Disk, Limits, Order, Spec, volumes};
 
 /// The number of the name of the first attached volume, above those of the VM's own disks.
@@ -23,8 +23,7 @@ const SATA_PORTS: usize = 6;
 pub(super) fn all(vm: &VmId, Order { spec, attached, .. }: &Order, desired: &Desired) -> String {
     let mut devices = sata_controllers(spec);
     for (position, (number, it)) in spec.numbered_disks().enumerate() {
-        let boots = spec.hardware.boot_disk.map_or(position == 0, |it| usize::from(it) == number);
-        let order = if boots { boot(spec, Boot::Disk) } else { String::new() };
+        let order = boot_order(boot::of_disk(spec, number));
         let more = [serial(it, number), address(it.bus, number), order, iotune(spec.limits)];
         devices += &disk(&it.volume(vm, number), (it.bus, position), &more.concat(), spec, desired);
     }
@@ -71,13 +70,6 @@ pub(super) fn serial(disk: &Disk, number: usize) -> String {
     text.map_or_default(|text| format!("\n      <serial>{text}</serial>"))
 }
 
-/// The place of a device in the boot order.
-fn boot(spec: &Spec, device: Boot) -> String {
-    let order: &[Boot] = if spec.boot.is_empty() { &[Boot::Disk, Boot::Cd] } else { &spec.boot };
-    let first = 1 + usize::from(spec.hardware.netboot == Some(Netboot::First));
-    boot_order(order.iter().position(|other| *other == device).map(|place| first + place))
-}
-
 /// The limits of a disk.
 pub(super) fn iotune(Limits { iops, bandwidth, cpu: _ }: Limits) -> String {
     if (iops, bandwidth) == (0, 0) {
@@ -92,7 +84,7 @@ pub(super) fn iotune(Limits { iops, bandwidth, cpu: _ }: Limits) -> String {
 /// The first CD drive, with or without a medium.
 pub(super) fn first_drive(spec: &Spec, desired: &Desired) -> String {
     let [place, _] = Board::of(desired.architecture).drives;
-    drive(FIRST_DRIVE, place, spec.iso.as_ref(), &boot(spec, Boot::Cd), desired)
+    drive(FIRST_DRIVE, place, spec.iso.as_ref(), &boot_order(boot::of(spec, Boot::Cd)), desired)
 }
 
 /// The second CD drive, with or without a medium.
@@ -155,7 +147,7 @@ pub(super) fn volume(it: &Attached, spec: &Spec, desired: &Desired) -> String {
     let mut more =
         format!("\n      <serial>{name}</serial>{}{}", scsi::target(number), iotune(spec.limits));
     if it.slot == 0 && spec.disks.is_empty() && !spec.boot.is_empty() {
-        more += &boot(spec, Boot::Disk);
+        more += &boot_order(boot::of(spec, Boot::Disk));
     }
     disk(&volumes::separate(&it.id), (Bus::Scsi, number), &more, spec, desired)
 }

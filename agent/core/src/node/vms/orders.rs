@@ -89,6 +89,7 @@ pub type Starts = BTreeMap<VmId, Seen>;
 /// Observed state of the node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
+#[expect(clippy::struct_excessive_bools, reason = "the observations are independent")]
 pub struct Observed {
     /// The kernel's ID of this boot.
     pub boot: String,
@@ -106,6 +107,8 @@ pub struct Observed {
     pub kvm: bool,
     /// The width of the node's physical addresses; 0: it is unknown.
     pub address_bits: u8,
+    /// Whether KVM can give VMs Intel's extensions for virtualisation.
+    pub has_nested_vmx: bool,
     /// The hardware of the VMs that run and can be changed now. A VM cannot be changed while it moves.
     pub hardware: BTreeMap<VmId, Hardware>,
     /// The VMs whose memory was copied to another node by a migration that was then interrupted. They are paused.
@@ -193,8 +196,8 @@ impl Subject for Vms {
             !seen.state.has_qemu() && orders.get(*vm).is_none_or(|order| order.start > seen.start)
         });
         steps.extend(over.map(|(vm, _)| Step::Forget(vm.clone())));
-        let processor =
-            Processor { kvm: observed.kvm, hidden, address_bits: observed.address_bits };
+        let Observed { kvm, address_bits, has_nested_vmx, .. } = *observed;
+        let processor = Processor { kvm, hidden, address_bits, has_nested_vmx };
         steps.extend(orders.iter().filter_map(|(vm, order)| match domains.get(vm) {
             Some(seen) if seen.state.has_qemu() => stop(vm, order, seen, observed),
             Some(seen) if seen.start >= order.start => None,

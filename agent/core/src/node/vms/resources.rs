@@ -21,11 +21,7 @@ const CELL_CPUS: u16 = 32;
 /// The most memory of a VM with one NUMA cell, in bytes.
 const CELL_MEMORY: u64 = 128 << 30;
 
-/// The features of Hyper-V for Windows. KVM has them on every processor, so they keep no VM from moving.
-pub(super) const HYPER_V: &str = "<hyperv mode='custom'><relaxed state='on'/><vapic state='on'/>\
-    <spinlocks state='on' retries='8191'/><vpindex state='on'/><runtime state='on'/><synic state='on'/>\
-    <stimer state='on'/><tlbflush state='on'/><ipi state='on'/></hyperv>";
-/// The timers that go with [`HYPER_V`]. Windows counts the ticks of the RTC, so lost ones are delivered later.
+/// The timers that go with [`hyper_v`]. Windows counts the ticks of the RTC, so lost ones are delivered later.
 const TIMERS: &str = "<timer name='rtc' tickpolicy='catchup'/><timer name='pit' tickpolicy='delay'/>\
     <timer name='hpet' present='no'/><timer name='hypervclock' present='yes'/>";
 
@@ -88,7 +84,7 @@ fn numa(sockets: u16, cores: u16, memory: u64) -> String {
 
 /// The features that the CPUs lack, and the width of their physical addresses.
 fn features(spec: &Spec, board: &Board, processor: Processor<'_>) -> String {
-    let Processor { kvm, hidden, address_bits } = processor;
+    let Processor { kvm, hidden, address_bits, .. } = processor;
     // libvirt refuses a feature that is named twice.
     let mut names: BTreeSet<&str> =
         hidden.names().filter(|it| !it.starts_with(cpu::WIDTH)).collect();
@@ -102,7 +98,29 @@ fn features(spec: &Spec, board: &Board, processor: Processor<'_>) -> String {
     names.into_iter().map(disable).chain(width).collect()
 }
 
-/// The hardware clock, and the timers of a VM with [`HYPER_V`].
+/// The features of Hyper-V for Windows. KVM has them on every processor, so they keep no VM from moving, except `evmcs`, which
+/// goes with `vmx`. With nesting, Windows starts its own hypervisor, which needs three more (QEMU's docs/system/i386/hyperv.rst).
+pub(super) fn hyper_v(spec: &Spec, processor: Processor<'_>) -> String {
+    let nests = !spec.hardware.no_nesting;
+    let timer = if nests {
+        "<stimer state='on'><direct state='on'/></stimer><frequencies state='on'/>"
+    } else {
+        "<stimer state='on'/>"
+    };
+    // QEMU does not start with `evmcs` unless the VM's CPU has `vmx`, which the named models lack.
+    let has_vmx = nests
+        && processor.has_nested_vmx
+        && spec.hardware.cpu_model.is_none()
+        && processor.hidden.names().all(|it| it != "vmx");
+    let evmcs = if has_vmx { "<evmcs state='on'/>" } else { "" };
+    format!(
+        "<hyperv mode='custom'><relaxed state='on'/><vapic state='on'/><spinlocks state='on' retries='8191'/>\
+         <vpindex state='on'/><runtime state='on'/><synic state='on'/>{timer}<tlbflush state='on'/>\
+         <ipi state='on'/>{evmcs}</hyperv>"
+    )
+}
+
+/// The hardware clock, and the timers of a VM with [`hyper_v`].
 pub(super) fn clock(spec: &Spec, has_hyper_v: bool) -> String {
     let offset = match &spec.hardware.clock {
         Some(zone) => format!("offset='timezone' timezone='{}'", escaped(zone)),
@@ -112,5 +130,29 @@ pub(super) fn clock(spec: &Spec, has_hyper_v: bool) -> String {
         format!("<clock {offset}>{TIMERS}</clock>")
     } else {
         format!("<clock {offset}/>")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::vms::features::Features;
+
+    #[test]
+    fn nested_windows_gets_evmcs_only_with_vmx() {
+        for (hardware, hidden, has_nested_vmx, expected) in [
+            ("", "", true, [true, true, true]),
+            ("", "", false, [true, true, false]),
+            ("", "vmx", true, [true, true, false]),
+            ("cpu_model: Haswell", "", true, [true, true, false]),
+            ("no_nesting: true", "", true, [false; 3]),
+        ] {
+            let spec =
+                serde_yaml::from_str(&format!("{{memory: 1, hardware: {{{hardware}}}}}")).unwrap();
+            let hidden: &Features = &hidden.split_whitespace().collect();
+            let xml =
+                hyper_v(&spec, Processor { kvm: true, hidden, address_bits: 46, has_nested_vmx });
+            assert_eq!(["<direct", "<frequencies", "<evmcs"].map(|it| xml.contains(it)), expected);
+        }
     }
 }

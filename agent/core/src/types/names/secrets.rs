@@ -18,7 +18,8 @@ text_value! {
 text_value! {
     /// A public SSH key as one line of an `authorized_keys` file (sshd(8)), without options.
     SshKey: "string" like r"^(ssh|ecdsa|sk)-\S+ +AAAA\S+",
-    str::to_owned,
+    // A block in YAML ends with a line feed.
+    |key| key.trim_matches(['\n', '\r']).to_owned(),
     check_ssh_key
 }
 
@@ -80,6 +81,10 @@ fn check_ssh_key(key: &str) -> Result<(), BadValue> {
         "this is a private key, which must stay on your machine; use the line from the .pub file",
     )?;
     require(!key.contains(['\n', '\r']), "an SSH key must be one line")?;
+    require(
+        !key.split(' ').next().is_some_and(|kind| kind.ends_with("-cert-v01@openssh.com")),
+        "this is a certificate: give the key, or its authority with the option `cert-authority`",
+    )?;
     require(!key.starts_with("ssh-dss"), "OpenSSH refuses DSA keys; use ssh-ed25519")?;
     require(
         ssh_key::PublicKey::from_openssh(key).is_ok() || is_ecdsa(key),

@@ -5,13 +5,16 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::is_default;
+use super::{Spec, is_default};
 use crate::types::names::ImageName;
 
 /// The [`Hardware::revision`] of VMs from before there were revisions.
 pub const FIRST_REVISION: u8 = 1;
 /// The [`Hardware::revision`] of new VMs.
 pub const NEWEST_REVISION: u8 = 2;
+
+/// Seconds that a new VM with Windows has for a shutdown, during which it can install updates.
+pub const WINDOWS_SHUTDOWN_TIMEOUT: u64 = 20 * 60;
 
 /// The board and the firmware settings of a VM.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -37,6 +40,9 @@ pub struct Hardware {
     /// The number of the disk from which it boots; missing: the first disk.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub boot_disk: Option<u8>,
+    /// The numbers of the disks that follow that one in the boot order. With a BIOS, all other disks come last.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub more_boot_disks: Vec<u8>,
     /// When it tries to boot from its first card; missing: never.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub netboot: Option<Netboot>,
@@ -49,6 +55,26 @@ pub struct Hardware {
     /// Whether its CPUs hide that they can run VMs.
     #[serde(skip_serializing_if = "is_default")]
     pub no_nesting: bool,
+}
+
+impl Hardware {
+    /// Sets the disks from which a VM boots, by their numbers; none: the first disk.
+    pub fn boot_from(&mut self, disks: &[u8]) {
+        self.boot_disk = disks.first().copied();
+        self.more_boot_disks = disks.iter().skip(1).copied().collect();
+    }
+}
+
+impl Spec {
+    /// The numbers of the disks that take the place of `disk` in the boot order.
+    pub fn boot_disks(&self) -> Vec<usize> {
+        let first = self.numbered_disks().next().map(|(number, _)| number);
+        let first = self.hardware.boot_disk.map(usize::from).or(first);
+        first
+            .into_iter()
+            .chain(self.hardware.more_boot_disks.iter().map(|it| usize::from(*it)))
+            .collect()
+    }
 }
 
 /// The kind of an OS.

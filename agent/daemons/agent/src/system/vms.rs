@@ -153,6 +153,8 @@ impl OrderedVms {
             asked: asked.collect(),
             kvm,
             address_bits: self.address_bits,
+            has_nested_vmx: std::fs::read_to_string("/sys/module/kvm_intel/parameters/nested")
+                .is_ok_and(|it| it.trim() == "Y"),
             hardware: hardware.unwrap_or_default(),
             stranded,
             recent,

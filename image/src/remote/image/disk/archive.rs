@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use trilith_core::cluster::vms::image_file::Kind;
+use trilith_core::cluster::vms::image_file::{Kind, raw};
 
+use super::Beside;
 use super::vmdk::Descriptor;
-use super::{Beside, raw};
 use crate::remote::image::part::{DAMAGED, Part, Scratch};
 use crate::remote::packed::decompressed;
 

@@ -7,10 +7,10 @@ use std::process::{Command, Output};
 use anyhow::{Context as _, Error, Result, bail, ensure};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use trilith_core::cluster::vms::image_file::{Format, HEAD, Kind};
+use trilith_core::cluster::vms::image_file::{Format, HEAD, Kind, Tables, little};
 
 use super::vmdk::{Descriptor, Extent};
-use super::{Beside, Disk, little, raw};
+use super::{Beside, Disk, raw};
 use crate::progress::Progress;
 use crate::remote::image::part::{DAMAGED, NO_ROOM, Part, Scratch};
 
@@ -43,7 +43,8 @@ impl Reader<'_> {
         if let Some(format) = format
             && qemu(&["--version"]).output().is_err()
         {
-            return check_header(&part, format.driver()).map(|()| Disk { part, is_raw: false });
+            check_header(&part, format.driver())?;
+            return check_length(&part).map(|()| Disk { part, is_raw: false });
         }
         let node = self.node(&part, 0)?;
         if format.is_some() && node["backing"].is_null() {
@@ -159,11 +160,21 @@ impl Reader<'_> {
 }
 
 /// Writes the disk with these options to a temporary raw one.
-pub(super) fn convert(node: &Value, scratch: &Scratch) -> Result<Part> {
+fn convert(node: &Value, scratch: &Scratch) -> Result<Part> {
     let path = scratch.path();
     let done = run(qemu(&["convert", "-O", "raw", &format!("json:{node}")]).arg(&path))?;
     ensure!(done.status.success(), "{DAMAGED}, or TMPDIR has no room: {}", reason(&done));
     Part::whole(&path)
+}
+
+/// Reads the first bytes of the disk with these options.
+pub(super) fn head(node: &Value, length: usize, scratch: &Scratch) -> Result<Vec<u8>> {
+    let path = scratch.path();
+    let input = format!("if=json:{node}");
+    let output = format!("of={}", path.display());
+    let done = run(&mut qemu(&["dd", &format!("bs={length}"), "count=1", &input, &output]))?;
+    ensure!(done.status.success(), "{DAMAGED}: {}", reason(&done));
+    Part::whole(&path)?.read(0, length)
 }
 
 /// The options for a raw backing file, which must not be just any file of the folder.
@@ -180,7 +191,7 @@ fn is_hollow(head: &[u8]) -> bool {
 /// Refuses files for which QEMU would open others, or return a part of the disk without an error.
 fn check_header(part: &Part, driver: &str) -> Result<()> {
     let head = part.read(0, HEAD)?;
-    ensure!(head.len() == HEAD, "{DAMAGED}: it has only {} bytes", head.len());
+    ensure!(head.len() >= 512, "{DAMAGED}: it has only {} bytes", head.len());
     match driver {
         "qcow2" if head[7] > 2 && head[79] & 4 != 0 => return Err(Error::msg(SEVERAL)),
         "qcow2" => return check_tables(part, &head),
@@ -202,6 +213,16 @@ fn check_header(part: &Part, driver: &str) -> Result<()> {
         }
         _ => {}
     }
+    Ok(())
+}
+
+/// Refuses a file that is cut short, as the API does for a plain upload. It replaces `qemu-img map` where that is missing.
+fn check_length(part: &Part) -> Result<()> {
+    let Some(mut tables) = Tables::of(&part.read(0, HEAD)?) else { return Ok(()) };
+    for at in (0..part.size).step_by(1 << 20) {
+        tables.pass(&part.read(at, 1 << 20)?);
+    }
+    ensure!(tables.is_whole(), DAMAGED);
     Ok(())
 }
 
@@ -240,7 +261,14 @@ pub(super) fn options(part: &Part, driver: &str) -> Value {
         let size = part.size.next_multiple_of(512);
         file = json!({ "driver": "raw", "offset": part.start, "size": size, "file": file });
     }
-    json!({ "driver": driver, "backing": null, "file": file })
+    let mut node = json!({ "driver": driver, "backing": null, "file": file });
+    // Only Virtual PC and QEMU mean the geometry in a VHD. For other programs, as those of Xen, it lacks the end of the disk.
+    if driver == "vpc"
+        && part.read(28, 4).is_ok_and(|creator| creator != b"vpc " && creator != b"qemu")
+    {
+        node["force_size_calc"] = json!("current_size");
+    }
+    node
 }
 
 fn qemu(arguments: &[&str]) -> Command {

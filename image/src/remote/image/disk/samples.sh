@@ -49,6 +49,9 @@ sha256sum raw >bad-checksums-list
 gzip <ovf >bad-text-packed
 printf 'VMA\0%508s' '' >bad-Proxmox-backup
 printf '\1\2\3' >bad-unknown-bytes
+printf '\1\2\3%509s' '' >bad-unknown-sector
+sed 's/twoGb.*-s001/B\xfcro/; 2i encoding="windows-1252"' twoGbMaxExtentSparse >good-encoding
+cp twoGbMaxExtentSparse-s001 Büro
 cp twoGbMaxExtentSparse-s001 bad-descriptor-extent
 tar -cf bad-choose-two good-qcow2 good-vdi
 tar -cf bad-archive-none ovf

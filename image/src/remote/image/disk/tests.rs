@@ -3,6 +3,8 @@
 use std::fs;
 use std::process::Command;
 
+use trilith_core::cluster::vms::image_file;
+
 use super::*;
 use crate::exec;
 
@@ -71,12 +73,6 @@ fn heads() -> [Vec<u8>; 4] {
 }
 
 #[test]
-fn a_raw_disk_shows_its_size() {
-    assert_eq!(heads().map(|it| raw::least(&it)), [Some(1 << 20); 4]);
-    assert_eq!((Kind::of(&[9; 512]), raw::least(&[9; 512])), (Kind::Unknown, None));
-}
-
-#[test]
 fn no_random_change_makes_a_parser_panic() {
     let text = b"# Disk DescriptorFile\nCID=1\nRW 36028797018963967 FLAT \"a\" 1\nRW 1 ZERO\n";
     let (mut random, mut samples) = (fastrand::Rng::with_seed(1), heads().to_vec());
@@ -89,6 +85,7 @@ fn no_random_change_makes_a_parser_panic() {
         }
         data.truncate(random.usize(last.start..last.end + 2000));
         let text = String::from_utf8_lossy(&data[last.start..]);
-        let _any = (Kind::of(&data), raw::least(&data), vmdk::Descriptor::parse(&text));
+        let _any =
+            (Kind::of(&data), image_file::raw::check(&data, 512), vmdk::Descriptor::parse(&text));
     }
 }

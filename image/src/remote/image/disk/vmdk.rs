@@ -3,6 +3,7 @@
 use anyhow::{Context as _, Result, bail, ensure};
 
 use crate::remote::image::part::{DAMAGED, Part};
+use crate::remote::vm::files;
 
 /// The ID of a parent that does not exist.
 const NO_PARENT: u32 = u32::MAX;
@@ -27,7 +28,9 @@ pub(crate) struct Extent {
 impl Descriptor {
     pub(crate) fn read(part: &Part) -> Result<Self> {
         ensure!(part.size <= 1 << 20, "the VMDK descriptor is longer than 1 MiB");
-        Self::parse(&String::from_utf8_lossy(&part.read(0, 1 << 20)?))
+        Self::parse(
+            &files::declared(&part.read(0, 1 << 20)?).context("cannot read the VMDK descriptor")?,
+        )
     }
 
     pub(crate) fn parse(text: &str) -> Result<Self> {

@@ -11,8 +11,7 @@ use trilith_core::cluster::vms::file::{
     GroupEntry, ImageEntry, NetworkEntry, VmEntry, VmFile, VmOptions, VolumeEntry, schemas,
 };
 use trilith_core::cluster::vms::volume::{VolumeState, VolumeView};
-use trilith_core::config::cluster_file::sheet::Unit;
-use trilith_core::types::names::{ByteSize, NetName, Period};
+use trilith_core::types::names::{ByteSize, NetName, Period, Unit};
 use trilith_core::types::networks::{DEFAULT_TENANT, Group, Kind, Network};
 use trilith_core::types::vms::Power;
 use trilith_core::types::vms::volumes::POOL;
@@ -23,12 +22,12 @@ use super::state::State;
 pub(super) const VERSION: u8 = 1;
 /// The numbers that have a unit in a file: the path and the type of their map, their key, and their unit in the API.
 pub(super) const QUANTITIES: [(&str, &str, &str, Unit); 7] = [
-    ("volumes/*", "VolumeEntry", "size", Unit::Bytes),
+    ("volumes/*", "VolumeEntry", "size", Unit::Disk),
     ("vms/*", "Spec", "memory", Unit::Bytes),
     ("vms/*", "Spec", "shutdown_timeout", Unit::Seconds),
-    ("vms/*/disks/*", "Disk", "size", Unit::Bytes),
-    ("vms/*/nics/*", "Nic", "rate", Unit::Bytes),
-    ("vms/*/limits", "Limits", "bandwidth", Unit::Bytes),
+    ("vms/*/disks/*", "Disk", "size", Unit::Disk),
+    ("vms/*/nics/*", "Nic", "rate", Unit::Rate),
+    ("vms/*/limits", "Limits", "bandwidth", Unit::Rate),
     ("vms/*/snapshots", "Schedule", "every", Unit::Seconds),
 ];
 
@@ -37,7 +36,7 @@ pub(super) fn schema() -> Value {
     let mut types = schemas();
     for (_, name, key, unit) in QUANTITIES {
         let field = &mut types[name]["properties"][key];
-        let example = if unit == Unit::Bytes { "8GiB" } else { "5m" };
+        let example = if unit == Unit::Seconds { "5m" } else { "8GiB" };
         let text = field["description"].as_str().unwrap_or_default();
         let text = format!("{text} Write it with a unit, such as {example}.");
         *field = json!({"description": text, "anyOf": [{"type": "string"}, {"const": 0}]});
@@ -147,7 +146,7 @@ fn add_unit(value: &mut Yaml, path: &str, unit: Unit) {
     let (step, rest) = path.split_once('/').unwrap_or((path, ""));
     if let Some(number) = value.as_u64() {
         *value = Yaml::String(match unit {
-            Unit::Bytes => ByteSize::of(number).to_string(),
+            Unit::Bytes | Unit::Disk | Unit::Rate => ByteSize::of(number).to_string(),
             Unit::Seconds => Period::seconds(number.try_into().unwrap_or(u32::MAX)).to_string(),
         });
     }

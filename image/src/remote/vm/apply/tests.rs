@@ -1,5 +1,6 @@
 //! Tests of files and plans. The files and the expected outputs are in `tests/vm-files`.
 
+mod spellings;
 mod world;
 
 use std::fs;
@@ -181,7 +182,7 @@ fn other_spellings_and_other_nodes_are_no_difference() {
     let typed =
         text.replace("2GiB", "2048 MiB").replace("cpus: 2", "cpus: '2'").replace("false", "No");
     for bytes in [wide, windows.into_bytes(), typed.into_bytes()] {
-        let wanted = parsed(&files::unix_lines(&files::unicode(&bytes).unwrap()));
+        let wanted = parsed(&files::text(&bytes).unwrap());
         assert_eq!(Plan::new(&wanted, &state, ALL).text(), "no changes\n");
     }
 }

@@ -1,7 +1,7 @@
 //! The options that change the VMs of a source.
 
 use anyhow::{Result, ensure};
-use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::builder::TypedValueParser;
 use clap::{Args, value_parser};
 use serde::de::DeserializeOwned;
 use trilith_core::types::names::{ByteSize, VmName};
@@ -10,6 +10,7 @@ use trilith_core::types::vms::hardware::{Bus, CardModel};
 
 use super::model::{Card, STATE, Vm};
 use crate::remote::vm::{one, settings};
+use crate::words::Words;
 
 /// The value that leaves a device out.
 pub(super) const NONE: &str = "none";
@@ -55,6 +56,10 @@ pub(super) struct Choices {
     /// Give it new Ethernet addresses and a new UUID, to run it beside its source.
     #[arg(long)]
     pub(super) new_identity: bool,
+    /// Import disks that may be damaged: those of a VM that VMware has locked, and
+    /// raw ones that are too short or have unknown content.
+    #[arg(long)]
+    pub(super) accept_damage: bool,
 }
 
 impl Choices {
@@ -110,6 +115,5 @@ fn word<T>(words: &'static [&'static str]) -> impl TypedValueParser<Value = T>
 where
     T: DeserializeOwned + Clone + Send + Sync + 'static,
 {
-    let parser = PossibleValuesParser::new(words.iter().copied());
-    parser.try_map(|it: String| serde_json::from_value::<T>(it.into()))
+    Words::new(words.iter().copied()).try_map(|it: String| serde_json::from_value::<T>(it.into()))
 }

@@ -123,7 +123,13 @@ impl Options {
     fn password(&self, user: &str) -> Result<Zeroizing<String>> {
         let text = Zeroizing::new(match &self.password_file {
             // The path is not quoted, in case that it is the password itself.
-            Some(path) => files::text(&fs::read(path).context("cannot read --password-file")?),
+            Some(path) => {
+                let bytes = Zeroizing::new(fs::read(path).context("cannot read --password-file")?);
+                // The error would show the line.
+                files::text(&bytes)
+                    .ok()
+                    .context("--password-file is not UTF-8: save it as UTF-8")?
+            }
             None => terminal::hidden(&format!("Password of {user} on the ESXi host: "))
                 .context("cannot ask for the password: add --password-file")?,
         });
@@ -161,7 +167,7 @@ impl Remote for Source {
         }
         let location = self.vmx.resolve(file, &self.stores)?;
         let bytes = session.file(&location)?;
-        let text = files::text(&bytes);
+        let text = files::declared(&bytes).with_context(|| location.to_string())?;
         let flat = Flat::parse(&text, &location)?;
         // A file that is locked or too short fails here, before any upload.
         session.range(&flat.file, flat.size - 512, &mut [0; 512])?;

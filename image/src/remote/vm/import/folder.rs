@@ -11,7 +11,6 @@ use ring::digest::{self, Algorithm, Context};
 use super::model::{Drive, Form};
 use super::{is_descriptor, text};
 use crate::build::hex;
-use crate::exit;
 use crate::progress::Progress;
 use crate::remote::image::disk::{Beside, Disk, archive, raw};
 use crate::remote::image::part::{DAMAGED, Part, Scratch};
@@ -29,9 +28,6 @@ impl Folder {
 
     /// The folder of this description.
     pub(super) fn of(path: &Path) -> Result<Self> {
-        if path.with_extension("vmx.lck").exists() {
-            exit::note("warning: VMware has locked the VM: if it runs, the copy will be damaged");
-        }
         let (beside, stem) = (Beside::file(path)?, path.file_stem().unwrap_or_default());
         let manifest = beside.find(&format!("{}.mf", stem.display())).ok();
         Ok(Self { beside, manifest })
@@ -58,7 +54,8 @@ impl Folder {
     /// Compares the files with the manifest. A missing file matters only if a disk needs it.
     pub(super) fn verify(&self, progress: Progress) -> Result<()> {
         let Some(manifest) = &self.manifest else { return Ok(()) };
-        let content = files::text(&files::all(manifest.reader(0)?)?);
+        let content =
+            files::text(&files::all(manifest.reader(0)?)?).context("cannot read the manifest")?;
         for line in content.split(['\n', '\0']).filter(|it| !it.trim().is_empty()) {
             let (algorithm, name, expected) =
                 entry(line).with_context(|| format!("cannot read {line:?} in the manifest"))?;
@@ -104,9 +101,11 @@ impl Folder {
             all => scratch.store(Joined::of(all))?,
         };
         if drive.form == Form::Raw {
-            return whole(Disk { part, is_raw: true }, drive);
+            return whole(Ok(Disk { part, is_raw: true }), drive);
         }
+        // The capacity in an OVF can be larger than that of a sound file.
         Disk::find((part, self.beside.around(&name)), None, scratch, progress)
+            .or_else(|error| whole(Err(error), drive))
     }
 
     /// Finds a file or its chunks: by its name, by its name as a URL, or by the end of its path on the former host.
@@ -139,15 +138,12 @@ pub(super) fn given(
         || drive.size == Some(part.size)
         || path.file_name().is_some_and(|it| it == name);
     // A guest can write the header of any format into its raw disk, with the name of another VM's disk.
-    let disk = match drive.form {
-        Form::Raw if is_original => Disk { part, is_raw: true },
-        Form::Raw => Disk::find((part, Beside::Nothing), None, scratch, progress)?,
-        _ => Disk::find((part, Beside::file(path)?), None, scratch, progress)?,
+    let found = match drive.form {
+        Form::Raw if is_original => Ok(Disk { part, is_raw: true }),
+        Form::Raw => Disk::find((part, Beside::Nothing), None, scratch, progress),
+        _ => Disk::find((part, Beside::file(path)?), None, scratch, progress),
     };
-    if disk.is_raw && drive.size > Some(disk.part.size) {
-        exit::note(&format!("warning: {} is smaller than the disk in the source", path.display()));
-    }
-    Ok(disk)
+    whole(found, drive).with_context(|| path.display().to_string())
 }
 
 /// The end of a path or of the name of a volume.
@@ -173,13 +169,25 @@ impl Stamp {
     }
 }
 
-/// Refuses a raw disk that is cut short.
-fn whole(disk: Disk, drive: &Drive) -> Result<Disk> {
-    let (size, least) = (disk.part.size, drive.size.or(raw::needs(&disk.part)?).unwrap_or(0));
-    ensure!(
-        size >= least.max(1) && size.is_multiple_of(512),
-        "{DAMAGED}: {size} bytes are too few for this raw disk"
-    );
+/// Refuses a raw disk that is shorter than in the source or than its content. Unknown content needs the size of the source.
+fn whole(found: Result<Disk>, drive: &Drive) -> Result<Disk> {
+    let advice = "copy it again, or add --accept-damage";
+    let disk = match found.map_err(anyhow::Error::downcast::<raw::Doubtful>) {
+        Ok(disk) => disk,
+        Err(Ok(it)) if drive.is_trusted || drive.size == Some(it.part.size) => {
+            Disk { part: it.part, is_raw: true }
+        }
+        Err(Ok(it)) => bail!("{}: {advice}", it.doubt),
+        Err(Err(error)) => return Err(error),
+    };
+    if disk.is_raw && !drive.is_trusted {
+        let (size, least) = (disk.part.size, drive.size.or(raw::needs(&disk.part)?).unwrap_or(0));
+        let is_odd = drive.form == Form::Raw && !size.is_multiple_of(512);
+        ensure!(
+            size >= least.max(1) && !is_odd,
+            "{DAMAGED}: {size} bytes are too few for this raw disk: {advice}"
+        );
+    }
     Ok(disk)
 }
 

@@ -3,21 +3,17 @@
 use anyhow::{Context as _, Result, ensure};
 use trilith_core::types::vms::Firmware;
 
-use super::model::{self, Bus, Card, Drive, Form, Os, Vm, has_any, is_on, number};
-use super::xml::{self, Node, attribute, value};
+use super::model::{self, ADDRESS, Bus, Card, Drive, Form, Os, Vm, has_any, number, switch};
+use super::xml::{self, Node, attribute, peek, take, value};
 
 /// Reads a domain. It does not have the sizes of disks.
 pub(super) fn read(domain: Node<'_>) -> Result<Vm> {
     ensure!(
-        value(domain, "os/type") != Some("exe"),
+        peek(domain, "os/type") != Some("exe"),
         "this is a container, and Trilith runs only VMs"
     );
-    let cpus = first(domain, &["vcpu@current", "vcpu"]).unwrap_or("1");
     let mut vm = Vm {
         name: value(domain, "name").map(str::to_owned),
-        cpus: number("vcpu", cpus)?,
-        memory: memory(domain)?,
-        firmware: model::firmware(first(domain, &["os@firmware", "os/loader"])),
         secure_boot: secure_boot(domain),
         tpm: xml::find(domain, "devices/tpm").is_some(),
         os: value(domain, "metadata/libosinfo/os@id")
@@ -25,38 +21,46 @@ pub(super) fn read(domain: Node<'_>) -> Result<Vm> {
             .or_else(|| xml::find(domain, "features/hyperv").map(|_| Os::Windows)),
         ..Vm::default()
     };
-    if value(domain, "os/loader@type") == Some("pflash") {
-        vm.firmware = Firmware::Uefi;
-    }
+    xml::ignore(domain, "devices devices/tpm os");
+    vm.set_cpus(first(domain, &["vcpu@current", "vcpu"]).map(|it| number("vcpu", it)).transpose()?);
+    vm.set_memory(memory(domain)?);
+    vm.set_firmware(take(domain, "os@firmware", model::firmware));
+    vm.set_firmware(take(domain, "os/loader@type", |it| {
+        (it == "pflash").then_some(Firmware::Uefi)
+    }));
+    vm.set_firmware(take(domain, "os/loader", model::firmware));
     vm.set_uuid(first(domain, &["hwuuid", "uuid"]));
-    add_rest(&mut vm, "domain", domain, "name uuid hwuuid vcpu memory os devices");
-    for device in xml::find(domain, "devices").into_iter().flat_map(xml::children) {
-        match (xml::kind(device), attribute(device, "device")) {
-            ("disk", None | Some("disk" | "lun" | "cdrom")) => drive(&mut vm, device)?,
-            ("interface", _) => card(&mut vm, device)?,
-            (name, _) => vm.add_other(name, &xml::summary(device)),
-        }
+    drives(&mut vm, domain)?;
+    let mut cards: Vec<Node<'_>> = devices(domain, "interface").collect();
+    // libvirt gives cards without an address the next free ones, in the order of the file.
+    cards.sort_by_cached_key(|it| address(*it).ok_or(()));
+    cards.into_iter().try_for_each(|it| card(&mut vm, it))?;
+    let order = xml::find(domain, "os").into_iter().flat_map(|os| xml::all(os, "boot"));
+    vm.boot_from(order.filter_map(|it| attribute(it, "dev")));
+    for name in ["devices", "os"] {
+        vm.add_rest(&xml::find(domain, name).map_or_default(|it| xml::rest(it, name)));
     }
-    if let Some(os) = xml::find(domain, "os") {
-        vm.boot_from(xml::all(os, "boot").filter_map(|it| attribute(it, "dev")));
-        add_rest(&mut vm, "os", os, "boot loader firmware");
-    }
+    vm.add_rest(&xml::rest(domain, "domain"));
     Ok(vm)
 }
 
-/// Returns the value at the first path that has one.
+/// Takes the value at the first path that has one.
 fn first<'a>(node: Node<'a>, paths: &[&str]) -> Option<&'a str> {
     paths.iter().find_map(|path| value(node, path))
 }
 
-/// Records the children of an element whose names are not among the words of `used`.
-fn add_rest(vm: &mut Vm, id: &str, node: Node<'_>, used: &str) {
-    for child in xml::children(node) {
-        let name = xml::kind(child);
-        if !used.split(' ').any(|it| it == name) {
-            vm.add_other(&format!("{id:.40}.{name}"), &xml::summary(child));
-        }
-    }
+fn devices<'a>(domain: Node<'a>, kind: &'a str) -> impl Iterator<Item = Node<'a>> {
+    xml::find(domain, "devices")
+        .into_iter()
+        .flat_map(xml::children)
+        .filter(move |it| xml::kind(*it) == kind)
+}
+
+/// Takes the address of a device, which decides its place among the others.
+fn address(device: Node<'_>) -> Option<[Option<u64>; 7]> {
+    let address = xml::find(device, "address")?;
+    xml::ignore(address, "@type");
+    Some(ADDRESS.map(|name| take(address, &format!("@{name}"), model::index)))
 }
 
 /// Returns the memory in bytes. A domain with NUMA cells need not give their sum.
@@ -80,20 +84,48 @@ fn bytes(node: Node<'_>, amount: Option<&str>) -> Result<u64> {
 /// Whether Secure Boot is on. Firmware that supports it enforces it only with enrolled keys.
 fn secure_boot(domain: Node<'_>) -> bool {
     let feature = |name: &str| {
-        let found = xml::all(domain, "feature").find(|it| attribute(*it, "name") == Some(name))?;
-        attribute(found, "enabled").map(is_on)
+        let found = xml::all(domain, "feature").find(|it| peek(*it, "@name") == Some(name))?;
+        xml::ignore(found, "@name");
+        take(found, "@enabled", switch)
     };
-    feature("enrolled-keys")
-        .or_else(|| value(domain, "os/nvram@template").map(|it| has_any(it, ".ms. -ms- secboot")))
-        .or_else(|| feature("secure-boot"))
-        .unwrap_or_else(|| value(domain, "os/loader@secure").is_some_and(is_on))
+    let has_keys = feature("enrolled-keys");
+    let template = value(domain, "os/nvram@template").map(|it| has_any(it, ".ms. -ms- secboot"));
+    let is_supported = feature("secure-boot");
+    let is_secure = take(domain, "os/loader@secure", switch);
+    has_keys.or(template).or(is_supported).or(is_secure).unwrap_or_default()
 }
 
 fn boot(device: Node<'_>) -> Result<Option<u32>> {
     value(device, "boot@order").map(|it| number("the boot order", it)).transpose()
 }
 
-fn drive(vm: &mut Vm, node: Node<'_>) -> Result<()> {
+/// Adds the disks and the CD drives, in the order of their addresses.
+fn drives(vm: &mut Vm, domain: Node<'_>) -> Result<()> {
+    let mut all = Vec::new();
+    for node in devices(domain, "disk") {
+        if matches!(peek(node, "@device"), None | Some("disk" | "lun" | "cdrom")) {
+            let is_cd = attribute(node, "device") == Some("cdrom");
+            let drive = drive(domain, node)?;
+            let place = address(node);
+            vm.add_rest(&xml::rest(node, &format!("{:.40}", drive.id)));
+            all.push((is_cd, place, drive));
+        }
+    }
+    // `<boot dev='hd'/>` means the disk with the lowest name on the bus that the file lists first.
+    let bus = all.iter().find(|it| !it.0).map(|it| it.2.bus);
+    let disks = all.iter_mut().filter(|it| !it.0 && Some(it.2.bus) == bus).map(|it| &mut it.2);
+    if let Some(disk) = disks.min_by_key(|it| (it.id.len(), it.id.clone())) {
+        disk.is_bootable = true;
+    }
+    all.sort_by_key(|(_, place, it)| (it.bus, *place, it.id.len(), it.id.clone()));
+    for (is_cd, _, drive) in all {
+        let list = if is_cd { &mut vm.cds } else { &mut vm.disks };
+        list.push(drive);
+    }
+    Ok(())
+}
+
+fn drive(domain: Node<'_>, node: Node<'_>) -> Result<Drive> {
     let id = value(node, "target@dev").unwrap_or("disk");
     let implied = match id.get(..2) {
         Some("hd") => Some(Bus::Ide),
@@ -105,33 +137,54 @@ fn drive(vm: &mut Vm, node: Node<'_>) -> Result<()> {
         (Some(pool), Some(volume)) => Some(format!("{pool}/{volume}")),
         _ => first(node, &["source@file", "source@dev", "source@name"]).map(str::to_owned),
     };
-    let bus = value(node, "target@bus").map_or(implied, Bus::named);
-    let list = if attribute(node, "device") == Some("cdrom") { &mut vm.cds } else { &mut vm.disks };
-    let form = if value(node, "driver@type") == Some("raw") { Form::Raw } else { Form::Any };
-    list.push(Drive { id: id.to_owned(), file, size: None, bus, boot: boot(node)?, form });
-    if let Some(protocol) = value(node, "source@protocol") {
-        vm.add_other(&format!("{id}.protocol"), protocol);
-    }
-    add_rest(vm, id, node, "source target boot alias address");
-    Ok(())
+    xml::ignore(node, "@type alias@name driver@name source@index backingStore");
+    let index = peek(node, "address@controller").unwrap_or("0");
+    let mut controllers =
+        devices(domain, "controller").filter(|it| peek(*it, "@type") == Some("scsi"));
+    let controller = controllers.find(|it| peek(*it, "@index").unwrap_or("0") == index);
+    Ok(Drive {
+        id: id.to_owned(),
+        file,
+        bus: if peek(node, "target@bus").is_some() {
+            take(node, "target@bus", Bus::named)
+        } else {
+            implied
+        },
+        boot: boot(node)?,
+        form: if value(node, "driver@type") == Some("raw") { Form::Raw } else { Form::Any },
+        is_virtio: controller
+            .and_then(|it| peek(it, "@model"))
+            .is_some_and(|it| it.starts_with("virtio")),
+        ..Drive::default()
+    })
 }
 
 fn card(vm: &mut Vm, node: Node<'_>) -> Result<()> {
     let id = format!("net{}", vm.cards.len());
-    let tags: Vec<&str> = xml::all(node, "tag").filter_map(|it| attribute(it, "id")).collect();
-    let is_trunk = tags.len() > 1 || value(node, "vlan@trunk").is_some_and(is_on);
+    let mut tags: Vec<&str> = xml::all(node, "tag").filter_map(|it| attribute(it, "id")).collect();
+    let is_trunk = take(node, "vlan@trunk", switch).unwrap_or_default() || tags.len() > 1;
     if is_trunk {
+        tags.sort_by_key(|it| (it.len(), *it));
         vm.add_other(&format!("{id}.trunk"), &tags.join(","));
     }
-    add_rest(vm, &id, node, "mac model source vlan boot target alias address");
+    xml::ignore(node, "alias@name target@dev");
+    take(node, "@type", |it| matches!(it, "network" | "bridge" | "direct").then_some(()));
+    // Each port group of a network can be another VLAN.
+    let network = [
+        first(node, &["source@network", "source@bridge", "source@dev"]),
+        value(node, "source@portgroup"),
+    ];
+    let network: Vec<&str> = network.into_iter().flatten().collect();
     let card = Card {
-        id,
+        id: id.clone(),
         model: value(node, "model@type").map(model::card_model),
         address: None,
-        network: first(node, &["source@network", "source@bridge", "source@dev"]).map(str::to_owned),
+        network: (!network.is_empty()).then(|| network.join(":")),
         vlan: tags.first().filter(|_| !is_trunk).map(|it| number("the VLAN", it)).transpose()?,
+        connected: take(node, "link@state", |it| matches!(it, "up" | "down").then_some(it == "up")),
         boot: boot(node)?,
     };
     vm.add_card(card, value(node, "mac@address"));
+    vm.add_rest(&xml::rest(node, &id));
     Ok(())
 }

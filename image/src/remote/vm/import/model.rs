@@ -9,11 +9,12 @@ use trilith_core::types::vms::Firmware;
 use uuid::Uuid;
 
 /// Parts of the names of settings whose values can be secrets.
-const SECRETS: &str = "passw secret token key guestinfo encryption ovfenv args";
+const SECRETS: &str = "passw secret token key guestinfo encryption ovfenv args commandline cookie oemstrings fwcfg \
+    vminit script productsection.property guestproperty";
 
 /// Parts of the names that hypervisors have for Linux.
 const LINUX: &str = "linux l24 l26 ubuntu debian rhel redhat centos fedora sles suse photon coreos \
-    rocky oracle gentoo flatcar";
+    rocky oracle gentoo flatcar alpine";
 
 /// The IDs of the disks with the UEFI variables and with the state of the TPM, as in Proxmox.
 pub(super) const STATE: [&str; 2] = ["efidisk0", "tpmstate0"];
@@ -40,6 +41,16 @@ pub(super) struct Vm {
     /// The devices of a backup that have one of the IDs in [`STATE`].
     #[serde(skip)]
     pub(super) state: Vec<Drive>,
+    #[serde(skip)]
+    pub(super) stated: Stated,
+}
+
+/// The fields of a [`Vm`] whose values are from the source. The others have the default of their format.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Stated {
+    pub(super) cpus: bool,
+    pub(super) memory: bool,
+    pub(super) firmware: bool,
 }
 
 /// A disk or a CD drive.
@@ -56,6 +67,15 @@ pub(super) struct Drive {
     pub(super) boot: Option<u32>,
     #[serde(skip)]
     pub(super) form: Form,
+    /// Whether its SCSI controller is virtio-scsi.
+    #[serde(skip)]
+    pub(super) is_virtio: bool,
+    /// Whether it is meant where a boot order only names the kind `disk`.
+    #[serde(skip)]
+    pub(super) is_bootable: bool,
+    /// Whether the operator accepts its file although it seems damaged.
+    #[serde(skip)]
+    pub(super) is_trusted: bool,
 }
 
 /// The form in which the source has the data of a drive.
@@ -85,12 +105,14 @@ pub(super) struct Card {
     /// The port group, bridge or network.
     pub(super) network: Option<String>,
     pub(super) vlan: Option<u16>,
+    /// Whether its cable is plugged in; `None`: the source does not state it.
+    pub(super) connected: Option<bool>,
     /// The position in the boot order; the lowest is first.
     pub(super) boot: Option<u32>,
 }
 
 /// A setting in the terms of the source.
-#[derive(Debug, Serialize)]
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(super) struct Setting {
     pub(super) name: String,
     pub(super) value: String,
@@ -129,6 +151,33 @@ impl Vm {
         self.other.push(Setting { name: name.to_owned(), value: value.to_owned() });
     }
 
+    /// Records several settings for which there is no field.
+    pub(super) fn add_rest(&mut self, rest: &[(String, String)]) {
+        for (name, value) in rest {
+            self.add_other(name, value);
+        }
+    }
+
+    /// Sets the number of CPUs. Every source has one by default.
+    pub(super) fn set_cpus(&mut self, cpus: Option<u32>) {
+        self.stated.cpus = cpus.is_some();
+        self.cpus = cpus.unwrap_or(1);
+    }
+
+    /// Sets the memory in bytes.
+    pub(super) fn set_memory(&mut self, bytes: u64) {
+        self.stated.memory = true;
+        self.memory = bytes;
+    }
+
+    /// Sets the firmware, unless another part of the source has stated it. Every source has a BIOS by default.
+    pub(super) fn set_firmware(&mut self, firmware: Option<Firmware>) {
+        if !self.stated.firmware {
+            self.stated.firmware = firmware.is_some();
+            self.firmware = firmware.unwrap_or(Firmware::Bios);
+        }
+    }
+
     /// Sets the UUID from 32 hex digits with any separators.
     pub(super) fn set_uuid(&mut self, text: Option<&str>) {
         let Some(text) = text else { return };
@@ -147,29 +196,56 @@ impl Vm {
         self.cards.push(card);
     }
 
-    /// Sets the boot order. Each word is the ID of a device, or a kind, which stands for its first device.
+    /// Continues the boot order. Each word is the ID of a device, or a kind. `disk` stands for the disks that are marked as
+    /// bootable, and any other kind for its first device.
     pub(super) fn boot_from<'a>(&mut self, words: impl IntoIterator<Item = &'a str>) {
-        let mut position = 0;
-        for word in words.into_iter().take(256) {
-            if let Some(boot) = self.boot_of(word.trim()).filter(|it| it.is_none()) {
-                position += 1;
+        let drives = self.disks.iter().chain(&self.cds).map(|it| it.boot);
+        let mut position =
+            drives.chain(self.cards.iter().map(|it| it.boot)).max().flatten().unwrap_or(0);
+        for word in words.into_iter().map(str::trim).filter(|it| !it.is_empty()).take(256) {
+            let found = self.boots_of(word);
+            let is_unknown = found.is_empty();
+            for boot in found.into_iter().filter(|it| it.is_none()) {
+                position = position.saturating_add(1);
                 *boot = Some(position);
+            }
+            if is_unknown {
+                self.add_other("boot device", word);
             }
         }
     }
 
-    fn boot_of(&mut self, word: &str) -> Option<&mut Option<u32>> {
+    fn boots_of(&mut self, word: &str) -> Vec<&mut Option<u32>> {
+        let has_marks = self.disks.iter().any(|it| it.is_bootable);
         match word.to_ascii_lowercase().as_str() {
-            "disk" | "hd" | "hdd" | "harddisk" => self.disks.first_mut().map(|it| &mut it.boot),
-            "cdrom" | "dvd" => self.cds.first_mut().map(|it| &mut it.boot),
-            "net" | "network" | "ethernet" => self.cards.first_mut().map(|it| &mut it.boot),
+            "disk" | "hd" | "hdd" | "harddisk" => {
+                let disks = self.disks.iter_mut().enumerate();
+                let meant = disks
+                    .filter(|(index, it)| if has_marks { it.is_bootable } else { *index == 0 });
+                meant.map(|(_, it)| &mut it.boot).collect()
+            }
+            "cdrom" | "dvd" => self.cds.iter_mut().take(1).map(|it| &mut it.boot).collect(),
+            "net" | "network" | "ethernet" => {
+                self.cards.iter_mut().take(1).map(|it| &mut it.boot).collect()
+            }
             _ => {
                 let drives = self.disks.iter_mut().chain(&mut self.cds);
                 let cards = self.cards.iter_mut().map(|it| (&it.id, &mut it.boot));
-                let mut all = drives.map(|it| (&it.id, &mut it.boot)).chain(cards);
-                all.find(|(id, _)| id.eq_ignore_ascii_case(word)).map(|(_, boot)| boot)
+                let all = drives.map(|it| (&it.id, &mut it.boot)).chain(cards);
+                all.filter(|(id, _)| id.eq_ignore_ascii_case(word)).map(|(_, boot)| boot).collect()
             }
         }
+    }
+
+    /// Continues the boot order with letters, as QEMU and Xen write it. `disk` is the word for `c`.
+    pub(super) fn boot_from_letters(&mut self, letters: &str, disk: &str) {
+        self.boot_from(letters.split("").map(|letter| match letter {
+            "a" => "floppy",
+            "c" => disk,
+            "d" => "cdrom",
+            "n" => "net",
+            other => other,
+        }));
     }
 }
 
@@ -220,14 +296,29 @@ pub(super) fn card_model(name: &str) -> String {
     .to_owned()
 }
 
-/// Returns the firmware with this name. Every source has a BIOS by default.
-pub(super) fn firmware(name: Option<&str>) -> Firmware {
-    if name.is_some_and(|it| has_any(it, "efi ovmf aavmf edk2")) {
-        Firmware::Uefi
+/// Returns the firmware with this name.
+pub(super) fn firmware(name: &str) -> Option<Firmware> {
+    if has_any(name, "efi ovmf aavmf edk2") {
+        Some(Firmware::Uefi)
     } else {
-        Firmware::Bios
+        has_any(name, "bios").then_some(Firmware::Bios)
     }
 }
+
+/// Returns the position of a switch.
+pub(super) fn switch(value: &str) -> Option<bool> {
+    let is_off = ["0", "false", "no", "off"].iter().any(|it| value.eq_ignore_ascii_case(it));
+    (is_off || is_on(value)).then_some(!is_off)
+}
+
+/// Parses a part of the address of a device, which is decimal or begins with `0x`.
+pub(super) fn index(text: &str) -> Option<u64> {
+    text.strip_prefix("0x").map_or_else(|| text.parse().ok(), |it| u64::from_str_radix(it, 16).ok())
+}
+
+/// The parts of an address on PCI or on a controller, as libvirt and oVirt name them, from the highest to the lowest.
+pub(super) const ADDRESS: [&str; 7] =
+    ["domain", "controller", "bus", "slot", "target", "function", "unit"];
 
 /// Whether a switch is on.
 pub(super) fn is_on(value: &str) -> bool {

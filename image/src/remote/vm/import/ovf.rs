@@ -1,214 +1,195 @@
-//! Reads an OVF descriptor of the versions 0.9 to 2 (DMTF DSP0243), with the extensions of vendors for firmware and boot order.
+//! Reads an OVF descriptor of the versions 0.9 to 2 (DMTF DSP0243).
+
+mod item; // virtual devices, and their order
+mod vendors; // the extensions for firmware, identity and boot order
 
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, ensure};
 use trilith_core::types::names::MacAddr;
-use trilith_core::types::vms::Firmware;
+use uuid::Uuid;
 
-use super::model::{self, Bus, Card, Drive, Form, Os, Vm, has_any, is_on, number};
-use super::xml::{self, Node, attribute, value};
+use super::model::{self, Bus, Card, Drive, Form, Os, Vm, is_on, switch};
+use super::xml::{self, Node, attribute, peek, take, value};
+use item::Item;
 
-/// The most devices of a VM.
-const MOST_ITEMS: usize = 1024;
 /// The longest name of a file in bytes. Many drives can refer to one name.
 const LONGEST_NAME: usize = 4096;
-
-/// A virtual device: its properties by their names in lower case.
-struct Item<'a>(BTreeMap<String, &'a str>);
+/// The most VMs in a descriptor. Each has a copy of the settings that they share.
+const MOST_VMS: usize = 256;
 
 /// The parts of a descriptor that its VMs share.
 struct Envelope<'a> {
-    /// The names and forms of files by their IDs.
-    files: BTreeMap<&'a str, (&'a str, Form)>,
-    /// The element and the capacity in bytes, by the IDs of disks.
-    disks: BTreeMap<&'a str, (Node<'a>, Option<u64>)>,
+    /// The elements `File` by their IDs.
+    files: BTreeMap<&'a str, Node<'a>>,
+    /// The elements `Disk` by their IDs.
+    disks: BTreeMap<&'a str, Node<'a>>,
     /// The default deployment option.
     option: Option<&'a str>,
 }
 
 /// Reads all VMs, with the default deployment option.
 pub(super) fn read(root: Node<'_>) -> Result<Vec<Vm>> {
-    let envelope = Envelope::read(root)?;
-    xml::all(root, "VirtualSystem").map(|system| envelope.vm(system)).collect()
-}
-
-impl<'a> Item<'a> {
-    fn get(&self, name: &str) -> Option<&'a str> {
-        self.0.get(name).copied()
+    let by_id = |kind, id| xml::all(root, kind).filter_map(move |it| Some((peek(it, id)?, it)));
+    let option = xml::all(root, "DeploymentOptionSection")
+        .flat_map(|it| xml::all(it, "Configuration"))
+        .min_by_key(|it| !attribute(*it, "default").is_some_and(is_on))
+        .and_then(|it| attribute(it, "id"));
+    let envelope = Envelope {
+        files: by_id("File", "@id").collect(),
+        disks: by_id("Disk", "@diskId").collect(),
+        option,
+    };
+    ensure!(
+        xml::all(root, "VirtualSystem").count() <= MOST_VMS,
+        "the description has more than {MOST_VMS} VMs"
+    );
+    let mut vms =
+        xml::all(root, "VirtualSystem").map(|it| envelope.vm(it)).collect::<Result<Vec<_>>>()?;
+    // The cards repeat the names of their networks.
+    for network in xml::all(root, "Network") {
+        xml::ignore(network, "@name");
     }
-
-    fn id(&self) -> &'a str {
-        self.get("instanceid").unwrap_or_default()
+    xml::ignore(root, "@version References");
+    let shared = xml::rest(root, "");
+    for vm in &mut vms {
+        vm.add_rest(&shared);
     }
-
-    /// The type in `CIM_ResourceAllocationSettingData`, and the vendor's subtype.
-    fn kind(&self) -> (&'a str, &'a str) {
-        (
-            self.get("resourcetype").unwrap_or_default(),
-            self.get("resourcesubtype").unwrap_or_default(),
-        )
-    }
-
-    /// The bus of a controller.
-    fn bus(&self) -> Option<Bus> {
-        match self.kind() {
-            ("5", _) => Some(Bus::Ide),
-            ("20", subtype) if has_any(subtype, "nvme") => Some(Bus::Nvme),
-            ("20", subtype) if !has_any(subtype, "scsi sas") => Some(Bus::Sata),
-            ("6" | "20", _) => Some(Bus::Scsi),
-            _ => None,
-        }
-    }
-
-    /// The number of CPUs. Red Hat gives their topology, and the limit for hot-plugging as the quantity.
-    fn cpus(&self) -> Result<u32> {
-        let count = |name: &str| number::<u32>("the number of CPUs", self.get(name).unwrap_or("1"));
-        if self.get("num_of_sockets").is_none() {
-            return count("virtualquantity");
-        }
-        let cores = count("num_of_sockets")?.saturating_mul(count("cpu_per_socket")?);
-        Ok(cores.saturating_mul(count("threads_per_cpu")?))
-    }
-
-    fn memory(&self) -> Result<u64> {
-        let name = self.get("allocationunits").or_else(|| self.get("virtualquantityunits"));
-        let amount = self.get("virtualquantity").or_else(|| self.get("reservation"));
-        model::bytes("the memory", amount.unwrap_or_default(), unit(name.unwrap_or("MB"))?)
-    }
+    Ok(vms)
 }
 
 impl<'a> Envelope<'a> {
-    fn read(root: Node<'a>) -> Result<Self> {
-        let files: BTreeMap<_, _> = xml::all(root, "File")
-            .filter_map(|it| Some((attribute(it, "id")?, (attribute(it, "href")?, file_form(it)))))
-            .collect();
-        ensure!(files.values().all(|it| it.0.len() <= LONGEST_NAME), "a file's name is too long");
-        let mut disks = BTreeMap::new();
-        for disk in xml::all(root, "Disk") {
-            let factor = unit(attribute(disk, "capacityAllocationUnits").unwrap_or("byte"))?;
-            // `${name}` is a property that is chosen at the deployment.
-            let capacity = attribute(disk, "capacity").filter(|it| !it.starts_with('$'));
-            let size = capacity.map(|it| model::bytes("a capacity", it, factor)).transpose()?;
-            let id = attribute(disk, "diskId").unwrap_or_default();
-            disks.insert(id, (disk, size));
-        }
-        let option = xml::all(root, "DeploymentOptionSection")
-            .flat_map(|it| xml::all(it, "Configuration"))
-            .min_by_key(|it| !attribute(*it, "default").is_some_and(is_on))
-            .and_then(|it| attribute(it, "id"));
-        Ok(Self { files, disks, option })
-    }
-
     fn vm(&self, system: Node<'a>) -> Result<Vm> {
         let hardware = xml::find(system, "VirtualHardwareSection")
             .context("a VM has no VirtualHardwareSection")?;
         let mut vm = Vm {
-            name: value(system, "Name").or_else(|| attribute(system, "id")).map(str::to_owned),
-            cpus: 1,
-            firmware: Firmware::Bios,
+            name: value(system, "Name").or(attribute(system, "id")).map(str::to_owned),
             os: xml::find(system, "OperatingSystemSection").map(os),
             ..Vm::default()
         };
-        let items = self.items(hardware)?;
-        let buses: BTreeMap<_, _> =
-            items.iter().filter_map(|it| Some((it.id(), it.bus()?))).collect();
+        vm.set_cpus(None);
+        let items = Item::all(hardware, self.option)?;
         for item in &items {
-            self.add(&mut vm, item, &buses)?;
+            self.add(&mut vm, item)?;
         }
-        vmware(&mut vm, system, hardware);
-        for section in xml::children(system).filter(|it| *it != hardware) {
-            match (xml::kind(section), xml::content(section)) {
-                ("Machine", _) => virtualbox(&mut vm, section),
-                // These are the numbers of oVirt for UEFI without and with Secure Boot.
-                ("BiosType", Some(kind @ ("2" | "3"))) => {
-                    (vm.firmware, vm.secure_boot) = (Firmware::Uefi, kind == "3");
-                }
-                ("Info" | "Name" | "OperatingSystemSection" | "BootOrderSection", _) => {}
-                (name, text) => {
-                    vm.add_other(name, value(section, "Info").or(text).unwrap_or_default());
-                }
-            }
+        vendors::read(&mut vm, system, hardware, &items);
+        if vm.disks.iter().any(|it| it.is_bootable) {
+            vm.boot_from(["disk"]);
         }
         if let Some(option) = self.option {
             vm.add_other("deployment option", &format!("{option:.100}"));
         }
+        for item in &items {
+            vm.add_rest(&item.rest());
+        }
+        xml::ignore(
+            hardware,
+            "System/ElementName System/InstanceID System/VirtualSystemIdentifier",
+        );
+        vm.add_rest(&xml::rest(hardware, ""));
+        vm.add_rest(&xml::rest(system, ""));
         Ok(vm)
     }
 
-    /// Returns the devices. An item of the deployment option overrides properties of the item with the same ID.
-    fn items(&self, hardware: Node<'a>) -> Result<Vec<Item<'a>>> {
-        let mut nodes: Vec<_> = xml::children(hardware)
-            .filter(|it| xml::kind(*it).ends_with("Item"))
-            .filter(|it| !matches!(attribute(*it, "bound"), Some("min" | "max")))
-            .map(|it| (it, attribute(it, "configuration")))
-            .collect();
-        ensure!(nodes.len() <= MOST_ITEMS, "a VM has more than {MOST_ITEMS} devices");
-        let is_chosen = |list: &str| list.split_whitespace().any(|it| Some(it) == self.option);
-        nodes.retain(|(_, options)| options.is_none_or(is_chosen));
-        let mut items: Vec<(Item<'a>, bool)> = Vec::new();
-        for (node, options) in nodes {
-            let properties = xml::children(node)
-                .filter_map(|it| Some((xml::kind(it).to_ascii_lowercase(), xml::content(it)?)));
-            let mut item = Item(properties.collect());
-            match items.iter_mut().find(|(it, _)| !it.id().is_empty() && it.id() == item.id()) {
-                Some((general, _)) if options.is_some() => general.0.extend(item.0),
-                Some((special, true)) => {
-                    item.0.append(&mut special.0);
-                    *special = item;
-                }
-                _ => items.push((item, options.is_some())),
-            }
-        }
-        Ok(items.into_iter().map(|(item, _)| item).collect())
-    }
-
-    /// Adds a device. `buses`: those of the controllers, by their IDs.
-    fn add(&self, vm: &mut Vm, item: &Item<'_>, buses: &BTreeMap<&str, Bus>) -> Result<()> {
-        let bus = item.get("parent").and_then(|it| buses.get(it).copied());
+    fn add(&self, vm: &mut Vm, item: &Item<'_>) -> Result<()> {
         match item.kind() {
-            ("3", _) => vm.cpus = item.cpus()?,
-            ("4", _) => vm.memory = item.memory()?,
-            ("10", _) => {
-                let card = Card {
-                    id: item.id().to_owned(),
-                    model: item.get("resourcesubtype").map(model::card_model),
-                    network: item.get("connection").map(str::to_owned),
-                    ..Card::default()
-                };
-                vm.add_card(card, item.get("address").or_else(|| item.get("macaddress")));
+            "3" => vm.set_cpus(item.cpus()?),
+            "4" => {
+                let name = item.get("AllocationUnits").or_else(|| item.get("VirtualQuantityUnits"));
+                let amount = item.get("VirtualQuantity").or_else(|| item.get("Reservation"));
+                vm.set_memory(model::bytes(
+                    "the memory",
+                    amount.unwrap_or_default(),
+                    unit(name.unwrap_or("MB"))?,
+                )?);
             }
-            ("15" | "16", _) => vm.cds.push(self.drive(item, bus)),
-            ("17" | "19" | "31", _) => vm.disks.push(self.drive(item, bus)),
-            (_, subtype) if has_any(subtype, "tpm") => vm.tpm = true,
-            (kind, subtype) => {
-                let name = item.get("elementname").or_else(|| item.get("caption"));
-                vm.add_other(name.unwrap_or("Item"), format!("type {kind} {subtype}").trim_end());
+            "10" => card(vm, item),
+            "15" | "16" => vm.cds.push(self.drive(item)?),
+            "17" | "19" | "31" => vm.disks.push(self.drive(item)?),
+            _ if item.is_tpm() => vm.tpm = true,
+            kind => {
+                let subtype = item.get("ResourceSubType").unwrap_or_default();
+                vm.add_other(item.name(), format!("type {kind} {subtype}").trim_end());
             }
         }
         Ok(())
     }
 
     /// Follows a reference such as `ovf:/disk/ID` or `ovf:/file/ID`.
-    fn drive(&self, item: &Item<'_>, bus: Option<Bus>) -> Drive {
-        let resource = item.get("hostresource").unwrap_or_default();
+    fn drive(&self, item: &Item<'_>) -> Result<Drive> {
+        let resource = item.get("HostResource").unwrap_or_default();
         let target = resource.rsplit('/').next().unwrap_or_default();
-        let disk = self.disks.get(target).filter(|_| !resource.contains("/file/"));
-        let reference = disk.map_or(Some(target), |it| attribute(it.0, "fileRef"));
-        let (file, form) = reference.and_then(|it| self.files.get(it).copied()).unzip();
-        let form = match disk {
-            Some((node, _)) if attribute(*node, "parentRef").is_some() => Form::Delta,
-            Some(_) if reference.is_none() => Form::Empty,
-            _ => form.unwrap_or_default(),
+        let disk = self.disks.get(target).copied().filter(|_| !resource.contains("/file/"));
+        let reference = disk.map_or(Some(target), |it| attribute(it, "fileRef"));
+        // oVirt refers to a file by its name.
+        let file = reference.and_then(|it| self.files.get(it).or_else(|| self.files.get(target)));
+        let mut drive = Drive {
+            id: item.id().to_owned(),
+            bus: item.controller.map(|it| it.bus),
+            is_virtio: item.controller.is_some_and(|it| it.is_virtio),
+            boot: item.boot(),
+            ..Drive::default()
         };
-        let (file, size) = (file.map(str::to_owned), disk.and_then(|it| it.1));
-        Drive { id: item.id().to_owned(), file, size, bus, boot: None, form }
+        if let Some(file) = file.copied() {
+            let name = attribute(file, "href");
+            ensure!(name.is_none_or(|it| it.len() <= LONGEST_NAME), "a file's name is too long");
+            let size = take(file, "@size", |it| it.parse().ok());
+            xml::ignore(file, "@id @compression");
+            drive.file = name.map(str::to_owned);
+            drive.form = attribute(file, "chunkSize").map_or(Form::Any, |_| Form::Chunks(size));
+        }
+        if let Some(disk) = disk {
+            describe(&mut drive, disk)?;
+        }
+        Ok(drive)
     }
 }
 
-fn file_form(file: Node<'_>) -> Form {
-    let size = attribute(file, "size").and_then(|it| it.parse().ok());
-    attribute(file, "chunkSize").map_or(Form::Any, |_| Form::Chunks(size))
+/// Adds the attributes of an element `Disk` to its drive.
+fn describe(drive: &mut Drive, disk: Node<'_>) -> Result<()> {
+    xml::ignore(disk, "@diskId @format @populatedSize");
+    let factor = unit(attribute(disk, "capacityAllocationUnits").unwrap_or("byte"))?;
+    // `${name}` is a property that is chosen at the deployment.
+    let capacity = take(disk, "@capacity", |it| (!it.starts_with('$')).then_some(it));
+    drive.size = capacity.map(|it| model::bytes("a capacity", it, factor)).transpose()?;
+    // A guest can write the header of any format into a raw disk.
+    let is_raw = value(disk, "@volume-format").is_some_and(|it| it.eq_ignore_ascii_case("raw"));
+    if attribute(disk, "parentRef").is_some() {
+        drive.form = Form::Delta;
+    } else if attribute(disk, "fileRef").is_none() {
+        drive.form = Form::Empty;
+    } else if is_raw && drive.form == Form::Any {
+        drive.form = Form::Raw;
+    }
+    // These are the marks of oVirt and of Xen.
+    drive.is_bootable =
+        take(disk, "@boot", switch).or(take(disk, "@isBootable", switch)).unwrap_or_default();
+    let interface =
+        take(disk, "@disk-interface", |name| match name.to_ascii_lowercase().as_str() {
+            "virtio_scsi" => Some(Bus::Scsi),
+            other => Bus::named(other),
+        });
+    drive.is_virtio |= interface == Some(Bus::Scsi);
+    drive.bus = interface.or(drive.bus);
+    Ok(())
+}
+
+fn card(vm: &mut Vm, item: &Item<'_>) {
+    // XCP-ng connects to the UUID of a network, and names the card after that network.
+    let network =
+        item.get("Connection").map(|it| if Uuid::parse_str(it).is_ok() { item.name() } else { it });
+    let switches = ["AutomaticAllocation", "Linked", "IsPlugged"].map(|it| item.take(it, switch));
+    let card = Card {
+        id: item.id().to_owned(),
+        model: item.get("ResourceSubType").map(model::card_model),
+        network: network.map(str::to_owned),
+        connected: switches.into_iter().flatten().min(),
+        boot: item.boot(),
+        ..Card::default()
+    };
+    // oVirt has the address on PCI in `Address`.
+    let is_mac = |text| MacAddr::try_from(str::to_owned(text)).is_ok().then_some(text);
+    vm.add_card(card, item.get("MACAddress").or_else(|| item.take("Address", is_mac)));
 }
 
 /// Returns the bytes of a unit such as `byte * 2^20`. Names such as `MegaBytes` are powers of 1024.
@@ -239,48 +220,4 @@ fn os(section: Node<'_>) -> Os {
         Some(58 | 67 | 69..=77 | 103 | 105 | 111..=117) => Os::Windows,
         _ => Os::Other,
     })
-}
-
-/// Reads the extensions of VMware.
-fn vmware(vm: &mut Vm, system: Node<'_>, hardware: Node<'_>) {
-    for node in hardware.descendants().filter(|it| xml::kind(*it).ends_with("Config")) {
-        let [key, text] = ["key", "value"].map(|it| attribute(node, it).unwrap_or_default());
-        match key.to_ascii_lowercase().as_str() {
-            "firmware" => vm.firmware = model::firmware(Some(text)),
-            "bootoptions.efisecurebootenabled" | "uefi.secureboot.enabled" => {
-                vm.secure_boot = is_on(text);
-            }
-            "uuid" | "uuid.bios" => vm.set_uuid(Some(text)),
-            _ => vm.add_other(key, text),
-        }
-    }
-    let order = xml::all(system, "BootOrderSection");
-    vm.boot_from(
-        order.filter_map(|it| attribute(it, "instanceId").or_else(|| attribute(it, "type"))),
-    );
-}
-
-/// Reads the section `vbox:Machine`.
-fn virtualbox(vm: &mut Vm, machine: Node<'_>) {
-    let Some(hardware) = xml::find(machine, "Hardware") else { return };
-    if let Some(name) = value(hardware, "Firmware@type") {
-        vm.firmware = model::firmware(Some(name));
-    }
-    if matches!(vm.os, None | Some(Os::Other)) {
-        vm.os = attribute(machine, "OSType").map(Os::of).or(vm.os);
-    }
-    vm.tpm |= value(hardware, "TrustedPlatformModule@type").is_some_and(|it| it != "None");
-    vm.set_uuid(attribute(hardware, "uuid").or_else(|| attribute(machine, "uuid")));
-    let adapters =
-        xml::all(hardware, "Adapter").filter(|it| attribute(*it, "enabled").is_some_and(is_on));
-    for (card, adapter) in vm.cards.iter_mut().zip(adapters) {
-        let address = attribute(adapter, "MACAddress").map(str::to_owned);
-        card.address = card.address.or_else(|| MacAddr::try_from(address?).ok());
-        // The standard section has E1000 for a virtio card.
-        card.model = attribute(adapter, "type").map(model::card_model).or(card.model.take());
-    }
-    let mut order: Vec<_> = xml::all(hardware, "Order").collect();
-    order.sort_by_key(|it| attribute(*it, "position"));
-    vm.boot_from(order.into_iter().filter_map(|it| attribute(it, "device")));
-    vm.add_other("Machine", &xml::summary(hardware));
 }

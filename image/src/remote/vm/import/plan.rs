@@ -7,17 +7,20 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
+use percent_encoding::percent_decode_str;
 use serde::Serialize;
 use trilith_core::types::names::{ByteSize, VmName, size};
-use trilith_core::types::vms::hardware::{self, NEWEST_REVISION};
+use trilith_core::types::vms::hardware::{self, NEWEST_REVISION, WINDOWS_SHUTDOWN_TIMEOUT};
 use trilith_core::types::vms::{Firmware, Spec};
+use unicode_normalization::UnicodeNormalization as _;
+use unicode_normalization::char::is_combining_mark;
 use uuid::Uuid;
 
 use super::choices::{Choices, NONE};
-use super::model::{Drive, Os, STATE, Vm};
+use super::model::{Drive, Os, STATE, Vm, is_on};
 use super::text::{escaped, word};
 use crate::remote::vm::settings::board::local_zone;
-use Fate::{Changed, Dropped, Kept};
+use Fate::{Changed, Dropped, Kept, Unstated};
 
 /// The VM that a description becomes. It is also the output of `--plan --json`.
 #[derive(Debug, Serialize)]
@@ -38,6 +41,9 @@ pub(super) struct Plan {
     /// The ID in the source of each card of `spec`.
     #[serde(skip)]
     cards: Vec<String>,
+    /// Whether neither the source nor an option names the firmware.
+    #[serde(skip)]
+    pub(super) is_firmware_open: bool,
 }
 
 /// A setting of the source, and its result.
@@ -54,6 +60,8 @@ pub(super) struct Line {
 pub(super) enum Fate {
     Kept,
     Changed,
+    /// The source has no value, so the VM gets a default or that of an option.
+    Unstated,
     Dropped,
 }
 
@@ -96,16 +104,18 @@ impl Plan {
             disks: Vec::new(),
             state: [None, None],
             cards: Vec::new(),
+            is_firmware_open: !vm.stated.firmware && choices.firmware.is_none(),
         };
         plan.spec.notes = escaped(&format!("Imported from \"{old:.200}\"."));
         plan.compare("name", old, name.as_str());
-        plan.compare("CPUs", &vm.cpus.to_string(), &cpus.to_string());
-        plan.compare("memory", &size(vm.memory), &size(memory));
+        plan.compare("CPUs", &stated(vm.stated.cpus, vm.cpus.to_string()), &cpus.to_string());
+        plan.compare("memory", &stated(vm.stated.memory, size(vm.memory)), &size(memory));
         plan.board(vm, choices);
         plan.identity(vm, choices)?;
         plan.firmware_state(vm, choices)?;
         plan.devices(vm, choices);
         plan.rest(vm);
+        plan.windows(vm);
         plan.settings.sort_by_key(|it| it.result);
         Ok(plan)
     }
@@ -116,7 +126,12 @@ impl Plan {
     }
 
     fn compare(&mut self, setting: &str, old: &str, new: &str) {
-        self.add(setting, old, if old == new { Kept } else { Changed }, new);
+        let result = match old {
+            "" => Unstated,
+            _ if old == new => Kept,
+            _ => Changed,
+        };
+        self.add(setting, old, result, new);
     }
 
     fn warn(&mut self, text: &str) {
@@ -130,22 +145,39 @@ impl Plan {
         let is_secure = vm.secure_boot && firmware == Firmware::Uefi;
         (self.spec.firmware, self.spec.secure_boot, self.spec.tpm) = (firmware, is_secure, vm.tpm);
         (self.spec.hardware.revision, self.spec.hardware.no_seed) = (NEWEST_REVISION, true);
-        self.compare("firmware", &word(vm.firmware), &word(firmware));
+        self.compare("firmware", &stated(vm.stated.firmware, word(vm.firmware)), &word(firmware));
         if vm.secure_boot {
             self.compare("Secure Boot", "on", if is_secure { "on" } else { "off" });
         }
-        if let Some(os) = vm.os {
-            self.add("OS", &word(os), Kept, "");
-        }
+        // The OS `other` is also that of a source that does not know it.
+        let os = vm.os.unwrap_or(Os::Other);
+        self.compare("OS", &stated(!matches!(os, Os::Other), word(os)), &word(os));
         let is_windows = matches!(vm.os, Some(Os::Windows));
         if is_windows {
             self.spec.hardware.os = hardware::Os::Windows;
         }
-        let clock = vm.setting("localtime").or_else(|| vm.setting("domain.clock"));
-        if clock.map_or(is_windows, |it| it == "1" || it.contains("offset=localtime")) {
+        let clock = vm.setting("localtime").or_else(|| vm.setting("domain.clock.offset"));
+        if clock.map_or(is_windows, |it| matches!(it, "1" | "localtime")) {
             let zone = local_zone().filter(|it| !it.ends_with("UTC"));
-            self.add("clock", "local time", Changed, zone.as_deref().unwrap_or("UTC"));
+            self.compare(
+                "clock",
+                &stated(clock.is_some(), "local time".into()),
+                zone.as_deref().unwrap_or("UTC"),
+            );
             self.spec.hardware.clock = zone;
+        }
+    }
+
+    /// Gives Windows time for its updates, and nesting only if its source had it: Windows would start its own hypervisor.
+    fn windows(&mut self, vm: &Vm) {
+        if self.spec.hardware.os != hardware::Os::Windows {
+            return;
+        }
+        self.spec.shutdown_timeout = Some(WINDOWS_SHUTDOWN_TIMEOUT);
+        self.compare("shutdown timeout", "", &format!("{}m", WINDOWS_SHUTDOWN_TIMEOUT / 60));
+        if !rest::NESTING.iter().any(|it| vm.setting(it).is_some_and(is_on)) {
+            self.spec.hardware.no_nesting = true;
+            self.compare("nesting", "", "off");
         }
     }
 
@@ -208,8 +240,16 @@ impl Plan {
     }
 }
 
+/// A value of a description, or the empty text if it is only the default of its format.
+fn stated(is_stated: bool, value: String) -> String {
+    if is_stated { value } else { String::new() }
+}
+
 /// The DNS label that is like a name; `None`: the name has no letters or digits.
 fn label(name: &str) -> Option<String> {
+    // vSphere writes `/` as `%2f`. A letter with an accent consists of a plain letter and a mark.
+    let name = percent_decode_str(name).decode_utf8_lossy().replace('ß', "ss");
+    let name: String = name.nfkd().filter(|it| !is_combining_mark(*it)).collect();
     let words = name.split(|it: char| !it.is_ascii_alphanumeric()).filter(|it| !it.is_empty());
     let mut label = words.collect::<Vec<_>>().join("-").to_ascii_lowercase();
     label.truncate(63);

@@ -3,9 +3,12 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, ensure};
+use percent_encoding::percent_decode_str;
 use trilith_core::types::vms::Firmware;
 
-use super::model::{self, Bus, Card, Drive, Form, Os, Vm, has_any, is_on, number, numbered};
+use super::model::{
+    self, Bus, Card, Drive, Form, Os, Vm, has_any, is_on, number, numbered, switch,
+};
 
 /// Settings, or the properties in one setting, that have not been used yet.
 type Settings<'a> = BTreeMap<&'a str, &'a str>;
@@ -26,16 +29,22 @@ pub(super) fn recognises(text: &str) -> bool {
 pub(super) fn read(text: &str) -> Result<Vm> {
     let mut all = settings(text)?;
     ensure!(!all.contains_key("rootfs"), "this is a container, and Trilith runs only VMs");
-    let memory = properties(all.remove("memory").unwrap_or("512"), "current");
     let mut vm = Vm {
         name: all.remove("name").map(str::to_owned),
-        cpus: cpus(&mut all)?,
-        memory: model::bytes("memory", memory.get("current").unwrap_or(&""), 1 << 20)?,
-        firmware: model::firmware(all.remove("bios")),
         tpm: all.contains_key("tpmstate0"),
         os: all.remove("ostype").map(Os::of),
+        memory: 512 << 20,
         ..Vm::default()
     };
+    vm.set_cpus(cpus(&mut all)?);
+    let mut memory = properties(all.remove("memory").unwrap_or_default(), "current");
+    if let Some(amount) = memory.remove("current") {
+        vm.set_memory(model::bytes("memory", amount, 1 << 20)?);
+    }
+    add_rest(&mut vm, "memory", &memory);
+    vm.set_firmware(all.get("bios").and_then(|it| model::firmware(it)));
+    all.retain(|key, _| *key != "bios" || !vm.stated.firmware);
+    let has_virtio = all.get("scsihw").is_some_and(|it| it.starts_with("virtio-scsi"));
     let mut variables = properties(all.get("efidisk0").unwrap_or(&""), "file");
     vm.secure_boot =
         vm.firmware == Firmware::Uefi && variables.remove("pre-enrolled-keys").is_some_and(is_on);
@@ -50,11 +59,32 @@ pub(super) fn read(text: &str) -> Result<Vm> {
         list.sort_by_key(|it| (it.bus, it.id.len()));
     }
     vm.cards.sort_by_key(|it| it.id.len());
-    boot(&mut vm, order.unwrap_or("cdn"), disk.unwrap_or("disk"));
-    for section in text.lines().map(str::trim).filter(|it| it.starts_with('[')) {
-        vm.add_other("section", section);
+    for disk in &mut vm.disks {
+        disk.is_virtio = has_virtio;
     }
+    boot(&mut vm, order, disk);
+    add_unused(&mut vm, text);
     Ok(vm)
+}
+
+/// Records the notes, the lines that a later one replaces, and the sections with snapshots and pending changes. Of a section,
+/// only the lines that differ from the current state are recorded.
+fn add_unused(vm: &mut Vm, text: &str) {
+    let mut current = Settings::new();
+    let mut section = None;
+    for line in text.lines().map(str::trim).filter(|it| !it.is_empty()) {
+        let (key, value) = line.split_once(':').map_or((line, ""), |it| (it.0.trim(), it.1.trim()));
+        if line.starts_with('[') {
+            vm.add_other("section", line);
+            section = Some(line);
+        } else if let Some(note) = line.strip_prefix('#') {
+            vm.add_other("notes", &percent_decode_str(note).decode_utf8_lossy());
+        } else if let Some(section) = section.filter(|_| current.get(key) != Some(&value)) {
+            vm.add_other(&format!("{section:.100} {key}"), value);
+        } else if let Some(earlier) = current.insert(key, value).filter(|_| section.is_none()) {
+            vm.add_other(&format!("{key} (replaced)"), earlier);
+        }
+    }
 }
 
 fn settings(text: &str) -> Result<Settings<'_>> {
@@ -73,7 +103,13 @@ fn settings(text: &str) -> Result<Settings<'_>> {
 /// Splits `value,key=value`. `default` is the key of a value that has none.
 fn properties<'a>(text: &'a str, default: &'a str) -> Settings<'a> {
     let parts = text.split(',').map(str::trim).filter(|it| !it.is_empty());
-    parts.map(|it| it.split_once('=').unwrap_or((default, it))).collect()
+    let mut all = Settings::new();
+    for part in parts {
+        let (key, value) = part.split_once('=').unwrap_or((default, part));
+        // A second value for a key stays, under its whole text.
+        all.insert(if all.contains_key(key) { part } else { key }, value);
+    }
+    all
 }
 
 fn add_rest(vm: &mut Vm, id: &str, rest: &Settings<'_>) {
@@ -83,11 +119,12 @@ fn add_rest(vm: &mut Vm, id: &str, rest: &Settings<'_>) {
 }
 
 /// Returns the CPUs that are plugged in.
-fn cpus(all: &mut Settings<'_>) -> Result<u32> {
+fn cpus(all: &mut Settings<'_>) -> Result<Option<u32>> {
+    let is_stated = ["sockets", "cores", "vcpus"].iter().any(|it| all.contains_key(it));
     let sockets: u16 = number("sockets", all.remove("sockets").unwrap_or("1"))?;
     let cores: u16 = number("cores", all.remove("cores").unwrap_or("1"))?;
     let plugged: u32 = number("vcpus", all.remove("vcpus").unwrap_or("0"))?;
-    Ok(if plugged > 0 { plugged } else { u32::from(sockets) * u32::from(cores) })
+    Ok(is_stated.then(|| if plugged > 0 { plugged } else { u32::from(sockets) * u32::from(cores) }))
 }
 
 fn device(vm: &mut Vm, id: &str, value: &str) -> Result<()> {
@@ -109,7 +146,7 @@ fn device(vm: &mut Vm, id: &str, value: &str) -> Result<()> {
         if format.is_some_and(|it| has_any(it, "qcow vmdk")) { Form::Any } else { Form::Raw };
     let file = file.filter(|it| *it != "none").map(str::to_owned);
     let list = if is_cd { &mut vm.cds } else { &mut vm.disks };
-    list.push(Drive { id: id.to_owned(), file, size, bus, boot: None, form });
+    list.push(Drive { id: id.to_owned(), file, size, bus, form, ..Drive::default() });
     add_rest(vm, id, &all);
     Ok(())
 }
@@ -139,24 +176,24 @@ fn card(vm: &mut Vm, id: &str, value: &str) -> Result<()> {
         model: all.remove("model").or(short).map(model::card_model),
         network: all.remove("bridge").map(str::to_owned),
         vlan: all.remove("tag").map(|it| number("tag", it)).transpose()?,
+        connected: all.get("link_down").and_then(|it| switch(it)).map(|is_down| !is_down),
         ..Card::default()
     };
+    all.retain(|key, _| *key != "link_down" || card.connected.is_none());
     vm.add_card(card, address);
     add_rest(vm, id, &all);
     Ok(())
 }
 
-/// Sets the boot order from `order=scsi0;net0`, or from the older letters.
-fn boot(vm: &mut Vm, value: &str, disk: &str) {
-    let all = properties(value, "legacy");
-    let device = |letter: char| match letter {
-        'c' => Some(disk),
-        'd' => Some("cdrom"),
-        'n' => Some("net"),
-        _ => None,
-    };
-    match all.get("order") {
-        Some(order) => vm.boot_from(order.split(';')),
-        None => vm.boot_from(all.get("legacy").unwrap_or(&"").chars().filter_map(device)),
+/// Sets the boot order from `order=scsi0;net0`, or from the older letters and `bootdisk`.
+fn boot(vm: &mut Vm, value: Option<&str>, disk: Option<&str>) {
+    let mut all = properties(value.unwrap_or_default(), "legacy");
+    if let Some(order) = all.remove("order") {
+        vm.boot_from(order.split(';'));
+        all.extend(disk.map(|it| ("disk", it)));
+    } else {
+        vm.boot_from_letters(all.remove("legacy").unwrap_or_default(), disk.unwrap_or("disk"));
+        vm.boot_from(disk);
     }
+    add_rest(vm, "boot", &all);
 }

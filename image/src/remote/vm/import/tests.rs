@@ -1,7 +1,9 @@
 //! Tests of all readers, with the same VM in each format.
 
 mod data; // disks in folders, archives and backups
+mod exports; // oVirt, XCP-ng and Xen Orchestra; the order of devices
 mod plans; // the VMs that descriptions become
+mod properties; // unknown settings, and the order of elements
 
 use md5::{Digest as _, Md5};
 use serde_json::{Value, json};
@@ -75,7 +77,7 @@ const OVF: &str = "<Envelope xmlns='urn:a' xmlns:o='urn:a'>
 <Item><ResourceType>4</ResourceType><AllocationUnits>GigaBytes</AllocationUnits><VirtualQuantity>2</VirtualQuantity></Item>
 <Item bound='max'><ResourceType>4</ResourceType><VirtualQuantity>9</VirtualQuantity></Item>
 <Item><InstanceId>3</InstanceId><ResourceType>6</ResourceType></Item>
-<Item><ResourceType>17</ResourceType><HostResource>ovf:/file/f1</HostResource><Parent>3</Parent></Item>
+<Item><InstanceID>4</InstanceID><ResourceType>17</ResourceType><HostResource>ovf:/file/f1</HostResource><Parent>3</Parent></Item>
 <StorageItem><InstanceID>5</InstanceID><ResourceType>17</ResourceType><HostResource>/disk/d</HostResource><Parent>3</Parent></StorageItem>
 <Item><ResourceType>15</ResourceType></Item><Item><ResourceSubType>vmware.vtpm</ResourceSubType></Item>
 <Item><ResourceType>10</ResourceType><ResourceSubType>E1000E</ResourceSubType><Connection>office</Connection></Item>

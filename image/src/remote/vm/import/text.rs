@@ -50,8 +50,7 @@ pub(super) fn all(vms: &[Vm]) -> String {
 /// Formats a plan for people.
 pub(super) fn plan(plan: &Plan) -> String {
     let rows = plan.settings.iter().map(|it| {
-        let short = |text: &str| escape(&format!("{text:.40}"));
-        [word(it.result), short(&it.setting), short(&it.source), escaped(&it.note)]
+        [word(it.result), shortened(&it.setting, 60), shortened(&it.source, 40), escaped(&it.note)]
     });
     let mut text = format!("VM {}\n", plan.name);
     text.push_str(&show::list(["result", "setting", "source", "in Trilith"], rows, ""));
@@ -59,6 +58,17 @@ pub(super) fn plan(plan: &Plan) -> String {
         text.extend(lines.iter().map(|it| [kind, escaped(it).as_str(), "\n"].concat()));
     }
     text
+}
+
+/// Returns a safe text with at most so many characters of its beginning and its end.
+fn shortened(text: &str, longest: usize) -> String {
+    let letters: Vec<char> = text.chars().collect();
+    if letters.len() <= longest {
+        return escape(text);
+    }
+    let first = &letters[..longest / 3];
+    let last = &letters[letters.len() - (longest - first.len() - 1)..];
+    escape(&first.iter().chain(&['…']).chain(last).collect::<String>())
 }
 
 fn one(vm: &Vm) -> String {
@@ -95,7 +105,9 @@ fn drive(drive: &Drive) -> String {
 
 fn card(card: &Card) -> String {
     let vlan = card.vlan.map(|it| format!("VLAN {it}"));
-    let parts = [card.model.clone(), card.address.map(String::from), card.network.clone(), vlan];
+    let link = (card.connected == Some(false)).then(|| "link down".to_owned());
+    let parts =
+        [card.model.clone(), card.address.map(String::from), card.network.clone(), vlan, link];
     device(&card.id, parts, card.boot)
 }
 

@@ -10,7 +10,7 @@ use hyper::Method;
 use serde::de::IgnoredAny;
 use trilith_core::cluster::vms::api::VmView;
 use trilith_core::cluster::vms::extents::LONGEST;
-use trilith_core::cluster::vms::image_file::Kind;
+use trilith_core::cluster::vms::image_file::{HEAD, Kind};
 use trilith_core::cluster::vms::pools::{Pool, PoolList};
 use trilith_core::types::names::{self, VmId, VmName};
 use trilith_core::types::vms::Power;
@@ -23,8 +23,8 @@ use super::folder::{self, Folder, Stamp};
 use super::model::Form;
 use super::plan::{Origin, Plan};
 use super::source::{RawDisk, Store};
-use super::text;
 use super::vma::{Backup, Damaged};
+use super::{boot, text};
 use crate::exit;
 use crate::progress::Progress;
 use crate::remote::api::{Api, is_missing};
@@ -49,6 +49,19 @@ enum Data {
 }
 
 impl Data {
+    /// Its first bytes; `None`: they are in a stream, or `qemu-img` is missing. The upload reports errors.
+    fn head(&mut self, scratch: &Scratch) -> Option<Vec<u8>> {
+        match self {
+            Self::File(disk) => disk.content(HEAD, scratch).ok(),
+            Self::Empty(_) => Some(Vec::new()),
+            Self::Host(disk) => {
+                let mut head = vec![0; HEAD];
+                disk.read_at(0, &mut head).ok().map(|()| head)
+            }
+            Self::Device(..) => None,
+        }
+    }
+
     fn part(&self) -> Option<&Part> {
         if let Self::File(disk) = self { Some(&disk.part) } else { None }
     }
@@ -90,9 +103,13 @@ pub(super) fn all(
     let jobs = rounds.iter().map(|it| Job::open(it.0, &store, scratch, progress));
     let jobs = jobs.collect::<Result<Vec<_>>>()?;
     warn_of_space(api, &jobs);
-    for (job, (_, round)) in jobs.into_iter().zip(&rounds) {
+    for (mut job, (_, round)) in jobs.into_iter().zip(&mut rounds) {
         let name = job.plan.name.clone();
-        let import: Import = api.change(&Method::PUT, &format!("{PATH}/{name}"), round)?;
+        let heads: Vec<_> = job.disks.iter_mut().map(|it| it.head(scratch)).collect();
+        for warning in boot::correct(job.plan, &heads, &mut round.spec) {
+            exit::note(&text::escaped(&format!("warning: {name}: {warning}")));
+        }
+        let import: Import = api.change(&Method::PUT, &format!("{PATH}/{name}"), &*round)?;
         let done = job.run(api, &import, &mut store);
         let advice = format!("`trilith vm import --discard {name}` deletes its data");
         if done.as_ref().is_err_and(anyhow::Error::is::<Damaged>) {

@@ -46,7 +46,7 @@ fn describe(header: &[u8]) -> Result<Vm> {
         .find(|index| name(header, FILE_NAMES + 4 * index) == Some("qemu-server.conf"))
         .and_then(|index| blob(header, FILE_CONTENTS + 4 * index))
         .context("the backup has no configuration of a VM")?;
-    let mut vm = proxmox::read(files::text(configuration).trim_end_matches('\0'))?;
+    let mut vm = proxmox::read(files::text(configuration)?.trim_end_matches('\0'))?;
     let devices: Vec<_> = (1..ENTRIES).filter_map(|index| device(header, index)).collect();
     for disk in &mut vm.disks {
         let found = devices.iter().find(|it| it.0.strip_prefix("drive-") == Some(disk.id.as_str()));

@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result, ensure};
+use encoding_rs::Encoding;
 
-use super::model::{self, Bus, Card, Drive, Os, Vm, has_any, is_on, numbered};
+use super::model::{self, Bus, Card, Drive, Os, Vm, has_any, is_on, numbered, switch};
+use crate::remote::vm::files;
 
 /// The settings that have not been used yet, by their keys in lower case.
 type Settings = BTreeMap<String, String>;
@@ -17,65 +19,84 @@ pub(super) fn recognises(text: &str) -> bool {
 
 /// Reads a VMX file. It does not have the sizes of disks.
 pub(super) fn read(text: &str) -> Result<Vm> {
-    let mut all = settings(text)?;
+    let mut vm = Vm::default();
+    let mut all = settings(text, &mut vm)?;
     ensure!(
         all.contains_key("memsize") || !all.contains_key("encryption.data"),
         "the VM is encrypted: remove its encryption in VMware"
     );
-    let mut vm = Vm {
-        name: all.remove("displayname"),
-        cpus: all.remove("numvcpus").map_or(Ok(1), |it| model::number("numvcpus", &it))?,
-        memory: all.remove("memsize").map_or(Ok(0), |it| model::bytes("memSize", &it, 1 << 20))?,
-        firmware: model::firmware(all.remove("firmware").as_deref()),
-        secure_boot: all.remove("uefi.secureboot.enabled").as_deref().is_some_and(is_on),
-        tpm: all.remove("vtpm.present").as_deref().is_some_and(is_on),
-        os: all.remove("guestos").as_deref().map(Os::of),
-        ..Vm::default()
-    };
+    all.remove(".encoding");
+    vm.name = all.remove("displayname");
+    vm.set_cpus(all.remove("numvcpus").map(|it| model::number("numvcpus", &it)).transpose()?);
+    vm.set_memory(all.remove("memsize").map_or(Ok(0), |it| model::bytes("memSize", &it, 1 << 20))?);
+    vm.set_firmware(take(&mut all, "firmware", model::firmware));
+    vm.secure_boot = take(&mut all, "uefi.secureboot.enabled", switch).unwrap_or_default();
+    vm.tpm = take(&mut all, "vtpm.present", switch).unwrap_or_default();
+    vm.os = all.remove("guestos").as_deref().map(Os::of);
     vm.set_uuid(all.remove("uuid.bios").as_deref());
     devices(&mut vm, &mut all);
-    let disks = all.remove("bios.hddorder");
-    let kinds = all.remove("bios.bootorder").or_else(|| disks.is_some().then(|| "hdd".to_owned()));
-    let order = kinds.unwrap_or_default().to_ascii_lowercase();
-    vm.boot_from(order.replacen("hdd", disks.as_deref().unwrap_or("hdd"), 1).split(','));
+    boot(&mut vm, all.remove("bios.bootorder").as_deref(), all.remove("bios.hddorder").as_deref());
     for (key, value) in &all {
         vm.add_other(key, value);
     }
     Ok(vm)
 }
 
-fn settings(text: &str) -> Result<Settings> {
+/// Sets the boot order from the lists of kinds and of disks, which have commas between their words.
+pub(super) fn boot(vm: &mut Vm, kinds: Option<&str>, disks: Option<&str>) {
+    let mut order = kinds.unwrap_or_default().to_ascii_lowercase();
+    if disks.is_some() && !order.contains("hdd") {
+        order.push_str(",hdd");
+    }
+    vm.boot_from(order.replacen("hdd", disks.unwrap_or("hdd"), 1).split(','));
+}
+
+/// Removes a setting if `meaning` knows its value.
+fn take<T>(all: &mut Settings, key: &str, meaning: fn(&str) -> Option<T>) -> Option<T> {
+    meaning(all.get(key)?).inspect(|_| drop(all.remove(key)))
+}
+
+/// Returns the settings that have an effect. The VM gets the empty ones, and those that a later line replaces.
+fn settings(text: &str, vm: &mut Vm) -> Result<Settings> {
+    let encoding = files::encoding(text.as_bytes()).unwrap_or(encoding_rs::UTF_8);
     let mut all = Settings::new();
     for (index, line) in text.lines().map(str::trim).enumerate() {
         if !line.is_empty() && !line.starts_with('#') {
             let wrong = || format!("line {} does not have the form key = \"value\"", index + 1);
             let (key, value) = setting(line).with_context(wrong)?;
-            all.insert(key, value);
+            if let Some(earlier) = all.insert(key.clone(), unescape(value, encoding)) {
+                vm.add_other(&format!("{key} (replaced)"), &earlier);
+            }
         }
     }
-    all.retain(|_, value| !value.is_empty());
+    for (key, _) in all.extract_if(.., |_, value| value.is_empty()) {
+        vm.add_other(&key, "");
+    }
     Ok(all)
 }
 
-fn setting(line: &str) -> Option<(String, String)> {
+fn setting(line: &str) -> Option<(String, &str)> {
     let (key, value) = line.split_once('=')?;
     let value = match value.trim().strip_prefix('"') {
         Some(quoted) => quoted.split_once('"')?.0,
         None => value.split('#').next()?.trim(),
     };
-    Some((key.trim().to_ascii_lowercase(), unescape(value)))
+    Some((key.trim().to_ascii_lowercase(), value))
 }
 
-/// Decodes bytes in the form `|22`.
-fn unescape(value: &str) -> String {
+/// Decodes bytes in the form `|22`, which have the encoding of the file.
+fn unescape(value: &str, encoding: &'static Encoding) -> String {
+    if !value.contains('|') {
+        return value.to_owned();
+    }
     let mut parts = value.split('|');
-    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
+    let mut bytes = encoding.encode(parts.next().unwrap_or_default()).0.into_owned();
     for part in parts {
         let code = part.get(..2).and_then(|it| u8::from_str_radix(it, 16).ok());
         bytes.push(code.unwrap_or(b'|'));
-        bytes.extend(part.bytes().skip(if code.is_some() { 2 } else { 0 }));
+        bytes.extend(encoding.encode(if code.is_some() { &part[2..] } else { part }).0.iter());
     }
-    String::from_utf8_lossy(&bytes).into_owned()
+    encoding.decode_without_bom_handling(&bytes).0.into_owned()
 }
 
 /// Adds the drives and cards that are present. The settings of removed devices stay in the file.
@@ -125,6 +146,7 @@ fn drive(vm: &mut Vm, all: &mut Settings, id: String, bus: Bus) {
 }
 
 fn card(vm: &mut Vm, all: &mut Settings, id: String) {
+    let connected = take(all, &format!("{id}.startconnected"), switch);
     let mut take = |key: &str| all.remove(&format!("{id}.{key}"));
     take("present");
     let (given, generated) = (take("address"), take("generatedaddress"));
@@ -133,5 +155,5 @@ fn card(vm: &mut Vm, all: &mut Settings, id: String) {
     let model = take("virtualdev").as_deref().map(model::card_model);
     let keys = ["networkname", "dvs.portgroupid", "opaquenetwork.id", "vnet", "connectiontype"];
     let network = keys.into_iter().find_map(take);
-    vm.add_card(Card { id, model, network, ..Card::default() }, address.as_deref());
+    vm.add_card(Card { id, model, network, connected, ..Card::default() }, address.as_deref());
 }

@@ -3,22 +3,30 @@
 use std::{env, fs};
 
 use anyhow::{Context, Result, bail, ensure};
-use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::builder::TypedValueParser;
 use clap::{Args, value_parser};
 use trilith_core::cluster::vms::api::check::is_zone_name;
 use trilith_core::types::names::ImageName;
 use trilith_core::types::networks::functions::Sriov;
-use trilith_core::types::vms::hardware::{Bus, CardModel, NEWEST_REVISION, Netboot, Os, Smbios};
+use trilith_core::types::vms::hardware::{
+    Bus, CardModel, NEWEST_REVISION, Netboot, Os, Smbios, WINDOWS_SHUTDOWN_TIMEOUT,
+};
 use trilith_core::types::vms::{Boot, Firmware, Spec};
 
 use super::{image, switch};
 use crate::exit;
+use crate::words::Words;
+
+/// The warning for a Linux whose disks get other identities. LVM then uses none of them (lvmdevices(8)).
+pub(crate) const LVM_WARNING: &str = "RHEL 9 and its relatives lose their LVM volumes when disks change: \
+    remove /etc/lvm/devices/system.devices in the guest first, and run `vgimportdevices -a` afterwards";
 
 #[derive(Debug, Default, PartialEq, Args)]
 pub(super) struct Board {
     /// Kind of the OS. Windows gets the features of Hyper-V. In a new VM it also
-    /// gets SATA, e1000e, Secure Boot, a TPM, your time zone and no seed, unless
-    /// other options differ [default for new VMs: other]
+    /// gets SATA, e1000e, Secure Boot, a TPM, your time zone, 20 minutes for a
+    /// shutdown, no nesting and no seed, unless other options differ [default for
+    /// new VMs: other]
     #[arg(long, value_parser = os())]
     os: Option<Os>,
     /// Firmware [default for new VMs: uefi]
@@ -28,8 +36,9 @@ pub(super) struct Board {
     /// the variables of UEFI, with their boot entries.
     #[arg(long, value_name = "SWITCH", value_parser = switch(), num_args = 0..=1, require_equals = true, default_missing_value = "on")]
     secure_boot: Option<bool>,
-    /// Devices to boot from, in this order: `disk` or one such as `disk2`, `cd`,
-    /// and first or last `network` [default for new VMs: disk,cd]
+    /// Devices to boot from, in this order: `disk` or several such as
+    /// `disk2,disk1`, `cd`, and first or last `network`. With a BIOS, the other
+    /// disks come last [default for new VMs: disk,cd]
     #[arg(long, value_name = "DEVICES", value_delimiter = ',', value_parser = source)]
     boot: Vec<Source>,
     /// Image for the second CD drive, such as one with drivers.
@@ -44,7 +53,7 @@ pub(super) struct Board {
     #[arg(long, value_name = "MODEL")]
     cpu_model: Option<String>,
     /// Whether the VMs can run VMs, if their node permits it [default for new
-    /// VMs: on]
+    /// VMs: on, but off for Windows]
     #[arg(long, value_name = "SWITCH", value_parser = switch())]
     nesting: Option<bool>,
     /// Time zone of the hardware clock: `utc`, one such as Europe/Berlin, or
@@ -88,6 +97,9 @@ impl Board {
             (spec.firmware, spec.secure_boot, spec.tpm) = (Firmware::Uefi, true, true);
         }
         spec.hardware.no_seed = true;
+        // With nesting, Windows starts its own hypervisor, which slows it down.
+        spec.hardware.no_nesting = true;
+        spec.shutdown_timeout.get_or_insert(WINDOWS_SHUTDOWN_TIMEOUT);
         if self.clock.is_none() {
             match zone("local") {
                 Ok(zone) => spec.hardware.clock = unless("utc", &zone),
@@ -131,22 +143,32 @@ fn set_order(spec: &mut Spec, order: &[Source]) -> Result<()> {
         [rest @ .., Source::Network] => (Some(Netboot::Last), rest),
         all => (None, all),
     };
-    (spec.boot, spec.hardware.boot_disk, spec.hardware.netboot) = (Vec::new(), None, netboot);
+    let first = spec.numbered_disks().next().and_then(|(number, _)| u8::try_from(number).ok());
+    let mut disks = Vec::new();
+    spec.boot.clear();
     for drive in drives {
         match drive {
             Source::Disk(number) => {
-                spec.boot.push(Boot::Disk);
-                spec.hardware.boot_disk = *number;
+                ensure!(
+                    disks.is_empty() || spec.boot.last() == Some(&Boot::Disk),
+                    "write the disks next to each other in --boot"
+                );
+                spec.boot.extend(disks.is_empty().then_some(Boot::Disk));
+                disks.push(*number);
             }
             Source::Cd => spec.boot.push(Boot::Cd),
             Source::Network => bail!("write `network` once in --boot, first or last"),
         }
     }
+    spec.hardware.netboot = netboot;
+    spec.hardware.boot_disk = disks.first().copied().flatten();
+    spec.hardware.more_boot_disks = disks.iter().skip(1).filter_map(|it| it.or(first)).collect();
     Ok(())
 }
 
 fn source(word: &str) -> Result<Source> {
-    Ok(match word {
+    let word = word.trim().to_ascii_lowercase();
+    Ok(match word.as_str() {
         "disk" => Source::Disk(None),
         "cd" => Source::Cd,
         "network" => Source::Network,
@@ -179,7 +201,7 @@ fn smbios(text: &str) -> Result<(String, String)> {
 }
 
 fn zone(text: &str) -> Result<String> {
-    if text == "local" {
+    if text.eq_ignore_ascii_case("local") {
         return local_zone().context(
             "this computer does not name its time zone: give one to --clock, such as Europe/Berlin",
         );
@@ -202,11 +224,11 @@ pub(crate) fn local_zone() -> Option<String> {
 }
 
 fn os() -> impl TypedValueParser<Value = Os> {
-    let words = PossibleValuesParser::new(["windows", "other"]);
+    let words = Words::new(["windows", "other"]);
     words.map(|word| if word == "windows" { Os::Windows } else { Os::Other })
 }
 
 fn firmware() -> impl TypedValueParser<Value = Firmware> {
-    let words = PossibleValuesParser::new(["uefi", "bios"]);
+    let words = Words::new(["uefi", "bios"]);
     words.map(|word| if word == "bios" { Firmware::Bios } else { Firmware::Uefi })
 }

@@ -17,7 +17,7 @@ pub(super) struct Devices {
     #[arg(long, value_name = "[DISK=]BUS", value_parser = numbered(word::<Bus>))]
     bus: Vec<Choice<Bus>>,
     /// Serial number of the first disk, or of another one; '' is none.
-    #[arg(long, value_name = "[DISK=]TEXT", value_parser = numbered(word::<String>))]
+    #[arg(long, value_name = "[DISK=]TEXT", value_parser = numbered(|it| Ok(it.to_owned())))]
     serial: Vec<Choice<String>>,
     /// Model of the network cards: virtio, e1000e or vmxnet3 [default for new
     /// VMs: virtio]
@@ -25,7 +25,7 @@ pub(super) struct Devices {
     card_model: Vec<Choice<CardModel>>,
     /// Another network for the first card, or for another one. It loses its IP
     /// addresses.
-    #[arg(long, value_name = "[CARD=]NETWORK", value_parser = numbered(word::<String>))]
+    #[arg(long, value_name = "[CARD=]NETWORK", value_parser = numbered(|it| Ok(it.to_owned())))]
     card_network: Vec<Choice<String>>,
     /// Limit of a card's data per second in each direction, such as 10MiB; 0 is
     /// no limit.
@@ -63,6 +63,11 @@ struct List<'a, D> {
 }
 
 impl Devices {
+    /// Whether the options choose a bus for disks.
+    pub(super) fn changes_bus(&self) -> bool {
+        !self.bus.is_empty()
+    }
+
     /// Changes the devices that the options name. `added`: the numbers of disks and of cards that the command has added.
     pub(super) fn apply(&self, spec: &mut Spec, added: (usize, usize)) -> Result<()> {
         let numbers = spec.numbered_disks().map(|(number, _)| number).collect();
@@ -135,9 +140,9 @@ fn numbered<T: 'static>(
     }
 }
 
-/// Parses a value as the API spells it.
+/// Parses a value as the API spells it, in any case.
 fn word<T: DeserializeOwned>(text: &str) -> Result<T> {
-    Ok(serde_json::from_value(text.into())?)
+    Ok(serde_json::from_value(text.to_ascii_lowercase().into())?)
 }
 
 fn rate(text: &str) -> Result<u64> {
@@ -145,16 +150,18 @@ fn rate(text: &str) -> Result<u64> {
 }
 
 fn mac(text: &str) -> Result<Option<MacAddr>> {
-    if text == "auto" { Ok(None) } else { word(text) }
+    if text.eq_ignore_ascii_case("auto") { Ok(None) } else { word(text) }
 }
 
 fn is_down(text: &str) -> Result<bool> {
-    ensure!(matches!(text, "up" | "down"), "write up or down");
+    let text = text.to_ascii_lowercase();
+    ensure!(matches!(text.as_str(), "up" | "down"), "write up or down");
     Ok(text == "down")
 }
 
 fn unfiltered(text: &str) -> Result<Option<Unfiltered>> {
     let mut port = Unfiltered::default();
+    let text = &*text.to_ascii_lowercase();
     if matches!(text, "on" | "off") {
         return Ok((text == "on").then_some(port));
     }

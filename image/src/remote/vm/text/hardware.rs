@@ -29,8 +29,10 @@ pub(super) fn board(spec: &Spec) -> Vec<(&'static str, String)> {
 
 fn boot(spec: &Spec) -> String {
     let (number, netboot) = (spec.hardware.boot_disk, spec.hardware.netboot);
-    let disk = format!("disk{}", joined(number.map(|it| usize::from(it) + 1)));
-    let is_implied = spec.boot.is_empty() && (number.is_some() || netboot.is_some());
+    let is_named = number.is_some() || !spec.hardware.more_boot_disks.is_empty();
+    let named = joined(spec.boot_disks().iter().map(|it| format!("disk{}", it + 1)));
+    let disk = if is_named { named } else { "disk".to_owned() };
+    let is_implied = spec.boot.is_empty() && (is_named || netboot.is_some());
     let drives: &[Boot] = if is_implied { &[Boot::Disk, Boot::Cd] } else { &spec.boot };
     let drives = drives.iter().map(|it| if *it == Boot::Cd { "CD" } else { disk.as_str() });
     let mut all: Vec<&str> = drives.collect();

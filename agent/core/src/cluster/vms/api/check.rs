@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{CreateVms, Fault};
 use crate::cluster::networks::cards;
 use crate::cluster::shares;
+use crate::cluster::vms::seed::network::Cards;
 use crate::cluster::vms::snapshots::schedule;
 use crate::cluster::vms::{Image, stops};
 use crate::types::architecture::Architecture;
@@ -77,6 +78,10 @@ pub fn create(request: &CreateVms, origin: Option<&Spec>, known: Known<'_>) -> V
             faults.push(Fault::new(format!("/seed/{field}"), reason));
         }
     }
+    let cards = Cards { spec, networks: known.networks, vm: None, count: names.len() };
+    let network = seed.network_config.as_deref().filter(|it| it.len() <= LONGEST_SEED);
+    let fault = network.and_then(|text| cards.fault(text));
+    faults.extend(fault.map(|reason| Fault::new("/seed/network_config", reason)));
     faults
 }
 

@@ -148,7 +148,11 @@ fn without(spec: &Spec, removed: usize) -> Spec {
         Disk { number, ..disk.clone() }
     });
     let mut next = Spec { disks: kept.collect(), ..spec.clone() };
-    next.hardware.boot_disk.take_if(|it| usize::from(*it) == removed);
+    let boot_disks = spec.boot_disks();
+    if boot_disks.contains(&removed) {
+        let others = boot_disks.into_iter().filter(|it| *it != removed);
+        next.hardware.boot_from(&others.filter_map(|it| it.try_into().ok()).collect::<Vec<_>>());
+    }
     next
 }
 

@@ -150,7 +150,7 @@ pub fn changed(cluster: Cluster<'_>, vm: &Vm, change: &ChangeVm) -> Result<Draft
         also.push(places::chosen(cluster.records));
     }
     if let Some(name) = &change.name {
-        also.push(rename(cluster.records, &mut next, name)?);
+        also.push(rename(cluster, &mut next, name)?);
     }
     match change.power {
         Some(Power::On) => stops::withdraw(&mut next),
@@ -262,7 +262,7 @@ pub(super) fn place(cluster: Cluster<'_>, vm: &Vm, spec: &Spec) -> Result<NodeId
 }
 
 /// Renames a VM. libvirt permits each name once on a node, so the VM must be off.
-fn rename(records: &Snapshot, vm: &mut Vm, name: &VmName) -> Result<Transaction, Refusal> {
+fn rename(cluster: Cluster<'_>, vm: &mut Vm, name: &VmName) -> Result<Transaction, Refusal> {
     if vm.name == *name {
         return Ok(Transaction::default());
     }
@@ -271,8 +271,32 @@ fn rename(records: &Snapshot, vm: &mut Vm, name: &VmName) -> Result<Transaction,
         return Err(Refusal::conflict(reason));
     }
     let freed = free_name(vm);
+    let references = follow(cluster, vm, name)?;
     vm.name = name.clone();
-    Ok(freed.and(take_name(records, vm)?))
+    Ok(freed.and(take_name(cluster.records, vm)?).and(references))
+}
+
+/// Writes the new name of a VM into the other VMs, the deleted VMs and the templates that start after it.
+fn follow(cluster: Cluster<'_>, renamed: &Vm, name: &VmName) -> Result<Transaction, Refusal> {
+    let records = cluster.records;
+    let waits = |spec: &Spec| spec.startup.after.contains(&renamed.name);
+    let update = |spec: &mut Spec| {
+        spec.startup.after.remove(&renamed.name);
+        spec.startup.after.insert(name.clone());
+    };
+    let all = records.vms.values().chain(records.trash.values()).map(|it| &it.value);
+    let mut vms: Vec<Vm> =
+        all.filter(|it| it.id != renamed.id && waits(&it.spec)).cloned().collect();
+    for vm in &mut vms {
+        update(&mut vm.spec);
+    }
+    let mut changes = cluster.replace(&mut vms)?;
+    for template in records.templates.values().filter(|it| waits(&it.value.options.spec)) {
+        let mut template = template.value.clone();
+        update(&mut template.options.spec);
+        changes.push(records.put(&template));
+    }
+    Ok(changes)
 }
 
 /// The change that frees the name of a VM. The entry of a name is never replaced, so its version is 0.

@@ -19,6 +19,9 @@ pub enum Kind {
     Unknown,
 }
 
+/// The number of bytes at the beginning of a file that show whether it is a text.
+const TEXT: usize = 4096;
+
 /// The position and the bytes by which each kind is recognised. The first match counts.
 const MAGIC: &[(usize, &[u8], Kind)] = &[
     (0, b"\x1f\x8b", Kind::Compressed("gzip")),
@@ -83,6 +86,7 @@ impl Kind {
         if let Some((_, _, kind)) = MAGIC.iter().find(|(at, magic, _)| has(head, *at, magic)) {
             return *kind;
         }
+        let head = &head[..head.len().min(TEXT)];
         let is_text = |byte: &&u8| !byte.is_ascii_control() || byte.is_ascii_whitespace();
         let length = head.iter().take_while(is_text).count();
         let text = String::from_utf8_lossy(&head[..length]).to_ascii_lowercase();

@@ -1,22 +1,27 @@
-//! Finds out whether a qcow2 file is cut short, while it passes by (QEMU's docs/interop/qcow2.txt).
+//! Finds out whether a qcow2 file (QEMU's docs/interop/qcow2.txt) or a sparse VMDK is cut short, while it passes by.
 //!
 //! `qemu-img check` accepts a file that ends within its last cluster, and QEMU reads zeros in place of the rest. Tables that
 //! lie before the first-level table are left to that check.
 
 use std::collections::BTreeMap;
 
-use super::{SECTOR, number};
+use super::{SECTOR, little, number};
 
 /// The bits of an entry that are a position in the file.
 const POSITION: u64 = 0x00ff_ffff_ffff_fe00;
-/// The most bytes that are read of the first-level table: enough for 128 TiB with the usual clusters.
+/// The most bytes that are read of the first-level table: enough for 128 TiB with the usual clusters of qcow2.
 const LONGEST: u64 = 2 << 20;
+/// The number of entries in a grain table of a VMDK.
+const GRAINS: u64 = 512;
+/// The flag of a VMDK with compressed grains. QEMU notices an incomplete one by its checksum.
+const COMPRESSED: u64 = 1 << 16;
 
-/// The tables of a qcow2 file. Positions and sizes are in bytes.
+/// The tables of a file. Positions and sizes are in bytes.
 #[derive(Debug)]
 pub struct Tables {
-    /// The logarithm of the size of a cluster.
+    /// The logarithm of the size of a cluster, which VMware calls a grain.
     bits: u8,
+    is_vmdk: bool,
     has_subclusters: bool,
     capacity: u64,
     /// The length of each table that is still to come, and for the second level the position of its data in the disk.
@@ -32,13 +37,37 @@ fn big(data: &[u8], at: usize) -> u64 {
 }
 
 impl Tables {
-    /// Reads the header; `None`: it is no valid one of qcow2.
+    /// Reads the header; `None`: it is no valid one of these formats.
     pub fn of(head: &[u8]) -> Option<Self> {
+        if head.starts_with(b"KDMV") { Self::of_vmdk(head) } else { Self::of_qcow2(head) }
+    }
+
+    fn of_vmdk(head: &[u8]) -> Option<Self> {
+        let bits =
+            u8::try_from(little(head, 20, 8).checked_ilog2()? + 9).ok().filter(|it| *it < 31)?;
+        let capacity = little(head, 12, 8).checked_mul(SECTOR)?;
+        let directory = little(head, 56, 8).checked_mul(SECTOR)?;
+        let length = (capacity.div_ceil(GRAINS << bits) * 4).min(LONGEST);
+        let is_plain = little(head, 8, 4) & COMPRESSED == 0 && little(head, 44, 4) == GRAINS;
+        is_plain.then(|| Self {
+            bits,
+            is_vmdk: true,
+            has_subclusters: false,
+            capacity,
+            awaited: [(directory, (length, None))].into(),
+            partial: Vec::new(),
+            passed: 0,
+            needed: 0,
+        })
+    }
+
+    fn of_qcow2(head: &[u8]) -> Option<Self> {
         let bits = *head.get(23).filter(|it| (9..=21).contains(*it))?;
         let first = (((big(head, 36) >> 32) * 8).min(LONGEST), None);
         let has_subclusters = head[7] > 2 && big(head, 72) & 0x10 != 0;
         head.starts_with(b"QFI\xfb").then(|| Self {
             bits,
+            is_vmdk: false,
             has_subclusters,
             capacity: big(head, 24),
             awaited: [(big(head, 40), first)].into(),
@@ -64,6 +93,8 @@ impl Tables {
             self.awaited.remove(&at);
             let table = std::mem::take(&mut self.partial);
             match guest {
+                Some(guest) if self.is_vmdk => self.grains(&table, guest),
+                None if self.is_vmdk => self.directory(&table, end),
                 Some(guest) => self.second(&table, guest),
                 None => self.first(&table, end),
             }
@@ -73,6 +104,25 @@ impl Tables {
     /// Whether the bytes so far have all tables, and all data that these name.
     pub fn is_whole(&self) -> bool {
         self.awaited.is_empty() && self.needed <= self.passed
+    }
+
+    fn directory(&mut self, table: &[u8], end: u64) {
+        for (index, entry) in (0_u64..).zip(table.chunks(4)) {
+            let at = little(entry, 0, 4) * SECTOR;
+            if at >= end {
+                self.awaited.insert(at, (GRAINS * 4, Some((index * GRAINS) << self.bits)));
+            }
+        }
+    }
+
+    fn grains(&mut self, table: &[u8], guest: u64) {
+        for (index, entry) in (0_u64..).zip(table.chunks(4)) {
+            let rest = self.capacity.saturating_sub(guest + (index << self.bits));
+            // The sectors 0 and 1 stand for a grain without data.
+            if let sector @ 2.. = little(entry, 0, 4) {
+                self.needed = self.needed.max(sector * SECTOR + rest.min(1 << self.bits));
+            }
+        }
     }
 
     fn first(&mut self, table: &[u8], end: u64) {
@@ -137,11 +187,29 @@ mod tests {
         }
     }
 
+    /// A VMDK with one grain of 8 KiB, which follows its tables.
+    fn vmdk() -> Vec<u8> {
+        let mut bytes = b"KDMV".to_vec();
+        bytes.resize(3072 + 8192, 0);
+        for (at, value) in [(12, 64), (20, 16), (45, 2), (56, 1), (512, 2), (1028, 6)] {
+            bytes[at] = value;
+        }
+        bytes
+    }
+
+    #[test]
+    fn a_vmdk_that_ends_within_its_last_grain_is_not_whole() {
+        assert_eq!(is_whole(&vmdk()), Some(true));
+        for length in [3072 + 4096, 2048] {
+            assert_eq!(is_whole(&vmdk()[..length]), Some(false));
+        }
+    }
+
     #[test]
     fn mutated_tables_never_panic() {
         for at in (0..80).chain(1024..1032).chain(2048..2064) {
-            for value in [0, 9, 21, 255] {
-                let mut bytes = file(3072);
+            let files = [0, 9, 21, 255].into_iter().flat_map(|it| [(it, file(3072)), (it, vmdk())]);
+            for (value, mut bytes) in files {
                 bytes[at] = value;
                 is_whole(&bytes);
             }

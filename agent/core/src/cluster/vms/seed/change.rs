@@ -1,21 +1,20 @@
 //! Changes the settings for cloud-init of a VM that exists.
-//!
-//! cloud-init applies settings once for each instance ID, so a change gets a new one. Then it would also replace the SSH host
-//! keys, and it never takes a key out of `authorized_keys`. Vendor data corrects both, and leaves the user data as it is.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 use utoipa::ToSchema;
 
-use super::{Seed, files, printable};
+use super::metadata::Metadata;
+use super::network::Cards;
+use super::{SeedError, network_config, printable, user_data};
 use crate::cluster::records::Refusal;
 use crate::cluster::vms::Vm;
 use crate::cluster::vms::api::Fault;
 use crate::cluster::vms::api::check::LONGEST_SEED;
 use crate::cluster::vms::changes::edit::remains;
 use crate::types::names::SshKey;
+use crate::types::networks::Records;
 
 /// Maximum length of all keys in bytes. They are part of the record.
 const LONGEST_KEYS: usize = 64 << 10;
@@ -37,19 +36,6 @@ pub struct ChangeSeed {
     /// The network configuration; empty: DHCP.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub network_config: Option<String>,
-}
-
-/// The file `meta-data`. cloud-init ignores the last two fields.
-#[derive(Default, Serialize, Deserialize)]
-#[serde(default, rename_all = "kebab-case")]
-struct Metadata {
-    instance_id: String,
-    local_hostname: Option<String>,
-    public_keys: Vec<String>,
-    /// The keys that all changes have removed, in base64. The VM may not have booted between two changes.
-    removed_keys: BTreeSet<String>,
-    /// Whether the VM has run. Before that, its disk may have the host keys of its origin.
-    keeps_host_keys: bool,
 }
 
 impl ChangeSeed {
@@ -85,14 +71,18 @@ impl ChangeSeed {
         Ok(Vm { keys: keys.unwrap_or(&vm.keys).clone(), ..vm.clone() })
     }
 
+    /// Refuses a network configuration that fits no card of the VM.
+    pub fn check_cards(&self, vm: &Vm, networks: &Records) -> Result<(), Refusal> {
+        let cards = Cards { spec: &vm.spec, networks, vm: Some(&vm.id), count: 1 };
+        let fault = self.network_config.as_deref().and_then(|text| cards.fault(text));
+        fault.map_or(Ok(()), |it| Err(Refusal::Faults(vec![Fault::new("/network_config", it)])))
+    }
+
     /// The files after this change. If it changes nothing, they stay the same. `unique`: a random ID.
     pub fn files(&self, vm: &Vm, old: &Files, unique: &str) -> Result<Files, Refusal> {
-        let user_data = text(self.user_data.as_ref(), old.get("user-data"));
-        let network_config = text(self.network_config.as_ref(), old.get("network-config"));
-        let seed = Seed { id: &vm.id, name: &vm.name, ssh_keys: &[], user_data, network_config };
-        let made = files(seed)
+        let mut new = self
+            .texts(old)
             .map_err(|it| Refusal::Faults(vec![Fault::new(format!("/{}", it.field), it.reason)]))?;
-        let mut new: Files = made.into_iter().map(|(name, text)| (name.to_owned(), text)).collect();
         let stored = old.get("meta-data").and_then(|it| serde_json::from_str(it).ok());
         let mut metadata: Metadata = stored.unwrap_or_default();
         let before = metadata.public_keys.clone();
@@ -100,53 +90,44 @@ impl ChangeSeed {
             metadata.public_keys = keys.iter().map(printable).collect();
         }
         let stays = |name: &str| old.get(name) == new.get(name);
-        if before == metadata.public_keys && stays("user-data") && stays("network-config") {
-            return Ok(old.clone());
+        if !stays("user-data") || metadata.instance_id.is_empty() {
+            metadata.instance_id = format!("{}-{unique:.8}", vm.id);
+        } else if !stays("network-config") {
+            metadata.instance_id = format!("{}.{unique:.8}", metadata.run());
+        } else if before == metadata.public_keys {
+            return Ok(new);
         }
-        let wanted = metadata.public_keys.join("\n") + user_data.unwrap_or_default();
+        let wanted =
+            metadata.public_keys.join("\n") + new.get("user-data").map_or("", String::as_str);
         let bodies = before.iter().filter_map(|key| key.split_whitespace().nth(1));
         metadata.removed_keys.extend(bodies.map(str::to_owned));
         metadata.removed_keys.retain(|key| !wanted.contains(key.as_str()));
-        metadata.instance_id = format!("{}-{unique:.8}", vm.id);
+        metadata.change = format!("{unique:.8}");
         metadata.local_hostname.get_or_insert_with(|| vm.name.to_string());
         metadata.keeps_host_keys |= vm.place.starts > 0;
-        new.insert("vendor-data".into(), metadata.vendor_data());
-        new.insert("meta-data".into(), format!("{:#}\n", json!(metadata)));
+        new.extend(metadata.files().map(|(name, text)| (name.to_owned(), text)));
         Ok(new)
     }
-}
 
-/// The text of a file after a change; `None`: the default.
-fn text<'a>(given: Option<&'a String>, old: Option<&'a String>) -> Option<&'a str> {
-    given.map_or(old, |it| (!it.is_empty()).then_some(it)).map(String::as_str)
-}
-
-impl Metadata {
-    fn vendor_data(&self) -> String {
-        let settings = format!("#cloud-config\nssh_deletekeys: {}\n", !self.keeps_host_keys);
-        let keys: Vec<&str> = self.removed_keys.iter().map(String::as_str).collect();
-        let script = format!(
-            r#"#!/bin/sh
-keys='{}'
-for key in $keys; do
-  for file in /root/.ssh/authorized_keys /home/*/.ssh/authorized_keys; do
-    if [ -f "$file" ] && grep -qF "$key" "$file"; then sed -i "\|$key|d" "$file"; fi
-  done
-done
-"#,
-            keys.join(" ")
-        );
-        let parts = json!([
-            {"type": "text/cloud-config", "content": settings},
-            {"type": "text/x-shellscript", "content": script},
-        ]);
-        format!("#cloud-config-archive\n{parts:#}\n")
+    /// The files with the given texts. Stored texts are not checked again, so that a key can always be replaced.
+    fn texts(&self, old: &Files) -> Result<Files, SeedError> {
+        let mut new = old.clone();
+        if self.user_data.is_some() || !old.contains_key("user-data") {
+            let given = self.user_data.as_deref().filter(|it| !it.is_empty());
+            new.insert("user-data".into(), user_data(given)?);
+        }
+        match self.network_config.as_deref() {
+            Some("") => drop(new.remove("network-config")),
+            Some(text) => drop(new.insert("network-config".into(), network_config(text)?)),
+            None => {}
+        }
+        Ok(new)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{Value, from_value};
+    use serde_json::{Value, from_value, json};
 
     use super::*;
     use crate::cluster::vms::decision::tests::vm;
@@ -163,7 +144,7 @@ mod tests {
     #[test]
     fn other_parts_stay_and_only_a_real_change_is_a_new_instance() {
         let first = after(&Files::new(), json!({"user_data": "#!/bin/sh"}), 0);
-        assert!(first["vendor-data"].contains("ssh_deletekeys: true"));
+        assert!(!first["vendor-data"].contains("ssh_deletekeys"));
         let second = after(&first, json!({"network_config": "version: 2"}), 1);
         assert!(second["vendor-data"].contains("ssh_deletekeys: false"));
         assert_eq!(second["user-data"], "#!/bin/sh");
@@ -171,6 +152,23 @@ mod tests {
         let third = after(&second, json!({"network_config": ""}), 2);
         assert!(!third.contains_key("network-config"));
         assert_ne!(third["meta-data"], second["meta-data"]);
+    }
+
+    #[test]
+    fn only_new_user_data_starts_a_new_run() {
+        let mut files = after(&Files::new(), json!({"user_data": "#!/bin/sh"}), 0);
+        let id = vm(Power::Off).id;
+        for (starts, change, suffix) in [
+            (1, json!({"ssh_keys": [format!("ssh-ed25519 {BODY}")]}), "-0"),
+            (2, json!({"network_config": "version: 2"}), "-0.2"),
+            (3, json!({"network_config": ""}), "-0.3"),
+            (4, json!({"user_data": ""}), "-4"),
+        ] {
+            files = after(&files, change, starts);
+            let metadata: Metadata = serde_json::from_str(&files["meta-data"]).unwrap();
+            assert_eq!(metadata.instance_id, format!("{id}{suffix}"));
+            assert!(files["vendor-data"].contains(&format!("change='{starts}'")));
+        }
     }
 
     #[test]

@@ -26,7 +26,12 @@ impl Case {
         let spec = json!({"memory": 1 << 30, "disks": [{"size": 512}], "iso": "setup"});
         let order = json!({"name": "web1", "start": 1, "power": "on", "spec": spec});
         let order = serde_json::from_value(order).unwrap();
-        let processor = Processor { kvm: true, hidden: &Features::default(), address_bits: 46 };
+        let processor = Processor {
+            kvm: true,
+            hidden: &Features::default(),
+            address_bits: 46,
+            has_nested_vmx: true,
+        };
         let xml = definition(&id(), &order, &Desired::default(), processor).unwrap();
         let (live, hardware) = read(&xml).unwrap();
         Self { order, live: Live { agent: true, ..live }, hardware, recent: None }
@@ -73,7 +78,12 @@ fn cpus_cards_and_volumes_are_added_and_only_cards_and_volumes_are_removed() {
     let volume = json!([{"id": id(), "name": "data", "size": 512, "slot": 1}]);
     large.attached = serde_json::from_value(volume).unwrap();
     let changes = |from: &Order, to: &Order| {
-        let processor = Processor { kvm: true, hidden: &Features::default(), address_bits: 46 };
+        let processor = Processor {
+            kvm: true,
+            hidden: &Features::default(),
+            address_bits: 46,
+            has_nested_vmx: true,
+        };
         let (live, mut hardware) =
             read(&definition(&id(), from, &desired, processor).unwrap()).unwrap();
         // A person has added this card with virsh.
@@ -181,7 +191,12 @@ fn a_sleeping_vm_is_woken() {
 fn with_disks(count: usize) -> (Order, String) {
     let mut order = Case::new().order;
     order.spec.disks = vec![Disk::new(512); count];
-    let processor = Processor { kvm: true, hidden: &Features::default(), address_bits: 46 };
+    let processor = Processor {
+        kvm: true,
+        hidden: &Features::default(),
+        address_bits: 46,
+        has_nested_vmx: true,
+    };
     let xml = definition(&id(), &order, &Desired::default(), processor).unwrap();
     (order, xml)
 }
@@ -243,7 +258,12 @@ fn each_qemu_process_gets_its_virtual_function_once_and_can_still_move() {
     let cards = json!([{"network": "a", "sriov": "hostdev"}, {"network": "b", "sriov": "macvtap"}]);
     let mut order = Case::new().order;
     order.spec.nics = serde_json::from_value(cards).unwrap();
-    let processor = Processor { kvm: true, hidden: &Features::default(), address_bits: 46 };
+    let processor = Processor {
+        kvm: true,
+        hidden: &Features::default(),
+        address_bits: 46,
+        has_nested_vmx: true,
+    };
     let xml = definition(&id(), &order, &Desired::default(), processor).unwrap();
     let (vm, cards) = functions::cards(&xml).unwrap();
     assert!(
@@ -289,7 +309,12 @@ fn differences(from: &str, to: &str) -> Vec<Edit> {
         serde_yaml::from_str(&text).unwrap()
     };
     let desired: Desired = serde_yaml::from_str("{upstream: {link: br0, bridge: true}}").unwrap();
-    let processor = Processor { kvm: true, hidden: &Features::default(), address_bits: 46 };
+    let processor = Processor {
+        kvm: true,
+        hidden: &Features::default(),
+        address_bits: 46,
+        has_nested_vmx: true,
+    };
     let ports = [9, 10, 11].map(|it| format!("<controller index='{it}' model='pcie-root-port'/>"));
     let more = ports.concat() + "<rng><address type='pci' bus='0x0b'/></rng></devices>";
     let xml = definition(&id(), &order(from), &desired, processor).unwrap();

@@ -34,6 +34,7 @@ use crate::transfer::upload::{Upload, is_open, storage};
         ("Trilith-Upload" = Option<String>, Header, description = "`DIGEST SIZE KIND`: the body consists of extents, and the upload can continue. With `plan`, the answer is 204 with `Trilith-Offset`."),
         ("Trilith-Offset" = Option<String>, Header, description = "The position in the file at which such an upload continues."),
         ("Trilith-Source" = Option<String>, Header, description = "The `source` of the image. It is kept if all nodes know this field."),
+        ("Trilith-Raw" = Option<String>, Header, description = "`yes`: the file is a raw disk, even if its content is unknown or seems cut short."),
         ("Digest" = Option<String>, Header, description = "The SHA-256 that the file must have, as `sha-256=BASE64` (RFC 3230)."),
     ),
     request_body(content = Vec<u8>, content_type = "application/octet-stream", description = "The file."),

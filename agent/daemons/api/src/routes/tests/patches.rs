@@ -18,8 +18,15 @@ use crate::request::Patch;
 use crate::routes::vms::{change, seed};
 
 /// The fields of a VM whose change needs Ceph, images or devices, or is refused for this VM.
-const UNCHECKED: [&str; 6] =
-    ["/secure_boot", "/tpm", "/iso", "/devices", "/hardware/second_iso", "/share"];
+const UNCHECKED: [&str; 7] = [
+    "/secure_boot",
+    "/tpm",
+    "/iso",
+    "/devices",
+    "/hardware/second_iso",
+    "/hardware/more_boot_disks",
+    "/share",
+];
 
 fn read<T: serde::de::DeserializeOwned>(value: Value) -> T {
     serde_json::from_value(value).unwrap()
@@ -46,7 +53,7 @@ fn present() -> Value {
 /// Another value for each field.
 fn others() -> Value {
     let hardware = json!({
-        "revision": 1, "os": null, "clock": null, "second_iso": "tools", "no_seed": null, "boot_disk": 0,
+        "revision": 1, "os": null, "clock": null, "second_iso": "tools", "no_seed": null, "boot_disk": 0, "more_boot_disks": [1],
         "netboot": "first", "cpu_model": "EPYC", "no_nesting": null,
         "smbios": {
             "uuid": "0d0d7e3e-6b0e-4d7b-9b43-8c2e54f8a9c3", "manufacturer": "b", "product": null,

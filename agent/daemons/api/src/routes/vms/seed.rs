@@ -17,7 +17,7 @@ use crate::request::{Patch, Path, Strict};
 
 /// Change the SSH keys, the user data or the network configuration of a VM.
 ///
-/// At the next boot, cloud-init sets the VM up again, and also runs its user data again. The SSH host keys stay.
+/// cloud-init applies the change at the next boot. It runs the user data again only if that has changed. The SSH host keys stay.
 #[utoipa::path(
     patch, path = "/v1/vms/{name}/seed", tag = "vms", operation_id = "change_seed",
     params(("name" = String, Path, description = "The name of the VM.")),
@@ -42,6 +42,7 @@ pub(crate) async fn change(
     let vm = &found.value;
     // The volume changes first, so the rules for the record are checked before. A repeated request completes both.
     drop(call.api.cluster(&records).replace(&mut [request.record(vm)?])?);
+    request.check_cards(vm, &records.networks)?;
     crate::seed::change(vm, &request, call.plan).await?;
     let draft = |records: &Records| -> Result<Draft, Failure> {
         let present = records.vm(&vm.id).ok_or_else(|| Failure::missing("VM", &name))?;

@@ -74,6 +74,7 @@ pub(crate) async fn create(call: Call, Strict(request): Strict<CreateVolume>) ->
         ("name" = String, Path, description = "The name of the new volume."),
         ("Trilith-Upload" = Option<String>, Header, description = "`DIGEST SIZE KIND`: the body consists of extents, and the upload can continue. With `plan`, the answer is 204 with `Trilith-Offset`."),
         ("Trilith-Offset" = Option<String>, Header, description = "The position in the file at which such an upload continues."),
+        ("Trilith-Raw" = Option<String>, Header, description = "`yes`: the file is a raw disk, even if its content is unknown or seems cut short."),
         ("Digest" = Option<String>, Header, description = "The SHA-256 that the file must have, as `sha-256=BASE64` (RFC 3230)."),
         ("Trilith-Pool" = Option<String>, Header, description = "The pool of its data; without one, it is `machines`."),
     ),

@@ -86,7 +86,7 @@ pub(super) fn answer<T>(bytes: &[u8], read: impl FnOnce(Node<'_>) -> T) -> Resul
     let document = xml::parse(&text).ok().context(foreign)?;
     let body = xml::find(document.root_element(), "Body").context(foreign)?;
     // This fault can also replace single properties.
-    if body.descendants().any(|it| xml::attribute(it, "type") == Some("NotAuthenticated")) {
+    if xml::descendants(body).any(|it| xml::attribute(it, "type") == Some("NotAuthenticated")) {
         return Err(LoggedOut.into());
     }
     if let Some(fault) = xml::find(body, "Fault") {

@@ -8,21 +8,21 @@ use trilith_core::types::vms::hardware::{Bus, CardModel, Netboot};
 use trilith_core::types::vms::volumes::POOL;
 use trilith_core::types::vms::{Boot, Disk, Nic};
 
-use super::Fate::{Changed, Dropped, Kept};
+use super::Fate::{Changed, Dropped, Kept, Unstated};
 use super::{Origin, Plan, label};
 use crate::remote::vm::import::choices::{self, Choices, NONE};
-use crate::remote::vm::import::model::{self, Card, Drive, Form, Os, Vm, has_any};
+use crate::remote::vm::import::model::{self, Card, Drive, Form, Os, Vm};
 use crate::remote::vm::import::text::word;
+use crate::remote::vm::settings::board::LVM_WARNING;
 
 impl Plan {
     pub(super) fn devices(&mut self, vm: &Vm, choices: &Choices) {
-        let has_virtio = vm.other.iter().any(|it| has_any(&it.value, "virtio-scsi virtioscsi"));
         for drive in &vm.disks {
             if choices.file(&drive.id) == Some(NONE) {
                 let file = drive.file.as_deref().unwrap_or_default();
                 self.add(&format!("disk {}", drive.id), file, Dropped, "as requested");
             } else {
-                let bus = self.bus(vm, drive, has_virtio, choices.bus);
+                let bus = self.bus(vm, drive, choices.bus);
                 self.disk(drive, bus, choices);
             }
         }
@@ -44,21 +44,28 @@ impl Plan {
                 "a VM has at most {MOST_DEVICES} disks and as many cards: use --disk ID=none or --map ID=none"
             ));
         }
+        if !matches!(vm.os, Some(Os::Windows)) {
+            self.warn(LVM_WARNING);
+        }
         self.boot(vm);
     }
 
-    fn bus(&mut self, vm: &Vm, drive: &Drive, has_virtio: bool, given: Option<Bus>) -> Bus {
+    fn bus(&mut self, vm: &Vm, drive: &Drive, given: Option<Bus>) -> Bus {
         let same = match drive.bus {
             Some(model::Bus::Virtio) => Some(Bus::Virtio),
-            Some(model::Bus::Scsi) if has_virtio => Some(Bus::Scsi),
+            Some(model::Bus::Scsi) if drive.is_virtio => Some(Bus::Scsi),
             Some(model::Bus::Sata) => Some(Bus::Sata),
             _ => None,
         };
         let bus = given.or(same).unwrap_or(Bus::Sata);
-        let result = if same == Some(bus) { Kept } else { Changed };
+        let result = match drive.bus {
+            None => Unstated,
+            Some(_) if same == Some(bus) => Kept,
+            Some(_) => Changed,
+        };
         let old = drive.bus.map_or_default(word);
         self.add(&format!("disk {} bus", drive.id), &old, result, &word(bus));
-        if result == Changed {
+        if result != Kept {
             self.warn(match (bus, vm.os) {
                 (Bus::Sata, Some(Os::Windows)) => {
                     "Windows must load its driver for SATA (AHCI) at boot; XP and 2003 have none"
@@ -96,7 +103,10 @@ impl Plan {
         }
         let pool = choices.pool.clone().filter(|it| it != POOL);
         self.spec.disks.push(Disk { pool, bus, ..Disk::new(size.unwrap_or(0)) });
-        self.disks.push(Origin { drive: drive.clone(), given: given.map(PathBuf::from) });
+        self.disks.push(Origin {
+            drive: Drive { is_trusted: choices.accept_damage, ..drive.clone() },
+            given: given.map(PathBuf::from),
+        });
     }
 
     fn card(&mut self, card: &Card, choices: &Choices) {
@@ -125,38 +135,52 @@ impl Plan {
         let new = mac.map_or_else(|| "a new one".to_owned(), String::from);
         let old = card.address.map_or_default(String::from);
         self.compare(&format!("card {id} address"), &old, &new);
-        self.spec.nics.push(Nic { mac, model, ..Nic::new(network) });
+        if let Some(link) = card.connected.map(|is_up| if is_up { "up" } else { "down" }) {
+            self.compare(&format!("card {id} link"), link, link);
+        }
+        self.spec.nics.push(Nic {
+            mac,
+            model,
+            down: card.connected == Some(false),
+            ..Nic::new(network)
+        });
         self.cards.push(id.clone());
     }
 
-    /// A VM boots from one disk, one CD and its first card.
-    fn boot(&mut self, vm: &Vm) {
-        let drives = vm.disks.iter().chain(&vm.cds).map(|it| (it.boot, it.id.as_str()));
-        let all = drives.chain(vm.cards.iter().map(|it| (it.boot, it.id.as_str())));
-        let mut old: Vec<(u32, &str)> = all.filter_map(|(boot, id)| Some((boot?, id))).collect();
+    /// A VM boots from its disks one after the other, from one CD, and from its first card.
+    fn boot<'a>(&mut self, vm: &'a Vm) {
+        let place = |drive: &'a Drive| Some((drive.boot?, drive.id.as_str()));
+        let cards = vm.cards.iter().filter_map(|it| Some((it.boot?, it.id.as_str())));
+        let mut old: Vec<(u32, &str)> =
+            vm.disks.iter().chain(&vm.cds).filter_map(place).chain(cards.clone()).collect();
         old.sort_unstable();
-        let disks = (0..=u8::MAX).zip(&self.disks);
-        let disk = disks.min_by_key(|(_, it)| it.drive.boot.unwrap_or(u32::MAX));
-        let Some((number, Origin { drive, .. })) = disk.filter(|_| !old.is_empty()) else { return };
-        let position = drive.boot.unwrap_or(u32::MAX);
-        let mut new = vec![(position, drive.id.as_str())];
-        self.spec.hardware.boot_disk = (number > 0).then_some(number);
-        if let Some(cd) = vm.cds.iter().filter_map(|it| Some((it.boot?, it.id.as_str()))).min() {
-            if cd.0 < position {
+        let mut disks: Vec<(u8, &Drive)> =
+            (0..=u8::MAX).zip(self.disks.iter().map(|it| &it.drive)).collect();
+        disks.sort_by_key(|it| it.1.boot.ok_or(()));
+        disks.truncate(disks.iter().filter(|it| it.1.boot.is_some()).count().max(1));
+        let Some(position) = disks.first().map(|it| it.1.boot.unwrap_or(u32::MAX)) else { return };
+        let numbers: Vec<u8> = disks.iter().map(|it| it.0).collect();
+        let mut new: Vec<&str> = disks.iter().map(|it| it.1.id.as_str()).collect();
+        if numbers != [0] {
+            self.spec.hardware.boot_from(&numbers);
+        }
+        match vm.cds.iter().filter_map(place).min() {
+            Some((cd, id)) if cd < position => {
                 self.spec.boot = vec![Boot::Cd, Boot::Disk];
+                new.insert(0, id);
             }
-            new.push(cd);
-            new.sort_unstable();
+            cd => new.extend(cd.map(|it| it.1)),
         }
-        let first = vm.cards.iter().find(|it| Some(&it.id) == self.cards.first());
-        if let Some(card) = first.and_then(|it| Some((it.boot?, it.id.as_str()))) {
+        if let Some((card, id)) =
+            cards.clone().find(|it| self.cards.first().is_some_and(|first| first == it.1))
+        {
             let (when, at) =
-                if card.0 < position { (Netboot::First, 0) } else { (Netboot::Last, new.len()) };
+                if card < position { (Netboot::First, 0) } else { (Netboot::Last, new.len()) };
             self.spec.hardware.netboot = Some(when);
-            new.insert(at, card);
+            new.insert(at, id);
         }
-        let [old, new] =
-            [old, new].map(|all| all.iter().map(|it| it.1).collect::<Vec<_>>().join(", "));
-        self.compare("boot order", &old, &new);
+        let old: Vec<&str> = old.iter().map(|it| it.1).collect();
+        let new = new.join(", ");
+        self.compare("boot order", &old.join(", "), &new);
     }
 }

@@ -8,19 +8,33 @@ use super::Plan;
 use crate::remote::vm::import::model::{STATE, Setting, Vm, has_any, is_on};
 
 /// Parts of the names and values of dropped settings that the guest can depend on, with a warning for each kind.
-const MISSED: [(&str, &str); 5] = [
+const MISSED: [(&str, &str); 7] = [
     (
         "hostpci hostdev pcipassthru pcipassthrough vgpu =host=",
         "devices of its host are dropped: name them in `vm_devices` of the cluster file",
     ),
     ("vmstate= lock=suspended", "it is suspended, and its memory is lost: shut it down first"),
     (
-        "cloudinit productsection= guestinfo.userdata",
+        "cloudinit productsection.property guestinfo.userdata",
         "it gets no OVF properties and no settings for cloud-init: it must have a login already",
     ),
-    ("firewall=1 filterref=", "the rules of its firewall are dropped: use security groups"),
+    ("firewall=1 filterref", "the rules of its firewall are dropped: use security groups"),
     (".trunk", "a card with several VLANs needs `trilith vm set --unfiltered`"),
+    (
+        "hvm_boot_",
+        "Xen's disks have other names here: a guest must mount by UUID or label, not /dev/xvda",
+    ),
+    (
+        "pv_bootloader= pv_kernel= os.kernel=",
+        "its host has loaded its kernel: it needs a boot loader on its disk",
+    ),
 ];
+
+/// The settings by which VMware gives a VM nesting.
+pub(super) const NESTING: [&str; 2] = ["vhv.enable", "nestedHVEnabled"];
+
+/// The advice for notes. They are not taken over, because they often contain passwords.
+const NOTES: &str = "`trilith vm set --notes` adds notes, which every role can read";
 
 impl Plan {
     pub(super) fn rest(&mut self, vm: &Vm) {
@@ -31,7 +45,10 @@ impl Plan {
             let (result, note) = self.apply(name, value, is_encoded).unwrap_or((Dropped, ""));
             self.add(name, value, result, note);
             let both = format!("{name}={value}");
-            if let Some((_, warning)) = MISSED.iter().find(|it| has_any(&both, it.0)) {
+            // Notes and the settings of snapshots have no effect on the guest.
+            let has_effect = !value.is_empty() && note != NOTES && !name.starts_with('[');
+            if let Some((_, warning)) = MISSED.iter().find(|it| has_effect && has_any(&both, it.0))
+            {
                 self.warn(warning);
             }
         }
@@ -41,12 +58,18 @@ impl Plan {
     fn apply(&mut self, name: &str, value: &str, is_encoded: bool) -> Option<(Fate, &'static str)> {
         match name.rsplit_once('.').unwrap_or(("", name)) {
             ("", "protection") => self.spec.protect = is_on(value),
-            ("", "localtime" | "deployment option") | ("smbios1", "base64") => {}
-            ("", "scsihw" | "agent") | ("domain", "clock") => {
-                return Some((Changed, "as for every VM"));
-            }
+            ("", "localtime") | ("smbios1", "base64") => {}
+            ("domain.clock", "offset") if matches!(value, "utc" | "localtime") => {}
+            _ if NESTING.contains(&name) && is_on(value) => {}
+            ("", "deployment option") => return Some((Changed, "only this default option")),
+            ("", "scsihw" | "agent") => return Some((Changed, "as for every VM")),
+            ("", "notes" | "annotation" | "description" | "Comment")
+            | ("domain", "description" | "title")
+            | ("AnnotationSection", "Annotation") => return Some((Dropped, NOTES)),
             ("", "vmgenid") | ("vm" | "domain", "genid") => return Some((Changed, "a new one")),
-            ("" | "domain", "cpu") => return Some((Changed, "the features that all nodes have")),
+            ("", "cpu") | ("domain.cpu", "mode") => {
+                return Some((Changed, "the features that all nodes have"));
+            }
             ("smbios1", key) => {
                 let bytes =
                     if is_encoded { BASE64_STANDARD.decode(value).ok()? } else { value.into() };
@@ -58,11 +81,6 @@ impl Plan {
             (id, "serial") if is_plain(value, 20, |it| "_.+- ".contains(it)) => {
                 let index = self.disks.iter().position(|it| it.drive.id == id)?;
                 self.spec.disks[index].serial = Some(value.to_owned());
-            }
-            (id, key @ ("link_down" | "startconnected" | "link")) => {
-                let index = self.cards.iter().position(|it| it == id)?;
-                let is_set = is_on(value) || value == "state=up";
-                self.spec.nics[index].down = is_set == (key == "link_down");
             }
             _ => return None,
         }

@@ -70,7 +70,7 @@ fn the_content_of_a_raw_disk_names_no_other_file() {
     let drive = Drive { file: Some("/images/own".into()), form: Form::Raw, ..Drive::default() };
     let open = |name: &str| {
         let path = root.path().join(name);
-        fs::write(&path, written).unwrap();
+        fs::write(&path, format!("{written:512}")).unwrap();
         folder::given(&path, &drive, &scratch, Progress::start()).map(|it| it.part.path)
     };
     assert!(open("own").unwrap().ends_with("own"));
@@ -174,5 +174,23 @@ fn mutated_extents_and_manifests_never_panic() {
         let mut line = "SHA1(a (2).vmdk)= 00".to_owned();
         line.insert(random.usize(..line.len()), ['(', ')', '=', '€'][random.usize(..4)]);
         assert!(folder::entry(&line).is_none_or(|it| line.contains(it.1)));
+    }
+}
+
+#[test]
+fn a_short_or_unknown_raw_disk_needs_the_consent_of_the_operator() {
+    let (file, scratch) = (tempfile::NamedTempFile::new().unwrap(), Scratch::new().unwrap());
+    for (content, size, is_trusted, is_taken) in [
+        (sector(), Some(1024), false, false),
+        (sector(), Some(1024), true, true),
+        (vec![1; 512], None, false, false),
+        (vec![1; 512], None, true, true),
+        (vec![1; 512], Some(512), false, true),
+    ] {
+        fs::write(&file, content).unwrap();
+        let drive = Drive { size, is_trusted, ..Drive::default() };
+        let found = folder::given(file.path(), &drive, &scratch, Progress::start());
+        let refusal = found.err().map(|error| format!("{error:#}").contains("--accept-damage"));
+        assert_eq!(refusal, (!is_taken).then_some(true), "{drive:?}");
     }
 }

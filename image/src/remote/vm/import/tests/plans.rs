@@ -14,14 +14,14 @@ pub(super) fn shown(vms: &[Vm]) -> String {
     plans.iter().map(text::plan).collect::<String>() + &text::json(&plans).unwrap()
 }
 
-fn planned(source: &[u8], choices: &Choices) -> Value {
+pub(super) fn planned(source: &[u8], choices: &Choices) -> Value {
     match Plan::all(&read(source).unwrap(), choices) {
         Ok(plans) => json!(plans[0]),
         Err(error) => json!(error.to_string()),
     }
 }
 
-fn check(plan: &Value, expected: &Value) {
+pub(super) fn check(plan: &Value, expected: &Value) {
     for (path, value) in expected.as_object().unwrap() {
         let found = plan.pointer(&format!("/spec/{path}")).unwrap_or(&Value::Null);
         assert_eq!(found, value, "{path}: {plan}");
@@ -33,7 +33,7 @@ fn every_format_keeps_the_identity_and_the_boot_order() {
     let expected = json!({
         "disks/1/bus": "sata", "nics/0/model": "e1000e", "nics/0/mac": "00:50:56:00:00:0a",
         "boot": ["cd", "disk"], "hardware/boot_disk": 1, "hardware/no_seed": true, "tpm": true,
-        "hardware/os": "windows", "hardware/smbios/uuid": "00112233-4455-6677-8899-aabbccddeeff",
+        "shutdown_timeout": 1200, "hardware/no_nesting": true, "hardware/os": "windows", "hardware/smbios/uuid": "00112233-4455-6677-8899-aabbccddeeff",
     });
     for source in [VMX, PROXMOX, LIBVIRT, OVF] {
         let plan = planned(source.as_bytes(), &Choices::default());
@@ -85,4 +85,54 @@ fn only_a_disk_without_a_reference_is_empty() {
         let plan = planned(OVF.replace("fileRef='f2'", reference).as_bytes(), &Choices::default());
         assert_eq!(plan["needs"].as_array().unwrap().len(), needs, "{reference}");
     }
+}
+
+/// The result and the note of the first line for a setting.
+pub(super) fn line(plan: &Value, setting: &str) -> String {
+    let found = plan["settings"].as_array().unwrap().iter().find(|it| it["setting"] == setting);
+    let found = found.unwrap_or_else(|| panic!("no {setting} in {plan}"));
+    format!("{} {}", found["result"].as_str().unwrap(), found["note"].as_str().unwrap())
+}
+
+#[test]
+fn a_default_is_never_kept() {
+    let ovf = "<Envelope><VirtualSystem><VirtualHardwareSection><Item><ResourceType>4</ResourceType>\
+        <VirtualQuantity>1</VirtualQuantity></Item></VirtualHardwareSection></VirtualSystem></Envelope>";
+    for source in [
+        "memsize = 1\nfirmware = \"coreboot\"",
+        "memory: 1",
+        "<domain><memory>1</memory></domain>",
+        ovf,
+    ] {
+        let plan = planned(source.as_bytes(), &Choices::default());
+        let mut kept =
+            plan["settings"].as_array().unwrap().iter().filter(|it| it["result"] == "kept");
+        assert!(kept.all(|it| it["setting"] == "memory"), "{plan}");
+        assert_eq!(line(&plan, "firmware"), "unstated bios");
+        assert_eq!(plan.to_string().contains("coreboot"), source.contains("coreboot"));
+    }
+}
+
+#[test]
+fn all_boot_disks_are_kept_and_notes_are_named() {
+    let source = b"#Call Kim%3A 12\nscsi0: a\nscsi1: b\nscsi2: c\nboot: order=scsi2;scsi0;usb1";
+    let plan = planned(source, &Choices::default());
+    check(&plan, &json!({"hardware/boot_disk": 2, "hardware/more_boot_disks": [0]}));
+    assert_eq!(line(&plan, "boot order"), "kept scsi2, scsi0");
+    assert!(
+        line(&plan, "boot device").starts_with("dropped")
+            && line(&plan, "notes").starts_with("dropped")
+    );
+    assert!(
+        plan.to_string().contains("Call Kim: 12") && plan["warnings"].to_string().contains("LVM")
+    );
+}
+
+#[test]
+fn names_lose_their_accents_and_escapes() {
+    let source = b".encoding = \"windows-1252\"\nmemsize = 1\ndisplayName = \"Caf\xe9 %2f S|FCd\"
+ethernet0.present = 1\nethernet0.networkName = \"10.0.0.0%2f8\"";
+    let plan = planned(source, &Choices::default());
+    assert_eq!(plan["name"], "cafe-sud");
+    check(&plan, &json!({"nics/0/network": "10-0-0-0-8"}));
 }

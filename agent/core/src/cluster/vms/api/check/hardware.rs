@@ -1,6 +1,8 @@
 //! Checks the choices of hardware. Names and serial numbers have no characters with a meaning in XML or in the options of
 //! QEMU. The values of SMBIOS may have them, and the definition escapes them.
 
+use std::collections::BTreeSet;
+
 use super::MOST_DEVICES;
 use crate::cluster::vms::api::Fault;
 use crate::types::architecture::Architecture;
@@ -44,6 +46,7 @@ pub fn is_zone_name(text: &str) -> bool {
 fn board(spec: &Spec, is_arm: bool) -> Vec<Fault> {
     let it = &spec.hardware;
     let lacks = |disk: u8| spec.numbered_disks().all(|(number, _)| number != usize::from(disk));
+    let boot_disks = spec.boot_disks();
     let rules = [
         (it.revision > NEWEST_REVISION, "revision", "the revisions are 1 and 2"),
         (
@@ -52,6 +55,16 @@ fn board(spec: &Spec, is_arm: bool) -> Vec<Fault> {
             "a time zone has a name such as Europe/Berlin",
         ),
         (it.boot_disk.is_some_and(lacks), "boot_disk", "the VM has no such disk to boot from"),
+        (
+            it.more_boot_disks.iter().copied().any(lacks),
+            "more_boot_disks",
+            "the VM has no such disk to boot from",
+        ),
+        (
+            boot_disks.iter().collect::<BTreeSet<_>>().len() < boot_disks.len(),
+            "more_boot_disks",
+            "a disk is twice in the boot order",
+        ),
         (
             it.netboot.is_some() && spec.nics.is_empty(),
             "netboot",
@@ -161,6 +174,7 @@ pub(super) fn differences(old: &Spec, new: &Spec) -> Vec<(bool, &'static str)> {
         (!has_drive && now.second_iso.is_some(), "a second CD drive"),
         (was.no_seed != now.no_seed, "or lose the disk for cloud-init"),
         ((was.boot_disk, was.netboot) != (now.boot_disk, now.netboot), "another boot order"),
+        (was.more_boot_disks != now.more_boot_disks, "another boot order"),
         (was.smbios != now.smbios, "other values of SMBIOS"),
         (was.cpu_model != now.cpu_model || was.no_nesting != now.no_nesting, "another CPU"),
     ]
@@ -184,6 +198,8 @@ mod tests {
             ("hardware: {cpu_model: 'qemu64,+vmx'}", "hardware/cpu_model"),
             ("hardware: {netboot: first}", "hardware/netboot"),
             ("hardware: {boot_disk: 0}, disks: [{size: 1, number: 1}]", "hardware/boot_disk"),
+            ("hardware: {more_boot_disks: [1]}, disks: [{size: 1}]", "hardware/more_boot_disks"),
+            ("hardware: {more_boot_disks: [0]}, disks: [{size: 1}]", "hardware/more_boot_disks"),
             ("hardware: {smbios: {uuid: x, serial: 'A & B, <C>'}}", "hardware/smbios/uuid"),
             (r#"hardware: {smbios: {sku: "a\nb"}}"#, "hardware/smbios/sku"),
             ("disks: [{size: 1, serial: 'a,b'}]", "disks/0/serial"),

@@ -121,3 +121,16 @@ fn snapshot_must_be_new_to_be_taken_and_exist_otherwise() {
         assert_eq!(found.map(|it| it.to_string()).as_deref(), refusal);
     }
 }
+
+#[test]
+fn the_order_of_starts_follows_a_renamed_vm() {
+    let mut world = with(&off());
+    let id = "00000000-0000-4000-8000-000000000007".to_owned().try_into().unwrap();
+    let mut other = Vm { id, name: "app".to_owned().try_into().unwrap(), ..off() };
+    other.spec.startup.after = from_value(json!(["web01", "db"])).unwrap();
+    world.commit(&written(&world, other.clone().into()));
+    let change = from_value(json!({"name": "front"})).unwrap();
+    world.commit(&written(&world, edit::changed(world.cluster(), &off(), &change).unwrap()));
+    let after = &world.records.vm(&other.id).unwrap().value.spec.startup.after;
+    assert_eq!(json!(after), json!(["db", "front"]));
+}
