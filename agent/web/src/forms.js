@@ -24,23 +24,12 @@ const [SIZES, TIMES] = [
   { d: 86_400, h: 3600, m: 60, s: 1 },
 ];
 
-/** @param {Record<string, number>} units @param {string} rule */
-const parser = (units, rule) => (/** @type {string} */ text) => {
-  const [, amount, unit] = text.match(/^(\d+) ?(\w+)$/) ?? [];
-  if (!Object.hasOwn(units, unit)) throw new Error(`"${text}" is not ${rule}`);
-  return +amount * units[unit];
-};
-
 /** @param {Record<string, number>} units */
 const printer = (units) => (/** @type {number} */ value) =>
   Object.entries(units).flatMap(([unit, factor]) => (value % factor ? [] : [value / factor + unit]))[0];
 
-/** Parses a size such as 20GiB. */
-export const bytes = parser(SIZES, "a size: write one such as 512MiB or 20GiB");
 /** A size as `bytes` reads it. */
 export const exact = printer(SIZES);
-/** Parses a period such as 10m. */
-export const seconds = parser(TIMES, "a period: write one such as 90s, 10m, 8h or 1d");
 /** A period as `seconds` reads it. */
 export const period = printer(TIMES);
 

@@ -1,7 +1,8 @@
 // Forms that change the description of a VM. One list of settings gives the fields, the command, the request and the facts.
 import { change } from "./api.js";
 import { size } from "./format.js";
-import { bytes, exact, options } from "./forms.js";
+import { exact, options } from "./forms.js";
+import { rate } from "./units.js";
 
 /** An option whose value may be empty. @param {string} name @param {string} value @returns {Options} */
 export const option = (name, value) => (value ? { [name]: value } : { [`${name}=`]: true });
@@ -33,11 +34,11 @@ export const amount = (owner, key, field, usual = 0) => ({
 });
 
 /** A number of bytes. @template T @param {T} owner @param {keyof T} key @param {Field} field @returns {Setting} */
-export const sized = (owner, key, field) => ({
+export const sized = (owner, key, field, parse = rate) => ({
   value: owner[key] ? exact(Number(owner[key])) : "",
   shown: owner[key] ? size(Number(owner[key])) : "",
   options: (it) => ({ [field.name]: it || "0" }),
-  set: (it) => put(owner, key, it && it !== "0" ? bytes(it) : undefined),
+  set: (it) => put(owner, key, (it && parse(it)) || undefined),
   ...field,
 });
 

@@ -22,7 +22,7 @@ declare global {
   type Params = Record<string, string | number | null | undefined>;
   /** The last answer to a repeated request, and the error of the last try. */
   type Answer<T> = { data?: T; error?: string };
-  type Change = { method: string; url: string; body?: unknown; version?: string };
+  type Change = { method: string; url: string; body?: unknown; version?: string; raw?: boolean };
   /** A column of a table: its title, the content of a cell, and the value to sort by. */
   type Column<T> = [string, (row: T) => unknown, ((row: T) => string | number)?];
   /** The entries of a form. A checkbox is "on" or empty. */

@@ -1,6 +1,7 @@
 // Actions that create VMs, from an image or from another VM.
 import { change } from "../api.js";
-import { NAME, bytes, lines, localZone, options, parseLabels, words } from "../forms.js";
+import { NAME, lines, localZone, options, parseLabels, words } from "../forms.js";
+import { bytes, diskBytes } from "../units.js";
 import { live } from "../state.js";
 import { table } from "../ui.js";
 import { moment } from "./copies.js";
@@ -8,20 +9,32 @@ import { moment } from "./copies.js";
 /** The most VMs of one request. */
 const MOST = 200;
 
-/** Expands names such as web{01..20}, like the command line. @param {string} text */
-const expand = (text) =>
-  words(text).flatMap((word) => {
-    const [, before, first, last, after] = word.match(/^(.*){(\d+)\.\.(\d+)}(.*)$/) ?? [];
-    if (!first) return [word];
-    const [length, width] = [+last - +first + 1, /^0\d/.test(first) ? Math.max(first.length, last.length) : 0];
-    if (length < 1 || length > MOST) throw new Error(`${word} must stand for 1 to ${MOST} names`);
-    return Array.from({ length }, (_, index) => before + String(+first + index).padStart(width, "0") + after);
-  });
+/** The parts that the text between braces stands for. @param {string} inside */
+function parts(inside) {
+  const [, first, last] = inside.match(/^(\d+)\.\.(\d+)$/) ?? [];
+  if (!first) return inside.split(",");
+  const width = /^0\d/.test(first) || /^0\d/.test(last) ? Math.max(first.length, last.length) : 0;
+  const length = Math.min(Math.abs(+last - +first), MOST) + 1;
+  return Array.from({ length }, (_, index) => String(Math.min(+first, +last) + index).padStart(width, "0"));
+}
+
+/** @param {string} word @returns {string[]} */
+function alternatives(word) {
+  const [, before, inside, after] = word.match(/^(.*?){(.*?)}(.*)$/) ?? [];
+  if (inside === undefined) return [word];
+  const ends = alternatives(after);
+  const names = parts(inside).flatMap((part) => ends.map((end) => before + part + end));
+  if (names.length > MOST) throw new Error(`${word} must stand for 1 to ${MOST} names`);
+  return names;
+}
+
+/** Expands names such as web{01..20} and web{a,b}, like the command line. @param {string} text */
+const expand = (text) => (text.match(/(?:{[^}]*}|[^\s,])+/g) ?? []).flatMap(alternatives);
 
 /** The request for new VMs, with the defaults of `trilith vm create`. @param {Values} it @returns {Api["CreateVms"]} */
 function request(it) {
   const names = expand(it.name);
-  const size = it.disk ? bytes(it.disk) : it.iso ? bytes("32GiB") : (live.images.get(it.image)?.size ?? 0);
+  const size = it.disk ? diskBytes(it.disk) : it.iso ? bytes("32GiB") : (live.images.get(it.image)?.size ?? 0);
   const [isWindows, second_iso] = [it.os === "windows", it.drivers || undefined];
   const isSecure = (isWindows && !it.firmware) || undefined;
   return {
@@ -37,8 +50,9 @@ function request(it) {
       nics: it.network === "none" ? [] : [{ network: it.network, model: isWindows ? "e1000e" : undefined }],
       secure_boot: isSecure,
       tpm: isSecure,
+      shutdown_timeout: isWindows ? 1200 : undefined,
       hardware: isWindows
-        ? { os: "windows", clock: localZone(), no_seed: !it.keys && !it.data, second_iso }
+        ? { os: "windows", clock: localZone(), no_seed: !it.keys && !it.data, no_nesting: true, second_iso }
         : second_iso
           ? { second_iso }
           : undefined,

@@ -1,7 +1,8 @@
 // Actions on the disks and the network cards of a VM. Their numbers count from 1, as in commands.
 import { change } from "../api.js";
 import { POOL } from "../format.js";
-import { NAME, PERIODS, bytes, words } from "../forms.js";
+import { NAME, PERIODS, words } from "../forms.js";
+import { diskBytes } from "../units.js";
 import { editor, replace, sized, text, toggle } from "../settings.js";
 import { watch } from "../state.js";
 
@@ -32,10 +33,14 @@ const diskSettings = (disk) => [
 /** @param {Vm} vm @param {NumberedDisk} disk */
 export function editDisk(vm, { at, number }) {
   const size = { name: "disk-size", label: "Size", required: true };
-  return editor(vm, ({ disks }) => numbered(number, [sized(disks[at], "size", size), ...diskSettings(disks[at])]), {
-    object: `disk ${number}`,
-    text: "A disk can grow, but not shrink. For the other changes, the VM must be off.",
-  });
+  return editor(
+    vm,
+    ({ disks }) => numbered(number, [sized(disks[at], "size", size, diskBytes), ...diskSettings(disks[at])]),
+    {
+      object: `disk ${number}`,
+      text: "A disk can grow, but not shrink. For the other changes, the VM must be off.",
+    },
+  );
 }
 
 /** @param {Draft} spec @returns {Setting[]} */
@@ -53,7 +58,7 @@ function newDisk({ disks }) {
       required: true,
       always: true,
       options,
-      set: (it) => (disk.size = bytes(it)),
+      set: (it) => (disk.size = diskBytes(it)),
     },
     text(disk, "pool", { name: "pool", label: "Pool", choices: pools(), options }, POOL),
     ...diskSettings(disk),
@@ -179,8 +184,7 @@ export const editPort = (vm, number) =>
     vm,
     ({ nics }) => portSettings(nics[number - 1]),
     { verb: "Edit port", object: `of card ${number}`, text: "For other addresses, the VM must be off." },
-    // This command counts from 0.
-    ["network", "port", "set", vm.name, "--card", `${number - 1}`],
+    ["network", "port", "set", vm.name, "--card", `${number}`],
   );
 
 /** @param {Draft} spec @returns {Setting[]} */

@@ -1,7 +1,8 @@
 // The settings of a VM, apart from its disks and cards. Each has the effect of its option in `trilith vm set`.
 import { change } from "../api.js";
 import { pairs } from "../format.js";
-import { lines, localZone, options, parseLabels, period, seconds, words } from "../forms.js";
+import { lines, localZone, options, parseLabels, period, words } from "../forms.js";
+import { bytes, seconds } from "../units.js";
 import { amount, editor, option, sized, text, toggle } from "../settings.js";
 import { live } from "../state.js";
 
@@ -12,7 +13,7 @@ const removed = (labels, now) =>
 /** @param {Draft} spec @returns {Setting[]} */
 const general = (spec) => [
   amount(spec, "cpus", { name: "cpus", label: "CPUs", required: true }),
-  sized(spec, "memory", { name: "memory", label: "Memory", required: true }),
+  sized(spec, "memory", { name: "memory", label: "Memory", required: true }, bytes),
   {
     name: "labels",
     label: "Labels",
@@ -30,10 +31,9 @@ export const edit = (vm) => editor(vm, general, { object: vm.name });
 
 /** @param {Draft} spec @returns {Setting} */
 function bootOrder(spec) {
-  const { netboot, boot_disk } = spec.hardware;
-  const drives = (spec.boot ?? ["disk", "cd"]).map((it) =>
-    it === "disk" && boot_disk != null ? `disk${boot_disk + 1}` : it,
-  );
+  const { netboot, boot_disk, more_boot_disks = [] } = spec.hardware;
+  const disks = [boot_disk, ...more_boot_disks].map((it) => `disk${it == null ? "" : it + 1}`);
+  const drives = (spec.boot ?? ["disk", "cd"]).flatMap((it) => (it === "disk" ? disks : [it]));
   return {
     name: "boot",
     label: "Boot order",
@@ -41,17 +41,20 @@ function bootOrder(spec) {
     value: [netboot === "first" && "network", ...drives, netboot === "last" && "network"].filter(Boolean).join(","),
     options: (it) => ({ boot: words(it).join(",") }),
     set(value) {
-      const order = words(value);
+      const order = words(value.toLowerCase());
       const netboot = order[0] === "network" ? "first" : order.at(-1) === "network" ? "last" : undefined;
       if (netboot) order.splice(netboot === "first" ? 0 : -1, 1);
       if (!order.every((it) => /^(cd|disk([1-9]\d*)?)$/.test(it)))
         throw new Error(
-          `"${value}" is not a boot order: write disk or one such as disk2, cd, and first or last network`,
+          `"${value}" is not a boot order: write disk or several such as disk2,disk1, cd, and first or last network`,
         );
-      const number = value.match(/\d+/)?.[0];
-      spec.boot = order.map((it) => (it === "cd" ? "cd" : "disk"));
+      const numbers = order.filter((it) => it !== "cd").map((it) => (it === "disk" ? undefined : +it.slice(4) - 1));
+      const more = numbers.slice(1).map((it) => it ?? spec.disks[0]?.number ?? 0);
+      const kinds = order.map((it) => (it === "cd" ? "cd" : "disk"));
+      spec.boot = kinds.filter((it, at) => it === "cd" || kinds[at - 1] !== "disk");
       spec.hardware.netboot = netboot;
-      spec.hardware.boot_disk = number ? +number - 1 : undefined;
+      spec.hardware.boot_disk = numbers[0];
+      spec.hardware.more_boot_disks = more.length ? more : undefined;
     },
   };
 }

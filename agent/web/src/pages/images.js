@@ -12,9 +12,10 @@ const add = {
   fields: [
     { ...NAME, hint: "debian-13" },
     { name: "file", label: "File", type: "file", required: true },
+    { name: "raw", label: "Take it as a raw disk, even if it seems damaged (--raw)", type: "checkbox" },
   ],
-  command: ({ name, file }) => ["image", "add", name || "NAME", file || "FILE"],
-  changes: ({ name }, file) => [change("put", "/v1/images/{name}", { name }, file)],
+  command: ({ name, file, raw }) => ["image", "add", name || "NAME", file || "FILE", ...(raw ? ["--raw"] : [])],
+  changes: ({ name, raw }, file) => [{ ...change("put", "/v1/images/{name}", { name }, file), raw: !!raw }],
   // A browser hides a refusal that arrives during an upload.
   plan: () => "The name is free.",
 };

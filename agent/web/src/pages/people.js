@@ -1,7 +1,8 @@
 // The people with a password, the present sign-ins, and the tokens.
 import { change, send } from "../api.js";
 import { CODE, NEW_PASSWORD, PASSWORD, USER, newPassword } from "../credentials.js";
-import { NAME, filterBox, filtered, options, seconds } from "../forms.js";
+import { NAME, filterBox, filtered, options } from "../forms.js";
+import { seconds } from "../units.js";
 import { state, watch } from "../state.js";
 import { badge, button, card, command, heading, html, nothing, shown, table, when } from "../ui.js";
 

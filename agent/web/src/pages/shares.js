@@ -1,7 +1,8 @@
 // Storage for other hosts, by iSCSI and NFS.
 import { address, change } from "../api.js";
 import { size } from "../format.js";
-import { NAME, PERIODS, bytes, exact, options, words } from "../forms.js";
+import { NAME, PERIODS, exact, options, words } from "../forms.js";
+import { bytes, diskBytes } from "../units.js";
 import { watch } from "../state.js";
 import { badge, button, card, heading, html, link, note, shown, table } from "../ui.js";
 
@@ -50,7 +51,7 @@ const create = {
       {
         name: it.name,
         kind: it.kind === "nfs" ? "nfs" : "iscsi",
-        size: bytes(it.size),
+        size: diskBytes(it.size),
         address: it.address,
         clients: words(it.clients),
         pool: it.pool || undefined,
@@ -80,7 +81,7 @@ const resize = ({ name, size }) => ({
   object: name,
   fields: [{ name: "size", label: "Size", value: exact(size), required: true }],
   command: ({ size }) => ["share", "resize", name, size],
-  changes: ({ size }) => [change("patch", "/v1/shares/{name}", { name }, { size: bytes(size) })],
+  changes: ({ size }) => [change("patch", "/v1/shares/{name}", { name }, { size: diskBytes(size) })],
 });
 
 /** @param {Api["ShareView"]} share @returns {Action} */

@@ -1,7 +1,8 @@
 // The volumes that are no part of a VM.
 import { change } from "../api.js";
 import { compare, count, size } from "../format.js";
-import { NAME, PERIODS, bytes, exact, filterBox, filtered, options } from "../forms.js";
+import { NAME, PERIODS, exact, filterBox, filtered, options } from "../forms.js";
+import { diskBytes } from "../units.js";
 import { live } from "../state.js";
 import { badge, button, card, heading, link, loaded, note, table, when } from "../ui.js";
 
@@ -15,7 +16,7 @@ const create = {
   ],
   command: ({ name, size, pool }) => ["volume", "create", name || "NAME", ...options({ size, pool })],
   changes: ({ name, size, pool }) => [
-    change("post", "/v1/volumes", {}, { name, size: bytes(size), pool: pool || undefined }),
+    change("post", "/v1/volumes", {}, { name, size: diskBytes(size), pool: pool || undefined }),
   ],
 };
 
@@ -44,7 +45,7 @@ const resize = ({ name, size }) => ({
   object: name,
   fields: [{ name: "size", label: "Size", value: exact(size), required: true }],
   command: ({ size }) => ["volume", "resize", name, size],
-  changes: ({ size }) => [change("patch", "/v1/volumes/{name}", { name }, { size: bytes(size) })],
+  changes: ({ size }) => [change("patch", "/v1/volumes/{name}", { name }, { size: diskBytes(size) })],
 });
 
 /** @param {string} name @param {boolean} purge @returns {Action} */
