@@ -30,7 +30,7 @@ const OLD_BASE: u64 = 7 * DAY;
 pub struct Leftover {
     /// Its name in Ceph: that of a volume, the beginning of the names of several, or `VOLUME@SNAPSHOT`.
     pub name: String,
-    /// What it is, for people.
+    /// Its content, for people.
     pub description: String,
     /// Its size in bytes.
     pub used: u64,
