@@ -238,6 +238,16 @@ pub(crate) fn storage(error: &ProgramError) -> Failure {
     }
 }
 
+/// The answer to an upload that cannot continue. Without room, its part must go, which the status 507 would keep.
+pub(crate) fn unresumable(failure: Failure) -> Failure {
+    match failure {
+        Failure::Refused { status: StatusCode::INSUFFICIENT_STORAGE, detail, .. } => {
+            Failure::conflict(detail)
+        }
+        other => other,
+    }
+}
+
 fn no_room(reason: impl Into<String>) -> Failure {
     Failure::new(StatusCode::INSUFFICIENT_STORAGE, reason)
 }
