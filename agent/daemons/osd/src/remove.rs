@@ -141,7 +141,7 @@ impl Remover {
         last_seen.elapsed()
     }
 
-    /// Erases a disk that gets encrypted OSDs, whose own erasure will destroy only their keys. Returns the progress.
+    /// Erases a disk that gets encrypted OSDs, so that no unencrypted data stays below them. Returns the progress.
     fn erase_for_encryption(&mut self, removal: &Removal, map: &[Known]) -> Result<Option<String>> {
         let Record { disk, uuids, .. } = &removal.record;
         let Some(device) = present(disk).filter(|_| removal.reuse && removal.encrypts) else {
@@ -188,11 +188,13 @@ impl Remover {
             Err(Hindrance::Wait(progress)) => return Ok(Some(progress)),
         };
         eprintln!("{id}: the erasure has ended: {erasure:?}");
-        if let Some(Device { name, .. }) = present(&removal.record.disk) {
+        let erased = present(&removal.record.disk).filter(|_| erasure == Erasure::Done);
+        store(&file, &Removal { erasure: Some(erasure), ..removal })?;
+        if let Some(Device { name, .. }) = erased {
             // Many bays have no light.
             drop(exec::tell("/usr/lib/trilith/disk-light", &[], &format!("locate {name}\n")));
         }
-        store(&file, &Removal { erasure: Some(erasure), ..removal }).map(|()| None)
+        Ok(None)
     }
 }
 
@@ -254,10 +256,11 @@ fn finish(removal: &Removal, file: &Path, map: &[Known]) -> Result<()> {
         Some(disk) if *reuse => return partitions::erase(&disk, map).and_then(|()| delete(file)),
         // The disk works in another node, and may return.
         None if purged.len() < record.uuids.len() => return delete(file),
-        None => Erasure::Failed("it was missing".into()),
-        Some(_) => Erasure::Pending,
+        None => Some(Erasure::Failed("it was missing".into())),
+        // Only the confirmed plan permits an erasure.
+        Some(_) => removal.erasure.clone(),
     };
     File::create(file.with_extension(TRIGGER))?;
-    store(file, &Removal { erasure: Some(erasure), ..removal.clone() })?;
+    store(file, &Removal { erasure, ..removal.clone() })?;
     Ok(fs::rename(file, file.with_file_name(Stage::Removed.file(id)))?)
 }

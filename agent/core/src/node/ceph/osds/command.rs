@@ -185,7 +185,8 @@ pub(super) fn removal(observed: &Observed, record: Record, how: &Removal) -> Rem
     // A removed disk has no request.
     let encrypted = || observed.removals.get(&record.disk.id).is_some_and(|(_, it)| it.encrypts);
     let encrypts = request.map_or_else(encrypted, |it| it.encrypted);
-    let erasure = name.is_none().then(|| Erasure::Failed("it was missing".into()));
+    let erasure =
+        Some(name.map_or_else(|| Erasure::Failed("it was missing".into()), |_| Erasure::Pending));
     Removal {
         record,
         marks,

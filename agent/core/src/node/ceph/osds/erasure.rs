@@ -26,8 +26,6 @@ pub const PATIENCE: Duration = Duration::from_mins(10);
 /// The bytes at both ends of a device that are erased last. They have its label or its partition table, which an interrupted
 /// erasure needs again.
 const EDGE: u64 = 1 << 20;
-/// The length of a LUKS2 header with all its key slots.
-const LUKS_HEADER: u64 = 16 << 20;
 
 /// The state of the erasure of a disk.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -118,23 +116,29 @@ pub fn plan(removal: &Removal, content: &Content, map: &[Known]) -> Result<Vec<T
     if own.is_empty() && !found.iter().any(|uuid| removal.has(uuid)) {
         return Err(Hindrance::Fail("the removed OSD is no longer found on it".into()));
     }
+    if own.iter().any(|(area, beginning)| area.part.kind == OSD && is_foreign(removal, beginning)) {
+        return Err(Hindrance::Fail("it has another OSD than the removed one".into()));
+    }
+    if own.iter().any(|(area, _)| area.part.kind == METADATA && !removal.has(&area.part.uuid)) {
+        return Err(Hindrance::Wait("waits until the metadata of other OSDs is gone".into()));
+    }
+    // Encrypted OSDs are overwritten too, because unencrypted data of a former use can lie below them.
     let up_to = |end: u64| EDGE..end.max(EDGE);
-    let is_encrypted = |(area, beginning): &&(Area, Vec<u8>)| {
-        area.part.kind == OSD && encrypted(beginning).is_some()
-    };
-    let partition = |found: &&(Area, Vec<u8>)| {
-        let (area, _) = found;
+    let partition = |(area, _): &&(Area, Vec<u8>)| {
         let size = area.bytes.end.saturating_sub(area.bytes.start);
-        let end = if is_encrypted(found) { LUKS_HEADER.min(size) } else { size };
-        Target { partition: Some(area.clone()), bytes: up_to(end) }
+        Target { partition: Some(area.clone()), bytes: up_to(size) }
     };
-    let whole = |end| Target { partition: None, bytes: up_to(end) };
     Ok(if !own.is_empty() && own.len() < content.partitions.len() {
         own.iter().map(partition).collect()
-    } else if !own.is_empty() && own.iter().all(is_encrypted) {
-        own.iter().map(partition).chain([whole(0)]).collect()
     } else {
         // This includes the space of partitions for metadata that no longer exist.
-        vec![whole(content.size.saturating_sub(EDGE))]
+        vec![Target { partition: None, bytes: up_to(content.size.saturating_sub(EDGE)) }]
     })
+}
+
+/// Whether a partition begins with an OSD that is not one of the removal.
+fn is_foreign(removal: &Removal, beginning: &[u8]) -> bool {
+    let mut found = uuids(beginning);
+    found.extend(encrypted(beginning));
+    !found.is_empty() && !found.iter().any(|uuid| removal.has(uuid))
 }

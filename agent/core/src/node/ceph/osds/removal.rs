@@ -40,7 +40,7 @@ pub struct Removal {
     pub encrypts: bool,
     /// Whether it is a part of the node's [retirement](super::retirement).
     pub retires: bool,
-    /// The state of the erasure. `None` in [`Stage::Removed`]: an earlier release has removed the OSDs, and erased nothing.
+    /// The state of the erasure. `None`: an earlier release has requested the removal, and promised to erase nothing.
     pub erasure: Option<Erasure>,
 }
 

@@ -41,9 +41,10 @@ fn planned(content: &Content) -> Result<Vec<(u32, u64)>, Hindrance> {
 }
 
 #[test]
-fn a_disk_with_unencrypted_data_is_erased_as_a_whole() {
+fn a_disk_of_the_removed_osds_is_erased_as_a_whole() {
     for content in [
         whole(plain(REMOVED)),
+        partitioned(&[(OSD, "a", luks(REMOVED))]),
         partitioned(&[(OSD, "a", plain(REMOVED)), (OSD, "b", luks(REMOVED))]),
         partitioned(&[(FREE, "a", luks(REMOVED)), (METADATA, REMOVED, Vec::new())]),
     ] {
@@ -52,16 +53,10 @@ fn a_disk_with_unencrypted_data_is_erased_as_a_whole() {
 }
 
 #[test]
-fn encrypted_osds_lose_only_their_keys() {
-    let content = partitioned(&[(OSD, "a", luks(REMOVED)), (OSD, "b", luks(REMOVED))]);
-    assert_eq!(planned(&content), Ok(vec![(1, LUKS_HEADER), (2, LUKS_HEADER), (0, EDGE)]));
-}
-
-#[test]
 fn the_other_partitions_of_a_system_disk_stay() {
-    for (beginning, end) in [(plain(REMOVED), GIB), (luks(REMOVED), LUKS_HEADER)] {
+    for beginning in [plain(REMOVED), luks(REMOVED)] {
         let content = partitioned(&[(VAR_TYPE, "a", Vec::new()), (OSD, "b", beginning)]);
-        assert_eq!(planned(&content), Ok(vec![(2, end)]));
+        assert_eq!(planned(&content), Ok(vec![(2, GIB)]));
     }
 }
 
@@ -70,6 +65,7 @@ fn a_disk_with_other_content_is_not_erased() {
     for content in [
         whole(plain(IN_USE)),
         whole(plain("0c92d527-56ab-8080-8dfe-62358cb76200")),
+        partitioned(&[(OSD, "a", plain("0c92d527-56ab-8080-8dfe-62358cb76200"))]),
         whole(vec![0xa5; 8192]),
         partitioned(&[(VAR_TYPE, "a", Vec::new())]),
         partitioned(&[(OSD, "a", plain(REMOVED)), (OSD, "b", luks(IN_USE))]),
@@ -78,6 +74,8 @@ fn a_disk_with_other_content_is_not_erased() {
     }
     let metadata = partitioned(&[(FREE, "a", Vec::new()), (METADATA, IN_USE, Vec::new())]);
     assert_eq!(planned(&metadata), Err(Hindrance::Wait("waits until OSD 4 is removed".into())));
+    let foreign = partitioned(&[(METADATA, "another", Vec::new())]);
+    assert!(matches!(planned(&foreign), Err(Hindrance::Wait(_))));
 }
 
 #[test]
