@@ -177,7 +177,8 @@ pub(super) fn removal(observed: &Observed, record: Record, how: &Removal) -> Rem
     marks.retain(|mark| {
         observed.requests.values().filter(|it| it.marks.contains(mark)).count() == 1
     });
-    let has_failed = name.is_none()
+    // An OSD without a record may run, although its disk is unknown.
+    let has_failed = (name.is_none() && observed.records.contains_key(&record.disk.id))
         || record.db.iter().any(|it| observed.find(it).is_none())
         || (!record.osds.is_empty()
             && record.osds.iter().all(|osd| observed.down.contains_key(osd)));

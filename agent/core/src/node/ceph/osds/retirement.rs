@@ -150,6 +150,7 @@ mod tests {
     fn a_retirement_removes_every_disk_once() {
         let observed = begun(Stage::Draining);
         assert_eq!(Vec::from_iter(observed.removals.keys()), ["A", "M", "osd-x"]);
+        assert!(observed.removals.values().all(|(_, it)| !it.now), "all data is copied first");
         assert!(observed.retires() && !observed.is_retired());
         assert_eq!(begin(&observed, &node().1), Ok(Vec::new()));
     }
