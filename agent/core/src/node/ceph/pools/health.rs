@@ -44,7 +44,9 @@ pub const DAMAGE: [&str; 2] = ["BLUESTORE_SPURIOUS_READ_ERRORS", "OSD_TOO_MANY_R
 const REPAIRED: [&str; 2] = ["OSD_SCRUB_ERRORS", "PG_DAMAGED"];
 
 /// Checks that are no finding, however long they last. The same holds for `OSD_DOWN`, `OSD_HOST_DOWN` and so on.
-const HARMLESS: [&str; 9] = [
+const HARMLESS: [&str; 10] = [
+    // It ends by itself some hours after a replacement of the keys.
+    "AUTH_INSECURE_ROTATING_SERVICE_KEY_TYPE",
     // Other problems of the overview have these faults.
     "OSD_SCRUB_ERRORS",
     "PG_AVAILABILITY",
