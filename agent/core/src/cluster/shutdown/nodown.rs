@@ -23,3 +23,26 @@ pub fn command(set: bool) -> Value {
     let prefix = if set { "osd set-group" } else { "osd unset-group" };
     json!({ "prefix": prefix, "flags": "nodown", "who": ["default"] })
 }
+
+/// The command that must follow the removal of the flag, if Ceph's answer to `osd dump` has it. Under the flag, the monitors drop
+/// reports about dead OSDs, and peers send each only once. So all OSDs are marked down, and those that run return in seconds.
+pub fn renewal(dump: &Value) -> Option<Value> {
+    let flags = dump["crush_node_flags"]["default"].as_array()?;
+    let up = dump["osds"].as_array()?.iter().filter(|osd| osd["up"] == 1);
+    let ids: Vec<String> = up.map(|osd| osd["osd"].to_string()).collect();
+    (flags.contains(&json!("nodown")) && !ids.is_empty())
+        .then(|| json!({ "prefix": "osd down", "ids": ids }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn osds_prove_that_they_run_only_after_the_flag() {
+        let osds = json!([{"osd": 0, "up": 1}, {"osd": 1, "up": 0}]);
+        let after = |flags: Value| renewal(&json!({"osds": osds, "crush_node_flags": flags}));
+        assert_eq!(after(json!({"default": ["nodown"]})).unwrap()["ids"], json!(["0"]));
+        assert_eq!([json!({}), json!({"default": ["noout"]})].map(after), [None, None]);
+    }
+}

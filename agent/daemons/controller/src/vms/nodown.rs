@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use serde_json::json;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 use trilith_core::cluster::shutdown::nodown;
+use trilith_core::node::ceph::pools::answer::Reply;
 use trilith_host::task::JoinSet;
 
-use crate::ceph::{accepted, administer};
+use crate::ceph::{CephError, accepted, administer};
 
 /// The longest time for which the shutdown waits for the flag. A battery may be running out.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -37,8 +39,20 @@ impl Nodown {
 }
 
 async fn send(set: bool) {
-    while let Err(error) = administer(vec![nodown::command(set)]).await.and_then(accepted) {
+    while let Err(error) = attempt(set).await {
         warn!("cannot update nodown: {error}");
         sleep(PAUSE).await;
     }
+}
+
+async fn attempt(set: bool) -> Result<(), CephError> {
+    let mut renewal = None;
+    if !set {
+        let mut replies =
+            administer(vec![json!({ "prefix": "osd dump", "format": "json" })]).await?;
+        if let Some(Reply::Answer(dump)) = replies.pop() {
+            renewal = nodown::renewal(&dump);
+        }
+    }
+    accepted(administer([nodown::command(set)].into_iter().chain(renewal).collect()).await?)
 }
