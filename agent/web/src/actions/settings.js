@@ -131,7 +131,8 @@ export const editHardware = (vm) =>
   editor(vm, (spec) => [...board(spec), ...smbios(spec), ...switches(spec)], {
     object: "the hardware",
     text: `Only CDs can change while the VM runs. A TPM cannot be removed. BIOS turns Secure Boot off, and a change of
-      Secure Boot resets the boot entries of UEFI.`,
+      Secure Boot resets the boot entries of UEFI. After a change of the firmware or of Secure Boot, a TPM no longer
+      unlocks disks: suspend BitLocker first.`,
   });
 
 /** @param {Draft} spec @returns {Setting[]} */
