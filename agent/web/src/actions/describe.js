@@ -51,6 +51,7 @@ function request(it) {
       secure_boot: isSecure,
       tpm: isSecure,
       shutdown_timeout: isWindows ? 1200 : undefined,
+      freeze: isWindows ? false : undefined,
       hardware: isWindows
         ? { os: "windows", clock: localZone(), no_seed: !it.keys && !it.data, no_nesting: true, second_iso }
         : second_iso

@@ -85,7 +85,8 @@ pub(crate) struct Settings {
     #[arg(long, value_name = "SWITCH", value_parser = switch())]
     throttle: Option<bool>,
     /// Whether the guest agent freezes the file systems for snapshots, backups
-    /// and replication [default for new VMs: on]
+    /// and replication. On Windows, this breaks SQL Server's own differential
+    /// backups [default for new VMs: on, but off for Windows]
     #[arg(long, value_name = "SWITCH", value_parser = switch())]
     freeze: Option<bool>,
     /// Whether an upgrade shuts down and starts again a VM that cannot move,

@@ -168,13 +168,15 @@ impl Plan {
         }
     }
 
-    /// Gives Windows time for its updates, and nesting only if its source had it: Windows would start its own hypervisor.
+    /// Gives Windows time for its updates, no freezes, and nesting only if its source had it: it would start its own hypervisor.
     fn windows(&mut self, vm: &Vm) {
         if self.spec.hardware.os != hardware::Os::Windows {
             return;
         }
         self.spec.shutdown_timeout = Some(WINDOWS_SHUTDOWN_TIMEOUT);
         self.compare("shutdown timeout", "", &format!("{}m", WINDOWS_SHUTDOWN_TIMEOUT / 60));
+        self.spec.freeze = false;
+        self.compare("freeze", "", "off");
         if !rest::NESTING.iter().any(|it| vm.setting(it).is_some_and(is_on)) {
             self.spec.hardware.no_nesting = true;
             self.compare("nesting", "", "off");

@@ -25,7 +25,7 @@ pub(crate) const LVM_WARNING: &str = "RHEL 9 and its relatives lose their LVM vo
 pub(super) struct Board {
     /// Kind of the OS. Windows gets the features of Hyper-V. In a new VM it also
     /// gets SATA, e1000e, Secure Boot, a TPM, your time zone, 20 minutes for a
-    /// shutdown, no nesting and no seed, unless other options differ [default for
+    /// shutdown, no nesting, freeze or seed, unless other options differ [default for
     /// new VMs: other]
     #[arg(long, value_parser = os())]
     os: Option<Os>,
@@ -98,6 +98,8 @@ impl Board {
         spec.hardware.no_seed = true;
         // With nesting, Windows starts its own hypervisor, which slows it down.
         spec.hardware.no_nesting = true;
+        // A freeze counts as a full backup there, which breaks SQL Server's own differential backups.
+        spec.freeze = false;
         spec.shutdown_timeout.get_or_insert(WINDOWS_SHUTDOWN_TIMEOUT);
         if self.clock.is_none() {
             match zone("local") {

@@ -33,7 +33,7 @@ fn every_format_keeps_the_identity_and_the_boot_order() {
     let expected = json!({
         "disks/1/bus": "sata", "nics/0/model": "e1000e", "nics/0/mac": "00:50:56:00:00:0a",
         "boot": ["cd", "disk"], "hardware/boot_disk": 1, "hardware/no_seed": true, "tpm": true,
-        "shutdown_timeout": 1200, "hardware/no_nesting": true, "hardware/os": "windows", "hardware/smbios/uuid": "00112233-4455-6677-8899-aabbccddeeff",
+        "shutdown_timeout": 1200, "freeze": false, "hardware/no_nesting": true, "hardware/os": "windows", "hardware/smbios/uuid": "00112233-4455-6677-8899-aabbccddeeff",
     });
     for source in [VMX, PROXMOX, LIBVIRT, OVF] {
         let plan = planned(source.as_bytes(), &Choices::default());
