@@ -1,5 +1,4 @@
-//! Ceph's pool for VMs and its volumes, through librbd; and commands to its monitors.
+//! Ceph's pool for VMs and its volumes, through librbd.
 
-pub mod command; // sends one command through librados
 mod library; // the functions of librbd
 pub mod pool; // the pool and its volumes
