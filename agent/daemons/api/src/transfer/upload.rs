@@ -29,11 +29,13 @@ pub(crate) struct Upload {
     size: u64,
     /// The SHA-256 that the file must have.
     expected: Option<Vec<u8>>,
+    /// Whether the client has confirmed that the file is a raw disk, whatever it contains.
+    is_raw: bool,
     file: File,
 }
 
 impl Upload {
-    /// Reads the headers `Content-Length` and `Digest`.
+    /// Reads the headers `Content-Length`, `Digest` and `Trilith-Raw`.
     pub(crate) fn new(headers: &HeaderMap, body: Body) -> Result<Self, Failure> {
         let size = headers.get(CONTENT_LENGTH).and_then(|size| size.to_str().ok()?.parse().ok());
         let size = size.ok_or_else(|| {
@@ -41,7 +43,8 @@ impl Upload {
         })?;
         let expected =
             headers.get("digest").map(|digest| expected(digest.as_bytes())).transpose()?;
-        Ok(Self { size, expected, file: File { body, hash: Context::new(&SHA256) } })
+        let is_raw = headers.get(image_file::RAW).is_some_and(|it| it == "yes");
+        Ok(Self { size, expected, is_raw, file: File { body, hash: Context::new(&SHA256) } })
     }
 
     /// Stores the file, and makes the second volume from it, with its data in `pool`. Returns the size of this volume in
@@ -52,7 +55,9 @@ impl Upload {
         pool: Option<String>,
     ) -> Result<(u64, Sha256), Failure> {
         let head = self.head().await?;
-        let format = Format::of(&head, self.size).map_err(Failure::bad)?;
+        let format =
+            if self.is_raw { Format::confirmed(self.size) } else { Format::of(&head, self.size) };
+        let format = format.map_err(Failure::bad)?;
         if format == Format::Raw && pool.is_some() {
             create(target, self.size, pool.clone()).await?;
         }
@@ -91,7 +96,8 @@ impl Upload {
     /// Writes the whole file to a volume. `head` are the bytes that have arrived already.
     async fn write(&mut self, volume: &str, head: Bytes) -> Result<(), Failure> {
         let mut import = Import::start(volume, self.size).map_err(|error| storage(&error))?;
-        let (mut tables, mut next) = (Tables::of(&head), Some(head));
+        let mut tables = Tables::of(&head).filter(|_| !self.is_raw);
+        let mut next = Some(head);
         while let Some(data) = next {
             if let Some(tables) = &mut tables {
                 tables.pass(&data);
