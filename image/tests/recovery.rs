@@ -104,6 +104,7 @@ fn the_code_and_a_target_rebuild_the_whole_folder() {
         let mut secrets = owner.decrypted(&format!("{folder}/secrets.age"), identity);
         secrets["named"]["trilith-recovery"] = Value::Null;
         secrets["named"]["trilith-edition"] = Value::Null;
+        secrets["named"]["trilith-editions"] = Value::Null;
         secrets
     });
     assert!(old == new, "the secrets differ");
