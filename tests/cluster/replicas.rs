@@ -278,7 +278,9 @@ fn a_write_into_a_full_pool_fails([attic, _]: &Pair) -> Result<()> {
     let done = attic.node()?.shell(&format!(
         "({input}) | {PROGRAM} libvirt import full 16777216 2>&1 || echo refused"
     ))?;
-    ensure!(done.ends_with("refused\n") && done.contains("quota"), "{done}");
+    // After ten seconds, the program looks at the room again before it writes.
+    let has_reason = done.contains("quota") || done.contains("nearly full");
+    ensure!(done.ends_with("refused\n") && has_reason, "{done}");
     Ok(())
 }
 

@@ -59,6 +59,7 @@ mod settings; // hardware, protection and released memory
 mod shares; // iSCSI and NFS while their gateways move, fail and restart
 mod snapshots; // snapshots and changes of a VM
 mod snmp; // polling by SNMP
+mod space; // a pool that fills up
 mod stuck; // a disk that does not answer, and clients in a loop
 mod survive; // a minority of the coordinators continues alone
 mod switches; // Redfish and PDUs

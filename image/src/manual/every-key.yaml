@@ -166,6 +166,7 @@ ceph:
   failure_domain: rack
   pool: {size: 3, min_size: 2, class: hdd}
   erasure: {data: 2, parity: 2}
+  rebuild_reserve: false
   osd_memory: 6GiB
 
 postgres:

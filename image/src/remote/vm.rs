@@ -34,6 +34,7 @@ use serde_json::{Value, json};
 use trilith_core::cluster::vms::api::{
     About, ChangeVm, NodeList, RestartVm, TIMEOUTS, VmList, VmView,
 };
+use trilith_core::cluster::vms::usage::Usage;
 use trilith_core::types::names::{LabelKey, LabelValue, VmName};
 use trilith_core::types::vms::Power;
 use url::form_urlencoded;
@@ -227,7 +228,7 @@ fn list(options: &ListOptions) -> Result<Exit> {
         return print(&vms, true);
     }
     let NodeList { nodes } = api.get("/v1/nodes")?;
-    config::print(&(text::list(&vms) + &text::drained(&nodes)))?;
+    config::print(&(text::list(&vms, &super::pool::usage(&mut api)) + &text::drained(&nodes)))?;
     Ok(Exit::Ok)
 }
 
@@ -373,8 +374,7 @@ fn end(mut vms: Vec<VmView>, failed: &[String], json: bool) -> Result<Exit> {
 }
 
 fn print(vms: &[VmView], json: bool) -> Result<Exit> {
-    config::print(&if json { serde_json::to_string_pretty(vms)? + "\n" } else { text::list(vms) })?;
-    Ok(Exit::Ok)
+    super::show::print(vms, json, |vms| text::list(vms, &Usage::default()))
 }
 
 /// The path of a VM in the API.

@@ -7,10 +7,12 @@ use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
 use hyper::Method;
 use trilith_core::cluster::vms::api::{ViewState, VmView};
+use trilith_core::cluster::vms::usage::{ConsumerKind, Usage};
 use trilith_core::cluster::vms::volume::{ResizeVolume, VolumeList, VolumeView};
 use trilith_core::types::names::{BadValue, ByteSize, VmName, VolumeName, size};
 
 use super::api::{Api, time};
+use super::pool;
 use super::show::{self, Output, print};
 use super::vm;
 use super::vm::export::{self, Target};
@@ -105,7 +107,9 @@ pub(crate) fn run(command: &Command) -> Result<Exit> {
         Command::Clone(options) => create::clone(options),
         Command::Import(options) => create::import(options),
         Command::List(output) => output.reach.with(|api| {
-            print(api.get::<VolumeList>(VOLUMES)?.volumes.as_slice(), output.json, list)
+            let VolumeList { volumes } = api.get(VOLUMES)?;
+            let usage = if output.json { Usage::default() } else { pool::usage(api) };
+            print(volumes.as_slice(), output.json, |volumes| list(volumes, &usage))
         }),
         Command::Show(one) => one.show_after(|_| Ok(())),
         Command::Attach(AttachOptions { one, vm }) => {
@@ -166,12 +170,17 @@ fn wait(api: &mut Api, vm: VmView) -> Result<()> {
 }
 
 /// Formats volumes as a table.
-fn list(volumes: &[VolumeView]) -> String {
+fn list(volumes: &[VolumeView], usage: &Usage) -> String {
     let row = |it: &VolumeView| {
-        [it.name.to_string(), state(it), size(it.size), it.pool.clone(), joined(&it.vm)]
+        let used = pool::used(usage, ConsumerKind::Volume, it.id.as_str());
+        [it.name.to_string(), state(it), size(it.size), it.pool.clone(), joined(&it.vm), used]
     };
     let none = "no volumes: `trilith volume create` creates one";
-    show::list(["name", "state", "size", "pool", "VM"], volumes.iter().map(row), none)
+    show::list(
+        ["name", "state", "size", "pool", "VM", pool::heading(usage)],
+        volumes.iter().map(row),
+        none,
+    )
 }
 
 /// Formats everything about a volume.

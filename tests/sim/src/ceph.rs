@@ -155,9 +155,9 @@ pub fn blocklist() -> BTreeSet<IpAddr> {
     with(|ceph| ceph.blocklist.addresses())
 }
 
-/// The hosts with the flag `noout`.
+/// The hosts that have the flag `noout`, or whose OSD has it.
 pub fn flags() -> BTreeSet<NodeId> {
-    with(|ceph| ceph.daemons.noout.clone())
+    with(|ceph| &ceph.daemons.noout | &ceph.daemons.noout_osds)
 }
 
 /// Whether the flag `nodown` is set.
@@ -217,6 +217,11 @@ pub fn stall(image: &str, is_stalled: bool) {
             ceph.pool.stalled.remove(name);
         }
     });
+}
+
+/// Fills each OSD to this percentage, as long as all are in.
+pub fn fill(percent: u32) {
+    with(|ceph| ceph.daemons.percent = percent);
 }
 
 /// Delays the effect of each command by up to this time.

@@ -14,6 +14,7 @@
 //! | `all-well` | the overview does not show "All well" during a lasting problem |
 //! | `lost-change` | an acknowledged change stays |
 //! | `backup-differs` | a finished backup equals its snapshot |
+//! | `rebuild-overflows` | no OSD is marked out whose data does not fit on the others |
 //! | `panic` | no daemon and no model panics |
 //!
 //! The modules `settle` and `week` have the rules for the end of a run, and for normal work.

@@ -177,6 +177,7 @@ fn nodes(fault: &Fault) -> Option<Vec<NodeId>> {
         | Fault::Slow { .. }
         | Fault::LoseAnswers { .. }
         | Fault::Stall { .. }
+        | Fault::Fill { .. }
         | Fault::Mains
         | Fault::LoseTarget => return Some(Vec::new()),
     };
@@ -230,6 +231,7 @@ fn begin(fault: &Fault, nodes: &[NodeId]) -> Option<Vec<Undo>> {
                 if service == Service::Ceph { ceph::lose_answers } else { zookeeper::lose_answers };
             knob(set, f64::from(percent) / 100.0)
         }
+        Fault::Fill { percent } => knob(ceph::fill, percent),
         Fault::Stall { vm } => {
             let disk = volumes::disk(&records().vm(vm)?.id, 0);
             knob(move |is_stalled| ceph::stall(&disk, is_stalled), true)

@@ -117,6 +117,8 @@ pub enum Fault {
     LoseAnswers { service: Service, percent: u8 },
     /// The placement group of the disk of a VM is inactive.
     Stall { vm: u16 },
+    /// The data fills each OSD to this percentage, as long as all are in.
+    Fill { percent: u32 },
     /// The BMC of a node refuses requests.
     Refuse { node: Who },
     /// The target of the backups does not answer.

@@ -2,6 +2,8 @@
 
 use std::net::{Ipv4Addr, TcpStream};
 use std::process::Child;
+use std::thread;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use nix::mount::MsFlags;
@@ -13,6 +15,9 @@ use crate::system::{self, command, create, mount, run, write};
 
 /// The root of all paths that clients see. With it, a share can have a name such as `etc`.
 const ROOT: &str = "/shares";
+
+/// The time from the start to the first trim, and between two of them.
+const TRIMS: (Duration, Duration) = (Duration::from_mins(10), Duration::from_hours(24));
 
 /// An exported file system.
 pub(crate) struct Export {
@@ -45,7 +50,20 @@ impl Export {
         ];
         // Each thread waits for one write to Ceph at a time.
         run("rpc.nfsd 64")?;
+        let line = format!("fstrim {folder}");
+        thread::spawn(move || trim(&line));
         Ok(Self { disk, folder, sectors: 0, daemons })
+    }
+}
+
+/// Returns the blocks of deleted files to Ceph regularly. Clients of NFS 3 cannot ask for that.
+fn trim(line: &str) -> ! {
+    thread::sleep(TRIMS.0);
+    loop {
+        if let Err(error) = run(line) {
+            eprintln!("gateway: deleted files keep their space in Ceph: {error:#}");
+        }
+        thread::sleep(TRIMS.1);
     }
 }
 

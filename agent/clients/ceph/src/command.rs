@@ -46,7 +46,7 @@ impl Drop for Buffer {
 ///
 /// # Errors
 /// The text of the monitors' refusal, or the meaning of the error number if there is no text.
-pub(crate) fn ask(
+pub fn ask(
     cluster: &Rados,
     osd: Option<i32>,
     command: &str,

@@ -1,4 +1,5 @@
-//! Ceph's pool for VMs and its volumes, through librbd.
+//! Ceph's pool for VMs and its volumes, through librbd; and commands to its monitors.
 
+pub mod command; // sends one command through librados
 mod library; // the functions of librbd
 pub mod pool; // the pool and its volumes

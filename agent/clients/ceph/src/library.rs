@@ -38,6 +38,9 @@ pub(super) const SKIP_QUIESCE: u32 = 1;
 /// `LIBRADOS_OP_FLAG_FADVISE_SEQUENTIAL` and `_NOCACHE`: copies must not displace the data of VMs from the caches of OSDs.
 pub(super) const BULK: c_int = 0x8 | 0x40;
 
+/// `LIBRADOS_OPERATION_FULL_FORCE`: the operation may take space in a full pool.
+pub(super) const FULL_FORCE: c_int = 128;
+
 /// `RBD_FLAG_OBJECT_MAP_INVALID` and `RBD_FLAG_FAST_DIFF_INVALID`.
 pub(super) const INVALID_MAP: u64 = 0b11;
 
@@ -182,6 +185,10 @@ unsafe extern "C" {
     -> c_int;
     pub(super) fn rbd_close(image: Image) -> c_int;
     pub(super) fn rbd_get_size(image: Image, size: *mut u64) -> c_int;
+    pub(super) fn rbd_get_id(image: Image, id: *mut c_char, length: size_t) -> c_int;
+    pub(super) fn rbd_get_data_pool_id(image: Image) -> i64;
+    pub(super) fn rbd_snap_get_timestamp(image: Image, id: u64, time: *mut libc::timespec)
+    -> c_int;
     pub(super) fn rbd_get_flags(image: Image, flags: *mut u64) -> c_int;
     pub(super) fn rbd_resize(image: Image, size: u64) -> c_int;
     pub(super) fn rbd_snap_create2(

@@ -10,8 +10,6 @@
 //! be a secret. With `to_osd`, the OSD with this number gets the command. Neighbours with `together` are sent at the same
 //! time, so that the monitors put them into one change. One after the other, each would take a second.
 
-mod command; // sends one command through librados
-
 use std::env;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
@@ -20,6 +18,7 @@ use std::thread;
 
 use ceph::ceph::{Rados, connect_to_ceph};
 use serde_json::{Value, json};
+use trilith_ceph::command;
 use trilith_core::node::ceph::pools::answer::Reply;
 use trilith_core::node::services::owned::ceph::CONFIG;
 

@@ -12,11 +12,14 @@ use trilith_core::types::vms::volumes::POOL;
 
 use super::library::{self, BULK, Image, ListEntry, Options, bytes, done};
 pub use meter::Meter;
+use removal::verified;
 
 mod groups; // groups of volumes, and their snapshots
-mod maps; // finds and rebuilds invalid object maps
+mod maps; // object maps: the used space, and invalid ones
 mod meter; // the progress of long calls
+mod removal; // removals that are verified, also in a full pool
 mod replicas; // locks, metadata and whole objects of a volume
+mod room; // stops bulk writes before the pool is full
 mod snapshots; // reads snapshots, and lists their differences
 mod trash; // removed volumes that Ceph has kept for their clones
 
@@ -45,6 +48,7 @@ struct Connection {
     context: IoCtx,
     /// The connection, which ends after the context.
     cluster: Rados,
+    allowances: room::Allowances,
 }
 
 // SAFETY: a connection of librados is not bound to the thread that has opened it.
@@ -86,7 +90,8 @@ impl Pool {
         // space fail.
         // SAFETY: the context is open.
         unsafe { library::rados_set_pool_full_try(*context.inner()) };
-        Ok(Self { connection: Arc::new(Connection { context, cluster }), meter: Meter::default() })
+        let connection = Connection { context, cluster, allowances: room::Allowances::default() };
+        Ok(Self { connection: Arc::new(connection), meter: Meter::default() })
     }
 
     /// The same connection with a meter of its own.
@@ -124,16 +129,6 @@ impl Pool {
                 name.as_ptr(),
                 options.0,
             )
-        })
-    }
-
-    /// Removes a volume. Fails if a client has it open (`ResourceBusy`) or it has snapshots (`DirectoryNotEmpty`).
-    pub fn remove(&self, name: &str) -> io::Result<()> {
-        let name = CString::new(name)?;
-        let (each, meter) = self.meter.callback();
-        // SAFETY: the pool's context is open, the name ends with a zero, and it and the meter outlive the call.
-        done(unsafe {
-            library::rbd_remove_with_progress(self.context(), name.as_ptr(), each, meter)
         })
     }
 
@@ -283,11 +278,12 @@ impl Volume<'_> {
         taken
     }
 
-    /// Removes a snapshot. While it has clones, Ceph keeps its data.
-    pub fn remove_snapshot(&self, name: &str) -> io::Result<()> {
-        let name = CString::new(name)?;
+    /// Removes a snapshot, which may be missing. While it has clones, Ceph keeps its data.
+    pub fn remove_snapshot(&self, snapshot: &str) -> io::Result<()> {
+        let name = CString::new(snapshot)?;
         // SAFETY: the volume is open, and the name ends with a zero and outlives the call.
-        done(unsafe { library::rbd_snap_remove(self.image, name.as_ptr()) })
+        let removed = done(unsafe { library::rbd_snap_remove(self.image, name.as_ptr()) });
+        verified(removed, || Ok(self.snapshots()?.contains_key(snapshot)))
     }
 
     /// The number of clients that have the volume open for changes, with this one if it has.

@@ -36,6 +36,7 @@ mod protection; // missing backups, receivers and room
 mod recovery; // a missing or unconfirmed recovery code
 mod resilience; // whether a node may fail now
 mod services; // quorums of the coordinators, and the data in Ceph
+mod space; // pools without free space
 #[cfg(test)]
 pub(super) mod tests;
 mod text; // the overview as text

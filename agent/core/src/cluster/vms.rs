@@ -32,11 +32,13 @@ pub mod placement; // the node for each VM
 pub mod pools; // the space in Ceph
 pub mod seed; // the files with which cloud-init sets up a VM
 pub mod snapshots; // snapshots of VMs
+pub mod space; // keeps pools from filling up
 pub mod stops; // the time for a shutdown
 pub mod storage; // commands to the program that changes volumes
 pub mod targets; // other nodes that may have a QEMU of a VM
 pub mod tasks; // changes with their progress and results
 pub mod templates; // saved options for new VMs
+pub mod usage; // the space of each VM, and leftovers without a record
 pub mod volume; // volumes that are no part of a VM
 
 /// The format of new records. That of a VM can be higher: see [`mod@format`].

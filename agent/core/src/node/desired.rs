@@ -159,6 +159,7 @@ pub fn pools(config: &Config, secrets: &NodeSecrets) -> pools::Desired {
         classes: device_classes::division(config).own,
         chosen: ceph.pool.class.is_some(),
         erasure: ceph.erasure,
+        declines_reserve: !ceph.rebuild_reserve,
     };
     let clients =
         CEPH_EVERYWHERE.into_iter().chain(["client.bootstrap-osd"]).chain(secrets.vm_entity());

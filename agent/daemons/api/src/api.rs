@@ -16,6 +16,8 @@ use trilith_core::cluster::vms::api::view::{Nodes, Revision};
 use trilith_core::cluster::vms::api::{ViewState, VmView};
 use trilith_core::cluster::vms::changes::Cluster;
 use trilith_core::cluster::vms::snapshots::Witnesses;
+use trilith_core::cluster::vms::space::PAUSED;
+use trilith_core::cluster::vms::usage::{Survey, Usage};
 use trilith_core::node::render::api::settings::{NodeEntry, Settings};
 use trilith_core::node::vms::definition::macs;
 use trilith_core::types::names::{NodeId, NodeName, VmId, VmName};
@@ -54,6 +56,8 @@ pub(crate) struct Api {
     pub(crate) uploads: Claims<String>,
     /// The disks that are being sent, each by a random ID.
     pub(crate) exports: Claims<Uuid>,
+    /// The space of the volumes in Ceph, on a coordinator.
+    pub(crate) survey: watch::Sender<Survey>,
     pub(crate) peers: Links,
     pub(crate) oidc: Connector,
     names: BTreeMap<NodeId, NodeName>,
@@ -83,6 +87,7 @@ impl Api {
             release,
             records,
             events: watch::Sender::default(),
+            survey: watch::Sender::default(),
             consoles,
             tickets: Tickets::new(),
             oidc: Connector::new(),
@@ -101,6 +106,15 @@ impl Api {
 
     /// A VM with its present state.
     pub(crate) fn view(&self, records: &Records, vm: &Versioned<Vm>) -> VmView {
+        let mut view = self.own_view(records, vm);
+        if records.space.pauses(&vm.value) {
+            view.problem.get_or_insert_with(|| PAUSED.to_owned());
+        }
+        view
+    }
+
+    /// Like [`Self::view`], without the problem of a full pool, which the status shows once for all VMs.
+    pub(crate) fn own_view(&self, records: &Records, vm: &Versioned<Vm>) -> VmView {
         let mut view = VmView::new(&vm.value, revision(vm), self.nodes(records));
         let restores = vm.value.rolls_back() || vm.value.copied_snapshot().is_some();
         view.rollback = records.rollbacks.get(&view.id).copied().filter(|_| restores);
@@ -131,6 +145,11 @@ impl Api {
     /// The state from which core derives changes.
     pub(crate) fn cluster<'a>(&'a self, records: &'a Snapshot) -> Cluster<'a> {
         Cluster { records, settings: &self.settings, names: &self.names }
+    }
+
+    /// The use of the pools, from the last measurements.
+    pub(crate) fn usage(&self, records: &Records) -> Usage {
+        self.survey.borrow().usage(self.cluster(records), now())
     }
 
     /// The nodes with their reports.

@@ -18,6 +18,7 @@ use trilith_core::cluster::replicas;
 use trilith_core::cluster::replicas::api::ReplicaView;
 use trilith_core::cluster::vms::Vm;
 use trilith_core::cluster::vms::changes::{availability, places};
+use trilith_core::cluster::vms::usage::Usage;
 use trilith_core::node::render::monitor::SOCKET;
 use trilith_host::net::connect_unix;
 use trilith_http::HttpError;
@@ -62,8 +63,16 @@ async fn ask(request: Builder, body: Vec<u8>) -> Result<Bytes, Failure> {
 pub(crate) async fn feed(api: Shared) {
     let missing = watch::Sender::new(Ok(differences::Listed::default()));
     let summaries = async {
+        let (mut survey, mut usage) = (api.survey.subscribe(), Usage::default());
         loop {
-            let summary = api.records().ok().map(|it| recorded(&api, &it, &missing.borrow()));
+            let records = api.records().ok();
+            if let Some(records) =
+                records.as_ref().filter(|_| survey.has_changed().unwrap_or(false))
+            {
+                survey.mark_unchanged();
+                usage = api.usage(records);
+            }
+            let summary = records.map(|it| recorded(&api, &it, &missing.borrow(), &usage));
             let _ = post("/recorded", &summary).await;
             // Ages change without any change of the records.
             sleep(PERIOD).await;
@@ -92,7 +101,7 @@ async fn archive(api: &Api) {
     }
 }
 
-fn recorded(api: &Api, records: &Records, missing: &Missing) -> Recorded {
+fn recorded(api: &Api, records: &Records, missing: &Missing, usage: &Usage) -> Recorded {
     let backups = &api.settings.backups;
     let has_copy = |vm: &Vm| {
         records.replicas.contains_key(vm.id.as_str())
@@ -101,7 +110,7 @@ fn recorded(api: &Api, records: &Records, missing: &Missing) -> Recorded {
     let vms: Vec<_> = records
         .vms
         .values()
-        .map(|it| (&it.value, api.view(records, it), has_copy(&it.value)))
+        .map(|it| (&it.value, api.own_view(records, it), has_copy(&it.value)))
         .collect();
     let volumes = records.volumes.values().map(|it| it.value.size).sum();
     let expected = records.all_vms().into_iter().map(|it| (it.id.to_string(), Expected::of(it)));
@@ -113,9 +122,12 @@ fn recorded(api: &Api, records: &Records, missing: &Missing) -> Recorded {
         ("backups".to_owned(), jobs::findings(backups, &jobs, now())),
         ("replicas".to_owned(), replicas.iter().filter_map(ReplicaView::finding).collect()),
     ];
+    let mut differences = differences::all(api, records, views, missing);
+    differences.extend(usage.difference());
     Recorded {
         transaction: records.transaction,
-        differences: differences::all(api, records, views, missing),
+        differences,
+        largest: usage.largest(),
         expected: Some(expected.collect()),
         uploads: api.uploads.keys(),
         availability: availability::view(api.cluster(records), now()),

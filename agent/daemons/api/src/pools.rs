@@ -3,11 +3,27 @@
 use serde_json::Value;
 use trilith_core::cluster::records::Refusal;
 use trilith_core::cluster::vms::pools::{COPIES, PoolList, QUESTION, count_all_copies};
+use trilith_core::cluster::vms::space::Rooms;
+use trilith_core::node::ceph::space::{Space, questions};
 
 use crate::programs::{self, ProgramError};
 use crate::records::Records;
 
-/// Asks Ceph for the pools.
+/// Asks Ceph for the pools with their free space.
+pub(crate) async fn measure(records: &Records) -> Result<PoolList, Refusal> {
+    let (mut list, rooms) = tokio::try_join!(read(records), rooms())?;
+    list.limit(&rooms);
+    Ok(list)
+}
+
+/// Asks Ceph for the room in each pool.
+pub(crate) async fn rooms() -> Result<Rooms, Refusal> {
+    let unknown = |why: String| Refusal::Unavailable(format!("cannot read the free space: {why}"));
+    let replies = programs::replies(&questions()).await.map_err(|it| unknown(it.to_string()))?;
+    Ok(Space::read(replies).map_err(|it| unknown(it.to_string()))?.rooms())
+}
+
+/// Asks Ceph which pools exist. Unlike [`measure`], this needs no manager.
 pub(crate) async fn read(records: &Records) -> Result<PoolList, Refusal> {
     let vms = records.all_vms();
     let copies = vms.iter().filter_map(|vm| vm.open_disk_work()).filter(|it| it.is_revocable());

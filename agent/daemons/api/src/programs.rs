@@ -150,6 +150,17 @@ pub(crate) async fn monitors(command: &str) -> Result<Value, ProgramError> {
     answer(serde_json::from_str(&text.map_err(|_| ProgramError::Late(MONITORS))??)?)
 }
 
+/// Like [`monitors`], for several commands over one connection.
+pub(crate) async fn replies(commands: &[Value]) -> Result<Vec<Reply>, ProgramError> {
+    let _turn = turn(&QUESTIONS, MONITORS).await?;
+    let commands: Vec<String> = commands.iter().map(Value::to_string).collect();
+    let arguments: Vec<&str> =
+        [USER].into_iter().chain(commands.iter().map(String::as_str)).collect();
+    let text = timeout(MONITORS, output(RADOS, &arguments)).await;
+    let text = text.map_err(|_| ProgramError::Late(MONITORS))??;
+    text.lines().map(|line| Ok(serde_json::from_str(line)?)).collect()
+}
+
 /// Writes the commands, and closes the input of the program.
 async fn send(commands: &[Command], mut input: Writer) -> Result<(), ProgramError> {
     for command in commands {

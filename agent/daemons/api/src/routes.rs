@@ -80,6 +80,8 @@ fn documented() -> OpenApiRouter<Shared> {
         .merge(monitoring::routes())
         .merge(networks::routes())
         .routes(routes!(pools::list))
+        .routes(routes!(pools::usage))
+        .routes(routes!(pools::clean))
         .routes(routes!(nodes::list))
         .routes(routes!(nodes::drain::drain))
         .routes(routes!(nodes::drain::undrain))

@@ -209,13 +209,11 @@ fn failure(error: &anyhow::Error) -> Reply {
         (Some(Fault::Unsealed), _) => Reply::Missing,
         // A store can fail for single files during an outage, and a restore may have run for hours.
         (Some(Fault::Unreadable(..)), _) => Reply::Failed(format!("{error:#}")),
+        (None, Some(StorageFull)) => Reply::Full(format!("{error:#}")),
         (Some(_), _)
         | (
             _,
-            Some(
-                InvalidInput | NotFound | PermissionDenied | QuotaExceeded | ReadOnlyFilesystem
-                | StorageFull,
-            ),
+            Some(InvalidInput | NotFound | PermissionDenied | QuotaExceeded | ReadOnlyFilesystem),
         ) => Reply::Refused(format!("{error:#}")),
         _ => Reply::Failed(format!("{error:#}")),
     }

@@ -11,6 +11,7 @@ use trilith_core::cluster::backups::orders::{Destination, Lost, Prepared};
 use trilith_core::cluster::backups::restore::SEED;
 use trilith_core::cluster::backups::{BackupId, Header, snapshots};
 use trilith_core::cluster::vms::snapshots::Snapshot;
+use trilith_core::node::ceph::space::Writer;
 use trilith_core::types::names::{BackupName, VmId};
 use trilith_core::types::vms::volumes;
 use trilith_repository::{BLOCK, Repository, Source, parallel};
@@ -188,7 +189,7 @@ pub(crate) fn restore(repository: &Repository, id: &BackupId, parts: &[Destinati
         let written = volume.changes(None)?;
         reader.copy(
             |block| written.get(&block).and_then(|_| volume.object(block).ok()),
-            |at, data| volume.write(at, data),
+            |at, data| volume.write_bulk(Writer::Restore, at, data),
         )?;
         volume.flush()?;
     }
@@ -213,7 +214,8 @@ pub(crate) fn salvage(
     }
     let mut lost = Lost::new();
     for (part, volume, reader) in &all {
-        lost.insert((*part).clone(), reader.salvage(|at, data| volume.write(at, data))?);
+        let write = |at, data: &[u8]| volume.write_bulk(Writer::Restore, at, data);
+        lost.insert((*part).clone(), reader.salvage(write)?);
         volume.flush()?;
     }
     Ok(lost)
@@ -232,8 +234,7 @@ fn open<'a>(
             return Ok(old);
         }
     }
-    pool.remove(name)
-        .or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })?;
+    pool.remove(name)?;
     pool.create(name, size, data.as_deref())?;
     Ok(exists(pool.volume(name, Mode::Write))?)
 }

@@ -57,6 +57,7 @@ mod repairs; // VMs that a rollout has restarted or displaced
 mod root; // closes the root of ZooKeeper to clients without an account
 mod scope; // all records, or the part that concerns this node
 mod site; // the shutdown of the whole cluster
+mod space; // keeps pools from filling up
 mod stalls; // keeps Ceph and Postgres from waiting for silent nodes
 mod steps; // carries out what was decided
 mod stopping; // nodes that shut down

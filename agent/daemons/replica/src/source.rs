@@ -100,8 +100,7 @@ pub(crate) fn send(
 /// Moves the volumes of a VM into a store.
 pub(crate) fn demote(pool: &Pool, store: &str, seal: &Seal) -> Result<()> {
     let vm = &seal.vm.record.id;
-    unless(ErrorKind::NotFound, pool.remove_group(&volumes::group(vm)))
-        .context("cannot remove the snapshots of the VM")?;
+    pool.remove_group(&volumes::group(vm)).context("cannot remove the snapshots of the VM")?;
     parallel(&seal.sizes.keys().collect::<Vec<_>>(), |part| {
         let new = format!("{store}{part}");
         if pool.volume(&new, Mode::Read)?.is_none() {

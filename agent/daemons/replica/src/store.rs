@@ -1,7 +1,6 @@
 //! The volumes of a standby: receives into them, prunes their snapshots, and makes the volumes of VMs from them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::ErrorKind;
 
 use anyhow::{Context as _, Result, ensure};
 use trilith_ceph::pool::{Mode, Pool, Volume};
@@ -11,7 +10,7 @@ use trilith_core::types::vms::volumes::POOL;
 use trilith_repository::{is_empty, parallel};
 
 use crate::round::{Disk, Replica};
-use crate::{STOPS, exists, unless};
+use crate::{STOPS, exists};
 
 /// The entry of a volume's metadata with the name of the last round, and the number of its first block that is not stored yet.
 const PROGRESS: &str = "trilith.round";
@@ -40,7 +39,7 @@ pub(crate) fn open<'a>(
             volume
         } else {
             // An interrupted creation leaves a name that cannot be opened.
-            unless(ErrorKind::NotFound, pool.remove(&name))?;
+            pool.remove(&name)?;
             pool.create(&name, size, pools.get(part).map(String::as_str).filter(|it| *it != POOL))?;
             exists(pool.volume(&name, Mode::Write))?
         };
@@ -112,7 +111,7 @@ impl Replica for Part<'_> {
 
     fn seal(&self) -> Result<()> {
         // The snapshot of an interrupted try may lack its list of objects.
-        unless(ErrorKind::NotFound, self.volume.remove_snapshot(self.round))?;
+        self.volume.remove_snapshot(self.round)?;
         self.volume.take_base(self.round).context("cannot take a snapshot of the replica")
     }
 }
@@ -133,11 +132,7 @@ pub(crate) fn prune(pool: &Pool, store: &str, kept: &[String]) -> Result<()> {
         pool.remove_bases(name, |it| {
             kept.iter().all(|kept| kept != it) && all.get(it).is_some_and(|id| id < newest)
         })?;
-        if kept.iter().any(|it| all.contains_key(it)) {
-            Ok(())
-        } else {
-            unless(ErrorKind::NotFound, pool.remove(name))
-        }
+        if kept.iter().any(|it| all.contains_key(it)) { Ok(()) } else { pool.remove(name) }
     };
     parallel(&names(pool, store)?, |name| {
         prune(name).with_context(|| format!("cannot remove old data of {name}"))
@@ -163,7 +158,7 @@ pub(crate) fn clone(
         }
         if !(renames && equals_seal(pool, &from, seal)?) {
             let new = format!("{name}.new");
-            unless(ErrorKind::NotFound, pool.remove(&new))?;
+            pool.remove(&new)?;
             pool.clone((&from, seal), &new, data.as_deref())?;
             from = new;
         }

@@ -25,12 +25,15 @@ use super::part::Part;
 use super::source::{Checksum, Upload};
 use crate::build::hex;
 use crate::progress::Progress;
-use crate::remote::api::{Api, Refusal};
+use crate::remote::api::{Api, Refusal, has_code};
 
 /// The longest time for tries without progress. A single server may be rebooting.
 pub(crate) const PATIENCE: Duration = Duration::from_mins(15);
 /// The time between two tries.
 pub(crate) const PAUSE: Duration = Duration::from_secs(3);
+
+/// The time between two tries while the pool has no room.
+const ROOM: Duration = Duration::from_secs(20);
 
 /// A path of the API, and further headers.
 pub(crate) type Place<'a> = (&'a str, Vec<(&'a str, String)>);
@@ -81,6 +84,10 @@ pub(crate) fn send<T: DeserializeOwned>(
             Ok(None) => return whole(api, (path, plain), disk, progress),
             Err(error) => error,
         };
+        if waits_for_room(&error, progress) {
+            failed = None;
+            continue;
+        }
         let passes = [StatusCode::LOCKED, StatusCode::REQUEST_TIMEOUT];
         let refusal = error.downcast_ref::<Refusal>();
         // A node that has all data finishes its work without the client.
@@ -95,6 +102,17 @@ pub(crate) fn send<T: DeserializeOwned>(
         // Without a connection, no node can announce that it is ready again.
         thread::sleep(PAUSE);
     }
+}
+
+/// Waits a while if the pool has no room for an upload, and returns whether it did. That wait has no limit, because a person
+/// must add a disk or delete data.
+pub(crate) fn waits_for_room(error: &anyhow::Error, progress: Progress) -> bool {
+    let is_full = has_code(error, StatusCode::INSUFFICIENT_STORAGE);
+    if is_full {
+        progress.step(&format!("waiting for room: {}", error.root_cause()));
+        thread::sleep(ROOM);
+    }
+    is_full
 }
 
 /// Sends every byte, to a node of a release that knows no extents.

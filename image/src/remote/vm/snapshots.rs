@@ -1,5 +1,7 @@
 //! `trilith vm snapshot` and the other commands for snapshots of a VM.
 
+use std::collections::BTreeMap;
+
 use anyhow::{Result, bail};
 use clap::{Args, ValueEnum};
 use hyper::Method;
@@ -8,8 +10,9 @@ use trilith_core::cluster::vms::api::{ViewState, VmView};
 use trilith_core::cluster::vms::snapshots::attached::{RollBackVm, VolumeChoice};
 use trilith_core::cluster::vms::snapshots::freezes::Freeze;
 use trilith_core::cluster::vms::snapshots::{NewSnapshot, Snapshot, SnapshotList};
+use trilith_core::cluster::vms::usage::ConsumerKind;
 use trilith_core::cluster::vms::volume::{VolumeList, VolumeView};
-use trilith_core::types::names::{BadValue, SnapshotName, VmName};
+use trilith_core::types::names::{BadValue, SnapshotName, VmName, size};
 use trilith_core::types::vms::volumes::SEPARATE;
 
 use super::follow::{Goal, Outcome, follow};
@@ -17,7 +20,7 @@ use super::{ShowOptions, end, one, path};
 use crate::cluster::config;
 use crate::exit::{self, Exit};
 use crate::remote::api::{Api, Refusal, time};
-use crate::remote::{show, task};
+use crate::remote::{pool, show, task};
 use crate::terminal::confirmed;
 
 /// Take a snapshot of all disks and volumes of a VM, also while it runs.
@@ -101,7 +104,13 @@ fn is_internal(error: &anyhow::Error) -> bool {
 pub(super) fn list(options: &ShowOptions) -> Result<Exit> {
     with(options, |api, vm| {
         let SnapshotList { snapshots } = api.get(&all(vm))?;
-        print(&snapshots, options.json)
+        if options.json {
+            return print(&snapshots, true);
+        }
+        let (usage, view) = (pool::usage(api), api.get::<VmView>(&path(vm))?);
+        let used = usage.find(ConsumerKind::Vm, view.id.as_str()).map(|it| &it.snapshots);
+        config::print(&text(&snapshots, used))?;
+        Ok(Exit::Ok)
     })
 }
 
@@ -185,13 +194,13 @@ pub(super) fn find(api: &mut Api, vm: &VmName, name: &SnapshotName) -> Result<Sn
 
 fn print(snapshots: &[Snapshot], json: bool) -> Result<Exit> {
     let json = json.then(|| serde_json::to_string_pretty(snapshots)).transpose()?;
-    config::print(&json.map_or_else(|| text(snapshots), |json| json + "\n"))?;
+    config::print(&json.map_or_else(|| text(snapshots, None), |json| json + "\n"))?;
     Ok(Exit::Ok)
 }
 
-/// Formats snapshots as a table.
-fn text(snapshots: &[Snapshot]) -> String {
-    let head = ["snapshot", "taken", "disks", "file systems"];
+/// Formats snapshots as a table. `used`: the bytes that each one keeps, by its name.
+fn text(snapshots: &[Snapshot], used: Option<&BTreeMap<String, u64>>) -> String {
+    let head = ["snapshot", "taken", "disks", "file systems", used.map_or("", |_| "used")];
     let row = |it: &Snapshot| {
         let freeze = it.freeze.unwrap_or(Freeze::Unknown);
         let disks = match it.volumes.iter().filter(|part| part.starts_with(SEPARATE)).count() {
@@ -199,7 +208,8 @@ fn text(snapshots: &[Snapshot]) -> String {
             1 => format!("{} and 1 volume", disks(it)),
             volumes => format!("{} and {volumes} volumes", disks(it)),
         };
-        [it.name.to_string(), time(it.created), disks, freeze.to_string()]
+        let used = used.and_then(|all| all.get(it.name.as_str())).map_or_default(|it| size(*it));
+        [it.name.to_string(), time(it.created), disks, freeze.to_string(), used]
     };
     show::list(head, snapshots.iter().map(row), "no snapshots")
 }
@@ -309,7 +319,7 @@ mod tests {
 snapshot  taken                 disks  file systems
 monday    2026-11-21T00:00:00Z  1      FREEZE FAILED
 ";
-        assert_eq!(text(std::slice::from_ref(&snapshot)), expected);
+        assert_eq!(text(std::slice::from_ref(&snapshot), None), expected);
         let mut vm = vm("web1", ViewState::Off);
         let lost =
             "web1: everything that it has written to its disks since 2026-11-21T00:00:00Z is lost";

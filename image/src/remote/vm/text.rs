@@ -3,19 +3,20 @@
 use std::collections::BTreeMap;
 
 use trilith_core::cluster::vms::api::{MoveView, NodeView, VmView};
+use trilith_core::cluster::vms::usage::{ConsumerKind, Usage};
 use trilith_core::types::names::{LabelKey, LabelValue, NodeName, Period, size};
 use trilith_core::types::vms::startup::{Ready, Startup, USUAL_CLASS};
 use trilith_core::types::vms::{Firmware, Limits, Schedule, Spec};
 
 use crate::remote::api::time;
-use crate::remote::show;
+use crate::remote::{pool, show};
 
 mod hardware; // disks, cards and the board
 
 /// Formats VMs as a table, followed by their problems.
-pub(super) fn list(vms: &[VmView]) -> String {
+pub(super) fn list(vms: &[VmView], usage: &Usage) -> String {
     let address = if vms.iter().all(|vm| vm.addresses.is_empty()) { "" } else { "address" };
-    let head = ["name", "state", "node", "CPUs", "memory", "disks", address];
+    let head = ["name", "state", "node", "CPUs", "memory", "disks", pool::heading(usage), address];
     let row = |vm: &VmView| {
         [
             vm.name.to_string(),
@@ -24,6 +25,7 @@ pub(super) fn list(vms: &[VmView]) -> String {
             vm.spec.cpus.to_string(),
             size(vm.spec.memory),
             joined(vm.spec.disks.iter().map(|disk| size(disk.size))),
+            pool::used(usage, ConsumerKind::Vm, vm.id.as_str()),
             joined(vm.addresses.first()),
         ]
     };
@@ -194,7 +196,10 @@ web1  running  n1    2     2.0 GiB  3.0 GiB
 web2  crashed  n1    2     2.0 GiB  3.0 GiB
 web2: QEMU has ended
 ";
-        assert_eq!(list(&[vm("web1", ViewState::Running), broken.clone()]), expected);
+        assert_eq!(
+            list(&[vm("web1", ViewState::Running), broken.clone()], &Usage::default()),
+            expected
+        );
         assert_eq!(progress(&broken), "web2: crashed on n1: QEMU has ended");
         assert_eq!(loss(&broken), "web2 (crashed): 3.0 GiB from image debian-13");
     }
@@ -205,7 +210,7 @@ web2: QEMU has ended
         let to = NodeName::try_from("n2".to_owned()).unwrap();
         moving.moving = Some(MoveView { to, percent: Some(40) });
         assert_eq!(progress(&moving), "web1: running on n1, moves to n2: 40 %");
-        assert!(list(std::slice::from_ref(&moving)).contains("  n1 → n2  "));
+        assert!(list(std::slice::from_ref(&moving), &Usage::default()).contains("  n1 → n2  "));
         let plan = "name  state    new node\nweb1  running  n2\nweb2  off      n1\n";
         assert_eq!(destinations(&[moving, vm("web2", ViewState::Off)]), plan);
         let node = |name, drained| {

@@ -3,6 +3,7 @@
 use anyhow::{Context as _, Result};
 use clap::Args;
 use hyper::Method;
+use trilith_core::cluster::vms::usage::Usage;
 use trilith_core::cluster::vms::volume::{CreateVolume, VolumeState, VolumeView};
 use trilith_core::types::names::{ByteSize, ImageName, VolumeName};
 
@@ -123,7 +124,7 @@ impl New {
                 created.push(answer.with_context(|| format!("cannot create {name}"))?);
                 progress.step(&format!("{name} is ready"));
             }
-            print(created.as_slice(), self.output.json, list)
+            print(created.as_slice(), self.output.json, |all| list(all, &Usage::default()))
         })
     }
 }

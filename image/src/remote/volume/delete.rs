@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use hyper::Method;
 use trilith_core::cluster::vms::api::TrashVm;
+use trilith_core::cluster::vms::usage::Usage;
 use trilith_core::cluster::vms::volume::{VolumeList, VolumeView};
 use trilith_core::types::names::{Period, VolumeName};
 
@@ -70,7 +71,9 @@ pub(super) fn run(Options { names, keep, purge, yes, output }: &Options) -> Resu
         if *purge {
             wait(api, &deleted)?;
         }
-        print(deleted.as_slice(), output.json, |all| if *purge { String::new() } else { list(all) })
+        print(deleted.as_slice(), output.json, |all| {
+            if *purge { String::new() } else { list(all, &Usage::default()) }
+        })
     })
 }
 

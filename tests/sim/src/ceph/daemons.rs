@@ -21,6 +21,9 @@ const BOOT: Duration = Duration::from_secs(3);
 /// The time after which an OSD that is down is marked out (`mon_osd_down_out_interval`).
 const OUT: Duration = Duration::from_mins(10);
 
+/// The fill in per cent at which Ceph gives a rebuild up.
+const BACKFILLFULL: u32 = 90;
+
 /// The OSD of a node.
 #[derive(Default)]
 pub(super) struct Osd {
@@ -39,6 +42,10 @@ pub(super) struct Daemons {
     pub(super) noout: BTreeSet<NodeId>,
     /// Whether no OSD is marked down for its silence.
     pub(super) nodown: bool,
+    /// The nodes whose OSD has that flag itself.
+    pub(super) noout_osds: BTreeSet<NodeId>,
+    /// The fill of each OSD while all are in.
+    pub(super) percent: u32,
     /// The monitors that form the quorum from the time [`Self::elected`].
     members: Vec<NodeId>,
     elected: Duration,
@@ -133,7 +140,8 @@ impl Daemons {
     fn judge(&mut self, node: NodeId, now: Duration) {
         // `mon_osd_min_in_ratio`.
         let may_leave = self.count(|it| it.is_in) * 4 >= self.osds.len() * 3;
-        let may_leave = may_leave && !self.noout.contains(&node);
+        let may_leave =
+            may_leave && !self.noout.contains(&node) && !self.noout_osds.contains(&node);
         let Some(osd) = self.osds.get_mut(&node) else { return };
         let lasted = now.saturating_sub(osd.since);
         // The kernel refuses connections to an OSD that has ended, which its peers report at once.
@@ -147,6 +155,10 @@ impl Daemons {
                 osd.is_in = false;
                 self.recovered = now + world().millis(30_000..=300_000);
                 world().note(format_args!("Ceph marks the OSD of node {node} out"));
+                if self.fill() > BACKFILLFULL.max(self.percent) {
+                    world()
+                        .violate(format!("rebuild-overflows: the OSDs get {} % full", self.fill()));
+                }
             }
             _ => {}
         }
@@ -162,6 +174,13 @@ impl Daemons {
         self.has_peered = true;
         let state = if is_up { "up" } else { "down" };
         world.note(format_args!("Ceph marks the OSD of node {node} {state}"));
+    }
+
+    /// The fill of each OSD that is in, in per cent. None has more than one copy.
+    pub(super) fn fill(&self) -> u32 {
+        let number = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
+        let sharing = self.count(|it| it.is_in).max(sizes().0.min(self.osds.len())).max(1);
+        self.percent * number(self.osds.len()) / number(sharing)
     }
 
     fn count(&self, matches: impl Fn(&Osd) -> bool) -> usize {

@@ -104,6 +104,8 @@ impl Pool {
             | Command::Watchers { volume }
             | Command::Snapshot { volume }
             | Command::Used { volume }
+            | Command::Measure { volume }
+            | Command::RemoveBase { volume, .. }
             | Command::Size { volume } => vec![volume.clone()],
             Command::RemoveAll { .. } | Command::List { .. } | Command::Group { .. } => {
                 self.locks(command)
@@ -128,6 +130,7 @@ impl Pool {
             Command::Write { volume, .. }
             | Command::Replace { volume, .. }
             | Command::Remove { volume }
+            | Command::RemoveBase { volume, .. }
             | Command::Enroll { volume }
             | Command::Snapshot { volume } => vec![volume.clone()],
             Command::RemoveAll { prefix } => self.list(prefix),
@@ -139,6 +142,7 @@ impl Pool {
             | Command::Watchers { .. }
             | Command::List { .. }
             | Command::Used { .. }
+            | Command::Measure { .. }
             | Command::Size { .. } => Vec::new(),
         };
         names.retain(|name| self.images.contains_key(name));
@@ -222,6 +226,7 @@ impl Pool {
             Command::Size { volume } | Command::Used { volume } => {
                 return Ok(json!(self.source(volume).map(|it| it.0)));
             }
+            Command::Measure { .. } | Command::RemoveBase { .. } => {}
             Command::List { prefix } => return Ok(self.list(prefix).into()),
             Command::Group { name, command } => return self.in_group(name, command),
         }

@@ -1,10 +1,11 @@
 //! The program `trilith-rados`, and the answers of the monitors in the form of Ceph 18.2.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use trilith_core::node::ceph::pools::answer::Reply;
+use trilith_core::node::ceph::space::sample::{SampleOsd, answers};
 use trilith_core::types::names::NodeId;
 use trilith_core::types::vms::volumes::POOL;
 
@@ -80,6 +81,8 @@ fn reply(ceph: &mut Ceph, is_admin: bool, command: &Value) -> Reply {
         "status" => Ok(status(ceph)),
         "df" => Ok(space(ceph)),
         "osd pool ls" => Ok(json!([{ "pool_name": POOL, "size": 3, "stripe_width": 0 }])),
+        "osd df" => Ok(sample(ceph)[0].take()),
+        "osd crush rule dump" => Ok(sample(ceph)[1].take()),
         "osd dump" => Ok(dump(ceph)),
         "osd tree" => Ok(tree(ceph, None)),
         "osd tree-from" => host(ceph, &command["bucket"]).map(|node| tree(ceph, Some(node))),
@@ -109,12 +112,12 @@ fn change(ceph: &mut Ceph, command: &Value) -> Result<(), String> {
             ceph.daemons.nodown = name == "osd set-group";
         }
         "osd set-group" if command["flags"] == "noout" => {
-            let node = host(ceph, &command["who"][0])?;
-            ceph.daemons.noout.insert(node);
+            let (node, flags) = flagged(ceph, &command["who"][0])?;
+            flags.insert(node);
         }
         "osd unset-group" if command["flags"] == "noout" => {
-            let node = host(ceph, &command["who"][0])?;
-            ceph.daemons.noout.remove(&node);
+            let (node, flags) = flagged(ceph, &command["who"][0])?;
+            flags.remove(&node);
         }
         "osd require-osd-release" if command["release"] != VERSION.0 => {
             return Err("not supported for this release".to_owned());
@@ -148,6 +151,17 @@ fn host(ceph: &Ceph, bucket: &Value) -> Result<NodeId, String> {
     node.copied().ok_or_else(|| format!("bucket {bucket} does not exist"))
 }
 
+/// The node of a host or an OSD, and the set with the flags of that kind.
+fn flagged<'a>(
+    ceph: &'a mut Ceph,
+    who: &Value,
+) -> Result<(NodeId, &'a mut BTreeSet<NodeId>), String> {
+    let Some(number) = who.as_str().and_then(|name| name.strip_prefix("osd.")) else {
+        return Ok((host(ceph, who)?, &mut ceph.daemons.noout));
+    };
+    Ok((osds(ceph, &json!({ "ids": [number] }))?[0], &mut ceph.daemons.noout_osds))
+}
+
 /// The nodes of the OSDs in a command.
 fn osds(ceph: &Ceph, command: &Value) -> Result<Vec<NodeId>, String> {
     let node = |id: &Value| ceph.daemons.osds.keys().nth(id.as_str()?.parse().ok()?).copied();
@@ -175,7 +189,20 @@ fn status(ceph: &Ceph) -> Value {
     json!({ "quorum_names": names, "pgmap": { "pgs_by_state": groups } })
 }
 
-/// The pool is never full, and each volume has 1 MiB of data.
+/// The answers about the space on the OSDs.
+fn sample(ceph: &Ceph) -> [Value; 3] {
+    let osds = ceph.daemons.osds.iter().map(|(node, osd)| SampleOsd {
+        node: name(*node),
+        size: 100_000,
+        used: 1000 * ceph.daemons.fill(),
+        is_up: osd.is_up,
+        is_in: osd.is_in,
+        noout: ceph.daemons.noout_osds.contains(node),
+    });
+    answers(&osds.collect::<Vec<_>>())
+}
+
+/// Each volume has 1 MiB of data. Only [`sample`] shows the fill.
 fn space(ceph: &Ceph) -> Value {
     let stored = ceph.pool.images.len() << 20;
     let stats = json!({ "stored": stored, "max_avail": 1_u64 << 46, "avail_raw": 3_u64 << 46, "quota_bytes": 0 });
@@ -186,7 +213,11 @@ fn dump(ceph: &Ceph) -> Value {
     let flags: BTreeMap<String, [&str; 1]> =
         ceph.daemons.noout.iter().map(|node| (name(*node), ["noout"])).collect();
     let [single, ranges] = [false, true].map(|ranges| ceph.blocklist.dump(ranges));
-    json!({ "crush_node_flags": flags, "blocklist": single, "range_blocklist": ranges })
+    let [.., mut map] = sample(ceph);
+    map["crush_node_flags"] = json!(flags);
+    map["blocklist"] = json!(single);
+    map["range_blocklist"] = json!(ranges);
+    map
 }
 
 /// The hosts with their OSDs.

@@ -111,6 +111,39 @@ steps: [
 }
 
 #[test]
+fn the_data_of_a_dead_node_is_rebuilt_only_if_it_fits() {
+    for (percent, is_rebuilt) in [(60, true), (70, false)] {
+        let plan = format!(
+            "{{seed: 1, vms: 1, cluster: {{nodes: 4, osds: 4, bmcs: [], fence_after: 60, boot_time: 900}},
+            steps: [{{at: 0, lasts: 800000, fault: {{kind: fill, percent: {percent}}}}},
+                    {{at: 1000, lasts: 700000, fault: {{kind: power-cut, nodes: [decider], boot: 10}}}}]}}"
+        );
+        let story = passes(&Plan::parse(&plan).unwrap()).story;
+        let is_out = |line: &str| line.contains("Ceph marks the OSD") && line.ends_with(" out");
+        assert_eq!(story.iter().any(|(_, line)| is_out(line)), is_rebuilt, "{story:#?}");
+    }
+}
+
+#[test]
+fn vms_pause_in_a_full_pool_and_continue_although_the_controller_restarts() {
+    let executing = || node::qemus().iter().filter(|qemu| qemu.executes).count();
+    let work = async || {
+        set_up(3).await?;
+        act(Action::Suspend { vm: 3 }).await?;
+        for (percent, expected) in [(91, 2), (94, 0), (80, 2)] {
+            ceph::fill(percent);
+            sleep(Duration::from_secs(40)).await;
+            assert_eq!(executing(), expected, "at {percent} %");
+            world().server(records().decider.unwrap()).process("controller").unwrap().kill();
+            sleep(Duration::from_secs(20)).await;
+        }
+        assert!(records().vms.values().all(|vm| vm.place.starts == 1));
+        Ok(())
+    };
+    assert_eq!(checked(&Shape::plain(3), 1, work).unwrap().violation, None);
+}
+
+#[test]
 fn faults_reach_all_units() {
     let names = async || {
         let first = world().server(NodeId::try_from(1).unwrap());

@@ -4,7 +4,7 @@
 use std::ffi::CString;
 use std::{io, ptr};
 
-use super::{Pool, set, text};
+use super::{Pool, set, text, verified};
 use crate::library::{self, GroupSnapshot, Member, done};
 
 /// An entry that librbd has not filled in.
@@ -20,11 +20,12 @@ impl Pool {
         done(unsafe { library::rbd_group_create(self.context(), name.as_ptr()) })
     }
 
-    /// Removes a group with its snapshots. Its volumes stay.
-    pub fn remove_group(&self, name: &str) -> io::Result<()> {
-        let name = CString::new(name)?;
+    /// Removes a group, which may be missing, with its snapshots. Its volumes stay.
+    pub fn remove_group(&self, group: &str) -> io::Result<()> {
+        let name = CString::new(group)?;
         // SAFETY: the pool's context is open, and the name ends with a zero and outlives the call.
-        done(unsafe { library::rbd_group_remove(self.context(), name.as_ptr()) })
+        let removed = done(unsafe { library::rbd_group_remove(self.context(), name.as_ptr()) });
+        verified(removed, || Ok(!self.group_snapshots(group)?.is_empty()))
     }
 
     /// Renames a group. Fails if it does not exist (`NotFound`), or if the name is taken (`AlreadyExists`).
@@ -82,12 +83,19 @@ impl Pool {
         done(unsafe { library::rbd_group_snap_create2(pool, group.as_ptr(), name.as_ptr(), flags) })
     }
 
-    /// Removes a snapshot of a group. Fails if it does not exist (`NotFound`).
+    /// Whether a group has a snapshot.
+    pub fn has_group_snapshot(&self, group: &str, name: &str) -> io::Result<bool> {
+        Ok(self.group_snapshots(group)?.iter().any(|it| it == name))
+    }
+
+    /// Removes a snapshot of a group. Both may be missing.
     pub fn remove_group_snapshot(&self, group: &str, name: &str) -> io::Result<()> {
+        let exists = || self.has_group_snapshot(group, name);
         let (group, name) = (CString::new(group)?, CString::new(name)?);
         let pool = self.context();
         // SAFETY: the pool's context is open, and both names end with a zero and outlive the call.
-        done(unsafe { library::rbd_group_snap_remove(pool, group.as_ptr(), name.as_ptr()) })
+        let code = unsafe { library::rbd_group_snap_remove(pool, group.as_ptr(), name.as_ptr()) };
+        verified(done(code), exists)
     }
 
     /// Renames a snapshot of a group. Fails if it does not exist (`NotFound`).

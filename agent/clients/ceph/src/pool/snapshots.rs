@@ -8,7 +8,7 @@ use std::{io, ptr};
 
 use trilith_core::cluster::backups::snapshots::target;
 
-use super::{Mode, ORDER, Pool, Volume, text};
+use super::{Mode, ORDER, Pool, Volume, text, verified};
 use crate::library::{self, GroupOrigin, SnapshotEntry, done};
 
 /// A function that gets each changed range of bytes.
@@ -42,12 +42,7 @@ impl Pool {
         let Some(volume) = self.volume(name, Mode::Write)? else { return Ok(()) };
         for (name, id) in volume.snapshots()? {
             if (target(&name).is_some() && matches(&name)) || volume.is_half_removed(id) {
-                // SAFETY: the volume is open.
-                let code = unsafe { library::rbd_snap_remove_by_id(volume.image, id) };
-                // A snapshot of a replica stays in the trash as long as it has clones.
-                let is_over =
-                    code == -libc::ENOENT || code == -libc::EBUSY && volume.is_half_removed(id);
-                (!is_over).then(|| done(code)).transpose()?;
+                volume.remove_base(&name, id)?;
             }
         }
         Ok(())
@@ -59,6 +54,17 @@ impl Volume<'_> {
     fn select(&self, id: u64) -> io::Result<()> {
         // SAFETY: the volume is open.
         done(unsafe { library::rbd_snap_set_by_id(self.image, id) })
+    }
+
+    fn remove_base(&self, name: &str, id: u64) -> io::Result<()> {
+        // SAFETY: the volume is open.
+        let code = unsafe { library::rbd_snap_remove_by_id(self.image, id) };
+        // A snapshot of a replica stays in the trash as long as it has clones.
+        if code == -libc::EBUSY && self.is_half_removed(id) {
+            return Ok(());
+        }
+        let exists = || Ok(self.snapshots()?.get(name) == Some(&id) && !self.is_half_removed(id));
+        verified(done(code), exists)
     }
 
     /// Whether a snapshot of a backup or of a group is in Ceph's trash. Without clones, its removal was interrupted,

@@ -13,6 +13,7 @@ use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
 use trilith_core::cluster::vms::storage::Command;
 use trilith_core::node::ceph::pools::answer::Reply;
+use trilith_core::node::ceph::space::Writer;
 use trilith_core::types::vms::volumes::SNAPSHOT;
 
 use super::pool::{Mode, Pool, Volume};
@@ -124,7 +125,13 @@ fn carry_out(pool: &Pool, command: &Command) -> Result<Value, String> {
         Command::Duplicate { from, volume, size, pool: data } => {
             ("copy", from, content::duplicate(pool, from, volume, *size, data.as_deref()))
         }
-        Command::Transfer { from, volume } => ("copy", from, transfer::copy(pool, from, volume)),
+        // A move may be the way out of a full pool, and the API has checked the free space.
+        Command::Transfer { from, volume } => {
+            ("copy", from, transfer::copy(pool, from, volume, Writer::Restore))
+        }
+        Command::RemoveBase { volume, snapshot } => {
+            ("remove a snapshot of", volume, pool.remove_bases(volume, |it| it == snapshot))
+        }
         Command::Replace { volume, old, data } => {
             ("write", volume, content::replace(pool, volume, old, data))
         }
@@ -151,9 +158,15 @@ fn carry_out(pool: &Pool, command: &Command) -> Result<Value, String> {
         Command::Used { volume } => {
             return transfer::used(pool, volume).map_err(failed("look at", volume));
         }
+        Command::Measure { volume } => return Ok(measure(pool, volume)),
         Command::List { prefix } => return list(pool, prefix).map(Value::from),
     };
     done.map(|()| Value::Null).map_err(failed(action, name))
+}
+
+/// Null if it fails, because one volume that is being removed must not fail the measurement of all others.
+fn measure(pool: &Pool, name: &str) -> Value {
+    json!(pool.volume(name, Mode::Read).ok().flatten().and_then(|volume| volume.measure().ok()))
 }
 
 fn remove_all(pool: &Pool, prefix: &str) -> Result<(), String> {
@@ -171,8 +184,9 @@ fn failed<'a>(action: &'a str, volume: &'a str) -> impl Fn(io::Error) -> String 
 }
 
 /// The meaning of an error number for a volume.
-fn reason(error: &io::Error) -> String {
+pub(super) fn reason(error: &io::Error) -> String {
     match error.kind() {
+        _ if error.get_ref().is_some() => error.to_string(),
         ErrorKind::NotFound => "it does not exist".to_owned(),
         ErrorKind::ResourceBusy => "a VM or another program has it open".to_owned(),
         ErrorKind::DirectoryNotEmpty => "it has snapshots".to_owned(),
@@ -221,7 +235,7 @@ fn copy(pool: &Pool, from: &str, name: &str, size: u64, data: Option<&str>) -> i
         return extend(pool, name, (now, size));
     }
     let origin = open(pool, from)?;
-    unless(ErrorKind::NotFound, origin.remove_snapshot(SNAPSHOT))?;
+    origin.remove_snapshot(SNAPSHOT)?;
     origin.snapshot(SNAPSHOT)?;
     clone(pool, from, name, size, data).and(origin.remove_snapshot(SNAPSHOT))
 }
@@ -316,12 +330,11 @@ fn snapshot(pool: &Pool, name: &str) -> io::Result<()> {
 /// the last of these disks is removed.
 fn remove(pool: &Pool, name: &str) -> io::Result<()> {
     match pool.remove(name) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         Err(error) if error.kind() == ErrorKind::DirectoryNotEmpty => {
             if watchers(pool, name)? > 0 {
                 return Err(ErrorKind::ResourceBusy.into());
             }
-            unless(ErrorKind::NotFound, open(pool, name)?.remove_snapshot(SNAPSHOT))?;
+            open(pool, name)?.remove_snapshot(SNAPSHOT)?;
             pool.remove_bases(name, |_| true)?;
             if deleted::set_aside(pool, name)? { Ok(()) } else { pool.remove(name) }
         }

@@ -7,6 +7,8 @@ use std::os::fd::AsFd as _;
 use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
+use trilith_core::node::ceph::space::Writer;
+
 use super::commands;
 use super::pool::{ORDER, Pool};
 
@@ -35,7 +37,8 @@ pub(crate) fn import(pool: &Pool, name: &str, size: u64) -> io::Result<()> {
                 return Err(io::Error::other(format!("the input is longer than {size} bytes")));
             }
             if piece.iter().any(|byte| *byte != 0) {
-                writes.push_back(scope.spawn(move || volume.write(at, &piece)));
+                writes
+                    .push_back(scope.spawn(move || volume.write_bulk(Writer::Import, at, &piece)));
             }
             writes.drain(..writes.len().saturating_sub(AT_ONCE)).try_for_each(result)?;
             at = end;

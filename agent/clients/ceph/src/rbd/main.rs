@@ -24,11 +24,12 @@ mod patch; // applies Ceph's exports
 mod sparse; // copies volumes without their holes
 
 use std::env;
-use std::io::{self, Write as _};
+use std::io::{self, ErrorKind, Write as _};
 use std::path::Path;
 use std::process::ExitCode;
 
 use trilith_ceph::pool::{self, Pool};
+use trilith_core::cluster::vms::storage::NO_ROOM;
 
 /// Wrong arguments (sysexits.h).
 const USAGE: u8 = 64;
@@ -67,41 +68,44 @@ fn main() -> ExitCode {
             return UNAVAILABLE.into();
         }
     };
-    match run(&pool, &task) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            complain(&error);
-            ExitCode::FAILURE
-        }
+    let Err(error) = run(&pool, &task) else { return ExitCode::SUCCESS };
+    complain(&message(&task, &error));
+    match error.kind() {
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => NO_ROOM.into(),
+        _ => ExitCode::FAILURE,
     }
 }
 
-/// Carries out the task. The error is a message for people.
-fn run(pool: &Pool, task: &Task<'_>) -> Result<(), String> {
+fn run(pool: &Pool, task: &Task<'_>) -> io::Result<()> {
     match *task {
-        Task::Commands => commands::serve(pool)
-            .map_err(|error| format!("cannot read commands or write answers: {error}")),
-        Task::Jobs => {
-            commands::jobs::serve(pool).map_err(|error| format!("cannot read jobs: {error}"))
-        }
-        Task::Import(volume, size) => copy::import(pool, volume, size)
-            .map_err(|error| format!("cannot fill {volume}: {error}")),
-        Task::Mirror(volume, file) => mirror::run(pool, volume, file)
-            .map_err(|error| format!("cannot keep {} in {volume}: {error}", file.display())),
-        Task::Patch(volume, snapshot, base) => {
-            patch::run(pool, volume, snapshot, base).map_err(|error| error.to_string())
-        }
-        Task::Send(volume) => {
-            sparse::send(pool, volume).map_err(|error| format!("cannot copy {volume}: {error}"))
-        }
-        Task::Receive(volume, key) => sparse::receive(pool, volume, key)
-            .map_err(|error| format!("cannot fill {volume}: {error}")),
-        Task::Position(volume, key) => sparse::position(pool, volume, key)
-            .map_err(|error| format!("cannot look at {volume}: {error}")),
-        Task::Export(volume) => {
-            copy::export(pool, volume).map_err(|error| format!("cannot copy {volume}: {error}"))
-        }
+        Task::Commands => commands::serve(pool),
+        Task::Jobs => commands::jobs::serve(pool),
+        Task::Import(volume, size) => copy::import(pool, volume, size),
+        Task::Mirror(volume, file) => mirror::run(pool, volume, file),
+        Task::Patch(volume, snapshot, base) => patch::run(pool, volume, snapshot, base),
+        Task::Send(volume) => sparse::send(pool, volume),
+        Task::Receive(volume, key) => sparse::receive(pool, volume, key),
+        Task::Position(volume, key) => sparse::position(pool, volume, key),
+        Task::Export(volume) => copy::export(pool, volume),
     }
+}
+
+/// The message for people about a task that has failed.
+fn message(task: &Task<'_>, error: &io::Error) -> String {
+    let action = match task {
+        Task::Commands => "read commands or write answers".to_owned(),
+        Task::Jobs => "read jobs".to_owned(),
+        Task::Import(volume, _) | Task::Receive(volume, _) => format!("fill {volume}"),
+        Task::Mirror(volume, file) => format!("keep {} in {volume}", file.display()),
+        Task::Send(volume) | Task::Export(volume) => format!("copy {volume}"),
+        Task::Position(volume, _) => format!("look at {volume}"),
+        Task::Patch(..) => return error.to_string(),
+    };
+    // The reason names the pool, and the name of the volume means nothing to the person who waits.
+    if error.kind() == ErrorKind::StorageFull {
+        return commands::reason(error);
+    }
+    format!("cannot {action}: {error}")
 }
 
 fn parse(arguments: &[String]) -> Option<(&str, Task<'_>)> {

@@ -7,6 +7,8 @@ use std::io::{self, BufRead, ErrorKind, Read as _};
 
 use trilith_core::cluster::vms::api::check::{SECTOR, is_disk_size};
 
+use trilith_core::node::ceph::space::Writer;
+
 use super::pool::{Mode, ORDER, Pool};
 
 /// The longest write in bytes: an object of the volume.
@@ -30,10 +32,12 @@ pub(crate) fn run(pool: &Pool, name: &str, snapshot: &str, base: Option<&str>) -
     // From now on, several writes run at the same time: see `copy::import`.
     volume.flush()?;
     let zeros = vec![0; 1 << ORDER];
+    // The VM may be off for a later round.
+    let writer = if base.is_some() { Writer::Restore } else { Writer::Import };
     let apply = |edit: Edit<'_>| match edit {
         Edit::Resize(size) => volume.flush().and_then(|()| volume.resize(size)),
         Edit::Write(at, data) if zeros.starts_with(data) => volume.write_zeros(at, data.len()),
-        Edit::Write(at, data) => volume.write(at, data),
+        Edit::Write(at, data) => volume.write_bulk(writer, at, data),
         Edit::Zeros(at, length) => volume.write_zeros(at, length),
     };
     read(io::stdin().lock(), snapshot, base, apply)?;

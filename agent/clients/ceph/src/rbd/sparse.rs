@@ -9,6 +9,7 @@ use std::thread;
 use std::time::Instant;
 
 use trilith_core::cluster::vms::extents::{self, HEADER};
+use trilith_core::node::ceph::space::Writer;
 
 use super::copy::{AT_ONCE, PERIOD, result};
 use super::pool::{Mode, ORDER, Pool, Volume};
@@ -43,7 +44,8 @@ pub(crate) fn receive(pool: &Pool, name: &str, key: &str) -> io::Result<()> {
                 Ok(Some(extent)) => extent,
                 end => break end.map(drop),
             };
-            let write = move || volume.write(at, &data).map(|()| at + data.len() as u64);
+            let end = at + data.len() as u64;
+            let write = move || volume.write_bulk(Writer::Import, at, &data).map(|()| end);
             writes.push_back(scope.spawn(write));
             let oldest = ..writes.len().saturating_sub(AT_ONCE);
             done = writes.drain(oldest).try_fold(done, |_, it| result(it))?;

@@ -158,6 +158,8 @@ pub const ROUTES: &[(&str, &str, Option<Role>)] = &[
     ("PUT", "/v1/public-addresses/{name}", Some(Role::Admin)),
     ("DELETE", "/v1/public-addresses/{name}", Some(Role::Admin)),
     ("GET", "/v1/pools", Some(Role::Viewer)),
+    ("GET", "/v1/usage", Some(Role::Viewer)),
+    ("DELETE", "/v1/leftovers/{name}", Some(Role::Owner)),
     ("GET", "/v1/identity", Some(Role::Viewer)),
     ("GET", "/v1/tokens", Some(Role::Viewer)),
     ("POST", "/v1/tokens", Some(Role::Owner)),

@@ -142,6 +142,8 @@ pub enum Reply {
     Failed(String),
     /// The same, but a person must act first.
     Refused(String),
+    /// The same, because the place for the data has no room.
+    Full(String),
     /// The backup does not exist.
     Missing,
 }

@@ -8,6 +8,7 @@ use super::{Answers, Attention, Cause, DiskWear, PoolSpace, Urgency, Vitals, cou
 use crate::node::diagnosis::disks::summary;
 use crate::node::diagnosis::hardware::{Component, Condition, DISK, raid};
 use crate::types::names::NodeName;
+use crate::types::vms::volumes::POOL;
 
 const DAY: u64 = 86_400;
 /// The days that the forecast looks back, and the days before a full storage at which it is a problem.
@@ -50,15 +51,17 @@ pub(super) fn problems(answers: &Answers) -> Vec<Attention> {
     let within = |time: u64| {
         counted(usize::try_from(time.saturating_sub(now) / DAY + 1).unwrap_or_default(), "day")
     };
-    let mut all = Vec::new();
-    all.extend(observed.storage_full.filter(|it| *it < now + DAYS * DAY).map(|full| {
+    let mut all = super::space::problems(answers);
+    // A pool without free space has its own problem.
+    let is_ahead = observed.rooms().all(|(name, room)| name != POOL || room.free > 0);
+    all.extend(observed.storage_full.filter(|it| is_ahead && *it < now + DAYS * DAY).map(|full| {
         let urgency = if full < now + 7 * DAY { Urgency::Risk } else { Urgency::Later };
-        let help = format!("add disks or delete data: {}", answers.command("pool list"));
+        let help = format!("add disks or delete data: {}", answers.command("pool usage"));
         Attention::new(
             "storage full",
             urgency,
             Cause::Space,
-            format!("Ceph will be full within {}", within(full)),
+            format!("Ceph will have no free space within {}", within(full)),
             help,
         )
     }));

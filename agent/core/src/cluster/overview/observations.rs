@@ -8,7 +8,9 @@ use serde::{Deserialize, Serialize};
 use super::differences::{Difference, Expected};
 use super::{Answers, Attention, Gaps, Workload};
 use crate::cluster::fencing::Availability;
+use crate::cluster::vms::space::Rooms;
 use crate::lifecycle::update::fixes::Fixes;
+use crate::node::ceph::space::Room;
 use crate::node::diagnosis::disks::Health;
 use crate::node::diagnosis::hardware::Component;
 use crate::types::names::{MacAddr, NodeId};
@@ -36,7 +38,9 @@ pub struct Observations {
     pub workload: Option<Workload>,
     /// The [differences](super::differences) that are problems. The help of each is a command without `trilith`.
     pub differences: Vec<Attention>,
-    /// When Ceph will be full.
+    /// [`Recorded::largest`].
+    pub largest: BTreeMap<String, Vec<String>>,
+    /// When Ceph will have no free space.
     pub storage_full: Option<u64>,
     /// When the first signature of the published releases expires.
     pub signatures_end: Option<u64>,
@@ -92,6 +96,8 @@ pub struct Vitals {
     pub fixes: Option<Fixes>,
     /// The space for VMs in Ceph, from the node with the leading Ceph monitor.
     pub space: Option<PoolSpace>,
+    /// The room in each pool, from the same node.
+    pub rooms: Rooms,
 }
 
 /// The state of a disk.
@@ -124,7 +130,7 @@ pub struct VmUse {
 pub struct PoolSpace {
     /// The data in all pools.
     pub used: f64,
-    /// The data that the default pool can still take.
+    /// The free space of the default pool.
     pub free: f64,
 }
 
@@ -154,6 +160,8 @@ pub struct Recorded {
     pub expected: Option<BTreeMap<String, Expected>>,
     /// The volumes that this API is receiving, by their names in Ceph.
     pub uploads: Vec<String>,
+    /// The largest consumers of each pool, for people.
+    pub largest: BTreeMap<String, Vec<String>>,
 }
 
 impl Answers {
@@ -164,6 +172,7 @@ impl Answers {
         self.replicas = recorded.replicas;
         self.observed.findings = recorded.findings;
         self.observed.gaps = recorded.gaps;
+        self.observed.largest = recorded.largest;
         self.observed.workload = Some(recorded.workload);
     }
 }
@@ -172,5 +181,10 @@ impl Observations {
     /// The space for VMs in Ceph.
     pub fn space(&self) -> Option<PoolSpace> {
         self.vitals.values().find_map(|it| it.space)
+    }
+
+    /// The room in each pool, with its name.
+    pub(super) fn rooms(&self) -> impl Iterator<Item = (&String, &Room)> {
+        self.vitals.values().map(|it| &it.rooms).find(|it| !it.is_empty()).into_iter().flatten()
     }
 }

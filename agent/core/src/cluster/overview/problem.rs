@@ -123,7 +123,7 @@ impl Cause {
             Self::Disk => "the disk may fail soon",
             Self::Heat => "the server may slow down or switch off",
             Self::Hardware => "the server may fail",
-            Self::Space => "then no VM can write to its disks",
+            Self::Space => "then imports wait, and Ceph may have no room to rebuild a lost disk",
             Self::Pressure => "VMs and storage are slow",
             Self::Clock => "with a wrong clock, nodes can refuse certificates and Ceph's tickets",
             Self::Certificate => "then the node drops out of the cluster",

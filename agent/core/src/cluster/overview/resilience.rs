@@ -7,7 +7,7 @@ use utoipa::ToSchema;
 
 use super::attention::list;
 use super::services::lacks_manager;
-use super::{Answers, Cause, DataState, Node, Overview, QuorumState, counted};
+use super::{Answers, Cause, DataState, Node, Overview, QuorumState, counted, space};
 use crate::types::names::size;
 
 /// Whether the cluster would survive the failure of any one node now.
@@ -49,6 +49,9 @@ pub(super) fn resilience(answers: &Answers, overview: &Overview) -> Resilience {
         _ if lacks_manager(answers) => {
             no("It is unknown whether a node may fail: no manager of Ceph is active.")
         }
+        _ if let Some(nodes) = space::needed_disks(answers) => {
+            no(&format!("A node may fail, but Ceph has no room to rebuild a lost disk of {nodes}."))
+        }
         (Some(workload), Some(_)) => {
             let bound = match workload.bound {
                 0 => String::new(),
@@ -81,6 +84,9 @@ fn objection(answers: &Answers, overview: &Overview, node: &Node) -> Option<Stri
     let ceph = ceph.filter(|_| !lacks_manager(answers));
     if ceph.and_then(|it| it.stop.get(&node.id)).is_some_and(|why| !why.is_empty()) {
         return Some("some data would be unavailable".into());
+    }
+    if answers.observed.rooms().any(|(_, room)| room.needed_nodes.contains(node.name.as_str())) {
+        return Some("Ceph would have no room to rebuild the data".into());
     }
     let state = answers.availability.as_ref().filter(|_| node.vms > Some(0));
     if state.is_some_and(|it| it.hold.is_some() || it.unprotected.contains(&node.name)) {

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use super::Amounts;
 use super::attention::list;
 use super::progress::{Rollout, RolloutState};
 use super::services::{DataState, Quorum, QuorumState, Storage};
@@ -42,6 +43,7 @@ fn around(overview: &Overview, problems: Vec<String>) -> String {
         storage,
         rollout,
         older_bundles,
+        capacity,
         ..
     } = overview;
     let mut lines = vec![cut(&format!("cluster {cluster}: {headline}"))];
@@ -53,10 +55,21 @@ fn around(overview: &Overview, problems: Vec<String>) -> String {
     lines.push(String::new());
     let mut services: Vec<[String; 2]> = quorums.iter().map(quorum).collect();
     services.push(["storage".into(), storage.as_ref().map_or_else(unreported, data)]);
+    let space = capacity.as_ref().map(|it| it.storage).filter(|it| it.total > 0.0);
+    services.extend(space.map(|it| ["space".into(), free(it)]));
     services.push(["rollout".into(), progress(rollout)]);
     services.extend(bundles(older_bundles));
     lines.extend(table::lines(&services).iter().map(|line| cut(line)));
     lines.into_iter().map(|line| line + "\n").collect()
+}
+
+#[expect(
+    clippy::cast_possible_truncation,
+    clippy::cast_sign_loss,
+    reason = "these are whole numbers of bytes"
+)]
+fn free(Amounts { used, free, .. }: Amounts) -> String {
+    format!("{} used, {} free for VMs", large(used as u64), large(free as u64))
 }
 
 fn unreported() -> String {

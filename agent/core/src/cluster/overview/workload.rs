@@ -106,7 +106,7 @@ pub struct Capacity {
     pub cpus: Amounts,
     /// Space in Ceph in bytes, without copies. Its total is 0 while Ceph does not answer.
     pub storage: Amounts,
-    /// When Ceph will be full if the data grows as in the last 30 days, in seconds since 1970-01-01 UTC.
+    /// When Ceph will have no free space if the data grows as in the last 30 days, in seconds since 1970-01-01 UTC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage_full: Option<u64>,
 }

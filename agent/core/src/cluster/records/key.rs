@@ -28,6 +28,7 @@ use crate::cluster::shutdown::ups::Reading;
 use crate::cluster::vms::cpus::Common;
 use crate::cluster::vms::placement::balance::Repaired;
 use crate::cluster::vms::snapshots::freezes::Results;
+use crate::cluster::vms::space::Measures;
 use crate::cluster::vms::storage::jobs::Rollbacks;
 use crate::cluster::vms::tasks::Task;
 use crate::cluster::vms::templates::Template;
@@ -116,6 +117,8 @@ kinds! {
     Cpus = "cpus",
     /// the [`Absences`].
     Absences = "absences",
+    /// the [`Measures`] against full pools.
+    Space = "space",
     /// the [`Problems`] of BMCs and outlets.
     Bmcs = "bmcs",
     /// the [`Published`] zones of DNS.
@@ -294,6 +297,7 @@ keys! {
     drained(): Drained = BTreeSet<NodeId>;
     cpus(): Cpus = Common;
     absences(): Absences = Absences;
+    space(): Space = Measures;
     bmcs(): Bmcs = Problems;
     dns(): Dns = Published;
     certificate(): Certificate = Renewal;

@@ -101,6 +101,7 @@ impl Snapshot {
             Kind::Drained => update.single(&mut self.drained),
             Kind::Cpus => update.plain(&mut self.cpus),
             Kind::Absences => update.single(&mut self.absences),
+            Kind::Space => update.plain(&mut self.space),
             Kind::Bmcs => update.plain(&mut self.bmcs),
             Kind::Dns => update.plain(&mut self.dns),
             Kind::Certificate => update.plain(&mut self.certificate),

@@ -29,6 +29,7 @@ use crate::cluster::shutdown::ups::Reading;
 use crate::cluster::vms::cpus::Common;
 use crate::cluster::vms::placement::balance::Repaired;
 use crate::cluster::vms::snapshots::freezes::Results;
+use crate::cluster::vms::space::Measures;
 use crate::cluster::vms::storage::jobs::Rollbacks;
 use crate::cluster::vms::tasks::Task;
 use crate::cluster::vms::templates::Template;
@@ -159,6 +160,8 @@ pub struct Snapshot {
     pub cpus: Common,
     /// The nodes that are away on purpose.
     pub absences: Option<Versioned<Absences>>,
+    /// The paused VMs and the held rebuilds of pools without room.
+    pub space: Measures,
     /// The fenced nodes.
     pub fences: Table<NodeId, Versioned<Fence>>,
     /// The nodes whose BMC cannot be used.
@@ -283,6 +286,12 @@ impl Snapshot {
     pub fn names_of(&self, kind: Kind) -> Vec<&str> {
         let names = self.entries.stored.get(&kind).into_iter().flat_map(Table::keys);
         names.map(String::as_str).collect()
+    }
+
+    /// Whether an entry of this kind contains a text, also one that cannot be parsed.
+    pub fn mentions(&self, kind: Kind, text: &str) -> bool {
+        let mut entries = self.entries.stored.get(&kind).into_iter().flat_map(Table::iter);
+        entries.any(|(name, it)| name == text || String::from_utf8_lossy(&it.data).contains(text))
     }
 
     /// Tells a missing record from one that cannot be parsed.

@@ -11,6 +11,7 @@ use crate::cluster::backups::{SavedVm, snapshots};
 use crate::cluster::vms::api::check::MOST_DEVICES;
 use crate::cluster::vms::format::NEWEST;
 use crate::cluster::vms::pools::PoolList;
+use crate::node::ceph::space::ADVICE;
 use crate::types::backups::DAY;
 use crate::types::names::{BadValue, ClusterName};
 use crate::types::vms::{Firmware, volumes};
@@ -23,8 +24,6 @@ pub const MOST: usize = 500;
 const LARGEST: usize = 48 << 10;
 /// The largest disk in bytes. The list of its blocks is one message.
 const LARGEST_PART: u64 = 64 << 40;
-/// The used part of a pool, in per cent, from which it gets no rounds. The rest is for the VMs of this cluster.
-const FULL: u8 = 90;
 
 impl SavedVm {
     /// The names of all parts, each with its pool.
@@ -108,17 +107,9 @@ impl Replica {
 
     /// Why its pools take no more data.
     pub fn lacks_room(&self, all: &PoolList) -> Option<String> {
-        let full = all
-            .pools
-            .iter()
-            .find(|it| it.percent() >= FULL && self.pools.values().any(|own| *own == it.name));
-        let full = full.map(|it| {
-            format!(
-                "the pool {} is {} % full, and replicas may fill it up to {FULL} %",
-                it.name,
-                it.percent()
-            )
-        });
+        let mut own = all.pools.iter().filter(|it| self.pools.values().any(|own| *own == it.name));
+        let full = own.find(|pool| pool.spare == 0);
+        let full = full.map(|pool| format!("the pool {} is nearly full: {ADVICE}", pool.name));
         full.or_else(|| self.pools.values().find_map(|it| all.lacks(it)))
     }
 

@@ -107,6 +107,8 @@ pub struct View {
     pub stuck: BTreeMap<VmId, String>,
     /// The VMs that keep higher classes waiting or have done so, and since when: [`Self::next_leading`] of the last view.
     pub leading: BTreeMap<VmId, u64>,
+    /// The VMs whose schedules take no snapshots, for lack of space.
+    pub without_snapshots: BTreeSet<VmId>,
     /// Whether no VM may start, because the whole cluster shuts down.
     pub is_closed: bool,
     /// The number of coordinators that must miss a node before its snapshots wait.

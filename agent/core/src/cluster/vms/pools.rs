@@ -7,6 +7,8 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::api::Fault;
+use super::space::Rooms;
+use crate::node::ceph::space::{ADVICE, Pressure};
 use crate::types::names::size;
 use crate::types::vms::Spec;
 use crate::types::vms::volumes::POOL;
@@ -17,21 +19,29 @@ pub const QUESTION: &str = r#"{"prefix": "df", "detail": "detail", "format": "js
 /// The command with which the monitors report the number of copies in each pool.
 pub const COPIES: &str = r#"{"prefix": "osd pool ls", "detail": "detail", "format": "json"}"#;
 
-/// The used part in per cent from which people are warned: before Ceph does so at 85 % of the fullest OSD.
+/// The used part in per cent from which people are warned.
 const NEARLY_FULL: u8 = 75;
 
 /// The bytes of one part in a stripe of an erasure code (`osd_pool_erasure_code_stripe_unit`).
 const STRIPE_UNIT: u128 = 4096;
 
 /// A pool with its space. All sizes are in bytes, and count each block once, however many copies it has.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Pool {
     /// Its name.
     pub name: String,
     /// The size of its data, with snapshots and images.
     pub used: u64,
-    /// The size of the data that can still be written, until the first OSD is full or the pool's quota is reached.
+    /// The data that it can still take so that Ceph can rebuild the worst loss of a disk or a node. Imports, uploads and
+    /// clones wait when there is none.
     pub free: u64,
+    /// The data that it can still take until the first OSD is nearly full. Restores, replicas and scheduled snapshots wait
+    /// when there is none.
+    #[serde(default)]
+    pub spare: u64,
+    /// Whether its VMs are paused, or cannot write.
+    #[serde(default)]
+    pub full: bool,
     /// The size of all disks and volumes in it, also of those in the trash. Only written blocks take space.
     pub promised: u64,
 }
@@ -88,7 +98,7 @@ fn with_all_copies(stats: &Value, layout: &Value) -> Option<(u64, u64)> {
 }
 
 impl PoolList {
-    /// Reads the answer to [`QUESTION`]. Only the pools for VMs are listed, whose names begin with `machines`.
+    /// Reads the answer to [`QUESTION`], whose free space needs [`Self::limit`]. Only the pools for VMs are listed, whose names begin with `machines`.
     /// `disks`: the pool and the size in bytes of each disk and volume.
     ///
     /// # Errors
@@ -106,13 +116,24 @@ impl PoolList {
             let limit =
                 if quota_bytes == 0 { u64::MAX } else { quota_bytes.saturating_sub(stored) };
             let promised = sizes.get(name.as_str()).copied().unwrap_or(0);
-            Pool { name, used: stored, free: max_avail.min(limit), promised }
+            let free = max_avail.min(limit);
+            Pool { name, used: stored, free, spare: free, full: limit == 0, promised }
         };
         let entries = serde_json::from_value::<Answer>(answer)?.pools.into_iter();
         let mut pools: Vec<Pool> =
             entries.filter(|it| it.name.starts_with(POOL)).map(pool).collect();
         pools.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(Self { pools })
+    }
+
+    /// Lowers Ceph's free space, which ends with the first full OSD or the quota, to the room in each pool.
+    pub fn limit(&mut self, rooms: &Rooms) {
+        for pool in &mut self.pools {
+            let Some(room) = rooms.get(&pool.name) else { continue };
+            pool.free = pool.free.min(room.free);
+            pool.spare = pool.spare.min(room.spare);
+            pool.full |= room.pressure >= Pressure::Critical;
+        }
     }
 
     /// The disks of a description whose pools do not exist.
@@ -139,27 +160,26 @@ impl Pool {
         percent.and_then(|percent| percent.try_into().ok()).unwrap_or(100)
     }
 
-    /// Why it takes no disk with this number of bytes of data. A full pool would stop all its VMs.
+    /// Why it takes no disk with this number of bytes of data.
     pub fn refuses(&self, bytes: u64) -> Option<String> {
-        let room = self.free.saturating_sub(self.used.saturating_add(self.free) / 10);
-        let (name, needed, left) = (&self.name, size(bytes), size(room));
-        (bytes > room).then(|| format!(
-            "the disk has {needed} of data, and the pool {name} is 90 % full after {left}: add disks, or choose another pool"
-        ))
+        let (name, needed, free) = (&self.name, size(bytes), size(self.free));
+        (bytes > self.free).then(|| {
+            format!("the disk has {needed} of data, and the pool {name} has {free} free: {ADVICE}")
+        })
     }
 
-    /// The warning for people if it is full or nearly full.
+    /// The warning for people if it has little or no free space.
     pub fn warning(&self) -> Option<String> {
         let (name, percent) = (&self.name, self.percent());
-        let advice = "add disks, or delete VMs (also in `trilith vm trash`), snapshots and images";
-        match self.free {
-            0 => Some(format!("the pool {name} is full, and VMs cannot write: {advice}")),
-            free if percent >= NEARLY_FULL => Some(format!(
-                "the pool {name} is {percent} % full, and VMs cannot write after {} more: {advice}",
-                size(free)
-            )),
-            _ => None,
-        }
+        let state = match self.free {
+            _ if self.full => "is full, and its VMs cannot write".to_owned(),
+            0 => "has no free space, so imports and clones wait".to_owned(),
+            free if percent >= NEARLY_FULL => {
+                format!("is {percent} % full, with {} free", size(free))
+            }
+            _ => return None,
+        };
+        Some(format!("the pool {name} {state}: {ADVICE}"))
     }
 }
 
@@ -168,6 +188,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::node::ceph::space::Room;
 
     fn pool(stored: u64, max_avail: u64, quota_bytes: u64) -> Pool {
         let stats = json!({"stored": stored, "max_avail": max_avail, "quota_bytes": quota_bytes});
@@ -207,19 +228,24 @@ mod tests {
     }
 
     #[test]
-    fn a_moved_disk_leaves_a_tenth_of_the_pool_free() {
-        assert_eq!([60, 61].map(|it| pool(30, 70, 0).refuses(it).is_some()), [false, true]);
+    fn a_moved_disk_must_fit_into_the_free_space() {
+        assert_eq!([70, 71].map(|it| pool(30, 70, 0).refuses(it).is_some()), [false, true]);
     }
 
     #[test]
     fn people_are_warned_before_a_pool_is_full() {
         assert_eq!(pool(74, 26, 0).warning(), None);
         assert!(
-            pool(3 << 30, 1 << 30, 0)
-                .warning()
-                .unwrap()
-                .contains("75 % full, and VMs cannot write after 1.0 GiB")
+            pool(3 << 30, 1 << 30, 0).warning().unwrap().contains("75 % full, with 1.0 GiB free")
         );
-        assert!(pool(0, 0, 0).warning().unwrap().contains("is full"));
+        assert!(pool(10, 90, 5).warning().unwrap().contains("is full"));
+    }
+
+    #[test]
+    fn the_free_space_leaves_room_for_a_rebuild() {
+        let mut list = PoolList { pools: vec![pool(55, 40, 0)] };
+        list.limit(&[("machines".to_owned(), Room { spare: 30, ..Room::default() })].into());
+        assert_eq!((list.pools[0].free, list.pools[0].spare), (0, 30));
+        assert!(list.pools[0].warning().unwrap().contains("imports and clones wait"));
     }
 }

@@ -23,6 +23,9 @@ pub mod jobs; // lists of commands that run independently of each other
 /// [`volumes::POOL`].
 pub const PROGRAM: &str = "/usr/lib/trilith/trilith-rbd";
 
+/// The exit code of [`PROGRAM`] if a pool has no room for the data (`EX_CANTCREAT` in sysexits.h).
+pub const NO_ROOM: u8 = 73;
+
 /// The size of the volume for the state of a TPM, in bytes. The state has less than 200 KiB.
 const TPM_SIZE: u64 = 1 << 20;
 
@@ -172,6 +175,18 @@ pub enum Command {
     Used {
         /// Its name.
         volume: String,
+    },
+    /// Read the [`Measure`](super::usage::Measure) of a volume; null if that fails.
+    Measure {
+        /// Its name.
+        volume: String,
+    },
+    /// Remove the base snapshot of a backup. It is no error if it does not exist.
+    RemoveBase {
+        /// The name of the volume.
+        volume: String,
+        /// The name of the snapshot.
+        snapshot: String,
     },
     /// Change a group of volumes.
     Group {

@@ -95,6 +95,8 @@ pub struct Ceph {
     pub pool: Pool,
     /// The further pool with erasure coding.
     pub erasure: Option<Erasure>,
+    /// Whether free space leaves room for a rebuild.
+    pub rebuild_reserve: bool,
     /// The memory target of an OSD (`osd_memory_target`); `None`: it depends on the size of each node
     /// ([`Reserve`](super::Reserve)).
     pub osd_memory: Option<ByteSize>,
@@ -108,6 +110,7 @@ impl Ceph {
         failure_domain: FailureDomain::Host,
         pool: Pool::DEFAULT,
         erasure: None,
+        rebuild_reserve: true,
         osd_memory: None,
     };
 }

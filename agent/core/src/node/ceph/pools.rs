@@ -74,6 +74,9 @@ pub struct DesiredPool {
     /// The code of a further pool with erasure coding.
     #[serde(default)]
     pub erasure: Option<Erasure>,
+    /// Whether the cluster file declines the room for rebuilds.
+    #[serde(default)]
+    pub declines_reserve: bool,
 }
 
 /// Observed state of the node.
@@ -162,6 +165,9 @@ pub struct Pool {
     /// Whether it has erasure coding and accepts writes of parts of objects, which disks need.
     #[serde(default)]
     pub overwrites: bool,
+    /// Whether its metadata declines the room for rebuilds.
+    #[serde(default)]
+    pub declines_reserve: bool,
 }
 
 impl Subject for Pools {

@@ -25,12 +25,17 @@ mod spread; // the part of a pool on each OSD
 #[cfg(test)]
 mod tests;
 
+/// The remedy for a pool without space.
+pub const ADVICE: &str = "add disks, or delete data that `trilith pool usage` lists";
+
 /// The distance from Ceph's full ratio at which VMs pause. QEMU cannot pause a VM whose writes already wait.
 const PAUSE_MARGIN: f64 = 0.02;
 /// The further distance at which they continue.
 const RESUME_MARGIN: f64 = 0.01;
 /// The number of nodes whose losses are tried, the largest first. In larger clusters, the losses hardly differ.
 const TRIED_NODES: usize = 16;
+/// The smallest [`Room::allowance`] in bytes, so that a writer reaches its limit in a few steps.
+const LEAST_ALLOWANCE: u64 = 32 << 20;
 
 /// The OSDs and the pools for VMs.
 #[derive(Debug, Clone, PartialEq)]
@@ -97,6 +102,19 @@ pub struct Room {
     pub needed_nodes: BTreeSet<String>,
     /// The nodes with a disk whose data Ceph could not rebuild.
     pub needed_disks: BTreeSet<String>,
+    /// Its OSDs that are down and still `in`.
+    pub down: BTreeSet<u64>,
+    /// Those of them that have the flag `noout`, so that Ceph does not rebuild their data.
+    pub held: BTreeSet<u64>,
+}
+
+/// A program of the product that writes much data. Each kind stops at its own limit, before running VMs would.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Writer {
+    /// It adds new data, and stops at the end of [`Room::free`]: imports, uploads and clones.
+    Import,
+    /// It brings data back or protects it, and stops at the end of [`Room::spare`].
+    Restore,
 }
 
 /// How near a pool is to the end of all writes.
@@ -174,7 +192,10 @@ impl Space {
         };
         let spare = if layout.is_full { 0 } else { left(&BTreeSet::new()) };
         let pressure = self.pressure(layout, spread.fullest());
-        let mut room = Room { free: spare, spare, pressure, ..Room::default() };
+        let down: BTreeSet<u64> =
+            spread.osds().filter(|(_, osd)| !osd.is_up).map(|(number, _)| number).collect();
+        let held = &down & &self.noout;
+        let mut room = Room { free: spare, spare, pressure, down, held, ..Room::default() };
         if !self.keeps_reserve {
             return room;
         }
@@ -204,6 +225,30 @@ impl Space {
         let limit = whole((self.ratios.backfillfull * 100.0).round());
         let percent = whole((fill * 100.0).ceil());
         (fill > self.ratios.backfillfull).then_some(Shortage { osd, node, percent, limit })
+    }
+}
+
+impl Room {
+    /// The bytes that a writer may write until it asks again. Ceph's figures lag behind, and others write as well, so this is
+    /// half of its room.
+    ///
+    /// # Errors
+    /// The reason for people, if the writer must stop.
+    pub fn allowance(&self, pool: &str, writer: Writer) -> Result<u64, String> {
+        let (left, state) = match writer {
+            Writer::Import if self.spare > 0 => (self.free, "has no free space"),
+            Writer::Import | Writer::Restore => (self.spare, "is nearly full"),
+        };
+        if left == 0 {
+            return Err(format!("the pool {pool} {state}: {ADVICE}"));
+        }
+        Ok((left / 2).max(LEAST_ALLOWANCE))
+    }
+
+    /// Whether schedules should take no snapshots. While copies are missing, deleted snapshots free nothing, so that limit is
+    /// lower.
+    pub fn stops_snapshots(&self) -> bool {
+        self.spare == 0 || (self.free == 0 && !self.down.is_empty())
     }
 }
 

@@ -145,8 +145,15 @@ fn server_facts(config: &Config) -> Vec<Fact> {
 }
 
 fn ceph_facts(ceph: &Ceph) -> Vec<Fact> {
-    let Ceph { public_network, cluster_network, failure_domain, pool, erasure: _, osd_memory } =
-        ceph;
+    let Ceph {
+        public_network,
+        cluster_network,
+        failure_domain,
+        pool,
+        erasure: _,
+        rebuild_reserve: _,
+        osd_memory,
+    } = ceph;
     let default = Ceph::DEFAULT;
     vec![
         setting("ceph public network", public_network, &default.public_network),

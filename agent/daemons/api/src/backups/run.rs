@@ -12,12 +12,14 @@ use trilith_core::cluster::backups::copies::{Copies, Lane};
 use trilith_core::cluster::backups::jobs::{Job, Work};
 use trilith_core::cluster::backups::orders::{Order, Progress, Reply};
 use trilith_core::cluster::records::{Refusal, Transaction};
+use trilith_core::types::vms::volumes::POOL;
 
 use super::groups::guarded;
 use super::worker::{self, Worker};
 use super::{copy, inventory, lanes, owner, proof, restore};
 use crate::api::{Shared, now};
 use crate::permits::Permits;
+use crate::pools;
 use crate::records::{Records, Writer};
 use crate::work::{Stop, WorkError};
 
@@ -238,8 +240,8 @@ impl Run {
         detail: &str,
         order: &Order,
     ) -> Result<T, Stop> {
-        let opens = order.is_copy() || matches!(order, Order::Restore(..) | Order::Salvage(..));
-        let patience = if opens { CLOSED } else { PATIENCE };
+        let restores = matches!(order, Order::Restore(..) | Order::Salvage(..));
+        let patience = if order.is_copy() || restores { CLOSED } else { PATIENCE };
         let (mut end, mut pause, mut most) = (Instant::now() + patience, Duration::from_secs(1), 0);
         loop {
             let (reply, progress) = self.attempt(detail, order).await?;
@@ -255,10 +257,31 @@ impl Run {
                     )
                     .await?;
                 }
+                // A restore test must not keep the space that it has taken.
+                Reply::Full(reason) if restores && !self.job.is_proof() => {
+                    self.report(&format!("waiting for room: {reason:.500}"), progress).await?;
+                    self.wait_for_room().await?;
+                    end = Instant::now() + patience;
+                }
                 last => return worker::result(&self.job.view.target, last).map_err(Stop::failed),
             }
             self.pause(pause).await;
             pause = PAUSE.min(pause * 2);
+        }
+    }
+
+    /// Waits until the pools of a restore have room. Each further try reads all that is written already.
+    async fn wait_for_room(&self) -> Result<(), Stop> {
+        let Work::Restore(_, plan) = &self.job.work else { return Ok(()) };
+        let is_used =
+            |name: &str| plan.parts.iter().any(|it| it.pool.as_deref().unwrap_or(POOL) == name);
+        loop {
+            self.pause(PAUSE).await;
+            self.check()?;
+            let Ok(rooms) = pools::rooms().await else { continue };
+            if rooms.iter().all(|(name, room)| room.spare > 0 || !is_used(name)) {
+                return Ok(());
+            }
         }
     }
 

@@ -85,7 +85,7 @@ pub(super) fn result<T: DeserializeOwned>(
     match reply {
         Reply::Done(value) => serde_json::from_value(value)
             .map_err(|it| WorkError::failed(format!("cannot parse the backup: {it}"))),
-        Reply::Failed(reason) | Reply::Refused(reason) => {
+        Reply::Failed(reason) | Reply::Refused(reason) | Reply::Full(reason) => {
             Err(WorkError::failed(format!("target {target}: {reason}")))
         }
         Reply::Missing | Reply::Progress(_) => Err(WorkError::NoBackup(target.clone())),

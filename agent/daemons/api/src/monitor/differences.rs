@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use tokio::sync::watch::Sender;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use trilith_core::cluster::backups::{inventory, items, owner};
 use trilith_core::cluster::overview::differences::{
     Difference, copy, findings, leases, memory, records as compare,
@@ -112,6 +112,7 @@ fn of_single_records(records: &Records) -> Vec<Difference> {
         repaired: _,
         drained: _,
         absences: _,
+        space: _,
         cpus: _,
         shares: _,
         summary: _,
@@ -216,14 +217,16 @@ fn needed(records: &Records) -> BTreeMap<String, (&'static str, &str)> {
     )
 }
 
-/// Looks for missing volumes, and at the copy of the records, until the program ends.
+/// Looks for missing volumes, at the copy of the records, and at the space of volumes, until the program ends.
 pub(super) async fn watch_volumes(api: &Api, missing: &Sender<Missing>) {
+    let clock = Instant::now();
     loop {
         // Ceph reports no changes.
         sleep(PERIOD).await;
         // The records are older than the list, so they have no volume that is created after it.
         let Ok(records) = api.records() else { continue };
-        let mut found = absent(needed(&records).into_keys().collect()).await;
+        let present = ask(Command::List { prefix: String::new() }).await;
+        let mut found = absent(&needed(&records).into_keys().collect(), &present);
         if let Ok(listed) = &mut found
             && api.settings.coordinators() == 1
         {
@@ -231,7 +234,33 @@ pub(super) async fn watch_volumes(api: &Api, missing: &Sender<Missing>) {
             listed.copy = copy::compare(stored.as_deref().map_err(String::as_str), &records);
         }
         drop(missing.send_replace(found));
+        if let Ok(present) = present {
+            measure(api, &present, clock).await;
+        }
     }
+}
+
+/// Measures the volumes that are due. After a failure, the last measurements stay.
+async fn measure(api: &Api, present: &BTreeSet<String>, clock: Instant) {
+    let mut due = Vec::new();
+    api.survey.send_modify(|survey| due = survey.due(present));
+    if due.is_empty() {
+        return;
+    }
+    let commands: Vec<Command> =
+        due.iter().map(|it| Command::Measure { volume: it.clone() }).collect();
+    let Ok(Ok(answers)) = timeout(PERIOD, programs::volumes(&commands)).await else { return };
+    let Ok(records) = api.records() else { return };
+    api.survey.send_modify(|survey| {
+        for (name, answer) in due.iter().zip(answers) {
+            survey.note(
+                name,
+                serde_json::from_value(answer).ok(),
+                &records,
+                clock.elapsed().as_secs(),
+            );
+        }
+    });
 }
 
 /// The answer of Ceph to one command.
@@ -241,14 +270,15 @@ async fn ask<T: DeserializeOwned>(command: Command) -> Result<T, String> {
     serde_json::from_value(answer.unwrap_or_default()).map_err(|it| it.to_string())
 }
 
-async fn absent(needed: BTreeSet<String>) -> Missing {
+fn absent(needed: &BTreeSet<String>, present: &Result<BTreeSet<String>, String>) -> Missing {
+    // A new cluster has no pool yet.
     if needed.is_empty() {
         return Ok(Listed::default());
     }
-    let present: BTreeSet<String> = ask(Command::List { prefix: String::new() }).await?;
+    let present = present.as_ref().map_err(String::clone)?;
     let names = present.iter().filter_map(|it| it.strip_prefix(volumes::UPLOAD));
     let uploads = names.filter_map(|it| ImageName::try_from(it.to_owned()).ok()).collect();
-    Ok(Listed { lost: &needed - &present, uploads, copy: None })
+    Ok(Listed { lost: needed - present, uploads, copy: None })
 }
 
 #[cfg(test)]

@@ -165,7 +165,7 @@ impl Accepted<'_> {
     }
 
     async fn check_room(&self) -> Result<(), WorkError> {
-        let all = pools::read(&*self.writer.records()?).await?;
+        let all = pools::measure(&*self.writer.records()?).await?;
         self.replica.lacks_room(&all).map_or(Ok(()), |reason| Err(Refusal::Conflict(reason).into()))
     }
 }

@@ -65,7 +65,9 @@ pub(super) async fn relay<T: DeserializeOwned>(
     };
     match last {
         Reply::Done(value) => serde_json::from_value(value).map_err(ended),
-        Reply::Failed(reason) | Reply::Refused(reason) => Err(WorkError::failed(reason)),
+        Reply::Failed(reason) | Reply::Refused(reason) | Reply::Full(reason) => {
+            Err(WorkError::failed(reason))
+        }
         Reply::Missing | Reply::Progress(_) => {
             Err(Refusal::conflict("a volume or its snapshot was deleted or changed meanwhile")
                 .into())

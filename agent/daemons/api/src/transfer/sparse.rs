@@ -188,7 +188,10 @@ pub(crate) fn is_interrupted(failure: &Failure) -> bool {
     matches!(
         failure,
         Failure::Refused {
-            status: StatusCode::REQUEST_TIMEOUT | StatusCode::LOCKED | StatusCode::BAD_GATEWAY,
+            status: StatusCode::REQUEST_TIMEOUT
+                | StatusCode::LOCKED
+                | StatusCode::BAD_GATEWAY
+                | StatusCode::INSUFFICIENT_STORAGE,
             ..
         }
     )
@@ -229,6 +232,20 @@ mod tests {
     fn the_data_stays_after_an_error_of_ceph_but_not_of_the_file() {
         assert!(is_interrupted(&resumable(Failure::internal("the pool is full"))));
         assert!(!is_interrupted(&resumable(Failure::bad("the file is damaged"))));
+    }
+
+    #[test]
+    fn the_data_stays_while_the_pool_has_no_room() {
+        use trilith_core::cluster::vms::storage::{NO_ROOM, PROGRAM};
+        let said = "librbd: a warning\nthe pool has no free space".to_owned();
+        let error =
+            programs::ProgramError::Failed { program: PROGRAM, said, code: Some(NO_ROOM.into()) };
+        let failure = resumable(storage(&error));
+        assert_eq!(
+            failure,
+            Failure::new(StatusCode::INSUFFICIENT_STORAGE, "the pool has no free space")
+        );
+        assert!(is_interrupted(&failure));
     }
 
     #[test]

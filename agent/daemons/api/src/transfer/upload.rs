@@ -10,18 +10,24 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use http_body_util::BodyExt as _;
 use ring::digest::{Context, SHA256};
-use serde_json::json;
-use tokio::time::timeout;
+use serde_json::{Value, json};
+use tokio::time::{sleep, timeout};
 use trilith_core::cluster::vms::image_file::{self, Format, HEAD, Tables};
-use trilith_core::cluster::vms::storage::Command;
+use trilith_core::cluster::vms::pools::Pool;
+use trilith_core::cluster::vms::storage::{Command, NO_ROOM, PROGRAM};
+use trilith_core::node::ceph::space::Writer;
 use trilith_core::types::names::{Sha256, hex};
 use trilith_core::types::vms::volumes::POOL;
 
 use crate::failure::Failure;
+use crate::pools;
 use crate::programs::{self, Import, ProgramError, USER};
 
 /// The longest time without new data from the client.
 pub(super) const IDLE: Duration = Duration::from_mins(2);
+
+/// The time between two looks at the room during a conversion.
+const WATCH: Duration = Duration::from_secs(5);
 
 /// A file while it arrives.
 pub(crate) struct Upload {
@@ -165,12 +171,40 @@ pub(super) async fn convert(
     let source = format!("json:{source}");
     let info = programs::qemu_img(&["info", "--output=json", &source]).await.map_err(unreadable)?;
     let size = image_file::size(&info).map_err(Failure::bad)?;
+    let data_pool = pool.clone().unwrap_or_else(|| POOL.to_owned());
+    fits(&source, size, &data_pool).await?;
     check(&source).await?;
     create(to, size, pool).await?;
     let target = format!("rbd:{POOL}/{to}:id={USER}");
     let arguments = ["convert", "-n", "--target-is-zero", "-W", "-O", "raw", &source, &target];
-    programs::qemu_img(&arguments).await.map_err(unreadable)?;
-    Ok(size)
+    tokio::select! {
+        converted = programs::qemu_img(&arguments) => converted.map(|_| size).map_err(unreadable),
+        reason = room_ends(&data_pool) => Err(no_room(reason)),
+    }
+}
+
+/// Refuses an image whose data does not fit into the free space. `qemu-img` could not continue a conversion that was stopped.
+async fn fits(source: &str, size: u64, pool: &str) -> Result<(), Failure> {
+    let room = pools::rooms().await.ok().and_then(|mut all| all.remove(pool));
+    let Some(room) = room.filter(|room| room.free < size) else { return Ok(()) };
+    // For the format `raw`, the holes would count.
+    let measured = programs::qemu_img(&["measure", "--output=json", "-O", "qcow2", source]).await;
+    let measured = measured.ok().and_then(|text| serde_json::from_str::<Value>(&text).ok());
+    // The check that follows explains an image that cannot be measured.
+    let needed = measured.and_then(|it| it["required"].as_u64()).unwrap_or_default();
+    let pool = Pool { name: pool.to_owned(), free: room.free, ..Pool::default() };
+    pool.refuses(needed).map_or(Ok(()), |reason| Err(no_room(reason)))
+}
+
+/// Waits until others have taken the room as well, and returns the reason.
+async fn room_ends(pool: &str) -> String {
+    loop {
+        sleep(WATCH).await;
+        let room = pools::rooms().await.ok().and_then(|mut all| all.remove(pool));
+        if let Some(Err(reason)) = room.map(|room| room.allowance(pool, Writer::Restore)) {
+            return reason;
+        }
+    }
 }
 
 /// Refuses a damaged image, such as an incomplete download. A conversion would fill the missing part with zeros.
@@ -202,7 +236,26 @@ fn expected(header: &[u8]) -> Result<Vec<u8>, Failure> {
 
 /// The answer to an error of Ceph.
 pub(crate) fn storage(error: &ProgramError) -> Failure {
-    Failure::internal(format!("cannot store the data: {error}"))
+    match error {
+        ProgramError::Failed { program: PROGRAM, said, code } if *code == Some(NO_ROOM.into()) => {
+            no_room(said.lines().last().unwrap_or_default())
+        }
+        _ => Failure::internal(format!("cannot store the data: {error}")),
+    }
+}
+
+/// The answer to an upload that cannot continue. Without room, its part must go, which the status 507 would keep.
+pub(crate) fn unresumable(failure: Failure) -> Failure {
+    match failure {
+        Failure::Refused { status: StatusCode::INSUFFICIENT_STORAGE, detail, .. } => {
+            Failure::conflict(detail)
+        }
+        other => other,
+    }
+}
+
+fn no_room(reason: impl Into<String>) -> Failure {
+    Failure::new(StatusCode::INSUFFICIENT_STORAGE, reason)
 }
 
 /// Whether an error of `qemu-img` is about Ceph, so that the file may be sound.

@@ -33,6 +33,7 @@ use super::fences::Fences;
 use super::repairs::Repairs;
 use super::root::Root;
 use super::site::Director;
+use super::space::Guard;
 use super::stalls::Stalls;
 use super::volumes::Removals;
 use super::work::{Job, Task, Work};
@@ -68,6 +69,7 @@ pub(super) struct Lead {
     bmcs: Bmcs,
     dns: Dns,
     flags: Flags,
+    guard: Guard,
     director: Director,
     repairs: Repairs,
     root: Root,
@@ -116,6 +118,7 @@ impl Lead {
             bmcs: Bmcs::default(),
             dns: Dns::new(settings),
             flags: Flags::default(),
+            guard: Guard::default(),
             director: Director::new(settings),
             repairs: Repairs::new(departures.clone()),
             root: Root::new(settings, accounts),
@@ -193,7 +196,7 @@ impl Lead {
         steps::write(store, &changes, &self.access).await?;
         steps::write(store, &self.removals.round(records, time.passed), &self.access).await?;
         results.extend(self.disks.round(records));
-        results.extend(self.dns.round(records));
+        results.extend(self.dns.round(records).into_iter().chain(self.guard.round(records)));
         results.extend(self.balancer.round(&failures, &view, versions, cache));
         results.extend(steps::progress(&self.work.rollbacks(), records));
         steps::write(store, &results, &self.access).await
@@ -210,6 +213,7 @@ impl Lead {
             open: mem::take(&mut self.open),
             stuck: BTreeMap::new(),
             leading: mem::take(&mut self.leading),
+            without_snapshots: self.guard.without_snapshots(records),
             is_closed: self.director.is_closed(records),
             witnesses: Witnesses::of(self.nodes.values().filter(|it| it.coordinator).count()),
             now: now(),
@@ -284,6 +288,7 @@ impl Lead {
         (self.work, self.removals, self.holds) = (Work::default(), Removals::default(), false);
         (self.fences, self.stalls, self.bmcs) = Default::default();
         (self.flags, self.disks) = (Flags::default(), Disks::default());
+        self.guard = Guard::default();
         self.balancer.forget();
         self.director.stop();
         self.dns.stop();

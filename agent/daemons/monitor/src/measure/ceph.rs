@@ -4,8 +4,10 @@ use anyhow::{Result, bail};
 use serde_json::Value;
 use trilith_core::cluster::overview::{PoolSpace, float};
 use trilith_core::cluster::vms::pools::{COPIES, QUESTION, count_all_copies};
+use trilith_core::cluster::vms::space::Rooms;
 use trilith_core::node::ceph::pools::Pools;
 use trilith_core::node::ceph::pools::answer::Reply;
+use trilith_core::node::ceph::space::{Space, questions};
 use trilith_core::types::subject::Subject as _;
 use trilith_core::types::vms::volumes::POOL;
 
@@ -15,12 +17,15 @@ use crate::program::{output, program};
 
 pub(super) async fn measure(monitor: &Monitor) -> Result<Samples> {
     let mut all = Samples::default();
-    let space = ask(monitor, &mut all).await;
-    monitor.state().vitals.space = space.as_ref().ok().copied().flatten();
-    space.map(|_| all)
+    let measured = ask(monitor, &mut all).await;
+    let (space, rooms) = measured.as_ref().ok().cloned().flatten().unzip();
+    let vitals = &mut monitor.state().vitals;
+    vitals.space = space;
+    vitals.rooms = rooms.unwrap_or_default();
+    measured.map(|_| all)
 }
 
-async fn ask(monitor: &Monitor, all: &mut Samples) -> Result<Option<PoolSpace>> {
+async fn ask(monitor: &Monitor, all: &mut Samples) -> Result<Option<(PoolSpace, Rooms)>> {
     let status = monitor.status().await?;
     let Some(ceph) = status.values(Pools::NAME).and_then(|it| it.ceph.as_ref()) else {
         return Ok(None);
@@ -32,31 +37,29 @@ async fn ask(monitor: &Monitor, all: &mut Samples) -> Result<Option<PoolSpace>> 
             float(*count),
         );
     }
-    let questions = [
-        QUESTION,
-        COPIES,
-        r#"{"prefix": "osd df", "format": "json"}"#,
-        r#"{"prefix": "osd perf", "format": "json"}"#,
-    ];
-    let text =
-        output(program("/usr/lib/trilith/trilith-rados").arg("trilith").args(questions)).await?;
+    let mut command = program("/usr/lib/trilith/trilith-rados");
+    command.args(["trilith", QUESTION, COPIES, r#"{"prefix": "osd perf", "format": "json"}"#]);
+    let text = output(command.args(questions().map(|question| question.to_string()))).await?;
     let mut replies: Vec<Reply> =
         text.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
-    let [Reply::Answer(space), Reply::Answer(copies), Reply::Answer(fill), Reply::Answer(latency)] =
+    let [Reply::Answer(space), Reply::Answer(copies), Reply::Answer(latency), rest @ ..] =
         &mut replies[..]
     else {
         bail!("Ceph refuses the questions")
     };
     count_all_copies(space, copies);
-    osds(all, fill, latency);
-    Ok(Some(pools(all, space)))
+    if let Some(Reply::Answer(fill)) = rest.first() {
+        osds(all, fill, latency);
+    }
+    let rooms = Space::read(rest.iter().cloned())?.rooms();
+    Ok(Some((pools(all, space, &rooms), rooms)))
 }
 
 fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
-fn pools(all: &mut Samples, answer: &Value) -> PoolSpace {
+fn pools(all: &mut Samples, answer: &Value, rooms: &Rooms) -> PoolSpace {
     let mut space = PoolSpace::default();
     for entry in items(&answer["pools"]) {
         let (pool, value) = (entry["name"].as_str().unwrap_or_default(), |key: &str| {
@@ -67,10 +70,11 @@ fn pools(all: &mut Samples, answer: &Value) -> PoolSpace {
             &[("pool", pool)],
             value("stored"),
         );
+        let free = rooms.get(pool).map_or_else(|| value("max_avail"), |room| float(room.free));
         all.add(
-            ("pool_free_bytes", "Data that a pool can still take."),
+            ("pool_free_bytes", "Data that a pool can still take, with room for a rebuild."),
             &[("pool", pool)],
-            value("max_avail"),
+            free,
         );
         for (key, direction) in [("rd", "read"), ("wr", "written")] {
             let labels = [("pool", pool), ("direction", direction)];
@@ -83,7 +87,7 @@ fn pools(all: &mut Samples, answer: &Value) -> PoolSpace {
         }
         space.used += value("stored");
         if pool == POOL {
-            space.free = value("max_avail");
+            space.free = free;
         }
     }
     for (state, bytes) in [("used", space.used), ("free", space.free)] {
@@ -97,7 +101,7 @@ fn pools(all: &mut Samples, answer: &Value) -> PoolSpace {
 }
 
 fn osds(all: &mut Samples, fill: &Value, latency: &Value) {
-    for osd in items(&fill["nodes"]) {
+    for osd in items(&fill["nodes"]).filter(|item| item["type"] == "osd") {
         let (labels, bytes) = ([("osd", osd["name"].as_str().unwrap_or_default())], |key: &str| {
             osd[key].as_f64().map(|it| it * 1024.0)
         });

@@ -15,7 +15,7 @@ use trilith_core::cluster::vms::extents::{self, LONGEST};
 
 use crate::progress::Progress;
 use crate::remote::api::{Api, Refusal};
-use crate::remote::image::send::{PATIENCE, PAUSE};
+use crate::remote::image::send::{PATIENCE, PAUSE, waits_for_room};
 
 /// The bytes of a batch. One is read while another one is sent.
 const BATCH: usize = 64 << 20;
@@ -157,6 +157,10 @@ pub(super) fn patiently<T>(
             Ok(answer) => return Ok(answer),
             Err(error) => error,
         };
+        if waits_for_room(&error, progress) {
+            failed = None;
+            continue;
+        }
         let is_final = error.downcast_ref::<Refusal>().is_some_and(|it| !passes.contains(&it.code));
         if is_final || failed.get_or_insert_with(Instant::now).elapsed() > PATIENCE {
             return Err(error);

@@ -138,7 +138,7 @@ pub(super) fn shortage(Pool { name, free, .. }: &Pool, needed: u64) -> Option<St
     let [all, left] = [needed, *free].map(names::size);
     (needed > *free).then(|| {
         format!(
-            "warning: the disks have {all}, and the pool {name} has {left} free. A full pool stops its VMs: press Ctrl-C unless the data on the disks fits"
+            "warning: the disks have {all}, and the pool {name} has {left} free. If their data does not fit, the import waits for room"
         )
     })
 }

@@ -4,6 +4,7 @@ use std::io::{self, ErrorKind};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use trilith_core::node::ceph::space::Writer;
 
 use super::{create, extend, open, transfer};
 use crate::pool::Pool;
@@ -25,7 +26,7 @@ pub(super) fn duplicate(
     }
     let new = format!("{name}.new");
     create(pool, &new, size, data)?;
-    transfer::copy(pool, from, &new)?;
+    transfer::copy(pool, from, &new, Writer::Import)?;
     pool.rename(&new, name)
 }
 

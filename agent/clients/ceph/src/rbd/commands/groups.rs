@@ -42,8 +42,7 @@ pub(super) fn carry_out(pool: &Pool, group: &str, command: &GroupCommand) -> Res
             }
         }
         GroupCommand::Remove => {
-            let done = unless(ErrorKind::NotFound, pool.remove_group(group));
-            done.map_err(failed("remove the snapshots of", group))?;
+            pool.remove_group(group).map_err(failed("remove the snapshots of", group))?;
             deleted::sweep(pool)?;
         }
         GroupCommand::Rename { to } => {
@@ -121,26 +120,29 @@ fn objects(pool: &Pool, volume: &str, snapshot: &str) -> Option<u64> {
 
 fn take(pool: &Pool, group: &str, snapshot: &str, members: &[String]) -> io::Result<()> {
     unless(ErrorKind::AlreadyExists, pool.create_group(group))?;
-    if pool.group_snapshots(group)?.iter().any(|name| name == snapshot) {
+    if pool.has_group_snapshot(group, snapshot)? {
         return Ok(());
     }
-    unless(ErrorKind::NotFound, pool.remove_group_snapshot(group, UNFINISHED))?;
+    pool.remove_group_snapshot(group, UNFINISHED)?;
     join(pool, group, members)?;
     pool.snapshot_group(group, UNFINISHED)?;
     pool.rename_group_snapshot(group, UNFINISHED, snapshot)
 }
 
 fn remove(pool: &Pool, group: &str, snapshot: &str) -> io::Result<()> {
-    unless(ErrorKind::NotFound, pool.remove_group_snapshot(group, UNFINISHED))?;
-    unless(ErrorKind::NotFound, pool.rename_group_snapshot(group, snapshot, UNFINISHED))?;
-    unless(ErrorKind::NotFound, pool.remove_group_snapshot(group, UNFINISHED))?;
-    let complete =
-        |all: Vec<String>| all.iter().try_for_each(|it| pool.remove_bases(it, |_| false));
-    unless(ErrorKind::NotFound, pool.members(group).and_then(complete))
+    pool.remove_group_snapshot(group, UNFINISHED)?;
+    if pool.has_group_snapshot(group, snapshot)? {
+        pool.rename_group_snapshot(group, snapshot, UNFINISHED)?;
+    }
+    pool.remove_group_snapshot(group, UNFINISHED)?;
+    match pool.members(group) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        members => members?.iter().try_for_each(|it| pool.remove_bases(it, |_| false)),
+    }
 }
 
 fn release(pool: &Pool, group: &str, volume: &str) -> io::Result<()> {
-    unless(ErrorKind::NotFound, pool.remove_group_snapshot(group, UNFINISHED))?;
+    pool.remove_group_snapshot(group, UNFINISHED)?;
     unless(ErrorKind::NotFound, leave(pool, group, |it| it == volume))?;
     pool.remove_bases(volume, |_| true)
 }

@@ -57,6 +57,8 @@ fn volume(command: &Command) -> Option<&str> {
         | Command::Watchers { volume }
         | Command::Snapshot { volume }
         | Command::Used { volume }
+        | Command::Measure { volume }
+        | Command::RemoveBase { volume, .. }
         | Command::Size { volume } => Some(volume),
         // A rename is about two names. All names begin with the empty one, so it runs alone.
         Command::Rename { .. } | Command::Group { command: GroupCommand::Rename { .. }, .. } => {

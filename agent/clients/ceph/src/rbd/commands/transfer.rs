@@ -5,6 +5,7 @@ use std::thread;
 
 use serde_json::Value;
 use trilith_core::cluster::vms::extents;
+use trilith_core::node::ceph::space::Writer;
 
 use super::open;
 use crate::copy::result;
@@ -21,7 +22,7 @@ const SHARE: usize = 32;
 const BLOCK: usize = 64 << 10;
 
 /// Copies the objects that are still missing.
-pub(super) fn copy(pool: &Pool, from: &str, to: &str) -> io::Result<()> {
+pub(super) fn copy(pool: &Pool, from: &str, to: &str, writer: Writer) -> io::Result<()> {
     let target = open(pool, to)?;
     // A VM may use a complete copy. Until then, the lock cuts off the process of a former controller.
     if target.metadata(ENTRY)? != COMPLETE {
@@ -40,7 +41,9 @@ pub(super) fn copy(pool: &Pool, from: &str, to: &str) -> io::Result<()> {
         pool.meter.step();
     }
     let share = &|objects: &[u64]| {
-        objects.iter().try_for_each(|it| object(&source, &target, *it).map(|()| pool.meter.step()))
+        objects
+            .iter()
+            .try_for_each(|it| object(&source, &target, *it, writer).map(|()| pool.meter.step()))
     };
     for batch in rest.chunks(AT_ONCE * SHARE) {
         target.set_metadata(ENTRY, &batch[0].to_string())?;
@@ -55,11 +58,11 @@ pub(super) fn copy(pool: &Pool, from: &str, to: &str) -> io::Result<()> {
     target.set_metadata(ENTRY, COMPLETE)
 }
 
-fn object(source: &Volume<'_>, target: &Volume<'_>, number: u64) -> io::Result<()> {
+fn object(source: &Volume<'_>, target: &Volume<'_>, number: u64, writer: Writer) -> io::Result<()> {
     let (data, at) = (source.object(number)?, number << ORDER);
     extents::filled(&data)
         .into_iter()
-        .try_for_each(|it| target.write(at + it.start as u64, &data[it]))
+        .try_for_each(|it| target.write_bulk(writer, at + it.start as u64, &data[it]))
 }
 
 /// Gives these objects of a volume the content that they have in another one of the same size. Only differences are written,

@@ -52,6 +52,7 @@ fn rewrite(it: &Snapshot, at: &Location) -> (Transaction, String) {
         Kind::Drained => put(&Key::drained(), &it.drained.as_ref().unwrap().value),
         Kind::Cpus => put(&Key::cpus(), &it.cpus),
         Kind::Absences => put(&Key::absences(), &it.absences.as_ref().unwrap().value),
+        Kind::Space => put(&Key::space(), &it.space),
         Kind::Bmcs => put(&Key::bmcs(), &it.bmcs),
         Kind::Dns => put(&Key::dns(), &it.dns),
         Kind::Certificate => put(&Key::certificate(), &it.certificate),

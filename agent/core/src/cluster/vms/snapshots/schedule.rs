@@ -32,7 +32,10 @@ pub(in crate::cluster::vms) fn begin(view: &View, idle: &BTreeSet<&VmId>) -> Vec
     };
     let running = view.vms.values().filter(|vm| vm.snapshot.as_ref().is_some_and(is_recent));
     let free = AT_ONCE.saturating_sub(running.count());
-    let vms = view.vms.values().filter(|vm| idle.contains(&vm.id));
+    let vms = view
+        .vms
+        .values()
+        .filter(|vm| idle.contains(&vm.id) && !view.without_snapshots.contains(&vm.id));
     let mut due: Vec<(u64, &Vm)> = vms.filter_map(|vm| Some((due(vm, view)?, vm))).collect();
     due.sort_by_key(|(_, vm)| vm.scheduled);
     let begun = due.into_iter().take(free).filter_map(|(scheduled, vm)| {
@@ -172,6 +175,8 @@ mod tests {
             report.vms.insert(id.clone(), seen.clone());
             view.vms.insert(id.clone(), Vm { id, ..hourly() });
         }
+        let short = View { without_snapshots: view.vms.keys().cloned().collect(), ..view.clone() };
+        assert_eq!(begin(&short, &view.vms.keys().collect()), []);
         let begun = begin(&view, &view.vms.keys().collect());
         assert_eq!(begun.len(), AT_ONCE);
         view.vms.extend(begun.into_iter().map(|vm| (vm.id.clone(), vm)));

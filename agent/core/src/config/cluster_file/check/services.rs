@@ -69,6 +69,7 @@ pub(super) fn ceph(check: Check<'_>, file: &RawFile, nodes: &[MergedNode]) -> Op
         failure_domain,
         pool,
         erasure: pools::erasure(check, &raw.erasure),
+        rebuild_reserve: given_or(&raw.rebuild_reserve, Ceph::DEFAULT.rebuild_reserve),
         osd_memory: osd_memory(check, &raw.osd_memory),
     })
 }

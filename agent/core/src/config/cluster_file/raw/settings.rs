@@ -45,6 +45,9 @@ pub(in crate::config::cluster_file) struct RawCeph {
     /// A further pool with erasure coding, on the slowest device class that has a pool. It needs less space than copies,
     /// and is slower. Other numbers create another pool; no pool is ever removed. Default: none.
     pub(in crate::config::cluster_file) erasure: Given<RawErasure>,
+    /// Whether free space leaves room to rebuild the worst loss of a disk or a node. With false, imports can fill the disks to
+    /// 85 %, and data may lack a copy until a lost disk is replaced. Default: true.
+    pub(in crate::config::cluster_file) rebuild_reserve: Given<bool>,
     /// Memory target of one OSD, at least 896MiB. Default: 4GiB, or 2GiB on a node whose services would otherwise use more
     /// than half of the memory.
     pub(in crate::config::cluster_file) osd_memory: Given<ByteSize>,

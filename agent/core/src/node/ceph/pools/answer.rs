@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{Capabilities, Cluster, Desired, Pool, Replaced, Share, health};
+use super::{APPLICATION, Capabilities, Cluster, Desired, Pool, Replaced, Share, health};
 use crate::node::ceph::keys::ciphers::Ciphers;
 use crate::node::ceph::osds::osd_uuid::of_one_disk;
+use crate::node::ceph::space::RESERVE_KEY;
 
 /// Result of one command. `trilith-rados` prints one as a line of JSON for each command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -236,6 +237,9 @@ impl Settings {
             size,
             min_size,
             rule: rules.get(&crush_rule).cloned().unwrap_or_default(),
+            declines_reserve: application_metadata
+                .get(APPLICATION)
+                .is_some_and(|it| it[RESERVE_KEY] == "false"),
             applications: application_metadata.into_keys().collect(),
             bulk: flags_names.split(',').any(|flag| flag == "bulk"),
             overwrites: flags_names.split(',').any(|flag| flag == "ec_overwrites"),
@@ -349,7 +353,15 @@ mod tests {
         assert_eq!(found.checks["OSD_DOWN"].summary, "1 osds down");
         let rule = "by-host".to_owned();
         let applications = ["rbd".to_owned()].into();
-        let pool = Pool { size: 3, min_size: 2, rule, applications, bulk: true, overwrites: false };
+        let pool = Pool {
+            size: 3,
+            min_size: 2,
+            rule,
+            applications,
+            bulk: true,
+            overwrites: false,
+            declines_reserve: false,
+        };
         assert_eq!(found.pools, [("machines".into(), pool)].into());
         assert_eq!(
             (found.rules, found.classes),

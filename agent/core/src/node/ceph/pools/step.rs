@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::target::Rule;
 use super::{APPLICATION, Capabilities};
 use crate::config::cluster_file::Erasure;
+use crate::node::ceph::space::RESERVE_KEY;
 
 /// One change: one command to the monitors.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,6 +47,8 @@ pub enum Step {
     },
     /// Enable the application `rbd` on a pool.
     Use(String),
+    /// Store in the metadata of a pool whether free space leaves room for rebuilds.
+    Reserve(String, bool),
     /// Set the capabilities of a client.
     Allow {
         /// The client.
@@ -101,6 +104,10 @@ impl Step {
             Self::Use(pool) => json!({
                 "prefix": "osd pool application enable", "pool": pool, "app": APPLICATION,
             }),
+            Self::Reserve(pool, keeps) => json!({
+                "prefix": "osd pool application set",
+                "pool": pool, "app": APPLICATION, "key": RESERVE_KEY, "value": keeps.to_string(),
+            }),
             Self::Allow { client, may } => {
                 let caps: Vec<_> = may.iter().flat_map(|(kind, allowed)| [kind, allowed]).collect();
                 json!({"prefix": "auth caps", "entity": client, "caps": caps})
@@ -152,6 +159,9 @@ impl fmt::Display for Step {
             }
             Self::Set { pool, key, value } => write!(f, "set {key} of the pool {pool} to {value}"),
             Self::Use(pool) => write!(f, "enable the application {APPLICATION} on the pool {pool}"),
+            Self::Reserve(pool, keeps) => {
+                write!(f, "set {RESERVE_KEY} of the pool {pool} to {keeps}")
+            }
             Self::Allow { client, may } => {
                 let may: Vec<_> =
                     may.iter().map(|(kind, allowed)| format!("{kind} {allowed:?}")).collect();

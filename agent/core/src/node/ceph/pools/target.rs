@@ -198,7 +198,9 @@ fn mend(name: &str, desired: &DesiredPool, rule: &Rule, pool: &Pool) -> Vec<Step
         value: "true".into(),
     });
     let used = (!pool.applications.contains(APPLICATION)).then(|| Step::Use(name.to_owned()));
-    copies(name, desired, rule, pool).into_iter().chain(bulk).chain(used).collect()
+    let reserve = (pool.declines_reserve != desired.declines_reserve)
+        .then(|| Step::Reserve(name.to_owned(), !desired.declines_reserve));
+    copies(name, desired, rule, pool).into_iter().chain(bulk).chain(used).chain(reserve).collect()
 }
 
 /// The steps for the number and the places of a pool's copies. They are ordered so that `min_size` never exceeds `size`, not

@@ -139,3 +139,25 @@ fn the_fullest_working_osd_decides_about_the_pressure() {
     assert_eq!([915, 925, 935, 950].map(|used| pressure(used, true)), expected);
     assert_eq!(pressure(950, false), Pressure::Low);
 }
+
+#[test]
+fn imports_stop_first_and_restores_before_vms() {
+    let writes = |percent| {
+        let room = room(&space(&osds(&[TWO; 3], percent)));
+        [Writer::Import, Writer::Restore].map(|writer| room.allowance("machines", writer).is_ok())
+    };
+    assert_eq!([42, 43, 84, 86].map(writes), [[true; 2], [false, true], [false, true], [false; 2]]);
+    let room = Room { free: 1 << 30, spare: 1 << 40, ..Room::default() };
+    assert_eq!(room.allowance("machines", Writer::Import), Ok(1 << 29));
+}
+
+#[test]
+fn snapshots_stop_earlier_while_copies_are_missing() {
+    let stops = |percent, is_up| {
+        let mut all = osds(&[TWO; 3], percent);
+        all[0].is_up = is_up;
+        room(&space(&all)).stops_snapshots()
+    };
+    assert!(!stops(55, true) && stops(86, true));
+    assert!(!stops(40, false) && stops(55, false));
+}

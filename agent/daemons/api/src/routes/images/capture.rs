@@ -28,7 +28,7 @@ use crate::request::{Path, Strict};
 use crate::routes::vms::snapshots::named;
 use crate::transfer::digest::Digest;
 use crate::transfer::moment::{Moment, disk};
-use crate::transfer::upload::storage;
+use crate::transfer::upload::{storage, unresumable};
 
 /// The time between two lines with the progress.
 const PERIOD: Duration = Duration::from_secs(5);
@@ -83,7 +83,8 @@ pub(crate) async fn post(
     let work = spawn(async move {
         let fill = Box::pin(async {
             let moment = Moment::of(writer, &vm, &volume, snapshot).await?;
-            let digest = copy(&moment, &image, &upload).await.map_err(|error| storage(&error))?;
+            let digest = copy(&moment, &image, &upload).await;
+            let digest = digest.map_err(|error| unresumable(storage(&error)))?;
             Ok::<_, Failure>((moment.size, Sha256::try_from(digest)?))
         });
         let stored = store(call, (image.clone(), None), claim, true, fill).await;

@@ -22,7 +22,7 @@ use crate::failure::Failure;
 use crate::programs::{self, ProgramError};
 use crate::request::Path;
 use crate::transfer::sparse::{Sparse, is_interrupted, resumable};
-use crate::transfer::upload::{Upload, is_open, storage};
+use crate::transfer::upload::{Upload, is_open, storage, unresumable};
 
 /// Add an image.
 ///
@@ -74,7 +74,7 @@ pub(crate) async fn put(
     }
     let upload = Upload::new(&headers, body)?;
     let claim = claim(&call, &name).await?;
-    let fill = async move { upload.store(&volumes, None).await };
+    let fill = async move { upload.store(&volumes, None).await.map_err(unresumable) };
     Call::finish(store(call, (name, source), claim, true, fill)).await.map(created)
 }
 

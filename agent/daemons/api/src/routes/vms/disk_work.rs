@@ -118,7 +118,7 @@ async fn begin(call: &Call, name: &str, disk: usize, fate: &Fate) -> Result<Resp
 
 /// Refuses a pool that is missing, or too small for the data.
 async fn has_room(records: &Records, work: &Work) -> Result<(), Failure> {
-    let (list, pool) = (pools::read(records).await?, work.to.pool());
+    let (list, pool) = (pools::measure(records).await?, work.to.pool());
     if let Some(reason) = list.lacks(pool) {
         return Err(Failure::wrong(vec![Fault::new("/pool", reason)]));
     }

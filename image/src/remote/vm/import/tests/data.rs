@@ -89,7 +89,7 @@ fn a_file_that_changes_during_the_import_is_refused() {
 
 #[test]
 fn disks_beyond_the_free_space_cause_a_warning() {
-    let pool = Pool { name: "machines".into(), used: 0, free: 512, promised: 0 };
+    let pool = Pool { name: "machines".into(), used: 0, free: 512, ..Pool::default() };
     assert_eq!([512, 513].map(|it| shortage(&pool, it).is_some()), [false, true]);
 }
 
