@@ -1,5 +1,6 @@
 //! Prepares the data folder of an OSD. It is a tmpfs, so that nothing remains from an earlier boot.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd as _, OwnedFd};
@@ -32,6 +33,12 @@ pub(crate) fn fill(number: u32, name: &str, db: Option<&str>) -> Result<()> {
     let as_user = [uid.as_str(), &gid, "--clear-groups"];
     let prime = ["ceph-bluestore-tool", "prime-osd-dir", "--dev", name, "--path", &path];
     exec::run("setpriv", &[&as_user[..], &prime, &["--no-mon-config"]].concat())
+}
+
+/// The numbers of the OSDs that have a data folder.
+pub(crate) fn numbers() -> BTreeSet<u32> {
+    let folders = fs::read_dir(ACTIVE).into_iter().flatten().flatten();
+    folders.filter_map(|it| it.file_name().to_str()?.strip_prefix("ceph-")?.parse().ok()).collect()
 }
 
 /// The UUID of the OSD whose data folder has this number.

@@ -2,8 +2,6 @@
 //!
 //! The data of the OSDs is only read. Their daemons need not stop: they open their disks only after a monitor has answered.
 
-use std::collections::BTreeSet;
-use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
@@ -14,13 +12,15 @@ use trilith_core::node::ceph::rebuild::{Order, Search};
 use trilith_disks::exec;
 
 use crate::make::CEPH;
+use crate::{ceph, disk, folder};
 
 /// The program that creates the store, and gives it its name once it is complete.
 const PREPARE: &str = "/usr/lib/trilith/ceph-mon-prepare";
 
 /// Creates the store, unless it exists. After an error there is none.
 pub(crate) fn run(search: &Search, order: Order) -> Result<()> {
-    let osds = opened()?;
+    let mut osds = folder::numbers();
+    osds.retain(|number| Path::new(&format!("{ACTIVE}/ceph-{number}/ready")).exists());
     ensure!(
         !osds.is_empty(),
         "the node has opened no OSD: check that the rules in `osds` match their disks, and try again"
@@ -38,15 +38,6 @@ pub(crate) fn run(search: &Search, order: Order) -> Result<()> {
     let variables = [("FSID", cluster), ("MONITORS", monitors), ("MAPS", &maps)];
     let [fsid, monitors, maps] = variables.map(|(name, value)| format!("{name}={value}"));
     as_ceph(&["env", &fsid, &monitors, &maps, "MAKE_STORE=yes", PREPARE, name]).map(drop)
-}
-
-/// The numbers of the OSDs whose data folders are filled.
-fn opened() -> Result<BTreeSet<u32>> {
-    let folders = fs::read_dir(ACTIVE).with_context(|| format!("cannot read {ACTIVE}"))?;
-    let ready = folders.flatten().filter(|it| it.path().join("ready").exists());
-    Ok(ready
-        .filter_map(|it| it.file_name().to_str()?.strip_prefix("ceph-")?.parse().ok())
-        .collect())
 }
 
 /// The OSDs in the newest of the collected maps.

@@ -224,13 +224,12 @@ fn present(disk: &Identity) -> Option<Device> {
     Device::at(&Path::new("/dev/disk/by-id").join(&disk.id)).ok().filter(|it| it.about().size > 0)
 }
 
-/// The numbers of the removal's OSDs that have a data folder. Another OSD may have got the number of a purged one.
+/// The numbers of the removal's OSDs that have a data folder. Only the UUID counts: another OSD may have got the number of a
+/// purged one, and a purged one is opened again when a second command finds its label still on the disk.
 fn folders(Removal { record, .. }: &Removal, osds: &[Known]) -> Vec<u32> {
-    let mut numbers = record.osds.clone();
-    numbers.extend(osds.iter().map(|osd| osd.number));
     let is_own =
         |uuid: String| record.uuids.contains(&uuid) || osds.iter().any(|osd| osd.uuid == uuid);
-    numbers.into_iter().filter(|number| folder::uuid(*number).is_some_and(is_own)).collect()
+    folder::numbers().into_iter().filter(|number| folder::uuid(*number).is_some_and(is_own)).collect()
 }
 
 fn stop(number: u32) -> Result<()> {
