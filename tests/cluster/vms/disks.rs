@@ -104,7 +104,7 @@ fn a_disk_moves_while_its_vm_writes(lab: &Lab) -> Result<()> {
     trilith(lab, "vm delete-snapshot --yes w early")?;
     refused(lab, "vm move-disk w 1 machines-none", "there is no pool")?;
     let (n1, quota) = (lab.node("n1")?, format!("timeout 60 ceph osd pool set-quota {CODED}"));
-    n1.shell(&format!("{quota} max_bytes {FILLED}"))?;
+    n1.shell(&format!("{quota} max_bytes {}", FILLED / 2))?;
     refused(lab, &format!("vm move-disk w 1 {CODED}"), "MiB of data")?;
     // The data fits into this, and the size of the disk does not.
     n1.shell(&format!("{quota} max_bytes {}", 20 * FILLED))?;

@@ -158,7 +158,7 @@ impl Import {
         let file = folder.path().join("data");
         io::copy(&mut File::open("/dev/urandom")?.take(400 << 20), &mut File::create(&file)?)?;
         let mut command =
-            lab.cluster().operate(&["volume", "import", "large", &file.to_string_lossy()])?;
+            lab.cluster().operate(&["volume", "import", "large", "--raw", &file.to_string_lossy()])?;
         let log = File::create(folder.path().join("log"))?;
         command.stdout(log.try_clone()?).stderr(log);
         Ok(Self { program: lab.inside(|| Ok(command.spawn()?))?, folder })

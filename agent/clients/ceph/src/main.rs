@@ -75,9 +75,10 @@ fn ask_all(cluster: &Rados, commands: &[Value]) -> Vec<Reply> {
 /// Whether the monitors say that no manager is active. They are asked once, because a run can have a command for each node.
 fn lacks_manager(cluster: &Rados) -> bool {
     static REPLY: OnceLock<Reply> = OnceLock::new();
-    let question = json!({ "prefix": "mgr stat", "format": "json" });
+    // The key of VMs may not ask for `mgr stat`.
+    let question = json!({ "prefix": "status", "format": "json" });
     let reply = REPLY.get_or_init(|| ask(cluster, &question));
-    matches!(reply, Reply::Answer(managers) if managers["available"] == false)
+    matches!(reply, Reply::Answer(status) if status["mgrmap"]["available"] == false)
 }
 
 fn ask(cluster: &Rados, command: &Value) -> Reply {

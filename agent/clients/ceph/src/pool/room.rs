@@ -64,8 +64,8 @@ impl Pool {
             serde_json::from_slice(&answer.ok()?).ok()
         };
         // A question for a manager would wait until there is one.
-        ask(json!({"prefix": "mgr stat", "format": "json"}))
-            .filter(|it| it["available"] == true)?;
+        ask(json!({"prefix": "status", "format": "json"}))
+            .filter(|it| it["mgrmap"]["available"] == true)?;
         Space::read(questions().into_iter().map_while(ask).map(Reply::Answer)).ok()
     }
 }

@@ -124,8 +124,13 @@ impl Survey {
         now: u64,
     ) {
         let Some(entry) = self.0.get_mut(name) else { return };
+        // The name of an image has no ID, so only its snapshot tells it from a volume of a person.
+        let is_foreign = |owner: &Owner| {
+            owner.kind == ConsumerKind::Image
+                && measure.as_ref().is_none_or(|it| !it.snapshots.contains_key(volumes::SNAPSHOT))
+        };
         let is_claimed = measure.as_ref().is_some_and(|it| it.is_open)
-            || Owner::of(name).is_none_or(|owner| owner.is_recorded(records));
+            || Owner::of(name).is_none_or(|it| is_foreign(&it) || it.is_recorded(records));
         entry.unclaimed = (!is_claimed).then(|| entry.unclaimed.unwrap_or(now));
         entry.tried = Some(now);
         entry.measure = measure.or(entry.measure.take());

@@ -28,7 +28,7 @@ use crate::types::subject::Subject as _;
 /// The keyring with which the first monitors are created (`ceph-mon --mkfs --keyring`).
 pub const MONITORS_KEYRING: &str = "/run/trilith/ceph/monitors.keyring";
 /// The key that the monitors share, which `ceph-mon-prepare` copies into the store.
-const SHARED_KEY: &str = "/run/trilith/ceph/mon.keyring";
+pub const SHARED_KEY: &str = "/run/trilith/ceph/mon.keyring";
 /// The lines of ceph.conf that restart no daemon. Running daemons get the list of monitors from the monitors, and the agent
 /// changes existing pools itself. The number of reporters can wait: it changes while one server grows, whose OSDs must not stop.
 const INITIAL: [&str; 6] = [
@@ -375,8 +375,9 @@ fn capabilities(entity: &str) -> &'static [(&'static str, &'static str)] {
             &[("mon", "allow *"), ("mgr", "allow *"), ("osd", "allow *"), ("mds", "allow *")]
         }
         "client.bootstrap-osd" => &[("mon", MANAGES_OSDS)],
+        // Imports and restores read the fill of the OSDs, to stop before VMs would.
         vms if vms == "client.libvirt" || vms.starts_with(VM_ENTITIES) => {
-            &[("mon", "profile rbd"), ("osd", "profile rbd"), ("mgr", "profile rbd")]
+            &[("mon", "profile rbd"), ("osd", "profile rbd"), ("mgr", "allow command 'osd df'")]
         }
         // Read access only, since nodes without Ceph daemons have this key, too. The rollout controller also sets
         // `noout` for the OSDs of a host that restarts, so that they are not copied.

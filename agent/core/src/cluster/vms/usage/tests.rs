@@ -77,9 +77,10 @@ fn a_vm_has_the_space_of_all_its_volumes_and_snapshots() {
 fn only_closed_volumes_of_the_product_that_stay_without_a_record_are_leftovers() {
     let (world, disk) = site();
     let stray = format!("{STRAY}-disk0");
-    let open = ("image-arriving", Measure { is_open: true, ..Measure::default() });
-    let names = [disk.as_str(), &stray, "image-old", "vm-100-disk-0", "records", "upload-debian"];
-    let all: Vec<_> = names.into_iter().map(|name| (name, measure(1, &[]))).chain([open]).collect();
+    let image = || measure(1, &[(volumes::SNAPSHOT, 0)]);
+    let images = [("image-old", image()), ("image-arriving", Measure { is_open: true, ..image() })];
+    let names = [disk.as_str(), &stray, "image-own", "vm-100-disk-0", "records", "upload-debian"];
+    let all: Vec<_> = names.into_iter().map(|name| (name, measure(1, &[]))).chain(images).collect();
     assert!(leftovers(&survey(&world, &all, 3), &world, 0).is_empty());
     let mut survey = survey(&world, &all, 4);
     assert_eq!(leftovers(&survey, &world, 0), [STRAY, "image-old"]);
