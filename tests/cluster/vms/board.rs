@@ -177,7 +177,7 @@ fn a_vm_boots_from_its_card(lab: &Lab) -> Result<()> {
 
 /// The cluster places no such VM on small nodes, so virsh gets its definition, without the mark of an ordered VM.
 fn a_large_vm_has_two_cells(lab: &Lab) -> Result<()> {
-    let hardware = json!({"revision": 2, "no_seed": true});
+    let hardware = json!({"revision": 3, "no_seed": true});
     let spec = json!({"cpus": 34, "memory": 1 << 30, "firmware": "bios", "disks": [], "nics": [], "hardware": hardware});
     let order: Order =
         serde_json::from_value(json!({"name": "large", "start": 1, "power": "on", "spec": spec}))?;

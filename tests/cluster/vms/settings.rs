@@ -23,7 +23,7 @@ fn options_reach_qemu(lab: &Lab) -> Result<()> {
     trilith(lab, &format!("vm create set1 {LIKE} {options}"))?;
     count(lab, "set1")?;
     let vm = vm(lab, "set1")?;
-    ensure!(vm.spec.hardware.revision == 2, "{vm:?}");
+    ensure!(vm.spec.hardware.revision == 3, "{vm:?}");
     let line =
         node(lab, &vm)?.shell(&format!("xargs --null </proc/{}/cmdline", process(lab, &vm)?))?;
     for part in ["ide-hd", "A17", "product=<a>&'b',,c", "base=localtime"] {

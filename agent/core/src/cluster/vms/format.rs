@@ -20,16 +20,18 @@
 //! | 13 | nothing. Nodes that know it accept the sign-ins of people |
 //! | 14 | `confined`, which new VMs get once all nodes have kept such a release, rollbacks to snapshots with attached volumes, cards outside of load balancers. Nodes that know it ask before they roll volumes back. Tokens and people have an `origin`, and peers `inviters` and `boots`, which older releases skip, as they do the entry `counters/rights`. Backups of `_state` have `users` and `peers`, which they skip as well. A replica has this format only while it has `kept`, and the inventory of a target only while it has `kit_problem`. Readings of the UPS have `flaws` and `full_runtime`, which older releases skip too. Nodes that know it keep to the entry `cpus`, refuse VMs without KVM, and report `without_kvm`, `missing_features`, `deficit` and `findings` |
 //! | 15 | several boot disks. Nodes that know it report `writes` for a VM that shuts down |
+//! | 16 | revision 3 of the hardware. Nodes that know it keep the entry `space`, which older releases skip |
 
 use std::collections::BTreeMap;
 
 use super::{FORMAT, NodeVms, Vm};
 use crate::cluster::records::Table;
 use crate::types::names::{NodeId, NodeName, SshKey};
+use crate::types::vms::hardware::SECOND_REVISION;
 use crate::types::vms::{CARD_PREFIX, Disk, Nic, Spec, is_default};
 
 /// The newest format that this release knows.
-pub const NEWEST: u16 = FIFTEENTH;
+pub const NEWEST: u16 = SIXTEENTH;
 /// The format that adds the trash, among others.
 pub const SECOND: u16 = 2;
 /// The format that adds volumes.
@@ -58,6 +60,8 @@ pub const THIRTEENTH: u16 = 13;
 pub const FOURTEENTH: u16 = 14;
 /// The second format of release 0.4.
 pub const FIFTEENTH: u16 = 15;
+/// The format that adds revision 3 of the hardware.
+pub const SIXTEENTH: u16 = 16;
 
 /// The lowest format that can hold a record.
 pub fn least(vm: &Vm) -> u16 {
@@ -121,6 +125,7 @@ pub fn of_spec(spec: &Spec) -> u16 {
     let has_pools = disks.iter().any(|disk| disk.pool.is_some());
     let has_new_devices = disks.iter().any(is_new_disk) || nics.iter().any(is_new_card);
     highest(&[
+        (SIXTEENTH, &[hardware.revision > SECOND_REVISION]),
         (FIFTEENTH, &[!hardware.more_boot_disks.is_empty()]),
         (FOURTEENTH, &[nics.iter().any(|nic| nic.no_balancer)]),
         (TWELFTH, &[!is_default(hardware), *protect, *release_memory, has_new_devices]),

@@ -1,10 +1,10 @@
 //! The places of devices in the boot order of a VM, from 1. `None` is a device from which the VM does not boot.
 //!
 //! The firmware shows a boot loader only the virtio disks that are in the boot order, but `/boot` can be on a volume group
-//! across several. So with a BIOS, which boots only its first disk, the disks that a description does not name come last. UEFI
-//! would boot them too, so it gets only the named ones.
+//! across several. So with a BIOS, which boots only its first disk, the disks that a description does not name come last, from
+//! revision 3 on. UEFI would boot them too, so it gets only the named ones.
 
-use crate::types::vms::hardware::Netboot;
+use crate::types::vms::hardware::{Netboot, SECOND_REVISION};
 use crate::types::vms::{Boot, Firmware, Spec};
 
 /// The place of the CD drive, or of the first boot disk.
@@ -28,7 +28,8 @@ pub(super) fn of_network(spec: &Spec) -> Option<usize> {
 pub(super) fn of_disk(spec: &Spec, number: usize) -> Option<usize> {
     let first = of(spec, Boot::Disk)?;
     let position = spec.boot_disks().iter().position(|it| *it == number);
-    let unnamed = (spec.firmware == Firmware::Bios).then(|| last(spec) + 1 + number);
+    let shows_all = spec.firmware == Firmware::Bios && spec.revision() > SECOND_REVISION;
+    let unnamed = shows_all.then(|| last(spec) + 1 + number);
     position.map(|position| first + position).or(unnamed)
 }
 
@@ -44,7 +45,8 @@ mod tests {
     #[test]
     fn named_disks_boot_in_their_order_and_a_bios_sees_the_others() {
         for (fields, expected) in [
-            ("firmware: bios", "disk0 cd disk1 disk2"),
+            ("firmware: bios, hardware: {revision: 3}", "disk0 cd disk1 disk2"),
+            ("firmware: bios, hardware: {revision: 2}", "disk0 cd"),
             ("", "disk0 cd"),
             ("hardware: {boot_disk: 2, more_boot_disks: [0], netboot: last}", "disk2 disk0 cd net"),
             (

@@ -6,6 +6,7 @@ use super::board::{Board, is_revised};
 use super::cpu;
 use super::definition::{Processor, QUOTA, escaped};
 use crate::types::vms::Spec;
+use crate::types::vms::hardware::SECOND_REVISION;
 
 /// The factor by which the memory can grow while a VM runs. An OS reserves tables for all that it may get.
 const GROWTH: u64 = 4;
@@ -100,8 +101,9 @@ fn features(spec: &Spec, board: &Board, processor: Processor<'_>) -> String {
 
 /// The features of Hyper-V for Windows. KVM has them on every processor, so they keep no VM from moving, except `evmcs`, which
 /// goes with `vmx`. With nesting, Windows starts its own hypervisor, which needs three more (QEMU's docs/system/i386/hyperv.rst).
+/// Revision 3 has them.
 pub(super) fn hyper_v(spec: &Spec, processor: Processor<'_>) -> String {
-    let nests = !spec.hardware.no_nesting;
+    let nests = !spec.hardware.no_nesting && spec.revision() > SECOND_REVISION;
     let timer = if nests {
         "<stimer state='on'><direct state='on'/></stimer><frequencies state='on'/>"
     } else {
@@ -141,11 +143,12 @@ mod tests {
     #[test]
     fn nested_windows_gets_evmcs_only_with_vmx() {
         for (hardware, hidden, has_nested_vmx, expected) in [
-            ("", "", true, [true, true, true]),
-            ("", "", false, [true, true, false]),
-            ("", "vmx", true, [true, true, false]),
-            ("cpu_model: Haswell", "", true, [true, true, false]),
-            ("no_nesting: true", "", true, [false; 3]),
+            ("revision: 3", "", true, [true, true, true]),
+            ("revision: 3", "", false, [true, true, false]),
+            ("revision: 3", "vmx", true, [true, true, false]),
+            ("revision: 3, cpu_model: Haswell", "", true, [true, true, false]),
+            ("revision: 3, no_nesting: true", "", true, [false; 3]),
+            ("revision: 2", "", true, [false; 3]),
         ] {
             let spec =
                 serde_yaml::from_str(&format!("{{memory: 1, hardware: {{{hardware}}}}}")).unwrap();

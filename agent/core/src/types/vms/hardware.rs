@@ -10,8 +10,10 @@ use crate::types::names::ImageName;
 
 /// The [`Hardware::revision`] of VMs from before there were revisions.
 pub const FIRST_REVISION: u8 = 1;
+/// The [`Hardware::revision`] of new VMs in release 0.3.
+pub const SECOND_REVISION: u8 = 2;
 /// The [`Hardware::revision`] of new VMs.
-pub const NEWEST_REVISION: u8 = 2;
+pub const NEWEST_REVISION: u8 = 3;
 
 /// Seconds that a new VM with Windows has for a shutdown, during which it can install updates.
 pub const WINDOWS_SHUTDOWN_TIMEOUT: u64 = 20 * 60;
@@ -20,8 +22,9 @@ pub const WINDOWS_SHUTDOWN_TIMEOUT: u64 = 20 * 60;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct Hardware {
-    /// The set of standard devices, 1 or 2. Revision 2 adds USB with a tablet, a generation ID, an I/O thread, queues for
-    /// cards and NUMA cells. Missing in an answer: 1. Missing in a request: the newest for a new VM, else unchanged.
+    /// The set of standard devices, 1 to 3. Revision 2 adds USB with a tablet, a generation ID, an I/O thread, queues for
+    /// cards and NUMA cells. Revision 3 shows all disks to a BIOS, and gives Windows what nesting needs.
+    /// Missing in an answer: 1. Missing in a request: the newest for a new VM, else unchanged.
     #[serde(skip_serializing_if = "is_default")]
     pub revision: u8,
     /// The kind of its OS.

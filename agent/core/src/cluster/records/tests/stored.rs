@@ -157,7 +157,7 @@ fn fields_and_values_of_a_format_of_vms_never_change() {
         assert_eq!(format::least(&vm), vm.format);
         assert_eq!(serde_json::to_string(&vm).unwrap(), read("vm.json").trim());
         // The types show only the fields of the newest format.
-        if vm.format < format::FIFTEENTH {
+        if vm.format < format::NEWEST {
             return frozen;
         }
         has_newest.set(true);

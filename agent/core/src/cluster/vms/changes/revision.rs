@@ -3,10 +3,10 @@
 use serde_json::json;
 
 use super::Cluster;
-use crate::cluster::vms::format::{self, TWELFTH};
+use crate::cluster::vms::format::{self, SIXTEENTH, TWELFTH};
 use crate::types::patch::merge;
 use crate::types::vms::Spec;
-use crate::types::vms::hardware::{FIRST_REVISION, NEWEST_REVISION};
+use crate::types::vms::hardware::{FIRST_REVISION, NEWEST_REVISION, SECOND_REVISION};
 
 /// The description of a new VM. `origin`: that of the VM of which it is a clone.
 pub fn of_new(cluster: Cluster<'_>, wanted: &Spec, origin: Option<&Spec>) -> Spec {
@@ -14,8 +14,10 @@ pub fn of_new(cluster: Cluster<'_>, wanted: &Spec, origin: Option<&Spec>) -> Spe
         return of_clone(origin, wanted);
     }
     let mut spec = wanted.clone();
-    if spec.hardware.revision == 0 && is_upgraded(cluster, TWELFTH) {
-        spec.hardware.revision = NEWEST_REVISION;
+    if spec.hardware.revision == 0 {
+        let mut all = [(NEWEST_REVISION, SIXTEENTH), (SECOND_REVISION, TWELFTH)].into_iter();
+        let known = all.find(|(_, format)| is_upgraded(cluster, *format));
+        spec.hardware.revision = known.map_or(0, |(revision, _)| revision);
     }
     spec
 }

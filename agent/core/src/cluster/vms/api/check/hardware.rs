@@ -48,7 +48,7 @@ fn board(spec: &Spec, is_arm: bool) -> Vec<Fault> {
     let lacks = |disk: u8| spec.numbered_disks().all(|(number, _)| number != usize::from(disk));
     let boot_disks = spec.boot_disks();
     let rules = [
-        (it.revision > NEWEST_REVISION, "revision", "the revisions are 1 and 2"),
+        (it.revision > NEWEST_REVISION, "revision", "the revisions are 1, 2 and 3"),
         (
             it.clock.as_deref().is_some_and(|zone| !is_zone_name(zone)),
             "clock",
