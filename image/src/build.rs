@@ -16,9 +16,9 @@ mod key; // digests of inputs
 mod libraries; // finds missing shared libraries
 mod mkosi; // the common mkosi command line
 mod modes; // file modes that do not depend on the umask
+mod other_ceph; // Ceph of the other release of Debian
 mod packages; // the package layer
 mod place; // folders and the lock
-mod previous; // Ceph of the previous release of Debian
 mod release; // version, times, seed
 mod sbom; // package list and SPDX
 mod site; // the operator's own additions
@@ -48,7 +48,7 @@ use crate::exit::Exit;
 use crate::progress::Progress;
 
 pub(crate) use self::artifacts::{SUMS, complete_in};
-pub(crate) use self::debian::Debian;
+pub(crate) use self::debian::{Debian, ZOOKEEPER};
 pub(crate) use self::disk::root_hash;
 pub(crate) use self::kernel::Kernel;
 pub(crate) use self::packages::{JRE, OMITS};

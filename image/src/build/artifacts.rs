@@ -10,6 +10,7 @@ use anyhow::{Context, Result};
 use trilith_core::lifecycle::release::description::Description;
 use trilith_core::types::version::Version;
 
+use super::debian::Debian;
 use super::disk::Parts;
 use super::packages::Packages;
 use super::place::{self, Place};
@@ -25,26 +26,21 @@ struct Budget {
     what: &'static str,
     ending: &'static str,
     limit: u64,
-    /// The limit for an image that also has the previous versions of Ceph and Postgres.
-    with_previous: u64,
+    /// The limit for an image of Debian 14, which has two versions of Postgres, and a larger kernel.
+    debian14: u64,
 }
 
 const BUDGETS: &[Budget] = &[
     // Some firmware loads no larger programs, and downloads them slowly.
-    Budget { what: "UKI", ending: "efi", limit: 100 * MIB, with_previous: 100 * MIB },
-    // A slot has 3 GiB; half of it stays free for years of growth.
-    Budget {
-        what: "root, uncompressed",
-        ending: "root",
-        limit: 1638 * MIB,
-        with_previous: 2560 * MIB,
-    },
+    Budget { what: "UKI", ending: "efi", limit: 100 * MIB, debian14: 100 * MIB },
+    // A slot has 3 GiB; a third of it stays free for years of growth.
+    Budget { what: "root, uncompressed", ending: "root", limit: 1950 * MIB, debian14: 2560 * MIB },
     // The disk image with root, hash tree and UKI, as users download it.
     Budget {
         what: "compressed download",
         ending: "raw.zst",
-        limit: 650 * MIB,
-        with_previous: 950 * MIB,
+        limit: 750 * MIB,
+        debian14: 950 * MIB,
     },
 ];
 
@@ -134,7 +130,7 @@ pub(crate) fn complete(
 /// Creates the package list and the SBOM, which are in the root and beside the image.
 pub(crate) fn describe(parts: &Parts<'_>) -> Result<Description> {
     let Parts { release, packages, agent, site, .. } = parts;
-    let installed = installed(packages)?;
+    let installed = packages.installed()?;
     let version = release.version.to_string();
     let sbom = sbom::spdx(&sbom::Inputs {
         name: &release.name(),
@@ -146,16 +142,6 @@ pub(crate) fn describe(parts: &Parts<'_>) -> Result<Description> {
         has_site: site.is_some(),
     });
     Ok(Description { version, packages: sbom::package_list(&installed, packages.debian), sbom })
-}
-
-/// Reads the packages of the image, and those of the previous Ceph in it.
-fn installed(packages: &Packages) -> Result<Vec<sbom::Package>> {
-    let previous = packages.previous.iter().map(|it| (it.debian, &it.root));
-    let mut all = Vec::new();
-    for (debian, root) in [(packages.debian, &packages.root)].into_iter().chain(previous) {
-        all.extend(sbom::installed(root, debian)?);
-    }
-    Ok(all)
 }
 
 fn check_sums(tools: &Tools, artifacts: &Artifacts) -> Result<()> {
@@ -179,8 +165,8 @@ pub(crate) struct Report {
 pub(crate) fn report(artifacts: &Artifacts, packages: &Packages) -> Result<Report> {
     let mut text = String::from("sizes in MiB, and their budgets:\n");
     let mut within = true;
-    for Budget { what, ending, limit, with_previous } in BUDGETS {
-        let limit = if packages.previous.is_some() { with_previous } else { limit };
+    for Budget { what, ending, limit, debian14 } in BUDGETS {
+        let limit = if packages.debian == Debian::Forky { debian14 } else { limit };
         let size = size(&artifacts.path(ending))?;
         let over = if size > *limit { "  OVER BUDGET" } else { "" };
         within &= size <= *limit;

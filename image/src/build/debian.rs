@@ -1,5 +1,8 @@
 //! The releases of Debian that an image can be built from.
 
+/// The source package of which each image gets the newest version in both releases, because Debian 13 leaves its vulnerabilities open.
+pub(crate) const ZOOKEEPER: &str = "zookeeper";
+
 /// A release of Debian.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Debian {
@@ -29,11 +32,31 @@ impl Debian {
         }
     }
 
-    /// The release whose Ceph and Postgres the image contains as well, for clusters that are upgraded from it.
-    pub(crate) fn previous(self) -> Option<Self> {
+    /// The release whose Ceph the image contains as well.
+    pub(crate) fn other(self) -> Self {
         match self {
-            Self::Trixie => None,
-            Self::Forky => Some(Self::Trixie),
+            Self::Trixie => Self::Forky,
+            Self::Forky => Self::Trixie,
+        }
+    }
+
+    /// The major version of Ceph in this release, as far as Trilith is made for it.
+    pub(crate) fn ceph(self) -> u8 {
+        match self {
+            Self::Trixie => 18,
+            Self::Forky => 20,
+        }
+    }
+
+    /// Returns apt's preferences (`apt_preferences(5)`). Debian 13 takes nothing but [`ZOOKEEPER`] from Debian 14.
+    pub(crate) fn preferences(self) -> String {
+        let pin = |packages: &str, priority: i16| {
+            let suite = Self::Forky.suite();
+            format!("Package: {packages}\nPin: release n={suite}*\nPin-Priority: {priority}\n\n")
+        };
+        match self {
+            Self::Trixie => pin(&format!("src:{ZOOKEEPER}"), 500) + &pin("*", -1),
+            Self::Forky => String::new(),
         }
     }
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use trilith_core::lifecycle::release::description::{PACKAGES, SBOM};
-use trilith_core::lifecycle::versions::PREVIOUS;
+use trilith_core::lifecycle::versions::OTHER_CEPH;
 
 use super::agent::Agent;
 use super::artifacts;
@@ -55,10 +55,9 @@ impl Parts<'_> {
         for overlay in ["rootfs", "both", "repart", "install", "seal", "drivers"] {
             key = key.tree(&place.overlay(overlay))?;
         }
-        if let Some(previous) = &packages.previous {
-            key = key.tree(&previous.root.join("var/lib/dpkg/status"))?;
-            key = key.tree(&place.overlay(&packages.debian.own("")))?;
-        }
+        let other = &packages.other_ceph.root;
+        key = key.tree(&other.join("var/lib/dpkg/status"))?.tree(&place.overlay("other-ceph"))?;
+        key = key.tree(&place.overlay(&packages.debian.own("")))?;
         if let Some(site) = site {
             key = key.tree(site.folder())?;
         }
@@ -93,10 +92,11 @@ pub(crate) fn make(
     command.arg("--extra-tree").arg(drivers.join("rootfs"));
     command.arg("--extra-tree").arg(&agent.tree);
     command.arg("--extra-tree").arg(description(place, parts)?);
-    if let Some(previous) = &packages.previous {
-        command.arg("--extra-tree").arg(place.overlay(&packages.debian.own("rootfs")));
-        command.arg(format!("--extra-tree={}/usr:{PREVIOUS}", previous.root.display()));
+    if let Some(own) = Some(place.overlay(&packages.debian.own("rootfs"))).filter(|it| it.exists())
+    {
+        command.arg("--extra-tree").arg(own);
     }
+    command.arg(format!("--extra-tree={}/usr:{OTHER_CEPH}", packages.other_ceph.root.display()));
     if let Some(site) = site {
         if let Some(rootfs) = site.rootfs() {
             command.arg("--extra-tree").arg(rootfs);

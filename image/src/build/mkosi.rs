@@ -61,8 +61,9 @@ pub(crate) fn write_sources(
 ) -> Result<()> {
     let apt = kept(place, debian, "sandbox").join("etc/apt");
     place::write(&apt.join("preferences.d/kernel.pref"), &kernel.preferences(place.architecture))?;
+    place::write(&apt.join("preferences.d/release.pref"), &debian.preferences())?;
     let path = apt.join("sources.list.d/mkosi.sources");
-    place::write(&path, &tools.sources(debian, kernel, point_release)?)
+    place::write(&path, &tools.sources(kernel, point_release)?)
 }
 
 /// A folder that each release of Debian has for itself.

@@ -5,15 +5,16 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 
 use super::cross;
-use super::debian::Debian;
+use super::debian::{Debian, ZOOKEEPER};
 use super::kernel::Kernel;
 use super::key::Key;
 use super::mkosi;
+use super::other_ceph::{self, OtherCeph};
 use super::place::{self, Place};
-use super::previous::{self, Previous};
+use super::sbom::{self, Package};
 use super::site::Site;
 use super::tools::{JDK, Tools};
 use crate::exec;
@@ -24,14 +25,17 @@ pub(crate) const JRE: &str = "trilith-jre";
 /// The empty package that provides those that are left out.
 pub(crate) const OMITS: &str = "trilith-omits";
 
+/// The major version of ZooKeeper that Trilith is made for.
+const ZOOKEEPER_MAJOR: &str = "3.9";
+
 /// The package layer.
 pub(crate) struct Packages {
     /// The release of Debian.
     pub(crate) debian: Debian,
     /// The archive of the kernel.
     pub(crate) kernel: Kernel,
-    /// Ceph of the previous release, if the image contains that as well.
-    pub(crate) previous: Option<Previous>,
+    /// Ceph of the other release, which the image contains as well.
+    pub(crate) other_ceph: OtherCeph,
     /// The root folder of the layer.
     pub(crate) root: PathBuf,
     /// Folder with the users and groups that exist before the first package is installed. The initrd gets the same
@@ -72,6 +76,13 @@ impl Packages {
     pub(crate) fn key_on_top(&self, key: Key) -> String {
         self.form.clone() + &key.finish()
     }
+
+    /// Reads the packages of the layer, and those of the other Ceph.
+    pub(crate) fn installed(&self) -> Result<Vec<Package>> {
+        let mut all = sbom::installed(&self.root, self.debian)?;
+        all.extend(sbom::installed(&self.other_ceph.root, self.other_ceph.debian)?);
+        Ok(all)
+    }
 }
 
 /// Builds the layer, or reuses the one of an earlier build.
@@ -81,7 +92,7 @@ pub(crate) fn make(
     tools: &Tools,
     wanted: &Wanted<'_>,
 ) -> Result<Packages> {
-    let mut key = Key::new("packages 2").text(&tools.key).tree(&place.overlay("packages"))?;
+    let mut key = Key::new("packages 3").text(&tools.key).tree(&place.overlay("packages"))?;
     let debian = wanted.debian;
     key = key.tree(&place.overlay(&debian.own("packages")))?;
     key = key.tree(&place.of_architecture("packages"))?;
@@ -95,14 +106,32 @@ pub(crate) fn make(
     let form = wanted.form();
     let key = form.clone() + &key.finish();
     let (root, skeleton) = (place.keyed("layer", &key), place.keyed("skeleton", &key));
-    let previous = previous::make(place, progress, tools, wanted)?;
-    let packages = Packages { debian, kernel, previous, root, skeleton, key, form };
+    let other_ceph = other_ceph::make(place, progress, tools, wanted)?;
+    let packages = Packages { debian, kernel, other_ceph, root, skeleton, key, form };
     if packages.root.exists() && !wanted.refresh {
         progress.kept("package layer");
     } else {
         install(place, progress, tools, wanted, &packages)?;
     }
+    check_majors(&packages.installed()?)?;
     Ok(Packages { key: with_versions(&packages.key, &packages.root)?, ..packages })
+}
+
+/// Checks the major versions of the packages that can come from Debian's testing. Another one would change stored data unasked.
+fn check_majors(installed: &[Package]) -> Result<()> {
+    for Package { name, version, debian, .. } in installed {
+        let major = match name.as_str() {
+            "ceph-mon" if *debian == Debian::Forky.number() => Debian::Forky.ceph().to_string(),
+            ZOOKEEPER => ZOOKEEPER_MAJOR.to_owned(),
+            _ => continue,
+        };
+        ensure!(
+            version.starts_with(&format!("{major}.")),
+            "Debian's testing has moved to {name} {version}, and this Trilith is made for version {major}: build a newer \
+             Trilith, or use --refresh with a --mirror that has an earlier state of testing"
+        );
+    }
+    Ok(())
 }
 
 /// Adds the versions of a layer's packages to its key. `--refresh` replaces a layer under the same name, and everything
@@ -118,7 +147,7 @@ fn install(
     wanted: &Wanted<'_>,
     packages: &Packages,
 ) -> Result<()> {
-    let Packages { debian, kernel, previous: _, root, skeleton, key, form: _ } = packages;
+    let Packages { debian, kernel, other_ceph: _, root, skeleton, key, form: _ } = packages;
     let site = wanted.site;
     progress.step("package layer: JRE and placeholder packages");
     make_skeleton(place, tools, site, skeleton)?;
@@ -264,6 +293,22 @@ mod tests {
         };
         assert_eq!(key("257.8-1"), key("257.8-1"));
         assert_ne!(key("257.8-1"), key("257.9-1"));
+    }
+
+    #[test]
+    fn another_major_version_in_testing_stops_the_build() {
+        let check = |name: &str, version: &str, debian| {
+            let status = format!(
+                "Package: {name}\nStatus: install ok installed\nVersion: {version}\nArchitecture: all\n"
+            );
+            check_majors(&sbom::packages(&status, debian))
+        };
+        assert!(check("ceph-mon", "18.2.7+ds-1", Debian::Trixie).is_ok());
+        assert!(check("ceph-mon", "20.2.4+ds-2", Debian::Forky).is_ok());
+        assert!(check("zookeeper", "3.9.6-2", Debian::Trixie).is_ok());
+        let refusal = check("ceph-mon", "21.2.0-1", Debian::Forky).unwrap_err().to_string();
+        assert!(refusal.contains("has moved to ceph-mon 21.2.0-1"), "{refusal}");
+        assert!(check("zookeeper", "3.10.0-1", Debian::Trixie).is_err());
     }
 
     #[test]

@@ -184,17 +184,12 @@ impl Tools {
     }
 
     /// Returns the apt sources of an image, from the mirror that the tree was created with.
-    pub(crate) fn sources(
-        &self,
-        debian: Debian,
-        kernel: Kernel,
-        point_release: bool,
-    ) -> Result<String> {
+    pub(crate) fn sources(&self, kernel: Kernel, point_release: bool) -> Result<String> {
         let list = self.root.join("etc/apt/sources.list");
         let list =
             fs::read_to_string(&list).with_context(|| format!("cannot read {}", list.display()))?;
         let list = if kernel == Kernel::Backports { sources::with_backports(&list) } else { list };
-        sources::deb822(&list, debian, point_release)
+        sources::deb822(&list, point_release, sources::checks_expiry()?)
     }
 
     /// Makes another folder visible at its own path inside the tree.

@@ -11,7 +11,7 @@ use ssh_key::private::Ed25519Keypair;
 use time::{Duration, OffsetDateTime};
 use trilith_core::cluster::discover;
 use trilith_core::config::cluster_file::{Config, Node};
-use trilith_core::config::secrets::ceph_key::KeyType;
+use trilith_core::config::secrets::ceph_key::{KeyType, KeyTypes};
 use trilith_core::config::secrets::needs::{CertificateNames, ceph_cluster};
 use trilith_core::config::secrets::{Ceph, Postgres, Secret, ZooKeeper};
 use uuid::Uuid;
@@ -35,10 +35,16 @@ pub(crate) fn cluster(
 ) -> anyhow::Result<ClusterSecrets> {
     let mut secrets = for_any_release(config, recipients, now)?;
     operator_authority::create(&mut secrets, config, now)?;
+    // With these keys, the cluster begins with Ceph 20.
+    let types = KeyTypes { daemons: KeyType::Aes256k, clients: KeyType::Aes };
+    for (entity, key) in &mut secrets.ceph.keys {
+        *key = ceph_key(types.of(entity), now)?;
+    }
     Ok(secrets)
 }
 
-/// Generates the secrets of a new cluster whose nodes may run an older release: it has no authority for operators.
+/// Generates the secrets of a new cluster whose nodes may run an older release: it has no authority for operators, and
+/// begins with Ceph 18.
 pub(crate) fn for_any_release(
     config: &Config,
     recipients: Vec<String>,
@@ -84,9 +90,10 @@ pub(crate) fn complete(
     if !authority::serves(&secrets.operator, &people, &CertificateNames::person(OPERATOR), now) {
         secrets.operator = operator(&people, now)?;
     }
-    let kind = secrets.ceph.key_type();
+    let types = KeyTypes::in_use(&secrets.ceph.keys);
     for entity in ceph_cluster(config) {
         if let Entry::Vacant(key) = secrets.ceph.keys.entry(entity) {
+            let kind = types.of(key.key());
             key.insert(ceph_key(kind, now)?);
         }
     }

@@ -7,7 +7,7 @@ use anyhow::Result;
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use trilith_core::config::cluster_file::Config;
-use trilith_core::config::secrets::ceph_key::KeyType;
+use trilith_core::config::secrets::ceph_key::KeyTypes;
 use trilith_core::config::secrets::replacement::VM_ENTITIES;
 use trilith_core::config::secrets::services::Entry;
 use trilith_core::config::secrets::{Postgres, Secret};
@@ -76,11 +76,11 @@ impl ClusterSecrets {
     }
 
     /// Takes a step. All other nodes must have the step before it; [`Step::Firewall`] can follow any other. New keys of Ceph have
-    /// at least the type `kind`.
+    /// at least these `types`.
     pub(super) fn replace(
         &mut self,
         next: &Replacement,
-        kind: KeyType,
+        types: KeyTypes,
         config: &Config,
         now: OffsetDateTime,
     ) -> Result<()> {
@@ -92,7 +92,7 @@ impl ClusterSecrets {
             }
             Step::Passwords => {
                 self.replace_passwords()?;
-                self.replace_ceph_keys(kind, now)?;
+                self.replace_ceph_keys(types, now)?;
                 self.authority.last = None;
                 self.authority.next = Some(authority::new(config.name.as_str(), now)?);
             }
@@ -112,7 +112,7 @@ impl ClusterSecrets {
                 self.authority.last = None;
                 self.named.remove(&Entry::FormerAgent.name());
             }
-            Step::CephKeys => self.replace_ceph_keys(kind, now)?,
+            Step::CephKeys => self.replace_ceph_keys(types, now)?,
             Step::VmUser => self.set(Entry::VmEntity, newest.into()),
             Step::Disks => {
                 self.ceph.keys.retain(|name, _| *name == newest || !is_for_disks(name));
@@ -161,13 +161,14 @@ impl ClusterSecrets {
     }
 
     /// Replaces the keys that no VM uses, and adds the next user for VMs.
-    fn replace_ceph_keys(&mut self, kind: KeyType, now: OffsetDateTime) -> Result<()> {
-        let kind = kind.max(self.ceph.key_type());
-        for (_, key) in self.ceph.keys.iter_mut().filter(|(name, _)| !is_for_disks(name)) {
-            *key = make::ceph_key(kind, now)?;
+    fn replace_ceph_keys(&mut self, types: KeyTypes, now: OffsetDateTime) -> Result<()> {
+        let used = KeyTypes::in_use(&self.ceph.keys);
+        let new = |entity: &str| make::ceph_key(types.of(entity).max(used.of(entity)), now);
+        for (entity, key) in self.ceph.keys.iter_mut().filter(|(name, _)| !is_for_disks(name)) {
+            *key = new(entity)?;
         }
         let next = format!("{VM_ENTITIES}{}", self.ceph.generation() + 1);
-        self.ceph.keys.insert(next, make::ceph_key(kind, now)?);
+        self.ceph.keys.insert(next.clone(), new(&next)?);
         Ok(())
     }
 

@@ -228,7 +228,7 @@ fn rotate(
             } = make::password()?;
         }
         Kind::Ceph(entity) => {
-            let key: Secret = make::ceph_key(secrets.ceph.key_type(), now)?;
+            let key: Secret = make::ceph_key(secrets.ceph.key_type(entity), now)?;
             secrets.ceph.keys.insert(entity.clone(), key);
         }
     }

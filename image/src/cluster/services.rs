@@ -322,7 +322,8 @@ mod tests {
         secrets.named.clear();
         secrets.ceph.keys.insert(
             "mgr.hv1".into(),
-            make::ceph_key(secrets.ceph.key_type(), NOW + time::Duration::days(1)).unwrap(),
+            make::ceph_key(secrets.ceph.key_type("mgr.hv1"), NOW + time::Duration::days(1))
+                .unwrap(),
         );
         assert_eq!(owner_after(&mut secrets, 0, &[]), "hv2.home.example.net");
     }

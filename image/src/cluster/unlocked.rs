@@ -10,7 +10,7 @@ use trilith_core::config::cluster_file::Config;
 use trilith_core::config::operators::{self, Right};
 use trilith_core::config::recovery::{Label, holders};
 use trilith_core::config::secrets::Secret;
-use trilith_core::config::secrets::ceph_key::KeyType;
+use trilith_core::config::secrets::ceph_key::KeyTypes;
 use trilith_core::config::secrets::services::Entry;
 use trilith_core::node::desired;
 use trilith_core::types::names::{NodeId, SecretName};
@@ -187,8 +187,8 @@ impl Unlocked<'_> {
     }
 
     /// Takes a step of a replacement, without saving it yet. New keys of Ceph have at least the type `kind`.
-    pub(crate) fn replace(&mut self, next: &Replacement, kind: KeyType) -> anyhow::Result<()> {
-        self.secrets.replace(next, kind, &self.cluster.config, super::now())
+    pub(crate) fn replace(&mut self, next: &Replacement, types: KeyTypes) -> anyhow::Result<()> {
+        self.secrets.replace(next, types, &self.cluster.config, super::now())
     }
 
     /// Records that all nodes have the last step.

@@ -128,7 +128,7 @@ pub(crate) fn check(folder: &Path, version: &Version, tools: Option<&Path>) -> R
     progress.step("Debian's indexes");
     let archive = Archive::open(&tools, variant)?;
     let indexes = archive.indexes(variant.debian).context("cannot read Debian's indexes")?;
-    let (sources, unchecked) = sources::compare(&packages, &indexes);
+    let (sources, unchecked) = sources::compare(&packages, variant.debian, &indexes);
     let sources = sources.into_iter().filter(|it| it.is_outdated() || known::concerns(it));
     let sources: Vec<_> = sources.collect();
     progress.step(&format!("changelogs of {} source packages", sources.len()));

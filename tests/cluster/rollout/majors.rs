@@ -1,7 +1,7 @@
 //! Upgrades a cluster from Debian 13 to 14, and then its Postgres and its Ceph, with the real packages of both. Clients write
 //! all the time, and the whole site loses its power in the middle of each upgrade.
 
-mod keys; // new keys and new OSDs in both versions of Ceph
+pub(super) mod keys; // new keys and new OSDs in both versions of Ceph
 mod zookeeper; // an older major version for the first release
 
 use std::collections::BTreeSet;
@@ -95,7 +95,7 @@ fn with_writers(lab: &Lab, stages: &[Stage]) -> Result<()> {
 }
 
 /// The major versions of the running monitors, managers and OSDs.
-fn ceph_versions(lab: &Lab) -> Result<[String; 3]> {
+pub(super) fn ceph_versions(lab: &Lab) -> Result<[String; 3]> {
     let all = ceph::ask(&lab.node("n1")?, "versions")?;
     Ok(["mon", "mgr", "osd"].map(|daemon| {
         let names = all[daemon].as_object().into_iter().flat_map(serde_json::Map::keys);

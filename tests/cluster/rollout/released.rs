@@ -24,6 +24,7 @@ use super::rolling::{FIRST, SECOND, follow, version};
 use crate::site::Site;
 use crate::{say, vms};
 
+mod ceph; // from Ceph 18 to 20
 mod objects; // snapshots, networks, tokens, backups and replicas
 mod steps; // the steps of the changelog
 mod tool; // the earlier `trilith`
@@ -44,6 +45,7 @@ fn vms_of_an_earlier_release_run_on_through_a_rollout() -> Result<()> {
     let token = objects::create_token(site).context("before the upgrade");
     let backup = objects::back_up(site).context("before the upgrade");
     let cellar = old_peer(site);
+    ceph::start_writer(lab)?;
     let before = upgrade_with_vms(lab);
     steps::after_the_upgrade(&mut all, lab)?;
     // The rollout could not move a VM back, because no node took VMs at its end.
@@ -62,6 +64,10 @@ fn vms_of_an_earlier_release_run_on_through_a_rollout() -> Result<()> {
     all.check("all stays well", all_stays_well(lab));
     all.check("old tool: status", tool::shows(lab, "status", "All well: 4 nodes"));
     all.check("replication before the upgrade", cellar);
+    lab.cluster().allow_emulation()?;
+    all.check("Ceph stays at 18", ceph::stays_at_18(lab));
+    all.check("Ceph 20, with new keys", ceph::is_upgraded(lab));
+    all.check("no write is lost", ceph::no_write_is_lost(lab));
     all.finish()
 }
 

@@ -157,8 +157,13 @@ impl Import {
         let folder = lab.scratch()?;
         let file = folder.path().join("data");
         io::copy(&mut File::open("/dev/urandom")?.take(400 << 20), &mut File::create(&file)?)?;
-        let mut command =
-            lab.cluster().operate(&["volume", "import", "large", "--raw", &file.to_string_lossy()])?;
+        let mut command = lab.cluster().operate(&[
+            "volume",
+            "import",
+            "large",
+            "--raw",
+            &file.to_string_lossy(),
+        ])?;
         let log = File::create(folder.path().join("log"))?;
         command.stdout(log.try_clone()?).stderr(log);
         Ok(Self { program: lab.inside(|| Ok(command.spawn()?))?, folder })

@@ -1,6 +1,6 @@
 //! The major versions of Ceph and Postgres that one node runs.
 //!
-//! A release with a new major version also contains the previous one, and the node runs the version that its [`Setup`] in
+//! A release with a new major version also contains the one before, and the node runs the version that its [`Setup`] in
 //! `/var` names. So a new release changes no data, and the node can still fall back. The program `trilith-versions` changes the
 //! setup when the controller requests it.
 
@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 /// The node's [`Setup`].
 pub const RECORD: &str = "/var/lib/trilith-versions/setup.yaml";
@@ -19,8 +20,12 @@ pub const LINKS: &str = "/run/trilith-versions";
 pub const STATE: &str = "/run/trilith-versions/state.yaml";
 /// Patroni does not start while this file exists.
 pub const HOLD: &str = "/run/trilith-versions/hold";
-/// The `/usr` with the previous Ceph, if the release has one.
-pub const PREVIOUS: &str = "/usr/lib/trilith/previous";
+/// The `/usr` with the daemons of the second version of Ceph.
+pub const OTHER_CEPH: &str = "/usr/lib/trilith/other-ceph";
+/// The file in a `/usr` with the [`Major`] version of its Ceph.
+pub const CEPH_VERSION: &str = "share/ceph/major-version";
+/// This file exists from the first boot with a new `/var` until the node knows which version of Ceph its cluster runs.
+pub const UNDECIDED: &str = "/var/lib/trilith-versions/undecided";
 
 /// A major version, such as 18.
 pub type Major = u16;
@@ -111,6 +116,12 @@ pub enum Step {
     Restart(Daemon),
 }
 
+/// The oldest version in Ceph's answer to `mon versions`. No other daemon is newer, because the monitors are upgraded first.
+pub fn of_monitors(answer: &Value) -> Option<Major> {
+    let major = |text: &String| text.split([' ', '.']).nth(2)?.parse().ok();
+    answer.as_object()?.keys().filter_map(major).min()
+}
+
 impl Daemon {
     /// All daemons, in the order of an upgrade.
     pub const ALL: [Self; 3] = [Self::Mon, Self::Mgr, Self::Osd];
@@ -134,14 +145,22 @@ impl Setup {
         Self { mon: ceph, mgr: ceph, osd: ceph, postgresql, oldest_database: 0, hold: None }
     }
 
-    /// The setup at a boot. A node with a new `/var` has no previous one, and gets the newest versions: its OSDs may have run
-    /// these before. A version of Ceph that the release no longer has is replaced by the next one. `None`: the release lacks
+    /// The setup at a boot. A node with a new `/var` has no previous one, and gets the newest versions until
+    /// [`Self::joining`]. A version of Ceph that the release no longer has is replaced by the next one. `None`: the release lacks
     /// one of the services.
     pub fn at_boot(previous: Option<Self>, installed: &Installed) -> Option<Self> {
         let newest = Self::of(*installed.ceph.last()?, *installed.postgresql.last()?);
         let oldest = *installed.ceph.first()?;
         let raise = |setup: Self, daemon| setup.with(daemon, oldest);
         Some(Daemon::ALL.into_iter().fold(previous.unwrap_or(newest), raise))
+    }
+
+    /// The setup of a node with a new `/var`, before it first starts a daemon of Ceph: with the oldest version that is at least
+    /// `needed`, else the newest.
+    #[must_use]
+    pub fn joining(self, installed: &Installed, needed: Major) -> Self {
+        let fitting = installed.ceph.range(needed..).next().or(installed.ceph.last());
+        fitting.map_or(self, |ceph| Self { mon: *ceph, mgr: *ceph, osd: *ceph, ..self })
     }
 
     /// The version of a daemon.
@@ -256,6 +275,15 @@ mod tests {
         assert_eq!(Setup::at_boot(None, &both()), Some(Setup::of(20, 18)));
         let later = Installed { ceph: [20, 22].into(), postgresql: [18].into() };
         assert_eq!(Setup::at_boot(Some(old), &later), Some(Setup::of(20, 17)));
+    }
+
+    #[test]
+    fn a_new_node_gets_the_version_of_its_oldest_monitor() {
+        let answer = serde_json::json!({"ceph version 20.2.4 (a) tentacle (stable)": 2, "ceph version 18.2.7 (b) reef (stable)": 1});
+        assert_eq!((of_monitors(&answer), of_monitors(&serde_json::json!({}))), (Some(18), None));
+        for (needed, expected) in [(0, 18), (18, 18), (19, 20), (20, 20), (22, 20)] {
+            assert_eq!(Setup::of(20, 17).joining(&both(), needed), Setup::of(expected, 17));
+        }
     }
 
     #[test]

@@ -1,12 +1,18 @@
 //! Commands to the Ceph monitors, with a key that may only create and remove OSDs.
 
+use std::fs::{self, File};
+use std::io::Read as _;
+
 use anyhow::{Context as _, Result, bail};
 use serde_json::{Value, json};
+use trilith_core::config::secrets::ceph_key::KeyType;
+use trilith_core::lifecycle::versions::Major;
 use trilith_core::node::ceph::osds::activation::Known;
 use trilith_core::node::ceph::osds::removal::Need;
 use trilith_core::node::ceph::pools::answer::Reply;
 use trilith_core::node::ceph::pools::is_missed;
 use trilith_core::node::ceph::space::{self, Shortage, Space};
+use trilith_core::node::services::owned::ceph::AGENT_SECRETS;
 use trilith_disks::exec;
 
 use crate::encryption::Keys;
@@ -56,7 +62,23 @@ pub(crate) fn register(
         .with_context(|| format!("`osd new` returned no number: {}", number.trim()))
 }
 
-/// Creates a key for an entity of Ceph.
+/// Selects the version of Ceph that the cluster runs, if the node has none yet. `forms`: the version to take if no monitor answers.
+pub(crate) fn join(forms: Option<Major>) -> Result<()> {
+    let option = forms.map(|version| format!("--or-form={version}"));
+    let arguments: Vec<&str> = ["join"].into_iter().chain(option.as_deref()).collect();
+    exec::run("/usr/lib/trilith/trilith-versions", &arguments)
+}
+
+/// Creates a key for a client on this node. It has the type of this program's own key, which the node's libraries know.
+pub(crate) fn new_client_key() -> Result<String> {
+    let own = fs::read_to_string(format!("{AGENT_SECRETS}/ceph.client.{USER}.keyring"))?;
+    let kind = KeyType::in_keyring(&own).context("the node has no valid key of Ceph")?;
+    let mut random = [0; 32];
+    File::open("/dev/urandom")?.read_exact(&mut random)?;
+    Ok(kind.key(&random, 0).reveal().to_owned())
+}
+
+/// Creates a key of the newest type that the node's OSDs know.
 pub(crate) fn new_key() -> Result<String> {
     Ok(exec::output("ceph-authtool", &["--gen-print-key"])?.trim().to_owned())
 }

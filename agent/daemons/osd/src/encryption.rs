@@ -83,7 +83,7 @@ pub(crate) struct Keys {
 impl Keys {
     /// Creates the keys. Each key of Ceph has at least 128 random bits.
     pub(crate) fn new() -> Result<Self> {
-        Ok(Self { disk: ceph::new_key()? + &ceph::new_key()?, lockbox: ceph::new_key()? })
+        Ok(Self { disk: ceph::new_key()? + &ceph::new_key()?, lockbox: ceph::new_client_key()? })
     }
 
     /// Encrypts a partition, and returns the path of the decrypted device.

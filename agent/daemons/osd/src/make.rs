@@ -29,6 +29,7 @@ pub(crate) fn random_uuid() -> Result<String> {
 
 /// Creates an OSD on an erased disk or partition.
 pub(crate) fn make(Place { request, device, here, .. }: &Place, making: &Making) -> Result<()> {
+    ceph::join(None)?;
     for number in &making.forget {
         ceph::forget(*number)?;
     }

@@ -8,6 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use trilith_core::node::ceph::MONITORS;
 use trilith_core::node::ceph::osds::ACTIVE;
 use trilith_core::node::ceph::osds::activation::Known;
+use trilith_core::node::ceph::osds::label::Label;
 use trilith_core::node::ceph::rebuild::{Order, Search};
 use trilith_disks::exec;
 
@@ -25,6 +26,9 @@ pub(crate) fn run(search: &Search, order: Order) -> Result<()> {
         !osds.is_empty(),
         "the node has opened no OSD: check that the rules in `osds` match their disks, and try again"
     );
+    let label = |number| disk::label(&format!("{ACTIVE}/ceph-{number}/block"));
+    let labels = osds.iter().map(label).collect::<Result<Vec<_>>>()?;
+    ceph::join(Some(labels.iter().flatten().map(Label::needs).max().unwrap_or(0)))?;
     let maps = format!("{MONITORS}/.maps");
     as_ceph(&["rm", "-rf", &maps])?;
     as_ceph(&["mkdir", "-m", "0700", &maps])?;

@@ -229,7 +229,10 @@ fn present(disk: &Identity) -> Option<Device> {
 fn folders(Removal { record, .. }: &Removal, osds: &[Known]) -> Vec<u32> {
     let is_own =
         |uuid: String| record.uuids.contains(&uuid) || osds.iter().any(|osd| osd.uuid == uuid);
-    folder::numbers().into_iter().filter(|number| folder::uuid(*number).is_some_and(is_own)).collect()
+    folder::numbers()
+        .into_iter()
+        .filter(|number| folder::uuid(*number).is_some_and(is_own))
+        .collect()
 }
 
 fn stop(number: u32) -> Result<()> {

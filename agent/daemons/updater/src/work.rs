@@ -324,8 +324,13 @@ fn in_use(version: Version) -> Result<Data> {
     let packages = packages.with_context(|| format!("cannot read {}", description::PACKAGES))?;
     let running = Data { version, formats: formats(&packages)? };
     let text = std::fs::read_to_string(versions::RECORD).unwrap_or_default();
-    Ok(match serde_yaml::from_str(&text) {
+    let mut data = match serde_yaml::from_str(&text) {
         Ok(setup) => running.with_setup(&setup),
         Err(_) => running,
-    })
+    };
+    // No daemon of Ceph has run here.
+    if Path::new(versions::UNDECIDED).exists() {
+        data.formats.remove("ceph");
+    }
+    Ok(data)
 }

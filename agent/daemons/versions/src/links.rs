@@ -5,7 +5,9 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use trilith_core::lifecycle::versions::{Daemon, HOLD, Installed, LINKS, Major, PREVIOUS, Setup};
+use trilith_core::lifecycle::versions::{
+    CEPH_VERSION, Daemon, HOLD, Installed, LINKS, Major, OTHER_CEPH, Setup,
+};
 use trilith_core::node::render::patroni::{DATA, PROGRAMS};
 
 use crate::{database, remove};
@@ -14,20 +16,20 @@ use crate::{database, remove};
 pub(crate) fn installed() -> Result<Installed> {
     let mut postgresql = database::versions(database::INSTALLED)?;
     postgresql.retain(|it| database::programs(*it).join("postgres").exists());
-    Ok(Installed { ceph: ["/usr", PREVIOUS].into_iter().filter_map(ceph).collect(), postgresql })
+    Ok(Installed { ceph: ["/usr", OTHER_CEPH].into_iter().filter_map(ceph).collect(), postgresql })
 }
 
 /// The version of Ceph in a `/usr`, which the build has noted.
 fn ceph(usr: &str) -> Option<Major> {
-    fs::read_to_string(format!("{usr}/share/ceph/major-version")).ok()?.trim().parse().ok()
+    fs::read_to_string(format!("{usr}/{CEPH_VERSION}")).ok()?.trim().parse().ok()
 }
 
 /// Makes the services use this setup from their next start on.
 pub(crate) fn select(setup: &Setup) -> Result<()> {
     for daemon in Daemon::ALL {
         let path = Path::new(LINKS).join(format!("ceph-{}", daemon.name()));
-        if ceph(PREVIOUS) == Some(setup.ceph(daemon)) {
-            link(&path, Path::new(PREVIOUS))?;
+        if ceph(OTHER_CEPH) == Some(setup.ceph(daemon)) {
+            link(&path, Path::new(OTHER_CEPH))?;
         } else {
             remove(&path)?;
         }

@@ -2,6 +2,7 @@
 //! [`trilith_core::lifecycle::versions`] decides.
 
 mod database; // the databases of all versions
+mod join; // the version of Ceph for a node with a new /var
 mod links; // the links that select programs and data
 
 use std::fs;
@@ -13,7 +14,9 @@ use anyhow::{Context as _, Result, anyhow};
 use clap::Parser;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use trilith_core::lifecycle::versions::{RECORD, REQUEST, STATE, Setup, State, Step};
+use trilith_core::lifecycle::versions::{
+    Major, RECORD, REQUEST, STATE, Setup, State, Step, UNDECIDED,
+};
 use trilith_disks::exec;
 use trilith_disks::state::put;
 
@@ -22,6 +25,12 @@ use trilith_disks::state::put;
 enum Command {
     /// Select the versions that the node ran before this boot.
     Boot,
+    /// Before the first daemon of Ceph on a new /var, select the version that the cluster runs.
+    Join {
+        /// If no monitor answers, take the oldest version that knows the keys, and at least this one.
+        #[arg(long, value_name = "VERSION", num_args = 0..=1, default_missing_value = "0")]
+        or_form: Option<Major>,
+    },
     /// Carry out the request of the controller.
     Change,
 }
@@ -29,6 +38,7 @@ enum Command {
 fn main() -> ExitCode {
     let done = match Command::parse() {
         Command::Boot => boot(),
+        Command::Join { or_form } => join::run(or_form),
         Command::Change => change(),
     };
     if let Err(error) = &done {
@@ -43,6 +53,9 @@ fn boot() -> Result<()> {
     let recorded = read::<Setup>(RECORD)?;
     // The releases without a record created this folder on every node.
     let unrecorded = Some(Setup::UNRECORDED).filter(|it| database::folder(it.postgresql).exists());
+    if recorded.or(unrecorded).is_none() {
+        store(UNDECIDED, "")?;
+    }
     let setup = Setup::at_boot(recorded.or(unrecorded), &installed);
     let setup = setup.context("this release lacks Ceph or PostgreSQL")?;
     // The services also start if /var is full.
@@ -102,8 +115,13 @@ fn apply(step: Step, setup: &Setup) -> Result<()> {
 }
 
 fn record(setup: &Setup) -> Result<()> {
-    Path::new(RECORD).parent().map_or(Ok(()), fs::create_dir_all)?;
-    write(RECORD, setup)
+    store(RECORD, &serde_yaml::to_string(setup)?)
+}
+
+/// Writes a file in `/var`, whose folder may be missing.
+fn store(path: &str, text: &str) -> Result<()> {
+    Path::new(path).parent().map_or(Ok(()), fs::create_dir_all)?;
+    put(Path::new(path), text)
 }
 
 /// Reads a file; `None`: it does not exist.

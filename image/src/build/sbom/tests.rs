@@ -103,7 +103,7 @@ fn the_libraries_of_the_web_page_are_listed_without_its_tools() {
 }
 
 #[test]
-fn packages_of_the_previous_release_have_a_prefix() {
+fn packages_of_the_other_release_have_a_prefix() {
     let list = package_list(&packages(STATUS, Debian::Trixie), Debian::Forky);
     assert!(!list.is_empty() && list.lines().all(|line| line.starts_with("debian13/")), "{list}");
 }

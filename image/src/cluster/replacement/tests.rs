@@ -1,6 +1,7 @@
 //! Tests the secrets in the bundles of each step.
 
 use trilith_core::config::cluster_file;
+use trilith_core::config::secrets::ceph_key::KeyType;
 use trilith_core::config::secrets::certificate::Certificate;
 use trilith_core::config::secrets::needs::Needs;
 use trilith_core::config::secrets::redact::Redactor;
@@ -18,11 +19,16 @@ fn bundles(steps: impl IntoIterator<Item = Step>) -> Vec<NodeSecrets> {
             .unwrap();
     let node = config.coordinator_nodes().next().unwrap();
     let mut secrets = make::cluster(&config, Vec::new(), NOW).unwrap();
+    secrets
+        .ceph
+        .keys
+        .values_mut()
+        .for_each(|key| *key = make::ceph_key(KeyType::Aes, NOW).unwrap());
     let mut all = vec![secrets.share(&config, node).unwrap()];
     for step in steps {
         let next = Replacement { nodes: [node.id].into(), step };
-        let kind = if step == Step::CephKeys { KeyType::Aes256k } else { KeyType::Aes };
-        secrets.replace(&next, kind, &config, NOW).unwrap();
+        let daemons = if step == Step::CephKeys { KeyType::Aes256k } else { KeyType::Aes };
+        secrets.replace(&next, KeyTypes { daemons, clients: KeyType::Aes }, &config, NOW).unwrap();
         assert_eq!(secrets.replacement(), Some(next));
         all.push(secrets.share(&config, node).unwrap());
     }
@@ -84,9 +90,9 @@ fn successive_bundles_work_together_even_if_a_second_loss_restarts_the_steps() {
 #[test]
 fn only_the_keys_of_ceph_change_and_later_ones_keep_their_type() {
     let all = bundles([&Step::FOR_CEPH[..], &Step::FOR_NODES].concat());
-    let types = |it: &NodeSecrets| it.ceph.keys.values().map(KeyType::of).collect::<BTreeSet<_>>();
-    let expected =
-        [KeyType::Aes, KeyType::Aes256k, KeyType::Aes256k].map(|it| BTreeSet::from([Some(it)]));
+    let types = |it: &NodeSecrets| KeyTypes::in_use(&it.ceph.keys);
+    let expected = [KeyType::Aes, KeyType::Aes256k, KeyType::Aes256k]
+        .map(|daemons| KeyTypes { daemons, clients: KeyType::Aes });
     assert_eq!([&all[0], &all[3], &all[8]].map(types), expected);
     let mut rest = NodeSecrets { ceph: all[0].ceph.clone(), ..all[3].clone() };
     assert!(rest.named.remove(&Entry::VmEntity.name()).is_some());

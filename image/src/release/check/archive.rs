@@ -25,9 +25,9 @@ pub(super) struct Archive {
 impl Archive {
     /// Downloads the indexes. Fails unless all archives answer: without one of them, fixes would be missing.
     pub(super) fn open(tools: &Tools, variant: Variant) -> Result<Self> {
-        let Variant { debian, kernel, architecture } = variant;
+        let Variant { kernel, architecture, .. } = variant;
         let root = TempDir::new().context("cannot create a temporary folder")?;
-        let sources = tools.sources(debian, kernel, false)?;
+        let sources = tools.sources(kernel, false)?;
         let keys = tools.root().join(KEYRING.trim_start_matches('/'));
         let keys = fs::read(&keys).with_context(|| format!("cannot read {}", keys.display()))?;
         prepare(root.path(), (&sources, &keys), architecture)
@@ -41,10 +41,10 @@ impl Archive {
     pub(super) fn indexes(&self, debian: Debian) -> Result<Vec<Index>> {
         let format = "--format=$(RELEASE) $(CODENAME) $(COMPONENT) $(FILENAME)";
         let list = exec::output(self.apt().args(["indextargets", format, "Created-By: Packages"]))?;
-        // Java and the previous Ceph in an image are from the previous release.
-        let releases = [debian].into_iter().chain(debian.previous());
-        let mut missing: Vec<_> = releases.map(|it| format!("{}-security", it.suite())).collect();
-        missing.push(debian.suite().to_owned());
+        // Each image has packages of both releases.
+        let suites = [debian, debian.other()].map(Debian::suite).into_iter();
+        let mut missing: Vec<_> =
+            suites.flat_map(|it| [format!("{it}-security"), it.to_owned()]).collect();
         let mut indexes = Vec::new();
         for line in list.lines() {
             let [suite, signed, component, path] = line.splitn(4, ' ').collect::<Vec<_>>()[..]

@@ -31,14 +31,14 @@ const KNOWN: [Known; 6] = [
     Known {
         cve: "CVE-2025-30156",
         source: "ceph",
-        effect: "the holder of any Ceph key can gain more rights",
+        effect: "in a cluster that still runs Ceph 18, the holder of any Ceph key can gain more rights",
         package: "ceph-mon",
         affected: CEPH,
     },
     Known {
         cve: "CVE-2026-50152",
         source: "ceph",
-        effect: "a Ceph key with read access to the monitors gets their part of the passphrases of encrypted OSDs",
+        effect: "in a cluster that still runs Ceph 18, a key with read access to the monitors gets their part of the passphrases of encrypted OSDs",
         package: "ceph-mon",
         affected: CEPH,
     },

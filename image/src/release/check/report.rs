@@ -52,10 +52,11 @@ impl Report {
             let open: Vec<_> =
                 open.filter(|it| !is_pending(it.cve) && !unfixed.contains(it)).collect();
             unfixed.extend(open);
-            if source.is_outdated() {
+            let security = source.security || since.as_ref().is_some_and(|it| !it.is_empty());
+            if source.is_outdated() && (security || !source.is_minor()) {
                 updates.push(Update {
                     source: source.name.clone(),
-                    security: source.security || since.as_ref().is_some_and(|it| !it.is_empty()),
+                    security,
                     cves: since.map(|names| names.into_iter().map(str::to_owned).collect()),
                     packages: source.newer.clone(),
                 });

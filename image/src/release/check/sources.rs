@@ -6,7 +6,7 @@ use clap::ValueEnum as _;
 use serde::Serialize;
 use trilith_core::lifecycle::packages::{Packages, compare as order};
 
-use crate::build::{Debian, JDK, JRE, OMITS};
+use crate::build::{Debian, JDK, JRE, OMITS, ZOOKEEPER};
 use crate::release::package_list::is_backport;
 
 /// The most bytes that are downloaded in search of one changelog.
@@ -43,7 +43,7 @@ pub(super) struct Newer {
 /// A source package from which the release has binary packages.
 #[derive(Debug)]
 pub(super) struct Source<'a> {
-    /// Its name. In the root of the previous Debian, that is like `debian13/ceph`.
+    /// Its name. In the root of the other Ceph, that is like `debian14/ceph`.
     pub(super) name: String,
     /// Its version in the release; `None`: its binary packages have versions of their own.
     pub(super) installed: Option<&'a str>,
@@ -58,6 +58,11 @@ pub(super) struct Source<'a> {
 }
 
 impl<'a> Source<'a> {
+    /// Whether it only serves the Ceph from Debian's testing. Some of these change every day.
+    pub(super) fn is_minor(&self) -> bool {
+        self.name.strip_prefix("debian14/").is_some_and(|name| name != "ceph")
+    }
+
     /// Whether a build would replace one of its packages.
     pub(super) fn is_outdated(&self) -> bool {
         !self.newer.is_empty()
@@ -92,6 +97,7 @@ impl<'a> Source<'a> {
 /// older versions.
 pub(super) fn compare<'a>(
     packages: &'a Packages,
+    debian: Debian,
     indexes: &'a [Index],
 ) -> (Vec<Source<'a>>, Vec<String>) {
     let (mut by_name, mut by_source) = (HashMap::<_, Vec<_>>::new(), HashMap::<_, Vec<_>>::new());
@@ -104,6 +110,8 @@ pub(super) fn compare<'a>(
     let (mut sources, mut unchecked) = (BTreeMap::new(), Vec::new());
     for (path, installed, _) in packages.all().filter(|it| it.0 != OMITS) {
         let (root, name, release) = origin(path, installed);
+        // Debian 14 takes from Debian 13 what it lacks.
+        let release = release.or((debian == Debian::Trixie).then_some(debian));
         let offers = by_name.get(name).into_iter().flatten();
         let offers = offers.filter(|offer| is_candidate(offer, release, installed));
         let best = offers.clone().max_by(|a, b| order(a.version, b.version));
@@ -145,7 +153,8 @@ fn origin<'a>(path: &'a str, installed: &str) -> (&'a str, &'a str, Option<Debia
 
 /// Whether a build could replace the installed version by this one.
 fn is_candidate(offer: &Offer<'_>, release: Option<Debian>, installed: &str) -> bool {
-    release.is_none_or(|debian| offer.suite.starts_with(debian.suite()))
+    (release.is_none_or(|debian| offer.suite.starts_with(debian.suite()))
+        || offer.source.0 == ZOOKEEPER)
         && offer.suite.ends_with("-backports") == is_backport(installed)
 }
 

@@ -2,6 +2,7 @@ use serde_json::{Value, json};
 
 use super::sources::Index;
 use super::*;
+use crate::build::Debian;
 
 /// An index. Each package is `NAME VERSION SIZE [SOURCE]`.
 fn index(suite: &str, packages: &[&str]) -> Index {
@@ -20,7 +21,10 @@ fn index(suite: &str, packages: &[&str]) -> Index {
 /// Checks packages, each `NAME VERSION`. All source packages have this changelog.
 fn check(installed: &[&str], indexes: &[Index], changelog: Option<&str>) -> Report {
     let packages = Packages::parse(&(installed.join(" amd64\n") + " amd64")).unwrap();
-    let (sources, unchecked) = sources::compare(&packages, indexes);
+    let is_forky =
+        installed.iter().any(|it| it.starts_with("debian13/") || it.starts_with("base-files 14"));
+    let debian = if is_forky { Debian::Forky } else { Debian::Trixie };
+    let (sources, unchecked) = sources::compare(&packages, debian, indexes);
     let with_changelog = |source| (changelog.map(Changelog::parse), source);
     let sources: Vec<_> = sources.into_iter().map(with_changelog).collect();
     Report::new((Version::number(1), &packages), &sources, unchecked)
@@ -82,11 +86,21 @@ fn backports_replace_only_backports() {
 }
 
 #[test]
-fn the_root_of_the_previous_debian_follows_its_own_release() {
+fn the_root_of_the_other_ceph_follows_its_own_release() {
     let indexes = [index("forky", &["a 2-1 1"]), index("trixie-security", &["a 1-2 1"])];
     let report = check(&["a 2-1", "debian13/a 1-1"], &indexes, None);
     assert_eq!(column(&report, "updates", "source"), json!(["debian13/a"]));
     assert_eq!(column(&report, "updates", "packages")[0][0]["available"], "1-2");
+}
+
+#[test]
+fn testing_counts_for_zookeeper_ceph_and_the_security_fixes_of_its_libraries() {
+    let offered = ["a 1-3 1", "ceph-mon 20.2.5-1 1 ceph", "zookeeper 3.9.7-1 1"];
+    let indexes = [index("forky", &offered), index("trixie", &["a 1-1 1"])];
+    let installed = ["a 1-1", "debian14/a 1-1", "debian14/ceph-mon 20.2.4-1", "zookeeper 3.9.6-1"];
+    let updates = |log| column(&check(&installed, &indexes, log), "updates", "source");
+    assert_eq!(updates(None), json!(["zookeeper", "debian14/ceph"]));
+    assert_eq!(updates(Some(LOG)), json!(["debian14/a", "zookeeper", "debian14/ceph"]));
 }
 
 #[test]
@@ -99,7 +113,7 @@ fn the_changelog_of_the_signed_kernel_comes_from_small_packages_of_linux() {
     ];
     let indexes = [index("trixie", &all), index("trixie-security", &all[..1])];
     let packages = Packages::parse("linux-image-amd64 6.12.57-1 amd64").unwrap();
-    let (sources, _) = sources::compare(&packages, &indexes);
+    let (sources, _) = sources::compare(&packages, Debian::Trixie, &indexes);
     let carriers: Vec<_> = sources[0].carriers().map(|it| (it.name, it.version)).collect();
     assert_eq!(carriers, [("linux-image-amd64", "6.12.63-1"), ("linux-libc-dev", "6.12.63-1")]);
     assert_eq!((&*sources[0].name, sources[0].installed), ("linux", Some("6.12.57-1")));

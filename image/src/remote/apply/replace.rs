@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use trilith_core::cluster::apply::replacement::{obstacle, unready};
 use trilith_core::cluster::apply::{Alive, Configuration, Offer, PATH, losses};
-use trilith_core::config::secrets::ceph_key::KeyType;
+use trilith_core::config::secrets::ceph_key::KeyTypes;
 use trilith_core::node::ceph::keys::Keys;
 use trilith_core::node::services::Services;
 use trilith_core::types::names::NodeId;
@@ -120,7 +120,7 @@ fn begin(
         );
     }
     let first = Replacement { nodes: named | &known, step: Step::Firewall };
-    unlocked.replace(&first, KeyType::Aes).map(|()| first)
+    unlocked.replace(&first, KeyTypes::default()).map(|()| first)
 }
 
 /// Gives the nodes the present step and all later ones. Returns the entities of Ceph that still have an old key.
@@ -133,7 +133,8 @@ fn carry_out(
     let (progress, mut old) = (Progress::start(), BTreeSet::new());
     for (step, about) in state.remaining() {
         if step > state.step {
-            unlocked.replace(&Replacement { nodes: state.nodes.clone(), step }, KeyType::Aes)?;
+            unlocked
+                .replace(&Replacement { nodes: state.nodes.clone(), step }, KeyTypes::default())?;
             if step == Step::Passwords && key == BackupKey::Replaced {
                 unlocked.backup_key(true)?;
             }

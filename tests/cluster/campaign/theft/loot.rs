@@ -20,8 +20,8 @@ const CERTIFICATES: [(&str, &str); 4] = [
 ];
 
 /// Prints the entities of a keyring that the monitor of n1 accepts. Any error other than a refusal fails. With all monitors, a
-/// refused client would wait for the lost one.
-const CEPH: &str = r#"python3 -c '
+/// refused client would wait for the lost one. Only the libraries of the monitor know the type of the daemons' keys.
+const CEPH: &str = r#"nsenter --mount --target "$(pgrep -x ceph-mon)" python3 -c '
 import re, rados
 settings = {"keyring": "/run/loot", "mon_host": "v2:10.30.1.1:3300", "client_mount_timeout": "30"}
 for name in re.findall(r"^\[(.+)\]", open("/run/loot").read(), re.M):

@@ -10,7 +10,7 @@ use trilith_tests::quorums::{PATIENCE, all_formed, ceph};
 use super::{machine_types, power_cut};
 
 /// Replaces the OSD of the hypervisor, which needs a key of a type that the monitors accept.
-pub(super) fn an_osd_is_created(lab: &Lab) -> Result<()> {
+pub(crate) fn an_osd_is_created(lab: &Lab) -> Result<()> {
     let node = lab.node("n4")?;
     // An OSD on an erased disk gets the same number and UUID, but never the same key.
     let key = || {
@@ -27,8 +27,8 @@ pub(super) fn an_osd_is_created(lab: &Lab) -> Result<()> {
     })
 }
 
-/// Runs `trilith cluster replace-ceph-keys` while VMs run. Afterwards, all daemons and VMs can start again.
-pub(super) fn get_the_new_type(lab: &Lab) -> Result<()> {
+/// Runs `trilith cluster replace-ceph-keys`, once a node asks for it.
+pub(crate) fn are_replaced(lab: &Lab) -> Result<()> {
     let node = lab.node("n1")?;
     node.until("a node names the command", PATIENCE, || {
         let names =
@@ -40,6 +40,13 @@ pub(super) fn get_the_new_type(lab: &Lab) -> Result<()> {
     let begin = Instant::now();
     ensure!(lab.inside(|| Ok(command.status()?))?.success());
     crate::say("Ceph has new keys", begin);
+    Ok(())
+}
+
+/// Replaces the keys while VMs run. Afterwards, all daemons and VMs can start again.
+pub(super) fn get_the_new_type(lab: &Lab) -> Result<()> {
+    let node = lab.node("n1")?;
+    are_replaced(lab)?;
     node.until("no old key is left", PATIENCE, || {
         let health = ceph::ask(&node, "health detail")?;
         let mut checks = health["checks"].as_object().context("no checks")?.keys();

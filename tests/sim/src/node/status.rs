@@ -191,6 +191,7 @@ fn pools() -> Observation {
         placement_groups: [(ceph::worst_state().to_owned(), 32)].into(),
         pools: Vec::new(),
         space: None,
+        daemons_know_aes256k: false,
         knows_aes256k: false,
     };
     let values = Some(Values { ceph: Some(all), ..Values::default() });

@@ -240,6 +240,7 @@ mod tests {
             }
             let all = values::Share { of: monitors, all: monitors };
             let ceph = values::Ceph {
+                daemons_know_aes256k: false,
                 knows_aes256k: false,
                 health: "HEALTH_OK".into(),
                 checks: [].into(),

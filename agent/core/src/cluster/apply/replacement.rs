@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::Alive;
 use super::survival::has_quorums;
 use crate::config::cluster_file::Config;
-use crate::config::secrets::ceph_key::KeyType;
+use crate::config::secrets::ceph_key::{KeyType, KeyTypes};
 use crate::node::ceph::pools::Pools;
 use crate::node::services::Services;
 use crate::node::services::owned::zookeeper::UNIT;
@@ -33,17 +33,18 @@ pub fn obstacle(config: &Config, lost: &BTreeSet<NodeId>, alive: &Alive<'_>) -> 
     })
 }
 
-/// The newest type of keys that Ceph and the agents of these nodes accept.
+/// The newest types of keys that Ceph and the agents of these nodes accept.
 ///
 /// # Errors
 /// The reason why it is not known now.
-pub fn key_type(alive: &Alive<'_>) -> Result<KeyType, &'static str> {
+pub fn key_type(alive: &Alive<'_>) -> Result<KeyTypes, &'static str> {
     if alive.values().map(|it| &it.version).collect::<BTreeSet<_>>().len() > 1 {
         return Err("the nodes run different releases: complete `trilith upgrade` first");
     }
     let ceph = alive.values().find_map(|it| it.values(Pools::NAME)?.ceph.as_ref());
     let ceph = ceph.ok_or("no node reports the state of Ceph: see `trilith status`")?;
-    Ok(if ceph.knows_aes256k { KeyType::Aes256k } else { KeyType::Aes })
+    let newest = |knows| if knows { KeyType::Aes256k } else { KeyType::Aes };
+    Ok(KeyTypes { daemons: newest(ceph.daemons_know_aes256k), clients: newest(ceph.knows_aes256k) })
 }
 
 /// The beginning of the problem of a node that a reboot would return to its previous bundle.

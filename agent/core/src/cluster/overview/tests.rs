@@ -82,6 +82,7 @@ impl Case {
         let whole = [("active+clean".to_owned(), 33)].into();
         let all = 2 * u64::from(self.nodes);
         Ceph {
+            daemons_know_aes256k: false,
             knows_aes256k: false,
             health: "HEALTH_OK".into(),
             checks: BTreeMap::new(),

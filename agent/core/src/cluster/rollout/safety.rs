@@ -59,6 +59,8 @@ pub(super) fn against_daemon(view: &View, daemon: Daemon, node: NodeId) -> Vec<P
         (Some(ceph), Daemon::Mon) => reasons.extend(monitors(view, ceph, node)),
         // No data depends on a manager. But the last one that has restarted may be unable to take over.
         (Some(ceph), Daemon::Mgr) => reasons.extend(manager(ceph)),
+        // On a single node, the writes wait for the OSDs.
+        (Some(ceph), Daemon::Osd) if view.is_alone() => reasons.extend(placement(ceph)),
         (Some(ceph), Daemon::Osd) => reasons.extend(placement(ceph).or_else(|| stop(ceph, node))),
     }
     reasons
@@ -327,5 +329,18 @@ mod tests {
             assert_eq!(against_daemon(&view, Daemon::Mgr, me), expected);
             assert_eq!(against_daemon(&view, Daemon::Osd, me), expected);
         }
+    }
+
+    #[test]
+    fn only_a_single_node_restarts_osds_that_the_data_needs() {
+        let reasons = |others: &str| {
+            let view = format!(
+                "nodes: {{1: {{name: n1, coordinator: true}}{others}}}\n\
+                 health: {{ceph: {{quorum: [1], osds: {{1: 1}}, stop: {{1: unsafe}}}}}}"
+            );
+            let view: View = serde_yaml::from_str(&view).unwrap();
+            against_daemon(&view, Daemon::Osd, NodeId::try_from(1_u16).unwrap()).len()
+        };
+        assert_eq!([reasons(""), reasons(", 2: {name: n2, coordinator: false}")], [0, 1]);
     }
 }

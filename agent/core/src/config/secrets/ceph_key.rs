@@ -1,21 +1,65 @@
 //! The format of Ceph's keys: the type, the time of creation in seconds and nanoseconds, the length and the key, little endian, in
 //! base64 (`CryptoKey::encode` in Ceph's `src/auth/Crypto.cc`).
 
+use std::collections::BTreeMap;
+
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 
 use super::{Ceph, Secret};
+use crate::lifecycle::versions::Major;
 
 /// The cipher that a key is for. Newer ones are greater.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum KeyType {
     /// The only type of Ceph 18. Ceph 20 reports it as insecure.
+    #[default]
     Aes,
     /// The type of Ceph 20.
     Aes256k,
 }
 
+/// The types of a cluster's keys. QEMU and Trilith use the libraries of Debian's own Ceph, which may be older than the daemons.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct KeyTypes {
+    /// That of monitors, managers and OSDs, and of the tickets for them.
+    pub daemons: KeyType,
+    /// That of all entities `client.…`.
+    pub clients: KeyType,
+}
+
+impl KeyTypes {
+    /// The newest types among these keys, which have the names of their entities.
+    pub fn in_use(keys: &BTreeMap<String, Secret>) -> Self {
+        let newest = |of_clients: bool| {
+            let own = keys.iter().filter(|(entity, _)| is_client(entity) == of_clients);
+            own.filter_map(|(_, key)| KeyType::of(key)).max().unwrap_or_default()
+        };
+        Self { daemons: newest(false), clients: newest(true) }
+    }
+
+    /// The type for an entity.
+    pub fn of(self, entity: &str) -> KeyType {
+        if is_client(entity) { self.clients } else { self.daemons }
+    }
+}
+
+fn is_client(entity: &str) -> bool {
+    entity.starts_with("client.")
+}
+
 impl KeyType {
+    /// The version of Ceph that has added it; `None`: all know it.
+    pub fn needs(self) -> Option<Major> {
+        (self == Self::Aes256k).then_some(20)
+    }
+
+    /// The type of the first key in a keyring.
+    pub fn in_keyring(text: &str) -> Option<Self> {
+        let key = text.lines().find_map(|line| line.trim().strip_prefix("key = "))?;
+        Self::of(&key.to_owned().into())
+    }
+
     /// Its number in Ceph, and the length of a key in bytes.
     fn format(self) -> (u8, u8) {
         match self {
@@ -46,9 +90,9 @@ impl KeyType {
 }
 
 impl Ceph {
-    /// The type for further keys: the newest one in use.
-    pub fn key_type(&self) -> KeyType {
-        self.keys.values().filter_map(KeyType::of).max().unwrap_or(KeyType::Aes)
+    /// The type for a further key of this entity.
+    pub fn key_type(&self, entity: &str) -> KeyType {
+        KeyTypes::in_use(&self.keys).of(entity)
     }
 }
 
@@ -64,6 +108,10 @@ mod tests {
             let key = kind.key(&[7; 32], 1);
             assert_eq!((&key.reveal()[..16], key.reveal().len()), (head, length));
             assert_eq!(KeyType::of(&key), Some(kind));
+            assert_eq!(
+                KeyType::in_keyring(&format!("[mon.]\n\tkey = {}\n", key.reveal())),
+                Some(kind)
+            );
             assert_eq!(KeyType::of(&key.reveal()[..length - 4].to_owned().into()), None);
         }
     }

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use super::pools::{Capabilities, Replaced};
 use crate::config::secrets::Secret;
+use crate::config::secrets::ceph_key::KeyTypes;
 use crate::config::secrets::replacement::VM_ENTITIES;
 use crate::node::libvirt::ENTITY;
 use crate::node::render::ceph::allowed;
@@ -171,12 +172,13 @@ fn changes(desired: &Desired, cluster: &Cluster) -> Vec<Step> {
     let mut steps: Vec<_> = obsolete(desired, cluster).into_iter().map(Step::Remove).collect();
     steps.extend(desired.keys.iter().filter_map(|(name, key)| import(cluster, name, key)));
     steps.extend(ciphers::first(desired, cluster));
+    let kind = KeyTypes::in_use(&desired.keys).daemons;
     let running = cluster.osds.iter().filter(|(_, it)| it.down.is_none());
     for (osd, _) in running.filter(|(_, it)| !desired.lost.contains(&it.host)) {
         let found = cluster.entities.get(&entity(*osd));
         match found.filter(|it| cluster.old.hashes.contains(&hash(&it.key))) {
             None => {}
-            Some(Entity { pending_key: None, .. }) => steps.push(Step::Propose(*osd)),
+            Some(Entity { pending_key: None, .. }) => steps.push(Step::Propose(*osd, kind)),
             // The monitors accept both keys until the last step, so the OSD can restart at any time.
             Some(Entity { pending_key: Some(key), .. }) => steps.extend([
                 Step::Store(*osd, key.clone()),

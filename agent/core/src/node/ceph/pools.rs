@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::cluster_file::Erasure;
 use crate::config::cluster_file::device_classes::Class;
+use crate::config::secrets::ceph_key::KeyType;
+use crate::lifecycle::versions::Major;
 use crate::types::problem::problem;
 use crate::types::status::{Details, Values, values};
 use crate::types::subject::{Plan, Subject};
@@ -87,6 +89,8 @@ pub struct Observed {
     pub cluster: Option<Cluster>,
     /// Whether this node had opened an OSD of the cluster before that state was read.
     pub has_open_osd: bool,
+    /// The version of Ceph's libraries, which QEMU and Trilith use.
+    pub libraries: Major,
 }
 
 /// State of the whole cluster, as `ceph status` reports it.
@@ -194,6 +198,7 @@ impl Subject for Pools {
         if observed.has_open_osd && cluster.osds.all == 0 {
             plan.problems.push(problem("osds", formed_without_osds(desired)));
         }
+        plan.steps.extend(health::to_mute(cluster).map(Step::Mute));
         plan.problems.extend(health::problems(cluster));
         plan
     }
@@ -201,7 +206,8 @@ impl Subject for Pools {
     fn details(_desired: &Desired, observed: &Observed) -> Details {
         let Some(cluster) = &observed.cluster else { return Details::default() };
         let share = |share: &Share| values::Share { of: share.of, all: share.all };
-        let checks = cluster.checks.iter();
+        let checks =
+            cluster.checks.iter().filter(|(name, _)| !health::OLD_CLIENTS.contains(&name.as_str()));
         let ceph = values::Ceph {
             health: cluster.health.as_str().into(),
             checks: checks.map(|(name, check)| (name.clone(), check.summary.clone())).collect(),
@@ -213,7 +219,9 @@ impl Subject for Pools {
             placement_groups: cluster.placement.clone(),
             pools: cluster.pools.keys().cloned().collect(),
             space: space(cluster.space),
-            knows_aes256k: cluster.knows_aes256k,
+            daemons_know_aes256k: cluster.knows_aes256k,
+            knows_aes256k: cluster.knows_aes256k
+                && Some(observed.libraries) >= KeyType::Aes256k.needs(),
         };
         Details::of(Values { ceph: Some(ceph), ..Values::default() })
     }

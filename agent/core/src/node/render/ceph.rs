@@ -240,6 +240,8 @@ bluestore slow ops warn threshold = 3
 bluestore slow ops warn lifetime = 1200
 bdev stalled read warn threshold = 3
 bdev stalled read warn lifetime = 1200
+# Ceph 20 would keep copies of an OSD's label deep in its disk, and take an erased disk for that OSD.
+bluestore bdev label multi = false
 crush location = {location}
 
 [client.bootstrap-osd]

@@ -327,6 +327,9 @@ pub struct Ceph {
     pub space: Option<Space>,
     /// Whether all daemons know keys of the type `aes256k`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub daemons_know_aes256k: bool,
+    /// Whether the libraries of QEMU and Trilith know them too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub knows_aes256k: bool,
 }
 

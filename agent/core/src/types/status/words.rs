@@ -102,6 +102,7 @@ fn osd(osd: &Osd) -> String {
 fn ceph(ceph: &Ceph) -> [(&'static str, String); 6] {
     // Only the overview of the cluster shows the space and the findings.
     let Ceph {
+        daemons_know_aes256k: _,
         knows_aes256k: _,
         health,
         checks,

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::warn;
+use trilith_core::lifecycle::versions::{CEPH_VERSION, Major};
 use trilith_core::node::ceph::osds::ACTIVE;
 use trilith_core::node::ceph::pools::health::{AGES, Ages};
 use trilith_core::node::ceph::pools::{
@@ -66,6 +67,12 @@ impl Storage {
     }
 }
 
+/// The version of Debian's own Ceph; 0 outside of an image.
+fn libraries() -> Major {
+    let text = std::fs::read_to_string(Path::new("/usr").join(CEPH_VERSION));
+    text.ok().and_then(|it| it.trim().parse().ok()).unwrap_or(0)
+}
+
 /// Whether the data folder of an OSD is filled. The subject `ceph` reports a folder that cannot be read.
 fn has_open_osd() -> bool {
     let folders = files::list(Path::new(ACTIVE)).unwrap_or_default();
@@ -99,7 +106,7 @@ impl Host<Pools> for Storage {
         if waits || desired.pools.keys().any(|pool| !cluster.pools.contains_key(pool)) {
             self.again = Some(Instant::now() + SOON);
         }
-        Ok(Observed { cluster: Some(cluster), has_open_osd })
+        Ok(Observed { cluster: Some(cluster), has_open_osd, libraries: libraries() })
     }
 
     async fn apply(&mut self, step: &Step) -> Result<(), HostError> {

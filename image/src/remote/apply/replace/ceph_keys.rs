@@ -15,8 +15,8 @@ use crate::remote::apply::{Change, back_up};
 
 /// Replace all keys of Ceph while the cluster runs.
 ///
-/// The new keys have the newest type that all of Ceph's daemons know. Ceph 20
-/// reports an error until this is done once. Ceph's monitors restart together,
+/// The new keys have the newest type that their users know. After an upgrade to
+/// Ceph 20, it reports an error until this is done once. Ceph's monitors restart together,
 /// and each running VM moves once, to get the new key for its disks.
 ///
 /// All nodes must run. If the command is interrupted, run it again.

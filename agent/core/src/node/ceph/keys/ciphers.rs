@@ -4,7 +4,7 @@ use serde::Deserialize;
 
 use super::{Cluster, Desired, Old, Step};
 use crate::config::secrets::Secret;
-use crate::config::secrets::ceph_key::KeyType;
+use crate::config::secrets::ceph_key::{KeyType, KeyTypes};
 
 /// The name of the new cipher.
 pub(super) const NEW: &str = "aes256k";
@@ -36,15 +36,16 @@ impl Ciphers {
     }
 }
 
-/// The steps before the OSDs get their keys.
+/// The steps before the OSDs get their keys. A key that a person creates is for a client, so it keeps the type of the clients.
 pub(super) fn first(desired: &Desired, cluster: &Cluster) -> Vec<Step> {
     let Ciphers { preferred, service, .. } = &cluster.ciphers;
-    let is_due = |cipher: &Cipher| cipher.name == "aes" && desired.keys.values().any(is_new);
-    let both = [("auth_preferred_cipher", preferred), ("auth_service_cipher", service)];
-    both.into_iter()
-        .filter(|(_, it)| it.as_ref().is_some_and(is_due))
-        .map(|(setting, _)| Step::Cipher(setting))
-        .collect()
+    let KeyTypes { daemons, clients } = KeyTypes::in_use(&desired.keys);
+    let step = |(setting, now, wanted): (_, &Option<Cipher>, _)| {
+        (now.as_ref()?.name == "aes" && wanted == KeyType::Aes256k).then_some(Step::Cipher(setting))
+    };
+    let both =
+        [("auth_preferred_cipher", preferred, clients), ("auth_service_cipher", service, daemons)];
+    both.into_iter().filter_map(step).collect()
 }
 
 /// Forbids the type `aes` once all keys are newer. This happens only once in a generation, so that an operator can allow it again for

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::ciphers::NEW;
 use super::{Old, RECORD, entity};
 use crate::config::secrets::Secret;
+use crate::config::secrets::ceph_key::KeyType;
 use crate::node::ceph::pools::{self, Capabilities};
 use crate::node::render::ceph::section;
 
@@ -28,8 +29,8 @@ pub enum Step {
     },
     /// Change this setting of the monitors to the new cipher.
     Cipher(&'static str),
-    /// Let the monitors create a second key for an OSD.
-    Propose(u64),
+    /// Let the monitors create a second key for an OSD, of at least this type.
+    Propose(u64, KeyType),
     /// Let the OSD write this key to its disk.
     Store(u64, Secret),
     /// Let the running OSD use this key.
@@ -62,7 +63,13 @@ impl Step {
             Self::Cipher(setting) => {
                 (json!({"prefix": "mon set", "name": setting, "value": NEW}), None)
             }
-            Self::Propose(osd) => about("auth get-or-create-pending", &entity(*osd)),
+            Self::Propose(osd, kind) => {
+                let (mut command, input) = about("auth get-or-create-pending", &entity(*osd));
+                if *kind == KeyType::Aes256k {
+                    command["key_type"] = NEW.into();
+                }
+                (command, input)
+            }
             Self::Store(osd, key) => tell("rotate-stored-key", osd, key),
             Self::Use(osd, key) => tell("rotate-key", osd, key),
             Self::Commit(osd) => about("auth commit-pending", &entity(*osd)),
@@ -86,7 +93,7 @@ impl fmt::Display for Step {
                 write!(f, "import the new key of {entity}, with the capabilities {may:?}")
             }
             Self::Cipher(setting) => write!(f, "set {setting} to {NEW}"),
-            Self::Propose(osd) => write!(f, "create a new key for OSD {osd}"),
+            Self::Propose(osd, _) => write!(f, "create a new key for OSD {osd}"),
             Self::Store(osd, _) => write!(f, "let OSD {osd} write its new key to its disk"),
             Self::Use(osd, _) => write!(f, "let OSD {osd} use its new key"),
             Self::Commit(osd) => write!(f, "remove the old key of OSD {osd}"),

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Deserialize;
 
 use crate::lifecycle::disks::erasure::OSD_MAGIC;
+use crate::lifecycle::versions::Major;
 use crate::types::names::{self, hex};
 
 /// Number of bytes that [`uuids`] reads: the first two blocks.
@@ -13,7 +14,7 @@ pub const BEGINNING: usize = 2 * BLOCK;
 const BLOCK: usize = 4096;
 
 /// Offset of the OSD's UUID in the superblock of the database: after two version bytes, a length of four bytes, and the
-/// UUID of the database itself (Ceph 18, `bluefs_super_t`).
+/// UUID of the database itself (`bluefs_super_t`). The second version is 1 in Ceph 18, and can be 3 in Ceph 20.
 const DATABASE: usize = BLOCK + 22;
 
 /// An OSD's label. The OSD's key, which is also in the label, is not read.
@@ -36,6 +37,8 @@ pub struct Label {
     /// Present if the metadata is on another disk.
     #[serde(rename = "trilith_db")]
     pub db: Option<String>,
+    /// The oldest major version of Ceph that may open it, as unverified text.
+    require_osd_release: Option<String>,
 }
 
 impl Label {
@@ -48,6 +51,11 @@ impl Label {
     /// The number of the OSD, if it is valid.
     pub(super) fn number(&self) -> Option<u32> {
         self.number.as_ref()?.parse().ok()
+    }
+
+    /// The oldest major version of Ceph that may open it; 0 if it has never run.
+    pub fn needs(&self) -> Major {
+        self.require_osd_release.as_ref().and_then(|it| it.parse().ok()).unwrap_or(0)
     }
 
     /// Whether Ceph has written the complete label.
@@ -69,7 +77,7 @@ pub fn uuids(beginning: &[u8]) -> BTreeSet<String> {
     };
     let in_database = || {
         let root = beginning.get(BLOCK..)?;
-        let has_versions = root.first()? & 0xf0 == 0 && *root.get(1)? == 1;
+        let has_versions = root.first()? & 0xf0 == 0 && matches!(root.get(1)?, 1 | 3);
         let uuid = beginning.get(DATABASE..DATABASE + 16)?;
         has_versions.then(|| names::uuid(&hex(uuid)))
     };
@@ -109,6 +117,9 @@ mod tests {
     fn the_uuid_of_an_osd_is_found_in_its_label_and_in_its_database() {
         let known = BTreeSet::from([UUID.to_owned()]);
         assert_eq!(uuids(&database()), known);
+        let mut newer = database();
+        newer[BLOCK..BLOCK + 2].fill(3);
+        assert_eq!(uuids(&newer), known);
         let mut labelled = vec![0; BEGINNING];
         let label = format!("bluestore block device\n{UUID}\nmore");
         labelled[..label.len()].copy_from_slice(label.as_bytes());

@@ -43,6 +43,11 @@ pub const DAMAGE: [&str; 2] = ["BLUESTORE_SPURIOUS_READ_ERRORS", "OSD_TOO_MANY_R
 /// Errors that end when Ceph has repaired the data.
 const REPAIRED: [&str; 2] = ["OSD_SCRUB_ERRORS", "PG_DAMAGED"];
 
+/// Warnings of Ceph 20 about the keys that clients with the libraries of Ceph 18 need. They are muted, because they would last
+/// for ever, and hide the next warning.
+pub(super) const OLD_CLIENTS: [&str; 3] =
+    ["AUTH_INSECURE_CLIENT_KEY_TYPE", "AUTH_INSECURE_KEYS_ALLOWED", "AUTH_INSECURE_KEYS_CREATABLE"];
+
 /// Checks that are no finding, however long they last. The same holds for `OSD_DOWN`, `OSD_HOST_DOWN` and so on.
 const HARMLESS: [&str; 10] = [
     // It ends by itself some hours after a replacement of the keys.
@@ -98,6 +103,11 @@ fn unmuted(cluster: &Cluster) -> impl Iterator<Item = (&str, &Check)> {
     cluster.checks.iter().filter(|(_, it)| !it.is_muted).map(|(name, it)| (name.as_str(), it))
 }
 
+/// Those of [`OLD_CLIENTS`] that fail, and are not muted yet.
+pub(super) fn to_mute(cluster: &Cluster) -> impl Iterator<Item = &'static str> {
+    OLD_CLIENTS.into_iter().filter(|name| cluster.checks.get(*name).is_some_and(|it| !it.is_muted))
+}
+
 /// The checks that are problems at once.
 pub(super) fn problems(cluster: &Cluster) -> impl Iterator<Item = Problem> {
     let urgent = unmuted(cluster).filter(|(name, check)| is_urgent(name, check));
@@ -143,6 +153,16 @@ mod tests {
         assert_eq!(judged("OSD_TOO_MANY_REPAIRS", warning(), 0), (false, true));
         let muted = || Check { is_muted: true, ..warning() };
         assert_eq!(judged("OSDMAP_FLAGS", muted(), LASTING), (false, false));
+    }
+
+    #[test]
+    fn only_the_warnings_about_old_clients_are_muted_and_only_once() {
+        let muted = |name: &str, is_muted| {
+            let checks = [(name.into(), Check { is_muted, ..Check::default() })].into();
+            to_mute(&Cluster { checks, ..Cluster::default() }).count()
+        };
+        assert_eq!([muted(OLD_CLIENTS[0], false), muted(OLD_CLIENTS[0], true)], [1, 0]);
+        assert_eq!(muted("AUTH_INSECURE_SERVICE_KEY_TYPE", false), 0);
     }
 
     #[test]

@@ -62,6 +62,8 @@ pub enum Step {
     Forget(u64),
     /// Remove a monitor from Ceph's map.
     RemoveMonitor(String),
+    /// Mute a health check for good.
+    Mute(&'static str),
 }
 
 /// The command that asks whether Ceph still needs the data of an OSD that is gone. An answer means no, a refusal yes.
@@ -118,6 +120,7 @@ impl Step {
                 json!({"prefix": "osd purge-actual", "id": osd, "yes_i_really_mean_it": true})
             }
             Self::RemoveMonitor(name) => json!({"prefix": "mon rm", "name": name}),
+            Self::Mute(check) => json!({"prefix": "health mute", "code": check, "sticky": true}),
         }
     }
 }
@@ -130,6 +133,9 @@ fn profile(code: Erasure, rule: &Rule) -> String {
 /// The command that stores the profile of an erasure code.
 fn make_profile(code: Erasure, rule: &Rule) -> Value {
     let mut settings = vec![
+        // The defaults of Ceph 18. Ceph 20 has others, and would refuse to change an existing profile.
+        "plugin=jerasure".into(),
+        "technique=reed_sol_van".into(),
         format!("k={}", code.data),
         format!("m={}", code.parity),
         format!("crush-failure-domain={}", rule.domain),
@@ -174,6 +180,7 @@ impl fmt::Display for Step {
             Self::RemoveMonitor(name) => {
                 write!(f, "remove the monitor {name}: its node is no longer a coordinator")
             }
+            Self::Mute(check) => write!(f, "mute the warning {check}"),
         }
     }
 }

@@ -46,7 +46,8 @@ fn osds_that_appear_after_an_empty_cluster_has_formed_get_a_way_back() {
     let desired = Desired { monitors: ["hv1".to_owned()].into(), ..Desired::default() };
     let problems = |has_open_osd, all| {
         let cluster = Cluster { osds: Share { of: 0, all }, ..Cluster::default() };
-        Pools::plan(&desired, &Observed { cluster: Some(cluster), has_open_osd }).problems
+        Pools::plan(&desired, &Observed { cluster: Some(cluster), has_open_osd, libraries: 18 })
+            .problems
     };
     assert!(problems(true, 0)[0].reason.ends_with("run: trilith node hv1 rebuild"));
     assert!(problems(false, 0).is_empty(), "a new cluster");

@@ -66,7 +66,9 @@ fn clone_gets_the_board_and_the_buses_of_its_origin() {
 
 #[test]
 fn first_vm_of_the_newest_revision_waits_for_the_end_of_a_trial() {
-    for (present, expected) in [("", 0), ("hardware: {revision: 2}", 2), ("hardware: {revision: 3}", 3)] {
+    for (present, expected) in
+        [("", 0), ("hardware: {revision: 2}", 2), ("hardware: {revision: 3}", 3)]
+    {
         let (mut world, node) = (with(&mut [off(present)]), vm().place.node);
         let mut report = world.records.nodes[&node].clone();
         report.on_trial = true;

@@ -1,0 +1,44 @@
+//! Gives a node with a new `/var` the version of Ceph that its cluster runs. A newer one would upgrade a part of the cluster
+//! unasked, and an older one could not read its OSDs.
+
+use std::fs::{self, File};
+use std::path::Path;
+
+use anyhow::{Context as _, Result};
+use trilith_core::config::secrets::ceph_key::KeyType;
+use trilith_core::lifecycle::versions::{Major, STATE, State, UNDECIDED, of_monitors};
+use trilith_core::node::ceph::pools::answer::Reply;
+use trilith_core::node::render::ceph::SHARED_KEY;
+use trilith_disks::exec;
+
+use crate::{existing, links, read, record, remove, write};
+
+/// Selects the version, unless that is done. `forms`: the node may form the cluster if no monitor answers, with at least this version.
+pub(crate) fn run(forms: Option<Major>) -> Result<()> {
+    let Some(mark) = existing(File::open(UNDECIDED))? else { return Ok(()) };
+    mark.lock()?;
+    // The unit of another daemon may have been faster.
+    if !Path::new(UNDECIDED).exists() {
+        return Ok(());
+    }
+    let mut state: State = read(STATE)?.context("trilith-versions.service has failed")?;
+    let key = existing(fs::read_to_string(SHARED_KEY))?;
+    let by_key = key.as_deref().and_then(KeyType::in_keyring).and_then(KeyType::needs);
+    let needed = by_key.or_else(monitors).or(forms);
+    let needed = needed.context("no monitor of Ceph answers, so its version is not known yet")?;
+    state.setup = state.setup.joining(&state.installed, needed);
+    eprintln!("this node runs Ceph {}", state.setup.osd);
+    record(&state.setup)?;
+    links::select(&state.setup)?;
+    write(STATE, &state)?;
+    remove(Path::new(UNDECIDED))
+}
+
+/// The version of the monitors; `None`: they do not answer.
+fn monitors() -> Option<Major> {
+    let question = r#"{"prefix": "mon versions", "format": "json"}"#;
+    let line =
+        exec::output("timeout", &["10", "/usr/lib/trilith/trilith-rados", "trilith", question]);
+    let Reply::Answer(answer) = serde_json::from_str(&line.ok()?).ok()? else { return None };
+    of_monitors(&answer)
+}
