@@ -11,12 +11,24 @@ use crate::golden::repository;
 
 /// Returns the README and all pages of the manual.
 fn pages() -> Vec<PathBuf> {
-    let docs = fs::read_dir(repository("docs")).unwrap().map(|entry| entry.unwrap().path());
-    let mut all: Vec<_> =
-        docs.filter(|path| path.extension().is_some_and(|it| it == "md")).collect();
+    let mut all = pages_in(&repository("docs"));
     all.push(repository("README.md"));
     all.push(repository("CHANGELOG.md"));
     all.sort();
+    all
+}
+
+/// Returns the pages in a folder and in all folders below it.
+fn pages_in(folder: &Path) -> Vec<PathBuf> {
+    let mut all = Vec::new();
+    for entry in fs::read_dir(folder).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            all.extend(pages_in(&path));
+        } else if path.extension().is_some_and(|it| it == "md") {
+            all.push(path);
+        }
+    }
     all
 }
 
@@ -112,7 +124,7 @@ fn every_link_leads_somewhere_and_every_command_exists() {
     let mut faults = Vec::new();
     for page in pages() {
         let text = fs::read_to_string(&page).unwrap();
-        let name = page.file_name().unwrap().display();
+        let name = page.display();
         for target in links(&text) {
             faults.extend(dead(&page, target).map(|why| format!("{name}: {target}: {why}")));
         }
@@ -132,8 +144,9 @@ fn dead_links_and_unknown_commands_are_found() {
     let option = "trilith config check has no option --loud";
     assert_eq!(wrong("trilith config check --loud"), Some(option.into()));
     assert_eq!(wrong("ci/nothing"), Some("there is no such script".into()));
-    let page = repository("docs/install.md");
+    let page = repository("docs/guides/install.md");
+    assert!(pages().contains(&page));
     assert_eq!(dead(&page, "nowhere.md"), Some("there is no such file".into()));
     assert_eq!(dead(&page, "#nowhere"), Some("the page has no such heading".into()));
-    assert_eq!(dead(&page, "../README.md#manual"), None);
+    assert_eq!(dead(&page, "../../README.md#manual"), None);
 }
