@@ -68,13 +68,13 @@ pub(crate) struct Options {
     /// Version of the image, such as 2026.11.21-1 [default: date of the last commit, number 0]
     #[arg(long, value_name = "VERSION")]
     version: Option<Version>,
-    /// Release of Debian to build the image from (see docs/major-versions.md)
+    /// Release of Debian to build the image from (see docs/guides/major-versions.md)
     #[arg(long, value_name = "NUMBER", default_value = "13")]
     debian: Debian,
-    /// Archive of the kernel and its firmware (see docs/customize.md)
+    /// Archive of the kernel and its firmware (see docs/guides/customize.md)
     #[arg(long, value_name = "NAME", default_value = "stable")]
     kernel: Kernel,
-    /// Processors of the servers: amd64 or arm64 (see docs/arm64.md)
+    /// Processors of the servers: amd64 or arm64 (see docs/guides/customize.md)
     #[arg(long, value_name = "NAME", default_value_t)]
     architecture: Architecture,
     /// Debian archive to download from; the security archive must be at URL-security [default: Debian's
@@ -85,7 +85,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "DIR")]
     output: Option<PathBuf>,
     /// Folder with your own additions: DIR/mkosi.conf with packages and kernel arguments, DIR/rootfs/ with
-    /// files and units (see docs/customize.md)
+    /// files and units (see docs/guides/customize.md)
     #[arg(long, value_name = "DIR")]
     site: Option<PathBuf>,
     /// Folder with the programs of the nodes, compiled already on Debian 12 or 13, such as target/debug

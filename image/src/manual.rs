@@ -35,11 +35,13 @@ fn table(head: &[&str], rows: &[Vec<String>]) -> String {
 #[test]
 fn the_page_about_the_cluster_file_is_current() {
     let page = cluster_file::page();
-    compare(&repository("docs/cluster-file.md"), &page).unwrap_or_else(|old| panic!("{old}"));
+    compare(&repository("docs/reference/cluster-file.md"), &page)
+        .unwrap_or_else(|old| panic!("{old}"));
 }
 
 #[test]
 fn the_page_about_the_command_line_is_current() {
     let page = command_line::page();
-    compare(&repository("docs/command-line.md"), &page).unwrap_or_else(|old| panic!("{old}"));
+    compare(&repository("docs/reference/command-line.md"), &page)
+        .unwrap_or_else(|old| panic!("{old}"));
 }

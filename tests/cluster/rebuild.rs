@@ -1,4 +1,4 @@
-//! Tests one server that loses its system disk, as `docs/recovery.md` describes it: the VM returns from the OSDs.
+//! Tests one server that loses its system disk, as `docs/guides/replace-a-server.md` describes it: the VM returns from the OSDs.
 
 use std::fs;
 use std::time::Instant;

@@ -1,4 +1,4 @@
-//! Tests the way from three blank servers to a cluster, as docs/install.md describes it. They boot
+//! Tests the way from three blank servers to a cluster, as docs/tutorial.md describes it. They boot
 //! from one medium that has no data of them, and nobody enters a MAC address.
 //!
 //! The cluster has one coordinator, because three emulated ones overload two cores. `trio` tests those.

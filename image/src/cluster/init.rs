@@ -24,7 +24,7 @@ const TEMPLATE: &str = include_str!("init/cluster.yaml");
 /// The end of a new cluster file, up to the digest of its keys.
 const UPDATE: &str = "
 # `trilith upgrade --build` builds a release with Debian's fixes, signs it with the keys in the folder `signing`, and sends it to
-# the coordinators. For production, move signing/offline.age to a removable disk: see docs/upgrade.md.
+# the coordinators. For production, move signing/offline.age to a removable disk: see docs/guides/releases.md.
 update:
   source: cluster
   trust:";
@@ -136,7 +136,7 @@ pub(super) fn for_one_server(example: &str) -> String {
     let others = example.find("  - id: 2").zip(example.find("\n# SSH keys"));
     let others = others.map_or("", |(from, to)| &example[from..to]);
     let ceph = "\n# Ceph keeps two copies, on different disks. With a single disk for it, write `size: 1` here and `count: 1` above.\n\
-                # docs/small-sites.md describes the growth to three servers.\nceph: {failure_domain: osd, pool: {size: 2}}\n";
+                # docs/guides/small-sites.md describes the growth to three servers.\nceph: {failure_domain: osd, pool: {size: 2}}\n";
     let changes = [
         ("three nodes that have one NIC each", "one node that has one NIC"),
         ("coordinators: [1, 2, 3]", "coordinators: [1]"),

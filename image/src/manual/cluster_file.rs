@@ -1,4 +1,4 @@
-//! Generates docs/cluster-file.md from the schema of the cluster file and an example that has every key.
+//! Generates docs/reference/cluster-file.md from the schema of the cluster file and an example that has every key.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -26,7 +26,7 @@ secrets. `trilith cluster init` writes a commented one to start from, `trilith c
 and `trilith config explain --node ID` shows what follows from it for a node.
 
 In the tables, `[]` stands for the items of a list, and `NAME` for a name of your choice. The folder
-[tests/clusters/valid](../tests/clusters/valid) has whole cluster files.
+`tests/clusters/valid` has whole cluster files.
 
 Editors complete and check the file with the schema that `trilith config schema` prints. With the YAML language server,
 save the schema beside the cluster file, and begin that with `# yaml-language-server: $schema=cluster.schema.json`.

@@ -1,4 +1,4 @@
-//! Generates docs/command-line.md from the command tree.
+//! Generates docs/reference/command-line.md from the command tree.
 
 use std::fmt::Write as _;
 

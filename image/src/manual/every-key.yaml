@@ -1,4 +1,4 @@
-# Every key of the cluster file, with a typical value. The examples and the order of the keys in docs/cluster-file.md come from this file.
+# Every key of the cluster file, with a typical value. The examples and the order of the keys in docs/reference/cluster-file.md come from this file.
 version: 1
 
 cluster:

@@ -65,7 +65,7 @@ pub(crate) struct Options {
     #[command(flatten)]
     what: What,
     /// Upgrade `ceph` or `postgresql` to the newer major version in the running
-    /// release (see docs/major-versions.md).
+    /// release (see docs/guides/major-versions.md).
     #[arg(long, value_name = "SERVICE", value_parser = majors::service, conflicts_with_all = ["pause", "resume", "releases", "build"])]
     major: Option<Service>,
     /// With --major: do not ask before a step that cannot be undone.

@@ -1,4 +1,4 @@
-//! Scheduled backups in an S3 store, a single file from them, and the recovery of a lost site as `docs/recovery.md` describes it.
+//! Scheduled backups in an S3 store, a single file from them, and the recovery of a lost site as `docs/guides/restore.md` describes it.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

@@ -183,7 +183,7 @@ fn a_running_hypervisor_is_shut_out(lab: &Lab) -> Result<()> {
     have_left(lab, "n4")
 }
 
-/// Starts a VM with a disk as docs/storage.md describes it.
+/// Starts a VM with a disk as docs/reference/vms.md describes it.
 const BY_HAND: &str = r#"set -e; rbd create machines/by-hand --size 4M
     uuid=$(virsh secret-list | awk '/client.libvirt/ { print $1 }')
     echo "<domain type='qemu'><name>by-hand</name><memory unit='MiB'>16</memory><os><type>hvm</type></os><devices>

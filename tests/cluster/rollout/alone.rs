@@ -77,7 +77,7 @@ pub(super) fn install(lab: &Lab, name: &str, release: &str) -> Result<()> {
     lab.boot_newest(name).map(drop)
 }
 
-/// Takes the steps of docs/small-sites.md.
+/// Takes the steps of docs/guides/small-sites.md.
 fn grow(lab: &Lab, nodes: &Value) -> Result<()> {
     let (since, apply) = (Instant::now(), || lab.inside(|| run(&mut lab.cluster().apply(&[])?)));
     lab.cluster().edit(|file| file["nodes"] = nodes.clone())?;

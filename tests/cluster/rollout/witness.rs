@@ -75,7 +75,7 @@ fn two_servers_are_upgraded_while_their_vms_run() -> Result<()> {
     restore(lab)
 }
 
-/// Takes the steps of docs/small-sites.md. The witness has a lower ID than the second server, so it joins first.
+/// Takes the steps of docs/guides/small-sites.md. The witness has a lower ID than the second server, so it joins first.
 #[test]
 fn one_server_grows_to_two_and_a_witness_and_then_to_three() -> Result<()> {
     let lab = &alone::servers(|nodes| nodes[1]["witness"] = true.into())?;

@@ -46,9 +46,9 @@ fn a_colleague_works_without_the_cluster_file() -> Result<()> {
     all.finish()
 }
 
-/// Returns the first block of code in a language below a heading of the manual.
+/// Returns the first block of code in a language below a heading on a page of the reference.
 fn example(page: &str, heading: &str, language: &str) -> Result<String> {
-    let text = fs::read_to_string(artifact::repository().join("docs").join(page))?;
+    let text = fs::read_to_string(artifact::repository().join("docs/reference").join(page))?;
     let (_, below) = text.split_once(heading).context("the heading is missing")?;
     let (_, code) = below.split_once(&format!("```{language}\n")).context("it has no example")?;
     let (code, _) = code.split_once("```").context("the example has no end")?;
@@ -86,7 +86,7 @@ impl Computer<'_> {
 
     fn signs_in_and_out(&self) -> Result<()> {
         self.sees("! trilith vm list", "there is no cluster file")?;
-        let line = self.sees(&example("login.md", "## Certificates", "sh")?, "")?;
+        let line = self.sees(&example("logins.md", "## Certificates", "sh")?, "")?;
         let (_, fingerprint) = line.trim().split_once('=').context("it is no fingerprint")?;
         let codes = self.invite()?;
         let [login, again] = [&codes[0], &codes[1]].map(|code| {
@@ -161,7 +161,7 @@ impl Computer<'_> {
         let settings = "[defaults]\ntimeout = 60\ninterpreter_python = /usr/bin/python3\n[ssh_connection]\n\
                         pipelining = true\nssh_args = -F none -i key -oUserKnownHostsFile=key.hosts\n";
         fs::write(self.home.join(".ansible.cfg"), settings)?;
-        self.sees(&example("login.md", "## Ansible", "sh")?, r#""ping": "pong""#)?;
+        self.sees(&example("logins.md", "## Ansible", "sh")?, r#""ping": "pong""#)?;
         self.sees("ansible -i inventory -m debug -a var=trilith_labels web1", "{{7*7}}").map(drop)
     }
 }

@@ -1,4 +1,4 @@
-//! Tests `trilith cluster survive` with the steps in docs/recovery.md.
+//! Tests `trilith cluster survive` with the steps in docs/guides/lost-quorum.md.
 
 use std::fs::{self, File};
 use std::thread;

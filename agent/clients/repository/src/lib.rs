@@ -1,4 +1,4 @@
-//! Encrypted, incremental backups in a folder or an S3 store. `docs/backup-format.md` describes the files.
+//! Encrypted, incremental backups in a folder or an S3 store. `docs/reference/backup-format.md` describes the files.
 //!
 //! Each backup is complete by itself, and shares the unchanged data of the one before it. Its *seal* is written last, and
 //! covers all data by hashes. Data without a seal is never restored.

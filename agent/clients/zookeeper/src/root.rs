@@ -1,5 +1,5 @@
 //! Closes the entries that ZooKeeper itself creates. At first, each client with a certificate may change them without an
-//! account, and some changes keep the servers from starting again (`docs/security.md`).
+//! account, and some changes keep the servers from starting again (`docs/reference/security.md`).
 
 use zookeeper_client::{Acl, AuthId, Error, Permission};
 

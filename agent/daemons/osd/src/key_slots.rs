@@ -1,6 +1,6 @@
 //! The key slots in the LUKS header of an OSD.
 //!
-//! Ceph cannot keep a secret from the holders of its keys (docs/security.md). So the passphrase is a share that the monitors
+//! Ceph cannot keep a secret from the holders of its keys (docs/reference/security.md). So the passphrase is a share that the monitors
 //! store, followed by a key that only the node's bundle has. Earlier releases use the share alone. The number of the slot tells
 //! which it is, and after an interruption at any point one slot still opens the device.
 

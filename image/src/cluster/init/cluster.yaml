@@ -74,7 +74,7 @@ ssh:
 # A new VM is refused unless the VMs of any one node have room on the others.
 vms: {survive: 1}
 
-# Nothing is backed up until there is a target: an NFS share, an S3 store or a disk. See docs/backups.md.
+# Nothing is backed up until there is a target: an NFS share, an S3 store or a disk. See docs/guides/backups.md.
 # backups:
 #   targets:
 #     nas: {nfs: "192.168.10.20:/backups"}

@@ -1,4 +1,4 @@
-//! Vulnerabilities that matter for a cluster, and that Debian may never fix. `docs/security.md` describes them.
+//! Vulnerabilities that matter for a cluster, and that Debian may never fix. `docs/reference/security.md` describes them.
 
 use serde::Serialize;
 use trilith_core::lifecycle::packages::{Packages, compare};

@@ -92,7 +92,9 @@ impl Report {
             lines = table::lines(&std::iter::once(head).chain(rows).collect::<Vec<_>>());
         }
         for Known { cve, source, effect, .. } in unfixed {
-            lines.push(format!("not fixed: {cve} in {source}: {effect} (see docs/security.md)"));
+            lines.push(format!(
+                "not fixed: {cve} in {source}: {effect} (see docs/reference/security.md)"
+            ));
         }
         if !unchecked.is_empty() {
             lines.push(format!(

@@ -88,7 +88,7 @@ pub(super) fn run(
     without: &BTreeSet<NodeId>,
 ) -> Result<Exit> {
     let update = cluster.config.settings.update.as_ref().context(
-        "the cluster file has no `update`: create keys with `trilith keys init`, add it, and run `trilith apply` (see docs/upgrade.md)",
+        "the cluster file has no `update`: create keys with `trilith keys init`, add it, and run `trilith apply` (see docs/guides/releases.md)",
     )?;
     if options.releases.is_none() && update.source != Source::Cluster {
         return Ok(exit::usage(&format!(
@@ -330,7 +330,7 @@ impl Routine<'_> {
         let successor = self.successor(&base, version.clone())?;
         ensure!(
             successor.variant.debian == package_list::variant(self.releases, running)?.debian,
-            "{base} has another release of Debian than {running}: upgrade to it by its version (see docs/major-versions.md)"
+            "{base} has another release of Debian than {running}: upgrade to it by its version (see docs/guides/major-versions.md)"
         );
         let report = check(self.releases, &base, None)?;
         config::print(&format!("{}\n", report.text()))?;

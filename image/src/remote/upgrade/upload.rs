@@ -78,7 +78,7 @@ pub(super) fn recover(
         Ok(())
     });
     told.context(
-        "cannot recover the folder of releases from the coordinators (see docs/upgrade.md)",
+        "cannot recover the folder of releases from the coordinators (see docs/reference/upgrades.md)",
     )?;
     if !unread.is_empty() {
         let risk = format!("the copy on {} was not read, and may be newer", unread.join(", "));

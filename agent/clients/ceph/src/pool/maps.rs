@@ -18,7 +18,7 @@ impl Volume<'_> {
         self.snapshot(snapshot)?;
         // The new snapshot has the flags of the volume. A failed check must not stop the copy.
         if self.has_invalid_map().unwrap_or(false) {
-            let line = c"the volume %s has an invalid object map, which slows its copies: rebuild it as docs/replication.md describes";
+            let line = c"the volume %s has an invalid object map, which slows its copies: rebuild it as docs/reference/replication.md describes";
             // SAFETY: both texts end with a zero, and the format takes one text.
             unsafe { libc::syslog(libc::LOG_WARNING, line.as_ptr(), self.name.as_ptr()) };
         }

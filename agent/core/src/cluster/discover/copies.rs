@@ -6,13 +6,13 @@ use super::disks::Disks;
 /// The settings of Ceph that `trilith cluster init --servers 2` writes.
 pub const FOUR: &str = "\
 # Each server has two copies of all data, on two equal disks, so VMs write to two copies while the other one is off. With
-# other disks, write `ceph: {pool: {size: 2}}`. docs/small-sites.md describes both.
+# other disks, write `ceph: {pool: {size: 2}}`. docs/guides/small-sites.md describes both.
 ceph: {failure_domain: osd, pool: {size: 4}}
 ";
 
 /// Their replacement for servers with other disks.
 pub(super) const TWO: &str = "\
-# Each server has one copy of all data, because four copies need two equal disks in each. docs/small-sites.md describes both.
+# Each server has one copy of all data, because four copies need two equal disks in each. docs/guides/small-sites.md describes both.
 ceph: {pool: {size: 2}}
 ";
 

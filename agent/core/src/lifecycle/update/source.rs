@@ -81,7 +81,9 @@ pub enum Refusal {
     )]
     Older(u64, u64),
     /// So many MiB are lacking.
-    #[error("the release needs {0} MiB more in /var: make room there (see docs/recovery.md)")]
+    #[error(
+        "the release needs {0} MiB more in /var: make room there (see docs/reference/storage.md)"
+    )]
     Full(u64),
 }
 

@@ -260,7 +260,11 @@ fn schema_has_all_of_its_types_and_the_documentation_has_the_sample() {
     for (_, name, ..) in format::QUANTITIES {
         assert_eq!(schema["$defs"][name]["type"], "object", "{name}");
     }
-    assert!(fs::read_to_string(repository("docs/vm-files.md")).unwrap().contains(&sample("shop")));
+    assert!(
+        fs::read_to_string(repository("docs/reference/vm-files.md"))
+            .unwrap()
+            .contains(&sample("shop"))
+    );
 }
 
 /// A file in which the disks and volumes have this size.
