@@ -257,11 +257,12 @@ fn set_ratios(node: &Container<'_>, percents: [f64; 3]) -> Result<()> {
     node.shell(&lines.join(" && ")).map(drop)
 }
 
-/// The ratios are lowered, so that the guest need not write gigabytes.
+/// The ratios are lowered, so that the guest need not write gigabytes. They leave room for the logs of the OSDs, which take
+/// some per cent of such small disks.
 fn vms_pause_and_continue_after_a_deletion(lab: &Lab) -> Result<()> {
     let node = lab.node("n1")?;
     let fill = fullest(&node)?;
-    set_ratios(&node, [fill - 5.0, fill, fill + 4.0])?;
+    set_ratios(&node, [fill - 5.0, fill, fill + 8.0])?;
     trilith(lab, &format!("vm create greedy {} --disk 1GiB", like("greedy")))?;
     node.until("both VMs are paused", 2 * STEP, || {
         for vm in [vm(lab, "steady")?, vm(lab, "greedy")?] {
@@ -275,10 +276,12 @@ fn vms_pause_and_continue_after_a_deletion(lab: &Lab) -> Result<()> {
         }
         Ok(())
     })?;
-    println!("paused at {:.1} % of {:.1} %", fullest(&node)?, fill + 4.0);
+    println!("paused at {:.1} % of {:.1} %", fullest(&node)?, fill + 8.0);
     let shown = status_shows(lab, &["the pool machines is full", "the largest: volume old"]);
     trilith(lab, "vm delete --yes --purge greedy")?;
-    node.until("the other VM continues", STEP, || runs(lab)).and(shown)
+    let continued = node.until("the other VM continues", STEP, || runs(lab));
+    println!("afterwards at {:.1} %", fullest(&node)?);
+    continued.and(shown)
 }
 
 fn the_first_deletion_in_a_full_pool_frees_its_data(lab: &Lab) -> Result<()> {

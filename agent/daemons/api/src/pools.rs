@@ -1,13 +1,19 @@
 //! The space in Ceph, for requests and for replication.
 
+use std::time::Duration;
+
 use serde_json::Value;
+use tokio::time::sleep;
 use trilith_core::cluster::records::Refusal;
 use trilith_core::cluster::vms::pools::{COPIES, PoolList, QUESTION, count_all_copies};
 use trilith_core::cluster::vms::space::Rooms;
-use trilith_core::node::ceph::space::{Space, questions};
+use trilith_core::node::ceph::space::{Space, Writer, questions};
 
 use crate::programs::{self, ProgramError};
 use crate::records::Records;
+
+/// The pause between two looks at the room.
+const WATCH: Duration = Duration::from_secs(5);
 
 /// Asks Ceph for the pools with their free space.
 pub(crate) async fn measure(records: &Records) -> Result<PoolList, Refusal> {
@@ -21,6 +27,18 @@ pub(crate) async fn rooms() -> Result<Rooms, Refusal> {
     let unknown = |why: String| Refusal::Unavailable(format!("cannot read the free space: {why}"));
     let replies = programs::replies(&questions()).await.map_err(|it| unknown(it.to_string()))?;
     Ok(Space::read(replies).map_err(|it| unknown(it.to_string()))?.rooms())
+}
+
+/// Waits until one of these pools is nearly full, and returns the reason. This ends work that cannot ask for room itself.
+pub(crate) async fn room_ends<'a>(pools: impl IntoIterator<Item = &'a str> + Clone) -> String {
+    loop {
+        let all = rooms().await.unwrap_or_default();
+        let refusal = |pool| all.get(pool)?.allowance(pool, Writer::Restore).err();
+        if let Some(reason) = pools.clone().into_iter().find_map(refusal) {
+            return reason;
+        }
+        sleep(WATCH).await;
+    }
 }
 
 /// Asks Ceph which pools exist. Unlike [`measure`], this needs no manager.

@@ -102,7 +102,7 @@ impl Finding {
     /// The record of a VM that must pause or may continue. Notes that in the measures.
     fn follow(&self, vm: &Vm, records: &Snapshot, measures: &mut Measures) -> Option<Vm> {
         let start = running_start(vm)?;
-        let pressure = self.rooms_of(vm, records).map(|room| room.pressure).max()?;
+        let pressure = rooms_of(&self.rooms, vm, records).map(|room| room.pressure).max()?;
         let suspended = match (pressure, measures.paused.contains_key(&vm.id)) {
             // With `Full`, QEMU would wait for its open writes, and block one of the few threads of libvirt until then.
             (Pressure::Critical, false) if !vm.control.suspended => {
@@ -123,17 +123,27 @@ impl Finding {
     /// The VMs whose schedules must take no snapshot now.
     pub fn without_snapshots(&self, records: &Snapshot) -> BTreeSet<VmId> {
         let vms = records.vms.values().map(|it| &it.value).filter(|vm| vm.spec.snapshots.is_some());
-        let short = vms.filter(|vm| self.rooms_of(vm, records).any(Room::stops_snapshots));
+        let short = vms.filter(|vm| stops_snapshots(&self.rooms, vm, records));
         short.map(|vm| vm.id.clone()).collect()
     }
+}
 
-    /// The room in the pools that a VM writes to. The metadata of all volumes is in the first pool.
-    fn rooms_of<'a>(&'a self, vm: &'a Vm, records: &'a Snapshot) -> impl Iterator<Item = &'a Room> {
-        let disks = vm.spec.disks.iter().chain(vm.open_disk_work().map(|work| &work.to));
-        let attached = vm.attached.iter().filter_map(|it| records.volumes.get(it.name.as_str()));
-        let pools = disks.map(Disk::pool).chain(attached.map(|it| it.value.pool.as_str()));
-        pools.chain([volumes::POOL]).filter_map(|pool| self.rooms.get(pool))
-    }
+/// Whether the schedules and the replication of a VM must take no snapshot now.
+pub fn stops_snapshots(rooms: &Rooms, vm: &Vm, records: &Snapshot) -> bool {
+    rooms_of(rooms, vm, records).any(Room::stops_snapshots)
+}
+
+/// The room in the pools that a VM writes to. The metadata of all volumes is in the first pool.
+pub fn rooms_of<'a>(
+    rooms: &'a Rooms,
+    vm: &'a Vm,
+    records: &'a Snapshot,
+) -> impl Iterator<Item = &'a Room> {
+    let disks = vm.spec.disks.iter().chain(vm.open_disk_work().map(|work| &work.to));
+    let attached = vm.attached.iter().filter_map(|it| records.volumes.get(it.name.as_str()));
+    let pools = disks.map(Disk::pool).chain(attached.map(|it| it.value.pool.as_str()));
+    let has_data = !vm.spec.disks.is_empty() || !vm.attached.is_empty();
+    pools.chain(has_data.then_some(volumes::POOL)).filter_map(|pool| rooms.get(pool))
 }
 
 impl Measures {

@@ -74,6 +74,8 @@ struct Layout {
     /// The type of bucket that has at most one copy.
     domain: String,
     class: Option<String>,
+    /// The bytes of all its copies, also on OSDs that are `out` and still hand over their data.
+    used: f64,
     /// Whether Ceph has stopped its writes, also for a quota.
     is_full: bool,
 }
@@ -191,7 +193,10 @@ impl Space {
             whole(spread.left(lost, self.ratios.nearfull) * f64::from(layout.data_parts))
         };
         let spare = if layout.is_full { 0 } else { left(&BTreeSet::new()) };
-        let pressure = self.pressure(layout, spread.fullest());
+        // An OSD without a report may be the fullest, so paused VMs must wait for it.
+        let is_known = spread.osds().all(|(_, osd)| osd.used.is_some() || !osd.is_up);
+        let least = if is_known { Pressure::Low } else { Pressure::High };
+        let pressure = self.pressure(layout, spread.fullest()).max(least);
         let down: BTreeSet<u64> =
             spread.osds().filter(|(_, osd)| !osd.is_up).map(|(number, _)| number).collect();
         let held = &down & &self.noout;

@@ -377,9 +377,8 @@ fn capabilities(entity: &str) -> &'static [(&'static str, &'static str)] {
             &[("mon", "allow *"), ("mgr", "allow *"), ("osd", "allow *"), ("mds", "allow *")]
         }
         "client.bootstrap-osd" => &[("mon", MANAGES_OSDS)],
-        // Imports and restores read the fill of the OSDs, to stop before VMs would.
         vms if vms == "client.libvirt" || vms.starts_with(VM_ENTITIES) => {
-            &[("mon", "profile rbd"), ("osd", "profile rbd"), ("mgr", "allow command 'osd df'")]
+            &[("mon", "profile rbd"), ("osd", "profile rbd"), ("mgr", "profile rbd")]
         }
         // Read access only, since nodes without Ceph daemons have this key, too. The rollout controller also sets
         // `noout` for the OSDs of a host that restarts, so that they are not copied.

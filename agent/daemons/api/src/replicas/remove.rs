@@ -8,9 +8,11 @@ use trilith_core::cluster::records::Key;
 use trilith_core::cluster::replicas::changes::actions::new_seal;
 use trilith_core::cluster::replicas::orders::Order;
 use trilith_core::cluster::vms::changes::snapshot::answers;
+use trilith_core::types::vms::volumes::POOL;
 
 use super::{Task, author, worker, write};
 use crate::backups::groups;
+use crate::pools;
 use crate::work::WorkError;
 
 /// One VM at a time copies its data, because it takes twice its space meanwhile.
@@ -22,7 +24,12 @@ pub(super) async fn former_store(task: &Task<'_>) -> Result<(), WorkError> {
     else {
         return Ok(());
     };
-    worker::change::<()>(task, Order::Flatten(volumes(task)?, store.clone())).await?;
+    let used: Vec<&str> = task.replica.pools.values().map(String::as_str).chain([POOL]).collect();
+    // The next try continues the copy.
+    tokio::select! {
+        copied = worker::change::<()>(task, Order::Flatten(volumes(task)?, store.clone())) => copied?,
+        reason = pools::room_ends(used) => return Err(WorkError::failed(reason)),
+    }
     task.edit(|_, it| {
         it.replica.former_stores.retain(|it| it != store);
         Ok(())

@@ -14,10 +14,13 @@ use trilith_core::cluster::replicas::protocol::{Answer, Offer, Question};
 use trilith_core::cluster::replicas::{Round, Seal, Stage, Terms};
 use trilith_core::cluster::vms::changes::snapshot::answers;
 use trilith_core::cluster::vms::snapshots::{Action, Snapshot};
+use trilith_core::cluster::vms::space::stops_snapshots;
+use trilith_core::node::ceph::space::ADVICE;
 
 use super::{Task, author, worker};
 use crate::api::now;
 use crate::backups::groups;
+use crate::pools;
 use crate::work::WorkError;
 
 /// The time between two changes of the record with the progress. All nodes read each of them.
@@ -69,6 +72,11 @@ async fn begin(task: &Task<'_>) -> Result<Round, WorkError> {
         task.present(&records)?.source().and_then(|it| it.request),
     );
     answers(&records, &vm, writer.api.witnesses)?;
+    // Without an answer nobody knows the room, and the copies must not depend on a manager of Ceph.
+    let is_due = replica.stage().is_none() && request.is_none();
+    if is_due && pools::rooms().await.is_ok_and(|rooms| stops_snapshots(&rooms, &vm, &records)) {
+        return Err(WorkError::failed(format!("there is no room for its snapshots: {ADVICE}")));
+    }
     if replica.problem.is_some() && !is_last {
         forget(task, &seal, replica.seals.last()).await?;
     }

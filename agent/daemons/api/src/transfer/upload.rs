@@ -11,11 +11,10 @@ use base64::prelude::BASE64_STANDARD;
 use http_body_util::BodyExt as _;
 use ring::digest::{Context, SHA256};
 use serde_json::{Value, json};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use trilith_core::cluster::vms::image_file::{self, Format, HEAD, Tables};
 use trilith_core::cluster::vms::pools::Pool;
 use trilith_core::cluster::vms::storage::{Command, NO_ROOM, PROGRAM};
-use trilith_core::node::ceph::space::Writer;
 use trilith_core::types::names::{Sha256, hex};
 use trilith_core::types::vms::volumes::POOL;
 
@@ -25,9 +24,6 @@ use crate::programs::{self, Import, ProgramError, USER};
 
 /// The longest time without new data from the client.
 pub(super) const IDLE: Duration = Duration::from_mins(2);
-
-/// The time between two looks at the room during a conversion.
-const WATCH: Duration = Duration::from_secs(5);
 
 /// A file while it arrives.
 pub(crate) struct Upload {
@@ -179,7 +175,7 @@ pub(super) async fn convert(
     let arguments = ["convert", "-n", "--target-is-zero", "-W", "-O", "raw", &source, &target];
     tokio::select! {
         converted = programs::qemu_img(&arguments) => converted.map(|_| size).map_err(unreadable),
-        reason = room_ends(&data_pool) => Err(no_room(reason)),
+        reason = pools::room_ends([&data_pool[..]]) => Err(no_room(reason)),
     }
 }
 
@@ -194,17 +190,6 @@ async fn fits(source: &str, size: u64, pool: &str) -> Result<(), Failure> {
     let needed = measured.and_then(|it| it["required"].as_u64()).unwrap_or_default();
     let pool = Pool { name: pool.to_owned(), free: room.free, ..Pool::default() };
     pool.refuses(needed).map_or(Ok(()), |reason| Err(no_room(reason)))
-}
-
-/// Waits until others have taken the room as well, and returns the reason.
-async fn room_ends(pool: &str) -> String {
-    loop {
-        sleep(WATCH).await;
-        let room = pools::rooms().await.ok().and_then(|mut all| all.remove(pool));
-        if let Some(Err(reason)) = room.map(|room| room.allowance(pool, Writer::Restore)) {
-            return reason;
-        }
-    }
 }
 
 /// Refuses a damaged image, such as an incomplete download. A conversion would fill the missing part with zeros.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 use trilith_core::cluster::shutdown::nodown;
@@ -39,20 +39,21 @@ impl Nodown {
 }
 
 async fn send(set: bool) {
-    while let Err(error) = attempt(set).await {
+    // A try that has removed the flag may fail afterwards, and the next one no longer sees it.
+    let mut renewal = None;
+    while let Err(error) = attempt(set, &mut renewal).await {
         warn!("cannot update nodown: {error}");
         sleep(PAUSE).await;
     }
 }
 
-async fn attempt(set: bool) -> Result<(), CephError> {
-    let mut renewal = None;
-    if !set {
+async fn attempt(set: bool, renewal: &mut Option<Value>) -> Result<(), CephError> {
+    if !set && renewal.is_none() {
         let mut replies =
             administer(vec![json!({ "prefix": "osd dump", "format": "json" })]).await?;
         if let Some(Reply::Answer(dump)) = replies.pop() {
-            renewal = nodown::renewal(&dump);
+            *renewal = nodown::renewal(&dump);
         }
     }
-    accepted(administer([nodown::command(set)].into_iter().chain(renewal).collect()).await?)
+    accepted(administer([nodown::command(set)].into_iter().chain(renewal.clone()).collect()).await?)
 }

@@ -191,8 +191,8 @@ pub enum Action {
 /// Decides the next step.
 pub fn decide(stage: Stage, removal: &Removal, facts: &Facts) -> Action {
     let Facts { osds, need, down_for, is_active, shortage, is_awaited, objects_left } = facts;
-    // Here the room comes only after the removal.
-    let makes_room = removal.now && (removal.reuse || *is_awaited);
+    // Here the room comes right after the removal. For encrypted OSDs, the disk is first overwritten for hours.
+    let makes_room = removal.now && ((removal.reuse && !removal.encrypts) || *is_awaited);
     match stage {
         Stage::Returning => Action::Return,
         Stage::Removed => Action::Wait("the OSDs are removed".into()),
@@ -257,7 +257,7 @@ mod tests {
     #[test]
     fn osds_stay_in_until_their_data_has_room() {
         let map = json!({"osds": [{"osd": 1, "uuid": "a", "state": [], "in": 1}]});
-        let goes_out = |now, reuse, is_awaited| {
+        let with = |now, reuse, is_awaited, encrypts| {
             let facts = Facts {
                 osds: Known::all(map.clone()).unwrap(),
                 need: Need::Copies,
@@ -267,9 +267,11 @@ mod tests {
                 is_awaited,
                 objects_left: 0,
             };
-            let removal = Removal { now, reuse, ..Removal::default() };
+            let removal = Removal { now, reuse, encrypts, ..Removal::default() };
             decide(Stage::Draining, &removal, &facts) == Action::Out
         };
+        let goes_out = |now, reuse, is_awaited| with(now, reuse, is_awaited, false);
+        assert!(!with(true, true, false, true));
         assert!(!goes_out(false, false, false) && !goes_out(false, true, true));
         assert!(!goes_out(true, false, false), "a dead disk would fill its neighbour");
         assert!(goes_out(true, true, false) && goes_out(true, false, true));

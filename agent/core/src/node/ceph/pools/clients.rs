@@ -4,7 +4,7 @@ use super::{APPLICATION, Capabilities, Cluster, Desired, Step};
 use crate::types::problem::problem;
 use crate::types::subject::Plan;
 
-/// Capability of a client that uses RBD images in every pool. For OSDs it can be limited to pools.
+/// Capability of a client that uses RBD images in every pool. For OSDs and managers it can be limited to pools.
 const EVERY_POOL: &str = "profile rbd";
 
 /// Plans the changes of the clients' capabilities.
@@ -38,7 +38,7 @@ fn pools<'a>(desired: &'a Desired, cluster: &'a Cluster) -> Vec<&'a str> {
 
 fn limited(may: &Capabilities, pools: &[&str]) -> Capabilities {
     let limit = |(kind, allowed): (&String, &String)| {
-        let by_pool = kind == "osd" && !pools.is_empty();
+        let by_pool = ["osd", "mgr"].contains(&kind.as_str()) && !pools.is_empty();
         let allowed = if by_pool && allowed == EVERY_POOL {
             let each = pools.iter().map(|pool| format!("{EVERY_POOL} pool={pool}"));
             each.collect::<Vec<_>>().join(", ")

@@ -84,11 +84,12 @@ struct Pool {
 }
 
 /// The commands for [`Space::read`], in this order. They need only the right to read, and the first one an active manager.
-pub fn questions() -> [Value; 3] {
+pub fn questions() -> [Value; 4] {
     [
         json!({"prefix": "osd df", "output_method": "tree", "format": "json"}),
         json!({"prefix": "osd crush rule dump", "format": "json"}),
         json!({"prefix": "osd dump", "format": "json"}),
+        json!({"prefix": "df", "format": "json"}),
     ]
 }
 
@@ -98,7 +99,15 @@ impl Space {
         let mut replies = replies.into_iter();
         let tree: Tree = answer("osd df", replies.next())?;
         let rules: Vec<Rule> = answer("osd crush rule dump", replies.next())?;
+        // For a moment, a new manager shows all OSDs as empty.
+        let mut running =
+            tree.nodes.iter().filter(|it| it.status == "up" && it.reweight > 0.0).peekable();
+        if running.peek().is_some() && running.all(|it| it.kb <= 0.0) {
+            return Err(ReplyError::Refused("osd df", "no OSD has reported yet".into()));
+        }
         let Map { ratios, pools, osds } = answer("osd dump", replies.next())?;
+        // This only raises an estimate.
+        let fill: Value = answer("df", replies.next()).unwrap_or_default();
         let declines = |it: &Pool| {
             it.name == MACHINES && it.application_metadata["rbd"][RESERVE_KEY] == "false"
         };
@@ -106,7 +115,7 @@ impl Space {
         let flagged = osds.iter().filter(|osd| osd.state.iter().any(|flag| flag == "noout"));
         Ok(Self {
             osds: tree.osds(),
-            pools: for_vms.map(|pool| (pool.name.clone(), pool.layout(&rules))).collect(),
+            pools: for_vms.map(|pool| (pool.name.clone(), pool.layout(&rules, &fill))).collect(),
             noout: flagged.map(|flags| flags.osd).collect(),
             ratios,
             keeps_reserve: !pools.iter().any(declines),
@@ -138,7 +147,8 @@ impl Tree {
 }
 
 impl Pool {
-    fn layout(&self, rules: &[Rule]) -> Layout {
+    fn layout(&self, rules: &[Rule], fill: &Value) -> Layout {
+        let own = fill["pools"].as_array().into_iter().flatten().find(|it| it["name"] == self.name);
         let rule = rules.iter().find(|rule| rule.rule_id == self.crush_rule);
         let steps = || rule.into_iter().flat_map(|rule| &rule.steps);
         let class = steps().find_map(|step| step.item_name.as_ref()?.split_once('~'));
@@ -148,6 +158,7 @@ impl Pool {
             data_parts: (self.stripe_width / STRIPE_UNIT).max(1),
             domain: steps().rev().find_map(|step| step.r#type.clone()).unwrap_or_default(),
             class: class.map(|(_, class)| class.to_owned()),
+            used: own.and_then(|it| it["stats"]["bytes_used"].as_f64()).unwrap_or_default(),
             is_full: self.flags_names.split(',').any(|flag| flag == "full"),
         }
     }

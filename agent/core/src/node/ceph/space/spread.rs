@@ -44,7 +44,8 @@ impl<'a> Spread<'a> {
         for (member, share) in spread.members.iter_mut().zip(shares) {
             member.share = share;
         }
-        spread.copy = spread.size_of_copy();
+        // While OSDs hand over their data, the others do not show all of it yet.
+        spread.copy = spread.size_of_copy().max(layout.used / f64::from(layout.copies.max(1)));
         spread
     }
 

@@ -85,6 +85,29 @@ fn a_dead_disk_counts_with_its_data_although_a_new_manager_has_no_report() {
 }
 
 #[test]
+fn a_new_manager_without_reports_shows_no_empty_pool() {
+    let silent = |count: usize| {
+        let mut all = answers(&osds(&[TWO; 3], 94));
+        let items = all[0]["nodes"].as_array_mut().unwrap().iter_mut();
+        items.filter(|it| it["type"] == "osd").take(count).for_each(|it| it["kb"] = 0.into());
+        Space::read(all.map(Reply::Answer)).map(|space| room(&space).pressure)
+    };
+    assert_eq!(silent(5).unwrap(), Pressure::Critical);
+    assert!(silent(6).is_err());
+    let partly = edited(&osds(&[TWO; 3], 50), |[tree, ..]| tree["nodes"][1]["kb"] = 0.into());
+    assert_eq!(room(&partly).pressure, Pressure::High);
+}
+
+#[test]
+fn the_data_of_a_node_that_retires_counts_before_it_has_moved() {
+    let mut all = osds(&[ONE; 5], 60);
+    all[4].is_in = false;
+    let fill = json!({"pools": [{"name": "machines", "stats": {"bytes_used": 3000_u64 << 30}}]});
+    let space = Space::read(replies(&all).into_iter().chain([Reply::Answer(fill)])).unwrap();
+    assert!(space.shortage(&[3].into()).is_some_and(|it| it.percent >= 100));
+}
+
+#[test]
 fn a_running_rebuild_counts_as_complete() {
     let mut all = osds(&[TWO; 3], 40);
     all[5].is_in = false;

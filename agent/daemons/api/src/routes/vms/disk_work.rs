@@ -116,19 +116,24 @@ async fn begin(call: &Call, name: &str, disk: usize, fate: &Fate) -> Result<Resp
     .one()
 }
 
-/// Refuses a pool that is missing, or too small for the data.
+/// Refuses a pool that is missing, or too small for the data of this move and of the others into it.
 async fn has_room(records: &Records, work: &Work) -> Result<(), Failure> {
     let (list, pool) = (pools::measure(records).await?, work.to.pool());
     if let Some(reason) = list.lacks(pool) {
         return Err(Failure::wrong(vec![Fault::new("/pool", reason)]));
     }
     let refusal = |bytes: u64| list.pools.iter().find(|it| it.name == pool)?.refuses(bytes);
-    if refusal(work.to.size).is_none() {
+    let others = records.vms.values().filter_map(|vm| vm.value.open_disk_work());
+    let others = others.filter(|it| it.is_revocable() && it.to.pool() == pool);
+    let all: Vec<&Work> = others.chain([work]).collect();
+    if refusal(all.iter().map(|it| it.to.size).sum()).is_none() {
         return Ok(());
     }
-    let used = programs::volumes(&[Command::Used { volume: work.from.clone() }]).await;
+    let questions: Vec<_> =
+        all.iter().map(|it| Command::Used { volume: it.from.clone() }).collect();
+    let used = programs::volumes(&questions).await;
     let used = used.map_err(|error| Failure::internal(error.to_string()))?;
-    let used = used.first().and_then(serde_json::Value::as_u64).unwrap_or(work.to.size);
+    let used = used.iter().zip(all).map(|(used, it)| used.as_u64().unwrap_or(it.to.size)).sum();
     refusal(used).map_or(Ok(()), |reason| Err(Failure::conflict(reason)))
 }
 
