@@ -1,11 +1,13 @@
 //! The links, numbers and addresses that the networks of VMs may use.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
-use ipnet::IpNet;
+use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use serde::Serialize;
 
 use super::{Config, NetworkName};
+use crate::types::backups::{Location, Target};
 use crate::types::names::{Host, IfName, NetName, Span};
 use crate::types::networks::{Overlay, Site, SiteTrunk};
 
@@ -78,8 +80,16 @@ impl Site {
                 .map(|it| it.net)
                 .collect(),
             closed: closed(config),
+            nfs: config.settings.backups.targets.values().flat_map(nfs_server).collect(),
         }
     }
+}
+
+/// The addresses that the server of a target on NFS can have.
+fn nfs_server(target: &Target) -> Vec<IpNet> {
+    let Location::Nfs(share) = &target.location else { return Vec::new() };
+    let any = |_| vec![Ipv4Net::default().into(), Ipv6Net::default().into()];
+    share.host().parse::<IpAddr>().map_or_else(any, |address| vec![address.into()])
 }
 
 fn closed(config: &Config) -> Vec<IpNet> {

@@ -8,6 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use ipnet::IpNet;
+
 use super::answers::METADATA;
 use super::filter::quoted;
 use super::names::{self, ALL, LOCAL, PERMITTED};
@@ -238,6 +240,16 @@ impl<'a> Scope<'a> {
         );
     }
 
+    /// The rule that keeps VMs from the backups on NFS while they have the address of this node. `public`: VMs with their own.
+    fn no_nfs(&self, family: Family, nat: &[IpNet], public: &[IpNet]) -> Option<String> {
+        let (ip, nat, servers) =
+            (family.ip, family.among(nat)?, family.among(&self.settings.site.nfs)?);
+        let except = family.among(public).map_or_default(|all| format!("{ip} saddr != {all} "));
+        Some(format!(
+            "{ip} saddr {nat} {except}{ip} daddr {servers} meta l4proto {{ tcp, udp }} th dport 2049 drop"
+        ))
+    }
+
     /// The ways out of a tenant, and the source addresses on them.
     fn leave(&self, tenant: &'a Tenant, table: &mut Table) {
         let (zone, outside) = (tenant.number, self.outside());
@@ -259,8 +271,10 @@ impl<'a> Scope<'a> {
             whole.filter(|(member, ..)| self.ports.contains_key(&member.port.mac)).collect();
         let [inside, nat, mut allowed] =
             [None, Some(Exit::Nat), Some(Exit::Routed)].map(|it| self.subnets(tenant, it));
-        allowed.extend(nat.iter().copied().chain(whole.iter().map(|(_, own, _)| (*own).into())));
+        let public: Vec<IpNet> = whole.iter().map(|(_, own, _)| (*own).into()).collect();
+        allowed.extend(nat.iter().chain(&public));
         for family @ Family { ip, .. } in FAMILIES {
+            table.rules(&exit, self.no_nfs(family, &nat, &public).unwrap_or_default());
             let permit = family
                 .among(&allowed)
                 .map(|all| format!("{ip} saddr {all} meta mark set {PERMITTED} accept"));

@@ -7,7 +7,8 @@ use serde_json::json;
 use super::kernel::{Kind, Link, Object, Observed, Seen, Step};
 use super::router::owner;
 use super::*;
-use crate::cluster::networks::sample::Sample;
+use crate::cluster::networks::sample::{CLUSTER, Sample};
+use crate::config::cluster_file;
 use crate::golden;
 use crate::node::network::NicSelector;
 use crate::node::render::networks::Settings;
@@ -108,6 +109,26 @@ fn golden_nodes() {
         }
         text
     });
+}
+
+#[test]
+fn no_vm_reaches_the_backups_on_nfs_with_the_address_of_its_node() {
+    let rules = |target: &str| {
+        let file = format!("{CLUSTER}\nbackups: {{targets: {{nas: {target}}}}}\n");
+        let sample = Sample { config: cluster_file::load(&file).unwrap(), ..Sample::full() };
+        let mut node = Node::new(&sample, 4);
+        node.converge(&sample);
+        let all = node.ruleset(&sample).commands(None);
+        all.lines().filter(|it| it.ends_with("dport 2049 drop")).collect::<Vec<_>>().join("\n")
+    };
+    let by_address = rules("{nfs: '192.0.2.7:/backups'}");
+    assert!(
+        by_address.contains("10.1.0.0/24") && by_address.contains("daddr { 192.0.2.7/32 }"),
+        "{by_address}"
+    );
+    assert!(!by_address.contains("203.0.113.0/25"), "routed VMs have their own addresses");
+    assert!(rules("{nfs: 'nas.example.net:/backups'}").contains("daddr { 0.0.0.0/0 }"));
+    assert_eq!(rules("{disk: /dev/disk/by-label/backups, node: 1}"), "");
 }
 
 #[test]

@@ -29,6 +29,10 @@ pub struct Site {
     /// The addresses that no VM may reach through a node: all core subnets but those of the upstream network, and the nodes,
     /// floating addresses, management controllers and PDUs. They do not overlap.
     pub closed: Vec<IpNet>,
+    /// The NFS servers with backups; all addresses if one has a name. They trust the address of a node, so no VM may use them
+    /// with that address.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub nfs: Vec<IpNet>,
 }
 
 /// A trunk.
