@@ -47,6 +47,7 @@ use vault::Vault;
 
 pub(crate) use access::Access;
 pub(crate) use file::{ClusterFile, ClusterOption};
+pub(crate) use init::own_keys;
 pub(crate) use make::random;
 pub(crate) use store::KeyPair;
 pub(crate) use unlocked::Unlocked;

@@ -1,6 +1,6 @@
 //! `trilith cluster init`: creates a commented cluster file to edit, the secrets file, and the keys that sign releases.
 
-pub(super) mod own_keys; // the public SSH keys of the owner
+pub(crate) mod own_keys; // the public SSH keys of the owner
 
 use std::path::{Path, PathBuf};
 

@@ -28,6 +28,9 @@ use super::store::ClusterSecrets;
 use super::vault::Lock;
 
 pub(crate) use signing::after_rotation;
+
+/// The file beside the cluster file with the SSH keys of a lost computer, until `trilith apply` has replaced them in the VMs.
+pub(crate) const LOST_KEYS: &str = "lost-keys.pub";
 pub(super) use signing::{follow, kept};
 
 /// The only version of a kit's content that this program reads and writes.

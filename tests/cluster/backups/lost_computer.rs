@@ -5,11 +5,15 @@ use std::process::Command;
 
 use age::secrecy::ExposeSecret as _;
 use anyhow::{Context as _, Result, ensure};
+use trilith_core::types::vms::volumes;
+use trilith_tests::api::{COUNTER, trilith};
 use trilith_tests::artifact;
 use trilith_tests::command::{attempt, run};
+use trilith_tests::lab::Lab;
 use trilith_tests::quorums::{PATIENCE, within};
 
 use super::Setup;
+use crate::vms::vm;
 
 #[test]
 fn the_first_apply_after_a_recovery_ends_the_earlier_certificates() -> Result<()> {
@@ -20,6 +24,7 @@ fn the_first_apply_after_a_recovery_ends_the_earlier_certificates() -> Result<()
     let lost = fs::read(cluster.operator())?;
     let create = ["token", "create", "laptop", "--role", "owner"];
     within(PATIENCE, || lab.inside(|| run(&mut cluster.operate(&create)?)).map(drop))?;
+    let key = give_a_vm_the_own_key(lab)?;
     recover(it)?;
     cluster.make_operator(&["--admin"])?;
     let new = fs::read(cluster.operator())?;
@@ -44,7 +49,37 @@ fn the_first_apply_after_a_recovery_ends_the_earlier_certificates() -> Result<()
         ensure!(!tokens.contains("laptop"), "{tokens}");
         Ok(())
     })?;
-    expect(&lost, false)
+    expect(&lost, false)?;
+    let seed = volumes::seed(&vm(lab, "web")?.id);
+    let files =
+        lab.node("n1")?.shell(&format!("rbd export machines/{seed} - | tr -cd '[:print:]'"))?;
+    ensure!(
+        files.contains(&key) && !files.contains(&format!("ssh-ed25519 {key}")),
+        "the seed does not revoke the key"
+    );
+    ensure!(
+        !trilith(lab, "template show small --json")?.contains(&key),
+        "the template still has the key"
+    );
+    ensure!(!cluster.file().with_file_name("lost-keys.pub").exists());
+    Ok(())
+}
+
+/// Gives the nodes, a VM and a template a key as `trilith cluster init` takes it from `~/.ssh`. Returns its data.
+fn give_a_vm_the_own_key(lab: &Lab) -> Result<String> {
+    const DATA: &str = "AAAAC3NzaC1lZDI1NTE5AAAAILM+rvN+ot98qgEN796jTiQfZfG1KaT0PtFDJ/XFSqti";
+    let (cluster, folder) = (lab.cluster(), lab.scratch()?);
+    let item = format!("- ssh-ed25519 {DATA} # from ~/.ssh; a recovery replaces it");
+    let text = cluster.text()?;
+    let first = text.lines().find(|it| it.contains("- ssh-ed25519")).context("no SSH key")?;
+    let indent = &first[..first.len() - first.trim_start().len()];
+    fs::write(cluster.file(), text.replace(first, &format!("{first}\n{indent}{item}")))?;
+    lab.inside(|| run(&mut cluster.apply(&[])?))?;
+    let file = folder.path().join("key.pub");
+    fs::write(&file, format!("ssh-ed25519 {DATA} laptop\n"))?;
+    trilith(lab, &format!("vm create web {COUNTER} --stopped --ssh-key {}", file.display()))?;
+    trilith(lab, &format!("template save small {COUNTER} --ssh-key {}", file.display()))?;
+    Ok(DATA.to_owned())
 }
 
 /// Deletes the cluster file and the secrets file, and rebuilds them from a node.

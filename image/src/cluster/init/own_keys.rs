@@ -39,7 +39,7 @@ pub(in crate::cluster) fn replaced(text: &str, own: &[(PathBuf, String)]) -> Opt
 }
 
 /// The keys with their files: those of this user, and of the one who has called sudo.
-pub(in crate::cluster) fn find() -> Vec<(PathBuf, String)> {
+pub(crate) fn find() -> Vec<(PathBuf, String)> {
     let caller = std::env::var("SUDO_USER").ok().and_then(|name| User::from_name(&name).ok()?);
     of(caller.map(|user| user.dir).into_iter().chain(std::env::home_dir()))
 }

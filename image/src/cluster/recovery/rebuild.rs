@@ -1,5 +1,7 @@
 //! `trilith cluster recover`: rebuilds the operator's folder from a recovery kit.
 
+use std::collections::BTreeSet;
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
@@ -9,7 +11,7 @@ use trilith_core::config::recovery::Code;
 
 use super::signing::{OFFLINE, note_missing};
 use super::source::Source;
-use super::{Content, Recovery, code};
+use super::{Content, LOST_KEYS, Recovery, code};
 use crate::cluster::access::{NAME as SECRETS, PASSPHRASE};
 use crate::cluster::file::{NAME as CLUSTER, typed};
 use crate::cluster::init::own_keys;
@@ -29,7 +31,7 @@ use crate::remote::api::time;
 ///
 /// The next `trilith apply` locks the lost computer out: it ends all earlier
 /// operator certificates with their tokens and accounts, and replaces the SSH keys
-/// that `trilith cluster init` has created or taken from ~/.ssh.
+/// that `trilith cluster init` has created or taken from ~/.ssh, also in VMs.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
@@ -59,8 +61,13 @@ pub(in crate::cluster) fn run(options: &Options) -> Result<Exit> {
     // An edition is the time at which it was made.
     let made = time(content.edition.to_string().parse().unwrap_or_default());
     eprintln!("found the files of the cluster {} from {made}", content.secrets.cluster);
+    let before = ssh_keys(&content);
     let notes = if *keep_lost_access { Vec::new() } else { lock_out(&mut content)? };
+    let lost = before.difference(&ssh_keys(&content)).cloned().collect::<Vec<_>>().join("\n");
     let files = write(content, &code, output, &protection.lock("secrets file", PASSPHRASE)?)?;
+    if !lost.is_empty() {
+        fs::write(output.join(LOST_KEYS), lost + "\n").context("cannot list the lost SSH keys")?;
+    }
     let file = output.join(CLUSTER);
     eprintln!("created {} and {}", file.display(), output.join(SECRETS).display());
     for path in files.iter().map(|name| output.join(name)) {
@@ -80,6 +87,12 @@ pub(in crate::cluster) fn run(options: &Options) -> Result<Exit> {
     eprintln!("  trilith apply{}", typed(&file));
     eprintln!("  trilith cluster operator{} --admin --name NAME", typed(&file));
     Ok(Exit::Ok)
+}
+
+/// The keys in `ssh.keys`, without their comments.
+fn ssh_keys(content: &Content) -> BTreeSet<String> {
+    let keys = cluster_file::load(&content.cluster).map_or_default(|config| config.ssh_keys);
+    keys.iter().map(|key| key.as_str().split(' ').take(2).collect::<Vec<_>>().join(" ")).collect()
 }
 
 /// Changes the files so that the next `trilith apply` ends the access of the lost computer. Returns what to tell the owner.

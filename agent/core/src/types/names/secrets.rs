@@ -32,6 +32,11 @@ impl SecretName {
 }
 
 impl SshKey {
+    /// The key itself, without its type and its comment.
+    pub fn data(&self) -> &str {
+        self.as_str().split_whitespace().nth(1).unwrap_or_default()
+    }
+
     /// Whether it is an ECDSA key. Releases before format 12 cannot parse a file or a record with one.
     pub fn is_ecdsa(&self) -> bool {
         is_ecdsa(self.as_str())

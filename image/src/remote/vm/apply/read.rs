@@ -163,6 +163,7 @@ fn vm(sheet: &Sheet, at: &str, folder: &Path, mut spec: Spec, options: VmOptions
         ssh_keys: options.ssh_keys.clone(),
         user_data: load("user_data", options.user_data.as_ref(), user_data::read),
         network_config: load("network_config", options.network_config.as_ref(), user_data::text),
+        lost_keys: None,
     };
     if spec.hardware.no_seed && seed != ChangeSeed::default() {
         report("hardware/no_seed", "the settings for cloud-init need their disk: remove this");

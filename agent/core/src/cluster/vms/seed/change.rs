@@ -36,6 +36,31 @@ pub struct ChangeSeed {
     /// The network configuration; empty: DHCP.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub network_config: Option<String>,
+    /// Keys to take away wherever they are. It has no effect together with `ssh_keys`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lost_keys: Option<LostKeys>,
+}
+
+/// Public SSH keys whose private parts are lost, and their successors.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LostKeys {
+    /// The keys to take away. Their comments do not count.
+    #[schema(value_type = Vec<String>)]
+    pub lost: Vec<SshKey>,
+    /// The keys to add wherever one of those was.
+    #[schema(value_type = Vec<String>)]
+    pub new: Vec<SshKey>,
+}
+
+impl LostKeys {
+    /// These keys after the replacement; `None`: none of them is lost.
+    pub fn replace(&self, keys: &[SshKey]) -> Option<Vec<SshKey>> {
+        let is_among = |key: &SshKey, all: &[SshKey]| all.iter().any(|it| it.data() == key.data());
+        let mut kept = keys.to_vec();
+        kept.retain(|key| !is_among(key, &self.lost));
+        let added: Vec<_> = self.new.iter().filter(|key| !is_among(key, &kept)).cloned().collect();
+        (kept.len() < keys.len()).then(|| [kept, added].concat())
+    }
 }
 
 impl ChangeSeed {
@@ -67,8 +92,13 @@ impl ChangeSeed {
             let reason = format!("the text has more than {} KiB", most >> 10);
             return Err(Refusal::Faults(vec![Fault::new(field, reason)]));
         }
-        let keys = self.ssh_keys.as_ref().filter(|_| vm.spec.has_ports() || !vm.keys.is_empty());
-        Ok(Vm { keys: keys.unwrap_or(&vm.keys).clone(), ..vm.clone() })
+        let keys = self.keys(&vm.keys).filter(|_| vm.spec.has_ports() || !vm.keys.is_empty());
+        Ok(Vm { keys: keys.unwrap_or_else(|| vm.keys.clone()), ..vm.clone() })
+    }
+
+    /// The keys that replace these; `None`: they stay.
+    fn keys(&self, present: &[SshKey]) -> Option<Vec<SshKey>> {
+        self.ssh_keys.clone().or_else(|| self.lost_keys.as_ref()?.replace(present))
     }
 
     /// Refuses a network configuration that fits no card of the VM.
@@ -86,7 +116,9 @@ impl ChangeSeed {
         let stored = old.get("meta-data").and_then(|it| serde_json::from_str(it).ok());
         let mut metadata: Metadata = stored.unwrap_or_default();
         let before = metadata.public_keys.clone();
-        if let Some(keys) = &self.ssh_keys {
+        let present: Vec<SshKey> =
+            before.iter().filter_map(|it| it.clone().try_into().ok()).collect();
+        if let Some(keys) = self.keys(&present) {
             metadata.public_keys = keys.iter().map(printable).collect();
         }
         let stays = |name: &str| old.get(name) == new.get(name);
@@ -169,6 +201,19 @@ mod tests {
             assert_eq!(metadata.instance_id, format!("{id}{suffix}"));
             assert!(files["vendor-data"].contains(&format!("change='{starts}'")));
         }
+    }
+
+    #[test]
+    fn a_lost_key_is_replaced_only_where_it_is() {
+        let [lost, other, new] =
+            ["i", "j", "k"].map(|end| format!("ssh-ed25519 {}{end}", &BODY[..67]));
+        let change = json!({"lost_keys": {"lost": [format!("{lost} laptop")], "new": [&new]}});
+        let without = after(&Files::new(), json!({"ssh_keys": [&other]}), 0);
+        assert_eq!(after(&without, change.clone(), 1), without);
+        let with = after(&Files::new(), json!({"ssh_keys": [&lost, &other]}), 0);
+        let metadata: Metadata =
+            serde_json::from_str(&after(&with, change, 1)["meta-data"]).unwrap();
+        assert_eq!((metadata.public_keys, metadata.removed_keys.len()), (vec![other, new], 1));
     }
 
     #[test]

@@ -53,7 +53,7 @@ pub(crate) async fn change(
 
 /// The change that a request means.
 pub(crate) fn merged(patch: &Patch) -> Result<ChangeSeed, Refusal> {
-    patch.change(&Value::Null, &json!({"ssh_keys": [], "user_data": "", "network_config": ""}))
+    patch.change(&Value::Null, &json!({"ssh_keys": [], "user_data": "", "network_config": "", "lost_keys": {"lost": [], "new": []}}))
 }
 
 /// Add the key of the cluster to digests of settings for cloud-init.
