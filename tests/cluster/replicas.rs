@@ -136,13 +136,13 @@ io.notify(header)",
 }
 
 fn a_move_loses_nothing([attic, cellar]: &Pair) -> Result<()> {
-    refused(&attic.lab, "replica move a --now", "trilith peer set attic --moves allow")?;
+    refused(&attic.lab, "replica move a --yes --now", "trilith peer set attic --moves allow")?;
     cellar.run("peer set attic --moves allow")?;
     until(|| attic.run("vm snapshot a before"))?;
-    refused(&attic.lab, "replica move a --now", "add --delete-snapshots")?;
+    refused(&attic.lab, "replica move a --yes --now", "add --delete-snapshots")?;
     attic.change("a", "d[1].write(urandom(M), 20 * M)")?;
     let (before, content) = (vm(&attic.lab, "a")?, attic.content("a")?);
-    ensure!(attic.replica("move a --now --delete-snapshots")?.epoch == 2);
+    ensure!(attic.replica("move a --yes --now --delete-snapshots")?.epoch == 2);
     count(&cellar.lab, "a")?;
     ensure!(cellar.content("a")? == content && vm(&cellar.lab, "a")?.id == before.id);
     ensure!(processes(&attic.node()?, &before)?.is_empty());

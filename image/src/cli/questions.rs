@@ -16,7 +16,7 @@ const SILENT: [(&str, &str); 6] = [
     (
         "only creates, and refuses a name or a file that exists",
         "cluster init, cluster recover, cluster secrets init, cluster recover, cluster test, config import pvc, image add, image fetch, vm create, \
-         vm clone, vm snapshot, vm export, vm to-image, vm undelete, volume create, volume clone, \
+         vm snapshot, vm export, vm to-image, vm undelete, volume create, volume clone, \
          volume import, volume export, volume undelete, share create, network create, network reserve, \
          network acl add, network public create, network tenant create, backup create, backup restore-disk, \
          backup recover, backup open extract, replica drill, pvc restore, pvc finish, user invite, keys init, \
@@ -30,7 +30,7 @@ const SILENT: [(&str, &str); 6] = [
     (
         "sets the values that it names, or can be taken back",
         "cluster primary, cluster hold, node disk keep, node disk light, node drain, node undrain, node reboot, \
-         node poweroff, vm start, vm stop, vm restart, vm suspend, vm resume, vm move, vm balance, vm seed, \
+         node poweroff, vm start, vm stop, vm restart, vm suspend, vm resume, vm move, vm balance, \
          vm rename, vm move-disk, vm detach-disk, vm replicate, volume attach, \
          volume resize, share set, share resize, network set, network release, network port set, \
          network tenant delete, backup cancel, peer invite, peer join, peer set, task cancel, alert ack, \
@@ -38,7 +38,7 @@ const SILENT: [(&str, &str); 6] = [
     ),
     (
         "is itself the confirmation, or takes one that names the loss",
-        "cluster confirm-off, node rebuild, vm reset, replica move",
+        "cluster confirm-off, node rebuild, vm reset",
     ),
     ("asks for more than yes: the names of nodes", "cluster survive"),
 ];

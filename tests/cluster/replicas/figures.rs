@@ -138,7 +138,7 @@ fn times([attic, cellar]: &Pair) -> Result<()> {
         site.change("a", "d[1].write(urandom(32 * M), 0)")?;
         println!(
             "figure: a move: {:.1} s without a QEMU",
-            downtime(&id, || site.replica("move a --now").map(drop))?
+            downtime(&id, || site.replica("move a --yes --now").map(drop))?
         );
     }
     for [from, to] in [[attic, cellar], [cellar, attic]] {

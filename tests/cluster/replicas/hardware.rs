@@ -36,7 +36,7 @@ fn a_drill_uses_an_older_copy([attic, cellar]: &Pair) -> Result<()> {
 }
 
 fn a_cancelled_move_leaves_the_vm_running([attic, cellar]: &Pair) -> Result<()> {
-    refused(&attic.lab, "replica move s1 --now", "has no mapping")?;
+    refused(&attic.lab, "replica move s1 --yes --now", "has no mapping")?;
     cellar.run("peer set attic --network front=dmz")?;
     ensure!(ask(&cellar.lab, "n1", "/v1/replicas/s1/sync", &["-XPOST"])?.0 == 409);
     let before = process(&attic.lab, &vm(&attic.lab, "s1")?)?;
@@ -59,7 +59,7 @@ fn a_move_keeps_the_identity([attic, cellar]: &Pair) -> Result<()> {
     let before =
         (certificate(&attic.lab)?, attic.run("network port list --json")?.replace("front", "dmz"));
     in_variables(attic, "d[0].write(b'mark', 0x40800)")?;
-    attic.replica("move s1 --now")?;
+    attic.replica("move s1 --yes --now")?;
     in_variables(cellar, "assert d[0].read(0x40800, 4) == b'mark'")?;
     let after = (certificate(&cellar.lab)?, cellar.run("network port list --json")?);
     ensure!(after == before && after.1.contains("172.16.0.77"), "{before:?} {after:?}");

@@ -204,7 +204,7 @@ impl<'a> Login<'a> {
         fs::copy(self.key.with_extension("hosts"), key.with_extension("hosts"))?;
         fs::write(&script, "#!/bin/sh\necho changed >/run/seed\n")?;
         trilith(self.lab, &format!("vm seed web1 --ssh-key {}.pub", key.display()))?;
-        trilith(self.lab, &format!("vm seed web1 --user-data {}", script.display()))?;
+        trilith(self.lab, &format!("vm seed web1 --yes --user-data {}", script.display()))?;
         Ok(Self { lab: self.lab, key, address: self.address })
     }
 

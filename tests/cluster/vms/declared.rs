@@ -60,8 +60,9 @@ fn file_is_applied_despite_kills_and_its_dump_fills_an_empty_cluster() -> Result
     write("script", b"#!/bin/sh\nfalse\n")?;
     refused(lab, &apply, "add --restart")?;
     ensure!(process(lab, &vm(lab, "db")?)? == qemu, "the VM has restarted without --restart");
-    kill_at(lab, &format!("{apply} --restart"), &["change vm db"])?;
-    completes(lab, &apply)?;
+    refused(lab, &format!("{apply} --restart"), "will run its user data again")?;
+    kill_at(lab, &format!("{apply} --restart --yes"), &["change vm db"])?;
+    completes(lab, &format!("{apply} --yes"))?;
     ensure!(process(lab, &vm(lab, "db")?)? != qemu, "the VM has not restarted");
 
     let first = trilith(lab, "vm dump shop")?;

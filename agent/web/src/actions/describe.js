@@ -132,7 +132,11 @@ export const create = (networks) => ({
 export const clone = (vm, snapshots) => ({
   verb: "Clone",
   object: vm.name,
-  text: "The VM may run. A clone gets its own addresses, and is not protected.",
+  text: "The VM may run. A clone gets its own Ethernet addresses, and is not protected.",
+  warning: ({ stopped }) =>
+    !stopped && (vm.spec.hardware?.no_seed || !vm.spec.disks?.some((it) => it.image))
+      ? "Without cloud-init, it starts with the host name, the SSH host keys and any fixed address of this VM."
+      : "",
   fields: [
     { ...NAME, hint: "web2 or web{02..20}" },
     moment(snapshots),

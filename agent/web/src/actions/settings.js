@@ -234,8 +234,10 @@ export const editLimits = (vm) => editor(vm, limits, { object: "limits and sched
 export const seed = (name) => ({
   verb: "Change cloud-init",
   object: `of ${name}`,
-  text: `Each text replaces the present one, and an empty field keeps it. At the next boot, cloud-init sets the VM up
-    again, and also runs its user data again.`,
+  text: `Each text replaces the present one, and an empty field keeps it. cloud-init applies the change at the
+    next boot.`,
+  warning: ({ data, plain }) =>
+    data || plain ? "With new user data, cloud-init repeats every step of it, also those that format disks." : "",
   fields: [
     { name: "keys", label: "Public SSH keys (keys.pub)", type: "textarea" },
     { name: "data", label: "User data (user-data.yaml)", type: "textarea" },

@@ -8,7 +8,7 @@ import { badge, button, card, command, empty, heading, html, names, note, shown,
 
 const VERBS = {
   sync: ["Sync", "The changes since the last copy are sent now."],
-  move: ["Move", "The VM shuts down here, and starts in the peer cluster with all its data."],
+  move: ["Move", "The VM shuts down here, and starts in the peer cluster with all its data. Its older copies are deleted."],
   drill: ["Drill", "A clone of the newest copy runs for an hour, without networks."],
   promote: [
     "Promote",
@@ -44,7 +44,7 @@ const act = (verb, name) => ({
   object: name,
   text: VERBS[verb][1],
   role: verb === "confirm" ? "owner" : "admin",
-  danger: ["promote", "confirm", "start"].includes(verb),
+  danger: ["move", "promote", "confirm", "start"].includes(verb),
   command: () => ["replica", verb, name],
   changes: () => [
     change("post", `/v1/replicas/{name}/${verb}`, { name }, verb === "drill" ? { keep: PERIODS["1h"] } : {}),

@@ -34,6 +34,7 @@ pub(crate) struct DrillOptions {
 /// On the source: move a VM to the peer, without loss of data.
 ///
 /// The VM runs until few changes are left. Then it shuts down and starts there, and this cluster becomes its standby.
+#[expect(clippy::struct_excessive_bools, reason = "flags of a command line")]
 #[derive(Debug, Args)]
 pub(crate) struct MoveOptions {
     #[command(flatten)]
@@ -47,6 +48,9 @@ pub(crate) struct MoveOptions {
     /// Cancel the move that is under way.
     #[arg(long, conflicts_with_all = ["now", "delete_snapshots"])]
     cancel: bool,
+    /// Do not ask before the older copies are deleted.
+    #[arg(long)]
+    yes: bool,
 }
 
 /// On the standby: run the VM here, because the source has failed.
@@ -138,13 +142,21 @@ pub(super) fn drill(DrillOptions { one, at, keep }: &DrillOptions) -> Result<Exi
 }
 
 pub(super) fn to_peer(
-    MoveOptions { one, now, delete_snapshots, cancel }: &MoveOptions,
+    MoveOptions { one, now, delete_snapshots, cancel, yes }: &MoveOptions,
 ) -> Result<Exit> {
     one.with(|api, it| {
         if *cancel {
             return api.change(&Method::DELETE, &format!("{REPLICAS}/{}/move", it.id), &());
         }
         let request = MoveReplica { now: *now, delete_snapshots: *delete_snapshots };
+        post(api, &it, "move?plan=true", &request, |_| false)?;
+        agree(
+            *yes,
+            &format!(
+                "The copies of {} from earlier hours and days in {} will be deleted.",
+                it.name, it.peer
+            ),
+        )?;
         let done = post(api, &it, "move", &request, |it| matches!(it.state, Moving | Demoting))?;
         ensure!(
             done.state == Standby,

@@ -18,6 +18,7 @@ use super::{VMS, end, names, one, path, print, seed, snapshots, user_data};
 use crate::exit::{self, Exit};
 use crate::remote::api::{Api, Reach};
 use crate::remote::pool;
+use crate::terminal::agree;
 
 /// Create VMs from an image, and wait until they run.
 ///
@@ -49,6 +50,9 @@ pub(crate) struct CloneOptions {
     /// File with further public SSH keys that may log in; may be repeated.
     #[arg(long, value_name = "FILE")]
     ssh_key: Vec<PathBuf>,
+    /// Start clones that cloud-init cannot set up, without a question.
+    #[arg(long)]
+    yes: bool,
     #[command(flatten)]
     settings: Settings,
     #[command(flatten)]
@@ -100,7 +104,7 @@ pub(super) fn run(Options { description, new }: &Options) -> Result<Exit> {
 
 /// Runs `trilith vm clone`.
 pub(super) fn clone(
-    CloneOptions { from, snapshot, ssh_key, settings, new }: &CloneOptions,
+    CloneOptions { from, snapshot, ssh_key, yes, settings, new }: &CloneOptions,
 ) -> Result<Exit> {
     let Keys { plain: ssh_keys, for_user_data } = Keys::read(ssh_key)?;
     new.create(settings, (Some(from.clone()), snapshot.clone()), &for_user_data, |api, _, on| {
@@ -108,8 +112,19 @@ pub(super) fn clone(
         let mut spec = Spec { protect: false, ..origin.clone() };
         spec.drop_identity_of(&origin);
         settings.apply(&mut spec, on)?;
+        let twin = format!(
+            "Without cloud-init, a clone starts with the host name, the machine ID, the SSH host keys and any fixed address of \
+             {from}. With --stopped it stays off, and --seed gives an OS that has cloud-init its settings."
+        );
+        agree(*yes || new.stopped || new.plan || !may_be_a_twin(&spec), &twin)?;
         Ok(TemplateOptions { spec, ssh_keys })
     })
+}
+
+/// Whether a clone would join a network as its origin: it lacks the settings for cloud-init, or was not made from a cloud image.
+fn may_be_a_twin(spec: &Spec) -> bool {
+    let is_installed = spec.disks.iter().all(|disk| disk.image.is_none());
+    spec.nics.iter().any(|nic| !nic.down) && (spec.hardware.no_seed || is_installed)
 }
 
 impl New {
@@ -184,6 +199,22 @@ mod tests {
     fn vms_whose_names_differ_in_the_number_are_a_group() {
         for (name, expected) in [("web01", "web"), ("db-1", "db"), ("mail", "mail"), ("7", "7")] {
             assert_eq!(group(&[VmName::try_from(name.to_owned()).unwrap()]), expected);
+        }
+    }
+
+    #[test]
+    fn only_a_connected_clone_without_cloud_init_may_be_a_twin() {
+        for (fields, expected) in [
+            ("nics: [{network: a}], disks: [{size: 1, image: debian}]", false),
+            (
+                "nics: [{network: a}], disks: [{size: 1, image: debian}], hardware: {no_seed: true}",
+                true,
+            ),
+            ("nics: [{network: a}], disks: [{size: 1}]", true),
+            ("nics: [{network: a, down: true}], disks: [{size: 1}]", false),
+        ] {
+            let spec = serde_yaml::from_str(&format!("{{memory: 1, {fields}}}")).unwrap();
+            assert_eq!(may_be_a_twin(&spec), expected, "{fields}");
         }
     }
 }

@@ -15,6 +15,7 @@ use super::keys::Keys;
 use super::{one, path, print, user_data};
 use crate::exit::{self, Exit};
 use crate::remote::api::Reach;
+use crate::terminal::agree;
 
 /// Change the SSH keys, the user data or the network configuration of a VM.
 ///
@@ -35,6 +36,9 @@ pub(crate) struct Options {
     /// DHCP.
     #[arg(long, value_name = "FILE")]
     network_config: Option<PathBuf>,
+    /// Do not ask before new user data.
+    #[arg(long)]
+    yes: bool,
     /// Print the VM in JSON.
     #[arg(long)]
     json: bool,
@@ -53,15 +57,18 @@ pub(super) fn run(options: &Options) -> Result<Exit> {
         ssh_keys: (!plain.is_empty()).then_some(plain),
         user_data: options.user_data.as_deref().map(user_data::read).transpose()?,
         network_config: options.network_config.as_deref().map(user_data::text).transpose()?,
+        lost_keys: None,
     };
+    let again = format!(
+        "If the user data differs from the present one, cloud-init sets {} up again at its next boot, and repeats every step \
+         of it, also those that format disks.",
+        options.name
+    );
+    agree(options.yes || change.user_data.is_none(), &again)?;
     options.reach.with(|api| {
         let vm: VmView =
             api.change(&Method::PATCH, &format!("{}/seed", path(&options.name)), &change)?;
-        exit::note(if change.user_data.is_some() {
-            "at the next boot, cloud-init sets the VM up again if its user data has changed"
-        } else {
-            "cloud-init applies the change at the next boot, and does not run the user data again"
-        });
+        exit::note("cloud-init applies the change at the next boot");
         if let Some(text) = warning(&vm.spec) {
             exit::note(text);
         }

@@ -15,6 +15,7 @@ use super::settings::{Settings, cards_like, disk, disks_like, key};
 use super::{Several, ShowOptions, end, enroll, one, path, print};
 use crate::exit::{self, Exit};
 use crate::remote::api::{Api, is_outdated};
+use crate::terminal::agree;
 use crate::words::disk_bytes;
 
 /// Number of tries for a change while the cluster or others change the same VM.
@@ -141,11 +142,14 @@ impl Options {
             Ok(nodes) => nodes,
             Err(reason) => return Ok(exit::usage(&reason)),
         };
-        let mut measured = Vec::new();
+        let (mut measured, mut thinned) = (Vec::new(), Vec::new());
         for vm in &vms {
             let new = self.edit(vm, &on)?;
             if (new.secure_boot, new.firmware) != (vm.spec.secure_boot, vm.spec.firmware) {
                 measured.push(vm);
+            }
+            if vm.spec.snapshots.zip(new.snapshots).is_some_and(|(was, now)| now.keep < was.keep) {
+                thinned.push(vm.name.as_str());
             }
             let part = needs_stop(&vm.spec, &new);
             if let Some(part) = part.filter(|_| vm.state != ViewState::Off) {
@@ -153,6 +157,9 @@ impl Options {
             }
         }
         enroll::confirm(measured, self.yes)?;
+        let loss =
+            format!("The oldest scheduled snapshots of {} will be deleted.", thinned.join(", "));
+        agree(self.yes || thinned.is_empty(), &loss)?;
         let changed = vms.into_iter().map(|vm| self.replace(api, vm, &on));
         let changed = changed.collect::<Result<Vec<VmView>>>()?;
         if *detach {

@@ -19,7 +19,7 @@ pub(super) fn is_served(lab: &Lab, node: &Container<'_>, name: &str) -> Result<(
     let folder = lab.scratch()?;
     let file = folder.path().join("user-data");
     fs::write(&file, TEXT)?;
-    trilith(lab, &format!("vm seed {name} --user-data {}", file.display()))?;
+    trilith(lab, &format!("vm seed {name} --yes --user-data {}", file.display()))?;
     let id = vm(lab, name)?.id.to_string();
     node.until("the metadata service has the user data", SOON, || {
         let answer = request(node, &id)?;

@@ -144,7 +144,7 @@ impl Planner<'_> {
     }
 
     fn create(&mut self, at: &str, name: &VmName, vm: &WantedVm) {
-        let ChangeSeed { ssh_keys, user_data, network_config } = vm.seed.clone();
+        let ChangeSeed { ssh_keys, user_data, network_config, .. } = vm.seed.clone();
         let mut request = CreateVms {
             names: vec![name.clone()],
             spec: self.marked(vm),
@@ -214,6 +214,9 @@ impl Planner<'_> {
             mark(&mut seeded, SEED, vm.digest.as_ref());
         }
         if seeded != spec {
+            let has_script = vm.seed.user_data.as_ref().is_some_and(|it| !it.is_empty());
+            let again = "run its user data again at the next boot, if that has changed";
+            self.weaken("vm", name.as_str(), has_script.then(|| again.to_owned()));
             let step = self.step(name.as_str(), Request::Seed(vm.seed.clone()));
             if !was.hardware.no_seed {
                 step.probed(at);
