@@ -76,8 +76,11 @@ impl Plan {
     /// Plans the chosen VMs.
     pub(super) fn all(vms: &[Vm], choices: &Choices) -> Result<Vec<Self>> {
         let (mut plans, mut names, mut addresses) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
-        for vm in choices.select(vms)? {
+        let chosen = choices.select(vms)?;
+        let namesakes = devices::namesakes(&chosen, choices);
+        for vm in chosen {
             let mut plan = Self::of(vm, choices)?;
+            plan.separate_networks(vm, choices, &namesakes);
             if !names.insert(plan.name.clone()) {
                 plan.needs.push("another VM gets the same name: use --vm and --name".into());
             }

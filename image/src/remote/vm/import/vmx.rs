@@ -147,6 +147,7 @@ fn drive(vm: &mut Vm, all: &mut Settings, id: String, bus: Bus) {
 
 fn card(vm: &mut Vm, all: &mut Settings, id: String) {
     let connected = take(all, &format!("{id}.startconnected"), switch);
+    let is_segment = all.get(&format!("{id}.connectiontype")).is_some_and(|it| has_any(it, "pvn"));
     let mut take = |key: &str| all.remove(&format!("{id}.{key}"));
     take("present");
     let (given, generated) = (take("address"), take("generatedaddress"));
@@ -154,6 +155,12 @@ fn card(vm: &mut Vm, all: &mut Settings, id: String) {
     let address = if is_given { given.or(generated) } else { generated.or(given) };
     let model = take("virtualdev").as_deref().map(model::card_model);
     let keys = ["networkname", "dvs.portgroupid", "opaquenetwork.id", "vnet", "connectiontype"];
-    let network = keys.into_iter().find_map(take);
+    // Each LAN segment of Workstation is a network of its own. A card keeps the keys of its earlier connections.
+    let network = if is_segment && let Some(segment) = take("pvnid") {
+        take("connectiontype");
+        Some(format!("pvn:{segment}"))
+    } else {
+        keys.into_iter().find_map(take)
+    };
     vm.add_card(Card { id, model, network, connected, ..Card::default() }, address.as_deref());
 }

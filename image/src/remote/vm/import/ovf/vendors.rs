@@ -9,6 +9,18 @@ use crate::remote::vm::import::text::word;
 use crate::remote::vm::import::vmx;
 use crate::remote::vm::import::xml::{self, Node, attribute, peek, take, value};
 
+/// The attributes below an `Adapter` of `VirtualBox` that name its network.
+const ATTACHMENTS: [&str; 8] = [
+    "InternalNetwork@name",
+    "BridgedInterface@name",
+    "HostOnlyInterface@name",
+    "HostOnlyNetwork@name",
+    "NATNetwork@name",
+    "CloudNetwork@name",
+    "GenericInterface@driver",
+    "VDE@network",
+];
+
 /// Reads the extensions of all vendors.
 pub(super) fn read(vm: &mut Vm, system: Node<'_>, hardware: Node<'_>, items: &[Item<'_>]) {
     vmware(vm, system, hardware, items);
@@ -74,6 +86,11 @@ fn virtualbox(vm: &mut Vm, machine: Node<'_>) {
         // The standard section has E1000 for a virtio card.
         card.model = attribute(adapter, "type").map(model::card_model).or(card.model.take());
         card.connected = take(adapter, "@cable", switch).or(card.connected);
+        // The standard section has only the kind of the network, such as `Internal`.
+        if let Some(name) = ATTACHMENTS.into_iter().find_map(|path| value(adapter, path)) {
+            let kind = card.network.take().map_or_default(|kind| format!("{kind}:"));
+            card.network = Some(format!("{kind}{name}"));
+        }
     }
     let mut order: Vec<_> =
         xml::all(hardware, "Order").map(|it| (take(it, "@position", index), it)).collect();

@@ -1,5 +1,6 @@
 //! Chooses disks and cards for which the guest has drivers, and keeps its boot order.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use trilith_core::cluster::networks::cards::bad_address;
@@ -15,7 +16,38 @@ use crate::remote::vm::import::model::{self, Card, Drive, Form, Os, Vm};
 use crate::remote::vm::import::text::word;
 use crate::remote::vm::settings::board::LVM_WARNING;
 
+/// The networks of a source, by the network that they get because of their names.
+pub(super) type Namesakes = BTreeMap<String, BTreeSet<String>>;
+
+/// Groups the networks of these VMs. A network that an option maps to another name is left out.
+pub(super) fn namesakes(vms: &[&Vm], choices: &Choices) -> Namesakes {
+    let mut all = Namesakes::new();
+    for card in vms.iter().flat_map(|vm| &vm.cards) {
+        let old = choices::network(card);
+        let Some(like) = label(&old) else { continue };
+        if choices.network_of(card).is_none_or(|given| given == like) {
+            all.entry(like).or_default().insert(old);
+        }
+    }
+    all
+}
+
 impl Plan {
+    /// Requires an option for each card whose network would be joined with another network of the source.
+    pub(super) fn separate_networks(&mut self, vm: &Vm, choices: &Choices, namesakes: &Namesakes) {
+        let unmapped = vm.cards.iter().filter(|card| choices.network_of(card).is_none());
+        for old in unmapped.map(choices::network).collect::<BTreeSet<_>>() {
+            if let Some(like) = label(&old)
+                && let Some(group) = namesakes.get(&like)
+                && let Some(other) = group.iter().find(|it| **it != old)
+            {
+                self.needs.push(format!(
+                    "the networks '{old}' and '{other}' would both become {like}: give --map '{old}=NETWORK'"
+                ));
+            }
+        }
+    }
+
     pub(super) fn devices(&mut self, vm: &Vm, choices: &Choices) {
         for drive in &vm.disks {
             if choices.file(&drive.id) == Some(NONE) {

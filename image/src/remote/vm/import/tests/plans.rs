@@ -136,3 +136,29 @@ ethernet0.present = 1\nethernet0.networkName = \"10.0.0.0%2f8\"";
     assert_eq!(plan["name"], "cafe-sud");
     check(&plan, &json!({"nics/0/network": "10-0-0-0-8"}));
 }
+
+#[test]
+fn segments_of_vmware_and_networks_of_virtualbox_keep_their_names() {
+    let vmx = format!("{VMX}ethernet3.connectionType = pvn\nethernet3.pvnID = \"52 11\"");
+    let ovf = OVF.replace(
+        "00505600000A'/>",
+        "00505600000A'><DisabledModes><NATNetwork name='old'/></DisabledModes><InternalNetwork name='dmz'/></Adapter>",
+    );
+    for (source, network) in [(vmx, "pvn-52-11"), (ovf, "office-dmz")] {
+        let plan = planned(source.as_bytes(), &Choices::default());
+        check(&plan, &json!({"nics/0/network": network}));
+    }
+}
+
+#[test]
+fn separate_networks_are_joined_only_on_request() {
+    let source = b"memory: 64\nscsi0: a\nnet0: virtio=BC:24:11:00:00:01,bridge=vmbr0,tag=10
+net1: virtio=BC:24:11:00:00:02,bridge=vmbr0-10\nnet2: virtio=BC:24:11:00:00:03,bridge=vmbr0-10";
+    let needs = |choices: &Choices| planned(source, choices)["needs"].as_array().unwrap().len();
+    assert_eq!(needs(&Choices::default()), 2);
+    assert_eq!(needs(&Choices { network: Some("lan".into()), ..Choices::default() }), 0);
+    for (network, expected) in [("dmz", 0), ("vmbr0-10", 1)] {
+        let map = vec![("vmbr0:10".to_owned(), network.to_owned())];
+        assert_eq!(needs(&Choices { map, ..Choices::default() }), expected, "{network}");
+    }
+}
