@@ -19,8 +19,17 @@ pub(super) fn correct(plan: &Plan, heads: &[Option<Vec<u8>>], spec: &mut Spec) -
         return warnings;
     }
     let first = |firmware| (0..heads.len()).find(|it| boots(*it, firmware) == Some(true));
+    let candidates = [first(spec.firmware), first(other)];
+    // Data disks often have boot code in their MBR, so an open firmware follows the earliest disk that boots.
+    let best = if !plan.is_firmware_open {
+        candidates.into_iter().flatten().next()
+    } else if boots(disk, other) == Some(true) {
+        Some(disk)
+    } else {
+        candidates.into_iter().flatten().min()
+    };
     if plan.disks.iter().all(|it| it.drive.boot.is_none())
-        && let Some(found) = first(spec.firmware).or(first(other)).filter(|it| *it != disk)
+        && let Some(found) = best.filter(|it| *it != disk)
     {
         disk = found;
         spec.hardware.boot_disk = u8::try_from(disk).ok();

@@ -112,3 +112,17 @@ fn the_disks_decide_only_what_the_source_leaves_open() {
         assert_eq!((spec.firmware, spec.hardware.boot_disk), (expected, Some(1)));
     }
 }
+
+#[test]
+fn boot_code_on_a_later_disk_does_not_decide_an_open_firmware() {
+    let heads = [450, 0].map(|at: usize| {
+        let mut head = vec![0_u8; 512];
+        head[at] = 0xef;
+        head[510..].copy_from_slice(&[0x55, 0xaa]);
+        Some(head)
+    });
+    let plan = Plan::all(&read(PLAIN.as_bytes()).unwrap(), &Choices::default()).unwrap().remove(0);
+    let mut spec = plan.spec.clone();
+    assert_eq!(boot::correct(&plan, &heads, &mut spec).len(), 1);
+    assert_eq!((spec.firmware, spec.hardware.boot_disk), (Firmware::Uefi, None));
+}
