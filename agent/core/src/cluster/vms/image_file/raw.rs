@@ -1,9 +1,9 @@
 //! A raw disk has no header. Its partition table or file system shows what it is, how long it must be, and how it boots.
 
-use super::{SECTOR, has, little};
+use super::{SECTOR, has, little, number};
 use crate::types::vms::Firmware;
 
-/// Content whose size is not checked: boot sectors, LUKS, LVM, XFS, Btrfs, squashfs, swap, CDs and UDF.
+/// Content that is known even without a size: boot sectors, LUKS, LVM, XFS, Btrfs, squashfs, swap, CDs and UDF.
 const MAGIC: [(usize, &[u8]); 9] = [
     (510, b"\x55\xaa"),
     (0, b"LUKS\xba\xbe"),
@@ -74,7 +74,10 @@ pub fn boots_with(head: &[u8], firmware: Firmware) -> bool {
 pub fn least(head: &[u8]) -> Option<u64> {
     let known = MAGIC.iter().any(|(at, magic)| has(head, *at, magic)).then_some(0);
     // The partitions of a hybrid CD may include padding that copies lack.
-    iso(head).or_else(|| gpt(head)).or_else(|| mbr(head)).or_else(|| ext(head)).or(known)
+    let size = iso(head).or_else(|| gpt(head)).or_else(|| mbr(head)).or_else(|| ext(head));
+    // The signature of an earlier content can remain, so the smallest size counts.
+    let others = [xfs(head), btrfs(head), lvm(head), squashfs(head), boot_sector(head)];
+    size.or(others.into_iter().flatten().min()).or(known)
 }
 
 /// The size of an ISO 9660 file system.
@@ -112,6 +115,47 @@ fn ext(head: &[u8]) -> Option<u64> {
     (has(head, 1080, b"\x53\xef") && shift <= 6).then(|| little(head, 1028, 4) << (10 + shift))
 }
 
+/// The product of `sb_blocksize` and `sb_dblocks`, which are big-endian.
+fn xfs(head: &[u8]) -> Option<u64> {
+    let big = |at: usize| number(head, at).map_or(0, u64::from_be_bytes);
+    has(head, 0, b"XFSB").then(|| (big(4) >> 32).saturating_mul(big(8)))
+}
+
+/// The field `dev_item.total_bytes`. The file system can have further devices.
+fn btrfs(head: &[u8]) -> Option<u64> {
+    has(head, 0x1_0040, b"_BHRfS_M").then(|| little(head, 0x1_00d1, 8))
+}
+
+/// The size in the header of a physical volume, where it follows a UUID of 32 characters.
+fn lvm(head: &[u8]) -> Option<u64> {
+    let header = 512 + usize::try_from(little(head, 532, 2)).ok()?;
+    let is_volume = has(head, 512, b"LABELONE") && has(head, 536, b"LVM2 001");
+    is_volume.then(|| little(head, header + 32, 8))
+}
+
+/// The field `bytes_used` of version 4. Earlier versions have another layout.
+fn squashfs(head: &[u8]) -> Option<u64> {
+    (has(head, 0, b"hsqs") && little(head, 28, 2) == 4).then(|| little(head, 40, 8))
+}
+
+/// The size in the boot sector of NTFS, `exFAT` or FAT.
+fn boot_sector(head: &[u8]) -> Option<u64> {
+    let sector = little(head, 11, 2);
+    let (sector, count) = if has(head, 3, b"NTFS    ") {
+        (sector, little(head, 40, 8))
+    } else if has(head, 3, b"EXFAT   ") {
+        (1_u64 << little(head, 108, 1).min(13), little(head, 72, 8))
+    } else if has(head, 54, b"FAT") || has(head, 82, b"FAT32") {
+        // The short field is 0 if the number does not fit into it.
+        let short = little(head, 19, 2);
+        (sector, if short == 0 { little(head, 32, 4) } else { short })
+    } else {
+        return None;
+    };
+    let is_valid = has(head, 510, b"\x55\xaa") && matches!(sector, 512 | 1024 | 2048 | 4096);
+    is_valid.then_some(sector.saturating_mul(count))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -140,6 +184,14 @@ mod tests {
             head(&[(450, &[0x83]), (459, &[8]), (510, &[0x55, 0xaa])]),
             head(&[(1029, &[4]), (1080, &[0x53, 0xef])]),
             head(&[(0x8000, b"\x01CD001"), (0x8051, &[2]), (0x8081, &[8])]),
+            head(&[(0, b"XFSB"), (6, &[16]), (14, &[1])]),
+            head(&[(0x1_0040, b"_BHRfS_M"), (0x1_0073, &[1]), (0x1_00d3, &[16])]),
+            head(&[(512, b"LABELONE"), (532, &[32]), (536, b"LVM2 001"), (578, &[16])]),
+            head(&[(0, b"hsqs"), (28, &[4]), (42, &[16])]),
+            head(&[(3, b"NTFS    "), (12, &[2]), (41, &[8]), (510, &[0x55, 0xaa])]),
+            head(&[(3, b"EXFAT   "), (73, &[8]), (108, &[9]), (510, &[0x55, 0xaa])]),
+            head(&[(12, &[2]), (20, &[8]), (54, b"FAT12"), (510, &[0x55, 0xaa])]),
+            head(&[(12, &[2]), (33, &[8]), (82, b"FAT32"), (510, &[0x55, 0xaa])]),
         ] {
             let size = (1 << 20) - SECTOR;
             assert_eq!(check(&head, 1 << 20), Ok(()));
