@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use serde_yaml::Value;
 
-use super::source::{SECTIONS, Source};
+use super::source::{SECTIONS, Source, masked};
 use crate::types::names::MacAddr;
 
 /// The keys at the top of version 2 besides [`SECTIONS`].
@@ -58,6 +58,18 @@ fn has_word(words: &str, word: &str) -> bool {
     words.split_whitespace().any(|it| it == word)
 }
 
+/// The meaning of a boolean in the spellings of netplan.
+fn boolean(value: &Value) -> Option<bool> {
+    let Some(text) = value.as_str().map(str::to_lowercase) else { return value.as_bool() };
+    let is_on = has_word("true yes on y", &text);
+    (is_on || has_word("false no off n", &text)).then_some(is_on)
+}
+
+/// Whether a value is a whole number. netplan ignores quotes, and YAML 1.1 permits `_` between digits.
+fn is_number(value: &Value) -> bool {
+    value.is_u64() || value.as_str().is_some_and(|it| it.replace('_', "").parse::<u32>().is_ok())
+}
+
 impl Source {
     fn first_version(&self) -> Result<Vec<Device>, String> {
         if !self.settings["config"].is_sequence() {
@@ -105,6 +117,8 @@ impl Source {
             let entries = self.entries(&self.settings[section], section)?;
             for (name, entry) in entries.into_iter().filter(|it| it.0 != "renderer") {
                 let device = self.device(&name, entry)?;
+                self.values(&name, entry)?;
+                self.references(section, &name, entry)?;
                 let is_inner = section == "bridges" && self.list(entry, "interfaces")?.is_empty();
                 let is_loopback = name == "lo" || entry["match"]["name"] == "lo";
                 devices.extend((!is_loopback && !is_inner).then_some(device));
@@ -133,10 +147,7 @@ impl Source {
             addresses.push(self.fixed(address, "addresses", false)?);
         }
         let driver = entry["match"]["driver"].as_str().filter(|it| !it.contains(['*', '?', '[']));
-        let is_on = |value: &Value| {
-            *value == true
-                || value.as_str().is_some_and(|it| has_word("true yes on", &it.to_lowercase()))
-        };
+        let is_on = |value: &Value| boolean(value) == Some(true);
         Ok(Device {
             name: name.to_owned(),
             mac: self.mac(&entry["match"], "macaddress")?,
@@ -144,6 +155,64 @@ impl Source {
             addresses,
             has_dhcp: is_on(&entry["dhcp4"]) || is_on(&entry["dhcp6"]),
         })
+    }
+
+    /// Refuses the values of a device that netplan does not accept.
+    fn values(&self, name: &str, entry: &Value) -> Result<(), String> {
+        let refuse = |key: &str, need: &str| -> Result<(), String> {
+            Err(self.fault_in(name, key, &format!("`{key}` needs {need}")))
+        };
+        for key in ["dhcp4", "dhcp6"] {
+            if !entry[key].is_null() && boolean(&entry[key]).is_none() {
+                return refuse(key, "`true` or `false`");
+            }
+        }
+        for key in ["mtu", "ipv6-mtu", "id"] {
+            if !entry[key].is_null() && !is_number(&entry[key]) {
+                return refuse(key, "a whole number");
+            }
+        }
+        if entry["gateway4"].as_str().is_some_and(|it| it.contains(':')) {
+            return refuse("gateway4", "an IPv4 address: use `gateway6` for IPv6");
+        }
+        if entry["gateway6"].as_str().is_some_and(|it| !it.contains(':')) {
+            return refuse("gateway6", "an IPv6 address: use `gateway4` for IPv4");
+        }
+        if !entry["set-name"].is_null() && entry["match"].is_null() {
+            return refuse("set-name", "`match`, which chooses the card");
+        }
+        if self.list(entry, "routes")?.iter().any(|route| route["to"].is_null()) {
+            return refuse("routes", "`to` in each route, such as `to: default`");
+        }
+        Ok(())
+    }
+
+    /// Refuses an incomplete VLAN, and a device that refers to an undefined one.
+    fn references(&self, section: &str, name: &str, entry: &Value) -> Result<(), String> {
+        let is_vlan = section == "vlans";
+        if is_vlan && (entry["id"].is_null() || entry["link"].is_null()) {
+            return Err(self.fault_in(name, "", "a VLAN needs `id` and `link`"));
+        }
+        // With NetworkManager, the link of a VLAN need not be defined.
+        let owners = [entry, &self.settings[section], &self.settings];
+        let renderer = owners.into_iter().find_map(|it| it["renderer"].as_str());
+        let is_free = is_vlan && renderer == Some("NetworkManager");
+        let link = entry.get("link").filter(|it| !it.is_null() && !is_free);
+        let mut used = self.list(entry, "interfaces")?.iter().chain(link);
+        let Some(unknown) = used.find(|it| !self.is_defined(it)) else { return Ok(()) };
+        let text = serde_yaml::to_string(unknown).unwrap_or_default();
+        let text = text.trim();
+        let reason =
+            format!("no device `{text}` is defined: add it, for example under `ethernets`");
+        Err(self.fault_in(name, text, &reason))
+    }
+
+    /// Whether a section of version 2 has a device with this name, or Open vSwitch has such a patch port.
+    fn is_defined(&self, name: &Value) -> bool {
+        let sections = SECTIONS.into_iter().chain(TOP.split_whitespace());
+        let pairs = self.settings["openvswitch"]["ports"].as_sequence().into_iter().flatten();
+        sections.filter_map(|it| self.settings[it].as_mapping()).any(|it| it.contains_key(name))
+            || pairs.filter_map(Value::as_sequence).any(|pair| pair.contains(name))
     }
 
     /// The entries of a mapping, which may be missing.
@@ -217,9 +286,9 @@ impl Source {
     /// A fixed address with its text. `has_mask`: another key has the length of its prefix.
     fn fixed(&self, value: &Value, key: &str, has_mask: bool) -> Result<(String, IpAddr), String> {
         let text = value.as_str().unwrap_or_default();
-        let (address, mask) = text.split_once('/').unwrap_or((text, ""));
+        let address = text.split_once('/').map_or(text, |it| it.0);
         if let Ok(address) = address.parse()
-            && (has_mask || mask.parse::<IpAddr>().is_ok())
+            && (has_mask || masked(text).is_some())
         {
             return Ok((text.to_owned(), address));
         }

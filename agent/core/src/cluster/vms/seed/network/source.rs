@@ -1,6 +1,9 @@
 //! The text of a network configuration, with the repairs for faults that have one meaning. A repair adds no line before
 //! another one unless it adds `version`, and the lines in messages are those of the original.
 
+use std::net::IpAddr;
+
+use ipnet::IpNet;
 use saphyr_parser::{Event, Parser, ScalarStyle, Span};
 use serde_yaml::Value;
 
@@ -56,6 +59,26 @@ impl Source {
         let scalar = self.scalars.iter().find(|it| it.value == value).or(self.scalars.first());
         format!("line {}: {reason}", scalar.map_or(1, |it| it.span.start.line()))
     }
+
+    /// A reason with the first line of a device of version 2 that has this key or value, or else with the line of its name.
+    pub(super) fn fault_in(&self, device: &str, value: &str, reason: &str) -> String {
+        // References to a device are nested more deeply than its definition.
+        let names = self.scalars.iter().enumerate().filter(|it| it.1.value == device);
+        let Some((index, name)) = names.min_by_key(|it| it.1.depth) else {
+            return self.fault(value, reason);
+        };
+        let mut own = self.scalars[index + 1..].iter().take_while(|it| it.depth > name.depth);
+        let scalar = own.find(|it| it.value == value).unwrap_or(name);
+        format!("line {}: {reason}", scalar.span.start.line())
+    }
+}
+
+/// Parses an address with a netmask, such as `192.0.2.10/255.255.255.0`.
+pub(super) fn masked(text: &str) -> Option<IpNet> {
+    let (address, mask) = text.split_once('/')?;
+    let address: IpAddr = address.parse().ok()?;
+    let mask: IpAddr = mask.parse().ok()?;
+    IpNet::with_netmask(address, mask).ok().filter(|_| address.is_ipv4() == mask.is_ipv4())
 }
 
 fn settings(text: &str) -> Result<Value, String> {
@@ -88,7 +111,10 @@ fn scalars(text: &str) -> Result<Vec<Scalar>, String> {
 fn repair(key: &str, value: &str, is_plain: bool) -> (String, Option<String>) {
     let is_mac = matches!(key, "macaddress" | "mac_address");
     let mac = MacAddr::try_from(value.to_owned()).ok().filter(|_| is_mac);
-    let meant = mac.map_or_else(|| value.to_owned(), String::from);
+    // netplan needs the length of a prefix. These keys are those of version 1, which also takes a netmask.
+    let net = masked(value).filter(|_| !matches!(key, "address" | "network" | "destination"));
+    let meant = mac.map(String::from).or(net.as_ref().map(IpNet::to_string));
+    let meant = meant.unwrap_or_else(|| value.to_owned());
     // cloud-init reads YAML 1.1, in which 52:54:00:12:34:56 is a number to the base 60.
     let is_number = value.contains(':') && value.chars().all(|it| it == ':' || it.is_ascii_digit());
     let text = if meant != value || (is_plain && is_number) {

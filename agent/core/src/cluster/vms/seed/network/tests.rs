@@ -100,3 +100,33 @@ fn a_configuration_must_fit_the_cards() {
         );
     }
 }
+
+#[test]
+fn a_netmask_becomes_the_length_of_a_prefix() {
+    let text = |address: &str| format!("version: 2\nethernets: {{a: {{addresses: [{address}]}}}}");
+    assert_eq!(repaired(&text("192.0.2.10/255.255.255.0")), Ok(text("\"192.0.2.10/24\"")));
+    assert!(repaired(&text("192.0.2.10/255.0.255.0")).unwrap_err().starts_with("line 2"));
+}
+
+#[test]
+fn a_device_that_netplan_refuses_is_refused_with_its_line() {
+    let first = "version: 2\nethernets:\n  a: {dhcp4: Y, dhcp6: 'off', mtu: '1500', match: {name: e*}, set-name: b}\n";
+    for (rest, reason) in [
+        ("vlans:\n  v: {id: 5, link: a}\nbridges: {c: {interfaces: [v, t]}}\ntunnels: {t: {}}", ""),
+        ("vlans:\n  v: {id: 5, link: c, renderer: NetworkManager}", ""),
+        ("vlans:\n  v: {link: a}", "line 5: a VLAN needs"),
+        ("vlans:\n  v: {id: 5}", "line 5: a VLAN needs"),
+        ("vlans:\n  v:\n    id: 5\n    link: b", "line 7: no device `b`"),
+        ("bonds:\n  c: {interfaces: [a, d]}", "line 5: no device `d`"),
+        ("  c:\n    set-name: d", "line 5: `set-name` needs"),
+        ("  c:\n    routes: [{via: 192.0.2.1}]", "line 5: `routes` needs"),
+        ("  c:\n    dhcp4: ture", "line 5: `dhcp4` needs"),
+        ("  c:\n    mtu: jumbo", "line 5: `mtu` needs"),
+        ("  c:\n    gateway4: 'fe80::1'", "line 5: `gateway4` needs"),
+        ("  c:\n    gateway6: 192.0.2.1", "line 5: `gateway6` needs"),
+    ] {
+        let found = repaired(&format!("{first}{rest}")).err().unwrap_or_default();
+        assert!(found.starts_with(reason), "{rest}: {found}");
+        assert_eq!(found.is_empty(), reason.is_empty(), "{rest}: {found}");
+    }
+}
