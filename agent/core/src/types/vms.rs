@@ -34,7 +34,7 @@ pub const ORDERS: &str = "/run/trilith-controller/vms.json";
 /// Smallest memory of a VM in bytes.
 pub const LEAST_MEMORY: u64 = 1 << 20;
 
-/// Seconds that an OS has for its shutdown, unless its VM has another [`Spec::shutdown_timeout`].
+/// Seconds that an OS has for its shutdown, unless it is Windows or its VM has another [`Spec::shutdown_timeout`].
 pub const SHUTDOWN_TIMEOUT: u64 = 90;
 
 /// The description of a VM.
@@ -91,8 +91,8 @@ pub struct Spec {
     /// Whether it starts on another node when its node fails. If not, it runs on while its node is cut off.
     #[serde(default = "yes", skip_serializing_if = "Clone::clone")]
     pub ha: bool,
-    /// Seconds that its OS has for a shutdown before the VM is switched off, 1 to 86400; missing: 90, which count from
-    /// its last write to a disk, for up to 1800 in all.
+    /// Seconds that its OS has for a shutdown before the VM is switched off, 1 to 86400; missing: 90, or 1200 for Windows.
+    /// Both of these times are extended while the OS writes to a disk, to 1800 at most.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shutdown_timeout: Option<u64>,
     /// Whether a move may slow down its CPUs if it changes its memory faster than the network copies it.
@@ -155,7 +155,10 @@ impl Spec {
 
     /// Seconds that its OS has for a shutdown.
     pub fn shutdown_seconds(&self) -> u64 {
-        self.shutdown_timeout.unwrap_or(SHUTDOWN_TIMEOUT)
+        self.shutdown_timeout.unwrap_or(match self.hardware.os {
+            hardware::Os::Windows => hardware::WINDOWS_SHUTDOWN_TIMEOUT,
+            hardware::Os::Other => SHUTDOWN_TIMEOUT,
+        })
     }
 
     /// The revision of the hardware of a VM on record.

@@ -11,6 +11,7 @@ use trilith_core::types::names::{
     BadValue, ByteSize, ImageName, LabelKey, LabelValue, NodeName, Period, Unit, VmName,
 };
 use trilith_core::types::networks::functions::Sriov;
+use trilith_core::types::vms::hardware::Os;
 use trilith_core::types::vms::startup::{LAST_CLASS, Ready};
 use trilith_core::types::vms::volumes::POOL;
 use trilith_core::types::vms::{Disk, Nic, SHUTDOWN_TIMEOUT, Schedule, Spec};
@@ -166,10 +167,6 @@ impl Settings {
         spec.throttle = self.throttle.unwrap_or(spec.throttle);
         spec.freeze = self.freeze.unwrap_or(spec.freeze);
         spec.upgrade_restart = self.upgrade_restart.unwrap_or(spec.upgrade_restart);
-        if let Some(seconds) = self.shutdown_timeout {
-            // Without the setting, older releases can handle the record again.
-            spec.shutdown_timeout = (seconds != SHUTDOWN_TIMEOUT).then_some(seconds);
-        }
         spec.startup.class = self.start_class.unwrap_or(spec.startup.class);
         (spec.startup.ready, spec.startup.port) =
             self.ready.unwrap_or((spec.startup.ready, spec.startup.port));
@@ -193,6 +190,11 @@ impl Settings {
             spec.placement.nodes = nodes.to_vec();
         }
         self.board.apply(spec)?;
+        if let Some(seconds) = self.shutdown_timeout {
+            // Without the setting, older releases can handle the record again. Windows has another default.
+            let is_default = seconds == SHUTDOWN_TIMEOUT && spec.hardware.os != Os::Windows;
+            spec.shutdown_timeout = (!is_default).then_some(seconds);
+        }
         self.devices.apply(spec, added)
     }
 }
@@ -321,6 +323,10 @@ mod tests {
                 .unwrap();
             assert_eq!(spec.shutdown_timeout, stored);
         }
+        spec.hardware.os = Os::Windows;
+        let settings = Settings { shutdown_timeout: Some(90), ..Settings::default() };
+        settings.apply(&mut spec, &[]).unwrap();
+        assert_eq!(spec.shutdown_seconds(), 90);
         assert!(timeout("0s").is_err() && timeout("2d").is_err());
     }
 

@@ -1,7 +1,8 @@
 //! The time that an OS has for its shutdown. It counts from the moment at which the request has reached the VM.
 //!
 //! The default time limits only the silence of the guest: while it writes to its disks, as a database or an OS update does,
-//! it keeps its power for up to [`WHILE_WRITING`]. Any other time is a fixed limit.
+//! it keeps its power for up to [`WHILE_WRITING`]. The longer default of Windows is extended in the same way. Any other time
+//! is a fixed limit.
 
 use std::ops::RangeInclusive;
 
@@ -9,6 +10,7 @@ use super::Vm;
 use super::api::Fault;
 use super::decision::{Stop, View};
 use super::format::NINTH;
+use crate::types::vms::hardware::WINDOWS_SHUTDOWN_TIMEOUT;
 use crate::types::vms::{Power, RunState, SHUTDOWN_TIMEOUT, Seen};
 
 /// The permitted times for a shutdown, in seconds.
@@ -64,7 +66,12 @@ impl Writes {
 
 /// The seconds after which a guest with this `limit` loses its power.
 pub fn allowance(limit: u64, is_writing: bool) -> u64 {
-    if is_writing && limit == SHUTDOWN_TIMEOUT { WHILE_WRITING } else { limit }
+    if is_writing && is_extensible(limit) { WHILE_WRITING } else { limit }
+}
+
+/// Whether a limit in seconds is one of the defaults, which writes extend.
+pub(crate) fn is_extensible(limit: u64) -> bool {
+    matches!(limit, SHUTDOWN_TIMEOUT | WINDOWS_SHUTDOWN_TIMEOUT)
 }
 
 /// Whether the node of a VM reports that the guest shuts down and [writes](Writes::are_recent).
@@ -126,6 +133,7 @@ mod tests {
     use super::*;
     use crate::cluster::vms::decision::tests::{node, started, view};
     use crate::cluster::vms::decision::{Step, next, restarted};
+    use crate::types::vms::hardware::Os;
     use crate::types::vms::live::Live;
 
     /// The record after the controller's step at this time.
@@ -220,5 +228,20 @@ mod tests {
         assert_eq!(stop(&vm, None), (Some(1000), Some(900), false));
         assert_eq!(stop(&vm, Some(5)), (None, Some(5), false));
         assert_eq!(stop(&Vm { power: Power::On, ..vm }, None), (None, Some(90), false));
+    }
+
+    #[test]
+    fn windows_has_a_longer_default_time_which_its_writes_extend() {
+        for (stored, writes, limit) in [
+            (None, false, WINDOWS_SHUTDOWN_TIMEOUT),
+            (None, true, WHILE_WRITING),
+            (Some(WINDOWS_SHUTDOWN_TIMEOUT), true, WHILE_WRITING),
+            (Some(600), true, 600),
+        ] {
+            let mut spec = started(Power::On).spec;
+            spec.hardware.os = Os::Windows;
+            spec.shutdown_timeout = stored;
+            assert_eq!(allowance(spec.shutdown_seconds(), writes), limit, "{stored:?}");
+        }
     }
 }

@@ -15,7 +15,7 @@ pub const SECOND_REVISION: u8 = 2;
 /// The [`Hardware::revision`] of new VMs.
 pub const NEWEST_REVISION: u8 = 3;
 
-/// Seconds that a new VM with Windows has for a shutdown, during which it can install updates.
+/// Seconds that Windows has by default for a shutdown, during which it can install updates.
 pub const WINDOWS_SHUTDOWN_TIMEOUT: u64 = 20 * 60;
 
 /// The board and the firmware settings of a VM.

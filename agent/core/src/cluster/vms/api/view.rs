@@ -104,7 +104,8 @@ impl VmView {
 
     /// Whether its shutdown has more than the default time, because of its writes.
     fn is_still_writing(&self) -> bool {
-        self.timeout == Some(stops::WHILE_WRITING) && self.spec.shutdown_timeout.is_none()
+        self.timeout == Some(stops::WHILE_WRITING)
+            && stops::is_extensible(self.spec.shutdown_seconds())
     }
 
     /// Describes the state and the progress, such as `running on n1, moves to n2: 40 %`.
