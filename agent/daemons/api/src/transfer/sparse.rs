@@ -1,20 +1,22 @@
 //! An upload that consists of [`extents`], and can continue on any coordinator. Its progress is in the metadata of the
 //! volume that receives it.
 
+use std::pin::pin;
+
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
-use futures_util::StreamExt as _;
+use futures_util::{Stream, StreamExt as _, stream};
 use serde_json::Value;
 use tokio::time::timeout;
 use trilith_core::cluster::vms::api::check::{SECTOR, is_disk_size};
 use trilith_core::cluster::vms::extents;
-use trilith_core::cluster::vms::image_file::{Format, HEAD};
+use trilith_core::cluster::vms::image_file::{Format, HEAD, Tables};
 use trilith_core::cluster::vms::storage::Command;
 use trilith_core::types::names::Sha256;
 
 use super::patient::patient;
-use super::upload::{IDLE, convert, create, is_open, storage};
+use super::upload::{IDLE, convert, create, is_open, require_whole, storage};
 use crate::call::Call;
 use crate::claims::{Busy, Claim};
 use crate::failure::Failure;
@@ -143,7 +145,13 @@ impl Sparse {
             run(Command::Rename { from: uploaded.clone(), volume: target.clone() }).await?;
             return self.confirm(target).await.map(|()| self.size);
         }
-        let format = Format::of(&head(uploaded).await?, self.size).map_err(Failure::bad)?;
+        let head = head(uploaded).await?;
+        let format = Format::of(&head, self.size).map_err(Failure::bad)?;
+        if let Some(tables) = Tables::of(&head) {
+            // The extents may have arrived in any order and on several nodes, so the file is read from Ceph.
+            let export = Export::start(uploaded, false).map_err(|error| storage(&error))?;
+            check_length(tables, self.size, stream::try_unfold(export, Export::next)).await?;
+        }
         let converted = convert(format, uploaded, (target, pool)).await;
         if converted.is_err() && self.confirm(uploaded).await.is_ok() {
             // The part may have filled the pool. If it stays, the next try overwrites it.
@@ -224,6 +232,23 @@ async fn head(volume: &str) -> Result<Vec<u8>, Failure> {
     Ok(head)
 }
 
+/// Refuses a file of `size` bytes that is cut short. `pieces` are the content of its volume, which can be longer.
+async fn check_length(
+    mut tables: Tables,
+    size: u64,
+    pieces: impl Stream<Item = Result<Bytes, programs::ProgramError>>,
+) -> Result<(), Failure> {
+    let mut pieces = pin!(pieces);
+    let mut left = usize::try_from(size).unwrap_or(usize::MAX);
+    while let Some(piece) = pieces.next().await {
+        let mut piece = piece.map_err(|error| storage(&error))?;
+        piece.truncate(left);
+        left -= piece.len();
+        tables.pass(&piece);
+    }
+    require_whole(&tables)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -254,6 +279,21 @@ mod tests {
         assert!(parse("512 raw").is_some() && parse("513 file").is_some());
         for rest in ["513 raw", "0 file", "18446744073709551615 file", "512 vdi", "512"] {
             assert!(parse(rest).is_none(), "{rest}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_qcow2_file_without_its_last_byte_is_refused() {
+        // Four clusters of 1 KiB: the header, two tables, and data.
+        let mut volume = b"QFI\xfb\0\0\0\x03".to_vec();
+        volume.resize(4096, 0);
+        for (at, value) in [(16, 10), (24, 8192), (32, 1), (40, 1024), (1024, 2048), (2048, 3072)] {
+            volume[at..at + 8].copy_from_slice(&u64::to_be_bytes(value));
+        }
+        for (size, is_whole) in [(4096, true), (4095, false)] {
+            let pieces = stream::iter(volume.chunks(700).map(Bytes::copy_from_slice).map(Ok));
+            let checked = check_length(Tables::of(&volume).unwrap(), size, pieces).await;
+            assert_eq!(checked.is_ok(), is_whole, "{size}");
         }
     }
 }

@@ -111,11 +111,16 @@ impl Upload {
             next = self.file.next().await?;
         }
         import.end().await.map_err(|error| storage(&error))?;
-        if tables.is_some_and(|it| !it.is_whole()) {
-            return Err(Failure::bad("the file is damaged or incomplete: copy it again"));
-        }
-        Ok(())
+        tables.as_ref().map_or(Ok(()), require_whole)
     }
+}
+
+/// Refuses a file that is cut short. All its bytes must have passed the tables.
+pub(super) fn require_whole(tables: &Tables) -> Result<(), Failure> {
+    if !tables.is_whole() {
+        return Err(Failure::bad("the file is damaged or incomplete: copy it again"));
+    }
+    Ok(())
 }
 
 pub(super) async fn create(volume: &str, size: u64, pool: Option<String>) -> Result<(), Failure> {
