@@ -188,7 +188,8 @@ impl Plan {
         old.sort_unstable();
         let mut disks: Vec<(u8, &Drive)> =
             (0..=u8::MAX).zip(self.disks.iter().map(|it| &it.drive)).collect();
-        disks.sort_by_key(|it| it.1.boot.ok_or(()));
+        // Without a boot order, libvirt boots as with `<boot dev='hd'/>`.
+        disks.sort_by_key(|it| (it.1.boot.ok_or(()), !it.1.is_bootable));
         disks.truncate(disks.iter().filter(|it| it.1.boot.is_some()).count().max(1));
         let Some(position) = disks.first().map(|it| it.1.boot.unwrap_or(u32::MAX)) else { return };
         let numbers: Vec<u8> = disks.iter().map(|it| it.0).collect();

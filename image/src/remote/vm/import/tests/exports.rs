@@ -126,3 +126,13 @@ fn boot_code_on_a_later_disk_does_not_decide_an_open_firmware() {
     assert_eq!(boot::correct(&plan, &heads, &mut spec).len(), 1);
     assert_eq!((spec.firmware, spec.hardware.boot_disk), (Firmware::Uefi, None));
 }
+
+#[test]
+fn a_domain_without_a_boot_order_boots_as_with_hd() {
+    let plan = plan(
+        "<domain><memory>1024</memory><devices><disk><source file='root'/><target dev='vda'/></disk>
+<disk><source file='logs'/><target dev='sda'/></disk></devices></domain>",
+    );
+    check(&plan, &json!({"disks/1/bus": "virtio", "hardware/boot_disk": 1}));
+    assert_eq!(line(&plan, "boot order"), "unstated vda");
+}
