@@ -43,11 +43,23 @@ pub(super) fn encoding(bytes: &[u8]) -> Result<&'static Encoding> {
     let Some(name) = label(&text).filter(|_| Encoding::for_bom(bytes).is_none()) else {
         return Ok(UTF_8);
     };
-    let known = Encoding::for_label_no_replacement(name.as_bytes()).map(Encoding::output_encoding);
+    let known = named(name).map(Encoding::output_encoding);
     // Every encoding of these files extends ASCII.
     known.or(bytes.is_ascii().then_some(UTF_8)).with_context(|| {
         format!("the file declares the unknown encoding \"{name:.40}\": save it as UTF-8, and declare that")
     })
+}
+
+/// The encoding with this name. VMware also writes the names of ICU, such as `windows-949-2000`.
+fn named(name: &str) -> Option<&'static Encoding> {
+    let name = name.to_ascii_lowercase();
+    let standard = match name.trim_end_matches("-2000") {
+        "windows-932" | "ibm-943_p15a-2003" => "shift_jis",
+        "windows-936" => "gbk",
+        "windows-950" => "big5",
+        other => other,
+    };
+    Encoding::for_label_no_replacement(standard.as_bytes())
 }
 
 /// The name in `<?xml encoding="NAME"?>`, or in a line `.encoding = "NAME"` of a VMX or `encoding="NAME"` of a VMDK.
@@ -100,5 +112,19 @@ mod tests {
     #[test]
     fn an_endless_input_is_refused() {
         assert!(all(std::io::repeat(b'a')).is_err());
+    }
+
+    #[test]
+    fn the_names_of_icu_are_known() {
+        for (name, expected) in [
+            ("windows-949-2000", "EUC-KR"),
+            ("windows-936-2000", "GBK"),
+            ("windows-950-2000", "Big5"),
+            ("windows-874-2000", "windows-874"),
+            ("ibm-943_P15A-2003", "Shift_JIS"),
+        ] {
+            let line = format!(".encoding = \"{name}\"");
+            assert_eq!(encoding(line.as_bytes()).unwrap().name(), expected);
+        }
     }
 }
