@@ -56,6 +56,7 @@ impl Plan {
             } else {
                 let bus = self.bus(vm, drive, choices.bus);
                 self.disk(drive, bus, choices);
+                self.warn_if_unplugged(vm, &drive.id);
             }
         }
         for Drive { id, file, .. } in &vm.cds {
@@ -80,6 +81,15 @@ impl Plan {
             self.warn(LVM_WARNING);
         }
         self.boot(vm);
+    }
+
+    /// Warns about a disk that is deactivated in oVirt. The guest has not seen it there.
+    fn warn_if_unplugged(&mut self, vm: &Vm, id: &str) {
+        if vm.setting(&format!("{id:.100}.IsPlugged")).and_then(model::switch) == Some(false) {
+            self.warn(&format!(
+                "disk {id} is unplugged in the source, but will be attached: --disk {id}=none leaves it out"
+            ));
+        }
     }
 
     fn bus(&mut self, vm: &Vm, drive: &Drive, given: Option<Bus>) -> Bus {

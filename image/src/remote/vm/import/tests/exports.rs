@@ -136,3 +136,12 @@ fn a_domain_without_a_boot_order_boots_as_with_hd() {
     check(&plan, &json!({"disks/1/bus": "virtio", "hardware/boot_disk": 1}));
     assert_eq!(line(&plan, "boot order"), "unstated vda");
 }
+
+#[test]
+fn an_unplugged_disk_of_ovirt_causes_a_warning() {
+    for (value, is_warned) in [("false", true), ("true", false)] {
+        let source =
+            OVIRT.replace("<BootOrder>0</BootOrder>", &format!("<IsPlugged>{value}</IsPlugged>"));
+        assert_eq!(plan(&source)["warnings"].to_string().contains("--disk l=none"), is_warned);
+    }
+}
