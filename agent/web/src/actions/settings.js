@@ -160,6 +160,9 @@ function places({ placement }) {
   ];
 }
 
+/** The default seconds for a shutdown. @param {Draft} spec */
+const usualShutdown = (spec) => (spec.hardware?.os === "windows" ? 1200 : 90);
+
 /** @param {Draft} spec @returns {Setting[]} */
 const running = (spec, { startup } = spec) => [
   amount(startup, "class", { name: "start-class", label: "Start class" }, 5),
@@ -182,8 +185,8 @@ const running = (spec, { startup } = spec) => [
     name: "shutdown-timeout",
     label: "Time for a shutdown",
     required: true,
-    value: period(spec.shutdown_timeout ?? 90),
-    set: (it) => (spec.shutdown_timeout = seconds(it) === 90 ? undefined : seconds(it)),
+    value: period(spec.shutdown_timeout ?? usualShutdown(spec)),
+    set: (it) => (spec.shutdown_timeout = seconds(it) === usualShutdown(spec) ? undefined : seconds(it)),
   }),
   ...places(spec),
   toggle(spec, "ha", { name: "ha", label: "High availability" }, true),
