@@ -68,6 +68,7 @@ mod truth; // the status while the cluster differs from its records
 mod twice; // moves during which nodes fail, and removed nodes
 mod uploads; // formats of disks, interrupted uploads, and holes
 mod volumes; // volumes that are no part of a VM
+pub(crate) mod writer; // a VM that writes numbered blocks
 mod writing; // the shutdown of guests that write
 
 /// The programs that manage VMs on a node. None of them is QEMU.

@@ -18,7 +18,7 @@ use trilith_tests::scenarios::Scenarios;
 use super::{Disk, FIRST};
 use crate::monitoring::overview;
 use crate::say;
-use crate::vms::{count, process, refused, vm};
+use crate::vms::{count, process, refused, vm, writer};
 
 /// The byte of which the object `marked` consists.
 const MARK: u8 = b'm';
@@ -29,6 +29,7 @@ fn slow_faults_are_reported_and_a_node_retires() -> Result<()> {
     let lab = &cluster()?;
     let first = &lab.node("n1")?;
     trilith(lab, &format!("vm create roamer {COUNTER}"))?;
+    writer::start(lab)?;
     first.shell("seq 3000000 | rbd import --object-size 256K - machines/data")?;
     let mut all = Scenarios::start();
     let usual = overview(lab, "n1")?.attention.into_iter().map(|it| it.id).collect();
@@ -36,6 +37,7 @@ fn slow_faults_are_reported_and_a_node_retires() -> Result<()> {
     let usual = overview(lab, "n1")?.attention.into_iter().map(|it| it.id).collect();
     all.check("lasting faults are reported", lasting_faults_are_reported(lab, &usual));
     all.check("a node retires", a_node_retires(lab));
+    all.check("no write is lost", writer::has_lost_nothing(lab, "writer"));
     ensure!(
         first.shell("rbd export machines/data - | sha256sum")?
             == first.shell("seq 3000000 | sha256sum")?
@@ -229,7 +231,7 @@ fn a_node_retires(lab: &Lab) -> Result<()> {
     process(lab, &moved)?;
     ensure!(count(lab, "roamer")? > before, "the VM has started again");
     lab.cluster().edit(|file| drop(file["nodes"].as_sequence_mut().and_then(Vec::pop)))?;
-    lab.inside(|| run(&mut lab.cluster().apply(&["--yes"])?))?;
+    lab.inside(|| run(&mut lab.cluster().apply(&[])?))?;
     let status = ceph::ask(first, "status")?;
     ensure!(status["osdmap"]["num_osds"] == 3, "{status}");
     ensure!(status["health"]["checks"]["PG_DEGRADED"].is_null(), "{status}");

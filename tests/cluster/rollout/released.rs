@@ -45,7 +45,7 @@ fn vms_of_an_earlier_release_run_on_through_a_rollout() -> Result<()> {
     let token = objects::create_token(site).context("before the upgrade");
     let backup = objects::back_up(site).context("before the upgrade");
     let cellar = old_peer(site);
-    ceph::start_writer(lab)?;
+    vms::writer::start(lab)?;
     let before = upgrade_with_vms(lab);
     steps::after_the_upgrade(&mut all, lab)?;
     // The rollout could not move a VM back, because no node took VMs at its end.
@@ -67,7 +67,7 @@ fn vms_of_an_earlier_release_run_on_through_a_rollout() -> Result<()> {
     lab.cluster().allow_emulation()?;
     all.check("Ceph stays at 18", ceph::stays_at_18(lab));
     all.check("Ceph 20, with new keys", ceph::is_upgraded(lab));
-    all.check("no write is lost", ceph::no_write_is_lost(lab));
+    all.check("no write is lost", vms::writer::has_lost_nothing(lab, "writer"));
     all.finish()
 }
 

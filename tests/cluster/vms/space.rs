@@ -19,7 +19,7 @@ use trilith_tests::lab::{Container, Lab, Spec};
 use trilith_tests::quorums::{ceph, start};
 use trilith_tests::scenarios::Scenarios;
 
-use super::vm;
+use super::{vm, writer};
 use crate::say;
 
 /// The size of a disk in MiB.
@@ -51,7 +51,7 @@ fn a_pool_never_fills_and_a_full_one_recovers() -> Result<()> {
     set_ratios(node, [85.0, 90.0, 95.0])?;
     all.check("the import completes", import.completes_with_more_disks(lab));
     all.check("leftovers", only_leftovers_are_cleaned(lab));
-    all.check("no write is lost", no_write_is_lost(lab));
+    all.check("no write is lost", runs(lab).and_then(|()| writer::has_lost_nothing(lab, "steady")));
     all.finish()
 }
 
@@ -313,16 +313,5 @@ fn only_leftovers_are_cleaned(lab: &Lab) -> Result<()> {
     })?;
     let after = node.shell("rbd ls machines")?;
     ensure!(after.lines().eq(before.lines().filter(|it| !it.starts_with(STRAY))), "{after}");
-    Ok(())
-}
-
-fn no_write_is_lost(lab: &Lab) -> Result<()> {
-    runs(lab)?;
-    trilith(lab, "vm stop --now steady")?;
-    let volume = format!("machines/{}", volumes::disk(&vm(lab, "steady")?.id, 0));
-    let disk = output(lab.node("n1")?.command("rbd")?.args(["export", &volume, "-"]))?;
-    let last = journal::check(&disk.stdout, &[])?;
-    println!("{last:?}");
-    ensure!(last.boot == 1, "the VM has restarted");
     Ok(())
 }

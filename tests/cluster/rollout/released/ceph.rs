@@ -1,25 +1,14 @@
-//! The way from Ceph 18 to 20 after the rollout, while a VM writes numbered blocks.
+//! The way from Ceph 18 to 20 after the rollout.
 
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
-use trilith_core::types::vms::volumes;
-use trilith_tests::api::{add_image, trilith};
-use trilith_tests::command::output;
 use trilith_tests::firmware::upgrade;
-use trilith_tests::journal;
 use trilith_tests::lab::Lab;
 use trilith_tests::quorums::{PATIENCE, all_formed, ceph};
 
 use crate::rollout::majors::{ceph_versions, keys};
-use crate::{say, vms};
-
-pub(super) fn start_writer(lab: &Lab) -> Result<()> {
-    add_image(lab, "journal", &journal::disk()?)?;
-    let like =
-        "--image journal --disk 64MiB --cpus 1 --memory 16MiB --firmware bios --network none";
-    trilith(lab, &format!("vm create writer {like}")).map(drop)
-}
+use crate::say;
 
 /// A node that has lost its `/var` does not begin the upgrade by itself.
 pub(super) fn stays_at_18(lab: &Lab) -> Result<()> {
@@ -52,14 +41,4 @@ pub(super) fn is_upgraded(lab: &Lab) -> Result<()> {
         Ok(())
     })?;
     keys::an_osd_is_created(lab)
-}
-
-pub(super) fn no_write_is_lost(lab: &Lab) -> Result<()> {
-    trilith(lab, "vm stop --now writer")?;
-    let volume = format!("machines/{}", volumes::disk(&vms::vm(lab, "writer")?.id, 0));
-    let disk = output(lab.node("n1")?.command("rbd")?.args(["export", &volume, "-"]))?;
-    let last = journal::check(&disk.stdout, &[])?;
-    println!("{last:?}");
-    ensure!(last.boot == 1 && last.count > 100, "the VM has restarted, or stood still");
-    Ok(())
 }
