@@ -21,15 +21,16 @@ printf 'Package: libssl\nSource: openssl\nVersion: 1:3-2\nArchitecture: arm64\nM
 printf 'openssl (1:3-%s) trixie; urgency=high\n\n  * CVE-2026-000%s\n\n' 2 2 1 1 | gzip >libssl/usr/share/doc/libssl/changelog.Debian.gz
 dpkg-deb --build libssl archive/pool/libssl.deb
 
-for suite in trixie trixie-security; do
-    echo "deb copy://$PWD/archive $suite main" >>tools/etc/apt/sources.list
+printf "deb copy://$PWD/archive %s main\n" trixie trixie-security >tools/etc/apt/sources.list
+suites='trixie trixie-security forky forky-security'
+for suite in $suites; do
     mkdir -p archive/dists/$suite/main/binary-arm64 archive/dists/$suite/non-free-firmware/binary-arm64
-    touch archive/dists/$suite/non-free-firmware/binary-arm64/Packages
+    touch archive/dists/$suite/non-free-firmware/binary-arm64/Packages archive/dists/$suite/main/binary-arm64/Packages
 done
 entry() { printf 'Filename: pool/libssl.deb\nSize: %s\nSHA256: %s\n' $(stat -c %s $1) $(sha256sum <$1 | cut -c-64); }
 { printf 'Package: base-files\nVersion: 13.8\nArchitecture: arm64\n'; entry /dev/null; } >archive/dists/trixie/main/binary-arm64/Packages
 { cat libssl/DEBIAN/control; entry archive/pool/libssl.deb; } >archive/dists/trixie-security/main/binary-arm64/Packages
-for suite in trixie trixie-security; do (
+for suite in $suites; do (
     cd archive/dists/$suite
     {
         printf 'Codename: %s\nDate: %s\nArchitectures: arm64\nComponents: main non-free-firmware\nSHA256:\n' $suite "$(date -uR)"
@@ -86,25 +87,6 @@ fn the_exit_code_says_whether_to_build() {
 }
 
 #[test]
-fn debian_14_needs_its_own_security_archive() {
-    let site = Site::new();
-    let copy = |ending: &str| {
-        site.change(&format!(
-            "cd archive/dists; cp -r trixie{ending} forky{ending}; \
-             gpg --decrypt trixie{ending}/InRelease | sed s/trixie/forky/ | gpg --clearsign >forky{ending}/InRelease; \
-             gpgconf --kill gpg-agent"
-        ));
-    };
-    site.change("sed -i s/13.8/14.0/ trilith_2.packages.txt");
-    copy("");
-    let output = site.check("2");
-    assert_eq!(output.status.code(), Some(1));
-    assert!(errors(&output).contains("forky-security"), "{}", errors(&output));
-    copy("-security");
-    assert_eq!(report(&site.check("2"), 0)["updates"], json!([]));
-}
-
-#[test]
 fn a_changed_old_or_missing_index_fails_the_check() {
     let sign = |change: &str| {
         format!(
@@ -115,6 +97,7 @@ fn a_changed_old_or_missing_index_fails_the_check() {
         "sed -i s/1:3-2/1:3-1/ archive/dists/trixie-security/main/binary-arm64/Packages",
         "sed -i 's/^Date: .../Date: Xxx/' archive/dists/trixie-security/InRelease",
         "rm -r archive/dists/trixie-security",
+        "rm -r archive/dists/forky-security",
         "rm -r archive/dists/trixie-security; cp -r archive/dists/trixie archive/dists/trixie-security",
         &sign(
             "s/^Date: .*/Date: Mon, 01 Jan 2024 00:00:00 UTC\\nValid-Until: Mon, 08 Jan 2024 00:00:00 UTC/",

@@ -10,7 +10,7 @@ const READING: &str = "list show status logs schema check explain verify wait jo
 const SILENT: [(&str, &str); 6] = [
     (
         "only reads, or connects",
-        "cluster availability, node net, node disks, node hardware, web, vm dump, vm snapshots, vm trash, \
+        "cluster availability, node net, node disks, node hardware, web, vm dump, vm snapshots, vm trash, pool usage, \
          vm console, vm screen, vm type, share secret, backup open mount, alert test, history, inventory",
     ),
     (

@@ -1,6 +1,6 @@
 old: {generation: 1, hashes: [y6BrVzb6]}
 entities:
-  client.trilith: {key: AgAAAAAAAAAAACAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=}
+  mgr.n1: {key: AgAAAAAAAAAAACAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=}
   osd.0: {key: old}
 osds: {0: {host: hv1}}
 ciphers:

@@ -42,7 +42,6 @@
       <target dev='vda' bus='virtio'/>
       <serial>disk2</serial>
       <address type='pci' bus='0' slot='14'/>
-      <boot order='5'/>
     </disk>
     <disk type='network' device='disk'>
       <driver name='qemu' type='raw' cache='none' discard='unmap' error_policy='stop' rerror_policy='stop'/>
@@ -50,7 +49,6 @@
       <target dev='sdb' bus='scsi'/>
       <serial>licensed</serial>
       <address type='drive' controller='0' target='0' unit='2'/>
-      <boot order='6'/>
     </disk>
     <disk type='network' device='disk'>
       <driver name='qemu' type='raw' cache='none' discard='unmap' error_policy='stop' rerror_policy='stop'/>
@@ -58,7 +56,6 @@
       <target dev='sdc' bus='scsi'/>
       <serial>drive-scsi1-0-1</serial>
       <address type='drive' controller='0' target='0' unit='8'/>
-      <boot order='12'/>
     </disk>
     <disk type='network' device='disk'>
       <driver name='qemu' type='raw' cache='none' discard='unmap' error_policy='stop' rerror_policy='stop'/>

@@ -227,10 +227,12 @@ fn each_field_of_a_seed(fields: &[String]) {
         json!({"ssh_keys": [key], "user_data": "#!/bin/old", "network_config": "version: 2 # old"});
     let old = after(all, &Files::new());
     let samples = json!({"ssh_keys": null, "user_data": null, "network_config": null});
-    for field in fields {
+    for field in fields.iter().filter(|it| !it.starts_with("/lost_keys")) {
         let new = shown(&after(only(&samples, field), &old));
         assert_eq!(differences(&shown(&old), &new, ""), [field.as_str()]);
     }
+    let lost = after(json!({"lost_keys": {"lost": [key], "new": []}}), &old);
+    assert_eq!(differences(&shown(&old), &shown(&lost), ""), ["/ssh_keys"]);
 }
 
 #[tokio::test]

@@ -192,7 +192,7 @@ mod tests {
     #[test]
     fn each_wrong_value_is_named() {
         for (fields, place) in [
-            ("hardware: {revision: 3}", "hardware/revision"),
+            ("hardware: {revision: 4}", "hardware/revision"),
             ("hardware: {clock: ../UTC}", "hardware/clock"),
             ("hardware: {clock: /UTC}", "hardware/clock"),
             ("hardware: {cpu_model: 'qemu64,+vmx'}", "hardware/cpu_model"),

@@ -69,7 +69,8 @@ fn first_vm_of_the_newest_revision_waits_for_the_end_of_a_trial() {
     for (present, expected) in
         [("", 0), ("hardware: {revision: 2}", 2), ("hardware: {revision: 3}", 3)]
     {
-        let (mut world, node) = (with(&mut [off(present)]), vm().place.node);
+        let (mut world, node) = (World::new(crate::cluster::vms::format::NEWEST), vm().place.node);
+        world.commit(&world.cluster().replace(&mut [off(present)]).unwrap());
         let mut report = world.records.nodes[&node].clone();
         report.on_trial = true;
         world.commit(&world.records.put_at(&Key::report(node), &report));
