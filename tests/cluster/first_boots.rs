@@ -212,9 +212,12 @@ impl Site<'_> {
             self.succeeds(&format!("vm clone origin clone{number} --mac {mac} --ssh-key new.pub"))?;
         }
         self.succeeds("vm seed origin --network-config network.yaml")?;
-        self.succeeds("vm start origin")?;
         let mut seen = BTreeSet::new();
         for mac in CLONES.into_iter().chain([ORIGIN]) {
+            // Until it has its own machine ID, a clone renews the lease of its origin, which then shows the clone's card.
+            if mac == ORIGIN {
+                self.succeeds("vm start origin")?;
+            }
             let line = "cat /etc/machine-id; ip -4 -brief address show scope global | grep -o '10[.0-9]*/'";
             let found = self.after_boot(mac, "new", line)?;
             println!("{mac}: {found:?}");
