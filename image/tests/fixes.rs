@@ -29,6 +29,7 @@ for suite in $suites; do
 done
 entry() { printf 'Filename: pool/libssl.deb\nSize: %s\nSHA256: %s\n' $(stat -c %s $1) $(sha256sum <$1 | cut -c-64); }
 { printf 'Package: base-files\nVersion: 13.8\nArchitecture: arm64\n'; entry /dev/null; } >archive/dists/trixie/main/binary-arm64/Packages
+sed s/13.8/14.0/ archive/dists/trixie/main/binary-arm64/Packages >archive/dists/forky/main/binary-arm64/Packages
 { cat libssl/DEBIAN/control; entry archive/pool/libssl.deb; } >archive/dists/trixie-security/main/binary-arm64/Packages
 for suite in $suites; do (
     cd archive/dists/$suite

@@ -1,6 +1,7 @@
 //! Downloads from Debian's archive with the apt of this computer, which verifies signatures, dates and digests. It gets
 //! a folder and settings of its own, so it needs no root and changes nothing.
 
+use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -41,10 +42,10 @@ impl Archive {
     pub(super) fn indexes(&self, debian: Debian) -> Result<Vec<Index>> {
         let format = "--format=$(RELEASE) $(CODENAME) $(COMPONENT) $(FILENAME)";
         let list = exec::output(self.apt().args(["indextargets", format, "Created-By: Packages"]))?;
-        // Each image has packages of both releases.
-        let suites = [debian, debian.other()].map(Debian::suite).into_iter();
-        let mut missing: Vec<_> =
-            suites.flat_map(|it| [format!("{it}-security"), it.to_owned()]).collect();
+        // Each image has packages of both releases. The security archive of Debian's testing is empty, and so has no index.
+        let security = [Debian::Trixie, debian].map(|it| format!("{}-security", it.suite()));
+        let main = [debian, debian.other()].map(|it| it.suite().to_owned());
+        let mut missing: BTreeSet<_> = security.into_iter().chain(main).collect();
         let mut indexes = Vec::new();
         for line in list.lines() {
             let [suite, signed, component, path] = line.splitn(4, ' ').collect::<Vec<_>>()[..]
@@ -56,7 +57,11 @@ impl Archive {
             let text = fs::read_to_string(path).with_context(|| format!("cannot read {path}"))?;
             indexes.push(Index { suite: suite.to_owned(), text });
         }
-        ensure!(missing.is_empty(), "the mirror has no index of {}", missing.join(" and "));
+        ensure!(
+            missing.is_empty(),
+            "the mirror has no index of {}",
+            Vec::from_iter(missing).join(" and ")
+        );
         Ok(indexes)
     }
 

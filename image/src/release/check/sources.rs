@@ -110,8 +110,8 @@ pub(super) fn compare<'a>(
     let (mut sources, mut unchecked) = (BTreeMap::new(), Vec::new());
     for (path, installed, _) in packages.all().filter(|it| it.0 != OMITS) {
         let (root, name, release) = origin(path, installed);
-        // Debian 14 takes from Debian 13 what it lacks.
-        let release = release.or((debian == Debian::Trixie).then_some(debian));
+        // A root of Debian 14 also takes newer or missing packages from Debian 13.
+        let release = Some(release.unwrap_or(debian)).filter(|it| *it == Debian::Trixie);
         let offers = by_name.get(name).into_iter().flatten();
         let offers = offers.filter(|offer| is_candidate(offer, release, installed));
         let best = offers.clone().max_by(|a, b| order(a.version, b.version));
