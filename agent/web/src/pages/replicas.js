@@ -8,7 +8,10 @@ import { badge, button, card, command, empty, heading, html, names, note, shown,
 
 const VERBS = {
   sync: ["Sync", "The changes since the last copy are sent now."],
-  move: ["Move", "The VM shuts down here, and starts in the peer cluster with all its data. Its older copies are deleted."],
+  move: [
+    "Move",
+    "The VM shuts down here, and starts in the peer cluster with all its data. Its older copies are deleted.",
+  ],
   drill: ["Drill", "A clone of the newest copy runs for an hour, without networks."],
   promote: [
     "Promote",
