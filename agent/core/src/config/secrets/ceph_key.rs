@@ -7,7 +7,6 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 
 use super::{Ceph, Secret};
-use crate::lifecycle::versions::Major;
 
 /// The cipher that a key is for. Newer ones are greater.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,8 +48,8 @@ fn is_client(entity: &str) -> bool {
 }
 
 impl KeyType {
-    /// The version of Ceph that has added it; `None`: all know it.
-    pub fn needs(self) -> Option<Major> {
+    /// The major version of Ceph that has added it; `None`: all know it.
+    pub fn needs(self) -> Option<u16> {
         (self == Self::Aes256k).then_some(20)
     }
 
