@@ -49,7 +49,6 @@ fn the_first_apply_after_a_recovery_ends_the_earlier_certificates() -> Result<()
         ensure!(!tokens.contains("laptop"), "{tokens}");
         Ok(())
     })?;
-    expect(&lost, false)?;
     let seed = volumes::seed(&vm(lab, "web")?.id);
     let files =
         lab.node("n1")?.shell(&format!("rbd export machines/{seed} - | tr -cd '[:print:]'"))?;
@@ -62,7 +61,7 @@ fn the_first_apply_after_a_recovery_ends_the_earlier_certificates() -> Result<()
         "the template still has the key"
     );
     ensure!(!cluster.file().with_file_name("lost-keys.pub").exists());
-    Ok(())
+    expect(&lost, false)
 }
 
 /// Gives the nodes, a VM and a template a key as `trilith cluster init` takes it from `~/.ssh`. Returns its data.

@@ -257,13 +257,24 @@ fn set_ratios(node: &Container<'_>, percents: [f64; 3]) -> Result<()> {
     node.shell(&lines.join(" && ")).map(drop)
 }
 
-/// The ratios are lowered, so that the guest need not write gigabytes. They leave room for the logs of the OSDs, which take
-/// some per cent of such small disks.
+/// The ratios are lowered, so that the guest need not write gigabytes. The log of an OSD grows by some per cent of
+/// such a small disk, and no deletion frees that. So the guest has more data on a second disk.
 fn vms_pause_and_continue_after_a_deletion(lab: &Lab) -> Result<()> {
     let node = lab.node("n1")?;
-    let fill = fullest(&node)?;
-    set_ratios(&node, [fill - 5.0, fill, fill + 8.0])?;
-    trilith(lab, &format!("vm create greedy {} --disk 1GiB", like("greedy")))?;
+    let before = fullest(&node)?;
+    trilith(
+        lab,
+        &format!("vm create greedy {} --disk 1GiB --disk 320MiB --stopped", like("greedy")),
+    )?;
+    let second = volumes::disk(&vm(lab, "greedy")?.id, 1);
+    node.shell(&format!(
+        "timeout 120 rbd bench --io-type write --io-size 4M --io-total 320M machines/{second}"
+    ))?;
+    let fill = node.until("the OSDs report the data", STEP, || {
+        Some(fullest(&node)?).filter(|it| *it > before + 6.0).context("they are as empty as before")
+    })?;
+    set_ratios(&node, [fill - 5.0, fill, fill + 6.0])?;
+    trilith(lab, "vm start greedy")?;
     node.until("both VMs are paused", 2 * STEP, || {
         for vm in [vm(lab, "steady")?, vm(lab, "greedy")?] {
             let has_reason = vm.problem.as_ref().is_some_and(|it| it.contains("is full"));
@@ -276,7 +287,7 @@ fn vms_pause_and_continue_after_a_deletion(lab: &Lab) -> Result<()> {
         }
         Ok(())
     })?;
-    println!("paused at {:.1} % of {:.1} %", fullest(&node)?, fill + 8.0);
+    println!("paused at {:.1} % of {:.1} %", fullest(&node)?, fill + 6.0);
     let shown = status_shows(lab, &["the pool machines is full", "the largest: volume old"]);
     trilith(lab, "vm delete --yes --purge greedy")?;
     let continued = node.until("the other VM continues", STEP, || runs(lab));
