@@ -67,7 +67,8 @@ cp -r "$2/." /mnt/upper/
 mount -t overlay -o "lowerdir=$1,upperdir=/mnt/upper,workdir=/mnt/work" root /mnt/root
 mount -t proc proc /mnt/root/proc
 mount --rbind /dev /mnt/root/dev
-mkdir -p /mnt/root/tmp /mnt/root/run
+mkdir -p /mnt/root/tmp /mnt/root/run /mnt/root/other-ceph
+mount --bind "$1"/../other-ceph-???????????????? /mnt/root/other-ceph
 mount -t tmpfs tmp /mnt/root/tmp
 exec chroot /mnt/root /usr/bin/env -i PATH=/usr/sbin:/usr/bin LC_ALL=C.UTF-8 bash -c "$3"
 "#;

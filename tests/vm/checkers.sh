@@ -33,7 +33,9 @@ if [[ -d /run/trilith/patroni ]]; then
     # Patroni also reports that ZooKeeper is missing, which is not a fault of the file.
     said=$(runuser -u postgres -- patroni --ignore-listen-port --validate-config /run/trilith/patroni/patroni.yml 2>&1) ||
         ! grep -v 'is not reachable$' <<< "$said"
-    ceph-authtool --list /run/trilith/ceph/monitors.keyring > /dev/null
+    # Only Ceph 20 knows the type of the daemons' keys.
+    lib=$(echo /other-ceph/usr/lib/*-linux-gnu)
+    "$lib"/ld-linux-*.so.? --library-path "$lib:$lib/ceph" /other-ceph/usr/bin/ceph-authtool --list /run/trilith/ceph/monitors.keyring > /dev/null
 
     # ZooKeeper refuses a wrong configuration at once, and otherwise waits for the other members.
     address=$(sed -n 's/^secureClientPortAddress=//p' /etc/zookeeper/zoo.cfg)

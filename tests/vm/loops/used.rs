@@ -171,6 +171,7 @@ impl Node {
             command_line: self.at("cmdline"),
             more: vec![
                 (artifact::program("trilith-osd")?, program),
+                (artifact::program("trilith-versions")?, "/usr/lib/trilith/trilith-versions"),
                 (self.at("rados"), "/usr/lib/trilith/trilith-rados"),
             ],
         };
