@@ -79,7 +79,7 @@ fn other_parts_of_the_seed_stay(lab: &Lab) -> Result<()> {
     let file = folder.path().join("text");
     for (flag, text) in [("user-data", "#!/bin/sh\n# mark-a\n"), ("network-config", "# mark-b\n")] {
         fs::write(&file, text)?;
-        trilith(lab, &format!("vm seed origin --{flag} {}", file.display()))?;
+        trilith(lab, &format!("vm seed origin --yes --{flag} {}", file.display()))?;
     }
     fs::write(&file, "dhcp")?;
     refused(
