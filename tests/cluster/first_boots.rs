@@ -1,12 +1,12 @@
 //! Tests the first boots of imported and of cloned VMs with a real Debian, and the checks that come before them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use trilith_core::types::vms::Firmware;
 use trilith_tests::alone::one_node;
 use trilith_tests::api::{ask, trilith};
@@ -51,6 +51,7 @@ fn imported_and_cloned_vms_boot_as_themselves() -> Result<()> {
         "--port=0",
         "--dhcp-range=10.30.0.100,10.30.0.199",
     ]);
+    dhcp.arg(format!("--log-facility={}/dhcp.log", site.at.display()));
     let _dhcp = Program::start(dhcp.arg(format!("--dhcp-leasefile={}/leases", site.at.display())))?;
     let node = lab.node("n1")?;
     node.wait(Wait::Converged, PATIENCE)?;
@@ -212,12 +213,9 @@ impl Site<'_> {
             self.succeeds(&format!("vm clone origin clone{number} --mac {mac} --ssh-key new.pub"))?;
         }
         self.succeeds("vm seed origin --network-config network.yaml")?;
+        self.succeeds("vm start origin")?;
         let mut seen = BTreeSet::new();
         for mac in CLONES.into_iter().chain([ORIGIN]) {
-            // Until it has its own machine ID, a clone renews the lease of its origin, which then shows the clone's card.
-            if mac == ORIGIN {
-                self.succeeds("vm start origin")?;
-            }
             let line = "cat /etc/machine-id; ip -4 -brief address show scope global | grep -o '10[.0-9]*/'";
             let found = self.after_boot(mac, "new", line)?;
             println!("{mac}: {found:?}");
@@ -226,6 +224,16 @@ impl Site<'_> {
                 "{seen:?}"
             );
         }
+        // A clone with the identity of its origin would have got the same lease for a moment.
+        let log = fs::read_to_string(self.at.join("dhcp.log"))?;
+        let granted = log.lines().filter_map(|line| line.split_once("DHCPACK"));
+        let mut owners = BTreeMap::new();
+        for (_, lease) in granted {
+            let words: Vec<&str> = lease.split(' ').collect();
+            let [_, address, mac, ..] = words[..] else { bail!("{lease}") };
+            ensure!(*owners.entry(address).or_insert(mac) == mac, "{log}");
+        }
+        ensure!(owners.len() > CLONES.len(), "{log}");
         Ok(())
     }
 

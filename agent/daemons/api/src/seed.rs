@@ -29,13 +29,18 @@ const SIZE: usize = 1 << 20;
 /// The longest time between the first of these volumes and the transaction that creates their VMs.
 pub(crate) const LIMIT: Duration = Duration::from_secs(90);
 
-/// The commands that write the volumes of new VMs.
-pub(crate) fn commands(vms: &[Vm], request: &SeedRequest) -> Result<Vec<Command>, Refusal> {
+/// The commands that write the volumes of new VMs. `is_copy`: their disks are those of another VM.
+pub(crate) fn commands(
+    vms: &[Vm],
+    request: &SeedRequest,
+    is_copy: bool,
+) -> Result<Vec<Command>, Refusal> {
     let SeedRequest { ssh_keys, user_data, network_config } = request;
     let command = |vm: &Vm| -> Result<Command, Refusal> {
         let files = files(Seed {
             id: &vm.id,
             name: &vm.name,
+            is_copy,
             ssh_keys,
             user_data: user_data.as_deref(),
             network_config: network_config.as_deref(),

@@ -32,6 +32,8 @@ pub struct Seed<'a> {
     pub id: &'a VmId,
     /// Its name, which becomes its host name.
     pub name: &'a VmName,
+    /// Whether its disks are copies of those of another VM.
+    pub is_copy: bool,
     /// Public SSH keys for the default user.
     pub ssh_keys: &'a [SshKey],
     /// User data: a script, `#cloud-config` or another format of cloud-init.
@@ -105,7 +107,14 @@ mod tests {
     ) -> Result<Vec<(&'static str, String)>, SeedError> {
         let id = VmId::try_from(ID.to_owned()).unwrap();
         let name = VmName::try_from(name.to_owned()).unwrap();
-        files(Seed { id: &id, name: &name, ssh_keys: keys, user_data, network_config })
+        files(Seed {
+            id: &id,
+            name: &name,
+            is_copy: false,
+            ssh_keys: keys,
+            user_data,
+            network_config,
+        })
     }
 
     #[test]
@@ -141,6 +150,31 @@ mod tests {
             let files = made("web1", &[], Some(text), Some("version: 2")).unwrap();
             assert_eq!(files[2], ("user-data", text.to_owned()));
             assert_eq!(files[3], ("network-config", "version: 2".to_owned()));
+        }
+    }
+
+    #[test]
+    fn a_copy_gets_its_machine_id_before_its_network_unless_its_user_data_needs_that() {
+        let id = VmId::try_from(ID.to_owned()).unwrap();
+        let name = VmName::try_from("web1".to_owned()).unwrap();
+        for (is_copy, user_data, is_local) in [
+            (false, None, false),
+            (true, None, true),
+            (true, Some("#!/bin/sh\ncurl example.org"), true),
+            (true, Some("#cloud-config\npackages: [vim]"), true),
+            (true, Some("#cloud-config\nbootcmd: [curl example.org]"), false),
+            (true, Some("#include\nhttps://example.org/data"), false),
+        ] {
+            let seed = Seed {
+                id: &id,
+                name: &name,
+                is_copy,
+                ssh_keys: &[],
+                user_data,
+                network_config: None,
+            };
+            let metadata = &files(seed).unwrap()[0].1;
+            assert_eq!(metadata.contains(r#""dsmode": "local""#), is_local, "{user_data:?}");
         }
     }
 

@@ -127,6 +127,6 @@ pub(crate) async fn write_seed(plan: &Restore) -> Result<(), WorkError> {
         return Ok(());
     };
     let request = SeedRequest { ssh_keys: vm.keys.clone(), ..SeedRequest::default() };
-    let written = programs::volumes(&seed::commands(plan.vm.as_slice(), &request)?).await;
+    let written = programs::volumes(&seed::commands(plan.vm.as_slice(), &request, true)?).await;
     written.map(drop).map_err(|error| WorkError::failed(error.to_string()))
 }

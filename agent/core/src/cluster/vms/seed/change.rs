@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::metadata::Metadata;
+use super::metadata::{Metadata, works_without_network};
 use super::network::Cards;
 use super::{SeedError, network_config, printable, user_data};
 use crate::cluster::records::Refusal;
@@ -129,8 +129,11 @@ impl ChangeSeed {
         } else if before == metadata.public_keys {
             return Ok(new);
         }
-        let wanted =
-            metadata.public_keys.join("\n") + new.get("user-data").map_or("", String::as_str);
+        let user_data = new.get("user-data").map_or("", String::as_str);
+        if vm.place.starts > 0 || !works_without_network(user_data) {
+            metadata.dsmode = None;
+        }
+        let wanted = metadata.public_keys.join("\n") + user_data;
         let bodies = before.iter().filter_map(|key| key.split_whitespace().nth(1));
         metadata.removed_keys.extend(bodies.map(str::to_owned));
         metadata.removed_keys.retain(|key| !wanted.contains(key.as_str()));

@@ -12,6 +12,9 @@ if [ -n "$machine_id" ] && [ ! -e "../../data/trilith-$machine_id" ]; then
         if systemctl --quiet is-active systemd-networkd; then
             systemctl restart systemd-networkd
             /lib/systemd/systemd-networkd-wait-online --any --timeout=60
+        else
+            # So early in the boot, /home may not be mounted yet for the new keys.
+            timeout 60 systemctl start local-fs.target
         fi
     fi
 fi

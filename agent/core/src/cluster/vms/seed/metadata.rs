@@ -9,24 +9,32 @@
 //! | SSH keys | stays | removes former keys, and lets the module `ssh` run again |
 //! | network | `RUN.RANDOM`, because cloud-init renders it only for a new instance | also copies the marks of all that has run |
 //! | user data | `ID-RANDOM`, a new run | removes former keys |
+//!
+//! systemd-networkd identifies itself to DHCP servers with the machine ID, so a copy of a VM would take the address of its
+//! origin. With `dsmode: local`, cloud-init runs the hook and its first modules before the network starts.
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{Seed, printable};
+use super::{CLOUD_CONFIG, Seed, USER_DATA, printable};
 
 /// The hook. It takes its values from the variables that are written before it.
 const HOOK: &str = include_str!("hook.sh");
 
-/// The file `meta-data`. cloud-init reads only the first three fields.
+/// The keys of `#cloud-config` for which the first modules of cloud-init may need the network.
+const EARLY_KEYS: [&str; 4] = ["bootcmd", "mounts", "random_seed", "uri"];
+
+/// The file `meta-data`. cloud-init reads only the first four fields.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
 pub(super) struct Metadata {
     pub(super) instance_id: String,
     pub(super) local_hostname: Option<String>,
     pub(super) public_keys: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) dsmode: Option<Mode>,
     /// The keys that all changes have removed, in base64. The VM may not have booted between two changes.
     pub(super) removed_keys: BTreeSet<String>,
     /// Whether the VM has run. Before that, its disk may have the host keys of its origin.
@@ -37,13 +45,30 @@ pub(super) struct Metadata {
     pub(super) change: String,
 }
 
+/// The stage in which cloud-init reads the user data, if that is not the default one.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Mode {
+    /// Before the network starts.
+    Local,
+}
+
+/// Whether this user data has the same effect with [`Mode::Local`]. Scripts run at the end of the boot in each mode.
+pub(super) fn works_without_network(user_data: &str) -> bool {
+    let is_config = user_data.lines().next().is_some_and(|it| it.trim_end() == CLOUD_CONFIG);
+    let mut words = user_data.split(|it: char| !it.is_alphanumeric() && it != '_');
+    user_data.starts_with("#!") || is_config && !words.any(|word| EARLY_KEYS.contains(&word))
+}
+
 impl Metadata {
     /// The values for a new VM.
     pub(super) fn new(seed: Seed<'_>) -> Self {
+        let is_local = seed.is_copy && works_without_network(seed.user_data.unwrap_or(USER_DATA));
         Self {
             instance_id: seed.id.to_string(),
             local_hostname: Some(seed.name.to_string()),
             public_keys: seed.ssh_keys.iter().map(printable).collect(),
+            dsmode: is_local.then_some(Mode::Local),
             machine_id: seed.id.as_str().replace('-', ""),
             ..Self::default()
         }

@@ -65,7 +65,8 @@ pub(crate) async fn with_ids(
         let by = (call.client.name(), now());
         Ok(rules::draft(call.api.cluster(records), request, snapshot.as_ref(), ids, by)?)
     };
-    let seeds = seed::commands(&make(&*call.records()?)?.vms, &request.seed)?;
+    let is_copy = request.from.is_some();
+    let seeds = seed::commands(&make(&*call.records()?)?.vms, &request.seed, is_copy)?;
     let written = if call.plan { Ok(Vec::new()) } else { programs::volumes(&seeds).await };
     let created = match written {
         Ok(_) => call.change((&action, Goal::of(request.power)), make).await,
