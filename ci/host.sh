@@ -50,11 +50,14 @@ need_space() {
     return 1
 }
 
-# need_cargo_tool NAME: installs a cargo subcommand, if it is missing. A host with micromamba gets conda-forge's build in
-# seconds; any other compiles it from the registry.
+# need_cargo_tool NAME: installs a cargo subcommand or another program in Rust, if it is missing. A host with micromamba gets
+# conda-forge's build in seconds; any other compiles it from the registry.
 need_cargo_tool() {
     local built=$PWD/target/conda/$1
-    cargo "${1#cargo-}" --version >/dev/null 2>&1 && return
+    case $1 in
+        cargo-*) cargo "${1#cargo-}" --version >/dev/null 2>&1 && return ;;
+        *) "$1" --version >/dev/null 2>&1 && return ;;
+    esac
     if [[ -x $built/bin/$1 ]] || micromamba create --quiet --yes --prefix "$built" --channel conda-forge "$1" &>/dev/null; then
         # At the end, so that the libraries' programs in this folder replace none of the host.
         PATH=$PATH:$built/bin
