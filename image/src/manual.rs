@@ -3,6 +3,7 @@
 
 mod cluster_file; // every key of the cluster file
 mod command_line; // every command of `trilith`
+mod keys; // keys of the cluster file and of VM files on all pages
 mod references; // links and commands on all pages
 
 use std::fmt::Write as _;

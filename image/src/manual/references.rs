@@ -10,7 +10,7 @@ use super::command_line::commands;
 use crate::golden::repository;
 
 /// Returns the README and all pages of the manual.
-fn pages() -> Vec<PathBuf> {
+pub(super) fn pages() -> Vec<PathBuf> {
     let mut all = pages_in(&repository("docs"));
     all.push(repository("README.md"));
     all.push(repository("CHANGELOG.md"));
@@ -71,7 +71,8 @@ fn dead(page: &Path, target: &str) -> Option<String> {
 fn command_lines(text: &str) -> Vec<String> {
     let mut all = Vec::new();
     let mut block = None;
-    for line in text.lines() {
+    let joined = text.replace("\\\n", " ");
+    for line in joined.lines() {
         if let Some(kind) = line.trim_start().strip_prefix("```") {
             block = if block.is_none() { Some(kind) } else { None };
         } else if block == Some("sh") {

@@ -1,6 +1,6 @@
 //! `trilith vm`: creates, shows and controls VMs through the API.
 
-mod apply; // VMs in files
+pub(crate) mod apply; // VMs in files
 mod capture; // images from VMs
 mod console; // the serial console
 pub(crate) mod copies; // how a copy differs from its origin

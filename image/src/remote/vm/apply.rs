@@ -4,7 +4,7 @@
 
 mod digests; // the digests of settings for cloud-init
 mod execute; // sends the requests of a plan
-mod format; // the schema, and objects as YAML
+pub(crate) mod format; // the schema, and objects as YAML
 mod plan; // the steps from the present state to the described one
 mod read; // text -> the described objects
 mod state; // the objects that exist

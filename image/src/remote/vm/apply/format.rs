@@ -32,7 +32,7 @@ pub(super) const QUANTITIES: [(&str, &str, &str, Unit); 7] = [
 ];
 
 /// The JSON schema of a file.
-pub(super) fn schema() -> Value {
+pub(crate) fn schema() -> Value {
     let mut types = schemas();
     for (_, name, key, unit) in QUANTITIES {
         let field = &mut types[name]["properties"][key];
