@@ -37,6 +37,7 @@ mod rollout; // rollouts over the whole cluster
 mod secrets; // refused bundles, and the stored one
 mod services; // units killed, stopped, failing and crashing repeatedly
 mod site; // direct access to the data of VMs
+mod tutorial; // the commands and outputs of the tutorial
 mod vms; // VMs of operators, from the image to the removed disks
 mod volumes; // volumes of VMs and images in Ceph
 mod web; // the web page in a browser
