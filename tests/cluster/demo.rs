@@ -1,5 +1,6 @@
 //! Tests `ci/demo` as a newcomer uses it, with the programs and the image of the tests. The steps in the browser are in
-//! `agent/web/tests/demo.js`, which writes a picture of the overview to `target/web/demo.png`.
+//! `agent/web/tests/demo.js`, which writes pictures of the overview and of the VM to `target/web`, and with
+//! `TRILITH_BLESS=1` to `docs`.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};

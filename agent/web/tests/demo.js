@@ -1,5 +1,5 @@
 // The page behind the link of `ci/demo`. `tests/cluster/demo.rs` runs this in the host's network, with the link on stdin.
-import { readFileSync } from "node:fs";
+import { copyFileSync, readFileSync } from "node:fs";
 import { openConsole, printed } from "./guest.js";
 import { button, row, run, see, settled, tab } from "./lab.js";
 
@@ -7,6 +7,14 @@ const { TRILITH_WEB_ADDRESS: ADDRESS, TRILITH_WEB_PICTURES: PICTURES } = process
 const link = readFileSync(0, "utf8").trim();
 const page = await tab(link, { viewport: { width: 1280, height: 720 } });
 page.context().setDefaultTimeout(300_000);
+
+/** Takes a screenshot. With TRILITH_BLESS, it also replaces the picture of this name in the manual. */
+async function picture(name) {
+  const path = `${PICTURES}/demo-${name}.png`;
+  await settled(page);
+  await page.screenshot({ path });
+  if (process.env.TRILITH_BLESS) copyFileSync(path, new URL(`../../../docs/${name}.png`, import.meta.url));
+}
 
 await run({
   async "the link signs in"() {
@@ -34,7 +42,12 @@ await run({
   },
   async "all is well"() {
     await page.locator(".verdict.good").waitFor();
-    await settled(page);
-    await page.screenshot({ path: `${PICTURES}/demo.png` });
+    await picture("overview");
+  },
+  async "the page of the VM shows that it runs"() {
+    await page.goto("/#/vms/web1");
+    await see(page.locator("main > .heading .badge"), "running");
+    await page.mouse.move(0, 0);
+    await picture("vm");
   },
 });

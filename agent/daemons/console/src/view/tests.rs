@@ -1,10 +1,12 @@
 //! Renders screens in the sizes of a serial terminal and of a larger one.
 
+use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
 
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
+use ratatui::buffer::{Buffer, Cell};
 
 use super::*;
 
@@ -17,12 +19,61 @@ fn golden(name: &str, mut screen: Screen) {
         terminal.draw(|frame| draw(frame, &mut screen)).unwrap();
         let text: Vec<String> = (0..rows).map(|row| line(&terminal, columns, row)).collect();
         let text = text.join("\n") + "\n";
-        let path = format!("{}/screens/{name}-{columns}x{rows}.txt", env!("CARGO_MANIFEST_DIR"));
-        if std::env::var_os("TRILITH_BLESS").is_some() {
-            fs::write(&path, &text).unwrap();
+        compare(&format!("screens/{name}-{columns}x{rows}.txt"), &text);
+    }
+}
+
+/// Compares a text with a golden file, whose path begins in the folder of this crate.
+fn compare(file: &str, text: &str) {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);
+    if std::env::var_os("TRILITH_BLESS").is_some() {
+        fs::write(&path, text).unwrap();
+    }
+    let good = fs::read_to_string(&path).unwrap_or_default();
+    assert!(text == good, "the screen differs from {}:\n{text}", path.display());
+}
+
+/// Draws the cells of a terminal as SVG, each 9 by 18 pixels.
+fn picture(buffer: &Buffer) -> String {
+    let width = buffer.area.width * 9 + 20;
+    let height = buffer.area.height * 18 + 20;
+    let mut svg = format!(
+        "<svg xmlns='http://www.w3.org/2000/svg' width='{width}' height='{height}' \
+         viewBox='0 0 {width} {height}' font-family='monospace' font-size='15'>\n\
+         <rect width='{width}' height='{height}' fill='#111'/>\n"
+    );
+    for (row, cells) in buffer.content.chunks(usize::from(buffer.area.width)).enumerate() {
+        let mut column = 0;
+        for run in cells.chunk_by(|left, right| left.style() == right.style()) {
+            draw_run(&mut svg, run, 10 + column * 9, 10 + row * 18);
+            column += run.len();
         }
-        let good = fs::read_to_string(Path::new(&path)).unwrap_or_default();
-        assert!(text == good, "the screen differs from {path}:\n{text}");
+    }
+    svg + "</svg>\n"
+}
+
+/// Draws neighbouring cells of one style. `left` and `top` are in pixels.
+fn draw_run(svg: &mut String, run: &[Cell], left: usize, top: usize) {
+    let mut colour = match run[0].fg {
+        Color::Red => "#f66",
+        Color::Green => "#6d6",
+        Color::Yellow => "#ed5",
+        _ => "#ddd",
+    };
+    if run[0].modifier.contains(Modifier::REVERSED) {
+        let width = run.len() * 9;
+        writeln!(svg, "<rect x='{left}' y='{top}' width='{width}' height='18' fill='{colour}'/>")
+            .unwrap();
+        colour = "#111";
+    }
+    let symbols: String = run.iter().map(Cell::symbol).collect();
+    let length = symbols.trim_end().chars().count() * 9;
+    if length > 0 {
+        // SVG collapses ordinary spaces.
+        let text =
+            symbols.trim_end().replace('&', "&amp;").replace('<', "&lt;").replace(' ', "\u{a0}");
+        let place = format!("x='{left}' y='{}' textLength='{length}'", top + 14);
+        writeln!(svg, "<text {place} fill='{colour}'>{text}</text>").unwrap();
     }
 }
 
@@ -151,5 +202,9 @@ quorums: []
 rollout: {state: idle}
 older_bundles: []";
     let cluster = Some(Cluster::of(serde_yaml::from_str(overview).unwrap()));
-    golden("cluster", Screen { cluster, ..shows(&subjects("state: converged")) });
+    let mut screen = Screen { cluster, ..shows(&subjects("state: converged")) };
+    let mut terminal = Terminal::new(TestBackend::new(80, 24)).unwrap();
+    terminal.draw(|frame| draw(frame, &mut screen)).unwrap();
+    compare("../../../docs/console.svg", &picture(terminal.backend().buffer()));
+    golden("cluster", screen);
 }
