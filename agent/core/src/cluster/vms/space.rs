@@ -12,10 +12,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::Vm;
 use super::format::{NEWEST, SECOND};
+use super::{Vm, disks};
 use crate::cluster::records::{Key, Snapshot, Transaction};
-use crate::node::ceph::space::{Pressure, Room, Space};
+use crate::node::ceph::space::{Pressure, Room, Space, Writer};
 use crate::types::names::VmId;
 use crate::types::vms::{Disk, Power, volumes};
 
@@ -84,8 +84,25 @@ impl Finding {
             || !self.unfit.is_subset(&self.flagged)
     }
 
-    /// The next change of the measures, together with the records of the VMs that pause or continue.
+    /// The next change of the records: first the measures, then the moves of disks that must end.
     pub fn next(&self, records: &Snapshot) -> Option<Transaction> {
+        self.next_measures(records).or_else(|| {
+            let vm = records.vms.values().find_map(|it| self.without_disk_move(&it.value))?;
+            Some(records.put(&vm))
+        })
+    }
+
+    /// The record of a VM whose disk move is given up, because the new pool is nearly full. QEMU does not ask for room while
+    /// it copies. A move that only waited would keep its space, and still repeat each write of the guest.
+    fn without_disk_move(&self, vm: &Vm) -> Option<Vm> {
+        let work = vm.open_disk_work().filter(|it| it.is_revocable() && vm.format <= NEWEST)?;
+        let pool = work.to.pool();
+        let reason = self.rooms.get(pool)?.allowance(pool, Writer::Restore).err()?;
+        Some(disks::abandoned(vm, &reason))
+    }
+
+    /// The next change of the measures, together with the records of the VMs that pause or continue.
+    fn next_measures(&self, records: &Snapshot) -> Option<Transaction> {
         records.readable(&Key::space()).ok()?;
         let mut next = records.space.clone();
         next.held.retain(|osd| self.unfit.contains(osd) || self.flagged.contains(osd));

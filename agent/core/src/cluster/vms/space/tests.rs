@@ -1,7 +1,8 @@
 use super::*;
 use crate::cluster::vms::changes::control::{Signal, signalled};
 use crate::cluster::vms::changes::tests::World;
-use crate::cluster::vms::decision::tests::started;
+use crate::cluster::vms::decision::tests::{ID, started};
+use crate::cluster::vms::disks::{Stage, Work};
 use crate::node::ceph::space::sample::{SampleOsd, osds, replies};
 use crate::types::vms::Schedule;
 
@@ -115,5 +116,39 @@ fn a_schedule_takes_no_snapshots_in_a_nearly_full_pool() {
         vm.spec.snapshots = Some(Schedule { every: 3600, keep: 2 });
         site.put(&vm);
         assert_eq!(site.finding().without_snapshots(&site.world.records).len(), count);
+    }
+}
+
+#[test]
+fn a_disk_move_is_given_up_before_its_new_pool_pauses_vms() {
+    let cases = [
+        (80, None, Stage::Mirror, Stage::Mirror),
+        (86, None, Stage::Mirror, Stage::Clear),
+        // The node may have changed to the new volume already.
+        (86, None, Stage::Switch, Stage::Switch),
+        // The disk leaves the nearly full pool.
+        (86, Some("machines-hdd"), Stage::Mirror, Stage::Mirror),
+    ];
+    for (percent, pool, stage, expected) in cases {
+        let mut site = Site::new(percent);
+        let vm = site.vm();
+        let work = Work {
+            task: ID.to_owned().try_into().unwrap(),
+            number: 0,
+            from: volumes::disk(&vm.id, 0),
+            to: Disk { copy: 1, pool: pool.map(str::to_owned), ..Disk::new(1 << 30) },
+            start: vm.place.starts,
+            stage,
+            percent: 50,
+            failed: None,
+            problem: None,
+        };
+        site.put(&Vm { format: NEWEST, disk_work: Some(Box::new(work)), ..vm });
+        site.settle();
+        let work = site.vm().disk_work.unwrap();
+        assert_eq!(work.stage, expected);
+        let names_pool = work.failed.is_some_and(|it| it.contains("machines is nearly full"));
+        assert_eq!(names_pool, expected == Stage::Clear);
+        assert!(!site.vm().control.suspended);
     }
 }
