@@ -1,5 +1,5 @@
-//! Missing protection: VMs without backups, alerts without a receiver, and no room for the VMs of a failed node. Each is a
-//! problem until the cluster file declines it.
+//! Missing protection: VMs and volumes without backups, alerts without a receiver, and no room for the VMs of a failed node.
+//! Each is a problem until the cluster file declines it.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::attention::list;
 use super::{Answers, Attention, Cause, Urgency, counted};
-use crate::cluster::backups::items;
+use crate::cluster::backups::items::{self, Object};
 use crate::cluster::vms::Vm;
 use crate::cluster::vms::changes::{Cluster, places};
 use crate::types::names::{NodeId, size};
@@ -23,6 +23,8 @@ pub struct Gaps {
     schedule: bool,
     /// The VMs that no schedule includes.
     unscheduled: Vec<String>,
+    /// The detached volumes, if every schedule selects by labels.
+    volumes: Vec<String>,
     /// Whether alerts have no receiver.
     receiver: bool,
     /// For each node, the memory of its VMs that would have no room elsewhere, in bytes.
@@ -48,15 +50,38 @@ impl Gaps {
         Self {
             schedule: schedules.is_empty() && declined.needs_backup(&BTreeMap::new()),
             unscheduled,
+            volumes: unscheduled_volumes(cluster),
             receiver: !(cluster.settings.has_receiver || declined.receivers),
             room: if declined.room || is_in_use { BTreeMap::new() } else { without_room.clone() },
         }
     }
 }
 
+/// The detached volumes that the schedules leave out. A volume has no labels, so only a schedule without labels includes it.
+fn unscheduled_volumes(cluster: Cluster<'_>) -> Vec<String> {
+    let schedules = &cluster.settings.backups.schedules;
+    let no_labels = BTreeMap::new();
+    // A cluster without any schedule has a problem of its own.
+    if schedules.is_empty()
+        || schedules.values().any(|it| it.includes(&no_labels))
+        || !cluster.settings.declined.needs_backup(&no_labels)
+    {
+        return Vec::new();
+    }
+    let name = |object: Object| match object {
+        Object::Volume(volume) => Some(volume.name.to_string()),
+        Object::Image(_) => None,
+    };
+    let mut names: Vec<String> = items::objects(cluster).into_iter().filter_map(name).collect();
+    names.sort();
+    names
+}
+
 pub(super) fn problems(answers: &Answers) -> impl Iterator<Item = Attention> {
     let gaps = &answers.observed.gaps;
-    [backups(gaps), gaps.receiver.then(receiver), room(answers)].into_iter().flatten()
+    [backups(gaps), volumes(gaps), gaps.receiver.then(receiver), room(answers)]
+        .into_iter()
+        .flatten()
 }
 
 fn backups(Gaps { schedule, unscheduled, .. }: &Gaps) -> Option<Attention> {
@@ -77,6 +102,20 @@ fn backups(Gaps { schedule, unscheduled, .. }: &Gaps) -> Option<Attention> {
         )
     };
     let problem = Attention::new("no backup", Urgency::Risk, Cause::Backups, text, help.into());
+    Some(problem.so("a mistake or the loss of the site destroys the data for good").about(names))
+}
+
+fn volumes(gaps: &Gaps) -> Option<Attention> {
+    let names: Vec<&str> = gaps.volumes.iter().map(String::as_str).collect();
+    if names.is_empty() {
+        return None;
+    }
+    let count = counted(names.len(), "detached volume");
+    let text = format!("no schedule backs up {count}: {}", list(&names));
+    let help = "attach them to VMs with backups, or add a schedule without `labels`; or decline for all that no schedule \
+                includes with `backups: {not_needed: {}}` in the cluster file";
+    let problem =
+        Attention::new("no volume backup", Urgency::Risk, Cause::Backups, text, help.into());
     Some(problem.so("a mistake or the loss of the site destroys the data for good").about(names))
 }
 
@@ -117,6 +156,7 @@ mod tests {
     use crate::cluster::vms::decision::tests::id;
     use crate::cluster::vms::format::NEWEST;
     use crate::cluster::vms::placement::spare;
+    use crate::cluster::vms::volume::Volume;
     use crate::config::cluster_file::load;
 
     const LAB: &str = include_str!("../../../../../tests/clusters/valid/lab.yaml");
@@ -188,6 +228,28 @@ mod tests {
         assert_eq!(missing(""), "no schedule backs up 2 VMs: try and web");
         assert_eq!(missing("not_needed: {labels: {tier: test}}"), "no schedule backs up 1 VM: web");
         assert_eq!(missing("not_needed: {}"), "");
+    }
+
+    #[test]
+    fn a_detached_volume_is_a_problem_if_all_schedules_select_by_labels() {
+        let world = &mut World::new(NEWEST);
+        let record = json!({
+            "format": 1, "id": "00000000-0000-4000-8000-000000000001", "name": "data", "size": 512,
+            "pool": "machines", "complete": true, "created": 7, "creator": "admin",
+        });
+        let volume: Volume = serde_json::from_value(record).unwrap();
+        world.commit(&Transaction::create(&volume));
+        let mut missing = |schedule: &str, more: &str| {
+            let schedules = format!("schedules: {{a: {{to: nas, {schedule}}}}}");
+            let lines = format!("{RECEIVER}\nbackups: {{{TARGET}, {schedules}, {more}}}");
+            status(world, &lines).attention.into_iter().map(|it| it.text).collect::<String>()
+        };
+        let gold = "labels: {tier: gold}";
+        for more in ["", "not_needed: {labels: {tier: test}}"] {
+            assert_eq!(missing(gold, more), "no schedule backs up 1 detached volume: data");
+        }
+        assert_eq!(missing(gold, "not_needed: {}"), "");
+        assert_eq!(missing("", ""), "");
     }
 
     #[test]
