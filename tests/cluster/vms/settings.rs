@@ -40,7 +40,7 @@ fn secure_boot_gets_its_variables(lab: &Lab) -> Result<()> {
     for (option, has_keys) in
         [("--firmware uefi", false), ("--secure-boot", true), ("--secure-boot=off", false)]
     {
-        trilith(lab, &format!("vm set set1 {option}"))?;
+        trilith(lab, &format!("vm set set1 {option} --yes"))?;
         node.until("the variables fit", SOON, || {
             let found = node.shell(&read)?;
             ensure!((found.trim() != "0") == has_keys, "{found} certificates after {option}");
@@ -48,7 +48,7 @@ fn secure_boot_gets_its_variables(lab: &Lab) -> Result<()> {
         })?;
     }
     trilith(lab, "vm snapshot set1 open")?;
-    refused(lab, "vm set set1 --secure-boot", "a snapshot has the former keys")
+    refused(lab, "vm set set1 --secure-boot --yes", "a snapshot has the former keys")
 }
 
 /// The node has room for one of the two large VMs. Only a small one runs.

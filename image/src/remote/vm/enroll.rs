@@ -1,9 +1,10 @@
-//! `trilith vm enroll`, and the question before any change that a TPM measures.
+//! `trilith vm enroll`, and the checks before a change of the UEFI variables.
 
 use anyhow::Result;
 use clap::Args;
 use serde_json::json;
 use trilith_core::cluster::vms::api::VmView;
+use trilith_core::types::vms::{Firmware, Spec};
 
 use super::follow::Goal;
 use super::{Several, post};
@@ -40,12 +41,28 @@ pub(super) fn confirm<'a>(vms: impl IntoIterator<Item = &'a VmView>, yes: bool) 
     agree(yes || names.is_empty(), &loss)
 }
 
+/// Whether a change discards the UEFI variables of a VM, with its boot entries and enrolled keys.
+pub(super) fn resets_variables(old: &Spec, new: &Spec) -> bool {
+    old.firmware == Firmware::Uefi && old.secure_boot != new.secure_boot
+}
+
 #[cfg(test)]
 mod tests {
     use trilith_core::cluster::vms::api::ViewState;
 
     use super::super::tests::vm;
     use super::*;
+
+    #[test]
+    fn each_switch_of_secure_boot_resets_the_variables_of_uefi() {
+        let plain = Spec { firmware: Firmware::Uefi, ..vm("web1", ViewState::Off).spec };
+        let secure = Spec { secure_boot: true, ..plain.clone() };
+        let bios = Spec { firmware: Firmware::Bios, ..plain.clone() };
+        assert!(resets_variables(&plain, &secure));
+        assert!(resets_variables(&secure, &plain));
+        assert!(!resets_variables(&secure, &secure));
+        assert!(!resets_variables(&bios, &secure));
+    }
 
     #[test]
     fn only_vms_with_a_tpm_need_a_confirmation() {

@@ -64,7 +64,7 @@ pub(crate) struct Options {
     /// Let the VMs run on all nodes.
     #[arg(long, conflicts_with_all = ["on", "node_label"])]
     anywhere: bool,
-    /// Do not ask before a change of Secure Boot in a VM with a TPM.
+    /// Do not ask before UEFI variables, TPM keys or snapshots are lost.
     #[arg(long)]
     yes: bool,
 }
@@ -142,11 +142,16 @@ impl Options {
             Ok(nodes) => nodes,
             Err(reason) => return Ok(exit::usage(&reason)),
         };
-        let (mut measured, mut thinned) = (Vec::new(), Vec::new());
+        let mut measured = Vec::new();
+        let mut reset = Vec::new();
+        let mut thinned = Vec::new();
         for vm in &vms {
             let new = self.edit(vm, &on)?;
             if (new.secure_boot, new.firmware) != (vm.spec.secure_boot, vm.spec.firmware) {
                 measured.push(vm);
+            }
+            if enroll::resets_variables(&vm.spec, &new) {
+                reset.push(vm.name.as_str());
             }
             if vm.spec.snapshots.zip(new.snapshots).is_some_and(|(was, now)| now.keep < was.keep) {
                 thinned.push(vm.name.as_str());
@@ -156,6 +161,11 @@ impl Options {
                 bail!("{0} must be off to get {part}: stop it with `trilith vm stop {0}`", vm.name);
             }
         }
+        let loss = format!(
+            "The UEFI variables of {} will be reset, with the boot entries and enrolled keys.",
+            reset.join(", ")
+        );
+        agree(self.yes || reset.is_empty(), &loss)?;
         enroll::confirm(measured, self.yes)?;
         let loss =
             format!("The oldest scheduled snapshots of {} will be deleted.", thinned.join(", "));

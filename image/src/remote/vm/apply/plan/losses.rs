@@ -5,6 +5,8 @@ use trilith_core::types::networks::acl::{AclRule, Action};
 use trilith_core::types::networks::rules::{Protocol, Rule};
 use trilith_core::types::vms::Spec;
 
+use crate::remote::vm::enroll::resets_variables;
+
 /// The losses of a VM, each as the words after "will".
 pub(super) fn of_vm(old: &Spec, new: &Spec) -> Vec<String> {
     let mut losses = Vec::new();
@@ -13,6 +15,8 @@ pub(super) fn of_vm(old: &Spec, new: &Spec) -> Vec<String> {
     }
     if old.secure_boot && !new.secure_boot {
         losses.push("lose Secure Boot and its variables of UEFI".to_owned());
+    } else if resets_variables(old, new) {
+        losses.push("lose its variables of UEFI, with boot entries and enrolled keys".to_owned());
     }
     if old.tpm && (old.secure_boot, old.firmware) != (new.secure_boot, new.firmware) {
         losses.push("boot in another way, after which its TPM no longer unlocks disks".to_owned());
