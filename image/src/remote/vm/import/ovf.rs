@@ -3,7 +3,7 @@
 mod item; // virtual devices, and their order
 mod vendors; // the extensions for firmware, identity and boot order
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result, ensure};
 use trilith_core::types::names::MacAddr;
@@ -18,6 +18,9 @@ const LONGEST_NAME: usize = 4096;
 /// The most VMs in a descriptor. Each has a copy of the settings that they share.
 const MOST_VMS: usize = 256;
 
+/// The UUIDs of the networks of XCP-ng, by their names. Several networks can have the same name.
+type Networks<'a> = BTreeMap<&'a str, BTreeSet<Uuid>>;
+
 /// The parts of a descriptor that its VMs share.
 struct Envelope<'a> {
     /// The elements `File` by their IDs.
@@ -26,6 +29,8 @@ struct Envelope<'a> {
     disks: BTreeMap<&'a str, Node<'a>>,
     /// The default deployment option.
     option: Option<&'a str>,
+    /// The networks of the cards of all VMs.
+    networks: Networks<'a>,
 }
 
 /// Reads all VMs, with the default deployment option.
@@ -35,15 +40,16 @@ pub(super) fn read(root: Node<'_>) -> Result<Vec<Vm>> {
         .flat_map(|it| xml::all(it, "Configuration"))
         .min_by_key(|it| !attribute(*it, "default").is_some_and(is_on))
         .and_then(|it| attribute(it, "id"));
-    let envelope = Envelope {
-        files: by_id("File", "@id").collect(),
-        disks: by_id("Disk", "@diskId").collect(),
-        option,
-    };
     ensure!(
         xml::all(root, "VirtualSystem").count() <= MOST_VMS,
         "the description has more than {MOST_VMS} VMs"
     );
+    let envelope = Envelope {
+        files: by_id("File", "@id").collect(),
+        disks: by_id("Disk", "@diskId").collect(),
+        option,
+        networks: networks(root, option)?,
+    };
     let mut vms =
         xml::all(root, "VirtualSystem").map(|it| envelope.vm(it)).collect::<Result<Vec<_>>>()?;
     // The cards repeat the names of their networks.
@@ -56,6 +62,20 @@ pub(super) fn read(root: Node<'_>) -> Result<Vec<Vm>> {
         vm.add_rest(&shared);
     }
     Ok(vms)
+}
+
+/// Collects the networks that cards name by a UUID.
+fn networks<'a>(root: Node<'a>, option: Option<&str>) -> Result<Networks<'a>> {
+    let mut all = Networks::new();
+    for system in xml::all(root, "VirtualSystem") {
+        let Some(hardware) = xml::find(system, "VirtualHardwareSection") else { continue };
+        for item in Item::all(hardware, option)?.iter().filter(|it| it.kind() == "10") {
+            if let Some(id) = item.get("Connection").and_then(|it| Uuid::parse_str(it).ok()) {
+                all.entry(item.name()).or_default().insert(id);
+            }
+        }
+    }
+    Ok(all)
 }
 
 impl<'a> Envelope<'a> {
@@ -103,7 +123,7 @@ impl<'a> Envelope<'a> {
                     unit(name.unwrap_or("MB"))?,
                 )?);
             }
-            "10" => card(vm, item),
+            "10" => card(vm, item, &self.networks),
             "15" | "16" => vm.cds.push(self.drive(item)?),
             "17" | "19" | "31" => vm.disks.push(self.drive(item)?),
             _ if item.is_tpm() => vm.tpm = true,
@@ -174,15 +194,19 @@ fn describe(drive: &mut Drive, disk: Node<'_>) -> Result<()> {
     Ok(())
 }
 
-fn card(vm: &mut Vm, item: &Item<'_>) {
+fn card(vm: &mut Vm, item: &Item<'_>, networks: &Networks<'_>) {
     // XCP-ng connects to the UUID of a network, and names the card after that network.
-    let network =
-        item.get("Connection").map(|it| if Uuid::parse_str(it).is_ok() { item.name() } else { it });
+    let network = item.get("Connection").map(|connection| {
+        let Ok(id) = Uuid::parse_str(connection) else { return connection.to_owned() };
+        let name = item.name();
+        let is_ambiguous = networks.get(name).is_some_and(|ids| ids.len() > 1);
+        if is_ambiguous { format!("{name}:{id}") } else { name.to_owned() }
+    });
     let switches = ["AutomaticAllocation", "Linked", "IsPlugged"].map(|it| item.take(it, switch));
     let card = Card {
         id: item.id().to_owned(),
         model: item.get("ResourceSubType").map(model::card_model),
-        network: network.map(str::to_owned),
+        network,
         connected: switches.into_iter().flatten().min(),
         boot: item.boot(),
         ..Card::default()

@@ -80,6 +80,22 @@ fn an_export_of_xcp_ng_keeps_its_firmware_and_its_boot_disk() {
 }
 
 #[test]
+fn networks_of_xcp_ng_with_the_same_name_stay_apart() {
+    let networks = |id: &str| {
+        let card = format!(
+            "<Item><InstanceID>o</InstanceID><ResourceType>10</ResourceType><ElementName>Front</ElementName>\
+             <Connection>{id}</Connection></Item></VirtualH"
+        );
+        let vm = read(XEN.replace("</VirtualH", &card).as_bytes()).unwrap().remove(0);
+        vm.cards.into_iter().map(|it| it.network.unwrap()).collect::<Vec<_>>()
+    };
+    let first = "11111111-2222-4333-8444-555555555555";
+    let second = "11111111-2222-4333-8444-666666666666";
+    assert_eq!(networks(first), ["Front", "Front"]);
+    assert_eq!(networks(second), [format!("Front:{first}"), format!("Front:{second}")]);
+}
+
+#[test]
 fn devices_are_ordered_by_their_addresses() {
     let ovf = plan(PLAIN);
     check(&ovf, &json!({"hardware/boot_disk": null, "nics/0/down": true}));
