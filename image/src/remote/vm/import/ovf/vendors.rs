@@ -126,6 +126,18 @@ fn xen(vm: &mut Vm, hardware: Node<'_>) {
             _ => vm.add_other(name, text),
         }
     }
+    if matches!(vm.os, None | Some(Os::Other)) && has_windows_template(vm) {
+        vm.os = Some(Os::Windows);
+    }
+}
+
+/// Whether a VM of XAPI comes from a template for Windows. The OS has a description only if the guest tools have run.
+/// `viridian` is no proof, because the template "Other install media" sets it as well.
+fn has_windows_template(vm: &Vm) -> bool {
+    let mut pairs = vm.setting("other_config").unwrap_or_default().split(';');
+    let template = pairs.find_map(|it| it.trim().strip_prefix("base_template_name="));
+    vm.setting("platform.device_id") == Some("0002")
+        || matches!(template.map(Os::of), Some(Os::Windows))
 }
 
 fn xen_setting(vm: &mut Vm, map: &str, key: &str, value: &str) {

@@ -96,6 +96,25 @@ fn networks_of_xcp_ng_with_the_same_name_stay_apart() {
 }
 
 #[test]
+fn windows_of_xcp_ng_is_recognised_by_its_template() {
+    let os = |source: &str| plan(source)["spec"]["hardware"]["os"].clone();
+    let device = XEN.replace("nx=true", "device_id=0002");
+    let template = XEN.replace(
+        "</VirtualH",
+        "<VirtualSystemOtherConfigurationData Name='other_config'><Value>a=b;base_template_name=Windows 11</Value>\
+         </VirtualSystemOtherConfigurationData></VirtualH",
+    );
+    let described = device.replace(
+        "<VirtualH",
+        "<OperatingSystemSection><Description>Debian GNU/Linux 12</Description></OperatingSystemSection><VirtualH",
+    );
+    assert_eq!(os(&device), "windows");
+    assert_eq!(os(&template), "windows");
+    assert_ne!(os(&described), "windows");
+    assert_ne!(os(&XEN.replace("nx=true", "viridian=true")), "windows");
+}
+
+#[test]
 fn devices_are_ordered_by_their_addresses() {
     let ovf = plan(PLAIN);
     check(&ovf, &json!({"hardware/boot_disk": null, "nics/0/down": true}));
