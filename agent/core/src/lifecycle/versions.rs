@@ -26,6 +26,8 @@ pub const OTHER_CEPH: &str = "/usr/lib/trilith/other-ceph";
 pub const CEPH_VERSION: &str = "share/ceph/major-version";
 /// This file exists from the first boot with a new `/var` until the node knows which version of Ceph its cluster runs.
 pub const UNDECIDED: &str = "/var/lib/trilith-versions/undecided";
+/// The variable that the monitor's permit sets for its unit if other coordinators have Ceph's data.
+pub const CLUSTER_EXISTS: &str = "CLUSTER_EXISTS";
 
 /// A major version, such as 18.
 pub type Major = u16;
@@ -120,6 +122,12 @@ pub enum Step {
 pub fn of_monitors(answer: &Value) -> Option<Major> {
     let major = |text: &String| text.split([' ', '.']).nth(2)?.parse().ok();
     answer.as_object()?.keys().filter_map(major).min()
+}
+
+/// The least version of Ceph for a node with a new `/var`; `None`: the node must ask again. `known` follows from the keys or
+/// from the monitors' answer. `forms` is the version for a new cluster. Silent monitors of an existing one may run any version.
+pub fn to_join(known: Option<Major>, forms: Option<Major>, cluster_exists: bool) -> Option<Major> {
+    known.or(forms.filter(|_| !cluster_exists))
 }
 
 impl Daemon {
@@ -284,6 +292,14 @@ mod tests {
         for (needed, expected) in [(0, 18), (18, 18), (19, 20), (20, 20), (22, 20)] {
             assert_eq!(Setup::of(20, 17).joining(&both(), needed), Setup::of(expected, 17));
         }
+    }
+
+    #[test]
+    fn a_new_node_waits_for_the_silent_monitors_of_an_existing_cluster() {
+        assert_eq!(to_join(None, Some(0), true), None);
+        assert_eq!(to_join(Some(20), Some(0), true), Some(20));
+        assert_eq!(to_join(None, Some(0), false), Some(0));
+        assert_eq!(to_join(None, None, false), None);
     }
 
     #[test]

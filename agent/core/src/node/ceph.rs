@@ -206,14 +206,15 @@ impl Subject for Ceph {
                 return plan;
             }
             Data::Founding | Data::Present { .. } => MakeStore::No,
-            Data::Empty => {
-                if let Decision::Wait(reasons) = without_store(desired, observed) {
+            Data::Empty => match without_store(desired, observed) {
+                Decision::Form => MakeStore::ToForm,
+                Decision::Join => MakeStore::ToJoin,
+                Decision::Wait(reasons) => {
                     plan.steps.extend(permitted.then_some(Step::Forbid));
                     plan.problems.extend(reasons);
                     return plan;
                 }
-                MakeStore::Yes
-            }
+            },
         };
         permit(desired, observed, store, &mut plan);
         keep(desired, observed, name, &mut plan);
@@ -372,7 +373,8 @@ pub fn data(desired: &Desired, stores: &BTreeMap<String, Store>) -> Data {
 /// without a new decision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum MakeStore {
-    Yes,
+    ToForm,
+    ToJoin,
     No,
 }
 
@@ -432,7 +434,8 @@ fn monitors(desired: &Desired) -> String {
 fn permission(desired: &Desired, store: MakeStore) -> String {
     let monitors = monitors(desired);
     let make = match store {
-        MakeStore::Yes => "MAKE_STORE=yes\n",
+        MakeStore::ToForm => "MAKE_STORE=yes\n",
+        MakeStore::ToJoin => "MAKE_STORE=yes\nCLUSTER_EXISTS=yes\n",
         MakeStore::No => "",
     };
     format!("FSID={}\nMONITORS=\"{monitors}\"\n{make}", desired.cluster)

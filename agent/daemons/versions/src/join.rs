@@ -1,12 +1,15 @@
 //! Gives a node with a new `/var` the version of Ceph that its cluster runs. A newer one would upgrade a part of the cluster
 //! unasked, and an older one could not read its OSDs.
 
+use std::env;
 use std::fs::{self, File};
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use trilith_core::config::secrets::ceph_key::KeyType;
-use trilith_core::lifecycle::versions::{Major, STATE, State, UNDECIDED, of_monitors};
+use trilith_core::lifecycle::versions::{
+    CLUSTER_EXISTS, Major, STATE, State, UNDECIDED, of_monitors, to_join,
+};
 use trilith_core::node::ceph::pools::answer::Reply;
 use trilith_core::node::render::ceph::SHARED_KEY;
 use trilith_disks::exec;
@@ -14,6 +17,7 @@ use trilith_disks::exec;
 use crate::{existing, links, read, record, remove, write};
 
 /// Selects the version, unless that is done. `forms`: the node may form the cluster if no monitor answers, with at least this version.
+/// In the monitor's unit, the permit can rule that out. This program then fails, and systemd starts the unit again.
 pub(crate) fn run(forms: Option<Major>) -> Result<()> {
     let Some(mark) = existing(File::open(UNDECIDED))? else { return Ok(()) };
     mark.lock()?;
@@ -24,7 +28,7 @@ pub(crate) fn run(forms: Option<Major>) -> Result<()> {
     let mut state: State = read(STATE)?.context("trilith-versions.service has failed")?;
     let key = existing(fs::read_to_string(SHARED_KEY))?;
     let by_key = key.as_deref().and_then(KeyType::in_keyring).and_then(KeyType::needs);
-    let needed = by_key.or_else(monitors).or(forms);
+    let needed = to_join(by_key.or_else(monitors), forms, env::var_os(CLUSTER_EXISTS).is_some());
     let needed = needed.context("no monitor of Ceph answers, so its version is not known yet")?;
     state.setup = state.setup.joining(&state.installed, needed);
     eprintln!("this node runs Ceph {}", state.setup.osd);

@@ -27,7 +27,7 @@ enum Command {
     Boot,
     /// Before the first daemon of Ceph on a new /var, select the version that the cluster runs.
     Join {
-        /// If no monitor answers, take the oldest version that knows the keys, and at least this one.
+        /// If no monitor answers and `CLUSTER_EXISTS` is not set, take the oldest version that knows the keys, and at least this one.
         #[arg(long, value_name = "VERSION", num_args = 0..=1, default_missing_value = "0")]
         or_form: Option<Major>,
     },

@@ -1,6 +1,7 @@
 //! Golden plans.
 
 use super::*;
+use crate::lifecycle::versions::CLUSTER_EXISTS;
 
 #[test]
 fn golden_plans() {
@@ -22,5 +23,7 @@ fn the_permit_lists_monitors_with_ipv4_and_ipv6_addresses() {
     };
     let expected = "FSID=F\nMONITORS=\"n1=[v2:10.0.0.1:3300/0] n2=[v2:[fd00::2]:3300/0]\"\n";
     assert_eq!(permission(&desired, MakeStore::No), expected);
-    assert_eq!(permission(&desired, MakeStore::Yes), format!("{expected}MAKE_STORE=yes\n"));
+    let forms = format!("{expected}MAKE_STORE=yes\n");
+    assert_eq!(permission(&desired, MakeStore::ToForm), forms);
+    assert_eq!(permission(&desired, MakeStore::ToJoin), format!("{forms}{CLUSTER_EXISTS}=yes\n"));
 }
