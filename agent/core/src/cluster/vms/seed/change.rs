@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::metadata::{Metadata, works_without_network};
+use super::metadata::{Metadata, type_and_data, works_without_network};
 use super::network::Cards;
 use super::{SeedError, network_config, printable, user_data};
 use crate::cluster::records::Refusal;
@@ -121,12 +121,21 @@ impl ChangeSeed {
         if let Some(keys) = self.keys(&present) {
             metadata.public_keys = keys.iter().map(printable).collect();
         }
+        // A file of VMs still has the user data with the lost key. Sending it again must not start a new run.
+        if let Some(given) = new.get_mut("user-data")
+            && let Some(kept) = old.get("user-data")
+            && metadata.with_successors(given) == *kept
+        {
+            given.clone_from(kept);
+        }
+        let is_new_run = old.get("user-data") != new.get("user-data");
+        self.replace_in_user_data(&mut new, &mut metadata)?;
         let stays = |name: &str| old.get(name) == new.get(name);
-        if !stays("user-data") || metadata.instance_id.is_empty() {
+        if is_new_run || metadata.instance_id.is_empty() {
             metadata.instance_id = format!("{}-{unique:.8}", vm.id);
         } else if !stays("network-config") {
             metadata.instance_id = format!("{}.{unique:.8}", metadata.run());
-        } else if before == metadata.public_keys {
+        } else if before == metadata.public_keys && stays("user-data") {
             return Ok(new);
         }
         let user_data = new.get("user-data").map_or("", String::as_str);
@@ -137,11 +146,36 @@ impl ChangeSeed {
         let bodies = before.iter().filter_map(|key| key.split_whitespace().nth(1));
         metadata.removed_keys.extend(bodies.map(str::to_owned));
         metadata.removed_keys.retain(|key| !wanted.contains(key.as_str()));
+        metadata.replaced_keys.retain(|lost, _| !user_data.contains(type_and_data(lost).1));
         metadata.change = format!("{unique:.8}");
         metadata.local_hostname.get_or_insert_with(|| vm.name.to_string());
         metadata.keeps_host_keys |= vm.place.starts > 0;
         new.extend(metadata.files().map(|(name, text)| (name.to_owned(), text)));
         Ok(new)
+    }
+
+    /// Puts the first new key in each place of the user data that has a lost one.
+    fn replace_in_user_data(
+        &self,
+        files: &mut Files,
+        metadata: &mut Metadata,
+    ) -> Result<(), Refusal> {
+        let keys = self.lost_keys.as_ref().filter(|_| self.ssh_keys.is_none());
+        let Some((keys, text)) = keys.zip(files.get_mut("user-data")) else { return Ok(()) };
+        let is_lost = |key: &SshKey| keys.lost.iter().any(|it| it.data() == key.data());
+        let successor = keys.new.iter().find(|key| !is_lost(key));
+        for lost in &keys.lost {
+            if !text.contains(lost.data()) {
+                continue;
+            }
+            let Some(successor) = successor else {
+                let reason = "the user data has a lost key, which needs a new one in its place";
+                return Err(Refusal::Faults(vec![Fault::new("/lost_keys/new", reason.to_owned())]));
+            };
+            metadata.replace_key(lost, successor);
+            *text = metadata.with_successors(text);
+        }
+        Ok(())
     }
 
     /// The files with the given texts. Stored texts are not checked again, so that a key can always be replaced.
@@ -217,6 +251,23 @@ mod tests {
         let metadata: Metadata =
             serde_json::from_str(&after(&with, change, 1)["meta-data"]).unwrap();
         assert_eq!((metadata.public_keys, metadata.removed_keys.len()), (vec![other, new], 1));
+    }
+
+    #[test]
+    fn lost_key_in_the_user_data_is_replaced_without_a_new_run() {
+        let new = format!("{}k", &BODY[..67]);
+        let text = |data: &str| {
+            format!("#cloud-config\nssh_authorized_keys:\n- ssh-ed25519\n  {data} me\n")
+        };
+        let first = after(&Files::new(), json!({"user_data": text(BODY)}), 0);
+        let keys = json!({"lost": [format!("ssh-ed25519 {BODY}")], "new": [format!("ssh-ed25519 {new} it's new")]});
+        let second = after(&first, json!({"lost_keys": keys}), 1);
+        assert_eq!(second["user-data"], text(&new));
+        let metadata: Metadata = serde_json::from_str(&second["meta-data"]).unwrap();
+        assert_eq!(metadata.instance_id, format!("{}-0", vm(Power::Off).id));
+        assert!(metadata.removed_keys.contains(BODY));
+        assert!(second["vendor-data"].contains(&format!("'{BODY}:ssh-ed25519:{new}'")));
+        assert_eq!(after(&second, json!({"user_data": text(BODY)}), 2), second);
     }
 
     #[test]

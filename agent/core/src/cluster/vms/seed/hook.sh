@@ -24,6 +24,15 @@ if [ -n "$change" ] && [ ! -e "trilith-$change" ]; then
         [ ! -f "$mark" ] || [ -e "sem/${mark##*/}" ] || cp "$mark" sem/
     done
     rm -f sem/config_ssh
+    # cloud-init creates the users of the user data only once, so their keys are replaced here. An entry is OLD:TYPE:NEW.
+    for entry in $replaced_keys; do
+        key=${entry%%:*} successor=${entry#*:}
+        for file in /root/.ssh/authorized_keys /home/*/.ssh/authorized_keys; do
+            if [ -f "$file" ] && grep -qF "$key" "$file"; then
+                sed -i "s|[^[:space:]]*[[:space:]]*$key|${successor%:*} ${successor#*:}|" "$file"
+            fi
+        done
+    done
     for key in $removed_keys; do
         for file in /root/.ssh/authorized_keys /home/*/.ssh/authorized_keys; do
             if [ -f "$file" ] && grep -qF "$key" "$file"; then sed -i "\|$key|d" "$file"; fi

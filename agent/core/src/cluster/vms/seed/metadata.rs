@@ -7,18 +7,20 @@
 //! |---|---|---|
 //! | new VM | the VM's ID | replaces a machine ID that came with the disk |
 //! | SSH keys | stays | removes former keys, and lets the module `ssh` run again |
+//! | lost key in the user data | stays | also puts its successor in its place |
 //! | network | `RUN.RANDOM`, because cloud-init renders it only for a new instance | also copies the marks of all that has run |
 //! | user data | `ID-RANDOM`, a new run | removes former keys |
 //!
 //! systemd-networkd identifies itself to DHCP servers with the machine ID, so a copy of a VM would take the address of its
 //! origin. With `dsmode: local`, cloud-init runs the hook and its first modules before the network starts.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{CLOUD_CONFIG, Seed, USER_DATA, printable};
+use crate::types::names::SshKey;
 
 /// The hook. It takes its values from the variables that are written before it.
 const HOOK: &str = include_str!("hook.sh");
@@ -37,6 +39,9 @@ pub(super) struct Metadata {
     pub(super) dsmode: Option<Mode>,
     /// The keys that all changes have removed, in base64. The VM may not have booted between two changes.
     pub(super) removed_keys: BTreeSet<String>,
+    /// The lost keys that were replaced in the user data, and their successors. Each is `TYPE DATA`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) replaced_keys: BTreeMap<String, String>,
     /// Whether the VM has run. Before that, its disk may have the host keys of its origin.
     pub(super) keeps_host_keys: bool,
     /// The machine ID that replaces an inherited one; empty: the VM keeps its own, as after an import.
@@ -60,7 +65,48 @@ pub(super) fn works_without_network(user_data: &str) -> bool {
     user_data.starts_with("#!") || is_config && !words.any(|word| EARLY_KEYS.contains(&word))
 }
 
+/// The first two words of a public SSH key.
+pub(super) fn type_and_data(key: &str) -> (&str, &str) {
+    let mut words = key.split_whitespace();
+    (words.next().unwrap_or_default(), words.next().unwrap_or_default())
+}
+
+/// A text with another key in each place of a lost one. The white space stays, because YAML may have a line break there.
+fn with_successor(text: &str, lost: &str, successor: &str) -> String {
+    let (lost_type, lost_data) = type_and_data(lost);
+    let (new_type, new_data) = type_and_data(successor);
+    let mut result = String::new();
+    for part in text.split_inclusive(lost_data) {
+        let Some(head) = part.strip_suffix(lost_data) else {
+            result.push_str(part);
+            continue;
+        };
+        let (words, space) = head.split_at(head.trim_end().len());
+        match words.strip_suffix(lost_type) {
+            Some(before) => result.extend([before, new_type, space, new_data]),
+            None => result.extend([head, new_data]),
+        }
+    }
+    result
+}
+
 impl Metadata {
+    /// Records that a key of the user data has a successor.
+    pub(super) fn replace_key(&mut self, lost: &SshKey, successor: &SshKey) {
+        let bare = |key: &SshKey| format!("{} {}", type_and_data(key.as_str()).0, key.data());
+        for earlier in self.replaced_keys.values_mut().filter(|it| **it == bare(lost)) {
+            *earlier = bare(successor);
+        }
+        self.replaced_keys.insert(bare(lost), bare(successor));
+        self.removed_keys.insert(lost.data().to_owned());
+    }
+
+    /// User data with the successors of all replaced keys.
+    pub(super) fn with_successors(&self, user_data: &str) -> String {
+        let pairs = self.replaced_keys.iter();
+        pairs.fold(user_data.to_owned(), |text, (lost, new)| with_successor(&text, lost, new))
+    }
+
     /// The values for a new VM.
     pub(super) fn new(seed: Seed<'_>) -> Self {
         let is_local = seed.is_copy && works_without_network(seed.user_data.unwrap_or(USER_DATA));
@@ -83,10 +129,15 @@ impl Metadata {
     pub(super) fn files(&self) -> [(&'static str, String); 2] {
         let Self { machine_id, change, .. } = self;
         let keys: Vec<&str> = self.removed_keys.iter().map(String::as_str).collect();
+        let entry = |(lost, successor): (&String, &String)| {
+            format!("{}:{}", type_and_data(lost).1, successor.replace(' ', ":"))
+        };
+        let replaced: Vec<String> = self.replaced_keys.iter().map(entry).collect();
         let hook = format!(
-            "#!/bin/sh\nmachine_id='{machine_id}' run='{}' change='{change}' removed_keys='{}'\n{HOOK}",
+            "#!/bin/sh\nmachine_id='{machine_id}' run='{}' change='{change}' removed_keys='{}' replaced_keys='{}'\n{HOOK}",
             self.run(),
-            keys.join(" ")
+            keys.join(" "),
+            replaced.join(" ")
         );
         let mut parts = vec![json!({"type": "text/cloud-boothook", "content": hook})];
         if self.keeps_host_keys {
