@@ -8,7 +8,7 @@ mod install; // installs servers that wait to be found
 mod keepers; // protects the quorum of the keepers
 pub(crate) mod kit; // a new recovery kit, without other changes
 mod lost; // ends the operator certificates from before a recovery
-mod lost_keys; // replaces the SSH keys of a lost computer in VMs
+pub(crate) mod lost_keys; // replaces the SSH keys of a lost computer in VMs
 mod nodes; // connections to the nodes
 mod pending; // bundles of nodes that do not answer
 mod removed; // nodes that leave the cluster file

@@ -60,7 +60,7 @@ fn the_first_apply_after_a_recovery_ends_the_earlier_certificates() -> Result<()
         !trilith(lab, "template show small --json")?.contains(&key),
         "the template still has the key"
     );
-    ensure!(!cluster.file().with_file_name("lost-keys.pub").exists());
+    ensure!(cluster.file().with_file_name("lost-keys.pub").exists());
     expect(&lost, false)
 }
 

@@ -111,6 +111,11 @@ impl Api {
         )
     }
 
+    /// Returns the path of the cluster file; `None` for a login.
+    pub(crate) fn cluster_file(&self) -> Option<&Path> {
+        self.cluster.as_ref().map(|it| it.file.as_path())
+    }
+
     /// Returns the name of the node with this ID or name, or the reason why there is none.
     pub(crate) fn node(&mut self, given: &str) -> Result<Result<NodeName, String>> {
         if let Some(Cluster { config, file, .. }) = &self.cluster {

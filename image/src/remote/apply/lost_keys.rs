@@ -1,13 +1,16 @@
 //! Replaces the SSH keys of a lost computer in VMs and templates. `trilith cluster recover` has listed them in a file.
+//!
+//! The file stays, because backups and the trash can bring the keys back at any later time.
 
 use std::fs;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use hyper::Method;
-use trilith_core::cluster::vms::api::{VmList, VmView};
+use trilith_core::cluster::vms::api::{ViewState, VmList, VmView};
 use trilith_core::cluster::vms::seed::change::{ChangeSeed, LostKeys};
 use trilith_core::cluster::vms::templates::{Template, TemplateList, TemplateOptions};
-use trilith_core::types::names::SshKey;
+use trilith_core::types::names::{SshKey, VmName};
 
 use super::until;
 use crate::cluster::recovery::LOST_KEYS;
@@ -17,44 +20,111 @@ use crate::progress::Progress;
 use crate::remote::api::Api;
 use crate::terminal::confirmed;
 
-/// Asks, replaces the keys, and removes the file. It stays while there is no VM, because a lost site has yet to restore its own.
+/// The note of a restore that does not replace the keys itself.
+pub(crate) const REMINDER: &str =
+    "backups may have SSH keys of the lost computer: run `trilith apply` after the restore";
+
+/// Searches VMs and templates for the lost keys. If it finds any, asks and replaces them.
 pub(super) fn replace(cluster: &Cluster, unlocked: &Unlocked<'_>, yes: bool) -> Result<()> {
     let file = cluster.file.with_file_name(LOST_KEYS);
     if !file.exists() {
         return Ok(());
     }
-    let parse = |line: &str| SshKey::try_from(line.to_owned()).ok();
-    let keys = LostKeys {
-        lost: fs::read_to_string(&file)?.lines().filter_map(parse).collect(),
-        new: own_keys::find().iter().filter_map(|(_, key)| parse(key)).collect(),
-    };
+    let keys = read(&file)?;
     let mut api = Api::new(cluster.clone(), unlocked.admin()?)?;
     let VmList { vms } = until(&Progress::start(), "the API answers", || api.get("/v1/vms"))?;
-    if vms.is_empty() {
+    let vms = affected(&mut api, vms, &keys).with_context(|| remedy(&file))?;
+    let TemplateList { mut templates } = api.get("/v1/templates")?;
+    templates.retain(|it| keys.replace(&it.options.ssh_keys).is_some());
+    let mut names: Vec<String> = vms.iter().map(ToString::to_string).collect();
+    names.extend(templates.iter().map(|it| format!("the template {}", it.name)));
+    if names.is_empty() {
         return Ok(());
     }
-    let question = "In each VM and template that has an SSH key of the lost computer, the keys of this one will replace it.";
-    let remedy =
-        format!("run `trilith apply` again, or delete {} to keep the keys", file.display());
-    ensure!(yes || confirmed(question)?, "VMs still accept the lost computer: {remedy}");
-    in_templates(&mut api, &keys)?;
-    let change = ChangeSeed { lost_keys: Some(keys), ..ChangeSeed::default() };
-    for vm in vms.iter().filter(|it| !it.spec.hardware.no_seed && it.spec.share.is_none()) {
-        api.change::<VmView>(&Method::PATCH, &format!("/v1/vms/{}/seed", vm.name), &change)
-            .with_context(|| format!("cannot replace the keys of {}: {remedy}", vm.name))?;
-    }
-    exit::note(
-        "restart the VMs: cloud-init replaces the keys of the lost computer at their next boot",
+    let question = format!(
+        "The SSH keys of this computer will replace those of the lost one in {}.",
+        names.join(", ")
     );
-    Ok(fs::remove_file(&file)?)
-}
-
-fn in_templates(api: &mut Api, keys: &LostKeys) -> Result<()> {
-    let TemplateList { templates } = api.get("/v1/templates")?;
+    ensure!(yes || confirmed(&question)?, remedy(&file));
     for Template { name, options, .. } in templates {
         let Some(ssh_keys) = keys.replace(&options.ssh_keys) else { continue };
         let options = TemplateOptions { ssh_keys, ..options };
         api.change::<Template>(&Method::PUT, &format!("/v1/templates/{name}"), &options)?;
+    }
+    in_vms(&mut api, &vms, &keys).with_context(|| remedy(&file))
+}
+
+/// The file with the lost keys, if there is one beside the cluster file.
+pub(crate) fn file(api: &Api) -> Option<PathBuf> {
+    let path = api.cluster_file()?.with_file_name(LOST_KEYS);
+    path.exists().then_some(path)
+}
+
+/// Replaces the lost keys in a VM that has returned from a backup or the trash. `name` can also be its ID.
+pub(crate) fn replace_in_restored(api: &mut Api, name: &str) -> Result<()> {
+    let Some(file) = file(api) else { return Ok(()) };
+    let keys = read(&file)?;
+    let VmList { mut vms } = api.get("/v1/vms")?;
+    vms.retain(|vm| vm.name.as_str() == name || vm.id.as_str() == name);
+    if vms.is_empty() {
+        exit::note(REMINDER);
+    }
+    let result = affected(api, vms, &keys).and_then(|found| in_vms(api, &found, &keys));
+    result.with_context(|| format!("{name} is restored, but {}", remedy(&file)))
+}
+
+fn remedy(file: &Path) -> String {
+    format!(
+        "VMs may still accept the lost computer: run `trilith apply`, or delete {} to keep its keys",
+        file.display()
+    )
+}
+
+/// The keys in the file, and the other keys of this computer.
+fn read(file: &Path) -> Result<LostKeys> {
+    let parse = |line: &str| SshKey::try_from(line.to_owned()).ok();
+    let lost: Vec<SshKey> = fs::read_to_string(file)?.lines().filter_map(parse).collect();
+    let mut new: Vec<SshKey> = own_keys::find().iter().filter_map(|(_, key)| parse(key)).collect();
+    new.retain(|key| lost.iter().all(|it| it.data() != key.data()));
+    Ok(LostKeys { lost, new })
+}
+
+fn request(keys: &LostKeys) -> ChangeSeed {
+    ChangeSeed { lost_keys: Some(keys.clone()), ..ChangeSeed::default() }
+}
+
+/// The VMs that have a lost key. Prints the names of those that cannot be searched.
+fn affected(api: &mut Api, mut vms: Vec<VmView>, keys: &LostKeys) -> Result<Vec<VmName>> {
+    vms.retain(|vm| vm.spec.share.is_none() && vm.state != ViewState::Deleting);
+    let mut found = Vec::new();
+    let mut unread = Vec::new();
+    for vm in vms {
+        if vm.spec.hardware.no_seed {
+            unread.push(vm.name.to_string());
+            continue;
+        }
+        let path = format!("/v1/vms/{}/seed?plan=true", vm.name);
+        let plan = api.change_or_empty::<VmView>(&Method::PATCH, &path, &request(keys));
+        if plan.with_context(|| format!("cannot replace the keys of {}", vm.name))?.is_some() {
+            found.push(vm.name);
+        }
+    }
+    if !unread.is_empty() {
+        exit::note(&format!(
+            "these VMs have no cloud-init, so remove the keys in {LOST_KEYS} from them yourself: {}",
+            unread.join(", ")
+        ));
+    }
+    Ok(found)
+}
+
+fn in_vms(api: &mut Api, names: &[VmName], keys: &LostKeys) -> Result<()> {
+    for name in names {
+        api.change::<VmView>(&Method::PATCH, &format!("/v1/vms/{name}/seed"), &request(keys))
+            .with_context(|| format!("cannot replace the keys of {name}"))?;
+        exit::note(&format!(
+            "restart {name}: cloud-init replaces the keys of the lost computer at its next boot"
+        ));
     }
     Ok(())
 }

@@ -12,6 +12,7 @@ use trilith_core::types::vms::Power;
 use super::{Choice, Work, list};
 use crate::exit::{self, Exit};
 use crate::remote::api::{Api, time};
+use crate::remote::apply::lost_keys;
 use crate::remote::vm::copies::summarise;
 use crate::terminal::agree;
 
@@ -125,7 +126,9 @@ pub(super) fn vm(
     };
     // The name of a volume or an image has a slash.
     let is_vm = !choice.name.contains('/');
+    let mut has_lost_keys = false;
     let exit = work.run(|api, target| {
+        has_lost_keys = is_vm && lost_keys::file(api).is_some();
         let id = choice.among(&list(api, target, Some(&choice.name))?)?;
         if *replace && is_vm {
             let loss = format!(
@@ -138,6 +141,13 @@ pub(super) fn vm(
         }
         Ok(vec![begin(api, target, (&choice.name, &id), &request)?])
     })?;
+    if has_lost_keys && exit == Exit::Ok && !work.detach {
+        let name = copy.as_ref().map_or(choice.name.as_str(), VmName::as_str);
+        let reach = &work.place.output.reach;
+        reach.with(|api| lost_keys::replace_in_restored(api, name).map(|()| Exit::Ok))?;
+    } else if has_lost_keys {
+        exit::note(lost_keys::REMINDER);
+    }
     match (exit, copy) {
         (Exit::Ok, Some(copy)) if is_vm && !work.detach => {
             work.place.output.reach.with(|api| summarise(api, copy, &choice.name))
@@ -173,7 +183,9 @@ pub(super) fn cluster(
     RecoverOptions { at, start, changes, work }: &RecoverOptions,
 ) -> Result<Exit> {
     let mut left = Vec::new();
+    let mut reminder = None;
     let exit = work.run(|api, target| {
+        reminder = lost_keys::file(api).map(|_| lost_keys::REMINDER);
         // The schedules are needed below, when records have been restored already.
         api.config()?;
         let state = Choice { name: STATE.into(), at: at.clone() }.among(&list(
@@ -213,7 +225,7 @@ pub(super) fn cluster(
         }
         Ok(jobs)
     })?;
-    for line in &left {
+    for line in left.iter().map(String::as_str).chain(reminder) {
         exit::note(line);
     }
     Ok(if left.is_empty() { exit } else { Exit::Failed })

@@ -14,6 +14,7 @@ use super::follow::{Goal, Outcome, follow};
 use super::{Several, end, names, one, path, text};
 use crate::exit::{self, Exit};
 use crate::remote::api::time;
+use crate::remote::apply::lost_keys;
 use crate::remote::show::{self, Output};
 use crate::remote::token::period;
 use crate::terminal::confirmed;
@@ -155,6 +156,9 @@ pub(super) fn undelete(UndeleteOptions { name, new, output }: &UndeleteOptions) 
         let path = format!("{PATH}/{}/restore", find(&api.get::<VmList>(PATH)?.vms, name)?.id);
         let vm = api.change(&Method::POST, &path, &RestoreVm { name: new.clone() })?;
         let Outcome { vms, failed } = follow(api, vec![vm], Goal::Off)?;
+        for vm in &vms {
+            lost_keys::replace_in_restored(api, vm.name.as_str())?;
+        }
         end(vms, &failed, output.json)
     })
 }

@@ -53,6 +53,15 @@ pub struct LostKeys {
 }
 
 impl LostKeys {
+    /// Whether the record or the seed of a VM has one of the lost keys.
+    pub fn are_in(&self, vm: &Vm, files: &Files) -> bool {
+        let stored = files.get("meta-data").and_then(|it| serde_json::from_str(it).ok());
+        let metadata: Metadata = stored.unwrap_or_default();
+        let mut texts = metadata.public_keys.iter().chain(files.get("user-data"));
+        self.replace(&vm.keys).is_some()
+            || texts.any(|text| self.lost.iter().any(|key| text.contains(key.data())))
+    }
+
     /// These keys after the replacement; `None`: none of them is lost.
     pub fn replace(&self, keys: &[SshKey]) -> Option<Vec<SshKey>> {
         let is_among = |key: &SshKey, all: &[SshKey]| all.iter().any(|it| it.data() == key.data());
@@ -268,6 +277,22 @@ mod tests {
         assert!(metadata.removed_keys.contains(BODY));
         assert!(second["vendor-data"].contains(&format!("'{BODY}:ssh-ed25519:{new}'")));
         assert_eq!(after(&second, json!({"user_data": text(BODY)}), 2), second);
+    }
+
+    #[test]
+    fn lost_key_is_found_until_it_is_replaced() {
+        let lost = format!("ssh-ed25519 {BODY}");
+        let given = json!({"lost": [&lost], "new": [format!("ssh-ed25519 {}k", &BODY[..67])]});
+        let keys: LostKeys = from_value(given).unwrap();
+        let vm = vm(Power::Off);
+        assert!(!keys.are_in(&vm, &Files::new()));
+        for seed in
+            [json!({"ssh_keys": [&lost]}), json!({"user_data": format!("#!/bin/sh\necho {lost}")})]
+        {
+            let files = after(&Files::new(), seed, 0);
+            assert!(keys.are_in(&vm, &files));
+            assert!(!keys.are_in(&vm, &after(&files, json!({"lost_keys": &keys}), 1)));
+        }
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! `/v1/vms/NAME/seed`: the settings of a VM for cloud-init.
 
 use axum::Json;
-use axum::response::Response;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse as _, Response};
 use serde_json::{Value, json};
 use trilith_core::cluster::records::Refusal;
 use trilith_core::cluster::vms::api::{Problem, VmView};
@@ -24,6 +25,7 @@ use crate::request::{Patch, Path, Strict};
     request_body = ChangeSeed,
     responses(
         (status = 202, description = "The VM.", body = VmView),
+        (status = 204, description = "With `plan=true` and `lost_keys`: the VM has none of the lost keys."),
         (status = 409, description = "The VM has no disk for cloud-init.", body = Problem, content_type = "application/problem+json"),
     )
 )]
@@ -40,6 +42,12 @@ pub(crate) async fn change(
     let found = records.vm_named(&name)?;
     call.expect(found)?;
     let vm = &found.value;
+    if let Some(keys) = request.lost_keys.as_ref().filter(|_| call.plan) {
+        let files = crate::seed::edit(vm, true, |files| Ok(files.clone())).await?;
+        if !keys.are_in(vm, &files) {
+            return Ok(StatusCode::NO_CONTENT.into_response());
+        }
+    }
     // The volume changes first, so the rules for the record are checked before. A repeated request completes both.
     drop(call.api.cluster(&records).replace(&mut [request.record(vm)?])?);
     request.check_cards(vm, &records.networks)?;
