@@ -41,7 +41,7 @@ fn the_first_apply_after_a_recovery_ends_the_earlier_certificates() -> Result<()
         })
     };
     expect(&lost, true)?;
-    let (is_applied, text) = lab.inside(|| attempt(&mut cluster.apply(&[])?))?;
+    let (is_applied, text) = apply_with_a_new_key(lab)?;
     ensure!(is_applied && text.contains("token:laptop"), "{text}");
     expect(&new, true)?;
     within(PATIENCE, || {
@@ -62,6 +62,16 @@ fn the_first_apply_after_a_recovery_ends_the_earlier_certificates() -> Result<()
     );
     ensure!(cluster.file().with_file_name("lost-keys.pub").exists());
     expect(&lost, false)
+}
+
+/// Runs `trilith apply` with a home folder that has an SSH key. Returns whether it has worked, and its output.
+fn apply_with_a_new_key(lab: &Lab) -> Result<(bool, String)> {
+    const KEY: &str =
+        "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAABAgMEBQYHCAkKCwwNDg8QERITFBUWFxgZGhscHR4f";
+    let home = lab.scratch()?;
+    fs::create_dir_all(home.path().join(".ssh"))?;
+    fs::write(home.path().join(".ssh/id_ed25519.pub"), KEY)?;
+    lab.inside(|| attempt(lab.cluster().apply(&[])?.env("HOME", home.path())))
 }
 
 /// Gives the nodes, a VM and a template a key as `trilith cluster init` takes it from `~/.ssh`. Returns its data.

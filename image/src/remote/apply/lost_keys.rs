@@ -41,6 +41,7 @@ pub(super) fn replace(cluster: &Cluster, unlocked: &Unlocked<'_>, yes: bool) -> 
     if names.is_empty() {
         return Ok(());
     }
+    require_successor(&keys)?;
     let question = format!(
         "The SSH keys of this computer will replace those of the lost one in {}.",
         names.join(", ")
@@ -89,6 +90,15 @@ fn read(file: &Path) -> Result<LostKeys> {
     Ok(LostKeys { lost, new })
 }
 
+/// Refuses a replacement that would leave the owner without a key.
+fn require_successor(keys: &LostKeys) -> Result<()> {
+    ensure!(
+        !keys.new.is_empty(),
+        "this computer has no SSH key to replace the lost ones: create one with `ssh-keygen`, and run `trilith apply`"
+    );
+    Ok(())
+}
+
 fn request(keys: &LostKeys) -> ChangeSeed {
     ChangeSeed { lost_keys: Some(keys.clone()), ..ChangeSeed::default() }
 }
@@ -105,6 +115,9 @@ fn affected(api: &mut Api, mut vms: Vec<VmView>, keys: &LostKeys) -> Result<Vec<
         }
         let path = format!("/v1/vms/{}/seed?plan=true", vm.name);
         let plan = api.change_or_empty::<VmView>(&Method::PATCH, &path, &request(keys));
+        if !matches!(plan, Ok(None)) {
+            require_successor(keys)?;
+        }
         if plan.with_context(|| format!("cannot replace the keys of {}", vm.name))?.is_some() {
             found.push(vm.name);
         }
@@ -127,4 +140,19 @@ fn in_vms(api: &mut Api, names: &[VmName], keys: &LostKeys) -> Result<()> {
         ));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replacement_needs_a_key_of_this_computer() {
+        let key =
+            "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAILM+rvN+ot98qgEN796jTiQfZfG1KaT0PtFDJ/XFSqti";
+        let mut keys = LostKeys::default();
+        assert!(require_successor(&keys).unwrap_err().to_string().contains("`ssh-keygen`"));
+        keys.new.push(SshKey::try_from(key.to_owned()).unwrap());
+        require_successor(&keys).unwrap();
+    }
 }
