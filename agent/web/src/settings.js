@@ -106,7 +106,8 @@ export function editor(vm, settings, more, program = ["vm", "set", vm.name]) {
     },
     warning(values) {
       const labels = changed(values).flatMap((it) => (it.options(values[it.name], values) ? [] : [it.label]));
-      return labels.length ? `The command has no option for this change of: ${labels.join(", ")}.` : "";
+      const gap = labels.length ? `The command has no option for this change of: ${labels.join(", ")}.` : "";
+      return [more.warning?.(values), gap].filter(Boolean).join(" ");
     },
     changes: (values) =>
       replace(vm, (spec) => changed(values, settings(spec)).forEach((it) => it.set(values[it.name], values))),

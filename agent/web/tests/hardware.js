@@ -118,6 +118,9 @@ await run({
     const start = { "start-class": "0", "start-after": "win", ready: "agent", "shutdown-timeout": "10m" };
     await both("Edit start and placement", { ...start, on: "n2 n3", together: "shop", throttle: false });
     await both("Edit limits and schedule", { "iops-limit": "900", "bandwidth-limit": "50MiB", every: "1d" });
+    await both("Edit limits and schedule", { keep: "30" });
+    await both("Edit limits and schedule", { every: "2d", keep: "" });
+    assert.equal((await get("/v1/vms/one")).spec.snapshots.keep, 30);
     await both("Edit one", { protect: true, "release-memory": true });
     await state("protected");
     for (const name of ["Delete one", "Remove disk 3"]) assert(await button(page, name).isDisabled(), name);

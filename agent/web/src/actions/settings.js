@@ -204,12 +204,13 @@ export const editPlacement = (vm) =>
 /** @param {Draft} spec @returns {Setting[]} */
 function limits(spec) {
   const { limits, snapshots } = spec;
+  const kept = String(snapshots?.keep ?? 7);
   /** @type {Pick<Setting, "options" | "set">} */
   const schedule = {
-    options: (_, { every, keep }) => ({ "snapshot-every": every || "0", "keep-snapshots": every && (keep || "7") }),
+    options: (_, { every, keep }) => ({ "snapshot-every": every || "0", "keep-snapshots": every && (keep || kept) }),
     set(_, { every, keep }) {
       if (!snapshots && !every) throw new Error('There is no schedule yet: also fill in "Snapshot every".');
-      spec.snapshots = every && every !== "0" ? { every: seconds(every), keep: +(keep || 7) } : undefined;
+      spec.snapshots = every && every !== "0" ? { every: seconds(every), keep: +(keep || kept) } : undefined;
     },
   };
   /** @type {Setting[]} */
@@ -231,7 +232,14 @@ function limits(spec) {
 }
 
 /** @param {Vm} vm */
-export const editLimits = (vm) => editor(vm, limits, { object: "limits and schedule" });
+export const editLimits = (vm) =>
+  editor(vm, limits, {
+    object: "limits and schedule",
+    warning: ({ every, keep }) =>
+      every && every !== "0" && keep && +keep < (vm.spec.snapshots?.keep ?? 0)
+        ? `The oldest scheduled snapshots of ${vm.name} will be deleted.`
+        : "",
+  });
 
 /** @param {string} name @returns {Action} */
 export const seed = (name) => ({
