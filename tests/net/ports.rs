@@ -20,6 +20,8 @@ use node::{Guest, Node, PATIENCE, Wire};
 
 /// The entries of the table of connections, as the node reads them.
 const CAPACITY: usize = 6400;
+/// The NFS server of the backups in the node's cluster file.
+const BACKUPS: [u8; 4] = [10, 30, 0, 20];
 
 /// Sends each sample, and checks that exactly the honest ones appear on a link.
 fn only_honest_frames_pass(guest: &mut Guest, link: &str) -> Result<()> {
@@ -117,9 +119,14 @@ fn a_confined_vm_is_no_router(has_bridge: bool) -> Result<()> {
     };
     has_rule(table, rule)?;
     let wire = Wire::open("wan")?;
+    let nfs: Vec<u8> = [700, 2049, 8, 0].into_iter().flat_map(u16::to_be_bytes).collect();
     for (name, frame, passes) in [
         ("a question for the gateway", arp(GUEST, [10, 30, 0, 254]), true),
         ("a claim to the gateway", arp([10, 30, 0, 254], OWN), false),
+        ("a claim to the server of the backups", arp(BACKUPS, OWN), false),
+        ("NFS to that server", ipv4(CARD, [GUEST, BACKUPS], &nfs), false),
+        ("another port of that server", ipv4(CARD, [GUEST, BACKUPS], &udp(9)), true),
+        ("NFS to another server", ipv4(CARD, [GUEST, [10, 30, 0, 21]], &nfs), true),
         ("a packet of the node", ipv4(CARD, [OWN, [192, 0, 2, 1]], &udp(9)), false),
     ] {
         guest.send(&frame)?;

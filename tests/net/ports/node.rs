@@ -64,6 +64,8 @@ impl Node {
         let (network, folder) = (Network::isolate()?, TempDir::new()?);
         let router = connect(has_bridge)?;
         let cluster = Cluster::sample(&artifact::cluster("lab.yaml"))?;
+        cluster
+            .edit(|file| file["backups"]["targets"]["nas"]["nfs"] = "10.30.0.20:/backups".into())?;
         if has_bridge {
             cluster.edit(|file| {
                 file["links"]["br0"]["bridge"]["ports"] = vec!["wan"].into();

@@ -30,7 +30,7 @@ pub struct Site {
     /// floating addresses, management controllers and PDUs. They do not overlap.
     pub closed: Vec<IpNet>,
     /// The NFS servers with backups; all addresses if one has a name. They trust the address of a node, so no VM may use them
-    /// with that address.
+    /// with that address, and no confined VM with its own.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub nfs: Vec<IpNet>,
 }

@@ -31,7 +31,7 @@ fn problem(finding: Finding, node: &NodeName, vms: &[&Vm]) -> Difference {
         Finding::Forges(mac) => (
             "forgery",
             mac,
-            "sends with an address of a node or of its gateway: give it another one; a router of the nodes needs the label `trilith.router=on`",
+            "sends with an address of a node, of its gateway or of the NFS server of the backups: give it another one; a router of the nodes or that server needs the label `trilith.router=on`",
             "the node drops these frames",
         ),
         Finding::Floods(mac) => (

@@ -7,16 +7,19 @@
 //!
 //! A router forwards the packets of nodes. So unfiltered ports, and all NICs of a router of the nodes, may send them to hosts
 //! that are no nodes. Any guest can answer ARP, so the records decide which VM can be such a router. A confined VM cannot even
-//! claim the address of one.
+//! claim the address of one. It also cannot claim the address of an NFS server with backups, or send NFS to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::net::IpAddr;
 
+use ipnet::IpNet;
+
 use super::{Offence, Protected, address_sets, set};
 use crate::node::vm_networks::Scope;
 use crate::node::vm_networks::filter::quoted;
 use crate::node::vm_networks::names::{self, ALL, BRIDGED, LOCAL, TAGGED};
+use crate::node::vm_networks::ruleset::FAMILIES;
 use crate::types::names::MacAddr;
 
 /// The chain for each encapsulation, and the match for the protocol in it.
@@ -28,6 +31,18 @@ const ENCAPSULATIONS: [(&str, &str); 3] = [
 
 /// The target of a neighbour solicitation or advertisement. nftables finds no ICMP header behind a tag in the frame.
 const TARGET: &str = "@nh,384,128";
+
+/// Matches NFS in a frame without a tag.
+const NFS: &str = "meta l4proto { tcp, udp } th dport 2049";
+/// The same behind a tag, for IPv4 and IPv6. There, nftables finds no transport header, so the first match reads the port at a
+/// fixed offset. The second one is for the packets whose options or extension headers move the port.
+const TAGGED_NFS: [[&str; 2]; 2] = [
+    ["ip protocol { tcp, udp } @nh,176,16 2049", "ip protocol { tcp, udp } ip hdrlength != 5"],
+    [
+        "ip6 nexthdr { tcp, udp } @nh,336,16 2049",
+        "ip6 daddr != ff00::/8 ip6 nexthdr { 0, 43, 44, 60 }",
+    ],
+];
 
 /// Passes the packets that a router has forwarded from a node. Neighbour discovery needs the hop limit 255, which no
 /// forwarded packet has.
@@ -127,7 +142,7 @@ iifname \"{TAGGED}*\" goto check
 {ports} goto check
 }}
 ",
-            checks(nodes, Some("iifname"))
+            checks(nodes, &self.settings.site.nfs, Some("iifname"))
         )
     }
 
@@ -135,7 +150,7 @@ iifname \"{TAGGED}*\" goto check
     fn uplink(&self, link: &str, nodes: &Protected) -> String {
         let routers = set("routers", "type ether_addr", self.routing_macvtaps().into_values());
         let first = format!("meta mark & {LOCAL:#x} != 0 accept\nether saddr @routers {FORWARD}\n");
-        [checks(nodes, None), routers, self.egress(link, &first)].concat()
+        [checks(nodes, &self.settings.site.nfs, None), routers, self.egress(link, &first)].concat()
     }
 
     fn macvtaps(&self, nodes: &Protected) -> String {
@@ -152,7 +167,10 @@ iifname \"{TAGGED}*\" goto check
             self.egress(link, first)
         };
         let chains: String = self.observed.macvtaps.iter().map(chain).collect();
-        if chains.is_empty() { chains } else { checks(nodes, Some("oifname")) + &chains }
+        if chains.is_empty() {
+            return chains;
+        }
+        checks(nodes, &self.settings.site.nfs, Some("oifname")) + &chains
     }
 
     /// A chain for the frames that leave an interface, with these first rules. It comes before those of the keeper, which
@@ -164,8 +182,13 @@ iifname \"{TAGGED}*\" goto check
     }
 }
 
-/// The chain `check` with all that it needs. `sender`: the expression for the interface of the VM, if it is known.
-fn checks(Protected { addresses, macs, routers }: &Protected, sender: Option<&str>) -> String {
+/// The chain `check` with all that it needs. `nfs`: the servers with backups. `sender`: the expression for the interface of
+/// the VM, if it is known.
+fn checks(
+    Protected { addresses, macs, routers }: &Protected,
+    nfs: &[IpNet],
+    sender: Option<&str>,
+) -> String {
     let mut text = [
         address_sets(addresses),
         set("macs", "type ether_addr", macs),
@@ -187,7 +210,7 @@ ether type vmap {{ 8021q : goto customer_tag, 8021ad : goto service_tag }}
 "
     );
     text.extend(ENCAPSULATIONS.map(|(chain, protocol)| claims(chain, protocol)));
-    text + &gateways(routers)
+    text + &gateways(routers, nfs)
 }
 
 /// Declares a set of the IPv6 addresses among these, as targets of neighbour discovery.
@@ -199,8 +222,12 @@ fn targets(name: &str, addresses: &BTreeSet<IpAddr>) -> String {
     set(name, &format!("typeof {TARGET}"), all)
 }
 
-/// The chain `gateways` with its sets. It drops the claims to these addresses. A solicitation claims its source.
-fn gateways(addresses: &BTreeSet<IpAddr>) -> String {
+/// The chain `gateways` with its sets, for confined VMs. It drops the claims to the addresses of routers and NFS servers, and
+/// NFS to these servers. A solicitation claims its source.
+fn gateways(routers: &BTreeSet<IpAddr>, nfs: &[IpNet]) -> String {
+    // A server that has a name stands for all addresses.
+    let servers = nfs.iter().filter(|it| it.prefix_len() > 0).map(IpNet::addr);
+    let addresses: BTreeSet<IpAddr> = routers.iter().copied().chain(servers).collect();
     let rules = ENCAPSULATIONS.map(|(_, protocol)| {
         format!(
             "{protocol} arp arp saddr ip @gateways4 goto forged
@@ -212,10 +239,27 @@ fn gateways(addresses: &BTreeSet<IpAddr>) -> String {
     [
         set("gateways4", "type ipv4_addr", addresses.iter().filter(|it| it.is_ipv4())),
         set("gateways6", "type ipv6_addr", addresses.iter().filter(|it| it.is_ipv6())),
-        targets("gateway_targets", addresses),
-        format!("chain gateways {{\n{}}}\n", rules.concat()),
+        targets("gateway_targets", &addresses),
+        format!("chain gateways {{\n{}{}}}\n", rules.concat(), no_nfs(nfs)),
     ]
     .concat()
+}
+
+/// The rules that drop NFS to these servers.
+fn no_nfs(servers: &[IpNet]) -> String {
+    let [(_, untagged), tagged @ ..] = ENCAPSULATIONS;
+    let mut text = String::new();
+    for (family, matches) in FAMILIES.into_iter().zip(TAGGED_NFS) {
+        let Some(servers) = family.among(servers) else { continue };
+        let destination = format!("{ip} {ip} daddr {servers}", ip = family.ip);
+        let _ = writeln!(text, "{untagged} {destination} {NFS} drop");
+        for (_, protocol) in tagged {
+            for packet in matches {
+                let _ = writeln!(text, "{protocol} {destination} {packet} drop");
+            }
+        }
+    }
+    text
 }
 
 /// The chain for one encapsulation. A probe for an address counts as a claim, because a booting node would give it up. An

@@ -110,6 +110,26 @@ fn a_vm_of_an_earlier_release_is_a_router_if_it_has_several_nics_and_the_node_us
 }
 
 #[test]
+fn a_confined_vm_neither_claims_nor_mounts_the_nfs_server_of_the_backups() {
+    let rules = |servers: &[&str]| {
+        let sample = Sample::full();
+        let mut node = Node::new(&sample, 1);
+        node.settings.site.nfs = servers.iter().map(|it| it.parse().unwrap()).collect();
+        guard(&node, &sample).commands(None)
+    };
+    let is_protected = |text: &str, address: &str| {
+        text.lines().any(|it| it.starts_with("set gateways") && it.contains(address))
+    };
+    assert!(!rules(&[]).contains("dport 2049"));
+    let by_address = rules(&["192.0.2.77/32", "2001:db8::77/128"]);
+    assert!(is_protected(&by_address, "192.0.2.77") && is_protected(&by_address, "2001:db8::77"));
+    let chain = by_address.split_once("chain gateways {").unwrap().1.split_once("\n}").unwrap().0;
+    assert!(chain.contains("{ 192.0.2.77/32 } meta l4proto { tcp, udp } th dport 2049 drop"));
+    let by_name = rules(&["0.0.0.0/0", "::/0"]);
+    assert!(by_name.contains("ip daddr { 0.0.0.0/0 }") && !is_protected(&by_name, " 0.0.0.0"));
+}
+
+#[test]
 fn the_limit_of_a_destination_comes_before_each_shared_limit() {
     let [(_, node), (_, bridges)] = connections::tables(&BTreeSet::new(), CAPACITY, true);
     for (table, chain, own, shared) in [
