@@ -6,6 +6,7 @@ mod nodes; // disks, fencing and links of single nodes
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::Serialize;
@@ -18,6 +19,7 @@ use crate::config::cluster_file::{
 };
 use crate::types::backups::{Schedule, Target};
 use crate::types::names::Span;
+use crate::types::networks::Site;
 
 pub use nodes::of_installation;
 
@@ -46,6 +48,7 @@ pub fn between(before: &Config, after: &Config) -> Vec<Loss> {
     all.alerts(old, new);
     all.declined(old, new);
     all.vm_networks(&old.vm_networks, &new.vm_networks);
+    all.nfs_servers(before, after);
     all.outside(old, new);
     all.0.extend(nodes::between(before, after));
     all.0
@@ -237,6 +240,22 @@ impl Losses {
         let stays = old.routed.iter().all(|was| new.routed.iter().any(|is| is.contains(was)));
         self.add(!stays, "vm_networks.routed", cut);
         self.add(old.nat && !new.nat, "vm_networks.nat", cut);
+    }
+
+    /// Names the NFS servers from which the nodes begin to keep VMs, because they have backups.
+    fn nfs_servers(&mut self, before: &Config, after: &Config) {
+        let blocked = Site::of(before).nfs;
+        let servers = Site::of(after).nfs.into_iter().filter(|it| !blocked.contains(it));
+        let consequences = servers.map(|server| match server.prefix_len() {
+            0 => "lose their NFS mounts from all servers: name the target's server by its address"
+                .to_owned(),
+            _ => format!("can no longer mount NFS from {}, or have that address", server.addr()),
+        });
+        for consequence in consequences.collect::<BTreeSet<String>>() {
+            let vms =
+                "VMs behind NAT, and those on `upstream` without the label `trilith.router=on`,";
+            self.add(true, "backups.targets", &format!("{vms} {consequence}"));
+        }
     }
 
     /// Compares the settings for routers, DNS, releases and sign-ins.

@@ -1,5 +1,6 @@
 use super::*;
-use crate::config::cluster_file::load_bundled;
+use crate::cluster::networks::sample::CLUSTER;
+use crate::config::cluster_file::{load, load_bundled};
 
 const EVERY_KEY: &str = include_str!("../../../../../../image/src/manual/every-key.yaml");
 
@@ -88,6 +89,20 @@ fn harmless_change_needs_no_confirmation() {
     for (old, new) in HARMLESS {
         assert_eq!(after(old, new), Ok(Vec::new()), "{old}");
     }
+}
+
+#[test]
+fn new_nfs_server_of_backups_needs_a_confirmation() {
+    let with =
+        |targets: &str| load(&format!("{CLUSTER}\nbackups: {{targets: {{{targets}}}}}\n")).unwrap();
+    let (none, one) = (load(CLUSTER).unwrap(), with("a: {nfs: '192.0.2.77:/a'}"));
+    let named = with("a: {nfs: 'nas.example.net:/a'}");
+    for (changed, servers) in [(&one, "from 192.0.2.77,"), (&named, "from all servers")] {
+        let losses = between(&none, changed);
+        assert!(losses.len() == 1 && losses[0].consequence.contains(servers), "{losses:?}");
+    }
+    let same_server = with("a: {nfs: '192.0.2.77:/a'}, b: {nfs: '192.0.2.77:/b'}");
+    assert_eq!(between(&one, &same_server), Vec::<Loss>::new());
 }
 
 #[test]
