@@ -53,7 +53,7 @@ fn the_first_apply_after_a_recovery_ends_the_earlier_certificates() -> Result<()
     let files =
         lab.node("n1")?.shell(&format!("rbd export machines/{seed} - | tr -cd '[:print:]'"))?;
     ensure!(
-        files.contains(&key) && !files.contains(&format!("ssh-ed25519 {key}")),
+        files.contains(&key) && !files.contains(&format!("ssh-ed25519 {key} laptop")),
         "the seed does not revoke the key"
     );
     ensure!(

@@ -142,9 +142,13 @@ pub(super) fn vm(
         Ok(vec![begin(api, target, (&choice.name, &id), &request)?])
     })?;
     if has_lost_keys && exit == Exit::Ok && !work.detach {
-        let name = copy.as_ref().map_or(choice.name.as_str(), VmName::as_str);
-        let reach = &work.place.output.reach;
-        reach.with(|api| lost_keys::replace_in_restored(api, name).map(|()| Exit::Ok))?;
+        work.place.output.reach.with(|api| {
+            match copy {
+                Some(copy) => lost_keys::replace_in_copy(api, copy)?,
+                None => lost_keys::replace_in_restored(api, &choice.name)?,
+            }
+            Ok(Exit::Ok)
+        })?;
     } else if has_lost_keys {
         exit::note(lost_keys::REMINDER);
     }

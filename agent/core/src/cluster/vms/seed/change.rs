@@ -138,17 +138,23 @@ impl ChangeSeed {
             given.clone_from(kept);
         }
         let is_new_run = old.get("user-data") != new.get("user-data");
-        self.replace_in_user_data(&mut new, &mut metadata)?;
+        let recorded = metadata.replaced_keys.clone();
+        self.replace_lost_keys(&mut new, &mut metadata)?;
         let stays = |name: &str| old.get(name) == new.get(name);
+        let mut has_run = vm.place.starts > 0;
         if is_new_run || metadata.instance_id.is_empty() {
             metadata.instance_id = format!("{}-{unique:.8}", vm.id);
         } else if !stays("network-config") {
             metadata.instance_id = format!("{}.{unique:.8}", metadata.run());
         } else if before == metadata.public_keys && stays("user-data") {
-            return Ok(new);
+            if recorded == metadata.replaced_keys {
+                return Ok(new);
+            }
+            // A restored copy has a number of starts before its first boot, at which it needs its own identity.
+            has_run &= metadata.dsmode.is_none();
         }
         let user_data = new.get("user-data").map_or("", String::as_str);
-        if vm.place.starts > 0 || !works_without_network(user_data) {
+        if has_run || !works_without_network(user_data) {
             metadata.dsmode = None;
         }
         let wanted = metadata.public_keys.join("\n") + user_data;
@@ -158,31 +164,27 @@ impl ChangeSeed {
         metadata.replaced_keys.retain(|lost, _| !user_data.contains(type_and_data(lost).1));
         metadata.change = format!("{unique:.8}");
         metadata.local_hostname.get_or_insert_with(|| vm.name.to_string());
-        metadata.keeps_host_keys |= vm.place.starts > 0;
+        metadata.keeps_host_keys |= has_run;
         new.extend(metadata.files().map(|(name, text)| (name.to_owned(), text)));
         Ok(new)
     }
 
     /// Puts the first new key in each place of the user data that has a lost one.
-    fn replace_in_user_data(
-        &self,
-        files: &mut Files,
-        metadata: &mut Metadata,
-    ) -> Result<(), Refusal> {
+    ///
+    /// The boot hook gets the successor of every lost key, because the disk may have keys that the seed lacks.
+    fn replace_lost_keys(&self, files: &mut Files, metadata: &mut Metadata) -> Result<(), Refusal> {
         let keys = self.lost_keys.as_ref().filter(|_| self.ssh_keys.is_none());
         let Some((keys, text)) = keys.zip(files.get_mut("user-data")) else { return Ok(()) };
         let is_lost = |key: &SshKey| keys.lost.iter().any(|it| it.data() == key.data());
         let successor = keys.new.iter().find(|key| !is_lost(key));
         for lost in &keys.lost {
-            if !text.contains(lost.data()) {
-                continue;
-            }
-            let Some(successor) = successor else {
+            if let Some(successor) = successor {
+                metadata.replace_key(lost, successor);
+                *text = metadata.with_successors(text);
+            } else if text.contains(lost.data()) {
                 let reason = "the user data has a lost key, which needs a new one in its place";
                 return Err(Refusal::Faults(vec![Fault::new("/lost_keys/new", reason.to_owned())]));
-            };
-            metadata.replace_key(lost, successor);
-            *text = metadata.with_successors(text);
+            }
         }
         Ok(())
     }
@@ -250,16 +252,32 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_key_is_replaced_only_where_it_is() {
+    fn lost_key_gets_its_successor_even_if_the_seed_lacks_it() {
         let [lost, other, new] =
             ["i", "j", "k"].map(|end| format!("ssh-ed25519 {}{end}", &BODY[..67]));
         let change = json!({"lost_keys": {"lost": [format!("{lost} laptop")], "new": [&new]}});
         let without = after(&Files::new(), json!({"ssh_keys": [&other]}), 0);
-        assert_eq!(after(&without, change.clone(), 1), without);
+        let recorded = after(&without, change.clone(), 1);
+        assert!(recorded["vendor-data"].contains(&format!("{BODY}:ssh-ed25519:")));
+        assert!(recorded["vendor-data"].contains("ssh_deletekeys: false"));
+        assert_eq!(after(&recorded, change.clone(), 2), recorded);
         let with = after(&Files::new(), json!({"ssh_keys": [&lost, &other]}), 0);
         let metadata: Metadata =
             serde_json::from_str(&after(&with, change, 1)["meta-data"]).unwrap();
         assert_eq!((metadata.public_keys, metadata.removed_keys.len()), (vec![other, new], 1));
+    }
+
+    #[test]
+    fn restored_copy_still_gets_its_own_identity() {
+        let stored = json!({"instance-id": "copy", "dsmode": "local"});
+        let mut fresh = after(&Files::new(), json!({}), 0);
+        fresh.insert("meta-data".to_owned(), stored.to_string());
+        let [lost, new] = ["i", "k"].map(|end| format!("ssh-ed25519 {}{end}", &BODY[..67]));
+        let files = after(&fresh, json!({"lost_keys": {"lost": [lost], "new": [new]}}), 7);
+        let metadata: Metadata = serde_json::from_str(&files["meta-data"]).unwrap();
+        assert_eq!(metadata.instance_id, "copy");
+        assert_eq!(metadata.replaced_keys.len(), 1);
+        assert!(metadata.dsmode.is_some() && !metadata.keeps_host_keys);
     }
 
     #[test]
