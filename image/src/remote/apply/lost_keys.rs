@@ -93,6 +93,24 @@ pub(crate) fn replace_in_copy(api: &mut Api, name: &VmName) -> Result<()> {
     Ok(())
 }
 
+/// Refuses settings for cloud-init that would give a lost key back to a VM.
+pub(crate) fn refuse_in_seeds<'a>(
+    api: &Api,
+    seeds: impl Iterator<Item = (&'a VmName, &'a ChangeSeed)>,
+) -> Result<()> {
+    let Some(file) = file(api) else { return Ok(()) };
+    let keys = read(&file)?;
+    let with_lost_key = seeds.filter(|(_, seed)| keys.are_given_by(seed));
+    let names: Vec<&str> = with_lost_key.map(|(name, _)| name.as_str()).collect();
+    ensure!(
+        names.is_empty(),
+        "the file gives an SSH key of the lost computer to {}: replace the keys that {} lists in `ssh_keys` and in the user data",
+        names.join(", "),
+        file.display()
+    );
+    Ok(())
+}
+
 fn remedy(file: &Path) -> String {
     format!(
         "VMs may still accept the lost computer: run `trilith apply`, or delete {} to keep its keys",

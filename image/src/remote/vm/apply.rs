@@ -23,6 +23,7 @@ use super::{files, user_data};
 use crate::cluster::config;
 use crate::exit::Exit;
 use crate::remote::api::{Api, Reach};
+use crate::remote::apply::lost_keys;
 use crate::remote::show::print;
 use crate::terminal::agree;
 use plan::{Permits, Plan};
@@ -80,6 +81,7 @@ pub(super) fn run(options: &Options) -> Result<Exit> {
     };
     complain(&wanted.problems(&[]))?;
     options.reach.with(|api| {
+        lost_keys::refuse_in_seeds(api, wanted.vms.iter().map(|(name, (_, vm))| (name, &vm.seed)))?;
         digests::fetch(api, &mut wanted)?;
         let outcome = options.converge(api, &wanted)?;
         if !outcome.faults.is_empty() {

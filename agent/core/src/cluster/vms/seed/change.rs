@@ -62,6 +62,13 @@ impl LostKeys {
             || texts.any(|text| self.lost.iter().any(|key| text.contains(key.data())))
     }
 
+    /// Whether a change gives a VM one of the lost keys.
+    pub fn are_given_by(&self, change: &ChangeSeed) -> bool {
+        let keys = change.ssh_keys.iter().flatten().map(SshKey::as_str);
+        let mut texts = keys.chain(change.user_data.as_deref());
+        texts.any(|text| self.lost.iter().any(|key| text.contains(key.data())))
+    }
+
     /// These keys after the replacement; `None`: none of them is lost.
     pub fn replace(&self, keys: &[SshKey]) -> Option<Vec<SshKey>> {
         let is_among = |key: &SshKey, all: &[SshKey]| all.iter().any(|it| it.data() == key.data());
@@ -304,9 +311,11 @@ mod tests {
         let keys: LostKeys = from_value(given).unwrap();
         let vm = vm(Power::Off);
         assert!(!keys.are_in(&vm, &Files::new()));
+        assert!(!keys.are_given_by(&from_value(json!({"ssh_keys": &keys.new})).unwrap()));
         for seed in
             [json!({"ssh_keys": [&lost]}), json!({"user_data": format!("#!/bin/sh\necho {lost}")})]
         {
+            assert!(keys.are_given_by(&from_value(seed.clone()).unwrap()));
             let files = after(&Files::new(), seed, 0);
             assert!(keys.are_in(&vm, &files));
             assert!(!keys.are_in(&vm, &after(&files, json!({"lost_keys": &keys}), 1)));
