@@ -346,6 +346,19 @@ pub(super) fn started(api: &mut Api, name: &VmName) -> Result<()> {
     follow(api, vec![vm], Goal::Running)?.failed.pop().map_or(Ok(()), |reason| bail!(reason))
 }
 
+/// Switches on the VM with this name or ID, and waits until it runs.
+pub(super) fn switch_on(api: &mut Api, name: &str) -> Result<()> {
+    let VmList { mut vms } = api.get(VMS)?;
+    vms.retain(|vm| vm.name.as_str() == name || vm.id.as_str() == name);
+    if vms.is_empty() {
+        bail!(
+            "cannot start {name}: find its name with `trilith vm list`, and use `trilith vm start`"
+        );
+    }
+    let vms = change(api, vms, Power::On, None)?;
+    follow(api, vms, Goal::Running)?.failed.pop().map_or(Ok(()), |reason| bail!(reason))
+}
+
 /// Requests an action for each VM, and returns them with their new states.
 fn post(api: &mut Api, vms: &[VmView], verb: &str, body: &Value) -> Result<Vec<VmView>> {
     let post = |vm: &VmView| api.change(&Method::POST, &format!("{}/{verb}", path(&vm.name)), body);

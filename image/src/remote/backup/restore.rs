@@ -14,6 +14,7 @@ use crate::exit::{self, Exit};
 use crate::remote::api::{Api, time};
 use crate::remote::apply::lost_keys;
 use crate::remote::vm::copies::summarise;
+use crate::remote::vm::switch_on;
 use crate::terminal::agree;
 
 /// Restore a VM with its disks and volumes, or volume/NAME, or image/NAME.
@@ -119,7 +120,7 @@ impl Changes {
 pub(super) fn vm(
     Options { choice, copy, replace, yes, salvage, start, changes, work }: &Options,
 ) -> Result<Exit> {
-    let request = RestoreBackup {
+    let mut request = RestoreBackup {
         replace: *replace,
         salvage: *salvage,
         ..changes.request(copy.clone(), *start)
@@ -129,6 +130,8 @@ pub(super) fn vm(
     let mut has_lost_keys = false;
     let exit = work.run(|api, target| {
         has_lost_keys = is_vm && lost_keys::file(api).is_some();
+        // The VM must not boot before its keys are replaced.
+        request.start &= !has_lost_keys || work.detach;
         let id = choice.among(&list(api, target, Some(&choice.name))?)?;
         if *replace && is_vm {
             let loss = format!(
@@ -142,13 +145,8 @@ pub(super) fn vm(
         Ok(vec![begin(api, target, (&choice.name, &id), &request)?])
     })?;
     if has_lost_keys && exit == Exit::Ok && !work.detach {
-        work.place.output.reach.with(|api| {
-            match copy {
-                Some(copy) => lost_keys::replace_in_copy(api, copy)?,
-                None => lost_keys::replace_in_restored(api, &choice.name)?,
-            }
-            Ok(Exit::Ok)
-        })?;
+        let reach = &work.place.output.reach;
+        reach.with(|api| replace_keys_and_start(api, &choice.name, copy.as_ref(), *start))?;
     } else if has_lost_keys {
         exit::note(lost_keys::REMINDER);
     }
@@ -158,6 +156,23 @@ pub(super) fn vm(
         }
         (exit, _) => Ok(exit),
     }
+}
+
+/// Replaces the keys of a lost computer in a restored VM or its copy, and then starts it if `start` is set.
+fn replace_keys_and_start(
+    api: &mut Api,
+    name: &str,
+    copy: Option<&VmName>,
+    start: bool,
+) -> Result<Exit> {
+    match copy {
+        Some(copy) => lost_keys::replace_in_copy(api, copy)?,
+        None => lost_keys::replace_in_restored(api, name)?,
+    }
+    if start {
+        switch_on(api, copy.map_or(name, VmName::as_str))?;
+    }
+    Ok(Exit::Ok)
 }
 
 pub(super) fn disk(
