@@ -173,8 +173,9 @@ mod tests {
                 user_data,
                 network_config: None,
             };
-            let metadata = &files(seed).unwrap()[0].1;
-            assert_eq!(metadata.contains(r#""dsmode": "local""#), is_local, "{user_data:?}");
+            let files = files(seed).unwrap();
+            assert_eq!(files[0].1.contains(r#""dsmode": "local""#), is_local, "{user_data:?}");
+            assert!(files[1].1.contains(&format!("is_local={is_local} ")));
         }
     }
 

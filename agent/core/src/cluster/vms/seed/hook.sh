@@ -12,11 +12,10 @@ if [ -n "$machine_id" ] && [ ! -e "../../data/trilith-$machine_id" ]; then
         if systemctl --quiet is-active systemd-networkd; then
             systemctl restart systemd-networkd
             /lib/systemd/systemd-networkd-wait-online --any --timeout=60
-        else
-            # So early in the boot, /home may not be mounted yet for the new keys.
-            timeout 60 systemctl start local-fs.target
         fi
     fi
+    # Before the network starts, /home may not be mounted yet for the new keys.
+    [ "$is_local" = false ] || timeout 60 systemctl start local-fs.target
 fi
 
 if [ -n "$change" ] && [ ! -e "trilith-$change" ]; then

@@ -26,7 +26,8 @@ use crate::types::names::SshKey;
 const HOOK: &str = include_str!("hook.sh");
 
 /// The keys of `#cloud-config` for which the first modules of cloud-init may need the network.
-const EARLY_KEYS: [&str; 4] = ["bootcmd", "mounts", "random_seed", "uri"];
+const EARLY_KEYS: [&str; 6] =
+    ["bootcmd", "install_rsyslog", "mounts", "random_seed", "swap", "uri"];
 
 /// The file `meta-data`. cloud-init reads only the first four fields.
 #[derive(Default, Serialize, Deserialize)]
@@ -133,8 +134,9 @@ impl Metadata {
             format!("{}:{}", type_and_data(lost).1, successor.replace(' ', ":"))
         };
         let replaced: Vec<String> = self.replaced_keys.iter().map(entry).collect();
+        let is_local = self.dsmode.is_some();
         let hook = format!(
-            "#!/bin/sh\nmachine_id='{machine_id}' run='{}' change='{change}' removed_keys='{}' replaced_keys='{}'\n{HOOK}",
+            "#!/bin/sh\nis_local={is_local} machine_id='{machine_id}' run='{}' change='{change}' removed_keys='{}' replaced_keys='{}'\n{HOOK}",
             self.run(),
             keys.join(" "),
             replaced.join(" ")
