@@ -3,12 +3,13 @@
 use std::fs::{self, File};
 use std::io::Write as _;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use trilith_core::cluster::alerts::messages::{Event, Message, Notice};
 use trilith_core::node::render::monitor::snmp_engine;
 
 use crate::command::run;
 use crate::lab::Lab;
+use crate::quorums::{PATIENCE, within};
 use crate::simulator::Simulator;
 
 /// The password of the mail server and of SNMP.
@@ -82,11 +83,18 @@ impl Receivers {
 
     /// Makes the nodes trust the certificate of the servers, until they restart.
     pub fn be_trusted(&self, lab: &Lab) -> Result<()> {
+        // The servers create it after their start.
+        within(PATIENCE, || {
+            let text = self.servers.read("certificate")?;
+            ensure!(text.contains("END CERTIFICATE"), "the certificate is not complete");
+            Ok(())
+        })?;
+        let certificate = self.servers.read("certificate")?;
         lab.nodes().try_for_each(|node| {
             let mut file = File::options()
                 .append(true)
                 .open(node.root()?.join("etc/ssl/certs/ca-certificates.crt"))?;
-            Ok(file.write_all(self.servers.read("certificate")?.as_bytes())?)
+            Ok(file.write_all(certificate.as_bytes())?)
         })
     }
 
