@@ -142,10 +142,9 @@ vms:
 
 #[test]
 fn switching_secure_boot_on_is_a_loss_of_the_variables() {
-    let plain =
-        "version: 1\nname: shop\nvms:\n  db:\n    memory: 1GiB\n    disks: [{size: 1GiB}]\n";
-    let state = applied(World::new(), plain).state();
-    let plan = Plan::new(&parsed(&format!("{plain}    secure_boot: true\n")), &state, ALL);
+    let uefi = "version: 1\nname: shop\nvms:\n  db:\n    memory: 1GiB\n    disks: [{size: 1GiB}]\n";
+    let state = applied(World::new(), uefi).state();
+    let plan = Plan::new(&parsed(&format!("{uefi}    secure_boot: true\n")), &state, ALL);
     let losses = plan.losses();
     assert!(losses.iter().any(|it| it.contains("variables of UEFI")), "{losses:?}");
 }
