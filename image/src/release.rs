@@ -73,8 +73,8 @@ pub(crate) struct Options {
     #[arg(long, value_name = "LEVEL", default_value_t = LEVEL, value_parser = clap::value_parser!(i32).range(1..=22))]
     level: i32,
     /// Folder with the output of `trilith keys enroll`: firmware in setup mode
-    /// enrolls these keys from media of the release [default: enroll/ in the
-    /// folder of --keys, if it exists]
+    /// enrolls these keys from a USB stick or ISO file of the release [default:
+    /// enroll/ in the folder of --keys, if it exists]
     #[arg(long, value_name = "DIR")]
     enroll: Option<PathBuf>,
     /// Tools tree with sbsign and mtools; `/` uses the programs of this machine

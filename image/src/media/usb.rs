@@ -22,7 +22,7 @@ use crate::exit::{self, Exit};
 use medium::Medium;
 use target::Target;
 
-/// Write a boot medium with a release and the node bundles.
+/// Write a USB stick or ISO file with a release and the node bundles.
 ///
 /// The same image works on a USB stick, as a virtual CD of a management
 /// controller, and as the disk of a VM with UEFI. A server finds its own bundle
@@ -30,11 +30,11 @@ use target::Target;
 /// installs the OS there; else it runs from memory, with /var on the `var_disk`
 /// if there is one.
 ///
-/// Anyone who has the medium can read the secrets on it. If the `match` of a
-/// node names the endorsement key of its TPM, its bundle is encrypted for that
-/// TPM.
+/// Anyone who has the stick or the file can read the secrets on it. If the
+/// `match` of a node names the endorsement key of its TPM, its bundle is
+/// encrypted for that TPM.
 ///
-/// For new servers, write a medium with --discover first. They wait until
+/// For new servers, write a stick or file with --discover first. They wait until
 /// `trilith discover` has entered them in the cluster file, and `trilith apply`
 /// installs them.
 #[derive(Debug, Args)]
@@ -48,8 +48,8 @@ pub(crate) struct Options {
     /// IDs or names of the nodes whose bundles are written [default: all]
     #[arg(long, value_name = "NODE,…", value_delimiter = ',')]
     nodes: Vec<String>,
-    /// Write a medium for `trilith discover`, without node bundles. The cluster
-    /// file can be the unchanged one of `trilith cluster init`.
+    /// Write a USB stick or ISO file for `trilith discover`, without node bundles.
+    /// The cluster file can be the unchanged one of `trilith cluster init`.
     #[arg(long, conflicts_with_all = ["nodes", "erase_node"])]
     discover: bool,
     #[command(flatten)]

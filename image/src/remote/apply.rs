@@ -79,7 +79,7 @@ pub(crate) struct Options {
     /// Show what will change, and change nothing.
     #[arg(long)]
     plan: bool,
-    /// Change a coordinator even if all VMs could stand still meanwhile.
+    /// Change a coordinator even if all VMs could be paused meanwhile.
     #[arg(long)]
     ignore_keepers: bool,
     /// Remove `dns.publish` although records of VMs stay on its server.

@@ -44,8 +44,8 @@ pub(crate) struct Primary {
 
 /// Fence no node and start no VM elsewhere for some time.
 ///
-/// Use this for work on switches or cables. The VMs of a node that is cut off
-/// still stand still, and continue when it is back. The hold ends by itself.
+/// Use this for work on switches or cables. The VMs of a node that is cut off are
+/// still paused, and continue when it is back. The hold ends by itself.
 #[derive(Debug, Args)]
 pub(crate) struct HoldOptions {
     /// Length of the hold, such as 2h, and at most 7d.

@@ -20,11 +20,11 @@ const PROPOSED: &str = "proposed.yaml";
 
 /// Find new servers, and propose a cluster file with a node for each.
 ///
-/// Boot the servers from the medium of `trilith usb --discover`, and run this
-/// command on a computer in the same network. It shows the disks and network
-/// cards of each server. The proposed file is the present one with a node for
-/// each new server: check it, and change names and networks. Then `trilith
-/// apply` installs the servers.
+/// Boot the servers from the USB stick or ISO file of `trilith usb --discover`,
+/// and run this command on a computer in the same network. It shows the disks and
+/// NICs of each server. The proposed file is the present one with a node for each
+/// new server: check it, and change names and networks. Then `trilith apply`
+/// installs the servers.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     #[command(flatten)]

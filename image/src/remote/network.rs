@@ -48,9 +48,9 @@ pub(crate) enum Command {
     Show(One),
     /// Give a managed network another way out, or another DNS domain.
     Set(Set),
-    /// Delete a network in which no VM has a card.
+    /// Delete a network in which no VM has a NIC.
     Delete(Delete),
-    /// Keep an address for one card, or for a host outside of the cluster.
+    /// Keep an address for one NIC, or for a host outside of the cluster.
     Reserve(reserved::Reserve),
     /// End the reservation of an address.
     Release(reserved::Address),

@@ -23,7 +23,8 @@ const MICROSOFT: &str = "77fa9abd-0359-4d32-bd60-28f4e78f784b";
 ///
 /// The files are PK.auth, KEK.auth and db.auth. `trilith release` adds them to
 /// the disk image of a release: a server whose firmware is in setup mode enrolls
-/// them when it boots a medium of that release, and has Secure Boot from then on.
+/// them when it boots a USB stick or ISO file of that release, and has Secure
+/// Boot from then on.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
@@ -31,7 +32,7 @@ pub(crate) struct Options {
     /// Folder for the files [default: enroll/ in the folder of --keys]
     #[arg(long, value_name = "DIR")]
     output: Option<PathBuf>,
-    /// Leave out Microsoft's certificates. Network and storage cards whose
+    /// Leave out Microsoft's certificates. NICs and storage controllers whose
     /// firmware Microsoft has signed then no longer work, and the server may not
     /// start at all until its firmware is reset.
     #[arg(long)]

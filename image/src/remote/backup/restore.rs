@@ -91,7 +91,7 @@ struct Changes {
     /// Pool for all disks [default: their former ones]
     #[arg(long, value_name = "NAME")]
     pool: Option<String>,
-    /// Network for all cards, or none [default: their former ones]
+    /// Network for all NICs, or none [default: their former ones]
     #[arg(long, value_name = "NAME")]
     network: Option<String>,
     /// Leave out rules of placement and PCI devices.

@@ -18,7 +18,7 @@ use crate::remote::vm::settings::switch;
 /// The path of all ports in the API.
 pub(super) const PORTS: &str = "/v1/ports";
 
-/// Show and change the ports of VMs. A VM has one for each card in a network.
+/// Show and change the ports of VMs. A VM has one for each NIC in a network.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// List all ports with their addresses.
@@ -36,7 +36,7 @@ pub(crate) struct Set {
     /// Name of the VM.
     #[arg(value_parser = vm)]
     vm: VmName,
-    /// Number of the card in the VM, from 1.
+    /// Number of the NIC in the VM, from 1.
     #[arg(long, value_name = "NUMBER", default_value = "1", value_parser = card)]
     card: NonZeroUsize,
     /// Security group; may be repeated. The port leaves all other groups.

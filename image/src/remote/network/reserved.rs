@@ -22,7 +22,7 @@ pub(crate) struct Address {
 
 #[derive(Debug, Args)]
 pub(crate) struct Reserve {
-    /// Ethernet address of the card that gets the address [default: no VM gets it]
+    /// Ethernet address of the NIC that gets the address [default: no VM gets it]
     #[arg(long, value_parser = |text: &str| MacAddr::try_from(text.to_owned()))]
     mac: Option<MacAddr>,
     #[command(flatten)]

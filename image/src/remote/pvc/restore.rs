@@ -31,7 +31,7 @@ pub(crate) struct Options {
     /// Restore a copy with this name, a new UUID and new Ethernet addresses.
     #[arg(long = "as", value_name = "NAME", value_parser = |it: &str| VmName::try_from(it.to_owned()))]
     name: Option<VmName>,
-    /// Connect all cards to this network; `none` leaves them out.
+    /// Connect all NICs to this network; `none` leaves them out.
     #[arg(long, value_name = "NETWORK")]
     network: Option<String>,
     /// Restore the VM even if it has hardware that it cannot have here.

@@ -65,7 +65,7 @@ pub(crate) struct PromoteOptions {
     /// Another name for the VM.
     #[arg(long = "as", value_name = "NAME", value_parser = vm::one)]
     other: Option<VmName>,
-    /// Network for all cards, or none [default: as in `trilith peer set`]
+    /// Network for all NICs, or none [default: as in `trilith peer set`]
     #[arg(long, value_name = "NAME")]
     network: Option<String>,
     /// Do not start it.

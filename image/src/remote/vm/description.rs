@@ -39,14 +39,13 @@ pub(crate) struct Description {
     /// File with public SSH keys that may log in; may be repeated.
     #[arg(long, value_name = "FILE")]
     pub(super) ssh_key: Vec<PathBuf>,
-    /// Network of a card; may be repeated. It is one from `trilith network list`,
+    /// Network of a NIC; may be repeated. It is one from `trilith network list`,
     /// `none`, or `upstream`, where the VMs are neighbours of the nodes. Addresses
-    /// after `=` are given to the card. NETWORK:macvtap and NETWORK:hostdev use a
+    /// after `=` are given to the NIC. NETWORK:macvtap and NETWORK:hostdev use a
     /// virtual function (SR-IOV) [default: upstream]
     #[arg(long, value_name = "NETWORK[=ADDRESS,…]", value_parser = card)]
     network: Vec<Nic>,
-    /// Security group of all cards; may be repeated. Without one, all connections
-    /// pass.
+    /// Security group of all NICs; may be repeated. Without one, all connections pass.
     #[arg(long, value_name = "GROUP", value_parser = network::name)]
     security_group: Vec<NetName>,
     /// Run the VMs on different nodes as far as possible, also apart from

@@ -21,7 +21,7 @@ use crate::words::disk_bytes;
 /// Number of tries for a change while the cluster or others change the same VM.
 const TRIES: usize = 5;
 
-/// Change CPUs, memory, disks, network cards, limits, labels and nodes of VMs.
+/// Change CPUs, memory, disks, NICs, limits, labels and nodes of VMs.
 ///
 /// Running VMs get most changes at once. They must be off for fewer CPUs, less
 /// memory, a TPM, devices of the node, and another firmware, boot order, bus,
@@ -42,11 +42,11 @@ pub(crate) struct Options {
     /// repeated.
     #[arg(long, value_name = "SIZE[@POOL]", value_parser = disk)]
     add_disk: Vec<Disk>,
-    /// Network of a new network card; may be repeated. While the VM is off, `NETWORK:macvtap` and `NETWORK:hostdev` add a
-    /// virtual function.
+    /// Network of a new NIC; may be repeated. While the VM is off, `NETWORK:macvtap`
+    /// and `NETWORK:hostdev` add a virtual function.
     #[arg(long, value_name = "NETWORK[=ADDRESS,…]", value_parser = crate::remote::network::card)]
     add_card: Vec<Nic>,
-    /// Remove the last network card.
+    /// Remove the last NIC.
     #[arg(long, conflicts_with = "add_card")]
     remove_card: bool,
     /// Name of a device to give back to the node; may be repeated.

@@ -81,8 +81,8 @@ pub(crate) struct Settings {
     /// [default for new VMs: 90s after its last write to a disk, and 30m at most]
     #[arg(long, value_name = "TIME", value_parser = timeout)]
     shutdown_timeout: Option<u64>,
-    /// Whether a move may slow down a VM that changes its memory faster than the
-    /// network copies it [default for new VMs: on]
+    /// Whether a live migration may slow down a VM that changes its memory faster
+    /// than the network copies it [default for new VMs: on]
     #[arg(long, value_name = "SWITCH", value_parser = switch())]
     throttle: Option<bool>,
     /// Whether the guest agent freezes the file systems for snapshots, backups

@@ -23,12 +23,12 @@ pub(super) struct Choices {
     /// Name of the new VM [default: like the name in the source]
     #[arg(long, value_parser = one)]
     pub(super) name: Option<VmName>,
-    /// Network for the cards in a network of the source, or for the card with this
-    /// ID, such as `VM Network=office`, `vmbr0:20=dmz` for a VLAN, or `net1=none`;
-    /// may be repeated.
+    /// Network for the NICs in a network of the source, or for the NIC with this ID,
+    /// such as `VM Network=office`, `vmbr0:20=dmz` for a VLAN, or `net1=none`; may be
+    /// repeated.
     #[arg(long, value_name = "FROM=NETWORK", value_parser = pair)]
     pub(super) map: Vec<(String, String)>,
-    /// Network of all other cards, or `none` [default: like the name in the source]
+    /// Network of all other NICs, or `none` [default: like the name in the source]
     #[arg(long)]
     pub(super) network: Option<String>,
     /// File or block device of a disk, also outside of the source's folder; `none`
@@ -50,7 +50,7 @@ pub(super) struct Choices {
     /// Bus of all disks [default: sata, unless the source has virtio]
     #[arg(long, value_parser = word::<Bus>(&["scsi", "virtio", "sata"]))]
     pub(super) bus: Option<Bus>,
-    /// Model of all cards [default: that in the source, else e1000e]
+    /// Model of all NICs [default: that in the source, else e1000e]
     #[arg(long, value_name = "MODEL", value_parser = word::<CardModel>(&["virtio", "e1000e", "vmxnet3"]))]
     pub(super) card_model: Option<CardModel>,
     /// Give it new Ethernet addresses and a new UUID, to run it beside its source.

@@ -67,8 +67,8 @@ pub(super) struct Board {
     #[arg(long, conflicts_with = "no_seed")]
     seed: bool,
     /// Set of standard devices. 2 adds a tablet, a generation ID, an I/O thread,
-    /// queues for cards and NUMA cells to 1. 3 shows all disks to a BIOS, and
-    /// gives Windows what nesting needs [default for new VMs: 3]
+    /// queues for NICs and NUMA cells to 1. 3 shows all disks to a BIOS, and gives
+    /// Windows what nesting needs [default for new VMs: 3]
     #[arg(long, value_name = "REVISION", value_parser = value_parser!(u8).range(1..=i64::from(NEWEST_REVISION)))]
     hardware: Option<u8>,
 }

@@ -19,26 +19,25 @@ pub(super) struct Devices {
     /// Serial number of the first disk, or of another one; '' is none.
     #[arg(long, value_name = "[DISK=]TEXT", value_parser = numbered(|it| Ok(it.to_owned())))]
     serial: Vec<Choice<String>>,
-    /// Model of the network cards: virtio, e1000e or vmxnet3 [default for new
-    /// VMs: virtio]
+    /// Model of the NICs: virtio, e1000e or vmxnet3 [default for new VMs: virtio]
     #[arg(long, value_name = "[CARD=]MODEL", value_parser = numbered(word::<CardModel>))]
     card_model: Vec<Choice<CardModel>>,
-    /// Another network for the first card, or for another one. It loses its IP
+    /// Another network for the first NIC, or for another one. It loses its IP
     /// addresses.
     #[arg(long, value_name = "[CARD=]NETWORK", value_parser = numbered(|it| Ok(it.to_owned())))]
     card_network: Vec<Choice<String>>,
-    /// Limit of a card's data per second in each direction, such as 10MiB; 0 is
-    /// no limit.
+    /// Limit of a NIC's data per second in each direction, such as 10MiB; 0 is no
+    /// limit.
     #[arg(long, value_name = "[CARD=]SIZE", value_parser = numbered(rate))]
     card_rate: Vec<Choice<u64>>,
-    /// Ethernet address of a card, or `auto`.
+    /// Ethernet address of a NIC, or `auto`.
     #[arg(long, value_name = "[CARD=]ADDRESS", value_parser = numbered(mac))]
     mac: Vec<Choice<Option<MacAddr>>>,
-    /// Let a card in a bridged network send from any address and serve DHCP: `on`,
+    /// Let a NIC in a bridged network send from any address and serve DHCP: `on`,
     /// `off`, or the VLANs that it also passes with tags, such as 10,20-29.
     #[arg(long, value_name = "[CARD=]VLANS", value_parser = numbered(unfiltered))]
     unfiltered: Vec<Choice<Option<Unfiltered>>>,
-    /// Plug the cable of a card in (`up`), or pull it (`down`).
+    /// Plug the cable of a NIC in (`up`), or pull it (`down`).
     #[arg(long, value_name = "[CARD=]STATE", value_parser = numbered(is_down))]
     link: Vec<Choice<bool>>,
 }
