@@ -11,7 +11,7 @@ use crate::types::names::Period;
 #[serde(default, deny_unknown_fields)]
 #[schemars(rename = "Availability")]
 pub(in crate::config::cluster_file) struct RawAvailability {
-    /// Whether the VMs of a silent node stand still, and start elsewhere after its fence. With `false` they run on, and do not start elsewhere by themselves. Default: true.
+    /// Whether the VMs of a silent node pause, and start elsewhere after its fence. With `false` they run on, and do not start elsewhere by themselves. Default: true.
     pub(in crate::config::cluster_file) fencing: Given<bool>,
     /// Silence after which a node is fenced if no BMC or PDU reports it as off, from 5s to 1h. Default: 60s.
     pub(in crate::config::cluster_file) fence_after: Given<Period>,

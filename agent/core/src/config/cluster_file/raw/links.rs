@@ -14,7 +14,7 @@ use crate::types::names::{DriverName, IfName, MacAddr, Mtu, PciPath, VlanId};
 #[serde(default, deny_unknown_fields)]
 #[schemars(rename = "Link")]
 pub(in crate::config::cluster_file) struct RawLink {
-    /// The link is a network card (NIC).
+    /// The link is a NIC.
     pub(in crate::config::cluster_file) nic: Given<RawNic>,
     /// The link combines several NICs.
     pub(in crate::config::cluster_file) bond: Given<RawBond>,
@@ -25,7 +25,7 @@ pub(in crate::config::cluster_file) struct RawLink {
     /// MTU in bytes. Default: the MTU of the bond or bridge that the link is a port of, or of the parent of a VLAN, else
     /// 1500.
     pub(in crate::config::cluster_file) mtu: Given<Mtu>,
-    /// Settings of the network card. Only for a NIC.
+    /// Settings of the NIC. Only for a link that is one.
     pub(in crate::config::cluster_file) card: Given<RawCard>,
     /// `true` if this node does not have the link of this name. Only in the `links` of a node. Default: false.
     #[schemars(with = "YesOrNo")]
@@ -47,12 +47,12 @@ pub(in crate::config::cluster_file) struct RawNic {
     pub(in crate::config::cluster_file) driver: Given<DriverName>,
 }
 
-/// Settings of a network card. Those of a node replace those of the cluster as a whole.
+/// Settings of a NIC. Those of a node replace those of the cluster as a whole.
 #[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[schemars(rename = "Card")]
 pub(in crate::config::cluster_file) struct RawCard {
-    /// Whether the card splits large TCP packets. Default: false for the driver e1000e, else as the driver chooses.
+    /// Whether the NIC splits large TCP packets. Default: false for the driver e1000e, else as the driver chooses.
     #[schemars(with = "YesOrNo")]
     pub(in crate::config::cluster_file) tso: Given<bool>,
     /// Whether received packets are merged. Default: true.
@@ -60,7 +60,7 @@ pub(in crate::config::cluster_file) struct RawCard {
     pub(in crate::config::cluster_file) gro: Given<bool>,
     /// Forward error correction, which must match the switch port. Default: auto.
     pub(in crate::config::cluster_file) fec: Given<Fec>,
-    /// Whether the card's firmware handles LLDP. Only for the drivers i40e and ice. Default: as the firmware chooses.
+    /// Whether the NIC's firmware handles LLDP. Only for the drivers i40e and ice. Default: as the firmware chooses.
     #[schemars(with = "YesOrNo")]
     pub(in crate::config::cluster_file) firmware_lldp: Given<bool>,
 }

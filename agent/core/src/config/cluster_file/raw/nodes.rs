@@ -22,7 +22,7 @@ pub(in crate::config::cluster_file) struct RawNode {
     pub(in crate::config::cluster_file) id: Given<NodeId>,
     /// Short host name of the node.
     pub(in crate::config::cluster_file) name: Given<NodeName>,
-    /// Values that recognise the server of this node when it boots from a medium or the network. One match is enough.
+    /// Values that recognise the server of this node when it boots from USB or the network. One match is enough.
     #[serde(rename = "match")]
     pub(in crate::config::cluster_file) matches: Given<RawMatch>,
     /// Management controller of the server, to switch it off when the node hangs. Default: none.
@@ -45,7 +45,7 @@ pub(in crate::config::cluster_file) struct RawNode {
     pub(in crate::config::cluster_file) network_boot_first: Given<bool>,
     /// Disks that can be used as `system_disk`, `mirror_disk` or `var_disk` although they are not blank, by serial number or name in
     /// /dev/disk/by-id. **Everything on them is destroyed.** A disk with a `/var` or an OSD of this cluster is never erased, and
-    /// on a medium the list expires after 7 days. Default: none.
+    /// on a USB stick or ISO file the list expires after 7 days. Default: none.
     #[serde(deserialize_with = "disks::names")]
     #[schemars(with = "Vec<Text>")]
     pub(in crate::config::cluster_file) wipe: List<String>,
@@ -112,7 +112,7 @@ pub(in crate::config::cluster_file) struct RawMatch {
     /// UUID of the server in its firmware. Default: none.
     pub(in crate::config::cluster_file) uuid: Given<HardwareUuid>,
     /// Public endorsement key of the TPM (ECC P-256, base64), which the console of the server shows. The node bundle on a
-    /// boot medium is then encrypted for this TPM. Default: none.
+    /// USB stick or ISO file is then encrypted for this TPM. Default: none.
     pub(in crate::config::cluster_file) tpm: Given<EndorsementKey>,
 }
 
