@@ -124,6 +124,7 @@ vms:
         ("    labels: {backup: daily}\n", "", Some("the label backup=daily")),
         ("backup: daily", "backup: never", Some("the label backup=daily")),
         (", groups: [web]", "", Some("web on NIC 1, which then passes all")),
+        ("    nics: [{network: front, groups: [web]}]\n", "", Some("keep 0 of its 1 NICs")),
         ("    snapshots: {every: 1h, keep: 24}\n", "", Some("no more scheduled snapshots")),
         ("keep: 24", "keep: 2", Some("keep 2 scheduled snapshots instead of 24")),
         ("{name: others, direction: in, action: drop}", "", Some("rule others")),
@@ -137,6 +138,22 @@ vms:
         let losses = plan.losses();
         assert_eq!(losses.len(), usize::from(expected.is_some()), "{old}: {losses:?}");
         assert!(expected.is_none_or(|text| losses[0].contains(text)), "{old}: {losses:?}");
+    }
+}
+
+#[test]
+fn ending_the_isolation_of_a_nic_is_a_loss() {
+    let file = |setting: &str| {
+        format!(
+            "version: 1\nname: shop\nnetworks:\n  front: {{subnets: [{{net: 10.20.0.0/24}}]}}\nvms:\n  db:\n    memory: 1GiB\n    nics: [{{network: front, {setting}}}]\n"
+        )
+    };
+    for (setting, expected) in
+        [("down: true", "unplugged"), ("no_balancer: true", "load balancers")]
+    {
+        let state = applied(World::new(), &file(setting)).state();
+        let losses = Plan::new(&parsed(&file("")), &state, ALL).losses();
+        assert!(losses.len() == 1 && losses[0].contains(expected), "{losses:?}");
     }
 }
 

@@ -32,6 +32,15 @@ pub(super) fn of_vm(old: &Spec, new: &Spec) -> Vec<String> {
         for group in was.groups.difference(&now.groups) {
             losses.push(format!("lose the security group {group} on NIC {number}{result}"));
         }
+        if was.down && !now.down {
+            losses.push(format!("get back the link of NIC {number}, which is unplugged"));
+        }
+        if was.no_balancer && !now.no_balancer {
+            losses.push(format!("join the load balancers that select it, on NIC {number}"));
+        }
+    }
+    if new.nics.len() < old.nics.len() {
+        losses.push(format!("keep {} of its {} NICs", new.nics.len(), old.nics.len()));
     }
     match (old.snapshots, new.snapshots) {
         (Some(_), None) => losses.push("get no more scheduled snapshots".to_owned()),
