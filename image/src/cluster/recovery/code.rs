@@ -75,7 +75,8 @@ pub(in crate::cluster) fn run(options: &Options) -> Result<Exit> {
 /// Describes what a new code loses. Files that have left the folder are sealed for the old code, and cannot be sealed again.
 fn loss(mut before: Vec<String>, after: &[String]) -> String {
     before.retain(|name| !after.contains(name));
-    let code = "The present recovery code will not open newer kits.";
+    let code = "The present recovery code will not open newer kits. It still opens earlier ones, so if a stranger may have \
+                it, also replace the secrets: see docs/guides/replace-secrets.md.";
     if before.is_empty() {
         return code.to_owned();
     }
