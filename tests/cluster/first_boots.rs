@@ -212,15 +212,19 @@ impl Site<'_> {
         for (number, mac) in CLONES.iter().enumerate() {
             self.succeeds(&format!("vm clone origin clone{number} --mac {mac} --ssh-key new.pub"))?;
         }
+        // Like a restored copy, this one has a start on record and a changed seed before its first boot.
+        self.succeeds("vm stop --now clone1")?;
+        self.succeeds("vm seed clone1 --ssh-key new.pub --ssh-key old.pub")?;
+        self.succeeds("vm start clone1")?;
         self.succeeds("vm seed origin --network-config network.yaml")?;
         self.succeeds("vm start origin")?;
         let mut seen = BTreeSet::new();
         for mac in CLONES.into_iter().chain([ORIGIN]) {
-            let line = "cat /etc/machine-id; ip -4 -brief address show scope global | grep -o '10[.0-9]*/'";
+            let line = "cat /etc/machine-id; cut -d ' ' -f 2 /etc/ssh/ssh_host_ed25519_key.pub; ip -4 -brief address show scope global | grep -o '10[.0-9]*/'";
             let found = self.after_boot(mac, "new", line)?;
             println!("{mac}: {found:?}");
             ensure!(
-                found.lines().count() == 2 && found.lines().all(|it| seen.insert(it.to_owned())),
+                found.lines().count() == 3 && found.lines().all(|it| seen.insert(it.to_owned())),
                 "{seen:?}"
             );
         }

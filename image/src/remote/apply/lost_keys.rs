@@ -74,25 +74,6 @@ pub(crate) fn replace_in_restored(api: &mut Api, name: &str) -> Result<()> {
     result.with_context(|| format!("{name} is restored, but {}", remedy(&file)))
 }
 
-/// Replaces the lost keys in a copy from a backup. No search finds them: its seed is new, but its disks have the old keys.
-pub(crate) fn replace_in_copy(api: &mut Api, name: &VmName) -> Result<()> {
-    let Some(file) = file(api) else { return Ok(()) };
-    let keys = read(&file)?;
-    let vm: VmView = api.get(&format!("/v1/vms/{name}"))?;
-    if vm.spec.share.is_some() || vm.spec.hardware.no_seed {
-        return replace_in_restored(api, name.as_str());
-    }
-    let failure =
-        || format!("{name} may still accept the lost computer: delete it, and restore it again");
-    ensure!(!keys.new.is_empty(), "{}, after `ssh-keygen` has created an SSH key here", failure());
-    let path = format!("/v1/vms/{name}/seed");
-    api.change::<VmView>(&Method::PATCH, &path, &request(&keys)).with_context(failure)?;
-    exit::note(&format!(
-        "cloud-init replaces the keys of the lost computer at the next boot of {name}"
-    ));
-    Ok(())
-}
-
 /// Refuses settings for cloud-init that would give a lost key back to a VM.
 pub(crate) fn refuse_in_seeds<'a>(
     api: &Api,

@@ -145,8 +145,14 @@ pub(super) fn vm(
         Ok(vec![begin(api, target, (&choice.name, &id), &request)?])
     })?;
     if has_lost_keys && exit == Exit::Ok && !work.detach {
-        let reach = &work.place.output.reach;
-        reach.with(|api| replace_keys_and_start(api, &choice.name, copy.as_ref(), *start))?;
+        let name = copy.as_ref().map_or(choice.name.as_str(), VmName::as_str);
+        work.place.output.reach.with(|api| {
+            lost_keys::replace_in_restored(api, name)?;
+            if *start {
+                switch_on(api, name)?;
+            }
+            Ok(Exit::Ok)
+        })?;
     } else if has_lost_keys {
         exit::note(lost_keys::REMINDER);
     }
@@ -156,23 +162,6 @@ pub(super) fn vm(
         }
         (exit, _) => Ok(exit),
     }
-}
-
-/// Replaces the keys of a lost computer in a restored VM or its copy, and then starts it if `start` is set.
-fn replace_keys_and_start(
-    api: &mut Api,
-    name: &str,
-    copy: Option<&VmName>,
-    start: bool,
-) -> Result<Exit> {
-    match copy {
-        Some(copy) => lost_keys::replace_in_copy(api, copy)?,
-        None => lost_keys::replace_in_restored(api, name)?,
-    }
-    if start {
-        switch_on(api, copy.map_or(name, VmName::as_str))?;
-    }
-    Ok(Exit::Ok)
 }
 
 pub(super) fn disk(

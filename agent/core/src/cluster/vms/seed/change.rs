@@ -53,12 +53,14 @@ pub struct LostKeys {
 }
 
 impl LostKeys {
-    /// Whether the record or the seed of a VM has one of the lost keys.
+    /// Whether the record or the seed of a VM has one of the lost keys, or its disks may have one from another VM.
     pub fn are_in(&self, vm: &Vm, files: &Files) -> bool {
         let stored = files.get("meta-data").and_then(|it| serde_json::from_str(it).ok());
         let metadata: Metadata = stored.unwrap_or_default();
         let mut texts = metadata.public_keys.iter().chain(files.get("user-data"));
+        let is_removed = |key: &SshKey| metadata.removed_keys.contains(key.data());
         self.replace(&vm.keys).is_some()
+            || metadata.may_inherit_keys() && !self.lost.iter().all(is_removed)
             || texts.any(|text| self.lost.iter().any(|key| text.contains(key.data())))
     }
 
@@ -148,20 +150,18 @@ impl ChangeSeed {
         let recorded = metadata.replaced_keys.clone();
         self.replace_lost_keys(&mut new, &mut metadata)?;
         let stays = |name: &str| old.get(name) == new.get(name);
-        let mut has_run = vm.place.starts > 0;
         if is_new_run || metadata.instance_id.is_empty() {
             metadata.instance_id = format!("{}-{unique:.8}", vm.id);
         } else if !stays("network-config") {
             metadata.instance_id = format!("{}.{unique:.8}", metadata.run());
-        } else if before == metadata.public_keys && stays("user-data") {
-            if recorded == metadata.replaced_keys {
-                return Ok(new);
-            }
-            // A restored copy has a number of starts before its first boot, at which it needs its own identity.
-            has_run &= metadata.dsmode.is_none();
+        } else if before == metadata.public_keys
+            && stays("user-data")
+            && recorded == metadata.replaced_keys
+        {
+            return Ok(new);
         }
         let user_data = new.get("user-data").map_or("", String::as_str);
-        if has_run || !works_without_network(user_data) {
+        if !works_without_network(user_data) {
             metadata.dsmode = None;
         }
         let wanted = metadata.public_keys.join("\n") + user_data;
@@ -171,7 +171,7 @@ impl ChangeSeed {
         metadata.replaced_keys.retain(|lost, _| !user_data.contains(type_and_data(lost).1));
         metadata.change = format!("{unique:.8}");
         metadata.local_hostname.get_or_insert_with(|| vm.name.to_string());
-        metadata.keeps_host_keys |= has_run;
+        metadata.keeps_host_keys |= vm.place.starts > 0;
         new.extend(metadata.files().map(|(name, text)| (name.to_owned(), text)));
         Ok(new)
     }
@@ -218,6 +218,7 @@ mod tests {
 
     use super::*;
     use crate::cluster::vms::decision::tests::vm;
+    use crate::cluster::vms::seed::{Seed, files};
     use crate::types::vms::{Nic, Power};
 
     const BODY: &str = "AAAAC3NzaC1lZDI1NTE5AAAAILM+rvN+ot98qgEN796jTiQfZfG1KaT0PtFDJ/XFSqti";
@@ -275,16 +276,32 @@ mod tests {
     }
 
     #[test]
-    fn restored_copy_still_gets_its_own_identity() {
-        let stored = json!({"instance-id": "copy", "dsmode": "local"});
-        let mut fresh = after(&Files::new(), json!({}), 0);
-        fresh.insert("meta-data".to_owned(), stored.to_string());
+    fn copy_loses_the_keys_on_its_disks_and_still_gets_its_own_identity() {
         let [lost, new] = ["i", "k"].map(|end| format!("ssh-ed25519 {}{end}", &BODY[..67]));
-        let files = after(&fresh, json!({"lost_keys": {"lost": [lost], "new": [new]}}), 7);
-        let metadata: Metadata = serde_json::from_str(&files["meta-data"]).unwrap();
-        assert_eq!(metadata.instance_id, "copy");
-        assert_eq!(metadata.replaced_keys.len(), 1);
-        assert!(metadata.dsmode.is_some() && !metadata.keeps_host_keys);
+        let keys: LostKeys = from_value(json!({"lost": [lost], "new": [new]})).unwrap();
+        let vm = vm(Power::Off);
+        let seed = |ssh_keys: &[SshKey], is_copy| -> Files {
+            let seed = Seed {
+                id: &vm.id,
+                name: &vm.name,
+                is_copy,
+                ssh_keys,
+                user_data: None,
+                network_config: None,
+            };
+            files(seed).unwrap().into_iter().map(|(name, text)| (name.to_owned(), text)).collect()
+        };
+        assert!(!keys.are_in(&vm, &seed(&[], false)));
+        for fresh in [seed(&[], true), seed(&keys.lost, true)] {
+            assert!(keys.are_in(&vm, &fresh));
+            // A restored copy has a number of starts before its first boot.
+            let changed = after(&fresh, json!({"lost_keys": &keys}), 7);
+            assert!(!keys.are_in(&vm, &changed));
+            let metadata: Metadata = serde_json::from_str(&changed["meta-data"]).unwrap();
+            assert_eq!(metadata.instance_id, vm.id.as_str());
+            assert!(metadata.dsmode.is_some());
+            assert!(changed["vendor-data"].contains("keeps_host_keys=true"));
+        }
     }
 
     #[test]

@@ -1,6 +1,9 @@
 # shellcheck shell=sh disable=SC2154
 cd /var/lib/cloud/instance || exit 0
 
+# Before the network starts, /home may not be mounted yet.
+mount_homes() { [ "$is_local" = false ] || timeout 60 systemctl start local-fs.target; }
+
 if [ -n "$machine_id" ] && [ ! -e "../../data/trilith-$machine_id" ]; then
     : >"../../data/trilith-$machine_id"
     # An ID from before this boot is that of another machine. systemd-networkd identifies itself to DHCP servers with it.
@@ -14,8 +17,9 @@ if [ -n "$machine_id" ] && [ ! -e "../../data/trilith-$machine_id" ]; then
             /lib/systemd/systemd-networkd-wait-online --any --timeout=60
         fi
     fi
-    # Before the network starts, /home may not be mounted yet for the new keys.
-    [ "$is_local" = false ] || timeout 60 systemctl start local-fs.target
+    # The seed has changed before this first boot, so cloud-init would keep the host keys of another machine.
+    [ "$keeps_host_keys" = false ] || rm -f /etc/ssh/ssh_host_*_key /etc/ssh/ssh_host_*_key.pub
+    mount_homes
 fi
 
 if [ -n "$change" ] && [ ! -e "trilith-$change" ]; then
@@ -23,6 +27,7 @@ if [ -n "$change" ] && [ ! -e "trilith-$change" ]; then
         [ ! -f "$mark" ] || [ -e "sem/${mark##*/}" ] || cp "$mark" sem/
     done
     rm -f sem/config_ssh
+    mount_homes
     # cloud-init creates the users of the user data only once, so their keys are replaced here. An entry is OLD:TYPE:NEW.
     for entry in $replaced_keys; do
         key=${entry%%:*} successor=${entry#*:}

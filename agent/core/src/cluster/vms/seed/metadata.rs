@@ -40,10 +40,13 @@ pub(super) struct Metadata {
     pub(super) dsmode: Option<Mode>,
     /// The keys that all changes have removed, in base64. The VM may not have booted between two changes.
     pub(super) removed_keys: BTreeSet<String>,
-    /// The lost keys that were replaced in the user data, and their successors. Each is `TYPE DATA`.
+    /// The lost keys that were replaced, and their successors. Each is `TYPE DATA`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) replaced_keys: BTreeMap<String, String>,
-    /// Whether the VM has run. Before that, its disk may have the host keys of its origin.
+    /// Whether the disks are copies of those of another VM.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_copy: bool,
+    /// Whether the VM may have run. If the hook finds that it has not, it removes the host keys that came with the disk.
     pub(super) keeps_host_keys: bool,
     /// The machine ID that replaces an inherited one; empty: the VM keeps its own, as after an import.
     pub(super) machine_id: String,
@@ -92,7 +95,14 @@ fn with_successor(text: &str, lost: &str, successor: &str) -> String {
 }
 
 impl Metadata {
-    /// Records that a key of the user data has a successor.
+    /// Whether the disks may have keys that this seed has never had. Earlier releases have not marked their clones, and
+    /// have written no machine ID.
+    pub(super) fn may_inherit_keys(&self) -> bool {
+        let is_unknown = self.machine_id.is_empty() && !self.instance_id.is_empty();
+        self.is_copy || is_unknown
+    }
+
+    /// Records that a lost key has a successor.
     pub(super) fn replace_key(&mut self, lost: &SshKey, successor: &SshKey) {
         let bare = |key: &SshKey| format!("{} {}", type_and_data(key.as_str()).0, key.data());
         for earlier in self.replaced_keys.values_mut().filter(|it| **it == bare(lost)) {
@@ -116,6 +126,7 @@ impl Metadata {
             local_hostname: Some(seed.name.to_string()),
             public_keys: seed.ssh_keys.iter().map(printable).collect(),
             dsmode: is_local.then_some(Mode::Local),
+            is_copy: seed.is_copy,
             machine_id: seed.id.as_str().replace('-', ""),
             ..Self::default()
         }
@@ -128,7 +139,7 @@ impl Metadata {
 
     /// The names and contents of both files. JSON is also YAML, and its texts are always quoted: the name `no` stays a text.
     pub(super) fn files(&self) -> [(&'static str, String); 2] {
-        let Self { machine_id, change, .. } = self;
+        let Self { machine_id, change, keeps_host_keys, .. } = self;
         let keys: Vec<&str> = self.removed_keys.iter().map(String::as_str).collect();
         let entry = |(lost, successor): (&String, &String)| {
             format!("{}:{}", type_and_data(lost).1, successor.replace(' ', ":"))
@@ -136,7 +147,8 @@ impl Metadata {
         let replaced: Vec<String> = self.replaced_keys.iter().map(entry).collect();
         let is_local = self.dsmode.is_some();
         let hook = format!(
-            "#!/bin/sh\nis_local={is_local} machine_id='{machine_id}' run='{}' change='{change}' removed_keys='{}' replaced_keys='{}'\n{HOOK}",
+            "#!/bin/sh\nis_local={is_local} keeps_host_keys={keeps_host_keys} machine_id='{machine_id}'\n\
+             run='{}' change='{change}' removed_keys='{}' replaced_keys='{}'\n{HOOK}",
             self.run(),
             keys.join(" "),
             replaced.join(" ")
