@@ -24,11 +24,14 @@ const PAGES = {
   people: "carol",
 };
 
+/** The actions that only a browser can do, so they have no command line. */
+const BROWSER_ONLY = ["Confirm a login"];
+
 let page;
 
 /** Opens the dialog of each kind of action, and gives its line to `trilith`. */
 async function checkCommands() {
-  const seen = new Set();
+  const seen = new Set(BROWSER_ONLY);
   for (const it of await page.locator("main button[aria-haspopup]:enabled").all()) {
     const verb = await it.innerText();
     if (seen.has(verb)) continue;
