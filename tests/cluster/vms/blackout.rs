@@ -15,7 +15,7 @@ use trilith_tests::command::{output, run};
 use trilith_tests::failover::{ready, state};
 use trilith_tests::lab::Lab;
 use trilith_tests::program::Program;
-use trilith_tests::quorums::{PATIENCE, start};
+use trilith_tests::quorums::{PATIENCE, ceph, start};
 
 use super::debian::Login;
 use super::orderly::{MARK, SLOW, goes_off};
@@ -66,7 +66,22 @@ fn a_site_goes_off_on_command_and_follows_an_attached_ups() -> Result<()> {
     start(lab, &["n4"])?;
     run_again(lab)?;
     ensure!(vm(lab, "last")?.node.is_some_and(|it| it.as_str() == "n4"), "last has left n4");
-    is(lab, "idle", ViewState::Off)
+    is(lab, "idle", ViewState::Off)?;
+    osds_return_when_all_are_marked_down(lab)
+}
+
+/// The end of a shutdown marks all OSDs down. Once they have settled, no peer tells them about it.
+fn osds_return_when_all_are_marked_down(lab: &Lab) -> Result<()> {
+    let node = lab.node("n1")?;
+    let since = Instant::now();
+    node.shell("ceph osd down $(ceph osd ls)")?;
+    node.until("all OSDs are up again", Duration::from_mins(1), || {
+        let map = &ceph::ask(&node, "status")?["osdmap"];
+        ensure!(map["num_up_osds"] == map["num_osds"], "{map}");
+        Ok(())
+    })?;
+    say("the OSDs are up again", since);
+    Ok(())
 }
 
 #[test]

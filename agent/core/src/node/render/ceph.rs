@@ -232,6 +232,9 @@ osd memory target = {memory}
 # By default, each OSD measures its disk for seconds at every start, after a power cut all at once. The known rates of
 # the kind of disk are accurate enough for a fair share.
 osd mclock skip benchmark = true
+# Monitors send a new map only to OSDs that are up. If all are marked down, as after a shutdown of the cluster, they notice
+# it only with their next beacon, by default after five minutes.
+osd beacon report interval = 10
 # A scrub repairs the damaged copies that it finds. Checksums show which copy is right, however many are damaged.
 osd scrub auto repair = true
 osd scrub auto repair num errors = 1000000
