@@ -198,6 +198,12 @@ pub(super) fn lacks_manager(answers: &Answers) -> bool {
         || answers.nodes.values().find_map(managers).is_some_and(|it| it.of == 0)
 }
 
+/// Whether placement groups in this state serve no data. With `stale`, the rest of the state is from before their OSDs stopped.
+fn is_away(state: &str) -> bool {
+    let has = |wanted: &str| state.split('+').any(|word| word == wanted);
+    !has("active") || has("stale")
+}
+
 /// Reads the state of the data from the node whose monitor leads. Only that node reports it.
 pub(super) fn storage(answers: &Answers) -> Option<Storage> {
     let report = |asked: &Asked| {
@@ -206,7 +212,8 @@ pub(super) fn storage(answers: &Answers) -> Option<Storage> {
             let groups = ceph.placement_groups.iter();
             groups.filter(|(state, _)| counts(state)).map(|(_, count)| count).sum()
         };
-        let away = count(|state| !state.split('+').any(|word| word == "active"));
+        // The states come from the OSDs, so the last ones stay when no OSD is up.
+        let away = if ceph.osds.of == 0 { count(|_| true) } else { count(is_away) };
         let (data, groups) = match (away, count(|state| !is_whole(state))) {
             (0, 0) => (DataState::Whole, 0),
             (0, groups) => (DataState::LacksCopies, groups),

@@ -1,0 +1,3 @@
+nodes: 3
+groups: {active+clean: 20, stale+active+clean: 13}
+down: 3
