@@ -229,7 +229,7 @@ fn set(file: &Path, name: &SecretName, access: &Access, yes: bool) -> anyhow::Re
     }
     secrets.named.insert(name.clone(), value);
     vault.save(&secrets)?;
-    eprintln!("set secret {name}: give the nodes new bundles if they run already");
+    eprintln!("set secret {name}: run `trilith apply` if the nodes run already");
     Ok(Exit::Ok)
 }
 

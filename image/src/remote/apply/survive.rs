@@ -77,7 +77,7 @@ pub(crate) fn run(options: &Options) -> Result<Exit> {
     let ids: Vec<String> = list.iter().map(ToString::to_string).collect();
     config::print(&format!(
         "The cluster continues. Write `coordinators: [{}]` in {}.\n\
-         `trilith status` shows whether all data is available. Read \"A quorum is lost\" in the manual before you switch a \
+         `trilith status` shows whether all data is available. Read \"Recover a quorum\" in the manual before you switch a \
          lost server on.\n",
         ids.join(", "),
         path.display()
