@@ -169,7 +169,7 @@ pub(crate) fn process(lab: &Lab, vm: &VmView) -> Result<String> {
 /// The next number that a VM prints on its console.
 pub(crate) fn count(lab: &Lab, name: &str) -> Result<u32> {
     let mut command = lab.cluster().operate(&["vm", "console", name])?;
-    let command = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
+    let command = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut console = lab.inside(|| Ok(command.spawn()?))?;
     let output = BufReader::new(console.stdout.take().context("it has no output")?);
     let number = |line: String| {
@@ -178,8 +178,10 @@ pub(crate) fn count(lab: &Lab, name: &str) -> Result<u32> {
     };
     let found = output.lines().map_while(Result::ok).find_map(number);
     console.kill()?;
-    console.wait()?;
-    found.with_context(|| format!("the console of {name} has ended"))
+    let errors = console.wait_with_output()?.stderr;
+    found.with_context(|| {
+        format!("the console of {name} has ended: {}", String::from_utf8_lossy(&errors))
+    })
 }
 
 fn an_image_is_not_replaced(lab: &Lab) -> Result<()> {
