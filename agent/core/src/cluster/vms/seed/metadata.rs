@@ -5,9 +5,9 @@
 //!
 //! | change | instance ID | the hook |
 //! |---|---|---|
-//! | new VM | the VM's ID | replaces a machine ID that came with the disk |
+//! | new VM | the VM's ID | replaces a machine ID that came with the disk, and host keys that cloud-init would keep |
 //! | SSH keys | stays | removes former keys, and lets the module `ssh` run again |
-//! | lost key in the user data | stays | also puts its successor in its place |
+//! | lost key | stays | also puts its successor in its place, for all users |
 //! | network | `RUN.RANDOM`, because cloud-init renders it only for a new instance | also copies the marks of all that has run |
 //! | user data | `ID-RANDOM`, a new run | removes former keys |
 //!
