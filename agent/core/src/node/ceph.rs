@@ -28,6 +28,7 @@ use crate::types::subject::{Plan, Subject};
 use rebuild::{Found, Search};
 
 pub mod answer; // answer of a monitor to `mon_status`
+pub mod groups; // states of placement groups
 pub mod keys; // the keys in the monitors' store
 pub mod osds; // OSDs on the disks of a node
 pub mod pools; // pools, clients and health of the whole cluster

@@ -6,6 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use serde_json::{Value, json};
 
 use super::Fence;
+use crate::node::ceph::groups::is_serving;
 use crate::types::names::NodeName;
 
 /// The time after which Ceph would admit a fenced node by itself, in seconds: ten years. Ceph's default is one hour.
@@ -88,11 +89,7 @@ impl Storage {
         let groups = status["pgmap"]["pgs_by_state"].as_array().into_iter().flatten();
         let mut names = groups.filter_map(|it| it["state_name"].as_str());
         let is_recent = status["mgrmap"]["available"] != false;
-        if is_recent && names.all(|it| it.split('+').any(|part| part == "active")) {
-            Self::Available
-        } else {
-            Self::Partial
-        }
+        if is_recent && names.all(is_serving) { Self::Available } else { Self::Partial }
     }
 }
 
@@ -138,5 +135,6 @@ mod tests {
             ["active+undersized", "undersized+peered"].map(read),
             [Storage::Available, Storage::Partial]
         );
+        assert_eq!(read("stale+active+clean"), Storage::Partial);
     }
 }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{Answers, Asked};
 use crate::cluster::rollout::monitors::is_whole;
 use crate::node::ceph::Ceph;
+use crate::node::ceph::groups::is_serving;
 use crate::node::ceph::pools::Pools;
 use crate::node::patroni::Patroni;
 use crate::node::zookeeper::ZooKeeper;
@@ -198,12 +199,6 @@ pub(super) fn lacks_manager(answers: &Answers) -> bool {
         || answers.nodes.values().find_map(managers).is_some_and(|it| it.of == 0)
 }
 
-/// Whether placement groups in this state serve no data. With `stale`, the rest of the state is from before their OSDs stopped.
-fn is_away(state: &str) -> bool {
-    let has = |wanted: &str| state.split('+').any(|word| word == wanted);
-    !has("active") || has("stale")
-}
-
 /// Reads the state of the data from the node whose monitor leads. Only that node reports it.
 pub(super) fn storage(answers: &Answers) -> Option<Storage> {
     let report = |asked: &Asked| {
@@ -213,7 +208,8 @@ pub(super) fn storage(answers: &Answers) -> Option<Storage> {
             groups.filter(|(state, _)| counts(state)).map(|(_, count)| count).sum()
         };
         // The states come from the OSDs, so the last ones stay when no OSD is up.
-        let away = if ceph.osds.of == 0 { count(|_| true) } else { count(is_away) };
+        let away =
+            if ceph.osds.of == 0 { count(|_| true) } else { count(|state| !is_serving(state)) };
         let (data, groups) = match (away, count(|state| !is_whole(state))) {
             (0, 0) => (DataState::Whole, 0),
             (0, groups) => (DataState::LacksCopies, groups),

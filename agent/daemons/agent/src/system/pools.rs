@@ -8,6 +8,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::warn;
 use trilith_core::lifecycle::versions::{CEPH_VERSION, Major};
+use trilith_core::node::ceph::groups::is_serving;
 use trilith_core::node::ceph::osds::ACTIVE;
 use trilith_core::node::ceph::pools::health::{AGES, Ages};
 use trilith_core::node::ceph::pools::{
@@ -101,8 +102,7 @@ impl Host<Pools> for Storage {
         self.count(missed.len());
         let spared = spare.ask(rados::spared(USER, &missed)).await.unwrap_or_default();
         cluster.replaced.extend(spared.into_iter().map(|osd| (osd, Replaced::Free)));
-        let waits =
-            cluster.placement.keys().any(|state| !state.split('+').any(|it| it == "active"));
+        let waits = cluster.placement.keys().any(|state| !is_serving(state));
         if waits || desired.pools.keys().any(|pool| !cluster.pools.contains_key(pool)) {
             self.again = Some(Instant::now() + SOON);
         }

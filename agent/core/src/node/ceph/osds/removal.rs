@@ -15,6 +15,7 @@ use super::layout::MOST;
 use super::osd_uuid::of_part;
 use super::outcome::listed;
 use super::records::Record;
+use crate::node::ceph::groups::is_serving;
 use crate::node::ceph::space::Shortage;
 
 /// Prefix of the file with the progress of a removal, in the folder of the requests; the disk's ID follows.
@@ -143,8 +144,8 @@ impl Need {
 pub(super) fn is_available_without(status: &Value, flaws: &[&str]) -> bool {
     let groups = &status["pgmap"];
     let serves = |group: &Value| {
-        let words = || group["state_name"].as_str().unwrap_or_default().split('+');
-        words().any(|it| it == "active") && !words().any(|it| it == "stale" || flaws.contains(&it))
+        let state = group["state_name"].as_str().unwrap_or_default();
+        is_serving(state) && !state.split('+').any(|it| flaws.contains(&it))
     };
     groups["pgs_by_state"].as_array().is_some_and(|all| all.iter().all(serves))
         && groups["unfound_objects"].as_u64().unwrap_or(0) == 0

@@ -17,6 +17,7 @@ use crate::cluster::vms::changes::{Cluster, places};
 use crate::cluster::vms::tasks::{Goal, Task, TaskState};
 use crate::cluster::vms::{Vm, moves};
 use crate::config::cluster_file::Balance;
+use crate::node::ceph::groups::is_serving;
 use crate::types::names::{NodeId, TaskId, VmId};
 
 /// The creator of the tasks.
@@ -146,9 +147,7 @@ pub fn pause(records: &Snapshot, now: u64) -> Option<&'static str> {
 /// as long as the repair of a server. Without an active manager, the states in the answer are old.
 pub fn is_ceph_calm(status: &Value) -> bool {
     let is_calm = |state: &str| {
-        state.split('+').any(|it| it == "active")
-            && !state.contains("recover")
-            && !state.contains("backfill")
+        is_serving(state) && !state.contains("recover") && !state.contains("backfill")
     };
     let is_recent = status["mgrmap"]["available"] != false;
     let groups = status["pgmap"]["pgs_by_state"].as_array().filter(|_| is_recent);
@@ -251,6 +250,7 @@ mod tests {
             ["peering", "active+recovery_wait", "active+backfilling"].map(is_calm),
             [false; 3]
         );
+        assert!(!is_calm("stale+active+clean"));
         assert!(!is_ceph_calm(&Value::Null));
     }
 
