@@ -12,6 +12,7 @@ use tracing::{info, warn};
 use trilith_core::cluster::records::part::Publisher;
 use trilith_core::cluster::records::{Key, Snapshot, TREE, Transaction, Versioned};
 use trilith_core::cluster::shutdown::site::Phase;
+use trilith_core::cluster::vms::changes::drain;
 use trilith_core::cluster::vms::decision::{View, next};
 use trilith_core::cluster::vms::placement::recovery::Recovery;
 use trilith_core::cluster::vms::snapshots::Witnesses;
@@ -181,6 +182,7 @@ impl Lead {
             return steps::write(store, &changes, &self.access).await;
         }
         let mut results = [tasks::changes(records, &view), freezes::removals(records)].concat();
+        results.extend(drain::forget_removed(records, |id| nodes.contains_key(id)));
         results.extend(self.bmcs.round(&self.nodes, &failures, records));
         results.extend(repaired.into_iter().chain(cpus::update(records, hosts(&nodes))));
         // The hour of an absence must not pass while the whole site is off.

@@ -1,5 +1,7 @@
 //! Drains a node, and ends the drain.
 
+use std::collections::BTreeSet;
+
 use super::{Cluster, Draft, places};
 use crate::cluster::records::{Key, Refusal, Snapshot, Transaction};
 use crate::cluster::vms::Vm;
@@ -22,6 +24,17 @@ pub fn end(cluster: Cluster<'_>, node: NodeId) -> Result<Transaction, Refusal> {
     let waiting = vms.filter(|vm| vm.place.node == node && vm.moving.is_some()).take(MOST);
     let mut vms: Vec<Vm> = waiting.map(|vm| requested(vm, node, 0)).collect();
     Ok(cluster.replace(&mut vms)?.and(mark(cluster.records, node, false)))
+}
+
+/// Removes the marks of nodes that the cluster file no longer has, so that a later node with the same ID gets VMs. `None`:
+/// there are no such marks.
+pub fn forget_removed(
+    records: &Snapshot,
+    is_member: impl Fn(&NodeId) -> bool,
+) -> Option<Transaction> {
+    let before = &records.drained.as_ref()?.value;
+    let kept: BTreeSet<NodeId> = before.iter().copied().filter(is_member).collect();
+    (kept != *before).then(|| records.put_at(&Key::drained(), &kept))
 }
 
 /// The new records of all VMs that leave a node, also of those that were about to.

@@ -81,6 +81,16 @@ fn drained_node_loses_its_vms_and_gets_none_until_the_drain_ends() {
 }
 
 #[test]
+fn drain_ends_when_its_node_leaves_the_cluster_file() {
+    let mut world = with(&off());
+    let draft = drain::begin(world.cluster(), id(2), Fallback::Stay).unwrap();
+    world.commit(&written(&world, draft));
+    assert!(drain::forget_removed(&world.records, |_| true).is_none());
+    world.commit(&drain::forget_removed(&world.records, |node| *node != id(2)).unwrap());
+    assert!(!world.records.is_drained(id(2)));
+}
+
+#[test]
 fn vm_in_the_trash_frees_its_name_and_returns_unless_it_is_purged() {
     for (until, returns) in [(900, true), (PURGED, false)] {
         let mut world = with(&off());
