@@ -143,6 +143,7 @@ pub struct Overview {
 /// A node in the overview.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, utoipa::ToSchema)]
 #[schema(as = NodeOverview)]
+#[expect(clippy::struct_excessive_bools, reason = "independent fields of the API")]
 pub struct Node {
     /// Its ID.
     #[schema(value_type = u16)]
@@ -160,6 +161,9 @@ pub struct Node {
     /// Whether it was switched off in order. Its state is then `silent`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub off: bool,
+    /// Whether it is drained: it gets no VMs.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub drained: bool,
     /// Why it does not answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub silent: Option<String>,
@@ -291,6 +295,7 @@ fn node(answers: &Answers, id: NodeId, asked: &Asked) -> Node {
         witness: asked.witness,
         state: state(answers, id, status),
         off: answers.observed.off.contains(&id),
+        drained: answers.observed.workload.as_ref().is_some_and(|it| it.drained.contains(&id)),
         silent,
         release: status.map(|status| status.version.clone()),
         vms: values.and_then(|values| Some(values.libvirt.as_ref()?.running_vms)),

@@ -278,6 +278,14 @@ fn headline_counts_a_running_vm_that_the_summary_of_the_records_lacks() {
 }
 
 #[test]
+fn table_of_nodes_shows_a_drain() {
+    let overview = sample("{nodes: 3, observed: {workload: {drained: [2]}}}");
+    assert_eq!(overview.nodes[1].state, NodeState::Ready);
+    let shown = text(&overview, NOW);
+    assert!(shown.contains("n1    ready") && shown.contains("n2    drained"), "{shown}");
+}
+
+#[test]
 fn suggested_commands_have_the_given_options() {
     let problem = Problem { object: "sdc".into(), reason: "its OSD 3 does not answer".into() };
     let problems = [("osds".to_owned(), vec![problem])].into();

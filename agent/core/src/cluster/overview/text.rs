@@ -186,6 +186,7 @@ impl Node {
     /// Its state for people.
     fn word(&self) -> &'static str {
         match self.state {
+            NodeState::Ready if self.drained => "drained",
             NodeState::Ready => "ready",
             NodeState::Changing => "changing",
             NodeState::Trial => "on trial",

@@ -1,6 +1,6 @@
 //! The VMs on record, and the resources that they take.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -31,6 +31,8 @@ pub struct Workload {
     pub memory: BTreeMap<NodeId, u64>,
     /// For each node, the memory of its VMs that would have no room elsewhere.
     pub without_room: BTreeMap<NodeId, u64>,
+    /// The nodes that a person has drained.
+    pub drained: BTreeSet<NodeId>,
     /// The memory that is free for new VMs.
     pub free_memory: u64,
     /// The number of CPUs that VMs may use.
