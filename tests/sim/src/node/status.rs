@@ -188,6 +188,7 @@ fn pools() -> Observation {
         managers: share(1, 1),
         osds,
         osds_in: osds.all,
+        down_osds: BTreeMap::new(),
         placement_groups: [(ceph::worst_state().to_owned(), 32)].into(),
         pools: Vec::new(),
         space: None,

@@ -249,6 +249,7 @@ mod tests {
                 managers: all,
                 osds: all,
                 osds_in: 0,
+                down_osds: [].into(),
                 placement_groups: [].into(),
                 pools: Vec::new(),
                 space: None,

@@ -25,7 +25,10 @@ use crate::types::subject::Subject as _;
 /// Lists all problems, the most urgent first. The overview has everything else already.
 pub(super) fn all(answers: &Answers, overview: &Overview) -> Vec<Attention> {
     let mut all = lost(answers, overview);
-    all.extend(overview.storage.as_ref().and_then(|it| data(answers, it)));
+    let lost_osds = super::ceph_checks::lost_osds(answers);
+    let named = lost_osds.len() as u64;
+    all.extend(overview.storage.as_ref().and_then(|it| data(answers, it, named)));
+    all.extend(lost_osds);
     all.extend(super::ceph_checks::problems(answers, overview));
     all.extend(rollout(answers, overview));
     all.extend(on_nodes(answers));
@@ -113,16 +116,18 @@ fn unmonitored(answers: &Answers) -> Option<Attention> {
 }
 
 /// Data that is unavailable, and OSDs that are down for no reason that another problem names. Ceph
-/// restores missing copies by itself.
-fn data(answers: &Answers, storage: &Storage) -> Option<Attention> {
+/// restores missing copies by itself. `named`: the number of OSDs that have a problem of their own.
+fn data(answers: &Answers, storage: &Storage, named: u64) -> Option<Attention> {
     let Storage { reporter, data, groups, outdated: _, osds, space: _ } = storage;
     let (urgency, text) = match data {
         DataState::Unavailable => {
             let text = format!("Ceph cannot read or write some data: {groups} placement groups");
             (Urgency::Outage, text)
         }
-        DataState::LacksCopies if osds.of < osds.all && !answers.has_known_storage_fault() => {
-            let down = osds.all - osds.of;
+        DataState::LacksCopies
+            if osds.of + named < osds.all && !answers.has_known_storage_fault() =>
+        {
+            let down = osds.all - osds.of - named;
             let text = format!("{down} of {} OSDs are down, and no node says why", osds.all);
             (Urgency::Risk, text)
         }

@@ -7,6 +7,7 @@ use super::{Answers, Asked, Attention, Cause, Overview, Urgency};
 use crate::node::ceph::osds::Osds;
 use crate::node::ceph::pools::Pools;
 use crate::node::ceph::pools::health::DAMAGE;
+use crate::types::status::State;
 use crate::types::status::values::{Ceph, Finding, Osd};
 use crate::types::subject::Subject as _;
 
@@ -47,6 +48,28 @@ pub(super) fn problems(answers: &Answers, overview: &Overview) -> Vec<Attention>
         }
     }
     all.into_values().collect()
+}
+
+/// One problem for each OSD that is down and unknown to its node, as after the replacement of a server. It lasts after Ceph has
+/// restored the copies.
+pub(super) fn lost_osds(answers: &Answers) -> Vec<Attention> {
+    let Some(ceph) = answers.nodes.values().find_map(report) else { return Vec::new() };
+    let problem = |(osd, node): (&String, &String)| {
+        let number: u32 = osd.strip_prefix("osd.")?.parse().ok()?;
+        let (id, asked) = answers.nodes.iter().find(|(_, it)| it.name.as_str() == node.as_str())?;
+        let is_settled =
+            matches!(asked.status()?.subjects.get(Osds::NAME)?.state, State::Converged);
+        let is_starting = answers.observed.vitals.get(id).is_some_and(|it| it.starting);
+        if !is_settled || is_starting || find(answers, number).is_some() {
+            return None;
+        }
+        let text = format!("{node}: {osd} is down, and no disk of the node has it");
+        let replace = answers.command(&format!("node {node} disk replace {osd}"));
+        let help = format!("connect its disk; if that is lost: {replace}");
+        let lost = Attention::new(osd, Urgency::Risk, Cause::Data, text, help);
+        Some(lost.on([&asked.name]).so("Ceph has less space, and may lack copies"))
+    };
+    ceph.down_osds.iter().filter_map(problem).collect()
 }
 
 fn report(asked: &Asked) -> Option<&Ceph> {
@@ -169,5 +192,23 @@ mod tests {
     fn missing_copies_are_a_problem_although_all_osds_are_up() {
         let all = problems("", "PG_DEGRADED: {summary: 3 pgs undersized}");
         assert!(all[0].starts_with("Ceph: PG_DEGRADED: 3 pgs undersized"), "{all:?}");
+    }
+
+    #[test]
+    fn a_lost_osd_is_named_with_its_node_also_after_the_recovery() {
+        let expected = "n3: osd.7 is down, and no disk of the node has it => \
+            connect its disk; if that is lost: trilith node n3 disk replace osd.7";
+        for state in ["active+undersized+degraded", "active+clean"] {
+            let case = format!("down: 1, down_osds: {{osd.7: n3}}, groups: {{{state}: 9}},");
+            assert_eq!(problems(&case, ""), [expected]);
+        }
+    }
+
+    #[test]
+    fn an_osd_is_not_lost_if_its_node_has_it_or_is_silent() {
+        for case in ["down_osds: {osd.3: n3},", "down_osds: {osd.7: n3}, silent: {3: gone},"] {
+            let all = problems(&format!("down: 1, {case}"), "").concat();
+            assert!(!all.contains("disk replace"), "{all}");
+        }
     }
 }

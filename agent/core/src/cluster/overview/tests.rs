@@ -36,6 +36,9 @@ struct Case {
     /// The number of OSDs that are down.
     #[serde(default)]
     down: u64,
+    /// The node of each of them.
+    #[serde(default)]
+    down_osds: BTreeMap<String, String>,
     /// Nodes with another release.
     #[serde(default)]
     releases: BTreeMap<u16, String>,
@@ -91,6 +94,7 @@ impl Case {
             managers: Share { of: 1, all: 3 },
             osds: Share { of: all - self.down, all },
             osds_in: all,
+            down_osds: self.down_osds.clone(),
             placement_groups: if self.groups.is_empty() { whole } else { self.groups.clone() },
             pools: Vec::new(),
             space: Some(Space { size: all << 40, used: 41 }),

@@ -18,6 +18,7 @@ use crate::types::subject::{Plan, Subject};
 
 pub mod answer; // answers of the monitors
 mod clients; // capabilities of Ceph's clients
+pub mod down; // OSDs that are down
 pub mod health; // which of Ceph's warnings are problems
 mod monitors; // monitors of former coordinators
 mod step; // one change as a command
@@ -111,6 +112,8 @@ pub struct Cluster {
     pub osds: Share,
     /// OSDs that get data (`in`).
     pub osds_in: u64,
+    /// The node of each OSD that is down and not replaced.
+    pub down_osds: BTreeMap<u32, String>,
     /// OSDs that are down and whose disk carries a newer OSD that is up: they will never return.
     pub replaced: BTreeMap<u64, Replaced>,
     /// How many placement groups are in each state.
@@ -206,6 +209,7 @@ impl Subject for Pools {
     fn details(_desired: &Desired, observed: &Observed) -> Details {
         let Some(cluster) = &observed.cluster else { return Details::default() };
         let share = |share: &Share| values::Share { of: share.of, all: share.all };
+        let down_osd = |(number, node): (&u32, &String)| (format!("osd.{number}"), node.clone());
         let checks =
             cluster.checks.iter().filter(|(name, _)| !health::OLD_CLIENTS.contains(&name.as_str()));
         let ceph = values::Ceph {
@@ -216,6 +220,7 @@ impl Subject for Pools {
             managers: share(&cluster.managers),
             osds: share(&cluster.osds),
             osds_in: cluster.osds_in,
+            down_osds: cluster.down_osds.iter().map(down_osd).collect(),
             placement_groups: cluster.placement.clone(),
             pools: cluster.pools.keys().cloned().collect(),
             space: space(cluster.space),

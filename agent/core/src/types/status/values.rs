@@ -316,6 +316,9 @@ pub struct Ceph {
     pub osds: Share,
     /// Number of OSDs that get data (`in`).
     pub osds_in: u64,
+    /// The node of each OSD that is down, by a name such as `osd.3`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub down_osds: BTreeMap<String, String>,
     /// Number of placement groups in each state.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub placement_groups: BTreeMap<String, u64>,

@@ -104,6 +104,7 @@ fn ceph(ceph: &Ceph) -> [(&'static str, String); 6] {
     let Ceph {
         daemons_know_aes256k: _,
         knows_aes256k: _,
+        down_osds: _,
         health,
         checks,
         findings: _,

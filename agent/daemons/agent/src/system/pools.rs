@@ -12,7 +12,7 @@ use trilith_core::node::ceph::groups::is_serving;
 use trilith_core::node::ceph::osds::ACTIVE;
 use trilith_core::node::ceph::pools::health::{AGES, Ages};
 use trilith_core::node::ceph::pools::{
-    Cluster, Desired, Observed, Pools, Replaced, Step, answer, manages, questions,
+    Cluster, Desired, Observed, Pools, Replaced, Step, answer, down, manages, questions,
 };
 use trilith_core::types::status::NodeStatus;
 
@@ -102,6 +102,12 @@ impl Host<Pools> for Storage {
         self.count(missed.len());
         let spared = spare.ask(rados::spared(USER, &missed)).await.unwrap_or_default();
         cluster.replaced.extend(spared.into_iter().map(|osd| (osd, Replaced::Free)));
+        if cluster.osds.of < cluster.osds.all {
+            self.count(1);
+            let tree = spare.ask(rados::ask(USER, &[down::question()])).await;
+            let tree = tree.and_then(Result::ok).unwrap_or_default();
+            cluster.down_osds = down::read(&cluster, tree.first());
+        }
         let waits = cluster.placement.keys().any(|state| !is_serving(state));
         if waits || desired.pools.keys().any(|pool| !cluster.pools.contains_key(pool)) {
             self.again = Some(Instant::now() + SOON);
