@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use anyhow::{Result, ensure};
 use serde_json::json;
 
-use crate::traffic::{Stream, refused};
+use crate::traffic::{Stream, refused, serve};
 use crate::world::{OUTSIDE, World, until};
 
 const ROUTER: [&str; 2] = ["192.0.2.254", "2001:db8::fe"];
+const NFS_PORT: u16 = 2049;
 
 pub(crate) fn nat_keeps_tenants_apart(world: &mut World) -> Result<()> {
     let (a, x) = (&world.vms["a"].os, &world.vms["x"].os);
@@ -30,6 +31,18 @@ pub(crate) fn nat_keeps_tenants_apart(world: &mut World) -> Result<()> {
     world.router.ip("route add 10.1.0.0/24 via 192.0.2.4")?;
     let reached = refused(&world.router, &[("10.1.0.2", 80)]);
     world.router.ip("route delete 10.1.0.0/24").and(reached)
+}
+
+/// The cluster file names [`OUTSIDE`] as the NFS server of the backups. One listener serves that host and the router.
+pub(crate) fn nat_drops_only_nfs_to_the_server_of_the_backups(world: &mut World) -> Result<()> {
+    world.router.enter(|| serve("outside", NFS_PORT))?;
+    let vm = &world.vms["a"].os;
+    let greetings = ["outside 192.0.2.4", "outside 2001:db8::4"];
+    for ((backups, other), greeting) in OUTSIDE.into_iter().zip(ROUTER).zip(greetings) {
+        Stream::open(vm, backups, 80, greeting)?;
+        Stream::open(vm, other, NFS_PORT, greeting)?;
+    }
+    refused(vm, &OUTSIDE.map(|to| (to, NFS_PORT)))
 }
 
 /// Waits until the router has this many ways to both prefixes, and nothing else from the cluster.

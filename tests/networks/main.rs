@@ -66,6 +66,7 @@ fn invariants() -> Result<()> {
             services::the_gateway_answers_dns_ntp_and_metadata,
             bridged::a_vlan_connects_vms_and_hosts_but_not_the_node,
             exits::nat_keeps_tenants_apart,
+            exits::nat_drops_only_nfs_to_the_server_of_the_backups,
             acl::rules_apply_in_their_order_and_only_across_the_border,
             exits::a_routed_network_is_reached_through_each_coordinator,
             exits::public_addresses_and_forwarded_ports_follow_their_vm,

@@ -20,6 +20,13 @@ const FOLDER: &str = "/var/networks";
 /// The variables that select the checks, which the tests in the VM get as well.
 const VARIABLES: [&str; 2] = ["TRILITH_CHECKS", "TRILITH_MOVES"];
 
+/// Makes the host behind the router the NFS server of the backups. Unit tests add other targets to the same cluster file.
+const BACKUPS: &str = "backups:
+  targets:
+    nas4: {nfs: '198.51.100.1:/backups'}
+    nas6: {nfs: '[2001:db8:ffff::1]:/backups'}
+";
+
 /// The first process of User-Mode Linux. The root has the packages of the image.
 const INIT: &str = "export PATH=/usr/sbin:/usr/bin
 mount -t proc proc /proc; mount -t sysfs sysfs /sys; mount -t tmpfs tmpfs /tmp; mount -t tmpfs tmpfs /var
@@ -117,10 +124,11 @@ fn follow(node: &Node<'_>) -> Result<()> {
 
 /// Packs the programs and the node bundles into `all.tar`.
 fn archive() -> Result<TempDir> {
-    let (folder, cluster) = (
-        TempDir::new()?,
-        Cluster::sample(&artifact::repository().join("tests/networks/cluster.yaml"))?,
-    );
+    let folder = TempDir::new()?;
+    let sample = fs::read_to_string(artifact::repository().join("tests/networks/cluster.yaml"))?;
+    let path = folder.path().join("cluster.yaml");
+    fs::write(&path, format!("{sample}\n{BACKUPS}"))?;
+    let cluster = Cluster::sample(&path)?;
     let files = folder.path().join("files");
     fs::create_dir(&files)?;
     fs::copy("/usr/lib/ipxe/ipxe.lkrn", files.join("ipxe.lkrn"))?;
