@@ -30,6 +30,8 @@ mod page; // the commands and outputs on the page
 const DISK: &str = "/dev/disk/by-label/backups";
 /// The mail server of [`Receivers`].
 const MAIL_SERVER: &str = "10.30.0.249:587";
+/// The URL of the dead man's switch in the lab.
+const HEARTBEAT: &str = "http://10.30.0.249/heartbeat";
 /// The option that decrypts the lab's secrets file.
 const IDENTITY: &str = "--identity identity";
 
@@ -169,6 +171,8 @@ impl Reader<'_> {
         self.lab.cluster().edit(|file| replace_sections(file, &additions))?;
         fs::write(self.folder.join("account"), format!("cloud:{PASSWORD}"))?;
         self.enter("trilith cluster secrets set", &format!("{IDENTITY} <account"))?;
+        fs::write(self.folder.join("url"), HEARTBEAT)?;
+        self.enter("trilith cluster secrets set heartbeat-url", &format!("{IDENTITY} <url"))?;
         self.enter("trilith apply", &format!("{IDENTITY} --yes"))?;
         self.enter("trilith alert test", "")?;
         self.all.check("a mail arrives", wait_for_mail(&receivers, "attic"));

@@ -214,7 +214,7 @@ fn the_example_cluster_file_has_no_errors() {
     let settings =
         cluster_file::load(&format!("{before}backups:\n{}", lines.join("\n"))).unwrap().settings;
     assert_eq!((settings.survive, settings.backups.schedules.len()), (1, 1));
-    assert_eq!(settings.alerts.secrets().count(), 1);
+    assert_eq!(settings.alerts.secrets().count(), 2);
     assert!(text.lines().all(|line| line.len() <= 150));
 }
 

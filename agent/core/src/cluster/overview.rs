@@ -32,7 +32,7 @@ mod forecasts; // problems that announce themselves
 mod observations; // the observations of the monitors
 mod problem; // the type of a problem
 mod progress; // the rollout
-mod protection; // missing backups, receivers and room
+mod protection; // missing backups, receivers, heartbeat and room
 mod recovery; // a missing or unconfirmed recovery code
 mod resilience; // whether a node may fail now
 mod services; // quorums of the coordinators, and the data in Ceph

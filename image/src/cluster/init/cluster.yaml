@@ -82,7 +82,10 @@ vms: {survive: 1}
 #     nightly: {to: nas}
 
 # Nobody hears of a failure until there is a receiver. `trilith cluster secrets set smtp` asks for USER:PASSWORD.
+# A cluster without power or network sends nothing. So it calls the URL in the secret `heartbeat-url`: let a service
+# outside the site alert you when the calls stop. `heartbeat: {}` declines this.
 # alerts:
+#   heartbeat: {secret: heartbeat-url}
 #   receivers:
 #     ops:
 #       mail: {server: "mail.example.net:587", secret: smtp, from: cloud@example.net, to: [ops@example.net]}

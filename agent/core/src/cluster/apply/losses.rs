@@ -222,6 +222,9 @@ impl Losses {
         self.add(is_wider, "backups", "the status no longer reports some VMs without a backup");
         let silent = "the status no longer reports that alerts reach no person";
         self.add(!was.receivers && is.receivers, "alerts.receivers", silent);
+        let unnoticed =
+            "the status no longer reports that an outage of the whole cluster raises no alert";
+        self.add(!was.heartbeat && is.heartbeat, "alerts.heartbeat", unnoticed);
     }
 
     fn vm_networks(&mut self, old: &VmNetworks, new: &VmNetworks) {

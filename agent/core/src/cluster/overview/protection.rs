@@ -1,5 +1,5 @@
-//! Missing protection: VMs and volumes without backups, alerts without a receiver, and no room for the VMs of a failed node.
-//! Each is a problem until the cluster file declines it.
+//! Missing protection: VMs and volumes without backups, alerts without a receiver or a heartbeat, and no room for the VMs
+//! of a failed node. Each is a problem until the cluster file declines it.
 
 use std::collections::BTreeMap;
 
@@ -27,6 +27,8 @@ pub struct Gaps {
     volumes: Vec<String>,
     /// Whether alerts have no receiver.
     receiver: bool,
+    /// Whether alerts have a receiver, but no heartbeat.
+    heartbeat: bool,
     /// For each node, the memory of its VMs that would have no room elsewhere, in bytes.
     room: BTreeMap<NodeId, u64>,
 }
@@ -52,6 +54,8 @@ impl Gaps {
             unscheduled,
             volumes: unscheduled_volumes(cluster),
             receiver: !(cluster.settings.has_receiver || declined.receivers),
+            heartbeat: cluster.settings.has_receiver
+                && !(cluster.settings.has_heartbeat || declined.heartbeat),
             room: if declined.room || is_in_use { BTreeMap::new() } else { without_room.clone() },
         }
     }
@@ -79,9 +83,15 @@ fn unscheduled_volumes(cluster: Cluster<'_>) -> Vec<String> {
 
 pub(super) fn problems(answers: &Answers) -> impl Iterator<Item = Attention> {
     let gaps = &answers.observed.gaps;
-    [backups(gaps), volumes(gaps), gaps.receiver.then(receiver), room(answers)]
-        .into_iter()
-        .flatten()
+    [
+        backups(gaps),
+        volumes(gaps),
+        gaps.receiver.then(receiver),
+        gaps.heartbeat.then(heartbeat),
+        room(answers),
+    ]
+    .into_iter()
+    .flatten()
 }
 
 fn backups(Gaps { schedule, unscheduled, .. }: &Gaps) -> Option<Attention> {
@@ -127,6 +137,15 @@ fn receiver() -> Attention {
         .so("failures go unnoticed")
 }
 
+fn heartbeat() -> Attention {
+    let text = "an outage of the whole cluster raises no alert: the cluster file has no heartbeat";
+    let help = "store the URL of a dead man's switch outside the site with `trilith cluster secrets set heartbeat-url`, and \
+                add to the cluster file `alerts: {heartbeat: {secret: heartbeat-url}}`; or decline with \
+                `alerts: {heartbeat: {}}`";
+    Attention::new("no heartbeat", Urgency::Later, Cause::Receiver, text.into(), help.into())
+        .so("a failure of the power, the switch or the only server goes unnoticed")
+}
+
 fn room(answers: &Answers) -> Option<Attention> {
     let is_upgrading = answers.view.as_ref().is_some_and(|it| it.upgrading.is_some());
     let room = &answers.observed.gaps.room;
@@ -161,12 +180,14 @@ mod tests {
 
     const LAB: &str = include_str!("../../../../../tests/clusters/valid/lab.yaml");
     const TARGET: &str = "targets: {nas: {nfs: 'nas:/a'}}";
-    const RECEIVER: &str = "alerts: {receivers: {ops: {webhook: {url: 'https://a.example/b'}}}}";
+    const RECEIVER: &str =
+        "alerts: {receivers: {ops: {webhook: {url: 'https://a.example/b'}}}, heartbeat: {}}";
 
     /// The overview of a cluster with these lines in its cluster file.
     fn status(world: &mut World, lines: &str) -> Overview {
         let file = load(&format!("{LAB}\n{lines}\n")).unwrap().settings;
         world.settings.has_receiver = !file.alerts.receivers.is_empty();
+        world.settings.has_heartbeat = file.alerts.heartbeat.is_some();
         world.settings.declined = file.declined;
         world.settings.backups = file.backups;
         let vms = world.records.vms.values().map(|it| &it.value);
@@ -208,7 +229,28 @@ mod tests {
         for choice in [0, 1] {
             let lines: Vec<&str> = all.iter().map(|it| advice(it)[choice]).collect();
             let lines = lines.join("\n").replace("HOST", "a.example");
+            // A receiver also needs a heartbeat.
+            let lines =
+                lines.replace("receivers: {ops", "heartbeat: {secret: url}, receivers: {ops");
             assert!(status(world, &lines).headline.starts_with("All well"), "{lines}");
+        }
+    }
+
+    #[test]
+    fn a_receiver_without_a_heartbeat_is_a_problem_until_either_advice_is_followed() {
+        let world = &mut World::new(NEWEST);
+        let file = |alerts: &str| {
+            let receivers = "receivers: {ops: {webhook: {secret: hook}}}";
+            let alerts = alerts.replace("alerts: {", &format!("alerts: {{{receivers}, "));
+            format!("backups: {{schedules: {{}}}}\n{alerts}")
+        };
+        let lacking = file("alerts: {wait: 1m}");
+        assert_eq!(ids(world, &lacking), ["no-heartbeat"]);
+        let problem = status(world, &lacking).attention.remove(0);
+        assert_eq!(problem.urgency, Urgency::Later);
+        assert_eq!(advice(&problem).len(), 2);
+        for piece in advice(&problem) {
+            assert_eq!(ids(world, &file(piece)), [""; 0], "{piece}");
         }
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::given::{Given, Table};
-use super::raw::RawFile;
+use super::raw::{RawFile, RawHeartbeat};
 use crate::types::names::{LabelKey, LabelValue};
 
 /// The protection that the cluster file declines.
@@ -15,6 +15,8 @@ pub struct Declined {
     pub backups: Option<BTreeMap<LabelKey, LabelValue>>,
     /// Whether alerts need no receiver.
     pub receivers: bool,
+    /// Whether an outage of the whole cluster needs no report from outside.
+    pub heartbeat: bool,
     /// Whether the VMs of a failed node need no room on the others.
     pub room: bool,
 }
@@ -29,9 +31,11 @@ impl Declined {
             let labels = raw.not_needed.get()?.labels.get().into_iter().flat_map(Table::entries);
             Some(labels.filter_map(|(key, it)| Some((key.clone(), it.get()?.clone()))).collect())
         });
+        let heartbeat = file.alerts.get().and_then(|it| it.heartbeat.get());
         Self {
             backups,
             receivers: file.alerts.get().is_some_and(|it| is_empty(&it.receivers)),
+            heartbeat: heartbeat.is_some_and(RawHeartbeat::is_empty),
             room: file.vms.get().is_some_and(|it| it.survive.get() == Some(&0)),
         }
     }

@@ -24,7 +24,7 @@ pub(super) use api::{RawAcme, RawApi, RawOidc};
 pub(super) use backups::{RawBackups, RawSchedule, RawTarget};
 pub(super) use dns::RawPublish;
 pub(super) use links::{RawBond, RawBondMode, RawBridge, RawLink, RawNic, RawVlan};
-pub(super) use monitoring::{RawAlerts, RawHistory, RawHook, RawMail, RawReceiver};
+pub(super) use monitoring::{RawAlerts, RawHeartbeat, RawHistory, RawHook, RawMail, RawReceiver};
 pub(super) use networks::{RawFamily, RawNetwork, RawNetworks, RawRoute};
 pub(super) use nodes::{
     RawBmc, RawDisk, RawMatch, RawNode, RawNodeDefaults, RawNodeFamily, RawNodeNetwork, RawOsd,

@@ -116,14 +116,15 @@ pub(super) fn settings(config: &Config) -> Section {
     section("settings", facts)
 }
 
-fn declined_facts(Declined { backups, receivers, room }: &Declined) -> Vec<Fact> {
+fn declined_facts(Declined { backups, receivers, heartbeat, room }: &Declined) -> Vec<Fact> {
     let backups = backups.as_ref().map(|labels| {
         let labels = labels.iter().map(|(key, value)| format!("{key}={value}"));
         format!("backups of {}", list(labels, "all VMs"))
     });
     let receivers = receivers.then(|| "receivers of alerts".to_owned());
+    let heartbeat = heartbeat.then(|| "heartbeat".to_owned());
     let room = room.then(|| "room for a failed node".to_owned());
-    let all = [backups, receivers, room].into_iter().flatten();
+    let all = [backups, receivers, heartbeat, room].into_iter().flatten();
     all.map(|it| fact("declined", it, "given: no problem in the status")).collect()
 }
 

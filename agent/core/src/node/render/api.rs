@@ -73,6 +73,7 @@ fn settings(facts: Facts<'_>) -> Settings {
         survive: facts.config.settings.survive,
         declined: facts.config.settings.declined.clone(),
         has_receiver: !facts.config.settings.alerts.receivers.is_empty(),
+        has_heartbeat: facts.config.settings.alerts.heartbeat.is_some(),
         balance: facts.config.settings.balance,
         site: Site::of(facts.config),
         backups: facts.config.settings.backups.clone(),

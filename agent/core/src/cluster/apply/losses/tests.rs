@@ -106,6 +106,14 @@ fn new_nfs_server_of_backups_needs_a_confirmation() {
 }
 
 #[test]
+fn declined_heartbeat_needs_one_confirmation() {
+    let declined = load(&format!("{CLUSTER}\nalerts: {{heartbeat: {{}}}}\n")).unwrap();
+    let losses = between(&load(CLUSTER).unwrap(), &declined);
+    assert!(losses.len() == 1 && losses[0].key == "alerts.heartbeat", "{losses:?}");
+    assert_eq!(between(&declined, &declined), Vec::<Loss>::new());
+}
+
+#[test]
 fn installation_names_the_disks_that_it_may_erase() {
     let config = load_bundled(EVERY_KEY).unwrap();
     let all = of_installation(config.nodes.values().take(1));

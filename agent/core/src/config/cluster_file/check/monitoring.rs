@@ -30,7 +30,7 @@ pub(super) fn alerts(check: Check<'_>, file: &RawFile) -> Alerts {
         receivers: receivers.collect(),
         wait: period(check, &raw.wait, [10, 3600], usual.wait),
         repeat: period(check, &raw.repeat, [60, 30 * DAY], usual.repeat),
-        heartbeat: raw.heartbeat.at().and_then(|(raw, spot)| {
+        heartbeat: raw.heartbeat.at().filter(|it| !it.0.is_empty()).and_then(|(raw, spot)| {
             let every = period(check, &raw.every, [10, DAY], Period::seconds(300));
             Some(Heartbeat {
                 secret: check.need(&raw.secret, spot, "secret", "write `secret: NAME`")?,

@@ -22,7 +22,7 @@ pub(in crate::config::cluster_file) struct RawAlerts {
     pub(in crate::config::cluster_file) wait: Given<Period>,
     /// Time after which an alert is sent again unless it is acknowledged, from 1m to 30d. Default: 4h.
     pub(in crate::config::cluster_file) repeat: Given<Period>,
-    /// Dead man's switch: a URL that the cluster calls regularly. Default: none.
+    /// Dead man's switch: a URL that the cluster calls regularly. `{}` declines it. Default: none, which is a problem in the status.
     pub(in crate::config::cluster_file) heartbeat: Given<RawHeartbeat>,
 }
 
@@ -106,12 +106,19 @@ pub(in crate::config::cluster_file) struct RawPolling {
 /// A dead man's switch.
 #[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-#[schemars(rename = "Heartbeat", extend("required" = ["secret"]))]
+#[schemars(rename = "Heartbeat")]
 pub(in crate::config::cluster_file) struct RawHeartbeat {
-    /// Name of the secret with the URL.
+    /// Name of the secret with the URL. Default: none.
     pub(in crate::config::cluster_file) secret: Given<SecretName>,
     /// Time between two GET requests, from 10s to 1d. Default: 5m.
     pub(in crate::config::cluster_file) every: Given<Period>,
+}
+
+impl RawHeartbeat {
+    /// Whether it is `{}`, which declines the heartbeat.
+    pub(in crate::config::cluster_file) fn is_empty(&self) -> bool {
+        self.secret.is_absent() && self.every.is_absent()
+    }
 }
 
 /// Limits of the history.

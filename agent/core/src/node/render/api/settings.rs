@@ -49,6 +49,9 @@ pub struct Settings {
     /// Whether alerts have a receiver.
     #[serde(default, skip_serializing_if = "is_default")]
     pub has_receiver: bool,
+    /// Whether the cluster calls a dead man's switch.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_heartbeat: bool,
     /// Whether the cluster moves VMs by itself.
     #[serde(default, skip_serializing_if = "is_default")]
     pub balance: Balance,
