@@ -14,21 +14,21 @@ use crate::cluster::vms::changes::{Cluster, Draft, images, places};
 use crate::cluster::vms::volume::Volume;
 use crate::cluster::vms::{PURGED, Vm, format};
 
+/// The advice for a restore whose name or ID is taken.
+const OR_COPY: &str = "or restore a copy with `--as NAME`";
+
 /// Checks a restored VM like a new one, and chooses its node. It loses a CD that this cluster does not have.
 pub fn placed(cluster: Cluster<'_>, vm: &Vm) -> Result<Vm, Refusal> {
-    let (mut vm, copy) = (vm.clone(), "or restore a copy with `--as NAME`");
+    let mut vm = vm.clone();
     let (name, mut others) = (&vm.name, cluster.records.vms.values().map(|it| &it.value));
     if let Some(other) = others.find(|it| it.name == *name || it.id == vm.id) {
         return Err(Refusal::conflict(format!(
-            "there is a VM {} already: delete it with `--purge`, {copy}",
+            "there is a VM {} already: delete it with `--purge`, {OR_COPY}",
             other.name
         )));
     }
-    if cluster.records.trash.contains_key(&vm.id) {
-        return Err(Refusal::conflict(format!(
-            "{name} is in the trash, from which `trilith vm undelete` restores its last state: \
-             for the state in the backup, run `trilith vm purge`, {copy}"
-        )));
+    if let Some(deleted) = cluster.records.trash.get(&vm.id) {
+        return Err(Refusal::conflict(obstacle_in_trash(&deleted.value)));
     }
     // A node never repeats the number of a start, and a VM with this ID may have run there. Each start takes a transaction.
     vm.place.starts = cluster.records.transaction.unsigned_abs();
@@ -50,6 +50,22 @@ pub fn placed(cluster: Cluster<'_>, vm: &Vm) -> Result<Vm, Refusal> {
     .unwrap_or(vm.place.node);
     places::keep_reserve(cluster, std::slice::from_ref(&vm))?;
     Ok(vm)
+}
+
+/// Why a VM in the trash prevents the restore of its backup, with the remedy.
+fn obstacle_in_trash(deleted: &Vm) -> String {
+    let name = &deleted.name;
+    if deleted.kept_until == Some(PURGED) {
+        format!(
+            "the disks of the purged {name} are still being removed: try again when `trilith vm trash` no longer lists it, \
+             {OR_COPY}"
+        )
+    } else {
+        format!(
+            "{name} is in the trash, from which `trilith vm undelete` restores its last state: \
+             for the state in the backup, run `trilith vm purge`, {OR_COPY}"
+        )
+    }
 }
 
 /// Checks a restore, and reserves the names of its volumes. Of two restores of one VM, only one passes.
@@ -207,6 +223,16 @@ pub fn state(known: &Snapshot, state: &State) -> Transaction {
 mod tests {
     use super::*;
     use crate::cluster::access::operators::RevokedOperator;
+    use crate::cluster::vms::decision::tests::vm;
+    use crate::types::vms::Power;
+
+    #[test]
+    fn restore_after_a_purge_does_not_advise_another_purge() {
+        let text = |until| obstacle_in_trash(&Vm { kept_until: Some(until), ..vm(Power::Off) });
+        assert!(text(1000).contains("run `trilith vm purge`"));
+        assert!(text(PURGED).contains("web1 are still being removed"));
+        assert!(!text(PURGED).contains("vm purge"));
+    }
 
     #[test]
     fn unreadable_records_count_as_present() {
