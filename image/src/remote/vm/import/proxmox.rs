@@ -72,7 +72,9 @@ pub(super) fn read(text: &str) -> Result<Vm> {
 fn add_unused(vm: &mut Vm, text: &str) {
     let mut current = Settings::new();
     let mut section = None;
-    for line in text.lines().map(str::trim).filter(|it| !it.is_empty()) {
+    // vzdump appends a line `#qmdump#map:…` for each disk in the backup.
+    let lines = text.lines().map(str::trim).filter(|it| !it.starts_with("#qmdump#"));
+    for line in lines.filter(|it| !it.is_empty()) {
         let (key, value) = line.split_once(':').map_or((line, ""), |it| (it.0.trim(), it.1.trim()));
         if line.starts_with('[') {
             vm.add_other("section", line);

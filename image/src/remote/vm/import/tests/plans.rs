@@ -129,6 +129,13 @@ fn all_boot_disks_are_kept_and_notes_are_named() {
 }
 
 #[test]
+fn disk_map_of_a_backup_is_no_note() {
+    let source = b"#Call Kim\nscsi0: a\n#qmdump#map:scsi0:drive-scsi0:local-lvm:raw:\n";
+    let plan = planned(source, &Choices::default()).to_string();
+    assert!(plan.contains("Call Kim") && !plan.contains("qmdump"), "{plan}");
+}
+
+#[test]
 fn names_lose_their_accents_and_escapes() {
     let source = b".encoding = \"windows-1252\"\nmemsize = 1\ndisplayName = \"Caf\xe9 %2f S|FCd\"
 ethernet0.present = 1\nethernet0.networkName = \"10.0.0.0%2f8\"";
