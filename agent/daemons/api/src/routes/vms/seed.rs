@@ -25,7 +25,7 @@ use crate::request::{Patch, Path, Strict};
     request_body = ChangeSeed,
     responses(
         (status = 202, description = "The VM.", body = VmView),
-        (status = 204, description = "With `plan=true` and `lost_keys`: the VM has none of the lost keys."),
+        (status = 204, description = "With `plan=true` and `lost_keys`: the VM has none of the lost keys. A VM that may be a copy of another one counts as having them until they are replaced."),
         (status = 409, description = "The VM has no disk for cloud-init.", body = Problem, content_type = "application/problem+json"),
     )
 )]
