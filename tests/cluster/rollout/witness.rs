@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use serde_yaml::Value;
-use trilith_tests::api::{COUNTER, prepare, trilith};
+use trilith_tests::api::{COUNTER, ask, prepare, trilith};
 use trilith_tests::artifact;
 use trilith_tests::command::run;
 use trilith_tests::failover::{Writer, is_ready, quick_lab, runs_elsewhere};
@@ -218,7 +218,11 @@ fn takes_changes(lab: &Lab, node: &Container<'_>) -> Result<()> {
         sql(lab, node.name(), "insert into writes values (now())")
     })?;
     node.until("the records change", PATIENCE, || trilith(lab, "cluster hold --for 1m"))?;
-    trilith(lab, "cluster hold --end").map(drop)
+    // A server that is cut off must not answer from its old records, which have no hold to end.
+    trilith(lab, "cluster hold --end")?;
+    let (code, state) = ask(lab, node.name(), "/v1/availability", &[])?;
+    ensure!(code == 200 && state["hold"].is_null(), "{state}");
+    Ok(())
 }
 
 /// Its programs and its files in memory leave half a GiB of 2 GiB for the kernel and its cache.

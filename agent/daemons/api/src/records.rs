@@ -4,6 +4,7 @@
 //! its own change sees it.
 
 use std::convert::Infallible;
+use std::iter;
 use std::ops::Deref;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -34,7 +35,7 @@ mod writer; // transactions with retries
 const SESSION: Duration = Duration::from_secs(20);
 /// Time limit for the copy to follow a transaction.
 const FOLLOWS: Duration = Duration::from_millis(500);
-/// The time for which a transaction waits for ZooKeeper. Then the client should ask another node.
+/// The time for which a transaction or the copy waits for ZooKeeper. Then the client should ask another node.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Time limit of a transaction.
 const LIMIT: Duration = Duration::from_secs(30);
@@ -67,6 +68,15 @@ pub(crate) enum ChangeError {
     Unsent,
     #[error("{0}")]
     Failed(String),
+}
+
+/// Why the copy no longer follows the records.
+#[derive(Debug, thiserror::Error)]
+enum Ended {
+    #[error("ZooKeeper does not answer within {} s", PATIENCE.as_secs())]
+    Silent,
+    #[error(transparent)]
+    Store(#[from] StoreError),
 }
 
 /// A transaction, with the channel for its result.
@@ -179,24 +189,35 @@ impl Follower {
         }
     }
 
-    /// Follows the records as long as the session lasts.
-    async fn session(&mut self, options: &Options) -> Result<Infallible, StoreError> {
+    /// Follows the records as long as ZooKeeper answers. The session itself would last for most of a minute without an answer,
+    /// and the copy would meanwhile show VMs on a node that they have left.
+    async fn session(&mut self, options: &Options) -> Result<Infallible, Ended> {
         let mut session = Session::open(options.clone()).await?;
         info!("connected to ZooKeeper");
         loop {
             self.publish(&session.cache);
-            // Cancel-safe: `Cache::changed` and `mpsc::Receiver::recv` are documented as cancel-safe.
+            let store = session.cache.store();
+            // Cancel-safe: `Cache::changed` and `mpsc::Receiver::recv` are documented as cancel-safe, and `silence` only reads.
             tokio::select! {
                 changed = session.cache.changed() => changed?,
+                () = session::silence(&store, PATIENCE) => return Err(Ended::Silent),
                 Some(order) = self.orders.recv() => {
                     if session.answers(options, order.since + PATIENCE).await {
                         self.carry_out(order, &mut session.cache).await?;
                     } else {
-                        // The client may have disconnected.
-                        let _ = order.done.send(Err(ChangeError::Unsent));
+                        self.refuse_all(order);
+                        return Err(Ended::Silent);
                     }
                 }
             }
+        }
+    }
+
+    /// Refuses this transaction and all that wait behind it.
+    fn refuse_all(&mut self, first: Order) {
+        for order in iter::once(first).chain(iter::from_fn(|| self.orders.try_recv().ok())) {
+            // The client may have disconnected.
+            let _ = order.done.send(Err(ChangeError::Unsent));
         }
     }
 

@@ -193,6 +193,20 @@ fn a_stopped_api_and_a_cut_cable_give_no_answer() {
 }
 
 #[test]
+fn a_node_without_zookeeper_soon_stops_answering_from_its_old_records() {
+    on_cluster(3, async || {
+        let ask = async || request(id(3), "GET", "/v1/vms", None, None).await.map(|it| it.0);
+        assert_eq!(ask().await, Ok(200));
+        for (from, to) in [(1, 3), (2, 3), (3, 1), (3, 2)] {
+            let (from, to) = (Some(id(from)), Some(id(to)));
+            world().network.disturb(Disturbance { from, to, network: None, delay: None });
+        }
+        sleep(16 * SECOND).await;
+        assert_eq!(ask().await, Ok(503));
+    });
+}
+
+#[test]
 fn a_backup_equals_its_snapshot_and_is_restored() {
     on_cluster(4, async || {
         let vm = create("web").await;

@@ -6,7 +6,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use trilith_core::cluster::records::TREE;
 use trilith_host::net::connect_tcp;
 use trilith_host::task::JoinSet;
@@ -14,6 +14,8 @@ use trilith_zookeeper::{Cache, Options, Store, StoreError};
 
 /// The time after which a silent server is suspected.
 const SUSPECT: Duration = Duration::from_secs(1);
+/// The time between two checks that a session without changes still has a server in the quorum.
+const PROBE: Duration = Duration::from_secs(5);
 /// The time in which the kernel of a server answers.
 const CONNECT: Duration = Duration::from_millis(300);
 
@@ -51,6 +53,21 @@ impl Session {
             {
                 *self = new;
             }
+        }
+    }
+}
+
+/// Returns once no server in the quorum has answered for this time.
+pub(super) async fn silence(store: &Store, patience: Duration) {
+    loop {
+        sleep(PROBE).await;
+        let answer = async {
+            while store.sync(TREE).await.is_err() {
+                sleep(SUSPECT).await;
+            }
+        };
+        if timeout(patience, answer).await.is_err() {
+            return;
         }
     }
 }
