@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 use trilith_core::cluster::records::{Snapshot, TREE, Table, Transaction, Versioned};
 use trilith_core::node::render::api::settings::Settings;
@@ -37,6 +37,8 @@ const SESSION: Duration = Duration::from_secs(20);
 const FOLLOWS: Duration = Duration::from_millis(500);
 /// The time for which a transaction or the copy waits for ZooKeeper. Then the client should ask another node.
 const PATIENCE: Duration = Duration::from_secs(10);
+/// The time between two checks that a session without changes still has a server in the quorum.
+const PROBE: Duration = Duration::from_secs(5);
 /// Time limit of a transaction.
 const LIMIT: Duration = Duration::from_secs(30);
 /// Maximum of waiting transactions.
@@ -82,7 +84,6 @@ enum Ended {
 /// A transaction, with the channel for its result.
 struct Order {
     changes: Transaction,
-    since: Instant,
     done: oneshot::Sender<Result<(), ChangeError>>,
 }
 
@@ -151,10 +152,7 @@ impl Handle {
     pub(crate) async fn change(&self, changes: Transaction) -> Result<(), ChangeError> {
         let (done, result) = oneshot::channel();
         let stops = || ChangeError::Failed("this node's API is stopping: try again".to_owned());
-        self.orders
-            .send(Order { changes, since: Instant::now(), done })
-            .await
-            .map_err(|_| stops())?;
+        self.orders.send(Order { changes, done }).await.map_err(|_| stops())?;
         if let Ok(result) = timeout(LIMIT, result).await {
             return result.map_err(|_| stops())?;
         }
@@ -194,30 +192,34 @@ impl Follower {
     async fn session(&mut self, options: &Options) -> Result<Infallible, Ended> {
         let mut session = Session::open(options.clone()).await?;
         info!("connected to ZooKeeper");
+        self.publish(&session.cache);
         loop {
-            self.publish(&session.cache);
-            let store = session.cache.store();
-            // Cancel-safe: `Cache::changed` and `mpsc::Receiver::recv` are documented as cancel-safe, and `silence` only reads.
-            tokio::select! {
-                changed = session.cache.changed() => changed?,
-                () = session::silence(&store, PATIENCE) => return Err(Ended::Silent),
-                Some(order) = self.orders.recv() => {
-                    if session.answers(options, order.since + PATIENCE).await {
-                        self.carry_out(order, &mut session.cache).await?;
-                    } else {
-                        self.refuse_all(order);
-                        return Err(Ended::Silent);
-                    }
+            // Cancel-safe: `Cache::changed` and `mpsc::Receiver::recv` are documented as cancel-safe.
+            let order = tokio::select! {
+                changed = session.cache.changed() => {
+                    changed?;
+                    self.publish(&session.cache);
+                    continue;
                 }
+                Some(order) = self.orders.recv() => Some(order),
+                () = sleep(PROBE) => None,
+            };
+            let servers = session.servers.clone();
+            if !session.answers(options, PATIENCE).await {
+                for order in order.into_iter().chain(iter::from_fn(|| self.orders.try_recv().ok()))
+                {
+                    // The client may have disconnected.
+                    let _ = order.done.send(Err(ChangeError::Unsent));
+                }
+                return Err(Ended::Silent);
             }
-        }
-    }
-
-    /// Refuses this transaction and all that wait behind it.
-    fn refuse_all(&mut self, first: Order) {
-        for order in iter::once(first).chain(iter::from_fn(|| self.orders.try_recv().ok())) {
-            // The client may have disconnected.
-            let _ = order.done.send(Err(ChangeError::Unsent));
+            // Other servers mean a new session, with a new copy.
+            if session.servers != servers {
+                self.publish(&session.cache);
+            }
+            if let Some(order) = order {
+                self.carry_out(order, &mut session.cache).await?;
+            }
         }
     }
 
@@ -229,7 +231,8 @@ impl Follower {
 
     /// Carries out a transaction, and answers once the copy has followed.
     async fn carry_out(&self, order: Order, cache: &mut Cache) -> Result<(), StoreError> {
-        let (Order { changes, done, since: _ }, store) = (order, cache.store());
+        let Order { changes, done } = order;
+        let store = cache.store();
         // The client does not wait any more, for example because ZooKeeper was away.
         if done.is_closed() {
             return Ok(());

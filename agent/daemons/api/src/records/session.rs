@@ -6,7 +6,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
+use tokio::time::{sleep, timeout};
 use trilith_core::cluster::records::TREE;
 use trilith_host::net::connect_tcp;
 use trilith_host::task::JoinSet;
@@ -14,8 +14,6 @@ use trilith_zookeeper::{Cache, Options, Store, StoreError};
 
 /// The time after which a silent server is suspected.
 const SUSPECT: Duration = Duration::from_secs(1);
-/// The time between two checks that a session without changes still has a server in the quorum.
-const PROBE: Duration = Duration::from_secs(5);
 /// The time in which the kernel of a server answers.
 const CONNECT: Duration = Duration::from_millis(300);
 
@@ -23,7 +21,7 @@ const CONNECT: Duration = Duration::from_millis(300);
 pub(super) struct Session {
     pub(super) cache: Cache,
     /// The servers among which it chooses.
-    servers: Vec<String>,
+    pub(super) servers: Vec<String>,
 }
 
 impl Session {
@@ -32,42 +30,41 @@ impl Session {
         Ok(Self { cache, servers: options.servers })
     }
 
-    /// Waits until a server in the quorum answers, or until `end`. If servers of the session cannot be reached, a new session
-    /// with the others replaces it.
-    pub(super) async fn answers(&mut self, all: &Options, end: Instant) -> bool {
-        loop {
-            let next = Instant::now() + SUSPECT;
-            if matches!(timeout_at(next, self.cache.store().sync(TREE)).await, Ok(Ok(()))) {
-                return true;
+    /// Waits until a server in the quorum answers, for at most `patience`. If servers of the session cannot be reached, a new
+    /// session with the others replaces it.
+    pub(super) async fn answers(&mut self, all: &Options, patience: Duration) -> bool {
+        let answer = async {
+            loop {
+                // The branch that loses has changed nothing.
+                tokio::select! {
+                    biased;
+                    () = synced(self.cache.store()) => return,
+                    new = replacement(self.servers.clone(), all) => *self = new,
+                }
             }
-            if Instant::now() >= end {
-                return false;
-            }
-            let servers = reachable(&all.servers).await;
-            let is_usable = servers.len() * 2 > all.servers.len();
-            if !is_usable || servers == self.servers {
-                // A session that is over fails at once.
-                sleep_until(next).await;
-            } else if let Ok(Ok(new)) =
-                timeout_at(end, Self::open(Options { servers, ..all.clone() })).await
-            {
-                *self = new;
-            }
-        }
+        };
+        timeout(patience, answer).await.is_ok()
     }
 }
 
-/// Returns once no server in the quorum has answered for this time.
-pub(super) async fn silence(store: &Store, patience: Duration) {
+/// Waits until the server of a session has all changes.
+async fn synced(store: Store) {
+    // A session that is over fails at once.
+    while store.sync(TREE).await.is_err() {
+        sleep(SUSPECT).await;
+    }
+}
+
+/// Waits until other servers than these can be reached, and opens a session with them if they are a majority.
+async fn replacement(present: Vec<String>, all: &Options) -> Session {
     loop {
-        sleep(PROBE).await;
-        let answer = async {
-            while store.sync(TREE).await.is_err() {
-                sleep(SUSPECT).await;
-            }
-        };
-        if timeout(patience, answer).await.is_err() {
-            return;
+        sleep(SUSPECT).await;
+        let servers = reachable(&all.servers).await;
+        if servers.len() * 2 > all.servers.len()
+            && servers != present
+            && let Ok(new) = Session::open(Options { servers, ..all.clone() }).await
+        {
+            return new;
         }
     }
 }
