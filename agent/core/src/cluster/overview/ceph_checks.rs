@@ -63,10 +63,17 @@ pub(super) fn lost_osds(answers: &Answers) -> Vec<Attention> {
         if !is_settled || is_starting || find(answers, number).is_some() {
             return None;
         }
-        let text = format!("{node}: {osd} is down, and no disk of the node has it");
-        let replace = answers.command(&format!("node {node} disk replace {osd}"));
-        let help = format!("connect its disk; if that is lost: {replace}");
-        let lost = Attention::new(osd, Urgency::Risk, Cause::Data, text, help);
+        let values = asked.status()?.values(Osds::NAME);
+        let lost = if values.is_some_and(|it| it.leaving_osds.contains(&number)) {
+            let text = format!("{node}: {osd} is down, and is being removed");
+            let help = answers.command(&format!("node {node} status"));
+            Attention::new(osd, Urgency::Later, Cause::Disk, text, help)
+        } else {
+            let text = format!("{node}: {osd} is down, and no disk of the node has it");
+            let replace = answers.command(&format!("node {node} disk replace {osd}"));
+            let help = format!("connect its disk; if that is lost: {replace}");
+            Attention::new(osd, Urgency::Risk, Cause::Disk, text, help)
+        };
         Some(lost.on([&asked.name]).so("Ceph has less space, and may lack copies"))
     };
     ceph.down_osds.iter().filter_map(problem).collect()
@@ -202,6 +209,12 @@ mod tests {
             let case = format!("down: 1, down_osds: {{osd.7: n3}}, groups: {{{state}: 9}},");
             assert_eq!(problems(&case, ""), [expected]);
         }
+    }
+
+    #[test]
+    fn an_osd_that_is_being_removed_needs_no_further_command() {
+        let all = problems("down: 1, down_osds: {osd.7: n3}, leaving: [7],", "");
+        assert_eq!(all, ["n3: osd.7 is down, and is being removed => trilith node n3 status"]);
     }
 
     #[test]

@@ -39,6 +39,9 @@ struct Case {
     /// The node of each of them.
     #[serde(default)]
     down_osds: BTreeMap<String, String>,
+    /// The OSDs that the nodes are removing.
+    #[serde(default)]
+    leaving: Vec<u32>,
     /// Nodes with another release.
     #[serde(default)]
     releases: BTreeMap<u16, String>,
@@ -114,7 +117,7 @@ impl Case {
         let hosting = Some(Hosting { room: 40 << 30, ..Hosting::default() });
         let mut all = vec![
             ("libvirt", Details { hosting, ..libvirt }),
-            ("osds", Details::of(Values { osds, ..values() })),
+            ("osds", Details::of(Values { osds, leaving_osds: self.leaving.clone(), ..values() })),
         ];
         all.extend(["network", "frr", "var"].map(|subject| (subject, Details::default())));
         if id > 3 {

@@ -322,6 +322,8 @@ impl Subject for Osds {
         let removals = observed.removals.iter().filter_map(|(id, (_, removal))| {
             Some((removal.record.disk.name.clone(), observed.replacement(id)?))
         });
+        let open = observed.removals.values().filter(|(stage, _)| *stage != Stage::Removed);
+        values.leaving_osds = open.flat_map(|(_, it)| it.record.osds.iter().copied()).collect();
         values.retirement = observed.retires().then(|| values::Retirement {
             is_complete: observed.is_retired(),
             disks: removals.clone().map(|(name, text)| format!("{name}: {text}")).collect(),

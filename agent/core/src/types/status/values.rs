@@ -40,6 +40,9 @@ pub struct Values {
     /// OSDs on the node's disks.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub osds: Vec<Osd>,
+    /// The numbers of the OSDs that the node is removing.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub leaving_osds: Vec<u32>,
     /// The removal of all disks of a node that retires.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retirement: Option<Retirement>,
