@@ -206,11 +206,7 @@ impl Follower {
             };
             let servers = session.servers.clone();
             if !session.answers(options, PATIENCE).await {
-                for order in order.into_iter().chain(iter::from_fn(|| self.orders.try_recv().ok()))
-                {
-                    // The client may have disconnected.
-                    let _ = order.done.send(Err(ChangeError::Unsent));
-                }
+                self.refuse_all(order);
                 return Err(Ended::Silent);
             }
             // Other servers mean a new session, with a new copy.
@@ -220,6 +216,14 @@ impl Follower {
             if let Some(order) = order {
                 self.carry_out(order, &mut session.cache).await?;
             }
+        }
+    }
+
+    /// Refuses this transaction and all that wait.
+    fn refuse_all(&mut self, first: Option<Order>) {
+        for order in first.into_iter().chain(iter::from_fn(|| self.orders.try_recv().ok())) {
+            // The client may have disconnected.
+            let _ = order.done.send(Err(ChangeError::Unsent));
         }
     }
 
