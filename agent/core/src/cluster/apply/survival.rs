@@ -6,9 +6,10 @@
 use std::collections::BTreeSet;
 
 use super::Alive;
-use super::coordinators::{Coordinators, name};
-use crate::config::cluster_file::Config;
+use super::coordinators::{Coordinators, name, with_coordinators};
+use crate::config::cluster_file::{Config, load_bundled};
 use crate::node::ceph::Ceph;
+use crate::node::reach::Contact;
 use crate::node::zookeeper::ZooKeeper;
 use crate::types::names::NodeId;
 use crate::types::status::values::Data;
@@ -67,6 +68,32 @@ pub fn remaining(
     Ok(rest)
 }
 
+/// The contacts that a node must still have during the trial of a bundle. `reached` are those from before the trial.
+/// `before` and `after` are the texts of both cluster files.
+///
+/// Other nodes do not count if the bundle only gives up the majority of the coordinators. All of them may be off, and
+/// a node that has just failed still counts as reached while the kernel has its MAC address.
+pub fn required_contacts(
+    mut reached: BTreeSet<Contact>,
+    before: &str,
+    after: &str,
+) -> BTreeSet<Contact> {
+    if only_gives_up_majority(before, after) {
+        reached.retain(|contact| !matches!(contact, Contact::Nodes(_)));
+    }
+    reached
+}
+
+/// Whether at most half of the coordinators remain, and both cluster files are otherwise the same.
+fn only_gives_up_majority(before: &str, after: &str) -> bool {
+    let (Ok(old), Ok(new)) = (load_bundled(before), load_bundled(after)) else { return false };
+    let rest = &new.coordinators;
+    let shortened = |text: &str| with_coordinators(text, rest).map(|it| it.1);
+    rest.is_subset(&old.coordinators)
+        && rest.len() * 2 <= old.coordinators.len()
+        && shortened(before).is_some_and(|config| Some(config) == shortened(after))
+}
+
 /// The subjects whose data a coordinator needs.
 const SERVICES: [&str; 2] = [ZooKeeper::NAME, Ceph::NAME];
 
@@ -83,8 +110,10 @@ pub fn has_quorums(status: &NodeStatus) -> bool {
 mod tests {
     use super::*;
     use crate::cluster::vms::decision::tests::id;
-    use crate::config::cluster_file::load_bundled;
+    use crate::config::cluster_file::NetworkName;
     use crate::types::status::{MemberState, ServiceRole, SubjectStatus, Values};
+
+    const LAB: &str = include_str!("../../../../../tests/clusters/valid/lab.yaml");
 
     fn status(data: Data, role: Option<ServiceRole>) -> NodeStatus {
         let members =
@@ -100,9 +129,24 @@ mod tests {
     }
 
     #[test]
+    fn the_trial_of_a_survivor_needs_no_answer_from_other_nodes() {
+        let all = BTreeSet::from([Contact::Nodes(NetworkName::Upstream), Contact::Gateway4]);
+        let required = |after: &str| required_contacts(all.clone(), LAB, after);
+        let with = |list: &[u16]| {
+            let list: Coordinators = list.iter().copied().map(id).collect();
+            with_coordinators(LAB, &list).unwrap().0
+        };
+        assert_eq!(required(&with(&[3])), BTreeSet::from([Contact::Gateway4]));
+        assert_eq!(required(LAB), all);
+        assert_eq!(required(&with(&[2, 3])), all, "most coordinators remain");
+        assert_eq!(required(&with(&[4])), all, "n4 was no coordinator");
+        let moved = with(&[3]).replace("10.30.1.0/24", "10.30.2.0/24");
+        assert_eq!(required(&moved), all, "a network changes as well");
+    }
+
+    #[test]
     fn only_a_minority_with_data_and_without_a_quorum_continues() {
-        let lab =
-            load_bundled(include_str!("../../../../../tests/clusters/valid/lab.yaml")).unwrap();
+        let lab = load_bundled(LAB).unwrap();
         let data = Data::Present { cluster: "lab".into() };
         let (alone, empty) = (status(data.clone(), None), status(Data::Empty, None));
         let serving = status(data, Some(ServiceRole::Leader));

@@ -15,7 +15,7 @@ use axum::http::StatusCode;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 use trilith_core::cluster::apply::pending::Checks;
-use trilith_core::cluster::apply::{Configuration, Keep, Offer, TRIAL, TakenBack};
+use trilith_core::cluster::apply::{Configuration, Keep, Offer, TRIAL, TakenBack, survival};
 use trilith_core::config::bundle::Bundle;
 use trilith_core::config::enrollment::Enrollment;
 use trilith_core::node::network::{self, Network};
@@ -141,6 +141,11 @@ impl Follower {
         next_check: Option<Instant>,
     ) {
         let Some(before) = self.current.take() else { return };
+        let reached = survival::required_contacts(
+            reached,
+            &before.configuration.cluster_file,
+            &found.configuration.cluster_file,
+        );
         let enlarged = reach::enlarged(&before.reach, &found.assignment.reach, changed);
         info!(edition = %found.edition, "a new bundle is on trial for {TRIAL} s");
         let (joins, checks) = (found.joins.take(), Checks::default());
