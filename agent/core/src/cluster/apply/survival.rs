@@ -13,7 +13,7 @@ use crate::node::reach::Contact;
 use crate::node::zookeeper::ZooKeeper;
 use crate::types::names::NodeId;
 use crate::types::status::values::Data;
-use crate::types::status::{Details, NodeStatus};
+use crate::types::status::{Details, MemberState, NodeStatus, ServiceRole};
 use crate::types::subject::Subject as _;
 
 /// The path of the agent's API that takes the names of the remaining coordinators. The node's monitor restarts, and removes
@@ -61,11 +61,36 @@ pub fn remaining(
             let mut members = it.values.iter().flat_map(|values| values.members.keys());
             it.role.is_some() && members.any(|member| lost.iter().any(|id| name(id) == *member))
         };
-        if services(status).any(with_lost) {
+        let proves_others =
+            |service: &str| status.subjects.get(service).is_some_and(|it| with_lost(&it.details));
+        if proves_others(Ceph::NAME)
+            || (proves_others(ZooKeeper::NAME) && !has_ensemble_of_survivors(before, lost, status))
+        {
             return Err(format!("{} is still in a quorum, so another coordinator runs", name(id)));
         }
     }
     Ok(rest)
+}
+
+/// Whether the quorum of a node's ZooKeeper server can consist of the survivors alone.
+///
+/// A node that takes the shorter list back has the lost nodes as members again. Its server still runs with the shorter
+/// list, because its restart waits for them, and reports no ensemble meanwhile. Ceph's monitors have no such state: their
+/// map changes only after all nodes have kept the list.
+fn has_ensemble_of_survivors(
+    before: &Config,
+    lost: &BTreeSet<NodeId>,
+    status: &NodeStatus,
+) -> bool {
+    let Some(values) = status.values(ZooKeeper::NAME) else { return false };
+    let is_silent = |id: &NodeId| {
+        let state = values.members.get(&name(before, before, *id));
+        state.is_none_or(|it| *it == MemberState::NoAnswer)
+    };
+    // A silent member is never reported as the leader, so this one is a survivor.
+    let has_leader =
+        values.members.values().any(|it| *it == MemberState::Serves(ServiceRole::Leader));
+    values.ensemble.is_disjoint(lost) && lost.iter().all(is_silent) && has_leader
 }
 
 /// The contacts that a node must still have during the trial of a bundle. `reached` are those from before the trial.
@@ -111,7 +136,7 @@ mod tests {
     use super::*;
     use crate::cluster::vms::decision::tests::id;
     use crate::config::cluster_file::NetworkName;
-    use crate::types::status::{MemberState, ServiceRole, SubjectStatus, Values};
+    use crate::types::status::{SubjectStatus, Values};
 
     const LAB: &str = include_str!("../../../../../tests/clusters/valid/lab.yaml");
 
@@ -142,6 +167,32 @@ mod tests {
         assert_eq!(required(&with(&[4])), all, "n4 was no coordinator");
         let moved = with(&[3]).replace("10.30.1.0/24", "10.30.2.0/24");
         assert_eq!(required(&moved), all, "a network changes as well");
+    }
+
+    #[test]
+    fn a_quorum_of_the_survivors_alone_does_not_prevent_a_repeat() {
+        use MemberState::{NoAnswer, Serves};
+        use ServiceRole::{Follower, Leader};
+        let lab = load_bundled(LAB).unwrap();
+        let data = Data::Present { cluster: "lab".into() };
+        let continues = |role: ServiceRole, first: MemberState, ensemble: &[u16], monitor| {
+            let members = [("n1", first), ("n2", NoAnswer), ("n3", Serves(role.clone()))];
+            let values = Values {
+                members: members.map(|(name, state)| (name.to_owned(), state)).into(),
+                ensemble: ensemble.iter().copied().map(id).collect(),
+                ..Values::default()
+            };
+            let mut node = status(data.clone(), monitor);
+            node.subjects.get_mut(ZooKeeper::NAME).unwrap().details =
+                Details { data: Some(data.clone()), role: Some(role), ..Details::of(values) };
+            remaining(&lab, &[id(1), id(2)].into(), &[(id(3), &node)].into()).is_ok()
+        };
+        assert!(continues(Leader, NoAnswer, &[], None), "the restart waits for the lost nodes");
+        assert!(continues(Leader, NoAnswer, &[3], None));
+        assert!(!continues(Leader, NoAnswer, &[1, 2, 3], None), "another server votes");
+        assert!(!continues(Follower, NoAnswer, &[], None), "another server leads");
+        assert!(!continues(Leader, Serves(Follower), &[], None), "n1 answers the survivor");
+        assert!(!continues(Leader, NoAnswer, &[], Some(Leader)), "another monitor votes");
     }
 
     #[test]
