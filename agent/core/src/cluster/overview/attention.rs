@@ -57,6 +57,7 @@ pub(super) fn all(answers: &Answers, overview: &Overview) -> Vec<Attention> {
     all.extend(super::protection::problems(answers));
     all.extend(certificates(answers));
     all.extend(super::recovery::problem(answers));
+    all.extend(super::survivors::problem(answers));
     all.extend(super::clocks::problems(answers));
     all.extend(forecasts::problems(answers));
     all.extend(super::updates::problems(answers, overview));

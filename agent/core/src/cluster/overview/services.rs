@@ -11,7 +11,7 @@ use crate::node::ceph::groups::is_serving;
 use crate::node::ceph::pools::Pools;
 use crate::node::patroni::Patroni;
 use crate::node::zookeeper::ZooKeeper;
-use crate::types::names::NodeName;
+use crate::types::names::{NodeId, NodeName};
 use crate::types::status::values::{Share, Space};
 use crate::types::status::{MemberState, ServiceRole};
 use crate::types::subject::Subject as _;
@@ -154,7 +154,10 @@ pub(super) fn quorums(answers: &Answers) -> Vec<Quorum> {
 fn quorum(service: Service, answers: &Answers) -> Quorum {
     let runs =
         |asked: &&Asked| asked.coordinator && !(asked.witness && service == Service::Postgres);
-    let coordinators = || answers.nodes.values().filter(runs);
+    let survivors = super::survivors::coordinators(answers);
+    let remains = |id: &NodeId| survivors.as_ref().is_none_or(|ids| ids.contains(id));
+    let nodes = || answers.nodes.iter().filter(|(id, _)| remains(id));
+    let coordinators = || nodes().map(|(_, asked)| asked).filter(runs);
     let member = |asked: &Asked| (asked.name.clone(), member(answers, service.subject(), asked));
     let members: BTreeMap<NodeName, MemberState> = coordinators().map(member).collect();
     let leads = |state: &MemberState| *state == MemberState::Serves(ServiceRole::Leader);
