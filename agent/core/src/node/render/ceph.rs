@@ -128,6 +128,9 @@ pub(super) fn keyring(entity: &str, key: &Secret) -> String {
 }
 
 /// Renders `ceph.conf`.
+///
+/// The limits of the monitors suit every number of copies, because a change would restart OSDs that cannot stop before the pools
+/// have grown. With four copies on four OSDs, each has all 256 placement groups of a pool, which exceeds the default of 250.
 fn config(facts: Facts<'_>) -> String {
     let ceph = &facts.config.settings.ceph;
     let subnets = |name| subnets(facts, name);
@@ -146,7 +149,8 @@ cluster network = {cluster}
 osd pool default size = {size}
 osd pool default min size = {min_size}
 osd crush chooseleaf type = {leaf}
-mon allow pool size one = {single}
+mon allow pool size one = true
+mon max pg per osd = 500
 ",
         fsid = facts.secrets.ceph.fsid,
         names = names.join(", "),
@@ -156,14 +160,8 @@ mon allow pool size one = {single}
         binding = binding(facts),
         size = ceph.pool.size,
         min_size = ceph.pool.min_size,
-        single = ceph.pool.size == 1,
         leaf = u8::from(ceph.failure_domain != FailureDomain::Osd),
     );
-    if facts.config.keeps_four_copies() {
-        // Each OSD has all placement groups. A pool that began with two copies has 256, and the default limit of 250 would
-        // refuse its four copies.
-        text.push_str("mon max pg per osd = 500\n");
-    }
     text.push_str(&daemons(facts));
     text
 }

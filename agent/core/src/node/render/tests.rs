@@ -281,3 +281,23 @@ fn only_an_ensemble_of_two_has_an_oracle() {
         assert_eq!(file.matches("\nserver.").count(), config.coordinators.len(), "{list}");
     }
 }
+
+/// Until the pools have their new copies, Ceph may refuse to stop any OSD.
+#[test]
+fn growth_of_the_pools_restarts_no_daemon_of_ceph() {
+    let site = include_str!("../../../../../tests/clusters/warnings/witness.yaml");
+    let site = site.replace("    witness: true\n", "");
+    let site = site.replace("{disk: {id: lab-osd0}, class: ssd}", "{disk: {kind: ssd}, count: 2}");
+    let file = |ceph: &str| {
+        let text = site.replace("ceph:\n  pool: {size: 2}", &format!("ceph: {ceph}"));
+        let config = cluster_file::load(&text).unwrap();
+        node_services(&config, 1).files.remove(owned::ceph::CONFIG).unwrap()
+    };
+    let single = file("{pool: {size: 1, min_size: 1}}");
+    for ceph in ["{pool: {size: 2}}", "{failure_domain: osd, pool: {size: 4}}", "{pool: {size: 3}}"]
+    {
+        let grown = file(ceph);
+        assert_ne!(grown.content, single.content, "{ceph}");
+        assert!(grown.is_known_to_readers_of(&single.content), "{ceph}");
+    }
+}

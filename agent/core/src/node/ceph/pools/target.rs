@@ -179,7 +179,7 @@ fn warn_of_mix(name: &str, desired: &DesiredPool, cluster: &Cluster, plan: &mut 
 const EACH: u32 = 100;
 
 /// The number of placement groups of a new pool: what the autoscaler would choose for this number of OSDs, so that a
-/// small cluster needs no change later. It never exceeds the limit of the monitors while only a few OSDs exist: 250 for
+/// small cluster needs no change later. It never exceeds Ceph's default limit while only a few OSDs exist: 250 for
 /// each OSD (`mon_max_pg_per_osd`), of which they assume at least 3.
 fn groups(osds: u32, size: u8) -> u32 {
     let (size, few) = (u32::from(size.max(1)), 3);
