@@ -78,9 +78,8 @@ async fn follow(options: &Options) -> Result<()> {
             Err(error) => {
                 let pause = backoff.next_pause();
                 let words = format!("not updated yet: {error:#}; again in {} s", pause.as_secs());
-                teller.say(|state| {
-                    (state.failed, state.doing, state.fetching) = (Some(words), None, None);
-                })?;
+                let has_request = !matches!(text(), Ok(None));
+                teller.say(|state| state.fail(words, has_request))?;
                 // The source may offer something else by the next pass.
                 if let Some(session) = session.as_mut() {
                     session.offer = None;

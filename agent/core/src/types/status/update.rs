@@ -93,6 +93,14 @@ impl State {
         serde_yaml::from_str(text)
     }
 
+    /// Records a failed pass of the updater. Without a request, a failure counts only while the updater has begun the withdrawn
+    /// request and cannot read the disk to confirm its end.
+    pub fn fail(&mut self, reason: String, has_request: bool) {
+        self.failed = (has_request || self.requested.is_some()).then_some(reason);
+        self.doing = None;
+        self.fetching = None;
+    }
+
     /// The state as text without the progress, so that only real changes appear as news.
     pub fn news(&self) -> Vec<String> {
         Self { progress: None, ..self.clone() }.lines()
@@ -130,6 +138,18 @@ impl fmt::Display for Trial {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn failure_ends_with_a_request_that_was_never_begun() {
+        let mut state = State::default();
+        state.fail("no disk".into(), true);
+        assert_eq!(state.lines(), ["no disk"]);
+        state.fail("no disk".into(), false);
+        assert_eq!(state, State::default());
+        state.requested = Some("1.0-2".parse().unwrap());
+        state.fail("no disk".into(), false);
+        assert_eq!(state.lines(), ["no disk"]);
+    }
 
     #[test]
     fn lines_have_the_trial_the_action_and_its_progress() {
