@@ -21,9 +21,8 @@ use trilith_core::types::names::ClusterName;
 use super::access::{NAME as SECRETS, PASSPHRASE};
 use super::file::{NAME as CLUSTER, typed};
 use super::vault::Protection;
-use super::{config, gitignore, init, make, secrets};
+use super::{config, init, make, secrets};
 use crate::exit::Exit;
-use crate::output::NewFiles;
 use convert::Converted;
 
 /// Create the cluster file from the configuration of another system.
@@ -38,6 +37,8 @@ pub(crate) enum Command {
 /// the lines that you must complete. The passwords of the management
 /// controllers go into the secrets file. No server is contacted: VMs
 /// come over later, see `trilith pvc`.
+///
+/// It also creates signing keys and prints the recovery code.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     /// Hosts file of the inventory, in INI format.
@@ -74,14 +75,10 @@ pub(crate) fn run(Command::Pvc(options): &Command) -> anyhow::Result<Exit> {
     let mut secrets = make::cluster(&config, lock.recipients(), super::now())?;
     let passwords = converted.secrets.iter();
     secrets.named.extend(passwords.filter_map(|(name, it)| Some((name.clone(), it.clone()?))));
-    let mut new = NewFiles::begin();
-    new.folder(output)?;
-    new.private(&path, &lock.seal(&secrets)?)?;
-    new.public(&file, converted.text.as_bytes())?;
-    gitignore::prepare(output, &mut new)?;
-    new.keep();
+    let code = init::create(output, &converted.text, &lock, secrets)?;
     config::print(&converted.report(&file.display().to_string()))?;
     config::complain(&file, &converted.text, &checked.problems)?;
+    init::show_keys(&file, &code)?;
     next_steps(&converted, &file, &path, exit);
     Ok(exit)
 }

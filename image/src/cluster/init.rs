@@ -12,7 +12,8 @@ use trilith_core::types::names::ClusterName;
 
 use super::access::{NAME as SECRETS, PASSPHRASE};
 use super::file::{NAME as CLUSTER, typed};
-use super::vault::Protection;
+use super::store::ClusterSecrets;
+use super::vault::{Lock, Protection};
 use super::{gitignore, make, recovery};
 use crate::exit::Exit;
 use crate::output::NewFiles;
@@ -103,10 +104,26 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<Exit> {
         .map_err(|problems| anyhow!("the template has errors: {}", reasons(&problems)))?;
     let mut secrets = make::cluster(&config, lock.recipients(), super::now())?;
     secrets.ssh_admin = Some(key);
+    let code = create(output, &text, &lock, secrets)?;
+    for (path, _) in own {
+        eprintln!("added {} to `ssh.keys`: it may log in as root", path.display());
+    }
+    next_steps(&file, &path, &code)?;
+    Ok(Exit::Ok)
+}
+
+/// Writes the folder of a new cluster: the signing keys, the secrets with a recovery code, and the cluster file, which is `text`
+/// with an `update` section. Returns the code.
+pub(super) fn create(
+    output: &Path,
+    text: &str,
+    lock: &Lock,
+    mut secrets: ClusterSecrets,
+) -> anyhow::Result<Code> {
     let code = recovery::create(&mut secrets)?;
     let mut new = NewFiles::begin();
     new.folder(output)?;
-    let (trust, plain) = keys::for_cluster(&output.join(keys::FIRST), &lock, &mut new)?;
+    let (trust, plain) = keys::for_cluster(&output.join(keys::FIRST), lock, &mut new)?;
     // The owner may move the offline keys away before any other command.
     let open = |file: &Path| {
         plain
@@ -114,16 +131,19 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<Exit> {
             .find(|(it, _)| it.file_name() == file.file_name())
             .map(|(_, keys)| keys.clone())
     };
-    recovery::follow(&file, &open, &mut secrets)?;
-    new.private(&path, &lock.seal(&secrets)?)?;
-    new.public(&file, format!("{text}{UPDATE} \"{trust}\"\n").as_bytes())?;
+    recovery::follow(&output.join(CLUSTER), &open, &mut secrets)?;
+    new.private(&output.join(SECRETS), &lock.seal(&secrets)?)?;
+    new.public(&output.join(CLUSTER), format!("{text}{UPDATE} \"{trust}\"\n").as_bytes())?;
     gitignore::prepare(output, &mut new)?;
     new.keep();
-    for (path, _) in own {
-        eprintln!("added {} to `ssh.keys`: it may log in as root", path.display());
-    }
-    next_steps(&file, &path, &code)?;
-    Ok(Exit::Ok)
+    Ok(code)
+}
+
+/// Names the signing keys beside a new cluster file, and prints its recovery code.
+pub(super) fn show_keys(file: &Path, code: &Code) -> anyhow::Result<()> {
+    let signing = file.with_file_name(keys::FIRST);
+    eprintln!("created {}: the keys that sign upgrades", signing.display());
+    recovery::code::show(code, file)
 }
 
 /// Returns the text of the cluster file for a new cluster.
@@ -173,9 +193,7 @@ fn reasons(problems: &[Problem]) -> String {
 fn next_steps(file: &Path, path: &Path, code: &Code) -> anyhow::Result<()> {
     eprintln!("created {}: enter your networks and servers at each CHANGE", file.display());
     eprintln!("created {}: the keys of the cluster", path.display());
-    let signing = file.with_file_name(keys::FIRST);
-    eprintln!("created {}: the keys that sign upgrades", signing.display());
-    recovery::code::show(code, file)?;
+    show_keys(file, code)?;
     eprintln!("then build the image, and write the medium that your servers are found with:");
     eprintln!("  trilith build");
     eprintln!("  trilith usb{} --discover --output /dev/sdX", typed(file));

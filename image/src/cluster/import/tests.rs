@@ -8,6 +8,8 @@ use trilith_core::config::secrets::Secret;
 use super::convert::{Converted, Inventory, convert};
 use super::files;
 use super::hosts::Hosts;
+use crate::cluster::vault::Lock;
+use crate::cluster::{init, make, now};
 use crate::golden;
 
 const BONDED: &str = include_str!("samples/bonded.yml");
@@ -136,4 +138,18 @@ fn encrypted_files_and_hosts_in_yaml_are_refused() {
         let all = [("hosts", hosts), ("vars/a", "$ANSIBLE_VAULT;1.1;AES256\n00")];
         assert!(read(&all, "vars", None).err().unwrap().contains(expected));
     }
+}
+
+#[test]
+fn imported_cluster_gets_signing_keys_and_an_update_section() {
+    let folder = tempfile::tempdir().unwrap();
+    let text = converted(BONDED).unwrap().text;
+    let config = cluster_file::load(&text).unwrap();
+    let lock = Lock::Recipients(vec![make::ssh_key("owner").unwrap().1]);
+    let secrets = make::cluster(&config, lock.recipients(), now()).unwrap();
+    init::create(folder.path(), &text, &lock, secrets).unwrap();
+    let written = fs::read_to_string(folder.path().join("cluster.yaml")).unwrap();
+    assert!(written.starts_with(&text), "the reported line numbers stay valid");
+    assert!(cluster_file::load(&written).unwrap().settings.update.is_some());
+    assert!(folder.path().join("signing/offline.age").exists());
 }
