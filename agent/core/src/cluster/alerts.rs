@@ -299,7 +299,8 @@ fn is_unknown(problem: &Attention, overview: &Overview) -> bool {
             Cause::Replicas,
             Cause::Receiver,
         ]) && overview.vms.is_none())
-        || (is(&[Cause::Data]) && overview.storage.as_ref().is_none_or(|it| it.outdated))
+        || (is(&[Cause::Data, Cause::Disk])
+            && overview.storage.as_ref().is_none_or(|it| it.outdated))
         || (is(&[Cause::Space])
             && overview.capacity.as_ref().is_none_or(|it| it.storage.total <= 0.0))
         || (is(&[Cause::Rollout]) && overview.rollout.state == RolloutState::Unknown)

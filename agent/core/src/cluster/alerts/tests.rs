@@ -325,3 +325,16 @@ proptest! {
         prop_assert_eq!(leaders[0].1.leads, all.values().any(|it| it.leads), "a leader stays");
     }
 }
+
+#[test]
+fn the_alert_of_a_lost_osd_stays_while_ceph_gives_no_report() {
+    let lost = "{nodes: 4, down: 1, down_osds: {osd.7: n3}}";
+    let mut leader = Leader::new("risk");
+    assert_eq!(leader.sees(lost, 300).len(), 1);
+    let without_report = Overview { storage: None, ..sample(WELL) };
+    for _ in 0..60 {
+        leader.ledger.update(&without_report, leader.now, 60, true);
+        leader.now += 5;
+    }
+    assert_eq!(leader.sees(lost, 300), NOTHING);
+}
