@@ -76,7 +76,8 @@ pub(crate) fn run(Command::Pvc(options): &Command) -> anyhow::Result<Exit> {
     let passwords = converted.secrets.iter();
     secrets.named.extend(passwords.filter_map(|(name, it)| Some((name.clone(), it.clone()?))));
     let code = init::create(output, &converted.text, &lock, secrets)?;
-    config::print(&converted.report(&file.display().to_string()))?;
+    // Standard output has the recovery code, which must not end up in a saved report.
+    eprint!("{}", converted.report(&file.display().to_string()));
     config::complain(&file, &converted.text, &checked.problems)?;
     init::show_keys(&file, &code)?;
     next_steps(&converted, &file, &path, exit);
