@@ -1,8 +1,8 @@
 //! The commands for nftables with which the kernel ends a lease.
 //!
-//! Each lease has a table of its own. Its set `armed` has an element with a timeout for each request, and its map
-//! `confirmed` names the last request that a majority has granted. A frame passes only if that request is still in the
-//! set, which the kernel checks for each frame.
+//! Each lease has a table of its own. Its set `armed` has an element with a timeout for each
+//! request, and its map `confirmed` names the last request that a majority has granted. A frame
+//! passes only if that request is still in the set, which the kernel checks for each frame.
 
 use std::fmt::Write as _;
 use std::net::IpAddr;
@@ -66,7 +66,8 @@ impl Table {
         self.replace("", &egress(interfaces, &rules))
     }
 
-    /// Replaces the table by one that will let no frames of VMs pass this interface. [`Self::set_cards`] names them.
+    /// Replaces the table by one that will let no frames of VMs pass this interface.
+    /// [`Self::set_cards`] names them.
     pub fn for_vms(self, interface: Option<&str>) -> String {
         let rule = "ether saddr @cards jump lease;";
         let chains = if self.bridge {
@@ -81,19 +82,21 @@ impl Table {
         self.replace("set cards { type ether_addr; }\n", &chains)
     }
 
-    /// Names the network cards of the VMs that need the lease.
+    /// Names the NICs of the VMs that need the lease.
     pub fn set_cards<'a>(self, cards: impl Iterator<Item = &'a MacAddr>) -> String {
         self.fill("cards", cards.map(ToString::to_string))
     }
 
-    /// Names the links whose frames need the lease with any source address. Only the table for bridges has them.
+    /// Names the links whose frames need the lease with any source address. Only the table for
+    /// bridges has them.
     pub fn set_unfiltered<'a>(self, links: impl Iterator<Item = &'a String>) -> String {
         self.fill("unfiltered", links.map(|link| format!("\"{link}\"")))
     }
 
+    /// Replaces the elements of a set.
     fn fill(self, set: &str, elements: impl Iterator<Item = String>) -> String {
-        let all = elements.collect::<Vec<_>>().join(", ");
-        let add = (!all.is_empty()).then(|| format!("add element {self} {set} {{ {all} }}"));
+        let list = elements.collect::<Vec<_>>().join(", ");
+        let add = (!list.is_empty()).then(|| format!("add element {self} {set} {{ {list} }}"));
         format!("flush set {self} {set}\n{}", add.unwrap_or_default())
     }
 
@@ -130,6 +133,9 @@ impl Table {
         format!("table {self}\ndelete table {self}\n")
     }
 
+    /// Replaces the table by one with these sets and chains, and with the chain `lease`. That chain
+    /// uses the mark of a frame as a variable: it loads the confirmed request, and accepts the
+    /// frame only if that request is still armed.
     fn replace(self, sets: &str, chains: &str) -> String {
         format!(
             "{}table {self} {{

@@ -1,6 +1,8 @@
-//! Ends VMs with PCI devices on a node that has lost its lease. Their frames pass no filter of the kernel.
+//! Ends VMs with PCI devices on a node that has lost its lease. Their frames pass no filter of the
+//! kernel.
 //!
-//! Each link of this chain is watched by the next, so that the VMs end in a known time whatever hangs:
+//! Each link of this chain is watched by the next, so that the VMs end in a known time whatever
+//! hangs:
 //!
 //! | what acts | when | seconds after the last lease and [`super::Orders::guard`], at most |
 //! |---|---|---|
@@ -15,26 +17,31 @@ pub const MARK: &str = "/run/trilith-guard/watchdog";
 /// The shortest time without a lease after which the VMs end.
 pub const SHORTEST: Millis = 10_000;
 /// The longest timeout of a hardware watchdog that counts, in seconds.
-const LONGEST: u32 = 30;
-/// The further time after which the VMs are certain to have ended. The controller counts both from the end of the
-/// coordinators' last lease, which is 5 s after the node's request.
+const LONGEST_TIMEOUT_SECONDS: u32 = 30;
+/// The further time after which the VMs are certain to have ended. The controller counts both from
+/// the end of the coordinators' last lease, which is 5 s after the node's request.
 pub const CERTAIN: Millis = 45_000;
 
-/// Whether a watchdog resets a kernel that hangs, from its files in `/sys/class/watchdog`. The kernel's own timer does not.
+/// Whether a watchdog resets a kernel that hangs, from its files in `/sys/class/watchdog`. The
+/// kernel's own timer does not.
 pub fn is_real(identity: &str, state: &str, timeout: &str) -> bool {
-    let is_soon = timeout.trim().parse().is_ok_and(|seconds| (1..=LONGEST).contains(&seconds));
-    is_soon && state.trim() == "active" && !identity.contains("Software")
+    let is_timeout_short = timeout
+        .trim()
+        .parse()
+        .is_ok_and(|seconds| (1..=LONGEST_TIMEOUT_SECONDS).contains(&seconds));
+    is_timeout_short && state.trim() == "active" && !identity.contains("Software")
 }
 
 /// The state of the guard.
 #[derive(Debug, Default)]
 pub struct Guard {
     /// The time since which there are VMs to guard. Before, the node may not have needed a lease.
-    since: Option<Millis>,
+    guarding_since: Option<Millis>,
 }
 
 impl Guard {
-    /// Whether the VMs must end now. `renewed`: the time of the last request for a lease that was granted.
+    /// Whether the VMs must end now. `patience`: [`super::Orders::guard`]. `renewed`: the time of
+    /// the last request for a lease that was granted.
     pub fn must_end(
         &mut self,
         has_vms: bool,
@@ -42,10 +49,9 @@ impl Guard {
         renewed: Millis,
         now: Millis,
     ) -> bool {
-        self.since = has_vms.then(|| self.since.unwrap_or(now));
-        self.since
-            .zip(patience)
-            .is_some_and(|(since, patience)| now >= since.max(renewed) + patience)
+        self.guarding_since = has_vms.then(|| self.guarding_since.unwrap_or(now));
+        let Some(guarding_since) = self.guarding_since else { return false };
+        patience.is_some_and(|patience| now >= guarding_since.max(renewed) + patience)
     }
 }
 

@@ -1,5 +1,5 @@
-//! Decides whether a coordinator is too ill to be the primary. Safety does not depend on this: it only keeps the floating
-//! addresses on a node that can serve requests.
+//! Decides whether a coordinator is too ill to be the primary. Safety does not depend on this: it
+//! only keeps the floating addresses on a node that can serve requests.
 
 use super::Millis;
 use crate::node::var_space::FOLDER;
@@ -7,8 +7,9 @@ use crate::types::status::{State, SubjectStatus};
 
 /// The time between two checks.
 pub const PERIOD: Millis = 2500;
-/// The time for which checks must fail without a break. A restart of a service, or an election, takes less.
-const PATIENCE: Millis = 10_000;
+/// The time for which checks must fail without a break. A restart of a service, or an election,
+/// takes less.
+const ILL_AFTER: Millis = 10_000;
 
 /// The results of one check.
 #[derive(Debug, Clone, Copy)]
@@ -25,7 +26,10 @@ impl Check<'_> {
     /// The first thing that is wrong, as text for people. Causes come before their effects.
     pub fn finding(self) -> Option<&'static str> {
         let Some((var, ceph)) = self.subjects else { return Some("its agent does not answer") };
-        let is_full = matches!(&var.state, State::Degraded { problems } if problems.iter().any(|it| it.object == FOLDER));
+        let is_full = match &var.state {
+            State::Degraded { problems } => problems.iter().any(|problem| problem.object == FOLDER),
+            _ => false,
+        };
         let findings = [
             (is_full, "its /var is almost full"),
             (!self.session, "it has no connection to ZooKeeper"),
@@ -36,18 +40,18 @@ impl Check<'_> {
     }
 }
 
-/// The course of the checks.
+/// Tracks for how long the checks have failed.
 #[derive(Debug, Default)]
 pub struct Health {
     /// The time since which every check has had a finding.
-    since: Option<Millis>,
+    failing_since: Option<Millis>,
 }
 
 impl Health {
     /// Takes the finding of a check. Returns it if the node now counts as ill.
     pub fn note<T>(&mut self, finding: Option<T>, now: Millis) -> Option<T> {
-        self.since = finding.as_ref().map(|_| self.since.unwrap_or(now));
-        finding.filter(|_| self.since.is_some_and(|since| now >= since + PATIENCE))
+        self.failing_since = finding.as_ref().map(|_| self.failing_since.unwrap_or(now));
+        finding.filter(|_| self.failing_since.is_some_and(|since| now >= since + ILL_AFTER))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Decides the orders of a keeper for a time without a lease, and the report about them.
 //!
-//! A fence relies on the last report of a silent node. So a node promises more only after its keeper does it, and its keeper
-//! does less only after the smaller promise is on record.
+//! A fence relies on the last report of a silent node. So a node promises more only after its
+//! keeper does it, and its keeper does less only after the smaller promise is on record.
 
 use super::guard::SHORTEST;
 use super::{Millis, Status};
@@ -22,22 +22,26 @@ pub struct Promise<'a> {
 }
 
 impl Promise<'_> {
-    /// Whether the VMs need a lease. `all`: [`Status::fencing_off`] of each node that has ever reported.
-    pub fn needs_lease(&self, all: impl IntoIterator<Item = bool>) -> bool {
-        let has_withdrawn = !self.policy.fencing && self.recorded.is_some_and(|it| it.fencing_off);
-        self.is_fenced || !has_withdrawn || all.into_iter().any(|is_off| !is_off)
+    /// Whether the VMs need a lease. `fencing_off_by_node`: [`Status::fencing_off`] of each node
+    /// that has ever reported.
+    pub fn needs_lease(&self, fencing_off_by_node: impl IntoIterator<Item = bool>) -> bool {
+        let is_off_on_record = self.recorded.is_some_and(|status| status.fencing_off);
+        let has_withdrawn = !self.policy.fencing && is_off_on_record;
+        self.is_fenced || !has_withdrawn || fencing_off_by_node.into_iter().any(|is_off| !is_off)
     }
 
-    /// [`super::Orders::guard`].
+    /// The value of [`super::Orders::guard`]: the shortest time on which a fence may rely.
     pub fn guard(&self) -> Option<Millis> {
-        let promised = self.recorded.and_then(|it| it.guard);
-        [self.wanted(), promised, self.is_fenced.then_some(SHORTEST)].into_iter().flatten().min()
+        let promised = self.recorded.and_then(|status| status.guard);
+        let while_fenced = self.is_fenced.then_some(SHORTEST);
+        [self.configured_guard(), promised, while_fenced].into_iter().flatten().min()
     }
 
-    /// The status for the next report, from that of the keeper.
+    /// The status for the next report, from the status of the keeper. It has the longer of the
+    /// configured guard time and the one in force, so that it never promises too much.
     pub fn report(&self, keeper: Status, has_watchdog: bool) -> Status {
-        let both = self.wanted().zip(keeper.guard).filter(|_| has_watchdog);
-        let guard = both.map(|(wanted, present)| wanted.max(present));
+        let guard_times = self.configured_guard().zip(keeper.guard).filter(|_| has_watchdog);
+        let guard = guard_times.map(|(configured, in_force)| configured.max(in_force));
         Status {
             protects: keeper.protects && self.policy.fencing,
             fencing_off: !self.policy.fencing,
@@ -47,7 +51,8 @@ impl Promise<'_> {
         }
     }
 
-    fn wanted(&self) -> Option<Millis> {
+    /// The guard time that follows from the cluster file; `None`: no fence can begin.
+    fn configured_guard(&self) -> Option<Millis> {
         (self.policy.fencing && !self.is_held).then(|| SHORTEST + delay(self.policy.fence_after))
     }
 }

@@ -83,7 +83,7 @@ impl World {
                 }
                 Action::Close => node.open = 0,
                 Action::Send(request) => {
-                    let me = node.keeper.me.clone();
+                    let me = node.keeper.identity.clone();
                     let to = me.voters.iter().map(|voter| u16::from(*voter));
                     self.sent
                         .extend(to.map(|to| (from, to, Message::Request(me.clone(), request))));

@@ -16,7 +16,8 @@ pub struct Voter<C> {
 }
 
 impl<C: Clone + Eq> Voter<C> {
-    /// A voter that may have voted for anybody before it started, and so votes for nobody until this time.
+    /// A voter that may have voted for anybody before it started, and so votes for nobody until
+    /// this time.
     pub(super) fn bound(until: Millis) -> Self {
         Self { vote: None, until, returned: None }
     }
@@ -26,26 +27,39 @@ impl<C: Clone + Eq> Voter<C> {
         self.until
     }
 
-    /// Votes for a candidate for the time `binds`, unless another one has the vote. Returns whether it has voted.
-    pub(super) fn ask(&mut self, who: &C, round: Round, now: Millis, binds: Millis) -> bool {
-        let own = round_of(self.vote.as_ref(), who);
-        let is_late = round_of(self.returned.as_ref(), who).is_some_and(|last| round <= last);
-        if is_late || (own.is_none() && now < self.until) {
+    /// Votes for a candidate and is then bound for `bound_for`, unless another candidate has the
+    /// vote. Returns whether it has voted.
+    pub(super) fn vote_for(
+        &mut self,
+        candidate: &C,
+        round: Round,
+        now: Millis,
+        bound_for: Millis,
+    ) -> bool {
+        let voted_round = round_of(self.vote.as_ref(), candidate);
+        let returned_round = round_of(self.returned.as_ref(), candidate);
+        let was_given_back = returned_round.is_some_and(|returned| round <= returned);
+        let is_bound_to_other = voted_round.is_none() && now < self.until;
+        if was_given_back || is_bound_to_other {
             return false;
         }
-        self.vote = Some((who.clone(), own.map_or(round, |own| own.max(round))));
-        self.until = now + binds;
+        // Requests can overtake each other. The highest round stays, so that an older give-back
+        // cannot free the vote.
+        let highest_round = voted_round.map_or(round, |voted| voted.max(round));
+        self.vote = Some((candidate.clone(), highest_round));
+        self.until = now + bound_for;
         true
     }
 
-    /// Frees the vote, unless it was given for a later request than this one.
-    pub(super) fn take_back(&mut self, who: &C, round: Round, now: Millis) {
-        if round_of(self.vote.as_ref(), who).is_some_and(|own| own <= round) {
-            *self = Self { vote: None, until: now, returned: Some((who.clone(), round)) };
+    /// Frees the vote of a candidate, unless the vote was given for a request after `round`.
+    pub(super) fn take_back(&mut self, candidate: &C, round: Round, now: Millis) {
+        if round_of(self.vote.as_ref(), candidate).is_some_and(|voted| voted <= round) {
+            *self = Self { vote: None, until: now, returned: Some((candidate.clone(), round)) };
         }
     }
 }
 
-fn round_of<C: Eq>(vote: Option<&(C, Round)>, who: &C) -> Option<Round> {
-    vote.filter(|(candidate, _)| candidate == who).map(|(_, round)| *round)
+/// The round of a vote, if the vote is for this candidate.
+fn round_of<C: Eq>(vote: Option<&(C, Round)>, candidate: &C) -> Option<Round> {
+    vote.filter(|(holder, _)| holder == candidate).map(|(_, round)| *round)
 }

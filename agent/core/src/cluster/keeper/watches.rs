@@ -1,40 +1,48 @@
-//! The time after a network fault in which the QEMUs of a node may not have their watches in Ceph back.
+//! The time after a network fault in which the QEMUs of a node may not have their watches in Ceph
+//! back.
 //!
-//! librbd blocks the holder of a lock that has no watch. A node answers again before its QEMUs have reached the OSDs: TCP's
-//! pause between two attempts grows to the length of the fault, and librbd adds its own.
+//! librbd blocks the holder of a lock that has no watch. A node answers again before its QEMUs have
+//! reached the OSDs: TCP's pause between two attempts grows to the length of the fault, and librbd
+//! adds its own.
 
 use super::{Lease, Millis};
 
-/// The longest time. TCP gives up after 102 s, and librbd then connects again within 15 s.
+/// The longest time for which watches are missing after a fault. TCP gives up after 102 s, and
+/// librbd then connects again within 15 s.
 pub const LONGEST: Millis = 120_000;
 
-/// The signs of life of one boot of a node.
+/// Estimates from the gaps in the contact with one boot of a node when its watches are back.
 #[derive(Debug, Default)]
 pub(super) struct Watches {
-    heard: Option<Millis>,
+    last_contact_at: Option<Millis>,
     /// The beginning of the last fault. Faults that follow each other closely count as one.
-    began: Millis,
-    /// The time until which another fault follows closely. Only the length of each single fault extends it, so that rare
-    /// short ones do not keep up the wait of a long one.
-    close: Millis,
+    fault_began_at: Millis,
+    /// The time until which a new fault counts as a part of the last one. Only the length of each
+    /// single fault extends this time, so that rare short faults do not keep up the wait of a long
+    /// one.
+    same_fault_until: Millis,
     /// The time at which the watches are back.
-    back: Millis,
+    restored_at: Millis,
 }
 
 impl Watches {
-    pub(super) fn hear(&mut self, now: Millis) {
-        let last = self.heard.replace(now);
-        let Some(last) = last.filter(|last| now >= last + Lease::Node.binds()) else { return };
-        if last >= self.close {
-            self.began = last;
+    /// Records a contact. A gap in which the node's lease has ended counts as a fault.
+    pub(super) fn record_contact(&mut self, now: Millis) {
+        let Some(gap_began_at) = self.last_contact_at.replace(now) else { return };
+        if now < gap_began_at + Lease::Node.binds() {
+            return;
         }
-        let end = |began: Millis| now + LONGEST.min(2 * (now - began));
-        self.close = self.close.max(end(last));
-        self.back = self.back.max(end(self.began));
+        if gap_began_at >= self.same_fault_until {
+            self.fault_began_at = gap_began_at;
+        }
+        let recovery_end = |began_at: Millis| now + LONGEST.min(2 * (now - began_at));
+        self.same_fault_until = self.same_fault_until.max(recovery_end(gap_began_at));
+        self.restored_at = self.restored_at.max(recovery_end(self.fault_began_at));
     }
 
-    pub(super) fn may_lack(&self, now: Millis) -> bool {
-        now < self.back
+    /// Whether the watches may still be missing after a fault.
+    pub(super) fn may_be_missing(&self, now: Millis) -> bool {
+        now < self.restored_at
     }
 }
 
@@ -42,13 +50,14 @@ impl Watches {
 mod tests {
     use super::*;
 
-    /// Whether the watches may lack at this second, after a fault of five minutes and one of six seconds in each minute.
+    /// Whether the watches may lack at this second, after a fault of five minutes and one of six
+    /// seconds in each minute.
     fn may_lack_at(second: u64) -> bool {
         let mut watches = Watches::default();
         let heard =
             (0..=second).filter(|it| !(1..300).contains(it) && !(31..36).contains(&(it % 60)));
-        heard.for_each(|it| watches.hear(it * 1000));
-        watches.may_lack(second * 1000)
+        heard.for_each(|it| watches.record_contact(it * 1000));
+        watches.may_be_missing(second * 1000)
     }
 
     #[test]

@@ -1,8 +1,10 @@
-//! Decides which packets the witness of two servers drops, if one of the three links among them is broken.
+//! Decides which packets the witness of two servers drops, if one of the three links among them is
+//! broken.
 //!
-//! Each of them then still has a majority, so no lease ends. But Ceph's monitors elect without end, and if the broken link is the
-//! one between the servers, no write reaches both of its copies. The witness turns such a fault into the loss of one member,
-//! which all services handle. It only drops packets, so safety does not depend on this.
+//! Each of them then still has a majority, so no lease ends. But Ceph's monitors elect without end,
+//! and if the broken link is the one between the servers, no write reaches both of its copies. The
+//! witness turns such a fault into the loss of one member, which all services handle. It only drops
+//! packets, so safety does not depend on this.
 
 use std::fmt::Write as _;
 use std::net::IpAddr;
@@ -13,9 +15,9 @@ use super::Millis;
 use crate::node::render::ports::CEPH_MONITOR;
 use crate::types::names::NodeId;
 
-/// The time for which a link must be broken. Keepers that start need some seconds to connect. Postgres must wait
-/// longer for its replica: see [`crate::node::render::patroni`].
-const PATIENCE: Millis = 10_000;
+/// The time for which a link must be broken. Keepers that start need some seconds to connect.
+/// Postgres must wait longer for its replica: see [`crate::node::render::patroni`].
+const EXCLUSION_DELAY: Millis = 10_000;
 
 /// The file with the [`Preference`], which outlives a boot.
 pub const STORED: &str = "/var/lib/trilith-witness/preference.json";
@@ -23,23 +25,23 @@ pub const STORED: &str = "/var/lib/trilith-witness/preference.json";
 /// The table of nftables.
 const TABLE: &str = "inet trilith-witness";
 
-/// The part of a node in a cluster with a witness.
+/// The role of a node in a cluster with a witness.
 #[derive(Debug)]
 pub enum Seat {
-    /// It has none.
+    /// The cluster has no witness, or the node is neither the witness nor one of the servers.
     Other,
-    /// It is one of the two servers, and this is the other one.
+    /// The node is one of the two servers. The value is the other server.
     Beside(NodeId),
-    /// It is the witness; `None` while the list of coordinators changes.
+    /// The node is the witness; `None` while the list of coordinators changes.
     Witness(Option<Witness>),
 }
 
 impl Seat {
-    /// The part of a node. `pair`: the two servers, if there are two and a witness.
-    pub fn of(me: NodeId, is_witness: bool, pair: &[NodeId]) -> Self {
+    /// The role of a node. `pair`: the two servers, if there are two and a witness.
+    pub fn of(own_node: NodeId, is_witness: bool, pair: &[NodeId]) -> Self {
         match *pair {
             _ if is_witness => Self::Witness(pair.try_into().ok().map(Witness::new)),
-            [first, other] | [other, first] if first == me => Self::Beside(other),
+            [first, other] | [other, first] if first == own_node => Self::Beside(other),
             _ => Self::Other,
         }
     }
@@ -48,110 +50,133 @@ impl Seat {
 /// The packets that the witness drops.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Exclusion {
-    /// All of this server, because the servers do not reach each other. The other one continues alone.
+    /// All packets of this server, because the servers do not reach each other. The other one
+    /// continues alone.
     Server(NodeId),
-    /// Those of Ceph's monitors, because it reaches only one server. The servers form the quorum.
+    /// The packets of Ceph's monitors, because the witness reaches only one server. The servers
+    /// form the quorum.
     Monitors,
 }
 
 /// The server that continues if the two are apart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Preference {
-    /// The last one to run without the other.
+    /// The last server to run without the other.
     server: NodeId,
-    /// Whether they have reached each other since.
+    /// Whether the servers have reached each other since.
     have_met: bool,
 }
 
-/// What the witness knows about the two servers.
+/// The state of the two servers, as the witness observes it.
 #[derive(Debug)]
 pub struct Witness {
-    /// The first one has all data: it was the last to run without the other.
+    /// The first server has all data: it was the last to run without the other.
     servers: [Server; 2],
-    /// Whether they have reached each other since.
+    /// Whether the servers have reached each other since.
     have_met: bool,
-    /// The exclusion that is due, and since when.
-    due: Option<(Exclusion, Millis)>,
-    present: Option<Exclusion>,
+    /// The exclusion that the links call for. It comes into force after [`EXCLUSION_DELAY`].
+    pending: Option<Pending>,
+    /// The exclusion that is in force.
+    exclusion: Option<Exclusion>,
+}
+
+/// An exclusion, and the time since which the links have called for it without a break.
+#[derive(Debug, Clone, Copy)]
+struct Pending {
+    exclusion: Exclusion,
+    since: Millis,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Server {
     id: NodeId,
-    /// Whether the witness hears it, also over Ceph's network.
-    is_heard: bool,
-    /// Whether it has last said that it does not hear the other server.
+    /// Whether the server's requests reach the witness, also on the storage network.
+    is_reachable: bool,
+    /// Whether the server has last reported that it does not reach the other server.
     is_apart: bool,
 }
 
 impl Witness {
     /// A witness that starts. It prefers the first server until the other has run alone.
     pub fn new(servers: [NodeId; 2]) -> Self {
-        let servers = servers.map(|id| Server { id, is_heard: false, is_apart: false });
-        Self { servers, have_met: true, due: None, present: None }
+        let servers = servers.map(|id| Server { id, is_reachable: false, is_apart: false });
+        Self { servers, have_met: true, pending: None, exclusion: None }
     }
 
-    /// What a later process must know.
+    /// The state that must be stored for a later process.
     pub fn preference(&self) -> Preference {
         Preference { server: self.servers[0].id, have_met: self.have_met }
     }
 
-    /// Takes over the preference of an earlier process.
-    pub fn remember(&mut self, Preference { server, have_met }: Preference) {
-        if self.servers.iter().any(|it| it.id == server) {
-            self.prefer(server);
-            self.have_met = have_met;
+    /// Restores the preference of an earlier process.
+    pub fn remember(&mut self, preference: Preference) {
+        if self.servers.iter().any(|server| server.id == preference.server) {
+            self.prefer(preference.server);
+            self.have_met = preference.have_met;
         }
     }
 
-    /// Notes what a node says about the other server.
-    pub(super) fn note(&mut self, from: NodeId, is_apart: bool) {
-        self.servers.iter_mut().filter(|it| it.id == from).for_each(|it| it.is_apart = is_apart);
+    /// Records whether a server reports that it does not reach the other server.
+    pub(super) fn record_report(&mut self, from: NodeId, is_apart: bool) {
+        for server in self.servers.iter_mut().filter(|server| server.id == from) {
+            server.is_apart = is_apart;
+        }
     }
 
-    /// The present exclusion.
-    pub(super) fn present(&self) -> Option<Exclusion> {
-        self.present
+    /// The exclusion that is in force.
+    pub(super) fn exclusion(&self) -> Option<Exclusion> {
+        self.exclusion
     }
 
     /// Begins or ends an exclusion.
-    pub(super) fn advance(&mut self, hears: impl Fn(NodeId) -> bool, now: Millis) {
-        self.servers.iter_mut().for_each(|it| it.is_heard = hears(it.id));
-        let [first, second] = self.servers;
-        if self.servers.iter().any(|it| it.is_heard && !it.is_apart) {
-            self.have_met = true;
-        } else if self.have_met && first.is_heard != second.is_heard {
-            self.prefer(if first.is_heard { first.id } else { second.id });
+    pub(super) fn advance(&mut self, is_reachable: impl Fn(NodeId) -> bool, now: Millis) {
+        for server in &mut self.servers {
+            server.is_reachable = is_reachable(server.id);
         }
-        let cause = self.cause();
-        self.due = cause.map(|it| self.due.filter(|(due, _)| *due == it).unwrap_or((it, now)));
-        self.present = self.due.filter(|(_, since)| now >= since + PATIENCE).map(|(it, _)| it);
-        if self.present == Some(Exclusion::Server(self.servers[0].id)) {
+        let [preferred, other] = self.servers;
+        if self.servers.iter().any(|server| server.is_reachable && !server.is_apart) {
+            self.have_met = true;
+        } else if self.have_met && preferred.is_reachable != other.is_reachable {
+            // The server that runs alone gets writes that the other server lacks.
+            self.prefer(if preferred.is_reachable { preferred.id } else { other.id });
+        }
+
+        self.pending = self.needed_exclusion().map(|exclusion| {
+            let unchanged = self.pending.filter(|pending| pending.exclusion == exclusion);
+            unchanged.unwrap_or(Pending { exclusion, since: now })
+        });
+        let due = self.pending.filter(|pending| now >= pending.since + EXCLUSION_DELAY);
+        self.exclusion = due.map(|pending| pending.exclusion);
+        if self.exclusion == Some(Exclusion::Server(self.servers[0].id)) {
             self.prefer(self.servers[1].id);
         }
     }
 
+    /// Makes a server the first of `servers`, because it runs without the other one.
     fn prefer(&mut self, id: NodeId) {
-        self.servers.sort_by_key(|it| it.id != id);
+        self.servers.sort_by_key(|server| server.id != id);
         self.have_met = false;
     }
 
-    fn cause(&self) -> Option<Exclusion> {
-        let [first, second] = self.servers;
-        if let Some(Exclusion::Server(_)) = self.present {
-            return self.present.filter(|_| first.is_heard && first.is_apart);
+    /// The exclusion that the present state of the links calls for.
+    fn needed_exclusion(&self) -> Option<Exclusion> {
+        let [preferred, other] = self.servers;
+        if let Some(Exclusion::Server(_)) = self.exclusion {
+            // The packets of the excluded server are dropped, so only the preferred one reports.
+            return self.exclusion.filter(|_| preferred.is_reachable && preferred.is_apart);
         }
-        match (first.is_heard, second.is_heard) {
-            (true, true) if first.is_apart => Some(Exclusion::Server(second.id)),
-            (true, true) if second.is_apart => Some(Exclusion::Server(first.id)),
-            (true, false) if !first.is_apart => Some(Exclusion::Monitors),
-            (false, true) if !second.is_apart => Some(Exclusion::Monitors),
+        match (preferred.is_reachable, other.is_reachable) {
+            (true, true) if preferred.is_apart => Some(Exclusion::Server(other.id)),
+            (true, true) if other.is_apart => Some(Exclusion::Server(preferred.id)),
+            (true, false) if !preferred.is_apart => Some(Exclusion::Monitors),
+            (false, true) if !other.is_apart => Some(Exclusion::Monitors),
             _ => None,
         }
     }
 }
 
-/// The commands of nftables that drop the packets from these addresses. With `only_monitors`, others pass.
+/// The commands of nftables that drop the packets from these addresses. With `only_monitors`,
+/// others pass.
 pub fn rules(addresses: &[IpAddr], only_monitors: bool) -> String {
     let ports = ["sport", "dport"].map(|end| format!("tcp {end} {CEPH_MONITOR} "));
     let ports = if only_monitors { ports.to_vec() } else { vec![String::new()] };
@@ -160,10 +185,11 @@ pub fn rules(addresses: &[IpAddr], only_monitors: bool) -> String {
         return text;
     }
     let _ = writeln!(text, "table {TABLE} {{\nchain input {{\ntype filter hook input priority 0;");
-    for (address, port) in addresses.iter().flat_map(|it| ports.iter().map(move |port| (it, port)))
-    {
+    for address in addresses {
         let family = if address.is_ipv6() { "ip6" } else { "ip" };
-        let _ = writeln!(text, "{family} saddr {address} {port}drop");
+        for port in &ports {
+            let _ = writeln!(text, "{family} saddr {address} {port}drop");
+        }
     }
     text + "}\n}\n"
 }
@@ -173,8 +199,9 @@ mod tests {
     use super::*;
     use crate::cluster::vms::decision::tests::id;
 
-    /// The exclusion at the end of each phase. A phase has its seconds, and a letter for each server: `w` is well, `a` is apart
-    /// from the other one, and `-` is silent. A phase without seconds is a restart of the witness.
+    /// The exclusion at the end of each phase. A phase has its seconds, and a letter for each
+    /// server: `w` is well, `a` is apart from the other one, and `-` is silent. A phase without
+    /// seconds is a restart of the witness.
     fn after(phases: &[(u64, &str)]) -> Vec<Option<Exclusion>> {
         let (mut witness, mut now) = (Witness::new([1, 2].map(id)), 0);
         let mut pass = |(seconds, states): &(u64, &str)| {
@@ -186,13 +213,13 @@ mod tests {
             }
             for _ in 0..*seconds {
                 now += 1000;
-                let out = witness.present();
+                let out = witness.exclusion();
                 let hears = |node| state(node) != b'-' && out != Some(Exclusion::Server(node));
                 let senders = [1, 2].map(id).into_iter().filter(|it| hears(*it));
-                senders.for_each(|node| witness.note(node, state(node) == b'a'));
+                senders.for_each(|node| witness.record_report(node, state(node) == b'a'));
                 witness.advance(hears, now);
             }
-            witness.present()
+            witness.exclusion()
         };
         phases.iter().map(&mut pass).collect()
     }

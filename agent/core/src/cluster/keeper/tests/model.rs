@@ -81,7 +81,7 @@ impl Model for Limits {
         match event {
             Event::Time => next.now += 1,
             Event::Ask(who) => {
-                let round = next.claims[who].ask(now, self.lasts);
+                let round = next.claims[who].begin_request(now, self.lasts);
                 next.timers.push(((who, true, round), now + self.lasts));
             }
             Event::GiveUp(who) => next.timers.push(((who, false, next.claims[who].give_up()), 0)),
@@ -90,7 +90,7 @@ impl Model for Limits {
             }
             Event::Arrives(request @ (who, true, round), at) => {
                 let (voter, granted) = &mut next.voters[at];
-                granted.extend(voter.ask(&who, round, now, self.binds).then_some(request));
+                granted.extend(voter.vote_for(&who, round, now, self.binds).then_some(request));
                 granted.sort_unstable();
                 granted.dedup();
             }
@@ -98,7 +98,8 @@ impl Model for Limits {
                 let votes = state.voters.iter().filter(|(_, granted)| granted.contains(&request));
                 let majority = usize::from(self.voters / 2 + 1);
                 let mut from = votes.zip(1..).map(|(_, number)| id(number));
-                from.any(|from| next.claims[who].grant(from, round, majority)).then_some(())?;
+                from.any(|from| next.claims[who].count_grant(from, round, majority))
+                    .then_some(())?;
             }
             Event::Reboots(at) => next.voters[at].0 = Voter::bound(now + self.binds),
         }
