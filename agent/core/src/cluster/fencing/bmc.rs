@@ -1,5 +1,6 @@
-//! Finds out whether a management controller (BMC) or an outlet belongs to a node. With a wrong address in the cluster file,
-//! another server would lose its power, and the node would count as off while it runs.
+//! Finds out whether a management controller (BMC) or an outlet belongs to a node. With a wrong
+//! address in the cluster file, another server would lose its power, and the node would count as
+//! off while it runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,16 +41,19 @@ impl Server {
         Self { uuid: text("UUID").unwrap_or_default(), serials }
     }
 
-    /// The values that can tell it from other servers. Makers write the bytes of a UUID in different orders, so they are
-    /// sorted.
+    /// The values that can tell this server from other servers. Makers write the bytes of a UUID in
+    /// different orders, so the bytes are sorted.
     fn marks(&self) -> BTreeSet<String> {
         let digits: Vec<char> =
             self.uuid.to_lowercase().chars().filter(char::is_ascii_hexdigit).collect();
         let mut bytes: Vec<String> = digits.chunks(2).map(String::from_iter).collect();
         bytes.sort();
         let is_real = bytes.first() != bytes.last() && !is_placeholder(&self.uuid);
-        let serials =
-            self.serials.iter().filter(|it| !it.is_empty() && !is_placeholder(it)).cloned();
+        let serials = self
+            .serials
+            .iter()
+            .filter(|serial| !serial.is_empty() && !is_placeholder(serial))
+            .cloned();
         serials.chain(is_real.then(|| bytes.concat())).collect()
     }
 }
@@ -57,20 +61,24 @@ impl Server {
 /// The servers of the nodes, as the nodes have reported them.
 pub type Servers = BTreeMap<NodeId, (NodeName, Server)>;
 
-/// Checks that the server which a BMC describes is this node. Values that several nodes have prove nothing.
+/// Checks that the server which a BMC describes is this node. Values that several nodes have prove
+/// nothing.
 ///
 /// # Errors
 ///
 /// The reason, as text for people.
 pub fn identify(node: NodeId, found: &Server, servers: &Servers) -> Result<(), String> {
-    let marks: Vec<_> =
+    let mut owners: BTreeMap<NodeId, &NodeName> = BTreeMap::new();
+    let known: Vec<_> =
         servers.iter().map(|(id, (name, server))| (*id, name, server.marks())).collect();
-    let only_owner = |mark: String| {
-        let mut owners = marks.iter().filter(|(.., marks)| marks.contains(&mark));
-        owners.next().filter(|_| owners.next().is_none()).map(|(id, name, _)| (*id, *name))
-    };
-    let owners: BTreeMap<NodeId, &NodeName> =
-        found.marks().into_iter().filter_map(only_owner).collect();
+    for mark in found.marks() {
+        let mut matching = known.iter().filter(|(.., marks)| marks.contains(&mark));
+        if let Some((id, name, _)) = matching.next()
+            && matching.next().is_none()
+        {
+            owners.insert(*id, *name);
+        }
+    }
     match owners.iter().find(|(id, _)| **id != node) {
         Some((_, other)) => Err(format!("its BMC is that of {other}: correct `bmc.address` in the cluster file")),
         None if owners.is_empty() => Err("its BMC reports neither its UUID nor its serial number: check `bmc.address` in the cluster file".to_owned()),
@@ -87,20 +95,22 @@ pub fn is_on(output: &str) -> Option<bool> {
     }
 }
 
-/// Reads the power of a `ComputerSystem` of Redfish. A server that is being switched off still counts as on.
+/// Reads the power of a `ComputerSystem` of Redfish. A server that is being switched off still
+/// counts as on.
 pub fn system_is_on(system: &Value) -> Option<bool> {
     Some(!system.get("PowerState")?.as_str()?.eq_ignore_ascii_case("off"))
 }
 
-/// Checks that the label of an outlet has the name of a node as a word. `list` is the output of the action `list` of a fence
-/// agent. The action `status` would report an outlet that does not exist as off.
+/// Checks that the label of an outlet has the name of a node as a word. `list` is the output of the
+/// action `list` of a fence agent. The action `status` would report an outlet that does not exist
+/// as off.
 ///
 /// # Errors
 ///
 /// The reason, as text for people.
 pub fn identify_outlet(node: &NodeName, number: u32, list: &str) -> Result<(), String> {
-    let start = format!("{number},");
-    let Some(label) = list.lines().find_map(|line| line.strip_prefix(&start)) else {
+    let prefix = format!("{number},");
+    let Some(label) = list.lines().find_map(|line| line.strip_prefix(&prefix)) else {
         return Err("the PDU does not have it: correct `number` in the cluster file".to_owned());
     };
     let mut words = label.split(|it: char| !it.is_ascii_alphanumeric() && it != '-');

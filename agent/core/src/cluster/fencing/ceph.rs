@@ -1,4 +1,5 @@
-//! The commands for Ceph's monitors about silent and fenced nodes, and the meaning of their answers.
+//! The commands for Ceph's monitors about silent and fenced nodes, and the meaning of their
+//! answers.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -9,23 +10,32 @@ use super::Fence;
 use crate::node::ceph::groups::is_serving;
 use crate::types::names::NodeName;
 
-/// The time after which Ceph would admit a fenced node by itself, in seconds: ten years. Ceph's default is one hour.
-const BLOCKED: u32 = 10 * 365 * 86_400;
+/// The time after which Ceph would admit a fenced node by itself, in seconds: ten years. Ceph's
+/// default is one hour.
+const BLOCK_SECONDS: u32 = 10 * 365 * 86_400;
 
 /// The commands that shut all Ceph clients of a node out.
 pub fn block(fence: &Fence) -> Vec<Value> {
-    let add = |it| json!({ "prefix": "osd blocklist", "blocklistop": "add", "addr": it, "expire": f64::from(BLOCKED) });
-    fence.addresses.iter().map(written).map(add).collect()
+    let add = |address| {
+        json!({
+            "prefix": "osd blocklist",
+            "blocklistop": "add",
+            "addr": address,
+            "expire": f64::from(BLOCK_SECONDS),
+        })
+    };
+    fence.addresses.iter().map(blocklist_entry).map(add).collect()
 }
 
 /// The commands that undo [`block`].
 pub fn admit(fence: &Fence) -> Vec<Value> {
-    let remove = |it| json!({ "prefix": "osd blocklist", "blocklistop": "rm", "addr": it });
-    fence.addresses.iter().map(written).map(remove).collect()
+    let remove =
+        |address| json!({ "prefix": "osd blocklist", "blocklistop": "rm", "addr": address });
+    fence.addresses.iter().map(blocklist_entry).map(remove).collect()
 }
 
 /// An address with port and nonce 0, which stands for all clients that have it.
-fn written(address: &IpAddr) -> String {
+fn blocklist_entry(address: &IpAddr) -> String {
     format!("{}/0", SocketAddr::new(*address, 0))
 }
 
@@ -37,8 +47,10 @@ pub fn map() -> Value {
 /// The addresses of which Ceph blocks all clients, from the answer to [`map`].
 pub fn blocked(map: &Value) -> Option<BTreeSet<IpAddr>> {
     let entries = map["blocklist"].as_object()?.keys();
-    let whole = entries.filter_map(|it| it.strip_suffix("/0")?.parse::<SocketAddr>().ok());
-    Some(whole.filter(|it| it.port() == 0).map(|it| it.ip()).collect())
+    // Entries with another nonce or port block a single client, and are no fences.
+    let without_nonce =
+        entries.filter_map(|entry| entry.strip_suffix("/0")?.parse::<SocketAddr>().ok());
+    Some(without_nonce.filter(|socket| socket.port() == 0).map(|socket| socket.ip()).collect())
 }
 
 /// The question for the OSDs of a node. Ceph refuses it if the node has none.
@@ -46,18 +58,20 @@ pub fn osds(node: &NodeName) -> Value {
     json!({ "prefix": "osd tree-from", "bucket": node, "format": "json" })
 }
 
-/// The command with which Ceph stops waiting for OSDs, from answers to [`osds`]; `None`: none is up, as after an orderly
-/// shutdown. Without it, the disks of all VMs would hang for half a minute.
+/// The command with which Ceph stops waiting for OSDs, from answers to [`osds`]; `None`: none is
+/// up, as after an orderly shutdown. Without it, the disks of all VMs would hang for half a minute.
 ///
-/// It needs no fence. An OSD that still runs can complete no write, and joins again when it learns of the command. Until
-/// its read lease ends, 16 s after its last contact, it may answer reads with old data: `definitely_dead` skips the wait
-/// for that. Only a client without the new map asks it, which is never the one that has written the newer data.
+/// It needs no fence. An OSD that still runs can complete no write, and joins again when it learns
+/// of the command. Until its read lease ends, 16 s after its last contact, it may answer reads with
+/// old data: `definitely_dead` skips the wait for that. Only a client without the new map asks it,
+/// which is never the one that has written the newer data.
 ///
-/// An OSD that is marked down six times in ten minutes exits. That counts as no crash, and its unit starts it again.
+/// An OSD that is marked down six times in ten minutes exits. That counts as no crash, and its unit
+/// starts it again.
 pub fn down(answers: &[Value]) -> Option<Value> {
-    let all = answers.iter().filter_map(|it| it["nodes"].as_array()).flatten();
+    let tree_items = answers.iter().filter_map(|answer| answer["nodes"].as_array()).flatten();
     let ids: Vec<String> =
-        all.filter(|osd| osd["status"] == "up").map(|osd| osd["id"].to_string()).collect();
+        tree_items.filter(|osd| osd["status"] == "up").map(|osd| osd["id"].to_string()).collect();
     (!ids.is_empty()).then(|| json!({ "prefix": "osd down", "ids": ids, "definitely_dead": true }))
 }
 
@@ -66,7 +80,7 @@ pub fn fail_manager(node: &NodeName) -> Value {
     json!({ "prefix": "mgr fail", "who": node })
 }
 
-/// What Ceph could do for a VM that starts.
+/// The availability of Ceph's data for a VM that starts.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Storage {
     /// The monitors have not answered.
@@ -79,7 +93,7 @@ pub enum Storage {
 }
 
 impl Storage {
-    /// The question for it.
+    /// The command whose answer [`Self::read`] takes.
     pub fn question() -> Value {
         json!({ "prefix": "status", "format": "json" })
     }
@@ -87,9 +101,9 @@ impl Storage {
     /// Reads the answer. Without a manager, the monitors repeat its last report about the data.
     pub fn read(status: &Value) -> Self {
         let groups = status["pgmap"]["pgs_by_state"].as_array().into_iter().flatten();
-        let mut names = groups.filter_map(|it| it["state_name"].as_str());
+        let mut state_names = groups.filter_map(|group| group["state_name"].as_str());
         let is_recent = status["mgrmap"]["available"] != false;
-        if is_recent && names.all(is_serving) { Self::Available } else { Self::Partial }
+        if is_recent && state_names.all(is_serving) { Self::Available } else { Self::Partial }
     }
 }
 

@@ -1,8 +1,9 @@
-//! Decides which of Patroni's entries in ZooKeeper the silence of a node makes obsolete, so that the election need not wait for the end
-//! of the old leader's session.
+//! Decides which of Patroni's entries in ZooKeeper the silence of a node makes obsolete, so that
+//! the election need not wait for the end of the old leader's session.
 //!
-//! A silent node may still run Postgres. With synchronous commits it can confirm none without the replica that becomes
-//! the next leader. Without them, the entries are removed only when the server is off.
+//! A silent node may still run Postgres. With synchronous commits it can confirm none without the
+//! replica that becomes the next leader. Without them, the entries are removed only when the server
+//! is off.
 
 use std::collections::BTreeSet;
 
@@ -15,14 +16,15 @@ pub const SYNC: &str = "sync";
 
 /// The content of [`SYNC`].
 #[derive(Deserialize)]
-struct Complete {
+struct SyncEntry {
     leader: String,
-    /// Names, with commas between them.
+    /// The names of the synchronous replicas, with commas between them.
     sync_standby: Option<String>,
 }
 
-/// Whether an entry with this content is obsolete without a silent node. [`SYNC`] is obsolete if none of its members is a
-/// coordinator any more, as after `trilith cluster survive`. Then Patroni elects the replica with the most data.
+/// Whether an entry with this content is obsolete without a silent node. [`SYNC`] is obsolete if
+/// none of its members is a coordinator any more, as after `trilith cluster survive`. Then Patroni
+/// elects the replica with the most data.
 pub fn obsolete(
     entry: &str,
     content: &[u8],
@@ -32,10 +34,10 @@ pub fn obsolete(
     if entry == LEADER {
         return content == fenced.as_bytes();
     }
-    serde_json::from_slice(content).is_ok_and(|Complete { leader, sync_standby }| {
-        let mut members = sync_standby.iter().flat_map(|it| it.split(',')).chain([leader.as_str()]);
-        !members.any(|member| coordinators.contains(member.trim()))
-    })
+    let Ok(sync) = serde_json::from_slice::<SyncEntry>(content) else { return false };
+    let standbys = sync.sync_standby.iter().flat_map(|names| names.split(','));
+    let mut members = standbys.chain([sync.leader.as_str()]);
+    !members.any(|member| coordinators.contains(member.trim()))
 }
 
 #[cfg(test)]

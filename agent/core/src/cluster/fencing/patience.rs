@@ -1,5 +1,6 @@
-//! Measures for how long nodes have been silent, on the monotonic clock of one coordinator. Each coordinator does so, also
-//! without the lock. One that has lost its session begins again, so it can only wait too long.
+//! Measures for how long nodes have been silent, on the monotonic clock of one coordinator. Each
+//! coordinator does so, also without the lock. One that has lost its session begins again, so it
+//! can only wait too long.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,11 +10,13 @@ use crate::config::cluster_file::availability::Policy;
 use crate::types::names::{NodeId, Period};
 
 /// Nodes that fall silent within this time probably have the same fault.
-const TOGETHER: Millis = 15_000;
-/// The most that counts of the time between two looks. A controller that stood still has seen no silence.
-const LONGEST_STEP: Millis = 5000;
+const SAME_FAULT_WINDOW: Millis = 15_000;
+/// The most that counts of the time between two observations. A controller that was stalled has
+/// observed no silence.
+const LONGEST_OBSERVATION_GAP: Millis = 5000;
 
-/// The rest of a time from the last contact with a node, when the coordinators begin to miss it.
+/// The part of a configured period that is left when the coordinators report a node as silent. The
+/// period counts from the last contact with the node.
 pub(crate) fn delay(period: Period) -> Millis {
     (period.as_duration().as_secs() * 1000).saturating_sub(Lease::Node.binds())
 }
@@ -22,18 +25,27 @@ pub(crate) fn delay(period: Period) -> Millis {
 #[derive(Debug, Clone, Default)]
 pub struct Patience {
     pub(super) policy: Policy,
-    /// The time that was watched.
+    /// The sum of the observed time, which is the clock for all other fields.
     now: Millis,
     silences: BTreeMap<NodeId, Silence>,
-    /// The fenced boots whose lease is over, and since when that is known.
-    closed: BTreeMap<NodeId, (String, Millis)>,
+    ended_leases: BTreeMap<NodeId, EndedLease>,
 }
 
+/// The present silence of one node.
 #[derive(Debug, Clone, Copy)]
 struct Silence {
-    began: Millis,
-    /// The last time at which there was a reason to expect the node back.
-    expected: Millis,
+    began_at: Millis,
+    /// The start of the delay before a fence: the last time at which there was a reason to expect
+    /// the node back.
+    delay_began_at: Millis,
+}
+
+/// A fenced boot whose lease is over.
+#[derive(Debug, Clone)]
+struct EndedLease {
+    boot: String,
+    /// The time at which this controller has first read the proof.
+    known_since: Millis,
 }
 
 impl Patience {
@@ -42,55 +54,70 @@ impl Patience {
         Self { policy, ..Self::default() }
     }
 
-    /// Notes the present state. `passed`: the time since the last call.
+    /// Records the present state. `passed`: the time since the last call.
     ///
-    /// The delay of a node begins again at the end of a hold, and whenever a node returns that fell silent with it: a switch
-    /// returns port by port.
-    pub fn look(
+    /// The delay of a node begins again at the end of a hold, and whenever a node returns that fell
+    /// silent with it: a switch returns port by port.
+    pub fn observe(
         &mut self,
         passed: Millis,
         silent: &BTreeSet<NodeId>,
         fences: &BTreeMap<NodeId, Fence>,
         is_held: bool,
     ) {
-        self.now += passed.min(LONGEST_STEP);
+        self.now += passed.min(LONGEST_OBSERVATION_GAP);
         let now = self.now;
-        let returned: Vec<_> = self.silences.extract_if(.., |id, _| !silent.contains(id)).collect();
+
+        let ended_silences: Vec<Silence> = self
+            .silences
+            .extract_if(.., |id, _| !silent.contains(id))
+            .map(|(_, silence)| silence)
+            .collect();
         for id in silent {
-            let own = self.silences.entry(*id).or_insert(Silence { began: now, expected: now });
-            if is_held || returned.iter().any(|(_, it)| it.began.abs_diff(own.began) <= TOGETHER) {
-                own.expected = now;
+            let silence =
+                self.silences.entry(*id).or_insert(Silence { began_at: now, delay_began_at: now });
+            let same_fault_has_ended = ended_silences
+                .iter()
+                .any(|ended| ended.began_at.abs_diff(silence.began_at) <= SAME_FAULT_WINDOW);
+            if is_held || same_fault_has_ended {
+                silence.delay_began_at = now;
             }
         }
-        self.closed.retain(|id, (boot, _)| fences.get(id).is_some_and(|it| it.boot == *boot));
-        for (id, fence) in fences.iter().filter(|(_, it)| it.network.is_some()) {
-            self.closed.entry(*id).or_insert_with(|| (fence.boot.clone(), now));
+
+        self.ended_leases
+            .retain(|id, lease| fences.get(id).is_some_and(|fence| fence.boot == lease.boot));
+        for (id, fence) in fences.iter().filter(|(_, fence)| fence.network.is_some()) {
+            self.ended_leases
+                .entry(*id)
+                .or_insert_with(|| EndedLease { boot: fence.boot.clone(), known_since: now });
         }
     }
 
-    /// Begins the delay of all other nodes again. A VM that moves beside an older release waits for each silent node for a
-    /// moment, which is no reason to fence one that has been away for hours.
+    /// Begins the delay again for all nodes that are not in `awaited`. A VM that moves beside an
+    /// older release waits for each silent node for a moment, which is no reason to fence one that
+    /// has been away for hours.
     pub fn count_only(&mut self, awaited: &BTreeSet<NodeId>) {
         for (_, silence) in self.silences.iter_mut().filter(|(id, _)| !awaited.contains(id)) {
-            silence.expected = self.now;
+            silence.delay_began_at = self.now;
         }
     }
 
-    /// Whether a node may be fenced without proof.
-    pub(super) fn is_over(&self, id: NodeId) -> bool {
-        self.silences
-            .get(&id)
-            .is_some_and(|it| self.now - it.expected >= delay(self.policy.fence_after))
+    /// Whether a node has been silent for so long that it may be fenced without a report that it is
+    /// off.
+    pub(super) fn is_delay_over(&self, id: NodeId) -> bool {
+        let Some(silence) = self.silences.get(&id) else { return false };
+        self.now - silence.delay_began_at >= delay(self.policy.fence_after)
     }
 
     /// Whether a node has been silent for longer than a restart takes.
-    pub(super) fn exceeds_boot(&self, id: NodeId) -> bool {
-        self.silences.get(&id).is_some_and(|it| self.now - it.began >= delay(self.policy.boot_time))
+    pub(super) fn exceeds_boot_time(&self, id: NodeId) -> bool {
+        let Some(silence) = self.silences.get(&id) else { return false };
+        self.now - silence.began_at >= delay(self.policy.boot_time)
     }
 
     /// The time for which the lease of a fenced node has been over, at least.
-    pub(super) fn closed_for(&self, id: NodeId) -> Millis {
-        self.closed.get(&id).map_or(0, |(_, since)| self.now - since)
+    pub(super) fn lease_ended_for(&self, id: NodeId) -> Millis {
+        self.ended_leases.get(&id).map_or(0, |lease| self.now - lease.known_since)
     }
 }
 
@@ -104,8 +131,8 @@ mod tests {
         let mut patience = Patience::default();
         (5..1000).find(|second| {
             let silent = (4..=7).filter(|node| *node == 4 || is_silent(*node, *second)).map(id);
-            patience.look(1000, &silent.collect(), &BTreeMap::new(), *second <= held_until);
-            patience.is_over(id(4))
+            patience.observe(1000, &silent.collect(), &BTreeMap::new(), *second <= held_until);
+            patience.is_delay_over(id(4))
         })
     }
 
@@ -126,8 +153,8 @@ mod tests {
     fn time_in_which_the_controller_stood_still_does_not_count() {
         let mut patience = Patience::default();
         for passed in [0, 3_600_000] {
-            patience.look(passed, &[id(4)].into(), &BTreeMap::new(), false);
+            patience.observe(passed, &[id(4)].into(), &BTreeMap::new(), false);
         }
-        assert!(!patience.is_over(id(4)));
+        assert!(!patience.is_delay_over(id(4)));
     }
 }

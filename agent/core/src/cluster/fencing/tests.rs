@@ -36,7 +36,7 @@ impl Cluster {
     fn wait(&mut self, seconds: usize) -> Option<Step> {
         let silent = silent(&self.nodes());
         for passed in std::iter::once(0).chain(std::iter::repeat_n(1000, seconds)) {
-            self.patience.look(passed, &silent, &self.fences, self.facts.is_held);
+            self.patience.observe(passed, &silent, &self.fences, self.facts.is_held);
         }
         self.next()
     }

@@ -39,7 +39,7 @@ impl Stopwatch {
     pub(super) fn look(&mut self, failures: &Failures<'_>) {
         let passed = self.last.elapsed().as_millis().try_into().unwrap_or_default();
         self.last += Duration::from_millis(passed);
-        self.patience.look(passed, &failures.missed, &failures.records(), failures.is_held);
+        self.patience.observe(passed, &failures.missed, &failures.records(), failures.is_held);
     }
 }
 
